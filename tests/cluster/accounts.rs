@@ -353,3 +353,44 @@ fn every_node_tells_the_same_of_accounts() {
         || running(&cluster).filter(|member: &&Member| member.metric("tandem_account_balance", "acme") > 0.0);
     wait_until("one of them tells it to Prometheus", WAIT, || measured().count() == 1);
 }
+
+#[test]
+fn a_prepaid_carrier_is_used_only_while_we_have_credit_with_it() {
+    let lab = Lab::shared();
+    let vendor = format!(
+        "[[account]]\nname = \"alpha\"\ncurrency = \"EUR\"\nvendor_credit_limit = \"0\"\n\
+         [[trunk]]\nname = \"alpha\"\naccount = \"alpha\"\n\
+         egress = {{ gateways = [\"{}:{PORT}\"], buy_deck = \"alpha\" }}\n\
+         [[deck]]\nname = \"alpha\"\ncurrency = \"EUR\"\n\
+         rate = [{{ prefix = \"44\", rate = \"1.25\", initial = 60, next = 60 }}]\n",
+        lab.host(GATEWAY)
+    );
+    let tables = Tables::default().ingress("pbx", lab.host(CALLER), "").plan("retail", &["alpha"]);
+    let mut node = Node::start(&lab, &tables.with(&vendor).with(PRICES));
+    let (pbx, carrier) = (Agent::bind(&lab, CALLER, PORT), Agent::bind(&lab, GATEWAY, PORT));
+    let is_routed = |node: &Node<'_>| node.cli(&["route", "pbx", "4420123456"]).0 == Some(0);
+    let owed = |node: &Node<'_>| account(&node.json(&["accounts"]), "alpha")["vendor"]["balance"].clone();
+    wait_until("the unpaid carrier is skipped", WAIT, || !is_routed(&node));
+    says(&node, &["accounts", "pay", "alpha", "1", "--vendor", "--ref", "wire 1"], 0, &["with alpha has 1.00"]);
+    wait_until("the paid carrier is used", WAIT, || is_routed(&node));
+    talk(&pbx, &node);
+    assert_eq!(node.wait_cdrs(1)[0].buy_amount, "1.250000");
+    wait_until("the carrier runs dry", WAIT, || !is_routed(&node));
+    assert_eq!(pbx.dial(&node.sip(), "4420123456", WAIT).err(), Some(404));
+    says(&node, &["route", "pbx", "4420123456"], 1, &["our credit with alpha is used up"]);
+    says(&node, &["accounts"], 0, &["-0.25", "skipped: no credit"]);
+    says(&node, &["accounts", "payments", "alpha", "--vendor"], 0, &["wire 1"]);
+    drop((pbx, carrier));
+
+    node.kill();
+    node.restart();
+    wait_until("the carrier is still skipped", WAIT, || !is_routed(&node));
+    assert_eq!((owed(&node), balance(&node.json(&["accounts"]), "alpha")), ("-0.25".into(), 0));
+    let path = lab.path("vendors.backup");
+    says(&node, &["backup", &path.to_string_lossy()], 0, &["rows of revision"]);
+    drop(node);
+    let lab = Lab::shared();
+    let fresh = Node::start(&lab, &Tables::default().with("[[account]]\nname = \"else\"\ncurrency = \"EUR\""));
+    says(&fresh, &["restore", &path.to_string_lossy()], 0, &["balances of"]);
+    assert_eq!(owed(&fresh), "-0.25");
+}

@@ -55,6 +55,8 @@ fn pay(cluster: &mut Cluster<'_>) {
     let before = balance(&cluster.member(FIRST).json(&["accounts"]), "acme");
     let said = types(cluster, OTHERS[1], &page.commands("Payments"), &[]);
     assert!(said.contains("SEPA 2026-12-23/71"), "{said}");
+    let said = types(cluster, FIRST, &page.commands("Vendor balances"), &[]);
+    assert!(said.contains("wire 2026-12/4"), "{said}");
     types(cluster, FIRST, &page.commands("Rename or delete an account"), &[]);
     let said = types(cluster, FIRST, &page.commands(""), &[]);
     assert!(said.contains("acme-ltd"), "{said}");

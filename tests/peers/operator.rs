@@ -14,7 +14,8 @@ const COLUMNS: &str = "id,call_id,attempt,final,node,site,epoch,started,ringing,
 billed_seconds,ingress_trunk,egress_trunk,ingress_account,egress_account,caller_in,called_in,caller_out,called_out,lrn,\
 prefix,sell_rate,sell_amount,buy_rate,buy_amount,currency,pdd_ms,sip_code,q850,ended_by,reason,codec,mos,jitter_ms,\
 loss_percent,takeovers,ingress_call_id,egress_call_id,buy_billed_seconds,buy_currency,exchange_rate,profit,destination,\
-sell_prefix,buy_prefix,attestation,payer,other_charges,sell_destination";
+sell_prefix,buy_prefix,attestation,payer,other_charges,sell_destination,buy_destination,called_e164,direction,\
+origin_class,payer_role,sell_increments,buy_increments,sell_connect_fee,buy_connect_fee";
 
 #[test]
 fn an_operator_sees_a_call_and_ends_it() {

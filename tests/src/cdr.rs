@@ -32,6 +32,8 @@ pub struct Cdr {
     pub egress_call_id: String,
     #[serde(default)]
     pub sell_amount: String,
+    #[serde(default)]
+    pub buy_amount: String,
 }
 
 impl Cdr {

@@ -59,6 +59,26 @@ pub struct Account {
     /// The usage of each bundle in the current month; absent if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub bundle_usage: Vec<crate::BundleUsage>,
+    /// The account's separate balance as a vendor; absent if it has none, and for tokens limited to one account.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub vendor: Option<VendorBalance>,
+}
+
+/// Our balance with a vendor.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct VendorBalance {
+    /// Our payments minus the cost of calls. A negative balance is what we owe.
+    #[schemars(extend("format" = "decimal"))]
+    pub balance: String,
+    /// The cost of calls today, in the account's time zone.
+    #[schemars(extend("format" = "decimal"))]
+    pub cost_today: String,
+    /// How far the balance may go below zero.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("format" = "decimal"))]
+    pub credit_limit: Option<String>,
+    /// The credit limit is reached, so routes skip the vendor's trunks.
+    pub exhausted: bool,
 }
 
 /// A request to post a payment.

@@ -24,7 +24,7 @@ mod tokens;
 pub use self::tables::{
     Applied, Apply, Attempt, Candidate, Charge, File, History, Revision, RevisionDetail, Rollback, Route, RouteQuery,
 };
-pub use accounts::{Account, Accounts, Paid, Pay, Payment, Payments};
+pub use accounts::{Account, Accounts, Paid, Pay, Payment, Payments, VendorBalance};
 pub use bans::{Ban, Bans};
 pub use cluster::{Cluster, Drain, Member, Rescue};
 pub use code::Code;

@@ -190,7 +190,7 @@ pub struct Attempt {
 /// What one party would pay, or be paid, for an attempt.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Charge {
-    /// `caller` or `forwarder`, which pay, or `vendor`, which is paid.
+    /// `caller`, `forwarder` or `called`, which pay, or `vendor` or `ingress_vendor`, which are paid.
     pub role: String,
     /// The party's account; absent for a vendor's trunk without one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -205,12 +205,18 @@ pub struct Charge {
     pub rate: String,
     /// The price per call, as a decimal.
     pub connect_fee: String,
-    /// The currency of both prices.
+    /// The currency of all prices.
     pub currency: String,
     /// The first billing increment in seconds.
     pub initial: u32,
     /// Each further billing increment in seconds.
     pub next: u32,
+    /// The price per minute during the first increment, as a decimal; absent if it is `rate`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub first_rate: Option<String>,
+    /// The deck's rounding rules in words; absent if they are the default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rounding: Option<String>,
 }
 
 /// A trunk or SIP user that was considered.

@@ -1,10 +1,12 @@
 //! Call detail records (CDRs): one row per attempt, and exactly one row per call with `is_final`.
 
+mod destination;
 mod extension;
 mod stored_charge;
 
+pub use destination::{CallDirection, Destination};
 pub use extension::Extension;
-pub use stored_charge::StoredCharge;
+pub use stored_charge::{DealTerms, StoredCharge};
 
 use crate::id::CallId;
 use clock::Wall;

@@ -3,13 +3,14 @@
 use api::Problem;
 use api::show_time;
 use clock::Wall;
-use credit::{Calendar, Money};
+use credit::{Calendar, Day, Money};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
-use ledger::{Ledger, Payment, shown as amount};
+use ledger::{Ledger, Payment, shown as amount, vendor};
 use model::document::nearest;
 use model::{Account, Billing, Currency, Tables};
 use rating::exchange;
+use std::collections::BTreeSet;
 
 const HOUR_MS: u64 = 3_600_000;
 
@@ -22,13 +23,21 @@ pub fn all(tables: &Tables, ledger: &Ledger, now: Wall, selects: impl Fn(&str) -
         .filter(|account| selects(&account.name))
         .map(|account| standing(account, ledger, now))
         .collect();
-    let removed = books.all().filter(|(name, _)| selects(name) && !tables.accounts().contains_key(*name));
-    all.extend(removed.filter(|(_, book)| book.balance() != Money::ZERO).map(|(name, book)| api::Account {
-        name: name.to_string(),
+    let funded = books.all().filter(|(_, book)| book.balance() != Money::ZERO);
+    let names = funded.map(|(name, _)| vendor::account_of(name).unwrap_or(name));
+    let removed: BTreeSet<&str> =
+        names.filter(|name| selects(name) && tables.accounts().get(*name).is_none()).collect();
+    all.extend(removed.into_iter().map(|name| api::Account {
+        name: name.to_owned(),
         billing: "removed".to_owned(),
-        balance: amount(book.balance(), None),
+        balance: amount(books.book(name).map_or(Money::ZERO, credit::Book::balance), None),
         reserved: amount(books.lent(name), None),
         spent_today: amount(Money::ZERO, None),
+        vendor: ledger.vendor_book(name).map(|book| api::VendorBalance {
+            balance: amount(book.balance(), None),
+            cost_today: amount(Money::ZERO, None),
+            ..api::VendorBalance::default()
+        }),
         ..api::Account::default()
     }));
     all.sort_by(|a, b| a.name.cmp(&b.name));
@@ -59,7 +68,19 @@ fn standing(account: &Account, ledger: &Ledger, now: Wall) -> api::Account {
         daily_spend_limit: written(account.daily_spend_limit),
         monthly_fees: ledger.subscription(&account.name).map(|fees| amount(fees.per_month(), currency)),
         bundle_usage: crate::entries::bundle_usage(account, ledger, today),
+        vendor: vendor_balance(account, ledger, today),
     }
+}
+
+fn vendor_balance(account: &Account, ledger: &Ledger, today: Day) -> Option<api::VendorBalance> {
+    let (book, credit) = (ledger.vendor_book(&account.name), ledger.vendor_credit(account));
+    let shown = |money: Money| amount(money, Some(account.currency));
+    (book.is_some() || credit.is_some()).then(|| api::VendorBalance {
+        balance: shown(book.map_or(Money::ZERO, credit::Book::balance)),
+        cost_today: shown(book.map_or(Money::ZERO, |book| book.charged_on(today))),
+        credit_limit: account.vendor_credit_limit.map(|limit| shown(Money::of_charge(limit))),
+        exhausted: credit.is_some_and(|credit| credit <= Money::ZERO),
+    })
 }
 
 /// The amount that an account may still spend under its credit and daily limits, counting posted charges only. `None`
@@ -96,7 +117,7 @@ fn since_midnight(zone: Option<&str>, now: Wall) -> u64 {
 /// A posted payment, with its amount in the notation of `currency`.
 pub fn payment(payment: &Payment, currency: Option<Currency>) -> api::Payment {
     api::Payment {
-        account: payment.account.to_string(),
+        account: vendor::account_of(&payment.account).unwrap_or(&payment.account).to_owned(),
         reference: payment.reference.clone(),
         amount: amount(payment.amount, currency),
         at: show_time(Wall(payment.at)),
@@ -129,6 +150,7 @@ impl Advice {
     pub fn on(before: &Tables, after: &Tables, ledger: &Ledger, now: Wall) -> Self {
         let mut advice = Self::default();
         for (name, was) in before.accounts().iter() {
+            advice.losses.extend(ledger.vendor_balance_loss(was, after.accounts().get(name).map(|row| &**row)));
             let Some(book) = ledger.books().book(name) else { continue };
             let balance = amount(book.balance(), Some(was.currency));
             match after.accounts().get(name) {

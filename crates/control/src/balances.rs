@@ -31,7 +31,13 @@ pub(crate) const MEASURED: usize = 10_000;
 /// Posts opening balances and fees, and sends low-balance alerts, until the node stops. Posting never waits for an
 /// alert's webhook, because calls wait for the opening balance.
 pub async fn watch(tables: Handle, control: Arc<Control>) {
-    tokio::join!(open(&tables), crate::fees::post(&tables), warn(&tables, &control));
+    let quality = crate::ControlPlane::quality(&*control);
+    tokio::join!(
+        open(&tables),
+        crate::fees::post(&tables),
+        warn(&tables, &control),
+        crate::vendors::watch(&tables, &quality.exhausted)
+    );
 }
 
 async fn open(tables: &Handle) {

@@ -172,6 +172,11 @@ fn charge(Charge { role, account, number, deck, tariff }: Charge) -> api::Charge
         currency: tariff.currency.to_string(),
         initial: tariff.initial,
         next: tariff.next,
+        first_rate: tariff.first_rate.map(|rate| rate.normalize().to_string()),
+        rounding: Some(tariff.rounding).filter(|rounding| !rounding.is_default()).map(|rounding| {
+            let model::Rounding { seconds, amount, decimals } = rounding;
+            format!("seconds rounded {seconds}, amount rounded {amount} to {decimals} decimals")
+        }),
     }
 }
 

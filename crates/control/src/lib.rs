@@ -14,6 +14,7 @@ mod memory;
 mod plane;
 pub mod sample;
 mod simulate;
+mod vendors;
 pub mod workbook;
 
 pub use imports::{Import, ImportOf, Imports, Progress, Running, Upload};

@@ -14,6 +14,7 @@ mod entry;
 mod fees;
 mod payment;
 mod plan;
+pub mod vendor;
 mod worth;
 
 pub use bundles::{BundleStatus, RatedCall, Usage, UsageSums};

@@ -76,6 +76,30 @@ const ADDITIONS: &[Addition] = &[
         since: 5,
         is_used: |row| matches!(row, Row::Account(account) if account.timezone.is_some()),
     },
+    Addition {
+        column: "inbound_deck",
+        since: 10,
+        is_used: |row| matches!(row, Row::Account(account) if account.inbound_deck.is_some()),
+    },
+    Addition {
+        column: "vendor_credit_limit",
+        since: 10,
+        is_used: |row| matches!(row, Row::Account(account) if account.vendor_credit_limit.is_some()),
+    },
+    Addition {
+        column: "sell_deck",
+        since: 10,
+        is_used: |row| matches!(row, Row::Trunk(trunk) if trunk.sell_deck().is_some()),
+    },
+    Addition { column: "buy_deck", since: 10, is_used: buys_inbound_calls },
+    Addition { column: "round_seconds", since: 10, is_used: |row| rounds(row, |rounding| rounding.seconds as u8) },
+    Addition { column: "round_amount", since: 10, is_used: |row| rounds(row, |rounding| rounding.amount as u8) },
+    Addition { column: "decimals", since: 10, is_used: |row| rounds(row, |rounding| rounding.decimals) },
+    Addition {
+        column: "short_call_seconds",
+        since: 10,
+        is_used: |row| matches!(row, Row::Plan(plan) if plan.short_call_seconds.is_some()),
+    },
     Addition { column: "external_id", since: 9, is_used: |row| row.external_id().is_some() },
     Addition {
         column: "domain",
@@ -135,6 +159,16 @@ fn has_numbering(row: &Row) -> bool {
 
 fn says(row: &Row, reason: fn(&ByReason) -> &Option<Destination>) -> bool {
     matches!(row, Row::Number(number) if number.by_reason.as_deref().is_some_and(|by| reason(by).is_some()))
+}
+
+/// Whether a trunk sets `buy_deck` for ingress. The egress column of that name is older.
+fn buys_inbound_calls(row: &Row) -> bool {
+    matches!(row, Row::Trunk(trunk) if trunk.ingress.as_ref().is_some_and(|ingress| ingress.buy_deck.is_some()))
+}
+
+/// Whether a deck changes one of the default rounding rules.
+fn rounds(row: &Row, rule: fn(crate::Rounding) -> u8) -> bool {
+    matches!(row, Row::Deck(deck) if rule(deck.rounding) != rule(crate::Rounding::DEFAULT))
 }
 
 /// Whether an emergency number sets `country`.

@@ -182,6 +182,8 @@ fn account(to: &mut Section, row: &Account) {
     to.optional("credit_limit", row.credit_limit);
     to.optional("daily_spend_limit", row.daily_spend_limit);
     to.optional("sell_deck", row.sell_deck.as_ref());
+    to.optional("inbound_deck", row.inbound_deck.as_ref());
+    to.optional("vendor_credit_limit", row.vendor_credit_limit);
     to.optional("plan", row.plan.as_ref());
     to.unless("channels", row.channels, 0);
     to.unless("cps", row.cps, 0);
@@ -243,6 +245,10 @@ fn deck(to: &mut Section, row: &Deck) {
     to.optional("external_id", row.external_id.as_ref());
     to.text("currency", row.currency);
     to.optional("base", row.base.as_ref());
+    let (rounding, default) = (row.rounding, crate::Rounding::DEFAULT);
+    to.optional("round_seconds", Some(rounding.seconds).filter(|round| *round != default.seconds));
+    to.optional("round_amount", Some(rounding.amount).filter(|round| *round != default.amount));
+    to.unless("decimals", rounding.decimals, default.decimals);
 }
 
 fn rate(to: &mut Section, row: &Rate) {
@@ -276,6 +282,7 @@ fn plan(to: &mut Section, row: &PlanHead) {
     to.text("order", row.order);
     to.optional("margin", row.margin);
     to.optional("margin", row.margin_percent.map(|percent| format!("{percent}%")));
+    to.unless("short_call_seconds", row.short_call_seconds.unwrap_or(0), 0);
 }
 
 fn route(to: &mut Section, row: &Route) {
@@ -380,6 +387,8 @@ fn ingress(row: &Ingress) -> Section {
     to.unless("registers", row.registers, false);
     to.filled("tech_prefix", &row.tech_prefix);
     to.optional("plan", row.plan.as_ref());
+    to.optional("sell_deck", row.sell_deck.as_ref());
+    to.optional("buy_deck", row.buy_deck.as_ref());
     to.text("caller_policy", row.caller_policy);
     to.optional("default_caller", row.default_caller);
     to.list("allow", &row.allow);

@@ -46,7 +46,7 @@ pub use rows::{
     Numbering, Order, PlanHead, Ported, Price, Rate, Redirect, Referral, Registration, RequestUri, Route, RouteTrunk,
     Screen, Short, Srtp, Transport, Trunk, User, Webhook, WebhookSecret, WithoutLeader, WithoutLedger,
 };
-pub use rows::{Band, Zone};
+pub use rows::{Band, Round, Rounding, Zone};
 pub use rows::{Bundle, Coverage, Fee, FeeUnit};
 pub use tables::Tables;
 

@@ -10,6 +10,7 @@ mod fee;
 mod number;
 mod numbering;
 mod plan;
+mod rounding;
 mod screen;
 mod trunk;
 mod user;
@@ -24,6 +25,7 @@ pub use fee::{Bundle, Coverage, Fee, FeeUnit};
 pub use number::{ByReason, Destination, MAX_CHAIN, Number, Ported};
 pub use numbering::{BadExtension, Dials, Extension, Format, Identity, Numbering, RequestUri, Short};
 pub use plan::{Order, PlanHead, Route, RouteTrunk};
+pub use rounding::{Round, Rounding};
 pub use screen::{Emergency, Screen};
 pub(crate) use trunk::split_host_port;
 pub use trunk::{

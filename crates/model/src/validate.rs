@@ -219,6 +219,7 @@ impl Rules<'_> {
         let key = RowKey::Account(row.name.clone());
         self.account_domain(&key, row);
         self.refer(&key, "sell_deck", Kind::Deck, row.sell_deck.as_ref());
+        self.refer(&key, "inbound_deck", Kind::Deck, row.inbound_deck.as_ref());
         self.refer(&key, "plan", Kind::Plan, row.plan.as_ref());
     }
 

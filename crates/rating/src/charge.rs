@@ -13,10 +13,14 @@ pub enum Role {
     Forwarder,
     /// The party is the carrier that terminates the call, and is paid for that.
     Vendor,
+    /// The party owns the DID that was called, and pays for inbound or toll-free minutes.
+    Called,
+    /// The party is the carrier that delivered the call to our DID, and is paid for that.
+    IngressVendor,
 }
 
 impl Role {
-    const ALL: [Self; 3] = [Self::Caller, Self::Forwarder, Self::Vendor];
+    const ALL: [Self; 5] = [Self::Caller, Self::Forwarder, Self::Vendor, Self::Called, Self::IngressVendor];
 
     /// The name in CDRs, checkpoints and the API. Released names never change.
     #[must_use]
@@ -25,6 +29,8 @@ impl Role {
             Self::Caller => "caller",
             Self::Forwarder => "forwarder",
             Self::Vendor => "vendor",
+            Self::Called => "called",
+            Self::IngressVendor => "ingress_vendor",
         }
     }
 
@@ -34,13 +40,19 @@ impl Role {
         Self::ALL.into_iter().find(|role| role.name() == name)
     }
 
-    /// Whether the charge is taken from the account's balance.
+    /// Whether the charge is taken from the account's balance. Otherwise we owe it to the account.
     #[must_use]
     pub const fn pays(self) -> bool {
         match self {
-            Self::Caller | Self::Forwarder => true,
-            Self::Vendor => false,
+            Self::Caller | Self::Forwarder | Self::Called => true,
+            Self::Vendor | Self::IngressVendor => false,
         }
+    }
+
+    /// Whether the charge is for the way from the caller to our DID, and so does not depend on who answers.
+    #[must_use]
+    pub const fn is_inbound(self) -> bool {
+        matches!(self, Self::Called | Self::IngressVendor)
     }
 }
 

@@ -1,7 +1,7 @@
 //! The rating of a call leg: sell price, buy price, profit and the charges of other accounts.
 
 use crate::tariff::rounded;
-use crate::{Billed, Charge, Tariff};
+use crate::{Billed, Charge, Role, Tariff};
 use model::{Breakout, Currency, Name, Prefix};
 use rust_decimal::Decimal;
 use serde::{Deserialize, Serialize};
@@ -78,6 +78,22 @@ impl Deal {
         self.debits().filter(move |(payer, _)| ***payer == *account).map(|(_, tariff)| tariff)
     }
 
+    /// The account and tariff of each charge that we owe to a vendor. `egress_account` owns the egress trunk. Vendors
+    /// without an account are left out.
+    pub fn credits<'a>(&'a self, egress_account: &'a Name) -> impl Iterator<Item = (&'a Name, &'a Tariff)> {
+        let others = self.other_charges.iter().filter(|charge| !charge.role.pays());
+        let bought = self.bought.iter().map(move |bought| (egress_account, bought));
+        let all = bought.chain(others.map(|charge| (&charge.account, &charge.tariff)));
+        all.filter(|(account, _)| !account.is_empty())
+    }
+
+    /// The role of `payer` in a leg that `ingress_account` placed.
+    #[must_use]
+    pub fn payer_role(&self, ingress_account: &str) -> Role {
+        let has_other_caller = self.other_charges.iter().any(|charge| charge.role == Role::Caller);
+        if has_other_caller || *self.payer != *ingress_account { Role::Forwarder } else { Role::Caller }
+    }
+
     /// The profit from a sell and a buy charge.
     #[must_use]
     pub fn profit(&self, sold: &Billed, bought: &Billed) -> Option<Decimal> {
@@ -127,6 +143,8 @@ mod tests {
             connect_fee: Decimal::ZERO,
             initial: steps.0,
             next: steps.1,
+            first_rate: None,
+            rounding: model::Rounding::DEFAULT,
         }
     }
 

@@ -3,9 +3,9 @@
 //! A call leg has one [`Charge`] per party that pays or is paid, each with its own billed seconds and currency. A
 //! [`Deal`] fixes all their tariffs when the call starts, so later configuration changes do not affect its price.
 //!
-//! **Rounding.** Duration is rounded up to whole seconds, then to the billing increments: `initial`, then multiples of
-//! `next`. The amount is computed exactly and rounded once, at the end, to [`PLACES`] decimal places, half away from
-//! zero. The only other values rounded are derived exchange rates ([`exchange`]).
+//! **Rounding.** Duration is rounded to whole seconds, then up to the billing increments: `initial`, then multiples of
+//! `next`. The amount is computed exactly and rounded once, at the end. The deck's [`model::Rounding`] sets both
+//! directions and the precision. The only other values rounded are derived exchange rates ([`exchange`]).
 //!
 //! Pure: no clock or file access. Tables and times are passed in as values.
 

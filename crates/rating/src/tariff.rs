@@ -2,7 +2,7 @@
 
 use clock::Wall;
 use model::tables::DeckRows;
-use model::{Breakout, Currency, Prefix, Price};
+use model::{Breakout, Currency, Prefix, Price, Round, Rounding};
 use rust_decimal::{Decimal, RoundingStrategy};
 use serde::{Deserialize, Serialize};
 
@@ -22,7 +22,7 @@ pub struct Tariff {
     pub prefix: Prefix,
     /// The destination's name in the rate deck.
     pub destination: Breakout,
-    /// The currency of both amounts.
+    /// The currency of all prices.
     pub currency: Currency,
     /// Price per minute.
     #[serde(with = "crate::packed")]
@@ -34,6 +34,13 @@ pub struct Tariff {
     pub initial: u32,
     /// Subsequent billing increment in seconds.
     pub next: u32,
+    /// Price per minute during the initial increment, if it differs from `rate`. This struct's positional encoding
+    /// cannot change, so this field and the following ones are serialised separately, in extension blocks.
+    #[serde(skip)]
+    pub first_rate: Option<Decimal>,
+    /// The deck's rounding rules.
+    #[serde(skip)]
+    pub rounding: Rounding,
 }
 
 /// What a tariff bills for one call.
@@ -78,6 +85,8 @@ impl Quote {
                 connect_fee: price.connect_fee,
                 initial: price.initial,
                 next: price.next,
+                first_rate: price.first_rate,
+                rounding: deck.head.rounding,
             }),
         }
     }
@@ -103,14 +112,27 @@ impl Tariff {
         }
     }
 
-    /// Rounds a duration up to the billing increments, in seconds.
+    /// Rounds a duration to whole seconds, then up to the billing increments.
     #[must_use]
     pub fn billed(&self, duration_ms: u64) -> u64 {
         let (initial, next) = (u64::from(self.initial), u64::from(self.next.max(1)));
-        match duration_ms.div_ceil(1000) {
+        match divided(duration_ms, 1000, self.rounding.seconds) {
             0 => 0,
             talked => initial + talked.saturating_sub(initial).div_ceil(next) * next,
         }
+    }
+
+    /// The tariff for the rest of a call whose beginning was billed in another CDR: without the connection fee and the
+    /// first increment.
+    #[must_use]
+    pub const fn continued(self) -> Self {
+        Self { connect_fee: Decimal::ZERO, first_rate: None, initial: self.next, ..self }
+    }
+
+    /// The parts of an amount, each a price per minute and a number of seconds.
+    fn parts(&self, seconds: u64) -> [(Decimal, u64); 3] {
+        let first = if self.first_rate.is_some() { seconds.min(self.initial.into()) } else { 0 };
+        [(self.connect_fee, 60), (self.first_rate.unwrap_or_default(), first), (self.rate, seconds - first)]
     }
 
     /// The charge for this many billed seconds. Saturates at the maximum decimal on overflow.
@@ -118,25 +140,38 @@ impl Tariff {
         if let Some(amount) = self.amount_in_integers(seconds) {
             return amount;
         }
-        let minute = Decimal::from(60u32);
+        let add = |sum: Decimal, (price, seconds): (Decimal, u64)| sum.checked_add(price.checked_mul(seconds.into())?);
+        let Some(sixtieths) = self.parts(seconds).into_iter().try_fold(Decimal::ZERO, add) else { return Decimal::MAX };
+        let strategy = match self.rounding.amount {
+            Round::Nearest => RoundingStrategy::MidpointAwayFromZero,
+            Round::Up => RoundingStrategy::AwayFromZero,
+            Round::Down => RoundingStrategy::ToZero,
+        };
         // Divide and round only once.
-        let sixtieths = self.rate.checked_mul(Decimal::from(seconds)).and_then(|rate| {
-            let fee = self.connect_fee.checked_mul(minute)?;
-            rate.checked_add(fee)
-        });
-        sixtieths.map_or(Decimal::MAX, |sixtieths| rounded(sixtieths / minute))
+        rounded((sixtieths / Decimal::from(60u32)).round_dp_with_strategy(self.rounding.decimals.into(), strategy))
     }
 
     /// Computes the charge in integers, which is ten times cheaper than with decimals. It applies to nearly all prices:
     /// those with no more decimal places than a charged amount.
     fn amount_in_integers(&self, seconds: u64) -> Option<Decimal> {
-        let units = |money: Decimal| {
-            let missing = PLACES.checked_sub(money.scale())?;
-            u64::try_from(money.mantissa()).ok()?.checked_mul(10u64.pow(missing))
+        let add = |sum: u64, (price, seconds): (Decimal, u64)| {
+            let missing = PLACES.checked_sub(price.scale())?;
+            let units = u64::try_from(price.mantissa()).ok()?.checked_mul(10u64.pow(missing))?;
+            sum.checked_add(units.checked_mul(seconds)?)
         };
-        let fee = units(self.connect_fee)?.checked_mul(60)?;
-        let sixtieths = units(self.rate)?.checked_mul(seconds)?.checked_add(fee)?;
-        Some(Decimal::new(i64::try_from(sixtieths.checked_add(30)? / 60).ok()?, PLACES))
+        let sixtieths = self.parts(seconds).into_iter().try_fold(0, add)?;
+        let step = 10u64.pow(PLACES.saturating_sub(self.rounding.decimals.into()));
+        let units = divided(sixtieths, 60 * step, self.rounding.amount) * step;
+        Some(Decimal::new(i64::try_from(units).ok()?, PLACES))
+    }
+}
+
+/// Divides by an even number, and rounds the quotient.
+const fn divided(value: u64, by: u64, round: Round) -> u64 {
+    match round {
+        Round::Nearest => value.saturating_add(by / 2) / by,
+        Round::Up => value.div_ceil(by),
+        Round::Down => value / by,
     }
 }
 

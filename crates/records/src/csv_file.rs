@@ -3,7 +3,7 @@
 use super::csv_cell::csv_cell;
 use super::finished::{Finished, Origin};
 use super::other_charges;
-use call::record::EndedBy;
+use call::record::{EndedBy, Row};
 use clock::Wall;
 use csv::ByteRecord;
 use jiff::Timestamp;
@@ -15,7 +15,7 @@ use std::io::{self, BufWriter, Write};
 use std::path::Path;
 
 /// The columns of a CDR file, in their fixed order.
-pub const COLUMNS: [&str; 51] = [
+pub const COLUMNS: [&str; 60] = [
     "id",
     "call_id",
     "attempt",
@@ -67,6 +67,15 @@ pub const COLUMNS: [&str; 51] = [
     "payer",
     "other_charges",
     "sell_destination",
+    "buy_destination",
+    "called_e164",
+    "direction",
+    "origin_class",
+    "payer_role",
+    "sell_increments",
+    "buy_increments",
+    "sell_connect_fee",
+    "buy_connect_fee",
 ];
 
 /// The extension of a file while it is being written.
@@ -223,9 +232,32 @@ impl Line {
         self.text("");
         self.text(row.deal.as_deref().map_or("", |deal| &deal.payer));
         self.text(&other_charges::written(row));
-        let sold = row.deal.as_deref().and_then(|deal| deal.sold.as_ref());
-        self.text(sold.map_or("", |tariff| tariff.destination.as_str()));
+        self.rating_details(row);
         &self.columns
+    }
+
+    /// Appends the columns from `sell_destination` to `buy_connect_fee`.
+    fn rating_details(&mut self, row: &Row) {
+        let deal = row.deal.as_deref();
+        let sides = [deal.and_then(|deal| deal.sold.as_ref()), deal.and_then(|deal| deal.bought.as_ref())];
+        for tariff in sides {
+            self.text(tariff.map_or("", |tariff| tariff.destination.as_str()));
+        }
+        let destination = row.extension.destination.unwrap_or_default();
+        self.some(destination.number());
+        self.text(destination.direction().name());
+        self.text("");
+        let paid = deal.filter(|deal| !deal.payer.is_empty());
+        self.text(paid.map_or("", |deal| deal.payer_role(&row.ingress_account).name()));
+        for tariff in sides {
+            match tariff {
+                Some(tariff) => self.figure(format_args!("{}/{}", tariff.initial, tariff.next)),
+                None => self.text(""),
+            }
+        }
+        for tariff in sides {
+            self.some(tariff.map(|tariff| tariff.connect_fee));
+        }
     }
 
     /// Appends an optional value.

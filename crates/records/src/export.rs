@@ -15,7 +15,7 @@ const NEUTRAL: [&str; 10] =
     ["id", "call_id", "started", "ringing", "answered", "ended", "duration_ms", "sip_code", "q850", "ended_by"];
 /// The CDR columns that a customer's export has in addition to `NEUTRAL`. This is an allowlist, so that a new column
 /// stays hidden from customers until it is added here.
-const CUSTOMER: [&str; 13] = [
+const CUSTOMER: [&str; 16] = [
     "billed_seconds",
     "ingress_trunk",
     "ingress_account",
@@ -29,9 +29,12 @@ const CUSTOMER: [&str; 13] = [
     "destination",
     "sell_prefix",
     "payer",
+    "payer_role",
+    "sell_increments",
+    "sell_connect_fee",
 ];
 /// The CDR columns that a carrier's export has in addition to `NEUTRAL`.
-const CARRIER: [&str; 9] = [
+const CARRIER: [&str; 13] = [
     "egress_trunk",
     "caller_out",
     "called_out",
@@ -41,14 +44,37 @@ const CARRIER: [&str; 9] = [
     "buy_billed_seconds",
     "buy_currency",
     "buy_prefix",
+    "buy_destination",
+    "called_e164",
+    "buy_increments",
+    "buy_connect_fee",
 ];
 /// The ingress columns, which are hidden for a call that the customer forwarded. They describe a carrier or another
 /// customer, and may include a withheld number.
 const INGRESS: [&str; 4] = ["ingress_trunk", "ingress_account", "caller_in", "ingress_call_id"];
-const SOLD: [&str; 7] =
-    ["sell_rate", "sell_amount", "currency", "sell_prefix", "sell_destination", "exchange_rate", "profit"];
-const BOUGHT: [&str; 7] =
-    ["buy_rate", "buy_amount", "buy_billed_seconds", "buy_currency", "buy_prefix", "exchange_rate", "profit"];
+const SOLD: [&str; 9] = [
+    "sell_rate",
+    "sell_amount",
+    "currency",
+    "sell_prefix",
+    "sell_destination",
+    "sell_increments",
+    "sell_connect_fee",
+    "exchange_rate",
+    "profit",
+];
+const BOUGHT: [&str; 10] = [
+    "buy_rate",
+    "buy_amount",
+    "buy_billed_seconds",
+    "buy_currency",
+    "buy_prefix",
+    "buy_destination",
+    "buy_increments",
+    "buy_connect_fee",
+    "exchange_rate",
+    "profit",
+];
 
 /// The columns of an export with this filter, in the order of the files.
 #[must_use]
@@ -84,6 +110,9 @@ fn show_charges_of(account: &str, row: &mut Columns, is_for_customer: bool) {
         ("sell_destination", csv_cell(&first.destination).into_owned()),
         ("sell_rate", of_single(&first.rate)),
         ("sell_prefix", of_single(&first.prefix)),
+        ("payer_role", first.role.clone()),
+        ("sell_increments", of_single(&first.increments)),
+        ("sell_connect_fee", of_single(&first.connect_fee)),
         ("exchange_rate", String::new()),
         ("profit", String::new()),
     ];

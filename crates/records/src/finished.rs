@@ -2,7 +2,7 @@
 //! ledger" flag and the extension block. Older releases stop reading after the last field they know.
 
 use crate::error::{Error, failed};
-use call::record::{Extension, Row, StoredCharge};
+use call::record::{DealTerms, Extension, Row, StoredCharge};
 use call::tail::{Block, Tail};
 use rating::Deal;
 use serde::{Deserialize, Serialize};
@@ -41,11 +41,14 @@ impl Finished {
     pub(super) fn read(bytes: &[u8]) -> Result<Self, call::Error> {
         let (mut row, mut tail) = Tail::after::<Row>(bytes)?;
         let origin = tail.field::<Origin>()?.filter(|origin| !origin.node.is_empty());
-        let deal = tail.field::<Deal>()?;
+        let mut deal = tail.field::<Deal>()?;
         let is_booked = tail.field()?.unwrap_or(false);
         row.extension = tail.block()?;
-        let other_charges = StoredCharge::read(&std::mem::take(&mut row.extension.other_charges))?;
-        row.deal = deal.map(|deal| Deal { other_charges, ..deal }).filter(|deal| *deal != no_deal()).map(Arc::new);
+        let (terms, charges) = (row.extension.terms.take(), std::mem::take(&mut row.extension.other_charges));
+        if let Some(deal) = &mut deal {
+            DealTerms::restore(deal, terms.as_deref(), &charges)?;
+        }
+        row.deal = deal.filter(|deal| *deal != no_deal()).map(Arc::new);
         Ok(Self { row, origin, is_booked })
     }
 
@@ -72,6 +75,9 @@ fn encode(row: &Row, origin: Option<&Origin>, is_booked: bool) -> postcard::Resu
     let mut extension = Cow::Borrowed(&row.extension);
     if let Some(deal) = row.deal.as_deref().filter(|deal| !deal.other_charges.is_empty()) {
         extension.to_mut().other_charges = StoredCharge::of(deal);
+    }
+    if let Some(terms) = row.deal.as_deref().and_then(DealTerms::of) {
+        extension.to_mut().terms = Some(terms);
     }
     let has_extension = *extension != Extension::default();
     let mut bytes = postcard::to_extend(row, Vec::with_capacity(TYPICAL))?;

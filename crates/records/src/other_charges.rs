@@ -10,7 +10,7 @@ pub(crate) const COLUMN: &str = "other_charges";
 /// One element of the JSON array in the CDR column `other_charges`. Amounts are strings, so that no reader rounds them.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct OtherCharge {
-    role: String,
+    pub(crate) role: String,
     account: String,
     pub(crate) number: String,
     deck: String,
@@ -20,6 +20,10 @@ pub(crate) struct OtherCharge {
     pub(crate) billed_seconds: u64,
     pub(crate) amount: String,
     pub(crate) currency: String,
+    #[serde(default)]
+    pub(crate) increments: String,
+    #[serde(default)]
+    pub(crate) connect_fee: String,
 }
 
 /// Formats a CDR row's `other_charges` column; empty if the row has no such charges.
@@ -38,6 +42,8 @@ pub(crate) fn written(row: &Row) -> String {
             billed_seconds: billed.seconds,
             amount: billed.amount.to_string(),
             currency: tariff.currency.to_string(),
+            increments: format!("{}/{}", tariff.initial, tariff.next),
+            connect_fee: tariff.connect_fee.to_string(),
         }
     };
     // Strings and integers always serialise.

@@ -81,7 +81,14 @@ fn file(prices: &[Price]) -> String {
 fn head() -> Tables {
     let mut tables = Tables::default();
     tables.put(Row::Deck(
-        Deck { name: "d".into(), external_id: None, base: None, currency: "EUR".parse().expect("it reads") }.into(),
+        Deck {
+            name: "d".into(),
+            external_id: None,
+            base: None,
+            rounding: Default::default(),
+            currency: "EUR".parse().expect("it reads"),
+        }
+        .into(),
     ));
     tables
 }

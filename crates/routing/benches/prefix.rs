@@ -102,6 +102,7 @@ fn load(stored: &[Vec<u8>]) -> Tables {
             order: Order::Priority,
             margin: None,
             margin_percent: None,
+            short_call_seconds: None,
         }
         .into(),
     ));

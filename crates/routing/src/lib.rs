@@ -4,11 +4,13 @@
 //! read an immutable, shared [`View`], which is built off the call path.
 
 mod called;
+mod exhausted;
 pub mod index;
 pub mod plan;
 pub mod quality;
 pub mod view;
 
+pub use exhausted::ExhaustedVendors;
 pub use plan::{Attempt, BillTo, Candidate, Forwarder, Missed, Origin, Plan, Query, Refusal, Target};
 pub use quality::Quality;
 pub use view::{Sale, Touched, View};

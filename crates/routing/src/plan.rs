@@ -190,7 +190,8 @@ pub struct Attempt {
     pub ring_seconds: Option<u32>,
     /// The DID that forwarded the call here.
     pub forwarded_by: Option<Arc<Number>>,
-    /// The paying account after a forward or a redirect. Absent if the party that placed the call pays for `called`.
+    /// The accounts that are charged. Absent if the party that placed the call is the only one, and pays for `called`
+    /// by its account's sell deck.
     pub bill_to: Option<Arc<BillTo>>,
 }
 
@@ -201,10 +202,12 @@ pub struct BillTo {
     pub account: Name,
     /// The number that determines the sell price.
     pub number: Arc<str>,
-    /// Whether the account placed the call or forwarded it.
+    /// Why the account is charged or paid. The first entry of a chain is a caller or a forwarder.
     pub role: Role,
-    /// The previous payer in the forwarding chain, which pays for sending the call to this account. Accounts without a
-    /// sell deck are left out.
+    /// The rate deck, if it is not the account's sell deck.
+    pub deck: Option<Name>,
+    /// The leg's further charges: the inbound charges of its DIDs, and the previous payers in the forwarding chain.
+    /// Accounts without a rate deck are left out.
     pub previous: Option<Arc<BillTo>>,
 }
 
@@ -219,8 +222,13 @@ impl Attempt {
     /// The account that pays for this leg, with the number that it is billed for. `originator` is the account that
     /// placed the call, or empty.
     pub(crate) fn payer(&self, originator: &str) -> BillTo {
-        let dialled =
-            || BillTo { account: originator.into(), number: self.called.clone(), role: Role::Caller, previous: None };
+        let dialled = || BillTo {
+            account: originator.into(),
+            number: self.called.clone(),
+            role: Role::Caller,
+            deck: None,
+            previous: None,
+        };
         self.bill_to.as_deref().cloned().unwrap_or_else(dialled)
     }
 

@@ -69,9 +69,14 @@ pub struct Count {
     tally: Tally,
 }
 
-/// The trunk quality statistics of all nodes, by node ID.
+/// The run-time state of the carriers, which routing needs in addition to the tables.
 #[derive(Debug, Default)]
-pub struct Quality(RwLock<FxHashMap<u64, Counts>>);
+pub struct Quality {
+    /// The trunk quality statistics of all nodes, by node ID.
+    nodes: RwLock<FxHashMap<u64, Counts>>,
+    /// The vendors that routes skip for lack of credit.
+    pub exhausted: crate::ExhaustedVendors,
+}
 
 /// One node's statistics of finished attempts, by trunk, prefix and time bucket.
 #[derive(Clone, Debug, Default)]
@@ -192,18 +197,18 @@ impl Quality {
     /// A copy shifted `ms` into the future, for simulating future calls with today's statistics.
     #[must_use]
     pub fn later(&self, ms: u64) -> Self {
-        let mut nodes = self.0.read().unwrap_or_else(PoisonError::into_inner).clone();
+        let mut nodes = self.nodes.read().unwrap_or_else(PoisonError::into_inner).clone();
         for counts in nodes.values_mut() {
             counts.swept += ms / BUCKET_MS;
             counts.by.values_mut().flatten().for_each(|(bucket, _)| *bucket += ms / BUCKET_MS);
         }
-        Self(RwLock::new(nodes))
+        Self { nodes: RwLock::new(nodes), exhausted: self.exhausted.clone() }
     }
 
     /// Counts an attempt that this node has finished, by its [`destination`].
     pub fn note(&self, node: u64, trunk: &Name, prefix: Prefix, finished: &Finished, now: Wall) {
         let bucket = bucket_of(now);
-        let mut nodes = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut nodes = self.nodes.write().unwrap_or_else(PoisonError::into_inner);
         let Some(tallies) = nodes.entry(node).or_default().of((trunk.clone(), prefix), bucket) else { return };
         match tallies.last_mut().filter(|(last, _)| *last == bucket) {
             Some((_, tally)) => tally.add(&Tally::of(finished)),
@@ -214,7 +219,7 @@ impl Quality {
     /// A node's trunk quality counts for the last few minutes, to send to the other nodes.
     #[must_use]
     pub fn latest(&self, node: u64, now: Wall) -> Vec<Count> {
-        let nodes = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let nodes = self.nodes.read().unwrap_or_else(PoisonError::into_inner);
         let current = bucket_of(now);
         let counts =
             nodes.get(&node).into_iter().flat_map(|counts| &counts.by).flat_map(|((trunk, prefix), tallies)| {
@@ -231,7 +236,7 @@ impl Quality {
 
     /// Stores another node's trunk quality counts, replacing earlier ones for the same time bucket.
     pub fn hear(&self, node: u64, heard: Vec<Count>) {
-        let mut nodes = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut nodes = self.nodes.write().unwrap_or_else(PoisonError::into_inner);
         let counts = nodes.entry(node).or_default();
         let latest = heard.iter().map(|count| count.bucket).max().unwrap_or_default();
         for Count { trunk, prefix, bucket, tally } in heard {
@@ -247,7 +252,7 @@ impl Quality {
     pub fn standing(&self, trunk: &Name, prefix: Prefix, now: Wall) -> Standing {
         let (key, bucket) = ((trunk.clone(), prefix), bucket_of(now));
         let (mut all, mut recent, mut last) = (Tally::default(), Tally::default(), 0);
-        let nodes = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let nodes = self.nodes.read().unwrap_or_else(PoisonError::into_inner);
         for (of, tally) in nodes.values().filter_map(|counts| counts.by.get(&key)).flatten() {
             if of + BUCKETS > bucket {
                 all.add(tally);

@@ -5,7 +5,7 @@ use crate::cdr::{Booked, Heard, Ledger, Scale};
 use crate::credit::settling;
 use ::call::record::Row;
 use credit::{Calendar, Run};
-use ledger::{Booking, Change, RatedCall};
+use ledger::{Booking, Change, RatedCall, vendor};
 use model::Name;
 use placement::NodeId;
 use std::collections::BTreeMap;
@@ -33,11 +33,15 @@ impl Ledger for Calls {
                 let zone = || view.account(account).and_then(|account| account.timezone.as_deref());
                 calendars.entry(account.clone()).or_insert_with(|| Calendar::of(zone())).day(row.ended)
             };
-            for (payer, amount) in ledger::costs(view.tables(), deal, row.duration_ms, row.started) {
+            let (tables, duration_ms) = (view.tables(), row.duration_ms);
+            for (payer, amount) in ledger::costs(tables, deal, duration_ms, row.started) {
                 post(payer.clone(), day_of(payer), amount);
             }
-            let (destination, started, duration_ms) = (&*row.called_out, row.started, row.duration_ms);
-            usage.add(view.tables(), RatedCall { deal, destination, started, duration_ms }, day_of);
+            for (account, amount) in vendor::costs(tables, deal, &row.egress_account, duration_ms, row.started) {
+                post(vendor::book_name(account), day_of(account), amount);
+            }
+            let (destination, started) = (&*row.called_out, row.started);
+            usage.add(tables, RatedCall { deal, destination, started, duration_ms }, day_of);
         })
     }
 

@@ -58,6 +58,9 @@ impl IdempotencyKey {
 pub(crate) fn balance_losses(before: &Tables, after: &Tables, ledger: &Ledger) -> Vec<String> {
     let mut lines = Vec::new();
     before.accounts().differences(after.accounts(), |name, was, now| {
+        if let Some(was) = was {
+            lines.extend(ledger.vendor_balance_loss(was, now.map(|now| &**now)));
+        }
         let balance = ledger.books().book(name).map(credit::Book::balance).filter(|left| *left != credit::Money::ZERO);
         let Some(balance) = balance else { return };
         let Some(was) = was else {

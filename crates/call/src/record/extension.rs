@@ -1,6 +1,6 @@
 //! The extension block of a stored CDR ([`crate::tail`]).
 
-use super::StoredCharge;
+use super::{DealTerms, Destination, StoredCharge};
 
 /// The CDR fields added after the fixed field order of stored rows was frozen.
 ///
@@ -10,4 +10,10 @@ pub struct Extension {
     /// [`rating::Deal::other_charges`]. Filled only while a row is encoded or decoded.
     #[prost(message, repeated, tag = "40")]
     pub other_charges: Vec<StoredCharge>,
+    /// The called number and the direction.
+    #[prost(message, optional, tag = "70")]
+    pub destination: Option<Destination>,
+    /// The later fields of the sell and buy tariffs. Filled only while a row is encoded or decoded.
+    #[prost(message, optional, boxed, tag = "71")]
+    pub terms: Option<Box<DealTerms>>,
 }

@@ -1,7 +1,8 @@
-//! A charge as stored in the extension blocks of CDRs and checkpoints.
+//! Charges and tariffs as stored in the extension blocks of CDRs and checkpoints.
 
 use crate::error::Error;
-use rating::{Charge, Deal, Role};
+use model::{Round, Rounding};
+use rating::{Charge, Deal, Role, Tariff};
 
 /// The stored form of a [`Charge`].
 #[derive(Clone, PartialEq, prost::Message)]
@@ -17,6 +18,8 @@ pub struct StoredCharge {
     /// The charge's tariff, encoded with postcard like the tariffs of a [`Deal`].
     #[prost(bytes = "vec", tag = "5")]
     tariff: Vec<u8>,
+    #[prost(message, optional, tag = "6")]
+    terms: Option<Terms>,
 }
 
 impl StoredCharge {
@@ -30,6 +33,7 @@ impl StoredCharge {
             deck: charge.deck.to_string(),
             // Writing to memory cannot fail.
             tariff: postcard::to_extend(&charge.tariff, Vec::new()).unwrap_or_default(),
+            terms: Terms::of(&charge.tariff),
         };
         deal.other_charges.iter().map(stored).collect()
     }
@@ -45,9 +49,81 @@ impl StoredCharge {
                 account: stored.account.as_str().into(),
                 number: stored.number.as_str().into(),
                 deck: stored.deck.as_str().into(),
-                tariff: postcard::from_bytes(&stored.tariff)?,
+                tariff: Terms::add(stored.terms.as_ref(), postcard::from_bytes(&stored.tariff)?)?,
             })
         };
         stored.iter().map(charge).collect()
+    }
+}
+
+/// The fields of a [`Tariff`] that its fixed-order (postcard) encoding leaves out.
+#[derive(Clone, PartialEq, prost::Message)]
+struct Terms {
+    #[prost(string, optional, tag = "1")]
+    first_rate: Option<String>,
+    #[prost(string, tag = "2")]
+    round_seconds: String,
+    #[prost(string, tag = "3")]
+    round_amount: String,
+    #[prost(uint32, tag = "4")]
+    decimals: u32,
+}
+
+impl Terms {
+    /// `None` if all these fields have their defaults.
+    fn of(tariff: &Tariff) -> Option<Self> {
+        let Tariff { first_rate, rounding, .. } = tariff;
+        (first_rate.is_some() || !rounding.is_default()).then(|| Self {
+            first_rate: first_rate.map(|rate| rate.to_string()),
+            round_seconds: rounding.seconds.as_str().to_owned(),
+            round_amount: rounding.amount.as_str().to_owned(),
+            decimals: rounding.decimals.into(),
+        })
+    }
+
+    /// Completes a decoded tariff.
+    fn add(terms: Option<&Self>, tariff: Tariff) -> postcard::Result<Tariff> {
+        let Some(terms) = terms else { return Ok(tariff) };
+        let complete = || {
+            let rounding = Rounding {
+                seconds: Round::of_word(&terms.round_seconds)?,
+                amount: Round::of_word(&terms.round_amount)?,
+                decimals: terms.decimals.try_into().ok()?,
+            };
+            let first_rate = terms.first_rate.as_deref().map(str::parse).transpose().ok()?;
+            Some(Tariff { first_rate, rounding, ..tariff })
+        };
+        complete().ok_or(postcard::Error::DeserializeBadEncoding)
+    }
+}
+
+/// The fields of a deal's sell and buy tariffs that their fixed-order (postcard) encoding leaves out.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct DealTerms {
+    #[prost(message, optional, tag = "1")]
+    sold: Option<Terms>,
+    #[prost(message, optional, tag = "2")]
+    bought: Option<Terms>,
+}
+
+impl DealTerms {
+    /// `None` if all these fields have their defaults.
+    #[must_use]
+    pub fn of(deal: &Deal) -> Option<Box<Self>> {
+        let (sold, bought) = (deal.sold.as_ref().and_then(Terms::of), deal.bought.as_ref().and_then(Terms::of));
+        (sold.is_some() || bought.is_some()).then(|| Box::new(Self { sold, bought }))
+    }
+
+    /// Completes a decoded deal with its `terms` and its other `charges`.
+    ///
+    /// # Errors
+    /// [`Error::Malformed`] if either is corrupt.
+    pub fn restore(deal: &mut Deal, terms: Option<&Self>, charges: &[StoredCharge]) -> Result<(), Error> {
+        deal.other_charges = StoredCharge::read(charges)?;
+        if let Some(Self { sold, bought }) = terms {
+            deal.sold = deal.sold.map(|tariff| Terms::add(sold.as_ref(), tariff)).transpose()?;
+            deal.bought = deal.bought.map(|tariff| Terms::add(bought.as_ref(), tariff)).transpose()?;
+        }
+        Ok(())
     }
 }

@@ -6,10 +6,11 @@ use crate::core::attempt::{Try, account_of, trunk_of, user_of};
 use crate::core::caller::Caller;
 use crate::effect::{Direction, Effect, Event as Count, Point};
 use crate::input::MediaStats;
-use crate::record::{EndedBy, Record, Row};
+use crate::record::{CallDirection, Destination, EndedBy, Record, Row};
 use crate::records::meter::Meters;
 use clock::{Instant, Wall};
-use rating::Deal;
+use model::MAX_CHAIN;
+use rating::{Charge, Deal, Role};
 use routing::Sale;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -84,6 +85,9 @@ pub(crate) struct Callee {
     /// The name of the called SIP user, for lists of active calls. Stored in a checkpoint's extension block.
     #[serde(skip)]
     pub(crate) user: Option<Arc<str>>,
+    /// The called number and the direction; `None` without an attempt. Stored in a checkpoint's extension block.
+    #[serde(skip)]
+    pub(crate) destination: Option<Destination>,
 }
 
 impl Callee {
@@ -114,19 +118,40 @@ impl Callee {
             deal: None,
             meters: Meters::default(),
             user: user_of(&attempt.plan.target),
+            destination: Some(Destination::of(&attempt.plan)),
         }
     }
 
-    /// Records the answer. Without earlier ringing, the PDD is the time until the answer.
-    pub(crate) fn answer(&mut self, core: &mut Core, env: &Env<'_>, attempt: &Try) {
+    /// Records the answer. Without earlier ringing, the PDD is the time until the answer. `replaced` is the leg
+    /// that this one replaces in a transfer.
+    pub(crate) fn answer(&mut self, core: &mut Core, env: &Env<'_>, attempt: &Try, replaced: Option<&Self>) {
         self.answered = Some(env.now.wall);
         self.answered_mono = Some(env.now.mono);
         self.deal = self.deal_of(core, env, attempt);
+        if self.payer.is_some() {
+            self.continue_inbound_charges(replaced.and_then(|replaced| replaced.deal.as_deref()));
+        }
         self.begin_to_pay(core, env);
         if self.pdd_ms.is_none() {
             let delay = env.now.mono.since(attempt.since);
             self.pdd_ms = Some(u64::try_from(delay.as_millis()).unwrap_or(u64::MAX));
             core.out.push_back(Effect::Event(Count::Rang { trunk: attempt.metric(), delay }));
+        }
+    }
+
+    /// After a transfer, the caller is still connected through the same carrier and DID, so their charges move to the
+    /// new leg. The transferor's carrier does not deliver a new call.
+    fn continue_inbound_charges(&mut self, replaced: Option<&Deal>) {
+        let inbound = replaced.iter().flat_map(|deal| &deal.other_charges).filter(|charge| charge.role.is_inbound());
+        // Repeated transfers must not lengthen the list without limit.
+        let continued = inbound.take(MAX_CHAIN + 1).map(|old| Charge { tariff: old.tariff.continued(), ..old.clone() });
+        let mut charges: Vec<Charge> = continued.collect();
+        let is_known = |new: &Charge| charges.iter().any(|old| old.role == new.role && old.number == new.number);
+        let own = self.deal.iter().flat_map(|deal| &deal.other_charges);
+        let own: Vec<Charge> = own.filter(|new| new.role != Role::IngressVendor && !is_known(new)).cloned().collect();
+        charges.extend(own);
+        if self.deal.is_some() || !charges.is_empty() {
+            Arc::make_mut(self.deal.get_or_insert_default()).other_charges = charges.into();
         }
     }
 
@@ -161,6 +186,24 @@ impl Callee {
     }
 }
 
+/// The destination in a CDR row. `account` is the one that placed the leg.
+fn destination(env: &Env<'_>, caller: &Caller, callee: &Callee, account: &str) -> Option<Destination> {
+    let Some(mut destination) = callee.destination else {
+        // The call was rejected before any attempt.
+        let mut dialled = Destination::new(&caller.called, CallDirection::Outbound);
+        if env.view.number(dialled.number()?).is_some() {
+            dialled.set_direction(CallDirection::Inbound);
+        }
+        return Some(dialled);
+    };
+    if caller.emergency {
+        destination.set_direction(CallDirection::Outbound);
+    } else if destination.direction() == CallDirection::Inbound && !account.is_empty() && *account == *callee.account {
+        destination.set_direction(CallDirection::Internal);
+    }
+    Some(destination)
+}
+
 /// Builds a CDR row.
 pub(crate) fn row(
     core: &Core,
@@ -177,6 +220,7 @@ pub(crate) fn row(
     let answered = callee.answered.filter(|_| !ending.reason.is_empty());
     let own = || Payer::of(caller);
     let payer = callee.payer.as_deref().cloned().unwrap_or_else(own);
+    let destination = destination(env, caller, callee, &payer.account);
     Row {
         call: core.id,
         attempt: callee.attempt.max(1),
@@ -209,7 +253,7 @@ pub(crate) fn row(
         ingress_call_id: payer.call_id,
         egress_call_id: callee.call_id.clone(),
         deal: callee.deal.clone(),
-        extension: crate::record::Extension::default(),
+        extension: crate::record::Extension { destination, ..Default::default() },
     }
 }
 

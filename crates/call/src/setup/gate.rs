@@ -24,7 +24,7 @@ pub(crate) fn passes_parameters(env: &Env<'_>, caller: &Caller, parameters: &str
     if parameters.is_empty() {
         return true;
     }
-    if env.view.account(&caller.source.account()).is_some_and(|account| account.sell_deck.is_some()) {
+    if env.view.sell_deck_of(numbers::origin(&caller.source)).is_some() {
         return false;
     }
     let Some(parameters) = unescape(parameters) else { return false };
@@ -66,7 +66,8 @@ pub(crate) fn plan_target(env: &Env<'_>, sender: &Source, number: &str) -> Resul
 /// Whether a party's calls count against a spending limit. Such calls must not be placed by a carrier on the party's
 /// behalf.
 pub(crate) fn is_metered(env: &Env<'_>, party: &Source) -> bool {
-    env.view.account(&party.account()).is_some_and(|account| account.sell_deck.is_some() && account.is_limited())
+    env.view.sell_deck_of(numbers::origin(party)).is_some()
+        && env.view.account(&party.account()).is_some_and(|account| account.is_limited())
 }
 
 /// Whether a party is one of our customers, so that any call that it places is routed through this switch.

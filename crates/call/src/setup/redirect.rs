@@ -168,8 +168,7 @@ fn is_customer(env: &Env<'_>, attempt: &Attempt, is_emergency: bool) -> bool {
     // A route may also lead to a customer's PBX. Unlike a carrier that also sends us calls, it has a sell deck and no
     // buy deck.
     let only_buys = || {
-        let account = trunk.account.as_ref().and_then(|account| env.view.account(account));
-        account.is_some_and(|account| account.sell_deck.is_some())
+        env.view.sell_deck_of(Origin::Trunk(trunk)).is_some()
             && trunk.egress.as_ref().is_none_or(|egress| egress.buy_deck.is_none())
     };
     has_plan && !is_emergency && (attempt.plan.is_none() || only_buys())

@@ -8,7 +8,7 @@ use crate::effect::MediaSide;
 use crate::error::Error;
 use crate::identity::source::Source;
 use crate::input::Hop;
-use crate::record::StoredCharge;
+use crate::record::{DealTerms, Destination, StoredCharge};
 use crate::records::answered::Connected;
 use crate::records::charging::Callee;
 use crate::records::meter::Meter;
@@ -141,6 +141,7 @@ fn snapshot(core: &Core, state: &State, moving: Option<&Moving>, now: Now) -> Op
     let (deals, reserved) = (deals(&progress), reserved(&progress));
     let attempt_payers = if let Progress::Setup(setup) = &progress { setup.payers() } else { Vec::new() };
     let leg_charges = leg_charges(&progress);
+    let (destination, other_destination) = destinations(&progress);
     let callee_user = callee_user(&progress);
     Some(Snapshot {
         version: VERSION,
@@ -157,7 +158,7 @@ fn snapshot(core: &Core, state: &State, moving: Option<&Moving>, now: Now) -> Op
         deals,
         security,
         reserved,
-        extension: Extension { attempt_payers, leg_charges, callee_user },
+        extension: Extension { attempt_payers, leg_charges, destination, other_destination, callee_user },
     })
 }
 
@@ -168,6 +169,11 @@ fn deals(progress: &Progress) -> Vec<Option<Arc<Deal>>> {
             std::iter::once(&held.callee).chain(held.other.as_deref()).map(|callee| callee.deal.clone()).collect()
         }
     }
+}
+
+fn destinations(progress: &Progress) -> (Option<Destination>, Option<Destination>) {
+    let Progress::Established(held) = progress else { return (None, None) };
+    (held.callee.destination, held.other.as_ref().and_then(|other| other.destination))
 }
 
 fn callee_user(progress: &Progress) -> Option<String> {
@@ -189,11 +195,15 @@ fn reserved(progress: &Progress) -> Vec<Money> {
 fn leg_charges(progress: &Progress) -> Vec<LegCharges> {
     let Progress::Established(held) = progress else { return Vec::new() };
     let of_leg = |(index, callee): (u32, &Callee)| {
-        let deal = callee.deal.as_deref().filter(|deal| !deal.other_charges.is_empty())?;
+        let deal = callee.deal.as_deref()?;
+        let terms = DealTerms::of(deal);
+        if terms.is_none() && deal.other_charges.is_empty() {
+            return None;
+        }
         let credit =
             |meter: &Meter| ReservedCredit { account: meter.account().to_string(), amount: meter.reserved().0 };
         let reserved = callee.meters.iter().map(credit).collect();
-        Some(LegCharges { index, charges: StoredCharge::of(deal), reserved })
+        Some(LegCharges { index, charges: StoredCharge::of(deal), reserved, terms })
     };
     (0..).zip(std::iter::once(&held.callee).chain(held.other.as_deref())).filter_map(of_leg).collect()
 }

@@ -1,6 +1,6 @@
 //! The extension block of a call checkpoint ([`crate::tail`]).
 
-use crate::record::StoredCharge;
+use crate::record::{DealTerms, Destination, StoredCharge};
 
 /// The checkpoint fields added after the fixed field order of checkpoints was frozen.
 ///
@@ -15,12 +15,18 @@ pub(crate) struct Extension {
     /// field for. CDRs without any are left out.
     #[prost(message, repeated, tag = "40")]
     pub(crate) leg_charges: Vec<LegCharges>,
+    /// The destination in the most recently opened CDR of an answered call.
+    #[prost(message, optional, tag = "70")]
+    pub(crate) destination: Option<Destination>,
+    /// The destination in the other open CDR of a transferred call.
+    #[prost(message, optional, tag = "71")]
+    pub(crate) other_destination: Option<Destination>,
     /// The SIP user that answered the call.
     #[prost(string, optional, tag = "50")]
     pub(crate) callee_user: Option<String>,
 }
 
-/// The [`rating::Deal::other_charges`] of one open CDR.
+/// The parts of one open CDR's [`rating::Deal`] that its fixed-order encoding leaves out.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct LegCharges {
     /// The index of this CDR among the call's open CDRs.
@@ -31,6 +37,8 @@ pub(crate) struct LegCharges {
     /// The credit reserved from each account.
     #[prost(message, repeated, tag = "3")]
     pub(crate) reserved: Vec<ReservedCredit>,
+    #[prost(message, optional, boxed, tag = "4")]
+    pub(crate) terms: Option<Box<DealTerms>>,
 }
 
 /// The credit that a leg has reserved from one account.
@@ -56,4 +64,9 @@ pub(crate) struct AttemptPayer {
     /// `true` if the paying account placed the call, and `false` if it forwarded it.
     #[prost(bool, tag = "4")]
     pub(crate) is_caller: bool,
+    /// The name of the account's [`rating::Role`]. Older releases write only `is_caller`.
+    #[prost(string, tag = "5")]
+    pub(crate) role: String,
+    #[prost(string, optional, tag = "6")]
+    pub(crate) deck: Option<String>,
 }

@@ -11,7 +11,7 @@ use crate::error::Error;
 use crate::id::CallId;
 use crate::input::Hop;
 use crate::media::{Media, Security};
-use crate::record::StoredCharge;
+use crate::record::DealTerms;
 use crate::records::charging::Callee;
 use crate::tail::{Tail, write_block};
 use crate::takeover::extension::{AttemptPayer, Extension};
@@ -83,7 +83,7 @@ impl Snapshot {
         };
         for leg in &snapshot.extension.leg_charges {
             if let Some(Some(deal)) = snapshot.deals.get_mut(leg.index as usize) {
-                Arc::make_mut(deal).other_charges = StoredCharge::read(&leg.charges)?;
+                DealTerms::restore(Arc::make_mut(deal), leg.terms.as_deref(), &leg.charges)?;
             }
         }
         Ok(snapshot)
@@ -230,6 +230,8 @@ impl Setup {
                 account: payer.account.to_string(),
                 number: payer.number.to_string(),
                 is_caller: payer.role == Role::Caller,
+                role: payer.role.name().to_owned(),
+                deck: payer.deck.as_deref().map(str::to_owned),
             }));
         }
         payers
@@ -242,8 +244,9 @@ impl Setup {
             let earliest_first = payers.iter().rev().filter(|payer| payer.index == index);
             attempt.bill_to = earliest_first.fold(None, |previous, payer| {
                 let (account, number) = (payer.account.as_str().into(), payer.number.as_str().into());
-                let role = if payer.is_caller { Role::Caller } else { Role::Forwarder };
-                Some(Arc::new(BillTo { account, number, role, previous }))
+                let of_older_release = if payer.is_caller { Role::Caller } else { Role::Forwarder };
+                let role = Role::named(&payer.role).unwrap_or(of_older_release);
+                Some(Arc::new(BillTo { account, number, role, deck: payer.deck.as_deref().map(Arc::from), previous }))
             });
         }
     }

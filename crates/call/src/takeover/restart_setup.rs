@@ -155,7 +155,13 @@ fn restore_attempt(env: &Env<'_>, part: &AttemptPart) -> Attempt {
     // An older release does not store the payer. Its rule was that the account of a forwarding DID pays.
     let by_forwarder = || {
         let account = forwarded_by.as_ref().filter(|_| part.plan.is_some())?.account.clone()?;
-        Some(Arc::new(BillTo { account, number: part.called.clone(), role: Role::Forwarder, previous: None }))
+        Some(Arc::new(BillTo {
+            account,
+            number: part.called.clone(),
+            role: Role::Forwarder,
+            deck: None,
+            previous: None,
+        }))
     };
     Attempt {
         target: restore_target(&part.target, env),

@@ -197,7 +197,7 @@ impl Transfer {
         attempt: &Try,
     ) -> Box<Connected> {
         let mut callee = Callee::paid_by(attempt, Some(Payer::of(&self.payer)));
-        callee.answer(core, env, attempt);
+        callee.answer(core, env, attempt, call.callee_of(self.by));
         let then = call.end_of(self.by, env);
         core.count_end(&then, old, self.by, &call);
         let (until, answered) = (call.until, call.answered);

@@ -20,6 +20,7 @@ mod forks;
 mod gate;
 mod glare;
 mod identity;
+mod inbound;
 mod memory;
 mod offers;
 mod own;

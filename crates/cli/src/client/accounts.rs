@@ -21,6 +21,9 @@ pub(crate) enum What {
         /// Continue the listing that printed this cursor.
         #[arg(long, value_name = "CURSOR")]
         after: Option<String>,
+        /// List our payments to the account as a vendor.
+        #[arg(long)]
+        vendor: bool,
         #[command(flatten)]
         most: Most,
     },
@@ -55,6 +58,9 @@ pub(crate) struct Pay {
     /// Reason for a correction. Required for a negative amount.
     #[arg(long, value_name = "WHY", default_value = "", hide_default_value = true)]
     correction: String,
+    /// Post our payment to the account as a vendor, instead of a payment from it.
+    #[arg(long)]
+    vendor: bool,
 }
 
 const ACCOUNTS: [text_table::Column; 9] = [
@@ -67,6 +73,15 @@ const ACCOUNTS: [text_table::Column; 9] = [
     ("LASTS", "lasts"),
     ("CREDIT LIMIT", "credit_limit"),
     ("DAILY LIMIT", "daily_spend_limit"),
+];
+
+const VENDORS: [text_table::Column; 6] = [
+    ("VENDOR", "name"),
+    ("CURRENCY", "currency"),
+    ("BALANCE", "balance"),
+    ("COST TODAY", "cost_today"),
+    ("CREDIT LIMIT", "credit_limit"),
+    ("ROUTING", "routing"),
 ];
 
 const PAYMENTS: [text_table::Column; 5] =
@@ -103,6 +118,11 @@ pub(crate) fn list(client: &Client) -> anyhow::Result<ExitCode> {
     if !plans.is_empty() {
         say("");
         text_table::print(&PLANS, &plans, "");
+    }
+    let vendors: Vec<Value> = shown.iter().filter_map(vendor_row).collect();
+    if !vendors.is_empty() {
+        say("");
+        text_table::print(&VENDORS, &vendors, "");
     }
     waits.iter().for_each(|why| say(why));
     Ok(ExitCode::SUCCESS)
@@ -141,6 +161,20 @@ fn with_detail(row: &mut Value) {
     row["detail"] = detail.into();
 }
 
+/// An account's row in the table of vendors, if it has a vendor balance.
+fn vendor_row(account: &Value) -> Option<Value> {
+    let mut row = account.get("vendor").filter(|vendor| vendor.is_object())?.clone();
+    row["name"] = account["name"].clone();
+    row["currency"] = account["currency"].clone();
+    row["routing"] = if row["exhausted"] == true { "skipped: no credit" } else { "in use" }.into();
+    Some(row)
+}
+
+/// The API path of an account's payments.
+fn payments_path(name: &str, vendor: bool) -> String {
+    format!("accounts/{}/{}", escape(name), if vendor { "vendor-payments" } else { "payments" })
+}
+
 /// Formats how long an account's balance is expected to last, in hours or days.
 fn with_span(row: &mut Value) {
     let Some(hours) = row.get("lasts_hours").and_then(Value::as_u64) else { return };
@@ -165,9 +199,9 @@ pub(crate) fn run(client: &Client, what: &What) -> anyhow::Result<ExitCode> {
             }
             lists::list(client, &path, &ENTRIES, "no entry", with_detail)
         }
-        What::Payments { name, after, most } => {
+        What::Payments { name, after, vendor, most } => {
             let after = after.as_deref().map(|after| format!("&after={}", escape(after))).unwrap_or_default();
-            let answer = client.get(&format!("accounts/{}/payments?limit={}{after}", escape(name), most.limit()))?;
+            let answer = client.get(&format!("{}?limit={}{after}", payments_path(name, *vendor), most.limit()))?;
             if client.json {
                 say(&answer.to_string());
             } else {
@@ -181,15 +215,18 @@ pub(crate) fn run(client: &Client, what: &What) -> anyhow::Result<ExitCode> {
 }
 
 fn book(client: &Client, pay: &Pay) -> anyhow::Result<ExitCode> {
-    let Pay { name, amount, reference, correction } = pay.clone();
+    let Pay { name, amount, reference, correction, vendor } = pay.clone();
     let body = api::Pay { amount, reference, correction, who: who() };
-    let answer = client.send("POST", &format!("accounts/{}/payments", escape(&name)), &serde_json::to_value(body)?)?;
+    let answer = client.send("POST", &payments_path(&name, vendor), &serde_json::to_value(body)?)?;
     if client.json {
         say(&answer.to_string());
         return Ok(ExitCode::SUCCESS);
     }
-    let paid: api::Paid =
+    let mut paid: api::Paid =
         serde_json::from_value(answer).context("the node's response is from an incompatible release")?;
+    if vendor {
+        paid.payment.account = format!("our account with {name}");
+    }
     say(&told(&paid));
     Ok(ExitCode::SUCCESS)
 }

@@ -89,10 +89,13 @@ fn charge_line(charge: &Value) -> String {
         ["role", "number", "deck", "prefix", "rate", "connect_fee", "currency", "initial", "next"]
             .map(|name| text_table::cell(charge.get(name)));
     let account = charge.get("account").and_then(Value::as_str).map_or_else(String::new, |name| format!(" {name}"));
-    let verb = if role == "vendor" { "is paid" } else { "pays" };
+    let verb = if role.ends_with("vendor") { "is paid" } else { "pays" };
     let fee = if fee == "0" { String::new() } else { format!(" and {fee} per call") };
+    let optional = |name: &str| charge.get(name).and_then(Value::as_str);
+    let first = optional("first_rate").map_or_else(String::new, |rate| format!(", first increment at {rate}"));
+    let rounding = optional("rounding").map_or_else(String::new, |rounding| format!(", {rounding}"));
     format!(
         "   {role}{account} {verb} {rate} {currency} per minute{fee} for {number} \
-         (deck {deck}, prefix {prefix}, increments {initial}/{next})"
+         (deck {deck}, prefix {prefix}, increments {initial}/{next}{first}{rounding})"
     )
 }

@@ -14,7 +14,7 @@ use axum::http::Method;
 use control::accounts::{self, payment, unknown};
 use control::entries;
 use credit::Day;
-use ledger::{Outcome, Payment, shown};
+use ledger::{Outcome, Payment, shown, vendor};
 use model::{Currency, Kind};
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -46,41 +46,69 @@ pub(super) fn routes() -> Vec<Route> {
         .scope(Scope::Accounts)
         .body::<Pay>()
         .response::<Paid>(),
+        Route::new(
+            Method::GET,
+            "/api/v1/accounts/{name}/vendor-payments",
+            "Our payments to a vendor, the newest first",
+            paid_to_vendor,
+        )
+        .scope(Scope::Records)
+        .query::<PaymentsPage>()
+        .response::<Payments>(),
+        Route::new(
+            Method::POST,
+            "/api/v1/accounts/{name}/vendor-payments",
+            "Posts our payment to a vendor, at most once per vendor and reference",
+            pay_vendor,
+        )
+        .scope(Scope::Accounts)
+        .body::<Pay>()
+        .response::<Paid>(),
     ]
 }
 
 async fn all(
     State(state): State<AppState>,
     Selected(listing): Selected,
+    principal: Principal,
     options: RowOptions,
 ) -> Result<Json<serde_json::Value>, Problem> {
     let limit = paging::limit_or_all(listing.limit)?;
     let (view, waits) = (state.tables.view(), state.tables.keeps_ledger().err());
-    let selected = accounts::all(view.tables(), &state.tables.ledger(), now(), |name| {
+    let mut selected = accounts::all(view.tables(), &state.tables.ledger(), now(), |name| {
         listing.selects(name, Some(name)) && options.selects(view.tables(), Kind::Account, name)
     });
+    if principal.account.is_some() {
+        // A vendor balance shows our costs.
+        selected.iter_mut().for_each(|account| account.vendor = None);
+    }
     let (accounts, next) = paging::page(selected.into_iter(), limit, |account| account.name.clone());
     let page = Accounts { accounts, more: next.is_some(), next, waits: waits.map(|why| why.to_string()) };
     Ok(options.respond(view.tables(), Kind::Account, &page))
 }
 
-/// An account's currency; `None` if it was removed from the tables but is still in the ledger.
-fn currency(state: &AppState, name: &str) -> Result<Option<Currency>, Problem> {
+/// An account's currency; `None` if it was removed from the tables but the ledger still has the balance `book`.
+fn currency(state: &AppState, name: &str, book: &str) -> Result<Option<Currency>, Problem> {
     let view = state.tables.view();
     match view.account(name) {
         Some(account) => Ok(Some(account.currency)),
-        None if state.tables.books().book(name).is_some() => Ok(None),
+        None if vendor::account_of(name).is_none() && state.tables.books().book(book).is_some() => Ok(None),
         None => Err(unknown(view.tables(), name)),
     }
 }
 
 /// Like [`currency`], but an account that the principal may not see does not exist.
-fn visible_currency(state: &AppState, principal: &Principal, name: &str) -> Result<Option<Currency>, Problem> {
+fn visible_currency(
+    state: &AppState,
+    principal: &Principal,
+    name: &str,
+    book: &str,
+) -> Result<Option<Currency>, Problem> {
     if !principal.sees(Some(name)) {
         // Without the usual suggestion of a similar name.
         return Err(Problem::new(404, format!("there is no account `{name}`")));
     }
-    currency(state, name)
+    currency(state, name, book)
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -99,7 +127,7 @@ async fn ledger_entries(
     principal: Principal,
     Parameters(EntriesPage { month, after, limit }): Parameters<EntriesPage>,
 ) -> Result<Json<api::LedgerEntries>, Problem> {
-    let (currency, limit) = (visible_currency(&state, &principal, &name)?, paging::limit(limit)?);
+    let (currency, limit) = (visible_currency(&state, &principal, &name, &name)?, paging::limit(limit)?);
     let days = match month {
         None => Day(0)..Day(i32::MAX),
         Some(month) => Day::parse(&format!("{month}-01")).map(Day::month).ok_or_else(|| {
@@ -125,15 +153,33 @@ async fn paid(
     State(state): State<AppState>,
     Path(name): Path<String>,
     principal: Principal,
-    Parameters(PaymentsPage { after, limit }): Parameters<PaymentsPage>,
+    Parameters(page): Parameters<PaymentsPage>,
 ) -> Result<Json<Payments>, Problem> {
-    let currency = visible_currency(&state, &principal, &name)?;
+    list_payments(&state, &name, &name, &principal, page).await
+}
+
+async fn paid_to_vendor(
+    State(state): State<AppState>,
+    Path(name): Path<String>,
+    principal: Principal,
+    Parameters(page): Parameters<PaymentsPage>,
+) -> Result<Json<Payments>, Problem> {
+    list_payments(&state, &name, &vendor::book_name(&name), &principal, page).await
+}
+
+/// Lists the payments of the balance `book`, which belongs to the account `name`.
+async fn list_payments(
+    state: &AppState,
+    name: &str,
+    book: &str,
+    principal: &Principal,
+    PaymentsPage { after, limit }: PaymentsPage,
+) -> Result<Json<Payments>, Problem> {
+    let currency = visible_currency(state, principal, name, book)?;
     let limit = limit.unwrap_or(api::LIMIT_DEFAULT).clamp(1, LIMIT_MAX);
     let found = match &after {
-        None => state.tables.payments(Some(&name), limit + 1).await?,
-        Some(after) => {
-            state.tables.payments_after(&name, after, limit + 1).await?.ok_or_else(paging::invalid_cursor)?
-        }
+        None => state.tables.payments(Some(book), limit + 1).await?,
+        Some(after) => state.tables.payments_after(book, after, limit + 1).await?.ok_or_else(paging::invalid_cursor)?,
     };
     let visible = |one: &Payment| match principal.account {
         Some(_) => api::Payment { author: api::Author::default(), ..payment(one, currency) },
@@ -149,7 +195,27 @@ async fn pay(
     principal: Principal,
     Body(asked): Body<Pay>,
 ) -> Result<Json<Paid>, Problem> {
-    let currency = currency(&state, &name)?;
+    post_payment(&state, &name, &name, principal, asked).await
+}
+
+async fn pay_vendor(
+    State(state): State<AppState>,
+    Path(name): Path<String>,
+    principal: Principal,
+    Body(asked): Body<Pay>,
+) -> Result<Json<Paid>, Problem> {
+    post_payment(&state, &name, &vendor::book_name(&name), principal, asked).await
+}
+
+/// Posts a payment to the balance `book`, which belongs to the account `name`.
+async fn post_payment(
+    state: &AppState,
+    name: &str,
+    book: &str,
+    principal: Principal,
+    asked: Pay,
+) -> Result<Json<Paid>, Problem> {
+    let currency = currency(state, name, book)?;
     let is_correction = !asked.correction.trim().is_empty();
     if currency.is_none() && !is_correction {
         let what = format!("account `{name}` has been deleted, so it accepts only corrections, not payments");
@@ -159,7 +225,7 @@ async fn pay(
     let wrong = |field: &str, error: ledger::BadPayment| Problem::new(422, error.to_string()).field(field);
     let money = ledger::amount(asked.amount.trim(), currency, is_correction).map_err(|error| wrong("amount", error))?;
     let wanted = Payment {
-        account: name.as_str().into(),
+        account: book.into(),
         reference: asked.reference.trim().to_owned(),
         amount: money,
         at: now().0,
@@ -169,6 +235,10 @@ async fn pay(
         request: 0,
     };
     wanted.check().map_err(|error| wrong("reference", error))?;
+    if book != name && state.tables.books().book(book).is_none() {
+        // The ledger accepts a payment only for an account or an existing balance.
+        state.tables.money(vec![credit::Entry::Open { account: book.into() }]).await?;
+    }
     let (booked, known) = match state.tables.pay(wanted.clone()).await? {
         Outcome::Done => (wanted, false),
         Outcome::Known(there) if there.amount != wanted.amount => {
@@ -182,11 +252,11 @@ async fn pay(
             return Err(Problem::new(409, what).field("reference").mend("use a new reference for a different payment"));
         }
         Outcome::Known(there) => (there, true),
-        Outcome::NoAccount => return Err(unknown(state.tables.view().tables(), &name)),
+        Outcome::NoAccount => return Err(unknown(state.tables.view().tables(), name)),
         Outcome::Elsewhere(_) | Outcome::Stranger => {
             return Err(Problem::new(500, "unexpected response from the ledger"));
         }
     };
-    let balance = state.tables.books().book(&name).map_or_else(Default::default, credit::Book::balance);
+    let balance = state.tables.books().book(book).map_or_else(Default::default, credit::Book::balance);
     Ok(Json(Paid { payment: payment(&booked, currency), known, balance: shown(balance, currency) }))
 }

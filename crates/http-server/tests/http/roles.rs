@@ -261,3 +261,23 @@ fn every_route_rejects_an_unknown_parameter() {
         assert_eq!(found, (400, Code::UnknownParameter, Some("acount")), "{} {}", operation.method, operation.path);
     }
 }
+
+#[test]
+fn a_vendor_balance_is_separate_and_hidden_from_the_account() {
+    let mut server = server();
+    let payment = json!({ "amount": "70", "reference": "first" });
+    for known in [false, true] {
+        let (status, text) = server.ask("POST", "/api/v1/accounts/acme/vendor-payments", Some(payment.clone()));
+        let paid: api::Paid = serde_json::from_str(&text).unwrap_or_else(|_| panic!("{status} {text}"));
+        assert_eq!((paid.known, &*paid.balance, &*paid.payment.account), (known, "70.00", "acme"));
+    }
+    let acme = |server: &TestServer| server.json("/api/v1/accounts?account=acme")["accounts"][0].take();
+    assert_eq!((&acme(&server)["balance"], &acme(&server)["vendor"]["balance"]), (&json!("5.00"), &json!("70.00")));
+    assert!(!server.get("/api/v1/accounts").1.contains("vendor:"));
+    for path in ["nobody/vendor-payments", "vendor:acme/payments"] {
+        assert_eq!(server.ask("POST", &format!("/api/v1/accounts/{path}"), Some(payment.clone())).0, 404, "{path}");
+    }
+    server.token = Some(token(&server, "portal", Role::Customer, Some("acme")));
+    assert_eq!(acme(&server).get("vendor"), None);
+    assert_eq!(server.get("/api/v1/accounts/acme/vendor-payments").0, 403);
+}

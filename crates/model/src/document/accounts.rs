@@ -51,6 +51,8 @@ pub(super) fn account(fields: &mut Fields<'_, '_>) -> Option<Row> {
         balance,
         daily_spend_limit: fields.get("daily_spend_limit", price),
         sell_deck: fields.get("sell_deck", super::value::name),
+        inbound_deck: fields.get("inbound_deck", super::value::name),
+        vendor_credit_limit: fields.get("vendor_credit_limit", price),
         plan: fields.get("plan", super::value::name),
         channels: fields.get("channels", |value| whole(value, 0..=u32::MAX)).unwrap_or_default(),
         cps: fields.get("cps", |value| whole(value, 0..=u32::MAX)).unwrap_or_default(),

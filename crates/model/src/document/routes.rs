@@ -8,7 +8,7 @@ use super::value::{
 use crate::breakout::Breakout;
 use crate::digits::Prefix;
 use crate::row::Row;
-use crate::rows::{Deck, Exchange, Name, Order, PlanHead, Price, Route, RouteTrunk};
+use crate::rows::{Deck, Exchange, Name, Order, PlanHead, Price, Round, Rounding, Route, RouteTrunk};
 use rust_decimal::Decimal;
 
 pub(super) fn plan(fields: &mut Fields<'_, '_>) -> Option<PlanHead> {
@@ -19,7 +19,12 @@ pub(super) fn plan(fields: &mut Fields<'_, '_>) -> Option<PlanHead> {
         Some(Margin::Percent(percent)) => (None, Some(percent)),
         None => (None, None),
     };
-    Some(PlanHead { external_id: fields.get("external_id", words), name: name?, order, margin, margin_percent })
+    let short_call_seconds = fields.get("short_call_seconds", |value| whole(value, 1..=179));
+    if short_call_seconds.is_some() && !fields.has("margin") {
+        fields.wrong("short_call_seconds", "`short_call_seconds` needs a margin", "write `margin = \"0\"` too");
+    }
+    let external_id = fields.get("external_id", words);
+    Some(PlanHead { external_id, name: name?, order, margin, margin_percent, short_call_seconds })
 }
 
 /// The minimum margin of a route.
@@ -98,7 +103,18 @@ pub(super) fn deck(fields: &mut Fields<'_, '_>) -> Option<Deck> {
     let name = fields.need("name", name);
     let currency = fields.need("currency", currency);
     let base = fields.get("base", super::value::name);
-    Some(Deck { base, external_id: fields.get("external_id", words), name: name?, currency: currency? })
+    let rounding = rounding(fields);
+    Some(Deck { base, external_id: fields.get("external_id", words), name: name?, currency: currency?, rounding })
+}
+
+fn rounding(fields: &mut Fields<'_, '_>) -> Rounding {
+    let round = |value: &Value<'_>| word(value, Round::of_word, Round::WORDS);
+    let decimals = fields.get("decimals", |value| short(value, 0..=Rounding::MAX_DECIMALS.into()));
+    Rounding {
+        seconds: fields.get("round_seconds", round).unwrap_or(Rounding::DEFAULT.seconds),
+        amount: fields.get("round_amount", round).unwrap_or(Rounding::DEFAULT.amount),
+        decimals: decimals.and_then(|decimals| decimals.try_into().ok()).unwrap_or(Rounding::DEFAULT.decimals),
+    }
 }
 
 pub(super) fn rate(fields: &mut Fields<'_, '_>, deck: Option<&Name>) -> Option<Row> {

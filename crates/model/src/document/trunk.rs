@@ -111,6 +111,8 @@ fn ingress(fields: &mut Fields<'_, '_>) -> Option<Ingress> {
         registers: fields.get("registers", flag).unwrap_or_default(),
         tech_prefix: fields.get("tech_prefix", tech_prefix).unwrap_or_default(),
         plan: fields.get("plan", name),
+        sell_deck: fields.get("sell_deck", name),
+        buy_deck: fields.get("buy_deck", name),
         caller_policy: fields
             .get("caller_policy", |value| word(value, CallerPolicy::of_word, CallerPolicy::WORDS))
             .unwrap_or_default(),

@@ -17,7 +17,7 @@ const CUSTOMER_FIELDS: [(Kind, &[&str]); 3] = [
 ];
 
 /// The fields that reveal the provider's routing, costs or systems.
-const PROVIDER_FIELDS: [&str; 4] = ["plan", "buy_deck", "warn_url", "external_id"];
+const PROVIDER_FIELDS: [&str; 5] = ["plan", "buy_deck", "vendor_credit_limit", "warn_url", "external_id"];
 
 /// The shortest IPv4 and IPv6 prefix lengths, and the most blocks, that a customer may set as source addresses.
 const WIDEST_BLOCK: (u8, u8) = (24, 48);
@@ -59,14 +59,19 @@ impl Audience {
         }
     }
 
-    /// Whether this party may see the row. Access to one account covers that account's rows and its sell deck.
+    /// Whether this party may see the row. Access to one account covers that account's rows and the decks that it pays by.
     #[must_use]
     pub fn sees(&self, tables: &Tables, row: &Row) -> bool {
         let Some(account) = self.account() else { return true };
-        let sell_deck = || tables.accounts().get(account).and_then(|account| account.sell_deck.as_ref());
+        let pays_by = |deck: &Name| {
+            let is_it = |used: Option<&Name>| used == Some(deck);
+            let row = tables.accounts().get(account);
+            row.is_some_and(|row| is_it(row.sell_deck.as_ref()) || is_it(row.inbound_deck.as_ref()))
+                || tables.trunks().find(Term::Account(account)).any(|trunk| is_it(trunk.sell_deck()))
+        };
         match (row, row.account()) {
-            (Row::Deck(deck), _) => sell_deck() == Some(&deck.name),
-            (Row::Rate(rate), _) => sell_deck() == Some(&rate.deck),
+            (Row::Deck(deck), _) => pays_by(&deck.name),
+            (Row::Rate(rate), _) => pays_by(&rate.deck),
             (Row::Webhook(_), _) if self.is_customer() => false,
             (_, owner) => owner == Some(account),
         }

@@ -97,6 +97,12 @@ pub struct Account {
     /// The bundles of minutes. A call uses the first one that covers its destination.
     #[serde(default)]
     pub bundles: Vec<Bundle>,
+    /// The rate deck by which the account pays for calls to its DIDs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub inbound_deck: Option<Name>,
+    /// How much we may owe the account as a vendor before routes skip its trunks; `None` is unlimited.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub vendor_credit_limit: Option<Decimal>,
     /// The routing plan for the account's SIP users and for calls forwarded by its DIDs.
     pub plan: Option<Name>,
     /// Cluster-wide limit on concurrent calls across all its trunks and SIP users; 0 is unlimited.

@@ -1,6 +1,6 @@
 //! `[[deck]]` and `[[deck.rate]]`: call rates by destination.
 
-use super::{Currency, Name};
+use super::{Currency, Name, Rounding};
 use crate::breakout::Breakout;
 use crate::digits::Prefix;
 use crate::qualifier::Qualifier;
@@ -23,6 +23,9 @@ pub struct Deck {
     /// The deck whose rates apply unless this deck has an exception.
     #[serde(default)]
     pub base: Option<Name>,
+    /// How durations and amounts are rounded.
+    #[serde(default, skip_serializing_if = "Rounding::is_default")]
+    pub rounding: Rounding,
 }
 
 /// The rate for one prefix during one period. Its key is deck, prefix, `from` and qualifier.

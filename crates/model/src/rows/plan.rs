@@ -36,6 +36,9 @@ pub struct PlanHead {
     /// Minimum margin as a percentage of the sell price. Mutually exclusive with `margin`.
     #[serde(default)]
     pub margin_percent: Option<Decimal>,
+    /// The duration of a short call that must also earn the margin; `None` checks only the standard call.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub short_call_seconds: Option<u32>,
 }
 
 /// The trunks for one prefix of a plan. Its key is plan, prefix, hours and origin.

@@ -164,6 +164,12 @@ impl Trunk {
         self.ingress.as_ref().is_some_and(|ingress| ingress.registers)
     }
 
+    /// The trunk's own sell deck, which takes precedence over its account's.
+    #[must_use]
+    pub fn sell_deck(&self) -> Option<&Name> {
+        self.ingress.as_ref()?.sell_deck.as_ref()
+    }
+
     /// Whether calls can be routed to the trunk.
     #[must_use]
     pub fn takes_calls(&self) -> bool {
@@ -192,6 +198,12 @@ pub struct Ingress {
     pub tech_prefix: String,
     /// The routing plan for its calls; with `None`, only our DIDs can be called.
     pub plan: Option<Name>,
+    /// The rate deck used to bill its calls, instead of the account's.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sell_deck: Option<Name>,
+    /// The rate deck by which the carrier charges us for calls to our DIDs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub buy_deck: Option<Name>,
     /// How the caller ID that the trunk presents is treated.
     pub caller_policy: CallerPolicy,
     /// The caller ID used when `caller_policy` does not allow the one that the trunk presents.

@@ -17,6 +17,8 @@ impl Rules<'_> {
             self.refer(&key, "buy_deck", Kind::Deck, deck);
             let Some(ingress) = &trunk.ingress else { continue };
             self.refer(&key, "plan", Kind::Plan, ingress.plan.as_ref());
+            self.refer(&key, "sell_deck", Kind::Deck, ingress.sell_deck.as_ref());
+            self.refer(&key, "buy_deck", Kind::Deck, ingress.buy_deck.as_ref());
             self.owner(&key, trunk, ingress);
             self.username(&key, ingress, &mut usernames);
             if let Some(certificate) = &ingress.certificate
@@ -47,6 +49,10 @@ impl Rules<'_> {
         if ingress.caller_policy == CallerPolicy::Owned && trunk.account.is_none() {
             let what = "`caller_policy` is `owned`, but the trunk has no account".to_owned();
             self.fault(key.clone(), "caller_policy", what, "write `account`, or another `caller_policy`");
+        }
+        if ingress.sell_deck.is_some() && trunk.account.is_none() {
+            let what = "the trunk has a `sell_deck`, but no account to charge".to_owned();
+            self.fault(key.clone(), "sell_deck", what, "write `account`, or remove `sell_deck`");
         }
     }
 

@@ -98,7 +98,9 @@ impl Doubts<'_> {
         let key = RowKey::Account(row.name.clone());
         self.currency(&key, row.currency);
         let is_held = row.billing == Billing::Prepaid || row.credit_limit.is_some() || row.daily_spend_limit.is_some();
-        if row.sell_deck.is_some() && !is_held && self.callers.contains(&row.name) {
+        let of_trunks = || self.after.trunks().find(crate::tables::Term::Account(&row.name));
+        let is_priced = || row.sell_deck.is_some() || of_trunks().any(|trunk| trunk.sell_deck().is_some());
+        if !is_held && self.callers.contains(&row.name) && is_priced() {
             self.doubt("no limit", &key, "sell_deck", || {
                 "a stolen password or a compromised PBX could run up unlimited charges; set `daily_spend_limit` above its spend on a busy day".to_owned()
             });

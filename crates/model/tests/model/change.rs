@@ -139,6 +139,8 @@ fn account() -> impl Strategy<Value = Row> {
             balance,
             daily_spend_limit: None,
             sell_deck: None,
+            inbound_deck: None,
+            vendor_credit_limit: prepaid.then(|| rust_decimal::Decimal::new(100, 0)),
             plan,
             channels,
             cps,
@@ -200,10 +202,29 @@ fn row() -> impl Strategy<Value = Row> {
     let plan = (name(), any::<bool>()).prop_map(|(name, cost)| {
         let order = if cost { Order::Cost } else { Order::Priority };
         let margin_percent = cost.then(|| rust_decimal::Decimal::new(75, 1));
-        Row::Plan(PlanHead { name, external_id: None, order, margin: None, margin_percent }.into())
+        Row::Plan(
+            PlanHead {
+                name,
+                external_id: None,
+                order,
+                margin: None,
+                margin_percent,
+                short_call_seconds: margin_percent.map(|_| 6),
+            }
+            .into(),
+        )
     });
     let deck = name().prop_map(|name| {
-        Row::Deck(Deck { name, external_id: None, base: None, currency: "USD".parse().expect("it reads") }.into())
+        Row::Deck(
+            Deck {
+                name,
+                external_id: None,
+                base: None,
+                rounding: Default::default(),
+                currency: "USD".parse().expect("it reads"),
+            }
+            .into(),
+        )
     });
     let qualifier = prop::sample::select(vec!["", "origin=eea", "origin=invalid,jurisdiction=intrastate,band=peak"]);
     let rate =

@@ -12,6 +12,8 @@ fn tariff(rate: &str, connect_fee: &str, initial: u32, next: u32) -> Tariff {
         connect_fee: connect_fee.parse().expect("a decimal"),
         initial,
         next,
+        first_rate: None,
+        rounding: model::Rounding::DEFAULT,
     }
 }
 
@@ -98,4 +100,53 @@ fn a_tariff_travels_as_it_is() {
     let back: Tariff = postcard::from_bytes(&bytes).expect("it is read");
     assert_eq!((back, back.rate.to_string()), (tariff, "0.0100".into()));
     assert!(bytes.len() < 20, "{} bytes", bytes.len());
+}
+
+#[test]
+fn first_rate_prices_only_the_initial_increment() {
+    let tariff = Tariff { first_rate: "0.12".parse().ok(), ..tariff("0.06", "0.01", 30, 6) };
+    assert_eq!(charged(&tariff, 0), (0, "0.000000".into()));
+    assert_eq!(charged(&tariff, 5), (30, "0.070000".into()));
+    assert_eq!(charged(&tariff, 31), (36, "0.076000".into()));
+    assert_eq!(charged(&tariff.continued(), 5), (6, "0.006000".into()));
+}
+
+#[test]
+fn seconds_are_rounded_as_the_deck_says_before_the_increments_apply() {
+    let billed = |seconds| {
+        let tariff = Tariff { rounding: Rounding { seconds, ..Rounding::DEFAULT }, ..tariff("0.06", "0.5", 6, 6) };
+        [499, 500, 6_499, 6_999].map(|duration_ms| tariff.charge(duration_ms).seconds)
+    };
+    assert_eq!([Round::Up, Round::Nearest, Round::Down].map(billed), [[6, 6, 12, 12], [0, 6, 6, 12], [0, 0, 6, 6]]);
+}
+
+proptest! {
+    #[test]
+    fn amounts_are_rounded_once_as_the_deck_says(
+        prices in [0..1_000_000_000u64, 0..1_000_000_000u64, 0..1_000_000_000u64],
+        places in 0..=8u32,
+        decimals in 0..=6u8,
+        amount in prop_oneof![Just(Round::Up), Just(Round::Nearest), Just(Round::Down)],
+        seconds in 30..14_400u64,
+    ) {
+        let unit = 10u64.pow(8 - places);
+        let [rate, first, fee] = prices.map(|units| units / unit * unit);
+        let price = |units: u64| Decimal::new((units / unit) as i64, places);
+        let tariff = Tariff {
+            rate: price(rate),
+            first_rate: Some(price(first)),
+            connect_fee: price(fee),
+            rounding: Rounding { amount, decimals, ..Rounding::DEFAULT },
+            ..tariff("0", "0", 30, 1)
+        };
+        let (sixtieths, step) = (fee * 60 + first * 30 + rate * (seconds - 30), 60 * 10u64.pow(8 - u32::from(decimals)));
+        let is_raised = match amount {
+            Round::Up => sixtieths % step > 0,
+            Round::Nearest => sixtieths % step * 2 >= step,
+            Round::Down => false,
+        };
+        let expected = Decimal::new((sixtieths / step + u64::from(is_raised)) as i64, decimals.into());
+        let found = tariff.charge(seconds * 1000).amount;
+        prop_assert_eq!((found, found.scale()), (expected, PLACES));
+    }
 }

@@ -15,6 +15,8 @@ fn tariff(currency: &str, rate: &str, step: u32) -> Tariff {
         connect_fee: Default::default(),
         initial: step,
         next: step,
+        first_rate: None,
+        rounding: model::Rounding::DEFAULT,
     }
 }
 
@@ -118,4 +120,32 @@ fn extension_block_of_a_later_release_is_skipped_and_a_corrupt_one_is_an_error()
 fn truncated_prices_are_an_error_and_not_a_free_call() {
     let bytes = Finished::bytes(&priced(1), None).expect("encodes");
     assert!(Finished::read(&bytes[..bytes.len() - 2]).is_err());
+}
+
+#[test]
+fn a_stored_row_keeps_its_destination_and_the_terms_of_its_tariffs() {
+    use call::record::{CallDirection, Destination};
+    let mut row = Row { ingress_account: "hotel".into(), ..priced(1) };
+    row.extension.destination = Some(Destination::new("+447700900123;npdi", CallDirection::Forwarded));
+    let deal = Arc::make_mut(row.deal.as_mut().expect("prices"));
+    deal.sold.as_mut().expect("a price").first_rate = "0.5".parse().ok();
+    deal.bought.as_mut().expect("a cost").rounding.seconds = model::Round::Down;
+    let dir = tempfile::tempdir().expect("a folder");
+    let outbox = Outbox::open(options(dir.path())).expect("opens");
+    outbox.put_closed(&row).expect("kept");
+    outbox.export(Pace::hurried()).expect("exports");
+    let written = all(dir.path()).remove(0);
+    for (column, value) in [
+        ("sell_amount", "0.500000"),
+        ("buy_billed_seconds", "3"),
+        ("called_e164", "+447700900123"),
+        ("direction", "forwarded"),
+        ("payer_role", "forwarder"),
+        ("sell_increments", "60/60"),
+        ("buy_increments", "1/1"),
+        ("buy_connect_fee", "0"),
+        ("buy_destination", "UK, mobile"),
+    ] {
+        assert_eq!(written[column], value, "{column}");
+    }
 }

@@ -29,11 +29,9 @@ pub fn advice(view: &View, document: &Document, now: Wall) -> Vec<String> {
         return Vec::new();
     }
     let customers = customers(view);
-    let free = customers.iter().map(|(account, _)| account).collect::<BTreeSet<_>>();
-    let free = free.into_iter().filter(|account| {
-        let has_none = view.account(account).is_some_and(|row| row.sell_deck.is_none());
-        has_none && document.lists(&RowKey::Account((*account).clone()))
-    });
+    let free = customers.iter().filter(|(_, _, deck)| deck.is_none()).map(|(account, ..)| account);
+    let free = free.collect::<BTreeSet<_>>();
+    let free = free.into_iter().filter(|account| document.lists(&RowKey::Account((*account).clone())));
     let free =
         free.map(|account| format!("account {account}: its calls are not priced, because it has no `sell_deck`"));
     let buyers = buyers(view, &customers);
@@ -58,15 +56,19 @@ fn first_of(mut lines: impl Iterator<Item = String>) -> Option<String> {
     })
 }
 
-/// Accounts whose trunks or SIP users place calls, paired with each routing plan they use.
-fn customers(view: &View) -> BTreeSet<(Name, Name)> {
-    let trunks =
-        view.trunks().filter_map(|trunk| Some((trunk.account.clone()?, trunk.ingress.as_ref()?.plan.clone()?)));
+/// Accounts whose trunks or SIP users place calls, with each routing plan and sell deck that they use.
+fn customers(view: &View) -> BTreeSet<(Name, Name, Option<Name>)> {
+    let trunks = view.trunks().filter_map(|trunk| {
+        let (account, plan) = (trunk.account.clone()?, trunk.ingress.as_ref()?.plan.clone()?);
+        let deck = view.sell_deck(&account, trunk.sell_deck()).cloned();
+        Some((account, plan, deck))
+    });
     let tables = view.tables();
     let lines = tables.users().values().filter_map(|user| {
         let account = user.account.clone()?;
         let plan = user.plan.clone().or_else(|| view.account(&account)?.plan.clone())?;
-        Some((account, plan))
+        let deck = view.sell_deck(&account, None).cloned();
+        Some((account, plan, deck))
     });
     trunks.chain(lines).collect()
 }
@@ -84,11 +86,10 @@ pub(super) fn all_buyers(view: &View) -> Vec<Buyers> {
     buyers(view, &customers(view))
 }
 
-fn buyers(view: &View, customers: &BTreeSet<(Name, Name)>) -> Vec<Buyers> {
+fn buyers(view: &View, customers: &BTreeSet<(Name, Name, Option<Name>)>) -> Vec<Buyers> {
     let mut alike: BTreeMap<(Name, Name), Vec<Name>> = BTreeMap::new();
-    for (account, plan) in customers {
-        let deck = view.account(account).and_then(|row| row.sell_deck.clone());
-        if let Some(deck) = deck.filter(|deck| view.deck(deck).is_some() && view.plan_index(plan).is_some()) {
+    for (account, plan, deck) in customers {
+        if let Some(deck) = deck.clone().filter(|deck| view.deck(deck).is_some() && view.plan_index(plan).is_some()) {
             alike.entry((plan.clone(), deck)).or_default().push(account.clone());
         }
     }
@@ -171,7 +172,8 @@ impl Buyers {
     /// A prefix's sell price and cheapest cost, if the cost is higher. Adds the number of deck lookups to `asked`.
     pub(super) fn loss(&self, view: &View, code: Prefix, now: Wall, asked: &mut usize) -> Option<Loss> {
         let (_, openings) = view.plan_index(&self.plan)?.matches(code).next()?;
-        let buyer = Buyer { account: self.accounts.first(), number: code, is_short: false, sold_as: None, at: now };
+        let (account, deck) = (self.accounts.first(), Some(&self.deck));
+        let buyer = Buyer { account, deck, number: code, is_short: false, sold_as: None, at: now };
         *asked += 1;
         let mut trade = Trade::study(view, buyer).ok()?;
         let (sold, currency) = trade.sold()?;
@@ -230,9 +232,11 @@ fn sells(deck: &DeckRows, country: Prefix, now: Wall) -> bool {
 /// Warns about decks in use with rates that expire soon and have no successor.
 fn ending(view: &View, now: Wall) -> Vec<String> {
     let tables = view.tables();
-    let sold = tables.accounts().values().filter_map(|account| account.sell_deck.as_ref());
+    let sold = tables.accounts().values().flat_map(|account| [&account.sell_deck, &account.inbound_deck]).flatten();
+    let ingress = tables.trunks().values().filter_map(|trunk| trunk.ingress.as_ref());
+    let of_ingress = ingress.flat_map(|ingress| [&ingress.sell_deck, &ingress.buy_deck]).flatten();
     let bought = tables.trunks().values().filter_map(|trunk| trunk.egress.as_ref()?.buy_deck.as_ref());
-    let used: BTreeSet<&Name> = sold.chain(bought).collect();
+    let used: BTreeSet<&Name> = sold.chain(of_ingress).chain(bought).collect();
     let soon = Wall(now.0 + SOON_MS);
     let ends = |name: &&Name| {
         let deck = view.deck(name)?;

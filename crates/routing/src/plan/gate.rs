@@ -2,12 +2,12 @@
 //! screening, and authorisation by the payer's sell deck. The planner applies them to each number that it follows.
 
 use super::trade::{Buyer, Trade};
-use super::{Attempt, Origin, Refusal};
+use super::{Attempt, BillTo, Origin, Refusal};
 use crate::called::{Called, Kind, NotANumber};
 use crate::view::View;
 use clock::Wall;
 use model::{Destination, Name, Number, Prefix, Trunk};
-use rating::Quote;
+use rating::{Quote, Role};
 use std::sync::Arc;
 
 /// Emergency numbers that need no price even if no screen lists them, so that a gap in the tables cannot block them.
@@ -41,9 +41,11 @@ pub(super) fn screen(view: &View, trunk: Option<&Trunk>, called: &Called) -> Res
 
 /// Rejects a destination that the paying account's sell deck blocks. Also rejects one without a rate if the account has
 /// a spending limit, because unrated calls would bypass the limit.
-pub(super) fn authorize(view: &View, payer: &str, called: &Called, at: Wall) -> Result<(), Refusal> {
-    let Some(account) = view.account(payer) else { return Ok(()) };
-    let Some(deck) = account.sell_deck.as_deref().and_then(|deck| view.deck(deck)) else { return Ok(()) };
+pub(super) fn authorize(view: &View, payer: &BillTo, called: &Called, at: Wall) -> Result<(), Refusal> {
+    let Some(account) = view.account(&payer.account) else { return Ok(()) };
+    let Some(deck) = payer.deck.as_ref().or(account.sell_deck.as_ref()).and_then(|deck| view.deck(deck)) else {
+        return Ok(());
+    };
     if !account.is_limited() && !deck.has_closed() {
         return Ok(());
     }
@@ -73,6 +75,27 @@ pub(super) fn owner<'v>(view: &'v View, row: &'v Number) -> Option<&'v Name> {
         Destination::User(name) => view.user(name)?.account.as_ref(),
         Destination::Number(_) | Destination::Plan(_) => None,
     })
+}
+
+/// The charges for reaching a DID: that of the carrier which delivers the call on `ingress`, and that of the DID's
+/// owner, unless the owner itself is the `caller`.
+pub(super) fn inbound_charges(view: &View, ingress: Option<&Trunk>, caller: &str, row: &Number) -> [Option<BillTo>; 2] {
+    let charge = |role, account: Name, deck: &Name| BillTo {
+        account,
+        number: row.number.to_string().into(),
+        role,
+        deck: Some(deck.clone()),
+        previous: None,
+    };
+    let of_carrier = ingress.and_then(|trunk| {
+        let deck = trunk.ingress.as_ref()?.buy_deck.as_ref()?;
+        Some(charge(Role::IngressVendor, trunk.account.clone().unwrap_or_default(), deck))
+    });
+    let of_owner = owner(view, row).filter(|owner| ***owner != *caller).and_then(|owner| {
+        let deck = view.account(owner)?.inbound_deck.as_ref()?;
+        Some(charge(Role::Called, owner.clone(), deck))
+    });
+    [of_carrier, of_owner]
 }
 
 /// The trunk whose `deny` and `allow` lists apply when a DID forwards a call: the trunk to which the DID routes.
@@ -112,10 +135,11 @@ impl View {
         if let Some(trunk) = redirected.target.trunk()
             && !is_internal(sale.payer, Origin::Trunk(trunk))
         {
-            authorize(self, sale.payer, &called, at)?;
+            authorize(self, &bill_to, &called, at)?;
             let (digits, is_short) = self.rated_digits(&called);
             let sold_as = Called::parse(sale.sold_as).ok().map(|sold_as| self.rated_digits(&sold_as));
-            let buyer = Buyer { account: Some(&bill_to.account), number: digits, is_short, sold_as, at };
+            let (account, deck) = (Some(&bill_to.account), bill_to.deck.as_ref());
+            let buyer = Buyer { account, deck, number: digits, is_short, sold_as, at };
             let plan = redirected.plan.as_deref().and_then(|plan| self.plan_index(plan));
             let trade = plan.map_or_else(|| Trade::study(self, buyer), |plan| Trade::of(self, plan, buyer));
             let mut trade = trade.map_err(|_| Refusal::DeniedCalled("price list"))?;

@@ -32,20 +32,27 @@ pub(crate) fn plan(
     redirected: Option<(&Attempt, &str)>,
 ) -> (Result<Plan, Refusal>, Vec<Candidate>) {
     let country = view.notation(query.origin).country;
-    let (plan, chain, rows, requests) = Default::default();
+    let (plan, chain, rows, requests, inbound) = Default::default();
     let is_redirect = redirected.is_some();
-    let mut planner = Planner { view, query, country, plan, chain, numbers: 0, rows, requests, is_redirect };
+    let mut planner = Planner { view, query, country, plan, chain, numbers: 0, rows, requests, inbound, is_redirect };
     let dialled: Arc<str> = query.called.into();
+    let deck = query.origin.trunk().and_then(Trunk::sell_deck).cloned();
     match redirected {
         None => {
             let account = query.origin.account().cloned().unwrap_or_default();
-            planner.requests.push(BillTo { account, number: dialled.clone(), role: Role::Caller, previous: None });
+            planner.requests.push(BillTo {
+                account,
+                number: dialled.clone(),
+                role: Role::Caller,
+                deck,
+                previous: None,
+            });
         }
         Some((attempt, originator)) => {
             planner.requests.push(attempt.payer(originator));
             let of_number = || gate::owner(view, attempt.forwarded_by.as_ref()?);
             if let Some(account) = query.origin.account().or_else(of_number) {
-                planner.request(account.clone(), dialled.clone());
+                planner.request(account.clone(), dialled.clone(), deck);
             }
         }
     }
@@ -79,6 +86,8 @@ struct Planner<'a> {
     /// The chain of accounts and the numbers they requested: the caller, then each account that forwarded the call.
     /// Never empty.
     requests: SmallVec<[BillTo; 2]>,
+    /// The inbound charges of the DIDs in `chain`.
+    inbound: Vec<BillTo>,
     /// The origin is redirecting another party's call.
     is_redirect: bool,
 }
@@ -141,13 +150,13 @@ impl<'a> Planner<'a> {
     }
 
     /// Records that `account` forwards the call to `number`. The previous account in the chain still pays for the
-    /// number that it called, if that number is outside its own account.
-    fn request(&mut self, account: Name, number: Arc<str>) {
+    /// number that it called, if that number is outside its own account. `deck` is the sell deck of the account's trunk.
+    fn request(&mut self, account: Name, number: Arc<str>, deck: Option<Name>) {
         let last = self.requester();
-        let has_deck = || self.view.account(&last.account).is_some_and(|account| account.sell_deck.is_some());
+        let has_deck = || self.view.deck_name(last).is_some();
         let previous =
             if last.account != account && has_deck() { Some(Arc::new(last.clone())) } else { last.previous.clone() };
-        self.requests.push(BillTo { account, number, role: Role::Forwarder, previous });
+        self.requests.push(BillTo { account, number, role: Role::Forwarder, deck, previous });
     }
 
     /// The last account in the forwarding chain and the number that it called. Without forwarding, this is the caller.
@@ -161,16 +170,23 @@ impl<'a> Planner<'a> {
         let pays = |request: &BillTo| !gate::is_internal(&request.account, target.as_origin());
         let index = self.requests.iter().rposition(pays).unwrap_or(0);
         let is_as_dialled = index == 0 && !self.is_redirect && *self.requests[0].number == *called;
-        (!is_as_dialled).then(|| Arc::new(self.requests[index].clone()))
+        if is_as_dialled && self.requests[0].deck.is_none() && self.inbound.is_empty() {
+            return None;
+        }
+        let mut payer = self.requests[index].clone();
+        for charge in &self.inbound {
+            payer.previous = Some(Arc::new(BillTo { previous: payer.previous.take(), ..charge.clone() }));
+        }
+        Some(Arc::new(payer))
     }
 
     /// Checks the caller's sell deck for a call to another account's DID, which is sold like any other call.
     fn authorize_on_net(&mut self, row: &Number) -> Result<(), Refusal> {
-        let BillTo { account, number, .. } = self.requester();
+        let payer @ BillTo { account, number, .. } = self.requester();
         if account.is_empty() || gate::owner(self.view, row) == Some(account) {
             return Ok(());
         }
-        let verdict = gate::authorize(self.view, account, &Called::parse(number)?, self.query.at);
+        let verdict = gate::authorize(self.view, payer, &Called::parse(number)?, self.query.at);
         verdict.inspect_err(|refusal| {
             self.note(false, || (format!("number {}", row.number), String::new(), refusal.to_string()));
         })
@@ -215,6 +231,10 @@ impl<'a> Planner<'a> {
             return Err(Refusal::Loop);
         }
         self.authorize_on_net(row)?;
+        let charged = self.inbound.len();
+        let ingress = self.query.origin.trunk().filter(|_| self.chain.is_empty() && !self.is_redirect);
+        let inbound = gate::inbound_charges(self.view, ingress, &self.requester().account, row);
+        self.inbound.extend(inbound.into_iter().flatten());
         self.chain.push(row.number);
         let leads_on = row.by_reason.as_ref().is_some_and(|by| by.no_answer.is_some());
         let rings = row.ring_seconds.or(ring_seconds).or_else(|| leads_on.then_some(RING_SECONDS));
@@ -235,6 +255,7 @@ impl<'a> Planner<'a> {
             }
         }
         self.chain.pop();
+        self.inbound.truncate(charged);
         if leads { Ok(()) } else { first }
     }
 
@@ -276,7 +297,8 @@ impl<'a> Planner<'a> {
     ) -> Result<(), Refusal> {
         let depth = self.requests.len();
         if let Some(owner) = gate::owner(self.view, row) {
-            self.request(owner.clone(), number.clone());
+            let home = gate::home_trunk(self.view, row).filter(|trunk| trunk.account.as_ref() == Some(owner));
+            self.request(owner.clone(), number.clone(), home.and_then(Trunk::sell_deck).cloned());
         }
         let planned = onward(self, &number);
         self.requests.truncate(depth);
@@ -336,12 +358,13 @@ impl<'a> Planner<'a> {
         let before = self.plan.attempts.len();
         // If a DID without an owner forwards the call, the caller requested a different number, so that leg is at our
         // cost.
-        let BillTo { account, number, .. } = self.requester();
+        let requester @ BillTo { account, number, .. } = self.requester();
+        let deck = requester.deck.clone();
         let payer = (!account.is_empty() && Called::parse(number).as_ref() == Ok(called)).then(|| account.clone());
         // Blocked prefixes are left to `by_money`, which reports them.
         let unpriced = payer.as_deref().filter(|payer| {
             self.view.account(payer).is_some_and(|account| account.is_limited())
-                && gate::authorize(self.view, payer, called, self.query.at) == Err(Refusal::Unpriced)
+                && gate::authorize(self.view, requester, called, self.query.at) == Err(Refusal::Unpriced)
         });
         let mut open: SmallVec<[&'a Arc<Trunk>; 8]> = SmallVec::with_capacity(trunks.len());
         for item in order(trunks, index.order, self.query.seed) {
@@ -357,7 +380,9 @@ impl<'a> Planner<'a> {
                 self.note(false, || (format!("trunk {}", item.trunk), by_words(Some(&index.name), prefix, led), why()));
                 continue;
             }
-            open.push(trunk);
+            if !self.lacks_vendor_credit(trunk, || by_words(Some(&index.name), prefix, led)) {
+                open.push(trunk);
+            }
         }
         if open.is_empty() && unpriced.is_some() {
             return Err(Refusal::Unpriced);
@@ -367,12 +392,27 @@ impl<'a> Planner<'a> {
         }
         if index.order == Order::Cost || index.margin.is_some() || self.view.has_closed_codes() {
             let (number, is_short) = self.view.rated_digits(called);
-            let buyer = Buyer { account: payer.as_ref(), number, is_short, sold_as: None, at: self.query.at };
+            let buyer = Buyer {
+                account: payer.as_ref(),
+                deck: deck.as_ref(),
+                number,
+                is_short,
+                sold_as: None,
+                at: self.query.at,
+            };
             self.by_money(index, prefix, &open, text, buyer, led)?;
         } else {
             open.into_iter().for_each(|trunk| self.push_known(trunk, text, Some(&index.name), prefix, led));
         }
         if self.plan.attempts.len() > before { Ok(()) } else { Err(Refusal::NoRoute) }
+    }
+
+    /// Whether a trunk is skipped because our credit with its vendor is used up. `by` describes the route.
+    fn lacks_vendor_credit(&mut self, trunk: &Trunk, by: impl FnOnce() -> String) -> bool {
+        let Some(vendor) = self.query.quality.and_then(|known| known.exhausted.of(trunk)) else { return false };
+        let why = || format!("our credit with {vendor} is used up; see its `vendor_credit_limit`");
+        self.note(false, || (format!("trunk {}", trunk.name), by(), why()));
+        true
     }
 
     /// Orders trunks by their recent quality for this destination. Occasionally a call tries another trunk first.
@@ -453,8 +493,7 @@ impl<'a> Planner<'a> {
         }
         let is_own = led.by.is_none() && from.account.is_some() && from.account == trunk.account;
         let sells = || trunk.egress.as_ref().is_some_and(|egress| egress.buy_deck.is_some());
-        let buys = || self.view.account(from.account.as_ref()?)?.sell_deck.as_ref();
-        is_own && sells() && buys().is_some()
+        is_own && sells() && self.view.sell_deck_of(self.query.origin).is_some()
     }
 
     fn comes_from(&self, name: &str) -> bool {

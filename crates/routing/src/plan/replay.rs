@@ -80,9 +80,12 @@ fn way(Tried { view, at, quality }: Tried<'_>, call: &Made, seed: u64) -> Result
     let sale = first.sale(origin.account().map_or("", |account| account), at);
     let deal = view.deal(&sale);
     let bill = Bill::of(deal.as_ref(), call.talked_ms);
-    let others = deal.iter().flat_map(|deal| &deal.other_charges).filter(|charge| charge.role.pays());
-    let other_revenue =
-        others.map(|charge| (charge.tariff.currency, charge.tariff.charge(call.talked_ms).amount)).collect();
+    let others = deal.iter().flat_map(|deal| &deal.other_charges);
+    let revenue = |charge: &rating::Charge| {
+        let amount = charge.tariff.charge(call.talked_ms).amount;
+        (charge.tariff.currency, if charge.role.pays() { amount } else { -amount })
+    };
+    let other_revenue = others.map(revenue).collect();
     Ok(Way { target: first.target.to_string(), bill, other_revenue, payer: sale.payer.into() })
 }
 

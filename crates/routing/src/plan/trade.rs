@@ -5,7 +5,7 @@ use crate::view::{Cost, Margin, PlanIndex, View};
 use clock::Wall;
 use model::tables::DeckRows;
 use model::{Currency, Name, Order, Prefix, Trunk};
-use rating::{Billed, Quote, USUAL_MS, exchange};
+use rating::{Billed, Quote, Tariff, USUAL_MS, exchange};
 use rust_decimal::Decimal;
 use smallvec::SmallVec;
 use std::sync::Arc;
@@ -18,6 +18,8 @@ pub(super) type Offers<'t> = SmallVec<[(&'t Arc<Trunk>, Offer); 8]>;
 pub(super) struct Buyer<'v> {
     /// The account whose sell deck applies, if any.
     pub(super) account: Option<&'v Name>,
+    /// The sell deck, if it is not that of `account`.
+    pub(super) deck: Option<&'v Name>,
     /// The number to rate; the LRN if it is ported.
     pub(super) number: Prefix,
     /// Whether it is a short number, valid only within its country.
@@ -33,6 +35,10 @@ pub(super) struct Trade<'v> {
     buyer: Buyer<'v>,
     by_cost: bool,
     margin: Option<Margin>,
+    /// The duration in milliseconds of a short call that must also earn the margin.
+    short_ms: Option<u64>,
+    /// The sell tariff, if the sell deck has one for the number.
+    sell_tariff: Option<Tariff>,
     /// Whether this is an analysis of scattered prefixes, for which filling the cost cache is not worthwhile.
     is_study: bool,
     /// The sell price of a standard (three-minute) call.
@@ -82,12 +88,14 @@ pub(super) enum WhyNot {
     Unsold,
     /// The profit is below the required margin.
     Margin,
+    /// The profit on a short call, in the sell currency, is below the required margin.
+    ShortCall(Decimal),
 }
 
 impl<'v> Trade<'v> {
     /// Creates the pricing context for a call from the routing plan's order and margin.
     pub(super) fn of(view: &'v View, plan: &PlanIndex, buyer: Buyer<'v>) -> Result<Self, NotSold> {
-        Self::by(view, plan.order == Order::Cost, plan.margin, buyer)
+        Ok(Self { short_ms: plan.short_call_ms, ..Self::by(view, plan.order == Order::Cost, plan.margin, buyer)? })
     }
 
     /// Creates a pricing context for analysis, which computes every trunk's profit regardless of the plan's order.
@@ -97,12 +105,14 @@ impl<'v> Trade<'v> {
 
     /// Creates the pricing context, looking up the sell price.
     fn by(view: &'v View, by_cost: bool, margin: Option<Margin>, buyer: Buyer<'v>) -> Result<Self, NotSold> {
-        let deck = buyer.account.and_then(|account| view.deck(view.account(account)?.sell_deck.as_deref()?));
+        let deck = buyer.account.and_then(|account| view.deck(view.sell_deck(account, buyer.deck)?));
         let mut trade = Self {
             view,
             buyer,
             by_cost,
             margin,
+            short_ms: None,
+            sell_tariff: None,
             is_study: false,
             sold: Sold::Freely,
             currency: None,
@@ -110,7 +120,9 @@ impl<'v> Trade<'v> {
         };
         let Some(deck) = deck.filter(|deck| trade.has_say(deck)) else { return Ok(trade) };
         let (number, is_short) = buyer.sold_as.unwrap_or((buyer.number, buyer.is_short));
-        trade.sold = match Quote::of(deck, number, is_short, buyer.at) {
+        let quote = Quote::of(deck, number, is_short, buyer.at);
+        trade.sell_tariff = quote.tariff();
+        trade.sold = match quote {
             Quote::Closed(prefix) => return Err(NotSold(prefix)),
             // Rate decks do not list emergency numbers.
             Quote::Unknown if is_short => Sold::Freely,
@@ -152,9 +164,22 @@ impl<'v> Trade<'v> {
             };
             let cost = costs.get(place).copied().flatten();
             let cost = cost.unwrap_or_else(|| Quote::of(deck, number, is_short, at).into());
-            (*trunk, self.offer(cost, deck.head.currency))
+            let mut offer = self.offer(cost, deck.head.currency);
+            if self.short_ms.is_some() && offer.why_not.is_none() {
+                offer.why_not = self.check_short_call(Quote::of(deck, number, is_short, at));
+            }
+            (*trunk, offer)
         };
         trunks.iter().map(offer).collect()
+    }
+
+    /// Checks the margin of a short call, on which the first increments and connection fees weigh the most.
+    fn check_short_call(&mut self, bought: Quote) -> Option<WhyNot> {
+        let (duration_ms, margin, sold, bought) = (self.short_ms?, self.margin?, self.sell_tariff?, bought.tariff()?);
+        let cost = bought.charge(duration_ms).amount.saturating_mul(self.rate(bought.currency, sold.currency)?);
+        let price = sold.charge(duration_ms).amount;
+        let profit = price.saturating_sub(cost);
+        (!margin.allows(price, profit, duration_ms)).then_some(WhyNot::ShortCall(profit))
     }
 
     fn offer(&mut self, cost: Cost, currency: Currency) -> Offer {
@@ -197,7 +222,7 @@ impl<'v> Trade<'v> {
             Sold::Freely => return Offer { comparable: Some(comparable), ..offer },
         };
         let profit = sold.saturating_sub(comparable);
-        let is_enough = self.margin.is_none_or(|margin| margin.allows(sold, profit));
+        let is_enough = self.margin.is_none_or(|margin| margin.allows(sold, profit, USUAL_MS));
         let why_not = (!is_enough).then_some(WhyNot::Margin);
         Offer { comparable: Some(comparable), profit: Some((profit, currency)), why_not, ..offer }
     }
@@ -250,6 +275,10 @@ impl<'v> Trade<'v> {
                 Some(Margin::Amount(least)) => format!("it earns less than {least} per minute"),
                 None => "it earns too little".to_owned(),
             },
+            WhyNot::ShortCall(profit) => {
+                let (seconds, profit) = (self.short_ms.unwrap_or_default() / 1000, profit.round_dp(6).normalize());
+                format!("a call of {seconds} s would earn {profit}, which is below the margin")
+            }
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use super::View;
 use crate::called::{Called, Kind};
-use crate::plan::BillTo;
+use crate::plan::{BillTo, Origin};
 use clock::Wall;
 use model::digits::Prefix;
 use model::{Name, Trunk};
@@ -26,12 +26,12 @@ pub struct Sale<'a> {
     pub at: Wall,
     /// Whether the call goes directly to one of our DIDs or SIP users, so that no carrier is paid.
     pub is_ours: bool,
-    /// How the call came to `payer`, if it was forwarded or redirected.
+    /// The charged accounts, unless `payer` is the only one and pays by its account's sell deck.
     pub bill_to: Option<&'a BillTo>,
 }
 
 impl<'a> Sale<'a> {
-    /// The accounts that sent the call on before `payer` did, latest first.
+    /// The accounts that are charged or paid besides `payer` and the egress vendor, latest first.
     fn earlier(&self) -> impl Iterator<Item = &'a BillTo> + use<'a> {
         self.bill_to.into_iter().flat_map(BillTo::chain).skip(1)
     }
@@ -39,6 +39,11 @@ impl<'a> Sale<'a> {
     /// The accounts that may be charged for the call, found without a rate lookup.
     pub fn accounts(&self) -> impl Iterator<Item = &'a str> + use<'a> {
         std::iter::once(self.payer).chain(self.earlier().map(|earlier| &*earlier.account))
+    }
+
+    /// The sell deck of the payer's trunk, if it has its own.
+    fn trunk_deck(&self) -> Option<&'a Name> {
+        self.bill_to?.deck.as_ref()
     }
 
     fn buy_deck(&self) -> Option<&'a Name> {
@@ -67,17 +72,32 @@ impl View {
         Quote::of(deck, digits, is_short, at).tariff()
     }
 
-    /// An account's charge for a number, by its sell deck.
-    fn sell(&self, role: Role, account: &str, number: &str, at: Wall) -> Option<Charge> {
-        let account = self.account(account)?;
-        let deck = account.sell_deck.clone()?;
-        let tariff = self.tariff(&deck, number, at)?;
-        Some(Charge { role, account: account.name.clone(), number: number.into(), deck, tariff })
+    /// The name of the deck that an account pays by: `of_trunk` if the call's trunk has its own, else the account's.
+    pub(crate) fn sell_deck<'v>(&'v self, account: &str, of_trunk: Option<&'v Name>) -> Option<&'v Name> {
+        of_trunk.or_else(|| self.account(account)?.sell_deck.as_ref())
+    }
+
+    /// The name of the deck that prices the calls of a trunk or SIP user.
+    #[must_use]
+    pub fn sell_deck_of<'v>(&'v self, origin: Origin<'v>) -> Option<&'v Name> {
+        self.sell_deck(origin.account()?, origin.trunk().and_then(Trunk::sell_deck))
+    }
+
+    /// The name of the deck that prices one party's charge.
+    pub(crate) fn deck_name<'v>(&'v self, party: &'v BillTo) -> Option<&'v Name> {
+        self.sell_deck(&party.account, party.deck.as_ref())
+    }
+
+    /// One party's charge; `None` if its deck has no rate for the number.
+    fn charge(&self, party: &BillTo, at: Wall) -> Option<Charge> {
+        let deck = self.deck_name(party)?.clone();
+        let tariff = self.tariff(&deck, &party.number, at)?;
+        Some(Charge { role: party.role, account: party.account.clone(), number: party.number.clone(), deck, tariff })
     }
 
     /// The charges beyond the payer's and the vendor's, in the order in which the call passed their accounts.
     fn other_charges(&self, sale: &Sale<'_>) -> Vec<Charge> {
-        let charge = |earlier: &BillTo| self.sell(earlier.role, &earlier.account, &earlier.number, sale.at);
+        let charge = |earlier: &BillTo| self.charge(earlier, sale.at);
         let mut charges: Vec<_> = sale.earlier().filter_map(charge).collect();
         charges.reverse();
         charges
@@ -88,7 +108,13 @@ impl View {
     pub fn charges(&self, sale: &Sale<'_>) -> Vec<Charge> {
         let Some(deal) = self.deal(sale) else { return Vec::new() };
         let role = sale.bill_to.map_or(Role::Caller, |bill_to| bill_to.role);
-        let sold = deal.sold.and_then(|_| self.sell(role, sale.payer, sale.sold_as, sale.at));
+        let sold = deal.sold.zip(self.sell_deck(sale.payer, sale.trunk_deck())).map(|(tariff, deck)| Charge {
+            role,
+            account: sale.payer.into(),
+            number: sale.sold_as.into(),
+            deck: deck.clone(),
+            tariff,
+        });
         let bought = deal.bought.zip(sale.buy_deck()).map(|(tariff, deck)| Charge {
             role: Role::Vendor,
             account: sale.taker.into(),
@@ -104,7 +130,8 @@ impl View {
     pub fn deal(&self, sale: &Sale<'_>) -> Option<Deal> {
         let Sale { payer, called, sold_as, at, is_ours, .. } = *sale;
         let account = (!sale.is_internal()).then(|| self.account(payer)).flatten();
-        let sold = account.and_then(|account| self.tariff(account.sell_deck.as_ref()?, sold_as, at));
+        let sell_deck = account.and_then(|account| sale.trunk_deck().or(account.sell_deck.as_ref()));
+        let sold = sell_deck.and_then(|deck| self.tariff(deck, sold_as, at));
         let buy_deck = sale.buy_deck();
         let bought = buy_deck.and_then(|deck| self.tariff(deck, called, at));
         let other_charges = self.other_charges(sale).into_boxed_slice();
@@ -112,6 +139,9 @@ impl View {
             return None;
         }
         let bought_in = bought.or(sold.filter(|_| is_ours && buy_deck.is_none())).map(|tariff| tariff.currency);
+        // A carrier that only delivers a call to our DID is not its payer.
+        let is_only_inbound = || other_charges.iter().all(|charge| charge.role.is_inbound());
+        let account = account.filter(|_| sold.is_some() || bought.is_some() || !is_only_inbound());
         Some(Deal {
             payer: account.map_or_else(|| "".into(), |account| account.name.clone()),
             sold,

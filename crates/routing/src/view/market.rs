@@ -68,7 +68,9 @@ impl Market {
             true => buy_decks(tables),
             false => self.lists.iter().filter_map(|list| tables.decks().get(&list.head.name)).cloned().collect(),
         };
-        if !self.lists.iter().map(|list| &list.head.name).eq(lists.iter().map(|list| &list.head.name)) {
+        // Rounding affects every cost of a deck.
+        let key = |list: &Arc<DeckRows>| (list.head.name.clone(), list.head.rounding);
+        if !self.lists.iter().map(key).eq(lists.iter().map(key)) {
             return Arc::new(Self::of(lists));
         }
         let mut is_stale = vec![false; self.shelves.len()];

@@ -4,7 +4,6 @@ use crate::index::PrefixIndex;
 use model::digits::Prefix;
 use model::tables::{Opening, PlanRows};
 use model::{Name, Order, PlanHead};
-use rating::USUAL_MS;
 use rust_decimal::Decimal;
 use rustc_hash::FxHashMap;
 use std::sync::Arc;
@@ -23,10 +22,12 @@ impl Margin {
         plan.margin.map(Self::Amount).or(plan.margin_percent.map(Self::Percent))
     }
 
-    /// Whether a standard-length call with this sell price and profit meets the margin.
-    pub(crate) fn allows(self, sold: Decimal, profit: Decimal) -> bool {
+    /// Whether a call of this duration with this sell price and profit meets the margin.
+    pub(crate) fn allows(self, sold: Decimal, profit: Decimal, duration_ms: u64) -> bool {
         match self {
-            Self::Amount(least) => profit >= least.saturating_mul(Decimal::from(USUAL_MS / 60_000)),
+            Self::Amount(least) => {
+                profit.saturating_mul(Decimal::from(60)) >= least.saturating_mul(Decimal::from(duration_ms / 1000))
+            }
             Self::Percent(least) => profit.saturating_mul(Decimal::ONE_HUNDRED) >= sold.saturating_mul(least),
         }
     }
@@ -38,6 +39,8 @@ pub(crate) struct PlanIndex {
     pub(crate) name: Name,
     pub(crate) order: Order,
     pub(crate) margin: Option<Margin>,
+    /// The duration in milliseconds of a short call that must also earn the margin.
+    pub(crate) short_call_ms: Option<u64>,
     index: PrefixIndex,
     lists: Vec<Arc<[Opening]>>,
 }
@@ -55,7 +58,8 @@ impl PlanIndex {
         });
         let index = PrefixIndex::build(entries);
         let head = rows.head();
-        Self { name: head.name.clone(), order: head.order, margin: Margin::of(head), index, lists }
+        let short_call_ms = head.short_call_seconds.map(|seconds| u64::from(seconds) * 1000);
+        Self { name: head.name.clone(), order: head.order, margin: Margin::of(head), short_call_ms, index, lists }
     }
 
     /// The trunks of all routes, possibly with duplicates.

@@ -79,7 +79,9 @@ fn row(at: u64) -> Row {
 fn head() -> Tables {
     let mut tables = Tables::default();
     let currency = "EUR".parse().expect("it reads");
-    tables.put(Row::Deck(Deck { name: "d".into(), external_id: None, base: None, currency }.into()));
+    tables.put(Row::Deck(
+        Deck { name: "d".into(), external_id: None, base: None, rounding: Default::default(), currency }.into(),
+    ));
     tables
 }
 

@@ -398,3 +398,54 @@ fn calls_that_are_replayed_share_trunks_by_their_weights() {
     assert!(moved.is_some_and(|calls| (250..350).contains(&calls)), "{moved:?}");
     assert_eq!(told([1, 0])[0], "of 1000 calls 0 would take another route");
 }
+
+#[test]
+fn the_margin_of_a_short_call_catches_a_long_first_increment() {
+    let number = "+442012345678";
+    let plain = call(&view("margin = \"0\""), "pbx", number, MARCH);
+    assert_eq!(plain.tries, ["alpha", "beta", "trader-out"]);
+    let told = call(&view("margin = \"0\"\nshort_call_seconds = 6"), "pbx", number, MARCH);
+    assert_eq!(told.tries, ["alpha", "trader-out"]);
+    assert_eq!(told.why_not("beta"), "a call of 6 s would earn -0.013, which is below the margin");
+    // An amount is per minute: alpha earns 0.002 and the trader 0.008.
+    assert_eq!(call(&view("margin = \"0.002\"\nshort_call_seconds = 6"), "pbx", number, MARCH).tries, told.tries);
+}
+
+#[test]
+fn the_sell_deck_of_a_trunk_decides_margin_and_blocked_prefixes() {
+    let premium = "[[trunk]]\nname = \"premium\"\naccount = \"acme\"\n\
+        ingress = { from = [\"192.0.2.1\"], tech_prefix = \"77\", plan = \"world\", sell_deck = \"premium\" }\n\
+        [[deck]]\nname = \"premium\"\ncurrency = \"EUR\"\n\
+        rate = [{ prefix = \"44\", rate = \"0.1\" }, { prefix = \"33\", closed = true }]\n";
+    let view = view_of(&[&TABLES.replace("PLAN", "margin = \"50%\""), premium].concat());
+    assert_eq!(call(&view, "pbx", "+442012345678", MARCH).refusal, Some(Refusal::NoRoute));
+    assert_eq!(call(&view, "premium", "+442012345678", MARCH).money("alpha"), ("0.054 EUR", "0.246 EUR"));
+    assert_eq!(call(&view, "premium", "+33123456789", MARCH).refusal, Some(Refusal::DeniedCalled("price list")));
+}
+
+#[test]
+fn a_vendor_without_credit_is_skipped() {
+    let (view, quality) = (view(""), Quality::default());
+    quality.exhausted.replace(["trader".into()].into());
+    let origin = Origin::Trunk(view.trunk("pbx").expect("a trunk"));
+    let called = "+442012345678";
+    let query = Query { origin, called, caller: "", at: MARCH, seed: 1, explain: false, quality: Some(&quality) };
+    let (plan, candidates) = view.explain(&query);
+    assert_eq!(plan.expect("other trunks").attempts.len(), 3);
+    let skipped: Vec<_> = candidates.iter().filter(|candidate| !candidate.kept).collect();
+    assert!(matches!(skipped[..], [one] if one.why.contains("our credit with trader is used up")), "{skipped:?}");
+}
+
+#[test]
+fn a_change_of_rounding_reaches_the_cost_cache() {
+    let before = view("order = \"cost\"");
+    assert_eq!(call(&before, "pbx", "+442012345678", MARCH).money("beta").0, "0.045 EUR");
+    let mut tables = before.tables().clone();
+    let head = &before.deck("beta").expect("a deck").head;
+    let rounding = model::Rounding { amount: model::Round::Up, decimals: 1, ..model::Rounding::DEFAULT };
+    let row = model::Row::Deck(model::Deck { rounding, ..model::Deck::clone(head) }.into());
+    let change = model::Change { put: vec![row], delete: Vec::new() };
+    tables.apply(&change).expect("valid");
+    let after = View::rebuild(&before, &tables, &routing::Touched::by(&change), 2);
+    assert_eq!(call(&after, "pbx", "+442012345678", MARCH).money("beta").0, "0.1 EUR");
+}

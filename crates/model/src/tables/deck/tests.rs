@@ -9,7 +9,16 @@ use std::collections::BTreeMap;
 
 fn deck() -> DeckRows {
     let name: Name = "d".into();
-    DeckRows::new(Deck { name, external_id: None, base: None, currency: "EUR".parse().expect("it reads") }.into())
+    DeckRows::new(
+        Deck {
+            name,
+            external_id: None,
+            base: None,
+            rounding: Default::default(),
+            currency: "EUR".parse().expect("it reads"),
+        }
+        .into(),
+    )
 }
 
 fn money() -> impl Strategy<Value = Decimal> {

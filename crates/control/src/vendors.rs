@@ -1,0 +1,37 @@
+//! Takes vendors out of routing while our credit with them is used up. Every node does this from its own replica of the
+//! ledger.
+
+use credit::Money;
+use model::Name;
+use routing::ExhaustedVendors;
+use std::collections::BTreeSet;
+use std::time::Duration;
+use tables::Handle;
+
+/// The interval of the check, which equals that at which nodes post their CDRs.
+const EVERY: Duration = Duration::from_secs(1);
+
+/// Keeps `exhausted` up to date until the node stops.
+pub(crate) async fn watch(tables: &Handle, exhausted: &ExhaustedVendors) {
+    let mut ticks = tokio::time::interval(EVERY);
+    loop {
+        ticks.tick().await;
+        let now = without_credit(tables);
+        let before = exhausted.replace(now.clone());
+        for account in now.difference(&before).map(|name| &**name) {
+            tracing::warn!(account, "ledger: the credit with a vendor is used up; routes skip its trunks");
+        }
+        for account in before.difference(&now).map(|name| &**name) {
+            tracing::info!(account, "ledger: a vendor has credit again; routes use its trunks");
+        }
+    }
+}
+
+fn without_credit(tables: &Handle) -> BTreeSet<Name> {
+    let view = tables.view();
+    // The ledger is locked only for these few accounts, and not during the scan.
+    let limited = view.tables().accounts().values().filter(|account| account.vendor_credit_limit.is_some());
+    let empty =
+        limited.filter(|account| tables.ledger().vendor_credit(account).is_some_and(|left| left <= Money::ZERO));
+    empty.map(|account| account.name.clone()).collect()
+}
