@@ -41,6 +41,49 @@ pub struct Imported {
     /// The simulated effect on past calls, as lines of text, if requested.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub simulated: Vec<String>,
+    /// The options that the deck's import profile holds after this import, both stored and given.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub profile: Vec<ImportOption>,
+    /// Whether the import changes the deck's import profiles.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub profile_changed: bool,
+    /// The file as it is written and the open questions, if requested with `preview`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub preview: Option<ImportPreview>,
+}
+
+/// The start of a file, and everything that stops its import.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct ImportPreview {
+    /// Every column in order, with its detected or mapped field.
+    pub columns: Vec<ImportColumn>,
+    /// The cells of up to five rows, as written.
+    pub rows: Vec<Vec<String>>,
+    /// The fields that a column can be mapped to.
+    pub fields: Vec<String>,
+    /// The open questions; empty if the file can be imported. Answering them may reveal further ones.
+    pub questions: Vec<ImportQuestion>,
+}
+
+/// Something that stops an import.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct ImportQuestion {
+    /// What is unclear or wrong, where, and how to fix it.
+    pub problem: crate::Problem,
+    /// Alternative options, each of which answers the question. Empty if the file or the deck must be corrected.
+    pub answers: Vec<ImportOption>,
+}
+
+/// A query parameter of an import.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct ImportOption {
+    /// The name of the parameter.
+    pub option: String,
+    /// Its value, or the start of it if there is an `input`.
+    pub value: String,
+    /// What the operator must append to `value`, such as `FIELD` or `ZONE`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub input: Option<String>,
 }
 
 /// A column of an imported file.

@@ -29,7 +29,7 @@ pub use bans::{Ban, Bans};
 pub use cluster::{Cluster, Drain, Member, Rescue};
 pub use code::Code;
 pub use events::{Deliveries, Delivery, DeliveryFilter, EventFilter};
-pub use imports::{ImportColumn, ImportState, Imported, Imports};
+pub use imports::{ImportColumn, ImportOption, ImportPreview, ImportQuestion, ImportState, Imported, Imports};
 pub use ladder::{CallQuery, MediaSide, Move, Step};
 pub use ledger::{BundleUsage, LedgerEntries, LedgerEntry};
 pub use live::{

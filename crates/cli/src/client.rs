@@ -256,6 +256,11 @@ pub(crate) fn is_unknown(error: &anyhow::Error) -> bool {
     error.downcast_ref::<Refused>().is_some_and(|refused| refused.status == 404)
 }
 
+/// Whether the error is a 422: the node has read the request and rejects its content.
+fn is_invalid(error: &anyhow::Error) -> bool {
+    error.downcast_ref::<Refused>().is_some_and(|refused| refused.status == 422)
+}
+
 /// Builds an error from the `error`, `where` and `mend` fields of a JSON response.
 fn refusal(status: u16, text: &str) -> anyhow::Error {
     let body = serde_json::from_str::<Value>(text).ok();

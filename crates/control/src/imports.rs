@@ -4,7 +4,7 @@
 
 use crate::simulate::Past;
 use ::model::Country;
-use ::model::import::{DateOrder, DecimalSign, Deleted, NumberOptions, Profile, UserOptions};
+use ::model::import::{NumberOptions, Profile, UserOptions};
 use ::model::resource::Permits;
 use api::Problem;
 use bytes::Bytes;
@@ -29,14 +29,8 @@ pub enum ImportOf {
     Rates {
         /// The rate deck. It must already exist, because a file does not specify its currency.
         deck: String,
-        /// The effective date for rows without one.
-        from: Option<clock::Wall>,
-        /// The day and month order of numeric dates, if the file leaves it ambiguous.
-        dates: Option<DateOrder>,
-        /// The decimal separator, if the prices leave it ambiguous.
-        decimal: Option<DecimalSign>,
-        /// How to treat prefixes that the file marks as deleted.
-        deleted: Deleted,
+        /// Answer with a preview, and with the errors of the file as its questions. Implies a dry run.
+        preview: bool,
         /// Past calls on which to simulate the rates.
         past: Option<Past>,
     },

@@ -123,6 +123,7 @@ const ADDITIONS: &[Addition] = &[
         since: 6,
         is_used: |row| matches!(row, Row::Account(account) if account.without_ledger != WithoutLedger::default()),
     },
+    Addition { column: "import", since: 10, is_used: |row| matches!(row, Row::Deck(deck) if deck.import.is_some()) },
     Addition { column: "webhook", since: 9, is_used: |row| matches!(row, Row::Webhook(_)) },
     Addition { column: "zone", since: 10, is_used: |row| matches!(row, Row::Zone(_)) },
     Addition { column: "state", since: 10, is_used: |row| matches!(row, Row::State(_)) },

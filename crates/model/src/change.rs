@@ -8,7 +8,7 @@ pub use diff::Step;
 use crate::document::{Document, Scope};
 use crate::error::Error;
 use crate::row::{Kind, Row, RowKey};
-use crate::rows::Webhook;
+use crate::rows::{Deck, Webhook};
 use crate::tables::Tables;
 use serde::{Deserialize, Serialize};
 
@@ -46,7 +46,7 @@ impl Tables {
         let mut after = self.clone();
         self.unlisted(document, scope).iter().for_each(|key| after.delete(key));
         // Keys are in an order that has plans before routes and decks before rates.
-        document.rows().for_each(|row| after.put(self.with_stored_secret(row)));
+        document.rows().for_each(|row| after.put(self.with_stored_values(row)));
         let faults = after.faults_since(self);
         if faults.is_empty() {
             return Ok(self.diff(&after));
@@ -54,8 +54,14 @@ impl Tables {
         Err(faults.into_iter().map(|fault| fault.into_error(Some(document))).collect())
     }
 
-    /// Returns the row, with the stored secret filled in if it is a webhook without one. Exports omit webhook secrets.
-    fn with_stored_secret(&self, row: &Row) -> Row {
+    /// Returns the row with the stored values that a document usually omits: a webhook's secret, which is never
+    /// exported, and a deck's import profiles, which the importer writes.
+    fn with_stored_values(&self, row: &Row) -> Row {
+        if let Row::Deck(new) = row {
+            let stored = || self.decks().get(&new.name)?.head.import.clone();
+            let import = new.import.clone().or_else(stored).filter(|profiles| !profiles.is_empty());
+            return Row::Deck(Deck { import, ..Deck::clone(new) }.into());
+        }
         if let Row::Webhook(new) = row
             && let (None, Some(stored)) = (&new.secret, self.webhooks().get(&new.name))
         {

@@ -135,6 +135,12 @@ pub fn code_of(digits: Prefix) -> Option<Prefix> {
     (1..=LONGEST_CODE).map(|length| digits.first(length)).find(|code| codes().binary_search(code).is_ok())
 }
 
+/// The national trunk prefix of the countries with this code; empty if there is none.
+#[must_use]
+pub(crate) fn trunk_prefix_of(code: &str) -> &'static str {
+    PLANS.iter().find(|plan| plan.code == code).map_or("", |plan| plan.trunk)
+}
+
 /// Whether a number's length is valid in its country. Non-geographic numbers, such as those of satellite networks,
 /// always pass.
 #[must_use]

@@ -7,6 +7,7 @@ mod fees;
 mod fields;
 mod heading;
 mod hours;
+mod import_profile;
 pub(crate) mod json;
 mod numbering;
 mod pieces;

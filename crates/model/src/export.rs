@@ -1,9 +1,10 @@
 //! Exports the tables as TOML, in a stable order. Default values are omitted.
 
+use crate::import::Profile;
 use crate::row::{Kind, Row};
 use crate::rows::{
-    Account, Deck, Destination, Egress, Emergency, Exchange, Gateway, Ingress, Number, Numbering, PlanHead, Rate,
-    Registration, Route, RouteTrunk, Screen, Srtp, Trunk, User, Webhook, WithoutLedger,
+    Account, Deck, Destination, Egress, Emergency, Exchange, Gateway, ImportProfile, Ingress, Number, Numbering,
+    PlanHead, Rate, Registration, Route, RouteTrunk, Screen, Srtp, Trunk, User, Webhook, WithoutLedger,
 };
 use crate::rows::{Bundle, Coverage, Fee};
 use crate::tables::Tables;
@@ -249,6 +250,23 @@ fn deck(to: &mut Section, row: &Deck) {
     to.optional("round_seconds", Some(rounding.seconds).filter(|round| *round != default.seconds));
     to.optional("round_amount", Some(rounding.amount).filter(|round| *round != default.amount));
     to.unless("decimals", rounding.decimals, default.decimals);
+    if let Some(profiles) = &row.import {
+        to.put("import", bracket(profiles.iter().map(import_profile)));
+    }
+}
+
+fn import_profile(profile: &ImportProfile) -> String {
+    let mut keys = Section::new("");
+    keys.list("headers", &profile.headers);
+    for &option in Profile::STORED {
+        let values: Vec<_> =
+            profile.options.iter().filter(|(name, _)| name == option).map(|(_, value)| value).collect();
+        match Profile::is_repeatable(option) {
+            true => keys.list(option, &values),
+            false => keys.optional(option, values.last()),
+        }
+    }
+    brace(&keys, |entry| &entry.value)
 }
 
 fn rate(to: &mut Section, row: &Rate) {

@@ -42,9 +42,9 @@ pub use qualifier::{CallClass, Conditions, Jurisdiction, Qualifier};
 pub use row::{Kind, Row, RowKey};
 pub use rows::{
     Account, BadExtension, Billing, ByReason, CallerPolicy, Cidr, Currency, Deck, Destination, Dials, Egress,
-    Emergency, EventType, Exchange, Extension, Format, Gateway, Identity, Ingress, MAX_CHAIN, Media, Name, Number,
-    Numbering, Order, PlanHead, Ported, Price, Rate, Redirect, Referral, Registration, RequestUri, Route, RouteTrunk,
-    Screen, Short, Srtp, Transport, Trunk, User, Webhook, WebhookSecret, WithoutLeader, WithoutLedger,
+    Emergency, EventType, Exchange, Extension, Format, Gateway, Identity, ImportProfile, Ingress, MAX_CHAIN, Media,
+    Name, Number, Numbering, Order, PlanHead, Ported, Price, Rate, Redirect, Referral, Registration, RequestUri, Route,
+    RouteTrunk, Screen, Short, Srtp, Transport, Trunk, User, Webhook, WebhookSecret, WithoutLeader, WithoutLedger,
 };
 pub use rows::{Band, Round, Rounding, Zone};
 pub use rows::{Bundle, Coverage, Fee, FeeUnit};

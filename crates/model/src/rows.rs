@@ -19,7 +19,7 @@ mod word;
 mod zone;
 
 pub use account::{Account, Billing, Currency, WithoutLedger};
-pub use deck::{Deck, Price, Rate};
+pub use deck::{Deck, ImportProfile, Price, Rate};
 pub use exchange::Exchange;
 pub use fee::{Bundle, Coverage, Fee, FeeUnit};
 pub use number::{ByReason, Destination, MAX_CHAIN, Number, Ported};

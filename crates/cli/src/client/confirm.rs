@@ -24,7 +24,7 @@ pub(super) fn ask(losses: &[String]) -> anyhow::Result<()> {
     if is_yes(&answer) { Ok(()) } else { bail!("nothing has changed; answer `yes` or pass --yes to continue") }
 }
 
-fn is_yes(answer: &str) -> bool {
+pub(super) fn is_yes(answer: &str) -> bool {
     ["y", "yes"].contains(&answer.trim().to_lowercase().as_str())
 }
 

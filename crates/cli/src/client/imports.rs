@@ -1,12 +1,16 @@
 //! `tandem import`: atomic import of rates, DIDs, ported numbers or SIP users, with a progress bar.
 
+mod dialogue;
+mod profile;
+
 use super::bar::{Bar, Step, grouped};
-use super::{Client, confirm, escape, text_table, who};
+use super::{Client, confirm, escape, is_invalid, text_table, who};
 use crate::client::ClientArgs;
 use crate::output::say;
 use anyhow::{Context as _, bail};
 use api::{ImportColumn, ImportState, Imported, Imports};
 use clap::{Args, Subcommand};
+use profile::RateProfile;
 use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
@@ -42,30 +46,9 @@ pub(crate) enum Import {
         /// The deck. It must exist, because it sets the currency.
         #[arg(long, value_name = "NAME")]
         deck: String,
-        /// Effective date for rows without one: 2026-01-31, or RFC 3339.
-        #[arg(long, value_name = "DATE")]
-        from: Option<String>,
-        /// How to read 03/02/2027 if no other date in the file settles it.
-        #[arg(long, value_parser = ["day-first", "month-first"], value_name = "ORDER")]
-        dates: Option<String>,
-        /// The decimal sign, if prices such as 1,250 are ambiguous.
-        #[arg(long, value_parser = ["comma", "point"], value_name = "SIGN")]
-        decimal: Option<String>,
-        /// Prefixes that the file marks as deleted: closed blocks them, removed lets a shorter prefix apply.
-        #[arg(long, value_parser = ["closed", "removed"], default_value = "closed", value_name = "ACTION")]
-        deleted: String,
-        /// The meaning of a remark: open, closed or deleted. Repeatable.
-        #[arg(long, value_name = "TEXT=MEANING")]
-        remark: Vec<String>,
-        /// Skip titles and notes that contain this text, or the sheet of this name. Repeatable.
-        #[arg(long, value_name = "TEXT")]
-        ignore_note: Vec<String>,
-        /// Billing increment for rows without one, such as 60/1.
-        #[arg(long, value_name = "INITIAL/NEXT")]
-        increment: Option<String>,
-        /// Time zone of dates without an offset, such as Europe/Berlin or +01:00.
-        #[arg(long, value_name = "ZONE", allow_hyphen_values = true)]
-        timezone: Option<String>,
+        /// How to read the sheet.
+        #[command(flatten)]
+        profile: Box<RateProfile>,
         /// With `--dry-run`: show the effect on the calls of the last `30m`, `1h` or `1d`.
         #[arg(long, requires = "dry_run", value_name = "DURATION")]
         simulate: Option<String>,
@@ -176,35 +159,9 @@ pub(crate) struct Source {
 /// # Errors
 /// Fails if the file cannot be read or the node rejects it. Nothing has changed then.
 pub(crate) fn run(import: &Import) -> anyhow::Result<ExitCode> {
-    let id = new_id();
     let (path, source) = match import {
-        Import::Rates {
-            deck,
-            from,
-            dates,
-            decimal,
-            deleted,
-            remark,
-            ignore_note,
-            increment,
-            timezone,
-            simulate,
-            file,
-        } => {
-            // Omit the default: older nodes do not know the parameter, and always block deleted prefixes.
-            let deleted = Some(deleted).filter(|deleted| *deleted != "closed");
-            let own = [
-                ("deck", Some(deck)),
-                ("from", from.as_ref()),
-                ("dates", dates.as_ref()),
-                ("decimal", decimal.as_ref()),
-                ("deleted", deleted),
-                ("increment", increment.as_ref()),
-                ("timezone", timezone.as_ref()),
-                ("simulate", simulate.as_ref()),
-            ];
-            let answers = repeated("remark", remark) + &repeated("ignore_note", ignore_note);
-            (format!("import/rates?{}{answers}", said_beside(&own)), file)
+        Import::Rates { deck, simulate, file, .. } => {
+            (format!("import/rates?{}", said_beside(&[("deck", Some(deck)), ("simulate", simulate.as_ref())])), file)
         }
         Import::Numbers { account, to, country, ownership, file } => {
             let own = [("account", account.as_ref()), ("to", to.as_ref()), ("country", country.as_ref())];
@@ -218,18 +175,20 @@ pub(crate) fn run(import: &Import) -> anyhow::Result<ExitCode> {
             (format!("import/users?{}{}", said_beside(&own), ownership.query()), file)
         }
     };
-    let (client, mut expect) = (source.reach.client(), source.expect);
-    let path = |id: &str, dry_run: bool, expect: Option<u64>| format!("{path}{}", query(source, id, dry_run, expect));
-    if source.replace && !source.dry_run && confirm::is_asked(&client, source.yes) {
-        let first = new_id();
-        let would = send(&client, &path(&first, true, expect), "text/csv", &source.file, &first)?;
-        if would.removed > 0 {
-            confirm::ask(&[format!("{} rows that are not in the file", grouped(would.removed))])?;
-            // Apply exactly what the user confirmed.
-            expect = expect.or(Some(would.revision));
+    let client = source.reach.client();
+    let mut request = Request { client: &client, path, source, options: source.options() };
+    let is_rates = if let Import::Rates { profile, .. } = import {
+        request.options.extend(profile.options());
+        true
+    } else {
+        false
+    };
+    let answer = match request.import(source.expect) {
+        Err(error) if is_rates && is_invalid(&error) && confirm::is_asked(&client, source.yes) => {
+            dialogue::run(&mut request, error)?
         }
-    }
-    let answer = send(&client, &path(&id, source.dry_run, expect), "text/csv", &source.file, &id)?;
+        answer => answer?,
+    };
     if client.json {
         say(&serde_json::to_string(&answer)?);
     } else {
@@ -249,21 +208,55 @@ fn said_beside(own: &[(&str, Option<&String>)]) -> String {
     own.iter().filter_map(|(name, value)| Some(format!("{name}={}&", escape(value.as_ref()?)))).collect()
 }
 
-fn repeated(name: &str, values: &[String]) -> String {
-    values.iter().map(|value| format!("{name}={}&", escape(value))).collect()
+/// The name and value of each option that says how to read a file.
+type Options = Vec<(String, String)>;
+
+fn named<'v>(name: &'static str, values: impl IntoIterator<Item = &'v String>) -> Options {
+    values.into_iter().map(|value| (name.to_owned(), value.clone())).collect()
 }
 
-fn query(source: &Source, id: &str, dry_run: bool, expect: Option<u64>) -> String {
-    let file = escape(&source.file.display().to_string());
-    let (who, comment) = (escape(&who()), escape(&source.comment));
-    let expect = expect.map_or_else(String::new, |expect| format!("&expect={expect}"));
-    // Older nodes do not know this parameter.
-    let sheet = source.sheet.as_ref().map_or_else(String::new, |sheet| format!("&sheet={}", escape(sheet)));
-    let (replace, columns) =
-        (source.replace, repeated("column", &source.column) + &repeated("ignore_column", &source.ignore_column));
-    format!(
-        "{columns}replace={replace}&dry_run={dry_run}&file={file}&who={who}&comment={comment}&id={id}{expect}{sheet}"
-    )
+impl Source {
+    fn options(&self) -> Options {
+        [named("sheet", &self.sheet), named("column", &self.column), named("ignore_column", &self.ignore_column)]
+            .concat()
+    }
+}
+
+/// An import that can be sent several times.
+struct Request<'r> {
+    client: &'r Client,
+    /// The route, with the parameters of this kind of import.
+    path: String,
+    source: &'r Source,
+    options: Options,
+}
+
+impl Request<'_> {
+    /// Uploads the file. `mode` is the query parameter for a dry run, a preview or an import.
+    fn send(&self, mode: &str, expect: Option<u64>) -> anyhow::Result<Imported> {
+        let (Self { client, path, source, options }, id) = (self, new_id());
+        let options: String = options.iter().map(|(name, value)| format!("{name}={}&", escape(value))).collect();
+        let file = escape(&source.file.display().to_string());
+        let (who, comment, replace) = (escape(&who()), escape(&source.comment), source.replace);
+        let expect = expect.map_or_else(String::new, |expect| format!("&expect={expect}"));
+        let query =
+            format!("{options}replace={replace}&{mode}&file={file}&who={who}&comment={comment}&id={id}{expect}");
+        send(client, &format!("{path}{query}"), "text/csv", &source.file, &id)
+    }
+
+    /// Imports the file, after asking for confirmation if that deletes rows.
+    fn import(&self, mut expect: Option<u64>) -> anyhow::Result<Imported> {
+        let Source { replace, dry_run, yes, .. } = *self.source;
+        if replace && !dry_run && confirm::is_asked(self.client, yes) {
+            let would = self.send("dry_run=true", expect)?;
+            if would.removed > 0 {
+                confirm::ask(&[format!("{} rows that are not in the file", grouped(would.removed))])?;
+                // Apply exactly what the user confirmed.
+                expect = expect.or(Some(would.revision));
+            }
+        }
+        self.send(&format!("dry_run={dry_run}"), expect)
+    }
 }
 
 /// The output lines: file summary, simulation results if requested, and the effect on the tables.
@@ -280,9 +273,14 @@ pub(super) fn said(answer: &Imported) -> Vec<String> {
         notes,
         warnings,
         simulated,
+        profile,
+        profile_changed,
         ..
     } = answer;
     let made = match (added + changed + removed, dry_run) {
+        (0, false) if *profile_changed => {
+            format!("only the import profile changed; the tables are at revision {revision}")
+        }
         (0, _) => format!("nothing to change; the tables are at revision {revision}"),
         (count, true) => format!("{} change(s), not made; the tables stay at revision {revision}", grouped(count)),
         (count, false) => format!("{} change(s) made; the tables are at revision {revision}", grouped(count)),
@@ -295,6 +293,14 @@ pub(super) fn said(answer: &Imported) -> Vec<String> {
         ("not imported", columns.iter().filter_map(skipped).collect()),
     ] {
         lines.extend((!list.is_empty()).then(|| format!("{label}: {}", list.join(", "))));
+    }
+    if !profile.is_empty() {
+        let label = match (profile_changed, dry_run) {
+            (true, true) => "options to store with the deck",
+            (true, false) => "options stored with the deck",
+            (false, _) => "options",
+        };
+        lines.push(format!("{label}: {}", profile.iter().map(profile::as_argument).collect::<Vec<_>>().join(" ")));
     }
     if !samples.is_empty() {
         let is_filled = |(_, field): &text_table::Column| {

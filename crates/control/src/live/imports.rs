@@ -1,13 +1,14 @@
 //! Imports a CSV file as one revision: parses it as it streams in, compares it with the tables, and commits it.
 
+mod rates;
+
 use super::restore;
 use crate::{Import, ImportOf, Past, Progress, Upload};
 use api::Problem;
 use model::import::{
-    List, NumberList, Numbers, Ported, PortedList, RateList, RateOptions, Rates, Reading, Report, Sample, Summary,
-    UserList, Users,
+    List, NumberList, Numbers, Ported, PortedList, RateList, Reading, Report, Sample, Summary, UserList, Users,
 };
-use model::{Change, Error, Row, RowKey, Withheld};
+use model::{Change, Deck, Error, Row, RowKey, Withheld};
 use routing::{Touched, View};
 use std::path::Path;
 use std::sync::Arc;
@@ -18,7 +19,8 @@ const BATCH: usize = 1_000;
 
 /// The parsed file.
 enum Rows {
-    Rates(Box<RateList>),
+    /// Rates, and the row of their deck if its import profiles change.
+    Rates(Box<RateList>, Option<Arc<Deck>>),
     Numbers(NumberList),
     Ported(PortedList),
     Users(UserList),
@@ -41,14 +43,14 @@ pub(super) async fn run(tables: Handle, import: Import) -> Result<api::Imported,
     // The file is compared with the current tables, so the import must be repeated if they change meanwhile.
     let expect = expect.unwrap_or(view.revision);
     let reading = Arc::clone(&progress);
-    let has_names = !Withheld::from(&tables.cluster()).has("destination");
+    let withheld = Withheld::from(&tables.cluster());
     let job = move || {
         let _low = tables::LowPriority::begin();
         let (past, permits) = (what.past(), what.permits());
-        let weigher = Weigher { view: &view, progress: &reading, replace, dry_run, has_names, past, permits };
+        let weigher = Weigher { view: &view, progress: &reading, replace, dry_run, withheld, past, permits };
         let memory = crate::upload_memory();
         let parse = move |bytes| crate::workbook::parse(bytes, memory);
-        let how = Reading { sheet, profile, memory: Some(memory), workbook: Some(Box::new(parse)) };
+        let how = Reading { sheet, profile, stored: Vec::new(), memory: Some(memory), workbook: Some(Box::new(parse)) };
         read(&what, (Path::new(&file), how), upload, &weigher)
     };
     let (rows, mut answer) = match tokio::task::spawn_blocking(job).await {
@@ -79,9 +81,10 @@ async fn put(tables: &Handle, rows: Rows, by: Signature, expect: u64, progress: 
     let mut import = tables::Import { replace: Vec::new(), by, expect: Some(expect) };
     let revision = match rows {
         Rows::Nothing => return Ok(tables.revision()),
-        Rows::Rates(list) => {
+        Rows::Rates(list, deck) => {
             import.replace.extend(list.replaces().then(|| RowKey::Deck(list.deck().clone())));
-            tables.import(apart(*list), import, told).await
+            let deck = deck.map(|deck| vec![Row::Deck(deck)]);
+            tables.import(deck.into_iter().chain(apart(*list)), import, told).await
         }
         Rows::Numbers(list) => tables.import(apart(list), import, told).await,
         Rows::Ported(list) => tables.import(apart(list), import, told).await,
@@ -99,19 +102,7 @@ fn read(
 ) -> Result<(Rows, api::Imported), Problem> {
     let replace = weigher.replace;
     match what {
-        ImportOf::Rates { deck, from, dates, decimal, deleted, past: _ } => {
-            let (now, deck) = (supervise::now().wall, deck.as_str().into());
-            let (from, dates, decimal, deleted) = (*from, *dates, *decimal, *deleted);
-            let options = RateOptions { deck, from, replace, dates, decimal, deleted, now };
-            let mut reader = Rates::new(file, options).with(how);
-            feed(upload, |bytes| {
-                reader.feed(bytes);
-                reader.is_hopeless()
-            })?;
-            // The deck's other rates are deleted without being listed.
-            let list = reader.finish().map(|list| if weigher.has_names { list } else { list.without_names() });
-            weigher.weigh(list, |list| Rows::Rates(list.into_staged(weigher.view.tables()).into()), true)
-        }
+        ImportOf::Rates { deck, preview, past: _ } => rates::read(deck, *preview, (file, how), upload, weigher),
         ImportOf::Numbers(options, _) => {
             let mut reader = Numbers::new(file, options.clone()).with(how);
             feed(upload, |bytes| {
@@ -159,8 +150,8 @@ struct Weigher<'a> {
     progress: &'a Progress,
     replace: bool,
     dry_run: bool,
-    /// Whether every node supports destination names.
-    has_names: bool,
+    /// The columns that some node does not support.
+    withheld: Withheld,
     /// Past calls for the simulation.
     past: Option<&'a Past>,
     /// The requested exceptions to the ownership rules; `None` if the imported rows belong to no account.

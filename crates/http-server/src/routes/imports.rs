@@ -6,7 +6,7 @@ use super::{AppState, IMPORT_MAX, Route, TIMEOUT_IMPORT};
 use crate::request::{Parameters, negotiate, split_parameters};
 use crate::route::{Content, FILE};
 use crate::upload::upload;
-use ::model::import::{DateOrder, DecimalSign, Deleted, NumberOptions, Profile, UserOptions};
+use ::model::import::{NumberOptions, Profile, UserOptions};
 use ::model::resource::Permits;
 use api::Problem;
 use api::show_time;
@@ -96,22 +96,11 @@ fn with_profile<T: DeserializeOwned>(request: &Request, options: &[&str]) -> Res
 
 async fn rates(state: State<AppState>, request: Request) -> Answered {
     let (profile, mut asked): (_, OfRates) = with_profile(&request, Profile::RATE_OPTIONS)?;
+    asked.dry_run |= asked.preview;
     let how = asked.how(profile);
-    let OfRates { deck, from, dates, decimal, deleted, simulate, dry_run, .. } = asked;
-    let from = from.map(|from| day_or_time(&from, &how.profile)).transpose()?;
-    let dates = word("dates", dates, DateOrder::of_word, "write `day-first` or `month-first`")?;
-    let decimal = word("decimal", decimal, DecimalSign::of_word, "write `comma` or `point`")?;
-    let deleted = word("deleted", deleted, Deleted::of_word, "write `closed` or `removed`")?.unwrap_or_default();
+    let OfRates { deck, preview, simulate, dry_run, .. } = asked;
     let past = Past::asked(&*state.control, simulate.as_deref(), dry_run).await?;
-    import(state, ImportOf::Rates { deck, from, dates, decimal, deleted, past }, how, request).await
-}
-
-/// Parses a parameter that is one of a few keywords.
-fn word<T>(name: &str, text: Option<String>, read: fn(&str) -> Option<T>, mend: &str) -> Result<Option<T>, Problem> {
-    let known = |word: String| {
-        read(&word).ok_or_else(|| Problem::new(400, format!("`{word}` is not valid")).field(name).mend(mend))
-    };
-    text.map(known).transpose()
+    import(state, ImportOf::Rates { deck, preview, past }, how, request).await
 }
 
 async fn numbers(state: State<AppState>, request: Request) -> Answered {
@@ -216,9 +205,4 @@ fn sent_as(request: Request, wanted: &str) -> Result<Body, Problem> {
             .mend(format!("send `Content-Type: {wanted}` or `{FILE}`")));
     }
     Ok(request.into_body())
-}
-
-fn day_or_time(text: &str, profile: &Profile) -> Result<clock::Wall, Problem> {
-    let mend = "write it as 2026-01-31 or 2026-01-31T12:00:00Z";
-    profile.date(text).ok_or_else(|| Problem::new(400, format!("`{text}` is not a date")).field("from").mend(mend))
 }

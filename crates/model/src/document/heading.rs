@@ -42,6 +42,7 @@ impl Heading {
         };
         match (known, bare(within)) {
             (known, "") => Ok(Self::Row(known)),
+            (Some("deck"), "import") => Ok(Self::Below("deck")),
             (Some(table), within) if list.is_some() && !own.is_empty() && !within.contains('.') => {
                 // Report this at once: there may be a million such lines, and no row boundary to split at.
                 let mend = || match nearest(within, &[own]) {

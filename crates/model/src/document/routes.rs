@@ -102,9 +102,17 @@ fn route_trunk<'t, 'i>(fields: &mut Fields<'t, 'i>, value: &'t Value<'i>) -> Opt
 pub(super) fn deck(fields: &mut Fields<'_, '_>) -> Option<Deck> {
     let name = fields.need("name", name);
     let currency = fields.need("currency", currency);
+    let import = super::import_profile::profiles(fields);
     let base = fields.get("base", super::value::name);
     let rounding = rounding(fields);
-    Some(Deck { base, external_id: fields.get("external_id", words), name: name?, currency: currency?, rounding })
+    Some(Deck {
+        base,
+        import,
+        external_id: fields.get("external_id", words),
+        name: name?,
+        currency: currency?,
+        rounding,
+    })
 }
 
 fn rounding(fields: &mut Fields<'_, '_>) -> Rounding {

@@ -72,8 +72,9 @@ impl Cells<'_> {
         match read {
             Ok(value) => Ok(Some(value)),
             Err(_) if nothing.iter().any(|word| word.eq_ignore_ascii_case(text)) => Ok(None),
-            Err(Problem { what, mend }) => {
+            Err(Problem { what, mend, answers }) => {
                 mistakes.cell(self.line(), place, &self.layout.headers[place], what, mend);
+                mistakes.offer(answers);
                 Err(Told)
             }
         }

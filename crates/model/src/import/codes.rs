@@ -1,7 +1,9 @@
 //! Parses destination prefixes as carriers write them: with punctuation, with an international prefix, or several per
 //! cell.
 
-use super::values::{Read, problem, whole};
+use super::preview::Answer;
+use super::profile::Dash;
+use super::values::{Read, problem, question, whole};
 use crate::country::code_of;
 use crate::digits::{BadDigits, Prefix};
 use smallvec::{SmallVec, smallvec};
@@ -14,6 +16,11 @@ pub(super) type Codes = SmallVec<[Prefix; 1]>;
 
 /// Parses the prefixes in a cell. `country` is prepended to each, because some sheets have it in a separate column.
 pub(super) fn codes(text: &str, country: &str) -> Read<Codes> {
+    codes_with(text, country, None)
+}
+
+/// Like [`codes`], with the meaning that the operator gave to dashes.
+pub(super) fn codes_with(text: &str, country: &str, dash: Option<Dash>) -> Read<Codes> {
     if country.is_empty()
         && !text.starts_with('0')
         && text.bytes().all(|byte| byte.is_ascii_digit())
@@ -36,7 +43,7 @@ pub(super) fn codes(text: &str, country: &str) -> Read<Codes> {
     }
     let mut codes = Codes::new();
     for part in text.split([',', ';', '/', '|', '&', '\n', '\u{2028}']).map(str::trim).filter(|part| !part.is_empty()) {
-        part_of(part, country, &mut codes)?;
+        part_of(part, country, dash, &mut codes)?;
     }
     if codes.is_empty() {
         return problem(
@@ -67,7 +74,7 @@ pub(super) fn is_shortened(text: &str) -> bool {
 }
 
 /// Parses a prefix, a range of prefixes, or several separated by spaces.
-fn part_of(part: &str, country: &str, codes: &mut Codes) -> Read<()> {
+fn part_of(part: &str, country: &str, dash: Option<Dash>, codes: &mut Codes) -> Read<()> {
     // A range may have spaces around its dash.
     let joined = part.split(['-', '–', '—']).map(str::trim).collect::<Vec<_>>().join("-");
     let part = joined.as_str();
@@ -83,7 +90,7 @@ fn part_of(part: &str, country: &str, codes: &mut Codes) -> Read<()> {
     // `48 50` is one prefix written with a space; `34605 34615` are two.
     let begin = runs.first().map_or("", |run| run.get(..2).unwrap_or(run));
     if runs.len() > 1 && runs.iter().all(|run| run.len() >= 4 && run.starts_with(begin)) {
-        return runs.iter().try_for_each(|run| part_of(run, country, codes));
+        return runs.iter().try_for_each(|run| part_of(run, country, dash, codes));
     }
     let is_one = match runs {
         [] | [_] => true,
@@ -99,6 +106,15 @@ fn part_of(part: &str, country: &str, codes: &mut Codes) -> Read<()> {
     let text = runs.concat();
     match text.split_once('-') {
         None => codes.push(code(&text, country)?),
+        Some(_) if dash == Some(Dash::Join) => codes.push(code(&text.replace('-', ""), country)?),
+        Some((first, last)) if dash == Some(Dash::Range) => {
+            // `34615-17` omits the digits that both ends share.
+            let last = [first.get(..first.len().saturating_sub(last.len())).unwrap_or_default(), last].concat();
+            if first.len() != last.len() || first > last.as_str() {
+                return problem(format!("{part:?} is not a range"), "write the prefix without a dash");
+            }
+            range(code(first, country)?, code(&last, country)?, codes)?;
+        }
         // `420-601` may mean country codes 420 to 601, or area 601 of country 420.
         Some((first, last))
             if first.len() == last.len() && first < last && (is_one_country(first, last) || !country.is_empty()) =>
@@ -115,10 +131,7 @@ fn part_of(part: &str, country: &str, codes: &mut Codes) -> Read<()> {
         Some((first, last)) => {
             let long = first.get(..first.len().saturating_sub(last.len())).unwrap_or_default();
             let what = format!("{part:?} can be {first} to {long}{last}, or {first}{last}");
-            return problem(
-                what,
-                "write the range with both ends in full and in one country, or the prefix without a dash",
-            );
+            return question(what, "choose with --dash range or --dash join", Answer::each("dash", &["range", "join"]));
         }
     }
     Ok(())

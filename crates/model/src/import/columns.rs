@@ -2,12 +2,13 @@
 
 use super::currency;
 use super::mistakes::{Mistakes, begin};
+use super::preview::Answer;
 use super::profile::{Profile, normalized, quoted};
 use super::record::Record;
 use super::values::{Read, problem};
 
 /// The most columns in a header, not counting trailing empty ones.
-const MAX_COLUMNS: usize = 1_024;
+pub(super) const MAX_COLUMNS: usize = 1_024;
 
 /// A field that a column can hold.
 #[derive(Debug)]
@@ -226,11 +227,31 @@ impl Layout {
         format!("--ignore-column{}", quoted(&self.key(place)))
     }
 
+    /// The answer that maps a column to `field`.
+    pub(super) fn map_answer(&self, place: usize, field: &str) -> Answer {
+        Answer::new("column", format!("{}={field}", self.key(place)))
+    }
+
+    pub(super) fn ignore_answer(&self, place: usize) -> Answer {
+        Answer::new("ignore_column", self.key(place))
+    }
+
+    /// The answers for a column of unknown meaning: one of the `likely` fields, any other field, or none.
+    pub(super) fn answers(&self, place: usize, likely: &[&str]) -> Vec<Answer> {
+        let rest = [Answer::input("column", format!("{}=", self.key(place)), "FIELD"), self.ignore_answer(place)];
+        likely.iter().map(|field| self.map_answer(place, field)).chain(rest).collect()
+    }
+
+    /// The name of the field that a column holds.
+    pub(super) fn field(&self, schema: &Schema, place: usize) -> Option<&'static str> {
+        let field = (0..self.places.len()).find(|column| self.places(*column).any(|known| known == place));
+        field.map(|column| schema.columns[column].name)
+    }
+
     /// Each column that has a header or a field, with the name of that field.
     pub(super) fn describe(&self, schema: &Schema) -> Vec<(String, Option<&'static str>)> {
         let describe = |(place, header): (usize, &String)| {
-            let field = (0..self.places.len()).find(|column| self.places(*column).any(|known| known == place));
-            let field = field.map(|column| schema.columns[column].name);
+            let field = self.field(schema, place);
             let name = if header.is_empty() { (place + 1).to_string() } else { begin(header) };
             (field.is_some() || !header.is_empty()).then_some((name, field))
         };
@@ -276,6 +297,7 @@ impl Layout {
                 let what = format!("columns {} and {} both hold `{}`", first + 1, place + 1, column.name);
                 let mend = format!("skip one with {} or {}", self.ignore_option(first), self.ignore_option(place));
                 mistakes.cell(self.line, place, &self.headers[place], what, mend);
+                mistakes.offer([self.ignore_answer(first), self.ignore_answer(place)]);
             }
         }
     }
@@ -304,6 +326,9 @@ impl Layout {
             let option = option.map_or_else(String::new, |(_, option)| format!(", or give {option} for all rows"));
             let mend = format!("map one with --column \"HEADER={}\"{option}; {}", column.name, schema.fields());
             mistakes.line(self.line, what, mend);
+            let free = self.unmapped.iter().chain(&self.unnamed).take(30);
+            let any = Answer::input("column", "", "HEADER=FIELD");
+            mistakes.offer(free.map(|place| self.map_answer(*place, column.name)).chain([any]));
         }
     }
 }

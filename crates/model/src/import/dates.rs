@@ -1,7 +1,8 @@
 //! Parses dates in common formats. Whether `03/02/2027` starts with the day or the month is inferred from the file's
 //! other dates, such as `18/02/2027`.
 
-use super::values::{Read, problem};
+use super::preview::Answer;
+use super::values::{Read, problem, question};
 use clock::Wall;
 use jiff::Timestamp;
 use jiff::tz::{Offset, TimeZone};
@@ -86,7 +87,7 @@ impl Dates {
         let is_end_of_day = column == 1 && stamp.seconds >= LAST_MINUTE;
         if stamp.seconds > 0 && !stamp.is_utc && self.zone.is_none() && !is_end_of_day {
             let mend = "give it with --timezone, for example --timezone UTC or --timezone Europe/Berlin";
-            return problem(format!("{text:?} has a time of day but no time zone"), mend);
+            return question(format!("{text:?} has a time of day but no time zone"), mend, Answer::timezones());
         }
         self.last[column] = Some((text.to_owned(), stamp));
         Ok(stamp)

@@ -1,5 +1,6 @@
 //! Collects up to a hundred errors in a file.
 
+use super::preview::{Answer, Question};
 use crate::error::{Error, Place};
 use std::path::Path;
 use std::sync::Arc;
@@ -33,7 +34,7 @@ pub(super) fn begin(text: &str) -> String {
 #[derive(Debug)]
 pub(super) struct Mistakes {
     file: Arc<Path>,
-    errors: Vec<Error>,
+    errors: Vec<Question>,
     /// Whether the rest of the file cannot be read.
     fatal: bool,
 }
@@ -83,7 +84,18 @@ impl Mistakes {
 
     fn push(&mut self, error: Error) {
         if self.errors.len() < MAX {
-            self.errors.push(error);
+            self.errors.push(Question { error, answers: Vec::new() });
+        }
+    }
+
+    /// Lists the options that resolve the last error. It is dropped if they also resolve an earlier one.
+    pub(super) fn offer(&mut self, answers: impl IntoIterator<Item = Answer>) {
+        let (answers, is_full) = (Vec::from_iter(answers), self.errors.len() >= MAX);
+        let Some((last, earlier)) = self.errors.split_last_mut().filter(|_| !is_full) else { return };
+        if !answers.is_empty() && earlier.iter().any(|question| question.answers == answers) {
+            self.errors.pop();
+        } else {
+            last.answers = answers;
         }
     }
 
@@ -96,13 +108,15 @@ impl Mistakes {
     }
 
     /// All errors. If there were too many, a last one states where reading stopped.
-    pub(super) fn into_errors(self) -> Vec<Error> {
+    pub(super) fn into_questions(self) -> Vec<Question> {
         let mut errors = self.errors;
         if errors.len() >= MAX
-            && let Some(Error::Written { place, .. } | Error::Cell { place, .. }) = errors.last().cloned()
+            && let Some(Error::Written { place, .. } | Error::Cell { place, .. }) =
+                errors.last().map(|last| last.error.clone())
         {
             let what = format!("stopped after {MAX} errors");
-            errors.push(Error::Written { place, what, mend: "fix these and import again".into() });
+            let error = Error::Written { place, what, mend: "fix these and import again".into() };
+            errors.push(Question { error, answers: Vec::new() });
         }
         errors
     }

@@ -2,7 +2,8 @@
 
 use super::columns::words;
 use super::currency;
-use super::values::{Read, problem};
+use super::preview::Answer;
+use super::values::{Read, problem, question};
 use rust_decimal::Decimal;
 
 /// The content of a price cell.
@@ -111,7 +112,11 @@ pub(super) fn money(text: &str, sign: Option<DecimalSign>) -> Read<Money> {
                 // Suggest `--decimal` only if it would resolve the ambiguity.
                 let can_be_said = decimal_point(rest, Some(DecimalSign::Point)).is_some();
                 let what = format!("{text:?} is ambiguous: the comma may separate thousands");
-                problem(what, if can_be_said { "choose with --decimal comma or --decimal point" } else { mend })
+                let answers = Answer::each("decimal", &["comma", "point"]);
+                match can_be_said {
+                    true => question(what, "choose with --decimal comma or --decimal point", answers),
+                    false => problem(what, mend),
+                }
             }
         };
     };

@@ -29,8 +29,8 @@ pub(super) enum Closed {
     Empty,
     /// Two CSV separators fit the header line equally well.
     Unclear(u32),
-    /// No line names a field. Holds the first line that is not empty.
-    Nameless(Record),
+    /// No line names a field. Holds the line that looks most like a header, or else the first row, and the next lines.
+    Nameless(Vec<Record>),
     /// The first line cannot be parsed.
     Broken(Broken, u32),
 }
@@ -71,9 +71,32 @@ pub(super) fn open(schema: &Schema, head: &[u8]) -> Result<Opening, Closed> {
     match (openings.into_iter().next(), broken, first) {
         (Some(best), ..) => Ok(best),
         (None, Some((why, line)), _) => Err(Closed::Broken(why, line)),
-        (None, None, Some((_, first))) => Err(Closed::Nameless(first)),
+        (None, None, Some(_)) => Err(Closed::Nameless(unnamed_table(head))),
         (None, None, None) => Err(Closed::Empty),
     }
+}
+
+/// The first `count` records of `text` that are not blank.
+pub(super) fn first_records(mut text: &[u8], separator: u8, count: usize) -> Vec<Record> {
+    let (mut records, mut found) = (Records::new(separator, 1), Vec::new());
+    while !text.is_empty() && found.len() < count {
+        let record = match records.next(&mut text) {
+            Ok(Some(record)) => Some(record.clone()),
+            Ok(None) => records.last().ok().flatten().cloned(),
+            Err(_) => break,
+        };
+        found.extend(record.filter(|record| !record.is_blank()));
+    }
+    found
+}
+
+/// The table of a file without a known header, from its first line of full width.
+fn unnamed_table(head: &[u8]) -> Vec<Record> {
+    let width = |records: &[Record]| records.iter().map(|record| record.written().count()).max().unwrap_or(0);
+    let tables = SEPARATORS.into_iter().rev().map(|separator| first_records(head, separator, MAX_TITLE_LINES as usize));
+    let table = tables.max_by_key(|records| width(records)).unwrap_or_default();
+    let full = width(&table);
+    table.into_iter().skip_while(|record| record.written().count() < full.min(3)).collect()
 }
 
 /// The first lines of a file, parsed with one candidate separator.
@@ -102,7 +125,12 @@ impl Scan {
             scan.first.get_or_insert_with(|| record.clone());
             let fields = schema.named(&record);
             let score = (schema.is_complete(&fields), fields.len());
-            if score > scan.best.as_ref().map_or((false, 0), |best| best.score) {
+            // A title such as `Currency: | USD` names a field too, but is narrower than the header.
+            let is_better = |best: &Opening| {
+                (score, record.written().count()) > (best.score, best.header.written().count().max(2))
+                    || score > best.score
+            };
+            if scan.best.as_ref().map_or(!fields.is_empty(), is_better) {
                 let (titles, header, end) = (above.clone(), record.clone(), head.len() - rest.len());
                 scan.best = Some(Opening { separator, titles, header, end, next_line: records.line(), score });
             }

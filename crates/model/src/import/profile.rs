@@ -3,13 +3,47 @@
 //!
 //! A profile refers to headers and texts rather than to lines, so it also fits the sender's next file.
 
-use super::dates::in_zone;
+use super::dates::{DateOrder, in_zone};
+use super::money::DecimalSign;
+use super::rates::Deleted;
 use super::steps::steps;
+use crate::country::code_of;
+use crate::digits::Prefix;
+use crate::rows::ImportProfile;
 use clock::Wall;
 use jiff::tz::{Offset, TimeZone};
 
 /// The most entries of each kind in a profile.
 const MAX_ENTRIES: usize = 256;
+
+/// The longest value of an option, in bytes.
+const MAX_VALUE: usize = 1_024;
+
+/// Stands for an empty cell in `--remark`.
+pub(super) const EMPTY: &str = "(empty)";
+
+/// All options. The first two apply to one import only.
+const OPTIONS: &[&str] = &[
+    "layout",
+    "from",
+    "sheet",
+    "column",
+    "ignore_column",
+    "remark",
+    "ignore_note",
+    "from_note",
+    "increment",
+    "prefix_increment",
+    "timezone",
+    "country_prefix",
+    "dash",
+    "dates",
+    "decimal",
+    "deleted",
+    "duplicates",
+    "rate_unit",
+    "fee_unit",
+];
 
 /// The status that a remark or flag gives to the prefixes in its row.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -22,19 +56,74 @@ pub(super) enum Status {
     Closed,
 }
 
+/// The operator's answer to a changed layout.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum LayoutAnswer {
+    /// The sender has changed the sheet, and the stored options still apply.
+    Changed,
+    /// The file is another kind of sheet, to which no stored option applies.
+    New,
+}
+
+/// The meaning of a dash between two runs of digits.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Dash {
+    /// `20-22` is 20, 21 and 22.
+    Range,
+    /// `20-22` is 2022.
+    Join,
+}
+
+/// Which of two different rates for one prefix and date is imported.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Duplicates {
+    Highest,
+    Lowest,
+}
+
+/// The unit of a price column, as the operator gives it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Scale {
+    pub(super) is_cents: bool,
+    /// The duration that a rate buys.
+    pub(super) seconds: u32,
+}
+
 /// An import profile: the operator's options for interpreting one sender's files. Empty by default.
+///
+/// The options for columns, time zone, date order and decimal sign do not depend on the kind of file.
 #[derive(Clone, Debug, Default)]
 pub struct Profile {
+    /// The options as they were given, for storing them.
+    options: Vec<(&'static str, String)>,
     /// A header or column number, and its field; `None` if the column is ignored.
     pub(super) columns: Vec<(String, Option<String>)>,
     /// Normalized remarks and their meaning.
     remarks: Vec<(String, Status)>,
     /// Normalized parts of notes, or sheet names.
     ignored_notes: Vec<String>,
+    /// The effective date of rows without one, as given. Its meaning depends on `timezone`.
+    pub(super) from: Option<String>,
+    /// A normalized part of the title that gives the effective date.
+    pub(super) from_note: Option<String>,
     /// The initial and subsequent billing increments, in seconds, for rows that specify none.
     pub(super) increment: Option<(u32, u32)>,
+    /// The same for the rows below a prefix.
+    pub(super) prefix_increments: Vec<(Prefix, (u32, u32))>,
     /// The time zone of dates and times without an offset.
     pub(super) timezone: Option<TimeZone>,
+    /// The country code that the prefixes of the file lack.
+    pub(super) country_prefix: Option<Prefix>,
+    pub(super) dash: Option<Dash>,
+    pub(super) dates: Option<DateOrder>,
+    pub(super) decimal: Option<DecimalSign>,
+    pub(super) deleted: Option<Deleted>,
+    pub(super) duplicates: Option<Duplicates>,
+    pub(super) rate_unit: Option<Scale>,
+    pub(super) fee_unit: Option<Scale>,
+    /// The sheet of a workbook.
+    pub(super) sheet: Option<String>,
+    pub(super) layout: Option<LayoutAnswer>,
 }
 
 /// An option of a [`Profile`] with an invalid value.
@@ -51,49 +140,140 @@ impl Profile {
     /// The options that apply to every kind of file.
     pub const COLUMN_OPTIONS: &[&str] = &["column", "ignore_column"];
     /// The options that apply to rate sheets.
-    pub const RATE_OPTIONS: &[&str] = &["column", "ignore_column", "remark", "ignore_note", "increment", "timezone"];
+    pub const RATE_OPTIONS: &[&str] = OPTIONS;
+    /// The options that are stored with a deck: all but `layout` and `from`.
+    pub const STORED: &[&str] = OPTIONS.split_at(2).1;
 
-    /// Sets one of [`Profile::RATE_OPTIONS`]. All but `increment` and `timezone` can be given several times.
+    /// Whether an option takes several values.
+    #[must_use]
+    pub fn is_repeatable(option: &str) -> bool {
+        ["column", "ignore_column", "remark", "ignore_note", "prefix_increment"].contains(&option)
+    }
+
+    /// Sets one of [`Profile::RATE_OPTIONS`].
     ///
     /// # Errors
     /// Fails if the option is unknown or its value is malformed. Headers and fields are checked when the file is read.
     pub fn set(&mut self, option: &str, value: &str) -> Result<(), BadOption> {
-        let bad = |mend: &str| BadOption { what: format!("{value:?} is not valid"), mend: mend.to_owned() };
-        if self.columns.len().max(self.remarks.len()).max(self.ignored_notes.len()) >= MAX_ENTRIES {
-            return Err(BadOption {
-                what: format!("an import option is repeated more than {MAX_ENTRIES} times"),
-                mend: "give fewer".into(),
-            });
+        let bad = |what: String, mend: &str| BadOption { what, mend: mend.to_owned() };
+        let Some(&option) = OPTIONS.iter().find(|known| **known == option) else {
+            return Err(bad(format!("`{option}` is not an option"), "remove it"));
+        };
+        if self.options.iter().filter(|(name, _)| *name == option).count() >= MAX_ENTRIES {
+            return Err(bad(format!("an import option is repeated more than {MAX_ENTRIES} times"), "give fewer"));
         }
-        let text = normalized(value);
+        if value.len() > MAX_VALUE {
+            return Err(bad(format!("the value of `{option}` is longer than {MAX_VALUE} bytes"), "shorten it"));
+        }
+        let value = value.trim();
+        match Self::is_repeatable(option) {
+            true => self.add_entry(option, value),
+            false => self.set_single(option, value),
+        }
+        .map_err(|mend| bad(format!("{value:?} is not valid"), mend))?;
+        self.options.retain(|(name, known)| *name != option || Self::is_repeatable(option) && known != value);
+        self.options.push((option, value.to_owned()));
+        Ok(())
+    }
+
+    /// Adds a value of a repeatable option. The error says how to write it.
+    fn add_entry(&mut self, option: &str, value: &str) -> Result<(), &'static str> {
         let pair = value.rsplit_once('=').map(|(key, word)| (key.trim(), normalized(word)));
         let pair = pair.filter(|(key, word)| !key.is_empty() && !word.is_empty());
         match option {
             "column" => {
-                let (header, field) = pair.ok_or_else(|| bad("write HEADER=FIELD, for example \"Blocked=closed\""))?;
+                let (header, field) = pair.ok_or("write HEADER=FIELD, for example \"Blocked=closed\"")?;
                 self.columns.push((header.to_owned(), Some(field)));
             }
             "remark" => {
-                let bad = || bad("write TEXT=open, TEXT=closed or TEXT=deleted");
-                let (remark, meaning) = pair.ok_or_else(bad)?;
                 let meanings = [("open", Status::Open), ("closed", Status::Closed), ("deleted", Status::Deleted)];
-                let (_, status) = meanings.into_iter().find(|(word, _)| *word == meaning).ok_or_else(bad)?;
-                self.remarks.push((normalized(remark), status));
+                let entry = pair.and_then(|(remark, word)| Some((normalized(remark), keyword(&word, meanings)?)));
+                self.remarks.push(entry.ok_or("write TEXT=open, TEXT=closed or TEXT=deleted")?);
             }
-            "ignore_column" | "ignore_note" if text.is_empty() => return Err(bad("give the text to ignore")),
-            "ignore_column" => self.columns.push((value.trim().to_owned(), None)),
-            "ignore_note" => self.ignored_notes.push(text),
-            "increment" => {
-                self.increment =
-                    Some(steps(value).map_err(|_| bad("write initial and next seconds, for example 60/1"))?);
+            "prefix_increment" => {
+                let entry = pair.and_then(|(prefix, both)| Some((prefix.parse().ok()?, steps(&both).ok()?)));
+                self.prefix_increments.push(entry.ok_or("write PREFIX=INITIAL/NEXT, for example 52=60/60")?);
             }
-            "timezone" => {
-                self.timezone =
-                    Some(timezone(value).ok_or_else(|| bad("write UTC, Europe/Berlin or +01:00, for example"))?);
-            }
-            _ => return Err(BadOption { what: format!("`{option}` is not an option"), mend: "remove it".into() }),
+            _ if value.is_empty() => return Err("give the text to ignore"),
+            "ignore_column" => self.columns.push((value.to_owned(), None)),
+            _ => self.ignored_notes.push(normalized(value)),
         }
         Ok(())
+    }
+
+    /// Sets an option that has one value. The error says how to write it.
+    fn set_single(&mut self, option: &str, value: &str) -> Result<(), &'static str> {
+        match option {
+            "increment" => {
+                self.increment = Some(steps(value).map_err(|_| "write initial and next seconds, for example 60/1")?);
+            }
+            "timezone" => {
+                self.timezone = Some(timezone(value).ok_or("write UTC, Europe/Berlin or +01:00, for example")?);
+            }
+            "country_prefix" => {
+                let code = value.trim_start_matches('+').parse().ok().filter(|code| code_of(*code) == Some(*code));
+                self.country_prefix = Some(code.ok_or("write a country calling code, for example 1 or 44")?);
+            }
+            "dash" => {
+                let words = [("range", Dash::Range), ("join", Dash::Join)];
+                self.dash = Some(keyword(value, words).ok_or("write `range` or `join`")?);
+            }
+            "dates" => self.dates = Some(DateOrder::of_word(value).ok_or("write `day-first` or `month-first`")?),
+            "decimal" => self.decimal = Some(DecimalSign::of_word(value).ok_or("write `comma` or `point`")?),
+            "deleted" => self.deleted = Some(Deleted::of_word(value).ok_or("write `closed` or `removed`")?),
+            "duplicates" => {
+                let words = [("highest", Duplicates::Highest), ("lowest", Duplicates::Lowest)];
+                self.duplicates = Some(keyword(value, words).ok_or("write `highest` or `lowest`")?);
+            }
+            "rate_unit" => {
+                let mend = "write `whole` or `cents`, and the seconds unless rates are per minute: `cents/30`";
+                self.rate_unit = Some(scale(value).ok_or(mend)?);
+            }
+            "fee_unit" => {
+                self.fee_unit = Some(scale(value).filter(|_| !value.contains('/')).ok_or("write `whole` or `cents`")?);
+            }
+            "from" => {
+                super::date(value).ok_or("write a date as 2026-01-31 or 2026-01-31T12:00:00Z")?;
+                self.from = Some(value.to_owned());
+            }
+            "layout" => {
+                let words = [("changed", LayoutAnswer::Changed), ("new", LayoutAnswer::New)];
+                self.layout = Some(keyword(value, words).ok_or("write `changed` or `new`")?);
+            }
+            _ if value.is_empty() => return Err("give a text"),
+            "from_note" => self.from_note = Some(normalized(value)),
+            _ => self.sheet = Some(value.to_owned()),
+        }
+        Ok(())
+    }
+
+    /// The form in which the options for a file with these headers are stored.
+    #[must_use]
+    pub fn to_stored(&self, headers: Vec<String>) -> ImportProfile {
+        let values = |option: &'static &'static str| self.options.iter().filter(move |(name, _)| name == option);
+        let options = Self::STORED.iter().flat_map(values).map(|(name, value)| ((*name).to_owned(), value.clone()));
+        ImportProfile { headers, options: options.collect() }
+    }
+
+    /// These options, and the stored ones that they do not override. A stored option for a column is kept only if
+    /// `has_column` accepts the column's header or number.
+    pub(super) fn over(&self, stored: &ImportProfile, has_column: impl Fn(&str) -> bool) -> Self {
+        let given: Vec<_> = self.options.iter().map(|(option, value)| subject(option, value)).collect();
+        let mut merged = self.clone();
+        for (option, value) in &stored.options {
+            let subject = subject(option, value);
+            if !given.contains(&subject) && (subject.0 != "column" || has_column(&subject.1)) {
+                // Stored options were checked when they were stored. One that exceeds a limit now is asked for again.
+                let _ = merged.set(option, value);
+            }
+        }
+        merged
+    }
+
+    /// The billing increments for a row of this prefix that has none.
+    pub(super) fn increment_of(&self, prefix: Prefix) -> Option<(u32, u32)> {
+        let matching = self.prefix_increments.iter().filter(|(start, _)| start.begins(prefix));
+        matching.max_by_key(|(start, _)| start.len()).map(|(_, both)| *both).or(self.increment)
     }
 
     /// As [`date`](super::date), but a day begins at midnight in the profile's time zone.
@@ -103,9 +283,14 @@ impl Profile {
         if text.len() == 10 { in_zone(at, self.timezone.as_ref()) } else { Some(at) }
     }
 
+    /// Like [`Profile::date`], for the start of a day in UTC.
+    pub(super) fn start_of(&self, day: Wall) -> Option<Wall> {
+        in_zone(day, self.timezone.as_ref())
+    }
+
     /// The meaning that the operator gave to a remark.
     pub(super) fn remark(&self, text: &str) -> Option<Status> {
-        let text = (!self.remarks.is_empty()).then(|| normalized(text))?;
+        let text = (!self.remarks.is_empty()).then(|| normalized(if text.is_empty() { EMPTY } else { text }))?;
         self.remarks.iter().rev().find(|(remark, _)| *remark == text).map(|(_, status)| *status)
     }
 
@@ -114,6 +299,29 @@ impl Profile {
         let (note, sheet) = (normalized(note), sheet.map(normalized));
         self.ignored_notes.iter().any(|ignored| note.contains(ignored) || sheet.as_ref() == Some(ignored))
     }
+}
+
+/// What an option decides. Of two options with the same subject, one overrides the other.
+fn subject<'o>(option: &'o str, value: &str) -> (&'o str, String) {
+    match option {
+        "ignore_column" => ("column", normalized(value)),
+        "ignore_note" => (option, normalized(value)),
+        _ if Profile::is_repeatable(option) => {
+            (option, normalized(value.rsplit_once('=').map_or(value, |pair| pair.0)))
+        }
+        _ => (option, String::new()),
+    }
+}
+
+fn keyword<T, const N: usize>(text: &str, words: [(&str, T); N]) -> Option<T> {
+    words.into_iter().find(|(word, _)| *word == text).map(|(_, meaning)| meaning)
+}
+
+/// Parses `whole`, `cents` or `cents/30`.
+fn scale(text: &str) -> Option<Scale> {
+    let (unit, seconds) = text.split_once('/').unwrap_or((text, "60"));
+    let seconds = seconds.parse().ok().filter(|seconds| (1..=3_600).contains(seconds))?;
+    Some(Scale { is_cents: keyword(unit, [("whole", false), ("cents", true)])?, seconds })
 }
 
 /// Converts to lower case and collapses whitespace.

@@ -101,6 +101,8 @@ pub struct RateList {
     listed: Option<Body>,
     /// Fields missing from the file, which keep their existing values.
     silent: Silent,
+    /// The prefixes for which an option gives the increments, even if the file does not.
+    given_increments: Vec<Prefix>,
     currency: Option<Denomination>,
 }
 
@@ -137,6 +139,7 @@ impl RateList {
             report: Report::default(),
             listed: None,
             silent: Silent::default(),
+            given_increments: Vec::new(),
             currency: None,
         }
     }

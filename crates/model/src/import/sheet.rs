@@ -1,15 +1,19 @@
 //! Reads a file: finds its header, then passes each record to a [`Form`].
 
 use super::cells::Cells;
-use super::columns::{Column, Layout, Schema, words};
+use super::columns::{Column, Layout, MAX_COLUMNS, Schema, words};
 use super::list::Report;
-use super::mistakes::{Mistakes, begin};
-use super::opening::{Closed, open};
+use super::mistakes::{Mistakes, begin, excerpt};
+use super::opening::{Closed, Opening, first_records, open};
+use super::preview::{Answer, Preview};
 use super::profile::Profile;
 use super::record::{Broken, MAX_BYTES, Record, Records};
+use super::stored::{self, LayoutChange};
 use super::workbook::{self, Chosen};
 use crate::error::{Error, Place};
+use crate::rows::ImportProfile;
 use sheets::{Book, End, File, Unreadable};
+use std::borrow::Cow;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -81,8 +85,11 @@ pub type ReadWorkbook = Box<dyn FnOnce(Vec<u8>) -> Result<Book, Unreadable> + Se
 /// Options for reading a file that apply to every import format.
 #[derive(Default)]
 pub struct Reading {
-    /// The workbook sheet to import. If `None`, exactly one sheet must have all required columns.
+    /// The workbook sheet to import, unless the profile names one. Without either, exactly one sheet must have all
+    /// required columns.
     pub sheet: Option<String>,
+    /// The profiles of earlier imports. The one that fits the file supplies the options that `profile` lacks.
+    pub stored: Vec<ImportProfile>,
     /// The operator's import profile.
     pub profile: Profile,
     /// Memory that the import may use, in bytes. A file with more rows than fit is rejected.
@@ -93,6 +100,9 @@ pub struct Reading {
 
 /// Bytes collected before the header is looked for.
 const HEAD: usize = MAX_BYTES + 4096;
+
+/// The number of rows in a [`Preview`].
+const PREVIEW_ROWS: usize = 5;
 
 /// The size limit of a file after decompression, in bytes.
 const MAX_FILE: u64 = 8 << 30;
@@ -108,6 +118,9 @@ pub(super) struct Sheet<F> {
     head: Vec<u8>,
     body: Option<Body>,
     skipped: Skipped,
+    /// How the file's headers differ from the stored ones.
+    change: Option<LayoutChange>,
+    preview: Preview,
 }
 
 struct Body {
@@ -141,16 +154,43 @@ impl<F: Form> Sheet<F> {
     pub(super) fn new(file: &Path, form: F) -> Self {
         let (mistakes, schema, reading) = (Mistakes::of(file), Schema::unmapped(F::COLUMNS), Reading::default());
         let (file, skipped) = (Some(File::new(MAX_FILE)), Skipped::default());
-        Self { form, mistakes, schema, reading, file, head: Vec::new(), body: None, skipped }
+        let preview = Preview { fields: F::COLUMNS.iter().map(|column| column.name).collect(), ..Preview::default() };
+        Self { form, mistakes, schema, reading, file, head: Vec::new(), body: None, skipped, change: None, preview }
     }
 
-    pub(super) fn configure(&mut self, reading: Reading) {
+    pub(super) fn configure(&mut self, mut reading: Reading) {
+        reading.sheet = reading.profile.sheet.clone().or(reading.sheet);
         match Schema::new(F::COLUMNS, &reading.profile) {
             Ok(schema) => self.schema = schema,
             Err(problem) => self.mistakes.fatal(1, &problem.what, &problem.mend),
         }
         self.form.configure(&reading.profile);
         self.reading = reading;
+    }
+
+    /// Adds the options of the stored profile that fits the file, once. `text` returns the table that a schema and a
+    /// sheet name select.
+    fn recall<'t>(&mut self, text: impl Fn(&Schema, Option<&str>) -> Option<Cow<'t, [u8]>>) {
+        let known = std::mem::take(&mut self.reading.stored);
+        if known.is_empty() {
+            return;
+        }
+        let headers = |profile: &Profile| {
+            let schema = Schema::new(F::COLUMNS, profile).ok()?;
+            match open(&schema, &text(&schema, profile.sheet.as_deref())?) {
+                Ok(opening) => Some(stored::headers(&opening.header)),
+                Err(Closed::Nameless(table)) => table.first().map(stored::headers),
+                Err(Closed::Empty | Closed::Unclear(_) | Closed::Broken(..)) => None,
+            }
+        };
+        let (profile, change) = stored::recall(&known, &self.reading.profile, |one| headers(one).unwrap_or_default());
+        self.change = change;
+        match Schema::new(F::COLUMNS, &profile) {
+            Ok(schema) => self.schema = schema,
+            Err(problem) => self.mistakes.fatal(1, &problem.what, &format!("{}, or use --layout new", problem.mend)),
+        }
+        self.form.configure(&profile);
+        self.reading.profile = profile;
     }
 
     pub(super) const fn is_hopeless(&self) -> bool {
@@ -218,7 +258,7 @@ impl<F: Form> Sheet<F> {
     }
 
     /// Processes the rest of the input after the last bytes, and returns the filled import format or the errors.
-    pub(super) fn finish(mut self) -> Result<F, Vec<Error>> {
+    pub(super) fn finish(mut self) -> (Result<F, Vec<Error>>, Preview) {
         if let Some(file) = self.file.take().filter(|_| !self.is_hopeless())
             && let Err(stop) = self.end_file(file)
         {
@@ -232,9 +272,14 @@ impl<F: Form> Sheet<F> {
         }
         if let Some(body) = self.body.as_ref().filter(|_| !self.mistakes.is_hopeless()) {
             let (columns, notes) = (body.layout.describe(&self.schema), self.skipped.note().into_iter().collect());
-            self.form.finish(Report { columns, notes, warnings: Vec::new() }, &mut self.mistakes);
+            let warnings = self.change.take().map(|change| change.what).into_iter().collect();
+            self.form.finish(Report { columns, notes, warnings }, &mut self.mistakes);
         }
-        if self.mistakes.is_empty() { Ok(self.form) } else { Err(self.mistakes.into_errors()) }
+        let Self { form, mistakes, reading, mut preview, .. } = self;
+        preview.profile = reading.profile.to_stored(std::mem::take(&mut preview.profile.headers));
+        preview.questions = mistakes.into_questions();
+        let errors: Vec<Error> = preview.questions.iter().map(|question| question.error.clone()).collect();
+        (if errors.is_empty() { Ok(form) } else { Err(errors) }, preview)
     }
 
     fn end_file(&mut self, file: File) -> Result<(), Stop> {
@@ -249,8 +294,25 @@ impl<F: Form> Sheet<F> {
             Some(read) => read(bytes)?,
             None => Book::read(&bytes)?,
         };
-        let chosen =
-            workbook::choose(&self.schema, F::settle, &self.form.given(), self.reading.sheet.as_deref(), &book)?;
+        let (given, named) = (self.form.given(), self.reading.sheet.clone());
+        let choose = |schema: &Schema, stored: Option<&str>| {
+            // Senders rename their sheets, so a stored name is only a preference.
+            let stored = stored.filter(|name| book.sheets.iter().any(|sheet| sheet.name.eq_ignore_ascii_case(name)));
+            workbook::choose(schema, F::settle, &given, named.as_deref().or(stored), &book)
+        };
+        self.recall(|schema, sheet| match choose(schema, sheet).ok()?.text {
+            Cow::Borrowed(text) => Some(Cow::Borrowed(text.as_bytes())),
+            Cow::Owned(text) => Some(Cow::Owned(text.into_bytes())),
+        });
+        let chosen = match choose(&self.schema, self.reading.profile.sheet.as_deref()) {
+            Ok(chosen) => chosen,
+            Err(error) => {
+                self.mistakes.fatal(1, &error.what, &error.mend);
+                let sheets = book.sheets.iter().filter(|_| named.is_none()).take(30);
+                self.mistakes.offer(sheets.map(|sheet| Answer::new("sheet", sheet.name.clone())));
+                return Err(Stop::Hopeless);
+            }
+        };
         let workbook = self.mistakes.place(1).file;
         let file = sheet_path(&workbook, chosen.name);
         self.form.stands_in(&file);
@@ -294,12 +356,18 @@ impl<F: Form> Sheet<F> {
     /// Reads the header and the rows that have arrived so far.
     fn open(&mut self) {
         let head = std::mem::take(&mut self.head);
+        self.recall(|_, _| Some(Cow::Borrowed(&head[..])));
         let opening = match open(&self.schema, &head) {
             Ok(opening) => opening,
-            Err(closed) => return report_closed(&closed, &self.schema, &mut self.mistakes),
+            Err(closed) => {
+                self.report_change(1);
+                return report_closed(&closed, &self.schema, &mut self.preview, &mut self.mistakes);
+            }
         };
+        self.report_change(opening.header.line);
         let mut layout = Layout::read(&self.schema, &opening.header, F::settle, &self.form.given(), &mut self.mistakes);
         layout.separator = opening.separator;
+        self.show(&opening, &layout, &head);
         self.form.check(&layout, &mut self.mistakes);
         if !self.mistakes.is_empty() {
             return self.mistakes.stop();
@@ -312,6 +380,25 @@ impl<F: Form> Sheet<F> {
         }
         self.body = Some(Body { records: Records::new(opening.separator, opening.next_line), layout, count: 0 });
         self.take_rows(&head[opening.end..]);
+    }
+
+    /// Stops the import if the layout has changed so much that the stored options may be wrong.
+    fn report_change(&mut self, line: u32) {
+        if let Some(change) = self.change.take_if(|change| change.needs_answer) {
+            let mend = "map a renamed column with --column, confirm the other stored options with --layout changed, or \
+                        read the file without them with --layout new";
+            self.mistakes.line(line, change.what, mend.into());
+            self.mistakes.offer(Answer::each("layout", &["changed", "new"]));
+        }
+    }
+
+    /// Records the header and the first rows for the preview.
+    fn show(&mut self, opening: &Opening, layout: &Layout, head: &[u8]) {
+        let headers = stored::headers(&opening.header);
+        let column = |(place, header): (usize, &String)| (header.clone(), layout.field(&self.schema, place));
+        self.preview.columns = headers.iter().enumerate().map(column).collect();
+        self.preview.rows = shown(&first_records(&head[opening.end..], opening.separator, PREVIEW_ROWS));
+        self.preview.profile.headers = headers;
     }
 }
 
@@ -338,20 +425,35 @@ impl Skipped {
     }
 }
 
-fn report_closed(closed: &Closed, schema: &Schema, mistakes: &mut Mistakes) {
+/// The cells of the first rows, safe to print.
+fn shown(records: &[Record]) -> Vec<Vec<String>> {
+    let cells = |record: &Record| {
+        (0..record.len().min(MAX_COLUMNS)).map(|at| excerpt(record.field(at).unwrap_or_default(), 80)).collect()
+    };
+    records.iter().take(PREVIEW_ROWS).map(cells).collect()
+}
+
+fn report_closed(closed: &Closed, schema: &Schema, preview: &mut Preview, mistakes: &mut Mistakes) {
     match closed {
         Closed::Empty => mistakes.fatal(1, "the file is empty", "check that it is the right file"),
         Closed::Unclear(line) => {
             let mend = "separate all columns of the header with the same one of comma, semicolon and tab";
             mistakes.fatal(*line, "the column separator is ambiguous", mend);
         }
-        Closed::Nameless(first) => {
+        Closed::Nameless(table) => {
+            let Some(first) = table.first() else { return report_closed(&Closed::Empty, schema, preview, mistakes) };
+            let is_header = first.written().all(|text| text.contains(char::is_alphabetic));
+            let numbers = Record::empty(first.len(), first.line);
+            let headers = stored::headers(if is_header { first } else { &numbers });
+            preview.rows = shown(&table[usize::from(is_header)..]);
             let field = |at: usize| format!("{}: {}", at + 1, begin(first.field(at).unwrap_or_default()));
-            let shown = (0..first.len().min(12)).map(field).collect::<Vec<_>>().join(", ");
-            let what = format!("no header was recognized; the columns of this line are {shown}");
+            let listed = (0..first.len().min(12)).map(field).collect::<Vec<_>>().join(", ");
+            let what = format!("no header was recognized; the columns of this line are {listed}");
             let example = schema.columns[0].name;
             let mend = format!("map the columns by header or number, as in --column 1={example}; {}", schema.fields());
             mistakes.fatal(first.line, &what, &mend);
+            mistakes.offer(headers.iter().take(30).map(|header| Answer::new("column", format!("{header}={example}"))));
+            preview.columns = headers.into_iter().map(|header| (header, None)).collect();
         }
         Closed::Broken(broken, line) => report_broken(*broken, *line, mistakes),
     }
@@ -409,6 +511,7 @@ fn take<F: Form>(form: &mut F, schema: &Schema, layout: &mut Layout, record: &Re
             layout.ignore_option(place)
         );
         mistakes.cell(record.line, place, "", "the column has values but no header".into(), mend);
+        mistakes.offer(layout.answers(place, &[]));
     }
     true
 }
@@ -513,7 +616,13 @@ macro_rules! reader {
             /// # Errors
             /// Returns up to a hundred errors, each with its line.
             pub fn finish(self) -> Result<$list, Vec<crate::Error>> {
-                self.sheet.finish().map(<$form>::into_list)
+                self.finish_with_preview().0
+            }
+
+            /// Like [`finish`](Self::finish), but also returns what was seen of the file, even if it has errors.
+            pub fn finish_with_preview(self) -> (Result<$list, Vec<crate::Error>>, crate::import::Preview) {
+                let (form, preview) = self.sheet.finish();
+                (form.map(<$form>::into_list), preview)
             }
         }
     };
@@ -550,7 +659,7 @@ mod tests {
             let mut sheet = Sheet::new(Path::new("s.csv"), Short(0));
             sheet.configure(Reading { memory, ..Reading::default() });
             sheet.feed(text.as_bytes());
-            sheet.finish().map(|form| form.0).map_err(|errors| errors[0].to_string())
+            sheet.finish().0.map(|form| form.0).map_err(|errors| errors[0].to_string())
         };
         assert_eq!(read("a,notes\n1,\n2,\n3,\n", Some(300)), Ok(3));
         let error = read("a,notes\n1,\n2,\n3,\n4,\n5,\n", None).expect_err("too long");

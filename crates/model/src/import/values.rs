@@ -1,5 +1,6 @@
 //! Parses the text of one cell. An ambiguous value is an error.
 
+use super::preview::Answer;
 use crate::rows::{Name, check_words, is_name};
 use std::borrow::Cow;
 use std::fmt::Display;
@@ -9,6 +10,8 @@ use std::fmt::Display;
 pub(super) struct Problem {
     pub(super) what: String,
     pub(super) mend: String,
+    /// The options that resolve the error.
+    pub(super) answers: Vec<Answer>,
 }
 
 /// The result of parsing a cell.
@@ -16,7 +19,12 @@ pub(super) type Read<T> = Result<T, Problem>;
 
 /// Returns a [`Problem`] with this message and suggested fix.
 pub(super) fn problem<T>(what: impl Display, mend: impl Display) -> Read<T> {
-    Err(Problem { what: what.to_string(), mend: mend.to_string() })
+    question(what, mend, Vec::new())
+}
+
+/// Returns a [`Problem`] that an option resolves.
+pub(super) fn question<T>(what: impl Display, mend: impl Display, answers: Vec<Answer>) -> Read<T> {
+    Err(Problem { what: what.to_string(), mend: mend.to_string(), answers })
 }
 
 /// Normalises an integer: strips a trailing `.0`, and expands scientific notation such as `1.03E+02` if no digits were

@@ -17,7 +17,7 @@ const CUSTOMER_FIELDS: [(Kind, &[&str]); 3] = [
 ];
 
 /// The fields that reveal the provider's routing, costs or systems.
-const PROVIDER_FIELDS: [&str; 5] = ["plan", "buy_deck", "vendor_credit_limit", "warn_url", "external_id"];
+const PROVIDER_FIELDS: [&str; 6] = ["import", "plan", "buy_deck", "vendor_credit_limit", "warn_url", "external_id"];
 
 /// The shortest IPv4 and IPv6 prefix lengths, and the most blocks, that a customer may set as source addresses.
 const WIDEST_BLOCK: (u8, u8) = (24, 48);

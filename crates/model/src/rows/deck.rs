@@ -26,6 +26,23 @@ pub struct Deck {
     /// How durations and amounts are rounded.
     #[serde(default, skip_serializing_if = "Rounding::is_default")]
     pub rounding: Rounding,
+    /// How to read the deck's rate sheets, newest first. In a document, `None` keeps the stored profiles.
+    #[serde(default)]
+    pub import: Option<Vec<ImportProfile>>,
+}
+
+/// The import options for files of one layout.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct ImportProfile {
+    /// The headers of the layout. If empty, the profile applies to every file that no other profile fits.
+    pub headers: Vec<String>,
+    /// Each option's name and value, in the order of [`Profile::STORED`](crate::import::Profile::STORED).
+    pub options: Vec<(String, String)>,
+}
+
+impl ImportProfile {
+    /// The most profiles of one deck.
+    pub const MAX_PER_DECK: usize = 8;
 }
 
 /// The rate for one prefix during one period. Its key is deck, prefix, `from` and qualifier.

@@ -220,6 +220,7 @@ fn row() -> impl Strategy<Value = Row> {
                 name,
                 external_id: None,
                 base: None,
+                import: None,
                 rounding: Default::default(),
                 currency: "USD".parse().expect("it reads"),
             }

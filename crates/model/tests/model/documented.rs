@@ -30,6 +30,7 @@ const SECTIONS: &[(&str, &str)] = &[
     ("`[[plan.route]]`", "[[plan]]\nname = 'a'\n[[plan.route]]\nprefix = ''\ntrunks = ['t']\nKEY"),
     ("Trunks of a route", "[[plan]]\nname = 'a'\n[[plan.route]]\nprefix = ''\n[[plan.route.trunks]]\ntrunk = 't'\nKEY"),
     ("`[[deck]]`", "[[deck]]\nname = 'a'\ncurrency = 'EUR'\nKEY"),
+    ("Import profiles", "[[deck]]\nname = 'a'\ncurrency = 'EUR'\n[[deck.import]]\nKEY"),
     ("`[[deck.rate]]`", "[[deck]]\nname = 'a'\ncurrency = 'EUR'\n[[deck.rate]]\nprefix = '44'\nrate = '1'\nKEY"),
     ("`[[zone]]`", "[[zone]]\nname = 'a'\nprefixes = ['33']\nKEY"),
     ("`[[state]]`", "[[state]]\nname = 'NJ'\nprefixes = ['1201']\nKEY"),

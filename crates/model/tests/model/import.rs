@@ -127,7 +127,8 @@ fn what_has_two_meanings_is_a_mistake() {
         ),
         (
             "prefix,rate,from\n44,1,2026-01-01\n45,1,\n44,2,2026-01-01T00:00:00Z\n",
-            "r.csv:4: 44 from 2026-01-01 has two rates: 1 on line 2 and 2 here; remove one of the lines",
+            "r.csv:4: 44 from 2026-01-01 has two rates: 1 on line 2 and 2 here; remove one of the lines, or choose with \
+             --duplicates highest or --duplicates lowest",
         ),
         (
             "prefix,rate,from,to\n44,1,2026-01-01,2026-01-01\n",

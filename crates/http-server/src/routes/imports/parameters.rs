@@ -57,17 +57,9 @@ parameters!(OfBackup {});
 sheet_parameters!(OfRates {
     /// The deck. It must exist, because it sets the currency.
     pub(super) deck: String,
-    /// Effective date for rows without one (a date, or RFC 3339).
-    pub(super) from: Option<String>,
-    /// The order of day and month, if the dates of the file are ambiguous.
-    #[schemars(extend("enum" = ["day-first", "month-first"]))]
-    pub(super) dates: Option<String>,
-    /// The decimal sign, if the prices are ambiguous.
-    #[schemars(extend("enum" = ["comma", "point"]))]
-    pub(super) decimal: Option<String>,
-    /// Prefixes that the file marks as deleted: `closed` (default) blocks them, `removed` lets a shorter prefix apply.
-    #[schemars(extend("enum" = ["closed", "removed"]))]
-    pub(super) deleted: Option<String>,
+    /// Change nothing, and answer with the start of the file and with its errors as questions.
+    #[serde(default)]
+    pub(super) preview: bool,
     /// With `dry_run`: show the effect on the calls of the last `30m`, `1h` or `1d`.
     pub(super) simulate: Option<String>,
 });
@@ -127,4 +119,35 @@ pub(super) struct RateProfile {
     increment: Option<String>,
     /// Time zone of dates without an offset, such as `Europe/Berlin`.
     timezone: Option<String>,
+    /// Effective date for rows without one (a date, or RFC 3339). Not stored.
+    from: Option<String>,
+    /// Read the effective date from the title that contains this text.
+    from_note: Option<String>,
+    /// `PREFIX=INITIAL/NEXT`: billing increment for rows below a prefix that have none.
+    prefix_increment: Option<Vec<String>>,
+    /// The country code that the prefixes of the file lack, such as `44`.
+    country_prefix: Option<String>,
+    /// Whether `20-22` is a range of prefixes or the prefix 2022.
+    #[schemars(extend("enum" = ["range", "join"]))]
+    dash: Option<String>,
+    /// The order of day and month, if the dates of the file are ambiguous.
+    #[schemars(extend("enum" = ["day-first", "month-first"]))]
+    dates: Option<String>,
+    /// The decimal sign, if the prices are ambiguous.
+    #[schemars(extend("enum" = ["comma", "point"]))]
+    decimal: Option<String>,
+    /// Prefixes that the file marks as deleted: `closed` (default) blocks them, `removed` lets a shorter prefix apply.
+    #[schemars(extend("enum" = ["closed", "removed"]))]
+    deleted: Option<String>,
+    /// Which of two rates for one prefix and date to import.
+    #[schemars(extend("enum" = ["highest", "lowest"]))]
+    duplicates: Option<String>,
+    /// The unit of rates: `whole` or `cents`, per minute or per so many seconds, as in `cents/30`.
+    rate_unit: Option<String>,
+    /// The unit of connection fees.
+    #[schemars(extend("enum" = ["whole", "cents"]))]
+    fee_unit: Option<String>,
+    /// If the headers fit no stored profile: `changed` keeps the stored options, `new` uses none. Not stored.
+    #[schemars(extend("enum" = ["changed", "new"]))]
+    layout: Option<String>,
 }

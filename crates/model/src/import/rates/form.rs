@@ -1,7 +1,7 @@
 //! Turns the rows of a rate sheet into prices.
 
 use super::header::{Zone, names_destinations, other_unit, zone};
-use super::notes::{Dating, Notes};
+use super::notes::{Dating, Notes, effective_date};
 use super::prefixes::Prefixes;
 use super::remark::{Remarks, known};
 use super::review::{Kind, Review};
@@ -13,13 +13,14 @@ use super::{Deleted, Denomination, RateList, RateOptions, Silent};
 use crate::breakout::Breakout;
 use crate::digits::Prefix;
 use crate::import::cells::{Cells, Told};
-use crate::import::columns::{Column, Layout};
+use crate::import::columns::{Column, Layout, plain, words};
 use crate::import::currency;
 use crate::import::dates::{DateOrder, Dates, Stamp};
 use crate::import::list::{Report, Seen};
 use crate::import::mistakes::{Mistakes, begin};
 use crate::import::money::{DecimalSign, Money, Unit, money};
-use crate::import::profile::{Profile, Status};
+use crate::import::preview::Answer;
+use crate::import::profile::{Duplicates, Profile, Scale, Status};
 use crate::import::sheet::{Form, Note};
 use crate::import::steps::steps;
 use crate::import::values::{DAY, on_one_line, seconds};
@@ -55,6 +56,7 @@ pub(super) struct RateForm {
     sums: Sums,
     free: Tally,
     closed: Tally,
+    duplicates: Tally,
     /// Rows whose destination name could not be stored.
     nameless: Tally,
     deleted: (Deleted, Tally),
@@ -120,6 +122,9 @@ const ONE_CURRENCY: &str = "import each currency into a separate deck";
 #[derive(Clone, Copy, Debug)]
 struct Draft {
     price: Price,
+    /// The billing increments that the row itself gives.
+    initial: Option<u32>,
+    next: Option<u32>,
     from: Option<Stamp>,
     to: Option<Stamp>,
     is_deleted: bool,
@@ -150,6 +155,10 @@ impl Form for RateForm {
 
     fn configure(&mut self, profile: &Profile) {
         self.profile = profile.clone();
+        self.dates = Dates::new(profile.dates.or(self.dates.order()));
+        self.decimal = profile.decimal.or(self.decimal);
+        self.deleted.0 = profile.deleted.unwrap_or(self.deleted.0);
+        self.list.begin = profile.from.as_deref().and_then(|from| profile.date(from)).or(self.list.begin);
     }
 
     fn check(&mut self, layout: &Layout, mistakes: &mut Mistakes) {
@@ -158,17 +167,22 @@ impl Form for RateForm {
                 let what = format!("the file also has a column for `{}`", Self::COLUMNS[other].name);
                 let mend = format!("skip one of them, for example with {}", layout.ignore_option(place));
                 mistakes.cell(layout.line, place, &layout.headers[place], what, mend);
+                let both = [column, other].into_iter().filter_map(|field| layout.place(field));
+                mistakes.offer(both.map(|place| layout.ignore_answer(place)));
             }
         }
+        check_setup_charge(layout, mistakes);
         self.check_units(layout, mistakes);
         self.check_dates(layout, mistakes);
-        (self.prefixes, self.remarks, self.review) = (Prefixes::of(layout), Remarks::of(layout), Review::of(layout));
+        self.prefixes = Prefixes::of(layout, &self.profile);
+        (self.remarks, self.review) = (Remarks::of(layout), Review::of(layout));
         // An area column holds either codes or names.
         for (column, kind) in [(DESTINATION, Kind::Name), (AREA, Kind::Identifier)] {
             if let Some(place) = layout.place(column).filter(|_| !layout.is_explicit(column)) {
                 self.review.watch(place, kind, Self::COLUMNS[column].name);
             }
         }
+        self.list.given_increments = self.profile.prefix_increments.iter().map(|(prefix, _)| *prefix).collect();
         self.list.silent = Silent {
             destination: layout.place(DESTINATION).is_none(),
             connect_fee: layout.place(CONNECT_FEE).is_none(),
@@ -190,6 +204,10 @@ impl Form for RateForm {
     }
 
     fn note(&mut self, note: &Note<'_>, mistakes: &mut Mistakes) {
+        // A note below the first row comes too late to date the rows.
+        if self.count == 0 && self.list.begin.is_none() {
+            self.list.begin = effective_date(note, &self.profile, mistakes);
+        }
         self.notes.review(note, &self.profile, mistakes);
     }
 
@@ -207,7 +225,9 @@ impl Form for RateForm {
         self.count += codes.len();
         self.sums.add(cells, draft.price.rate);
         for prefix in codes {
-            let draft = Draft { price: Price { prefix, ..draft.price }, ..draft };
+            let default = self.profile.increment_of(prefix).unwrap_or((1, 1));
+            let (initial, next) = (draft.initial.unwrap_or(default.0), draft.next.unwrap_or(default.1));
+            let draft = Draft { price: Price { prefix, initial, next, ..draft.price }, ..draft };
             let is_open = [draft.from, draft.to].into_iter().flatten().any(Stamp::is_ambiguous);
             match self.dates.order() {
                 None if is_open => self.held.push(draft),
@@ -229,6 +249,15 @@ impl Form for RateForm {
         {
             let what = "the row has no effective date, but other rows begin in the future";
             mistakes.line(line, what.into(), "give the date of such rows with --from DATE".into());
+            mistakes.offer([Answer::input("from", "", "DATE")]);
+        }
+        if let Some(label) = self.profile.from_note.as_ref().filter(|_| self.blanks.has_undated_row)
+            && self.list.begin.is_none()
+            && mistakes.is_empty()
+        {
+            let what = format!("no title above the rows gives an effective date after {label:?}");
+            mistakes.line(1, what, "give it with --from DATE".into());
+            mistakes.offer([Answer::input("from", "", "DATE")]);
         }
         if let Some(line) = self.sums.line {
             mistakes.line(
@@ -238,6 +267,7 @@ impl Form for RateForm {
             );
         }
         let Report { columns, mut notes, mut warnings } = report;
+        warnings.extend(self.duplicates.note("prefixes with two rates, of which --duplicates chose one"));
         warnings.extend(self.free.note("prefixes with a rate of zero"));
         warnings.extend(self.nameless.note("rows left without a destination name, because the node stores too many"));
         notes.extend(self.closed.note("blocked prefixes"));
@@ -250,6 +280,26 @@ impl Form for RateForm {
         }));
         self.list.report = Report { columns, notes, warnings };
     }
+}
+
+/// Asks about a setup charge next to a rental, because it may be the one-off price of a number rather than of a call.
+fn check_setup_charge(layout: &Layout, mistakes: &mut Mistakes) {
+    let is_rental = |header: &String| words(header).any(|word| matches!(&*word, "rental" | "monthly" | "mrc"));
+    if let Some(place) = layout.place(CONNECT_FEE).filter(|place| plain(&layout.headers[*place]).starts_with("setup"))
+        && !layout.is_explicit(CONNECT_FEE)
+        && layout.headers.iter().any(is_rental)
+    {
+        let what = "next to a rental, this may be the one-off price of a number rather than a fee per call";
+        let (map, ignore) = (layout.map_option(place, "connect_fee"), layout.ignore_option(place));
+        let mend = format!("confirm the fee per call with {map}, or skip it with {ignore}");
+        mistakes.cell(layout.line, place, &layout.headers[place], what.into(), mend);
+        mistakes.offer(layout.answers(place, &["connect_fee"]));
+    }
+}
+
+/// Whether a cell of the effective date says that the rate applies at once.
+fn is_at_once(text: &str) -> bool {
+    ["asap", "immediate", "immediately", "now", "sofort"].iter().any(|word| word.eq_ignore_ascii_case(text))
 }
 
 /// Whether a decimal comma may have split a price: `44,0,0100,` has more fields than its header.
@@ -297,6 +347,7 @@ impl RateForm {
             sums: Sums::default(),
             free: Tally::default(),
             closed: Tally::default(),
+            duplicates: Tally::default(),
             nameless: Tally::default(),
             deleted: (deleted, Tally::default()),
         }
@@ -319,10 +370,27 @@ impl RateForm {
             {
                 mistakes.cell(layout.line, place, header, what, ONE_CURRENCY.into());
             }
-            if let Some((what, mend)) = other_unit(column, header) {
+            let unit = [RATE, CONNECT_FEE].iter().position(|money| *money == column);
+            if let Some((what, mend)) =
+                other_unit(column, header).filter(|_| unit.and_then(|at| self.scale(at)).is_none())
+            {
                 mistakes.cell(layout.line, place, header, what.into(), mend.into());
+                mistakes.offer(match column {
+                    RATE => [
+                        Answer::each("rate_unit", &["whole", "cents"]),
+                        vec![Answer::input("rate_unit", "", "UNIT/SECONDS")],
+                    ]
+                    .concat(),
+                    CONNECT_FEE => Answer::each("fee_unit", &["whole", "cents"]),
+                    _ => vec![layout.ignore_answer(place)],
+                });
             }
         }
+    }
+
+    /// The unit that the operator gave to rates (0) or fees (1).
+    const fn scale(&self, unit: usize) -> Option<Scale> {
+        if unit == 0 { self.profile.rate_unit } else { self.profile.fee_unit }
     }
 
     fn check_dates(&mut self, layout: &Layout, mistakes: &mut Mistakes) {
@@ -355,6 +423,7 @@ impl RateForm {
                         "the header names a time zone, which is not applied automatically".into(),
                         mend.into(),
                     );
+                    mistakes.offer([Answer::input("timezone", "", "ZONE")]);
                 }
             }
         }
@@ -381,6 +450,7 @@ impl RateForm {
             if let Some(what) = self.conflict(named, || format!("the note at {}", doubt.place), Some(&doubt.ignore)) {
                 let mend = format!("{ONE_CURRENCY}, or skip the note with {}", doubt.ignore);
                 mistakes.at(doubt.place, what, mend);
+                mistakes.offer(doubt.answers);
             }
         }
         let dating =
@@ -407,18 +477,20 @@ impl RateForm {
         let increment = self.read_increment(cells, closed, mistakes);
         let time = cells.text(FROM_TIME);
         let from = cells.get(FROM, mistakes, |text| match time {
-            "" => self.dates.read(0, text),
-            _ => self.dates.read(0, &format!("{text} {time}")),
+            _ if is_at_once(text) => Ok(None),
+            "" => self.dates.read(0, text).map(Some),
+            _ => self.dates.read(0, &format!("{text} {time}")).map(Some),
         });
         let to = cells.get(TO, mistakes, |text| self.dates.read(1, text));
         let ((initial, next), from, to) = (increment?, from?, to?);
+        let (is_dated, from) = (from.is_some(), from.flatten());
         if let (Ok(rate), Ok(Some(fee))) = (&rate, &fee) {
             self.check_fee_unit(rate, fee, cells, mistakes);
         }
         let rate = self.amount(rate?, 0, cells, mistakes)?;
         let connect_fee = self.amount(fee?.unwrap_or(Money::None), 1, cells, mistakes)?;
         self.blanks.has_undated_row |= from.is_none();
-        if from.is_none() && !closed && cells.layout.place(FROM).is_some() && !has_own_header(cells.layout, FROM) {
+        if !is_dated && !closed && cells.layout.place(FROM).is_some() && !has_own_header(cells.layout, FROM) {
             self.blanks.doubtful_date.get_or_insert(line);
         }
         let destination =
@@ -433,25 +505,26 @@ impl RateForm {
             rate,
             first_rate: None,
             connect_fee,
-            initial,
-            next,
+            initial: 1,
+            next: 1,
             from: None,
             to: None,
             closed,
             destination,
         };
-        Ok(Draft { price, from, to, is_deleted: status == Status::Deleted, line })
+        Ok(Draft { price, initial, next, from, to, is_deleted: status == Status::Deleted, line })
     }
 
     /// Reports a connect fee without a unit next to a rate in cents, because the fee could be in cents or in whole
     /// units. Mapping the column does not resolve that.
     fn check_fee_unit(&mut self, rate: &Money, fee: &Money, cells: &Cells<'_>, mistakes: &mut Mistakes) {
         let (Money::Amount(_, rate_unit), Money::Amount(amount, fee_unit)) = (rate, fee) else { return };
-        let is_cents = rate_unit.is_cents || self.units[0].is_cents;
-        let is_bare = *fee_unit == Unit::default() && self.units[1] == Unit::default();
+        let is_cents = rate_unit.is_cents || self.scale(0).map_or(self.units[0].is_cents, |scale| scale.is_cents);
+        let is_bare = *fee_unit == Unit::default() && self.units[1] == Unit::default() && self.scale(1).is_none();
         if is_cents && is_bare && !amount.is_zero() && !std::mem::replace(&mut self.has_reported_fee_unit, true) {
-            let mend = "add the unit to the header of the fee, for example `(cents)` or `(EUR)`";
+            let mend = "give it with --fee-unit cents or --fee-unit whole";
             cells.wrong(CONNECT_FEE, mistakes, "the rate is in cents, but the fee has no unit", mend);
+            mistakes.offer(Answer::each("fee_unit", &["cents", "whole"]));
         }
     }
 
@@ -472,7 +545,7 @@ impl RateForm {
         cells: &Cells<'_>,
         is_closed: bool,
         mistakes: &mut Mistakes,
-    ) -> Result<(u32, u32), Told> {
+    ) -> Result<(Option<u32>, Option<u32>), Told> {
         let initial = cells.get(INITIAL, mistakes, |text| seconds(text, 0, DAY));
         let next = cells.get(NEXT, mistakes, |text| seconds(text, 1, DAY));
         let both = cells.get(INCREMENT, mistakes, steps);
@@ -488,9 +561,13 @@ impl RateForm {
         {
             let mend = "give the increment of such rows, for example with --increment 60/60 or --increment 1/1";
             cells.wrong(column, mistakes, "the row has no billing increment", mend);
+            mistakes.offer(Answer::each("increment", &["1/1", "60/60"]).into_iter().chain([Answer::input(
+                "increment",
+                "",
+                "INITIAL/NEXT",
+            )]));
         }
-        let default = self.profile.increment.unwrap_or((1, 1));
-        Ok(both.unwrap_or((initial.unwrap_or(default.0), next.unwrap_or(default.1))))
+        Ok(both.map_or((initial, next), |(initial, next)| (Some(initial), Some(next))))
     }
 
     /// An amount in whole units of its currency. `unit` indexes `self.units`.
@@ -508,7 +585,12 @@ impl RateForm {
             cells.wrong([RATE, CONNECT_FEE][unit], mistakes, what, ONE_CURRENCY);
             return Err(Told);
         }
-        Ok(if own.is_cents || self.units[unit].is_cents { amount / Decimal::ONE_HUNDRED } else { amount })
+        let scale = self.scale(unit).unwrap_or(Scale { is_cents: self.units[unit].is_cents, seconds: 60 });
+        let amount = if own.is_cents || scale.is_cents { amount / Decimal::ONE_HUNDRED } else { amount };
+        Ok(match scale.seconds {
+            60 => amount,
+            seconds => (amount.saturating_mul(Decimal::from(60)) / Decimal::from(seconds)).round_dp(10),
+        })
     }
 
     fn put_held(&mut self, mistakes: &mut Mistakes) {
@@ -521,6 +603,7 @@ impl RateForm {
                     .map(|order| date.and_then(|date| date.begin(order, None)).map_or_else(String::new, show_short));
                 let what = format!("the date can be {one} or {other}, and no other date in the file settles it");
                 mistakes.line(first.line, what, "choose with --dates day-first or --dates month-first".into());
+                mistakes.offer(Answer::each("dates", &["day-first", "month-first"]));
             }
             (None, None) => {}
         }
@@ -556,10 +639,22 @@ impl RateForm {
         };
         // An exact duplicate is harmless.
         if let Some(was) = self.list.rates.same(&price).filter(|was| *was != price) {
+            // Only rates that differ in nothing but their amount can be compared.
+            let is_comparable = was == Price { rate: was.rate, destination: was.destination, ..price };
+            if let Some(choice) = self.profile.duplicates.filter(|_| is_comparable) {
+                self.duplicates.count(line);
+                if (price.rate > was.rate) == (choice == Duplicates::Highest) {
+                    self.list.rates.put(&price);
+                }
+                return;
+            }
             let from = price.from.map_or(String::new(), |from| format!(" from {}", show_short(from)));
             let what =
                 format!("{}{from} has two rates: {} on line {first} and {} here", price.prefix, was.rate, price.rate);
-            mistakes.line(line, what, "remove one of the lines".into());
+            let option =
+                if is_comparable { ", or choose with --duplicates highest or --duplicates lowest" } else { "" };
+            mistakes.line(line, what, format!("remove one of the lines{option}"));
+            mistakes.offer(Answer::each("duplicates", if is_comparable { &["highest", "lowest"] } else { &[] }));
         }
     }
 }

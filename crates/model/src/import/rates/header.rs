@@ -13,7 +13,10 @@ pub(super) fn other_unit(column: usize, header: &str) -> Option<(&'static str, &
     let is_money = matches!(column, RATE | CONNECT_FEE);
     let is_plural = header.to_lowercase().contains("e(s)");
     if column == RATE && has(&["s", "sec", "secs", "second", "seconds", "hour"]) && !is_plural {
-        return Some(("the rates are not per minute", "convert them to rates per minute"));
+        return Some((
+            "the rates are not per minute",
+            "give their unit, for example with --rate-unit whole/1 for rates per second",
+        ));
     }
     if is_money && header.contains('%') {
         return Some(("the values are percentages", "convert them to amounts"));
@@ -32,12 +35,16 @@ pub(super) fn other_unit(column: usize, header: &str) -> Option<(&'static str, &
     let is_open = words.windows(2).any(|pair| pair[0] == "p" && pair[1].starts_with("min"));
     let is_unclear = is_money && is_open && !header.to_lowercase().contains("(p");
     if is_unclear {
-        return Some(("`p` in the header can mean pence or per", "write `pence` or `per` in the header"));
+        return Some((
+            "`p` in the header can mean pence or per",
+            "give the unit with --rate-unit cents or --rate-unit whole",
+        ));
     }
     let mend = if column == RATE {
-        "make sure that the rates are per minute, then write a header such as `Rate (EUR/min)` or `Rate (cents/min)`"
+        "make sure that the rates are per minute, then give --rate-unit whole or --rate-unit cents; for rates per \
+         30 seconds, --rate-unit whole/30"
     } else {
-        "make sure that the fees are per call, then write a header such as `Setup fee (EUR)` or `Setup fee (cents)`"
+        "make sure that the fees are per call, then give --fee-unit whole or --fee-unit cents"
     };
     (is_money && !is_understood(column, header)).then_some(("the unit or currency is not understood", mend))
 }

@@ -8,9 +8,10 @@ use super::vocabulary::{BOILERPLATE, Concern, SENTENCE, START};
 use crate::error::Place;
 use crate::import::columns::{plain, words};
 use crate::import::currency;
-use crate::import::dates::DAY_MS;
+use crate::import::dates::{DAY_MS, DateOrder};
 use crate::import::mistakes::{Mistakes, excerpt};
-use crate::import::profile::{Profile, quoted};
+use crate::import::preview::Answer;
+use crate::import::profile::{Profile, normalized, quoted};
 use crate::import::sheet::Note;
 use clock::Wall;
 
@@ -30,6 +31,10 @@ pub(super) struct Doubt {
     text: String,
     /// The command-line option that makes the import ignore this note.
     pub(super) ignore: String,
+    /// The same as answers.
+    pub(super) answers: Vec<Answer>,
+    /// The text before the first digit, by which the note can be found in later files.
+    label: String,
 }
 
 /// The effective dates given by the options and by the rows.
@@ -121,14 +126,29 @@ impl Notes {
             return;
         }
         let ignore = &doubt.ignore;
+        let label = Some(&*doubt.label).filter(|label| label.len() > 2 && concern == Concern::StartDate);
+        let mut answers = Vec::from_iter(label.map(|label| Answer::new("from_note", label)));
+        if concern == Concern::StartDate {
+            answers.extend(date.map(|date| Answer::new("from", crate::time::show_short(date))));
+            answers.push(Answer::input("from", "", "DATE"));
+        }
+        if concern == Concern::TimeZone {
+            answers.push(Answer::input("timezone", "", "ZONE"));
+        }
+        if concern == Concern::Increment {
+            answers.push(Answer::input("increment", "", "INITIAL/NEXT"));
+            answers.push(Answer::input("prefix_increment", "", "PREFIX=INITIAL/NEXT"));
+        }
         let mend = match concern {
             Concern::StartDate => {
                 let date = date.map_or_else(|| "DATE".to_owned(), crate::time::show_short);
-                format!("give the effective date with --from {date}, or skip the note with {ignore}")
+                let label = label.map(|label| format!(", read it from such a note with --from-note{}", quoted(label)));
+                let label = label.unwrap_or_default();
+                format!("give the effective date with --from {date}{label}, or skip the note with {ignore}")
             }
             Concern::TimeZone => format!("give the time zone with --timezone ZONE, or skip the note with {ignore}"),
             Concern::Increment => {
-                format!("give the increments in a column or with --increment, then skip the note with {ignore}")
+                format!("give the increments with --increment or --prefix-increment, then skip the note with {ignore}")
             }
             Concern::Blocking
             | Concern::Origin
@@ -140,6 +160,7 @@ impl Notes {
             }
         };
         mistakes.at(doubt.place.clone(), format!("the note {:?} may affect {}", doubt.text, concern.subject()), mend);
+        mistakes.offer(answers.into_iter().chain(doubt.answers.iter().cloned()));
     }
 }
 
@@ -147,11 +168,46 @@ impl Doubt {
     fn of(note: &Note<'_>) -> Self {
         let start: String = note.text.chars().take_while(|sign| !sign.is_control()).take(40).collect();
         let mut ignore = format!("--ignore-note{}", quoted(&start));
+        let mut answers = vec![Answer::new("ignore_note", start.clone())];
         if let Some(sheet) = note.sheet.filter(|sheet| *sheet != note.text) {
             ignore += &format!(" (or all of them with --ignore-note{})", quoted(sheet));
+            answers.push(Answer::new("ignore_note", sheet));
         }
-        Self { place: note.place.clone(), text: excerpt(note.text, 160), ignore }
+        let is_label = |token: &&str| !token.contains(|sign: char| sign.is_ascii_digit()) && !is_month(&plain(token));
+        let label = start.split_whitespace().take_while(is_label).collect::<Vec<_>>().join(" ");
+        let label = label.trim_end_matches([':', ',']).to_owned();
+        Self { place: note.place.clone(), text: excerpt(note.text, 160), ignore, answers, label }
     }
+}
+
+/// Reads the effective date from the note that `--from-note` names; `None` for other notes.
+pub(super) fn effective_date(note: &Note<'_>, profile: &Profile, mistakes: &mut Mistakes) -> Option<Wall> {
+    let text = normalized(note.text);
+    let (_, rest) = text.split_once(profile.from_note.as_deref()?)?;
+    let dates = Figures::of_note(rest, &words(rest).collect::<Vec<_>>()).dates;
+    let is_time = |token: &str| {
+        let is_set = |digits: &str| digits.bytes().any(|byte| matches!(byte, b'1'..=b'9'));
+        let token = token.rsplit_once('t').map_or(token, |(_, time)| time);
+        token.starts_with(|sign: char| sign.is_ascii_digit()) && token.contains(':') && is_set(token)
+    };
+    // `Figures` reads a bare month or year as its first day.
+    let has_day = rest.split(|sign: char| !sign.is_ascii_digit()).any(|run| matches!(run.len(), 1 | 2 | 8));
+    let is_plain = has_day && !rest.split(' ').any(is_time);
+    let (mend, answers) = match (&dates[..], profile.dates) {
+        ([], _) => return None,
+        ([Some([first, second])], order) if is_plain && (first == second || order.is_some()) => {
+            return profile.start_of(if order == Some(DateOrder::MonthFirst) { *second } else { *first });
+        }
+        ([Some(_)], _) if is_plain => (
+            "choose with --dates day-first or --dates month-first",
+            Answer::each("dates", &["day-first", "month-first"]),
+        ),
+        _ => ("give it with --from DATE", vec![Answer::input("from", "", "DATE")]),
+    };
+    let what = format!("the note {:?} does not name one unambiguous day", excerpt(note.text, 160));
+    mistakes.at(note.place.clone(), what, mend.into());
+    mistakes.offer(answers);
+    None
 }
 
 /// Removes mail and web addresses and page and version numbers from a note, because they resemble pricing terms and

@@ -2,12 +2,15 @@
 
 use super::spellings::{AREA, AREA_CODE, COUNTRY_CODE, NPANXX, PREFIX};
 use super::vocabulary::NETWORKS;
-use crate::country::code_of;
+use crate::country::{code_of, trunk_prefix_of};
 use crate::digits::Prefix;
 use crate::import::cells::{Cells, Told};
-use crate::import::codes::{Codes, codes};
+use crate::import::codes::{Codes, codes, codes_with};
 use crate::import::columns::{Layout, words};
 use crate::import::mistakes::Mistakes;
+use crate::import::preview::Answer;
+use crate::import::profile::{Dash, Profile};
+use crate::import::values::Read;
 
 /// The format of the prefix column.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -21,6 +24,8 @@ enum Holds {
     Area,
     /// North American NPA-NXX, without the country code 1.
     Exchange,
+    /// National prefixes of the country that `--country-prefix` names.
+    National,
 }
 
 /// Reads the prefix columns.
@@ -29,6 +34,7 @@ pub(super) struct Prefixes {
     holds: Holds,
     /// The country code from the rows above, for sheets that write it once for several rows.
     country: String,
+    dash: Option<Dash>,
     /// Set while all prefixes read so far could be North American NPA-NXX codes without the country code 1.
     nanp: Option<NanpSuspicion>,
 }
@@ -47,15 +53,17 @@ struct NanpSuspicion {
     /// The line and column at which to report the missing country code, and the suggested fix.
     column: (u32, usize, String),
     mend: String,
+    answers: Vec<Answer>,
 }
 
 impl Prefixes {
-    pub(super) fn of(layout: &Layout) -> Self {
+    pub(super) fn of(layout: &Layout, profile: &Profile) -> Self {
         let Some(place) = layout.place(PREFIX) else { return Self::default() };
         let header = words(&layout.headers[place]).collect::<String>();
         let has_parts = [COUNTRY_CODE, AREA_CODE].iter().all(|column| layout.place(*column).is_some());
         let holds = match layout.origin(PREFIX) {
             origin if origin == NPANXX || header.starts_with("npa") => Holds::Exchange,
+            _ if profile.country_prefix.is_some() && layout.place(COUNTRY_CODE).is_none() => Holds::National,
             AREA_CODE => Holds::Area,
             _ if has_parts || header.starts_with("full") || layout.is_explicit(PREFIX) => Holds::Whole,
             _ => Holds::Either,
@@ -63,17 +71,25 @@ impl Prefixes {
         let is_us = |header: &String| {
             words(header).any(|word| matches!(&*word, "lata" | "ocn" | "state" | "center" | "ratecenter"))
         };
-        let nanp = (holds != Holds::Exchange && !layout.is_explicit(PREFIX) && layout.place(COUNTRY_CODE).is_none())
-            .then(|| {
-                let (national, whole) = (layout.map_option(place, "npanxx"), layout.map_option(place, "prefix"));
-                NanpSuspicion {
-                    has_us_column: layout.headers.iter().any(is_us),
-                    column: (layout.line, place, layout.headers[place].clone()),
-                    mend: format!("if they are, use {national}; if they start with their country code, use {whole}"),
-                    ..NanpSuspicion::default()
-                }
-            });
-        Self { holds, country: if holds == Holds::Exchange { "1".into() } else { String::new() }, nanp }
+        let nanp = (!matches!(holds, Holds::Exchange | Holds::National)
+            && !layout.is_explicit(PREFIX)
+            && layout.place(COUNTRY_CODE).is_none())
+        .then(|| {
+            let (national, whole) = (layout.map_option(place, "npanxx"), layout.map_option(place, "prefix"));
+            NanpSuspicion {
+                has_us_column: layout.headers.iter().any(is_us),
+                column: (layout.line, place, layout.headers[place].clone()),
+                mend: format!("if they are, use {national}; if they start with their country code, use {whole}"),
+                answers: vec![layout.map_answer(place, "npanxx"), layout.map_answer(place, "prefix")],
+                ..NanpSuspicion::default()
+            }
+        });
+        let country = match holds {
+            Holds::Exchange => "1".into(),
+            Holds::National => profile.country_prefix.map(|code| code.to_string()).unwrap_or_default(),
+            Holds::Either | Holds::Whole | Holds::Area => String::new(),
+        };
+        Self { holds, country, dash: profile.dash, nanp }
     }
 
     /// Takes the country code for the following rows from a heading such as `France,33,,`.
@@ -109,12 +125,14 @@ impl Prefixes {
         let found = cells.need(PREFIX, mistakes, |text| match holds {
             // `202-555` is an NPA and its NXX, never a range.
             Holds::Exchange if text.len() < 11 => codes(&text.replace(['-', ' '], ""), before),
-            Holds::Exchange | Holds::Either | Holds::Whole | Holds::Area => codes(text, before),
+            Holds::National => national(text, before, self.dash),
+            Holds::Exchange | Holds::Either | Holds::Whole | Holds::Area => codes_with(text, before, self.dash),
         })?;
         let begins = |code: &Prefix| countries.iter().any(|country| country.begins(*code));
         if holds == Holds::Whole && !countries.is_empty() && !found.iter().all(begins) {
             let mend = "correct one of them, or map the column to `area_code` with --column";
             cells.wrong(PREFIX, mistakes, "the prefix does not start with the country code of its row", mend);
+            mistakes.offer(layout.place(PREFIX).map(|place| layout.map_answer(place, "area_code")));
             return Err(Told);
         }
         let twice = [before, before].concat();
@@ -126,6 +144,9 @@ impl Prefixes {
                 ["prefix", "area_code"].map(|field| layout.map_option(layout.place(PREFIX).unwrap_or(0), field));
             let mend = format!("if the column includes the country code, use {whole}; if not, use {area}");
             cells.wrong(PREFIX, mistakes, "the code may already include the country code of its row", &mend);
+            mistakes.offer(
+                ["prefix", "area_code"].map(|field| layout.map_answer(layout.place(PREFIX).unwrap_or(0), field)),
+            );
             return Err(Told);
         }
         if self.nanp.as_mut().is_some_and(|nanp| !nanp.add(cells.text(PREFIX), name, &found)) {
@@ -148,12 +169,13 @@ impl Prefixes {
             && (first.len() <= 3 || cells.layout.is_explicit(area))
         {
             let first = first.to_string();
-            return cells.need(area, mistakes, |text| codes(text, &first));
+            return cells.need(area, mistakes, |text| codes_with(text, &first, self.dash));
         }
         let place = cells.layout.place(area).unwrap_or(0);
         let (append, ignore) = (cells.layout.map_option(place, "area_code"), cells.layout.ignore_option(place));
         let mend = format!("append it with {append}, or skip it with {ignore}");
         cells.wrong(area, mistakes, "the area code may follow the prefix of its row or be part of it already", &mend);
+        mistakes.offer([cells.layout.map_answer(place, "area_code"), cells.layout.ignore_answer(place)]);
         Err(Told)
     }
 
@@ -165,8 +187,23 @@ impl Prefixes {
             let (line, place, header) = nanp.column;
             let what = "all codes look like North American NPA-NXX without the country code 1";
             mistakes.cell(line, place, &header, what.into(), nanp.mend);
+            mistakes.offer(nanp.answers);
         }
     }
+}
+
+/// Parses national prefixes, with or without their trunk prefix. One that starts with `+` or `00` is international.
+fn national(text: &str, country: &str, dash: Option<Dash>) -> Read<Codes> {
+    if text.starts_with('+') || text.starts_with("00") {
+        return codes_with(text, "", dash);
+    }
+    // Any other trunk prefix, such as the 8 of Russia, can also begin an area code.
+    let trunk = Some(trunk_prefix_of(country)).filter(|trunk| trunk.starts_with('0')).unwrap_or_default();
+    let dialled = [country, trunk].concat();
+    let without_trunk = |code: Prefix| {
+        code.to_string().strip_prefix(&dialled).map_or(code, |rest| Prefix::leading(&[country, rest].concat()))
+    };
+    Ok(codes_with(text, country, dash)?.into_iter().map(without_trunk).collect())
 }
 
 impl NanpSuspicion {

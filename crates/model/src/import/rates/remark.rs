@@ -7,7 +7,8 @@ use crate::import::cells::{Cells, Told, is_nothing, is_struck};
 use crate::import::columns::words;
 use crate::import::mistakes::{Mistakes, excerpt};
 use crate::import::money::{Money, money};
-use crate::import::profile::{Profile, Status, quoted};
+use crate::import::preview::Answer;
+use crate::import::profile::{EMPTY, Profile, Status, quoted};
 
 /// The most unknown remarks reported per column. The others appear once these are resolved.
 const MAX_REPORTED: usize = 10;
@@ -131,7 +132,10 @@ impl Source {
         self.reported.push(text.to_owned());
         let (shown, ignore) = (excerpt(text, 120), layout.ignore_option(self.place));
         let (what, mend) = if text.is_empty() {
-            ("the flag is empty".to_owned(), "write yes or no".to_owned())
+            (
+                "the flag is empty".to_owned(),
+                format!("give its meaning with --remark \"{EMPTY}=open\" or \"{EMPTY}=closed\""),
+            )
         } else {
             let option = quoted(&format!("{shown}=MEANING"));
             let mend = format!(
@@ -140,6 +144,9 @@ impl Source {
             (format!("the remark {shown:?} is not understood"), mend)
         };
         mistakes.cell(cells.line(), self.place, &layout.headers[self.place], what, mend);
+        let remark = if text.is_empty() { EMPTY } else { text };
+        let meanings = ["open", "closed", "deleted"].map(|word| Answer::new("remark", format!("{remark}={word}")));
+        mistakes.offer(meanings.into_iter().chain([layout.ignore_answer(self.place)]));
     }
 }
 

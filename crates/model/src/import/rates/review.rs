@@ -79,14 +79,15 @@ impl Watched {
     fn report(&self, cells: &Cells<'_>, text: &str, concern: Concern, mistakes: &mut Mistakes) {
         let (layout, place) = (cells.layout, self.place);
         let (map, ignore) = (layout.map_option(place, self.field.unwrap_or("FIELD")), layout.ignore_option(place));
-        let fields = match concern {
-            Concern::Blocking => " (closed, open, deleted or status)",
-            Concern::Increment => " (increment, initial or next)",
-            Concern::Currency => " (currency)",
-            Concern::Price => " (rate or connect_fee)",
-            Concern::StartDate | Concern::EndDate | Concern::TimeZone => " (from, from_time or to)",
-            Concern::Origin | Concern::Unknown => "",
+        let likely: &[&str] = match concern {
+            Concern::Blocking => &["closed", "open", "deleted", "status"],
+            Concern::Increment => &["increment", "initial", "next"],
+            Concern::Currency => &["currency"],
+            Concern::Price => &["connect_fee", "rate"],
+            Concern::StartDate | Concern::EndDate | Concern::TimeZone => &["from", "from_time", "to"],
+            Concern::Origin | Concern::Unknown => &[],
         };
+        let fields = if likely.is_empty() { String::new() } else { format!(" ({})", likely.join(", ")) };
         let (what, mend) = match self.field {
             Some(_) => (
                 format!("the name {:?} may affect {}", begin(text), concern.subject()),
@@ -98,6 +99,8 @@ impl Watched {
             ),
         };
         mistakes.cell(cells.line(), place, &layout.headers[place], what, mend);
+        mistakes
+            .offer(self.field.map_or_else(|| layout.answers(place, likely), |field| layout.answers(place, &[field])));
     }
 }
 

@@ -41,6 +41,7 @@ impl RateList {
         let (mut rates, mut new) = (Body::default(), 0);
         for mut price in self.prices() {
             let was = there.version_at(&price, price.from.unwrap_or(END_OF_TIME));
+            let steps = steps && !self.given_increments.iter().any(|start| start.begins(price.prefix));
             // A backdated rate may begin before all rates of its prefix.
             match was.or_else(|| there.versions(&price).next()) {
                 Some(was) => {
@@ -54,7 +55,7 @@ impl RateList {
                         price.destination = was.destination;
                     }
                 }
-                None => new += usize::from(!price.closed),
+                None => new += usize::from(steps && !price.closed),
             }
             rates.put(&price);
         }

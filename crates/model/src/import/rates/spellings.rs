@@ -39,6 +39,8 @@ pub(super) const COLUMNS: &[Column] = &[
             "fullcode",
             "destcode",
             "numberprefix",
+            "destinationprefix",
+            "destinationprefixes",
             "prefixes",
             "vorwahl",
             "vorwahlen",

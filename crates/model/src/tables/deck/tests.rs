@@ -14,6 +14,7 @@ fn deck() -> DeckRows {
             name,
             external_id: None,
             base: None,
+            import: None,
             rounding: Default::default(),
             currency: "EUR".parse().expect("it reads"),
         }
