@@ -7,6 +7,7 @@
 mod book;
 mod text;
 mod whole;
+pub mod write;
 
 pub use book::{Book, MAX_TEXT, NOT_CALCULATED, STRUCK, Sheet};
 
