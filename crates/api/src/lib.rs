@@ -8,6 +8,7 @@ mod bans;
 mod cdr;
 mod cluster;
 mod code;
+mod decks;
 mod events;
 mod imports;
 mod ladder;
@@ -28,6 +29,10 @@ pub use accounts::{Account, Accounts, Paid, Pay, Payment, Payments, VendorBalanc
 pub use bans::{Ban, Bans};
 pub use cluster::{Cluster, Drain, Member, Rescue};
 pub use code::Code;
+pub use decks::{
+    CompareQuery, ComparedDeck, DeckComparison, DeriveDeck, DerivedDeck, ExportQuery, ExportedDeck, ExportedRate,
+    NoticeQuery, RateChange, RateNotice, RateQualifiers, RateTerms, SheetFormat,
+};
 pub use events::{Deliveries, Delivery, DeliveryFilter, EventFilter};
 pub use imports::{ImportColumn, ImportOption, ImportPreview, ImportQuestion, ImportState, Imported, Imports};
 pub use ladder::{CallQuery, MediaSide, Move, Step};

@@ -10,6 +10,7 @@ pub(crate) mod cluster;
 mod collected;
 mod confirm;
 mod connect_error;
+pub(crate) mod decks;
 pub(crate) mod deliveries;
 pub(crate) mod drain;
 mod export_header;

@@ -50,6 +50,13 @@ pub enum Command {
         #[command(flatten)]
         reach: ClientArgs,
     },
+    /// List, derive, export and compare rate decks, and write rate notices.
+    Decks {
+        #[command(subcommand)]
+        action: Option<client::decks::Action>,
+        #[command(flatten)]
+        reach: ClientArgs,
+    },
     /// List DIDs and their destinations.
     Numbers {
         #[command(flatten)]
@@ -192,6 +199,7 @@ impl Command {
                 None => client::accounts::list(&reach.client()),
                 Some(what) => client::accounts::run(&reach.client(), &what),
             },
+            Self::Decks { action, reach } => client::decks::run(&reach.client(), action),
             Self::Numbers { page, reach } => client::lists::numbers(&reach.client(), &page),
             Self::Registrations { action, page, reach } => match action {
                 None => client::lists::registrations(&reach.client(), &page),

@@ -4,6 +4,7 @@ mod accounts;
 mod bans;
 mod calls;
 mod cluster;
+mod decks;
 mod events;
 mod gate;
 mod health;
@@ -63,6 +64,7 @@ pub(crate) fn routes() -> Vec<crate::route::Route<AppState>> {
     routes.extend(accounts::routes());
     routes.extend(tables::routes());
     routes.extend(imports::routes());
+    routes.extend(decks::routes());
     routes.extend(cluster::routes());
     routes.extend(tokens::routes());
     routes.extend(rows::routes(&routes));

@@ -4,6 +4,7 @@
 
 mod access;
 mod cluster;
+mod decks;
 mod imports;
 mod live;
 mod programs;
