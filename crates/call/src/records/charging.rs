@@ -85,9 +85,9 @@ pub(crate) struct Callee {
     /// The name of the called SIP user, for lists of active calls. Stored in a checkpoint's extension block.
     #[serde(skip)]
     pub(crate) user: Option<Arc<str>>,
-    /// The called number and the direction; `None` without an attempt. Stored in a checkpoint's extension block.
+    /// The called number and the direction; unknown without an attempt. Stored in a checkpoint's extension block.
     #[serde(skip)]
-    pub(crate) destination: Option<Destination>,
+    pub(crate) destination: Destination,
 }
 
 impl Callee {
@@ -118,7 +118,7 @@ impl Callee {
             deal: None,
             meters: Meters::default(),
             user: user_of(&attempt.plan.target),
-            destination: Some(Destination::of(&attempt.plan)),
+            destination: Destination::of(&attempt.plan),
         }
     }
 
@@ -188,14 +188,15 @@ impl Callee {
 
 /// The destination in a CDR row. `account` is the one that placed the leg.
 fn destination(env: &Env<'_>, caller: &Caller, callee: &Callee, account: &str) -> Option<Destination> {
-    let Some(mut destination) = callee.destination else {
+    let mut destination = callee.destination;
+    if destination.direction() == CallDirection::Unknown {
         // The call was rejected before any attempt.
         let mut dialled = Destination::new(&caller.called, CallDirection::Outbound);
         if env.view.number(dialled.number()?).is_some() {
             dialled.set_direction(CallDirection::Inbound);
         }
         return Some(dialled);
-    };
+    }
     if caller.emergency {
         destination.set_direction(CallDirection::Outbound);
     } else if destination.direction() == CallDirection::Inbound && !account.is_empty() && *account == *callee.account {

@@ -173,7 +173,7 @@ fn deals(progress: &Progress) -> Vec<Option<Arc<Deal>>> {
 
 fn destinations(progress: &Progress) -> (Option<Destination>, Option<Destination>) {
     let Progress::Established(held) = progress else { return (None, None) };
-    (held.callee.destination, held.other.as_ref().and_then(|other| other.destination))
+    (Some(held.callee.destination), held.other.as_ref().map(|other| other.destination))
 }
 
 fn callee_user(progress: &Progress) -> Option<String> {

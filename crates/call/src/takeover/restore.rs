@@ -71,8 +71,10 @@ pub(crate) fn restore(snapshot: Snapshot, age: Duration, env: &Env<'_>) -> Parts
             undone.transfer = held.transfer.take();
             undone.answer = held.answer.take();
             held.callee.user = snapshot.extension.callee_user.as_deref().map(Arc::from);
-            held.callee.destination = snapshot.extension.destination;
-            held.other.iter_mut().for_each(|other| other.destination = snapshot.extension.other_destination);
+            held.callee.destination = snapshot.extension.destination.unwrap_or_default();
+            if let Some(other) = &mut held.other {
+                other.destination = snapshot.extension.other_destination.unwrap_or_default();
+            }
             restore_deals(&mut held, snapshot.deals, &caller, env);
             let mut call = restore_held(&mut core, env, *held, age, admitted);
             let legs = &snapshot.extension.leg_charges;
