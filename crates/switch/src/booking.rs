@@ -40,7 +40,9 @@ impl Ledger for Calls {
             for (account, amount) in vendor::costs(tables, deal, &row.egress_account, duration_ms, row.started) {
                 post(vendor::book_name(account), day_of(account), amount);
             }
-            let (destination, started) = (&*row.called_out, row.started);
+            // `called_out` is in the carrier's format, and is all that the rows of an older release have.
+            let number = row.extension.destination.and_then(|to| to.number()).map(|number| number.to_string());
+            let (destination, started) = (number.as_deref().unwrap_or(&row.called_out), row.started);
             usage.add(tables, RatedCall { deal, destination, started, duration_ms }, day_of);
         })
     }
