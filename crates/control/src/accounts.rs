@@ -8,7 +8,8 @@ use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use ledger::{Ledger, Payment, shown as amount, vendor};
 use model::document::nearest;
-use model::{Account, Billing, Currency, Tables};
+use model::tables::Term;
+use model::{Account, Billing, Currency, Name, Tables};
 use rating::exchange;
 use std::collections::BTreeSet;
 
@@ -176,17 +177,49 @@ impl Advice {
         }
         let news = after.accounts().values().filter(|account| before.accounts().get(&account.name) != Some(account));
         advice.warnings.extend(news.clone().filter_map(|account| without_channels(after, account)));
-        advice.warnings.extend(news.filter_map(|account| {
-            let currency = after.decks().get(account.sell_deck.as_ref()?)?.head.currency;
-            exchange::rate(after, currency, account.currency, now).is_none().then(|| {
-                format!(
-                    "account {}: its calls are sold in {currency}, but there is no `[[exchange]]` rate to {}, so amounts are charged 1:1",
-                    account.name, account.currency
-                )
-            })
-        }));
+        let mut changed: BTreeSet<&Name> = news.map(|account| &account.name).collect();
+        let trunks = after.trunks().values().filter(|trunk| before.trunks().get(&trunk.name) != Some(trunk));
+        changed.extend(trunks.filter_map(|trunk| trunk.account.as_ref()));
+        for account in changed.into_iter().filter_map(|name| after.accounts().get(name)) {
+            advice.warnings.extend(without_exchange_rate(after, account, now));
+            advice.warnings.extend(forwards_for_free(after, account));
+        }
         advice
     }
+}
+
+/// A warning if one of the account's decks is in a currency that cannot be converted to the account's.
+fn without_exchange_rate(tables: &Tables, account: &Account, now: Wall) -> Option<String> {
+    let mut decks = vec![("sold", account.sell_deck.as_ref()), ("sold", account.inbound_deck.as_ref())];
+    for trunk in tables.trunks().find(Term::Account(&account.name)) {
+        decks.push(("sold", trunk.sell_deck()));
+        decks.push(("bought", trunk.ingress.as_ref().and_then(|ingress| ingress.buy_deck.as_ref())));
+        decks.push(("bought", trunk.egress.as_ref().and_then(|egress| egress.buy_deck.as_ref())));
+    }
+    decks.into_iter().find_map(|(side, deck)| {
+        let (name, from, to) = (&account.name, tables.decks().get(deck?)?.head.currency, account.currency);
+        exchange::rate(tables, from, to, now).is_none().then(|| {
+            format!(
+                "account {name}: its calls are {side} in {from}, but there is no `[[exchange]]` rate to {to}, so \
+                 amounts are charged 1:1"
+            )
+        })
+    })
+}
+
+/// A warning if only the account's trunks have sell decks, so that its DIDs can forward calls without a price.
+fn forwards_for_free(tables: &Tables, account: &Account) -> Option<String> {
+    let own = Term::Account(&account.name);
+    let is_free = account.sell_deck.is_none()
+        && tables.trunks().find(own).any(|trunk| trunk.sell_deck().is_some())
+        && tables.numbers().find(own).next().is_some();
+    is_free.then(|| {
+        format!(
+            "account {}: a DID whose `to` is an outside number forwards calls for free, because only the account's \
+             trunks have a `sell_deck`; give the account one too",
+            account.name
+        )
+    })
 }
 
 /// A warning if the account has a fee per channel, but no channel limit to count.
@@ -242,6 +275,21 @@ mod tests {
             foreign.len() == 1 && foreign[0].contains("sold in USD, but there is no `[[exchange]]` rate to EUR"),
             "{foreign:?}"
         );
+    }
+
+    #[test]
+    fn decks_of_trunks_are_checked_for_exchange_rates_and_free_forwarding() {
+        let warnings = |ingress: &str| {
+            let text = format!(
+                "[[account]]\nname = \"a\"\ncurrency = \"EUR\"\n[[deck]]\nname = \"d\"\ncurrency = \"USD\"\n\
+                 [[trunk]]\nname = \"t\"\naccount = \"a\"\ningress = {{ from = [\"::1\"], {ingress} = \"d\" }}\n\
+                 [[number]]\nnumber = \"+4420123456\"\naccount = \"a\"\nto = \"number:+4420123457\"\n"
+            );
+            Advice::on(&Tables::default(), &tables(&text), &Ledger::default(), Wall(0)).warnings
+        };
+        assert!(matches!(&warnings("buy_deck")[..], [one] if one.contains("bought in USD")));
+        let sold = warnings("sell_deck");
+        assert!(sold[0].contains("sold in USD") && sold[1].contains("forwards calls for free"), "{sold:?}");
     }
 
     #[test]

@@ -211,7 +211,8 @@ pub(crate) fn samples(tables: &Handle) -> Vec<Sample> {
         ];
         known.into_iter().chain(left).chain(of_day)
     };
-    held.into_iter().chain(free).take(MEASURED).flat_map(sample).collect()
+    let of_customers = held.into_iter().chain(free).take(MEASURED).flat_map(sample);
+    of_customers.chain(crate::vendors::samples(view.tables(), &ledger)).collect()
 }
 
 /// Converts to currency units for a gauge, possibly with rounding.

@@ -30,6 +30,8 @@ pub const MEANINGS: &[(&str, &str, &str)] = &[
         "gauge",
         "Remaining spend today under `daily_spend_limit`; absent if that is not set",
     ),
+    ("tandem_vendor_balance", "gauge", "Payments to the vendor minus the cost of its calls; negative while we owe"),
+    ("tandem_vendor_credit_left", "gauge", "Remaining credit under `vendor_credit_limit`; absent if that is not set"),
     ("tandem_account_charged_total", "counter", "Total amount charged to the account for calls"),
     (
         "tandem_account_unbilled",

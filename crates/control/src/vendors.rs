@@ -1,8 +1,11 @@
 //! Takes vendors out of routing while our credit with them is used up. Every node does this from its own replica of the
 //! ledger.
 
+use crate::Sample;
+use crate::balances::{MEASURED, units};
 use credit::Money;
-use model::Name;
+use ledger::Ledger;
+use model::{Name, Tables};
 use routing::ExhaustedVendors;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -34,4 +37,20 @@ fn without_credit(tables: &Handle) -> BTreeSet<Name> {
     let empty =
         limited.filter(|account| tables.ledger().vendor_credit(account).is_some_and(|left| left <= Money::ZERO));
     empty.map(|account| account.name.clone()).collect()
+}
+
+/// The metrics of the accounts that have a vendor balance or a vendor credit limit.
+pub(crate) fn samples(tables: &Tables, ledger: &Ledger) -> Vec<Sample> {
+    let mut samples = Vec::new();
+    for account in tables.accounts().values() {
+        let labels = [("account", &*account.name)];
+        let balance = ledger.vendor_book(&account.name).map(credit::Book::balance);
+        samples.extend(balance.map(|balance| Sample::new("tandem_vendor_balance", &labels, units(balance))));
+        let left = ledger.vendor_credit(account);
+        samples.extend(left.map(|left| Sample::new("tandem_vendor_credit_left", &labels, units(left))));
+        if samples.len() >= MEASURED {
+            break;
+        }
+    }
+    samples
 }
