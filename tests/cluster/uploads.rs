@@ -80,12 +80,24 @@ fn a_sheet_is_imported_once_its_questions_are_answered_and_a_later_notice_supers
     let expected = [
         "columns: Destination=destination, Code=prefix, Rate=rate, Barred=closed, Start (CET)=from",
         "not imported: Promo",
+        "options stored with the deck: --column Barred=closed --column 'Start (CET)=from' --ignore-column Promo \
+         --ignore-note 'Billing is' --increment 30/6 --timezone +01:00",
         "  PREFIX  DESTINATION     RATE     CONNECT FEE  INCREMENT  FROM",
         "  48      Poland          0.03     0            30/6       2099-02-09T23:00:00Z",
         "  4870    Poland premium  blocked  -            -          2099-02-09T23:00:00Z",
     ];
-    assert_eq!(said.lines().skip(1).take(5).collect::<Vec<_>>(), expected, "{said}");
-    let (code, said) = import("Code,Rate,From\n48,0.02,2099-02-01\n", &[]);
+    assert_eq!(said.lines().skip(1).take(6).collect::<Vec<_>>(), expected, "{said}");
+    let (code, said) = import(&sheet.replace("1.5", "1.6"), &[]);
+    assert!(code == Some(0) && said.contains("0 added, 1 changed"), "the options are stored: {said}");
+    let (_, exported) = node.cli(&["export"]);
+    assert!(exported.contains("timezone = \"+01:00\""), "{exported}");
+    let notice = "Code,Rate,From\n48,0.02,2099-02-01\n";
+    let url = format!("{}/api/v1/import/rates?deck=buy&preview=true", node.url());
+    let (status, preview) = tests::node::send("POST", &url, "text/csv", notice);
+    let preview = &serde_json::from_str::<serde_json::Value>(&preview).expect("JSON")["preview"];
+    assert_eq!((status, &preview["rows"][0][1]), (200, &"0.02".into()), "{preview}");
+    assert_eq!(preview["questions"][0]["answers"][1], serde_json::json!({"option": "layout", "value": "new"}));
+    let (code, said) = import(notice, &["--layout", "new"]);
     assert!(code == Some(0) && said.contains("1 added, 0 changed, 1 removed"), "{said}");
     let (_, tables) = node.cli(&["export"]);
     assert!(tables.contains("\"0.02\"") && !tables.contains("\"0.03\"") && tables.contains("\"4870\""), "{tables}");

@@ -38,6 +38,8 @@ pub enum ImportOf {
     Numbers(NumberOptions, Permits),
     /// Ported numbers and their LRNs, with the country for numbers written without one.
     Ported(Option<Country>),
+    /// Origin zones, with the deck whose name begins their names.
+    Zones(Option<String>),
     /// SIP users.
     Users(UserOptions, Permits),
     /// All tables, from a backup.
@@ -63,6 +65,7 @@ impl ImportOf {
             Self::Rates { .. } => "rates",
             Self::Numbers(..) => "numbers",
             Self::Ported(_) => "ported",
+            Self::Zones(_) => "zones",
             Self::Users(..) => "users",
             Self::Backup => "backup",
         }

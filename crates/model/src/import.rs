@@ -30,6 +30,7 @@ mod stored;
 mod users;
 mod values;
 mod workbook;
+mod zones;
 
 pub use dates::DateOrder;
 pub use list::{List, Report, Sample, Summary};
@@ -41,6 +42,7 @@ pub use profile::{BadOption, Profile};
 pub use rates::{Deleted, RateList, RateOptions, Rates};
 pub use sheet::{ReadWorkbook, Reading};
 pub use users::{UserList, UserOptions, Users};
+pub use zones::{ZoneList, Zones};
 
 use clock::Wall;
 

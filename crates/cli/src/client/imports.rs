@@ -22,15 +22,17 @@ use std::time::Duration;
 const FRAME: Duration = Duration::from_millis(200);
 
 /// The columns of sample rows, for all kinds of import.
-const SAMPLE: [text_table::Column; 13] = [
+const SAMPLE: [text_table::Column; 15] = [
+    ("NAME", "name"),
     ("PREFIX", "prefix"),
     ("DESTINATION", "destination"),
+    ("APPLIES TO", "qualifier"),
     ("RATE", "rate"),
+    ("FIRST RATE", "first_rate"),
     ("CONNECT FEE", "connect_fee"),
     ("INCREMENT", "increment"),
     ("FROM", "from"),
     ("NUMBER", "number"),
-    ("NAME", "name"),
     ("ACCOUNT", "account"),
     ("TO", "to"),
     ("LRN", "lrn"),
@@ -79,6 +81,15 @@ pub(crate) enum Import {
         /// Country of numbers without a country code, such as GB.
         #[arg(long, value_name = "CODE")]
         country: Option<String>,
+        /// The file.
+        #[command(flatten)]
+        file: Source,
+    },
+    /// Import origin zones from a carrier's list of caller prefixes.
+    Zones {
+        /// Begin the name of each zone with this deck's name, which keeps the zones of carriers apart.
+        #[arg(long, value_name = "NAME")]
+        deck: Option<String>,
         /// The file.
         #[command(flatten)]
         file: Source,
@@ -170,6 +181,7 @@ pub(crate) fn run(import: &Import) -> anyhow::Result<ExitCode> {
         Import::Ported { country, file } => {
             (format!("import/ported?{}", said_beside(&[("country", country.as_ref())])), file)
         }
+        Import::Zones { deck, file } => (format!("import/zones?{}", said_beside(&[("deck", deck.as_ref())])), file),
         Import::Users { account, country, ownership, file } => {
             let own = [("account", account.as_ref()), ("country", country.as_ref())];
             (format!("import/users?{}{}", said_beside(&own), ownership.query()), file)

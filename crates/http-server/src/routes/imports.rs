@@ -21,7 +21,7 @@ use axum::response::IntoResponse;
 use clock::Wall;
 use control::Past;
 use control::{Import, ImportOf};
-use parameters::{Columns, OfBackup, OfNumbers, OfPorted, OfRates, OfUsers, RateProfile};
+use parameters::{Columns, OfBackup, OfNumbers, OfPorted, OfRates, OfUsers, OfZones, RateProfile};
 use serde::de::DeserializeOwned;
 use std::convert::Infallible;
 use std::fmt::Display;
@@ -50,6 +50,8 @@ pub(super) fn routes() -> Vec<Route> {
             .query::<OfNumbers>(),
         sheet(Route::new(Method::POST, "/api/v1/import/ported", "Imports ported numbers as one revision", ported))
             .query::<OfPorted>(),
+        sheet(Route::new(Method::POST, "/api/v1/import/zones", "Imports origin zones as one revision", zones))
+            .query::<OfZones>(),
         sheet(Route::new(Method::POST, "/api/v1/import/users", "Imports SIP users as one revision", users))
             .query::<OfUsers>(),
         import(Route::new(Method::POST, "/api/v1/restore", "Restores the tables from a backup", restore))
@@ -118,6 +120,17 @@ async fn ported(state: State<AppState>, request: Request) -> Answered {
     let (profile, mut asked): (_, OfPorted) = with_profile(&request, Profile::COLUMN_OPTIONS)?;
     let how = asked.how(profile);
     import(state, ImportOf::Ported(given("country", asked.country)?), how, request).await
+}
+
+async fn zones(state: State<AppState>, request: Request) -> Answered {
+    let (profile, mut asked): (_, OfZones) = with_profile(&request, Profile::COLUMN_OPTIONS)?;
+    let how = asked.how(profile);
+    if how.replace {
+        let problem =
+            Problem::parameter("replace", "an import does not delete zones, because other decks may use them");
+        return Err(problem.mend("remove it; each zone in the file gets exactly the file's prefixes"));
+    }
+    import(state, ImportOf::Zones(asked.deck), how, request).await
 }
 
 async fn users(state: State<AppState>, request: Request) -> Answered {

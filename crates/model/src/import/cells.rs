@@ -46,18 +46,32 @@ impl Cells<'_> {
         mistakes: &mut Mistakes,
         read: impl FnOnce(&str) -> Read<T>,
     ) -> Result<Option<T>, Told> {
-        self.read(column, mistakes, read, &NOTHING)
+        self.read(self.layout.place(column), mistakes, read, &NOTHING)
+    }
+
+    /// Like [`Cells::need`], for one of several columns of a field.
+    pub(super) fn need_at<T>(
+        &self,
+        place: usize,
+        mistakes: &mut Mistakes,
+        read: impl FnOnce(&str) -> Read<T>,
+    ) -> Result<T, Told> {
+        self.read(Some(place), mistakes, read, &[])?.ok_or_else(|| {
+            let header = &self.layout.headers[place];
+            mistakes.cell(self.line(), place, header, "the cell is empty".into(), "fill it in".into());
+            Told
+        })
     }
 
     /// Like [`Cells::get`]. `nothing` lists the placeholders, which apply only if parsing fails.
     fn read<T>(
         &self,
-        column: usize,
+        place: Option<usize>,
         mistakes: &mut Mistakes,
         read: impl FnOnce(&str) -> Read<T>,
         nothing: &[&str],
     ) -> Result<Option<T>, Told> {
-        let Some(place) = self.layout.place(column) else { return Ok(None) };
+        let Some(place) = place else { return Ok(None) };
         let text = self.record.field(place).unwrap_or_default();
         if text.is_empty() {
             return Ok(None);
@@ -87,7 +101,7 @@ impl Cells<'_> {
         mistakes: &mut Mistakes,
         read: impl FnOnce(&str) -> Read<T>,
     ) -> Result<T, Told> {
-        if let Some(value) = self.read(column, mistakes, read, &[])? {
+        if let Some(value) = self.read(self.layout.place(column), mistakes, read, &[])? {
             return Ok(value);
         }
         self.wrong(column, mistakes, "the cell is empty", "fill it in");

@@ -34,6 +34,11 @@ impl Column {
         Self { name, spellings, needed: false, repeats: false }
     }
 
+    /// A required column that may occur several times in a file.
+    pub(super) const fn several(name: &'static str, spellings: &'static [&'static str]) -> Self {
+        Self { name, spellings, needed: true, repeats: true }
+    }
+
     /// A column that may occur several times in a file.
     pub(super) const fn repeated(name: &'static str, spellings: &'static [&'static str]) -> Self {
         Self { name, spellings, needed: false, repeats: true }
@@ -239,7 +244,11 @@ impl Layout {
     /// The answers for a column of unknown meaning: one of the `likely` fields, any other field, or none.
     pub(super) fn answers(&self, place: usize, likely: &[&str]) -> Vec<Answer> {
         let rest = [Answer::input("column", format!("{}=", self.key(place)), "FIELD"), self.ignore_answer(place)];
-        likely.iter().map(|field| self.map_answer(place, field)).chain(rest).collect()
+        let answer = |field: &&str| match field.strip_suffix("ZONE") {
+            Some(start) => Answer { input: Some("ZONE"), ..self.map_answer(place, start) },
+            None => self.map_answer(place, field),
+        };
+        likely.iter().map(answer).chain(rest).collect()
     }
 
     /// The name of the field that a column holds.
@@ -293,13 +302,21 @@ impl Layout {
         match self.places[at] {
             None => self.places[at] = Some(place),
             Some(_) if column.repeats => self.further.push((at, place)),
-            Some(first) => {
-                let what = format!("columns {} and {} both hold `{}`", first + 1, place + 1, column.name);
-                let mend = format!("skip one with {} or {}", self.ignore_option(first), self.ignore_option(place));
-                mistakes.cell(self.line, place, &self.headers[place], what, mend);
-                mistakes.offer([self.ignore_answer(first), self.ignore_answer(place)]);
-            }
+            Some(first) => self.report_twice(first, place, column.name, mistakes),
         }
+    }
+
+    /// Reports that two columns hold the same field.
+    pub(super) fn report_twice(&self, first: usize, place: usize, field: &str, mistakes: &mut Mistakes) {
+        let what = format!("columns {} and {} both hold `{field}`", first + 1, place + 1);
+        let mend = format!("skip one with {} or {}", self.ignore_option(first), self.ignore_option(place));
+        mistakes.cell(self.line, place, &self.headers[place], what, mend);
+        mistakes.offer([self.ignore_answer(first)].into_iter().chain(self.answers(place, &[])));
+    }
+
+    /// Whether the operator mapped the column at this index.
+    pub(super) fn is_mapped(&self, place: usize) -> bool {
+        self.explicit.contains(&place)
     }
 
     /// Reports options that name no column, and required fields that no column holds.

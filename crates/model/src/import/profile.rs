@@ -9,7 +9,8 @@ use super::rates::Deleted;
 use super::steps::steps;
 use crate::country::code_of;
 use crate::digits::Prefix;
-use crate::rows::ImportProfile;
+use crate::qualifier::Qualifier;
+use crate::rows::{ImportProfile, Name, is_name};
 use clock::Wall;
 use jiff::tz::{Offset, TimeZone};
 
@@ -18,6 +19,9 @@ const MAX_ENTRIES: usize = 256;
 
 /// The longest value of an option, in bytes.
 const MAX_VALUE: usize = 1_024;
+
+/// Begins the field of a price column with conditions: `rate:band=peak`.
+const QUALIFIED: &str = "rate:";
 
 /// Stands for an empty cell in `--remark`.
 pub(super) const EMPTY: &str = "(empty)";
@@ -36,6 +40,9 @@ const OPTIONS: &[&str] = &[
     "prefix_increment",
     "timezone",
     "country_prefix",
+    "prefix",
+    "origin",
+    "band",
     "dash",
     "dates",
     "decimal",
@@ -114,6 +121,14 @@ pub struct Profile {
     pub(super) timezone: Option<TimeZone>,
     /// The country code that the prefixes of the file lack.
     pub(super) country_prefix: Option<Prefix>,
+    /// The destination of all rows, for a file that has no column for it.
+    pub(super) prefix: Option<Prefix>,
+    /// The conditions of the price columns that were mapped with some, by header or number.
+    pub(super) qualified: Vec<(String, Qualifier)>,
+    /// Normalized labels of the file, and the zone that each stands for; `None` for all other callers.
+    pub(super) origins: Vec<(String, Option<Name>)>,
+    /// The same for time bands.
+    pub(super) bands: Vec<(String, Option<Name>)>,
     pub(super) dash: Option<Dash>,
     pub(super) dates: Option<DateOrder>,
     pub(super) decimal: Option<DecimalSign>,
@@ -147,7 +162,14 @@ impl Profile {
     /// Whether an option takes several values.
     #[must_use]
     pub fn is_repeatable(option: &str) -> bool {
-        ["column", "ignore_column", "remark", "ignore_note", "prefix_increment"].contains(&option)
+        ["column", "ignore_column", "remark", "ignore_note", "prefix_increment", "origin", "band"].contains(&option)
+    }
+
+    /// Splits the value of an option such as `column` into its subject and its meaning. Both may contain `=`.
+    #[must_use]
+    pub fn split(value: &str) -> Option<(&str, &str)> {
+        let qualified = value.rfind(&format!("={QUALIFIED}")).map(|at| (&value[..at], &value[at + 1..]));
+        qualified.or_else(|| value.rsplit_once('='))
     }
 
     /// Sets one of [`Profile::RATE_OPTIONS`].
@@ -178,12 +200,25 @@ impl Profile {
 
     /// Adds a value of a repeatable option. The error says how to write it.
     fn add_entry(&mut self, option: &str, value: &str) -> Result<(), &'static str> {
-        let pair = value.rsplit_once('=').map(|(key, word)| (key.trim(), normalized(word)));
+        let written = Self::split(value).map(|(key, word)| (key.trim(), word.trim()));
+        let pair = written.map(|(key, word)| (key, normalized(word)));
         let pair = pair.filter(|(key, word)| !key.is_empty() && !word.is_empty());
         match option {
             "column" => {
                 let (header, field) = pair.ok_or("write HEADER=FIELD, for example \"Blocked=closed\"")?;
-                self.columns.push((header.to_owned(), Some(field)));
+                let Some(conditions) = written.and_then(|(_, field)| field.strip_prefix(QUALIFIED)) else {
+                    self.columns.push((header.to_owned(), Some(field)));
+                    return Ok(());
+                };
+                let mend = "after `rate:` write origin=ZONE, jurisdiction=interstate, band=BAND or surcharge, with commas between them";
+                self.qualified.push((header.to_owned(), conditions.parse().map_err(|_| mend)?));
+                self.columns.push((header.to_owned(), Some("rate".to_owned())));
+            }
+            "origin" | "band" => {
+                let entry = written.filter(|(label, name)| !label.is_empty() && is_name(name));
+                let (label, name) = entry.ok_or("write LABEL=NAME with the name of a zone or band, or LABEL=any")?;
+                let list = if option == "origin" { &mut self.origins } else { &mut self.bands };
+                list.push((normalized(label), (name != "any").then(|| name.into())));
             }
             "remark" => {
                 let meanings = [("open", Status::Open), ("closed", Status::Closed), ("deleted", Status::Deleted)];
@@ -213,6 +248,10 @@ impl Profile {
             "country_prefix" => {
                 let code = value.trim_start_matches('+').parse().ok().filter(|code| code_of(*code) == Some(*code));
                 self.country_prefix = Some(code.ok_or("write a country calling code, for example 1 or 44")?);
+            }
+            "prefix" => {
+                let prefix = value.trim_start_matches('+').parse().ok().filter(|prefix: &Prefix| !prefix.is_empty());
+                self.prefix = Some(prefix.ok_or("write digits that start with a country code, for example 33")?);
             }
             "dash" => {
                 let words = [("range", Dash::Range), ("join", Dash::Join)];
@@ -306,9 +345,7 @@ fn subject<'o>(option: &'o str, value: &str) -> (&'o str, String) {
     match option {
         "ignore_column" => ("column", normalized(value)),
         "ignore_note" => (option, normalized(value)),
-        _ if Profile::is_repeatable(option) => {
-            (option, normalized(value.rsplit_once('=').map_or(value, |pair| pair.0)))
-        }
+        _ if Profile::is_repeatable(option) => (option, normalized(Profile::split(value).map_or(value, |pair| pair.0))),
         _ => (option, String::new()),
     }
 }

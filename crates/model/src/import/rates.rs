@@ -5,6 +5,8 @@ mod form;
 mod header;
 mod notes;
 mod prefixes;
+mod prices;
+mod qualifiers;
 mod remark;
 mod review;
 mod schedule;
@@ -20,14 +22,17 @@ use crate::block::{self, BadBlock};
 use crate::breakout::Breakout;
 use crate::digits::Prefix;
 use crate::error::Error;
+use crate::qualifier::{INVALID_ORIGIN, Qualifier};
 use crate::row::{Row, RowKey};
-use crate::rows::{Name, Price};
+use crate::rows::{Name, Price, Zone};
 use crate::tables::{Rates as Body, Tables};
 use crate::time::show_short;
 use clock::Wall;
 use form::RateForm;
 use schedule::END_OF_TIME;
+use std::collections::BTreeMap;
 use std::path::Path;
+use std::sync::Arc;
 
 /// How to treat a prefix that a rate deck marks as deleted. Carriers use both meanings.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -81,6 +86,13 @@ impl Rates {
     pub fn new(file: &Path, options: RateOptions) -> Self {
         Self { sheet: Sheet::new(file, RateForm::new(options)) }
     }
+
+    /// Lets the labels in the file's origin and band columns refer to the zones and bands of these tables.
+    #[must_use]
+    pub fn with_tables(mut self, tables: &Tables) -> Self {
+        self.sheet.form_mut().qualifiers.know(tables);
+        self
+    }
 }
 
 /// The rates of a deck, unique by prefix and effective date.
@@ -89,8 +101,9 @@ pub struct RateList {
     deck: Name,
     replace: bool,
     rates: Body,
-    /// Removed prefixes, with the time of removal.
-    removed: Vec<(Prefix, Option<Wall>)>,
+    removed: Vec<Removal>,
+    /// The zones that the file defines by listing caller prefixes next to its rates.
+    zones: BTreeMap<Name, Arc<Zone>>,
     now: Wall,
     /// The effective date of rows that have none.
     begin: Option<Wall>,
@@ -104,6 +117,16 @@ pub struct RateList {
     /// The prefixes for which an option gives the increments, even if the file does not.
     given_increments: Vec<Prefix>,
     currency: Option<Denomination>,
+}
+
+/// Rates that the file withdraws.
+#[derive(Clone, Copy, Debug)]
+struct Removal {
+    prefix: Prefix,
+    /// `None` stands for every qualifier.
+    qualifier: Option<Qualifier>,
+    /// `None` is at once.
+    since: Option<Wall>,
 }
 
 /// A currency that the file names.
@@ -133,6 +156,7 @@ impl RateList {
             replace,
             rates: Body::default(),
             removed: Vec::new(),
+            zones: BTreeMap::new(),
             now: Wall(0),
             begin: None,
             superseded: Body::default(),
@@ -206,6 +230,22 @@ impl RateList {
         self
     }
 
+    /// The error and its fix, if a rate refers to a zone or band that does not exist.
+    fn undefined_qualifier(&self, tables: &Tables) -> Option<(String, &'static str)> {
+        self.prices().filter(|price| !price.qualifier.is_none()).find_map(|price| {
+            let conditions = price.qualifier.conditions();
+            let is_zone = |name: &str| {
+                name == INVALID_ORIGIN || self.zones.contains_key(name) || tables.zones().contains_key(name)
+            };
+            if let Some(zone) = conditions.origin.filter(|name| !is_zone(name)) {
+                let mend = "first import the carrier's origin list with `tandem import zones`, or apply a [[zone]]";
+                return Some((format!("the zone `{zone}` does not exist"), mend));
+            }
+            let band = conditions.band.filter(|name| !tables.bands().contains_key(*name))?;
+            Some((format!("the band `{band}` does not exist"), "first apply a [[band]] with its `name` and `hours`"))
+        })
+    }
+
     fn listed(&self) -> &Body {
         self.listed.as_ref().unwrap_or(&self.rates)
     }
@@ -222,7 +262,8 @@ impl RateList {
 
 impl List for RateList {
     fn rows(&self) -> impl Iterator<Item = Row> + '_ {
-        self.prices().map(|price| Row::Rate(price.of_deck(&self.deck).into()))
+        let zones = self.zones.values().cloned().map(Row::Zone);
+        zones.chain(self.prices().map(|price| Row::Rate(price.of_deck(&self.deck).into())))
     }
 
     fn summary(&self, tables: &Tables) -> Summary {
@@ -253,7 +294,9 @@ impl List for RateList {
             vec![
                 ("prefix", price.prefix.to_string()),
                 ("destination", price.destination.as_str().to_owned()),
+                ("qualifier", price.qualifier.to_string()),
                 ("rate", if price.closed { "blocked".to_owned() } else { price.rate.to_string() }),
+                ("first_rate", open(optional(price.first_rate))),
                 ("connect_fee", open(price.connect_fee.to_string())),
                 ("increment", open(format!("{}/{}", price.initial, price.next))),
                 ("from", optional(price.from.map(show_short))),
@@ -267,6 +310,7 @@ impl List for RateList {
         let none = Body::default();
         let there = tables.decks().get(&self.deck).map_or(&none, |deck| deck.body());
         self.fill_silent(there);
+        self.end_redefined_origins(there, tables);
         self.merge(there);
     }
 
@@ -288,6 +332,9 @@ impl List for RateList {
             let what = format!("the deck is in {own}, but the file is in {currency} according to {place}");
             let ignore = ignore.as_ref().map_or_else(String::new, |option| format!(", or skip the note with {option}"));
             return wrong(what, format!("import it into a deck in that currency{ignore}"));
+        }
+        if let Some((what, mend)) = self.undefined_qualifier(tables) {
+            return wrong(what, mend.into());
         }
         // An undated rate has always applied, so an existing rate with an effective date would override it.
         let is_ended = |price: &Price| {
@@ -314,12 +361,13 @@ impl List for RateList {
         for was in self.superseded.iter() {
             tables.delete(&Row::Rate(was.of_deck(&self.deck).into()).key());
         }
+        self.zones.values().for_each(|zone| tables.put(Row::Zone(zone.clone())));
         tables.put_rates(&self.deck, self.prices());
     }
 
     fn change(&self, tables: &Tables) -> Result<crate::Change, Vec<Error>> {
         self.check(tables)?;
-        // No validation rule links a rate to another row, so the tables stay valid.
+        // `check` covers the zones and bands, which are the only other rows that a rate refers to.
         let mut after = tables.clone();
         self.put_into(&mut after);
         Ok(tables.diff(&after))

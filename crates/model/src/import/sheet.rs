@@ -168,6 +168,10 @@ impl<F: Form> Sheet<F> {
         self.reading = reading;
     }
 
+    pub(super) const fn form_mut(&mut self) -> &mut F {
+        &mut self.form
+    }
+
     /// Adds the options of the stored profile that fits the file, once. `text` returns the table that a schema and a
     /// sheet name select.
     fn recall<'t>(&mut self, text: impl Fn(&Schema, Option<&str>) -> Option<Cow<'t, [u8]>>) {

@@ -4,6 +4,7 @@ mod change;
 mod document;
 mod documented;
 mod import;
+mod import_profiles;
 mod lists;
 mod pieces;
 mod rate_sheets;

@@ -7,6 +7,7 @@ use super::{Options, Request, said};
 use crate::client::{confirm, text_table};
 use anyhow::{Context as _, bail};
 use api::{ImportOption, ImportPreview, ImportQuestion, Imported};
+use model::import::Profile;
 use std::io::{self, BufRead, Write};
 
 /// The widest cell of the table of sample rows, in characters.
@@ -57,7 +58,7 @@ pub(super) fn run(request: &mut Request<'_>, refusal: anyhow::Error) -> anyhow::
 /// Adds an answer. It replaces an earlier one for the same column.
 fn add(options: &mut Options, answer: (String, String)) {
     let column = |(option, value): &(String, String)| match option.as_str() {
-        "column" => value.rsplit_once('=').map(|(header, _)| header.trim().to_lowercase()),
+        "column" => Profile::split(value).map(|(header, _)| header.trim().to_lowercase()),
         "ignore_column" => Some(value.trim().to_lowercase()),
         _ => None,
     };
@@ -86,10 +87,13 @@ fn table(preview: &ImportPreview, width: usize) -> Vec<String> {
 
 /// An answer in words.
 fn label(answer: &ImportOption) -> String {
-    let (subject, meaning) = answer.value.rsplit_once('=').unwrap_or(("", &answer.value));
+    let (subject, meaning) = Profile::split(&answer.value).unwrap_or(("", &answer.value));
     match (answer.option.as_str(), meaning) {
         ("column", "") if subject.is_empty() => "Map another column".to_owned(),
         ("column", "") => "Read it as another field".to_owned(),
+        ("column", "rate:origin=") => "It is the rate for the callers in a zone".to_owned(),
+        ("origin" | "band", "any") => "The rate is for all other calls".to_owned(),
+        ("origin", "invalid") => "The rate is for a missing or invalid caller ID".to_owned(),
         ("column", field) => format!("Column `{subject}` holds `{field}`"),
         ("ignore_column", _) => format!("Skip column `{}`", answer.value),
         ("ignore_note", _) => "Skip it; the rows and options reflect it".to_owned(),
@@ -132,7 +136,8 @@ impl<I: BufRead, O: Write> Terminal<I, O> {
                 writeln!(self.output, "The fields are {}.", fields.join(", "))?;
             }
             let typed = self.line(&format!("{input}:"))?;
-            let field = typed.rsplit('=').next().unwrap_or_default();
+            // The node checks the conditions after a field, as in `rate:band=peak`.
+            let field = typed.split(':').next().and_then(|start| start.rsplit('=').next()).unwrap_or_default();
             if !typed.is_empty() && (!is_field || fields.iter().any(|known| known == field)) {
                 return Ok((option.clone(), format!("{value}{typed}")));
             }

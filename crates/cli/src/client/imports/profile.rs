@@ -40,6 +40,15 @@ pub(crate) struct RateProfile {
     /// The country code that the prefixes of the file lack, such as 44.
     #[arg(long, value_name = "CODE")]
     country_prefix: Option<String>,
+    /// The destination prefix of all rows, if the file has no column for it.
+    #[arg(long, value_name = "PREFIX")]
+    prefix: Option<String>,
+    /// The zone for a label in the origin column, or any, or invalid. Repeatable.
+    #[arg(long, value_name = "LABEL=ZONE")]
+    origin: Vec<String>,
+    /// The time band for a label in the band column, or any. Repeatable.
+    #[arg(long, value_name = "LABEL=BAND")]
+    band: Vec<String>,
     /// Whether 20-22 is a range of prefixes, or joins to 2022.
     #[arg(long, value_parser = ["range", "join"], value_name = "MEANING")]
     dash: Option<String>,
@@ -72,6 +81,9 @@ impl RateProfile {
             named("prefix_increment", &self.prefix_increment),
             named("timezone", &self.timezone),
             named("country_prefix", &self.country_prefix),
+            named("prefix", &self.prefix),
+            named("origin", &self.origin),
+            named("band", &self.band),
             named("dash", &self.dash),
             named("duplicates", &self.duplicates),
             named("rate_unit", &self.rate_unit),

@@ -20,7 +20,7 @@ pub(super) fn read(
     let stored = head.and_then(|head| head.import.clone()).unwrap_or_default();
     let (deck, replace, now) = (deck.into(), weigher.replace, supervise::now().wall);
     let options = RateOptions { deck, from: None, replace, dates: None, decimal: None, deleted: Deleted::Closed, now };
-    let mut reader = Rates::new(file, options).with(Reading { stored, ..how });
+    let mut reader = Rates::new(file, options).with(Reading { stored, ..how }).with_tables(tables);
     feed(upload, |bytes| {
         reader.feed(bytes);
         reader.is_hopeless()

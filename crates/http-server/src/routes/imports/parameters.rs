@@ -84,6 +84,11 @@ sheet_parameters!(OfPorted {
     pub(super) country: Option<String>,
 });
 
+sheet_parameters!(OfZones {
+    /// Begin the name of each zone with this deck's name, which keeps the zones of carriers apart.
+    pub(super) deck: Option<String>,
+});
+
 sheet_parameters!(OfUsers {
     /// Allow rows to move from one account to another.
     #[serde(default, rename = "move")]
@@ -127,6 +132,12 @@ pub(super) struct RateProfile {
     prefix_increment: Option<Vec<String>>,
     /// The country code that the prefixes of the file lack, such as `44`.
     country_prefix: Option<String>,
+    /// The destination prefix of all rows, if the file has no column for it.
+    prefix: Option<String>,
+    /// `LABEL=ZONE`: the zone for a label in the origin column, or `any` or `invalid`.
+    origin: Option<Vec<String>>,
+    /// `LABEL=BAND`: the time band for a label in the band column, or `any`.
+    band: Option<Vec<String>>,
     /// Whether `20-22` is a range of prefixes or the prefix 2022.
     #[schemars(extend("enum" = ["range", "join"]))]
     dash: Option<String>,

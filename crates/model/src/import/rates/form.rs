@@ -1,34 +1,37 @@
 //! Turns the rows of a rate sheet into prices.
 
-use super::header::{Zone, names_destinations, other_unit, zone};
+mod checks;
+mod row;
+
+use super::header::names_destinations;
 use super::notes::{Dating, Notes, effective_date};
 use super::prefixes::Prefixes;
+use super::prices::{PriceColumn, price_columns};
+use super::qualifiers::{self, Qualifiers};
 use super::remark::{Remarks, known};
 use super::review::{Kind, Review};
 use super::spellings::{
-    self, AREA, AREA_CODE, CLOSED, CONNECT_FEE, COUNTRY_CODE, CURRENCY, DELETED, DESTINATION, FROM, FROM_TIME,
-    INCREMENT, INITIAL, NEXT, NPANXX, OPEN, PREFIX, RATE, STATUS, TO,
+    self, AREA, AREA_CODE, CLOSED, CONNECT_FEE, COUNTRY_CODE, DELETED, DESTINATION, FIRST_RATE, INCREMENT, INITIAL,
+    NEXT, NPANXX, OPEN, PREFIX, RATE, STATUS,
 };
-use super::{Deleted, Denomination, RateList, RateOptions, Silent};
-use crate::breakout::Breakout;
-use crate::digits::Prefix;
-use crate::import::cells::{Cells, Told};
-use crate::import::columns::{Column, Layout, plain, words};
+use super::{Deleted, Denomination, RateList, RateOptions, Removal, Silent};
+use crate::import::cells::Cells;
+use crate::import::columns::{Column, Layout, plain};
 use crate::import::currency;
 use crate::import::dates::{DateOrder, Dates, Stamp};
 use crate::import::list::{Report, Seen};
-use crate::import::mistakes::{Mistakes, begin};
-use crate::import::money::{DecimalSign, Money, Unit, money};
+use crate::import::mistakes::Mistakes;
+use crate::import::money::{DecimalSign, Unit};
 use crate::import::preview::Answer;
-use crate::import::profile::{Duplicates, Profile, Scale, Status};
+use crate::import::profile::{Duplicates, Profile, Status};
 use crate::import::sheet::{Form, Note};
-use crate::import::steps::steps;
-use crate::import::values::{DAY, on_one_line, seconds};
+use crate::qualifier::Qualifier;
 use crate::rows::Price;
 use crate::time::show_short;
+use checks::check_setup_charge;
 use clock::Wall;
-use jiff::tz::TimeZone;
 use rust_decimal::Decimal;
+use rustc_hash::FxHashMap;
 
 /// The state of a rate sheet that is being read.
 #[derive(Debug)]
@@ -39,19 +42,25 @@ pub(super) struct RateForm {
     remarks: Remarks,
     review: Review,
     notes: Notes,
-    seen: Seen,
+    pub(super) qualifiers: Qualifiers,
+    prices: Vec<PriceColumn>,
+    /// Whether the file distinguishes rates by any qualifier.
+    is_qualified: bool,
+    seen: FxHashMap<Qualifier, Seen>,
     /// The number of prefixes read so far, including duplicates.
     count: usize,
     dates: Dates,
     /// Rates held back until another date in the file shows whether day or month comes first.
     held: Vec<Draft>,
-    /// The units of the rate and of the connect fee.
-    units: [Unit; 2],
+    /// The units in the headers of the first increment's price and of the connect fee.
+    first_unit: Unit,
+    fee_unit: Unit,
     has_reported_fee_unit: bool,
     decimal: Option<DecimalSign>,
     /// Whether the end date is the last valid day rather than the day after.
     is_last_day: bool,
-    last: Option<Draft>,
+    /// The rates of the latest row.
+    last: Vec<Draft>,
     blanks: Blanks,
     sums: Sums,
     free: Tally,
@@ -127,8 +136,18 @@ struct Draft {
     next: Option<u32>,
     from: Option<Stamp>,
     to: Option<Stamp>,
-    is_deleted: bool,
+    fate: Fate,
     line: u32,
+}
+
+/// What a row says about one of its rates.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Fate {
+    Listed,
+    /// The carrier has withdrawn the prefix.
+    Deleted,
+    /// The row has no price in this column, so its other rates apply.
+    Absent,
 }
 
 impl Form for RateForm {
@@ -139,6 +158,25 @@ impl Form for RateForm {
     const ROW_BYTES: usize = 400;
 
     fn settle(layout: &mut Layout) {
+        let adopt = |layout: &mut Layout, column: usize, header: &str| {
+            let found = layout.unmapped.iter().copied().find(|place| plain(&layout.headers[*place]) == header);
+            if let Some(place) = found.filter(|_| layout.place(column).is_none()) {
+                layout.adopt(column, place);
+            }
+        };
+        let is = |layout: &Layout, column: usize, header: &str| {
+            layout.header(column).is_some_and(|own| plain(own) == header)
+        };
+        // These headers have a clear meaning only next to each other.
+        if layout.place(PREFIX).is_none() {
+            adopt(layout, NPANXX, "npa");
+        }
+        if is(layout, NPANXX, "npa") || is(layout, PREFIX, "npa") {
+            adopt(layout, AREA_CODE, "nxx");
+        }
+        if is(layout, RATE, "pricen") {
+            adopt(layout, FIRST_RATE, "price1");
+        }
         for code in [NPANXX, AREA_CODE, COUNTRY_CODE] {
             if layout.place(PREFIX).is_none() {
                 layout.rename(code, PREFIX);
@@ -161,6 +199,10 @@ impl Form for RateForm {
         self.list.begin = profile.from.as_deref().and_then(|from| profile.date(from)).or(self.list.begin);
     }
 
+    fn given(&self) -> Vec<usize> {
+        self.profile.prefix.map(|_| PREFIX).into_iter().collect()
+    }
+
     fn check(&mut self, layout: &Layout, mistakes: &mut Mistakes) {
         for (column, other) in [(INCREMENT, INITIAL), (INCREMENT, NEXT), (NPANXX, PREFIX)] {
             if let (Some(place), Some(_)) = (layout.place(column), layout.place(other)) {
@@ -171,6 +213,18 @@ impl Form for RateForm {
                 mistakes.offer(both.map(|place| layout.ignore_answer(place)));
             }
         }
+        if let Some(place) = layout.place(PREFIX).filter(|_| self.profile.prefix.is_some()) {
+            let mend = format!(
+                "if these are callers, use {}; else remove --prefix",
+                layout.map_option(place, "origin_prefixes")
+            );
+            let what = "--prefix gives the destination, but this column does too";
+            mistakes.cell(layout.line, place, &layout.headers[place], what.into(), mend);
+            mistakes.offer(layout.answers(place, &["origin_prefixes"]));
+        }
+        self.prices = price_columns(layout, &self.profile, mistakes);
+        self.is_qualified =
+            qualifiers::has_columns(layout) || self.prices.iter().any(|price| !price.qualifier.is_none());
         check_setup_charge(layout, mistakes);
         self.check_units(layout, mistakes);
         self.check_dates(layout, mistakes);
@@ -216,22 +270,24 @@ impl Form for RateForm {
         self.review.row(cells, name, mistakes);
         let codes = self.prefixes.read(cells, name, mistakes);
         let is_nanp = codes.as_ref().is_ok_and(|codes| codes.iter().all(|code| code.symbols().next() == Some(b'1')));
-        let draft = match self.last.filter(|_| is_code_alone(cells)) {
-            Some(last) => Ok(Draft { line: cells.line(), ..last }),
-            None => self.read(cells, is_nanp, mistakes),
-        };
-        let (Ok(codes), Ok(draft)) = (codes, draft) else { return };
-        self.last = Some(draft);
-        self.count += codes.len();
-        self.sums.add(cells, draft.price.rate);
+        if (self.last.is_empty() || !is_code_alone(cells)) && self.read(cells, is_nanp, mistakes).is_err() {
+            return self.last.clear();
+        }
+        let (Ok(codes), Some(first)) = (codes, self.last.first()) else { return };
+        self.count += codes.len() * self.last.len();
+        self.sums.add(cells, first.price.rate);
         for prefix in codes {
             let default = self.profile.increment_of(prefix).unwrap_or((1, 1));
-            let (initial, next) = (draft.initial.unwrap_or(default.0), draft.next.unwrap_or(default.1));
-            let draft = Draft { price: Price { prefix, initial, next, ..draft.price }, ..draft };
-            let is_open = [draft.from, draft.to].into_iter().flatten().any(Stamp::is_ambiguous);
-            match self.dates.order() {
-                None if is_open => self.held.push(draft),
-                order => self.put(&draft, order.unwrap_or(DateOrder::DayFirst), mistakes),
+            for at in 0..self.last.len() {
+                let draft = self.last[at];
+                let (initial, next) = (draft.initial.unwrap_or(default.0), draft.next.unwrap_or(default.1));
+                let draft =
+                    Draft { price: Price { prefix, initial, next, ..draft.price }, line: cells.line(), ..draft };
+                let is_open = [draft.from, draft.to].into_iter().flatten().any(Stamp::is_ambiguous);
+                match self.dates.order() {
+                    None if is_open => self.held.push(draft),
+                    order => self.put(&draft, order.unwrap_or(DateOrder::DayFirst), mistakes),
+                }
             }
         }
     }
@@ -278,38 +334,11 @@ impl Form for RateForm {
                 "deleted prefixes among them (with `--deleted removed` they fall back to a shorter prefix)"
             }
         }));
+        self.list.zones = std::mem::take(&mut self.qualifiers.zones);
+        let zones = self.list.zones.len();
+        notes.extend((zones > 0).then(|| format!("origin zones made from the file's caller prefixes: {zones}")));
         self.list.report = Report { columns, notes, warnings };
     }
-}
-
-/// Asks about a setup charge next to a rental, because it may be the one-off price of a number rather than of a call.
-fn check_setup_charge(layout: &Layout, mistakes: &mut Mistakes) {
-    let is_rental = |header: &String| words(header).any(|word| matches!(&*word, "rental" | "monthly" | "mrc"));
-    if let Some(place) = layout.place(CONNECT_FEE).filter(|place| plain(&layout.headers[*place]).starts_with("setup"))
-        && !layout.is_explicit(CONNECT_FEE)
-        && layout.headers.iter().any(is_rental)
-    {
-        let what = "next to a rental, this may be the one-off price of a number rather than a fee per call";
-        let (map, ignore) = (layout.map_option(place, "connect_fee"), layout.ignore_option(place));
-        let mend = format!("confirm the fee per call with {map}, or skip it with {ignore}");
-        mistakes.cell(layout.line, place, &layout.headers[place], what.into(), mend);
-        mistakes.offer(layout.answers(place, &["connect_fee"]));
-    }
-}
-
-/// Whether a cell of the effective date says that the rate applies at once.
-fn is_at_once(text: &str) -> bool {
-    ["asap", "immediate", "immediately", "now", "sofort"].iter().any(|word| word.eq_ignore_ascii_case(text))
-}
-
-/// Whether a decimal comma may have split a price: `44,0,0100,` has more fields than its header.
-fn is_split(cells: &Cells<'_>, column: usize) -> bool {
-    let is_whole = |place: usize| {
-        let text = cells.record.field(place).unwrap_or_default();
-        !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
-    };
-    let may_be = cells.layout.separator == b',' && cells.record.len() != cells.layout.headers.len();
-    may_be && cells.layout.place(column).is_some_and(|place| is_whole(place) && is_whole(place + 1))
 }
 
 /// Whether a line has only a prefix, and so continues the destination above. In a file without destination names such a
@@ -317,11 +346,6 @@ fn is_split(cells: &Cells<'_>, column: usize) -> bool {
 fn is_code_alone(cells: &Cells<'_>) -> bool {
     let codes = [PREFIX, COUNTRY_CODE].into_iter().filter(|column| !cells.text(*column).is_empty()).count();
     cells.layout.place(DESTINATION).is_some() && cells.record.written().count() == codes
-}
-
-/// Whether a column has the header of our own format, in which an empty cell means the default.
-fn has_own_header(layout: &Layout, column: usize) -> bool {
-    column != INCREMENT && layout.header(column) == Some(RateForm::COLUMNS[column].name)
 }
 
 impl RateForm {
@@ -334,15 +358,19 @@ impl RateForm {
             remarks: Remarks::default(),
             review: Review::default(),
             notes: Notes::default(),
-            seen: Seen::default(),
+            qualifiers: Qualifiers::default(),
+            prices: Vec::new(),
+            is_qualified: false,
+            seen: FxHashMap::default(),
             count: 0,
             dates: Dates::new(dates),
             held: Vec::new(),
-            units: [Unit::default(); 2],
+            first_unit: Unit::default(),
+            fee_unit: Unit::default(),
             has_reported_fee_unit: false,
             decimal,
             is_last_day: false,
-            last: None,
+            last: Vec::new(),
             blanks: Blanks::default(),
             sums: Sums::default(),
             free: Tally::default(),
@@ -355,78 +383,6 @@ impl RateForm {
 
     pub(super) fn into_list(self) -> RateList {
         self.list
-    }
-
-    fn check_units(&mut self, layout: &Layout, mistakes: &mut Mistakes) {
-        self.units =
-            [RATE, CONNECT_FEE].map(|column| layout.header(column).map_or_else(Unit::default, Unit::of_header));
-        for column in [RATE, CONNECT_FEE, INITIAL, NEXT, INCREMENT] {
-            let Some(place) = layout.place(column) else { continue };
-            let header = &layout.headers[place];
-            let named =
-                [RATE, CONNECT_FEE].iter().position(|money| *money == column).and_then(|at| self.units[at].currency);
-            if let Some(what) =
-                named.and_then(|named| self.conflict(named, || format!("column `{}`", begin(header)), None))
-            {
-                mistakes.cell(layout.line, place, header, what, ONE_CURRENCY.into());
-            }
-            let unit = [RATE, CONNECT_FEE].iter().position(|money| *money == column);
-            if let Some((what, mend)) =
-                other_unit(column, header).filter(|_| unit.and_then(|at| self.scale(at)).is_none())
-            {
-                mistakes.cell(layout.line, place, header, what.into(), mend.into());
-                mistakes.offer(match column {
-                    RATE => [
-                        Answer::each("rate_unit", &["whole", "cents"]),
-                        vec![Answer::input("rate_unit", "", "UNIT/SECONDS")],
-                    ]
-                    .concat(),
-                    CONNECT_FEE => Answer::each("fee_unit", &["whole", "cents"]),
-                    _ => vec![layout.ignore_answer(place)],
-                });
-            }
-        }
-    }
-
-    /// The unit that the operator gave to rates (0) or fees (1).
-    const fn scale(&self, unit: usize) -> Option<Scale> {
-        if unit == 0 { self.profile.rate_unit } else { self.profile.fee_unit }
-    }
-
-    fn check_dates(&mut self, layout: &Layout, mistakes: &mut Mistakes) {
-        self.is_last_day = layout.header(TO).is_some_and(|header| !header.eq_ignore_ascii_case("to"));
-        self.dates.zone.clone_from(&self.profile.timezone);
-        if let (Some(place), None) = (layout.place(FROM_TIME), layout.place(FROM)) {
-            let mend = "map the date with --column \"HEADER=from\"";
-            mistakes.cell(
-                layout.line,
-                place,
-                &layout.headers[place],
-                "the file has a column for the time of day, but none for the date".into(),
-                mend.into(),
-            );
-        }
-        if self.profile.timezone.is_some() {
-            return;
-        }
-        for place in [FROM, FROM_TIME, TO].into_iter().filter_map(|column| layout.place(column)) {
-            let header = &layout.headers[place];
-            match zone(header) {
-                Zone::Unnamed => {}
-                Zone::Utc => self.dates.zone = Some(TimeZone::UTC),
-                Zone::Other => {
-                    let mend = "give it with --timezone, for example --timezone Europe/Berlin or --timezone +01:00";
-                    mistakes.cell(
-                        layout.line,
-                        place,
-                        header,
-                        "the header names a time zone, which is not applied automatically".into(),
-                        mend.into(),
-                    );
-                    mistakes.offer([Answer::input("timezone", "", "ZONE")]);
-                }
-            }
-        }
     }
 
     /// Records that the file names a currency at `place`. Returns the error if it has named another one before.
@@ -458,141 +414,6 @@ impl RateForm {
         self.notes.finish(dating, mistakes);
     }
 
-    /// Parses one row of a rate sheet. Reads every cell even after an error, so that all errors are reported at once.
-    fn read(&mut self, cells: &Cells<'_>, is_nanp: bool, mistakes: &mut Mistakes) -> Result<Draft, Told> {
-        let (line, name) = (cells.line(), cells.text(DESTINATION));
-        let status = self.remarks.status(cells, (name, is_nanp), &self.profile, mistakes)?;
-        let closed = status != Status::Open;
-        if let Some(column) = [RATE, CONNECT_FEE].into_iter().find(|column| is_split(cells, *column)) {
-            let what =
-                "the line does not have as many fields as the header, so a decimal comma may have split this one";
-            cells.wrong(column, mistakes, what, "use a decimal point, and write every field");
-            return Err(Told);
-        }
-        self.read_currency(cells, mistakes)?;
-        let money = |text: &str| money(text, self.decimal);
-        let is_priced = cells.text(RATE).contains(|sign: char| sign.is_ascii_digit());
-        let rate = if closed && !is_priced { Ok(Money::None) } else { cells.need(RATE, mistakes, money) };
-        let fee = cells.get(CONNECT_FEE, mistakes, money);
-        let increment = self.read_increment(cells, closed, mistakes);
-        let time = cells.text(FROM_TIME);
-        let from = cells.get(FROM, mistakes, |text| match time {
-            _ if is_at_once(text) => Ok(None),
-            "" => self.dates.read(0, text).map(Some),
-            _ => self.dates.read(0, &format!("{text} {time}")).map(Some),
-        });
-        let to = cells.get(TO, mistakes, |text| self.dates.read(1, text));
-        let ((initial, next), from, to) = (increment?, from?, to?);
-        let (is_dated, from) = (from.is_some(), from.flatten());
-        if let (Ok(rate), Ok(Some(fee))) = (&rate, &fee) {
-            self.check_fee_unit(rate, fee, cells, mistakes);
-        }
-        let rate = self.amount(rate?, 0, cells, mistakes)?;
-        let connect_fee = self.amount(fee?.unwrap_or(Money::None), 1, cells, mistakes)?;
-        self.blanks.has_undated_row |= from.is_none();
-        if !is_dated && !closed && cells.layout.place(FROM).is_some() && !has_own_header(cells.layout, FROM) {
-            self.blanks.doubtful_date.get_or_insert(line);
-        }
-        let destination =
-            if name.contains('\u{fffd}') { Some(Breakout::NONE) } else { Breakout::imported(&on_one_line(name)) };
-        let destination = destination.unwrap_or_else(|| {
-            self.nameless.count(line);
-            Breakout::NONE
-        });
-        let price = Price {
-            prefix: Prefix::EMPTY,
-            qualifier: crate::Qualifier::NONE,
-            rate,
-            first_rate: None,
-            connect_fee,
-            initial: 1,
-            next: 1,
-            from: None,
-            to: None,
-            closed,
-            destination,
-        };
-        Ok(Draft { price, initial, next, from, to, is_deleted: status == Status::Deleted, line })
-    }
-
-    /// Reports a connect fee without a unit next to a rate in cents, because the fee could be in cents or in whole
-    /// units. Mapping the column does not resolve that.
-    fn check_fee_unit(&mut self, rate: &Money, fee: &Money, cells: &Cells<'_>, mistakes: &mut Mistakes) {
-        let (Money::Amount(_, rate_unit), Money::Amount(amount, fee_unit)) = (rate, fee) else { return };
-        let is_cents = rate_unit.is_cents || self.scale(0).map_or(self.units[0].is_cents, |scale| scale.is_cents);
-        let is_bare = *fee_unit == Unit::default() && self.units[1] == Unit::default() && self.scale(1).is_none();
-        if is_cents && is_bare && !amount.is_zero() && !std::mem::replace(&mut self.has_reported_fee_unit, true) {
-            let mend = "give it with --fee-unit cents or --fee-unit whole";
-            cells.wrong(CONNECT_FEE, mistakes, "the rate is in cents, but the fee has no unit", mend);
-            mistakes.offer(Answer::each("fee_unit", &["cents", "whole"]));
-        }
-    }
-
-    fn read_currency(&mut self, cells: &Cells<'_>, mistakes: &mut Mistakes) -> Result<(), Told> {
-        let text = cells.text(CURRENCY);
-        if text.is_empty() || self.list.currency.as_ref().is_some_and(|known| known.currency == text) {
-            return Ok(());
-        }
-        let named = currency::named(text).map_or_else(|| begin(text).to_uppercase(), str::to_owned);
-        let Some(what) = self.conflict(&named, || format!("line {}", cells.line()), None) else { return Ok(()) };
-        cells.wrong(CURRENCY, mistakes, what, ONE_CURRENCY);
-        Err(Told)
-    }
-
-    /// Reads a row's initial and subsequent billing increments, in seconds.
-    fn read_increment(
-        &mut self,
-        cells: &Cells<'_>,
-        is_closed: bool,
-        mistakes: &mut Mistakes,
-    ) -> Result<(Option<u32>, Option<u32>), Told> {
-        let initial = cells.get(INITIAL, mistakes, |text| seconds(text, 0, DAY));
-        let next = cells.get(NEXT, mistakes, |text| seconds(text, 1, DAY));
-        let both = cells.get(INCREMENT, mistakes, steps);
-        let (initial, next, both) = (initial?, next?, both?);
-        let is_doubtful = |(column, is_blank): &(usize, bool)| {
-            *is_blank && cells.layout.place(*column).is_some() && !has_own_header(cells.layout, *column)
-        };
-        let blank = [(INITIAL, initial.is_none()), (NEXT, next.is_none()), (INCREMENT, both.is_none())]
-            .into_iter()
-            .find(is_doubtful);
-        if let Some((column, _)) = blank.filter(|_| !is_closed && self.profile.increment.is_none())
-            && !std::mem::replace(&mut self.blanks.has_reported_increment, true)
-        {
-            let mend = "give the increment of such rows, for example with --increment 60/60 or --increment 1/1";
-            cells.wrong(column, mistakes, "the row has no billing increment", mend);
-            mistakes.offer(Answer::each("increment", &["1/1", "60/60"]).into_iter().chain([Answer::input(
-                "increment",
-                "",
-                "INITIAL/NEXT",
-            )]));
-        }
-        Ok(both.map_or((initial, next), |(initial, next)| (Some(initial), Some(next))))
-    }
-
-    /// An amount in whole units of its currency. `unit` indexes `self.units`.
-    fn amount(
-        &mut self,
-        money: Money,
-        unit: usize,
-        cells: &Cells<'_>,
-        mistakes: &mut Mistakes,
-    ) -> Result<Decimal, Told> {
-        let Money::Amount(amount, own) = money else { return Ok(Decimal::ZERO) };
-        if let Some(what) =
-            own.currency.and_then(|named| self.conflict(named, || format!("line {}", cells.line()), None))
-        {
-            cells.wrong([RATE, CONNECT_FEE][unit], mistakes, what, ONE_CURRENCY);
-            return Err(Told);
-        }
-        let scale = self.scale(unit).unwrap_or(Scale { is_cents: self.units[unit].is_cents, seconds: 60 });
-        let amount = if own.is_cents || scale.is_cents { amount / Decimal::ONE_HUNDRED } else { amount };
-        Ok(match scale.seconds {
-            60 => amount,
-            seconds => (amount.saturating_mul(Decimal::from(60)) / Decimal::from(seconds)).round_dp(10),
-        })
-    }
-
     fn put_held(&mut self, mistakes: &mut Mistakes) {
         let held = std::mem::take(&mut self.held);
         match (self.dates.order(), held.first()) {
@@ -622,17 +443,22 @@ impl RateForm {
             let what = format!("the rate for {} ends before it begins", price.prefix);
             return mistakes.line(line, what, "correct the dates".into());
         }
-        if draft.is_deleted {
+        let qualifier = self.is_qualified.then_some(price.qualifier);
+        let removal = Removal { prefix: price.prefix, qualifier, since: price.from };
+        if draft.fate == Fate::Absent {
+            return self.list.removed.push(removal);
+        }
+        if draft.fate == Fate::Deleted {
             let (deleted, tally) = &mut self.deleted;
             tally.count(line);
             if *deleted == Deleted::Removed {
-                return self.list.removed.push((price.prefix, price.from));
+                return self.list.removed.push(removal);
             }
         }
-        let Some(first) = self.seen.again(price.prefix, price.from, line) else {
+        let Some(first) = self.seen.entry(price.qualifier).or_default().again(price.prefix, price.from, line) else {
             if price.closed {
                 self.closed.count(line);
-            } else if price.rate.is_zero() {
+            } else if price.rate.is_zero() && !price.qualifier.is_surcharge() {
                 self.free.count(line);
             }
             return self.list.rates.put(&price);

@@ -35,6 +35,8 @@ pub(super) struct Prefixes {
     /// The country code from the rows above, for sheets that write it once for several rows.
     country: String,
     dash: Option<Dash>,
+    /// The destination of all rows of a file without a prefix column.
+    given: Option<Prefix>,
     /// Set while all prefixes read so far could be North American NPA-NXX codes without the country code 1.
     nanp: Option<NanpSuspicion>,
 }
@@ -58,7 +60,7 @@ struct NanpSuspicion {
 
 impl Prefixes {
     pub(super) fn of(layout: &Layout, profile: &Profile) -> Self {
-        let Some(place) = layout.place(PREFIX) else { return Self::default() };
+        let Some(place) = layout.place(PREFIX) else { return Self { given: profile.prefix, ..Self::default() } };
         let header = words(&layout.headers[place]).collect::<String>();
         let has_parts = [COUNTRY_CODE, AREA_CODE].iter().all(|column| layout.place(*column).is_some());
         let holds = match layout.origin(PREFIX) {
@@ -89,7 +91,7 @@ impl Prefixes {
             Holds::National => profile.country_prefix.map(|code| code.to_string()).unwrap_or_default(),
             Holds::Either | Holds::Whole | Holds::Area => String::new(),
         };
-        Self { holds, country, dash: profile.dash, nanp }
+        Self { holds, country, dash: profile.dash, given: None, nanp }
     }
 
     /// Takes the country code for the following rows from a heading such as `France,33,,`.
@@ -116,6 +118,9 @@ impl Prefixes {
 
     /// The prefixes of a row. `name` is its destination.
     pub(super) fn read(&mut self, cells: &Cells<'_>, name: &str, mistakes: &mut Mistakes) -> Result<Codes, Told> {
+        if let Some(prefix) = self.given {
+            return Ok(Codes::from_elem(prefix, 1));
+        }
         let countries = self.countries(cells, mistakes)?;
         if cells.text(PREFIX).is_empty() && !countries.is_empty() {
             return Ok(countries);
@@ -166,7 +171,7 @@ impl Prefixes {
             return Ok(found);
         };
         if let [first] = found[..]
-            && (first.len() <= 3 || cells.layout.is_explicit(area))
+            && (first.len() <= 3 || self.holds == Holds::Exchange && first.len() == 4 || cells.layout.is_explicit(area))
         {
             let first = first.to_string();
             return cells.need(area, mistakes, |text| codes_with(text, &first, self.dash));

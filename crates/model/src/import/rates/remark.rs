@@ -1,7 +1,7 @@
 //! The status of a row, from its remarks and flags and from a word in place of its price.
 
 use super::review::{describes, flag, is_change};
-use super::spellings::{CLOSED, DELETED, OPEN, RATE, STATUS};
+use super::spellings::{CLOSED, DELETED, OPEN, STATUS};
 use super::vocabulary::{self, CHANGES, Concern, FILLER};
 use crate::import::cells::{Cells, Told, is_nothing, is_struck};
 use crate::import::columns::words;
@@ -59,15 +59,14 @@ impl Remarks {
     }
 
     /// The most restrictive status that any cell of a row gives. `name` is its destination; `is_nanp` is whether it is
-    /// in North America.
+    /// in North America; `price` is the cell of its rate.
     pub(super) fn status(
         &mut self,
         cells: &Cells<'_>,
-        (name, is_nanp): (&str, bool),
+        (name, is_nanp, price): (&str, bool, &str),
         profile: &Profile,
         mistakes: &mut Mistakes,
     ) -> Result<Status, Told> {
-        let price = cells.text(RATE);
         let is_priced = price.contains(|sign: char| sign.is_ascii_digit());
         let of_price = if is_priced { None } else { profile.remark(price).or_else(|| known(price)) };
         let (mut status, mut unknown) = (of_price.unwrap_or(Status::Open), Vec::new());

@@ -79,13 +79,22 @@ impl Watched {
     fn report(&self, cells: &Cells<'_>, text: &str, concern: Concern, mistakes: &mut Mistakes) {
         let (layout, place) = (cells.layout, self.place);
         let (map, ignore) = (layout.map_option(place, self.field.unwrap_or("FIELD")), layout.ignore_option(place));
+        let is_amount = text.starts_with("0.") || text.starts_with("0,");
         let likely: &[&str] = match concern {
             Concern::Blocking => &["closed", "open", "deleted", "status"],
             Concern::Increment => &["increment", "initial", "next"],
             Concern::Currency => &["currency"],
-            Concern::Price => &["connect_fee", "rate"],
+            Concern::Price => match plain(&layout.headers[place]) {
+                header if header.contains("offpeak") => &["rate:band=off-peak", "rate"],
+                header if header.contains("peak") => &["rate:band=peak", "rate"],
+                header if header.contains("weekend") => &["rate:band=weekend", "rate"],
+                header if header.contains("surcharge") => &["rate:surcharge", "connect_fee"],
+                _ => &["connect_fee", "first_rate", "rate"],
+            },
+            Concern::Origin if is_amount => &["rate:origin=ZONE", "rate:origin=invalid"],
+            Concern::Origin => &["origin", "origin_prefixes", "jurisdiction"],
             Concern::StartDate | Concern::EndDate | Concern::TimeZone => &["from", "from_time", "to"],
-            Concern::Origin | Concern::Unknown => &[],
+            Concern::Unknown => &[],
         };
         let fields = if likely.is_empty() { String::new() } else { format!(" ({})", likely.join(", ")) };
         let (what, mend) = match self.field {

@@ -1,9 +1,10 @@
 //! Merges a rate sheet with the deck's existing rates: decides which of them stay, end or are superseded.
 
-use super::RateList;
+use super::qualifiers::listed_zone_start;
+use super::{RateList, Removal};
 use crate::breakout::Breakout;
 use crate::rows::Price;
-use crate::tables::Rates as Body;
+use crate::tables::{Rates as Body, Tables};
 use crate::time::show_short;
 use clock::Wall;
 
@@ -55,7 +56,7 @@ impl RateList {
                         price.destination = was.destination;
                     }
                 }
-                None => new += usize::from(steps && !price.closed),
+                None => new += usize::from(steps && !price.closed && !price.qualifier.is_surcharge()),
             }
             rates.put(&price);
         }
@@ -70,6 +71,10 @@ impl RateList {
     /// their effective dates.
     pub(super) fn merge(&mut self, there: &Body) {
         let listed = self.rates.clone();
+        // A list of surcharges replaces only the surcharges.
+        if self.replace && !self.is_empty() && listed.iter().all(|price| price.qualifier.is_surcharge()) {
+            there.iter().filter(|was| !was.qualifier.is_surcharge()).for_each(|was| self.rates.put(&was));
+        }
         self.end_removed(&listed, there);
         if !self.replace {
             self.supersede(&listed, there);
@@ -87,15 +92,38 @@ impl RateList {
         self.listed = Some(listed);
     }
 
+    /// Withdraws the rates of an earlier list of caller prefixes where the file has an overlapping list for the same
+    /// destination. Otherwise both would apply to the callers that they share.
+    pub(super) fn end_redefined_origins(&mut self, there: &Body, tables: &Tables) {
+        let start = listed_zone_start(&self.deck);
+        for price in self.rates.iter().take_while(|_| !self.zones.is_empty()) {
+            let Some(zone) = price.qualifier.conditions().origin.and_then(|name| self.zones.get(name)) else {
+                continue;
+            };
+            let is_redefined = |was: &Price| {
+                let name = was.qualifier.conditions().origin.filter(|name| name.starts_with(&start));
+                let old = name.and_then(|name| tables.zones().get(name));
+                self.rates.versions(was).next().is_none()
+                    && was.qualifier.is_surcharge() == price.qualifier.is_surcharge()
+                    && old.is_some_and(|old| old.prefixes.iter().any(|one| zone.prefixes.binary_search(one).is_ok()))
+            };
+            let removal =
+                |was: Price| Removal { prefix: was.prefix, qualifier: Some(was.qualifier), since: price.from };
+            self.removed.extend(there.of_prefix(price.prefix).filter(is_redefined).map(removal));
+        }
+    }
+
     /// Ends every rate of the prefixes that the file deletes, so that no older one becomes active again.
     fn end_removed(&mut self, listed: &Body, there: &Body) {
-        for (prefix, since) in std::mem::take(&mut self.removed) {
+        for Removal { prefix, qualifier, since } in std::mem::take(&mut self.removed) {
             let end = since.unwrap_or(self.now);
             if self.replace && end <= self.now {
                 continue;
             }
             let outlasts = |was: &Price| listed.same(was).is_none() && was.to.is_none_or(|to| to > end);
-            for was in there.of_prefix(prefix).filter(outlasts) {
+            for was in
+                there.of_prefix(prefix).filter(|was| qualifier.is_none_or(|own| own == was.qualifier)).filter(outlasts)
+            {
                 if was.from.is_none_or(|from| from < end) {
                     self.rates.put(&Price { to: Some(end), ..was });
                 } else if !self.replace {
@@ -145,6 +173,9 @@ impl RateList {
         let (mut dropped, mut last) = (Vec::new(), None);
         for was in there.iter().filter(|was| was.to.is_none_or(|to| to > self.now)) {
             let new = listed.versions(&was).next();
+            if new.is_none() && self.rates.same(&was) == Some(was) {
+                continue;
+            }
             if new.is_none() && last.replace(was.prefix) != Some(was.prefix) {
                 dropped.push(was.prefix);
             }

@@ -21,6 +21,12 @@ pub(super) const NPANXX: usize = 15;
 pub(super) const FROM_TIME: usize = 16;
 pub(super) const CURRENCY: usize = 17;
 pub(super) const DESTINATION: usize = 18;
+pub(super) const FIRST_RATE: usize = 19;
+pub(super) const ORIGIN: usize = 20;
+pub(super) const ORIGIN_PREFIXES: usize = 21;
+pub(super) const JURISDICTION: usize = 22;
+pub(super) const BAND: usize = 23;
+pub(super) const SURCHARGE: usize = 24;
 
 /// The fields of a rate sheet, in the order of the index constants above. Header spellings are normalised as by
 /// `columns::plain`.
@@ -55,9 +61,27 @@ pub(super) const COLUMNS: &[Column] = &[
             "kod",
         ],
     ),
-    Column::needed(
+    Column::several(
         "rate",
         &[
+            "interstate",
+            "interstaterate",
+            "rateinterstate",
+            "inter",
+            "interrate",
+            "rateinter",
+            "intrastate",
+            "intrastaterate",
+            "rateintrastate",
+            "intra",
+            "intrarate",
+            "rateintra",
+            "indeterminate",
+            "indeterminaterate",
+            "rateindeterminate",
+            "indet",
+            "ijrate",
+            "pricen",
             "price",
             "rateperminute",
             "ratemin",
@@ -186,4 +210,10 @@ pub(super) const COLUMNS: &[Column] = &[
         &["currencycode", "curr", "ccy", "wahrung", "waehrung", "devise", "moneda", "moeda", "valuta"],
     ),
     Column::optional("destination", &[]),
+    Column::optional("first_rate", &[]),
+    Column::optional("origin", &["originzone", "origingroup", "originset"]),
+    Column::optional("origin_prefixes", &[]),
+    Column::optional("jurisdiction", &[]),
+    Column::optional("band", &["timeband"]),
+    Column::optional("surcharge", &[]),
 ];
