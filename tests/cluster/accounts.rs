@@ -124,9 +124,12 @@ fn calls_that_end_as_their_node_is_cut_off_are_charged_once() {
     let offered = cluster.sip().iter().cycle().take(CALLS).map(|node| pbx.call(node, "4420123456")).collect();
     let calls = pbx.settle(offered, WAIT).answered;
     assert_eq!(calls.len(), CALLS, "{}", cluster.logs());
-    wait_until("each call has a copy", SETTLED, || {
-        running(&cluster).map(|member| member.metric("tandem_checkpoints_kept", "")).sum::<f64>() >= CALLS as f64
-    });
+    let wait_replicated = |cluster: &Cluster<'_>| {
+        wait_until("each call has a replica", SETTLED, || {
+            running(cluster).map(|member| member.metric("tandem_checkpoints_kept", "")).sum::<f64>() >= CALLS as f64
+        });
+    };
+    wait_replicated(&cluster);
     cluster.kill("fra-1");
     cluster.restart("fra-1");
     cluster.wait_formed();
@@ -135,6 +138,8 @@ fn calls_that_end_as_their_node_is_cut_off_are_charged_once() {
     for call in &calls {
         wait_until("a call goes on", SETTLED, || pbx.ask(call, "INFO", &node).is_some_and(|(code, _)| code == 200));
     }
+    // The restarted node has lost its replicas, and the CDR of a call without one is final at once.
+    wait_replicated(&cluster);
     for call in early {
         assert_eq!(pbx.ask(call, "BYE", &node).map(|(code, _)| code), Some(200), "{}", cluster.logs());
     }

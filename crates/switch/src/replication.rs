@@ -156,6 +156,15 @@ impl Replication {
         self.put(here, node, id, item);
     }
 
+    /// Records that `node` has stored checkpoint `number` of a call. Returns whether the call was waiting for that.
+    fn confirm(&self, here: &Arc<Calls>, id: CallId, slot: &CallSlot, node: NodeId, number: u32) -> bool {
+        slot.replica(|replica| {
+            let was_awaited = replica.confirm(node, number);
+            replica.dismiss_outgoing(|outgoing| self.forget_at(here, id, outgoing));
+            was_awaited
+        })
+    }
+
     /// Asks the standbys of an ended call to drop its checkpoint.
     pub(crate) fn release(&self, here: &Arc<Calls>, id: CallId, slot: &CallSlot) {
         slot.replica(|replica| replica.release(|node| self.forget_at(here, id, Some(node))));

@@ -19,6 +19,9 @@ pub(crate) struct Replica {
     /// The standby node, once anything has been sent to it. `kept` is the checkpoint number that it has acknowledged.
     backup: Option<NodeId>,
     kept: u32,
+    /// The previous standby. It keeps its checkpoint until the new standby has acknowledged one, so that the call has a
+    /// replica throughout the change.
+    outgoing: Option<NodeId>,
     /// The node that holds the secondary replica, and the checkpoint number it has acknowledged.
     second: Option<(NodeId, u32)>,
     /// This node's incarnation (membership period) when it first replicated the call; once that incarnation ends,
@@ -49,7 +52,7 @@ pub(super) enum Wants {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Written {
     pub(super) number: u32,
-    /// The previous standby, if the standby has changed.
+    /// A previous standby that must delete its checkpoint now.
     pub(super) former: Option<NodeId>,
     /// The standby has acknowledged the preceding checkpoint.
     pub(super) is_known: bool,
@@ -67,14 +70,24 @@ impl Replica {
         self.backup == Some(backup) && self.kept.wrapping_add(1) == number && self.kept > 0
     }
 
-    /// Sets the standby. Returns the previous one if it was a different node.
+    /// Sets the standby. If it changes again before it has acknowledged anything, returns the node in between, which
+    /// must delete its checkpoint.
     fn go_to(&mut self, backup: NodeId, life: u64) -> Option<NodeId> {
         self.life.get_or_insert(life);
-        let former = self.backup.replace(backup).filter(|former| *former != backup);
-        if former.is_some() {
-            self.kept = 0;
+        let former = self.backup.replace(backup).filter(|former| *former != backup)?;
+        self.kept = 0;
+        if self.outgoing.is_none() {
+            self.outgoing = Some(former);
+            return None;
         }
-        former
+        self.outgoing.take_if(|outgoing| *outgoing == backup);
+        Some(former)
+    }
+
+    /// Runs `put` for the previous standby, which may delete its checkpoint once the new one has acknowledged its own.
+    pub(super) fn dismiss_outgoing(&mut self, put: impl FnOnce(Option<NodeId>)) {
+        let outgoing = self.outgoing.take_if(|_| self.kept > 0);
+        put(outgoing.filter(|node| self.second.is_none_or(|(second, _)| second != *node)));
     }
 
     /// Records a new checkpoint, queues it through `put` and returns its number. `to` is the standby and this node's
@@ -102,8 +115,8 @@ impl Replica {
         number
     }
 
-    /// Resends checkpoint `number` to the same or a new standby by running `put`, whose argument is the previous
-    /// standby if that has changed. Does nothing if the call is no longer replicated, or if a newer checkpoint exists,
+    /// Resends checkpoint `number` to the same or a new standby by running `put`, whose argument is a previous
+    /// standby that must delete its checkpoint. Does nothing if the call is no longer replicated, or if a newer checkpoint exists,
     /// which has already been sent.
     pub(super) fn send(&mut self, backup: NodeId, life: u64, number: u32, put: impl FnOnce(Option<NodeId>)) {
         if self.written.is_some() && self.number == number {
@@ -157,7 +170,8 @@ impl Replica {
     /// checkpoint.
     pub(super) fn release(&mut self, put: impl FnMut(NodeId)) {
         (self.hold, self.written) = (None, None);
-        let known = [self.backup.take(), self.second.take().map(|(node, _)| node)];
+        let second = self.second.take().map(|(node, _)| node);
+        let known = [self.backup.take(), second, self.outgoing.take().filter(|node| Some(*node) != second)];
         known.into_iter().flatten().for_each(put);
     }
 
@@ -337,7 +351,7 @@ mod tests {
         );
         send(&mut replica, 3, 7);
         assert_eq!(replica.wants(3), Wants::State(1, ms(0)), "the new backup has not said so yet");
-        assert_eq!(released(&mut replica), [3]);
+        assert_eq!(released(&mut replica), [3, 2]);
         assert_eq!(
             (replica.wants(2), replica.backup, replica.life()),
             (Wants::Nothing, None, Some(7)),
@@ -362,20 +376,36 @@ mod tests {
         told
     }
 
+    fn dismissed(replica: &mut Replica) -> Option<NodeId> {
+        let mut dismissed = None;
+        replica.dismiss_outgoing(|node| dismissed = node);
+        dismissed
+    }
+
     #[test]
-    fn who_has_a_state_and_is_backup_no_more_is_told_whoever_notices_it() {
+    fn previous_standby_keeps_its_checkpoint_until_the_new_one_has_acknowledged() {
         let mut replica = Replica::default();
-        assert_eq!(written(&mut replica, ms(0), Some((2, 1)), Point::C0, ms(20)).former, None);
-        assert_eq!(written(&mut replica, ms(1), Some((3, 1)), Point::C1, ms(20)).former, Some(2), "by the call itself");
-        assert_eq!(
-            written(&mut replica, ms(2), None, Point::C1, ms(20)).former,
-            None,
-            "nobody is there, and 3 has it still"
-        );
-        assert_eq!(written(&mut replica, ms(3), Some((3, 1)), Point::C1, ms(20)).former, None);
+        written(&mut replica, ms(0), Some((2, 1)), Point::C0, ms(20));
+        replica.confirm(2, 1);
+        assert_eq!(written(&mut replica, ms(1), Some((3, 1)), Point::C1, ms(20)).former, None);
+        replica.confirm(2, 1);
+        assert_eq!(dismissed(&mut replica), None, "node 2 has the only replica");
+        replica.confirm(3, 2);
+        assert_eq!([dismissed(&mut replica), dismissed(&mut replica)], [Some(2), None]);
+        assert_eq!(released(&mut replica), [3]);
+    }
+
+    #[test]
+    fn standby_that_is_replaced_before_it_acknowledged_is_asked_to_delete_at_once() {
+        let mut replica = Replica::default();
+        written(&mut replica, ms(0), Some((2, 1)), Point::C0, ms(20));
+        replica.confirm(2, 1);
+        let mut former = |to| written(&mut replica, ms(1), to, Point::C1, ms(20)).former;
+        assert_eq!([former(Some((3, 1))), former(None), former(Some((4, 1)))], [None, None, Some(3)]);
         let mut former = None;
-        replica.send(2, 1, 4, |told| former = told);
-        assert_eq!((former, replica.backup), (Some(3), Some(2)), "by a look at it");
+        replica.send(2, 1, 4, |node| former = node);
+        replica.confirm(2, 4);
+        assert_eq!((former, dismissed(&mut replica)), (Some(4), None), "node 2 is the standby again");
         assert_eq!(released(&mut replica), [2]);
     }
 

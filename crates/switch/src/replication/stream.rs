@@ -314,7 +314,7 @@ async fn carry(here: Arc<Calls>, stream: Arc<Stream>, mut batch: Vec<(CallId, It
             Sent::State { number, .. } | Sent::Second { number, .. } | Sent::Acknowledged { number, .. }
                 if !not.contains(&call) =>
             {
-                if whose.slot.replica(|replica| replica.confirm(stream.node, number)) {
+                if here.replication.confirm(&here, call, &whose.slot, stream.node, number) {
                     go_on(&here, call, &whose, &mut driven);
                 }
             }
