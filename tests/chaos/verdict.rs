@@ -56,9 +56,12 @@ impl Verdict {
         self.heard.offered - unheard
     }
 
-    /// Ringing calls that lost both replicas, so that no node knows them.
+    /// Unanswered calls that lost both replicas, so that no node knows them. One that had not rung yet shows only as a
+    /// CANCEL without a response.
     fn unknown(&self) -> u64 {
-        if self.met.doomed > 0 { self.heard.failed_ringing } else { 0 }
+        let cancelled = self.heard.failures.get("no response to CANCEL").copied().unwrap_or(0);
+        let unanswered = self.heard.failed - self.heard.failed_answered;
+        if self.met.doomed > 0 { unanswered.min(self.heard.failed_ringing + cancelled) } else { 0 }
     }
 
     pub(crate) fn has_all_records(&self) -> bool {

@@ -59,7 +59,7 @@ fn sustained(cluster: &Cluster<'_>, during: Duration) -> f64 {
 
 #[test]
 fn small_changes_at_all_nodes_at_once() {
-    let lab = Lab::shared();
+    let lab = Lab::alone();
     let cluster = Cluster::three_sites(&lab);
     let rate = sustained(&cluster, Duration::from_secs(3));
     assert!(rate >= ANY, "{rate:.0} changes a second");
