@@ -22,6 +22,7 @@ pub(crate) mod lists;
 pub(crate) mod mock;
 mod moment;
 pub(crate) mod route;
+mod states;
 pub(crate) mod tables;
 mod text_table;
 pub(crate) mod tokens;

@@ -94,6 +94,9 @@ pub(crate) enum Import {
         #[command(flatten)]
         file: Source,
     },
+    /// Import NPA-NXX codes with their state, for US jurisdiction.
+    #[command(alias = "npanxx")]
+    States(super::states::Arguments),
     /// Import SIP users.
     Users {
         /// Account for rows without one.
@@ -178,6 +181,7 @@ pub(crate) fn run(import: &Import) -> anyhow::Result<ExitCode> {
             let own = [("account", account.as_ref()), ("to", to.as_ref()), ("country", country.as_ref())];
             (format!("import/numbers?{}{}", said_beside(&own), ownership.query()), file)
         }
+        Import::States(arguments) => return super::states::run(arguments),
         Import::Ported { country, file } => {
             (format!("import/ported?{}", said_beside(&[("country", country.as_ref())])), file)
         }

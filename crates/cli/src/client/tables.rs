@@ -168,7 +168,7 @@ fn is_meant(file: &Path) -> bool {
 }
 
 /// A list of strings in a response; empty if an older node omits it.
-fn texts(answer: &Value, name: &str) -> Vec<String> {
+pub(super) fn texts(answer: &Value, name: &str) -> Vec<String> {
     let lines = answer.get(name).and_then(Value::as_array).into_iter().flatten();
     lines.filter_map(Value::as_str).map(str::to_owned).collect()
 }

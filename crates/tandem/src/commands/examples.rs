@@ -47,6 +47,7 @@ const EXAMPLES: &[&str] = &[
     "tandem import numbers dids.csv --account acme --to trunk:acme-pbx --country GB",
     "tandem import ported ported.csv --country US",
     "tandem import zones origins.csv --deck alpha",
+    "tandem import states allutlzd.zip --dry-run",
     "tandem import users users.csv --account acme",
     "tandem cdr --since 30m --failed",
     "tandem load --target 127.0.0.1:5060 --callee 127.0.9.2:5060 --rate 50 --audio",
