@@ -128,6 +128,9 @@ pub struct RouteQuery {
     /// The caller.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub caller: Option<String>,
+    /// The number in P-Asserted-Identity, if it differs from `caller`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub asserted: Option<String>,
     /// The time of the call (RFC 3339); now if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub at: Option<String>,
@@ -211,6 +214,12 @@ pub struct Charge {
     pub initial: u32,
     /// Each further billing increment in seconds.
     pub next: u32,
+    /// The origin zone or jurisdiction by which the rate was selected.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub origin_class: Option<String>,
+    /// Why this rate applies and others do not, in words. Only for a deck with qualifiers or a base.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub reasons: Vec<String>,
     /// The price per minute during the first increment, as a decimal; absent if it is `rate`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub first_rate: Option<String>,

@@ -38,7 +38,8 @@ pub fn route(view: &View, quality: &Quality, query: &api::RouteQuery) -> Result<
     };
     let (called, caller) = (marked(&query.called), marked(query.caller.as_deref().unwrap_or_default()));
     let notation = view.notation(origin);
-    let presented = Presented { from: &caller, asserted: None, privacy: false, notation };
+    let asserted = query.asserted.as_deref().map(marked);
+    let presented = Presented { from: &caller, asserted: asserted.as_deref(), privacy: false, notation };
     let identity = trunk::caller::of_origin(view, origin, &presented);
     let read = match translate::called(view, origin, &called) {
         Ok(read) => read,
@@ -50,7 +51,8 @@ pub fn route(view: &View, quality: &Quality, query: &api::RouteQuery) -> Result<
     let shown = identity.asserted.as_deref().or(identity.from.as_deref()).unwrap_or_default();
     let asked =
         Query { origin, called: &read.number, caller: shown, at, seed: 0, explain: true, quality: Some(quality) };
-    let steps = steps(&called, &read, notation.country, shown);
+    let mut steps = steps(&called, &read, notation.country, shown);
+    steps.extend(view.describe_class(identity.caller_id(), &read.number, at));
     Ok(api::Route { called: Some(read.number.clone()), steps, ..answer(view, &asked, &identity) })
 }
 
@@ -108,7 +110,7 @@ fn steps(dialled: &str, read: &Read, country: Option<Country>, caller: &str) -> 
 
 fn answer(view: &View, query: &Query<'_>, identity: &Identity) -> api::Route {
     let revision = view.revision;
-    let (planned, candidates) = view.explain(query);
+    let (planned, candidates) = view.explain_from(identity.caller_id(), query);
     let candidates = candidates.into_iter().map(candidate).collect();
     let account = query.origin.account().map_or("", |account| &**account);
     match planned {
@@ -120,7 +122,12 @@ fn answer(view: &View, query: &Query<'_>, identity: &Identity) -> api::Route {
                 .map(|one| {
                     let sale = Some(one.sale(account, query.at)).filter(|_| !plan.emergency);
                     let payer = sale.map(|sale| sale.payer).filter(|payer| !payer.is_empty());
-                    let charges = sale.iter().flat_map(|sale| view.charges(sale)).map(charge).collect();
+                    let charges = sale
+                        .iter()
+                        .flat_map(|sale| {
+                            view.charges(sale).into_iter().map(move |one| charge(view.describe_rate(sale, &one), one))
+                        })
+                        .collect();
                     let shown = attempt(view, one, identity.shown_to(account, one), plan.emergency);
                     api::Attempt { payer: payer.map(str::to_owned), charges, ..shown }
                 })
@@ -160,7 +167,7 @@ fn attempt(view: &View, attempt: &Attempt, caller: Option<&str>, is_emergency: b
     }
 }
 
-fn charge(Charge { role, account, number, deck, tariff }: Charge) -> api::Charge {
+fn charge(reasons: Vec<String>, Charge { role, account, number, deck, tariff }: Charge) -> api::Charge {
     api::Charge {
         role: role.name().to_owned(),
         account: (!account.is_empty()).then(|| account.to_string()),
@@ -172,6 +179,8 @@ fn charge(Charge { role, account, number, deck, tariff }: Charge) -> api::Charge
         currency: tariff.currency.to_string(),
         initial: tariff.initial,
         next: tariff.next,
+        origin_class: tariff.origin_class.map(|class| class.as_str().to_owned()),
+        reasons,
         first_rate: tariff.first_rate.map(|rate| rate.normalize().to_string()),
         rounding: Some(tariff.rounding).filter(|rounding| !rounding.is_default()).map(|rounding| {
             let model::Rounding { seconds, amount, decimals } = rounding;

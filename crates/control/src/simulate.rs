@@ -8,6 +8,7 @@ use clock::Wall;
 use routing::plan::{Made, Tried};
 use routing::{Origin, Quality, View};
 use std::sync::Arc;
+use trunk::caller::{Presented, is_anonymous, of_origin};
 use trunk::translate;
 
 /// The number of CDRs read per query for a simulation. The next constant limits the number of queries.
@@ -85,14 +86,18 @@ fn dialled(record: &Cdr) -> Option<Made> {
     let column = |name: &str| record.get(name).map_or("", String::as_str);
     let trunk = Some(column("ingress_trunk")).filter(|trunk| !trunk.is_empty() && column("final") == "true")?;
     let talked_ms = column("duration_ms").parse().unwrap_or(0);
-    Some(Made { trunk: trunk.to_owned(), called: column("called_in").to_owned(), talked_ms })
+    // A withheld caller's number appears only in `caller_out`.
+    let caller = column(if is_anonymous(column("caller_in")) { "caller_out" } else { "caller_in" }).to_owned();
+    Some(Made { trunk: trunk.to_owned(), caller, called: column("called_in").to_owned(), talked_ms })
 }
 
-/// Normalises the called number; `None` if the call's trunk no longer exists.
+/// Normalises the numbers; `None` if the call's trunk no longer exists.
 fn made(view: &View, call: &Made) -> Option<Made> {
     let origin = Origin::Trunk(view.trunk(&call.trunk)?);
     let called = translate::called(view, origin, &call.called).ok()?.number;
-    Some(Made { called, ..call.clone() })
+    let presented = Presented { from: &call.caller, asserted: None, privacy: false, notation: view.notation(origin) };
+    let caller = of_origin(view, origin, &presented).asserted.unwrap_or_default();
+    Some(Made { called, caller, ..call.clone() })
 }
 
 #[cfg(test)]
@@ -106,7 +111,7 @@ mod tests {
             let columns = [("final", is_final), ("ingress_trunk", trunk), ("called_in", "0044"), ("duration_ms", "7")];
             columns.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect::<Cdr>()
         };
-        let call = Made { trunk: "pbx".into(), called: "0044".into(), talked_ms: 7 };
+        let call = Made { trunk: "pbx".into(), caller: String::new(), called: "0044".into(), talked_ms: 7 };
         assert_eq!(dialled(&record("true", "pbx")), Some(call));
         assert_eq!([record("false", "pbx"), record("true", "")].iter().find_map(dialled), None);
     }
@@ -123,7 +128,7 @@ mod tests {
         let change = tables.plan_change(&document, Scope::Declare).expect("it is valid");
         tables.apply(&change).expect("it applies");
         let view = View::build(&tables, 1);
-        let call = Made { trunk: "pbx".into(), called: "+442071230000".into(), talked_ms: 1000 };
+        let call = Made { trunk: "pbx".into(), caller: String::new(), called: "+442071230000".into(), talked_ms: 1000 };
         let past = Past { calls: vec![call], quality: Arc::default(), note: None };
         // Calls on a Wednesday at 10:00, and rates that take effect on Sunday, 1 March, at midnight.
         let [wednesday, march] =

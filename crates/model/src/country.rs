@@ -6,6 +6,7 @@
 mod table;
 
 use crate::digits::{E164, Prefix, serde_by_text};
+use rustc_hash::FxHashMap;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use std::fmt;
 use std::str::FromStr;
@@ -148,6 +149,25 @@ pub fn has_usual_length(number: E164) -> bool {
     let digits = number.digits().to_string();
     let mut plans = PLANS.iter().filter(|plan| digits.starts_with(plan.code)).peekable();
     plans.peek().is_none() || plans.any(|plan| plan.lengths >> (digits.len() - plan.code.len()) & 1 == 1)
+}
+
+/// Whether digits are a possible caller ID: an assigned country code and a valid length, and in North America an NPA and
+/// NXX that begin with 2 to 9. This is what carriers test before they bill a call as having an invalid origin.
+#[must_use]
+pub fn is_valid_caller(digits: Prefix) -> bool {
+    /// Satellite and international networks, which have no national numbering plan.
+    const NETWORKS: [&str; 4] = ["870", "881", "882", "883"];
+    const NETWORK_LENGTHS: u16 = 0b1_1111_1000_0000;
+    static LENGTHS: LazyLock<FxHashMap<Prefix, u16>> = LazyLock::new(|| {
+        let mut lengths = FxHashMap::from_iter(NETWORKS.map(|code| (Prefix::leading(code), NETWORK_LENGTHS)));
+        PLANS.iter().for_each(|plan| *lengths.entry(Prefix::leading(plan.code)).or_default() |= plan.lengths);
+        lengths
+    });
+    if digits.symbols().next() == Some(b'1') {
+        return digits.len() == 11 && digits.symbols().skip(1).step_by(3).take(2).all(|first| first >= b'2');
+    }
+    let fits = |code: usize| LENGTHS.get(&digits.first(code)).is_some_and(|set| set >> (digits.len() - code) & 1 == 1);
+    (1..=LONGEST_CODE.min(digits.len())).any(fits)
 }
 
 /// Whether text like `+442079460103-9` may mean a number block: the whole has an invalid length, but the part before

@@ -174,6 +174,18 @@ impl Qualifier {
         self.0.is_some_and(|known| known.surcharge)
     }
 
+    /// The origin that the rate is restricted to.
+    #[must_use]
+    pub fn origin(self) -> Option<Label> {
+        self.0?.origin
+    }
+
+    /// The jurisdiction that the rate is restricted to.
+    #[must_use]
+    pub fn jurisdiction(self) -> Option<Jurisdiction> {
+        self.0?.jurisdiction
+    }
+
     /// The qualifier's parts.
     #[must_use]
     pub fn conditions(self) -> Conditions<'static> {

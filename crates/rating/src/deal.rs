@@ -145,6 +145,7 @@ mod tests {
             next: steps.1,
             first_rate: None,
             rounding: model::Rounding::DEFAULT,
+            origin_class: None,
         }
     }
 

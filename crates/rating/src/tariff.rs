@@ -1,8 +1,9 @@
 //! The tariff for one prefix, and the charge for a call of a given duration.
 
 use clock::Wall;
-use model::tables::DeckRows;
-use model::{Breakout, Currency, Prefix, Price, Round, Rounding};
+use model::qualifier::Label;
+use model::tables::{DeckChain, DeckRows};
+use model::{Breakout, CallClass, Currency, Prefix, Price, Round, Rounding};
 use rust_decimal::{Decimal, RoundingStrategy};
 use serde::{Deserialize, Serialize};
 
@@ -41,6 +42,9 @@ pub struct Tariff {
     /// The deck's rounding rules.
     #[serde(skip)]
     pub rounding: Rounding,
+    /// The origin zone or jurisdiction by which the rate or its surcharge was selected, if any.
+    #[serde(skip)]
+    pub origin_class: Option<Label>,
 }
 
 /// What a tariff bills for one call.
@@ -64,8 +68,23 @@ pub enum Quote {
 }
 
 impl Quote {
-    /// Looks up the rate in `deck` for a call to `number` starting at `at`. A short number, valid only within its
-    /// country, must match a prefix of at least three digits.
+    /// Looks up the rate for a call of this class in a deck and its bases, including any surcharge. The currency and
+    /// rounding are the deck's own.
+    #[must_use]
+    pub fn of_call(chain: &DeckChain<'_>, number: Prefix, is_short: bool, at: Wall, class: &CallClass<'_>) -> Self {
+        if !chain.is_qualified() {
+            return Self::of_price(chain.deck(), chain.price(number, at, class), is_short);
+        }
+        let Some(selection) = chain.select(number, at, class) else { return Self::Unknown };
+        let mut quote = Self::of_price(chain.deck(), Some(selection.total()), is_short);
+        if let Self::Price(tariff) = &mut quote {
+            tariff.origin_class = selection.origin_class(class);
+        }
+        quote
+    }
+
+    /// Looks up the unqualified rate in `deck` alone for a call to `number` starting at `at`. A short number, valid
+    /// only within its country, must match a prefix of at least three digits.
     #[must_use]
     pub fn of(deck: &DeckRows, number: Prefix, is_short: bool, at: Wall) -> Self {
         Self::of_price(deck, deck.price(number, at), is_short)
@@ -87,6 +106,7 @@ impl Quote {
                 next: price.next,
                 first_rate: price.first_rate,
                 rounding: deck.head.rounding,
+                origin_class: None,
             }),
         }
     }

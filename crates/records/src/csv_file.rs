@@ -246,7 +246,9 @@ impl Line {
         let destination = row.extension.destination.unwrap_or_default();
         self.some(destination.number());
         self.text(destination.direction().name());
-        self.text("");
+        let others = deal.iter().flat_map(|deal| &deal.other_charges).map(|charge| &charge.tariff);
+        let class = sides.into_iter().flatten().chain(others).find_map(|tariff| tariff.origin_class);
+        self.text(class.map_or("", |class| class.as_str()));
         let paid = deal.filter(|deal| !deal.payer.is_empty());
         self.text(paid.map_or("", |deal| deal.payer_role(&row.ingress_account).name()));
         for tariff in sides {

@@ -1,21 +1,24 @@
 //! A route with fifty vendors, each with a price list of a million codes: how long the cheapest is looked for, and what the lists weigh.
 //!
-//! `cargo bench -p routing --bench vendors`; it needs 3 GB and a minute. `VENDORS` and `CODES` make it smaller. It ends with 1 where a limit is
+//! `cargo bench -p routing --bench vendors`; it needs 4 GB and two minutes. `VENDORS` and `CODES` make it smaller. It ends with 1 where a limit is
 //! passed.
 #![allow(clippy::print_stdout, missing_docs, reason = "a benchmark reports on its standard output")]
 
 #[path = "vendors/world.rs"]
 mod world;
 
+use routing::{Query, View};
 use std::hint::black_box;
 use std::process::ExitCode;
 use std::time::Instant;
-use world::{Chance, call, view};
+use world::{CALLERS, Chance, call, qualified, view};
 
 const CALLS: usize = 100_000;
 
 /// Microseconds in which 99 of 100 calls have to be planned.
 const MOST_MICROS: f64 = 20.0;
+/// The same with rate qualifiers.
+const MOST_QUALIFIED_MICROS: f64 = 25.0;
 /// Gigabytes that all lists may take, their making included.
 const MOST_GB: f64 = 4.0;
 
@@ -65,8 +68,22 @@ fn main() -> ExitCode {
     let began = Instant::now();
     let view = view(vendors, codes);
     println!("{vendors} vendors with {codes} codes each, made in {:.0} s", began.elapsed().as_secs_f64());
+    let is_fast = measure(&view, MOST_MICROS);
+    let peak = peak();
+    println!("memory: {peak:.2} GB (limit {MOST_GB})");
+    let with_qualifiers = qualified(&view);
+    drop(view);
+    println!("with origin zones, surcharges, jurisdictions and bands:");
+    let is_fast = measure(&with_qualifiers, MOST_QUALIFIED_MICROS) && is_fast;
+    if is_fast && peak < MOST_GB { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+/// Prints the planning times, and returns whether the p99 is below `limit` microseconds.
+fn measure(view: &View, limit: f64) -> bool {
     let plan = |called: &str| {
-        assert!(black_box(view.plan(&call(&view, called, 1))).is_ok_and(|plan| !plan.attempts.is_empty()));
+        let caller = CALLERS[usize::from(called.as_bytes()[called.len() - 1]) % CALLERS.len()];
+        let query = Query { caller, ..call(view, called, 1) };
+        assert!(black_box(view.plan(&query)).is_ok_and(|plan| !plan.attempts.is_empty()));
     };
     // The costs of numbers that begin with the same four digits are put side by side for the first of them.
     let firsts: Vec<String> = (1000..10_000).map(|digits| format!("+{digits}5550123")).collect();
@@ -78,12 +95,10 @@ fn main() -> ExitCode {
     let [_, disturbed] = shares(rounds.concat());
     // The machine interrupts one call in a hundred for longer than it takes, though seldom twice the same one.
     let [half, most] = shares(rounds[0].iter().zip(&rounds[1]).map(|(one, other)| *one.min(other)).collect());
-    let peak = peak();
-    println!("any other call planned by cost: {half:.1} µs, p99 {most:.1} µs (limit {MOST_MICROS})");
+    println!("any other call planned by cost: {half:.1} µs, p99 {most:.1} µs (limit {limit})");
     println!(
         "with what interrupts it: p99 {disturbed:.1} µs, where a loop of the same length has {:.1} µs",
         interrupted(half, &numbers)
     );
-    println!("memory: {peak:.2} GB (limit {MOST_GB})");
-    if most < MOST_MICROS && peak < MOST_GB { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    most < limit
 }

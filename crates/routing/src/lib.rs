@@ -4,12 +4,14 @@
 //! read an immutable, shared [`View`], which is built off the call path.
 
 mod called;
+mod caller_id;
 mod exhausted;
 pub mod index;
 pub mod plan;
 pub mod quality;
 pub mod view;
 
+pub use caller_id::CallerId;
 pub use exhausted::ExhaustedVendors;
 pub use plan::{Attempt, BillTo, Candidate, Forwarder, Missed, Origin, Plan, Query, Refusal, Target};
 pub use quality::Quality;

@@ -3,6 +3,7 @@
 mod advice;
 mod forwarders;
 mod gate;
+mod openings;
 mod order;
 mod planner;
 mod replay;
@@ -19,6 +20,7 @@ pub use repriced::repriced;
 pub use standing::Missed;
 pub(crate) use standing::stands_in;
 
+use crate::CallerId;
 use crate::quality::Quality;
 use crate::view::Sale;
 use clock::Wall;
@@ -80,7 +82,7 @@ pub struct Query<'a> {
     pub called: &'a str,
     /// The caller ID; may be empty.
     pub caller: &'a str,
-    /// The time of the call, for opening hours.
+    /// The time of the call, for opening hours and rates.
     pub at: Wall,
     /// The random seed for choosing between trunks of equal priority.
     pub seed: u64,
@@ -193,6 +195,8 @@ pub struct Attempt {
     /// The accounts that are charged. Absent if the party that placed the call is the only one, and pays for `called`
     /// by its account's sell deck.
     pub bill_to: Option<Arc<BillTo>>,
+    /// The caller ID, which qualified rates depend on. Forwarding and redirection keep it.
+    pub caller: CallerId,
 }
 
 /// The account that pays for a leg, and the number that it asked for.
@@ -243,7 +247,17 @@ impl Attempt {
         let callee = self.target.as_origin();
         let taker = callee.account().map_or("", |account| account);
         let is_ours = self.plan.is_none();
-        Sale { payer, taker, trunk: callee.trunk(), called: &self.called, sold_as, at, is_ours, bill_to }
+        Sale {
+            payer,
+            taker,
+            trunk: callee.trunk(),
+            called: &self.called,
+            sold_as,
+            at,
+            is_ours,
+            bill_to,
+            caller: self.caller,
+        }
     }
 }
 

@@ -1,13 +1,17 @@
 //! The configuration as calls read it: the tables with their indexes, immutable and shared.
 
+mod classes;
 mod deals;
 mod domains;
 mod market;
 mod members;
 mod plans;
+mod reasons;
 mod screening;
 mod sources;
 
+use classes::Classes;
+pub(crate) use classes::SampleCall;
 pub use deals::Sale;
 pub use domains::AuthDomain;
 pub(crate) use market::{Cost, Market};
@@ -16,6 +20,7 @@ pub use members::Colleague;
 pub(crate) use plans::{Margin, PlanIndex};
 pub(crate) use screening::Screening;
 
+use crate::CallerId;
 use crate::plan::{Attempt, Forwarder, Missed, Origin, Plan, Query, Refusal};
 use clock::Wall;
 use model::change::Change;
@@ -43,6 +48,9 @@ pub struct View {
     market: Arc<Market>,
     /// Whether any rate deck has a blocked prefix.
     has_closed: bool,
+    /// Whether any rate deck has a qualified rate.
+    has_qualifiers: bool,
+    classes: Arc<Classes>,
     /// Whether any plan routes by quality.
     by_quality: bool,
     trunks: Arc<TrunkIndex>,
@@ -83,7 +91,9 @@ impl View {
             plans: tables.plans().iter().map(|(name, rows)| (name.clone(), Arc::new(PlanIndex::build(rows)))).collect(),
             decks: tables.decks().iter().map(|(name, deck)| (name.clone(), deck.clone())).collect(),
             market: Market::build(tables),
+            classes: Arc::new(Classes::build(tables)),
             has_closed: tables.decks().values().any(|deck| deck.has_closed()),
+            has_qualifiers: tables.decks().values().any(|deck| deck.is_qualified()),
             by_quality: tables.plans().values().any(|plan| plan.head().order == Order::Quality),
             trunks: Arc::new(TrunkIndex::build(tables)),
             accounts: Accounts::default().updated(&Tables::default(), tables),
@@ -104,8 +114,13 @@ impl View {
             tables: tables.clone(),
             plans: tables.plans().iter().map(|(name, rows)| (name.clone(), plan(name, rows))).collect(),
             decks: tables.decks().iter().map(|(name, deck)| (name.clone(), deck.clone())).collect(),
+            classes: match [Kind::Zone, Kind::State, Kind::Band].iter().any(|kind| touched.kinds.contains(kind)) {
+                true => Arc::new(Classes::build(tables)),
+                false => previous.classes.clone(),
+            },
             market: previous.market.renew(tables, touched.kinds.contains(&Kind::Trunk)),
             has_closed: tables.decks().values().any(|deck| deck.has_closed()),
+            has_qualifiers: tables.decks().values().any(|deck| deck.is_qualified()),
             by_quality: tables.plans().values().any(|plan| plan.head().order == Order::Quality),
             trunks: touched.keep(Kind::Trunk, &previous.trunks, || TrunkIndex::build(tables)),
             accounts: previous.accounts.updated(&previous.tables, tables),
@@ -205,11 +220,10 @@ impl View {
         self.tables.ported().get(number)
     }
 
-    /// The rate in `deck` for a call to `number` starting at `at`: the most recent rate of the longest prefix that has
-    /// one in effect.
+    /// The rate in `deck` or its bases for a call to `number` starting at `at` that matches no qualifier.
     #[must_use]
     pub fn price(&self, deck: &str, number: Prefix, at: Wall) -> Option<Price> {
-        self.deck(deck)?.price(number, at)
+        self.tables.deck_chain(deck)?.price(number, at, &model::CallClass::default())
     }
 
     /// Whether any plan routes by quality; otherwise quality need not be measured.
@@ -297,7 +311,15 @@ impl View {
     /// # Errors
     /// Returns the reason if the call cannot be routed.
     pub fn plan(&self, query: &Query<'_>) -> Result<Plan, Refusal> {
-        crate::plan::plan(self, query, None).0
+        self.plan_from(CallerId::presented(query.caller), query)
+    }
+
+    /// Like [`View::plan`], for a caller whose From is withheld or may differ from the asserted `query.caller`.
+    ///
+    /// # Errors
+    /// As [`View::plan`].
+    pub fn plan_from(&self, caller: CallerId, query: &Query<'_>) -> Result<Plan, Refusal> {
+        crate::plan::plan(self, query, caller, None).0
     }
 
     /// Routes the leg that a customer, `query.origin`, requests by answering `redirected` with a 3xx. The customer pays
@@ -311,12 +333,17 @@ impl View {
         redirected: &Attempt,
         originator: &str,
     ) -> Result<Plan, Refusal> {
-        crate::plan::plan(self, query, Some((redirected, originator))).0
+        crate::plan::plan(self, query, redirected.caller, Some((redirected, originator))).0
     }
 
     /// Plans a call and explains the decision on every trunk considered, even if the call is refused.
     pub fn explain(&self, query: &Query<'_>) -> (Result<Plan, Refusal>, Vec<crate::Candidate>) {
-        let (result, candidates) = crate::plan::plan(self, &Query { explain: true, ..*query }, None);
+        self.explain_from(CallerId::presented(query.caller), query)
+    }
+
+    /// Like [`View::explain`], with the caller ID of [`View::plan_from`].
+    pub fn explain_from(&self, caller: CallerId, query: &Query<'_>) -> (Result<Plan, Refusal>, Vec<crate::Candidate>) {
+        let (result, candidates) = crate::plan::plan(self, &Query { explain: true, ..*query }, caller, None);
         match result {
             Ok(plan) => {
                 let candidates = plan.candidates.clone();

@@ -4,7 +4,7 @@
 use crate::translate::{MIN_INTERNATIONAL, shown};
 use model::{CallerPolicy, Extension, Ingress};
 use model::{E164, Notation};
-use routing::{Attempt, Origin, View};
+use routing::{Attempt, CallerId, Origin, View};
 
 /// The caller identity in the incoming INVITE.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -48,6 +48,12 @@ pub enum Names {
 }
 
 impl Identity {
+    /// The numbers that rates and routes depend on.
+    #[must_use]
+    pub fn caller_id(&self) -> CallerId {
+        CallerId::new(self.asserted.as_deref(), self.from.as_deref())
+    }
+
     /// The From number for an attempt. Within the caller's `account`, this is its extension.
     #[must_use]
     pub fn shown_to(&self, account: &str, attempt: &Attempt) -> Option<&str> {

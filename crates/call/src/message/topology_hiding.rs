@@ -9,7 +9,7 @@ use crate::identity::asserted::{Retold, assert_identity, asserted, at_host, host
 use crate::identity::numbers;
 use crate::identity::source::Source;
 use crate::message::headers::{Treatment, treatment};
-use model::{CallerPolicy, Notation, Trunk};
+use model::{Notation, Trunk};
 use sip::addr::NameAddr;
 use sip::param::{Params, split_outside_quotes};
 use sip::uri::{Scheme, Uri, host_ip};
@@ -278,10 +278,7 @@ fn party(core: &Core, side: MediaSide) -> Option<Source> {
 pub(crate) fn is_trusted(party: &Source) -> bool {
     match party {
         Source::User(_) => false,
-        Source::Trunk(trunk) => trunk
-            .ingress
-            .as_ref()
-            .is_none_or(|ingress| !ingress.registers && ingress.caller_policy == CallerPolicy::Pass),
+        Source::Trunk(trunk) => trunk.is_trusted(),
     }
 }
 

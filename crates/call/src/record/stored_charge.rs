@@ -1,6 +1,7 @@
 //! Charges and tariffs as stored in the extension blocks of CDRs and checkpoints.
 
 use crate::error::Error;
+use model::qualifier::Label;
 use model::{Round, Rounding};
 use rating::{Charge, Deal, Role, Tariff};
 
@@ -67,17 +68,20 @@ struct Terms {
     round_amount: String,
     #[prost(uint32, tag = "4")]
     decimals: u32,
+    #[prost(string, optional, tag = "65")]
+    origin_class: Option<String>,
 }
 
 impl Terms {
     /// `None` if all these fields have their defaults.
     fn of(tariff: &Tariff) -> Option<Self> {
-        let Tariff { first_rate, rounding, .. } = tariff;
-        (first_rate.is_some() || !rounding.is_default()).then(|| Self {
+        let Tariff { first_rate, rounding, origin_class, .. } = tariff;
+        (first_rate.is_some() || origin_class.is_some() || !rounding.is_default()).then(|| Self {
             first_rate: first_rate.map(|rate| rate.to_string()),
             round_seconds: rounding.seconds.as_str().to_owned(),
             round_amount: rounding.amount.as_str().to_owned(),
             decimals: rounding.decimals.into(),
+            origin_class: origin_class.map(|class| class.as_str().to_owned()),
         })
     }
 
@@ -91,7 +95,8 @@ impl Terms {
                 decimals: terms.decimals.try_into().ok()?,
             };
             let first_rate = terms.first_rate.as_deref().map(str::parse).transpose().ok()?;
-            Some(Tariff { first_rate, rounding, ..tariff })
+            let origin_class = terms.origin_class.as_deref().map(Label::of);
+            Some(Tariff { first_rate, rounding, origin_class, ..tariff })
         };
         complete().ok_or(postcard::Error::DeserializeBadEncoding)
     }

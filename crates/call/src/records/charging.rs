@@ -176,7 +176,17 @@ impl Callee {
         let (payer, at) = (caller.source.account(), caller.started);
         let is_ours = trunk.is_none();
         let taker = &self.account;
-        let sale = Sale { payer: &payer, taker, trunk, called, sold_as: called, at, is_ours, bill_to: None };
+        let sale = Sale {
+            payer: &payer,
+            taker,
+            trunk,
+            called,
+            sold_as: called,
+            at,
+            is_ours,
+            bill_to: None,
+            caller: caller.identity.caller_id(),
+        };
         env.view.deal(&sale).map(Arc::new)
     }
 

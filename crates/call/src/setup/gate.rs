@@ -3,18 +3,27 @@
 //! (`attempts.rs`).
 
 use crate::context::Env;
+use crate::core::Core;
 use crate::core::caller::Caller;
 use crate::identity::numbers;
 use crate::identity::source::Source;
 use model::country::is_american_alone;
-use routing::{Origin, Plan, Query, Refusal};
+use routing::{CallerId, Origin, Plan, Query, Refusal};
 use sip::param::Params;
 use sip::uri::unescape;
+
+impl Core {
+    /// The numbers of the call's original caller.
+    pub(crate) fn caller_id(&self) -> CallerId {
+        self.caller.as_ref().map(|caller| caller.identity.caller_id()).unwrap_or_default()
+    }
+}
 
 /// Routes the call that `caller` dialled or requested by REFER.
 pub(crate) fn plan(env: &Env<'_>, caller: &Caller, seed: u64) -> Result<Plan, Refusal> {
     let shown = caller.identity.asserted.as_deref().or(caller.identity.from.as_deref()).unwrap_or("");
-    env.view.plan(&Query { caller: shown, ..query(env, numbers::origin(&caller.source), &caller.called, seed) })
+    let query = Query { caller: shown, ..query(env, numbers::origin(&caller.source), &caller.called, seed) };
+    env.view.plan_from(caller.identity.caller_id(), &query)
 }
 
 /// Whether the portability and trunk group `parameters` of the number that `caller` dialled may be passed on. The
@@ -57,9 +66,14 @@ pub(crate) fn target(env: &Env<'_>, source: &Source, number: &str) -> Option<Str
 
 /// Normalises the target `number` of a REFER or redirect, and returns it with the routes that `sender` would get by
 /// dialling it.
-pub(crate) fn plan_target(env: &Env<'_>, sender: &Source, number: &str) -> Result<(String, Plan), Refusal> {
+pub(crate) fn plan_target(
+    core: &Core,
+    env: &Env<'_>,
+    sender: &Source,
+    number: &str,
+) -> Result<(String, Plan), Refusal> {
     let called = target(env, sender, number).ok_or(Refusal::UnknownNumber)?;
-    let plan = env.view.plan(&query(env, numbers::origin(sender), &called, 0))?;
+    let plan = env.view.plan_from(core.caller_id(), &query(env, numbers::origin(sender), &called, 0))?;
     Ok((called, plan))
 }
 

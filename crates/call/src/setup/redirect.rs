@@ -60,7 +60,7 @@ pub(crate) fn follow(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &Me
         return followed;
     }
     let is_refused = |dialled: String| {
-        let refusal = gate::plan_target(env, &sender, &dialled).err();
+        let refusal = gate::plan_target(core, env, &sender, &dialled).err();
         is_metered || refusal.is_some_and(|refusal| refusal.is_forbidden() || (is_passed && is_for_carrier))
     };
     let contacts = message.values(Name::Contact).filter_map(NameAddr::parse);

@@ -15,7 +15,7 @@ use crate::takeover::restore::{restore_leg, restore_target};
 use crate::takeover::undo::{Restored, Undone, moved, recall, surrender_spare};
 use clock::{Instant, Now, Wall};
 use rating::Role;
-use routing::{Attempt, BillTo};
+use routing::{Attempt, BillTo, CallerId};
 use sip::{Flow, Message, Method, Name, Transport};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -39,7 +39,8 @@ pub(crate) fn begin(core: &mut Core, env: &Env<'_>, state: Admitting, undone: Op
     for part in setup.early {
         end_early(core, env, restore_leg(part, Duration::ZERO, env.now.mono));
     }
-    let attempts: Vec<_> = setup.route.attempts.iter().map(|part| restore_attempt(env, part)).collect();
+    let caller = core.caller_id();
+    let attempts: Vec<_> = setup.route.attempts.iter().map(|part| restore_attempt(env, part, caller)).collect();
     let (made, redirects, signatures) = (setup.route.made, setup.route.redirects, setup.signatures);
     match setup.attempt {
         Some(part) => {
@@ -47,7 +48,7 @@ pub(crate) fn begin(core: &mut Core, env: &Env<'_>, state: Admitting, undone: Op
             let mut route = Route::new(attempts, since);
             (route.made, route.redirects, route.signatures) = (made, redirects, signatures);
             core.route = Some(Box::new(route));
-            Seizing::resume(core, env, restore_try(env, part, since))
+            Seizing::resume(core, env, restore_try(env, part, caller, since))
         }
         None => admit(core, env, state),
     }
@@ -141,16 +142,16 @@ fn end_early(core: &mut Core, env: &Env<'_>, mut leg: Leg) {
     core.begin(client, bye);
 }
 
-fn restore_try(env: &Env<'_>, part: TryPart, since: Instant) -> Try {
+fn restore_try(env: &Env<'_>, part: TryPart, caller: CallerId, since: Instant) -> Try {
     let then = |(wall, ago): (Wall, Duration)| Now { mono: past(env.now.mono, ago), wall };
-    let mut attempt = Try::new(part.number, restore_attempt(env, &part.plan), then(part.started), since);
+    let mut attempt = Try::new(part.number, restore_attempt(env, &part.plan, caller), then(part.started), since);
     attempt.hops = part.hops.into();
     attempt.ringing = part.ringing.map(then);
     attempt.rang = attempt.ringing.is_some();
     attempt
 }
 
-fn restore_attempt(env: &Env<'_>, part: &AttemptPart) -> Attempt {
+fn restore_attempt(env: &Env<'_>, part: &AttemptPart, caller: CallerId) -> Attempt {
     let forwarded_by = part.forwarded_by.and_then(|number| env.view.number(number).cloned());
     // An older release does not store the payer. Its rule was that the account of a forwarding DID pays.
     let by_forwarder = || {
@@ -171,5 +172,6 @@ fn restore_attempt(env: &Env<'_>, part: &AttemptPart) -> Attempt {
         ring_seconds: part.ring_seconds,
         bill_to: part.bill_to.clone().or_else(by_forwarder),
         forwarded_by,
+        caller,
     }
 }

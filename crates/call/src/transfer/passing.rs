@@ -52,11 +52,11 @@ fn judge(core: &Core, env: &Env<'_>, side: MediaSide, path: usize, message: &Mes
     let receiver = core.party(side.other());
     if receiver.as_ref().is_some_and(dials_through_us) {
         // The target may be a name or an extension that only the receiver knows.
-        let planned = refer::read(message).ok().map(|asked| plan_target(env, &sender, &asked.number));
+        let planned = refer::read(message).ok().map(|asked| plan_target(core, env, &sender, &asked.number));
         let forbidden = planned.and_then(Result::err).filter(Refusal::is_forbidden);
         return forbidden.map_or(Ok(Verdict::Pass(None)), |refusal| Err(refused(refusal)));
     }
-    let (called, plan) = plan_target(env, &sender, &refer::read(message)?.number).map_err(refused)?;
+    let (called, plan) = plan_target(core, env, &sender, &refer::read(message)?.number).map_err(refused)?;
     // A carrier would misinterpret an extension or a user name.
     let is_internal = !called.starts_with('+') && plan.attempts.iter().any(|attempt| attempt.plan.is_none());
     if is_metered(env, &sender) || is_internal {

@@ -308,3 +308,42 @@ fn an_answer_that_crosses_the_ring_timeout_is_recorded_with_its_cost() {
     world.assert_settled();
     assert_one_late_answer(&world.node.rows);
 }
+
+/// Tables in which calls to Mexico cost less for French callers.
+fn by_origin() -> String {
+    let rates = "{ prefix = \"52\", rate = \"0.5\" }, { prefix = \"52\", rate = \"0.1\", origin = \"fr\" }, { prefix = \"1900\"";
+    tables("", "[[zone]]\nname = \"fr\"\nprefixes = [\"33\"]\n").replace("{ prefix = \"1900\"", rates)
+}
+
+#[test]
+fn the_origin_is_the_asserted_number_even_if_withheld_or_from_differs() {
+    let asserted = |number: &str| ("P-Asserted-Identity", format!("<sip:{number}@192.0.2.1>"));
+    for (user, headers, expected) in [
+        ("+33142685300", vec![], "acme 0.1"),
+        ("+33142685300", vec![asserted("+233244123456")], "acme 0.5"),
+        ("anonymous", vec![asserted("+33142685300"), ("Privacy", "id".to_owned())], "acme 0.1"),
+        ("anonymous", vec![], "acme 0.5"),
+    ] {
+        let mut world = world(&by_origin());
+        world.agents[0].script = Script { user, headers, ..Script::default() };
+        assert_eq!(charged(&call(world, "+525512345678")), expected, "{user}");
+    }
+}
+
+#[test]
+fn a_redirected_leg_keeps_the_origin_of_the_caller_through_takeovers() {
+    let mut world = world(&by_origin());
+    world.agents[0].script.user = "+33142685300";
+    world.agents[BRAVO].script = redirect("+525512345678");
+    world.agents[CARRIER].script.answers = vec![Answer { after: SECOND * 4, code: 200, fork: 0 }];
+    let mut world = call(world, "3125550100");
+    world.fail_over(SECOND);
+    world.run_for(SECOND * 10);
+    assert_eq!(charged(&world), "acme 0.01, bravo 0.1");
+    world.fail_over(SECOND);
+    world.run_for(SECOND * 5);
+    world.act(0, Agent::hang_up);
+    world.run_for(SECOND * 60);
+    let sold = world.node.rows.last().and_then(|row| row.deal.as_ref()?.sold).expect("a sell rate");
+    assert_eq!(sold.origin_class.map(|class| class.as_str()), Some("fr"));
+}

@@ -17,6 +17,9 @@ pub(crate) struct Arguments {
     /// The caller ID.
     #[arg(long, default_value = "", value_name = "NUMBER")]
     caller: String,
+    /// The number in P-Asserted-Identity, if it differs from the caller ID.
+    #[arg(long, value_name = "NUMBER")]
+    asserted: Option<String>,
     /// Time of the call in RFC 3339; now by default.
     #[arg(long, value_name = "TIME")]
     at: Option<String>,
@@ -36,6 +39,9 @@ pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<Exit
         escape(&arguments.called),
         escape(&arguments.caller)
     );
+    if let Some(asserted) = &arguments.asserted {
+        path.push_str(&format!("&asserted={}", escape(asserted)));
+    }
     if let Some(at) = &arguments.at {
         path.push_str(&format!("&at={}", escape(at)));
     }
@@ -74,6 +80,7 @@ pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<Exit
         ));
         for charge in attempt.get("charges").and_then(Value::as_array).into_iter().flatten() {
             say(&charge_line(charge));
+            super::tables::texts(charge, "reasons").iter().for_each(|reason| say(&format!("      {reason}")));
         }
     }
     let candidates = rows(answer, "candidates").unwrap_or_default();

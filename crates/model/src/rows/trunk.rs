@@ -131,6 +131,12 @@ pub struct Trunk {
 }
 
 impl Trunk {
+    /// Whether the peer is in our trust domain (RFC 3325 §2.3), and so receives withheld caller IDs.
+    #[must_use]
+    pub fn is_trusted(&self) -> bool {
+        self.ingress.as_ref().is_none_or(|ingress| !ingress.registers && ingress.caller_policy == CallerPolicy::Pass)
+    }
+
     /// The default session interval in seconds, as recommended by RFC 4028 §4.
     pub const SESSION_EXPIRES: u32 = 1800;
 

@@ -2,7 +2,7 @@
 
 use super::{DeckRows, Tables};
 use crate::digits::Prefix;
-use crate::qualifier::{CallClass, Fit};
+use crate::qualifier::{CallClass, Fit, Label};
 use crate::rows::{Deck, Name, Price};
 use clock::Wall;
 use smallvec::SmallVec;
@@ -37,6 +37,14 @@ pub struct Selection<'t> {
 }
 
 impl Selection<'_> {
+    /// The origin that the rate or its surcharge names, or else the call's jurisdiction if either depends on it.
+    #[must_use]
+    pub fn origin_class(&self, class: &CallClass<'_>) -> Option<Label> {
+        let qualifiers = || std::iter::once(self.rate).chain(self.surcharge).map(|matched| matched.price.qualifier);
+        let jurisdiction = class.jurisdiction.filter(|_| qualifiers().any(|found| found.jurisdiction().is_some()));
+        qualifiers().find_map(|found| found.origin()).or_else(|| Some(Label::of(jurisdiction?.as_str())))
+    }
+
     /// The rate with the surcharge added to its amounts.
     #[must_use]
     pub fn total(&self) -> Price {

@@ -94,7 +94,7 @@ impl Tables {
         }
     }
 
-    /// Reports plans that lose all routes, and decks that lose all rates or change currency.
+    /// Reports plans that lose routes, states that lose prefixes, and decks that lose rates or change currency.
     fn bodies(&self, after: &Self, lines: &mut Vec<String>, hint: &str) {
         for (name, was) in self.plans() {
             let Some(now) = after.plans().get(name).filter(|now| !Arc::ptr_eq(was, now)) else { continue };
@@ -108,6 +108,18 @@ impl Tables {
                 lines.push(format!("plan {name}: {gone} of its {} prefixes lose their routes", was.routes().len()));
             }
         }
+        for (name, was) in self.states() {
+            let left = after.states().get(name).map_or(0, |now| now.prefixes.len());
+            if left * 10 < was.prefixes.len() * 9 && !after.states().is_empty() {
+                lines.push(format!("state {name}: only {left} of its {} prefixes remain", was.prefixes.len()));
+            }
+        }
+        for (name, was) in self.decks() {
+            let is_dropped = after.decks().get(name).is_some_and(|now| now.head.base.is_none());
+            if let Some(base) = was.head.base.as_ref().filter(|_| is_dropped) {
+                lines.push(format!("deck {name}: the rates of its base {base} no longer apply"));
+            }
+        }
         for (name, was) in self.decks().iter().filter(|(_, deck)| !deck.is_empty()) {
             let Some(now) = after.decks().get(name).filter(|now| !Arc::ptr_eq(was, now)) else { continue };
             let (from, to) = (was.head.currency, now.head.currency);
@@ -118,8 +130,9 @@ impl Tables {
             }
             let (mut gone, mut last) = (0, None);
             was.body().differences(now.body(), |old, _| {
-                let old = old.map(|price| price.prefix).filter(|prefix| last.replace(*prefix) != Some(*prefix));
-                gone += usize::from(old.is_some_and(|prefix| now.body().of_prefix(prefix).next().is_none()));
+                let old =
+                    old.filter(|old| last.replace((old.prefix, old.qualifier)) != Some((old.prefix, old.qualifier)));
+                gone += usize::from(old.is_some_and(|old| now.body().versions(&old).next().is_none()));
             });
             if gone > 0 && !now.is_empty() {
                 lines.push(format!("deck {name}: prefixes that lose their rate: {gone}{hint}"));

@@ -14,6 +14,7 @@ fn tariff(rate: &str, connect_fee: &str, initial: u32, next: u32) -> Tariff {
         next,
         first_rate: None,
         rounding: model::Rounding::DEFAULT,
+        origin_class: None,
     }
 }
 

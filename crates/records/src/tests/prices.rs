@@ -17,6 +17,7 @@ fn tariff(currency: &str, rate: &str, step: u32) -> Tariff {
         next: step,
         first_rate: None,
         rounding: model::Rounding::DEFAULT,
+        origin_class: None,
     }
 }
 
@@ -129,6 +130,7 @@ fn a_stored_row_keeps_its_destination_and_the_terms_of_its_tariffs() {
     row.extension.destination = Some(Destination::new("+447700900123;npdi", CallDirection::Forwarded));
     let deal = Arc::make_mut(row.deal.as_mut().expect("prices"));
     deal.sold.as_mut().expect("a price").first_rate = "0.5".parse().ok();
+    deal.sold.as_mut().expect("a price").origin_class = Some(model::qualifier::Label::of("eea"));
     deal.bought.as_mut().expect("a cost").rounding.seconds = model::Round::Down;
     let dir = tempfile::tempdir().expect("a folder");
     let outbox = Outbox::open(options(dir.path())).expect("opens");
@@ -140,6 +142,7 @@ fn a_stored_row_keeps_its_destination_and_the_terms_of_its_tariffs() {
         ("buy_billed_seconds", "3"),
         ("called_e164", "+447700900123"),
         ("direction", "forwarded"),
+        ("origin_class", "eea"),
         ("payer_role", "forwarder"),
         ("sell_increments", "60/60"),
         ("buy_increments", "1/1"),

@@ -52,6 +52,45 @@ fn prices(codes: u64, chance: &mut Chance) -> impl Iterator<Item = Price> + '_ {
     })
 }
 
+/// Adds qualifiers to every vendor's deck: its own EEA zone, a surcharge per country for other callers, and for one code
+/// in eight a rate for an origin, a jurisdiction or a band.
+pub(crate) fn qualified(plain: &View) -> View {
+    let mut tables = plain.tables().clone();
+    let mut text = "band = [{ name = \"peak\", hours = \"Mon-Fri 00:00-18:00 Europe/Berlin\" },\
+                    { name = \"weekend\", hours = \"Sat-Sun 00:00-24:00 Europe/London\" }]\n"
+        .to_owned();
+    let codes = |npas: std::ops::Range<u32>| {
+        npas.flat_map(|npa| (200..1000).map(move |nxx| format!("\"1{npa}{nxx}\","))).collect::<String>()
+    };
+    for state in 0..40 {
+        let _ =
+            write!(text, "[[state]]\nname = \"s{state}\"\nprefixes = [{}]\n", codes(200 + state * 5..205 + state * 5));
+    }
+    for deck in plain.tables().decks().keys() {
+        let _ = write!(text, "[[zone]]\nname = \"eea-{deck}\"\nprefixes = [\"33\", \"34\", \"39\", \"49\"]\n");
+    }
+    let document = Document::parse(&[("t.toml".into(), text)]).expect("it reads");
+    tables.apply(&Change { put: document.rows().cloned().collect(), delete: Vec::new() }).expect("it is valid");
+    let mut chance = Chance(13);
+    for (name, deck) in plain.tables().decks() {
+        let qualifier = |text: &str| text.replace("EEA", &format!("eea-{name}")).parse().expect("a qualifier");
+        let rates = ["origin=EEA", "origin=invalid", "band=peak", "jurisdiction=intrastate"].map(qualifier);
+        let surcharges = ["surcharge", "origin=EEA,surcharge", "origin=invalid,surcharge"].map(qualifier);
+        let mut added = Vec::new();
+        for (at, price) in deck.prices().enumerate() {
+            let own = if price.prefix.len() == 2 { &surcharges[..] } else { &[] };
+            for qualifier in own.iter().chain(rates.get(at % 32)).copied() {
+                added.push(Price { qualifier, rate: Decimal::new(chance.below(5_000) as i64, 4), ..price });
+            }
+        }
+        tables.put_rates(name, added);
+    }
+    View::build(&tables, 2)
+}
+
+/// Callers in the vendors' zones, in a state, elsewhere, and without a number.
+pub(crate) const CALLERS: [&str; 4] = ["+33142685300", "+12015550100", "+233244123456", ""];
+
 /// The tables with customer `pbx` and vendors `t0`, `t1` and so on, each with so many codes.
 pub(crate) fn view(vendors: u64, codes: u64) -> View {
     let mut text = "[[account]]\nname = \"acme\"\ncurrency = \"EUR\"\n[[trunk]]\nname = \"pbx\"\naccount = \"acme\"\n\

@@ -3,14 +3,17 @@
 //!
 //! These never reject a change. Large decks are sampled, so that the change is not delayed.
 
+use super::openings;
 use super::trade::{Buyer, Trade, WhyNot};
-use crate::view::{PlanIndex, View};
+use crate::CallerId;
+use crate::view::{PlanIndex, SampleCall, View};
 use clock::Wall;
 use model::tables::DeckRows;
-use model::{Currency, Document, Kind, Name, Prefix, RowKey, country};
+use model::{Currency, Document, Kind, Name, Prefix, Qualifier, RowKey, country};
 use rating::exchange;
 use rust_decimal::Decimal;
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 
 /// The number of prefixes sampled per deck.
 const SAMPLE: usize = 2_000;
@@ -24,7 +27,7 @@ const NAMED: usize = 10;
 /// Returns the warnings for a document. `view` must already include the document.
 #[must_use]
 pub fn advice(view: &View, document: &Document, now: Wall) -> Vec<String> {
-    let is_of_money = [Kind::Account, Kind::Deck, Kind::Plan, Kind::Trunk, Kind::Exchange];
+    let is_of_money = [Kind::Account, Kind::Deck, Kind::Plan, Kind::Trunk, Kind::Exchange, Kind::Zone, Kind::Band];
     if view.tables().decks().is_empty() || !is_of_money.into_iter().any(|kind| document.names(kind)) {
         return Vec::new();
     }
@@ -79,6 +82,8 @@ pub(super) struct Buyers {
     /// The customers' sell deck.
     pub(super) deck: Name,
     pub(super) accounts: Vec<Name>,
+    /// The kinds of calls to examine.
+    calls: Rc<[SampleCall]>,
 }
 
 /// All customers with a sell deck.
@@ -93,7 +98,8 @@ fn buyers(view: &View, customers: &BTreeSet<(Name, Name, Option<Name>)>) -> Vec<
             alike.entry((plan.clone(), deck)).or_default().push(account.clone());
         }
     }
-    alike.into_iter().map(|((plan, deck), accounts)| Buyers { plan, deck, accounts }).collect()
+    let calls: Rc<[SampleCall]> = view.sample_calls().into();
+    alike.into_iter().map(|((plan, deck), accounts)| Buyers { plan, deck, accounts, calls: calls.clone() }).collect()
 }
 
 /// The currencies of a plan's buy decks; empty if its trunks have none.
@@ -133,7 +139,7 @@ impl Buyers {
     /// Warns if these customers' plan routes numbers without a sell rate and does not reject them. Such calls earn
     /// nothing, but the carrier still charges.
     fn unsold(&self, view: &View, now: Wall) -> Option<String> {
-        let (deck, plan) = (view.deck(&self.deck)?, view.plan_index(&self.plan)?);
+        let (deck, plan) = (view.tables().deck_chain(&self.deck)?, view.plan_index(&self.plan)?);
         if plan.margin.is_some() || deck.is_empty() {
             return None;
         }
@@ -141,8 +147,9 @@ impl Buyers {
         if self.accounts.iter().all(|name| view.account(name).is_some_and(|account| account.is_limited())) {
             return None;
         }
-        let mut countries =
-            country::codes().iter().filter(|code| leads_to(view, plan, **code) && !sells(deck, **code, now));
+        let mut countries = country::codes()
+            .iter()
+            .filter(|code| leads_to(view, plan, **code) && !deck.decks().iter().any(|deck| sells(deck, **code, now)));
         let first = countries.next()?;
         let more = match countries.count() {
             0 => String::new(),
@@ -157,9 +164,11 @@ impl Buyers {
 
     /// Warns about the first prefix of these customers' sell deck that loses money on every trunk.
     fn losing(&self, view: &View, now: Wall, share: usize) -> Option<String> {
-        let deck = view.deck(&self.deck)?;
-        let every = deck.len() / share + 1;
-        let mut losses = deck.sample(every).filter_map(|price| self.loss(view, price.prefix, now, &mut 0));
+        let chain = view.tables().deck_chain(&self.deck)?;
+        let every = chain.decks().iter().map(|deck| deck.len()).sum::<usize>() * self.calls.len() / share + 1;
+        let codes: BTreeSet<Prefix> =
+            chain.decks().iter().flat_map(|deck| deck.sample(every)).map(|price| price.prefix).collect();
+        let mut losses = codes.into_iter().filter_map(|code| self.loss(view, code, now, &mut 0));
         let first = losses.next()?;
         let more = match losses.count() {
             0 => String::new(),
@@ -171,14 +180,21 @@ impl Buyers {
 
     /// A prefix's sell price and cheapest cost, if the cost is higher. Adds the number of deck lookups to `asked`.
     pub(super) fn loss(&self, view: &View, code: Prefix, now: Wall, asked: &mut usize) -> Option<Loss> {
-        let (_, openings) = view.plan_index(&self.plan)?.matches(code).next()?;
+        self.calls.iter().find_map(|call| self.loss_of(view, (code, call), now, asked))
+    }
+
+    fn loss_of(&self, view: &View, (code, call): (Prefix, &SampleCall), now: Wall, asked: &mut usize) -> Option<Loss> {
+        let class = call.class(code);
+        let mut routes = view.plan_index(&self.plan)?.matches(code);
+        let route = routes.find_map(|(_, routes)| openings::closest(routes.iter().rev(), class.origins))?;
         let (account, deck) = (self.accounts.first(), Some(&self.deck));
-        let buyer = Buyer { account, deck, number: code, is_short: false, sold_as: None, at: now };
+        let buyer =
+            Buyer { account, deck, number: code, is_short: false, sold_as: None, caller: CallerId::default(), at: now };
         *asked += 1;
-        let mut trade = Trade::study(view, buyer).ok()?;
+        let mut trade = Trade::study(view, buyer, class).ok()?;
         let (sold, currency) = trade.sold()?;
         let mut best: Option<Decimal> = None;
-        for trunk in openings.last()?.trunks.iter().filter_map(|item| view.trunk(&item.trunk)) {
+        for trunk in route.trunks.iter().filter_map(|item| view.trunk(&item.trunk)) {
             let offers = trade.offers(&[trunk]);
             let Some((_, offer)) = offers.first() else { continue };
             *asked += usize::from(!matches!(offer.doubt, Some(WhyNot::NoList)));
@@ -189,12 +205,14 @@ impl Buyers {
             }
             best = best.max(profit);
         }
-        best.map(|best| Loss { code, sold, cost: sold - best, currency })
+        best.map(|best| Loss { code, qualifier: call.qualifier, sold, cost: sold - best, currency })
     }
 
     /// Formats a loss warning; `more` describes the other affected prefixes.
     pub(super) fn told(&self, loss: &Loss, more: &str) -> String {
-        let Loss { code, sold, cost, currency } = loss;
+        let Loss { code, qualifier, sold, cost, currency } = loss;
+        let conditions = qualifier.as_str().trim_end_matches(",surcharge");
+        let code = if qualifier.is_none() { code.to_string() } else { format!("{code} with {conditions}") };
         let (sold, cost) = (sold.normalize(), cost.normalize());
         format!(
             "{}: with plan {}, calls to {code} always lose money{more}: three minutes are sold for {sold} {currency} and cost at least {cost}",
@@ -208,6 +226,8 @@ impl Buyers {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Loss {
     pub(super) code: Prefix,
+    /// The kind of call that loses money.
+    qualifier: Qualifier,
     /// The sell price of a three-minute call.
     sold: Decimal,
     /// The cost of a three-minute call on the cheapest trunk, in the currency of the sell price.
@@ -226,7 +246,9 @@ fn leads_to(view: &View, plan: &PlanIndex, country: Prefix) -> bool {
 
 /// Whether a deck has any rate for a country. Partial coverage counts, because the other numbers may not exist.
 fn sells(deck: &DeckRows, country: Prefix, now: Wall) -> bool {
-    deck.price(country, now).is_some() || deck.codes_below(country).next().is_some()
+    deck.prices_around(country).next().is_some_and(|price| !price.qualifier.is_none())
+        || deck.price(country, now).is_some()
+        || deck.codes_below(country).next().is_some()
 }
 
 /// Warns about decks in use with rates that expire soon and have no successor.
@@ -237,6 +259,9 @@ fn ending(view: &View, now: Wall) -> Vec<String> {
     let of_ingress = ingress.flat_map(|ingress| [&ingress.sell_deck, &ingress.buy_deck]).flatten();
     let bought = tables.trunks().values().filter_map(|trunk| trunk.egress.as_ref()?.buy_deck.as_ref());
     let used: BTreeSet<&Name> = sold.chain(of_ingress).chain(bought).collect();
+    // An exception may expire, because its base then applies.
+    let last_base = |name: &Name| view.tables().deck_chain(name)?.decks().last().copied().map(|deck| &deck.head.name);
+    let used: BTreeSet<&Name> = used.into_iter().filter_map(last_base).collect();
     let soon = Wall(now.0 + SOON_MS);
     let ends = |name: &&Name| {
         let deck = view.deck(name)?;
@@ -244,8 +269,11 @@ fn ending(view: &View, now: Wall) -> Vec<String> {
         let is_open = |price: &model::Price| {
             price.from.is_none_or(|from| from <= now) && price.to.is_some_and(|to| to > now && to <= soon)
         };
-        let follows =
-            |price: &model::Price| deck.price(price.prefix, soon).is_some_and(|next| next.prefix == price.prefix);
+        let follows = |price: &model::Price| {
+            let mut rates = deck.prices_around(price.prefix).take_while(|next| next.prefix.len() <= price.prefix.len());
+            rates
+                .any(|next| (next.prefix, next.qualifier) == (price.prefix, price.qualifier) && next.is_in_effect(soon))
+        };
         let ending = deck.sample(every).filter(|price| is_open(price) && !follows(price));
         let first = ending.min_by_key(|price| price.to)?;
         let hours = first.to?.0.saturating_sub(now.0) / 3_600_000;

@@ -3,6 +3,7 @@
 
 use super::trade::{Buyer, Trade};
 use super::{Attempt, BillTo, Origin, Refusal};
+use crate::CallerId;
 use crate::called::{Called, Kind, NotANumber};
 use crate::view::View;
 use clock::Wall;
@@ -41,16 +42,22 @@ pub(super) fn screen(view: &View, trunk: Option<&Trunk>, called: &Called) -> Res
 
 /// Rejects a destination that the paying account's sell deck blocks. Also rejects one without a rate if the account has
 /// a spending limit, because unrated calls would bypass the limit.
-pub(super) fn authorize(view: &View, payer: &BillTo, called: &Called, at: Wall) -> Result<(), Refusal> {
+pub(super) fn authorize(
+    view: &View,
+    payer: &BillTo,
+    called: &Called,
+    caller: CallerId,
+    at: Wall,
+) -> Result<(), Refusal> {
     let Some(account) = view.account(&payer.account) else { return Ok(()) };
-    let Some(deck) = payer.deck.as_ref().or(account.sell_deck.as_ref()).and_then(|deck| view.deck(deck)) else {
+    let Some(deck) = payer.deck.as_ref().or(account.sell_deck.as_ref()).and_then(|deck| view.tables().deck_chain(deck))
+    else {
         return Ok(());
     };
     if !account.is_limited() && !deck.has_closed() {
         return Ok(());
     }
-    let (digits, is_short) = view.rated_digits(called);
-    match Quote::of(deck, digits, is_short, at) {
+    match view.quote(&deck, view.rated_digits(called), caller.network(), at) {
         Quote::Closed(_) => Err(Refusal::DeniedCalled("price list")),
         Quote::Unknown if account.is_limited() && !is_well_known_emergency(called) => Err(Refusal::Unpriced),
         Quote::Unknown | Quote::Price(_) => Ok(()),
@@ -135,13 +142,14 @@ impl View {
         if let Some(trunk) = redirected.target.trunk()
             && !is_internal(sale.payer, Origin::Trunk(trunk))
         {
-            authorize(self, &bill_to, &called, at)?;
+            authorize(self, &bill_to, &called, redirected.caller, at)?;
             let (digits, is_short) = self.rated_digits(&called);
             let sold_as = Called::parse(sale.sold_as).ok().map(|sold_as| self.rated_digits(&sold_as));
             let (account, deck) = (Some(&bill_to.account), bill_to.deck.as_ref());
-            let buyer = Buyer { account, deck, number: digits, is_short, sold_as, at };
+            let buyer = Buyer { account, deck, number: digits, is_short, sold_as, caller: redirected.caller, at };
             let plan = redirected.plan.as_deref().and_then(|plan| self.plan_index(plan));
-            let trade = plan.map_or_else(|| Trade::study(self, buyer), |plan| Trade::of(self, plan, buyer));
+            let study = || Trade::study(self, buyer, self.classify(redirected.caller.network(), digits, at));
+            let trade = plan.map_or_else(study, |plan| Trade::of(self, plan, buyer));
             let mut trade = trade.map_err(|_| Refusal::DeniedCalled("price list"))?;
             let mut offers = trade.offers(&[trunk]);
             trade.arrange(&mut offers);

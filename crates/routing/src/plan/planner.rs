@@ -1,10 +1,11 @@
 //! The routing steps: emergency numbers, blocklists, DIDs, ported numbers and the routes of a plan.
 
-use super::gate;
 use super::order::order;
 use super::standing::{Branch, branches};
 use super::trade::{Buyer, NotSold, Trade};
 use super::{Attempt, BillTo, Candidate, MAX_NUMBERS, Missed, Origin, Plan, Query, Refusal, Target};
+use super::{gate, openings};
+use crate::CallerId;
 use crate::called::{Called, Kind};
 use crate::quality::{Standing, destination, explores};
 use crate::view::{Colleague, PlanIndex, View};
@@ -29,12 +30,14 @@ const SHORTEST: usize = 3;
 pub(crate) fn plan(
     view: &View,
     query: &Query<'_>,
+    caller: CallerId,
     redirected: Option<(&Attempt, &str)>,
 ) -> (Result<Plan, Refusal>, Vec<Candidate>) {
     let country = view.notation(query.origin).country;
     let (plan, chain, rows, requests, inbound) = Default::default();
     let is_redirect = redirected.is_some();
-    let mut planner = Planner { view, query, country, plan, chain, numbers: 0, rows, requests, inbound, is_redirect };
+    let mut planner =
+        Planner { view, query, caller, country, plan, chain, numbers: 0, rows, requests, inbound, is_redirect };
     let dialled: Arc<str> = query.called.into();
     let deck = query.origin.trunk().and_then(Trunk::sell_deck).cloned();
     match redirected {
@@ -75,6 +78,7 @@ struct Led<'p> {
 struct Planner<'a> {
     view: &'a View,
     query: &'a Query<'a>,
+    caller: CallerId,
     /// The caller's country, if configured.
     country: Option<Country>,
     plan: Plan,
@@ -186,7 +190,7 @@ impl<'a> Planner<'a> {
         if account.is_empty() || gate::owner(self.view, row) == Some(account) {
             return Ok(());
         }
-        let verdict = gate::authorize(self.view, payer, &Called::parse(number)?, self.query.at);
+        let verdict = gate::authorize(self.view, payer, &Called::parse(number)?, self.caller, self.query.at);
         verdict.inspect_err(|refusal| {
             self.note(false, || (format!("number {}", row.number), String::new(), refusal.to_string()));
         })
@@ -305,7 +309,7 @@ impl<'a> Planner<'a> {
         planned
     }
 
-    /// Routes by the longest prefix that is within its opening hours, even if none of its trunks can be tried.
+    /// Routes by the longest prefix with a route for this time and caller, even if none of its trunks can be tried.
     fn by_plan(&mut self, plan: &str, text: &Arc<str>, called: &Called, led: Led<'_>) -> Result<(), Refusal> {
         let lrn = called.routed_number().and_then(|number| self.view.lrn(number));
         if self.plan.lrn.is_none() {
@@ -324,10 +328,21 @@ impl<'a> Planner<'a> {
                 self.note(false, || (format!("route {prefix:?}"), format!("plan {plan}"), why()));
                 continue;
             }
-            match openings.iter().find(|opening| is_open(opening, self.query)) {
-                Some(opening) => return self.by_route(index, prefix, &opening.trunks, text, called, led),
-                None => self.note(false, || (format!("route {prefix:?}"), format!("plan {plan}"), closed(openings))),
+            let has_origins = openings.iter().any(|opening| opening.origin.is_some());
+            let origins = if has_origins { self.view.origins(self.caller.network()) } else { &[] };
+            let open = openings.iter().filter(|opening| is_open(opening, self.query));
+            let Some(opening) = openings::closest(open, origins) else {
+                self.note(false, || {
+                    (format!("route {prefix:?}"), format!("plan {plan}"), openings::conditions(openings))
+                });
+                continue;
+            };
+            if let Some(zone) = &opening.origin {
+                self.note(true, || {
+                    (format!("route {prefix:?}"), format!("plan {plan}"), format!("the origin is {zone}"))
+                });
             }
+            return self.by_route(index, prefix, &opening.trunks, text, called, led);
         }
         Err(if called.kind == Kind::Unqualified { Refusal::InvalidNumber } else { Refusal::NoRoute })
     }
@@ -364,7 +379,7 @@ impl<'a> Planner<'a> {
         // Blocked prefixes are left to `by_money`, which reports them.
         let unpriced = payer.as_deref().filter(|payer| {
             self.view.account(payer).is_some_and(|account| account.is_limited())
-                && gate::authorize(self.view, requester, called, self.query.at) == Err(Refusal::Unpriced)
+                && gate::authorize(self.view, requester, called, self.caller, self.query.at) == Err(Refusal::Unpriced)
         });
         let mut open: SmallVec<[&'a Arc<Trunk>; 8]> = SmallVec::with_capacity(trunks.len());
         for item in order(trunks, index.order, self.query.seed) {
@@ -398,6 +413,7 @@ impl<'a> Planner<'a> {
                 number,
                 is_short,
                 sold_as: None,
+                caller: self.caller,
                 at: self.query.at,
             };
             self.by_money(index, prefix, &open, text, buyer, led)?;
@@ -581,6 +597,7 @@ impl<'a> Planner<'a> {
                 ring_seconds: led.ring_seconds,
                 forwarded_by: led.by.cloned(),
                 bill_to,
+                caller: self.caller,
             });
         }
     }
@@ -629,11 +646,6 @@ fn by_words(plan: Option<&Name>, prefix: Prefix, led: Led<'_>) -> String {
         (None, Some(number)) => format!("number {}{}", number.number, led.when),
         (None, None) => String::new(),
     }
-}
-
-fn closed(openings: &[Opening]) -> String {
-    let hours: Vec<_> = openings.iter().filter_map(|opening| opening.hours.as_ref()).map(ToString::to_string).collect();
-    format!("closed: open {}", hours.join(" and "))
 }
 
 fn is_open(opening: &Opening, query: &Query<'_>) -> bool {

@@ -20,6 +20,8 @@ pub struct Made {
     pub trunk: String,
     /// The normalised called number.
     pub called: String,
+    /// The normalised caller ID; empty if there was none.
+    pub caller: String,
     /// Talk time in milliseconds; 0 if unanswered.
     pub talked_ms: u64,
 }
@@ -74,7 +76,8 @@ pub fn replay(tables: [Tried<'_>; 2], calls: impl IntoIterator<Item = Made>) -> 
 
 fn way(Tried { view, at, quality }: Tried<'_>, call: &Made, seed: u64) -> Result<Way, Refusal> {
     let origin = Origin::Trunk(view.trunk(&call.trunk).ok_or(Refusal::NoPlan)?);
-    let query = Query { origin, called: &call.called, caller: "", at, seed, explain: false, quality: Some(quality) };
+    let query =
+        Query { origin, called: &call.called, caller: &call.caller, at, seed, explain: false, quality: Some(quality) };
     let plan = view.plan(&query)?;
     let first = plan.attempts.first().ok_or(Refusal::NoRoute)?;
     let sale = first.sale(origin.account().map_or("", |account| account), at);

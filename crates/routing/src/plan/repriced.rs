@@ -41,7 +41,7 @@ enum Way {
 #[must_use]
 pub fn repriced(before: &View, after: &View, deck: &str, then: Wall) -> Vec<String> {
     let Some((was, is)) = before.deck(deck).zip(after.deck(deck)) else { return Vec::new() };
-    let change = Repriced { view: after, was, is, then, looks: LOOKS };
+    let change = Repriced { before, view: after, was, is, then, looks: LOOKS };
     let ways = change.ways();
     let mut lines = Vec::from_iter(told(&ways));
     lines.extend(change.sold_below_cost(&ways));
@@ -63,6 +63,7 @@ fn told(ways: &[(Prefix, Way)]) -> Option<String> {
 
 /// The old and new versions of a rate deck.
 struct Repriced<'v> {
+    before: &'v View,
     /// The view with the new deck.
     view: &'v View,
     was: &'v Arc<DeckRows>,
@@ -75,23 +76,35 @@ struct Repriced<'v> {
 impl Repriced<'_> {
     /// Every prefix that changes. A new prefix is compared with the shorter one that covered it.
     fn ways(&self) -> Vec<(Prefix, Way)> {
-        let mut ways: Vec<(Prefix, Way)> = Vec::new();
-        self.is.codes_changed_since(self.was, |code| {
-            // A prefix may have several changed rates.
-            if ways.last().is_some_and(|(last, _)| *last == code) {
-                return;
-            }
-            let quote = |deck: &DeckRows| Quote::of(deck, code, false, self.then);
-            ways.extend(way(quote(self.was), quote(self.is)).map(|way| (code, way)));
-        });
-        ways
+        let mut codes = Vec::new();
+        self.is.codes_changed_since(self.was, |code| codes.push(code));
+        codes.sort();
+        codes.dedup();
+        let [was, is] = [self.before, self.view].map(|view| view.tables().deck_chain(&self.is.head.name));
+        let Some((was, is)) = was.zip(is) else { return Vec::new() };
+        let mut calls = self.view.sample_calls();
+        calls.retain(|call| call.qualifier.is_none() || self.is.qualifiers().any(|used| used == call.qualifier));
+        let changed = |code: Prefix| {
+            let ways = calls.iter().filter_map(|call| {
+                let quote = |chain| Quote::of_call(chain, code, false, self.then, &call.class(code));
+                way(quote(&was), quote(&is))
+            });
+            // An increase for any kind of call counts as an increase.
+            Some((code, ways.min_by_key(|way| *way != Way::Rises)?))
+        };
+        codes.into_iter().filter_map(changed).collect()
+    }
+
+    /// Whether the deck with this name is the changed one, or has it as a base.
+    fn affects(&self, name: &str) -> bool {
+        let chain = self.view.tables().deck_chain(name);
+        chain.is_some_and(|chain| chain.decks().iter().any(|deck| deck.head.name == self.is.head.name))
     }
 
     /// Lists customers who would pay less than the cheapest trunk charges, on prefixes whose margin got worse.
     fn sold_below_cost(&self, ways: &[(Prefix, Way)]) -> Vec<String> {
-        let deck = &self.is.head.name;
         let is_paid_by = |trunk: &&Arc<Trunk>| {
-            trunk.egress.as_ref().and_then(|egress| egress.buy_deck.as_ref()).is_some_and(|bought| bought == deck)
+            trunk.egress.as_ref().and_then(|egress| egress.buy_deck.as_ref()).is_some_and(|bought| self.affects(bought))
         };
         let carriers: BTreeSet<&Name> = self.view.trunks().filter(is_paid_by).map(|trunk| &trunk.name).collect();
         let leads_to_them = |plan: &&Name| {
@@ -99,9 +112,9 @@ impl Repriced<'_> {
         };
         let plans: BTreeSet<&Name> = self.view.tables().plans().keys().filter(leads_to_them).collect();
         let mut buyers = all_buyers(self.view);
-        buyers.retain(|buyers| buyers.deck == *deck || plans.contains(&buyers.plan));
+        buyers.retain(|buyers| self.affects(&buyers.deck) || plans.contains(&buyers.plan));
 
-        let is_sold = buyers.iter().any(|buyers| buyers.deck == *deck);
+        let is_sold = buyers.iter().any(|buyers| self.affects(&buyers.deck));
         let is_worse = |way: Way| match way {
             Way::Rises | Way::Closes | Way::Ends => !carriers.is_empty(),
             Way::Falls => is_sold,
@@ -185,15 +198,17 @@ impl Survey<'_> {
     /// because the deck has nothing more specific.
     fn below(&mut self, code: Prefix) -> Vec<Prefix> {
         let Repriced { view, was, is, then, .. } = *self.list;
-        let mut others: Vec<&Arc<DeckRows>> = match self.who.deck == is.head.name {
+        let with_bases =
+            |name: &str| view.tables().deck_chain(name).map_or_else(Vec::new, |chain| chain.decks().to_vec());
+        let mut others: Vec<&Arc<DeckRows>> = match self.list.affects(&self.who.deck) {
             true => {
                 let route = view.plan_index(&self.who.plan).and_then(|plan| plan.matches(code).next());
                 let trunks =
                     route.and_then(|(_, openings)| openings.last()).into_iter().flat_map(|open| open.trunks.iter());
-                let deck = |trunk: &Name| view.deck(view.trunk(trunk)?.egress.as_ref()?.buy_deck.as_deref()?);
-                trunks.filter_map(|item| deck(&item.trunk)).collect()
+                let deck = |trunk: &Name| view.trunk(trunk)?.egress.as_ref()?.buy_deck.as_deref();
+                trunks.filter_map(|item| deck(&item.trunk)).flat_map(with_bases).collect()
             }
-            false => view.deck(&self.who.deck).into_iter().collect(),
+            false => with_bases(&self.who.deck),
         };
         others.retain(|list| !list.is_empty());
         let routes = view.tables().plans().get(&self.who.plan).into_iter();
@@ -313,9 +328,10 @@ trunks = ["carrier"]
     fn what_there_was_no_time_for_is_said() {
         let prices = |rate: &str| (10..60).map(|code| format!("{code} {rate}")).collect::<Vec<_>>().join(", ");
         let (was, is) = (view(&prices("1"), &prices("0.1")), view(&prices("1"), &prices("0.2")));
+        let before = &was;
         let told = |looks: usize| {
             let [was, now] = [&was, &is].map(|view| view.deck("buy").expect("a deck"));
-            let change = Repriced { view: &is, was, is: now, then: Wall(0), looks };
+            let change = Repriced { before, view: &is, was, is: now, then: Wall(0), looks };
             change.sold_below_cost(&change.ways())
         };
         assert_eq!(told(LOOKS), [""; 0]);

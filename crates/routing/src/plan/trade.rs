@@ -1,10 +1,10 @@
 //! Least-cost routing and margin checks: the cost and profit of a standard-length call on each trunk of a route, and
 //! which trunks that excludes.
 
+use crate::CallerId;
 use crate::view::{Cost, Margin, PlanIndex, View};
 use clock::Wall;
-use model::tables::DeckRows;
-use model::{Currency, Name, Order, Prefix, Trunk};
+use model::{CallClass, Currency, Name, Order, Prefix, Trunk};
 use rating::{Billed, Quote, Tariff, USUAL_MS, exchange};
 use rust_decimal::Decimal;
 use smallvec::SmallVec;
@@ -26,6 +26,7 @@ pub(super) struct Buyer<'v> {
     pub(super) is_short: bool,
     /// The digits that the buyer pays for and whether they are a short number, if they differ from `number`.
     pub(super) sold_as: Option<(Prefix, bool)>,
+    pub(super) caller: CallerId,
     pub(super) at: Wall,
 }
 
@@ -33,6 +34,8 @@ pub(super) struct Buyer<'v> {
 pub(super) struct Trade<'v> {
     view: &'v View,
     buyer: Buyer<'v>,
+    /// The call's class by the caller's network number.
+    class: CallClass<'v>,
     by_cost: bool,
     margin: Option<Margin>,
     /// The duration in milliseconds of a short call that must also earn the margin.
@@ -95,20 +98,31 @@ pub(super) enum WhyNot {
 impl<'v> Trade<'v> {
     /// Creates the pricing context for a call from the routing plan's order and margin.
     pub(super) fn of(view: &'v View, plan: &PlanIndex, buyer: Buyer<'v>) -> Result<Self, NotSold> {
-        Ok(Self { short_ms: plan.short_call_ms, ..Self::by(view, plan.order == Order::Cost, plan.margin, buyer)? })
+        let class = view.classify(buyer.caller.network(), buyer.number, buyer.at);
+        Ok(Self {
+            short_ms: plan.short_call_ms,
+            ..Self::by(view, plan.order == Order::Cost, plan.margin, buyer, class)?
+        })
     }
 
     /// Creates a pricing context for analysis, which computes every trunk's profit regardless of the plan's order.
-    pub(super) fn study(view: &'v View, buyer: Buyer<'v>) -> Result<Self, NotSold> {
-        Ok(Self { is_study: true, ..Self::by(view, true, None, buyer)? })
+    pub(super) fn study(view: &'v View, buyer: Buyer<'v>, class: CallClass<'v>) -> Result<Self, NotSold> {
+        Ok(Self { is_study: true, ..Self::by(view, true, None, buyer, class)? })
     }
 
     /// Creates the pricing context, looking up the sell price.
-    fn by(view: &'v View, by_cost: bool, margin: Option<Margin>, buyer: Buyer<'v>) -> Result<Self, NotSold> {
-        let deck = buyer.account.and_then(|account| view.deck(view.sell_deck(account, buyer.deck)?));
+    fn by(
+        view: &'v View,
+        by_cost: bool,
+        margin: Option<Margin>,
+        buyer: Buyer<'v>,
+        class: CallClass<'v>,
+    ) -> Result<Self, NotSold> {
+        let deck = buyer.account.and_then(|account| view.tables().deck_chain(view.sell_deck(account, buyer.deck)?));
         let mut trade = Self {
             view,
             buyer,
+            class,
             by_cost,
             margin,
             short_ms: None,
@@ -118,9 +132,14 @@ impl<'v> Trade<'v> {
             currency: None,
             rates: SmallVec::new(),
         };
-        let Some(deck) = deck.filter(|deck| trade.has_say(deck)) else { return Ok(trade) };
+        let Some(deck) = deck.filter(|deck| trade.has_say(deck.is_empty(), deck.has_closed())) else {
+            return Ok(trade);
+        };
         let (number, is_short) = buyer.sold_as.unwrap_or((buyer.number, buyer.is_short));
-        let quote = Quote::of(deck, number, is_short, buyer.at);
+        let quote = match buyer.sold_as {
+            Some(sold_as) => view.quote(&deck, sold_as, buyer.caller.network(), buyer.at),
+            None => Quote::of_call(&deck, number, is_short, buyer.at, &trade.class),
+        };
         trade.sell_tariff = quote.tariff();
         trade.sold = match quote {
             Quote::Closed(prefix) => return Err(NotSold(prefix)),
@@ -129,7 +148,7 @@ impl<'v> Trade<'v> {
             Quote::Unknown => Sold::Unpriced,
             Quote::Price(tariff) => Sold::At(tariff.charge(USUAL_MS), tariff.currency),
         };
-        trade.currency = Some(deck.head.currency);
+        trade.currency = Some(deck.head().currency);
         Ok(trade)
     }
 
@@ -147,26 +166,36 @@ impl<'v> Trade<'v> {
     }
 
     /// Whether a deck affects routing. An empty deck is treated as not yet imported.
-    fn has_say(&self, deck: &DeckRows) -> bool {
-        !deck.is_empty() && (self.is_asked() || deck.has_closed())
+    fn has_say(&self, is_empty: bool, has_closed: bool) -> bool {
+        !is_empty && (self.is_asked() || has_closed)
     }
 
     /// Computes the cost and profit on each trunk.
     pub(super) fn offers<'t>(&mut self, trunks: &[&'t Arc<Trunk>]) -> Offers<'t> {
-        let (view, Buyer { number, is_short, at, .. }) = (self.view, self.buyer);
+        let (view, Buyer { number, is_short, caller, at, .. }) = (self.view, self.buyer);
         let market = view.market();
         // The cost cache does not handle short numbers.
-        let costs = if is_short || self.is_study { SmallVec::new() } else { market.costs(number, at) };
+        let costs = if is_short || self.is_study { SmallVec::new() } else { market.costs(number, at, &self.class) };
         let offer = |trunk: &&'t Arc<Trunk>| {
-            let list = trunk.egress.as_ref().and_then(|egress| market.list(egress.buy_deck.as_deref()?));
-            let Some((place, deck)) = list.filter(|(_, deck)| self.has_say(deck)) else {
-                return (*trunk, self.unknown(WhyNot::NoList));
+            let name = trunk.egress.as_ref().and_then(|egress| egress.buy_deck.as_deref());
+            let list = name
+                .and_then(|name| market.list(name))
+                .filter(|(_, deck)| self.has_say(deck.is_empty, deck.has_closed));
+            let Some((name, (place, deck))) = name.zip(list) else { return (*trunk, self.unknown(WhyNot::NoList)) };
+            // The cached costs are those of the network number, which a few trunks do not receive.
+            let other =
+                deck.is_qualified.then(|| view.caller_at(caller, trunk)).filter(|sent| *sent != caller.network());
+            let quote = |class: &CallClass<'_>| match (view.tables().deck_chain(name), other) {
+                (Some(chain), Some(sent)) => view.quote(&chain, (number, is_short), sent, at),
+                (Some(chain), None) => Quote::of_call(&chain, number, is_short, at, class),
+                (None, _) => Quote::Unknown,
             };
-            let cost = costs.get(place).copied().flatten();
-            let cost = cost.unwrap_or_else(|| Quote::of(deck, number, is_short, at).into());
-            let mut offer = self.offer(cost, deck.head.currency);
+            let cost = costs.get(place).copied().flatten().filter(|_| other.is_none());
+            let cost = cost.unwrap_or_else(|| quote(&self.class).into());
+            let mut offer = self.offer(cost, deck.currency);
             if self.short_ms.is_some() && offer.why_not.is_none() {
-                offer.why_not = self.check_short_call(Quote::of(deck, number, is_short, at));
+                let bought = quote(&self.class);
+                offer.why_not = self.check_short_call(bought);
             }
             (*trunk, offer)
         };

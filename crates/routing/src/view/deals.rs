@@ -1,11 +1,13 @@
 //! Looks up the charges of a call leg.
 
 use super::View;
+use crate::CallerId;
 use crate::called::{Called, Kind};
 use crate::plan::{BillTo, Origin};
 use clock::Wall;
 use model::digits::Prefix;
-use model::{Name, Trunk};
+use model::tables::DeckChain;
+use model::{CallClass, Name, Trunk};
 use rating::{Charge, Deal, Quote, Role, Tariff, exchange};
 
 /// The details of a call that determine its rates.
@@ -28,6 +30,8 @@ pub struct Sale<'a> {
     pub is_ours: bool,
     /// The charged accounts, unless `payer` is the only one and pays by its account's sell deck.
     pub bill_to: Option<&'a BillTo>,
+    /// The caller ID, which qualified rates depend on.
+    pub caller: CallerId,
 }
 
 impl<'a> Sale<'a> {
@@ -66,10 +70,34 @@ impl View {
         }
     }
 
-    fn tariff(&self, deck: &str, number: &str, at: Wall) -> Option<Tariff> {
-        let deck = self.deck(deck)?;
+    fn tariff(&self, deck: &str, number: &str, caller: Prefix, at: Wall) -> Option<Tariff> {
+        let chain = self.tables().deck_chain(deck)?;
         let (digits, is_short) = self.rated_digits(&Called::parse(number).ok()?);
-        Quote::of(deck, digits, is_short, at).tariff()
+        self.quote(&chain, (digits, is_short), caller, at).tariff()
+    }
+
+    /// Looks up rated digits in a deck and its bases, for a call from `caller`.
+    pub(crate) fn quote(
+        &self,
+        chain: &DeckChain<'_>,
+        (digits, is_short): (Prefix, bool),
+        caller: Prefix,
+        at: Wall,
+    ) -> Quote {
+        let class = if chain.is_qualified() { self.classify(caller, digits, at) } else { CallClass::default() };
+        Quote::of_call(chain, digits, is_short, at, &class)
+    }
+
+    /// The caller digits that the vendor behind `trunk` bills by.
+    pub(crate) fn caller_at(&self, caller: CallerId, trunk: &Trunk) -> Prefix {
+        caller.sent_to(trunk, || self.notation(Origin::Trunk(trunk)))
+    }
+
+    /// The caller digits that a sale's egress vendor bills by.
+    pub(super) fn vendor_caller(&self, sale: &Sale<'_>) -> Prefix {
+        sale.trunk
+            .filter(|_| self.has_qualifiers)
+            .map_or(sale.caller.network(), |trunk| self.caller_at(sale.caller, trunk))
     }
 
     /// The name of the deck that an account pays by: `of_trunk` if the call's trunk has its own, else the account's.
@@ -89,15 +117,15 @@ impl View {
     }
 
     /// One party's charge; `None` if its deck has no rate for the number.
-    fn charge(&self, party: &BillTo, at: Wall) -> Option<Charge> {
+    fn charge(&self, party: &BillTo, sale: &Sale<'_>) -> Option<Charge> {
         let deck = self.deck_name(party)?.clone();
-        let tariff = self.tariff(&deck, &party.number, at)?;
+        let tariff = self.tariff(&deck, &party.number, sale.caller.network(), sale.at)?;
         Some(Charge { role: party.role, account: party.account.clone(), number: party.number.clone(), deck, tariff })
     }
 
     /// The charges beyond the payer's and the vendor's, in the order in which the call passed their accounts.
     fn other_charges(&self, sale: &Sale<'_>) -> Vec<Charge> {
-        let charge = |earlier: &BillTo| self.charge(earlier, sale.at);
+        let charge = |earlier: &BillTo| self.charge(earlier, sale);
         let mut charges: Vec<_> = sale.earlier().filter_map(charge).collect();
         charges.reverse();
         charges
@@ -131,9 +159,9 @@ impl View {
         let Sale { payer, called, sold_as, at, is_ours, .. } = *sale;
         let account = (!sale.is_internal()).then(|| self.account(payer)).flatten();
         let sell_deck = account.and_then(|account| sale.trunk_deck().or(account.sell_deck.as_ref()));
-        let sold = sell_deck.and_then(|deck| self.tariff(deck, sold_as, at));
+        let sold = sell_deck.and_then(|deck| self.tariff(deck, sold_as, sale.caller.network(), at));
         let buy_deck = sale.buy_deck();
-        let bought = buy_deck.and_then(|deck| self.tariff(deck, called, at));
+        let bought = buy_deck.and_then(|deck| self.tariff(deck, called, self.vendor_caller(sale), at));
         let other_charges = self.other_charges(sale).into_boxed_slice();
         if sold.is_none() && bought.is_none() && other_charges.is_empty() {
             return None;

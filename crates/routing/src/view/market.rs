@@ -7,10 +7,12 @@
 //! A shelf is filled from the decks on its first call and kept until one of its rates changes. Configuration changes
 //! therefore never wait for shelves, and uncalled destinations use no memory.
 
+mod qualified;
+
 use clock::Wall;
-use model::Name;
 use model::digits::Prefix;
-use model::tables::{DeckRows, Tables};
+use model::tables::{DeckChain, DeckRows, Tables};
+use model::{CallClass, Currency, Name, Price, Qualifier};
 use rating::{PLACES, Quote, USUAL_MS};
 use rust_decimal::Decimal;
 use rustc_hash::FxHashMap;
@@ -48,10 +50,54 @@ impl From<Quote> for Cost {
     }
 }
 
+impl Cost {
+    /// The cost in a cache row; `None` if the deck must be queried directly.
+    fn unpacked(units: u32, prefix: Prefix) -> Option<Self> {
+        match units {
+            ASK => None,
+            CLOSED => Some(Self::Closed(prefix)),
+            amount => Some(Self::Amount(Decimal::new(amount.into(), PLACES))),
+        }
+    }
+}
+
+/// A buy deck with its bases. The properties that every call reads are copied here, to avoid CPU cache misses.
+#[derive(Debug)]
+pub(crate) struct BuyDeck {
+    /// The deck itself, then each base.
+    decks: Box<[Arc<DeckRows>]>,
+    pub(crate) currency: Currency,
+    pub(crate) is_empty: bool,
+    pub(crate) has_closed: bool,
+    pub(crate) is_qualified: bool,
+}
+
+impl BuyDeck {
+    fn of(chain: DeckChain<'_>) -> Self {
+        Self {
+            decks: chain.decks().iter().copied().cloned().collect(),
+            currency: chain.head().currency,
+            is_empty: chain.is_empty(),
+            has_closed: chain.has_closed(),
+            is_qualified: chain.is_qualified(),
+        }
+    }
+
+    fn name(&self) -> &Name {
+        &self.decks[0].head.name
+    }
+
+    /// Whether both consist of the same decks with the same rounding, so that only changed rates change a cost.
+    fn has_terms_of(&self, other: &Self) -> bool {
+        let terms = |deck: &Arc<DeckRows>| (deck.head.name.clone(), deck.head.rounding);
+        self.decks.iter().map(terms).eq(other.decks.iter().map(terms))
+    }
+}
+
 /// The trunks' buy decks and their cost cache.
 #[derive(Debug, Default)]
 pub(crate) struct Market {
-    lists: Vec<Arc<DeckRows>>,
+    lists: Vec<BuyDeck>,
     places: FxHashMap<Name, usize>,
     /// The cache buckets, indexed by leading digits. `None` if a bucket would have too many costs.
     shelves: Vec<OnceLock<Option<Arc<Shelf>>>>,
@@ -66,16 +112,15 @@ impl Market {
     pub(crate) fn renew(self: &Arc<Self>, tables: &Tables, has_other_trunks: bool) -> Arc<Self> {
         let lists: Vec<_> = match has_other_trunks {
             true => buy_decks(tables),
-            false => self.lists.iter().filter_map(|list| tables.decks().get(&list.head.name)).cloned().collect(),
+            false => self.lists.iter().filter_map(|list| tables.deck_chain(list.name())).map(BuyDeck::of).collect(),
         };
-        // Rounding affects every cost of a deck.
-        let key = |list: &Arc<DeckRows>| (list.head.name.clone(), list.head.rounding);
-        if !self.lists.iter().map(key).eq(lists.iter().map(key)) {
+        if self.lists.len() != lists.len() || !self.lists.iter().zip(&lists).all(|(was, is)| was.has_terms_of(is)) {
             return Arc::new(Self::of(lists));
         }
         let mut is_stale = vec![false; self.shelves.len()];
         let mut is_same = true;
-        for (was, is) in self.lists.iter().zip(&lists).filter(|(was, is)| !Arc::ptr_eq(was, is)) {
+        let pairs = self.lists.iter().zip(&lists).flat_map(|(was, is)| was.decks.iter().zip(&is.decks));
+        for (was, is) in pairs.filter(|(was, is)| !Arc::ptr_eq(was, is)) {
             is_same = false;
             is.codes_changed_since(was, |code| is_stale[shelves_of(code)].fill(true));
         }
@@ -87,39 +132,41 @@ impl Market {
         Arc::new(Self { lists, places: self.places.clone(), shelves })
     }
 
-    fn of(lists: Vec<Arc<DeckRows>>) -> Self {
-        let places = lists.iter().enumerate().map(|(place, list)| (list.head.name.clone(), place)).collect();
+    fn of(lists: Vec<BuyDeck>) -> Self {
+        let places = lists.iter().enumerate().map(|(place, list)| (list.name().clone(), place)).collect();
         let shelves = if lists.is_empty() { 0 } else { 10usize.pow(DIGITS as u32) };
         Self { lists, places, shelves: std::iter::repeat_with(OnceLock::new).take(shelves).collect() }
     }
 
     /// A buy deck and its index in the result of [`Market::costs`].
-    pub(crate) fn list(&self, name: &str) -> Option<(usize, &DeckRows)> {
+    pub(crate) fn list(&self, name: &str) -> Option<(usize, &BuyDeck)> {
         let place = *self.places.get(name)?;
         Some((place, &self.lists[place]))
     }
 
     /// Each deck's cost for the standard call to `number` starting at `at`. `None` where the deck must be queried
     /// directly.
-    pub(crate) fn costs(&self, number: Prefix, at: Wall) -> SmallVec<[Option<Cost>; 64]> {
+    pub(crate) fn costs(&self, number: Prefix, at: Wall, class: &CallClass<'_>) -> SmallVec<[Option<Cost>; 64]> {
         let shelves = shelves_of(number);
         let shelf = self.shelves.get(shelves.start).filter(|_| shelves.len() == 1);
         let shelf = shelf.and_then(|shelf| {
             shelf.get_or_init(|| Shelf::fill(&self.lists, number.first(DIGITS)).map(Arc::new)).as_ref()
         });
         let mut costs = SmallVec::from_elem(shelf.map(|_| Cost::Unknown), self.lists.len());
-        if let Some(shelf) = shelf {
-            shelf.read(number, at, &mut costs);
+        match shelf {
+            Some(shelf) if shelf.is_qualified => shelf.read_qualified(number, at, class, &mut costs),
+            Some(shelf) => shelf.read(number, at, &mut costs),
+            None => {}
         }
         costs
     }
 }
 
 /// The buy decks used by trunks, ordered by name.
-fn buy_decks(tables: &Tables) -> Vec<Arc<DeckRows>> {
+fn buy_decks(tables: &Tables) -> Vec<BuyDeck> {
     let egress = tables.trunks().values().filter_map(|trunk| trunk.egress.as_ref());
     let names: BTreeSet<&Name> = egress.filter_map(|egress| egress.buy_deck.as_ref()).collect();
-    names.into_iter().filter_map(|name| tables.decks().get(name)).cloned().collect()
+    names.into_iter().filter_map(|name| tables.deck_chain(name)).map(BuyDeck::of).collect()
 }
 
 /// The cache buckets that a prefix covers; none if it contains non-digits.
@@ -140,10 +187,11 @@ fn shelves_of(code: Prefix) -> Range<usize> {
 struct Shelf {
     /// The prefixes in sorted order, including the shorter ones that cover the whole bucket.
     codes: Box<[Code]>,
-    /// The costs, ordered by prefix, deck and effective date.
+    /// The costs, ordered by prefix, deck (a base before its exceptions) and effective date.
     rows: Box<[Row]>,
-    /// The validity periods; the first is unbounded.
+    /// The conditions of the rows; the first has none.
     spans: SmallVec<[Span; 4]>,
+    is_qualified: bool,
 }
 
 #[derive(Debug)]
@@ -164,79 +212,97 @@ struct Row {
 }
 
 const CLOSED: u32 = u32::MAX;
-/// A marker in place of a cached cost: the cost or its validity period does not fit in the cache, so the deck must be
-/// queried directly.
+/// A marker in place of a cached cost: the cost does not fit in the cache, so the deck must be queried directly.
 const ASK: u32 = u32::MAX - 1;
 
-/// A rate's validity period.
+/// A rate's validity period and qualifier, which many rows share.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 struct Span {
     from: Option<Wall>,
     to: Option<Wall>,
+    qualifier: Qualifier,
+    is_surcharge: bool,
+    /// Whether the standard call is billed for exactly its duration and without rounding, so that the costs of a rate
+    /// and a surcharge can be added. Set only in qualified decks.
+    is_additive: bool,
 }
 
 impl Span {
-    fn holds(self, at: Wall) -> bool {
+    fn holds(&self, at: Wall) -> bool {
         self.from.is_none_or(|from| from <= at) && self.to.is_none_or(|to| to > at)
     }
 }
 
+/// The packed cost of the standard call at one rate of a deck, and the rate's conditions.
+fn cached(list: &BuyDeck, price: Price) -> (u32, Span) {
+    let is_surcharge = price.qualifier.is_surcharge();
+    // A surcharge has no increments of its own.
+    let price = if is_surcharge { Price { initial: 1, next: 1, ..price } } else { price };
+    let quote = Quote::of_price(&list.decks[0], Some(price), false);
+    let is_additive = list.is_qualified
+        && quote.tariff().is_some_and(|tariff| {
+            let is_exact =
+                tariff.rate.scale().max(tariff.connect_fee.scale()) <= PLACES && tariff.rounding.is_default();
+            is_exact && tariff.first_rate.is_none() && tariff.billed(USUAL_MS) * 1000 == USUAL_MS
+        });
+    let cost = match Cost::from(quote) {
+        Cost::Closed(_) => CLOSED,
+        Cost::Amount(amount) => packed(amount),
+        Cost::Unknown => ASK,
+    };
+    (cost, Span { from: price.from, to: price.to, qualifier: price.qualifier, is_surcharge, is_additive })
+}
+
 impl Shelf {
-    /// Builds a cache bucket from each deck's rates for numbers starting with `digits`.
-    fn fill(lists: &[Arc<DeckRows>], digits: Prefix) -> Option<Self> {
+    /// Builds a cache bucket from each deck's rates for numbers starting with `digits`. `None` if they do not fit.
+    fn fill(lists: &[BuyDeck], digits: Prefix) -> Option<Self> {
         let mut rows: Vec<(Prefix, Row)> = Vec::new();
-        let (mut spans, mut known) =
+        let (mut spans, mut known): (SmallVec<[Span; 4]>, _) =
             (SmallVec::from_elem(Span::default(), 1), FxHashMap::from_iter([(Span::default(), 0)]));
         for (place, list) in lists.iter().enumerate() {
             let place = u16::try_from(place).ok()?;
-            for price in list.prices_around(digits) {
+            for price in list.decks.iter().rev().flat_map(|deck| deck.prices_around(digits)) {
                 if rows.len() == ROOM {
                     return None;
                 }
-                let span = Span { from: price.from, to: price.to };
-                let number = known.get(&span).copied().or_else(|| {
+                let (cost, span) = cached(list, price);
+                let span = known.get(&span).copied().or_else(|| {
                     let number = u16::try_from(spans.len()).ok()?;
                     spans.push(span);
                     known.insert(span, number);
                     Some(number)
-                });
-                let cost = match Cost::from(Quote::of_price(list, Some(price), false)) {
-                    Cost::Closed(_) => CLOSED,
-                    Cost::Amount(amount) => packed(amount),
-                    Cost::Unknown => ASK,
-                };
-                let (cost, span) = number.map_or((ASK, 0), |span| (cost, span));
+                })?;
                 rows.push((price.prefix, Row { cost, list: place, span }));
             }
         }
         // Each deck's rows are already sorted, which this sort exploits.
         rows.sort_by_key(|(code, _)| *code);
         let codes = codes(rows.iter().map(|(code, _)| *code));
-        Some(Self { codes, rows: rows.iter().map(|(_, row)| *row).collect(), spans })
+        let is_qualified = spans.iter().any(|span| !span.qualifier.is_none());
+        Some(Self { codes, rows: rows.iter().map(|(_, row)| *row).collect(), spans, is_qualified })
+    }
+
+    /// The prefixes of `number`, longest first, each with its rows.
+    fn matches(&self, number: Prefix) -> impl Iterator<Item = (Prefix, &[Row])> {
+        // Every prefix of the number is also a prefix of the last entry not above it.
+        let last = self.codes.partition_point(|code| code.prefix <= number).checked_sub(1);
+        let outward = std::iter::successors(last, |at| (self.codes[*at].outer as usize).checked_sub(1));
+        outward.filter(move |at| self.codes[*at].prefix.begins(number)).map(|at| {
+            let begin = at.checked_sub(1).map_or(0, |before| self.codes[before].end);
+            (self.codes[at].prefix, &self.rows[begin as usize..self.codes[at].end as usize])
+        })
     }
 
     /// Fills in each deck's cost: the most recent rate of the longest prefix that has one in effect at `at`.
     fn read(&self, number: Prefix, at: Wall, costs: &mut [Option<Cost>]) {
         let mut left = costs.len();
-        // Every prefix of the number is also a prefix of the last entry not above it.
-        let mut up_to = self.codes.partition_point(|code| code.prefix <= number);
-        while let Some((code, before)) = self.codes[..up_to].split_last() {
-            up_to = code.outer as usize;
-            if !code.prefix.begins(number) {
-                continue;
-            }
-            let begin = before.last().map_or(0, |before| before.end);
-            for row in self.rows[begin as usize..code.end as usize].iter().rev() {
+        for (prefix, rows) in self.matches(number) {
+            for row in rows.iter().rev() {
                 let cost = &mut costs[usize::from(row.list)];
-                if !matches!(cost, Some(Cost::Unknown)) || !self.spans[usize::from(row.span)].holds(at) {
-                    continue;
+                if matches!(cost, Some(Cost::Unknown)) && self.spans[usize::from(row.span)].holds(at) {
+                    *cost = Cost::unpacked(row.cost, prefix);
+                    left -= 1;
                 }
-                *cost = match row.cost {
-                    ASK => None,
-                    CLOSED => Some(Cost::Closed(code.prefix)),
-                    amount => Some(Cost::Amount(Decimal::new(amount.into(), PLACES))),
-                };
-                left -= 1;
             }
             if left == 0 {
                 return;

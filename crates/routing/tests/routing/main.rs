@@ -6,6 +6,7 @@ mod money;
 mod month;
 mod numbering;
 mod planning;
+mod qualifiers;
 mod selling;
 mod vendors;
 mod view;

@@ -5,7 +5,7 @@ mod world;
 
 use model::Prefix;
 use rating::{Quote, USUAL_MS};
-use world::{AT, Chance, call, view};
+use world::{AT, CALLERS, Chance, call, qualified, view};
 
 #[test]
 fn of_many_vendors_the_cheapest_come_first() {
@@ -23,5 +23,19 @@ fn of_many_vendors_the_cheapest_come_first() {
         let tried: Vec<_> =
             plan.attempts.iter().map(|attempt| cost(&attempt.target.trunk().expect("a trunk").name)).collect();
         assert_eq!(tried, costs[..32], "{called}: a call has 32 attempts");
+    }
+}
+
+#[test]
+fn vendors_with_qualified_rates_are_ordered_by_what_they_will_bill() {
+    let (view, mut chance) = (qualified(&view(8, 3_000)), Chance(11));
+    for caller in CALLERS.into_iter().cycle().take(400) {
+        let called = chance.number();
+        let plan = view.plan(&routing::Query { caller, ..call(&view, &called, 1) }).expect("a plan");
+        let cost = |attempt: &routing::Attempt| {
+            let deal = view.deal(&attempt.sale("acme", AT)).expect("a deal");
+            deal.bought.expect("a cost").charge(USUAL_MS).amount
+        };
+        assert!(plan.attempts.len() == 8 && plan.attempts.iter().map(cost).is_sorted(), "{caller} to {called}");
     }
 }

@@ -62,8 +62,8 @@ proptest! {
         let market = Market::build(&tables(&lists));
         for (number, at) in calls {
             let (number, at) = (Prefix::leading(&number), Wall(at));
-            for (list, cost) in market.lists.iter().zip(market.costs(number, at)) {
-                let own = Cost::from(Quote::of(list, number, false, at));
+            for (list, cost) in market.lists.iter().zip(market.costs(number, at, &CallClass::default())) {
+                let own = Cost::from(Quote::of(&list.decks[0], number, false, at));
                 prop_assert_eq!(cost.unwrap_or(own), own, "{:?} at {:?}", number, at);
                 let is_large = matches!(own, Cost::Amount(amount) if amount > Decimal::from(4_000));
                 prop_assert!(cost.is_some() || is_large || number.len() < DIGITS, "{:?} was not answered", number);
@@ -72,8 +72,68 @@ proptest! {
     }
 }
 
+fn qualified_price() -> impl Strategy<Value = Price> {
+    let qualifiers = vec![
+        "",
+        "",
+        "origin=a",
+        "origin=b",
+        "origin=a,band=p",
+        "band=p",
+        "jurisdiction=intrastate",
+        "surcharge",
+        "origin=b,surcharge",
+    ];
+    let terms = (prop::sample::select(vec![1, 1, 7]), prop::option::weighted(0.1, Just(Decimal::ONE)));
+    ("[12]{0,5}", any_price(), prop::sample::select(qualifiers), terms).prop_map(|(prefix, price, qualifier, terms)| {
+        let (qualifier, (next, first_rate)) = (qualifier.parse::<Qualifier>().expect("a qualifier"), terms);
+        let price = Price { prefix: prefix.parse().expect("digits"), qualifier, next, ..price };
+        if qualifier.is_surcharge() { Price { closed: false, ..price } } else { Price { first_rate, ..price } }
+    })
+}
+
+proptest! {
+    #[test]
+    fn cached_costs_equal_those_of_qualified_decks_with_bases(
+        lists in prop::collection::vec(prop::collection::vec(qualified_price(), 0..60), 3),
+        calls in prop::collection::vec(("[12]{4,6}", 0..70u64, 0..4usize, any::<[bool; 2]>()), 20),
+    ) {
+        use model::qualifier::Label;
+        let mut tables = tables(&lists);
+        let before = Market::build(&tables);
+        before.costs(Prefix::leading(&calls[0].0), Wall(0), &CallClass::default());
+        let head = model::Deck { base: Some("d0".into()), ..(*tables.decks()["d1"].head).clone() };
+        tables.put(model::Row::Deck(head.into()));
+        let (market, zones) = (before.renew(&tables, false), ["a", "b", "a"].map(Label::of));
+        for (number, at, first, [is_peak, is_local]) in calls {
+            let (number, at) = (Prefix::leading(&number), Wall(at));
+            let jurisdiction = is_local.then_some(model::Jurisdiction::Intrastate);
+            let bands = is_peak.then(|| Label::of("p")).into_iter().collect();
+            let class = CallClass { origins: &zones[first..], jurisdiction, bands };
+            for (list, cost) in market.lists.iter().zip(market.costs(number, at, &class)) {
+                let chain = tables.deck_chain(list.name()).expect("a deck");
+                let own = Cost::from(Quote::of_call(&chain, number, false, at, &class));
+                prop_assert_eq!(cost.unwrap_or(own), own, "{:?} at {:?}", number, at);
+            }
+        }
+    }
+}
+
+#[test]
+fn a_surcharge_is_answered_from_the_cache_and_follows_its_base() {
+    let cents = |prefix: &str, rate: i64| price(prefix, Decimal::new(rate, 2));
+    let surcharge = |rate: i64| Price { qualifier: "surcharge".parse().expect("a qualifier"), ..cents("44", rate) };
+    let mut tables = tables(&[vec![surcharge(20)], vec![cents("4420", 1)]]);
+    let head = model::Deck { base: Some("d0".into()), ..(*tables.decks()["d1"].head).clone() };
+    tables.put(model::Row::Deck(head.into()));
+    let market = Market::build(&tables);
+    assert_eq!(usual(&market, 1, "+442012345678"), minutes(21));
+    tables.put_rates("d0", [surcharge(30)]);
+    assert_eq!(usual(&market.renew(&tables, false), 1, "+442012345678"), minutes(31));
+}
+
 fn usual(market: &Market, list: usize, number: &str) -> Option<Cost> {
-    market.costs(Prefix::leading(number), Wall(0))[list]
+    market.costs(Prefix::leading(number), Wall(0), &CallClass::default())[list]
 }
 
 /// Of a minute's price.
