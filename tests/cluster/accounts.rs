@@ -367,7 +367,7 @@ fn a_prepaid_carrier_is_used_only_while_we_have_credit_with_it() {
          [[trunk]]\nname = \"alpha\"\naccount = \"alpha\"\n\
          egress = {{ gateways = [\"{}:{PORT}\"], buy_deck = \"alpha\" }}\n\
          [[deck]]\nname = \"alpha\"\ncurrency = \"EUR\"\n\
-         rate = [{{ prefix = \"44\", rate = \"1.25\", initial = 60, next = 60 }}]\n",
+         rate = [{{ prefix = \"44\", rate = \"0.25\", first_rate = \"1.25\", initial = 60, next = 60 }}]\n",
         lab.host(GATEWAY)
     );
     let tables = Tables::default().ingress("pbx", lab.host(CALLER), "").plan("retail", &["alpha"]);
@@ -378,11 +378,14 @@ fn a_prepaid_carrier_is_used_only_while_we_have_credit_with_it() {
     wait_until("the unpaid carrier is skipped", WAIT, || !is_routed(&node));
     says(&node, &["accounts", "pay", "alpha", "1", "--vendor", "--ref", "wire 1"], 0, &["with alpha has 1.00"]);
     wait_until("the paid carrier is used", WAIT, || is_routed(&node));
+    let explained = ["first increment at 1.25", "a call of 6 s loses 1.17757 EUR (sold 1/1, bought 60/60)"];
+    says(&node, &["route", "pbx", "4420123456"], 0, &explained);
     talk(&pbx, &node);
     assert_eq!(node.wait_cdrs(1)[0].buy_amount, "1.250000");
     wait_until("the carrier runs dry", WAIT, || !is_routed(&node));
     assert_eq!(pbx.dial(&node.sip(), "4420123456", WAIT).err(), Some(404));
     says(&node, &["route", "pbx", "4420123456"], 1, &["our credit with alpha is used up"]);
+    assert_eq!(node.metric("tandem_vendor_balance", "account=\"alpha\""), -0.25);
     says(&node, &["accounts"], 0, &["-0.25", "skipped: no credit"]);
     says(&node, &["accounts", "payments", "alpha", "--vendor"], 0, &["wire 1"]);
     drop((pbx, carrier));

@@ -53,7 +53,9 @@ pub fn route(view: &View, quality: &Quality, query: &api::RouteQuery) -> Result<
         Query { origin, called: &read.number, caller: shown, at, seed: 0, explain: true, quality: Some(quality) };
     let mut steps = steps(&called, &read, notation.country, shown);
     steps.extend(view.describe_class(identity.caller_id(), &read.number, at));
-    Ok(api::Route { called: Some(read.number.clone()), steps, ..answer(view, &asked, &identity) })
+    let mut route = answer(view, &asked, &identity);
+    steps.append(&mut route.steps);
+    Ok(api::Route { called: Some(read.number.clone()), steps, ..route })
 }
 
 /// Adds a note to each trunk whose gateways are all down, saying that other trunks are tried first.
@@ -132,6 +134,7 @@ fn answer(view: &View, query: &Query<'_>, identity: &Identity) -> api::Route {
                     api::Attempt { payer: payer.map(str::to_owned), charges, ..shown }
                 })
                 .collect(),
+            steps: plan.attempts.iter().filter_map(|one| short_call_loss(view, one, account, query.at)).collect(),
             candidates,
             lrn: plan.lrn.map(|lrn| lrn.to_string()),
             emergency: plan.emergency,
@@ -145,6 +148,22 @@ fn answer(view: &View, query: &Query<'_>, identity: &Identity) -> api::Route {
             ..api::Route::default()
         },
     }
+}
+
+/// A warning if an attempt earns money on the standard call, but loses money on a short one.
+fn short_call_loss(view: &View, attempt: &Attempt, originator: &str, at: clock::Wall) -> Option<String> {
+    const SECONDS: u64 = 6;
+    let deal = view.deal(&attempt.sale(originator, at)).filter(|_| attempt.plan.is_some())?;
+    let (sold, bought) = (deal.sold?, deal.bought?);
+    let loss = |duration_ms| {
+        let profit = deal.profit(&sold.charge(duration_ms), &bought.charge(duration_ms))?;
+        (profit.is_sign_negative() && !profit.is_zero()).then(|| profit.abs().normalize())
+    };
+    let loss = loss(SECONDS * 1000).filter(|_| loss(rating::USUAL_MS).is_none())?;
+    Some(format!(
+        "{}: a call of {SECONDS} s loses {loss} {} (sold {}/{}, bought {}/{}); see `short_call_seconds`",
+        attempt.target, sold.currency, sold.initial, sold.next, bought.initial, bought.next
+    ))
 }
 
 fn attempt(view: &View, attempt: &Attempt, caller: Option<&str>, is_emergency: bool) -> api::Attempt {
