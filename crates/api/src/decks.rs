@@ -102,9 +102,20 @@ pub struct RateChange {
     /// The price from then on; absent if the prefix is closed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub price: Option<RateTerms>,
+    /// Whether the prefix stays in the price list. If not, the rates of shorter prefixes apply to its numbers.
+    pub listed: bool,
     /// The shorter prefix whose rates apply from then on, if this one is no longer listed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub merged_into: Option<String>,
+}
+
+impl RateChange {
+    /// A remark for a prefix that leaves the price list.
+    #[must_use]
+    pub fn remark(&self) -> Option<String> {
+        let merged = self.merged_into.as_ref().map(|prefix| format!("now part of {prefix}"));
+        (!self.listed).then(|| merged.unwrap_or_else(|| "no longer listed".to_owned()))
+    }
 }
 
 /// The calls to which a rate is limited.
@@ -113,6 +124,10 @@ pub struct RateQualifiers {
     /// The caller's origin zone.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub origin: Option<String>,
+    /// The leading digits of the zone's callers, separated by commas. They replace `origin` if the zone is named after
+    /// another deck, and therefore probably after a vendor.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub origin_prefixes: Option<String>,
     /// The US jurisdiction.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub jurisdiction: Option<String>,

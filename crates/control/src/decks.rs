@@ -128,6 +128,7 @@ fn preview(tables: &Tables, deck: &DeckRows, rates: &[Price], now: Wall) -> Resu
 fn rate_notice(tables: &Tables, deck: &DeckRows, since: Wall, most: usize) -> Result<api::RateNotice, Problem> {
     let (name, currency) = (deck.head.name.to_string(), deck.head.currency.to_string());
     let mut notice = api::RateNotice { deck: name, currency, since: show_time(since), ..api::RateNotice::default() };
+    let qualifiers = sheet::Qualifiers::of(tables, &deck.head.name);
     pricing::changes(tables, &deck.head.name, since, give_way, |change| {
         *match change.kind {
             ChangeKind::New => &mut notice.new,
@@ -137,7 +138,7 @@ fn rate_notice(tables: &Tables, deck: &DeckRows, since: Wall, most: usize) -> Re
             ChangeKind::Removed => &mut notice.removed,
         } += 1;
         if notice.changes.len() < most {
-            notice.changes.push(sheet::change(&change));
+            notice.changes.push(sheet::change(&change, &qualifiers));
         }
     })
     .map_err(refused)?;
@@ -158,7 +159,7 @@ pub async fn export(
     run(principal, move || {
         let period = at.map_or_else(|| pricing::Period::From(api::now()), pricing::Period::At);
         let rates = pricing::export(view.tables(), &deck.head.name, period, give_way).map_err(refused)?;
-        sheet::rates(&deck.head, &rates, query.format.unwrap_or_default())
+        sheet::rates(view.tables(), &deck.head, &rates, query.format.unwrap_or_default())
     })
     .await
 }

@@ -54,6 +54,8 @@ pub struct Change {
     pub previous: Option<Terms>,
     /// The price from then on.
     pub terms: Option<Terms>,
+    /// Whether the prefix has a rate of its own from then on, even a blocking one. If not, shorter prefixes apply.
+    pub is_listed: bool,
     /// The shorter prefix that applies from then on, if this one no longer has a rate.
     pub merged_into: Option<Prefix>,
 }
@@ -110,7 +112,7 @@ fn change(prefix: Prefix, effective: Wall, old: Option<Selection<'_>>, new: Opti
         _ if is_increase(previous, terms) => ChangeKind::Increase,
         _ if previous != terms => ChangeKind::Decrease,
         (Some(_), Some(_)) if is_added => ChangeKind::New,
-        (Some(_), Some(_)) if !is_listed || is_requalified => ChangeKind::Removed,
+        _ if !is_listed || is_requalified && terms.is_some() => ChangeKind::Removed,
         _ => return None,
     };
     let mut rates = [new_rows[0], old_rows[0]].into_iter().flatten();
@@ -123,7 +125,8 @@ fn change(prefix: Prefix, effective: Wall, old: Option<Selection<'_>>, new: Opti
         effective,
         previous,
         terms,
-        merged_into: new_rows[0].filter(|_| !is_listed && terms.is_some()).map(|rate| rate.prefix),
+        is_listed,
+        merged_into: new_rows[0].filter(|_| !is_listed).map(|rate| rate.prefix),
     })
 }
 

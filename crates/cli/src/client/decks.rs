@@ -288,10 +288,10 @@ fn print_notice(notice: &RateNotice) {
 
 fn print_changes(notice: &RateNotice) {
     let row = |change: &RateChange| {
-        let api::RateQualifiers { origin, jurisdiction, band } = &change.qualifiers;
-        let origin = origin.as_ref().map(|origin| format!("origin {origin}"));
-        let merged = change.merged_into.as_ref().map(|prefix| format!("now part of {prefix}"));
-        let remarks: Vec<String> = [origin, jurisdiction.clone(), band.clone(), merged].into_iter().flatten().collect();
+        let api::RateQualifiers { origin, origin_prefixes, jurisdiction, band } = &change.qualifiers;
+        let origin = origin.as_ref().or(origin_prefixes.as_ref()).map(|origin| format!("origin {origin}"));
+        let remarks: Vec<String> =
+            [origin, jurisdiction.clone(), band.clone(), change.remark()].into_iter().flatten().collect();
         json!({
             "prefix": change.prefix, "destination": change.destination, "change": change.change,
             "previous": change.previous.as_ref().map(terms), "rate": change.price.as_ref().map(terms),

@@ -2,10 +2,11 @@
 
 use api::{ComparedDeck, ExportedRate, Problem, RateChange, RateNotice, RateQualifiers, RateTerms, SheetFormat};
 use clock::Wall;
-use model::{Conditions, Deck, Price, Qualifier};
+use model::{Conditions, Deck, Name, Price, Qualifier, Tables, Zone};
 use pricing::{Comparison, Destination, Terms};
 use serde::Serialize;
 use sheets::write::Content::{self, Amount, Count, Text};
+use std::collections::BTreeMap;
 
 const XLSX: &str = "application/vnd.openxmlformats-officedocument.spreadsheetml.sheet";
 
@@ -51,32 +52,56 @@ fn terms(terms: Terms) -> RateTerms {
     }
 }
 
-fn qualifiers(qualifier: Qualifier) -> RateQualifiers {
-    let Conditions { origin, jurisdiction, band, surcharge: _ } = qualifier.conditions();
-    let jurisdiction = jurisdiction.map(|word| word.to_string());
-    RateQualifiers { origin: origin.map(str::to_owned), jurisdiction, band: band.map(str::to_owned) }
+/// Describes the qualifiers of one deck to its customers.
+pub(super) struct Qualifiers(BTreeMap<Name, String>);
+
+impl Qualifiers {
+    /// A vendor's zones are named after its deck, as in `alpha-eea`, and a derived deck uses them too. Such zones are
+    /// described by their prefixes, so that the name stays private.
+    pub(super) fn of(tables: &Tables, deck: &Name) -> Self {
+        let is_private = |zone: &str| {
+            let mut owners = zone.match_indices('-').map(|(end, _)| &zone[..end]).chain([zone]);
+            owners.any(|owner| *owner != **deck && tables.decks().contains_key(owner))
+        };
+        let prefixes = |zone: &Zone| zone.prefixes.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+        let private = tables.zones().values().filter(|zone| is_private(&zone.name));
+        Self(private.map(|zone| (zone.name.clone(), prefixes(zone))).collect())
+    }
+
+    fn describe(&self, qualifier: Qualifier) -> RateQualifiers {
+        let Conditions { origin, jurisdiction, band, surcharge: _ } = qualifier.conditions();
+        let origin_prefixes = origin.and_then(|zone| self.0.get(zone)).cloned();
+        RateQualifiers {
+            origin: origin.filter(|_| origin_prefixes.is_none()).map(str::to_owned),
+            origin_prefixes,
+            jurisdiction: jurisdiction.map(|word| word.to_string()),
+            band: band.map(str::to_owned),
+        }
+    }
 }
 
-pub(super) fn change(change: &pricing::Change) -> RateChange {
+pub(super) fn change(change: &pricing::Change, qualifiers: &Qualifiers) -> RateChange {
     RateChange {
         prefix: change.prefix.to_string(),
         destination: change.destination.to_string(),
-        qualifiers: qualifiers(change.qualifier),
+        qualifiers: qualifiers.describe(change.qualifier),
         change: change.kind.as_str().to_owned(),
         effective: api::show_time(change.effective),
         previous: change.previous.map(terms),
         price: change.terms.map(terms),
+        listed: change.is_listed,
         merged_into: change.merged_into.map(|prefix| prefix.to_string()),
     }
 }
 
 /// A deck's rates, under the headers that the importer reads without options.
-pub(super) fn rates(deck: &Deck, rates: &[Price], format: SheetFormat) -> Result<Download, Problem> {
+pub(super) fn rates(tables: &Tables, deck: &Deck, rates: &[Price], format: SheetFormat) -> Result<Download, Problem> {
+    let qualifiers = Qualifiers::of(tables, &deck.name);
     let time = |time: Option<Wall>| time.map(api::show_time);
     let rows = rates.iter().map(|rate| ExportedRate {
         prefix: rate.prefix.to_string(),
         destination: rate.destination.to_string(),
-        qualifiers: qualifiers(rate.qualifier),
+        qualifiers: qualifiers.describe(rate.qualifier),
         surcharge: rate.qualifier.is_surcharge(),
         price: terms(Terms::of(rate)),
         from: time(rate.from),
@@ -87,10 +112,11 @@ pub(super) fn rates(deck: &Deck, rates: &[Price], format: SheetFormat) -> Result
         let (deck, currency) = (deck.name.to_string(), deck.currency.to_string());
         return json(&api::ExportedDeck { deck, currency, rates: rows.collect() });
     }
-    let columns: [Column<ExportedRate>; 13] = [
+    let columns: [Column<ExportedRate>; 14] = [
         column("prefix", Text, |row| Some(row.prefix.clone())),
         column("destination", Text, |row| Some(row.destination.clone())),
         optional("origin", Text, |row| row.qualifiers.origin.clone()),
+        optional("origin_prefixes", Text, |row| row.qualifiers.origin_prefixes.clone()),
         optional("jurisdiction", Text, |row| row.qualifiers.jurisdiction.clone()),
         optional("band", Text, |row| row.qualifiers.band.clone()),
         optional("surcharge", Text, |row| row.surcharge.then(|| "true".to_owned())),
@@ -109,10 +135,11 @@ pub(super) fn notice(notice: &RateNotice, format: SheetFormat) -> Result<Downloa
     if format == SheetFormat::Json {
         return json(notice);
     }
-    let columns: [Column<&RateChange>; 16] = [
+    let columns: [Column<&RateChange>; 17] = [
         column("prefix", Text, |row| Some(row.prefix.clone())),
         column("destination", Text, |row| Some(row.destination.clone())),
         optional("origin", Text, |row| row.qualifiers.origin.clone()),
+        optional("origin_prefixes", Text, |row| row.qualifiers.origin_prefixes.clone()),
         optional("jurisdiction", Text, |row| row.qualifiers.jurisdiction.clone()),
         optional("band", Text, |row| row.qualifiers.band.clone()),
         column("change", Text, |row| Some(row.change.clone())),
@@ -125,7 +152,7 @@ pub(super) fn notice(notice: &RateNotice, format: SheetFormat) -> Result<Downloa
         optional("previous_first_rate", Amount, |row| row.previous.as_ref()?.first_rate.clone()),
         column("previous_connect_fee", Amount, |row| Some(row.previous.as_ref()?.connect_fee.clone())),
         column("previous_increment", Text, |row| Some(row.previous.as_ref()?.increment.clone())),
-        optional("merged_into", Text, |row| row.merged_into.clone()),
+        optional("remark", Text, |row| row.remark()),
     ];
     let name = format!("{}-notice", notice.deck);
     sheet(("Rate notice", &name), &notice.currency, &columns, notice.changes.iter(), format)

@@ -21,7 +21,11 @@ currency = "EUR"
 [[deck]]
 name = "vendor"
 currency = "EUR"
-rate = [{ prefix = "44", rate = "0.0137", destination = "UK" }, { prefix = "447", rate = "0.0137" }]
+rate = [{ prefix = "44", rate = "0.0137", destination = "UK" }, { prefix = "447", rate = "0.0137" },
+  { prefix = "44", rate = "0.005", origin = "vendor-eea" }]
+[[zone]]
+name = "vendor-eea"
+prefixes = ["33", "49"]
 [[deck]]
 name = "foreign"
 currency = "USD"
@@ -47,7 +51,7 @@ fn a_dry_run_changes_nothing_and_a_derivation_is_one_revision() {
     let server = server();
     let revision = server.tables.revision();
     let preview = derive(&server, json!({ "vendors": ["vendor"], "markup": "20%", "dry_run": true }));
-    assert_eq!((preview.changed, preview.rates, server.tables.revision()), (true, 1, revision));
+    assert_eq!((preview.changed, preview.rates, server.tables.revision()), (true, 2, revision));
     assert_eq!(preview.notice.changes[0].price.as_ref().unwrap().rate, "0.0165");
     for is_new in [true, false] {
         let derived = derive(&server, json!({ "vendors": ["vendor"], "markup": "20%" }));
@@ -82,7 +86,7 @@ fn a_customer_gets_its_own_prices_and_notice_and_no_other_deck() {
     for path in ["export?", "notice?since=2026-01-01&"] {
         for format in ["json", "csv"] {
             let (status, text) = server.get(&format!("/api/v1/decks/acme/{path}format={format}"));
-            assert!(status == 200 && text.contains("0.0165"), "{text}");
+            assert!(status == 200 && text.contains("0.0165") && text.contains("33, 49"), "{text}");
             assert!(!["0.0137", "vendor", "retail"].iter().any(|secret| text.contains(secret)), "{text}");
         }
         for deck in ["retail", "vendor", "vendr"] {
@@ -90,6 +94,6 @@ fn a_customer_gets_its_own_prices_and_notice_and_no_other_deck() {
             assert!(status == 404 && !text.contains("did you mean"), "{text}");
         }
     }
-    assert!(server.get("/api/v1/decks/acme/export?format=csv").1.contains("\n33,%3D1+1,0.5,"), "no formula");
+    assert!(server.get("/api/v1/decks/acme/export?format=csv").1.contains("\n33,%3D1+1,,0.5,"), "no formula");
     assert_eq!(server.get("/api/v1/deck-comparison?decks=acme").0, 403);
 }

@@ -4,7 +4,7 @@ use crate::Error;
 use crate::terms::Terms;
 use clock::Wall;
 use model::tables::DeckChain;
-use model::{Currency, Deck, Name, Tables};
+use model::{Currency, Deck, Name, Tables, Trunk};
 use rust_decimal::{Decimal, RoundingStrategy};
 
 /// The most vendors of one derivation.
@@ -75,10 +75,11 @@ impl Recipe {
             let what = format!("deck `{name}` holds exceptions over the base deck `{base}`");
             return wrong("name", what, "derive the base deck instead, or remove `base`");
         }
-        let buys = |buy_deck: Option<&Name>| buy_deck == Some(name);
-        if let Some(trunk) =
-            tables.trunks().values().find(|trunk| trunk.egress.iter().any(|to| buys(to.buy_deck.as_ref())))
-        {
+        let buys = |trunk: &Trunk| {
+            let inbound = trunk.ingress.as_ref().and_then(|ingress| ingress.buy_deck.as_ref());
+            [inbound, trunk.egress.as_ref().and_then(|egress| egress.buy_deck.as_ref())].contains(&Some(name))
+        };
+        if let Some(trunk) = tables.trunks().values().find(|trunk| buys(trunk)) {
             let what = format!("deck `{name}` is the `buy_deck` of trunk `{}`", trunk.name);
             return wrong("name", what, "name the sell deck first, and the vendors' decks with --vendors");
         }

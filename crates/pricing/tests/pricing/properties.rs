@@ -73,7 +73,8 @@ fn recipes() -> impl Strategy<Value = Recipe> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: ProptestConfig::default().cases / 4, ..ProptestConfig::default() })]
+    // Each case makes thousands of lookups. `PROPTEST_CASES` raises their number.
+    #![proptest_config(ProptestConfig { cases: ProptestConfig::default().cases / 16, ..ProptestConfig::default() })]
 
     #[test]
     fn every_call_costs_the_chosen_vendors_price_plus_markup(vendors in vendors(true), recipe in recipes()) {
@@ -154,9 +155,9 @@ proptest! {
             for change in changes.iter().filter(|change| change.effective == at) {
                 let is_bad_news = matches!(change.kind, ChangeKind::Increase | ChangeKind::Closed);
                 prop_assert!(change.previous.is_none() || is_bad_news == rises(change.previous, change.terms), "{:?}", change);
-                match change.merged_into {
-                    Some(_) => list.remove(&change.prefix),
-                    None => list.insert(change.prefix, change.terms),
+                match change.is_listed {
+                    false => list.remove(&change.prefix),
+                    true => list.insert(change.prefix, change.terms),
                 };
             }
             for call in calls(false) {
