@@ -10,6 +10,7 @@ mod changes;
 mod clocks;
 mod credit;
 mod days;
+mod decks;
 mod dialog;
 mod distance;
 mod events;
