@@ -1,58 +1,13 @@
-//! `docs/partners/selling.md`, from the first price list to the first profit: its files are written, its commands typed, and what it promises is
-//! seen.
+//! `docs/partners/selling.md`, from three vendors' sheets to the rate notice and the first profit: its commands are
+//! typed as written, and the output that it shows must appear.
 
-use std::path::Path;
+use super::{BEGIN, CTRL_C, FIRST_TERMINAL, root, typed};
+use tests::{Lab, Page, Tool};
 
-use super::{BEGIN, CTRL_C, FIRST_TERMINAL, typed};
-use tests::{Lab, Tool};
-
-/// A block of a page other than prose.
-enum Part {
-    /// A file with its name.
-    File(String, String),
-    Commands(String),
-    /// The expected output.
-    Seen(String),
-}
-
-/// Commands, or the file that the paragraph above names last.
-fn block(paragraph: &str, text: &str) -> Part {
-    let text = format!("{}\n", text.trim_end());
-    if text.starts_with("tandem ") || text.starts_with("sleep ") {
-        return Part::Commands(text);
-    }
-    let names = paragraph.split('`').skip(1).step_by(2);
-    let name = names.filter(|name| name.ends_with(".toml") || name.ends_with(".csv")).last();
-    Part::File(name.unwrap_or_else(|| panic!("no name stands above:\n{text}")).to_owned(), text)
-}
-
-/// Blocks are parted by text; an empty line parts nothing but paragraphs.
-fn parts(page: &str) -> Vec<Part> {
-    let mut parts = Vec::new();
-    for (at, text) in page.split("```").enumerate() {
-        if at % 2 == 1 {
-            parts.push(Part::Seen(text.trim().to_owned()));
-            continue;
-        }
-        let (mut paragraph, mut lines, mut is_over) = (String::new(), String::new(), true);
-        for line in text.lines().chain(["end"]) {
-            if let Some(line) = line.strip_prefix("    ") {
-                lines += &format!("{line}\n");
-            } else if line.is_empty() {
-                is_over = true;
-                lines += if lines.is_empty() { "" } else { "\n" };
-            } else {
-                if !lines.is_empty() {
-                    parts.push(block(&paragraph, &std::mem::take(&mut lines)));
-                }
-                if std::mem::take(&mut is_over) {
-                    paragraph.clear();
-                }
-                paragraph += line;
-            }
-        }
-    }
-    parts
+/// A line with single spaces and without its dates, which depend on the day of the test.
+fn normalised(line: &str) -> String {
+    let is_date = |word: &str| word.starts_with("20") && word.get(4..5) == Some("-") && word.get(7..8) == Some("-");
+    line.split_whitespace().map(|word| if is_date(word) { "DATE" } else { word }).collect::<Vec<_>>().join(" ")
 }
 
 #[test]
@@ -60,27 +15,17 @@ fn minutes_are_sold_as_the_page_says() {
     if !tests::has(Tool::World) {
         return;
     }
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let text = std::fs::read_to_string(root.join("docs/partners/selling.md")).expect("the page is there");
-    let (mut script, mut wanted) =
-        (format!("{BEGIN}{FIRST_TERMINAL}mkdir /tmp/selling; cd /tmp/selling\n"), Vec::new());
-    for part in parts(&text) {
-        match part {
-            Part::File(name, text) => script += &format!("cat >{name} <<'END'\n{text}END\n"),
-            Part::Commands(text) => script += &text,
-            Part::Seen(lines) => wanted.extend(lines.lines().map(str::to_owned)),
-        }
-    }
-    let columns = text.lines().filter_map(|line| line.strip_prefix("| `")?.split_once("` | `"));
-    let columns =
-        columns.filter(|(column, _)| column.ends_with("seconds") || column.ends_with("amount") || *column == "profit");
-    wanted.extend(
-        columns.map(|(column, rest)| format!("\"{column}\":\"{}\"", rest.split('`').next().unwrap_or_default())),
-    );
-    assert!(wanted.len() > 10, "{wanted:#?}");
+    let page = Page::read("partners/selling.md");
+    let commands: String = page.headings().into_iter().flat_map(|heading| page.blocks(heading)).collect();
+    let text = std::fs::read_to_string(root().join("docs/partners/selling.md")).expect("the page is there");
+    let mut wanted: Vec<String> = text.split("```").skip(1).step_by(2).flat_map(str::lines).map(normalised).collect();
+    let columns = page.table("Make the first profit").into_iter().skip(1);
+    wanted.extend(columns.map(|row| format!("{}:{}", row[0], row[1]).replace('`', "\"")));
+    assert!(wanted.len() > 30, "{wanted:#?}");
 
-    let said = typed(&Lab::beside(), &(script + CTRL_C));
-    assert!(!said.contains("FAILED"), "{said}");
-    let missing: Vec<&String> = wanted.iter().filter(|line| !said.contains(*line)).collect();
-    assert!(missing.is_empty(), "the page promises {missing:#?}, and what was seen is:\n{said}");
+    let output = typed(&Lab::beside(), &format!("{BEGIN}{FIRST_TERMINAL}{commands}{CTRL_C}"));
+    assert!(!output.contains("FAILED"), "{output}");
+    let seen = output.lines().map(normalised).collect::<Vec<_>>().join("\n");
+    let missing: Vec<&String> = wanted.iter().filter(|line| !seen.contains(*line)).collect();
+    assert!(missing.is_empty(), "the page shows {missing:#?}, but the output is:\n{output}");
 }

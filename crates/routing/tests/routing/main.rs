@@ -7,7 +7,6 @@ mod month;
 mod numbering;
 mod planning;
 mod qualifiers;
-mod selling;
 mod vendors;
 mod view;
 
