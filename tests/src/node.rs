@@ -273,7 +273,7 @@ pub(crate) fn get(url: &str) -> Option<String> {
 }
 
 /// Sends a request body. Returns the response status (0 if there is no response) and body.
-pub(crate) fn send(method: &str, url: &str, kind: &str, body: &str) -> (u16, String) {
+pub fn send(method: &str, url: &str, kind: &str, body: &str) -> (u16, String) {
     static AGENT: OnceLock<ureq::Agent> = OnceLock::new();
     let agent = AGENT.get_or_init(|| {
         let config = ureq::Agent::config_builder().http_status_as_error(false).timeout_global(Some(UPLOAD));

@@ -34,12 +34,11 @@ mod zones;
 
 pub use dates::DateOrder;
 pub use list::{List, Report, Sample, Summary};
-pub use money::DecimalSign;
 pub use numbers::{NumberList, NumberOptions, Numbers};
 pub use ported::{Ported, PortedList};
 pub use preview::{Answer, Preview, Question};
-pub use profile::{BadOption, Profile};
-pub use rates::{Deleted, RateList, RateOptions, Rates};
+pub use profile::{BadOption, DecimalSign, Deleted, Profile};
+pub use rates::{RateList, RateOptions, Rates};
 pub use sheet::{ReadWorkbook, Reading};
 pub use users::{UserList, UserOptions, Users};
 pub use zones::{ZoneList, Zones};

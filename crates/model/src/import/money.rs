@@ -3,6 +3,7 @@
 use super::columns::words;
 use super::currency;
 use super::preview::Answer;
+use super::profile::DecimalSign;
 use super::values::{Read, problem, question};
 use rust_decimal::Decimal;
 
@@ -13,27 +14,6 @@ pub(super) enum Money {
     Amount(Decimal, Unit),
     /// No price: a dash or `N/A`.
     None,
-}
-
-/// The decimal separator.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum DecimalSign {
-    /// Decimal comma: `1,250` is 1.25.
-    Comma,
-    /// Decimal point: `1,250` is 1250.
-    Point,
-}
-
-impl DecimalSign {
-    /// Parses the operator's keyword.
-    #[must_use]
-    pub fn of_word(word: &str) -> Option<Self> {
-        match word {
-            "comma" => Some(Self::Comma),
-            "point" => Some(Self::Point),
-            _ => None,
-        }
-    }
 }
 
 /// The unit that a header or a cell gives its amounts.

@@ -4,8 +4,6 @@
 //! A profile refers to headers and texts rather than to lines, so it also fits the sender's next file.
 
 use super::dates::{DateOrder, in_zone};
-use super::money::DecimalSign;
-use super::rates::Deleted;
 use super::steps::steps;
 use crate::country::code_of;
 use crate::digits::Prefix;
@@ -57,10 +55,53 @@ const OPTIONS: &[&str] = &[
 pub(super) enum Status {
     /// The remark does not affect the rate.
     Open,
-    /// The carrier has withdrawn the prefix. [`Deleted`](super::Deleted) decides whether it can still be called.
+    /// The carrier has withdrawn the prefix. [`Deleted`] decides whether it can still be called.
     Deleted,
     /// Calls are blocked.
     Closed,
+}
+
+/// How to treat a prefix that a rate deck marks as deleted. Carriers use both meanings.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Deleted {
+    /// The prefix is blocked.
+    #[default]
+    Closed,
+    /// The prefix loses its own rate, so the rate of a shorter prefix applies.
+    Removed,
+}
+
+impl Deleted {
+    /// Parses the operator's keyword.
+    #[must_use]
+    pub fn of_word(word: &str) -> Option<Self> {
+        match word {
+            "closed" => Some(Self::Closed),
+            "removed" => Some(Self::Removed),
+            _ => None,
+        }
+    }
+}
+
+/// The decimal separator.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum DecimalSign {
+    /// Decimal comma: `1,250` is 1.25.
+    Comma,
+    /// Decimal point: `1,250` is 1250.
+    Point,
+}
+
+impl DecimalSign {
+    /// Parses the operator's keyword.
+    #[must_use]
+    pub fn of_word(word: &str) -> Option<Self> {
+        match word {
+            "comma" => Some(Self::Comma),
+            "point" => Some(Self::Point),
+            _ => None,
+        }
+    }
 }
 
 /// The operator's answer to a changed layout.

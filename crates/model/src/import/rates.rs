@@ -16,7 +16,7 @@ mod vocabulary;
 use super::currency;
 use super::dates::DateOrder;
 use super::list::{List, Report, Sample, Summary, batches, optional, spread};
-use super::money::DecimalSign;
+use super::profile::{DecimalSign, Deleted};
 use super::sheet::{Sheet, reader};
 use crate::block::{self, BadBlock};
 use crate::breakout::Breakout;
@@ -33,28 +33,6 @@ use schedule::END_OF_TIME;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
-
-/// How to treat a prefix that a rate deck marks as deleted. Carriers use both meanings.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum Deleted {
-    /// The prefix is blocked.
-    #[default]
-    Closed,
-    /// The prefix loses its own rate, so the rate of a shorter prefix applies.
-    Removed,
-}
-
-impl Deleted {
-    /// Parses the operator's keyword.
-    #[must_use]
-    pub fn of_word(word: &str) -> Option<Self> {
-        match word {
-            "closed" => Some(Self::Closed),
-            "removed" => Some(Self::Removed),
-            _ => None,
-        }
-    }
-}
 
 /// Options for a rate import.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -36,7 +36,7 @@ pub struct Deck {
 pub struct ImportProfile {
     /// The headers of the layout. If empty, the profile applies to every file that no other profile fits.
     pub headers: Vec<String>,
-    /// Each option's name and value, in the order of [`Profile::STORED`](crate::import::Profile::STORED).
+    /// Each option's name and value, in the order of `Profile::STORED`.
     pub options: Vec<(String, String)>,
 }
 

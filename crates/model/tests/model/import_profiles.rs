@@ -200,7 +200,7 @@ fn options_replace_editing_the_sheet() {
         ("Code,Rate\n06,1\n", &[("country_prefix", "+39")], "3906 1"),
         ("Code,Rate\n1868-2900,1\n30-31,2\n", &[("dash", "join")], "18682900 1; 3031 2"),
         ("Code,Rate\n3461-62,1\n", &[("dash", "range")], "3461 1; 3462 1"),
-        ("Code,Rate (EUR/30s)\n31,0.01\n", &[("rate_unit", "whole/30")], "31 0.02"),
+        ("Code,Rate (EUR/30s)\n31,0.01\n", &[("column", "2=rate"), ("rate_unit", "whole/30")], "31 0.02"),
         ("Code,Rate (ct),Setup fee\n31,2,15\n", &[("fee_unit", "cents")], "31 0.02 fee:0.15"),
         ("Code,Rate\n31,1\n31,3\n31,2\n", &[("duplicates", "highest")], "31 3"),
         ("Code,Rate\n31,1\n32,1\n321,1\n", &[("prefix_increment", "32=60/60")], "31 1; 32 1 60/60; 321 1 60/60"),
