@@ -231,6 +231,9 @@ fn several_price_columns_become_qualified_rates() {
         ),
         ("Code,Price 1,Price N,Interval 1\n31,2,1,60\n32,1,1,60\n", &[], "31 1 first:2 60/1; 32 1 60/1"),
     ]);
+    let mut carrier = Carrier::new();
+    carrier.import("NPANXX,Inter,Intra\n305440,,2\n", &[]).expect("one price");
+    assert!(carrier.warnings.contains("a shorter prefix applies: 1 (first on line 2)"), "{}", carrier.warnings);
     let error = Carrier::new().import("Code,Sun\n31,1\n", &[("column", "Sun=rate:band=weekend")]).expect_err("no band");
     assert!(error.contains("the band `weekend` does not exist"), "{error}");
 }

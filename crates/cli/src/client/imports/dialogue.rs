@@ -22,7 +22,7 @@ pub(super) fn run(request: &mut Request<'_>, refusal: anyhow::Error) -> anyhow::
     let expect = request.source.expect;
     // An older node has no preview.
     let Ok(mut answer) = request.send("preview=true", expect) else { return Err(refusal) };
-    let mut shown = Vec::new();
+    let (mut shown, mut earlier) = (Vec::new(), Vec::new());
     while let Some(preview) = answer.preview.as_ref().filter(|preview| !preview.questions.is_empty()) {
         // An answer can change the meaning of everything below it, so only one question is asked per preview.
         let Some(question) = preview.questions.iter().find(|question| !question.answers.is_empty()) else {
@@ -33,10 +33,16 @@ pub(super) fn run(request: &mut Request<'_>, refusal: anyhow::Error) -> anyhow::
             table(preview, text_table::terminal()).iter().try_for_each(|line| writeln!(terminal.output, "{line}"))?;
             shown.clone_from(&preview.rows);
         }
-        let (before, chosen) = (request.options.clone(), terminal.ask(question, &preview.fields)?);
+        let Some(chosen) = terminal.ask(question, &preview.fields)? else {
+            if let Some(step) = earlier.pop() {
+                (request.options, answer) = step;
+            }
+            continue;
+        };
+        let before = request.options.clone();
         add(&mut request.options, chosen);
         match request.send("preview=true", expect) {
-            Ok(next) => answer = next,
+            Ok(next) => earlier.push((before, std::mem::replace(&mut answer, next))),
             Err(error) => {
                 writeln!(terminal.output, "{error:#}")?;
                 request.options = before;
@@ -114,8 +120,8 @@ struct Terminal<I, O> {
 }
 
 impl<I: BufRead, O: Write> Terminal<I, O> {
-    /// Asks until the operator chooses one of the answers, and returns it as an option and its value.
-    fn ask(&mut self, question: &ImportQuestion, fields: &[String]) -> anyhow::Result<(String, String)> {
+    /// Asks until the operator chooses one of the answers, and returns it as an option and its value; `None` to go back.
+    fn ask(&mut self, question: &ImportQuestion, fields: &[String]) -> anyhow::Result<Option<(String, String)>> {
         let ImportQuestion { problem, answers } = question;
         writeln!(self.output, "\n{}: {}", problem.place.as_deref().unwrap_or_default(), problem.error)?;
         let labels: Vec<String> = answers.iter().map(|answer| label(answer).replace(char::is_control, " ")).collect();
@@ -124,13 +130,16 @@ impl<I: BufRead, O: Write> Terminal<I, O> {
             writeln!(self.output, "  {number:>2}) {label:width$}  {}", as_argument(answer))?;
         }
         loop {
-            let choice = self.line(&format!("Choose 1 to {}, or q to quit:", answers.len()))?;
+            let choice = self.line(&format!("Choose 1 to {}, b to go back or q to quit:", answers.len()))?;
             if choice.eq_ignore_ascii_case("q") {
                 bail!("nothing has changed");
             }
+            if choice.eq_ignore_ascii_case("b") {
+                return Ok(None);
+            }
             let chosen = choice.parse::<usize>().ok().and_then(|number| answers.get(number.checked_sub(1)?));
             let Some(ImportOption { option, value, input }) = chosen else { continue };
-            let Some(input) = input else { return Ok((option.clone(), value.clone())) };
+            let Some(input) = input else { return Ok(Some((option.clone(), value.clone()))) };
             let is_field = input.ends_with("FIELD");
             if is_field {
                 writeln!(self.output, "The fields are {}.", fields.join(", "))?;
@@ -139,7 +148,7 @@ impl<I: BufRead, O: Write> Terminal<I, O> {
             // The node checks the conditions after a field, as in `rate:band=peak`.
             let field = typed.split(':').next().and_then(|start| start.rsplit('=').next()).unwrap_or_default();
             if !typed.is_empty() && (!is_field || fields.iter().any(|known| known == field)) {
-                return Ok((option.clone(), format!("{value}{typed}")));
+                return Ok(Some((option.clone(), format!("{value}{typed}"))));
             }
             writeln!(self.output, "That is not a valid {input}.")?;
         }
@@ -179,10 +188,10 @@ mod tests {
         let question = ImportQuestion { answers, ..ImportQuestion::default() };
         let ask = |typed: &str| {
             let mut terminal = Terminal { input: typed.as_bytes(), output: Vec::new() };
-            terminal.ask(&question, &["connect_fee".to_owned()]).ok().map(|(_, value)| value)
+            terminal.ask(&question, &["connect_fee".to_owned()]).ok().flatten().map(|(_, value)| value)
         };
         assert_eq!(ask("\n0\n3\n1\n").as_deref(), Some("Fee=rate"));
         assert_eq!(ask("2\nfee\n2\nconnect_fee\n").as_deref(), Some("Fee=connect_fee"));
-        assert_eq!((ask("q\n1\n"), ask("")), (None, None));
+        assert_eq!([ask("q\n1\n"), ask("b\n1\n"), ask("")], [None, None, None]);
     }
 }

@@ -66,6 +66,8 @@ pub(super) struct RateForm {
     free: Tally,
     closed: Tally,
     duplicates: Tally,
+    /// Empty cells in price columns other than surcharges.
+    unpriced: Tally,
     /// Rows whose destination name could not be stored.
     nameless: Tally,
     deleted: (Deleted, Tally),
@@ -324,6 +326,7 @@ impl Form for RateForm {
         }
         let Report { columns, mut notes, mut warnings } = report;
         warnings.extend(self.duplicates.note("prefixes with two rates, of which --duplicates chose one"));
+        warnings.extend(self.unpriced.note("empty prices, for which another column or a shorter prefix applies"));
         warnings.extend(self.free.note("prefixes with a rate of zero"));
         warnings.extend(self.nameless.note("rows left without a destination name, because the node stores too many"));
         notes.extend(self.closed.note("blocked prefixes"));
@@ -376,6 +379,7 @@ impl RateForm {
             free: Tally::default(),
             closed: Tally::default(),
             duplicates: Tally::default(),
+            unpriced: Tally::default(),
             nameless: Tally::default(),
             deleted: (deleted, Tally::default()),
         }
@@ -446,6 +450,9 @@ impl RateForm {
         let qualifier = self.is_qualified.then_some(price.qualifier);
         let removal = Removal { prefix: price.prefix, qualifier, since: price.from };
         if draft.fate == Fate::Absent {
+            if !price.qualifier.is_surcharge() {
+                self.unpriced.count(line);
+            }
             return self.list.removed.push(removal);
         }
         if draft.fate == Fate::Deleted {
