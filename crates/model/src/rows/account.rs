@@ -98,10 +98,10 @@ pub struct Account {
     #[serde(default)]
     pub bundles: Vec<Bundle>,
     /// The rate deck by which the account pays for calls to its DIDs.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     pub inbound_deck: Option<Name>,
     /// How much we may owe the account as a vendor before routes skip its trunks; `None` is unlimited.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     pub vendor_credit_limit: Option<Decimal>,
     /// The routing plan for the account's SIP users and for calls forwarded by its DIDs.
     pub plan: Option<Name>,

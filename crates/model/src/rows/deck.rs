@@ -24,7 +24,7 @@ pub struct Deck {
     #[serde(default)]
     pub base: Option<Name>,
     /// How durations and amounts are rounded.
-    #[serde(default, skip_serializing_if = "Rounding::is_default")]
+    #[serde(default)]
     pub rounding: Rounding,
     /// How to read the deck's rate sheets, newest first. In a document, `None` keeps the stored profiles.
     #[serde(default)]

@@ -37,7 +37,7 @@ pub struct PlanHead {
     #[serde(default)]
     pub margin_percent: Option<Decimal>,
     /// The duration of a short call that must also earn the margin; `None` checks only the standard call.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     pub short_call_seconds: Option<u32>,
 }
 

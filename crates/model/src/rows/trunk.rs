@@ -205,10 +205,10 @@ pub struct Ingress {
     /// The routing plan for its calls; with `None`, only our DIDs can be called.
     pub plan: Option<Name>,
     /// The rate deck used to bill its calls, instead of the account's.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     pub sell_deck: Option<Name>,
     /// The rate deck by which the carrier charges us for calls to our DIDs.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     pub buy_deck: Option<Name>,
     /// How the caller ID that the trunk presents is treated.
     pub caller_policy: CallerPolicy,
