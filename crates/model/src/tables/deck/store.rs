@@ -312,7 +312,7 @@ fn pack<Q: Slot>(price: &Price, qualifier: Q) -> (Packed<Q>, Option<Wide<Q>>) {
 
 /// The latest representable time, about 10,000 years from now. Later times are clamped; RFC 3339 cannot express them
 /// anyway.
-const LAST: u64 = (1 << 48) - 2;
+pub(super) const LAST: u64 = (1 << 48) - 2;
 
 /// Packs an optional time into an integer that sorts chronologically, with `None` first.
 fn pack_moment(moment: Option<Wall>) -> u64 {

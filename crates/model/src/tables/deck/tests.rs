@@ -188,7 +188,7 @@ fn a_moment_past_every_calendar_is_kept_as_the_last() {
     let mut deck = deck();
     deck.put(&rate("44", 1, Some(u64::MAX), Some(253_402_300_799_999)));
     let kept = deck.prices().next().expect("one");
-    assert_eq!((kept.from, kept.to), (Some(Wall(LAST)), Some(Wall(253_402_300_799_999))));
+    assert_eq!((kept.from, kept.to), (Some(Wall(store::LAST)), Some(Wall(253_402_300_799_999))));
     assert!(deck.rate(kept.prefix, Some(Wall(u64::MAX)), Qualifier::NONE).is_some());
 }
 

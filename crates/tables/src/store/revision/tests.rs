@@ -14,6 +14,7 @@ fn deck(name: &str) -> Row {
         name: name.into(),
         external_id: None,
         base: None,
+        import: None,
         rounding: Default::default(),
         currency: "EUR".parse().expect("a currency"),
     }))
