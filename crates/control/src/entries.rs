@@ -2,9 +2,10 @@
 
 use api::show_time;
 use clock::Wall;
-use credit::Day;
+use credit::{Calendar, Day};
 use ledger::{Item, Ledger, LedgerEntry, Position, shown};
-use model::{Account, Bundle, Currency};
+use model::{Account, Bundle, Currency, Prefix, Tables};
+use rating::Role;
 
 /// An entry, with its amounts in the notation of `currency`.
 pub fn entry(entry: &LedgerEntry, currency: Option<Currency>) -> api::LedgerEntry {
@@ -51,6 +52,25 @@ pub fn position(cursor: &str) -> Option<Position> {
     Some((day, at, String::from_utf8(id.collect::<Option<_>>()?).ok()?))
 }
 
+/// Explains which bundle covers a charge of a simulated call, if any.
+pub(crate) fn bundle_step(charge: &api::Charge, tables: &Tables, ledger: &Ledger, now: Wall) -> Option<String> {
+    Role::named(&charge.role).filter(|role| ledger::uses_bundles(*role))?;
+    let account = tables.accounts().get(charge.account.as_deref()?)?;
+    let [number, rate_prefix] = [&charge.number, &charge.prefix].map(|digits| Prefix::leading(digits));
+    let bundle = ledger::covering_bundle(&account.bundles, number, rate_prefix)?;
+    let status = ledger.bundle_status(&account.name, bundle, Calendar::of(account.timezone.as_deref()).day(now));
+    let (name, left) = (&bundle.name, status.left_seconds());
+    Some(match left {
+        0 => format!("the bundle {name} of {} covers the call, but is used up this month", account.name),
+        _ => format!(
+            "the bundle {name} of {} covers the call, with {}:{:02} minutes left",
+            account.name,
+            left / 60,
+            left % 60
+        ),
+    })
+}
+
 /// The usage of an account's bundles in the month of `today`.
 pub(crate) fn bundle_usage(account: &Account, ledger: &Ledger, today: Day) -> Vec<api::BundleUsage> {
     let usage = |bundle: &Bundle| {
@@ -59,7 +79,7 @@ pub(crate) fn bundle_usage(account: &Account, ledger: &Ledger, today: Day) -> Ve
             name: bundle.name.to_string(),
             minutes: status.minutes,
             used_seconds: status.used_seconds,
-            left_seconds: (u64::from(status.minutes) * 60).saturating_sub(status.used_seconds),
+            left_seconds: status.left_seconds(),
             credit: shown(status.credit, Some(account.currency)),
         }
     };

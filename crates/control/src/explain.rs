@@ -2,6 +2,7 @@
 //! result.
 
 use crate::accounts;
+use crate::entries::bundle_step;
 use api::Problem;
 use api::{now, parse_time};
 use credit::Money;
@@ -71,9 +72,10 @@ pub fn with_health(mut route: api::Route, standing: &api::Trunks) -> api::Route 
     route
 }
 
-/// Adds the remaining credit of each account that pays for the first attempt and has a limit.
+/// Adds the bundles that cover the first attempt, and the remaining credit of each of its payers that has a limit.
 pub fn with_credit(mut route: api::Route, view: &View, ledger: &Ledger) -> api::Route {
     let Some(first) = route.attempts.first() else { return route };
+    route.steps.extend(first.charges.iter().filter_map(|charge| bundle_step(charge, view.tables(), ledger, now())));
     let paying = first.charges.iter().filter(|charge| Role::named(&charge.role).is_some_and(Role::pays));
     let payers: BTreeSet<&String> = paying.filter_map(|charge| charge.account.as_ref()).chain(&first.payer).collect();
     for account in payers.into_iter().filter_map(|payer| view.account(payer)) {

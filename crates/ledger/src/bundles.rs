@@ -10,8 +10,8 @@ use crate::entry::{Item, LedgerEntry, share};
 use crate::worth::counted;
 use clock::Wall;
 use credit::{Day, Money};
-use model::{Bundle, Name, Prefix, Tables};
-use rating::{Deal, Role, Tariff};
+use model::{Bundle, E164, Name, Prefix, Tables};
+use rating::{Deal, Role};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -40,8 +40,8 @@ pub struct Usage {
 pub struct RatedCall<'a> {
     /// The call's charges.
     pub deal: &'a Deal,
-    /// The number that was finally called, in E.164.
-    pub destination: &'a str,
+    /// The number that was finally called, if it is an E.164 number.
+    pub destination: Option<E164>,
     /// When the call began.
     pub started: Wall,
     /// The time from answer to end, in milliseconds.
@@ -56,14 +56,12 @@ impl UsageSums {
     /// Adds a call's outbound charges, each to the first bundle of its account that covers the number. `day_of` returns
     /// the day on which the call ended for an account.
     pub fn add(&mut self, tables: &Tables, call: RatedCall<'_>, mut day_of: impl FnMut(&Name) -> Day) {
-        let deal = call.deal;
-        let others = deal.other_charges.iter().filter(|charge| matches!(charge.role, Role::Caller | Role::Forwarder));
-        let others = others.map(|charge| (&charge.account, &*charge.number, &charge.tariff));
-        for (account, number, tariff) in
-            deal.sold.iter().map(|sold| (&deal.payer, call.destination, sold)).chain(others)
-        {
+        let (deal, destination) = (call.deal, call.destination.map_or(Prefix::EMPTY, E164::digits));
+        let others = deal.other_charges.iter().filter(|charge| uses_bundles(charge.role));
+        let others = others.map(|charge| (&charge.account, Prefix::leading(&charge.number), &charge.tariff));
+        for (account, number, tariff) in deal.sold.iter().map(|sold| (&deal.payer, destination, sold)).chain(others) {
             let Some(row) = tables.accounts().get(account) else { continue };
-            let Some(bundle) = covering(&row.bundles, number, tariff) else { continue };
+            let Some(bundle) = covering_bundle(&row.bundles, number, tariff.prefix) else { continue };
             let billed = tariff.charge(call.duration_ms);
             let amount = counted(tables, billed.amount, tariff.currency, row.currency, call.started);
             // A free call uses no minutes.
@@ -97,10 +95,17 @@ impl UsageSums {
     }
 }
 
+/// Whether a bundle can cover a charge with this role.
+#[must_use]
+pub const fn uses_bundles(role: Role) -> bool {
+    role.pays() && !role.is_inbound()
+}
+
 /// The first bundle that covers a charge. If the charge was rated for another number, such as the LRN of a ported one,
 /// the rate's prefix stands for that number.
-fn covering<'b>(bundles: &'b [Bundle], number: &str, tariff: &Tariff) -> Option<&'b Bundle> {
-    let number = Some(Prefix::leading(number)).filter(|number| tariff.prefix.begins(*number)).unwrap_or(tariff.prefix);
+#[must_use]
+pub fn covering_bundle(bundles: &[Bundle], number: Prefix, rate_prefix: Prefix) -> Option<&Bundle> {
+    let number = if rate_prefix.begins(number) { number } else { rate_prefix };
     bundles.iter().find(|bundle| bundle.destinations.covers(number))
 }
 
@@ -220,6 +225,14 @@ pub struct BundleStatus {
     pub used_seconds: u64,
     /// The credit so far.
     pub credit: Money,
+}
+
+impl BundleStatus {
+    /// The included seconds that are not used yet.
+    #[must_use]
+    pub fn left_seconds(&self) -> u64 {
+        (u64::from(self.minutes) * 60).saturating_sub(self.used_seconds)
+    }
 }
 
 impl Ledger {

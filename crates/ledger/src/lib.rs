@@ -17,7 +17,7 @@ mod plan;
 pub mod vendor;
 mod worth;
 
-pub use bundles::{BundleStatus, RatedCall, Usage, UsageSums};
+pub use bundles::{BundleStatus, RatedCall, Usage, UsageSums, covering_bundle, uses_bundles};
 pub use change::{Booking, Change, Charge, Outcome};
 pub use entry::{Item, LedgerEntry, Position};
 pub use fees::{Line, Renewal, Subscription, Subscriptions, fee_units};

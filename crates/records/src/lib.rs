@@ -25,6 +25,7 @@ mod other_charges;
 mod outbox;
 pub mod read;
 mod recall;
+mod scale;
 #[cfg(test)]
 mod tests;
 mod wire;
@@ -43,6 +44,7 @@ use outbox::Outbox;
 pub use outbox::booked::Scale;
 use outbox::files::Pace;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
+pub use scale::scale;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;

@@ -3,6 +3,7 @@
 mod change;
 mod document;
 mod documented;
+mod fees;
 mod import;
 mod import_profiles;
 mod lists;
