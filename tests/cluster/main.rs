@@ -15,6 +15,7 @@ mod dialog;
 mod distance;
 mod events;
 mod faults;
+mod fees;
 mod flows;
 mod forming;
 mod harness;

@@ -34,6 +34,12 @@ pub struct Cdr {
     pub sell_amount: String,
     #[serde(default)]
     pub buy_amount: String,
+    #[serde(default)]
+    pub billed_seconds: String,
+    #[serde(default)]
+    pub payer: String,
+    #[serde(default)]
+    pub other_charges: String,
 }
 
 impl Cdr {

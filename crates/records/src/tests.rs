@@ -6,6 +6,7 @@ mod crashes;
 mod exports;
 mod former;
 mod logs;
+mod month;
 mod prices;
 mod readers;
 mod written;

@@ -5,20 +5,23 @@ use super::*;
 use crate::booking::{Booked, Heard, Ledger, Progress};
 use crate::outbox::home::number_of;
 use bytes::Bytes;
-use credit::{Day, Entry, Funds, Money, Run, Wish};
+use credit::{Entry, Funds, Money, Run, Wish};
 use ledger::{Around, Booking, Change};
 use model::Tables;
 use parking_lot::Mutex;
 use placement::{ClusterChange, Liveness, Member, NodeId, PROTOCOL};
 
 /// A node of a cluster of two, and the ledger of that cluster.
-struct Node {
+pub(super) struct Node {
     me: NodeId,
     run: u64,
-    books: Arc<Mutex<ledger::Ledger>>,
+    pub(super) books: Arc<Mutex<ledger::Ledger>>,
+    /// The ledger entries, in the order of writing.
+    pub(super) entries: Arc<Mutex<Vec<ledger::LedgerEntry>>>,
+    pub(super) tables: Tables,
     cluster: Arc<placement::Cluster>,
     /// The answer to the next booking is lost.
-    loses: AtomicBool,
+    pub(super) loses: AtomicBool,
     /// The nodes that took calls over have reported them to the ledger.
     hears: AtomicBool,
 }
@@ -39,7 +42,7 @@ fn member(name: &str) -> Member {
 }
 
 impl Node {
-    fn new() -> Self {
+    pub(super) fn new() -> Self {
         let mut cluster = placement::Cluster::default();
         cluster.apply(&ClusterChange::Found { id: "c".into(), secret: [0; 32], founder: member("fra-1") });
         cluster.apply(&ClusterChange::Join(member("lon-1")));
@@ -47,6 +50,8 @@ impl Node {
             me: 1,
             run: 1,
             books: Arc::default(),
+            entries: Arc::default(),
+            tables: Tables::default(),
             cluster: Arc::new(cluster),
             loses: false.into(),
             hears: true.into(),
@@ -54,9 +59,17 @@ impl Node {
     }
 
     /// The next process of this node, or another node.
-    fn next(&self, me: NodeId) -> Self {
+    pub(super) fn next(&self, me: NodeId) -> Self {
         let (books, cluster) = (Arc::clone(&self.books), Arc::clone(&self.cluster));
-        Self { me, run: self.run + 1, books, cluster, loses: false.into(), hears: true.into() }
+        let (entries, tables) = (Arc::clone(&self.entries), self.tables.clone());
+        Self { me, run: self.run + 1, books, entries, tables, cluster, loses: false.into(), hears: true.into() }
+    }
+
+    pub(super) fn apply(&self, change: &Change) -> ledger::Outcome {
+        let (outcome, writes) =
+            self.books.lock().apply(change, Around { tables: &self.tables, cluster: &self.cluster }, &[]);
+        self.entries.lock().extend(writes.entries);
+        outcome
     }
 
     fn spent(&self) -> i64 {
@@ -112,11 +125,7 @@ impl Ledger for Node {
     }
 
     fn scale(&self) -> Scale {
-        Box::new(|row, post, _| {
-            if let (Some(deal), Some(amount)) = (&row.deal, row.bill().sell_amount) {
-                post(deal.payer.clone(), Day(1), Money::of_charge(amount));
-            }
-        })
+        crate::scale(self.tables.clone())
     }
 
     fn has_heard_of_heirs<'a>(&'a self, _: &'a [(NodeId, u64)]) -> Heard<'a> {
@@ -124,9 +133,7 @@ impl Ledger for Node {
     }
 
     fn book(&self, booking: Booking) -> Booked<'_> {
-        let tables = Tables::default();
-        let around = Around { tables: &tables, cluster: &self.cluster };
-        let (outcome, _) = self.books.lock().apply(&Change::Book(booking), around, &[]);
+        let outcome = self.apply(&Change::Book(booking));
         let is_lost = self.loses.swap(false, Ordering::Relaxed);
         Box::pin(async move { if is_lost { Err("the answer was lost".to_owned()) } else { Ok(outcome) } })
     }
