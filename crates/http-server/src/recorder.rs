@@ -292,6 +292,7 @@ const BEGUN_BY_LABEL: &[(&str, &str, &[&str])] = &[
             "transactions",
             "udp_send",
             "workbook",
+            "decks",
         ],
     ),
     ("tandem_actor_restarts_total", "actor", &["call", "link", "registration", "relay_worker", "trunk"]),

@@ -32,7 +32,11 @@ pub fn export(tables: &Tables, deck: &Name, period: Period, pause: fn()) -> Resu
         rates.sort_by_key(|(level, rate)| (rate.qualifier, *level, Reverse(rate.from)));
         for rivals in rates.chunk_by(|(_, one), (_, other)| one.qualifier == other.qualifier) {
             let resolved = resolve(rivals, start).into_iter();
-            exported.extend(resolved.filter(|rate| period == Period::From(start) || rate.is_in_effect(start)));
+            match period {
+                Period::From(_) => exported.extend(resolved),
+                // A later one may be in effect too, but it is overridden for now.
+                Period::At(_) => exported.extend(resolved.take(1).filter(|rate| rate.is_in_effect(start))),
+            }
         }
     }
     Ok(exported)

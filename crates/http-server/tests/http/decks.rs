@@ -51,7 +51,7 @@ fn a_dry_run_changes_nothing_and_a_derivation_is_one_revision() {
     let server = server();
     let revision = server.tables.revision();
     let preview = derive(&server, json!({ "vendors": ["vendor"], "markup": "20%", "dry_run": true }));
-    assert_eq!((preview.changed, preview.rates, server.tables.revision()), (true, 2, revision));
+    assert_eq!((preview.changed, preview.rates, server.tables.revision()), (true, 3, revision));
     assert_eq!(preview.notice.changes[0].price.as_ref().unwrap().rate, "0.0165");
     for is_new in [true, false] {
         let derived = derive(&server, json!({ "vendors": ["vendor"], "markup": "20%" }));

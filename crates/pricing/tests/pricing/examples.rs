@@ -110,3 +110,10 @@ fn a_comparison_converts_currencies_and_uses_each_decks_longest_match() {
         ["491 b 1/1 0.018 0.018 0.054", "491 a 0/0 ", "4915 a 2/3 0.01 0.05 0.15", "4915 b 1/2 0.018 0.018 0.054"]
     );
 }
+
+#[test]
+fn an_export_at_a_date_omits_a_rate_that_a_temporary_one_overrides() {
+    let (mut tables, offer) = (tables(), Price { from: Some(day(1)), to: Some(day(5)), ..rate("44", "0.01") });
+    replace(&mut tables, "a", &[rate("44", "0.02"), offer]);
+    assert_eq!(pricing::export(&tables, &"a".into(), pricing::Period::At(day(2)), || {}).unwrap(), [offer]);
+}
