@@ -50,8 +50,13 @@ pub(super) fn open(schema: &Schema, head: &[u8]) -> Result<Opening, Closed> {
     let first = widest.max_by_key(|(_, record)| record.len());
     let mut openings: Vec<Opening> = scans.into_iter().filter_map(|scan| scan.best).collect();
     openings.sort_by_key(|opening| std::cmp::Reverse(opening.score));
-    // A single field name may just be a value in a row, such as `Closed`.
-    let has_header = openings.first().is_some_and(|best| best.score > (false, 1));
+    // A single field name may just be a value in a row, such as `Closed`, unless the field is required and the
+    // line has no number.
+    let is_header = |line: &Record| {
+        let is_required = |field: &usize| schema.columns[*field].needed;
+        schema.named(line).iter().any(is_required) && line.written().all(|text| text.contains(char::is_alphabetic))
+    };
+    let has_header = openings.first().is_some_and(|best| best.score > (false, 1) || is_header(&best.header));
     if let (false, Some(width), Some((separator, first))) = (has_header, schema.numbered_width(), &first) {
         let header = Record::empty(width.max(first.len()), first.line);
         let (separator, titles) = (*separator, Vec::new());
