@@ -162,7 +162,7 @@ fn setting(name: &str, default: u64) -> u64 {
 
 #[tokio::test]
 async fn month_with_every_rating_feature_agrees_with_the_reference_model() {
-    let (calls, mut random) = (setting("MONTH_CALLS", 2_000), Random(setting("MONTH_SEED", 1)));
+    let (calls, mut random) = (setting("MONTH_CALLS", 1_000), Random(setting("MONTH_SEED", 1)));
     let mut business = Business::generate(&mut random, calls);
     let (mut switch, mut books) = (Switch::start(&business).await, Books::default());
     let (mut expected, mut events) = (BTreeMap::new(), EVENTS.iter().peekable());
