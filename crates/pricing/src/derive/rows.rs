@@ -69,9 +69,11 @@ fn qualified(wanted: &[(&Class, Option<Terms>)]) -> Vec<(Qualifier, Option<Terms
                 continue;
             }
             let wins = |qualifier: &Qualifier| call.fit(*qualifier) > best.map(|(fit, _)| fit);
-            let is_free = |qualifier: &Qualifier| {
-                wanted.iter().all(|(other, its_terms)| other.closest() != *qualifier || *its_terms == terms)
+            let is_uniform = |qualifier: Qualifier| {
+                wanted.iter().all(|(other, its_terms)| *its_terms == terms || other.call().fit(qualifier).is_none())
             };
+            let is_free =
+                |qualifier: &Qualifier| best.is_none() || *qualifier == class.closest() || is_uniform(*qualifier);
             rates.extend(
                 class.qualifiers.iter().copied().filter(wins).find(is_free).map(|qualifier| (qualifier, terms)),
             );

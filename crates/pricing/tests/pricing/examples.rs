@@ -117,3 +117,13 @@ fn an_export_at_a_date_omits_a_rate_that_a_temporary_one_overrides() {
     replace(&mut tables, "a", &[rate("44", "0.02"), offer]);
     assert_eq!(pricing::export(&tables, &"a".into(), pricing::Period::At(day(2)), || {}).unwrap(), [offer]);
 }
+
+#[test]
+fn an_exception_is_written_with_the_qualifier_that_describes_it() {
+    let mut tables = tables();
+    let interstate = qualified("1808", "jurisdiction=interstate", "0.09");
+    replace(&mut tables, "a", &[rate("1", "0.02"), qualified("1", "origin=eea,band=peak", "0.01"), interstate]);
+    let rates = derive(&mut tables, &recipe(&["a"]), day(0));
+    let general = rates.iter().filter(|rate| rate.prefix.len() == 1);
+    assert_eq!(general.map(|rate| rate.qualifier.as_str()).collect::<Vec<_>>(), ["", "origin=eea,band=peak"]);
+}

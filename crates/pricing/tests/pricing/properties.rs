@@ -109,13 +109,16 @@ proptest! {
         derive(&mut tables, &recipe, day(1));
         let before = tables.clone();
         second.put_into(&mut tables);
-        let rates = derive(&mut tables, &recipe, day(3));
+        derive(&mut tables, &recipe, day(3));
+        let mut again = tables.clone();
+        derive(&mut again, &recipe, day(3));
         for call in calls(true) {
             let (promised, price) = (|at| call.terms(&before, "sell", day(at)), |at| call.terms(&tables, "sell", day(at)));
             let wanted = |at| expected(&tables, &recipe, &call, day(at));
             prop_assert!((0..3).all(|at| price(at) == promised(at)), "the past changed for {:?}", call);
             prop_assert!((7..END).all(|at| price(at) == wanted(at)), "wrong after the notice period for {:?}", call);
             for at in 3..7 {
+                prop_assert_eq!(call.terms(&again, "sell", day(at)), price(at), "deriving again changed {:?}", call);
                 prop_assert!(!rises(promised(at), price(at)), "above the promised price on day {} for {:?}", at, call);
                 let is_announced = rises(promised(at - 1), promised(at));
                 prop_assert!(is_announced || !rises(price(at - 1), price(at)), "unannounced on day {} for {:?}", at, call);
@@ -124,7 +127,6 @@ proptest! {
                 }
             }
         }
-        prop_assert_eq!(derive(&mut tables, &recipe, day(3)), rates, "deriving again changes nothing");
     }
 
     #[test]
