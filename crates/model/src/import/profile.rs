@@ -251,7 +251,8 @@ impl Profile {
                     self.columns.push((header.to_owned(), Some(field)));
                     return Ok(());
                 };
-                let mend = "after `rate:` write origin=ZONE, jurisdiction=interstate, band=BAND or surcharge, with commas between them";
+                let mend = "after `rate:` write origin=ZONE, jurisdiction=interstate, band=BAND or surcharge, with \
+                            commas between them";
                 self.qualified.push((header.to_owned(), conditions.parse().map_err(|_| mend)?));
                 self.columns.push((header.to_owned(), Some("rate".to_owned())));
             }

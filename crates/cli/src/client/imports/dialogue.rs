@@ -109,6 +109,7 @@ fn label(answer: &ImportOption) -> String {
         ("remark", _) => "The prefix is deleted".to_owned(),
         ("layout", "changed") => "It is the same sheet; keep the stored options".to_owned(),
         ("layout", _) => "It is another kind of sheet; use no stored option".to_owned(),
+        ("from", "") => "Enter the effective date".to_owned(),
         (option, "") => format!("Enter the {}", option.replace('_', " ")),
         (_, _) => answer.value.clone(),
     }
