@@ -121,7 +121,7 @@ struct Terminal<I, O> {
 }
 
 impl<I: BufRead, O: Write> Terminal<I, O> {
-    /// Asks until the operator chooses one of the answers, and returns it as an option and its value; `None` to go back.
+    /// Asks until the operator chooses an answer, and returns it as an option and its value; `None` to go back.
     fn ask(&mut self, question: &ImportQuestion, fields: &[String]) -> anyhow::Result<Option<(String, String)>> {
         let ImportQuestion { problem, answers } = question;
         writeln!(self.output, "\n{}: {}", problem.place.as_deref().unwrap_or_default(), problem.error)?;
