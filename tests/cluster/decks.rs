@@ -54,7 +54,8 @@ fn an_exported_deck_imports_back_unchanged() {
     for format in ["csv", "xlsx"] {
         let file = lab.path(&format!("acme.{format}")).display().to_string();
         node.json(&["decks", "export", "acme", "--output", &file]);
-        node.json(&["import", "rates", "--deck", format, &file]);
+        let (status, output) = node.cli(&["import", "rates", "--deck", format, &file]);
+        assert_eq!(status, Some(0), "{output}");
         assert_eq!(exported(node, format), original, "{format}");
     }
 }
