@@ -80,17 +80,11 @@ impl Switch {
 
     fn pay(&self, account: &str, amount: i64, at: u64) {
         let (who, token, correction) = Default::default();
-        let (account, reference, amount) = (account.into(), at.to_string(), Money(amount));
-        self.sites[0].node.apply(&Change::Pay(Payment {
-            account,
-            reference,
-            amount,
-            at,
-            who,
-            token,
-            correction,
-            request: 0,
-        }));
+        let (node, reference, amount) = (&self.sites[0].node, at.to_string(), Money(amount));
+        // Like the API, which opens a vendor's balance before its first payment.
+        node.apply(&Change::Enter(vec![credit::Entry::Open { account: account.into() }]));
+        let payment = Payment { account: account.into(), reference, amount, at, who, token, correction, request: 0 };
+        assert_eq!(node.apply(&Change::Pay(payment)), ledger::Outcome::Done);
     }
 
     /// Makes a call between simulated user agents, and returns its CDR.
