@@ -2,6 +2,7 @@
 
 use crate::Sample;
 use crate::live::Control;
+use crate::sample::{MEASURED, units};
 use api::show_time;
 use credit::{Book, Calendar, Money};
 use events::Event;
@@ -25,8 +26,6 @@ const SURE: Duration = Duration::from_secs(15);
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// The delay before a failed low-balance alert is sent again.
 const AGAIN: Duration = Duration::from_secs(60);
-/// The most accounts that get their own balance metrics. Accounts with credit control come first.
-pub(crate) const MEASURED: usize = 10_000;
 
 /// Posts opening balances and fees, and sends low-balance alerts, until the node stops. Posting never waits for an
 /// alert's webhook, because calls wait for the opening balance.
@@ -213,11 +212,6 @@ pub(crate) fn samples(tables: &Handle) -> Vec<Sample> {
     };
     let of_customers = held.into_iter().chain(free).take(MEASURED).flat_map(sample);
     of_customers.chain(crate::vendors::samples(view.tables(), &ledger)).collect()
-}
-
-/// Converts to currency units for a gauge, possibly with rounding.
-pub(crate) fn units(money: Money) -> f64 {
-    money.0 as f64 / 1_000_000.0
 }
 
 #[cfg(test)]

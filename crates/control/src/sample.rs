@@ -1,8 +1,17 @@
 //! Metrics sampled at scrape time and never stored, for objects that come and go, such as trunks and nodes. The
 //! recorder keeps every series ever set, so it would report removed objects until the process ends.
 
+use credit::Money;
 use std::collections::BTreeMap;
 use std::fmt::Write;
+
+/// The most accounts that get their own balance metrics. Accounts with credit control come first.
+pub(crate) const MEASURED: usize = 10_000;
+
+/// Converts to currency units for a gauge, possibly with rounding.
+pub(crate) fn units(money: Money) -> f64 {
+    money.0 as f64 / 1_000_000.0
+}
 
 /// Name, type and description of each sampled metric.
 pub const MEANINGS: &[(&str, &str, &str)] = &[

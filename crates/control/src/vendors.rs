@@ -2,7 +2,7 @@
 //! ledger.
 
 use crate::Sample;
-use crate::balances::{MEASURED, units};
+use crate::sample::{MEASURED, units};
 use credit::Money;
 use ledger::Ledger;
 use model::{Name, Tables};

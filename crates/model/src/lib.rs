@@ -28,6 +28,7 @@ mod runs;
 pub mod tables;
 mod time;
 mod validate;
+mod word;
 
 pub use additions::Withheld;
 pub use breakout::Breakout;

@@ -1,7 +1,7 @@
 //! Rate qualifiers: the conditions besides the destination under which a rate applies, and how well a call meets them.
 
 use crate::breakout::Breakout;
-use crate::rows::{is_name, words};
+use crate::word::{is_name, words};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use smallvec::SmallVec;
 use std::cmp::Ordering;

@@ -3,8 +3,8 @@
 use crate::digits::{E164, Prefix};
 use crate::qualifier::Qualifier;
 use crate::rows::{
-    Account, Band, Currency, Deck, Exchange, Name, Number, PlanHead, Ported, Rate, Route, Screen, Trunk, User, Webhook,
-    Zone, words,
+    Account, Band, Currency, Deck, Exchange, Name, Number, PlanHead, Ported, Price, Rate, Route, Screen, Trunk, User,
+    Webhook, Zone, words,
 };
 use clock::Wall;
 use serde::{Deserialize, Serialize};
@@ -201,6 +201,14 @@ pub enum RowKey {
     State(Name),
     /// A band, by name.
     Band(Name),
+}
+
+impl Price {
+    /// The rate's key in the given deck.
+    #[must_use]
+    pub fn key(&self, deck: &Name) -> RowKey {
+        RowKey::Rate { deck: deck.clone(), prefix: self.prefix, from: self.from, qualifier: self.qualifier }
+    }
 }
 
 impl RowKey {

@@ -15,9 +15,9 @@ mod screen;
 mod trunk;
 mod user;
 mod webhook;
-mod word;
 mod zone;
 
+pub(crate) use crate::word::{check_words, is_name, words};
 pub use account::{Account, Billing, Currency, WithoutLedger};
 pub use deck::{Deck, ImportProfile, Price, Rate};
 pub use exchange::Exchange;
@@ -35,7 +35,6 @@ pub use trunk::{
 pub use user::User;
 pub(crate) use user::{is_domain, is_domain_user, split_user};
 pub use webhook::{EventType, Webhook, WebhookSecret};
-pub(crate) use word::{check_words, is_name, words};
 pub use zone::{Band, Zone};
 
 use std::sync::Arc;

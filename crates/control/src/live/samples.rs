@@ -1,7 +1,7 @@
 //! Metrics sampled on demand, for objects that come and go on this node.
 
 use crate::Sample;
-use crate::balances::{MEASURED, units};
+use crate::sample::{MEASURED, units};
 use switch::Parts;
 use switch::trunks::Standing;
 use trunk::gateway::State;

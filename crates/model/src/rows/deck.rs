@@ -4,7 +4,6 @@ use super::{Currency, Name, Rounding};
 use crate::breakout::Breakout;
 use crate::digits::Prefix;
 use crate::qualifier::Qualifier;
-use crate::row::RowKey;
 use clock::Wall;
 use rust_decimal::Decimal;
 use serde::ser::SerializeStruct;
@@ -167,12 +166,6 @@ pub struct Price {
 }
 
 impl Price {
-    /// The rate's key in the given deck.
-    #[must_use]
-    pub fn key(&self, deck: &Name) -> RowKey {
-        RowKey::Rate { deck: deck.clone(), prefix: self.prefix, from: self.from, qualifier: self.qualifier }
-    }
-
     /// Whether `at` is within the rate's validity.
     #[must_use]
     pub fn is_in_effect(&self, at: Wall) -> bool {
