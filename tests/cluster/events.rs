@@ -1,6 +1,6 @@
 //! Events as streams and webhooks get them, also when a node is lost.
 
-mod clients;
+pub(crate) mod clients;
 
 use std::collections::BTreeSet;
 use std::process::Command;

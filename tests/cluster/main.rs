@@ -18,6 +18,7 @@ mod faults;
 mod fees;
 mod flows;
 mod forming;
+mod fraud;
 mod harness;
 mod identity;
 mod imports;

@@ -118,7 +118,11 @@ impl<'lab> Cluster<'lab> {
     pub fn serve(&mut self) {
         self.start_all();
         self.wait_formed();
-        let tables = self.topology.tables.as_ref().expect("it has tables").text.clone();
+        let mut tables = self.topology.tables.as_ref().expect("it has tables").text.clone();
+        // An older release does not know the example's fraud settings.
+        if self.members.iter().any(|member| member.executable() != crate::node::executable()) {
+            tables = tables.split_inclusive('\n').filter(|line| !line.starts_with("fraud = ")).collect();
+        }
         let revision = self.apply(self.members[0].name(), &tables);
         self.wait_revision(revision, Duration::from_secs(5));
     }

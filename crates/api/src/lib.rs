@@ -10,6 +10,7 @@ mod cluster;
 mod code;
 mod decks;
 mod events;
+mod fraud;
 mod imports;
 mod ladder;
 mod ledger;
@@ -34,6 +35,7 @@ pub use decks::{
     NoticeQuery, RateChange, RateNotice, RateQualifiers, RateTerms, SheetFormat,
 };
 pub use events::{Deliveries, Delivery, DeliveryFilter, EventFilter};
+pub use fraud::{Incident, IncidentAction, IncidentChange, IncidentFilter, Incidents};
 pub use imports::{ImportColumn, ImportOption, ImportPreview, ImportQuestion, ImportState, Imported, Imports};
 pub use ladder::{CallQuery, MediaSide, Move, Step};
 pub use ledger::{BundleUsage, LedgerEntries, LedgerEntry};

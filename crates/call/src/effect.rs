@@ -55,6 +55,13 @@ pub enum Effect {
         /// [`crate::input::Refused::Credit`].
         wants: Reservations,
     },
+    /// Count an attempt for fraud control. Its answer and its end follow from its CDR. Ordinary legs are not counted.
+    Watch {
+        /// The attempt number.
+        attempt: u32,
+        /// The paying account and the destination.
+        leg: Box<fraud::Leg>,
+    },
     /// Reserve more credit for an answered leg. Answered by [`crate::Input::Reserved`]. The leg's CDR releases the
     /// unused part.
     Reserve {

@@ -15,6 +15,7 @@ pub(crate) mod deliveries;
 pub(crate) mod drain;
 mod export_header;
 mod failover;
+pub(crate) mod fraud;
 pub(crate) mod imports;
 pub(crate) mod ladder;
 pub(crate) mod lists;

@@ -87,6 +87,13 @@ pub enum Command {
         #[command(flatten)]
         reach: ClientArgs,
     },
+    /// List fraud incidents, or stop or undo one.
+    Fraud {
+        #[command(flatten)]
+        arguments: client::fraud::Arguments,
+        #[command(flatten)]
+        reach: ClientArgs,
+    },
     /// List banned addresses and users, or lift a ban.
     Bans {
         #[command(flatten)]
@@ -207,6 +214,7 @@ impl Command {
             },
             Self::Tokens { arguments, reach } => client::tokens::run(&reach.client(), &arguments),
             Self::Deliveries { arguments, reach } => client::deliveries::run(&reach.client(), &arguments),
+            Self::Fraud { arguments, reach } => client::fraud::run(&reach.client(), &arguments),
             Self::Bans { arguments, reach } => client::bans::run(&reach.client(), &arguments),
             Self::Top(arguments) => top::run(&arguments),
             Self::Nodes(reach) => client::lists::nodes(&reach.client()),

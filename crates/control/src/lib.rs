@@ -9,6 +9,7 @@ pub mod entries;
 pub mod explain;
 mod fees;
 mod imports;
+pub mod incidents;
 mod live;
 mod machine;
 mod memory;

@@ -5,6 +5,7 @@ mod bans;
 mod cluster;
 mod events;
 mod explain;
+mod fraud;
 mod imports;
 mod local;
 mod merge;
@@ -191,6 +192,7 @@ impl ControlPlane for Control {
         };
         all.extend(self.events().lags().into_iter().map(lag));
         all.extend(crate::balances::samples(&self.parts.tables));
+        all.extend(crate::incidents::samples(&self.parts.tables));
         all
     }
 

@@ -47,6 +47,11 @@ pub const MEANINGS: &[(&str, &str, &str)] = &[
         "gauge",
         "Cost so far of the account's active calls on this node; absent if there are none",
     ),
+    (
+        "tandem_fraud_incidents",
+        "gauge",
+        "Open fraud incidents in which the action is active; exported by the Raft leader",
+    ),
     ("tandem_node_up", "gauge", "1 if this node can reach the peer node"),
     ("tandem_mesh_detour", "gauge", "Whether traffic to the peer node goes through a third node"),
     ("tandem_mesh_round_trip_seconds", "gauge", "Round-trip time to the peer node"),

@@ -41,6 +41,10 @@ pub(crate) const COUNTERS: &[(&str, &str)] = &[
     ("tandem_cdr_inherited_total", "CDR rows taken over from removed nodes"),
     ("tandem_events_total", "Events that this node has added to the event log"),
     ("tandem_events_lost_total", "Events that could not be stored or expired undelivered; a gap counts as one"),
+    (
+        "tandem_fraud_unrecorded_total",
+        "Fraud findings that could not be recorded as incidents, so that no action was taken",
+    ),
     ("tandem_webhook_attempts_total", "Webhook requests, by result"),
     ("tandem_cdr_failed_total", "CDRs that could not be stored"),
     ("tandem_cdr_sync_failed_total", "Failed attempts to sync the CDR log to disk"),
@@ -254,6 +258,7 @@ const BEGUN: &[&str] = &[
     "tandem_dns_failures_total",
     "tandem_dns_timeouts_total",
     "tandem_events_lost_total",
+    "tandem_fraud_unrecorded_total",
     "tandem_http_evicted_total",
     "tandem_relay_refused_total",
 ];
@@ -274,6 +279,7 @@ const BEGUN_BY_LABEL: &[(&str, &str, &[&str])] = &[
             "event_streams",
             "events",
             "farewells",
+            "fraud",
             "hep",
             "log",
             "mesh",

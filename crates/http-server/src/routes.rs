@@ -9,6 +9,7 @@ mod events;
 mod gate;
 mod health;
 mod imports;
+mod incidents;
 mod live;
 mod paging;
 mod parameters;
@@ -60,6 +61,7 @@ pub(crate) fn routes() -> Vec<crate::route::Route<AppState>> {
     routes.extend(calls::routes());
     routes.extend(live::routes());
     routes.extend(bans::routes());
+    routes.extend(incidents::routes());
     routes.extend(events::routes());
     routes.extend(accounts::routes());
     routes.extend(tables::routes());

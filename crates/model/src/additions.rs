@@ -112,6 +112,8 @@ const ADDITIONS: &[Addition] = &[
         since: 10,
         is_used: |row| matches!(row, Row::Account(row) if !row.bundles.is_empty()),
     },
+    Addition { column: "fraud", since: 10, is_used: |row| matches!(row, Row::Account(row) if row.fraud.is_some()) },
+    Addition { column: "events", since: 10, is_used: wants_fraud_events },
     Addition { column: "srtp", since: 6, is_used: wants_encryption },
     Addition {
         column: "warn_below",
@@ -170,6 +172,10 @@ fn buys_inbound_calls(row: &Row) -> bool {
 /// Whether a deck changes one of the default rounding rules.
 fn rounds(row: &Row, rule: fn(crate::Rounding) -> u8) -> bool {
     matches!(row, Row::Deck(deck) if rule(deck.rounding) != rule(crate::Rounding::DEFAULT))
+}
+
+fn wants_fraud_events(row: &Row) -> bool {
+    matches!(row, Row::Webhook(webhook) if webhook.events.iter().any(|kind| kind.as_str().starts_with("fraud.")))
 }
 
 /// Whether an emergency number sets `country`.

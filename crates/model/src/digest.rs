@@ -42,6 +42,10 @@ impl Row {
                 vendor_credit_limit: account.vendor_credit_limit.map(|amount| amount.normalize()),
                 warn_below: account.warn_below.map(|amount| amount.normalize()),
                 fees: account.fees.iter().map(|fee| Fee { amount: fee.amount.normalize(), ..fee.clone() }).collect(),
+                fraud: account.fraud.clone().map(|mut fraud| {
+                    fraud.limits.iter_mut().for_each(|limit| limit.spend = limit.spend.map(|spend| spend.normalize()));
+                    fraud
+                }),
                 ..Account::clone(account)
             })),
             Self::Plan(plan) => Self::Plan(Arc::new(PlanHead {

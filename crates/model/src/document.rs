@@ -5,6 +5,7 @@
 mod accounts;
 mod fees;
 mod fields;
+mod fraud;
 mod heading;
 mod hours;
 mod import_profile;

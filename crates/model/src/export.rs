@@ -135,7 +135,8 @@ pub(crate) fn sections(row: &Row) -> Vec<Section> {
     match row {
         Row::Account(row) => {
             account(&mut section, row);
-            inner = row.numbering.as_deref().map(numbering);
+            let (numbering, fraud) = (row.numbering.as_deref().map(numbering), row.fraud.as_deref().map(fraud));
+            return std::iter::once(section).chain(numbering).chain(fraud).collect();
         }
         Row::Deck(row) => deck(&mut section, row),
         Row::Rate(row) => rate(&mut section, row),
@@ -221,6 +222,27 @@ fn with_coverage(mut keys: Section, coverage: &Coverage) -> String {
     keys.list("prefixes", &coverage.prefixes);
     keys.list("except", &coverage.except);
     brace(&keys, |entry| &entry.value)
+}
+
+fn fraud(row: &crate::Fraud) -> Section {
+    let limit = |limit: &crate::FraudLimit| {
+        let mut keys = Section::new("");
+        keys.text("group", &limit.group);
+        keys.text("per", limit.per);
+        keys.unless("channels", limit.channels, 0);
+        keys.unless("calls", limit.calls, 0);
+        keys.unless("minutes", limit.minutes, 0);
+        keys.optional("spend", limit.spend);
+        brace(&keys, |entry| &entry.value)
+    };
+    let mut to = Section::new("fraud");
+    to.list("actions", &row.actions);
+    to.unless("tolerance", row.tolerance, 1);
+    to.list("ignore", &row.ignore);
+    if !row.limits.is_empty() {
+        to.put("limits", bracket(row.limits.iter().map(limit)));
+    }
+    to
 }
 
 fn numbering(row: &Numbering) -> Section {

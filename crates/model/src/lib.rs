@@ -49,6 +49,7 @@ pub use rows::{
 };
 pub use rows::{Band, Round, Rounding, Zone};
 pub use rows::{Bundle, Coverage, Fee, FeeUnit};
+pub use rows::{Detector, Fraud, FraudAction, FraudLimit, FraudPeriod};
 pub use tables::Tables;
 
 /// The digest realm of trunks, and of SIP users whose names have no domain.

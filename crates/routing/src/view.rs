@@ -3,6 +3,7 @@
 mod classes;
 mod deals;
 mod domains;
+mod fraud;
 mod market;
 mod members;
 mod plans;
@@ -56,6 +57,7 @@ pub struct View {
     trunks: Arc<TrunkIndex>,
     accounts: Accounts,
     screening: Arc<Screening>,
+    blocks: Arc<::fraud::Blocks>,
 }
 
 /// The prefix that distinguishes an account's limits from trunk names, which cannot contain a colon.
@@ -98,6 +100,7 @@ impl View {
             trunks: Arc::new(TrunkIndex::build(tables)),
             accounts: Accounts::default().updated(&Tables::default(), tables),
             screening: Arc::new(Screening::build(tables)),
+            blocks: Arc::default(),
         }
     }
 
@@ -125,6 +128,7 @@ impl View {
             trunks: touched.keep(Kind::Trunk, &previous.trunks, || TrunkIndex::build(tables)),
             accounts: previous.accounts.updated(&previous.tables, tables),
             screening: touched.keep(Kind::Screen, &previous.screening, || Screening::build(tables)),
+            blocks: Arc::clone(&previous.blocks),
         }
     }
 

@@ -275,6 +275,12 @@ impl Calls {
         self.effects.traces.live(&self.directory.find(id)?.slot().turn().memory.trace)
     }
 
+    /// Whether this node controls the call.
+    #[must_use]
+    pub fn is_here(&self, id: CallId) -> bool {
+        self.directory.find(id).is_some_and(|place| !place.slot().has_left())
+    }
+
     /// Ends a call; returns `false` if there is none with this ID.
     pub fn hangup(&self, id: CallId, reason: &'static str) -> bool {
         let place = self.directory.find(id);

@@ -10,6 +10,7 @@ use crate::cdr;
 use crate::cluster::deliveries::{self, Deliveries};
 use crate::credit::Credit;
 use crate::feed::{Feed, Report};
+use crate::fraud_feed::FraudFeed;
 use crate::hops::{self, Hops};
 use crate::media::Media;
 use crate::outlet::Outlet;
@@ -24,6 +25,7 @@ use ::call::record::Record;
 use ::call::{CallId, Effect, Input};
 use bytes::Bytes;
 use clock::Now;
+use fraud::Observation::Attempted;
 use memchr::memmem;
 use model::Trunk;
 use ractor::ActorRef;
@@ -43,6 +45,7 @@ pub(crate) struct CallEffects {
     pub(crate) credit: Arc<Credit>,
     pub(crate) records: cdr::Handle,
     pub(crate) feed: Arc<Feed>,
+    pub(crate) fraud: Arc<FraudFeed>,
     pub(crate) deliveries: Deliveries,
     /// The SIP traces.
     pub(crate) traces: Arc<Traces>,
@@ -158,6 +161,7 @@ impl CallEffects {
                 Some(me) => self.seize(&me, now, Purpose::Seize { attempt, target, seed, urge, wants }),
                 None => Performed::Answer(Input::Seized { attempt, result: Err(Refused::Gone) }),
             },
+            Effect::Watch { attempt, leg } => self.done(|| self.watch(slot, now, (id, attempt), Attempted(leg))),
             Effect::Delivered(delivery) => self.done(|| self.deliveries.remember(now.mono, delivery)),
             Effect::CheckDelivery(delivery) => self.check_delivery(me(slot, actor), now, delivery),
             Effect::Reserve { attempt, wants } => self.reserve(slot, me(slot, actor), attempt, &wants),
@@ -216,6 +220,7 @@ impl CallEffects {
             self.feed.report(|| row.is_final.then(|| Report::Answered(row.clone())));
         }
         slot.unbilled(|legs| legs.follow(record, now.mono));
+        self.follow_watched(slot, now, record);
         self.charge(slot, record);
     }
 

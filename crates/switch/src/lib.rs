@@ -20,6 +20,7 @@ mod effects;
 pub mod error;
 pub mod feed;
 mod forward_invite;
+pub mod fraud_feed;
 mod hops;
 mod media;
 pub mod node;

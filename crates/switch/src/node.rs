@@ -400,6 +400,7 @@ fn assemble(
         credit: Arc::clone(&credit),
         records: cdr.clone(),
         feed: Arc::clone(&feed),
+        fraud: Arc::new(crate::fraud_feed::FraudFeed::new(tables.clone())),
         deliveries: crate::cluster::deliveries::Deliveries::default(),
         traces: Arc::clone(&traces),
     };
@@ -409,6 +410,7 @@ fn assemble(
     let dispatcher = Arc::new(Dispatcher::new(Arc::clone(&calls), registrations.clone(), clients));
     let messages = Arc::clone(&outlet.messages);
     let parts = Parts {
+        fraud: Arc::clone(&calls.effects.fraud),
         auth: Arc::clone(&calls.contexts.auth),
         calls,
         trunks,

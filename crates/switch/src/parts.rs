@@ -6,6 +6,7 @@ use crate::cluster::Cluster;
 use crate::counters::Messages;
 use crate::credit::Credit;
 use crate::feed::Feed;
+use crate::fraud_feed::FraudFeed;
 use crate::registrations::{Contacts, Registrations};
 use crate::transport::Transports;
 use crate::transport::stall::Stall;
@@ -32,6 +33,8 @@ pub struct Parts {
     pub cdr: cdr::Handle,
     /// Reports for the event log.
     pub feed: Arc<Feed>,
+    /// Events of the legs that fraud control counts.
+    pub fraud: Arc<FraudFeed>,
     /// SIP traces.
     pub traces: Arc<Traces>,
     /// The media relay.

@@ -39,6 +39,8 @@ pub(crate) enum Ask {
     Money(Box<ledger::Change>),
     /// A change of the API tokens. Supported since inter-node protocol 9.
     Tokens(Box<tokens::Change>),
+    /// A change of fraud control. Supported since inter-node protocol 10.
+    Fraud(Box<fraud::Change>),
     /// A chunk of an import. Its body follows the header.
     Stage {
         import: RequestId,
@@ -88,7 +90,7 @@ impl Ask {
             }
             Self::Cluster(_) | Self::Stage { .. } | Self::Discard { .. } | Self::ReadIndex => Ok(()),
             Self::Edit(request) => limits::check_signature(&request.by),
-            Self::Tokens(_) => Ok(()),
+            Self::Tokens(_) | Self::Fraud(_) => Ok(()),
             Self::Money(change) => limits::check_ledger(change),
             Self::AddLearner { .. } | Self::SetVoters(_) | Self::RemoveLearner(_) => Ok(()),
         }

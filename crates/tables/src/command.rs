@@ -48,6 +48,9 @@ pub(crate) enum Command {
         /// A change of the API tokens, in an entry of its own. Releases without tokens ignore it.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         tokens: Option<Box<tokens::Change>>,
+        /// A change of fraud control, in an entry of its own. Releases without fraud control ignore it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        fraud: Option<Box<fraud::Change>>,
     },
     /// A change of the cluster state.
     Cluster { id: RequestId, change: ClusterChange },
@@ -91,6 +94,7 @@ impl fmt::Display for Command {
         match self {
             Self::Change { money: Some(_), .. } => write!(f, "a change of the ledger"),
             Self::Change { tokens: Some(_), .. } => write!(f, "a change of the API tokens"),
+            Self::Change { fraud: Some(_), .. } => write!(f, "a change of fraud control"),
             Self::Change { base, revisions, .. } => write!(f, "{} revisions on {base}", revisions.len()),
             Self::Cluster { .. } => write!(f, "a change of the cluster"),
             Self::Stage { piece, body, .. } => write!(f, "chunk {piece} of a revision, {} bytes", body.len()),
@@ -113,11 +117,17 @@ mod tests {
     #[test]
     fn a_change_of_the_ledger_is_nothing_to_older_members() {
         let money = Some(Box::new(ledger::Change::Enter(Vec::new())));
-        let written = serde_json::to_string(&Command::Change { base: 7, revisions: Vec::new(), money, tokens: None })
-            .expect("written");
+        let written = serde_json::to_string(&Command::Change {
+            base: 7,
+            revisions: Vec::new(),
+            money,
+            tokens: None,
+            fraud: None,
+        })
+        .expect("written");
         let Older::Change { base, revisions } = serde_json::from_str(&written).expect("they read it");
         assert!(base == 7 && revisions.is_empty());
-        let usual = Command::Change { base: 7, revisions: Vec::new(), money: None, tokens: None };
+        let usual = Command::Change { base: 7, revisions: Vec::new(), money: None, tokens: None, fraud: None };
         assert_eq!(serde_json::to_string(&usual).expect("written"), r#"{"Change":{"base":7,"revisions":[]}}"#);
     }
 }

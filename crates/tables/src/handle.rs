@@ -2,6 +2,7 @@
 
 mod cluster;
 mod entries;
+mod fraud;
 mod money;
 mod tokens;
 mod undo;

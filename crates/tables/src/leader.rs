@@ -4,7 +4,7 @@ use crate::ask::Ask;
 use crate::command::{Command, Made, RequestId};
 use crate::error::Error;
 use crate::limits::ENTRY;
-use crate::older::{all_can_apply, all_keep_tokens, may_join_with};
+use crate::older::{all_can_apply, all_keep_incidents, all_keep_tokens, may_join_with, may_join_with_blocks};
 use crate::outcome::{Outcome, Reply};
 use crate::piece::{Pieces, Staged, UNDER_WAY, sent};
 use crate::plan::{NewRevision, Plan, Planned, plan};
@@ -110,14 +110,23 @@ async fn direct(shared: &Shared, running: &Running, id: RequestId, ask: &Ask) ->
         Ask::Money(change) => {
             all_can_apply(&shared.core.replica.publisher.cluster(), change)?;
             let base = shared.core.replica.publisher.guard().revision;
-            let command = Command::Change { base, revisions: Vec::new(), money: Some(change.clone()), tokens: None };
+            let command =
+                Command::Change { base, revisions: Vec::new(), money: Some(change.clone()), tokens: None, fraud: None };
             let (index, outcome) = running.write(command).await?;
             return Ok(Reply { index, outcome });
         }
         Ask::Tokens(change) => {
             all_keep_tokens(&shared.core.replica.publisher.cluster())?;
             let base = shared.core.replica.publisher.guard().revision;
-            let command = Command::Change { base, revisions: Vec::new(), money: None, tokens: Some(change.clone()) };
+            let command =
+                Command::Change { base, revisions: Vec::new(), money: None, tokens: Some(change.clone()), fraud: None };
+            let (index, outcome) = running.write(command).await?;
+            return Ok(Reply { index, outcome });
+        }
+        Ask::Fraud(change) => {
+            all_keep_incidents(&shared.core.replica.publisher.cluster())?;
+            let (base, fraud) = (shared.core.replica.publisher.guard().revision, Some(change.clone()));
+            let command = Command::Change { base, revisions: Vec::new(), money: None, tokens: None, fraud };
             let (index, outcome) = running.write(command).await?;
             return Ok(Reply { index, outcome });
         }
@@ -138,6 +147,7 @@ async fn direct(shared: &Shared, running: &Running, id: RequestId, ask: &Ask) ->
 async fn admit(shared: &Shared, change: &ClusterChange) -> Result<(), Error> {
     let (ClusterChange::Join(node) | ClusterChange::Start(node)) = change else { return Ok(()) };
     may_join_with(&shared.core.replica.tokens.read(), node)?;
+    may_join_with_blocks(shared.core.replica.publisher.guard().blocks(), node)?;
     let withheld = Withheld::from_node(&node.name, node.protocol);
     if withheld.is_empty() {
         return Ok(());
@@ -217,7 +227,10 @@ async fn commit(shared: &Shared, running: &Running, base: u64, planned: &mut [Pl
     if revisions.is_empty() {
         return Ok(None);
     }
-    running.write(Command::Change { base, revisions, money: None, tokens: None }).await.map(|(index, _)| Some(index))
+    running
+        .write(Command::Change { base, revisions, money: None, tokens: None, fraud: None })
+        .await
+        .map(|(index, _)| Some(index))
 }
 
 /// Commits a revision too large for one entry, staging its rows in chunks first.

@@ -13,6 +13,8 @@ const EDITS: u32 = 9;
 const TOKENS: u32 = 9;
 /// The first protocol version that supports monthly fees and bundles.
 const FEES: u32 = 10;
+/// The first protocol version that supports fraud control.
+const FRAUD: u32 = 10;
 
 /// Returns an error while any member runs a release that could not decode or apply this change of the ledger.
 pub(crate) fn all_can_apply(cluster: &Cluster, change: &ledger::Change) -> Result<(), Error> {
@@ -49,6 +51,23 @@ pub(crate) fn may_join_with(tokens: &Tokens, node: &Member) -> Result<(), Error>
         ))),
         Some(_) | None => Ok(()),
     }
+}
+
+/// Returns an error while any member runs a release without fraud control, and so would not enforce an incident.
+pub(crate) fn all_keep_incidents(cluster: &Cluster) -> Result<(), Error> {
+    all_support(cluster, FRAUD, "fraud incidents cannot be recorded")
+}
+
+/// Rejects a joining node whose release would ignore the active fraud blocks.
+pub(crate) fn may_join_with_blocks(blocks: &fraud::Blocks, node: &Member) -> Result<(), Error> {
+    if blocks.is_empty() || node.protocol >= FRAUD {
+        return Ok(());
+    }
+    Err(Error::Membership(format!(
+        "node {} runs a release without fraud control, but calls are blocked; upgrade the node, or undo the incidents \
+         that `tandem fraud` lists",
+        node.name
+    )))
 }
 
 fn all_support(cluster: &Cluster, protocol: u32, what: &str) -> Result<(), Error> {

@@ -18,6 +18,8 @@ pub(crate) enum Outcome {
     Edited(Box<crate::EditReply>),
     /// The result of a change of the API tokens.
     Tokens(tokens::Outcome),
+    /// The result of a change of fraud control.
+    Fraud(fraud::Outcome),
 }
 
 /// An outcome or an error.
@@ -39,10 +41,7 @@ impl Outcome {
     }
 
     pub(crate) fn applied(self) -> Result<Applied, Error> {
-        match self {
-            Self::Revision(applied) => Ok(applied),
-            Self::Cluster(_) | Self::Nothing | Self::Money(_) | Self::Edited(_) | Self::Tokens(_) => Err(misplaced()),
-        }
+        if let Self::Revision(applied) = self { Ok(applied) } else { Err(misplaced()) }
     }
 
     pub(crate) fn edited(self) -> Result<crate::EditReply, Error> {
@@ -50,19 +49,15 @@ impl Outcome {
     }
 
     pub(crate) fn of_cluster(self) -> Result<ClusterOutcome, Error> {
-        match self {
-            Self::Cluster(outcome) => Ok(outcome),
-            Self::Revision(_) | Self::Nothing | Self::Money(_) | Self::Edited(_) | Self::Tokens(_) => Err(misplaced()),
-        }
+        if let Self::Cluster(outcome) = self { Ok(outcome) } else { Err(misplaced()) }
     }
 
     pub(crate) fn of_ledger(self) -> Result<ledger::Outcome, Error> {
-        match self {
-            Self::Money(outcome) => Ok(outcome),
-            Self::Revision(_) | Self::Cluster(_) | Self::Nothing | Self::Edited(_) | Self::Tokens(_) => {
-                Err(misplaced())
-            }
-        }
+        if let Self::Money(outcome) = self { Ok(outcome) } else { Err(misplaced()) }
+    }
+
+    pub(crate) fn of_fraud(self) -> Result<fraud::Outcome, Error> {
+        if let Self::Fraud(outcome) = self { Ok(outcome) } else { Err(misplaced()) }
     }
 
     pub(crate) fn of_tokens(self) -> Result<tokens::Outcome, Error> {

@@ -6,6 +6,7 @@
 mod answers;
 mod apply;
 pub(crate) mod entries;
+mod fraud;
 mod imports;
 mod money;
 mod snapshot;
@@ -53,6 +54,7 @@ pub(crate) struct Replica {
     pub(crate) publisher: Publisher,
     pub(crate) money: Money,
     pub(crate) tokens: RwLock<Tokens>,
+    pub(crate) fraud: RwLock<::fraud::Store>,
     /// The index of the last Raft log entry whose changes are written to the store and published.
     pub(crate) applied: watch::Sender<u64>,
     /// Recent table digests, for detecting divergence.
@@ -103,15 +105,16 @@ impl Replica {
     /// Loads the state from the store.
     pub(crate) fn open(engine: Arc<Engine>, options: &Options) -> Result<Self, Error> {
         let (state, history) = State::load(&engine)?;
-        let view = View::build(&state.tables, state.revision);
+        let fraud = fraud::load(&engine)?;
+        let view = View::build(&state.tables, state.revision).with_blocks(fraud.blocks());
         let publisher = Publisher::new(view, history, Arc::clone(&state.cluster), options.revisions_kept);
         let kept = options.revisions_kept.max(1) as u64;
         let applied = watch::channel(state.applied.map_or(0, |id| id.index)).0;
         let (summary, past) = (Mutex::new(state.summary()), Mutex::default());
         let whole = AtomicBool::new(engine.get(Family::Meta, RENEWING_KEY)?.is_none());
         let (money, tokens) = (Money::load(&engine)?, RwLock::new(tokens::load(&engine)?));
-        let replica =
-            Self { engine, publisher, money, tokens, applied, past, whole, summary, state: Mutex::new(state), kept };
+        let (fraud, state) = (RwLock::new(fraud), Mutex::new(state));
+        let replica = Self { engine, publisher, money, tokens, fraud, applied, past, whole, summary, state, kept };
         replica.settle(&replica.state());
         Ok(replica)
     }
@@ -123,10 +126,12 @@ impl Replica {
         *state = loaded;
         self.money.reload(&self.engine)?;
         *self.tokens.write() = tokens::load(&self.engine)?;
+        *self.fraud.write() = fraud::load(&self.engine)?;
         if self.publisher.guard().revision != state.revision {
-            let view = View::build(&state.tables, state.revision);
+            let view = View::build(&state.tables, state.revision).with_blocks(self.fraud.read().blocks());
             self.publisher.publish(Arc::new(view));
         }
+        self.publish_blocks();
         self.publisher.set_history(history);
         if !state.cluster.id.is_empty() {
             // A resynchronising node keeps its list of members.
@@ -134,6 +139,14 @@ impl Replica {
         }
         self.settle(&state);
         Ok(())
+    }
+
+    /// Publishes the current view again if the fraud blocks have changed.
+    fn publish_blocks(&self) {
+        let (view, blocks) = (self.publisher.view(), self.fraud.read().blocks());
+        if *view.blocks() != blocks {
+            self.publisher.publish(Arc::new(View::clone(&view).with_blocks(blocks)));
+        }
     }
 
     /// Announces that the state is written and published.

@@ -250,6 +250,7 @@ async fn serve(file: &Path, config: &Config, http: http_server::Options) -> anyh
     opening.open(Arc::clone(&control) as _, node.parts().tables.clone());
     let publishing = tokio::spawn(control::publish(Arc::clone(node.parts())));
     let accounts = tokio::spawn(control::balances::watch(node.parts().tables.clone(), Arc::clone(&control)));
+    let fraud = tokio::spawn(Arc::clone(&control).run_fraud());
     watchdog::start()?;
     tracing::info!(node = %config.node.name, site = %config.node.site, http = %address, "takes calls");
     if let Some(ended) = until_told(&mut node, &mut signals, &drain_seconds).await {
@@ -260,6 +261,7 @@ async fn serve(file: &Path, config: &Config, http: http_server::Options) -> anyh
     node.stop(PATIENCE).await;
     publishing.abort();
     accounts.abort();
+    fraud.abort();
     logged.abort();
     renewing.abort();
     let _ = stop.send(());

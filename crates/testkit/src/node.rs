@@ -445,6 +445,7 @@ impl Node {
                 self.count(event);
                 None
             }
+            Effect::Watch { .. } => None,
             Effect::Delivered(delivery) => {
                 self.policy.deliveries.push(delivery);
                 None

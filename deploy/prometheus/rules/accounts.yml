@@ -1,4 +1,4 @@
-# Fraud alerts for accounts that spend far more than usual. They work for any account with a rate deck (`sell_deck`).
+# Alerts for fraud incidents, and for accounts with a rate deck (`sell_deck`) that spend far more than usual.
 #
 # spent      The cost of an account's calls that ended in the last hour, plus the cost so far of its active calls, in
 #            the account's currency.
@@ -8,6 +8,25 @@ groups:
   - name: tandem-accounts
     interval: 1m
     rules:
+      - alert: FraudSuspected
+        expr: |
+          max by (account) (tandem_fraud_incidents{action="alert"})
+          unless on (account) tandem_fraud_incidents{action!="alert"}
+        labels: {severity: page}
+        annotations:
+          summary: "Account {{ $labels.account }} has a fraud incident, and its calls are not blocked"
+          description: >-
+            `tandem fraud --account {{ $labels.account }}` lists the incident. Stop the calls with `tandem fraud stop`,
+            or close the incident with `tandem fraud undo`.
+          runbook_url: docs/operate/alerts.md#fraudsuspected
+      - alert: FraudBlocked
+        expr: max by (account) (tandem_fraud_incidents{action!="alert"})
+        labels: {severity: ticket}
+        annotations:
+          summary: "Fraud control blocks calls of account {{ $labels.account }}"
+          description: >-
+            Contact the customer and change the stolen password. `tandem fraud undo` then lifts the block.
+          runbook_url: docs/operate/alerts.md#fraudblocked
       # Only the Raft leader exports this counter. After a leader change, the new leader continues from the same value.
       - record: account:tandem_account_charged:max
         expr: max by (account) (tandem_account_charged_total)

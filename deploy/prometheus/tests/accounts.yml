@@ -37,3 +37,15 @@ tests:
           - {labels: 'ALERTS{alertname="AccountSpendsMore",account="asleep",alertstate="firing",severity="ticket"}', value: 1}
           - {labels: 'ALERTS{alertname="AccountSpendsMore",account="campaign",alertstate="firing",severity="ticket"}', value: 1}
           - {labels: 'ALERTS{alertname="AccountSpendsMore",account="stolen",alertstate="firing",severity="ticket"}', value: 1}
+  - name: an incident pages unless it already blocks the calls
+    interval: 5m
+    input_series:
+      - {series: 'tandem_fraud_incidents{account="open",action="alert",node="fra-1",site="fra"}', values: 1x3}
+      - {series: 'tandem_fraud_incidents{account="stopped",action="alert",node="fra-1",site="fra"}', values: 1x3}
+      - {series: 'tandem_fraud_incidents{account="stopped",action="block",node="fra-1",site="fra"}', values: 1x3}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 10m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="FraudSuspected",account="open",alertstate="firing",severity="page"}', value: 1}
+          - {labels: 'ALERTS{alertname="FraudBlocked",account="stopped",alertstate="firing",severity="ticket"}', value: 1}

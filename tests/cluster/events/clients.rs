@@ -71,7 +71,7 @@ impl Receiver {
 }
 
 /// One connection to `/api/v1/events`, read in the background.
-pub(super) struct Stream {
+pub(crate) struct Stream {
     /// The last `id:` and all events.
     read: Arc<Mutex<(String, Vec<Value>)>>,
     reader: JoinHandle<()>,
@@ -80,7 +80,7 @@ pub(super) struct Stream {
 impl Stream {
     /// # Errors
     /// The status and body of a refusal.
-    pub(super) fn open(node: &str, query: &str, headers: &[(&str, &str)]) -> Result<Self, (u16, String)> {
+    pub(crate) fn open(node: &str, query: &str, headers: &[(&str, &str)]) -> Result<Self, (u16, String)> {
         let config = ureq::Agent::config_builder().http_status_as_error(false).proxy(None).build();
         let request = ureq::Agent::from(config).get(format!("{node}/api/v1/events{query}"));
         let request = headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
@@ -108,15 +108,15 @@ impl Stream {
         Ok(Self { read, reader })
     }
 
-    pub(super) fn last_id(&self) -> String {
+    pub(crate) fn last_id(&self) -> String {
         self.read.lock().expect("not poisoned").0.clone()
     }
 
-    pub(super) fn events(&self) -> Vec<Value> {
+    pub(crate) fn events(&self) -> Vec<Value> {
         self.read.lock().expect("not poisoned").1.clone()
     }
 
-    pub(super) fn has_ended(&self) -> bool {
+    pub(crate) fn has_ended(&self) -> bool {
         self.reader.is_finished()
     }
 }

@@ -31,6 +31,11 @@ impl Core {
         self.note(Note::attempt(number, &plan));
         let delivery = self.caller.as_deref().and_then(|caller| crate::core::forwarded::delivery(caller, &plan.target));
         self.out.extend(delivery.map(crate::effect::Effect::Delivered));
+        if let Some(caller) = payer.or(self.caller.as_deref()).filter(|_| !is_emergency)
+            && let Some(leg) = env.view.fraud_leg(&plan.sale(&caller.source.account(), env.now.wall))
+        {
+            self.out.push_back(crate::effect::Effect::Watch { attempt: number, leg: Box::new(leg) });
+        }
         let wants = paying::wanted(self, env, payer, &plan);
         self.resources.seize(&mut self.out, number, plan.target.clone(), (seed, urge, wants));
         Some(Try { urge, ..Try::new(number, plan, env.now, since) })

@@ -77,11 +77,13 @@ pub(crate) fn plan_target(
     Ok((called, plan))
 }
 
-/// Whether a party's calls count against a spending limit. Such calls must not be placed by a carrier on the party's
-/// behalf.
+/// Whether a party's calls count against a spending or fraud limit. Such calls must not be placed by a carrier on the
+/// party's behalf.
 pub(crate) fn is_metered(env: &Env<'_>, party: &Source) -> bool {
-    env.view.sell_deck_of(numbers::origin(party)).is_some()
-        && env.view.account(&party.account()).is_some_and(|account| account.is_limited())
+    env.view.account(&party.account()).is_some_and(|account| {
+        let has_fraud_limits = account.fraud.as_ref().is_some_and(|fraud| !fraud.limits.is_empty());
+        has_fraud_limits || (account.is_limited() && env.view.sell_deck_of(numbers::origin(party)).is_some())
+    })
 }
 
 /// Whether a party is one of our customers, so that any call that it places is routed through this switch.

@@ -38,6 +38,8 @@ const PATIENCE: Duration = Duration::from_millis(250);
 pub(super) struct Local {
     pub(super) parts: Arc<Parts>,
     pub(super) events: Arc<events::Events>,
+    /// The counts of fraud control for the whole cluster.
+    pub(super) fraud: parking_lot::Mutex<fraud::Monitor>,
     pub(super) name: String,
     pub(super) site: String,
     started: String,
@@ -51,6 +53,7 @@ impl Local {
         Self {
             parts: Arc::clone(node.parts()),
             events,
+            fraud: parking_lot::Mutex::default(),
             name: options.name.clone(),
             site: options.site.clone(),
             started: show_time(supervise::now().wall),
@@ -79,6 +82,11 @@ impl Local {
                 Err(error) => Answer::refused(&error.to_string()),
             },
             Question::Deliveries { filter } => Answer::Deliveries(self.deliveries(&filter)),
+            Question::Fraud { node, activity } => {
+                let (now, mut monitor) = (supervise::now().mono, self.fraud.lock());
+                activity.into_iter().for_each(|activity| monitor.add(now, node, activity));
+                Answer::Fraud
+            }
             Question::Leave => Answer::Leave { ready: self.parts.cdr.hand_over().await },
             Question::Trunks { after } => Answer::Trunks(self.trunks(after.as_deref())),
             Question::Registrations { account, after, limit } => {

@@ -1,6 +1,6 @@
 //! Queries the other nodes concurrently, with short timeouts. Nodes that do not respond are listed with the reason.
 
-use super::question::{Answer, Page, Question, UNBILLED};
+use super::question::{Answer, FRAUD, Page, Question, UNBILLED};
 use api::Missing;
 use futures_util::StreamExt as _;
 use futures_util::future::join_all;
@@ -140,11 +140,12 @@ impl Peers {
     }
 }
 
-/// Whether a query applies to a member. A witness gets only status queries, and no node gets a query that its release
-/// lacks.
+/// Whether a query applies to a member. A witness gets only status queries and, because it may become leader, the counts
+/// of fraud control. No node gets a query that its release lacks.
 fn concerns(question: &Question, member: &Member) -> bool {
     let knows = member.protocol >= UNBILLED || !matches!(question, Question::Unbilled { .. });
-    knows && (*question == Question::Node || !member.witness)
+    let knows = knows && (member.protocol >= FRAUD || !matches!(question, Question::Fraud { .. }));
+    knows && (matches!(question, Question::Node | Question::Fraud { .. }) || !member.witness)
 }
 
 pub(super) fn missing(member: &Member, why: String) -> Missing {

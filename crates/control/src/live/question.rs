@@ -22,6 +22,9 @@ pub(super) const UNBILLED: u32 = 7;
 /// The first inter-node protocol version with [`Question::Events`] and [`Question::Deliveries`].
 pub(super) const EVENTS: u32 = 9;
 
+/// The first inter-node protocol version with [`Question::Fraud`].
+pub(super) const FRAUD: u32 = 10;
+
 /// A query to another node about its live state.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(tag = "ask", rename_all = "snake_case")]
@@ -103,6 +106,13 @@ pub(super) enum Question {
     Deliveries {
         /// The filter.
         filter: api::DeliveryFilter,
+    },
+    /// Add a node's activity to the counts of fraud control. Requires protocol [`FRAUD`].
+    Fraud {
+        /// The node that has the calls.
+        node: u64,
+        /// What the calls have added since that node's previous report.
+        activity: Vec<fraud::Activity>,
     },
     /// The node is about to be removed and must hand over its CDRs.
     Leave,
@@ -203,6 +213,8 @@ pub(super) enum Answer {
     },
     /// The reply to [`Question::Deliveries`].
     Deliveries(Page<api::Delivery>),
+    /// The reply to [`Question::Fraud`].
+    Fraud,
     /// The reply to [`Question::Leave`].
     Leave {
         /// Whether another node now holds all CDRs of the leaving node.

@@ -252,6 +252,20 @@ fn inheriting_the_balance_of_a_deleted_account_needs_confirmation() {
 }
 
 #[test]
+fn a_new_account_blocks_fraud_unless_the_request_says_otherwise() {
+    let server = two_customers();
+    let create = |name: &str, fraud| {
+        send(&server, "POST accounts", json!({ "name": name, "currency": "EUR", "fraud": fraud })).is(201).body
+    };
+    assert_eq!(create("c", json!({}))["fraud"]["actions"], json!(["block", "hangup"]));
+    assert_eq!(create("d", json!({ "actions": [] }))["fraud"], json!(null));
+    let limits = |group: &str| json!({ "fraud": { "limits": [{ "group": group, "calls": 5 }] } });
+    send(&server, "PATCH accounts/c", limits("premium")).is(200);
+    send(&server, "PATCH accounts/c", limits("atlantis")).is(422);
+    send(&server, "PATCH accounts/c", json!({ "fraud": null })).fails(409, "confirmation_required", "");
+}
+
+#[test]
 fn credentials_in_urls_are_masked_and_a_webhook_is_widened_only_on_confirmation() {
     let server = two_customers();
     let (url, masked) = ("http://u:hunter2@127.0.0.1:9/a@b", "http://***@127.0.0.1:9/a@b");

@@ -59,6 +59,7 @@ pub(super) fn account(fields: &mut Fields<'_, '_>) -> Option<Row> {
         fees: super::fees::fees(fields),
         bundles: super::fees::bundles(fields),
         numbering: numbering(fields),
+        fraud: super::fraud::fraud(fields),
         credit_limit,
         timezone: fields.get("timezone", timezone),
         warn_below,

@@ -16,8 +16,9 @@ const CUSTOMER_FIELDS: [(Kind, &[&str]); 3] = [
     (Kind::Trunk, &["ingress.from", "ingress.password"]),
 ];
 
-/// The fields that reveal the provider's routing, costs or systems.
-const PROVIDER_FIELDS: [&str; 6] = ["import", "plan", "buy_deck", "vendor_credit_limit", "warn_url", "external_id"];
+/// The fields that reveal the provider's routing, costs, systems or fraud thresholds.
+const PROVIDER_FIELDS: [&str; 7] =
+    ["fraud", "import", "plan", "buy_deck", "vendor_credit_limit", "warn_url", "external_id"];
 
 /// The shortest IPv4 and IPv6 prefix lengths, and the most blocks, that a customer may set as source addresses.
 const WIDEST_BLOCK: (u8, u8) = (24, 48);

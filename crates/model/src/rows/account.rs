@@ -114,6 +114,9 @@ pub struct Account {
     /// Default number format for the account's trunks and SIP users.
     #[serde(default)]
     pub numbering: Option<Box<Numbering>>,
+    /// Fraud limits and actions; `None` only alerts.
+    #[serde(default)]
+    pub fraud: Option<Box<super::Fraud>>,
     /// How far a postpaid balance may go below zero; `None` is unlimited.
     #[serde(default)]
     pub credit_limit: Option<Decimal>,

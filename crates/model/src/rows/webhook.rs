@@ -25,6 +25,10 @@ words! {
         TrunkUp = "trunk.up",
         /// An account's balance fell below its `warn_below`.
         BalanceLow = "balance.low",
+        /// An action was taken in a fraud incident.
+        FraudAction = "fraud.action",
+        /// An action of a fraud incident was undone.
+        FraudUndone = "fraud.undone",
         /// The tables have a new revision.
         TableChanged = "table.changed",
     }

@@ -178,7 +178,12 @@ fn of_account(was: &Account, now: &Account) -> Vec<&'static str> {
         (was.plan.is_some() && now.plan.is_none(), "its users no longer have a plan"),
         (is_free(was.channels, now.channels), "the channel limit is removed"),
         (is_free(was.cps, now.cps), "the CPS limit is removed"),
+        (has_fraud_limits(was) && !has_fraud_limits(now), "the fraud limits are removed"),
     ])
+}
+
+fn has_fraud_limits(account: &Account) -> bool {
+    account.fraud.as_ref().is_some_and(|fraud| !fraud.limits.is_empty())
 }
 
 fn of_trunk(was: &Trunk, now: &Trunk) -> Vec<&'static str> {

@@ -147,6 +147,13 @@ fn account() -> impl Strategy<Value = Row> {
             numbering,
             fees: Vec::new(),
             bundles: Vec::new(),
+            fraud: prepaid.then(|| {
+                let (group, per, spend) =
+                    ("premium".into(), model::FraudPeriod::Day, balance.map(|amount| amount.abs()));
+                let limits = vec![model::FraudLimit { group, per, channels: 2, calls: 3, minutes: 4, spend }];
+                let (actions, ignore) = (vec![model::FraudAction::Block], vec![model::Detector::Sequential]);
+                Box::new(model::Fraud { actions, tolerance: 5, ignore, limits })
+            }),
             credit_limit: (!prepaid).then(|| rust_decimal::Decimal::new(500, 0)),
             timezone: prepaid.then(|| "Europe/Berlin".into()),
             warn_below: prepaid.then(|| rust_decimal::Decimal::new(2000, 2)),

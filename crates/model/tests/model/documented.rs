@@ -14,6 +14,11 @@ const SECTIONS: &[(&str, &str)] = &[
         "`[[account.bundle]]`",
         "[[account]]\nname = 'a'\ncurrency = 'EUR'\n[[account.bundle]]\nname = 'b'\nminutes = 1\nprefixes = ['4']\nKEY",
     ),
+    ("`[account.fraud]`", "[[account]]\nname = 'a'\ncurrency = 'EUR'\n[account.fraud]\nKEY"),
+    (
+        "`[[account.fraud.limits]]`",
+        "[[account]]\nname = 'a'\ncurrency = 'EUR'\n[[account.fraud.limits]]\ngroup = 'all'\nspend = '1'\nKEY",
+    ),
     ("`[[trunk]]`", "[[trunk]]\nname = 'a'\nKEY\n[trunk.ingress]\nfrom = ['192.0.2.1']"),
     ("`[trunk.ingress]`", "[[trunk]]\nname = 'a'\n[trunk.ingress]\nusername = 'u'\nha1 = 'HASH'\nKEY"),
     (

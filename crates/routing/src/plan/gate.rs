@@ -14,6 +14,9 @@ use std::sync::Arc;
 /// Emergency numbers that need no price even if no screen lists them, so that a gap in the tables cannot block them.
 const WELL_KNOWN_EMERGENCY: [&str; 6] = ["112", "911", "999", "000", "110", "119"];
 
+/// The refusal of a destination that a fraud incident blocks.
+pub(super) const FRAUD_BLOCK: Refusal = Refusal::DeniedCalled("fraud control");
+
 impl From<NotANumber> for Refusal {
     fn from(why: NotANumber) -> Self {
         match why {
@@ -40,8 +43,8 @@ pub(super) fn screen(view: &View, trunk: Option<&Trunk>, called: &Called) -> Res
     Ok(())
 }
 
-/// Rejects a destination that the paying account's sell deck blocks. Also rejects one without a rate if the account has
-/// a spending limit, because unrated calls would bypass the limit.
+/// Rejects a destination that a fraud incident or the paying account's sell deck blocks. Also rejects one without a rate
+/// if the account has a spending limit, because unrated calls would bypass the limit.
 pub(super) fn authorize(
     view: &View,
     payer: &BillTo,
@@ -49,6 +52,9 @@ pub(super) fn authorize(
     caller: CallerId,
     at: Wall,
 ) -> Result<(), Refusal> {
+    if view.fraud_block(&payer.account, called).is_some() {
+        return Err(FRAUD_BLOCK);
+    }
     let Some(account) = view.account(&payer.account) else { return Ok(()) };
     let Some(deck) = payer.deck.as_ref().or(account.sell_deck.as_ref()).and_then(|deck| view.tables().deck_chain(deck))
     else {

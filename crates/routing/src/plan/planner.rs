@@ -316,6 +316,12 @@ impl<'a> Planner<'a> {
             self.plan.lrn = lrn;
         }
         let index = self.view.plan_index(plan).ok_or(Refusal::NoRoute)?;
+        let payer = &self.requester().account;
+        if let Some(incident) = self.view.fraud_block(payer, called) {
+            let (account, fraud::Finding { reason, .. }) = (format!("account {payer}"), &incident.finding);
+            self.note(false, || (account, format!("fraud incident {}", incident.id), reason.clone()));
+            return Err(gate::FRAUD_BLOCK);
+        }
         let digits = lrn.map_or(called.digits, E164::digits);
         for (prefix, openings) in index.matches(digits) {
             if !self.is_meant(prefix, called) {

@@ -55,7 +55,7 @@ impl<'a> Sale<'a> {
     }
 
     /// Whether the leg stays within the payer's account and uses no paid carrier.
-    fn is_internal(&self) -> bool {
+    pub(super) fn is_internal(&self) -> bool {
         self.payer == self.taker && self.buy_deck().is_none()
     }
 }

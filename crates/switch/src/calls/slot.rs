@@ -137,6 +137,7 @@ struct Shared {
     stakes: Stakes,
     /// The call's answered, chargeable legs that have no final CDR yet.
     unbilled: Unbilled,
+    is_watched: bool,
     /// The relay session, once there is one.
     media: Option<relay::SessionId>,
     alarm: Alarm,
@@ -411,6 +412,15 @@ impl CallSlot {
     /// Runs `work` on the call's answered, chargeable legs that have no final CDR yet.
     pub(crate) fn unbilled<R>(&self, work: impl FnOnce(&mut Unbilled) -> R) -> R {
         work(&mut self.shared.lock().unbilled)
+    }
+
+    /// Whether fraud control counts a leg of the call.
+    pub(crate) fn is_watched(&self) -> bool {
+        self.shared.lock().is_watched
+    }
+
+    pub(crate) fn set_watched(&self) {
+        self.shared.lock().is_watched = true;
     }
 
     /// The call's media relay session, if it has one.

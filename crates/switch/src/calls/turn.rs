@@ -479,6 +479,7 @@ impl Turn<'_> {
                 }
                 other @ (Effect::Send { .. }
                 | Effect::AcquireIngress { .. }
+                | Effect::Watch { .. }
                 | Effect::Delivered(_)
                 | Effect::CheckDelivery(_)
                 | Effect::AcquireEgress { .. }

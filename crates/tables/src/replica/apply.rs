@@ -39,6 +39,7 @@ struct Effects {
     cluster: bool,
     members: bool,
     money: bool,
+    fraud: bool,
 }
 
 impl Replica {
@@ -99,6 +100,9 @@ impl Replica {
             self.publisher.publish(Arc::new(view));
             self.publisher.remember(effects.made);
         }
+        if effects.fraud {
+            self.publish_blocks();
+        }
         if effects.cluster {
             self.publisher.publish_cluster(&state.cluster);
         }
@@ -116,7 +120,11 @@ impl Replica {
             Command::Change { tokens: Some(change), .. } => {
                 self.change_tokens(state, &mut effects.batch, &change).map(Ok)
             }
-            Command::Change { base, revisions, money: None, tokens: None } => {
+            Command::Change { fraud: Some(change), .. } => {
+                effects.fraud = true;
+                self.change_fraud(state, &mut effects.batch, &change).map(Ok)
+            }
+            Command::Change { base, revisions, money: None, tokens: None, fraud: None } => {
                 let rows = |Made { id, info, change }: Made| (id, info, Rows::Here(change));
                 commit(self, state, effects, base, revisions.into_iter().map(rows).collect())
             }

@@ -1,0 +1,96 @@
+//! `tandem fraud`: lists fraud incidents, and takes or undoes their actions.
+
+use super::Client;
+use super::lists::{Page, list};
+use crate::output::say;
+use api::{Incident, IncidentAction};
+use clap::{Args, Subcommand};
+use serde_json::{Value, json};
+use std::process::ExitCode;
+
+const ACTIONS: [&str; 3] = ["block", "block_international", "hangup"];
+
+#[derive(Args)]
+pub(crate) struct Arguments {
+    #[command(subcommand)]
+    command: Option<Command>,
+    /// Also list closed incidents.
+    #[arg(long)]
+    closed: bool,
+    #[command(flatten)]
+    page: Page,
+}
+
+#[derive(Subcommand)]
+enum Command {
+    /// Show an incident with its reason, destinations and actions.
+    Show {
+        /// The incident's ID.
+        id: u64,
+    },
+    /// Block an incident's destinations and end the calls to them, or take other actions.
+    Stop {
+        /// The incident's ID.
+        id: u64,
+        /// The action to take; may be repeated.
+        #[arg(long, value_parser = ACTIONS, default_values = ["block", "hangup"], value_name = "ACTION")]
+        action: Vec<String>,
+    },
+    /// Undo all actions of an incident and close it, or undo one action.
+    Undo {
+        /// The incident's ID.
+        id: u64,
+        /// Undo only this action, and leave the incident open.
+        #[arg(long, value_parser = ACTIONS, value_name = "ACTION")]
+        action: Option<String>,
+    },
+}
+
+/// Lists the incidents, or shows or changes one.
+///
+/// # Errors
+/// The node is unreachable or rejects the request.
+pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<ExitCode> {
+    let post = |id: &u64, verb: &str, action: &str| {
+        client.send("POST", &format!("incidents/{id}/{verb}"), &json!({ "action": action }))
+    };
+    let incident = match &arguments.command {
+        None => {
+            let columns =
+                [("ID", "id"), ("ACCOUNT", "account"), ("OPENED", "opened"), ("RULE", "rule"), ("ACTIVE", "active")];
+            let path = format!("{}&closed={}", arguments.page.path("incidents"), arguments.closed);
+            return list(client, &path, &columns, "no fraud incident", add_active);
+        }
+        Some(Command::Show { id }) => client.get(&format!("incidents/{id}"))?,
+        Some(Command::Stop { id, action }) => action.iter().try_fold(Value::Null, |_, one| post(id, "actions", one))?,
+        Some(Command::Undo { id, action }) => post(id, "undo", action.as_deref().unwrap_or("alert"))?,
+    };
+    match client.json {
+        true => say(&incident.to_string()),
+        false => describe(&serde_json::from_value(incident)?).iter().for_each(|line| say(line)),
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn add_active(row: &mut Value) {
+    let actions = row["actions"].as_array().into_iter().flatten().filter(|action| action["undone"].is_null());
+    let active: Vec<&str> = actions.filter_map(|action| action["action"].as_str()).collect();
+    row["active"] = if active.is_empty() { "closed".to_owned() } else { active.join(",") }.into();
+}
+
+fn describe(incident: &Incident) -> Vec<String> {
+    let Incident { id, account, state, rule, reason, destinations, .. } = incident;
+    let by = |token: &Option<String>| match token.as_deref() {
+        None => String::new(),
+        Some("") => " by an operator".to_owned(),
+        Some(token) => format!(" by {token}"),
+    };
+    let action = |IncidentAction { action, taken, taken_by, undone, undone_by }: &IncidentAction| {
+        let undone = undone.as_ref().map(|at| format!(", undone {at}{}", by(undone_by))).unwrap_or_default();
+        format!("{action}: taken {taken}{}{undone}", by(taken_by))
+    };
+    let mut lines = vec![format!("incident {id} of account {account} is {state}"), format!("{rule}: {reason}")];
+    lines.extend((!destinations.is_empty()).then(|| format!("destinations: {}", destinations.join(" "))));
+    lines.extend(incident.actions.iter().map(action));
+    lines
+}

@@ -1,0 +1,56 @@
+//! Fraud incidents and account histories, stored next to the rows. They are in no revision, export or backup, so
+//! applying or rolling back the tables never lifts a block.
+
+use super::{Replica, State};
+use crate::error::Error;
+use crate::outcome::Outcome;
+use crate::store::{self, Batch, Engine, Family};
+use fraud::{Change, Incident, Key, Store};
+use model::Name;
+use serde::de::DeserializeOwned;
+
+/// The key prefix of incidents in [`Family::Cluster`], followed by the ID in decimal digits.
+const INCIDENTS: &[u8] = b"$fi";
+/// The key prefix of histories in [`Family::Cluster`], followed by the account's name.
+const HISTORIES: &[u8] = b"$fh";
+
+pub(super) fn load(engine: &Engine) -> Result<Store, Error> {
+    let incidents = read::<Incident>(engine, INCIDENTS)?.into_iter().map(|(_, incident)| (incident.id, incident));
+    Ok(Store { incidents: incidents.collect(), histories: read(engine, HISTORIES)?.into_iter().collect() })
+}
+
+/// The records under `prefix`, each with the rest of its key.
+fn read<T: DeserializeOwned>(engine: &Engine, prefix: &[u8]) -> Result<Vec<(Name, T)>, Error> {
+    let mut records = Vec::new();
+    engine.scan(Family::Cluster, prefix, |key, value| {
+        let Some(name) = key.strip_prefix(prefix).map(String::from_utf8_lossy) else { return Ok(false) };
+        let record = serde_json::from_slice(value).map_err(|error| engine.broken(format!("fraud control: {error}")))?;
+        records.push((Name::from(&*name), record));
+        Ok(true)
+    })?;
+    Ok(records)
+}
+
+impl Replica {
+    /// Applies a change of fraud control and adds its writes to the batch.
+    pub(super) fn change_fraud(&self, state: &mut State, batch: &mut Batch, change: &Change) -> Result<Outcome, Error> {
+        let mut fraud = self.fraud.write();
+        let (outcome, keys) = fraud.apply(change);
+        for key in keys {
+            let (key, value) = match key {
+                Key::Incident(id) => {
+                    ([INCIDENTS, id.to_string().as_bytes()].concat(), fraud.incidents.get(&id).map(store::encode))
+                }
+                Key::History(name) => {
+                    ([HISTORIES, name.as_bytes()].concat(), fraud.histories.get(&name).map(store::encode))
+                }
+            };
+            match value.transpose()? {
+                Some(value) => batch.put(Family::Cluster, key, value),
+                None => batch.delete(Family::Cluster, key),
+            }
+        }
+        state.advance_mark(batch)?;
+        Ok(Outcome::Fraud(outcome))
+    }
+}
