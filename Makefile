@@ -132,7 +132,7 @@ cluster:
 figures: release
 	@scripts/install test
 	@$(TEST_ENV); export TANDEM_BIN="$$CARGO_TARGET_DIR/release/tandem"; \
-	cargo test --workspace --test cluster -- --include-ignored --nocapture --test-threads 1 figure_ two_milliseconds $(ARGS)
+	cargo test --workspace --test cluster --test fraud -- --include-ignored --nocapture --test-threads 1 figure_ two_milliseconds $(ARGS)
 
 # The Debian package.
 deb: dist

@@ -1,6 +1,7 @@
 //! Bans and replay detection across three nodes, through SIP, the API and the command line.
 
 use std::cell::Cell;
+use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use tests::agent::digest;
@@ -120,9 +121,18 @@ fn captured_credentials_are_refused_on_every_node() {
         let accepted = phone.send(first, method, "alice", &captured, SILENCE);
         assert!(accepted.is_none_or(|response| !response.starts_with("SIP/2.0 401")));
         assert!(is_stale(phone.send(first, method, "alice", &captured, WAIT)));
-        // The time that the other nodes may take to learn of it.
-        std::thread::sleep(Duration::from_secs(1));
         for node in cluster.members() {
+            // A replay that comes too early would itself teach the node. So probe with credentials that were used later,
+            // since nodes learn of them in order. Two are added per probe, so that the probed ones get ever older.
+            let mut later = VecDeque::new();
+            wait_until("the node to learn of the used credentials", WAIT, || {
+                for _ in 0..2 {
+                    let used = phone.authorization(first, "REGISTER", "bob", "bob-secret", WAIT).expect("a challenge");
+                    phone.send(first, "REGISTER", "bob", &used, WAIT);
+                    later.push_back(used);
+                }
+                is_stale(thief.send(node, "REGISTER", "bob", &later.pop_front().expect("just added"), WAIT))
+            });
             assert!(is_stale(thief.send(node, method, "alice", &captured, WAIT)), "{method} at {}", node.name());
         }
     }

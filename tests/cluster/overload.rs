@@ -13,14 +13,14 @@ use std::time::{Duration, Instant};
 use load::{Options, Progress, Report};
 use tests::cluster::{ALPHA, CARRIER_PORT, PBX};
 use tests::datagram::{Datagrams, request};
-use tests::process::{report, wait_until};
+use tests::process::{holds_within, report, wait_until};
 use tests::tables::{CALLER, GATEWAY, PORT, Tables};
 use tests::{Cluster, Lab, Node};
 
 /// A second calling trunk, which sends little.
 const OTHER: u8 = 11;
-/// Overload control starts after a second, and the backlog of that second must drain.
-const SETTLE: Duration = Duration::from_secs(4);
+/// The longest wait for overload control to start, and for the backlog of its first second to drain.
+const SETTLE: Duration = Duration::from_secs(6);
 const RECOVERY: Duration = Duration::from_secs(5);
 /// The most calls per second that a trial offers.
 const MAX_RATE: f64 = 100_000.0;
@@ -113,7 +113,7 @@ impl<'lab> Trial<'lab> {
         let (mut rate, mut best) = (200.0, 0.0_f64);
         loop {
             let calls = self.flood(rate, Duration::from_millis(1_500));
-            std::thread::sleep(Duration::from_millis(500));
+            holds_within(Duration::from_secs(1), || calls.progress.snapshot().offered as f64 >= rate / 2.0);
             let answered = calls.answer_rate(Duration::from_secs(1));
             calls.finish();
             best = best.max(answered);
@@ -124,10 +124,12 @@ impl<'lab> Trial<'lab> {
         }
     }
 
-    /// Offers `rate` and returns the answer rate after [`SETTLE`]. `during` runs while the load is still offered.
+    /// Offers `rate` and returns the answer rate once the backlog has drained. `during` runs while the load is still offered.
     fn steady(&self, rate: f64, time: Duration, during: impl FnOnce()) -> f64 {
         let calls = self.flood(rate, Duration::from_secs(120));
-        std::thread::sleep(SETTLE);
+        let metric = |name| self.node.metric(name, "");
+        // A load just above the peak may never start overload control.
+        holds_within(SETTLE, || metric("tandem_overload_level") > 0.0 && metric("tandem_queue_delay_seconds") < 0.1);
         let answered = calls.answer_rate(time);
         during();
         calls.progress.stop();
@@ -218,15 +220,24 @@ fn figure_throughput_at_two_five_and_ten_times_the_peak() {
 }
 
 #[test]
+fn an_overloaded_node_is_not_fenced() {
+    flood_the_leader(Duration::from_secs(4));
+}
+
+#[test]
 #[ignore = "loads the whole machine: make figures"]
 fn figure_an_overloaded_node_is_not_fenced() {
+    flood_the_leader(Duration::from_secs(15));
+}
+
+fn flood_the_leader(duration: Duration) {
     let lab = Lab::alone();
     let cluster = Cluster::serving(&lab);
     let node = cluster.member(&cluster.leader().expect("a leader"));
     let (pbx, carrier) = (SocketAddr::new(lab.host(PBX), 0), SocketAddr::new(lab.host(ALPHA), CARRIER_PORT));
     let defaults = Options::new(pbx, Some(carrier), node.sip().parse().expect("an address"));
     let rate = if tests::node::executable().ends_with("release/tandem") { 20_000.0 } else { 4_000.0 };
-    let options = Options { rate, duration: Duration::from_secs(8), hold: Duration::from_millis(200), ..defaults };
+    let options = Options { rate, duration, hold: Duration::from_millis(200), ..defaults };
     let calls = Generator::start(options, load::run).finish();
     report(&format!("{} of {} calls answered, failures {:?}", calls.answered, calls.offered, calls.failures));
     assert!(node.metric("tandem_sip_rejected_total", "reason=\"overload\"") > 0.0, "the node was not overloaded");

@@ -67,6 +67,7 @@ pub(crate) struct Connections {
     /// tables and the actual one.
     moved: Mutex<BTreeMap<NodeId, (String, String)>>,
     connections: Mutex<BTreeMap<(NodeId, String), Connection>>,
+    runtime: Option<tokio::runtime::Handle>,
 }
 
 /// One connection. Cheap to clone, and closed when the last clone is dropped.
@@ -93,6 +94,7 @@ impl Connections {
             known: ArcSwap::default(),
             moved: Mutex::default(),
             connections: Mutex::default(),
+            runtime: options.runtime.clone(),
         })
     }
 
@@ -245,6 +247,8 @@ impl Connections {
                 Ok(TokioIo::new(Box::new(Watched { stream, seen }) as Box<dyn Stream>))
             }
         });
+        // The connection's tasks run where the channel is created, whichever task needs it first.
+        let _entered = self.runtime.as_ref().map(tokio::runtime::Handle::enter);
         let channel = Endpoint::from(uri)
             .connect_timeout(CONNECT)
             .http2_keep_alive_interval(KEEP_ALIVE)

@@ -26,6 +26,8 @@ pub(crate) struct Core {
     pub(crate) connections: Arc<Connections>,
     pub(crate) tables: tables::Handle,
     pub(crate) receiver: Arc<dyn Receiver>,
+    /// The runtime on which `receiver` is called, if the mesh has its own.
+    pub(crate) receiver_runtime: Option<tokio::runtime::Handle>,
     /// One link to each other member.
     pub(crate) links: ArcSwap<BTreeMap<NodeId, Arc<Link>>>,
     /// The route to each peer: direct, or through a third node. The control loop writes it. It is stored outside that
@@ -64,6 +66,7 @@ impl Core {
     ) -> Self {
         let (events, events_in) = mpsc::channel(EVENTS);
         Self {
+            receiver_runtime: options.runtime.as_ref().map(|_| tokio::runtime::Handle::current()),
             options,
             connections,
             tables,

@@ -111,8 +111,26 @@ impl Service {
     /// # Errors
     /// Fails if the address cannot be bound or the supervisor is shutting down.
     pub async fn spawn(&self, supervisor: ActorCell) -> Result<ActorCell, ractor::SpawnErr> {
-        let (actor, _) = Actor::spawn_linked(None, Supervisor, self.plan(), supervisor).await?;
-        Ok(actor.get_cell())
+        self.spawn_actor(Supervisor, self.plan(), supervisor).await
+    }
+
+    /// Starts an actor on the mesh's [runtime](Options::runtime), where all tasks that it spawns run too.
+    ///
+    /// # Errors
+    /// Fails if the actor does not start or the runtime has shut down.
+    pub async fn spawn_actor<A: Actor>(
+        &self,
+        actor: A,
+        arguments: A::Arguments,
+        supervisor: ActorCell,
+    ) -> Result<ActorCell, ractor::SpawnErr> {
+        let spawn = async { Ok(Actor::spawn_linked(None, actor, arguments, supervisor).await?.0.get_cell()) };
+        match &self.core.options.runtime {
+            Some(runtime) => {
+                runtime.spawn(spawn).await.map_err(|error| ractor::SpawnErr::StartupFailed(error.into()))?
+            }
+            None => spawn.await,
+        }
     }
 
     /// As [`Service::spawn`], with no supervisor above: for tests and tools.

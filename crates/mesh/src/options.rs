@@ -62,6 +62,9 @@ pub struct Options {
     pub seed: u64,
     /// The delays that keep two nodes from serving the same shard. Only simulations change the default.
     pub waits: Waits,
+    /// A runtime of its own for heartbeats, leases, Raft and the connections that carry them, so that they never wait
+    /// behind calls. Messages for the [`crate::Receiver`] are still handled on the runtime that creates the mesh.
+    pub runtime: Option<tokio::runtime::Handle>,
 }
 
 impl Options {
@@ -83,6 +86,7 @@ impl Options {
             sip_probe: Arc::new(Nobody),
             seed: StdRng::from_os_rng().random(),
             waits: Waits::default(),
+            runtime: None,
         }
     }
 

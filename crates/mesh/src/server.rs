@@ -115,7 +115,8 @@ impl Mesh for Service {
         let (replies, outgoing) = queue::queue(PARCELS);
         let opening = parcel_reply::Frame::Opening(self.0.connections.identity());
         let _fits = replies.push(ParcelReply { frame: Some(opening) }, 0);
-        tokio::spawn(until_replaced(life, replaced, parcels(Arc::clone(&self.0), from, stream, replies)));
+        let runtime = self.0.receiver_runtime.clone().unwrap_or_else(tokio::runtime::Handle::current);
+        runtime.spawn(until_replaced(life, replaced, parcels(Arc::clone(&self.0), from, stream, replies)));
         Ok(Response::new(Answers(outgoing)))
     }
 }

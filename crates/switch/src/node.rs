@@ -290,7 +290,8 @@ impl Others {
                 (alone, Arc::new(tables::Alone) as Arc<dyn tables::Transport>)
             }
         };
-        let stored = tables::Options { alone, seed: *seed, ..tables::Options::meshed(storage) };
+        let stored =
+            tables::Options { alone, seed: *seed, ..tables::Options::meshed(storage) };
         let (keeper, tables) = tables::Tables::open_apart(stored, transport).await?;
         let mesh = mesh.map(|mesh| mesh.service(tables.clone(), Arc::clone(receiver) as Arc<dyn mesh::Receiver>));
         Ok(Self { keeper, tables, mesh })
@@ -432,6 +433,19 @@ fn assemble(
 
 type Started = Result<ActorCell, Error>;
 
+/// The tables run on the mesh's runtime, because the leader's lease depends on Raft's heartbeats.
+fn tables_child(keeper: tables::Tables, mesh: Option<mesh::Service>) -> Child {
+    Child::new("tables", move |up| {
+        let (keeper, mesh) = (keeper.clone(), mesh.clone());
+        async move {
+            Ok::<_, Error>(match mesh {
+                Some(mesh) => mesh.spawn_actor(keeper, (), up).await?,
+                None => Actor::spawn_linked(None, keeper, (), up).await?.0.get_cell(),
+            })
+        }
+    })
+}
+
 /// The supervision tree. Children start in dependency order, and a failure restarts all later ones.
 fn tree(
     parts: &Arc<Parts>,
@@ -441,10 +455,7 @@ fn tree(
     others: Others,
 ) -> Plan {
     let Others { keeper, mesh, .. } = others;
-    let tables = Child::new("tables", move |up| {
-        let keeper = keeper.clone();
-        async move { Ok::<_, Error>(Actor::spawn_linked(None, keeper, (), up).await?.0.get_cell()) }
-    });
+    let tables = tables_child(keeper, mesh.clone());
     let mesh = mesh.map(|service| {
         Child::new("mesh", move |up| {
             let service = service.clone();

@@ -4,6 +4,7 @@
 //! input, with one line giving the error, its location and a hint.
 
 mod allocator;
+mod cluster_runtime;
 mod commands;
 mod config;
 mod demo;

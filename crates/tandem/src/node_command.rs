@@ -1,6 +1,7 @@
 //! `tandem node`: the composition root. Everything is checked first, then bound, then started.
 
 use crate::allocator;
+use crate::cluster_runtime::{self, ClusterRuntime};
 use crate::config::{Config, Problem};
 use crate::limits;
 use crate::logging;
@@ -225,7 +226,11 @@ async fn serve(file: &Path, config: &Config, http: http_server::Options) -> anyh
     // (pid_namespaces(7)).
     let (mut signals, hangup) = (Signals::new()?, Hangup::new()?);
     let recorder = recorder(&config.node.name, &config.node.site)?;
-    let (listener, options) = (Listener::bind(&http).await?, options(config)?);
+    let (listener, mut options) = (Listener::bind(&http).await?, options(config)?);
+    let cluster = options.mesh.as_ref().map(|_| ClusterRuntime::start(cluster_runtime::HUNG)).transpose()?;
+    if let Some((mesh, cluster)) = options.mesh.as_mut().zip(cluster.as_ref()) {
+        mesh.runtime = cluster.handle();
+    }
     let machine = Arc::new(Machine::new(&config.node.data_dir));
     // Reload certificates even while the node waits for its cluster, since an expired one may be the cause.
     let renewal = Renewal::new(file, config, listener.access(), &options, Arc::clone(&machine))?;

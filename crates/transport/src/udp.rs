@@ -17,8 +17,8 @@ const BURST: usize = 64;
 const ALONE: usize = 8;
 /// While the socket is not empty, its queue delay is measured once per this many messages.
 const MEASURE: usize = 8;
-/// The queue delay from which the loop yields after [`SHORT_BURST`] messages. Heartbeats and lease renewals share its
-/// threads, and must not wait for a full burst at each step.
+/// The queue delay from which the loop yields after [`SHORT_BURST`] messages. Timers and messages from other nodes share
+/// its threads, and must not wait for a full burst at each step.
 const BACKLOG: Duration = Duration::from_millis(20);
 const SHORT_BURST: usize = 16;
 
