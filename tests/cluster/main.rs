@@ -33,6 +33,7 @@ mod raw;
 mod records;
 mod rows;
 mod runbooks;
+mod secrets;
 mod sites;
 mod strangers;
 mod tables;

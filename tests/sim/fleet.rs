@@ -146,6 +146,7 @@ impl Seat {
             name: self.node.name.clone(),
             site: self.node.site.clone(),
             data_dir: self.setup.folder.join(&self.node.name),
+            keys: tables::Keyring::default(),
             sip,
             media,
             clear_keys: true,

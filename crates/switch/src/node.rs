@@ -56,6 +56,8 @@ pub struct Options {
     pub site: String,
     /// The directory for the tables, outbox and CDRs.
     pub data_dir: PathBuf,
+    /// The keys for the secrets in the tables on disk and in backups.
+    pub keys: tables::Keyring,
     /// SIP listeners.
     pub sip: transport::Options,
     /// The media relay.
@@ -291,7 +293,7 @@ impl Others {
             }
         };
         let stored =
-            tables::Options { alone, seed: *seed, ..tables::Options::meshed(storage) };
+            tables::Options { alone, seed: *seed, keys: options.keys.clone(), ..tables::Options::meshed(storage) };
         let (keeper, tables) = tables::Tables::open_apart(stored, transport).await?;
         let mesh = mesh.map(|mesh| mesh.service(tables.clone(), Arc::clone(receiver) as Arc<dyn mesh::Receiver>));
         Ok(Self { keeper, tables, mesh })

@@ -4,10 +4,14 @@
 //! The ledger is in the header, where versions without a ledger ignore it. Ledger data that does not fit there follows
 //! in separate lines.
 //!
+//! A node with a key encrypts each row that may hold secrets. The file can still be verified without the key.
+//!
 //! Later versions read earlier files. The format number increases when compatibility breaks.
 
-use crate::store::count;
-use crate::{Revision, limits};
+use crate::store::{count, has_secrets};
+use crate::{Keyring, Revision, limits};
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
 use credit::Money;
 use ledger::{Change, Payment, PlanBackup};
 use model::{Name, Row, Tables};
@@ -17,17 +21,19 @@ use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-/// The newest supported backup format, with ledger lines after the header. Written only when such lines are needed.
+/// The newest supported backup format, which has encrypted rows.
+const ENCRYPTED: u32 = 3;
+/// The backup format with ledger lines after the header. Written only when such lines are needed.
 const FORMAT: u32 = 2;
 /// The backup format that has the whole ledger in the header.
 const SHORT: u32 = 1;
-/// The maximum length of a line in a backup file: a row plus its tag.
-const LINE_MAX: usize = limits::ROW + (1 << 20);
+/// The maximum length of a line in a backup file: a row in Base64 plus its tag.
+const LINE_MAX: usize = limits::ROW / 3 * 4 + (1 << 20);
 /// Output chunk size in bytes.
 const PIECE: usize = 256 << 10;
 /// The most bytes of account balances in one line of a backup file. The same limit applies to payments, and to
 /// fees and bundles.
-const PART: usize = LINE_MAX / 4;
+const PART: usize = (limits::ROW + (1 << 20)) / 4;
 /// The most bytes of payments that one ledger change restores from a backup.
 const ENTERED: usize = 1 << 20;
 
@@ -46,6 +52,14 @@ pub struct Head {
     /// in separate lines.
     #[serde(default, skip_serializing_if = "Statement::is_empty")]
     pub ledger: Statement,
+}
+
+impl Head {
+    /// Whether the backup's secrets are encrypted.
+    #[must_use]
+    pub const fn is_encrypted(&self) -> bool {
+        self.tandem_backup >= ENCRYPTED
+    }
 }
 
 /// The ledger as stored in a backup: enough to restore balances and payment references in another cluster.
@@ -126,6 +140,13 @@ struct More {
     ledger: Statement,
 }
 
+/// A line of a backup file with one encrypted row, in Base64.
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Encrypted {
+    encrypted: String,
+}
+
 /// The last line of a backup file, with the row count and checksum.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -136,14 +157,25 @@ struct End {
 
 /// Serialises the tables and the ledger as a backup file, and passes it to `take` in chunks. If `take` returns `false`,
 /// writing stops, and the missing last line marks the file as incomplete.
-pub fn write(view: &View, cluster: &str, made: &str, ledger: Statement, mut take: impl FnMut(Vec<u8>) -> bool) {
+pub fn write(
+    view: &View,
+    (cluster, made): (&str, &str),
+    ledger: Statement,
+    keys: &Keyring,
+    mut take: impl FnMut(Vec<u8>) -> bool,
+) {
     let (cluster, made, mut parts) = (cluster.to_owned(), made.to_owned(), ledger.parts().into_iter());
     let ledger = parts.next().unwrap_or_default();
-    let tandem_backup = if parts.len() == 0 { SHORT } else { FORMAT };
+    let (is_encrypted, plain_format) = (keys.current().is_some(), if parts.len() == 0 { SHORT } else { FORMAT });
+    let tandem_backup = if is_encrypted { ENCRYPTED } else { plain_format };
+    let row_line = |row: Row| match is_encrypted && has_secrets(row.key().kind()) {
+        true => line(&Encrypted { encrypted: BASE64_STANDARD.encode(keys.encrypt(&[], line(&row))) }),
+        false => line(&row),
+    };
     let head = Head { tandem_backup, cluster, revision: view.revision, made, ledger };
     let (mut sum, mut piece, rows) = (Sha256::new(), Vec::new(), count(view.tables()));
     let more = parts.map(|ledger| line(&More { ledger }));
-    for next in std::iter::once(line(&head)).chain(more).chain(view.tables().rows().map(|row| line(&row))) {
+    for next in std::iter::once(line(&head)).chain(more).chain(view.tables().rows().map(row_line)) {
         piece.extend(next);
         if piece.len() >= PIECE {
             sum.update(&piece);
@@ -175,15 +207,18 @@ fn hex(bytes: &[u8]) -> String {
 pub struct Backup {
     /// The header line.
     pub head: Head,
-    /// The backup's rows, not checked for consistency.
+    /// The backup's rows, not checked for consistency. A reader without keys leaves out the encrypted ones.
     pub tables: Tables,
     /// The row count.
     pub rows: u64,
 }
 
-/// A streaming backup parser.
+/// A streaming backup parser. The default one only verifies the checksum of encrypted rows.
 #[derive(Default)]
 pub struct Reader {
+    keys: Option<Keyring>,
+    /// The encrypted rows that were not decrypted.
+    skipped: u64,
     /// The start of an incomplete line.
     rest: Vec<u8>,
     line: u64,
@@ -196,6 +231,12 @@ pub struct Reader {
 }
 
 impl Reader {
+    /// A reader that decrypts rows with these keys, and fails if it lacks one.
+    #[must_use]
+    pub fn with_keys(keys: Keyring) -> Self {
+        Self { keys: Some(keys), ..Self::default() }
+    }
+
     /// Feeds the next chunk of the file.
     pub fn feed(&mut self, mut bytes: &[u8]) {
         while let Some(at) = bytes.iter().position(|byte| *byte == b'\n') {
@@ -235,7 +276,7 @@ impl Reader {
             self.line += 1;
             self.fail("follows the end marker");
         }
-        if self.fault.is_none() && count(&self.tables) != self.rows {
+        if self.fault.is_none() && count(&self.tables) + self.skipped != self.rows {
             self.fault = Some("a row appears twice, or a route or rate has no plan or deck".to_owned());
         }
         match (self.fault, self.head) {
@@ -269,6 +310,15 @@ impl Reader {
             head.ledger.plans.extend(ledger.plans);
             return;
         }
+        if let Ok(Encrypted { encrypted }) = serde_json::from_slice(line) {
+            self.sum.update(line);
+            self.rows += 1;
+            return match self.keys.as_ref().map(|keys| decrypted(keys, &encrypted)) {
+                Some(Ok(row)) => self.tables.put(row),
+                Some(Err(why)) => self.fail(&why),
+                None => self.skipped += 1,
+            };
+        }
         match serde_json::from_slice::<End>(line) {
             Ok(end) => self.close(&end),
             Err(_) => self.fail("is not a row that this version knows: the file is damaged or from a later version"),
@@ -277,9 +327,9 @@ impl Reader {
 
     fn begin(&mut self, line: &[u8]) {
         match serde_json::from_slice::<Head>(line) {
-            Ok(head) if head.tandem_backup > FORMAT => {
+            Ok(head) if head.tandem_backup > ENCRYPTED => {
                 let found = head.tandem_backup;
-                self.fail(&format!("is of format {found}, and this version reads up to {FORMAT}"));
+                self.fail(&format!("is of format {found}, and this version reads up to {ENCRYPTED}"));
             }
             Ok(head) => {
                 self.sum.update(line);
@@ -298,6 +348,12 @@ impl Reader {
         }
         self.end = true;
     }
+}
+
+fn decrypted(keys: &Keyring, text: &str) -> Result<Row, String> {
+    let bytes = BASE64_STANDARD.decode(text).unwrap_or_default();
+    let plain = keys.decrypt(&[], &bytes).map_err(|error| error.to_string())?.unwrap_or_default();
+    serde_json::from_slice(&plain).map_err(|_| "is not an encrypted row that this version knows".to_owned())
 }
 
 #[cfg(test)]

@@ -44,8 +44,12 @@ impl Tables {
     /// # Errors
     /// Fails if the directory is in use, foreign, written by a newer version, damaged or inaccessible.
     pub fn open(options: &Options, transport: Arc<dyn Transport>) -> Result<(Self, Handle), Error> {
-        let engine = Arc::new(Engine::open(&options.storage)?);
+        let engine = Arc::new(Engine::open_with(&options.storage, options.keys.clone())?);
         let replica = Arc::new(Replica::open(Arc::clone(&engine), options)?);
+        let registers = |trunk: &Arc<model::Trunk>| trunk.egress.as_ref().is_some_and(|to| to.register.is_some());
+        if engine.blocks() && options.keys.current().is_none() && replica.publisher.view().trunks().any(registers) {
+            tracing::warn!("tables: carrier passwords are stored unencrypted; set `key_file` in [node] of node.toml");
+        }
         let shared = Arc::new(Shared::new(options, replica, transport, identity::read(&engine)?));
         Ok((Self::new(shared.clone()), Handle { shared }))
     }
@@ -102,6 +106,12 @@ impl Handle {
     #[must_use]
     pub fn pin(&self) -> Weak<View> {
         Arc::downgrade(&self.load())
+    }
+
+    /// This node's keys, for writing and reading backups.
+    #[must_use]
+    pub fn keys(&self) -> &crate::Keyring {
+        self.shared.core.replica.engine.keys()
     }
 
     /// The current revision.

@@ -19,6 +19,7 @@ mod handle;
 mod history;
 mod identity;
 mod import;
+mod keyring;
 mod leader;
 mod leadership;
 mod limits;
@@ -47,6 +48,7 @@ pub use error::Error;
 pub use handle::Handle;
 pub use history::{Revision, RevisionInfo};
 pub use import::{Import, Progress};
+pub use keyring::Keyring;
 pub use leadership::{Identity, Leadership};
 pub use piece::PACKED;
 pub use priority::{LowPriority, give_way};
@@ -91,6 +93,8 @@ pub struct Options {
     pub alone: Option<Member>,
     /// Seed for Raft's election timeouts; `None` for real randomness.
     pub seed: Option<u64>,
+    /// The keys for the secrets on disk and in backups.
+    pub keys: Keyring,
 }
 
 impl Options {
@@ -104,7 +108,7 @@ impl Options {
     /// The options for a node in a cluster, with the default limits.
     #[must_use]
     pub const fn meshed(storage: Storage) -> Self {
-        Self { storage, revisions_kept: 1000, queue: 64, alone: None, seed: None }
+        Self { storage, revisions_kept: 1000, queue: 64, alone: None, seed: None, keys: Keyring::EMPTY }
     }
 }
 

@@ -7,7 +7,7 @@ use crate::ask::Ask;
 use crate::replica::{RENEWING_KEY, Replica};
 use crate::shared::{Shared, blocking};
 use crate::store::{self, Batch, Engine, Family, HEAD_KEY, Head};
-use crate::{Error, client, raft};
+use crate::{Error, backup, client, raft};
 use std::fs::File;
 use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;
@@ -99,15 +99,27 @@ fn throw_away(replica: &Replica, why: &str) -> Result<(), Error> {
     replica.reload()
 }
 
-/// Saves the tables, including secrets, as a document for `tandem apply`.
+/// Saves the tables, including secrets, as a document for `tandem apply`. A node that encrypts its secrets saves a
+/// backup instead.
 fn keep(replica: &Replica) -> std::io::Result<Option<PathBuf>> {
     let view = replica.publisher.view();
     if !replica.engine.blocks() || view.revision == 0 {
         return Ok(None);
     }
-    let path = replica.engine.dir().with_extension(format!("{}.toml", view.revision));
+    let keys = replica.engine.keys();
+    let kind = if keys.current().is_some() { "backup" } else { "toml" };
+    let path = replica.engine.dir().with_extension(format!("{}.{kind}", view.revision));
     let mut file = File::options().write(true).create(true).truncate(true).mode(0o600).open(&path)?;
-    file.write_all(view.tables().to_toml().as_bytes())?;
+    if keys.current().is_some() {
+        let mut written = Ok(());
+        backup::write(&view, (&replica.publisher.cluster().id, "divergence"), Default::default(), keys, |piece| {
+            written = file.write_all(&piece);
+            written.is_ok()
+        });
+        written?;
+    } else {
+        file.write_all(view.tables().to_toml().as_bytes())?;
+    }
     file.sync_all()?;
     Ok(Some(path))
 }

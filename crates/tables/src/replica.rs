@@ -10,6 +10,7 @@ mod fraud;
 mod imports;
 mod money;
 mod snapshot;
+pub(crate) mod spool;
 mod tokens;
 
 pub(crate) use apply::Load;

@@ -3,6 +3,7 @@
 //! This module knows keys and values, not what rows mean. Unreadable data is reported, never repaired.
 
 mod batch;
+mod encryption;
 mod engine;
 mod folder;
 mod ledger;
@@ -12,6 +13,7 @@ mod revision;
 mod wal;
 
 pub(crate) use batch::{Batch, Family};
+pub(crate) use encryption::has_secrets;
 pub(crate) use engine::Engine;
 pub(crate) use load::{count, load};
 pub use memory_store::MemoryStore;
@@ -27,6 +29,8 @@ use serde::{Deserialize, Serialize};
 
 /// The storage format that this version writes. Incremented when older versions could no longer read it.
 const FORMAT: u32 = 2;
+/// The storage format of a store whose secrets are encrypted. It is otherwise the same as [`FORMAT`].
+const ENCRYPTED_FORMAT: u32 = 3;
 /// The key of the format number, in decimal digits. Every version can read it.
 const FORMAT_KEY: &[u8] = b"format";
 /// The key of the [`Head`] record, which describes the current revision.

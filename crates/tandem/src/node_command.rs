@@ -158,6 +158,7 @@ fn options(config: &Config) -> anyhow::Result<switch::Options> {
         name: config.node.name.clone(),
         site: config.node.site.clone(),
         data_dir: config.node.data_dir.clone(),
+        keys: config.node.keys().map_err(anyhow::Error::msg)?,
         sip: sip_options(config, workers)?,
         media: media(config),
         clear_keys: config.media.clear_keys,

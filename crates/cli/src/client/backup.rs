@@ -61,10 +61,12 @@ pub(crate) fn backup(client: &Client, file: &Path) -> anyhow::Result<ExitCode> {
     let backup = made.inspect_err(|_| drop(fs::remove_file(&begun)))?;
     let Backup { head, rows, .. } = backup;
     if client.json {
-        say(&json!({ "file": file, "rows": rows, "revision": head.revision, "cluster": head.cluster }).to_string());
+        let (revision, encrypted) = (head.revision, head.is_encrypted());
+        let made = json!({ "file": file, "rows": rows, "revision": revision, "cluster": head.cluster, "encrypted": encrypted });
+        say(&made.to_string());
     } else {
-        let rows = grouped(rows);
-        say(&format!("{}: {rows} rows of revision {}, secrets included", file.display(), head.revision));
+        let (rows, secrets) = (grouped(rows), if head.is_encrypted() { "encrypted" } else { "included" });
+        say(&format!("{}: {rows} rows of revision {}, secrets {secrets}", file.display(), head.revision));
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -25,10 +25,10 @@ pub(super) async fn run(tables: Handle, import: Import) -> Result<api::Imported,
     let view = tables.view();
     // The diff is computed against the current tables, so the restore must be repeated if they change meanwhile.
     let expect = expect.unwrap_or(view.revision);
-    let reading = Arc::clone(&progress);
+    let (reading, keys) = (Arc::clone(&progress), tables.keys().clone());
     let job = move || {
         let _low = tables::LowPriority::begin();
-        let mut reader = Reader::default();
+        let mut reader = Reader::with_keys(keys);
         let (mut size, most) = (0, crate::upload_memory() / MEMORY_PER_BYTE);
         feed(upload, |bytes| {
             reader.feed(bytes);

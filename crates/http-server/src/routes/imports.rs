@@ -174,10 +174,11 @@ async fn backup(State(state): State<AppState>, headers: HeaderMap) -> Result<imp
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     let made = show_time(Wall(u64::try_from(now.as_millis()).unwrap_or(u64::MAX)));
     let ledger = state.tables.statement().await?;
+    let keys = state.tables.keys().clone();
     let (to, pieces) = mpsc::channel(PIECES);
     tokio::task::spawn_blocking(move || {
         let _place = place;
-        tables::backup::write(&view, &cluster.id, &made, ledger, |piece| to.blocking_send(piece).is_ok());
+        tables::backup::write(&view, (&cluster.id, &made), ledger, &keys, |piece| to.blocking_send(piece).is_ok());
     });
     let next = |mut pieces: mpsc::Receiver<Vec<u8>>| async move {
         let piece = pieces.recv().await?;

@@ -31,6 +31,7 @@ async fn node(folder: &std::path::Path) -> (Node, SocketAddr) {
         name: "test-1".to_owned(),
         site: "test".to_owned(),
         data_dir: folder.to_owned(),
+        keys: tables::Keyring::default(),
         sip: transport::Options { udp: vec![at], tcp: Vec::new(), workers: 1, ..transport::Options::default() },
         media,
         clear_keys: true,

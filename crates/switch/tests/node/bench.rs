@@ -54,6 +54,7 @@ impl Bench {
             name: "test-1".to_owned(),
             site: "test".to_owned(),
             data_dir: folder.path().to_owned(),
+            keys: tables::Keyring::default(),
             sip: transport::Options {
                 udp: vec![at],
                 tcp: vec![at],

@@ -1,6 +1,7 @@
 //! A written backup can be read, and an incomplete one cannot.
 
 use super::{Backup, LINE_MAX, Reader, Statement, write};
+use crate::Keyring;
 use credit::Money;
 use ledger::Payment;
 use model::{Document, Scope, Tables};
@@ -66,7 +67,7 @@ fn written() -> Vec<u8> {
 
 fn written_with(ledger: Statement) -> Vec<u8> {
     let mut file = Vec::new();
-    write(&View::build(&tables(), 7), "c-1", "2026-01-01T00:00:00Z", ledger, |piece| {
+    write(&View::build(&tables(), 7), ("c-1", "2026-01-01T00:00:00Z"), ledger, &Keyring::EMPTY, |piece| {
         file.extend(piece);
         true
     });
@@ -168,9 +169,9 @@ fn a_line_more_or_less_is_noticed() {
 fn other_files_are_told_apart() {
     let error = read(b"[[account]]\nname = \"acme\"\n", 64).expect_err("TOML");
     assert_eq!(error, "line 1: is not a backup");
-    let later = br#"{"tandem_backup":3,"cluster":"c","revision":1,"made":""}"#;
+    let later = br#"{"tandem_backup":4,"cluster":"c","revision":1,"made":""}"#;
     let error = read(&[later.as_slice(), b"\n"].concat(), 64).expect_err("later");
-    assert_eq!(error, "line 1: is of format 3, and this version reads up to 2");
+    assert_eq!(error, "line 1: is of format 4, and this version reads up to 3");
     let mut endless = Reader::default();
     for _ in 0..=LINE_MAX >> 20 {
         endless.feed(&vec![b'x'; 1 << 20]);

@@ -7,6 +7,7 @@ use super::times::NO_VOTE;
 use super::{Entry, Id, Raft, Types, codec};
 use crate::RaftCall;
 use crate::error::Error;
+use crate::replica::spool::{Spool, SpoolFile};
 use crate::replica::{Received, Replica, remove};
 use bytes::Bytes;
 use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest};
@@ -14,9 +15,7 @@ use openraft::{EntryPayload, Snapshot};
 use parking_lot::Mutex;
 use placement::NodeId;
 use serde::Serialize;
-use std::fs::File;
 use std::io::{self, Write};
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -43,7 +42,7 @@ struct Incoming {
 }
 
 enum Sink {
-    File(PathBuf, File),
+    File(Spool, SpoolFile),
     Bytes(Vec<u8>),
 }
 
@@ -229,7 +228,7 @@ fn take_piece(
         return Ok(Taken::Next(0));
     }
     Ok(Taken::Whole(match whole.to {
-        Sink::File(path, _) => Received::File(path),
+        Sink::File(spool, _) => Received::File(spool),
         Sink::Bytes(bytes) => Received::Bytes(bytes),
     }))
 }
@@ -241,8 +240,8 @@ impl Incoming {
             Some(dir) => {
                 std::fs::create_dir_all(&dir)?;
                 let path = dir.join(format!("from-{from}-{number}"));
-                let file = File::create(&path)?;
-                Sink::File(path, file)
+                let (spool, file) = Spool::create(path, replica.engine.keys().current().is_some())?;
+                Sink::File(spool, file)
             }
         };
         Ok(Self { from, number, at: 0, crc: crc32fast::Hasher::new(), to })
@@ -252,8 +251,8 @@ impl Incoming {
 impl Sink {
     /// Deletes the file of an incoming snapshot, to leave room for the next one.
     fn discard(self) {
-        if let Self::File(path, _) = self {
-            remove(&path);
+        if let Self::File(spool, _) = self {
+            remove(&spool.path);
         }
     }
 }

@@ -16,7 +16,7 @@ use openraft::{BasicNode, OptionalSend, RaftNetworkFactory, RaftNetworkV2, Snaps
 use placement::NodeId;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use std::io::{Read, Seek, SeekFrom};
+use std::io::Read as _;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -137,9 +137,8 @@ fn read_piece(taken: &mut Taken, offset: u64) -> std::io::Result<Vec<u8>> {
             let at = usize::try_from(offset).map_err(std::io::Error::other)?;
             Ok(bytes[at..at + length].to_vec())
         }
-        Received::File(path) => {
-            let mut file = std::fs::File::open(path)?;
-            file.seek(SeekFrom::Start(offset))?;
+        Received::File(spool) => {
+            let mut file = spool.open(offset)?;
             let mut piece = vec![0; length];
             file.read_exact(&mut piece)?;
             Ok(piece)
@@ -223,8 +222,8 @@ impl RaftNetworkV2<Types> for Link {
             closed = cancel => Err(StreamingError::Closed(closed)),
             sent = self.send_snapshot(vote, &mut taken) => sent.map_err(StreamingError::from),
         };
-        if let Received::File(path) = &taken.body {
-            remove(path);
+        if let Received::File(spool) = &taken.body {
+            remove(&spool.path);
         }
         result
     }

@@ -4,13 +4,13 @@
 //! A record consists of the column family, the key and value lengths, the key and the value. Node-local data (log,
 //! vote, identity) is excluded.
 
+use super::spool::Spool;
 use super::{APPLIED_KEY, MEMBERS_KEY, Replica};
 use crate::error::Error;
 use crate::raft_types::{Id, Members};
 use crate::store::{Batch, Family, HEAD_KEY};
-use std::fs::File;
 use std::io::{BufReader, BufWriter, Read, Write};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 /// The column families that a snapshot includes.
 const FAMILIES: [Family; 5] = [Family::Rows, Family::History, Family::Changes, Family::Cluster, Family::Staged];
@@ -21,7 +21,7 @@ const LONGEST: u32 = 1 << 30;
 #[derive(Debug)]
 pub(crate) enum Received {
     /// The snapshot is in a file, which is removed once the snapshot is installed.
-    File(PathBuf),
+    File(Spool),
     /// In memory.
     Bytes(Vec<u8>),
 }
@@ -50,11 +50,12 @@ impl Replica {
         let path = dir.join(name);
         let refused = |source| Error::file(&path, source);
         std::fs::create_dir_all(&dir).map_err(refused)?;
-        let mut summed = Summed::new(BufWriter::new(File::create(&path).map_err(refused)?));
+        let (spool, file) = Spool::create(path.clone(), self.engine.keys().current().is_some()).map_err(refused)?;
+        let mut summed = Summed::new(BufWriter::new(file));
         let (applied, members) = self.dump(&mut summed)?;
         summed.to.flush().map_err(refused)?;
         let (length, crc) = (summed.length, summed.crc.clone().finalize());
-        Ok(Taken { body: Received::File(path), length, crc, applied, members })
+        Ok(Taken { body: Received::File(spool), length, crc, applied, members })
     }
 
     fn dump(&self, to: &mut Summed<impl Write>) -> Result<(Option<Id>, Members), Error> {
@@ -85,15 +86,15 @@ impl Replica {
         FAMILIES.into_iter().for_each(|family| batch.delete_all(family));
         match &received {
             Received::Bytes(bytes) => self.read_records(&mut bytes.as_slice(), &mut batch)?,
-            Received::File(path) => {
-                let file = File::open(path).map_err(|source| Error::file(path, source))?;
+            Received::File(spool) => {
+                let file = spool.open(0).map_err(|source| Error::file(&spool.path, source))?;
                 self.read_records(&mut BufReader::with_capacity(1 << 20, file), &mut batch)?;
             }
         }
         self.engine.write(batch, true)?;
         self.reload()?;
-        if let Received::File(path) = &received {
-            remove(path);
+        if let Received::File(spool) = &received {
+            remove(&spool.path);
         }
         Ok(())
     }

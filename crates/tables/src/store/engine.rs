@@ -1,15 +1,18 @@
 //! A key-value store with column families and atomic batches: RocksDB in a directory, or maps in memory.
 //!
-//! It does not interpret the data. After a failed write, it rejects writes until reopened.
+//! It does not interpret the data, except to [encrypt secrets](super::encryption) on disk. After a failed write, it rejects writes until reopened.
 
 use super::batch::{Batch, Family, LARGE, Op, handle, rocks_batch};
 use super::folder::Folder;
 use super::memory_store::MemoryStore;
 use super::wal::Mark;
 use crate::priority::give_way;
-use crate::{Error, Storage};
+use crate::{Error, Keyring, Storage};
 use parking_lot::{Mutex, RwLock};
-use rocksdb::{DB, FlushOptions, IngestExternalFileOptions, ReadOptions, SstFileWriter, WriteOptions};
+use rocksdb::{
+    BottommostLevelCompaction, CompactOptions, DB, FlushOptions, IngestExternalFileOptions, ReadOptions, SstFileWriter,
+    WriteOptions,
+};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -30,6 +33,7 @@ pub(crate) struct Engine {
     dir: PathBuf,
     kind: Kind,
     failed: AtomicBool,
+    keys: Keyring,
 }
 
 enum Kind {
@@ -54,16 +58,43 @@ impl std::fmt::Debug for Engine {
 }
 
 impl Engine {
-    /// Opens the store, creating it if needed.
+    /// Opens a store without encryption.
+    #[cfg(test)]
     pub(crate) fn open(storage: &Storage) -> Result<Self, Error> {
+        Self::open_with(storage, Keyring::EMPTY)
+    }
+
+    /// Opens the store, creating it if needed, and converts it to the current key.
+    pub(crate) fn open_with(storage: &Storage, keys: Keyring) -> Result<Self, Error> {
         let (dir, kind) = match storage {
             Storage::Disk(dir) => (dir.clone(), Kind::Disk(RwLock::default())),
             Storage::Memory => (PathBuf::from("memory"), Kind::Memory(MemoryStore::default())),
             Storage::MemoryStore(shelf) => (PathBuf::from("memory"), Kind::Memory(shelf.clone())),
         };
-        let engine = Self { dir, kind, failed: AtomicBool::new(false) };
+        let engine = Self { dir, kind, failed: AtomicBool::new(false), keys };
         engine.reopen()?;
+        engine.convert()?;
         Ok(engine)
+    }
+
+    pub(crate) const fn keys(&self) -> &Keyring {
+        &self.keys
+    }
+
+    /// Rewrites all files of these column families and drops the write-ahead log, so that no overwritten value remains.
+    pub(super) fn rewrite_files(&self, families: &[Family]) -> Result<(), Error> {
+        let Kind::Disk(disk) = &self.kind else { return Ok(()) };
+        let disk = disk.read();
+        let db = disk.db.as_ref().ok_or_else(closed)?;
+        let mut options = CompactOptions::default();
+        options.set_bottommost_level_compaction(BottommostLevelCompaction::Force);
+        for family in Family::ALL {
+            db.flush_cf(handle(db, family)).map_err(|error| Error::Write(error.into_string()))?;
+        }
+        for family in families {
+            db.compact_range_cf_opt(handle(db, *family), None::<&[u8]>, None::<&[u8]>, &options);
+        }
+        Ok(())
     }
 
     /// Whether operations may block.
@@ -121,7 +152,7 @@ impl Engine {
                 let large = batch.size > LARGE;
                 let mut options = WriteOptions::default();
                 options.set_sync(sync);
-                let mut written = rocks_batch(db, batch);
+                let mut written = rocks_batch(db, batch.encrypted(&self.keys));
                 let mut mark = disk.mark.lock();
                 if self.is_failed() {
                     return Err(closed());
@@ -152,7 +183,7 @@ impl Engine {
             Kind::Disk(disk) => {
                 let mut ranges = Batch::default();
                 let mut files: [Vec<Set>; Family::ALL.len()] = Default::default();
-                for op in batch.ops {
+                for op in batch.encrypted(&self.keys).ops {
                     match op {
                         Op::Put(family, key, value) => files[family as usize].push((key, Some(value))),
                         Op::Delete(family, key) => files[family as usize].push((key, None)),
@@ -210,7 +241,8 @@ impl Engine {
             Kind::Disk(disk) => {
                 let disk = disk.read();
                 let db = disk.db.as_ref().ok_or_else(closed)?;
-                db.get_cf(handle(db, family), key).map_err(|error| self.broken(error.into_string()))
+                let value = db.get_cf(handle(db, family), key).map_err(|error| self.broken(error.into_string()))?;
+                value.map(|value| Ok(self.decrypt(key, &value)?.unwrap_or(value))).transpose()
             }
         }
     }
@@ -253,7 +285,8 @@ impl Engine {
                 let mut cursor = db.raw_iterator_cf_opt(handle(db, family), careful());
                 cursor.seek_to_last();
                 cursor.status().map_err(|error| self.broken(error.into_string()))?;
-                Ok(cursor.item().map(|(key, value)| (key.to_vec(), value.to_vec())))
+                let Some((key, value)) = cursor.item() else { return Ok(None) };
+                Ok(Some((key.to_vec(), self.decrypt(key, value)?.unwrap_or_else(|| value.to_vec()))))
             }
         }
     }
@@ -297,7 +330,7 @@ impl Engine {
         cursor.seek(from);
         while let Some((key, value)) = cursor.item() {
             give_way();
-            if !take(key, value)? {
+            if !take(key, self.decrypt(key, value)?.as_deref().unwrap_or(value))? {
                 return Ok(());
             }
             cursor.next();

@@ -4,7 +4,7 @@
 //! when complete, so an interrupted start leaves nothing half-created.
 
 use super::batch::{Family, rocks_batch};
-use super::{FORMAT, FORMAT_KEY, first_content, wal};
+use super::{ENCRYPTED_FORMAT, FORMAT, FORMAT_KEY, first_content, wal};
 use crate::Error;
 use crate::priority::lower_rocksdb;
 use rocksdb::{ColumnFamilyDescriptor, DB, DBCompressionType, DBRecoveryMode, LogLevel, Options, WriteOptions};
@@ -117,13 +117,15 @@ impl Folder {
         let bytes = db.get_cf(meta, FORMAT_KEY).map_err(|error| self.broken(error.into_string()))?;
         let text = bytes.and_then(|bytes| String::from_utf8(bytes).ok());
         match text.and_then(|text| text.parse::<u32>().ok()) {
-            Some(FORMAT) => Ok(()),
+            Some(FORMAT | ENCRYPTED_FORMAT) => Ok(()),
             Some(ALONE) => {
                 tracing::info!(dir = %self.dir.display(), "tables: migrated the store to format {FORMAT}");
                 let migrated = db.put_cf_opt(meta, FORMAT_KEY, FORMAT.to_string(), &synced());
                 migrated.map_err(|error| Error::Write(error.into_string()))
             }
-            Some(found) if found > FORMAT => Err(Error::Newer { dir: self.dir.clone(), found, known: FORMAT }),
+            Some(found) if found > FORMAT => {
+                Err(Error::Newer { dir: self.dir.clone(), found, known: ENCRYPTED_FORMAT })
+            }
             Some(_) | None => Err(self.broken("its format is not readable")),
         }
     }

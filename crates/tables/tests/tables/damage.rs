@@ -155,8 +155,8 @@ async fn rows_that_do_not_fit_their_store_are_refused() {
 async fn a_newer_format_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     filled(dir.path()).await;
-    with_db(dir.path(), |db| db.put_cf(db.cf_handle("meta").unwrap(), b"format", b"3").unwrap());
-    assert!(matches!(refused(dir.path()), Error::Newer { found: 3, known: 2, .. }));
+    with_db(dir.path(), |db| db.put_cf(db.cf_handle("meta").unwrap(), b"format", b"4").unwrap());
+    assert!(matches!(refused(dir.path()), Error::Newer { found: 4, known: 3, .. }));
 }
 
 #[tokio::test]

@@ -7,6 +7,7 @@ mod cluster;
 mod crash;
 mod damage;
 mod desk;
+mod encryption;
 mod fleet;
 mod images;
 mod imports;

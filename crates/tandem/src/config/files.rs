@@ -15,7 +15,8 @@ impl Config {
             let what = format!("{} {what}", path.display());
             (format!("{section}.{key}"), what)
         });
-        let wrong: Vec<_> = folder.into_iter().chain(unfit).collect();
+        let keys = self.node.keys().err().map(|what| ("node.key_file".to_owned(), what));
+        let wrong: Vec<_> = folder.into_iter().chain(keys).chain(unfit).collect();
         if wrong.is_empty() {
             return Ok(());
         }

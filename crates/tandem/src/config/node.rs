@@ -14,6 +14,9 @@ pub(crate) struct Node {
     pub site: String,
     /// Directory for the tables, the outbox and CDR files.
     pub data_dir: PathBuf,
+    /// The file with the keys that encrypt secrets on disk and in backups.
+    #[serde(default)]
+    pub key_file: Option<PathBuf>,
     /// A witness votes in Raft but carries no calls.
     #[serde(default)]
     pub witness: bool,
@@ -36,6 +39,17 @@ const fn default_drain_seconds() -> u32 {
 const DRAIN_MAX: u32 = 7_200;
 
 impl Node {
+    /// Reads the key file.
+    ///
+    /// # Errors
+    /// Returns the file's path and what is wrong with it.
+    pub(crate) fn keys(&self) -> Result<tables::Keyring, String> {
+        let Some(path) = &self.key_file else { return Ok(tables::Keyring::default()) };
+        let text =
+            std::fs::read_to_string(path).map_err(|error| format!("{} cannot be read: {error}", path.display()))?;
+        tables::Keyring::parse(&text).map_err(|what| format!("{} {what}", path.display()))
+    }
+
     pub(super) fn check(&self) -> Result<(), (&'static str, String)> {
         let plain = |text: &str| {
             (1..=63).contains(&text.len())
@@ -49,6 +63,12 @@ impl Node {
         }
         if self.data_dir.as_os_str().is_empty() {
             return Err(("node.data_dir", "name a folder".to_owned()));
+        }
+        if self.key_file.as_ref().is_some_and(|path| path.starts_with(&self.data_dir)) {
+            return Err((
+                "node.key_file",
+                "keep it outside `data_dir`, or each copy of the data has its key".to_owned(),
+            ));
         }
         if self.drain_seconds > DRAIN_MAX {
             return Err(("node.drain_seconds", format!("{} is longer than {DRAIN_MAX}", self.drain_seconds)));
