@@ -6,7 +6,7 @@ ENV := . scripts/build-env
 TEST_ENV := . scripts/test-env
 ARGS ?=
 
-.PHONY: help run test test-long api network sim check deny oldest fix bench load week cluster figures failover upgrade release dist deploy-check deb
+.PHONY: help fuzz run test test-long api network sim check deny oldest fix bench load week cluster figures failover upgrade release dist deploy-check deb
 
 help:
 	@echo 'make run           build and start the demo: a three-site cluster with calls and real audio'
@@ -15,6 +15,7 @@ help:
 	@echo 'make api           check the HTTP API against its OpenAPI document with Schemathesis'
 	@echo 'make network       test the failover matrix and deployment guides in network namespaces (needs root)'
 	@echo 'make sim           run SEEDS=1000 simulated clusters, each with different faults'
+	@echo 'make fuzz          run each fuzz target RUNS=10000000 times under libFuzzer'
 	@echo 'make check         check formatting, crate layering and lints; changes no files'
 	@echo 'make deny          check the licences and sources of dependencies'
 	@echo 'make oldest        check the build with the minimum supported Rust version'
@@ -133,6 +134,10 @@ figures: release
 	@scripts/install test
 	@$(TEST_ENV); export TANDEM_BIN="$$CARGO_TARGET_DIR/release/tandem"; \
 	cargo test --workspace --test cluster --test fraud -- --include-ignored --nocapture --test-threads 1 figure_ two_milliseconds $(ARGS)
+
+fuzz:
+	@scripts/install build
+	@scripts/fuzz $(ARGS)
 
 # The Debian package.
 deb: dist

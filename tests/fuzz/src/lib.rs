@@ -5,19 +5,22 @@
 
 mod calls;
 mod media;
+mod nodes;
 mod signalling;
 
 pub use calls::{call, checkpoint};
 pub use media::{rtp, stun};
+pub use nodes::node;
 pub use signalling::{sdp, sip};
 
 /// A function under test.
 pub type Target = fn(&[u8]) -> bool;
 
 /// Every target, with its name.
-pub const TARGETS: [(&str, Target); 7] = [
+pub const TARGETS: [(&str, Target); 8] = [
     ("call", call),
     ("checkpoint", checkpoint),
+    ("node", node),
     ("rtp", rtp),
     ("sdp", sdp),
     ("sheet", sheet),
