@@ -196,7 +196,11 @@ fn the_cost_follows_the_number_that_the_vendor_receives() {
         ("", CallerId::new(Some("junk"), Some(FRANCE)), surcharged),
         ("numbering = { identity = [\"from\"] }", withheld, surcharged),
         ("numbering = { identity = [\"from\"] }", forged, surcharged),
-        ("ingress = { from = [\"192.0.2.2\"], caller_policy = \"owned\" }", withheld, surcharged),
+        (
+            "ingress = { from = [\"192.0.2.2\"], caller_policy = \"replace\", default_caller = \"+442071230000\" }",
+            withheld,
+            surcharged,
+        ),
     ] {
         assert_eq!(bought(&view_of(&TABLES.replace("#ALPHA", alpha)), caller, VIENNA), expected, "{alpha} {caller:?}");
     }
