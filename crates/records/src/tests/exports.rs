@@ -136,6 +136,7 @@ fn other_charges_are_in_their_column_and_leave_the_released_ones_unchanged() {
     let expected = serde_json::json!({
         "role": "caller", "account": "hotel", "number": "+441632960001", "deck": "retail", "prefix": "44",
         "destination": "UK, mobile", "rate": "0.5", "billed_seconds": 60, "amount": "0.500000", "currency": "EUR",
+        "increments": "60/60", "connect_fee": "0",
     });
     assert_eq!(serde_json::from_str::<serde_json::Value>(&row["other_charges"]).expect("JSON")[0], expected);
 }
