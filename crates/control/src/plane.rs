@@ -92,4 +92,9 @@ pub trait ControlPlane: Send + Sync + 'static {
 
     /// The matching CDRs, oldest first, at most [`CdrFilter::limit`](api::CdrFilter::limit), which is always set.
     fn cdrs(&self, filter: api::CdrFilter) -> Answer<'_, api::Cdrs>;
+
+    /// The cluster's CDR history, or `None` if it is switched off. Its methods block.
+    fn cdr_store(&self) -> Option<Arc<dyn cdr::Store>> {
+        None
+    }
 }

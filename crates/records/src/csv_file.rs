@@ -4,6 +4,7 @@ use super::csv_cell::csv_cell;
 use super::finished::{Finished, Origin};
 use super::other_charges;
 use call::record::{EndedBy, Row};
+pub use cdr::COLUMNS;
 use clock::Wall;
 use csv::ByteRecord;
 use jiff::Timestamp;
@@ -13,70 +14,6 @@ use std::fmt;
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
 use std::path::Path;
-
-/// The columns of a CDR file, in their fixed order.
-pub const COLUMNS: [&str; 60] = [
-    "id",
-    "call_id",
-    "attempt",
-    "final",
-    "node",
-    "site",
-    "epoch",
-    "started",
-    "ringing",
-    "answered",
-    "ended",
-    "duration_ms",
-    "billed_seconds",
-    "ingress_trunk",
-    "egress_trunk",
-    "ingress_account",
-    "egress_account",
-    "caller_in",
-    "called_in",
-    "caller_out",
-    "called_out",
-    "lrn",
-    "prefix",
-    "sell_rate",
-    "sell_amount",
-    "buy_rate",
-    "buy_amount",
-    "currency",
-    "pdd_ms",
-    "sip_code",
-    "q850",
-    "ended_by",
-    "reason",
-    "codec",
-    "mos",
-    "jitter_ms",
-    "loss_percent",
-    "takeovers",
-    "ingress_call_id",
-    "egress_call_id",
-    "buy_billed_seconds",
-    "buy_currency",
-    "exchange_rate",
-    "profit",
-    "destination",
-    "sell_prefix",
-    "buy_prefix",
-    "attestation",
-    "payer",
-    "other_charges",
-    "sell_destination",
-    "buy_destination",
-    "called_e164",
-    "direction",
-    "origin_class",
-    "payer_role",
-    "sell_increments",
-    "buy_increments",
-    "sell_connect_fee",
-    "buy_connect_fee",
-];
 
 /// The extension of a file while it is being written.
 const UNFINISHED: &str = "part";

@@ -1,0 +1,72 @@
+//! Amounts as CDRs state them.
+
+use serde::{Deserialize, Serialize};
+use std::fmt;
+use std::ops::{Add, AddAssign, Sub};
+
+const DECIMALS: usize = 6;
+const UNIT: u64 = 1_000_000;
+
+/// An amount in millionths of a currency unit, which is the precision of a CDR. Arithmetic saturates.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
+pub struct Amount(pub i64);
+
+impl Amount {
+    /// Parses a decimal number with at most six decimal places.
+    #[must_use]
+    pub fn parse(text: &str) -> Option<Self> {
+        let (sign, digits) = text.strip_prefix('-').map_or((1, text), |digits| (-1, digits));
+        let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
+        if whole.is_empty() || fraction.len() > DECIMALS {
+            return None;
+        }
+        let mut digits =
+            whole.chars().chain(fraction.chars()).chain(std::iter::repeat_n('0', DECIMALS - fraction.len()));
+        let append = |sum: i64, digit: char| sum.checked_mul(10)?.checked_add(digit.to_digit(10)?.into());
+        digits.try_fold(0, append).map(|millionths| Self(sign * millionths))
+    }
+}
+
+impl fmt::Display for Amount {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (sign, size) = (if self.0 < 0 { "-" } else { "" }, self.0.unsigned_abs());
+        write!(f, "{sign}{}.{:06}", size / UNIT, size % UNIT)
+    }
+}
+
+impl Add for Amount {
+    type Output = Self;
+
+    fn add(self, other: Self) -> Self {
+        Self(self.0.saturating_add(other.0))
+    }
+}
+
+impl AddAssign for Amount {
+    fn add_assign(&mut self, other: Self) {
+        *self = *self + other;
+    }
+}
+
+impl Sub for Amount {
+    type Output = Self;
+
+    fn sub(self, other: Self) -> Self {
+        Self(self.0.saturating_sub(other.0))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn amounts_are_parsed_exactly_or_not_at_all() {
+        for (text, written) in [("0.020988", "0.020988"), ("-0.5", "-0.500000"), ("12", "12.000000")] {
+            assert_eq!(Amount::parse(text).expect(text).to_string(), written);
+        }
+        for text in ["", "-", "0.0000001", "1e3", "1,5", "99999999999999999999"] {
+            assert_eq!(Amount::parse(text), None, "{text}");
+        }
+    }
+}

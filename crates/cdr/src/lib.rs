@@ -1,0 +1,18 @@
+//! Finished call detail records (CDRs): the row, what a search and a total mean, and the interfaces of the stores and
+//! sinks that hold rows. Every store must give the same answers as [`MemoryStore`].
+
+mod amount;
+mod column;
+mod facts;
+mod row;
+mod search;
+mod store;
+mod totals;
+
+pub use amount::Amount;
+pub use column::{COLUMNS, COUNT, Column, Kind};
+pub use facts::{Fact, Key, Measures};
+pub use row::{Cdr, Charge};
+pub use search::{Filter, Order, Outcome, Page, Position, Search};
+pub use store::{Error, MemoryStore, Rejected, Sink, Store};
+pub use totals::{Dimension, Group, Grouper, Period, Totals, TotalsQuery};

@@ -1,0 +1,106 @@
+//! The interfaces for writing CDRs to a destination and for querying them. Both block, so callers run them off the
+//! call path.
+
+use crate::facts::Fact;
+use crate::row::Cdr;
+use crate::search::{Order, Page, Position, Search};
+use crate::totals::{Grouper, Totals, TotalsQuery};
+use clock::Wall;
+use std::collections::BTreeMap;
+
+/// Why a store or sink failed.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum Error {
+    /// The request itself is wrong, so repeating it does not help.
+    #[error("{0}")]
+    Invalid(String),
+    /// The destination is down, full or too slow. The request may succeed later.
+    #[error("{0}")]
+    Unavailable(String),
+}
+
+/// A row that a sink will never accept.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Rejected {
+    /// The row's index in its batch.
+    pub index: usize,
+    /// The destination's reason.
+    pub reason: String,
+}
+
+/// A destination for CDR rows.
+pub trait Sink: Send {
+    /// Stores a batch durably, except for the rows that it returns. A row may be written again after a failure, also by
+    /// another node; a destination that can do so keeps one row per `id`.
+    ///
+    /// # Errors
+    /// The batch may be stored in part, and must be written again.
+    fn write(&mut self, rows: &[Cdr]) -> Result<Vec<Rejected>, Error>;
+}
+
+/// The CDR history of a whole cluster, with each row once.
+pub trait Store: Send + Sync {
+    /// One page of the matching rows.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    fn search(&self, search: &Search) -> Result<Page, Error>;
+
+    /// Sums by group.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    fn totals(&self, query: &TotalsQuery) -> Result<Totals, Error>;
+
+    /// The time before which every CDR that a node has finished is in the store. Rows of calls whose node failed can
+    /// still arrive later.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    fn complete_until(&self) -> Result<Wall, Error>;
+}
+
+/// A store that scans rows in memory. It defines the answers against which the real stores are tested.
+#[derive(Clone, Debug, Default)]
+pub struct MemoryStore(BTreeMap<String, Cdr>);
+
+impl Sink for MemoryStore {
+    fn write(&mut self, rows: &[Cdr]) -> Result<Vec<Rejected>, Error> {
+        for row in rows {
+            self.0.entry(row.id().to_owned()).or_insert_with(|| row.clone());
+        }
+        Ok(Vec::new())
+    }
+}
+
+impl Store for MemoryStore {
+    fn search(&self, Search { filter, order, after, limit }: &Search) -> Result<Page, Error> {
+        let is_ahead = |row: &Cdr| {
+            after.as_ref().is_none_or(|after| match order {
+                Order::Newest => Position::of(row) < *after,
+                Order::Oldest => Position::of(row) > *after,
+            })
+        };
+        let mut rows: Vec<Cdr> = self.0.values().filter(|row| filter.matches(row) && is_ahead(row)).cloned().collect();
+        rows.sort_by_cached_key(Position::of);
+        if *order == Order::Newest {
+            rows.reverse();
+        }
+        let has_more = rows.len() > *limit;
+        rows.truncate(*limit);
+        let next = rows.last().filter(|_| has_more).map(Position::of);
+        Ok(Page { rows, next })
+    }
+
+    fn totals(&self, query: &TotalsQuery) -> Result<Totals, Error> {
+        let mut grouper = Grouper::new(query)?;
+        for row in self.0.values() {
+            Fact::of(row).iter().try_for_each(|fact| grouper.add(row.ended(), &fact.key, fact.measures))?;
+        }
+        Ok(grouper.finish())
+    }
+
+    fn complete_until(&self) -> Result<Wall, Error> {
+        Ok(Wall(u64::MAX))
+    }
+}
