@@ -10,9 +10,9 @@ use model::Name;
 use serde::de::DeserializeOwned;
 
 /// The key prefix of incidents in [`Family::Cluster`], followed by the ID in decimal digits.
-const INCIDENTS: &[u8] = b"$fi";
+const INCIDENTS: &[u8] = b"$i";
 /// The key prefix of histories in [`Family::Cluster`], followed by the account's name.
-const HISTORIES: &[u8] = b"$fh";
+const HISTORIES: &[u8] = b"$h";
 
 pub(super) fn load(engine: &Engine) -> Result<Store, Error> {
     let incidents = read::<Incident>(engine, INCIDENTS)?.into_iter().map(|(_, incident)| (incident.id, incident));
