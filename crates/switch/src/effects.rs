@@ -25,7 +25,6 @@ use ::call::record::Record;
 use ::call::{CallId, Effect, Input};
 use bytes::Bytes;
 use clock::Now;
-use fraud::Observation::Attempted;
 use memchr::memmem;
 use model::Trunk;
 use ractor::ActorRef;
@@ -161,7 +160,10 @@ impl CallEffects {
                 Some(me) => self.seize(&me, now, Purpose::Seize { attempt, target, seed, urge, wants }),
                 None => Performed::Answer(Input::Seized { attempt, result: Err(Refused::Gone) }),
             },
-            Effect::Watch { attempt, leg } => self.done(|| self.watch(slot, now, (id, attempt), Attempted(leg))),
+            Effect::Watch { attempt, leg } => self.done(|| {
+                slot.set_watched();
+                self.fraud.attempted(now.mono, (id, attempt), leg);
+            }),
             Effect::Delivered(delivery) => self.done(|| self.deliveries.remember(now.mono, delivery)),
             Effect::CheckDelivery(delivery) => self.check_delivery(me(slot, actor), now, delivery),
             Effect::Reserve { attempt, wants } => self.reserve(slot, me(slot, actor), attempt, &wants),
@@ -220,7 +222,9 @@ impl CallEffects {
             self.feed.report(|| row.is_final.then(|| Report::Answered(row.clone())));
         }
         slot.unbilled(|legs| legs.follow(record, now.mono));
-        self.follow_watched(slot, now, record);
+        if self.fraud.follow(now.mono, record, slot.is_watched()) {
+            slot.set_watched();
+        }
         self.charge(slot, record);
     }
 

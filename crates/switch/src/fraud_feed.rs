@@ -1,10 +1,8 @@
 //! Hands the events of the legs that fraud control counts to the control plane. Other legs never get here.
 
-use crate::calls::slot::CallSlot;
-use crate::effects::CallEffects;
 use ::call::CallId;
 use ::call::record::{Record, Row};
-use clock::{Instant, Now};
+use clock::Instant;
 use fraud::{Leg, Observation};
 use model::Prefix;
 use parking_lot::Mutex;
@@ -42,29 +40,25 @@ impl FraudFeed {
             metrics::counter!("tandem_queue_full_total", "queue" => "fraud").increment(1);
         }
     }
-}
 
-impl CallEffects {
-    /// Starts counting a leg.
-    pub(crate) fn watch(&self, slot: &CallSlot, now: Now, leg: (CallId, u32), observation: Observation) {
-        slot.set_watched();
-        self.fraud.push((now.mono, leg, observation));
+    /// Reports that a counted leg is being set up.
+    pub(crate) fn attempted(&self, now: Instant, key: (CallId, u32), leg: Box<Leg>) {
+        self.push((now, key, Observation::Attempted(leg)));
     }
 
-    /// Reports the answer or the end of a leg, if its call has a counted one.
-    pub(crate) fn follow_watched(&self, slot: &CallSlot, now: Now, record: &Record) {
+    /// Reports the answer or the end of a leg if its call `is_watched`, that is, has a counted leg. Returns whether the
+    /// record resumes a counted leg, which makes the call a watched one.
+    pub(crate) fn follow(&self, now: Instant, record: &Record, is_watched: bool) -> bool {
         let (Record::Open(row) | Record::End(row) | Record::Close(row)) = record;
         let (key, talked) = ((row.call, row.attempt), Duration::from_millis(row.duration_ms));
         let is_open = matches!(record, Record::Open(_));
-        if slot.is_watched() {
-            self.fraud.push((now.mono, key, if is_open { Observation::Answered } else { Observation::Ended(talked) }));
+        if is_watched {
+            self.push((now, key, if is_open { Observation::Answered } else { Observation::Ended(talked) }));
         }
-        if is_open
-            && (row.takeovers > 0 || !talked.is_zero())
-            && let Some(leg) = resumed(&self.fraud.tables.load(), row)
-        {
-            self.watch(slot, now, key, Observation::Resumed(Box::new(leg), talked));
-        }
+        let has_moved = is_open && (row.takeovers > 0 || !talked.is_zero());
+        let Some(leg) = has_moved.then(|| resumed(&self.tables.load(), row)).flatten() else { return false };
+        self.push((now, key, Observation::Resumed(Box::new(leg), talked)));
+        true
     }
 }
 
