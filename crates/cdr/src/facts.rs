@@ -8,7 +8,11 @@ use std::ops::AddAssign;
 
 /// The Q.850 causes of unanswered attempts for which the network did its job (ITU-T E.425): the called party was busy,
 /// did not answer or rejected the call, the number was wrong, or the caller gave up.
-const EFFECTIVE_CAUSES: [u64; 10] = [1, 16, 17, 18, 19, 20, 21, 22, 27, 28];
+const EFFECTIVE_CAUSES: [u64; 11] = [1, 16, 17, 18, 19, 20, 21, 22, 27, 28, 31];
+/// The cause "call rejected", which RFC 3398 also gives to the responses in [`NETWORK_REFUSALS`].
+const CALL_REJECTED: u64 = 21;
+/// The SIP status codes with which a network, and not the called party, rejects a call.
+const NETWORK_REFUSALS: [u64; 4] = [401, 402, 403, 407];
 
 /// The values by which facts are filtered and grouped. An unknown or ungrouped value is empty.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
@@ -76,6 +80,12 @@ measures! {
     cost: Amount,
     /// What is owed to the vendor, in the vendor's own currency.
     owed: Amount,
+    /// Unanswered rows whose egress trunk timed out or responded with 408 or 5xx, and gave no effective cause.
+    trunk_failures: u64,
+    /// Like `pdd_ms`, but without the time spent on earlier attempts.
+    attempt_pdd_ms: u64,
+    /// Facts whose destination name is from the payer's own rate deck. Only then may the payer see the name.
+    sell_named: u64,
 }
 
 /// A contribution to the totals, in one currency.
@@ -125,7 +135,7 @@ impl Fact {
             } else {
                 (key.payer, key.vendor) = (called.clone(), charge.account.clone());
             }
-            facts.push(Self { key, measures: money(charge) });
+            facts.push(Self { key, measures: Measures { sell_named: charge.pays().into(), ..money(charge) } });
         }
         facts
     }
@@ -139,10 +149,25 @@ fn money(charge: &Charge) -> Measures {
     }
 }
 
+/// Whether an unanswered attempt failed because of the caller or the called party, and not because of a network.
+fn is_user_failure(row: &Cdr) -> bool {
+    let is_network_refusal = row.get(Column::EndedBy) == "switch"
+        || row.integer(Column::SipCode).is_some_and(|code| NETWORK_REFUSALS.contains(&code));
+    row.integer(Column::Q850)
+        .is_some_and(|cause| EFFECTIVE_CAUSES.contains(&cause) && !(cause == CALL_REJECTED && is_network_refusal))
+}
+
 fn traffic(row: &Cdr) -> Measures {
     let (is_final, is_answered) = (row.is_final(), row.is_answered());
-    let is_effective = is_answered || row.integer(Column::Q850).is_some_and(|cause| EFFECTIVE_CAUSES.contains(&cause));
+    let is_effective = is_answered || is_user_failure(row);
+    let is_trunk_failure = !is_effective
+        && !row.get(Column::EgressTrunk).is_empty()
+        && matches!(row.integer(Column::SipCode), Some(408 | 500..=599));
     let pdd_ms = row.integer(Column::PddMs);
+    let attempt_pdd_ms = pdd_ms.map(|whole| {
+        let progress = row.time(Column::Ringing).or_else(|| row.time(Column::Answered));
+        progress.zip(row.time(Column::Started)).map_or(whole, |(to, from)| to.0.saturating_sub(from.0).min(whole))
+    });
     let mos = row.amount(Column::Mos).map(|mos| mos.0.unsigned_abs() / 10_000);
     Measures {
         attempts: 1,
@@ -156,6 +181,75 @@ fn traffic(row: &Cdr) -> Measures {
         pdd_count: pdd_ms.is_some().into(),
         mos_hundredths: mos.unwrap_or(0),
         mos_count: mos.is_some().into(),
+        trunk_failures: is_trunk_failure.into(),
+        attempt_pdd_ms: attempt_pdd_ms.unwrap_or(0),
+        sell_named: (!row.get(Column::SellDestination).is_empty()).into(),
         ..Measures::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use Column::*;
+
+    fn facts(values: &[(Column, &str)]) -> Vec<Fact> {
+        Fact::of(&Cdr::default().with(&[(Final, "true"), (Payer, "acme")]).with(values))
+    }
+
+    #[test]
+    fn only_failures_of_the_users_are_effective_and_only_faults_count_against_a_trunk() {
+        for (trunk, code, cause, by, expected) in [
+            ("alpha", "486", "17", "callee", (1, 0)),
+            ("alpha", "603", "21", "callee", (1, 0)),
+            ("alpha", "487", "16", "caller", (1, 0)),
+            ("alpha", "408", "19", "switch", (1, 0)),
+            ("alpha", "403", "21", "callee", (0, 0)),
+            ("alpha", "503", "34", "callee", (0, 1)),
+            ("alpha", "408", "102", "switch", (0, 1)),
+            ("", "402", "21", "switch", (0, 0)),
+            ("", "503", "42", "switch", (0, 0)),
+        ] {
+            let measures = facts(&[(EgressTrunk, trunk), (SipCode, code), (Q850, cause), (EndedBy, by)])[0].measures;
+            assert_eq!((measures.effective_calls, measures.trunk_failures), expected, "{code} from {trunk:?}");
+        }
+    }
+
+    #[test]
+    fn a_vendors_post_dial_delay_excludes_earlier_attempts() {
+        let row = [(Started, "2026-01-01T00:00:04.000Z"), (Ringing, "2026-01-01T00:00:05.500Z"), (PddMs, "5500")];
+        let measures = facts(&row)[0].measures;
+        assert_eq!((measures.pdd_ms, measures.attempt_pdd_ms, measures.pdd_count), (5_500, 1_500, 1));
+    }
+
+    fn amounts(facts: &[Fact]) -> Vec<(&str, &str, [i64; 3])> {
+        let sums = |it: &Measures| [it.revenue.0, it.cost.0, it.owed.0];
+        facts.iter().map(|fact| (&*fact.key.payer, &*fact.key.currency, sums(&fact.measures))).collect()
+    }
+
+    #[test]
+    fn a_cost_is_counted_once_and_converted_if_there_is_an_exchange_rate() {
+        let row = [(SellAmount, "0.000100"), (Currency, "EUR"), (BuyAmount, "0.000080"), (BuyCurrency, "USD")];
+        assert_eq!(amounts(&facts(&row)), [("acme", "EUR", [100, 0, 0]), ("acme", "USD", [0, 80, 80])]);
+        let converted = facts(&[&row[..], &[(Profit, "0.000030")]].concat());
+        assert_eq!(amounts(&converted), [("acme", "EUR", [100, 70, 0]), ("acme", "USD", [0, 0, 80])]);
+    }
+
+    #[test]
+    fn the_cost_of_an_inbound_call_is_set_against_the_called_account() {
+        let charge = |role: &str, account: &str, amount: &str| {
+            serde_json::json!({
+                "role": role, "account": account, "destination": "Toll-free", "billed_seconds": 60,
+                "amount": amount, "currency": "EUR",
+            })
+        };
+        let others =
+            serde_json::json!([charge("called", "shop", "0.000050"), charge("ingress_vendor", "telco", "0.000020")]);
+        let facts = facts(&[(OtherCharges, &others.to_string())]);
+        assert_eq!(amounts(&facts[1..]), [("shop", "EUR", [50, 0, 0]), ("shop", "EUR", [0, 20, 20])]);
+        assert_eq!(
+            (facts[1].measures.sell_named, facts[2].measures.sell_named, &*facts[2].key.vendor),
+            (1, 0, "telco")
+        );
     }
 }

@@ -162,3 +162,27 @@ impl<'q> Grouper<'q> {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(time: &str) -> Wall {
+        Wall(time.parse::<Timestamp>().unwrap().as_millisecond().unsigned_abs())
+    }
+
+    #[test]
+    fn periods_follow_the_clock_of_the_time_zone() {
+        for (zone, period, time, start) in [
+            // The hour from 02:00 occurs twice on this day.
+            ("Europe/Berlin", Period::Hour, "2026-10-25T00:59:59.999Z", "2026-10-25T00:00:00Z"),
+            ("Europe/Berlin", Period::Hour, "2026-10-25T01:30:00Z", "2026-10-25T01:00:00Z"),
+            ("Europe/Berlin", Period::Day, "2026-10-25T22:59:00Z", "2026-10-24T22:00:00Z"),
+            ("Europe/Berlin", Period::Month, "2026-10-31T22:59:00Z", "2026-09-30T22:00:00Z"),
+            ("Asia/Kathmandu", Period::Hour, "2026-01-01T00:10:00Z", "2025-12-31T23:15:00Z"),
+        ] {
+            let query = TotalsQuery { period: Some(period), timezone: Some(zone.to_owned()), ..TotalsQuery::default() };
+            assert_eq!(Grouper::new(&query).unwrap().period_start(at(time)), Some(at(start)), "{zone} {time}");
+        }
+    }
+}
