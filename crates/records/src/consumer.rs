@@ -73,7 +73,8 @@ impl Consumer {
             let has_room = rows.len() < limit;
             if has_room {
                 // The CSV export reports an unreadable row and sets it aside.
-                rows.extend(Finished::read(value).ok().map(|row| csv_file::columns(&own, &row)));
+                let found = Finished::read(value).ok().filter(|found| !found.row.extension.is_exported);
+                rows.extend(found.map(|row| csv_file::columns(&own, &row)));
             }
             has_room
         })?;

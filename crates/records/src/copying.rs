@@ -8,6 +8,7 @@
 
 use super::op::{Op, ROWS, ROWS_END, row_key};
 use super::outbox::Outbox;
+use super::outbox::kept::ROWS_KEPT;
 use super::outbox::reader::Reader;
 use super::wire::{Mark, Message, Part};
 use super::{Handle, apart, count, legacy, recall};
@@ -39,6 +40,8 @@ const ALIVE: Duration = Duration::from_secs(1);
 const REST: Duration = Duration::from_secs(5);
 /// Time allowed for sending the last changes at shutdown.
 const LAST: Duration = Duration::from_secs(1);
+/// The first inter-node protocol version whose nodes do not export again a replicated row that is marked as exported.
+const SINKS_PROTOCOL: u32 = 10;
 
 /// Starts the replication actor.
 pub(crate) async fn spawn(
@@ -172,15 +175,24 @@ impl State {
         }
         let others = others(&replicated, me);
         self.former.get_or_insert_with(|| others.clone());
-        let up: BTreeSet<NodeId> =
-            self.cluster.peers().into_iter().map(|peer| peer.id).filter(|node| others.contains(node)).collect();
+        let peers = self.cluster.peers();
+        let up: BTreeSet<NodeId> = peers.iter().map(|peer| peer.id).filter(|node| others.contains(node)).collect();
         let present = self.way.as_ref().map(|way| way.node);
         let now = supervise::now().mono;
         self.complete = (up == others).then(|| self.complete.unwrap_or(now));
         let is_at_rest = self.complete.is_some_and(|since| now.since(since) >= REST);
         let chosen = holder(&replicated, me, &up, present.filter(|_| !is_at_rest));
-        let is_torn = self.outbox().state().lag.is_torn();
-        if chosen != present || is_torn {
+        // Even if all nodes replicate to one, their backlogs leave half of its room to rows that are not exported yet.
+        let share = ROWS_KEPT / 2 / others.len().max(1) as u64;
+        let is_older = peers.iter().any(|peer| Some(peer.id) == chosen && peer.protocol < SINKS_PROTOCOL);
+        let limit = if is_older { 0 } else { share };
+        let is_outdated = {
+            let mut state = self.outbox().state();
+            let first = state.first_replicated(state.passed_by_files());
+            state.sink_backlog_limit = limit;
+            state.lag.is_torn() || state.first_replicated(state.passed_by_files()) != first
+        };
+        if chosen != present || is_outdated {
             self.begin(chosen, !others.is_empty());
         }
     }
@@ -311,7 +323,7 @@ impl Outbox {
     pub(crate) fn begin_copy(&self) -> Rest {
         let mut state = self.state();
         state.begin_copy();
-        Rest { from: ROWS.to_vec(), finished: Reader::at(state.passed_by_files()) }
+        Rest { from: ROWS.to_vec(), finished: Reader::at(state.first_replicated(state.passed_by_files())) }
     }
 
     /// Returns the next page of rows as changes that overwrite that key range in the replica, and the cursor for the
@@ -335,6 +347,10 @@ impl Outbox {
         };
         if !has_more {
             self.read(&mut rest.finished, u64::MAX, |number, value| take(&row_key(number), value))?;
+        }
+        if next.is_none() {
+            let state = self.state();
+            rows.extend(state.exported_mark(state.passed_by_files()));
         }
         let end = next.clone().unwrap_or_else(|| ROWS_END.to_vec());
         let changes = std::iter::once(Op::DeleteRange(rest.from, end)).chain(rows).collect();

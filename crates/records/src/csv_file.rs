@@ -94,12 +94,17 @@ pub(super) fn columns(own: &Origin, row: &Finished) -> BTreeMap<String, String> 
 
 /// Buffers for formatting a row, reused between rows.
 #[derive(Default)]
-struct Line {
+pub(super) struct Line {
     columns: ByteRecord,
     written: Vec<u8>,
 }
 
 impl Line {
+    /// A row with the values that a file would have.
+    pub(super) fn cdr(&mut self, own: &Origin, row: &Finished) -> cdr::Cdr {
+        cdr::Cdr::from_values(self.of(own, row).iter().map(String::from_utf8_lossy))
+    }
+
     fn text(&mut self, text: &str) {
         self.columns.push_field(csv_cell(text).as_bytes());
     }

@@ -112,6 +112,11 @@ impl Lag {
         self.since = has_others.then(|| self.since.unwrap_or_else(|| supervise::now().mono));
     }
 
+    /// Whether other nodes exist, so that a replica is expected.
+    pub(crate) const fn has_others(&self) -> bool {
+        self.has_others
+    }
+
     /// Whether the replica must be rebuilt.
     pub(crate) fn is_torn(&self) -> bool {
         self.stage == Stage::Torn

@@ -9,6 +9,7 @@ use super::op::{Batch, copied_key, row_number};
 use super::outbox::home::is_former;
 use super::outbox::kept::Copy;
 use super::outbox::orphans::LAST_MOMENTS;
+use super::outbox::sinks::EXPORTED_KEY;
 use super::outbox::{Outbox, RowName, State, close_orphan, name_of};
 use super::wire::{Mark, Message};
 use super::{Handle, apart, count};
@@ -16,6 +17,7 @@ use crate::booking::{Ledger, booked_of};
 use crate::cluster::{Cluster, Whereabouts};
 use crate::error::{Error, failed};
 use crate::finished::Finished;
+use crate::log::number_of;
 use crate::wire;
 use call::CallId;
 use placement::{Member, NodeId};
@@ -168,7 +170,9 @@ async fn has_the_last_copy(cluster: &dyn Cluster, node: NodeId, mark: Mark) -> O
 async fn decide(cluster: &dyn Cluster, copy: &Copy, page: &[Legacy]) -> Vec<Verdict> {
     let since = copy.alive.saturating_sub(u64::try_from(LAST_MOMENTS.as_millis()).unwrap_or(0));
     // A posted row is final, like an exported one.
-    let is_young = |found: &Finished| found.row.is_final && found.row.ended.0 >= since && !found.is_booked;
+    let is_young = |found: &Finished| {
+        found.row.is_final && found.row.ended.0 >= since && !found.is_booked && !found.row.extension.is_exported
+    };
     let doubtful = |legacy: &Legacy| legacy.is_open || is_young(&legacy.found);
     let calls: Vec<CallId> =
         page.iter().filter(|legacy| doubtful(legacy)).map(|legacy| legacy.found.row.call).collect();
@@ -236,14 +240,20 @@ impl State {
         kind: &[u8; 1],
     ) -> Result<(Vec<Legacy>, Option<Vec<u8>>), Error> {
         let (mut page, mut strange, mut bytes, mut next) = (Vec::new(), Vec::new(), 0, None);
-        for (there, value) in self.rows_of(node, from).take_while(|(there, _)| there.starts_with(kind)) {
+        let exported = self.log.get(&copied_key(node, EXPORTED_KEY)).map_or(0, number_of);
+        let rows = self.rows_of(node, from).take_while(|(there, _)| there.starts_with(kind));
+        for (there, value) in rows.filter(|(there, _)| *there != EXPORTED_KEY) {
             if bytes >= PAGE {
                 next = Some(there.to_vec());
                 break;
             }
             let key = copied_key(node, there);
             match Finished::read(value) {
-                Ok(found) => page.push(Legacy { key, number: row_number(there), found, is_open: kind == b"o" }),
+                Ok(mut found) => {
+                    let number = row_number(there);
+                    found.row.extension.is_exported |= number.is_some_and(|number| number < exported);
+                    page.push(Legacy { key, number, found, is_open: kind == b"o" });
+                }
                 Err(error) => strange.push((key, value.to_vec(), error)),
             }
             bytes += value.len();

@@ -15,6 +15,7 @@ mod csv_cell;
 mod csv_file;
 mod error;
 pub mod export;
+mod feed;
 mod finished;
 mod folder;
 mod lag;
@@ -39,6 +40,7 @@ pub use consumer::Consumer;
 pub use csv_cell::csv_cell;
 pub use csv_file::COLUMNS;
 pub use error::Error;
+pub use feed::{Feed, FeedOptions};
 pub use folder::MemoryFolder;
 use outbox::Outbox;
 pub use outbox::booked::Scale;
@@ -46,8 +48,8 @@ use outbox::files::Pace;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 pub use scale::scale;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use supervise::ActorHandle;
 
@@ -90,6 +92,8 @@ pub struct Handle {
     is_inheriting: Arc<AtomicBool>,
     /// How far the charges of this node's CDRs have been posted to the account balances.
     booking: Arc<tokio::sync::Mutex<Progress>>,
+    /// The sinks that are being fed.
+    feeds: Arc<parking_lot::Mutex<Vec<Weak<feed::Progress>>>>,
 }
 
 impl Handle {
@@ -126,6 +130,7 @@ impl Handle {
             door: ActorHandle::default(),
             is_inheriting: Arc::default(),
             booking: Arc::default(),
+            feeds: Arc::default(),
         })
     }
 
@@ -440,6 +445,7 @@ impl Actor for Cdrs {
                 myself.send_after(GROUP, || Tick::Sync);
             }
             Tick::Book => {
+                state.handle.feeds.lock().iter().filter_map(Weak::upgrade).for_each(|feed| feed.publish(&outbox));
                 let (handle, ledger) = (state.handle.clone(), state.ledger.clone());
                 tokio::spawn(async move {
                     let next = handle.book(ledger.as_deref()).await;

@@ -379,7 +379,7 @@ impl Log {
         if passed < files && bytes > LONGEST / 2 {
             tracing::error!(
                 bytes,
-                "cdr: a reader of the CDR log (ledger or events) is far behind; it will miss the oldest CDRs once the log exceeds {LONGEST} bytes"
+                "cdr: a reader of the CDR log (ledger, events or a sink) is far behind; it will miss the oldest CDRs once the log exceeds {LONGEST} bytes"
             );
         }
         let before = self.segments.range(..self.whole_from).take_while(|(_, segment)| {
@@ -455,7 +455,8 @@ pub(crate) fn cursor_key(reader: &str) -> Vec<u8> {
     [b"c", reader.as_bytes()].concat()
 }
 
-fn number_of(value: &[u8]) -> u64 {
+/// Decodes a stored cursor.
+pub(crate) fn number_of(value: &[u8]) -> u64 {
     value.try_into().map_or(0, u64::from_be_bytes)
 }
 

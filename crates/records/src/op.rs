@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `o` + number | An open row: the CDR to use if the call is never closed, either its answered row or the row after its failed attempts. Each further answered leg left by a transfer has a non-final one. An open row with a reason has ended, but it is undecided which node closes it |
 //! | `r` + number | A finished row |
+//! | `r` | The CSV export's cursor, for a replica that holds exported rows; see `outbox/sinks.rs` |
 //! | `c` + reader | The reader's cursor: its first unconsumed row |
 //! | `f` | The row range and name of the file being written, so that a crash between the rename and the cursor update duplicates nothing |
 //! | `h` | This process's last heartbeat, to the second |

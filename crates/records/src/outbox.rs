@@ -12,6 +12,7 @@ pub(crate) mod kept;
 pub(crate) mod orphans;
 mod past;
 pub(crate) mod reader;
+pub(crate) mod sinks;
 
 use super::Options;
 use super::folder::Folder;
@@ -86,6 +87,8 @@ pub(crate) struct State {
     /// Whether this node was permanently removed from the cluster. The node that holds its replica then exports the
     /// replicated CDR rows.
     pub(crate) is_disowned: bool,
+    /// The most exported rows that stay in the replica for sinks that are behind.
+    pub(crate) sink_backlog_limit: u64,
 }
 
 /// An index of the provisional CDR rows of active calls. It has one entry per call and per transfer, so its size is
@@ -288,6 +291,7 @@ impl State {
             past: Past::default(),
             booked: Booked::default(),
             is_disowned: false,
+            sink_backlog_limit: 0,
         }
     }
 
@@ -395,9 +399,10 @@ impl State {
         REST_OF_ALL + self.open.rows.len() as u64 * END + self.log.to_carry()
     }
 
-    /// The number of open and finished rows.
+    /// The number of open and finished rows that belong in the replica.
     pub(crate) fn size(&self) -> u64 {
-        self.log.pending() + self.open.rows.len() as u64
+        let exported = self.passed_by_files();
+        (exported - self.first_replicated(exported)) + self.log.pending() + self.open.rows.len() as u64
     }
 
     /// Allocates keys for `count` open rows of calls that this process does not carry.

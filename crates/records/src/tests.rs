@@ -4,6 +4,7 @@ mod booked;
 mod copies;
 mod crashes;
 mod exports;
+mod feeds;
 mod former;
 mod logs;
 mod month;

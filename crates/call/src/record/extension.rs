@@ -16,4 +16,7 @@ pub struct Extension {
     /// The later fields of the sell and buy tariffs. Filled only while a row is encoded or decoded.
     #[prost(message, optional, boxed, tag = "71")]
     pub terms: Option<Box<DealTerms>>,
+    /// The row was restored from a replica after it had been written to a CSV file, so only the sinks still need it.
+    #[prost(bool, tag = "130")]
+    pub is_exported: bool,
 }

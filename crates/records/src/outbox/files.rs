@@ -1,7 +1,7 @@
 //! Exports finished rows to CSV files. This is the log's first reader.
 
-use super::Outbox;
 use super::reader::Reader;
+use super::{Outbox, State};
 use crate::csv_file;
 use crate::error::{Error, failed};
 use crate::finished::{Finished, Origin};
@@ -57,10 +57,10 @@ impl Outbox {
     fn pass_named(&self) -> Result<(), Error> {
         let intent = self.state().log.get(FILE_KEY).map(<[u8]>::to_vec);
         let Some(intent) = intent else { return Ok(()) };
-        let (first, last, name): (u64, u64, String) = postcard::from_bytes(&intent).map_err(failed)?;
+        let (_first, last, name): (u64, u64, String) = postcard::from_bytes(&intent).map_err(failed)?;
         if self.folder().join(name).exists() {
             csv_file::sync_folder(&self.folder()).map_err(failed)?;
-            self.state().pass(FILES, last + 1, gone(first, last))?;
+            self.state().pass_files(last + 1)?;
         }
         Ok(())
     }
@@ -109,7 +109,7 @@ impl Outbox {
                 let lacking = (last + 1 - confirmed.max(first)).min(rows);
                 metrics::counter!("tandem_cdr_unreplicated_total").increment(lacking);
             }
-            self.state().pass(FILES, reader.next(), gone(first, last))?;
+            self.state().pass_files(reader.next())?;
             files.reader = reader;
             written += rows;
         }
@@ -138,6 +138,7 @@ impl Outbox {
             rows.last = number;
             pace.step();
             match Finished::read(value) {
+                Ok(found) if found.row.extension.is_exported => {}
                 Ok(row) => rows.rows.push(row),
                 Err(error) => strange.push((number, value.to_vec(), error)),
             }
@@ -150,12 +151,13 @@ impl Outbox {
     }
 }
 
-/// The changes that remove exported rows from the replica.
-fn gone(first: u64, last: u64) -> Batch {
-    let mut batch = Batch::default();
-    batch.delete_range(row_key(first), row_key(last + 1));
-    batch.delete(FILE_KEY);
-    batch
+impl State {
+    /// Marks the rows below `next` as exported, and removes those that no sink needs from the replica.
+    fn pass_files(&mut self, next: u64) -> Result<(), Error> {
+        let mut batch = self.release(next);
+        batch.delete(FILE_KEY);
+        self.pass(FILES, next, batch)
+    }
 }
 
 /// The rows of one file and their range of numbers.

@@ -4,9 +4,11 @@
 use super::kept::Copy;
 use super::orphans::{Orphan, Why, note_taken};
 use super::reader::Reader;
+use super::sinks::EXPORTED_KEY;
 use super::{Outbox, RowName, State, close_orphan, name_of};
 use crate::error::Error;
 use crate::finished::{Finished, written};
+use crate::log::number_of;
 use crate::op::{Batch, Op, row_number};
 use crate::wire::Page;
 use call::record::Row;
@@ -90,13 +92,18 @@ impl State {
     ) -> Result<(usize, usize), Error> {
         // Number the restored rows after the posted ones.
         self.note_booked(booked)?;
-        let (mut open, mut finished) = (Vec::new(), Vec::new());
+        let (mut open, mut finished, mut exported) = (Vec::new(), Vec::new(), 0);
         for op in rows {
             let Op::Put(key, value) = op else { continue };
+            if key == EXPORTED_KEY {
+                exported = number_of(&value);
+                continue;
+            }
             match Finished::read(&value) {
                 Ok(found) if here.contains(&name_of(&found.row)) => {}
                 Ok(found) if key.starts_with(b"o") => open.push(found.row),
-                Ok(found) => {
+                Ok(mut found) => {
+                    found.row.extension.is_exported |= row_number(&key).is_some_and(|number| number < exported);
                     let is_booked = found.is_booked || row_number(&key).is_some_and(|number| number < booked);
                     finished.push(Finished { is_booked, ..found });
                 }

@@ -441,3 +441,59 @@ fn a_clock_that_was_set_back_makes_the_disk_no_older() {
     next.state().beat(Wall(90_000)).expect("memory");
     assert_eq!(until(&open()), 90_000, "the others know this life");
 }
+
+/// Opens a feed whose sink collects rows.
+fn feeder(outbox: &Arc<Outbox>) -> (crate::feed::Feeder, super::feeds::Collector) {
+    let sink = super::feeds::Collector::default();
+    let feeder = crate::feed::Feeder::open(Arc::clone(outbox), super::feeds::options(), Box::new(sink.clone()));
+    (feeder.expect("opens"), sink)
+}
+
+#[test]
+fn a_sink_backlog_stays_replicated_and_the_heir_delivers_it_without_exporting_it_again() {
+    for is_rebuilt in [false, true] {
+        let dirs = [(); 2].map(|()| tempfile::tempdir().expect("a folder"));
+        let [ours, theirs] = dirs.each_ref().map(|dir| Arc::new(among_others(dir.path(), &MemoryFolder::default())));
+        ours.state().sink_backlog_limit = 25;
+        theirs.state().lag.stop(false);
+        let ((mut own_feed, _), (mut heirs_feed, heirs_sink)) = (feeder(&ours), feeder(&theirs));
+        let mut copying = Copying::begin(&ours, &theirs, 1);
+        (0..40).for_each(|call| ours.put_closed(&row(call, 1)).expect("kept"));
+        copying.go_on();
+        assert_eq!(ours.export(Pace::hurried()).expect("exports"), 40);
+        assert_eq!((ours.state().beyond_replica(0), ours.state().size()), (15, 25));
+        // Two batches of ten.
+        assert_eq!((own_feed.deliver(), own_feed.deliver()), (Ok(true), Ok(true)));
+        ours.put_closed(&row(40, 1)).expect("kept");
+        copying.go_on();
+        if is_rebuilt {
+            Copying::begin(&ours, &theirs, 2);
+        }
+
+        let copy = copy(&theirs, NODE).expect("a replica");
+        let (page, _) = theirs.state().page_of(NODE, b"r", b"r").expect("reads");
+        let verdicts = vec![Verdict::Ours; page.len()];
+        theirs.state().take_over(&copy, page, &verdicts, &crate::legacy::OpenRows::default()).expect("moved");
+        while heirs_feed.deliver().expect("delivers") {}
+        let ids = (20..=40).map(|call| format!("{}-1", row(call, 1).call));
+        assert_eq!(heirs_sink.ids(), ids.collect::<Vec<_>>());
+        assert_eq!(theirs.export(Pace::hurried()).expect("exports"), 1);
+    }
+}
+
+#[test]
+fn removing_a_sink_releases_its_backlog() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let [ours, theirs] = [(); 2].map(|()| Arc::new(among_others(dir.path(), &MemoryFolder::default())));
+    ours.state().sink_backlog_limit = 100;
+    drop(feeder(&ours));
+    let mut copying = Copying::begin(&ours, &theirs, 1);
+    (0..5).for_each(|call| ours.put_closed(&row(call, 1)).expect("kept"));
+    copying.go_on();
+    ours.export(Pace::hurried()).expect("exports");
+    for (removed, rows) in [("another", 5), ("db", 0)] {
+        ours.state().remove_sinks(|sink| sink == removed).expect("written");
+        copying.go_on();
+        assert_eq!(kept(&theirs).iter().filter(|(key, _)| crate::op::row_number(key).is_some()).count(), rows);
+    }
+}

@@ -1,0 +1,88 @@
+//! The cursors of sinks, and how long a row stays replicated for them.
+//!
+//! A finished row leaves the replica once the CSV export and every sink have it. While the replica holds rows that are
+//! already exported, it also holds the export's cursor, so that a node that inherits them does not export them again.
+
+use super::State;
+use crate::error::Error;
+use crate::log::{cursor_key, number_of};
+use crate::op::{Batch, Op, row_key};
+
+/// The prefix of the sinks' reader names.
+const SINK: &str = "sink:";
+/// The key of the CSV export's cursor in a replica. It sorts between the open and the finished rows.
+pub(crate) const EXPORTED_KEY: &[u8] = b"r";
+
+/// The name under which a sink stores its cursor in the log.
+pub(crate) fn reader_name(sink: &str) -> String {
+    format!("{SINK}{sink}")
+}
+
+impl State {
+    /// The name and cursor of each sink.
+    fn sinks(&self) -> impl Iterator<Item = (&str, u64)> {
+        let prefix = cursor_key(SINK);
+        self.log.from(&prefix).map_while(move |(key, value)| {
+            Some((std::str::from_utf8(key.strip_prefix(&prefix[..])?).ok()?, number_of(value)))
+        })
+    }
+
+    /// Returns a sink's cursor. A new sink starts at the first row that is not in a CSV file yet.
+    pub(crate) fn open_sink(&mut self, sink: &str) -> Result<u64, Error> {
+        let stored = self.sinks().find(|(name, _)| *name == sink).map(|(_, cursor)| cursor);
+        let cursor = stored.unwrap_or_else(|| self.passed_by_files());
+        self.pass(&reader_name(sink), cursor, Batch::default())?;
+        Ok(cursor)
+    }
+
+    /// Stores that a sink has the rows below `next`.
+    pub(crate) fn pass_sink(&mut self, sink: &str, next: u64) -> Result<(), Error> {
+        let before = self.first_replicated(self.passed_by_files());
+        self.pass(&reader_name(sink), next, Batch::default())?;
+        self.release_since(before)
+    }
+
+    /// Deletes the cursors of the sinks that `is_removed` selects.
+    pub(crate) fn remove_sinks(&mut self, is_removed: impl Fn(&str) -> bool) -> Result<(), Error> {
+        let (before, mut batch) = (self.first_replicated(self.passed_by_files()), Batch::default());
+        for (sink, cursor) in self.sinks().filter(|(sink, _)| is_removed(sink)) {
+            let undelivered = self.log.next_row().saturating_sub(cursor);
+            tracing::warn!(sink, undelivered, "cdr: a sink is no longer configured; deleting its cursor");
+            batch.delete(cursor_key(&reader_name(sink)));
+        }
+        self.write(batch)?;
+        self.release_since(before)
+    }
+
+    /// The first finished row that belongs in the replica when the CSV export's cursor is at `exported`.
+    pub(crate) fn first_replicated(&self, exported: u64) -> u64 {
+        let slowest = self.sinks().map(|(_, cursor)| cursor).fold(exported, u64::min);
+        slowest.max(exported.saturating_sub(self.sink_backlog_limit))
+    }
+
+    /// The change that tells the replica which of its rows are exported, if any are.
+    pub(crate) fn exported_mark(&self, exported: u64) -> Option<Op> {
+        let holds_exported = self.first_replicated(exported) < exported;
+        holds_exported.then(|| Op::Put(EXPORTED_KEY.to_vec(), exported.to_be_bytes().to_vec()))
+    }
+
+    /// The changes that update the replica when the CSV export's cursor moves to `exported`.
+    pub(crate) fn release(&self, exported: u64) -> Batch {
+        let mut batch = Batch::default();
+        batch.delete_range(row_key(0), row_key(self.first_replicated(exported)));
+        batch.0.extend(self.exported_mark(exported));
+        batch
+    }
+
+    /// Removes rows from the replica if it no longer has to start at row `before`.
+    fn release_since(&mut self, before: u64) -> Result<(), Error> {
+        let exported = self.passed_by_files();
+        if self.first_replicated(exported) > before { self.write(self.release(exported)) } else { Ok(()) }
+    }
+
+    /// The number of rows from `cursor` on that exist only on this node's disk, because they exceed the limit of the
+    /// replica. Zero on a node without peers.
+    pub(crate) fn beyond_replica(&self, cursor: u64) -> u64 {
+        if self.lag.has_others() { self.first_replicated(self.passed_by_files()).saturating_sub(cursor) } else { 0 }
+    }
+}
