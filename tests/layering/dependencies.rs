@@ -82,6 +82,7 @@ const FLOORS: &[(&str, u32)] = &[
     ("supervise", 2),
     ("records", 2),
     ("events", 2),
+    ("sinks", 2),
     ("transport", 2),
     ("trace", 2),
     ("load", 2),

@@ -33,10 +33,26 @@ impl Authorities {
 /// A TLS configuration with these CAs, or else the system's.
 #[must_use]
 pub fn client_config(authorities: Option<&Authorities>) -> TlsConfig {
-    let known = authorities.cloned().or_else(|| Authorities::from_pem(&std::fs::read(SYSTEM).ok()?).ok());
-    let roots = RootCerts::Specific(known.map_or_else(Arc::default, |Authorities(known)| known));
+    let roots = RootCerts::Specific(trusted(authorities));
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     TlsConfig::builder().root_certs(roots).unversioned_rustls_crypto_provider(provider).build()
+}
+
+/// Like [`client_config`], for protocols other than HTTP.
+#[must_use]
+pub fn rustls_config(authorities: Option<&Authorities>) -> rustls::ClientConfig {
+    let mut roots = rustls::RootCertStore::empty();
+    roots.add_parsable_certificates(trusted(authorities).iter().map(|certificate| certificate.der().into()));
+    rustls::ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+        .with_safe_default_protocol_versions()
+        .expect("ring supports the default TLS versions")
+        .with_root_certificates(roots)
+        .with_no_client_auth()
+}
+
+fn trusted(authorities: Option<&Authorities>) -> Arc<Vec<Certificate<'static>>> {
+    let known = authorities.cloned().or_else(|| Authorities::from_pem(&std::fs::read(SYSTEM).ok()?).ok());
+    known.map_or_else(Arc::default, |Authorities(known)| known)
 }
 
 #[cfg(test)]

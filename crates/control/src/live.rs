@@ -29,7 +29,7 @@ use placement::NodeId;
 use queries::Answering;
 use question::{Answer as Told, Page, Question};
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use switch::Node;
 use switch::Parts;
@@ -41,6 +41,8 @@ pub struct Control {
     local: Arc<Local>,
     peers: Peers,
     machine: Arc<Machine>,
+    /// The database that replaces the embedded CDR store, if one is configured.
+    external_store: OnceLock<Arc<dyn cdr::Store>>,
 }
 
 impl Control {
@@ -51,7 +53,12 @@ impl Control {
     pub fn new(node: &Node, machine: Arc<Machine>) -> Result<Self, ::events::Error> {
         let (parts, local) = (Arc::clone(node.parts()), Arc::new(Local::new(node, events::open(node)?)));
         node.answer_with(Arc::new(Answering::new(Arc::clone(&local))));
-        Ok(Self { peers: Peers::new(Arc::clone(&parts)), parts, local, machine })
+        Ok(Self { peers: Peers::new(Arc::clone(&parts)), parts, local, machine, external_store: OnceLock::new() })
+    }
+
+    /// Answers CDR searches and reports from `store` instead of the embedded store. Only the first call has an effect.
+    pub fn use_cdr_store(&self, store: Arc<dyn cdr::Store>) {
+        self.external_store.get_or_init(|| store);
     }
 
     /// Collects pages from all nodes like `gather`, but with a separate query per node, and results keyed by node name.
@@ -314,6 +321,10 @@ impl ControlPlane for Control {
 
     fn cdrs(&self, filter: api::CdrFilter) -> Answer<'_, api::Cdrs> {
         Box::pin(self.records(filter))
+    }
+
+    fn cdr_store(&self) -> Option<Arc<dyn cdr::Store>> {
+        self.external_store.get().cloned()
     }
 }
 

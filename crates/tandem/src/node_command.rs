@@ -252,6 +252,7 @@ async fn serve(file: &Path, config: &Config, http: http_server::Options) -> anyh
         }
     };
     let control = Arc::new(Control::new(&node, machine)?);
+    let sinks = start_sinks(config, &node, &control)?;
     tokio::spawn(Arc::clone(&control).run_events());
     opening.open(Arc::clone(&control) as _, node.parts().tables.clone());
     let publishing = tokio::spawn(control::publish(Arc::clone(node.parts())));
@@ -265,6 +266,7 @@ async fn serve(file: &Path, config: &Config, http: http_server::Options) -> anyh
     // While the other nodes can still fetch the last events.
     control.events().stop().await;
     node.stop(PATIENCE).await;
+    tokio::task::spawn_blocking(move || drop(sinks)).await?;
     publishing.abort();
     accounts.abort();
     fraud.abort();
@@ -273,6 +275,24 @@ async fn serve(file: &Path, config: &Config, http: http_server::Options) -> anyh
     let _ = stop.send(());
     let _ = console.await;
     Ok(0)
+}
+
+/// Starts the CDR sinks, and points searches and reports at the one that `search_sink` names.
+fn start_sinks(config: &Config, node: &Node, control: &Control) -> anyhow::Result<sinks::Sinks> {
+    let (parts, own) = (Arc::downgrade(node.parts()), config.node.name.clone());
+    let members = Box::new(move || {
+        let cluster = parts.upgrade().map(|parts| parts.cluster.replicated()).unwrap_or_default();
+        let writers = cluster.members().values().filter(|member| !member.witness);
+        let names: Vec<String> = writers.map(|member| member.name.to_string()).collect();
+        if names.is_empty() { vec![own.clone()] } else { names }
+    });
+    let searched = config.records.search_sink.clone();
+    let searched = searched.map(|sink| sinks::StoreOptions { sink, node: config.node.name.clone(), members });
+    let sinks = sinks::Sinks::start(&node.parts().cdr, &config.records.sink, searched).map_err(anyhow::Error::msg)?;
+    if let Some(store) = sinks.store() {
+        control.use_cdr_store(store);
+    }
+    Ok(sinks)
 }
 
 /// Waits for a signal, then for the drain to finish or time out. Returns `Some` if the node itself failed.

@@ -71,7 +71,8 @@ impl Client {
 
 /// The Authorization value for a URL with `user:password@` (RFC 7617). The HTTP client would send both still
 /// percent-encoded.
-fn basic_credentials(url: &str) -> Option<String> {
+#[must_use]
+pub fn basic_credentials(url: &str) -> Option<String> {
     let url: ureq::http::Uri = url.parse().ok()?;
     let (userinfo, _) = url.authority()?.as_str().rsplit_once('@')?;
     let (user, password) = userinfo.split_once(':').unwrap_or((userinfo, ""));
@@ -86,7 +87,8 @@ pub(super) fn accepted(response: Result<u16, String>) -> Result<(), String> {
 }
 
 /// The headers for a message that is sent at `timestamp`, in Unix seconds.
-pub(super) fn signed_headers(key: &[u8], message: &Message, timestamp: u64) -> Headers {
+#[must_use]
+pub fn signed_headers(key: &[u8], message: &Message, timestamp: u64) -> Vec<(&'static str, String)> {
     let signed = format!("{}.{timestamp}.{}", message.id, message.body);
     let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), signed.as_bytes());
     vec![

@@ -1,4 +1,4 @@
-//! `[records]`: when CDRs are written to files.
+//! `[records]`: where and when CDRs are written.
 
 use serde::Deserialize;
 use std::time::Duration;
@@ -9,6 +9,10 @@ use std::time::Duration;
 pub(crate) struct Records {
     /// Maximum seconds before an ended call's CDR is in a file.
     pub file_seconds: f64,
+    /// `[[records.sink]]`
+    pub sink: Vec<sinks::SinkConfig>,
+    /// The sink that answers searches and reports, instead of the embedded store.
+    pub search_sink: Option<String>,
 }
 
 /// Minimum `file_seconds`, since each file costs two disk syncs.
@@ -18,7 +22,7 @@ const MOST: f64 = 60.0;
 
 impl Default for Records {
     fn default() -> Self {
-        Self { file_seconds: switch::cdr::FILE_EVERY.as_secs_f64() }
+        Self { file_seconds: switch::cdr::FILE_EVERY.as_secs_f64(), sink: Vec::new(), search_sink: None }
     }
 }
 
@@ -27,7 +31,7 @@ impl Records {
         if !(LEAST..=MOST).contains(&self.file_seconds) {
             return Err(("records.file_seconds", format!("must be {LEAST} to {MOST}")));
         }
-        Ok(())
+        sinks::check(&self.sink, self.search_sink.as_deref())
     }
 
     /// `file_seconds` as a duration.

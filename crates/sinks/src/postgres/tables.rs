@@ -1,0 +1,70 @@
+//! Creates and migrates the PostgreSQL tables. Columns are only ever added, so nodes of several releases can share them.
+
+use super::error::failed;
+use crate::batch::unavailable;
+use crate::schema::{DIMENSIONS, MEASURES, list};
+use cdr::{Column, Error, Kind};
+use tokio_postgres::{Client, Transaction};
+
+/// Serialises the migrations of several nodes. The key is "tandem" in ASCII.
+const LOCK: &str = "SELECT pg_advisory_xact_lock(x'74616e64656d'::bigint)";
+/// The number of columns from `id` to `attempt`, by which Tandem recognises its own table.
+const FIRST_COLUMNS: usize = 3;
+
+/// The SQL type of a column. `numeric` and `json` keep the value exactly as written.
+pub(super) const fn type_of(column: Column) -> &'static str {
+    match column.kind() {
+        Kind::Text => "text COLLATE \"C\"",
+        Kind::Integer => "bigint",
+        Kind::Decimal => "numeric",
+        Kind::Time => "timestamptz",
+        Kind::Boolean => "boolean",
+        Kind::Json => "json",
+    }
+}
+
+/// Creates what is missing. If nothing is, it locks no table and needs no ownership of any.
+pub(super) async fn migrate(client: &mut Client, is_searched: bool) -> Result<(), Error> {
+    let transaction = client.transaction().await.map_err(failed)?;
+    transaction.batch_execute(LOCK).await.map_err(failed)?;
+    let existing = columns(&transaction, "cdr").await?;
+    if !existing.is_empty() && !cdr::COLUMNS[..FIRST_COLUMNS].iter().all(|name| existing.iter().any(|it| it == name)) {
+        return Err(unavailable("the database has a table `cdr` that is not Tandem's; use another database or schema"));
+    }
+    let rows = Column::ALL.map(|column| (column.name(), type_of(column)));
+    let rows: Vec<_> = rows.into_iter().chain([("search_keys", "integer[]")]).collect();
+    ensure(&transaction, "cdr", &rows, "id").await?;
+    let mut totals = vec![("quarter", "timestamptz")];
+    totals.extend(DIMENSIONS.map(|(_, name)| (name, "text COLLATE \"C\"")));
+    let key = list(totals.iter().map(|(name, _)| name));
+    totals.extend(MEASURES.iter().map(|name| (*name, "bigint NOT NULL DEFAULT 0")));
+    ensure(&transaction, "cdr_totals", &totals, &key).await?;
+    ensure(&transaction, "cdr_progress", &[("node", "text"), ("complete_until", "timestamptz")], "node").await?;
+    let search = is_searched.then_some(("cdr_search_keys", "USING gin (search_keys)"));
+    for (index, definition) in [("cdr_ended", "(ended, id)")].into_iter().chain(search) {
+        if columns(&transaction, index).await?.is_empty() {
+            transaction.batch_execute(&format!("CREATE INDEX {index} ON cdr {definition}")).await.map_err(failed)?;
+        }
+    }
+    transaction.commit().await.map_err(failed)
+}
+
+/// Creates a table with this primary key, or adds the columns that it lacks.
+async fn ensure(transaction: &Transaction<'_>, table: &str, wanted: &[(&str, &str)], key: &str) -> Result<(), Error> {
+    let existing = columns(transaction, table).await?;
+    let missing = wanted.iter().filter(|(name, _)| !existing.iter().any(|it| it == name));
+    let missing: Vec<String> = missing.map(|(name, kind)| format!("\"{name}\" {kind}")).collect();
+    let sql = match (existing.is_empty(), missing.is_empty()) {
+        (true, _) => format!("CREATE TABLE {table} ({}, PRIMARY KEY ({key}))", list(missing)),
+        (false, false) => format!("ALTER TABLE {table} ADD {}", missing.join(", ADD ")),
+        (false, true) => return Ok(()),
+    };
+    transaction.batch_execute(&sql).await.map_err(failed)
+}
+
+/// The columns of a table or index; none if it does not exist.
+async fn columns(transaction: &Transaction<'_>, relation: &str) -> Result<Vec<String>, Error> {
+    let sql = "SELECT attname::text FROM pg_attribute WHERE attrelid = to_regclass($1::text) AND NOT attisdropped";
+    let rows = transaction.query(sql, &[&relation]).await.map_err(failed)?;
+    rows.iter().map(|row| row.try_get(0).map_err(failed)).collect()
+}
