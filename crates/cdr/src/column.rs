@@ -106,6 +106,8 @@ columns! {
     BuyIncrements "buy_increments" Text,
     SellConnectFee "sell_connect_fee" Decimal,
     BuyConnectFee "buy_connect_fee" Decimal,
+    IngressUser "ingress_user" Text,
+    EgressUser "egress_user" Text,
 }
 
 impl Column {

@@ -13,6 +13,6 @@ pub use amount::Amount;
 pub use column::{COLUMNS, COUNT, Column, Kind};
 pub use facts::{Fact, Key, Measures};
 pub use row::{Cdr, Charge};
-pub use search::{Filter, Order, Outcome, Page, Position, Search};
+pub use search::{Filter, NUMBERS, Order, Outcome, Page, Position, SUFFIX_DIGITS, Search, digits};
 pub use store::{Error, MemoryStore, Rejected, Sink, Store};
 pub use totals::{Dimension, Group, Grouper, Period, Totals, TotalsQuery};

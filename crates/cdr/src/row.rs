@@ -146,6 +146,12 @@ impl Cdr {
         self.first_of(Column::Payer, Column::IngressAccount)
     }
 
+    /// The called number in E.164, or as received if the row has none.
+    #[must_use]
+    pub fn called_number(&self) -> &str {
+        self.first_of(Column::CalledE164, Column::CalledIn)
+    }
+
     /// The charge in the sell columns.
     #[must_use]
     pub fn sell_charge(&self) -> Option<Charge> {

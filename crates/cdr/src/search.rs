@@ -6,8 +6,9 @@ use clock::Wall;
 use serde::{Deserialize, Serialize};
 
 /// The fewest digits for which a number also matches the end of a longer one. Users often omit the country code.
-const SUFFIX_DIGITS: usize = 6;
-const NUMBERS: [Column; 5] =
+pub const SUFFIX_DIGITS: usize = 6;
+/// The columns in which [`Filter::number`] is searched.
+pub const NUMBERS: [Column; 5] =
     [Column::CallerIn, Column::CalledIn, Column::CallerOut, Column::CalledOut, Column::CalledE164];
 
 /// Conditions on CDR rows, all of which must hold. An unset one matches every row.
@@ -34,6 +35,8 @@ pub struct Filter {
     pub ingress_trunk: Option<String>,
     /// The egress trunk.
     pub egress_trunk: Option<String>,
+    /// The calling or called SIP user.
+    pub user: Option<String>,
     /// The destination name of the row or of one of its charges.
     pub destination: Option<String>,
     /// The attempt's final SIP status code.
@@ -129,6 +132,7 @@ impl Filter {
             && self.trunk.as_deref().is_none_or(|it| is(it, &[Column::IngressTrunk, Column::EgressTrunk]))
             && self.ingress_trunk.as_deref().is_none_or(|it| is(it, &[Column::IngressTrunk]))
             && self.egress_trunk.as_deref().is_none_or(|it| is(it, &[Column::EgressTrunk]))
+            && self.user.as_deref().is_none_or(|it| is(it, &[Column::IngressUser, Column::EgressUser]))
             && self.destination.as_deref().is_none_or(is_destination)
             && self.sip_code.is_none_or(|code| row.integer(Column::SipCode) == Some(code.into()))
             && self
@@ -137,7 +141,7 @@ impl Filter {
                 .is_none_or(|it| is(it, &[Column::CallId, Column::IngressCallId, Column::EgressCallId]))
             && self.outcome.is_none_or(|outcome| outcome.matches(row))
             && self.number.as_deref().is_none_or(|it| NUMBERS.iter().any(|column| is_number(row.get(*column), it)))
-            && self.prefix.as_deref().is_none_or(|it| digits(called(row)).starts_with(&digits(it)))
+            && self.prefix.as_deref().is_none_or(|it| digits(row.called_number()).starts_with(&digits(it)))
     }
 }
 
@@ -151,13 +155,9 @@ impl Outcome {
     }
 }
 
-/// The called number in E.164, or as received if the row has none.
-fn called(row: &Cdr) -> &str {
-    Some(row.get(Column::CalledE164)).filter(|number| !number.is_empty()).unwrap_or_else(|| row.get(Column::CalledIn))
-}
-
 /// A number's digits without leading zeros, which are an international or trunk prefix.
-fn digits(number: &str) -> String {
+#[must_use]
+pub fn digits(number: &str) -> String {
     number.chars().filter(char::is_ascii_digit).skip_while(|digit| *digit == '0').collect()
 }
 

@@ -175,6 +175,8 @@ impl Line {
         self.text(row.deal.as_deref().map_or("", |deal| &deal.payer));
         self.text(&other_charges::written(row));
         self.rating_details(row);
+        self.text(&row.extension.ingress_user);
+        self.text(&row.extension.egress_user);
         &self.columns
     }
 

@@ -23,6 +23,14 @@ impl Source {
         }
     }
 
+    /// The name of the SIP user; `None` for a trunk.
+    pub(crate) fn user_name(&self) -> Option<&str> {
+        match self {
+            Self::Trunk(_) => None,
+            Self::User(user) => Some(&user.name),
+        }
+    }
+
     /// Creates the `Source` for the trunk or SIP user of an attempt's `target`.
     pub(crate) fn at(target: &Target) -> Self {
         match target {

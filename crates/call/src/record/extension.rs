@@ -16,6 +16,12 @@ pub struct Extension {
     /// The later fields of the sell and buy tariffs. Filled only while a row is encoded or decoded.
     #[prost(message, optional, boxed, tag = "71")]
     pub terms: Option<Box<DealTerms>>,
+    /// The name of the calling SIP user; empty for a trunk.
+    #[prost(string, tag = "120")]
+    pub ingress_user: String,
+    /// The name of the called SIP user; empty for a trunk.
+    #[prost(string, tag = "121")]
+    pub egress_user: String,
     /// The row was restored from a replica after it had been written to a CSV file, so only the sinks still need it.
     #[prost(bool, tag = "130")]
     pub is_exported: bool,

@@ -232,6 +232,9 @@ pub(crate) fn row(
     let own = || Payer::of(caller);
     let payer = callee.payer.as_deref().cloned().unwrap_or_else(own);
     let destination = destination(env, caller, callee, &payer.account);
+    // After a transfer, the ingress columns describe the transferor and not the caller.
+    let ingress_user = caller.source.user_name().filter(|_| callee.payer.is_none()).unwrap_or_default().to_owned();
+    let egress_user = callee.user.as_deref().unwrap_or_default().to_owned();
     Row {
         call: core.id,
         attempt: callee.attempt.max(1),
@@ -264,7 +267,7 @@ pub(crate) fn row(
         ingress_call_id: payer.call_id,
         egress_call_id: callee.call_id.clone(),
         deal: callee.deal.clone(),
-        extension: crate::record::Extension { destination, ..Default::default() },
+        extension: crate::record::Extension { destination, ingress_user, egress_user, ..Default::default() },
     }
 }
 
