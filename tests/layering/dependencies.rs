@@ -83,6 +83,7 @@ const FLOORS: &[(&str, u32)] = &[
     ("records", 2),
     ("events", 2),
     ("sinks", 2),
+    ("history", 2),
     ("transport", 2),
     ("trace", 2),
     ("load", 2),

@@ -19,6 +19,7 @@ mod simulate;
 mod vendors;
 pub mod workbook;
 
+pub use history::Options as HistoryOptions;
 pub use imports::{Import, ImportOf, Imports, Progress, Running, Upload};
 pub use live::{Control, publish};
 pub use machine::Machine;

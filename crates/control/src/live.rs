@@ -6,6 +6,7 @@ mod cluster;
 mod events;
 mod explain;
 mod fraud;
+mod history;
 mod imports;
 mod local;
 mod merge;
@@ -50,8 +51,10 @@ impl Control {
     ///
     /// # Errors
     /// The event log cannot be opened.
-    pub fn new(node: &Node, machine: Arc<Machine>) -> Result<Self, ::events::Error> {
-        let (parts, local) = (Arc::clone(node.parts()), Arc::new(Local::new(node, events::open(node)?)));
+    pub fn new(node: &Node, machine: Arc<Machine>, options: ::history::Options) -> Result<Self, ::events::Error> {
+        let parts = Arc::clone(node.parts());
+        let history = history::open(Arc::clone(&parts), node.options().site.clone(), options);
+        let local = Arc::new(Local::new(node, events::open(node)?, history));
         node.answer_with(Arc::new(Answering::new(Arc::clone(&local))));
         Ok(Self { peers: Peers::new(Arc::clone(&parts)), parts, local, machine, external_store: OnceLock::new() })
     }
@@ -324,7 +327,8 @@ impl ControlPlane for Control {
     }
 
     fn cdr_store(&self) -> Option<Arc<dyn cdr::Store>> {
-        self.external_store.get().cloned()
+        let embedded = || self.local.history.is_on().then(|| Arc::new(self.local.history.clone()) as _);
+        self.external_store.get().cloned().or_else(embedded)
     }
 }
 

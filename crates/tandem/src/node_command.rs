@@ -251,7 +251,8 @@ async fn serve(file: &Path, config: &Config, http: http_server::Options) -> anyh
             return Ok(0);
         }
     };
-    let control = Arc::new(Control::new(&node, machine)?);
+    let control = Arc::new(Control::new(&node, machine, config.records.history_options(&config.node.data_dir))?);
+    let history = control.start_history()?;
     let sinks = start_sinks(config, &node, &control)?;
     tokio::spawn(Arc::clone(&control).run_events());
     opening.open(Arc::clone(&control) as _, node.parts().tables.clone());
@@ -265,6 +266,8 @@ async fn serve(file: &Path, config: &Config, http: http_server::Options) -> anyh
     }
     // While the other nodes can still fetch the last events.
     control.events().stop().await;
+    // Delivers the last CDRs while the other nodes can still be reached.
+    tokio::task::spawn_blocking(move || drop(history)).await?;
     node.stop(PATIENCE).await;
     tokio::task::spawn_blocking(move || drop(sinks)).await?;
     publishing.abort();

@@ -38,6 +38,7 @@ const PATIENCE: Duration = Duration::from_millis(250);
 pub(super) struct Local {
     pub(super) parts: Arc<Parts>,
     pub(super) events: Arc<events::Events>,
+    pub(super) history: history::History,
     /// The counts of fraud control for the whole cluster.
     pub(super) fraud: parking_lot::Mutex<fraud::Monitor>,
     pub(super) name: String,
@@ -48,11 +49,12 @@ pub(super) struct Local {
 }
 
 impl Local {
-    pub(super) fn new(node: &Node, events: Arc<events::Events>) -> Self {
+    pub(super) fn new(node: &Node, events: Arc<events::Events>, history: history::History) -> Self {
         let options = node.options();
         Self {
             parts: Arc::clone(node.parts()),
             events,
+            history,
             fraud: parking_lot::Mutex::default(),
             name: options.name.clone(),
             site: options.site.clone(),
@@ -86,6 +88,10 @@ impl Local {
                 let (now, mut monitor) = (supervise::now().mono, self.fraud.lock());
                 activity.into_iter().for_each(|activity| monitor.add(now, node, activity));
                 Answer::Fraud
+            }
+            Question::History { request } => {
+                let history = self.history.clone();
+                Answer::History { reply: blocking(move || history.answer(&request)).await }
             }
             Question::Leave => Answer::Leave { ready: self.parts.cdr.hand_over().await },
             Question::Trunks { after } => Answer::Trunks(self.trunks(after.as_deref())),

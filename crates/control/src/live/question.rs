@@ -25,6 +25,9 @@ pub(super) const EVENTS: u32 = 9;
 /// The first inter-node protocol version with [`Question::Fraud`].
 pub(super) const FRAUD: u32 = 10;
 
+/// The first inter-node protocol version with [`Question::History`].
+pub(super) const HISTORY: u32 = 10;
+
 /// A query to another node about its live state.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(tag = "ask", rename_all = "snake_case")]
@@ -113,6 +116,11 @@ pub(super) enum Question {
         node: u64,
         /// What the calls have added since that node's previous report.
         activity: Vec<fraud::Activity>,
+    },
+    /// A request to the node's CDR history. Requires protocol [`HISTORY`].
+    History {
+        /// The request, in the history's own format.
+        request: String,
     },
     /// The node is about to be removed and must hand over its CDRs.
     Leave,
@@ -215,6 +223,11 @@ pub(super) enum Answer {
     Deliveries(Page<api::Delivery>),
     /// The reply to [`Question::Fraud`].
     Fraud,
+    /// The reply to [`Question::History`].
+    History {
+        /// The reply, in the history's own format.
+        reply: String,
+    },
     /// The reply to [`Question::Leave`].
     Leave {
         /// Whether another node now holds all CDRs of the leaving node.

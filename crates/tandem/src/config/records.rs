@@ -1,6 +1,7 @@
-//! `[records]`: where and when CDRs are written.
+//! `[records]`: where and when CDRs are written, and how long the history keeps them.
 
 use serde::Deserialize;
+use std::path::Path;
 use std::time::Duration;
 
 /// CDR output settings.
@@ -13,6 +14,12 @@ pub(crate) struct Records {
     pub sink: Vec<sinks::SinkConfig>,
     /// The sink that answers searches and reports, instead of the embedded store.
     pub search_sink: Option<String>,
+    /// Whether the node takes part in the embedded CDR history.
+    pub history: bool,
+    /// Days after which the history deletes a CDR; 0 for never.
+    pub keep_days: u32,
+    /// Days after which the history masks a CDR's numbers; 0 for never.
+    pub mask_days: u32,
 }
 
 /// Minimum `file_seconds`, since each file costs two disk syncs.
@@ -22,7 +29,14 @@ const MOST: f64 = 60.0;
 
 impl Default for Records {
     fn default() -> Self {
-        Self { file_seconds: switch::cdr::FILE_EVERY.as_secs_f64(), sink: Vec::new(), search_sink: None }
+        Self {
+            file_seconds: switch::cdr::FILE_EVERY.as_secs_f64(),
+            sink: Vec::new(),
+            search_sink: None,
+            history: true,
+            keep_days: 400,
+            mask_days: 0,
+        }
     }
 }
 
@@ -31,7 +45,16 @@ impl Records {
         if !(LEAST..=MOST).contains(&self.file_seconds) {
             return Err(("records.file_seconds", format!("must be {LEAST} to {MOST}")));
         }
+        if self.keep_days > 0 && self.mask_days >= self.keep_days {
+            return Err(("records.mask_days", format!("must be less than `keep_days`, which is {}", self.keep_days)));
+        }
         sinks::check(&self.sink, self.search_sink.as_deref())
+    }
+
+    /// The settings of the embedded CDR history.
+    pub(crate) fn history_options(&self, data_dir: &Path) -> control::HistoryOptions {
+        let [keep_days, mask_days] = [self.keep_days, self.mask_days].map(|days| Some(days).filter(|days| *days > 0));
+        control::HistoryOptions { folder: data_dir.join("history"), is_on: self.history, keep_days, mask_days }
     }
 
     /// `file_seconds` as a duration.

@@ -1,0 +1,78 @@
+//! Connects the embedded CDR history to this node's CDR log and to the other nodes.
+
+use super::Control;
+use super::question::{Answer, HISTORY, Question};
+use clock::Wall;
+use history::{CsvFiles, History, Member, Options};
+use records::{Feed, FeedOptions};
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
+use switch::Parts;
+
+/// The name of the history's cursor in the CDR log, and its `sink` label in metrics.
+const HISTORY_SINK: &str = "store";
+
+pub(super) fn open(parts: Arc<Parts>, site: String, options: Options) -> History {
+    History::new(options, Box::new(Members { parts, site, runtime: tokio::runtime::Handle::current() }))
+}
+
+struct Members {
+    parts: Arc<Parts>,
+    site: String,
+    runtime: tokio::runtime::Handle,
+}
+
+impl history::Cluster for Members {
+    fn me(&self) -> u64 {
+        self.parts.cluster.me()
+    }
+
+    fn members(&self) -> Vec<Member> {
+        let (me, replicated) = (self.me(), self.parts.cluster.replicated());
+        if replicated.member(me).is_none() {
+            return vec![Member { id: me, site: self.site.clone(), has_history: true, is_down: false }];
+        }
+        let peers = self.parts.cluster.mesh().map(mesh::Handle::peers).unwrap_or_default();
+        let member = |member: &placement::Member| Member {
+            id: member.id,
+            site: member.site.to_string(),
+            has_history: member.id == me || member.protocol >= HISTORY,
+            is_down: peers.iter().any(|peer| peer.id == member.id && peer.state == mesh::liveness::State::Dead),
+        };
+        replicated.members().values().filter(|member| !member.witness).map(member).collect()
+    }
+
+    fn now(&self) -> Wall {
+        supervise::now().wall
+    }
+
+    fn ask(&self, node: u64, request: String, timeout: Duration) -> Result<String, String> {
+        let (parts, (send, receive)) = (Arc::clone(&self.parts), mpsc::sync_channel(1));
+        let question = Question::History { request }.encode().into();
+        // Unlike `block_on`, this does not panic while the runtime shuts down.
+        self.runtime.spawn(async move { send.send(parts.cluster.question(node, question, timeout).await).is_ok() });
+        let reply =
+            receive.recv().map_err(|_| "this node is stopping".to_owned())?.map_err(|error| error.to_string())?;
+        let answer = Answer::decode(&reply);
+        if let Some(Answer::History { reply }) = answer { Ok(reply) } else { Err(format!("node {node} is busy")) }
+    }
+}
+
+impl Control {
+    /// Starts to write this node's CDRs to the history, until the result is dropped. `None` if the history is off.
+    ///
+    /// # Errors
+    /// The CDR log cannot be written, or a thread cannot be started.
+    pub fn start_history(&self) -> std::io::Result<Option<Arc<Feed>>> {
+        let (history, log) = (&self.local.history, &self.parts.cdr);
+        if !history.is_on() {
+            return log.remove_sinks(|name| name == HISTORY_SINK).map(|()| None).map_err(std::io::Error::other);
+        }
+        let options =
+            FeedOptions { name: HISTORY_SINK.to_owned(), batch_rows: 2_000, interval: Duration::from_millis(250) };
+        let feed = Arc::new(log.feed(options, Box::new(history.clone())).map_err(std::io::Error::other)?);
+        let (files, running) = (CsvFiles { folder: log.folder(), escape: records::csv_cell }, Arc::downgrade(&feed));
+        history.start(files, move || running.upgrade()?.complete_until())?;
+        Ok(Some(feed))
+    }
+}

@@ -1,0 +1,131 @@
+//! Encodes CDR rows column by column, which puts similar values next to each other.
+//!
+//! Tandem compresses blocks itself, because RocksDB has no compression if it is compiled from source. A store is
+//! therefore equally small in every build, and can be opened by every build.
+
+use crate::error::{Result, damaged, failed};
+use cdr::{COUNT, Cdr, Column};
+use flate2::Compression;
+use flate2::read::DeflateDecoder;
+use flate2::write::DeflateEncoder;
+use std::io::{Read as _, Write as _};
+
+/// Ends each value. UTF-8 never contains this byte.
+const END: u8 = 0xFF;
+/// The prefix length of a value that begins with the whole of its base value.
+const WHOLE: u8 = 0xFE;
+/// Columns are compressed in runs of about this many bytes, so that digits and text get different Huffman codes.
+const RUN_BYTES: usize = 2_000;
+
+/// Columns that usually begin like an earlier column of the same row, and are stored without the common prefix. This
+/// list is part of the stored format.
+const BASES: [(Column, Column); 10] = [
+    (Column::CallId, Column::Id),
+    (Column::Ringing, Column::Started),
+    (Column::Answered, Column::Started),
+    (Column::Ended, Column::Started),
+    (Column::CallerOut, Column::CallerIn),
+    (Column::CalledOut, Column::CalledIn),
+    (Column::CalledE164, Column::CalledOut),
+    (Column::Payer, Column::IngressAccount),
+    (Column::SellDestination, Column::Destination),
+    (Column::BuyDestination, Column::Destination),
+];
+
+fn bases() -> [Option<Column>; COUNT] {
+    Column::ALL.map(|column| BASES.iter().find(|(derived, _)| *derived == column).map(|(_, base)| *base))
+}
+
+/// The row count and then each column, as separate pieces.
+fn pieces(rows: &[&Cdr]) -> Vec<Vec<u8>> {
+    let encode = |(column, base): (Column, Option<Column>)| {
+        let mut bytes = Vec::new();
+        for row in rows {
+            let mut value = row.get(column).as_bytes();
+            if let Some(base) = base.map(|base| row.get(base).as_bytes()) {
+                let common = base.iter().zip(value).take_while(|(one, other)| one == other).count();
+                let length = u8::try_from(common).unwrap_or(u8::MAX).min(WHOLE - 1);
+                let (mark, skipped) = if common == base.len() { (WHOLE, common) } else { (length, length.into()) };
+                bytes.push(mark);
+                value = &value[skipped..];
+            }
+            bytes.extend_from_slice(value);
+            bytes.push(END);
+        }
+        bytes
+    };
+    let count = u32::try_from(rows.len()).expect("batches are small").to_le_bytes().to_vec();
+    std::iter::once(count).chain(Column::ALL.into_iter().zip(bases()).map(encode)).collect()
+}
+
+/// Reverses [`pieces`]. Another release may have written fewer or more columns.
+fn rows(bytes: &[u8]) -> Option<Vec<Cdr>> {
+    let (count, body) = bytes.split_first_chunk()?;
+    let (count, bases) = (u32::from_le_bytes(*count) as usize, bases());
+    let mut cells: Vec<&[u8]> = body.split(|byte| *byte == END).collect();
+    cells.pop();
+    let columns = cells.len().checked_div(count).unwrap_or(0).min(COUNT);
+    if count > cells.len() || cells.len().checked_rem(count).is_some_and(|rest| rest > 0) {
+        return None;
+    }
+    let (mut text, mut ends) = (Vec::new(), [0; COUNT + 1]);
+    let decode = |row: usize| {
+        text.clear();
+        for (column, base) in bases.iter().enumerate().take(columns) {
+            let mut cell = cells[column * count + row];
+            if let Some(base) = *base {
+                let (start, end) = (ends[base as usize], ends[base as usize + 1]);
+                let (mark, rest) = cell.split_first()?;
+                text.extend_from_within(start..if *mark == WHOLE { end } else { end.min(start + usize::from(*mark)) });
+                cell = rest;
+            }
+            text.extend_from_slice(cell);
+            ends[column + 1] = text.len();
+        }
+        let text = std::str::from_utf8(&text).ok()?;
+        Some(Cdr::from_values(ends[..=columns].windows(2).map(|span| text.get(span[0]..span[1]).unwrap_or(""))))
+    };
+    (0..count).map(decode).collect()
+}
+
+/// Encodes rows quickly, for the network and for a day's tail.
+pub(crate) fn pack(rows: &[&Cdr]) -> Vec<u8> {
+    lz4_flex::compress_prepend_size(&pieces(rows).concat())
+}
+
+pub(crate) fn unpack(bytes: &[u8]) -> Result<Vec<Cdr>> {
+    rows(&lz4_flex::decompress_size_prepended(bytes).map_err(failed)?).ok_or_else(damaged)
+}
+
+/// Encodes a block compactly. Each row comes with its offset in the order in which its segment received the rows.
+pub(crate) fn encode(block: &[(u16, Cdr)]) -> Result<Vec<u8>> {
+    let offsets: Vec<u16> = block.iter().map(|(offset, _)| *offset).collect();
+    let mut all = vec![postcard::to_stdvec(&offsets).map_err(failed)?];
+    all.extend(pieces(&block.iter().map(|(_, row)| row).collect::<Vec<_>>()));
+    deflate(&all)
+}
+
+pub(crate) fn decode(bytes: &[u8]) -> Result<Vec<(u16, Cdr)>> {
+    let bytes = inflate(bytes)?;
+    let (offsets, rest): (Vec<u16>, _) = postcard::take_from_bytes(&bytes).map_err(failed)?;
+    Ok(offsets.into_iter().zip(rows(rest).ok_or_else(damaged)?).collect())
+}
+
+pub(crate) fn deflate(pieces: &[Vec<u8>]) -> Result<Vec<u8>> {
+    let (mut encoder, mut run) = (DeflateEncoder::new(Vec::new(), Compression::new(4)), 0);
+    for piece in pieces {
+        if run >= RUN_BYTES {
+            encoder.flush().map_err(failed)?;
+            run = 0;
+        }
+        encoder.write_all(piece).map_err(failed)?;
+        run += piece.len();
+    }
+    encoder.finish().map_err(failed)
+}
+
+pub(crate) fn inflate(bytes: &[u8]) -> Result<Vec<u8>> {
+    let mut plain = Vec::with_capacity(bytes.len() * 4);
+    DeflateDecoder::new(bytes).read_to_end(&mut plain).map_err(failed)?;
+    Ok(plain)
+}

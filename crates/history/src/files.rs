@@ -1,0 +1,97 @@
+//! Loads the CSV files that a node wrote before it had a history.
+
+use crate::error::{Result, failed};
+use cdr::{Cdr, Column, Kind};
+use std::borrow::Cow;
+use std::fs;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+/// The file in the history's directory that names the last loaded CSV file.
+const PROGRESS: &str = "csv-loaded";
+/// The contents of [`PROGRESS`] once all files are loaded.
+const ALL: &str = "all";
+const BATCH_ROWS: usize = 2_000;
+
+/// A node's CDR files.
+#[derive(Clone, Debug)]
+pub struct CsvFiles {
+    /// Their directory.
+    pub folder: PathBuf,
+    /// Escapes caller-supplied text as in new rows. Early releases wrote it unescaped.
+    pub escape: fn(&str) -> Cow<'_, str>,
+}
+
+/// Makes the history in `folder` load the CSV files again the next time that it runs.
+pub(crate) fn forget_loaded_files(folder: &Path) {
+    // The file usually does not exist.
+    let _ = fs::remove_file(folder.join(PROGRESS));
+}
+
+impl CsvFiles {
+    /// Passes the rows of all files to `write`, unless they have been loaded. After a failure or restart, it continues
+    /// with the first file that was not stored completely.
+    pub(crate) fn load(&self, history: &Path, mut write: impl FnMut(&[Cdr]) -> Result<()>) -> Result<()> {
+        let progress = history.join(PROGRESS);
+        let last = fs::read_to_string(&progress).unwrap_or_default();
+        if last == ALL {
+            return Ok(());
+        }
+        let entries = fs::read_dir(&self.folder).map_err(failed)?;
+        let mut names: Vec<String> = entries.filter_map(|entry| entry.ok()?.file_name().into_string().ok()).collect();
+        names.retain(|name| Path::new(name).extension().is_some_and(|it| it == "csv") && *name > last);
+        names.sort_unstable();
+        let mut rows = Vec::new();
+        for (index, name) in names.iter().enumerate() {
+            self.read(name, |row| {
+                rows.push(row);
+                if rows.len() < BATCH_ROWS {
+                    return Ok(());
+                }
+                write(&std::mem::take(&mut rows))?;
+                index.checked_sub(1).map_or(Ok(()), |done| fs::write(&progress, &names[done]).map_err(failed))
+            })?;
+        }
+        write(&rows)?;
+        if !names.is_empty() {
+            tracing::info!(files = names.len(), "history: loaded the existing CDR files");
+        }
+        fs::write(&progress, ALL).map_err(failed)
+    }
+
+    fn read(&self, name: &str, mut take: impl FnMut(Cdr) -> Result<()>) -> Result<()> {
+        let file = match fs::File::open(self.folder.join(name)) {
+            // A collector has moved it meanwhile.
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+            file => file.map_err(|error| failed(format!("{name}: {error}")))?,
+        };
+        let mut reader = csv::Reader::from_reader(file);
+        let header = reader.headers().cloned().unwrap_or_default();
+        let places = Column::ALL.map(|column| (column, header.iter().position(|name| name == column.name())));
+        let mut skipped = 0_u64;
+        for record in reader.records() {
+            let row = match record {
+                Err(error) if error.is_io_error() => return Err(failed(format!("{name}: {error}"))),
+                Err(_) => Cdr::default(),
+                Ok(record) => Cdr::from_values(places.map(|(column, place)| {
+                    let value = place.and_then(|place| record.get(place)).unwrap_or_default();
+                    if column.kind() == Kind::Text { (self.escape)(value) } else { Cow::Borrowed(value) }
+                })),
+            };
+            if is_storable(&row) {
+                take(row)?;
+            } else {
+                skipped += 1;
+            }
+        }
+        if skipped > 0 {
+            tracing::warn!(file = name, skipped, "history: a CDR file has unreadable lines; they are not loaded");
+        }
+        Ok(())
+    }
+}
+
+/// Whether a row has the columns that place it in the history.
+pub(crate) fn is_storable(row: &Cdr) -> bool {
+    !row.id().is_empty() && row.time(Column::Ended).is_some()
+}

@@ -1,0 +1,22 @@
+//! The embedded CDR store: the searchable history of a whole cluster, kept on two of its nodes.
+//!
+//! `docs/internals/history.md` explains the design. All functions block, so callers run them off the call path.
+
+mod block;
+mod cluster;
+mod database;
+mod day;
+mod error;
+mod files;
+mod node;
+mod privacy;
+mod rollup;
+mod search;
+mod term;
+#[cfg(test)]
+mod tests;
+mod wire;
+
+pub use cluster::{Cluster, Member};
+pub use files::CsvFiles;
+pub use node::{History, Options};

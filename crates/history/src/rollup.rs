@@ -1,0 +1,133 @@
+//! Rollups: the sums of a day's sealed rows per day and per quarter of an hour, and the totals computed from them.
+//!
+//! Every time zone is offset by whole quarters of an hour, so its hours, days and months are sums of rollups. Whatever
+//! the rollups do not cover is added from the rows, so totals are always exact.
+
+use crate::block;
+use crate::day::{Day, key};
+use crate::error::{Result, failed};
+use crate::term::Term;
+use cdr::{Cdr, Dimension, Error, Fact, Grouper, Key, Measures, TotalsQuery};
+use clock::Wall;
+use rocksdb::WriteBatch;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::time::Instant;
+
+const QUARTER_MS: u64 = 900_000;
+/// The quarters of a day, and the slot of the whole day's rollup.
+const QUARTERS: u64 = 96;
+
+/// The combinations of dimensions that have rollups. A rollup of all dimensions would be about as large as the rows.
+/// This list is part of the stored format.
+const CUBES: [&[Dimension]; 3] = [
+    &[Dimension::Vendor, Dimension::EgressTrunk, Dimension::Currency],
+    &[Dimension::Payer, Dimension::IngressTrunk, Dimension::Currency],
+    &[Dimension::Destination, Dimension::Currency],
+];
+
+fn rollup_key(cube: usize, slot: u64) -> Vec<u8> {
+    key(b'r', (cube as u64) << 8 | slot)
+}
+
+fn read(day: &Day<'_>, cube: usize, slot: u64) -> Result<Vec<(Key, Measures)>> {
+    let Some(bytes) = day.get(&rollup_key(cube, slot))? else { return Ok(Vec::new()) };
+    let stored: Vec<(Key, Vec<u8>)> = postcard::from_bytes(&block::inflate(&bytes)?).map_err(failed)?;
+    let decode = |(key, mut measures): (Key, Vec<u8>)| {
+        // Each measure is a varint, so the measures that a later release has appended read as zero.
+        measures.resize(measures.len() + size_of::<Measures>() / size_of::<u64>(), 0);
+        Ok((key, postcard::from_bytes(&measures).map_err(failed)?))
+    };
+    stored.into_iter().map(decode).collect()
+}
+
+/// Adds the rows of a new segment to the day's rollups.
+pub(crate) fn add(day: &Day<'_>, rows: &[(u16, Cdr)], batch: &mut WriteBatch) -> Result<()> {
+    let facts: Vec<(u64, Fact)> = rows
+        .iter()
+        .flat_map(|(_, row)| {
+            let quarter = (row.ended().0 - day.span.start.0) / QUARTER_MS;
+            Fact::of(row).into_iter().map(move |fact| (quarter, fact))
+        })
+        .collect();
+    for (cube, dimensions) in CUBES.into_iter().enumerate() {
+        let mut slots: BTreeMap<u64, BTreeMap<Key, Measures>> = BTreeMap::new();
+        for (quarter, fact) in &facts {
+            *slots.entry(*quarter).or_default().entry(fact.key.project(dimensions)).or_default() += fact.measures;
+        }
+        let mut whole: BTreeMap<Key, Measures> = BTreeMap::new();
+        for (key, measures) in slots.values().flatten() {
+            *whole.entry(key.clone()).or_default() += *measures;
+        }
+        for (slot, mut sums) in slots.into_iter().chain([(QUARTERS, whole)]) {
+            for (key, measures) in read(day, cube, slot)? {
+                *sums.entry(key).or_default() += measures;
+            }
+            let encode = |(key, measures): (Key, Measures)| Ok((key, postcard::to_stdvec(&measures).map_err(failed)?));
+            let stored = sums.into_iter().map(encode).collect::<Result<Vec<_>>>()?;
+            let plain = postcard::to_stdvec(&stored).map_err(failed)?;
+            batch.put_cf(&day.family, rollup_key(cube, slot), block::deflate(&[plain])?);
+        }
+    }
+    Ok(())
+}
+
+/// Adds one day to the totals of a query.
+pub(crate) fn sum(day: &Day<'_>, query: &TotalsQuery, grouper: &mut Grouper<'_>, deadline: Instant) -> Result<()> {
+    day.tail()?.iter().try_for_each(|row| add_row(grouper, row))?;
+    let needed = query.by.iter().chain(query.only.iter().map(|(dimension, _)| dimension));
+    let cube = CUBES.iter().position(|cube| needed.clone().all(|dimension| cube.contains(dimension)));
+    // Adds a rollup if the query needs all of its span and does not split it.
+    let mut try_rollup = |slot: u64, span: Range<Wall>| -> Result<bool> {
+        let is_whole = query.since <= span.start
+            && span.end <= query.until
+            && grouper.period_start(span.start) == grouper.period_start(Wall(span.end.0 - 1));
+        let Some(cube) = cube.filter(|_| is_whole) else { return Ok(false) };
+        read(day, cube, slot)?.iter().try_for_each(|(key, measures)| grouper.add(span.start, key, *measures))?;
+        Ok(true)
+    };
+    if try_rollup(QUARTERS, day.span.clone())? {
+        return Ok(());
+    }
+    let mut uncovered = BTreeSet::new();
+    for quarter in 0..QUARTERS {
+        let start = day.span.start.0 + quarter * QUARTER_MS;
+        let span = Wall(start)..Wall(start + QUARTER_MS);
+        if span.start < query.until && query.since < span.end && !try_rollup(quarter, span)? {
+            uncovered.insert(start / QUARTER_MS);
+        }
+    }
+    if uncovered.is_empty() { Ok(()) } else { sum_rows(day, query, &uncovered, grouper, deadline) }
+}
+
+/// Adds the sealed rows that ended in these quarters, which are counted from 1970.
+fn sum_rows(
+    day: &Day<'_>,
+    query: &TotalsQuery,
+    quarters: &BTreeSet<u64>,
+    grouper: &mut Grouper<'_>,
+    deadline: Instant,
+) -> Result<()> {
+    let terms: Vec<Term> =
+        query.only.iter().filter_map(|(dimension, value)| Term::of_fact(*dimension, value)).collect();
+    for (segment, blocks) in day.candidates(&terms)? {
+        if quarters.range(segment.earliest.0 / QUARTER_MS..=segment.latest.0 / QUARTER_MS).next().is_none() {
+            continue;
+        }
+        if Instant::now() > deadline {
+            let advice = "shorten the range, or group by only one of customer, vendor and destination";
+            return Err(Error::Invalid(format!("these totals need too many CDRs to be read; {advice}")));
+        }
+        for block in blocks {
+            let rows = day.block(block)?;
+            let mut wanted = rows.iter().filter(|(_, row)| quarters.contains(&(row.ended().0 / QUARTER_MS)));
+            wanted.try_for_each(|(_, row)| add_row(grouper, row))?;
+        }
+    }
+    Ok(())
+}
+
+fn add_row(grouper: &mut Grouper<'_>, row: &Cdr) -> Result<()> {
+    let ended = row.ended();
+    Fact::of(row).iter().try_for_each(|fact| grouper.add(ended, &fact.key, fact.measures))
+}
