@@ -18,6 +18,8 @@ mod live;
 pub mod pcap;
 mod principal;
 mod problem;
+mod reconciliation;
+mod reports;
 mod rows;
 mod tables;
 mod time;
@@ -46,6 +48,8 @@ pub use live::{
 
 pub use principal::{Author, Principal, Role, Scope, UNNAMED_TOKEN};
 pub use problem::Problem;
+pub use reconciliation::{ReconcileQuery, Reconciliation, ReconciliationDifference, ReconciliationFinding};
+pub use reports::{Report, ReportQuery, ReportRow};
 pub use rows::{CHANGES_MAX, Changed, ChangedRow, Changes, Entries, RowAction, RowChange};
 pub use time::{now, parse_time, show_time, span_ms};
 pub use tokens::{CreatedToken, NewToken, Token, Tokens};

@@ -10,6 +10,7 @@ pub(crate) mod cluster;
 mod collected;
 mod confirm;
 mod connect_error;
+mod csv_table;
 pub(crate) mod decks;
 pub(crate) mod deliveries;
 pub(crate) mod drain;
@@ -22,6 +23,8 @@ pub(crate) mod lists;
 #[cfg(test)]
 pub(crate) mod mock;
 mod moment;
+pub(crate) mod reconcile;
+pub(crate) mod report;
 pub(crate) mod route;
 mod states;
 pub(crate) mod tables;
@@ -306,6 +309,12 @@ pub(crate) fn escape(text: &str) -> String {
         }
     }
     out
+}
+
+/// Joins the parameters that have a value.
+fn query_string<'p>(parameters: impl IntoIterator<Item = (&'p str, Option<&'p str>)>) -> String {
+    let pairs = parameters.into_iter().filter_map(|(name, value)| Some(format!("{name}={}", escape(value?))));
+    pairs.collect::<Vec<_>>().join("&")
 }
 
 /// The rows of a listing: the array itself, or the array under `name`.

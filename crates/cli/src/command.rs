@@ -126,6 +126,10 @@ pub enum Command {
     Import(client::imports::Import),
     /// Search and export call detail records (CDRs).
     Cdr(client::cdr::Arguments),
+    /// Report traffic, spend, profit or trunk availability.
+    Report(client::report::Arguments),
+    /// Compare a customer's or a carrier's CDR file with ours.
+    Reconcile(client::reconcile::Arguments),
 }
 
 #[derive(Subcommand)]
@@ -233,6 +237,8 @@ impl Command {
             Self::Restore(arguments) => client::backup::restore(&arguments),
             Self::Import(import) => client::imports::run(&import),
             Self::Cdr(arguments) => client::cdr::run(&arguments.reach.client(), &arguments),
+            Self::Report(arguments) => client::report::run(&arguments.reach.client(), &arguments),
+            Self::Reconcile(arguments) => client::reconcile::run(&arguments.reach.client(), &arguments),
         }
     }
 }

@@ -14,6 +14,8 @@ mod live;
 mod machine;
 mod memory;
 mod plane;
+pub mod reconciliation;
+pub mod reports;
 pub mod sample;
 mod simulate;
 mod vendors;

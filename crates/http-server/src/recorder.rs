@@ -307,6 +307,7 @@ const BEGUN_BY_LABEL: &[(&str, &str, &[&str])] = &[
             "transactions",
             "udp_send",
             "workbook",
+            "reports",
             "decks",
         ],
     ),

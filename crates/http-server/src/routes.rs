@@ -14,6 +14,7 @@ mod live;
 mod paging;
 mod parameters;
 mod reference;
+mod reports;
 mod rows;
 mod tables;
 mod tokens;
@@ -67,6 +68,7 @@ pub(crate) fn routes() -> Vec<crate::route::Route<AppState>> {
     routes.extend(tables::routes());
     routes.extend(imports::routes());
     routes.extend(decks::routes());
+    routes.extend(reports::routes());
     routes.extend(cluster::routes());
     routes.extend(tokens::routes());
     routes.extend(rows::routes(&routes));

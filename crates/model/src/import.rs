@@ -7,6 +7,7 @@
 //! previewed ([`List::summary`]), converted to a [`crate::Change`], and sent as [`crate::block`]s. No file is opened
 //! here.
 
+mod calls;
 mod cells;
 mod codes;
 mod columns;
@@ -32,6 +33,7 @@ mod values;
 mod workbook;
 mod zones;
 
+pub use calls::{CallList, Calls, PartnerCall};
 pub use dates::DateOrder;
 pub use list::{List, Report, Sample, Summary};
 pub use numbers::{NumberList, NumberOptions, Numbers};

@@ -87,7 +87,7 @@ struct How {
 type Answered = Result<Json<Imported>, Problem>;
 
 /// The parameters of an import: the `options` of its profile, which may be repeated, and the others.
-fn with_profile<T: DeserializeOwned>(request: &Request, options: &[&str]) -> Result<(Profile, T), Problem> {
+pub(super) fn with_profile<T: DeserializeOwned>(request: &Request, options: &[&str]) -> Result<(Profile, T), Problem> {
     let (pairs, asked) = split_parameters(request.uri(), options)?;
     let mut profile = Profile::default();
     for (option, value) in pairs {
@@ -212,7 +212,7 @@ async fn import(State(state): State<AppState>, what: ImportOf, how: How, request
 }
 
 /// Checks the content type. A cross-origin page cannot send it without a CORS preflight, which we never allow.
-fn sent_as(request: Request, wanted: &str) -> Result<Body, Problem> {
+pub(super) fn sent_as(request: Request, wanted: &str) -> Result<Body, Problem> {
     let kind = request.headers().get(CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or_default();
     if ![wanted, FILE].contains(&kind.split(';').next().unwrap_or_default().trim()) {
         return Err(Problem::new(415, format!("the body is not {wanted}"))

@@ -8,6 +8,7 @@ mod decks;
 mod imports;
 mod live;
 mod programs;
+mod reports;
 mod roles;
 mod rows;
 mod rude;

@@ -18,6 +18,7 @@ use tokio::runtime::Runtime;
 pub(crate) struct FakeControl {
     pub(crate) ready: AtomicBool,
     pub(crate) hung_up: AtomicBool,
+    pub(crate) history: parking_lot::Mutex<cdr::MemoryStore>,
 }
 
 pub(crate) const CALL: &str = "1.1.42";
@@ -43,6 +44,10 @@ fn call() -> api::Call {
 impl ControlPlane for FakeControl {
     fn ready(&self) -> Result<(), String> {
         if self.ready.load(Ordering::Relaxed) { Ok(()) } else { Err("the relay is starting".into()) }
+    }
+
+    fn cdr_store(&self) -> Option<Arc<dyn cdr::Store>> {
+        Some(Arc::new(self.history.lock().clone()))
     }
 
     fn bans(&self) -> Vec<api::Ban> {

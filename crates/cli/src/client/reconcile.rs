@@ -1,0 +1,157 @@
+//! `tandem reconcile`: compares a partner's CDR file with our CDRs.
+
+use super::{Client, ClientArgs, csv_table, query_string, text_table};
+use crate::output::{remark, say};
+use anyhow::Context as _;
+use clap::{ArgGroup, Args};
+use serde_json::Value;
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+/// The number of differences in the text output.
+const SHOWN: usize = 20;
+
+/// `tandem reconcile`
+#[derive(Args)]
+#[command(group = ArgGroup::new("partner").required(true).args(["payer", "vendor", "carrier"]))]
+pub(crate) struct Arguments {
+    /// The partner's CDRs: a CSV file or workbook, optionally compressed.
+    #[arg(value_name = "FILE")]
+    file: PathBuf,
+    /// The file is from the customer with this account.
+    #[arg(long, value_name = "ACCOUNT")]
+    payer: Option<String>,
+    /// The file is from the vendor with this account, for all its trunks.
+    #[arg(long, value_name = "ACCOUNT")]
+    vendor: Option<String>,
+    /// The file is from the carrier behind this trunk.
+    #[arg(long, value_name = "TRUNK")]
+    carrier: Option<String>,
+    /// The start of the billing period, such as 2026-01. By default the file's first call.
+    #[arg(long, value_name = "TIME", requires = "until")]
+    since: Option<String>,
+    /// The exclusive end of the billing period.
+    #[arg(long, value_name = "TIME", requires = "since")]
+    until: Option<String>,
+    /// Read a column, given by header or number, as a field.
+    #[arg(long, value_name = "HEADER=FIELD")]
+    column: Vec<String>,
+    /// Skip a column, given by header or number.
+    #[arg(long, value_name = "HEADER")]
+    ignore_column: Vec<String>,
+    /// The time zone of the file's times, such as UTC, Europe/Berlin or +01:00.
+    #[arg(long, value_name = "ZONE", allow_hyphen_values = true)]
+    timezone: Option<String>,
+    /// The order in dates such as 03/02/2027: day-first or month-first.
+    #[arg(long, value_name = "ORDER")]
+    dates: Option<String>,
+    /// The decimal separator: comma or point.
+    #[arg(long, value_name = "SIGN")]
+    decimal: Option<String>,
+    /// The sheet to read, if a workbook has several.
+    #[arg(long, value_name = "NAME")]
+    sheet: Option<String>,
+    /// Print the calls that differ as CSV.
+    #[arg(long, conflicts_with = "json")]
+    csv: bool,
+    /// How to reach the node.
+    #[command(flatten)]
+    pub reach: ClientArgs,
+}
+
+const FINDINGS: [text_table::Column; 4] =
+    [("FINDING", "finding"), ("LIKELY CAUSE", "cause"), ("CALLS", "calls"), ("THEIRS - OURS", "difference")];
+
+const DIFFERENCES: [text_table::Column; 7] = [
+    ("TIME", "time"),
+    ("CALLED", "called"),
+    ("FINDING", "finding"),
+    ("CAUSE", "cause"),
+    ("THEIR S", "their_seconds"),
+    ("OUR S", "our_seconds"),
+    ("AMOUNT", "difference"),
+];
+
+const CSV: [&str; 12] = [
+    "finding",
+    "cause",
+    "time",
+    "called",
+    "line",
+    "id",
+    "their_seconds",
+    "our_seconds",
+    "our_billed_seconds",
+    "their_amount",
+    "our_amount",
+    "difference",
+];
+
+/// Uploads the file and prints the result. The exit code is 1 if any call differs.
+///
+/// # Errors
+/// Fails if the file cannot be read, or the node is unreachable or rejects it.
+pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<ExitCode> {
+    let name = arguments.file.display().to_string();
+    let file = std::fs::File::open(&arguments.file).with_context(|| format!("cannot read {name}"))?;
+    anyhow::ensure!(!arguments.file.is_dir(), "{name} is a directory; name one file");
+    let answer = client.upload(&path(arguments, &name), "text/csv", file)?;
+    let list = |name: &str| answer[name].as_array().map_or(&[][..], Vec::as_slice);
+    let (findings, differences) = (list("findings"), list("differences"));
+    let count = findings.iter().filter_map(|finding| finding["calls"].as_u64()).sum::<u64>();
+    let notes = list("notes").iter().filter_map(Value::as_str);
+    if client.json {
+        say(&answer.to_string());
+    } else if arguments.csv {
+        csv_table::print(&CSV, differences)?;
+        notes.for_each(remark);
+        if count > differences.len() as u64 {
+            remark(&format!("only the first {} of {count} differences are listed", differences.len()));
+        }
+    } else {
+        notes.for_each(say);
+        summary(&answer).iter().for_each(|line| say(line));
+        if count > 0 {
+            for (columns, rows) in
+                [(&FINDINGS[..], findings), (&DIFFERENCES, &differences[..differences.len().min(SHOWN)])]
+            {
+                say("");
+                text_table::print(columns, rows, "");
+            }
+        }
+        if count > SHOWN as u64 {
+            say(&format!("these are the first {SHOWN} of {count} differences; --csv lists the others"));
+        }
+    }
+    Ok(if count == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+fn path(arguments: &Arguments, file: &str) -> String {
+    let single = [
+        ("payer", &arguments.payer),
+        ("vendor", &arguments.vendor),
+        ("carrier", &arguments.carrier),
+        ("since", &arguments.since),
+        ("until", &arguments.until),
+        ("timezone", &arguments.timezone),
+        ("dates", &arguments.dates),
+        ("decimal", &arguments.decimal),
+        ("sheet", &arguments.sheet),
+    ];
+    let columns = arguments.column.iter().map(|value| ("column", Some(value.as_str())));
+    let ignored = arguments.ignore_column.iter().map(|value| ("ignore_column", Some(value.as_str())));
+    let single = single.into_iter().map(|(name, value)| (name, value.as_deref()));
+    format!("reconcile?{}", query_string(single.chain(columns).chain(ignored).chain([("file", Some(file))])))
+}
+
+fn summary(answer: &Value) -> [String; 5] {
+    let field = |name: &str| text_table::cell(answer.get(name));
+    let amount = |name: &str| format!("{} {}", field(name), answer["currency"].as_str().unwrap_or_default());
+    [
+        format!("period      {} to {}", field("since"), field("until")),
+        format!("theirs      {} calls, {}", field("their_calls"), amount("their_amount")),
+        format!("ours        {} calls, {}", field("our_calls"), amount("our_amount")),
+        format!("matched     {} calls, with rounding differences of {}", field("matched"), amount("rounding")),
+        format!("in dispute  {}", amount("disputed")),
+    ]
+}
