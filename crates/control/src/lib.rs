@@ -23,7 +23,7 @@ pub mod workbook;
 
 pub use history::Options as HistoryOptions;
 pub use imports::{Import, ImportOf, Imports, Progress, Running, Upload};
-pub use live::{Control, publish};
+pub use live::{Control, TraceWriter, publish};
 pub use machine::Machine;
 pub use memory::{address_space, upload_memory};
 pub use plane::{Answer, ControlPlane};

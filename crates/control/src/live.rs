@@ -18,6 +18,7 @@ mod registered;
 mod restore;
 mod samples;
 mod spending;
+mod traces;
 
 use crate::machine::Machine;
 use crate::{Answer, ControlPlane, Import, Sample};
@@ -35,6 +36,8 @@ use std::time::Duration;
 use switch::Node;
 use switch::Parts;
 use tokio::time::Instant;
+
+pub use traces::TraceWriter;
 
 /// The cluster's live state, as seen from this node.
 pub struct Control {

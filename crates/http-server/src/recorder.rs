@@ -82,6 +82,7 @@ pub(crate) const COUNTERS: &[(&str, &str)] = &[
     ("tandem_http_evicted_total", "Idle API connections closed to make room for new ones"),
     ("tandem_queue_full_total", "Entries dropped because an internal queue or table was full"),
     ("tandem_ladders_evicted_total", "SIP traces of ended calls that were evicted, by reason"),
+    ("tandem_ladders_saved_total", "SIP traces selected for the disk, by whether they were written or lost"),
     ("tandem_hep_packets_total", "SIP messages and RTCP reports for the HEP collector, sent or failed"),
     ("tandem_otlp_spans_total", "Spans of traced calls for the OTLP collector, sent or failed"),
     ("tandem_parcels_refused_total", "Messages from other nodes that could not be decoded"),
@@ -309,6 +310,7 @@ const BEGUN_BY_LABEL: &[(&str, &str, &[&str])] = &[
             "workbook",
             "reports",
             "decks",
+            "traces",
         ],
     ),
     ("tandem_actor_restarts_total", "actor", &["call", "link", "registration", "relay_worker", "trunk"]),
@@ -327,6 +329,7 @@ const BEGUN_BY_LABEL: &[(&str, &str, &[&str])] = &[
     ("tandem_hep_packets_total", "result", &["sent", "failed"]),
     ("tandem_otlp_spans_total", "result", &["sent", "failed"]),
     ("tandem_ladders_evicted_total", "reason", &["lives", "room", "time"]),
+    ("tandem_ladders_saved_total", "result", &["written", "lost"]),
 ];
 
 fn describe() {

@@ -255,6 +255,7 @@ async fn serve(file: &Path, config: &Config, http: http_server::Options) -> anyh
     let history = control.start_history()?;
     let sinks = start_sinks(config, &node, &control)?;
     tokio::spawn(Arc::clone(&control).run_events());
+    let traces = control.keep_traces(config.ladder.disk_options(&config.node.data_dir))?;
     opening.open(Arc::clone(&control) as _, node.parts().tables.clone());
     let publishing = tokio::spawn(control::publish(Arc::clone(node.parts())));
     let accounts = tokio::spawn(control::balances::watch(node.parts().tables.clone(), Arc::clone(&control)));
@@ -269,7 +270,7 @@ async fn serve(file: &Path, config: &Config, http: http_server::Options) -> anyh
     // Delivers the last CDRs while the other nodes can still be reached.
     tokio::task::spawn_blocking(move || drop(history)).await?;
     node.stop(PATIENCE).await;
-    tokio::task::spawn_blocking(move || drop(sinks)).await?;
+    tokio::task::spawn_blocking(move || drop((traces, sinks))).await?;
     publishing.abort();
     accounts.abort();
     fraud.abort();

@@ -7,6 +7,7 @@
 //! and its effects are executed. Secrets are masked before anything is stored or sent ([`mask`]).
 
 mod archive;
+pub mod disk;
 mod encoding;
 mod entries;
 mod entry;
@@ -26,9 +27,10 @@ use bytes::Bytes;
 use call::effect::{MediaSide, Moved, Outcome};
 use call::input::MediaStats;
 use call::note::Note;
-use call::record::{Record, Row};
+use call::record::{EndedBy, Record, Row};
 use call::{Call, CallId};
 use clock::{Instant, Now};
+use disk::Disk;
 use entries::Entries;
 pub use entries::Ladder;
 pub use entry::{Entry, Fault, Hop, Passed, Reply, Tick, Way, What, Why};
@@ -39,7 +41,7 @@ use ring::Ring;
 use sip::peek::Peek;
 use sip::{Flow, Outline};
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 pub use sweeper::{LiveCalls, sweep};
 
@@ -81,6 +83,8 @@ pub struct CallTrace {
     phases: Option<Box<Phases>>,
     /// The caller's Call-ID, if the call is sampled for HEP.
     correlation: Option<hep::Correlation>,
+    /// Whether the call ended unanswered, or Tandem ended it.
+    has_failed: bool,
 }
 
 impl CallTrace {
@@ -104,6 +108,7 @@ pub struct Traces {
     /// Uncompressed entries of live and ended calls.
     ring: Ring,
     archive: Archive,
+    disk: OnceLock<Arc<Disk>>,
     hep: Option<hep::Queue>,
     otlp: Option<otlp::Queue>,
 }
@@ -113,7 +118,7 @@ impl Traces {
     #[must_use]
     pub fn new(options: Options, hep: Option<hep::Queue>, otlp: Option<otlp::Queue>) -> Self {
         let (ring, archive) = (Ring::new(options.kept_bytes), Archive::new(options.kept_bytes / 2, options.kept_for));
-        Self { options, ring, archive, hep, otlp }
+        Self { options, ring, archive, disk: OnceLock::new(), hep, otlp }
     }
 
     /// Whether SIP traces are enabled.
@@ -224,6 +229,7 @@ impl Traces {
             && let Some(entries) = self.entries(trace, now)
         {
             entries.row(&self.ring, now.mono, row, self.options.messages);
+            trace.has_failed |= row.is_final && (row.answered.is_none() || row.ended_by == EndedBy::Switch);
         }
     }
 
@@ -276,6 +282,9 @@ impl Traces {
         let Some(mut entries) = trace.entries.take() else { return };
         if entries.is_recognised() {
             self.archive.keep(&self.ring, now, id, entries);
+            if let Some(disk) = self.disk.get() {
+                disk.offer(id, trace.has_failed);
+            }
         } else {
             entries.leave(&self.ring);
         }
@@ -291,6 +300,17 @@ impl Traces {
     #[must_use]
     pub fn ended(&self, id: CallId) -> Vec<Ladder> {
         self.archive.find(&self.ring, id)
+    }
+
+    /// Starts to queue ended calls for the disk. The caller writes their traces.
+    pub fn keep_on_disk(&self, options: disk::Options) -> Arc<Disk> {
+        Arc::clone(self.disk.get_or_init(|| Arc::new(Disk::new(options))))
+    }
+
+    /// The traces on disk, once [`Traces::keep_on_disk`] was called.
+    #[must_use]
+    pub fn disk(&self) -> Option<Arc<Disk>> {
+        self.disk.get().cloned()
     }
 
     /// The HEP queue, if configured.

@@ -228,8 +228,16 @@ impl Local {
 
     /// This node's part of a call that is live here, ended here or has moved away.
     pub(super) async fn call(&self, id: &str, messages: bool) -> Option<api::Call> {
-        let (id, parts) = (parse(id)?, &self.parts);
-        let summary = parts.calls.show_one(id).await;
+        let id = parse(id)?;
+        match self.part_of_call(id, self.parts.calls.show_one(id).await, messages) {
+            Some(call) => Some(call),
+            None => self.saved_call(id, messages).await,
+        }
+    }
+
+    /// Like [`Local::call`], from memory only. `summary` is the state of a live call.
+    pub(super) fn part_of_call(&self, id: CallId, summary: Option<call::Summary>, messages: bool) -> Option<api::Call> {
+        let parts = &self.parts;
         let mut lives = parts.traces.ended(id);
         lives.extend(parts.calls.ladder(id));
         if summary.is_none() && lives.is_empty() {

@@ -1,6 +1,7 @@
 //! `[ladder]`: SIP trace retention.
 
 use serde::Deserialize;
+use std::path::Path;
 use std::time::Duration;
 
 /// The `[ladder]` section: how much of the SIP traces is kept, and for how long.
@@ -13,6 +14,12 @@ pub(crate) struct Ladder {
     pub megabytes: usize,
     /// How long traces of ended calls are kept.
     pub minutes: u64,
+    /// The disk limit for the traces that survive a restart, in megabytes; 0 keeps none.
+    pub disk_megabytes: usize,
+    /// How long traces are kept on disk.
+    pub disk_days: u16,
+    /// The share of successful calls whose trace is kept on disk.
+    pub disk_percent: u8,
 }
 
 /// The minimum for `messages`: enough for a trace to show a call's start and its current state.
@@ -25,7 +32,14 @@ const WEEK_MINUTES: u64 = 7 * 24 * 60;
 impl Default for Ladder {
     fn default() -> Self {
         let usual = switch::trace::Options::default();
-        Self { messages: usual.messages, megabytes: usual.kept_bytes >> 20, minutes: usual.kept_for.as_secs() / 60 }
+        Self {
+            messages: usual.messages,
+            megabytes: usual.kept_bytes >> 20,
+            minutes: usual.kept_for.as_secs() / 60,
+            disk_megabytes: 1024,
+            disk_days: 7,
+            disk_percent: 1,
+        }
     }
 }
 
@@ -40,7 +54,27 @@ impl Ladder {
         if self.minutes > WEEK_MINUTES {
             return Err(("ladder.minutes", format!("must be at most {WEEK_MINUTES}, which is a week")));
         }
+        if self.disk_megabytes > MEGABYTES {
+            return Err(("ladder.disk_megabytes", format!("must be at most {MEGABYTES}")));
+        }
+        if self.disk_days == 0 {
+            return Err(("ladder.disk_days", "must be at least 1; set disk_megabytes = 0 to keep none".to_owned()));
+        }
+        if self.disk_percent > 100 {
+            return Err(("ladder.disk_percent", "must be 0 to 100".to_owned()));
+        }
         Ok(())
+    }
+
+    /// The options for the traces on disk.
+    #[must_use]
+    pub(crate) fn disk_options(&self, data_dir: &Path) -> switch::trace::disk::Options {
+        switch::trace::disk::Options {
+            folder: data_dir.join("traces"),
+            bytes: (self.disk_megabytes as u64) << 20,
+            kept_for: Duration::from_secs(u64::from(self.disk_days) * 86_400),
+            percent: self.disk_percent,
+        }
     }
 
     /// Converts the section to the switch's options.

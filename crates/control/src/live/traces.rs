@@ -1,0 +1,89 @@
+//! Writes the SIP traces of ended calls to disk, and reads them back. They are stored as the API's JSON, which every
+//! later release can read, unlike the format in memory.
+
+use super::Control;
+use super::local::Local;
+use call::CallId;
+use std::io;
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant, SystemTime};
+use switch::trace::disk::{Disk, Options};
+use tokio::sync::Semaphore;
+
+/// The interval at which traces are written.
+const WRITE_EVERY: Duration = Duration::from_millis(200);
+/// The interval at which old traces are deleted, and at which a failure is logged at most.
+const EXPIRE_EVERY: Duration = Duration::from_secs(60);
+
+/// Limits the blocking threads that scan the index files.
+static LOOKUPS: Semaphore = Semaphore::const_new(2);
+
+/// The thread that writes traces. Dropping this writes the queued ones and waits for the thread.
+pub struct TraceWriter {
+    stop: SyncSender<()>,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl Drop for TraceWriter {
+    fn drop(&mut self) {
+        let _ = self.stop.try_send(());
+        let _ = self.thread.take().map(JoinHandle::join);
+    }
+}
+
+impl Control {
+    /// Keeps the traces of calls that end from now on on disk, and serves those that are already there.
+    ///
+    /// # Errors
+    /// The thread cannot be started.
+    pub fn keep_traces(&self, options: Options) -> io::Result<TraceWriter> {
+        let (disk, local) = (self.parts.traces.keep_on_disk(options), Arc::clone(&self.local));
+        let (stop, stopped) = sync_channel(1);
+        let thread = std::thread::Builder::new().name("traces".into()).spawn(move || write(&local, &disk, &stopped))?;
+        Ok(TraceWriter { stop, thread: Some(thread) })
+    }
+}
+
+fn write(local: &Local, disk: &Disk, stopped: &Receiver<()>) {
+    let (mut expired, mut failure) = (None::<Instant>, None);
+    loop {
+        let is_last = stopped.recv_timeout(WRITE_EVERY) != Err(RecvTimeoutError::Timeout);
+        for id in disk.take_waiting() {
+            let written = local.part_of_call(id, None, true).map(|call| {
+                let json = serde_json::to_vec(&call)?;
+                disk.write(id, &json, SystemTime::now())
+            });
+            let result = if matches!(written, Some(Ok(()))) { "written" } else { "lost" };
+            metrics::counter!("tandem_ladders_saved_total", "result" => result).increment(1);
+            failure = written.and_then(Result::err).or(failure);
+        }
+        if expired.is_none_or(|at| at.elapsed() >= EXPIRE_EVERY) {
+            expired = Some(Instant::now());
+            if let Some(error) = failure.take().or(disk.expire(SystemTime::now()).err()) {
+                tracing::warn!(%error, "traces: failed to write or delete SIP traces; check the disk of data_dir");
+            }
+        }
+        if is_last {
+            return;
+        }
+    }
+}
+
+impl Local {
+    /// This node's part of a call whose trace is only on disk.
+    pub(super) async fn saved_call(&self, id: CallId, messages: bool) -> Option<api::Call> {
+        let disk = self.parts.traces.disk()?;
+        let slot = LOOKUPS.acquire().await.ok()?;
+        let lookup = tokio::task::spawn_blocking(move || {
+            let _slot = slot;
+            disk.find(id)
+        });
+        let mut call: api::Call = serde_json::from_slice(&lookup.await.ok()??).ok()?;
+        if !messages {
+            call.ladder.iter_mut().for_each(|step| (step.message, step.message_base64) = (None, None));
+        }
+        Some(call)
+    }
+}
