@@ -22,6 +22,7 @@ mod fraud;
 mod harness;
 mod identity;
 mod imports;
+mod invoices;
 mod ladder;
 mod limits;
 mod newer;

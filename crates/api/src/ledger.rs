@@ -26,9 +26,10 @@ pub struct LedgerEntry {
     /// The day to which it belongs, in the account's time zone.
     #[schemars(extend("format" = "date"))]
     pub date: String,
-    /// `payment`, `correction`, `fee`, `bundle` or `adjustment`. Later releases may add kinds.
+    /// `payment`, `correction`, `fee`, `bundle`, `adjustment`, `tax`, `rounding` or `credit_note`. Later releases may
+    /// add kinds.
     pub kind: String,
-    /// The payment's reference, or the name of the fee or bundle.
+    /// The payment's reference, the name of the fee or bundle, or the number of the invoice or credit note.
     pub name: String,
     /// The effect on the balance: a fee is negative.
     #[schemars(extend("format" = "decimal"))]

@@ -5,6 +5,7 @@
 
 mod accounts;
 mod bans;
+mod billing;
 mod cdr;
 mod cluster;
 mod code;
@@ -25,6 +26,7 @@ mod tables;
 mod time;
 mod tokens;
 
+pub use self::billing::{ClosePeriod, ClosedAccount, ClosedPeriod, Invoices, Rerate, Rerated, ReratedAccount};
 pub use self::tables::{
     Applied, Apply, Attempt, Candidate, Charge, File, History, Revision, RevisionDetail, Rollback, Route, RouteQuery,
 };

@@ -18,6 +18,7 @@ mod export_header;
 mod failover;
 pub(crate) mod fraud;
 pub(crate) mod imports;
+pub(crate) mod invoices;
 pub(crate) mod ladder;
 pub(crate) mod lists;
 #[cfg(test)]

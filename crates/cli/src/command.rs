@@ -50,6 +50,20 @@ pub enum Command {
         #[command(flatten)]
         reach: ClientArgs,
     },
+    /// List, issue and print invoices and credit notes.
+    Invoices {
+        #[command(flatten)]
+        arguments: client::invoices::Arguments,
+        #[command(flatten)]
+        reach: ClientArgs,
+    },
+    /// Rate a period's calls again, and show or post the difference.
+    Rerate {
+        #[command(flatten)]
+        arguments: client::invoices::Rerate,
+        #[command(flatten)]
+        reach: ClientArgs,
+    },
     /// List, derive, export and compare rate decks, and write rate notices.
     Decks {
         #[command(subcommand)]
@@ -210,6 +224,8 @@ impl Command {
                 None => client::accounts::list(&reach.client()),
                 Some(what) => client::accounts::run(&reach.client(), &what),
             },
+            Self::Invoices { arguments, reach } => client::invoices::run(&reach.client(), arguments),
+            Self::Rerate { arguments, reach } => client::invoices::rerate(&reach.client(), arguments),
             Self::Decks { action, reach } => client::decks::run(&reach.client(), action),
             Self::Numbers { page, reach } => client::lists::numbers(&reach.client(), &page),
             Self::Registrations { action, page, reach } => match action {

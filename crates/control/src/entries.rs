@@ -3,7 +3,7 @@
 use api::show_time;
 use clock::Wall;
 use credit::{Calendar, Day};
-use ledger::{Item, Ledger, LedgerEntry, Position, shown};
+use ledger::{InvoicePart, Item, Ledger, LedgerEntry, Position, shown};
 use model::{Account, Bundle, Currency, Prefix, Tables};
 use rating::Role;
 
@@ -32,6 +32,9 @@ pub fn entry(entry: &LedgerEntry, currency: Option<Currency>) -> api::LedgerEntr
         },
         Item::Bundle { name, seconds } => api::LedgerEntry { seconds: Some(*seconds), ..common("bundle", name) },
         Item::Adjustment { reason } => api::LedgerEntry { reason: Some(reason.clone()), ..common("adjustment", "") },
+        Item::Invoice { number, part: InvoicePart::Tax } => common("tax", number),
+        Item::Invoice { number, part: InvoicePart::Rounding } => common("rounding", number),
+        Item::Invoice { number, part: InvoicePart::Refund } => common("credit_note", number),
     }
 }
 

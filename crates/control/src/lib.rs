@@ -10,6 +10,7 @@ pub mod explain;
 mod fees;
 mod imports;
 pub mod incidents;
+pub mod invoices;
 mod live;
 mod machine;
 mod memory;

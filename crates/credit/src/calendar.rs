@@ -66,6 +66,13 @@ impl Calendar {
         self.day
     }
 
+    /// The first instant of a day.
+    #[must_use]
+    pub fn start(&self, day: Day) -> Wall {
+        let midnight = day.date().to_zoned(self.zone.clone());
+        Wall(midnight.map_or(u64::MAX, |at| u64::try_from(at.timestamp().as_millisecond()).unwrap_or(0)))
+    }
+
     fn look_up(&self, at: Wall) -> (Day, Range<u64>) {
         let time = i64::try_from(at.0).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
         let date = self.zone.to_datetime(time.unwrap_or(Timestamp::MAX)).date();

@@ -10,6 +10,7 @@ mod gate;
 mod health;
 mod imports;
 mod incidents;
+mod invoices;
 mod live;
 mod paging;
 mod parameters;
@@ -65,6 +66,7 @@ pub(crate) fn routes() -> Vec<crate::route::Route<AppState>> {
     routes.extend(incidents::routes());
     routes.extend(events::routes());
     routes.extend(accounts::routes());
+    routes.extend(invoices::routes());
     routes.extend(tables::routes());
     routes.extend(imports::routes());
     routes.extend(decks::routes());

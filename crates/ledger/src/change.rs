@@ -1,7 +1,9 @@
 //! Ledger changes as stored in the Raft log, and their outcomes. They are JSON with named fields, so a new field needs
 //! `#[serde(default)]`.
 
+use crate::billing::BillingRecord;
 use crate::bundles::Usage;
+use crate::entry::LedgerEntry;
 use crate::fees::Renewal;
 use crate::payment::Payment;
 use crate::plan::PlanBackup;
@@ -37,6 +39,15 @@ pub enum Change {
         /// The state and entries of each account.
         plans: Vec<PlanBackup>,
     },
+    /// An invoice, a credit note or a re-rating. Since inter-node protocol 10.
+    Bill {
+        /// The record, without its serial number.
+        record: BillingRecord,
+        /// What it posts to the account's balance.
+        entries: Vec<LedgerEntry>,
+    },
+    /// The billing records from another cluster's backup, each account's in order. Since inter-node protocol 10.
+    RestoreBilling(Vec<BillingRecord>),
 }
 
 /// The summed charges of the CDRs between two offsets of one node's CDR log (outbox). The offset advances atomically
@@ -84,7 +95,8 @@ pub enum Outcome {
     Known(Payment),
     /// There is no such account.
     NoAccount,
-    /// The CDR charges do not start at the offset up to which that CDR log is posted. Nothing changed.
+    /// The CDR charges do not start at the offset up to which that CDR log is posted, or the billing record is not the
+    /// account's next one. Nothing changed.
     Elsewhere(Option<u64>),
     /// The posting node is no longer a member. Nothing changed.
     Stranger,

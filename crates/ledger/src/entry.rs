@@ -1,5 +1,6 @@
 //! Ledger entries: the dated, itemised changes of a balance other than call charges, which the CDRs itemise.
 
+use crate::billing::InvoicePart;
 use crate::payment::Payment;
 use credit::{Day, Money};
 use model::{FeeUnit, Name};
@@ -50,6 +51,13 @@ pub enum Item {
     Adjustment {
         /// What is corrected.
         reason: String,
+    },
+    /// An amount that an invoice or credit note posts when it is issued.
+    Invoice {
+        /// The number of the invoice or credit note.
+        number: String,
+        /// What the amount is.
+        part: InvoicePart,
     },
 }
 

@@ -8,6 +8,7 @@
 //! The crate uses no clock, file or network. It applies a [`Change`] and returns what the storage layer has to
 //! write.
 
+mod billing;
 mod bundles;
 mod change;
 mod entry;
@@ -17,11 +18,12 @@ mod plan;
 pub mod vendor;
 mod worth;
 
+pub use billing::{BillingRecord, Counter, InvoicePart};
 pub use bundles::{BundleStatus, RatedCall, Usage, UsageSums, covering_bundle, uses_bundles};
 pub use change::{Booking, Change, Charge, Outcome};
 pub use entry::{Item, LedgerEntry, Position};
 pub use fees::{Line, Renewal, Subscription, Subscriptions, fee_units};
-pub use payment::{BadPayment, Payment, amount, shown};
+pub use payment::{BadPayment, Payment, amount, places, shown};
 pub use plan::{PlanBackup, ServicePlan, total};
 pub use worth::{costs, worth};
 
@@ -41,6 +43,8 @@ pub struct Ledger {
     warned: BTreeMap<Name, Money>,
     /// The accounts that have or had fees or bundles.
     plans: BTreeMap<Name, ServicePlan>,
+    /// The billing records per account, and the invoice numbers per series.
+    counters: BTreeMap<Counter, u64>,
     /// See [`Ledger::restores`]. It is not stored.
     restores: u64,
 }
@@ -52,6 +56,8 @@ pub struct Writes {
     pub keys: BTreeSet<Key>,
     /// New entries other than payments, in order. Each replaces one with the same account, day and ID.
     pub entries: Vec<LedgerEntry>,
+    /// New billing records.
+    pub records: Vec<BillingRecord>,
 }
 
 /// The state other than the ledger that applying a change depends on.
@@ -76,6 +82,8 @@ pub enum Key {
     Warned(Name),
     /// The key of an account's fees and bundle usage, [`Kept::Plan`].
     Plan(Name),
+    /// The key of a billing counter, [`Kept::Counter`].
+    Counter(Counter),
 }
 
 /// The value of a [`Key`].
@@ -91,6 +99,8 @@ pub enum Kept {
     Warned(Name, Money),
     /// An account's posted fees and bundle usage.
     Plan(Name, Box<ServicePlan>),
+    /// A billing counter and its value.
+    Counter(Counter, u64),
 }
 
 impl Ledger {
@@ -150,6 +160,13 @@ impl Ledger {
             }
             Change::RestorePlans { cluster, plans } => {
                 plans.iter().for_each(|plan| self.restore_plan(cluster, plan, around, &mut writes));
+                Outcome::Done
+            }
+            Change::Bill { record, entries } => self.bill(record, entries, around, &mut writes),
+            Change::RestoreBilling(records) => {
+                for record in records {
+                    self.append(record, &mut writes);
+                }
                 Outcome::Done
             }
             Change::Warned { account, below } => {
@@ -231,6 +248,7 @@ impl Ledger {
             Key::Settled => Some(Kept::Settled(self.books.settled().clone())),
             Key::Place(outbox) => self.place(*outbox).map(|place| Kept::Place(*outbox, place)),
             Key::Warned(account) => self.warned(account).map(|below| Kept::Warned(account.clone(), below)),
+            Key::Counter(counter) => Some(Kept::Counter(counter.clone(), self.count(counter))),
             Key::Plan(account) => self.plans.get(account).map(|plan| Kept::Plan(account.clone(), plan.clone().into())),
         }
     }
@@ -242,6 +260,7 @@ impl Ledger {
             Kept::Settled(settled) => self.books.set_settled(settled),
             Kept::Place(outbox, place) => drop(self.places.insert(outbox, place)),
             Kept::Warned(account, below) => drop(self.warned.insert(account, below)),
+            Kept::Counter(counter, count) => drop(self.counters.insert(counter, count)),
             Kept::Plan(account, plan) => drop(self.plans.insert(account, *plan)),
         }
     }

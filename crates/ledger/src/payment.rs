@@ -103,7 +103,8 @@ pub enum BadPayment {
 }
 
 /// The decimal places of a currency's minor unit.
-fn places(currency: Currency) -> u32 {
+#[must_use]
+pub fn places(currency: Currency) -> u32 {
     PLACES.iter().find(|(name, _)| *name == currency.as_str()).map_or(2, |(_, places)| *places)
 }
 
@@ -141,6 +142,9 @@ pub fn amount(text: &str, currency: Option<Currency>, is_correction: bool) -> Re
 }
 
 impl Payment {
+    /// The start of the reference of the correction that stands for the call charges in a restored backup.
+    pub const RESTORED: &str = "backup of cluster ";
+
     /// Checks that the reference and reason are printable and not too long.
     ///
     /// # Errors

@@ -45,7 +45,7 @@ impl Ledger {
     }
 
     /// Changes a balance, and records the entries that itemise the change.
-    fn post(
+    pub(crate) fn post(
         &mut self,
         account: &Name,
         (amount, entries): (Money, Vec<LedgerEntry>),
@@ -98,7 +98,7 @@ impl Ledger {
             amount -= credit.amount;
             let item = match credit.item {
                 Item::Bundle { name, .. } => Item::Bundle { name, seconds: 0 },
-                other @ (Item::Payment(_) | Item::Fee { .. } | Item::Adjustment { .. }) => other,
+                other @ (Item::Payment(_) | Item::Fee { .. } | Item::Adjustment { .. } | Item::Invoice { .. }) => other,
             };
             entries.push(LedgerEntry { amount: Money::ZERO, item, ..credit });
         }

@@ -112,6 +112,7 @@ const ADDITIONS: &[Addition] = &[
         since: 10,
         is_used: |row| matches!(row, Row::Account(row) if !row.bundles.is_empty()),
     },
+    Addition { column: "invoice", since: 10, is_used: |row| matches!(row, Row::Account(row) if row.invoice.is_some()) },
     Addition { column: "fraud", since: 10, is_used: |row| matches!(row, Row::Account(row) if row.fraud.is_some()) },
     Addition { column: "events", since: 10, is_used: wants_fraud_events },
     Addition { column: "srtp", since: 6, is_used: wants_encryption },

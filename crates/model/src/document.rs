@@ -9,6 +9,7 @@ mod fraud;
 mod heading;
 mod hours;
 mod import_profile;
+mod invoicing;
 pub(crate) mod json;
 mod numbering;
 mod pieces;

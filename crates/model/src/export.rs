@@ -136,7 +136,8 @@ pub(crate) fn sections(row: &Row) -> Vec<Section> {
         Row::Account(row) => {
             account(&mut section, row);
             let (numbering, fraud) = (row.numbering.as_deref().map(numbering), row.fraud.as_deref().map(fraud));
-            return std::iter::once(section).chain(numbering).chain(fraud).collect();
+            let invoice = row.invoice.as_deref().map(invoicing);
+            return std::iter::once(section).chain(numbering).chain(fraud).chain(invoice).collect();
         }
         Row::Deck(row) => deck(&mut section, row),
         Row::Rate(row) => rate(&mut section, row),
@@ -242,6 +243,20 @@ fn fraud(row: &crate::Fraud) -> Section {
     if !row.limits.is_empty() {
         to.put("limits", bracket(row.limits.iter().map(limit)));
     }
+    to
+}
+
+fn invoicing(row: &crate::Invoicing) -> Section {
+    let mut to = Section::new("invoice");
+    to.text("name", &row.name);
+    to.list("address", &row.address);
+    to.optional("tax_id", row.tax_id.as_ref());
+    to.optional("note", row.note.as_ref());
+    to.optional("seller", row.seller.as_ref());
+    to.optional("tax_percent", Some(row.tax_percent).filter(|percent| !percent.is_zero()));
+    to.optional("tax_name", Some(&*row.tax_name).filter(|name| *name != crate::Invoicing::TAX_NAME));
+    to.unless("due_days", row.due_days, crate::Invoicing::DUE_DAYS);
+    to.optional("series", Some(&*row.series).filter(|name| *name != crate::Invoicing::SERIES));
     to
 }
 

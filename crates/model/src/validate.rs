@@ -220,6 +220,7 @@ impl Rules<'_> {
         self.account_domain(&key, row);
         self.refer(&key, "sell_deck", Kind::Deck, row.sell_deck.as_ref());
         self.refer(&key, "inbound_deck", Kind::Deck, row.inbound_deck.as_ref());
+        self.refer(&key, "seller", Kind::Account, row.invoice.as_ref().and_then(|invoice| invoice.seller.as_ref()));
         for limit in row.fraud.iter().flat_map(|fraud| &fraud.limits) {
             let zone = Some(&limit.group).filter(|group| !crate::FraudLimit::BUILT_IN.contains(&&***group));
             self.refer(&key, "limits", Kind::Zone, zone);

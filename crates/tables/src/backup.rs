@@ -13,7 +13,7 @@ use crate::{Keyring, Revision, limits};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use credit::Money;
-use ledger::{Change, Payment, PlanBackup};
+use ledger::{BillingRecord, Change, Payment, PlanBackup};
 use model::{Name, Row, Tables};
 use routing::View;
 use serde::{Deserialize, Serialize};
@@ -31,8 +31,8 @@ const SHORT: u32 = 1;
 const LINE_MAX: usize = limits::ROW / 3 * 4 + (1 << 20);
 /// Output chunk size in bytes.
 const PIECE: usize = 256 << 10;
-/// The most bytes of account balances in one line of a backup file. The same limit applies to payments, and to
-/// fees and bundles.
+/// The most bytes of account balances in one line of a backup file. The same limit applies to payments, to
+/// fees and bundles, and to billing records.
 const PART: usize = (limits::ROW + (1 << 20)) / 4;
 /// The most bytes of payments that one ledger change restores from a backup.
 const ENTERED: usize = 1 << 20;
@@ -72,6 +72,9 @@ pub struct Statement {
     /// The fees, bundle usage and ledger entries of each account that has any.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub plans: Vec<PlanBackup>,
+    /// All invoices, credit notes and re-ratings, each account's in order.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub billing: Vec<BillingRecord>,
 }
 
 impl Statement {
@@ -84,7 +87,7 @@ impl Statement {
     pub(crate) const ENTRIES: usize = 200_000;
 
     fn is_empty(&self) -> bool {
-        self.accounts.is_empty() && self.payments.is_empty() && self.plans.is_empty()
+        self.accounts.is_empty() && self.payments.is_empty() && self.plans.is_empty() && self.billing.is_empty()
     }
 
     /// Splits the statement into parts that each fit in one line of the backup file.
@@ -92,9 +95,11 @@ impl Statement {
         let mut accounts = limits::portions(self.accounts, PART).into_iter();
         let mut payments = limits::portions(self.payments, PART).into_iter();
         let mut plans = limits::portions(self.plans, PART).into_iter();
+        let mut billing = limits::portions(self.billing, PART).into_iter();
         let next = || {
             let (accounts, payments) = (accounts.next().unwrap_or_default(), payments.next().unwrap_or_default());
-            Some(Self { accounts, payments, plans: plans.next().unwrap_or_default() }).filter(|part| !part.is_empty())
+            let (plans, billing) = (plans.next().unwrap_or_default(), billing.next().unwrap_or_default());
+            Some(Self { accounts, payments, plans, billing }).filter(|part| !part.is_empty())
         };
         std::iter::from_fn(next).collect()
     }
@@ -108,7 +113,8 @@ impl Statement {
         let payments = limits::portions(self.payments_from(cluster, at, opening), ENTERED);
         let plans = limits::portions(self.plans.clone(), ENTERED).into_iter();
         let plans = plans.map(|plans| Change::RestorePlans { cluster: cluster.to_owned(), plans });
-        plans.chain(payments.into_iter().map(Change::Restore)).collect()
+        let billing = limits::portions(self.billing.clone(), ENTERED).into_iter().map(Change::RestoreBilling);
+        plans.chain(payments.into_iter().map(Change::Restore)).chain(billing).collect()
     }
 
     /// Lists the payments that restore this backup's balances: the original payments, plus one correction per account
@@ -121,7 +127,7 @@ impl Statement {
         self.plans.iter().for_each(|plan| *paid.entry(&plan.account).or_default() += ledger::total(&plan.entries));
         let corrections = self.accounts.iter().map(|(account, balance)| Payment {
             account: account.clone(),
-            reference: format!("backup of cluster {cluster}"),
+            reference: format!("{}{cluster}", Payment::RESTORED),
             amount: *balance - opening(account) - paid.get(&**account).copied().unwrap_or_default(),
             at,
             who: String::new(),
@@ -308,6 +314,7 @@ impl Reader {
             head.ledger.accounts.extend(ledger.accounts);
             head.ledger.payments.extend(ledger.payments);
             head.ledger.plans.extend(ledger.plans);
+            head.ledger.billing.extend(ledger.billing);
             return;
         }
         if let Ok(Encrypted { encrypted }) = serde_json::from_slice(line) {

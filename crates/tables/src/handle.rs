@@ -1,5 +1,6 @@
 //! The public handle to the tables.
 
+mod billing;
 mod cluster;
 mod entries;
 mod fraud;

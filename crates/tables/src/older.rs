@@ -11,7 +11,7 @@ const LEDGER: u32 = 6;
 const EDITS: u32 = 9;
 /// The first protocol version that supports run-time API tokens.
 const TOKENS: u32 = 9;
-/// The first protocol version that supports monthly fees and bundles.
+/// The first protocol version that supports monthly fees, bundles and invoices.
 const FEES: u32 = 10;
 /// The first protocol version that supports fraud control.
 const FRAUD: u32 = 10;
@@ -20,6 +20,9 @@ const FRAUD: u32 = 10;
 pub(crate) fn all_can_apply(cluster: &Cluster, change: &ledger::Change) -> Result<(), Error> {
     if matches!(change, ledger::Change::Renew(_) | ledger::Change::RestorePlans { .. }) {
         return all_support(cluster, FEES, "monthly fees are not posted");
+    }
+    if matches!(change, ledger::Change::Bill { .. } | ledger::Change::RestoreBilling(_)) {
+        return all_support(cluster, FEES, "invoices and re-ratings cannot be posted");
     }
     all_keep_the_ledger(cluster)
 }

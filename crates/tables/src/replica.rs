@@ -5,6 +5,7 @@
 
 mod answers;
 mod apply;
+mod billing;
 pub(crate) mod entries;
 mod fraud;
 mod imports;

@@ -27,6 +27,14 @@ pub(crate) enum What {
         #[command(flatten)]
         most: Most,
     },
+    /// Show how an account's balance changed in a period.
+    Statement {
+        /// The account.
+        #[arg(value_name = "NAME")]
+        name: String,
+        /// A month, a day or a range, such as 2026-12 or 2026-12-01..2026-12-15.
+        period: String,
+    },
     /// List an account's payments, fees and bundle credits, newest first.
     Entries {
         /// The account.
@@ -192,6 +200,7 @@ fn with_span(row: &mut Value) {
 pub(crate) fn run(client: &Client, what: &What) -> anyhow::Result<ExitCode> {
     match what {
         What::Pay(pay) => book(client, pay),
+        What::Statement { name, period } => super::invoices::statement(client, name, period),
         What::Entries { name, month, after, most } => {
             let mut path = format!("accounts/{}/entries?limit={}", escape(name), most.limit());
             for (key, value) in [("month", month), ("after", after)] {

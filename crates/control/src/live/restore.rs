@@ -5,6 +5,7 @@ use crate::Import;
 use api::Problem;
 use credit::{Book, Money};
 use model::{Row, Tables};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use tables::backup::{Backup, Head, Reader, Statement};
 use tables::{Handle, Proposal};
@@ -77,6 +78,7 @@ async fn with_ledger(tables: &Handle, head: &Head, mut answer: api::Imported) ->
     if head.cluster == tables.cluster().id || head.ledger == Statement::default() {
         return Ok(answer);
     }
+    check_invoices(tables, &head.ledger).await?;
     let entered = async {
         tables.open_accounts().await?;
         let opening = |account: &str| tables.books().book(account).map_or(Money::ZERO, Book::opening);
@@ -91,6 +93,25 @@ async fn with_ledger(tables: &Handle, head: &Head, mut answer: api::Imported) ->
     })?;
     answer.summary.push_str(&format!("; balances of {} accounts", head.ledger.accounts.len()));
     Ok(answer)
+}
+
+/// Refuses billing records that compete with this cluster's own for a number, or for a place in an account's history.
+async fn check_invoices(tables: &Handle, backup: &Statement) -> Result<(), Problem> {
+    let own = tables.billing_records(None).await?;
+    let by_place: BTreeMap<_, _> = own.iter().map(|record| ((&record.account, record.sequence), record)).collect();
+    let by_number: BTreeMap<_, _> = own.iter().filter_map(|record| Some((record.number()?, record))).collect();
+    for record in &backup.billing {
+        let rivals =
+            [by_place.get(&(&record.account, record.sequence)), record.number().and_then(|it| by_number.get(&it))];
+        if let Some(rival) = rivals.into_iter().flatten().find(|rival| **rival != record) {
+            let what = format!(
+                "the tables are restored, but balances and invoices are not: this cluster has already billed `{}`",
+                rival.account
+            );
+            return Err(Problem::new(409, what).mend("restore into a cluster that has issued no invoice"));
+        }
+    }
+    Ok(())
 }
 
 fn damaged(file: &str, why: &str) -> Problem {

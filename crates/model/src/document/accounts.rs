@@ -60,6 +60,7 @@ pub(super) fn account(fields: &mut Fields<'_, '_>) -> Option<Row> {
         bundles: super::fees::bundles(fields),
         numbering: numbering(fields),
         fraud: super::fraud::fraud(fields),
+        invoice: super::invoicing::invoicing(fields),
         credit_limit,
         timezone: fields.get("timezone", timezone),
         warn_below,

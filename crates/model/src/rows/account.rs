@@ -117,6 +117,9 @@ pub struct Account {
     /// Fraud limits and actions; `None` only alerts.
     #[serde(default)]
     pub fraud: Option<Box<super::Fraud>>,
+    /// The details and terms for invoices.
+    #[serde(default)]
+    pub invoice: Option<Box<super::Invoicing>>,
     /// How far a postpaid balance may go below zero; `None` is unlimited.
     #[serde(default)]
     pub credit_limit: Option<Decimal>,

@@ -83,6 +83,9 @@ impl Focus {
         }
         if now.is_none() {
             self.numbers.extend(after.numbers().find(Term::Account(name)).map(|row| row.number));
+            let is_customer = |row: &crate::Invoicing| row.seller.as_ref() == Some(name);
+            let customers = after.accounts().values().filter(|row| row.invoice.as_deref().is_some_and(is_customer));
+            self.accounts.extend(customers.map(|row| row.name.clone()));
         }
     }
 

@@ -147,6 +147,19 @@ fn account() -> impl Strategy<Value = Row> {
             numbering,
             fees: Vec::new(),
             bundles: Vec::new(),
+            invoice: prepaid.then(|| {
+                Box::new(model::Invoicing {
+                    name: "Acme \"UK\" Ltd".into(),
+                    address: vec!["1 High Street".into(), "London".into()],
+                    tax_id: Some("GB1".into()),
+                    note: Some("Thank you".into()),
+                    seller: None,
+                    tax_percent: rust_decimal::Decimal::new(81, 1),
+                    tax_name: "GST".into(),
+                    due_days: 14,
+                    series: "2027".into(),
+                })
+            }),
             fraud: prepaid.then(|| {
                 let (group, per, spend) =
                     ("premium".into(), model::FraudPeriod::Day, balance.map(|amount| amount.abs()));

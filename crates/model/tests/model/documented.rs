@@ -14,6 +14,7 @@ const SECTIONS: &[(&str, &str)] = &[
         "`[[account.bundle]]`",
         "[[account]]\nname = 'a'\ncurrency = 'EUR'\n[[account.bundle]]\nname = 'b'\nminutes = 1\nprefixes = ['4']\nKEY",
     ),
+    ("`[account.invoice]`", "[[account]]\nname = 'a'\ncurrency = 'EUR'\n[account.invoice]\nname = 'A'\nKEY"),
     ("`[account.fraud]`", "[[account]]\nname = 'a'\ncurrency = 'EUR'\n[account.fraud]\nKEY"),
     (
         "`[[account.fraud.limits]]`",

@@ -58,7 +58,7 @@ fn statement() -> Statement {
         token: String::new(),
         request: 7,
     };
-    Statement { accounts: vec![("acme".into(), Money(30))], payments: vec![payment], plans: Vec::new() }
+    Statement { accounts: vec![("acme".into(), Money(30))], payments: vec![payment], ..Statement::default() }
 }
 
 fn written() -> Vec<u8> {

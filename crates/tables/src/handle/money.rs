@@ -125,6 +125,7 @@ impl Handle {
     /// # Errors
     /// As [`Handle::payments`].
     pub async fn statement(&self) -> Result<Statement, Error> {
+        let billing = self.billing_records(None).await?;
         let payments = self.payments(None, Statement::PAYMENTS).await?;
         let replica = Arc::clone(&self.shared.core.replica);
         let read = move || replica.entries(None, |_| true, Statement::ENTRIES);
@@ -136,6 +137,6 @@ impl Handle {
         let is_prepaid = |account: &str| view.account(account).is_some_and(|row| row.billing == Billing::Prepaid);
         let told = books.all().filter(|(account, book)| book.is_open() || !is_prepaid(account));
         let accounts = told.map(|(account, book)| (account.clone(), book.balance())).collect();
-        Ok(Statement { accounts, payments, plans: ledger.plan_backups(entries) })
+        Ok(Statement { accounts, payments, plans: ledger.plan_backups(entries), billing })
     }
 }

@@ -8,7 +8,7 @@ use crate::command::Command;
 use crate::error::Error;
 use crate::outcome::Outcome;
 use crate::store::{self, Batch, Engine, Family};
-use ledger::{Around, Change, Kept, Key, Ledger, Payment, Writes};
+use ledger::{Around, Change, Counter, Kept, Key, Ledger, Payment, Writes};
 use parking_lot::{RwLock, RwLockReadGuard};
 use tokio::sync::watch;
 
@@ -17,7 +17,7 @@ const PREFIX: &[u8] = b"$";
 /// The key of the [hash of the ledger's and API tokens' history](State::mark), with which members detect divergence.
 const MARK_KEY: &[u8] = b"$m";
 /// Key prefixes of the ledger parts that are held in memory.
-const PARTS: [&[u8]; 5] = [b"$b", b"$f", b"$o", b"$s", b"$w"];
+const PARTS: [&[u8]; 6] = [b"$b", b"$c", b"$f", b"$o", b"$s", b"$w"];
 const PAYMENTS: &[u8] = b"$p";
 
 /// The shared ledger and a counter of its changes.
@@ -102,6 +102,7 @@ impl Replica {
             Change::Restore(payments) => payments,
             Change::Enter(_) | Change::Book(_) | Change::Warned { .. } => &[],
             Change::Renew(_) | Change::RestorePlans { .. } => &[],
+            Change::Bill { .. } | Change::RestoreBilling(_) => &[],
         };
         let mut known = Vec::new();
         for payment in payments {
@@ -109,7 +110,7 @@ impl Replica {
         }
         let mut ledger = self.money.ledger.write();
         let around = Around { tables: &state.tables, cluster: &state.cluster };
-        let (outcome, Writes { keys: changed, entries }) = ledger.apply(change, around, &known);
+        let (outcome, Writes { keys: changed, entries, records }) = ledger.apply(change, around, &known);
         for key in &changed {
             match ledger.kept(key) {
                 Some(kept) => batch.put(Family::Cluster, bytes_of(key), store::encode(&kept)?),
@@ -118,6 +119,7 @@ impl Replica {
         }
         drop(ledger);
         entries.iter().try_for_each(|entry| super::entries::put(batch, entry))?;
+        records.iter().try_for_each(|record| super::billing::put(batch, record))?;
         if outcome == ledger::Outcome::Done {
             for payment in payments.iter().filter(|payment| !known.iter().any(|known| known.is_of(payment))) {
                 batch.put(Family::Cluster, key_of(&payment.account, &payment.reference), store::encode(payment)?);
@@ -175,6 +177,8 @@ fn key_of(account: &str, reference: &str) -> Vec<u8> {
 fn bytes_of(key: &Key) -> Vec<u8> {
     match key {
         Key::Book(account) => [PREFIX, b"b", account.as_bytes()].concat(),
+        Key::Counter(Counter::Account(account)) => [PREFIX, b"ca", account.as_bytes()].concat(),
+        Key::Counter(Counter::Series(series)) => [PREFIX, b"cs", series.as_bytes()].concat(),
         Key::Place(outbox) => [PREFIX, b"o", &outbox.to_be_bytes()[..]].concat(),
         Key::Plan(account) => [PREFIX, b"f", account.as_bytes()].concat(),
         Key::Settled => [PREFIX, b"s"].concat(),

@@ -1,0 +1,128 @@
+//! The page on invoices, typed on real nodes with real calls.
+
+use std::collections::HashSet;
+use std::time::{Duration, SystemTime};
+
+use serde_json::Value;
+use tests::cdr::millionths;
+use tests::cluster::Member;
+use tests::page::Page;
+use tests::process::wait_until;
+use tests::tables::Tables;
+use tests::{Cluster, Lab, Node};
+
+use crate::accounts::balance;
+use crate::calls::wide_of;
+use crate::clocks::{HOUR, WallClock};
+use crate::records::{running, written};
+
+const WAIT: Duration = Duration::from_secs(30);
+const NODES: [&str; 3] = ["fra-1", "lon-1", "ams-1"];
+/// 2031-01-31T20:00:00Z, three hours before February begins in Berlin.
+const EVENING: i64 = 22_310 * 24 * HOUR + 20 * HOUR;
+const CALLS: i64 = 6;
+
+/// The accounts of the page, and a deck by which each call costs `fee`.
+fn tables(page: &Page, fee: &str) -> String {
+    let accounts = page.blocks("").concat().replace("sell_deck", "plan = \"retail\"\nsell_deck");
+    let rate = format!("{{ prefix = '44', rate = '0', connect_fee = '{fee}', destination = '=UK' }}");
+    format!("{accounts}[[deck]]\nname = 'sell'\ncurrency = 'EUR'\nrate = [{rate}]\n")
+}
+
+fn typed(member: &Member, page: &Page, heading: &str) -> String {
+    let run = |command: &String| {
+        let command = command.replace("2026-12", "2031-01");
+        let mut parts = command.split('"');
+        let words: Vec<&str> =
+            parts.next().unwrap_or_default().split_whitespace().skip(1).chain(parts.next()).collect();
+        let (status, output) = member.cli(&words);
+        assert_eq!(status, Some(0), "{command}: {output}");
+        output
+    };
+    page.commands(heading).iter().filter(|command| command.starts_with("tandem")).map(run).collect()
+}
+
+fn customer_token(member: &Member, account: &str) -> String {
+    let created = member.json(&["tokens", "create", account, "--role", "customer", "--account", account]);
+    created["token"].as_str().expect("a token").to_owned()
+}
+
+#[test]
+fn a_month_is_invoiced_once_on_any_node_then_rerated_and_restored() {
+    let (lab, page) = (Lab::shared(), Page::read("operate/invoices.md"));
+    let mut cluster = Cluster::new(&lab, topology::bundled::three_sites().expect("valid"));
+    let [clock, ..] = NODES.map(|name| WallClock::of(&mut cluster, &lab, name));
+    let ahead = EVENING - SystemTime::UNIX_EPOCH.elapsed().expect("after 1970").as_secs().cast_signed();
+    clock.set(ahead);
+    cluster.serve();
+    let (mut cluster, pbx, _carrier) = wide_of(&lab, cluster);
+    let revision = cluster.apply(NODES[0], &tables(&page, "1.111111"));
+    cluster.wait_revision(revision, WAIT);
+    let offered = cluster.sip().iter().cycle().take(CALLS as usize).map(|node| pbx.call(node, "4420123456")).collect();
+    let answered: HashSet<String> = pbx.settle(offered, WAIT).answered.into_iter().collect();
+    assert_eq!(cluster.member(NODES[0]).cli(&["invoices", "close", "2031-01", "--account", "acme"]).0, Some(2));
+    pbx.hang_up_all(WAIT);
+    written(&cluster, &[], &answered);
+    let owed = |member: &Member| -balance(&member.json(&["accounts"]), "acme");
+    wait_until("the calls are charged", WAIT, || owed(cluster.member(NODES[0])) == CALLS * 1_111_111);
+
+    clock.set(ahead + 4 * HOUR);
+    let is_ready = |member: &Member| member.cli(&["invoices", "close", "2031-01", "--dry-run"]).0 == Some(0);
+    wait_until("the store is complete", WAIT, || NODES.iter().all(|name| is_ready(cluster.member(name))));
+    let urls = NODES.map(|name| cluster.member(name).node().url());
+    let results = std::thread::scope(|scope| {
+        let close = |url: &String| tests::node::run(&["invoices", "close", "2031-01", "--node", url]).1;
+        urls.each_ref().map(|url| scope.spawn(move || close(url))).map(|thread| thread.join().expect("it ran"))
+    });
+    assert!(results.iter().all(|result| result.contains("INV-000001")), "{results:?}");
+    assert_eq!(results.concat().matches("already_closed").count(), 2, "{results:?}");
+    let shown = typed(cluster.member(NODES[1]), &page, "Close a period");
+    assert!(
+        shown.contains("Example Telecom GmbH") && shown.contains("7.94 EUR") && !shown.contains("alpha"),
+        "{shown}"
+    );
+    assert_eq!(shown.matches(",%3DUK,").count(), CALLS as usize, "{shown}");
+    assert!(typed(cluster.member(NODES[2]), &page, "Statements").contains("-7.94"));
+
+    let revision = cluster.apply(NODES[0], &tables(&page, "1"));
+    cluster.wait_revision(revision, WAIT);
+    assert!(typed(cluster.member(NODES[0]), &page, "Re-rating").contains("INV-000002"));
+    cluster.kill(NODES[2]);
+    cluster.restart(NODES[2]);
+    cluster.wait_formed();
+    wait_until("the store is complete", WAIT, || cluster.member(NODES[2]).cli(&["rerate", "2031-01"]).0 == Some(0));
+    assert!(!typed(cluster.member(NODES[2]), &page, "Re-rating").contains("INV-"));
+    let listing = cluster.member(NODES[0]).json(&["invoices"]);
+    let total = |invoice: &Value| millionths(invoice["total"].as_str().expect("a total"));
+    let totals: Vec<i64> = listing["invoices"].as_array().expect("a list").iter().map(total).collect();
+    assert_eq!(totals, [-800_000, 7_940_000]);
+    for member in running(&cluster) {
+        assert_eq!((member.json(&["invoices"]), owed(member)), (listing.clone(), 7_140_000), "{}", member.name());
+    }
+
+    let (first, backup) = (cluster.member(NODES[0]), lab.path("invoices.backup").to_string_lossy().into_owned());
+    assert_eq!(first.cli(&["backup", &backup]).0, Some(0));
+    assert_only_the_customer_sees_its_invoice(first);
+    let other = Lab::shared();
+    let fresh = Node::start(&other, &Tables::default());
+    for _ in 0..2 {
+        let (status, output) = fresh.cli(&["restore", &backup, "--yes"]);
+        assert_eq!(status, Some(0), "{output}");
+        assert_eq!(
+            (fresh.json(&["invoices"]), balance(&fresh.json(&["accounts"]), "acme")),
+            (listing.clone(), -7_140_000)
+        );
+    }
+}
+
+fn assert_only_the_customer_sees_its_invoice(member: &Member) {
+    for (token, status) in [("acme", 0), ("us", 2)].map(|(account, status)| (customer_token(member, account), status)) {
+        let ask = |command: &str| member.cli(&[command.split(' ').collect(), vec!["--token", &token]].concat());
+        for form in ["--json", "--html", "--calls"] {
+            assert_eq!(ask(&format!("invoices show INV-000001 {form}")).0, Some(status), "{form}");
+        }
+        assert_eq!(ask("accounts statement acme 2031-01").0, Some(status));
+        assert_eq!(ask("invoices").1.contains("INV-000001"), status == 0);
+        assert_eq!(ask("rerate 2031-01").0, Some(2));
+    }
+}
