@@ -25,6 +25,9 @@ const TIME: &str = "DateTime64(3, 'UTC')";
 /// violates a constraint (469).
 const ROW_ERRORS: [u32; 10] = [6, 26, 27, 38, 41, 69, 72, 117, 407, 469];
 
+/// Appends a row to the body of an insert.
+type Encode = fn(&Cdr, &mut Vec<u8>) -> serde_json::Result<()>;
+
 /// A ClickHouse database.
 pub(crate) struct ClickHouse {
     web: Web,
@@ -117,23 +120,23 @@ impl ClickHouse {
     }
 
     fn insert(&self, rows: &[Cdr]) -> Result<(), Error> {
-        let mut stored = self.stored("cdr", "ended", rows, |row| row.ended().0)?;
+        let stored = self.stored("cdr", "ended", rows, |row| row.ended().0)?;
         let names = list(cdr::COLUMNS.map(|name| format!("\"{name}\"")));
-        let mut body =
-            format!("INSERT INTO cdr ({names}, search_keys, decimal_text) FORMAT JSONCompactEachRow\n").into_bytes();
-        for row in rows.iter().filter(|row| stored.insert(row.id().to_owned())) {
-            encode_row(row, &mut body).map_err(unavailable)?;
-        }
-        self.execute(body)?;
+        self.insert_new(&format!("cdr ({names}, search_keys, decimal_text)"), rows, stored, encode_row)?;
         // Checked separately, because an earlier attempt may have failed between the two inserts.
-        let mut stored = self.stored("cdr_totals", "quarter", rows, |row| schema::quarter(row.ended()))?;
+        let stored = self.stored("cdr_totals", "quarter", rows, |row| schema::quarter(row.ended()))?;
         let (keys, sums) = (list(DIMENSIONS.map(|(_, name)| name)), list(MEASURES));
-        let mut body =
-            format!("INSERT INTO cdr_totals (quarter, id, fact, {keys}, {sums}) FORMAT JSONCompactEachRow\n")
-                .into_bytes();
-        for row in rows.iter().filter(|row| stored.insert(row.id().to_owned())) {
-            encode_facts(row, &mut body).map_err(unavailable)?;
+        self.insert_new(&format!("cdr_totals (quarter, id, fact, {keys}, {sums})"), rows, stored, encode_facts)
+    }
+
+    /// Inserts the rows whose IDs are not `stored` into a table and its columns.
+    fn insert_new(&self, into: &str, rows: &[Cdr], mut stored: HashSet<String>, encode: Encode) -> Result<(), Error> {
+        let new: Vec<&Cdr> = rows.iter().filter(|row| stored.insert(row.id().to_owned())).collect();
+        if new.is_empty() {
+            return Ok(());
         }
+        let mut body = format!("INSERT INTO {into} FORMAT JSONCompactEachRow\n").into_bytes();
+        new.into_iter().try_for_each(|row| encode(row, &mut body)).map_err(unavailable)?;
         self.execute(body)
     }
 

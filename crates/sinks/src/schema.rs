@@ -10,6 +10,7 @@ use std::fmt::Write as _;
 pub(crate) const QUARTER: u64 = 15 * 60 * 1_000;
 /// How many final digits of a number make its search key: the fewest by which a search matches a longer number.
 const KEY_DIGITS: usize = 6;
+const _: () = assert!(KEY_DIGITS <= cdr::SUFFIX_DIGITS);
 
 /// The key columns of `cdr_totals`.
 pub(crate) const DIMENSIONS: [(Dimension, &str); 6] = [
@@ -62,13 +63,13 @@ pub(crate) const fn quarter(time: Wall) -> u64 {
 /// The column `search_keys`: hashes of the values by which the row can be found. One index then serves every filter.
 pub(crate) fn search_keys(row: &Cdr) -> Vec<i32> {
     use Column as C;
-    let numbers = [C::CallerIn, C::CalledIn, C::CallerOut, C::CalledOut, C::CalledE164];
     let calls = [C::CallId, C::IngressCallId, C::EgressCallId];
     let names = [C::Payer, C::IngressAccount, C::EgressAccount, C::IngressTrunk, C::EgressTrunk, C::Destination];
+    let users = [C::IngressUser, C::EgressUser];
     let charges = row.other_charges();
     let charged = charges.iter().flat_map(|charge| [charge.account.as_str(), charge.destination.as_str()]);
-    let texts = calls.into_iter().chain(names).map(|column| row.get(column)).chain(charged);
-    let mut keys: Vec<i32> = texts.map(hash).chain(numbers.map(|column| number_key(row.get(column)))).collect();
+    let texts = calls.into_iter().chain(names).chain(users).map(|column| row.get(column)).chain(charged);
+    let mut keys: Vec<i32> = texts.map(hash).chain(cdr::NUMBERS.map(|column| number_key(row.get(column)))).collect();
     keys.sort_unstable();
     keys.dedup();
     keys
@@ -78,17 +79,12 @@ pub(crate) fn search_keys(row: &Cdr) -> Vec<i32> {
 pub(crate) fn wanted_keys(filter: &Filter) -> Vec<i32> {
     let Filter { payer, vendor, account, trunk, ingress_trunk, egress_trunk, destination, call_id, number, .. } =
         filter;
-    let texts = [payer, vendor, account, trunk, ingress_trunk, egress_trunk, destination, call_id];
+    let texts = [payer, vendor, account, trunk, ingress_trunk, egress_trunk, destination, call_id, &filter.user];
     texts.into_iter().flatten().map(|text| hash(text)).chain(number.as_deref().map(number_key)).collect()
 }
 
-/// A number's digits without leading zeros.
-pub(crate) fn digits(number: &str) -> String {
-    number.chars().filter(char::is_ascii_digit).skip_while(|digit| *digit == '0').collect()
-}
-
 fn number_key(number: &str) -> i32 {
-    let digits = digits(number);
+    let digits = cdr::digits(number);
     hash(&digits[digits.len().saturating_sub(KEY_DIGITS)..])
 }
 

@@ -85,7 +85,7 @@ impl SqlStore {
     fn conditions(&self, filter: &Filter) -> Vec<String> {
         let (db, keys) = (&self.database, schema::wanted_keys(filter));
         let prefix = |prefix: &str| {
-            let digits: Vec<String> = schema::digits(prefix).chars().map(String::from).collect();
+            let digits: Vec<String> = cdr::digits(prefix).chars().map(String::from).collect();
             let pattern = format!("^[^1-9]*{}", digits.join("[^0-9]*"));
             format!("({} OR {})", db.matches("cdr.called_e164", &pattern), db.matches("cdr.called_in", &pattern))
         };
