@@ -47,6 +47,10 @@ pub enum Tool {
     Keepalived,
     /// Serves a DNS zone.
     Nsd,
+    /// The PostgreSQL server and `psql`.
+    Postgres,
+    /// The ClickHouse engine and a mock Kafka broker, as Python packages.
+    SinkPeers,
 }
 
 impl Tool {
@@ -66,6 +70,8 @@ impl Tool {
             Self::Namespaces => "network namespaces (ip, nft, /dev/net/tun), and root for them",
             Self::Keepalived => "keepalived",
             Self::Nsd => "nsd",
+            Self::Postgres => "postgresql",
+            Self::SinkPeers => "chdb-core and confluent-kafka",
         }
     }
 
@@ -75,6 +81,8 @@ impl Tool {
             "week"
         } else if matches!(self, Self::Keepalived | Self::Nsd) {
             "network"
+        } else if self == Self::SinkPeers {
+            "sinks"
         } else {
             USUAL
         }
@@ -91,6 +99,11 @@ impl Tool {
             Self::Mount => Volume::can_be_mounted(),
             Self::World => page::has_world(),
             Self::Namespaces => network::is_available(),
+            Self::Postgres => postgres_programs().is_some(),
+            Self::SinkPeers => {
+                let import = std::process::Command::new(python()).args(["-c", "import chdb, confluent_kafka"]).output();
+                import.is_ok_and(|output| output.status.success())
+            }
             Self::Keepalived | Self::Nsd => program(self.name()).is_some(),
         }
     }
@@ -153,6 +166,21 @@ pub fn program(name: &str) -> Option<PathBuf> {
     std::env::split_paths(&path).map(|folder| folder.join(name)).find(|file| file.is_file())
 }
 
-pub(crate) fn is_root() -> bool {
+/// The directory in which Debian installs PostgreSQL's programs.
+#[must_use]
+pub fn postgres_programs() -> Option<PathBuf> {
+    let versions = std::fs::read_dir("/usr/lib/postgresql").ok()?.flatten();
+    versions.map(|version| version.path().join("bin")).filter(|bin| bin.join("initdb").is_file()).max()
+}
+
+/// The Python interpreter of the tests' virtual environment.
+#[must_use]
+pub fn python() -> PathBuf {
+    pjsua::folder().join("bin/python")
+}
+
+/// Whether the tests run as root.
+#[must_use]
+pub fn is_root() -> bool {
     std::process::Command::new("id").arg("-u").output().is_ok_and(|output| output.stdout == b"0\n")
 }

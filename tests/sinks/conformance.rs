@@ -1,0 +1,159 @@
+//! Every store must answer like [`MemoryStore`].
+
+use crate::rows::{AWKWARD, START, row};
+use crate::servers::{ClickHouse, Postgres};
+use cdr::{Cdr, Dimension, Filter, MemoryStore, Order, Outcome, Period, Search, Sink, Store, TotalsQuery};
+use clock::Wall;
+use sinks::SinkConfig;
+use std::time::Duration;
+use tests::process::wait_until;
+use tests::{Lab, Tool};
+
+const HOUR: u64 = 3_600_000;
+/// 600 rows then span four days and the end of a month.
+const STEP_MS: u64 = 1_234_567;
+
+fn filters() -> Vec<Filter> {
+    let (text, all) = (|text: &str| Some(text.to_owned()), Filter::default);
+    let (since, until) = (Some(Wall(START + 10 * STEP_MS)), Some(Wall(START + 90 * STEP_MS)));
+    let mut filters = vec![
+        all(),
+        Filter { since, until, ..all() },
+        Filter { since, until: Some(Wall(u64::MAX)), payer: text("acme"), outcome: Some(Outcome::Answered), ..all() },
+        Filter { user: text("alice"), ..all() },
+        Filter { sip_code: Some(503), ..all() },
+        Filter { ingress_trunk: text("acme-pbx"), egress_trunk: text("beta-1"), ..all() },
+        Filter { ingress_trunk: text("beta-1"), ..all() },
+    ];
+    let numbers = ["+493012345678", "030 12345678", "45678", "101", "anonymous", "+3314007919", "007919", AWKWARD];
+    filters.extend(numbers.map(|it| Filter { number: text(it), ..all() }));
+    filters.extend(["44", "+447", "0033", "9", ".*"].map(|it| Filter { prefix: text(it), ..all() }));
+    filters.extend(["B.1", "7@pbx.example", "8@tandem", AWKWARD, "\0"].map(|it| Filter { call_id: text(it), ..all() }));
+    filters.extend(["Côte d'Ivoire", "Toll-free"].map(|it| Filter { destination: text(it), ..all() }));
+    filters.extend(["alpha-1", "globex-pbx"].map(|it| Filter { trunk: text(it), ..all() }));
+    filters.extend([Outcome::Failed, Outcome::Final].map(|it| Filter { outcome: Some(it), ..all() }));
+    for name in ["globex", "gamma", "alpha"].map(text) {
+        filters.push(Filter { payer: name.clone(), ..all() });
+        filters.push(Filter { vendor: name.clone(), ..all() });
+        filters.push(Filter { account: name, ..all() });
+    }
+    filters
+}
+
+fn totals_queries() -> Vec<TotalsQuery> {
+    use Dimension::{Currency, Destination, EgressTrunk, IngressTrunk, Payer, Vendor};
+    let ranges = [(0, u64::MAX), (START + 10 * STEP_MS, START + 250 * STEP_MS), (START + 5, START + HOUR / 2), (5, 5)];
+    let periods = [
+        (None, None),
+        (Some(Period::Hour), Some("Asia/Kathmandu")),
+        (Some(Period::Day), Some("Europe/Berlin")),
+        (Some(Period::Month), None),
+    ];
+    let groupings = [
+        (vec![], vec![]),
+        (vec![], vec![Payer, IngressTrunk, Vendor, EgressTrunk, Destination, Currency]),
+        (vec![(Destination, "Côte d'Ivoire".to_owned())], vec![Currency]),
+        (vec![(Payer, AWKWARD.to_owned())], vec![]),
+    ];
+    let mut queries = Vec::new();
+    for (since, until) in ranges.map(|(since, until)| (Wall(since), Wall(until))) {
+        for (period, zone) in periods {
+            let query = |(only, by)| TotalsQuery { since, until, only, by, period, timezone: zone.map(str::to_owned) };
+            queries.extend(groupings.clone().map(query));
+        }
+    }
+    queries
+}
+
+/// All rows of a search, read in pages.
+fn pages(store: &dyn Store, mut search: Search) -> Vec<Cdr> {
+    let mut rows = Vec::new();
+    loop {
+        let page = store.search(&search).expect("a page");
+        assert!(page.rows.len() <= search.limit);
+        rows.extend(page.rows);
+        let Some(next) = page.next else { return rows };
+        search.after = Some(next);
+    }
+}
+
+/// Writes overlapping batches, and compares the answers.
+fn check(sink: &mut dyn Sink, store: &dyn Store) {
+    let rows: Vec<Cdr> = (0..600).map(|number| row(number, STEP_MS)).collect();
+    let (mut reference, repeated) = (MemoryStore::default(), [rows[0].clone(), rows[0].clone()]);
+    for batch in [&rows[300..], &repeated, &rows[..400], &rows[..400]] {
+        assert_eq!(sink.write(batch), reference.write(batch));
+    }
+    for filter in filters() {
+        for (order, limit) in [(Order::Newest, 151), (Order::Oldest, 1_000)] {
+            let search = Search { filter: filter.clone(), order, after: None, limit };
+            let (found, expected) = (pages(store, search.clone()), pages(&reference, search.clone()));
+            assert_eq!(found.iter().zip(&expected).find(|(found, expected)| found != expected), None, "{search:?}");
+            assert_eq!(found.len(), expected.len(), "{search:?}");
+        }
+    }
+    for query in totals_queries() {
+        assert_eq!(store.totals(&query), reference.totals(&query), "{query:?}");
+    }
+}
+
+fn check_database(config: &SinkConfig) {
+    let store = config.open_store(Box::new(|| vec!["fra-1".to_owned(), "lon-1".to_owned()])).expect("valid");
+    check(&mut *config.open().expect("valid"), &store);
+    for (node, until, complete) in
+        [("fra-1", 7, 0), ("removed", 1, 0), ("lon-1", 3, START + 3), ("lon-1", 9, START + 7)]
+    {
+        store.report_progress(node, Wall(START + until)).expect("reported");
+        assert_eq!(store.complete_until(), Ok(Wall(complete)));
+    }
+}
+
+/// The cluster of a standalone node.
+struct Alone;
+
+impl history::Cluster for Alone {
+    fn me(&self) -> u64 {
+        1
+    }
+
+    fn members(&self) -> Vec<history::Member> {
+        vec![history::Member { id: 1, site: "fra".to_owned(), has_history: true, is_down: false }]
+    }
+
+    fn now(&self) -> Wall {
+        Wall(START + 100 * HOUR)
+    }
+
+    fn ask(&self, node: u64, _: String, _: Duration) -> Result<String, String> {
+        Err(format!("there is no node {node}"))
+    }
+}
+
+#[test]
+fn the_embedded_store_conforms() {
+    let lab = Lab::shared();
+    let options = history::Options { folder: lab.path("history"), is_on: true, keep_days: None, mask_days: None };
+    let store = history::History::new(options, Box::new(Alone));
+    let files = history::CsvFiles { folder: lab.dir().to_owned(), escape: switch::cdr::csv_cell };
+    store.start(files, || Some(Wall(START))).expect("starts");
+    let any = Search { limit: 1, ..Search::default() };
+    wait_until("it answers", Duration::from_secs(20), || store.search(&any).is_ok());
+    check(&mut store.clone(), &store);
+}
+
+#[test]
+fn postgres_conforms() {
+    if tests::has(Tool::Postgres) {
+        let lab = Lab::shared();
+        check_database(&Postgres::new(&lab).config());
+    }
+}
+
+#[test]
+#[ignore = "needs the ClickHouse engine: make sinks"]
+fn clickhouse_conforms() {
+    if tests::has(Tool::SinkPeers) {
+        let lab = Lab::shared();
+        check_database(&ClickHouse::start(&lab).config());
+    }
+}

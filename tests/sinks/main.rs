@@ -1,0 +1,8 @@
+//! CDR sinks and stores against servers that the tests start. `make sinks` runs the ignored tests.
+
+mod conformance;
+mod delivery;
+mod outage;
+mod receiver;
+mod rows;
+mod servers;
