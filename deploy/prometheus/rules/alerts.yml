@@ -639,6 +639,34 @@ groups:
             A CDR was lost, or is being held in memory after a disk error. Check for a full or failing disk. The node
             accepts no calls while it cannot store CDRs.
           runbook_url: docs/operate/alerts.md#cdrfailed
+      - alert: CdrSinkBehind
+        expr: tandem_cdr_sink_lag_seconds > 600
+        for: 1m
+        labels: {severity: ticket}
+        annotations:
+          summary: "CDR sink {{ $labels.sink }} is {{ $value | humanizeDuration }} behind on {{ $labels.node }} in {{ $labels.site }}"
+          description: >-
+            The destination is down, slow or full. The node keeps the CDRs and retries. Look for `failed to write to a
+            sink` in its log.
+          runbook_url: docs/operate/alerts.md#cdrsinkbehind
+      - alert: CdrSinkBacklogNotReplicated
+        expr: tandem_cdr_sink_unreplicated_rows > 0
+        for: 5m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $value }} CDRs for sink {{ $labels.sink }} exist only on {{ $labels.node }} in {{ $labels.site }}"
+          description: >-
+            The sink's backlog has outgrown the replica on another node. The sink would miss these CDRs if the node's
+            disk failed, and will miss them once the CDR log reaches 8 GB.
+          runbook_url: docs/operate/alerts.md#cdrsinkbacklognotreplicated
+      - alert: CdrSinkRejects
+        expr: sum by (node, site, sink) (increase(tandem_cdr_sink_rejected_total[15m])) > 0
+        labels: {severity: ticket}
+        annotations:
+          summary: "CDR sink {{ $labels.sink }} rejected CDRs of {{ $labels.node }} in {{ $labels.site }}"
+          description: >-
+            The rows and the reasons are in data_dir/cdr-rejected on that node. They are not sent again.
+          runbook_url: docs/operate/alerts.md#cdrsinkrejects
       - alert: WebhookBehind
         expr: max by (webhook) (tandem_webhook_lag_seconds) > 600
         for: 1m

@@ -134,6 +134,27 @@ tests:
           - labels: ALERTS{alertname="CdrNotCopied",alertstate="firing",node="fra-1",severity="ticket",site="fra"}
             value: 1
 
+  - name: a CDR sink that is down, one that rejects a row, and one with a short outage
+    interval: 1m
+    input_series:
+      - {series: 'up{job="tandem",node="fra-1",site="fra"}', values: 1x30}
+      - {series: 'tandem_raft_leader{node="fra-1",site="fra"}', values: 1x30}
+      - {series: 'tandem_cdr_sink_lag_seconds{node="fra-1",site="fra",sink="postgres"}', values: 0+60x30}
+      - {series: 'tandem_cdr_sink_unreplicated_rows{node="fra-1",site="fra",sink="postgres"}', values: 0x10 100+100x20}
+      - {series: 'tandem_cdr_sink_rejected_total{node="fra-1",site="fra",sink="http"}', values: 0x12 1x18}
+      - {series: 'tandem_cdr_sink_lag_seconds{node="fra-1",site="fra",sink="kafka"}', values: 0+60x8 0x22}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 10m, exp_samples: []}
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 20m
+        exp_samples:
+          - labels: ALERTS{alertname="CdrSinkBehind",alertstate="firing",node="fra-1",severity="ticket",sink="postgres",site="fra"}
+            value: 1
+          - labels: ALERTS{alertname="CdrSinkBacklogNotReplicated",alertstate="firing",node="fra-1",severity="page",sink="postgres",site="fra"}
+            value: 1
+          - labels: ALERTS{alertname="CdrSinkRejects",alertstate="firing",node="fra-1",severity="ticket",sink="http",site="fra"}
+            value: 1
+
   - name: long silence in calls that were taken over, short silence, and long silence in a few
     interval: 10s
     input_series:
