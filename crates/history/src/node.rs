@@ -278,7 +278,8 @@ impl Node {
     fn append(&self, database: &Database, rows: &Rows) -> Result<()> {
         let (mut rows, first_day) = (rows.decode()?, self.first_day());
         rows.retain(|row| day_of(row.ended()) >= first_day);
-        database.append(&rows)
+        // After a failed write, RocksDB accepts no more until it is opened again.
+        database.append(&rows).inspect_err(|_| *self.database.lock() = None)
     }
 
     fn status(&self, database: &Database) -> Status {

@@ -36,6 +36,7 @@ pub(crate) const COUNTERS: &[(&str, &str)] = &[
     ),
     ("tandem_checkpoints_late_total", "Calls that proceeded before the standby node acknowledged their checkpoint"),
     ("tandem_checkpoint_batches_lost_total", "Checkpoint batches that a standby node did not acknowledge"),
+    ("tandem_history_failures_total", "Failures to load, copy or expire CDRs in the embedded history"),
     ("tandem_cdr_sink_rows_total", "CDR rows that a sink has accepted"),
     ("tandem_cdr_sink_rejected_total", "CDR rows that a sink rejected and that were set aside"),
     ("tandem_cdr_sink_failures_total", "Failed attempts to write a batch to a sink"),
@@ -110,6 +111,10 @@ pub(crate) const GAUGES: &[(&str, &str)] = &[
     ("tandem_cdr_unreplicated_seconds", "Time for which CDRs have not been replicated to another node"),
     ("tandem_cdr_kept", "CDR rows held as replicas for other nodes"),
     ("tandem_cdr_legacies", "Removed nodes whose CDRs have not been taken over yet"),
+    ("tandem_history_rows", "CDR rows in this node's copy of the history"),
+    ("tandem_history_bytes", "Size of this node's copy of the CDR history"),
+    ("tandem_history_erasures_pending", "Erased numbers that are still in this node's history files"),
+    ("tandem_history_holder", "1 if this node holds the whole CDR history and answers searches"),
     ("tandem_cdr_sink_lag_rows", "CDR rows that a sink does not have yet"),
     ("tandem_cdr_sink_lag_seconds", "Time since a sink last had all CDR rows; 0 if none is waiting"),
     (

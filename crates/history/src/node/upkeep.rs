@@ -71,10 +71,10 @@ impl History {
         let is_holder = holders.iter().any(|holder| holder.id == node.cluster.me());
         let result = if is_holder { node.catch_up(&database, &holders) } else { node.hand_over(&database, &holders) };
         let rows: u64 = database.days().values().map(|state| state.rows).sum();
-        gauge("tandem_history_rows", rows);
-        gauge("tandem_history_bytes", database.bytes());
-        gauge("tandem_history_erasures_pending", database.pending_erasures() as u64);
-        gauge("tandem_history_holder", node.progress.lock().is_ready.into());
+        metrics::gauge!("tandem_history_rows").set(float(rows));
+        metrics::gauge!("tandem_history_bytes").set(float(database.bytes()));
+        metrics::gauge!("tandem_history_erasures_pending").set(float(database.pending_erasures() as u64));
+        metrics::gauge!("tandem_history_holder").set(u8::from(node.progress.lock().is_ready));
         result
     }
 
@@ -99,8 +99,8 @@ impl History {
 }
 
 #[allow(clippy::cast_precision_loss, reason = "a gauge is a float")]
-fn gauge(name: &'static str, value: u64) {
-    metrics::gauge!(name).set(value as f64);
+const fn float(value: u64) -> f64 {
+    value as f64
 }
 
 impl Node {
