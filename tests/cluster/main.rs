@@ -20,6 +20,7 @@ mod flows;
 mod forming;
 mod fraud;
 mod harness;
+mod history;
 mod identity;
 mod imports;
 mod invoices;

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use tests::process::wait_until;
 use tests::tables::{CALLER, GATEWAY, PORT, Tables};
 use tests::{Agent, Lab, Node};
 
@@ -24,6 +25,7 @@ fn records_whose_files_were_taken_away_are_found_where_they_are() {
         said
     };
     talk("441111");
+    wait_until("the call is listed", WAIT, || shown(&[]).contains("441111"));
     let all = shown(&[]);
     assert!(all.contains("441111") && !all.contains("were removed"), "{all}");
 
@@ -32,9 +34,15 @@ fn records_whose_files_were_taken_away_are_found_where_they_are() {
     for file in std::fs::read_dir(&here).expect("it has written files").flatten() {
         std::fs::rename(file.path(), archive.join(file.file_name())).expect("whoever collects may take it");
     }
-    assert!(shown(&[]).contains("--files"), "nobody takes what was collected for what never was");
+    let cursor = lab.path("cursor").to_string_lossy().into_owned();
+    let in_files = || {
+        let _ = std::fs::remove_file(&cursor);
+        shown(&["--cursor-file", &cursor])
+    };
+    assert!(in_files().contains("--files"), "nobody takes what was collected for what never was");
+    wait_until("the history still has the call", WAIT, || shown(&[]).contains("441111"));
     talk("442222");
-    let rest = shown(&[]);
+    let rest = in_files();
     assert!(rest.contains("442222") && !rest.contains("441111") && rest.contains("--files"), "{rest}");
 
     let folder = archive.to_string_lossy();

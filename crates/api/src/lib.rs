@@ -12,6 +12,7 @@ mod code;
 mod decks;
 mod events;
 mod fraud;
+mod history;
 mod imports;
 mod ladder;
 mod ledger;
@@ -40,6 +41,7 @@ pub use decks::{
 };
 pub use events::{Deliveries, Delivery, DeliveryFilter, EventFilter};
 pub use fraud::{Incident, IncidentAction, IncidentChange, IncidentFilter, Incidents};
+pub use history::{CdrErasure, CdrPage, CdrSearch};
 pub use imports::{ImportColumn, ImportOption, ImportPreview, ImportQuestion, ImportState, Imported, Imports};
 pub use ladder::{CallQuery, MediaSide, Move, Step};
 pub use ledger::{BundleUsage, LedgerEntries, LedgerEntry};

@@ -15,7 +15,7 @@ pub enum Scope {
     Records,
     /// Change the tables.
     Tables,
-    /// Export, back up and restore the tables, including their secrets.
+    /// Export, back up and restore the tables, including their secrets, and erase numbers from the CDR history.
     Secrets,
     /// End calls and remove registrations.
     Calls,

@@ -4,6 +4,7 @@
 
 pub mod accounts;
 pub mod balances;
+pub mod cdr_search;
 pub mod decks;
 pub mod entries;
 pub mod explain;

@@ -329,6 +329,11 @@ impl ControlPlane for Control {
         Box::pin(self.records(filter))
     }
 
+    fn erase_cdrs(&self, number: String) -> Answer<'_, ()> {
+        let history = self.local.history.clone();
+        Box::pin(local::blocking(move || history.erase(&number).map_err(crate::cdr_search::problem)))
+    }
+
     fn cdr_store(&self) -> Option<Arc<dyn cdr::Store>> {
         let embedded = || self.local.history.is_on().then(|| Arc::new(self.local.history.clone()) as _);
         self.external_store.get().cloned().or_else(embedded)

@@ -93,6 +93,11 @@ pub trait ControlPlane: Send + Sync + 'static {
     /// The matching CDRs, oldest first, at most [`CdrFilter::limit`](api::CdrFilter::limit), which is always set.
     fn cdrs(&self, filter: api::CdrFilter) -> Answer<'_, api::Cdrs>;
 
+    /// Erases a subscriber's number from the embedded CDR history.
+    fn erase_cdrs(&self, _number: String) -> Answer<'_, ()> {
+        Box::pin(async { Err(crate::cdr_search::switched_off()) })
+    }
+
     /// The cluster's CDR history, or `None` if it is switched off. Its methods block.
     fn cdr_store(&self) -> Option<Arc<dyn cdr::Store>> {
         None

@@ -252,7 +252,7 @@ async fn serve(file: &Path, config: &Config, http: http_server::Options) -> anyh
         }
     };
     let control = Arc::new(Control::new(&node, machine, config.records.history_options(&config.node.data_dir))?);
-    let history = control.start_history()?;
+    let history = control.start_history(config.records.file_every())?;
     let sinks = start_sinks(config, &node, &control)?;
     tokio::spawn(Arc::clone(&control).run_events());
     let traces = control.keep_traces(config.ladder.disk_options(&config.node.data_dir))?;

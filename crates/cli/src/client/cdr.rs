@@ -1,9 +1,9 @@
-//! `tandem cdr`: lists CDRs from closed files, or follows new ones.
+//! `tandem cdr`: searches the CDR history, or follows the CSV files.
 
 use super::failover::Failover;
 use super::lists::below;
 use super::moment::moment;
-use super::{Client, collected, escape, rows, text_table};
+use super::{Client, Refused, collected, escape, rows, text_table};
 use crate::client::ClientArgs;
 use crate::output::{remark, say, say_checked};
 use anyhow::Context as _;
@@ -41,6 +41,24 @@ pub(crate) struct Arguments {
     /// Only calls from or to this number, as received or as sent.
     #[arg(long)]
     number: Option<String>,
+    /// Only calls to numbers that begin with these digits, in E.164.
+    #[arg(long, value_name = "DIGITS", conflicts_with_all = FROM_FILES)]
+    prefix: Option<String>,
+    /// Only calls from or to this SIP user.
+    #[arg(long, value_name = "NAME", conflicts_with_all = FROM_FILES)]
+    user: Option<String>,
+    /// Only calls with this destination name.
+    #[arg(long, value_name = "NAME", conflicts_with_all = FROM_FILES)]
+    destination: Option<String>,
+    /// Only attempts with this final SIP status code.
+    #[arg(long, value_name = "CODE", conflicts_with_all = FROM_FILES)]
+    sip_code: Option<u16>,
+    /// Only the call with this ID, or with this SIP Call-ID on either leg.
+    #[arg(long, value_name = "ID", conflicts_with_all = FROM_FILES)]
+    call_id: Option<String>,
+    /// Erase this number from all CDRs in the history, instead of searching. This cannot be undone.
+    #[arg(long, value_name = "NUMBER", conflicts_with_all = FROM_FILES, conflicts_with_all = FILTERS)]
+    erase: Option<String>,
     /// Only unanswered calls.
     #[arg(long)]
     failed: bool,
@@ -69,6 +87,25 @@ pub(crate) struct Arguments {
     #[command(flatten)]
     pub reach: ClientArgs,
 }
+
+/// The options that read the CSV files instead of the history.
+const FROM_FILES: [&str; 4] = ["follow", "after", "cursor_file", "files"];
+/// The options that select CDRs.
+const FILTERS: [&str; 13] = [
+    "since",
+    "until",
+    "trunk",
+    "account",
+    "payer",
+    "carrier",
+    "number",
+    "prefix",
+    "user",
+    "destination",
+    "sip_code",
+    "call_id",
+    "failed",
+];
 
 const SHOWN: [text_table::Column; 11] = [
     ("ENDED", "ended"),
@@ -113,11 +150,19 @@ const SHOWN_TO_CARRIER: [text_table::Column; 8] = [
 pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
     let now = Wall(u64::try_from(now.as_millis()).unwrap_or(u64::MAX));
+    if let Some(number) = &arguments.erase {
+        client.send("POST", "cdrs/erasures", &serde_json::json!({ "number": number }))?;
+        remark("the number is erased from the CDR history; CSV files and sinks still have it");
+        return Ok(ExitCode::SUCCESS);
+    }
+    let mut first_page = first_of_search(client, arguments, now)?;
+    let is_search = first_page.is_some();
     let is_table = !client.json && !arguments.csv;
     let mut failover = arguments.follow.then(|| Failover::new(client));
     let get = |place: Option<&str>| match (&arguments.files, &mut failover) {
         (Some(folder), _) => collected::answer(folder, &filter(arguments, now)?, place),
         (None, Some(failover)) => failover.get(&path(arguments, now, place)),
+        (None, None) if is_search => first_page.take().map_or_else(|| search(client, arguments, now, place), Ok),
         (None, None) => client.get(&path(arguments, now, place)),
     };
     let (payer, carrier) = (arguments.payer.clone(), arguments.carrier.clone());
@@ -144,9 +189,53 @@ pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<Exit
     })
     .map(|last| {
         rest(&last).iter().for_each(|line| if is_table { say(line) } else { remark(line) });
-        let is_whole = last.get("missing").and_then(Value::as_array).is_none_or(Vec::is_empty);
+        let is_whole = last.get("missing").and_then(Value::as_array).is_none_or(Vec::is_empty)
+            && last.get("incomplete_after").is_none();
         if is_whole || !arguments.all { ExitCode::SUCCESS } else { ExitCode::FAILURE }
     })
+}
+
+/// The first page from the history; `None` if the CSV files must be read instead. The files also answer a query that
+/// they support while the history is switched off, unavailable or still being filled by an upgrade.
+fn first_of_search(client: &Client, arguments: &Arguments, now: Wall) -> anyhow::Result<Option<Value>> {
+    if arguments.follow || arguments.after.is_some() || arguments.cursor_file.is_some() || arguments.files.is_some() {
+        return Ok(None);
+    }
+    let page = search(client, arguments, now, None);
+    let is_lacking = match &page {
+        Ok(page) => page["incomplete_after"].as_str().and_then(parse_time) == Some(Wall(0)),
+        Err(error) => error.downcast_ref::<Refused>().is_some_and(|refused| matches!(refused.status, 404 | 503)),
+    };
+    if is_lacking && history_filters(arguments).is_empty() { Ok(None) } else { page.map(Some) }
+}
+
+/// One page from the history, with the oldest row first.
+fn search(client: &Client, arguments: &Arguments, now: Wall, after: Option<&str>) -> anyhow::Result<Value> {
+    let oldest_first = arguments.since.is_some() || arguments.all;
+    let path = path(arguments, now, None).replacen("cdrs", "cdrs/search", 1) + &history_filters(arguments);
+    let mut after = after.map(str::to_owned);
+    loop {
+        let position = after.map(|after| format!("&after={}", escape(&after))).unwrap_or_default();
+        let mut page = client.get(&format!("{path}&oldest_first={oldest_first}{position}"))?;
+        after = page["next"].as_str().map(str::to_owned);
+        let rows = page["cdrs"].as_array_mut().context("the node's response has no CDRs")?;
+        if !oldest_first {
+            rows.reverse();
+        }
+        // A slow search returns empty pages until it finds a row.
+        if !rows.is_empty() || after.is_none() {
+            return Ok(page);
+        }
+    }
+}
+
+/// The query parameters for the filters that only the history supports.
+fn history_filters(Arguments { prefix, user, destination, sip_code, call_id, .. }: &Arguments) -> String {
+    let code = sip_code.map(|code| code.to_string());
+    [("prefix", prefix), ("user", user), ("destination", destination), ("sip_code", &code), ("call_id", call_id)]
+        .into_iter()
+        .filter_map(|(name, value)| Some(format!("&{name}={}", escape(value.as_deref()?))))
+        .collect()
 }
 
 /// Fetches and prints as many pages as requested. Returns the last response without its rows.
@@ -206,6 +295,9 @@ fn rest(answer: &Value) -> Vec<String> {
     } else if let Some(before) = answer.get("collected").and_then(Value::as_str) {
         let how = "use --files DIR to search them in their new location";
         lines.push(format!("CDR files from before {before} were removed from the nodes; {how}"));
+    }
+    if let Some(time) = answer.get("incomplete_after").and_then(Value::as_str) {
+        lines.push(format!("CDRs after {time} may be missing: a node is down or has not delivered them yet"));
     }
     lines
 }

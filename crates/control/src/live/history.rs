@@ -29,10 +29,10 @@ impl history::Cluster for Members {
 
     fn members(&self) -> Vec<Member> {
         let (me, replicated) = (self.me(), self.parts.cluster.replicated());
-        if replicated.member(me).is_none() {
+        let Some(mesh) = self.parts.cluster.mesh() else {
             return vec![Member { id: me, site: self.site.clone(), has_history: true, is_down: false }];
-        }
-        let peers = self.parts.cluster.mesh().map(mesh::Handle::peers).unwrap_or_default();
+        };
+        let peers = mesh.peers();
         let member = |member: &placement::Member| Member {
             id: member.id,
             site: member.site.to_string(),
@@ -60,16 +60,17 @@ impl history::Cluster for Members {
 
 impl Control {
     /// Starts to write this node's CDRs to the history, until the result is dropped. `None` if the history is off.
+    /// Rows are written at least as often as CSV files are, which is every `file_every`.
     ///
     /// # Errors
     /// The CDR log cannot be written, or a thread cannot be started.
-    pub fn start_history(&self) -> std::io::Result<Option<Arc<Feed>>> {
+    pub fn start_history(&self, file_every: Duration) -> std::io::Result<Option<Arc<Feed>>> {
         let (history, log) = (&self.local.history, &self.parts.cdr);
         if !history.is_on() {
             return log.remove_sinks(|name| name == HISTORY_SINK).map(|()| None).map_err(std::io::Error::other);
         }
-        let options =
-            FeedOptions { name: HISTORY_SINK.to_owned(), batch_rows: 2_000, interval: Duration::from_millis(250) };
+        let interval = (file_every / 2).min(Duration::from_millis(500));
+        let options = FeedOptions { name: HISTORY_SINK.to_owned(), batch_rows: 2_000, interval };
         let feed = Arc::new(log.feed(options, Box::new(history.clone())).map_err(std::io::Error::other)?);
         let (files, running) = (CsvFiles { folder: log.folder(), escape: records::csv_cell }, Arc::downgrade(&feed));
         history.start(files, move || running.upgrade()?.complete_until())?;

@@ -400,7 +400,7 @@ fn traffic(way: &Traffic) -> api::Traffic {
 }
 
 /// Runs a long scan on a blocking thread.
-async fn blocking<T: Send + 'static>(job: impl FnOnce() -> T + Send + 'static) -> T {
+pub(super) async fn blocking<T: Send + 'static>(job: impl FnOnce() -> T + Send + 'static) -> T {
     match tokio::task::spawn_blocking(job).await {
         Ok(done) => done,
         Err(error) => match error.try_into_panic() {

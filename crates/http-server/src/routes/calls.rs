@@ -1,14 +1,16 @@
 //! Routes for live calls, their traces, and CDRs.
 
-use super::{AppState, Route, paging};
-use crate::request::{Parameters, negotiate};
+use super::{AppState, Route, blocking, paging};
+use crate::request::{Body, Parameters, negotiate};
 use crate::route::{Content, FILE};
 use api::{Call, CallFilter, CallQuery, Calls, Cdr, CdrFilter, Cdrs, Principal, Problem, Scope, parse_time, show_time};
+use api::{CdrErasure, CdrPage, CdrSearch};
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::http::{HeaderMap, Method, StatusCode};
 use axum::response::IntoResponse;
+use control::cdr_search;
 
 type Answered<T> = Result<Json<T>, Problem>;
 
@@ -34,6 +36,15 @@ pub(super) fn routes() -> Vec<Route> {
             .for_accounts()
             .query::<CdrFilter>()
             .response::<Cdrs>(),
+        Route::new(Method::GET, "/api/v1/cdrs/search", "Searches the CDR history", search_cdrs)
+            .scope(Scope::Records)
+            .for_accounts()
+            .query::<CdrSearch>()
+            .response::<CdrPage>(),
+        Route::new(Method::POST, "/api/v1/cdrs/erasures", "Erases a number from the CDR history", erase_cdrs)
+            .scope(Scope::Secrets)
+            .body::<CdrErasure>()
+            .response::<CdrErasure>(),
     ]
 }
 
@@ -145,6 +156,36 @@ async fn cdrs(
     let mut page = state.control.cdrs(filter).await?;
     page.cdrs.retain(|cdr| number.as_deref().is_none_or(|number| shows_number(cdr, number)));
     Ok(Json(page))
+}
+
+async fn search_cdrs(
+    State(state): State<AppState>,
+    principal: Principal,
+    Parameters(mut search): Parameters<CdrSearch>,
+) -> Answered<CdrPage> {
+    let limit = paging::limit(search.limit)?;
+    check_trunk(&state, &principal, search.trunk.as_deref())?;
+    if search.carrier.is_some() {
+        principal.require_staff("a carrier's export").map_err(|problem| problem.field("carrier"))?;
+    }
+    let owner = |name: &str| state.tables.view().user(name).and_then(|user| user.account.clone());
+    if search.user.as_deref().is_some_and(|name| !principal.sees(owner(name).as_deref())) {
+        principal.require_staff("this user").map_err(|problem| problem.field("user"))?;
+    }
+    search.account = principal.account_filter(search.account.take())?;
+    principal.account_filter(search.payer.clone())?;
+    let store = state.control.cdr_store().ok_or_else(cdr_search::switched_off)?;
+    blocking(move || cdr_search::page(&*store, &search, limit, principal.account.as_deref())).await.map(Json)
+}
+
+async fn erase_cdrs(
+    State(state): State<AppState>,
+    principal: Principal,
+    Body(erasure): Body<CdrErasure>,
+) -> Answered<CdrErasure> {
+    state.control.erase_cdrs(erasure.number.clone()).await?;
+    tracing::info!(token = principal.token, "history: a subscriber's number is being erased from the CDRs");
+    Ok(Json(erasure))
 }
 
 /// Whether the number is in a CDR column that the client may see. A match in a hidden column would confirm a withheld

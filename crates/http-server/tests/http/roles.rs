@@ -245,6 +245,11 @@ fn customer_sees_and_ends_what_is_its_own() {
         "cdrs?carrier=carrier-trunk",
         "cdrs?payer=rival",
         "cdrs?account=rival",
+        "cdrs/search?trunk=carrier-trunk",
+        "cdrs/search?carrier=carrier-trunk",
+        "cdrs/search?payer=rival",
+        "cdrs/search?account=rival",
+        "cdrs/search?user=bob",
         &format!("calls/{CALL}?messages=true"),
     ] {
         assert_eq!(server.get(&format!("/api/v1/{probe}")).0, 403, "{probe}");

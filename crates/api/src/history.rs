@@ -1,0 +1,72 @@
+//! Searches in the CDR history, and erasures.
+
+use crate::Cdr;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// A search in the CDR history. All given conditions must hold.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct CdrSearch {
+    /// Ended at or after this time (RFC 3339, or a date in UTC).
+    pub since: Option<String>,
+    /// Ended before this time (RFC 3339, or a date in UTC).
+    pub until: Option<String>,
+    /// From or to this number. Six or more digits also match the end of a number.
+    pub number: Option<String>,
+    /// The called number begins with these digits, in E.164.
+    pub prefix: Option<String>,
+    /// Only CDRs in which this account takes part.
+    pub account: Option<String>,
+    /// Charged to this account; only the columns that a customer may see.
+    pub payer: Option<String>,
+    /// Sent to this trunk; only the columns that a carrier may see.
+    pub carrier: Option<String>,
+    /// Only CDRs with this ingress or egress trunk.
+    pub trunk: Option<String>,
+    /// From or to this SIP user.
+    pub user: Option<String>,
+    /// Only CDRs with this destination name.
+    pub destination: Option<String>,
+    /// Only attempts with this final SIP status code.
+    pub sip_code: Option<u16>,
+    /// Tandem's call ID, or the SIP Call-ID of either leg.
+    pub call_id: Option<String>,
+    /// Only unanswered calls.
+    #[serde(default)]
+    pub failed: bool,
+    /// Return the oldest CDRs first, instead of the newest.
+    #[serde(default)]
+    pub oldest_first: bool,
+    /// Continue after this position, the `next` of the previous response.
+    pub after: Option<String>,
+    /// The most CDRs to return.
+    #[schemars(range(min = 1, max = crate::LIMIT_MAX))]
+    pub limit: Option<usize>,
+}
+
+/// A page of a search in the CDR history.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct CdrPage {
+    /// The CDRs, sorted by `ended` and `id`.
+    #[schemars(with = "Vec<crate::cdr::CdrSchema>")]
+    pub cdrs: Vec<Cdr>,
+    /// The search continues at `next`. A slow search can return a short page with more to come.
+    pub more: bool,
+    /// The position for `after`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub next: Option<String>,
+    /// CDRs that ended after this time may be missing, because a node is down or has not delivered them. It is the
+    /// start of 1970 during an upgrade that adds the history. Absent if only the last few seconds may be missing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("format" = "date-time"))]
+    pub incomplete_after: Option<String>,
+}
+
+/// A request to erase a subscriber from the CDR history.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct CdrErasure {
+    /// The subscriber's number, with at least seven digits. It matches like `number` in a search.
+    pub number: String,
+}

@@ -1,0 +1,50 @@
+//! The embedded CDR history on three nodes, one of which is lost for good.
+
+use std::time::Duration;
+
+use tests::cluster::Member;
+use tests::process::wait_until;
+use tests::tables::{CALLER, GATEWAY, PORT, Tables};
+use tests::{Agent, Cluster, Lab, Page};
+
+const SOON: Duration = Duration::from_secs(30);
+
+/// The number of CDRs that a node finds. Only the history supports `--sip-code`, so the files cannot answer.
+fn found(member: &Member, filter: &[&str]) -> usize {
+    let (_, rows) = member.cli(&[&["cdr", "--json", "--sip-code", "200"], filter].concat());
+    rows.lines().filter(|line| line.contains("\"call_id\"")).count()
+}
+
+fn holds(member: &Member, rows: u32) -> bool {
+    member.metric("tandem_history_holder", "") > 0.0 && member.metric("tandem_history_rows", "") >= f64::from(rows)
+}
+
+#[test]
+fn history_is_searched_from_any_node_and_copied_again_after_a_holder_is_lost() {
+    let lab = Lab::shared();
+    let mut cluster = Cluster::three_sites(&lab);
+    cluster.wait_revision(cluster.apply("fra-1", Tables::usual(&lab).text()), SOON);
+    wait_until("all nodes take calls", SOON, || cluster.members().iter().all(Member::is_ready));
+    let (pbx, _carrier) = (Agent::bind(&lab, CALLER, PORT), Agent::bind(&lab, GATEWAY, PORT));
+    for (index, member) in cluster.members().iter().enumerate() {
+        pbx.dial(&member.sip(), &format!("+44207946000{index}"), SOON).expect("answered");
+        assert!(pbx.hang_up_all(SOON));
+    }
+    wait_until("every node finds all calls", SOON, || cluster.members().iter().all(|it| found(it, &[]) == 3));
+    wait_until("two nodes hold them", SOON, || cluster.members().iter().filter(|it| holds(it, 3)).count() == 2);
+    let lost = cluster.members().iter().find(|it| holds(it, 3)).expect("a holder").name().to_owned();
+    assert_eq!(found(cluster.other_than(&lost), &["--number", "020 7946 0001"]), 1);
+    let page = Page::read("operate/cdr-history.md");
+    let commands = [page.commands(""), page.commands("Export or erase one subscriber")].concat();
+    let outputs: Vec<String> = commands.iter().map(|command| cluster.type_at("ams-1", command, &[])).collect();
+    assert!(outputs[0].contains("+442079460000") && outputs[2].contains(",+442079460000,"), "{outputs:?}");
+
+    cluster.kill(&lost);
+    let survivors: Vec<&Member> = cluster.members().iter().filter(|it| it.name() != lost).collect();
+    wait_until("the others still find all calls", SOON, || survivors.iter().all(|it| found(it, &[]) == 3));
+    wait_until("the node is removed", SOON, || survivors[0].cli(&["cluster", "remove", &lost]).0 == Some(0));
+    wait_until("there are two copies again", SOON, || survivors.iter().all(|it| holds(it, 3)));
+    for survivor in survivors {
+        assert_eq!((found(survivor, &[]), found(survivor, &["--prefix", "+4420"])), (3, 2));
+    }
+}
