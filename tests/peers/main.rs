@@ -23,6 +23,7 @@ mod metrics;
 mod operator;
 mod phones;
 mod registered;
+mod releases;
 mod strangers;
 mod streams;
 mod teams;

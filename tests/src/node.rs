@@ -57,6 +57,15 @@ impl<'lab> Node<'lab> {
         Self::start_from(lab, tables, &format!("{config}\n{more}"))
     }
 
+    /// Starts a node on whatever the lab's data directory holds, and applies no tables.
+    #[track_caller]
+    pub fn start_on_existing_data(lab: &'lab Lab) -> Self {
+        lab.write("node.toml", &config(lab, 60));
+        let mut node = Self { lab, process: spawn(lab, &[]) };
+        node.wait_ready();
+        node
+    }
+
     #[track_caller]
     fn start_as(lab: &'lab Lab, tables: &Tables, drain_seconds: u32, more: &str) -> Self {
         Self::start_from(lab, tables, &format!("{}\n{more}", config(lab, drain_seconds)))

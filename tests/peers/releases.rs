@@ -1,0 +1,58 @@
+//! Data that earlier releases stored opens whole.
+//!
+//! Each archive in `releases/` was written by the commit in its name: a data directory, its `export.toml` and its
+//! `backup.jsonl`, after a payment of 25.00 by `acme` and three calls at 0.06.
+
+use serde_json::Value;
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+use tests::process::wait_until;
+use tests::{Lab, Node};
+
+fn unpack(lab: &Lab, release: &str) {
+    let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("peers/releases/{release}.tar.gz"));
+    let status = Command::new("tar").arg("-xzf").arg(archive).arg("-C").arg(lab.dir()).status();
+    assert!(status.expect("tar is installed").success());
+}
+
+#[track_caller]
+fn assert_tables_and_balance(lab: &Lab, node: &Node<'_>) {
+    let rows = |export: &str| export.lines().filter(|line| !line.starts_with('#')).collect::<Vec<_>>().join("\n");
+    let exported = std::fs::read_to_string(lab.path("export.toml")).expect("unpacked");
+    let file = lab.write("rows.toml", &rows(&exported));
+    let (status, output) = node.cli(&["apply", "-f", &file.to_string_lossy(), "--dry-run"]);
+    let is_change = |line: &str| line.starts_with(['+', '-', '~']);
+    assert!(status == Some(0) && !output.lines().any(is_change), "{output}");
+    assert_eq!(node.json(&["accounts"])["accounts"][0]["balance"], "24.82");
+}
+
+fn opens_whole(release: &str) {
+    let lab = Lab::shared();
+    unpack(&lab, release);
+    let node = Node::start_on_existing_data(&lab);
+    assert_tables_and_balance(&lab, &node);
+    let amounts = || -> Vec<Value> {
+        let (_, found) = node.cli(&["cdr", "--number", "+447700000001", "--json"]);
+        let rows = found.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
+        rows.map(|row| row["sell_amount"].clone()).collect()
+    };
+    wait_until("the old CDR is found", Duration::from_secs(30), || amounts() == ["0.060000"]);
+    node.stop();
+
+    std::fs::remove_dir_all(lab.path("data")).expect("the node has stopped");
+    let node = Node::start_on_existing_data(&lab);
+    let (status, output) = node.cli(&["restore", &lab.path("backup.jsonl").to_string_lossy()]);
+    assert_eq!(status, Some(0), "{output}");
+    assert_tables_and_balance(&lab, &node);
+}
+
+#[test]
+fn data_format_2_opens_whole() {
+    opens_whole("28cfe83");
+}
+
+#[test]
+fn data_format_4_opens_whole() {
+    opens_whole("60b2010a");
+}
