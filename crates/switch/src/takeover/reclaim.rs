@@ -287,6 +287,8 @@ pub(super) fn holding(here: &Calls, asker: Life, (call, takeovers): (CallId, u32
     // If two nodes were both fenced or restarted and each had the call, the one with the later takeover owns it.
     let is_later = |own: u32| (own, here.cluster.me()) > (takeovers, asker.node);
     let records = &here.effects.records;
+    // A CDR that is final here cannot yield to the asker's, whichever takeover was later.
+    let has_cdr = || records.waiting_takeovers(call).map_or_else(|| records.has_taken(call), is_later);
     let has_had = match here.directory.find(call).filter(|place| !place.slot().has_left()) {
         Some(place) => {
             let (slot, (own, legs)) = (place.slot(), version(place.slot()));
@@ -295,9 +297,9 @@ pub(super) fn holding(here: &Calls, asker: Life, (call, takeovers): (CallId, u32
             if (is_owner || is_later(own)) && !slot.has_ended() {
                 return legs.filter(|_| is_owner).map_or(Holding::Unsettled, Holding::Connected);
             }
-            is_later(own)
+            is_later(own) || slot.has_ended() && has_cdr()
         }
-        None => records.waiting_takeovers(call).map_or_else(|| records.has_taken(call), is_later),
+        None => has_cdr(),
     };
     if here.takeover.claims.has(call) {
         Holding::Unsettled
