@@ -54,7 +54,7 @@ pub(crate) struct Charge {
 }
 
 impl Charge {
-    fn main(row: &Cdr) -> Option<Self> {
+    fn of_sell_columns(row: &Cdr) -> Option<Self> {
         let sell = row.sell_charge()?;
         let number = if sell.role == Role::Caller.name() { Column::CalledIn } else { Column::CalledE164 };
         Some(Self {
@@ -134,7 +134,7 @@ impl Calls<'_> {
     fn charges(&self, row: &Cdr) -> impl Iterator<Item = Charge> {
         let others = Some(row.get(Column::OtherCharges)).filter(|text| !text.is_empty());
         let mut all: Vec<Charge> = others.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
-        all.extend(Charge::main(row));
+        all.extend(Charge::of_sell_columns(row));
         all.retain(|charge| charge.account == self.account && Role::named(&charge.role).is_some_and(Role::pays));
         all.into_iter()
     }

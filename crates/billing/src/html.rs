@@ -57,7 +57,9 @@ fn lines(invoice: &Invoice) -> Markup {
     let minutes = |seconds: u64| format!("{}:{:02}", seconds / 60, seconds % 60);
     html! {
         table {
-            thead { tr { th { "Description" } th { "Calls" } th { "Minutes" } th { "Amount (" (invoice.currency) ")" } } }
+            thead {
+                tr { th { "Description" } th { "Calls" } th { "Minutes" } th { "Amount (" (invoice.currency) ")" } }
+            }
             tbody {
                 @for line in &invoice.lines {
                     tr {
@@ -93,7 +95,10 @@ fn summary(invoice: &Invoice, summary: &AccountSummary) -> Markup {
                 tr { td { "Payments and corrections" } td { (summary.payments) } }
                 @for (name, amount) in optional { @if !is_zero(amount) { tr { td { (name) } td { (amount) } } } }
                 tr { td { "This invoice" } td { (charged) } }
-                tr.sum { td { "Balance on " (invoice.through) } td { (summary.closing_balance) " " (invoice.currency) } }
+                tr.sum {
+                    td { "Balance on " (invoice.through) }
+                    td { (summary.closing_balance) " " (invoice.currency) }
+                }
             }
             p { "A negative balance is owed to " (invoice.seller.name) "." }
         }

@@ -207,7 +207,8 @@ impl Billing<'_> {
         let amount = |tariff: Tariff| {
             self.calls().convert(row, Money::of_charge(tariff.charge(duration_ms).amount), tariff.currency)
         };
-        let by_number = self.view.classify(caller(row), number, at);
+        let caller = caller(row);
+        let by_number = self.view.classify(caller, number, at);
         let (mut recorded, origin) = (by_number.clone(), row.get(Column::OriginClass));
         let zone = (!origin.is_empty()).then(|| [Label::of(origin)]);
         // The CDR has the class that was in force, which may come from an asserted identity that it does not have.
@@ -220,8 +221,8 @@ impl Billing<'_> {
         // the carrier's, and an inbound charge that continues after a transfer has no connection fee.
         let may_continue = charge.is(Role::Called) && row.integer(Column::Attempt).is_some_and(|attempt| attempt > 1);
         let likely = tariff(&recorded)?;
-        let others = [tariff(&by_number), may_continue.then(|| likely.continued())];
-        Some(others.into_iter().flatten().map(&amount).find(|new| *new == old).unwrap_or_else(|| amount(likely)))
+        let others = [tariff(&by_number).filter(|_| !caller.is_empty()), may_continue.then(|| likely.continued())];
+        Some(others.into_iter().flatten().map(amount).find(|new| *new == old).unwrap_or_else(|| amount(likely)))
     }
 
     /// The part of a day's change that falls on the calls that a bundle has credited.

@@ -60,7 +60,7 @@ pub enum Command {
     /// Rate a period's calls again, and show or post the difference.
     Rerate {
         #[command(flatten)]
-        arguments: client::invoices::Rerate,
+        arguments: client::invoices::RerateArguments,
         #[command(flatten)]
         reach: ClientArgs,
     },

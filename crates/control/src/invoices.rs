@@ -212,7 +212,8 @@ impl Invoicing {
     }
 
     fn store(&self) -> Result<Arc<dyn cdr::Store>, Problem> {
-        let off = || Problem::new(409, "billing needs the CDR store, which is off").mend("switch it on in [records]");
+        let off =
+            || Problem::new(409, "billing needs the CDR store, which is off").mend("set `history = true` in [records]");
         self.store.clone().ok_or_else(off)
     }
 

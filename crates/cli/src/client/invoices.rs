@@ -53,7 +53,7 @@ enum Action {
 
 /// `tandem rerate`
 #[derive(Args)]
-pub(crate) struct Rerate {
+pub(crate) struct RerateArguments {
     /// A month, a day or a range, such as 2026-12 or 2026-12-01..2026-12-15.
     period: String,
     /// Only this account.
@@ -172,7 +172,10 @@ fn close(client: &Client, request: &api::ClosePeriod) -> anyhow::Result<ExitCode
 ///
 /// # Errors
 /// Fails if the node is unreachable or rejects the request.
-pub(crate) fn rerate(client: &Client, Rerate { period, account, deck, post }: Rerate) -> anyhow::Result<ExitCode> {
+pub(crate) fn rerate(
+    client: &Client,
+    RerateArguments { period, account, deck, post }: RerateArguments,
+) -> anyhow::Result<ExitCode> {
     let request = api::Rerate { period, account, deck, post: post.is_some(), reason: post.unwrap_or_default() };
     let answer = client.send("POST", "rerate", &serde_json::to_value(&request)?)?;
     let mut accounts = flattened(&answer, "result")?;

@@ -19,30 +19,44 @@ use serde::Deserialize;
 pub(super) fn routes() -> Vec<Route> {
     let readable = |route: Route| route.scope(Scope::Records).for_accounts().timeout(TIMEOUT_TABLES);
     let posting = |route: Route| route.scope(Scope::Accounts).timeout(TIMEOUT_IMPORT);
-    let (get, post) = (|| Method::GET, || Method::POST);
     vec![
         readable(Route::new(
-            get(),
+            Method::GET,
             "/api/v1/accounts/{name}/statement",
             "An account's statement for a period",
             statement,
         ))
         .query::<StatementQuery>()
         .response::<Statement>(),
-        readable(Route::new(get(), "/api/v1/invoices", "Invoices and credit notes, the newest first", list))
+        readable(Route::new(Method::GET, "/api/v1/invoices", "Invoices and credit notes, the newest first", list))
             .query::<InvoicesPage>()
             .response::<Invoices>(),
-        readable(Route::new(get(), "/api/v1/invoices/{number}", "An invoice or credit note", one))
+        readable(Route::new(Method::GET, "/api/v1/invoices/{number}", "An invoice or credit note", one))
             .response::<Invoice>(),
-        readable(Route::new(get(), "/api/v1/invoices/{number}/html", "An invoice or credit note for printing", page))
-            .response_as(Content::text("text/html")),
-        readable(Route::new(get(), "/api/v1/invoices/{number}/calls", "An invoice's itemised calls as CSV", calls))
-            .response_as(Content::text("text/csv")),
-        posting(Route::new(post(), "/api/v1/invoices", "Closes a period and issues its invoices, at most once", close))
-            .body::<ClosePeriod>()
-            .response::<ClosedPeriod>(),
+        readable(Route::new(
+            Method::GET,
+            "/api/v1/invoices/{number}/html",
+            "An invoice or credit note for printing",
+            page,
+        ))
+        .response_as(Content::text("text/html")),
+        readable(Route::new(
+            Method::GET,
+            "/api/v1/invoices/{number}/calls",
+            "An invoice's itemised calls as CSV",
+            calls,
+        ))
+        .response_as(Content::text("text/csv")),
         posting(Route::new(
-            post(),
+            Method::POST,
+            "/api/v1/invoices",
+            "Closes a period and issues its invoices, at most once",
+            close,
+        ))
+        .body::<ClosePeriod>()
+        .response::<ClosedPeriod>(),
+        posting(Route::new(
+            Method::POST,
             "/api/v1/rerate",
             "Rates a period again, and shows or posts the difference",
             rerate,
