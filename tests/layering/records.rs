@@ -83,8 +83,8 @@ fn arms<'s>(source: &'s str, function: &str) -> Vec<(&'s str, &'s str)> {
 
 #[test]
 fn the_page_has_the_columns_in_their_order() {
-    let source = read("crates/records/src/csv_file.rs");
-    let list = source.split_once("const COLUMNS").and_then(|(_, rest)| rest.split_once("= [")?.1.split_once(']'));
+    let source = read("crates/cdr/src/column.rs");
+    let list = source.split_once("\ncolumns! {").and_then(|(_, rest)| rest.split_once('}'));
     let columns: Vec<&str> = list.expect("the columns").0.split('"').skip(1).step_by(2).collect();
     assert_eq!(names(&read(PAGE), "## Columns"), columns);
 }
