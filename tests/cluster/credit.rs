@@ -179,6 +179,7 @@ fn a_lowered_limit_binds_on_every_node_and_the_payer_export_adds_up() {
     let charged = charged(&cluster, &answered);
     let member = cluster.member("lon-1");
     wait_until("the calls are booked", WAIT, || balance(member) == Some(100_000_000 - charged));
+    wait_until("the history has the calls", WAIT, || exported(member, "thrifty").0 >= charged);
     let (exported, export) = exported(member, "thrifty");
     assert_eq!(exported, charged, "{export}");
     assert!(charged > 0 && !export.contains("alpha") && !export.contains("buy_"), "{export}");
@@ -219,6 +220,8 @@ fn caller_and_forwarder_are_each_charged_once_although_a_node_dies() {
     let member = cluster.member("ams-1");
     for (account, opening, charges) in [("thrifty", 1_000_000, 900_000), ("shop", 100_000_000, 2_100_000)] {
         wait_until("the charges are posted", WAIT, || balance_of(member, account) == Some(opening - charges));
+        // A batch that was on its way to the killed node is repeated only after a timeout.
+        wait_until("the history has the calls", Duration::from_secs(20), || exported(member, account).0 >= charges);
         let (exported, export) = exported(member, account);
         assert_eq!(exported, charges, "{export}");
     }
