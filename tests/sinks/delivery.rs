@@ -120,6 +120,10 @@ fn figure_rows_per_second() {
         report(&format!("{}: {:.0} rows per second", config.name(), rows.len() as f64 / began.elapsed().as_secs_f64()));
     };
     measure(Postgres::new(&lab).config(), 5_000);
+    let searched = Postgres::new(&lab);
+    let store = searched.config().open_store(Box::new(Vec::new)).expect("valid");
+    cdr::Store::complete_until(&store).expect("the search index is built");
+    measure(SinkConfig { name: Some("postgres with the search index".to_owned()), ..searched.config() }, 5_000);
     measure(Receiver::start(&lab).config(), 500);
     if tests::has(Tool::SinkPeers) {
         measure(ClickHouse::start(&lab).config(), 5_000);

@@ -85,17 +85,12 @@ impl SinkConfig {
     /// # Errors
     /// The invalid setting, and how to correct it.
     pub fn open(&self) -> Result<Box<dyn Sink>, String> {
-        self.open_with(false)
-    }
-
-    /// Like [`Self::open`]; if `is_searched`, the sink also creates the indexes that searches need.
-    pub(crate) fn open_with(&self, is_searched: bool) -> Result<Box<dyn Sink>, String> {
         let ca = self.authorities()?;
         if self.secret.is_some() && self.kind != Kind::Http {
             return Err("`secret` is only for kind = \"http\"; put a password into `url`".to_owned());
         }
         Ok(match self.kind {
-            Kind::Postgres => Box::new(Postgres::new(&self.url, ca.as_ref(), is_searched)?),
+            Kind::Postgres => Box::new(Postgres::new(&self.url, ca.as_ref(), false)?),
             Kind::ClickHouse => Box::new(ClickHouse::new(&self.url, ca.as_ref())?),
             Kind::Http => Box::new(Endpoint::new(&self.url, ca.as_ref(), self.secret.as_deref())?),
             #[cfg(feature = "kafka")]
@@ -109,14 +104,14 @@ impl SinkConfig {
         })
     }
 
-    /// Creates a store that queries the sink's database.
+    /// Creates a store that queries the sink's database. Its first request builds the search index.
     ///
     /// # Errors
     /// As [`Self::open`], or the sink is not a database.
     pub fn open_store(&self, members: Members) -> Result<SqlStore, String> {
         let ca = self.authorities()?;
         match self.kind {
-            Kind::Postgres => Ok(SqlStore::new(Arc::new(Postgres::new(&self.url, ca.as_ref(), false)?), members)),
+            Kind::Postgres => Ok(SqlStore::new(Arc::new(Postgres::new(&self.url, ca.as_ref(), true)?), members)),
             Kind::ClickHouse => Ok(SqlStore::new(Arc::new(ClickHouse::new(&self.url, ca.as_ref())?), members)),
             Kind::Kafka | Kind::Http => Err("only a postgres or clickhouse sink can be searched".to_owned()),
         }

@@ -47,7 +47,7 @@ impl Sinks {
             let searched = searched.take_if(|searched| searched.sink == sink.name());
             let batch_rows = if sink.kind == Kind::Http { HTTP_BATCH_ROWS } else { BATCH_ROWS };
             let options = FeedOptions { name: sink.name().to_owned(), batch_rows, interval: INTERVAL };
-            let feed = log.feed(options, sink.open_with(searched.is_some())?);
+            let feed = log.feed(options, sink.open()?);
             let feed = Arc::new(feed.map_err(|error| error.to_string())?);
             if let Some(StoreOptions { node, members, .. }) = searched {
                 let (store, feed) =
