@@ -42,6 +42,10 @@ const REST: Duration = Duration::from_secs(5);
 const LAST: Duration = Duration::from_secs(1);
 /// The first inter-node protocol version whose nodes do not export again a replicated row that is marked as exported.
 const SINKS_PROTOCOL: u32 = 10;
+/// The most exported rows that one node holds for the sinks of all others, even if all replicate to it. The rest of its
+/// room is for rows that are not exported yet.
+const SINK_BACKLOGS: u64 = 500_000;
+const _: () = assert!(SINK_BACKLOGS <= ROWS_KEPT / 2);
 
 /// Starts the replication actor.
 pub(crate) async fn spawn(
@@ -182,8 +186,7 @@ impl State {
         self.complete = (up == others).then(|| self.complete.unwrap_or(now));
         let is_at_rest = self.complete.is_some_and(|since| now.since(since) >= REST);
         let chosen = holder(&replicated, me, &up, present.filter(|_| !is_at_rest));
-        // Even if all nodes replicate to one, their backlogs leave half of its room to rows that are not exported yet.
-        let share = ROWS_KEPT / 2 / others.len().max(1) as u64;
+        let share = SINK_BACKLOGS / others.len().max(1) as u64;
         let is_older = peers.iter().any(|peer| Some(peer.id) == chosen && peer.protocol < SINKS_PROTOCOL);
         let limit = if is_older { 0 } else { share };
         let is_outdated = {

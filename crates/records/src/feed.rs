@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use std::fs::{self, OpenOptions};
 use std::io::Write;
 use std::sync::Arc;
-use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError, SyncSender};
 use std::time::Duration;
 
 /// The first and the longest delay before a failed batch is retried.
@@ -39,7 +39,7 @@ pub struct FeedOptions {
 /// cursor stays until [`Handle::remove_sinks`].
 pub struct Feed {
     progress: Arc<Progress>,
-    stop: Sender<()>,
+    stop: SyncSender<()>,
     /// Disconnects when the thread has ended.
     ended: Mutex<Receiver<()>>,
 }
@@ -94,7 +94,7 @@ impl Handle {
     pub fn feed(&self, options: FeedOptions, sink: Box<dyn Sink>) -> Result<Feed, Error> {
         let feeder = Feeder::open(Arc::clone(&self.outbox), options, sink)?;
         let progress = Arc::clone(&feeder.progress);
-        let ((stop, stopped), (running, ended)) = (mpsc::channel(), mpsc::channel());
+        let ((stop, stopped), (running, ended)) = (mpsc::sync_channel(1), mpsc::sync_channel(0));
         let thread = std::thread::Builder::new().name(format!("cdr-{}", progress.name));
         let run = move || {
             feeder.run(&stopped);
