@@ -4,10 +4,12 @@ use crate::context::{Context, Env};
 use crate::core::Core;
 use crate::core::event::Event;
 use crate::core::pending::TransferReinvite;
+use crate::dialog::digits;
 use crate::effect::{Effect, Event as Count, MediaSide, Point};
 use crate::error::Error;
 use crate::id::CallId;
 use crate::input::Input;
+use crate::local_party;
 use crate::receive;
 use crate::record::{EndedBy, NO_CREDIT, UNREADABLE};
 use crate::records::answered::{Connected, answered_legs};
@@ -81,11 +83,7 @@ impl Call {
                 Some(Event::Seized { attempt, result })
             }
             Input::Reserved { attempt, account, total } => {
-                let call = self.state.answered_mut();
-                if call.is_some_and(|call| call.reserved(now.mono, attempt, &account, total)) {
-                    // Replicate the reservation, so that a node that takes over reserves the same amount.
-                    core.out.push_back(Effect::Checkpoint(Point::C4));
-                }
+                self.on_reserved(&env, attempt, &account, total);
                 None
             }
             Input::Anchored(ports) => {
@@ -117,6 +115,10 @@ impl Call {
                 }
                 None
             }
+            Input::MediaDigit { to, digit } => {
+                digits::queue(core, to, digit);
+                None
+            }
             Input::Unreachable { mark, tls } => {
                 receive::unreachable(core, &env, mark, tls);
                 None
@@ -128,6 +130,22 @@ impl Call {
             Input::Hangup { reason } => Some(Event::Hangup { reason }),
         };
         self.run(&env, event);
+    }
+
+    fn on_reserved(&mut self, env: &Env<'_>, attempt: u32, account: &str, total: credit::Money) {
+        let (core, Some(call)) = (&mut self.core, self.state.answered_mut()) else { return };
+        let is_running_dry =
+            core.media.services.is_some() && call.is_running_dry(env.now.mono, attempt, account, total);
+        if call.reserved(env.now.mono, attempt, account, total) {
+            // Replicate the reservation, so that a node that takes over reserves the same amount.
+            core.out.push_back(Effect::Checkpoint(Point::C4));
+        }
+        if is_running_dry {
+            let pays = |side: &MediaSide| core.party(*side).is_some_and(|party| *party.account() == *account);
+            if let Some(payer) = [MediaSide::A, MediaSide::B].into_iter().find(pays) {
+                core.media.warn_of_low_balance(&mut core.out, env, payer);
+            }
+        }
     }
 
     fn on_delivery_checked(&mut self, original: Option<model::E164>) -> Option<Event> {
@@ -177,6 +195,7 @@ impl Call {
         let env = Env::new(cx, now);
         self.core.takeovers += 1;
         self.core.diverge(&env);
+        self.core.media.pause_playback(now.mono, silent_for);
         let former = self.core.caller.as_ref().map(|caller| caller.flow);
         self.core.has_same_address = former.is_some_and(|flow| {
             env.locals.pick(flow.transport, flow.remote).is_some_and(|local| local.bound == flow.local)
@@ -218,7 +237,7 @@ impl Call {
 
     /// Emits a no-audio metrics event for each answered leg except `heard`, the side from which media was received.
     fn count_unheard(&mut self, heard: Option<MediaSide>) {
-        let Some(call) = self.state.connected() else { return };
+        let Some(call) = self.state.connected().filter(|_| !self.core.media.has_local_party()) else { return };
         let unheard = answered_legs(&self.core, call).filter(|(side, ..)| Some(*side) != heard);
         let event = |(_, trunk, direction)| Effect::Event(Count::Unheard { trunk, direction, both: heard.is_none() });
         let events: SmallVec<[Effect; 2]> = unheard.map(event).collect();
@@ -239,7 +258,7 @@ impl Call {
         if !self.core.events.is_empty() {
             self.core.events.extend(next.take());
         }
-        while let Some(event) = next.take().or_else(|| self.core.events.pop_front()).or_else(|| self.core.let_on()) {
+        while let Some(event) = next.take().or_else(|| self.next_event(env)) {
             let state = std::mem::replace(&mut self.state, State::Over);
             self.state = match (state, &mut self.moving) {
                 (State::Connected(call), Some(moving)) => moving.on_event(&mut self.core, env, call, event),
@@ -258,6 +277,18 @@ impl Call {
         }
     }
 
+    /// The next event that the call has raised itself.
+    fn next_event(&mut self, env: &Env<'_>) -> Option<Event> {
+        let (core, is_connected) = (&mut self.core, self.state.connected().is_some());
+        core.events.pop_front().or_else(|| core.let_on()).or_else(|| {
+            digits::send_next(core, env);
+            local_party::respond(core, env).or_else(|| {
+                let is_over = core.media.update_playback(&mut core.out, env, is_connected);
+                is_over.then_some(Event::Hangup { reason: "announcement ended" })
+            })
+        })
+    }
+
     /// When [`Self::handle_timeout`] is due.
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Instant> {
@@ -270,7 +301,15 @@ impl Call {
             (state, _) => state.poll_timeout(&self.core),
         };
         let pays = self.state.answered().and_then(Connected::pays_at);
-        self.core.tx.poll_timeout().into_iter().chain(undone).chain(own).chain(pays).min()
+        self.core
+            .tx
+            .poll_timeout()
+            .into_iter()
+            .chain(undone)
+            .chain(own)
+            .chain(pays)
+            .chain(self.core.media.playback_timeout())
+            .min()
     }
 
     /// Returns the next effect to execute, in order.
@@ -325,7 +364,7 @@ impl Call {
     pub const fn is_set_up(&self) -> bool {
         match self.state {
             State::Arriving | State::PagerMessage(_) | State::Admitting(_) | State::Seizing(_) => false,
-            State::Anchoring(_) | State::Trying(_) => false,
+            State::Anchoring(_) | State::Trying(_) | State::Announcing(_) => false,
             State::Answering(_) | State::Connected(_) | State::Transferring(_) => true,
             State::Clearing(_) | State::Over => true,
         }

@@ -1,11 +1,12 @@
 //! A call's read-only view of its node while it processes an input: tables, settings, local addresses and the time.
 
 use crate::settings::Settings;
-use clock::Now;
+use clock::{Instant, Now};
 use model::Cidr;
 use sip::{Flow, Transport};
 use std::borrow::Cow;
 use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
 
 /// A local SIP listener.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -100,6 +101,12 @@ impl<'a> Env<'a> {
     pub(crate) const fn new(cx: &Context<'a>, now: Now) -> Self {
         Self { view: cx.view, settings: cx.settings, locals: cx.locals, now }
     }
+}
+
+/// The instant `ago` before `now`, saturating at the clock's origin.
+pub(crate) fn past(now: Instant, ago: Duration) -> Instant {
+    let micros = u64::try_from(ago.as_micros()).unwrap_or(u64::MAX);
+    Instant::from_micros(now.as_micros().saturating_sub(micros))
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@ pub(crate) mod abandoned_invite;
 pub(crate) mod ack;
 pub(crate) mod bye;
 pub(crate) mod challenge;
+pub(crate) mod digits;
 pub(crate) mod forward;
 pub(crate) mod glare;
 pub(crate) mod leave;

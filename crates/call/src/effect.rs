@@ -100,6 +100,8 @@ pub enum Effect {
     },
     /// Configure the relay for one side of one stream.
     UpdateMedia(Box<MediaUpdate>),
+    /// Configure or use the media engine of the relay session. Digits for INFO come as [`crate::Input::MediaDigit`].
+    Engine(Box<EngineRequest>),
     /// Release the relay's ports. Answered by [`crate::Input::MediaFreed`].
     FreeMedia,
     /// Write a CDR. [`Record::Open`] must be able to survive a process crash before the next effect is executed.
@@ -112,6 +114,38 @@ pub enum Effect {
     Note(Note),
     /// The last effect. All channels and ports have been released.
     Ended,
+}
+
+/// A request to a call's media engine.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum EngineRequest {
+    /// Start or reconfigure the engine. With `None` it stops, and packets are relayed unchanged.
+    Configure(Option<engine::Plan>),
+    /// Send the other party a digit that arrived in INFO.
+    Info {
+        /// The side that sent the digit.
+        from: MediaSide,
+        /// The digit.
+        digit: engine::Digit,
+    },
+    /// Play a sound to a party instead of the other party's audio.
+    Play {
+        /// The side that hears it.
+        to: MediaSide,
+        /// What to play; `None` stops the playback.
+        playback: Option<Playback>,
+    },
+}
+
+/// A sound to play.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Playback {
+    /// The audio.
+    pub sound: sound::Sound,
+    /// The time that has already been played.
+    pub offset: Duration,
+    /// Whether the sound starts again when it ends.
+    pub repeats: bool,
 }
 
 /// Describes a registered party that does not respond to an in-dialog request, so that the driver can watch for its

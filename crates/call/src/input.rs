@@ -7,8 +7,13 @@ use serde::{Deserialize, Serialize};
 use sip::{Flow, Message, Transport};
 use smallvec::SmallVec;
 use srtp::{Keys, Progress};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
+
+/// The pseudo-flow to an announcement. Like the one between calls, it has no socket and no address.
+pub(crate) const LOCAL_FLOW: Flow = Flow { connection: 1, ..Flow::between_calls() };
+/// The host in an announcement's URIs.
+pub(crate) const LOCAL_HOST: &str = "announcement.invalid";
 
 /// One input to a call.
 #[derive(Clone, Debug)]
@@ -96,6 +101,13 @@ pub enum Input {
         /// The SRTP state for sending and for receiving.
         progress: Box<[Progress; 2]>,
     },
+    /// The media engine has a digit for a party that receives digits in INFO.
+    MediaDigit {
+        /// The receiving side.
+        to: MediaSide,
+        /// The digit.
+        digit: engine::Digit,
+    },
     /// A message could not be handed to the network (ICMP, connection refused or broken).
     Unreachable {
         /// The ID (`mark`) that the message had in its [`crate::Effect::Send`].
@@ -166,6 +178,27 @@ pub struct Hop {
 }
 
 impl Hop {
+    /// The hop to an announcement. The call answers that leg itself, and no message is sent.
+    #[must_use]
+    pub fn to_announcement() -> Self {
+        let (flow, host) = (LOCAL_FLOW, LOCAL_HOST.into());
+        Self {
+            gateway: None,
+            host,
+            uri: None,
+            route: None,
+            transport: flow.transport,
+            remote: flow.remote,
+            flow: Some(flow),
+            q: 0,
+        }
+    }
+
+    /// The address for which relay ports are chosen. An announcement has none, so it uses the `other` party's.
+    pub(crate) fn media_peer(&self, other: IpAddr) -> IpAddr {
+        if self.flow == Some(LOCAL_FLOW) { other } else { self.remote.ip() }
+    }
+
     /// The transport actually used to reach the hop.
     pub(crate) fn carrier(&self) -> Transport {
         self.flow.map_or(self.transport, |flow| flow.transport)

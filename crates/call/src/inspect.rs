@@ -25,10 +25,8 @@ impl Call {
             Source::Trunk(trunk) => Target::Trunk(trunk.clone()),
             Source::User(user) => Target::User(user.clone()),
         });
-        caller
-            .into_iter()
-            .chain(self.core.resources.seized_targets().iter().map(|(_, target)| target.clone()))
-            .collect()
+        let callees = self.core.resources.seized_targets().iter().map(|(_, target)| target.clone());
+        caller.into_iter().chain(callees.filter(|target| target.announcement().is_none())).collect()
     }
 
     /// The credit reserved for each leg: attempt number, paying account and amount.

@@ -25,6 +25,7 @@ mod error;
 mod identity;
 mod inspect;
 mod lines;
+mod local_party;
 mod media;
 mod message;
 mod receive;

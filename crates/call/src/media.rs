@@ -5,21 +5,30 @@
 
 mod agreement;
 mod early;
+mod engine_plan;
 mod handshake;
 mod key_lines;
 mod key_maker;
 mod keying;
 mod layout;
+pub(crate) mod local_sdp;
 mod moving;
+mod playback;
+mod player;
+mod recoding;
 mod room;
+mod services;
 mod steering;
 
 pub(crate) use key_maker::KeyMaker;
 pub(crate) use keying::{Security, Way, is_certified, is_keyed, is_shaken};
+pub(crate) use player::MARGIN;
 pub(crate) use room::place;
+pub(crate) use services::{Profile, Services, StoredServices, codecs_of};
 
 use crate::effect::{Effect, MediaSide, MediaUpdate, Wanted};
 use crate::media::keying::Keyed;
+use crate::media::recoding::History;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use sip::sdp::{
@@ -92,6 +101,9 @@ pub(crate) struct Media {
     /// The SRTP state; `None` if keys pass end to end. A checkpoint stores it after the other fields.
     #[serde(skip)]
     pub(crate) security: Option<Box<Security>>,
+    /// The media services, if the call has any. A checkpoint stores them in its extension block.
+    #[serde(skip)]
+    pub(crate) services: Option<Box<Services>>,
 }
 
 /// The media state of a new leg that may replace one party of the call, as in a transfer. Kept separate from the call's
@@ -104,6 +116,7 @@ pub(crate) struct Handover {
     /// The remaining party's last SDP, taken off hold.
     offered: Session,
     security: Option<Box<Security>>,
+    services: Option<Box<Services>>,
 }
 
 impl Handover {
@@ -127,9 +140,13 @@ impl Handover {
 
     /// Builds the SDP offer for the leg that is to replace a party.
     pub(crate) fn offer(&mut self, codecs: &Codecs) -> Result<Bytes, Error> {
-        let plan = Rewrite { codecs: codecs.as_deref(), ..Rewrite::default() };
+        let services = self.services.as_deref().filter(|services| services.recodes() && !self.ports.is_empty());
+        let history = History { told: None, said: None };
+        let recoded = services.and_then(|services| services.offer(self.side, &self.offered, codecs, &history));
+        let widened = recoded.as_ref().map(|offer| recoding::widened(codecs, offer));
+        let plan = Rewrite { codecs: widened.as_ref().unwrap_or(codecs).as_deref(), ..Rewrite::default() };
         let keyed = self.key_offer()?;
-        write(&mut self.local, &self.ports, self.side, &self.offered, &plan, &keyed)
+        write(&mut self.local, &self.ports, self.side, recoded.as_ref().unwrap_or(&self.offered), &plan, &keyed)
     }
 }
 
@@ -151,6 +168,7 @@ impl Media {
             early: Vec::new(),
             resumes: false,
             security: None,
+            services: None,
         }
     }
 
@@ -195,7 +213,9 @@ impl Media {
     pub(crate) fn hand_over(&self, side: MediaSide, seed: u64) -> Option<Handover> {
         let offered = resumed(self.said(side.other())?);
         let (ports, security) = (self.ports.clone(), self.security.clone());
-        Some(Handover { side, ports, local: LocalDescription::new(seed), offered, security })
+        let mut services = self.services.clone();
+        services.iter_mut().for_each(|services| services.profiles[side.index()] = Profile::default());
+        Some(Handover { side, ports, local: LocalDescription::new(seed), offered, security, services })
     }
 
     /// Applies the new leg's answer, so that the relay connects it to the remaining party. Changes nothing on error.
@@ -210,6 +230,7 @@ impl Media {
         next.ports = handover.ports;
         next.local[index] = handover.local;
         next.security = handover.security;
+        services::replace(&mut next.services, handover.services.map(|services| *services));
         if let (Some(next), Some(former)) = (&mut next.security, &self.security) {
             next.inherit(former, handover.side.other());
         }
@@ -370,11 +391,27 @@ impl Media {
         if let (Some(peer), Some(received)) = (&mut keyed.dtls, received) {
             peer.layout = Some(received.clone());
         }
-        write(&mut self.local[to.index()], &self.ports, to, answer, &plan, &keyed)
+        let recoded = self.recoding().and_then(|services| services.answer(to, offer, answer, &self.history(to)));
+        write(&mut self.local[to.index()], &self.ports, to, recoded.as_ref().unwrap_or(answer), &plan, &keyed)
     }
 
-    /// Rewrites one side's offer for the other side, keeping all of that side's existing m= lines (RFC 3264 §8).
+    fn history(&self, side: MediaSide) -> History {
+        History { told: self.told(side), said: self.said(side) }
+    }
+
+    /// Rewrites one side's offer for the other side, with the formats that the call's services can convert.
     fn write_offer(&mut self, to: MediaSide, session: &Session, codecs: &Codecs) -> Result<Bytes, Error> {
+        match self.recoding().and_then(|services| services.offer(to, session, codecs, &self.history(to))) {
+            Some(recoded) => self.write_formats(to, &recoded, &recoding::widened(codecs, &recoded)),
+            None => self.write_formats(to, session, codecs),
+        }
+    }
+
+    /// Writes an offer with those of its formats that are in `codecs`, keeping all of the receiver's existing m= lines
+    /// (RFC 3264 §8).
+    fn write_formats(&mut self, to: MediaSide, session: &Session, codecs: &Codecs) -> Result<Bytes, Error> {
+        let with_music = self.with_music(to.other(), session);
+        let session = with_music.as_ref().unwrap_or(session);
         let keyed = self.key_offer(to, session)?;
         let local = &mut self.local[to.index()];
         let plan = Rewrite { codecs: codecs.as_deref(), ..Rewrite::default() };

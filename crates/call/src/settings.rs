@@ -85,6 +85,8 @@ pub struct Settings {
     pub max_redirects: u32,
     /// Recent call quality per trunk, aggregated over all nodes.
     pub quality: Arc<Quality>,
+    /// The CPU budget of this node's media engine. While it is spent, new attempts are not transcoded.
+    pub engine_budget: Arc<engine::Budget>,
 }
 
 impl Settings {
@@ -126,6 +128,7 @@ impl Default for Settings {
             max_attempts: 12,
             max_redirects: 5,
             quality: Arc::default(),
+            engine_budget: Arc::default(),
         }
     }
 }

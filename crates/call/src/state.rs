@@ -3,6 +3,7 @@
 
 mod admitting;
 mod anchoring;
+mod announcing;
 mod answering;
 mod arriving;
 mod clearing;
@@ -14,6 +15,7 @@ mod trying;
 
 pub(crate) use admitting::Admitting;
 pub(crate) use anchoring::Anchoring;
+pub(crate) use announcing::Announcing;
 pub(crate) use answering::Answering;
 pub(crate) use clearing::Clearing;
 pub(crate) use pager_message::PagerMessage;
@@ -43,6 +45,8 @@ pub(crate) enum State {
     Anchoring(Box<Anchoring>),
     /// An INVITE to the callee is outstanding.
     Trying(Box<Trying>),
+    /// The caller hears why its call is about to be rejected.
+    Announcing(Box<Announcing>),
     /// The 200 was sent to the caller and is waiting for its ACK.
     Answering(Answering),
     /// The call is established.
@@ -65,6 +69,7 @@ impl State {
             Self::Seizing(state) => state.on_event(core, env, event),
             Self::Anchoring(state) => state.on_event(core, env, event),
             Self::Trying(state) => state.on_event(core, env, event),
+            Self::Announcing(state) => state.on_event(core, env, event),
             Self::Answering(state) => state.on_event(core, env, event),
             Self::Connected(state) => state.on_event(core, env, event),
             Self::Transferring(state) => state.on_event(core, env, event),
@@ -88,6 +93,7 @@ impl State {
             Self::Arriving
             | Self::PagerMessage(_)
             | Self::Admitting(_)
+            | Self::Announcing(_)
             | Self::Seizing(_)
             | Self::Anchoring(_)
             | Self::Trying(_)
@@ -111,6 +117,7 @@ impl State {
             Self::Arriving
             | Self::PagerMessage(_)
             | Self::Admitting(_)
+            | Self::Announcing(_)
             | Self::Seizing(_)
             | Self::Anchoring(_)
             | Self::Trying(_)
@@ -125,6 +132,7 @@ impl State {
             Self::Arriving | Self::Over => None,
             Self::PagerMessage(state) => Some(state.until),
             Self::Admitting(state) => Some(state.until),
+            Self::Announcing(state) => Some(state.until),
             Self::Seizing(state) => Some(state.until),
             Self::Anchoring(state) => Some(state.until),
             Self::Trying(state) => state.poll_timeout(),

@@ -82,7 +82,7 @@ impl Call {
             attempts: core.attempts,
         };
         match &self.state {
-            State::Arriving | State::PagerMessage(_) | State::Admitting(_) => {}
+            State::Arriving | State::PagerMessage(_) | State::Admitting(_) | State::Announcing(_) => {}
             State::Seizing(state) => summary.attempted(&state.attempt),
             State::Anchoring(state) => summary.attempted(&state.attempt),
             State::Trying(state) => summary.attempted(state.attempt()),

@@ -14,14 +14,9 @@ pub(crate) mod restart_setup;
 pub(crate) mod restore;
 pub(crate) mod undo;
 
-use clock::{Instant, Now, Wall};
+use crate::context::past;
+use clock::{Now, Wall};
 use std::time::Duration;
-
-/// The instant `ago` before `now`, saturating at the clock's origin.
-pub(crate) fn past(now: Instant, ago: Duration) -> Instant {
-    let micros = u64::try_from(ago.as_micros()).unwrap_or(u64::MAX);
-    Instant::from_micros(now.as_micros().saturating_sub(micros))
-}
 
 /// The monotonic and wall-clock time `ago` before `now`.
 pub(crate) fn ago(now: Now, ago: Duration) -> Now {

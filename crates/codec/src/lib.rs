@@ -69,6 +69,9 @@ pub const NAMES: [&str; 65] = [
     "MP4V-ES",
 ];
 
+/// The codecs that the media engine can decode and encode.
+pub const CONVERTIBLE: [&str; 4] = ["PCMA", "PCMU", "G722", "opus"];
+
 /// The codec list entry that excludes DTMF events (RFC 4733), which are otherwise always allowed.
 pub const NO_DIGITS: &str = "no-telephone-event";
 

@@ -92,6 +92,8 @@ pub(crate) const COUNTERS: &[(&str, &str)] = &[
 
 /// Name and meaning of every gauge.
 pub(crate) const GAUGES: &[(&str, &str)] = &[
+    ("tandem_media_engine_budget_ratio", "CPU use of the media engine, as a fraction of its budget"),
+    ("tandem_media_engine_sessions", "Media sessions on the media engine's threads"),
     ("tandem_relay_free_port_pairs", "Free RTP/RTCP port pairs"),
     ("tandem_relay_sessions", "Media sessions on the relay"),
     ("tandem_registrations", "Registered addresses of record owned by this node"),

@@ -115,6 +115,14 @@ const ADDITIONS: &[Addition] = &[
     Addition { column: "invoice", since: 10, is_used: |row| matches!(row, Row::Account(row) if row.invoice.is_some()) },
     Addition { column: "fraud", since: 10, is_used: |row| matches!(row, Row::Account(row) if row.fraud.is_some()) },
     Addition { column: "events", since: 10, is_used: wants_fraud_events },
+    Addition { column: "announcement", since: 10, is_used: uses_announcement },
+    Addition {
+        column: "announcements",
+        since: 10,
+        is_used: |row| matches!(row, Row::Account(account) if account.announcements.is_some()),
+    },
+    Addition { column: "transcode", since: 10, is_used: |row| matches!(row, Row::Trunk(trunk) if trunk.transcode) },
+    Addition { column: "dtmf", since: 10, is_used: |row| matches!(row, Row::Trunk(trunk) if trunk.dtmf.is_some()) },
     Addition { column: "srtp", since: 6, is_used: wants_encryption },
     Addition {
         column: "warn_below",
@@ -157,7 +165,7 @@ fn has_numbering(row: &Row) -> bool {
         Row::User(user) => user.numbering.is_some(),
         Row::Deck(_) | Row::Rate(_) | Row::Plan(_) | Row::Route(_) => false,
         Row::Number(_) | Row::Ported(_) | Row::Screen(_) | Row::Exchange(_) | Row::Webhook(_) => false,
-        Row::Zone(_) | Row::State(_) | Row::Band(_) => false,
+        Row::Zone(_) | Row::State(_) | Row::Band(_) | Row::Announcement(_) => false,
     }
 }
 
@@ -179,6 +187,13 @@ fn wants_fraud_events(row: &Row) -> bool {
     matches!(row, Row::Webhook(webhook) if webhook.events.iter().any(|kind| kind.as_str().starts_with("fraud.")))
 }
 
+/// Whether a row is an announcement, or a DID that leads to one.
+fn uses_announcement(row: &Row) -> bool {
+    let is_announcement = |(_, to): (_, &Destination)| matches!(to, Destination::Announcement(_));
+    matches!(row, Row::Announcement(_))
+        || matches!(row, Row::Number(number) if number.destinations().any(is_announcement))
+}
+
 /// Whether an emergency number sets `country`.
 fn has_national_emergency(row: &Row) -> bool {
     matches!(row, Row::Screen(screen) if screen.emergency.iter().any(|emergency| emergency.country.is_some()))
@@ -198,7 +213,7 @@ fn wants_encryption(row: &Row) -> bool {
         Row::User(user) => user.srtp != Srtp::Off,
         Row::Account(_) | Row::Deck(_) | Row::Rate(_) | Row::Plan(_) | Row::Route(_) => false,
         Row::Number(_) | Row::Ported(_) | Row::Screen(_) | Row::Exchange(_) | Row::Webhook(_) => false,
-        Row::Zone(_) | Row::State(_) | Row::Band(_) => false,
+        Row::Zone(_) | Row::State(_) | Row::Band(_) | Row::Announcement(_) => false,
     }
 }
 
@@ -209,7 +224,7 @@ fn wants_digest(row: &Row) -> bool {
         Row::Trunk(trunk) => trunk.ingress.as_ref().map(|ingress| ingress.digest),
         Row::Account(_) | Row::Deck(_) | Row::Rate(_) | Row::Plan(_) | Row::Route(_) => None,
         Row::Number(_) | Row::Ported(_) | Row::Screen(_) | Row::Exchange(_) | Row::Webhook(_) => None,
-        Row::Zone(_) | Row::State(_) | Row::Band(_) => None,
+        Row::Zone(_) | Row::State(_) | Row::Band(_) | Row::Announcement(_) => None,
     };
     digest.is_some_and(|digest| digest != Algorithm::default())
 }

@@ -107,6 +107,9 @@ impl Tables {
         if declares(Kind::State) {
             keys.extend(self.states().keys().cloned().map(RowKey::State));
         }
+        if declares(Kind::Announcement) {
+            keys.extend(self.announcements().keys().cloned().map(RowKey::Announcement));
+        }
         if declares(Kind::Band) {
             keys.extend(self.bands().keys().cloned().map(RowKey::Band));
         }

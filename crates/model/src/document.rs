@@ -3,6 +3,7 @@
 //! Parsing checks each row on its own and records its line. Consistency between rows is checked in `validate`.
 
 mod accounts;
+mod announcement;
 mod fees;
 mod fields;
 mod fraud;
@@ -41,6 +42,7 @@ use toml::de::{DeTable, DeValue};
 use value::kind_of;
 use written::{Marks, Rows};
 
+pub use announcement::embed_audio;
 pub use preview::{Preview, Wrong};
 pub use suggestions::{meant, nearest};
 pub use syntax_hints::{Slip, slips};
@@ -176,7 +178,7 @@ impl Document {
                     source.report(key.span(), what, "remove it; nodes are configured in their node.toml".into());
                 }
                 "account" | "deck" | "plan" | "trunk" | "number" | "user" | "ported" | "screen" | "exchange"
-                | "webhook" | "zone" | "state" | "band" => {
+                | "webhook" | "zone" | "state" | "band" | "announcement" => {
                     self.read_rows(source, name, value);
                 }
                 _ => match WITHIN.iter().find(|(within, _)| *within == name) {
@@ -246,6 +248,7 @@ impl Document {
             Kind::Webhook => self.add(source, webhook::webhook(&mut fields), fields),
             Kind::Zone => self.add(source, zones::zone(&mut fields), fields),
             Kind::State => self.add(source, zones::state(&mut fields), fields),
+            Kind::Announcement => self.add(source, announcement::announcement(&mut fields), fields),
             Kind::Band => self.add(source, zones::band(&mut fields), fields),
             Kind::Trunk => self.add(source, trunk::trunk(&mut fields), fields),
             Kind::Plan => {
@@ -296,7 +299,19 @@ const WITHIN: [(&str, &str); 7] = [
     ("emergency", "[[screen.emergency]]"),
 ];
 
-const DOCUMENT_KEYS: [&str; 13] = [
-    "account", "trunk", "plan", "deck", "exchange", "number", "user", "ported", "screen", "webhook", "zone", "state",
+const DOCUMENT_KEYS: [&str; 14] = [
+    "account",
+    "trunk",
+    "plan",
+    "deck",
+    "exchange",
+    "number",
+    "user",
+    "ported",
+    "screen",
+    "webhook",
+    "zone",
+    "state",
     "band",
+    "announcement",
 ];

@@ -31,7 +31,7 @@ fn write_row(text: &mut String, row: &Row) {
         Kind::Rate => "deck.rate",
         kind @ (Kind::Account | Kind::Deck | Kind::Plan | Kind::Trunk | Kind::Number) => kind.as_str(),
         kind @ (Kind::User | Kind::Ported | Kind::Screen | Kind::Exchange | Kind::Webhook) => kind.as_str(),
-        kind @ (Kind::Zone | Kind::State | Kind::Band) => kind.as_str(),
+        kind @ (Kind::Zone | Kind::State | Kind::Band | Kind::Announcement) => kind.as_str(),
     };
     if !text.is_empty() {
         text.push('\n');
@@ -137,7 +137,8 @@ pub(crate) fn sections(row: &Row) -> Vec<Section> {
             account(&mut section, row);
             let (numbering, fraud) = (row.numbering.as_deref().map(numbering), row.fraud.as_deref().map(fraud));
             let invoice = row.invoice.as_deref().map(invoicing);
-            return std::iter::once(section).chain(numbering).chain(fraud).chain(invoice).collect();
+            let announcements = row.announcements.as_deref().map(announcements);
+            return [Some(section), numbering, fraud, invoice, announcements].into_iter().flatten().collect();
         }
         Row::Deck(row) => deck(&mut section, row),
         Row::Rate(row) => rate(&mut section, row),
@@ -154,6 +155,11 @@ pub(crate) fn sections(row: &Row) -> Vec<Section> {
         Row::Zone(row) | Row::State(row) => {
             section.text("name", &row.name);
             section.put("prefixes", bracket(row.prefixes.iter().map(|prefix| quote(&prefix.to_string()))));
+        }
+        Row::Announcement(row) => {
+            section.text("name", &row.name);
+            let summary = format!("({:?}, digest {:08x})", row.audio, Row::Announcement(row.clone()).digest() as u32);
+            section.secret("audio", format!("\"{}\"", crate::rows::audio_text(&row.audio)), summary);
         }
         Row::Band(row) => {
             section.text("name", &row.name);
@@ -257,6 +263,12 @@ fn invoicing(row: &crate::Invoicing) -> Section {
     to.optional("tax_name", Some(&*row.tax_name).filter(|name| *name != crate::Invoicing::TAX_NAME));
     to.unless("due_days", row.due_days, crate::Invoicing::DUE_DAYS);
     to.optional("series", Some(&*row.series).filter(|name| *name != crate::Invoicing::SERIES));
+    to
+}
+
+fn announcements(row: &crate::rows::Announcements) -> Section {
+    let mut to = Section::new("announcements");
+    row.each().for_each(|(key, name)| to.text(key, name));
     to
 }
 
@@ -425,6 +437,8 @@ fn trunk(to: &mut Section, row: &Trunk) {
     to.text("media", row.media);
     to.text("srtp", row.srtp);
     to.list("codecs", &row.codecs);
+    to.unless("transcode", row.transcode, false);
+    to.optional("dtmf", row.dtmf);
     to.unless("session_expires", row.session_expires, Trunk::SESSION_EXPIRES);
     to.text("redirect", row.redirect);
     to.text("refer", row.refer);

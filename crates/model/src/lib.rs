@@ -42,11 +42,12 @@ pub use notation::Notation;
 pub use qualifier::{CallClass, Conditions, Jurisdiction, Qualifier};
 pub use row::{Kind, Row, RowKey};
 pub use rows::{
-    Account, BadExtension, Billing, ByReason, CallerPolicy, Cidr, Currency, Deck, Destination, Dials, Egress,
+    Account, BadExtension, Billing, ByReason, CallerPolicy, Cidr, Currency, Deck, Destination, Dials, Dtmf, Egress,
     Emergency, EventType, Exchange, Extension, Format, Gateway, Identity, ImportProfile, Ingress, MAX_CHAIN, Media,
     Name, Number, Numbering, Order, PlanHead, Ported, Price, Rate, Redirect, Referral, Registration, RequestUri, Route,
     RouteTrunk, Screen, Short, Srtp, Transport, Trunk, User, Webhook, WebhookSecret, WithoutLeader, WithoutLedger,
 };
+pub use rows::{Announcement, Announcements};
 pub use rows::{Band, Round, Rounding, Zone};
 pub use rows::{Bundle, Coverage, Fee, FeeUnit, Invoicing};
 pub use rows::{Detector, Fraud, FraudAction, FraudLimit, FraudPeriod};

@@ -3,8 +3,8 @@
 use crate::digits::{E164, Prefix};
 use crate::qualifier::Qualifier;
 use crate::rows::{
-    Account, Band, Currency, Deck, Exchange, Name, Number, PlanHead, Ported, Price, Rate, Route, Screen, Trunk, User,
-    Webhook, Zone, words,
+    Account, Announcement, Band, Currency, Deck, Exchange, Name, Number, PlanHead, Ported, Price, Rate, Route, Screen,
+    Trunk, User, Webhook, Zone, words,
 };
 use clock::Wall;
 use serde::{Deserialize, Serialize};
@@ -44,6 +44,8 @@ words! {
         State = "state",
         /// `[[band]]`.
         Band = "band",
+        /// `[[announcement]]`.
+        Announcement = "announcement",
     }
 }
 
@@ -80,6 +82,8 @@ pub enum Row {
     State(Arc<Zone>),
     /// A time band.
     Band(Arc<Band>),
+    /// Recorded audio.
+    Announcement(Arc<Announcement>),
 }
 
 impl Row {
@@ -136,6 +140,7 @@ impl Row {
             Self::Webhook(row) => RowKey::Webhook(row.name.clone()),
             Self::Zone(row) => RowKey::Zone(row.name.clone()),
             Self::State(row) => RowKey::State(row.name.clone()),
+            Self::Announcement(row) => RowKey::Announcement(row.name.clone()),
             Self::Band(row) => RowKey::Band(row.name.clone()),
         }
     }
@@ -201,6 +206,8 @@ pub enum RowKey {
     State(Name),
     /// A band, by name.
     Band(Name),
+    /// An announcement, by name.
+    Announcement(Name),
 }
 
 impl Price {
@@ -230,6 +237,7 @@ impl RowKey {
             Self::Webhook(_) => Kind::Webhook,
             Self::Zone(_) => Kind::Zone,
             Self::State(_) => Kind::State,
+            Self::Announcement(_) => Kind::Announcement,
             Self::Band(_) => Kind::Band,
         }
     }
@@ -242,7 +250,7 @@ impl RowKey {
         match self {
             Self::Account(name) | Self::Deck(name) | Self::Plan(name) => bytes.extend_from_slice(name.as_bytes()),
             Self::Trunk(name) | Self::User(name) | Self::Screen(name) => bytes.extend_from_slice(name.as_bytes()),
-            Self::Webhook(name) => bytes.extend_from_slice(name.as_bytes()),
+            Self::Webhook(name) | Self::Announcement(name) => bytes.extend_from_slice(name.as_bytes()),
             Self::Zone(name) | Self::State(name) | Self::Band(name) => bytes.extend_from_slice(name.as_bytes()),
             Self::Number(number) | Self::Ported(number) => {
                 bytes.extend_from_slice(&number.digits().word().to_be_bytes());
@@ -286,6 +294,7 @@ impl RowKey {
             Kind::Webhook => Self::Webhook(name()?),
             Kind::Zone => Self::Zone(name()?),
             Kind::State => Self::State(name()?),
+            Kind::Announcement => Self::Announcement(name()?),
             Kind::Band => Self::Band(name()?),
             Kind::Number => Self::Number(number()?),
             Kind::Ported => Self::Ported(number()?),
@@ -328,6 +337,7 @@ const KINDS: [Kind; Kind::WORDS.len()] = [
     Kind::Zone,
     Kind::State,
     Kind::Band,
+    Kind::Announcement,
 ];
 
 /// The first byte of a key. It is stored on disk, so a letter must never change its meaning.
@@ -348,6 +358,7 @@ pub(crate) const fn tag(kind: Kind) -> u8 {
         Kind::Zone => b'Z',
         Kind::State => b'J',
         Kind::Band => b'B',
+        Kind::Announcement => b'M',
     }
 }
 
@@ -381,7 +392,7 @@ impl fmt::Display for RowKey {
         match self {
             Self::Account(name) | Self::Deck(name) | Self::Plan(name) => f.write_str(name),
             Self::Trunk(name) | Self::User(name) | Self::Screen(name) | Self::Webhook(name) => f.write_str(name),
-            Self::Zone(name) | Self::State(name) | Self::Band(name) => f.write_str(name),
+            Self::Zone(name) | Self::State(name) | Self::Band(name) | Self::Announcement(name) => f.write_str(name),
             Self::Number(number) | Self::Ported(number) => write!(f, "{number}"),
             Self::Rate { deck, prefix, from, qualifier } => {
                 write!(f, "{deck} {prefix:?}")?;

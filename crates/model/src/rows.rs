@@ -4,6 +4,7 @@
 //! features are used, so rows work with any format, self-describing or not.
 
 mod account;
+mod announcement;
 mod deck;
 mod exchange;
 mod fee;
@@ -21,6 +22,8 @@ mod zone;
 
 pub(crate) use crate::word::{check_words, is_name, words};
 pub use account::{Account, Billing, Currency, WithoutLedger};
+pub(crate) use announcement::audio_text;
+pub use announcement::{Announcement, Announcements};
 pub use deck::{Deck, ImportProfile, Price, Rate};
 pub use exchange::Exchange;
 pub use fee::{Bundle, Coverage, Fee, FeeUnit};
@@ -33,8 +36,8 @@ pub use rounding::{Round, Rounding};
 pub use screen::{Emergency, Screen};
 pub(crate) use trunk::split_host_port;
 pub use trunk::{
-    CallerPolicy, Cidr, Egress, Gateway, Ingress, Media, Redirect, Referral, Registration, Srtp, Transport, Trunk,
-    WithoutLeader,
+    CallerPolicy, Cidr, Dtmf, Egress, Gateway, Ingress, Media, Redirect, Referral, Registration, Srtp, Transport,
+    Trunk, WithoutLeader,
 };
 pub use user::User;
 pub(crate) use user::{is_domain, is_domain_user, split_user};

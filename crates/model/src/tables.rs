@@ -19,9 +19,12 @@ use crate::change::Change;
 use crate::digits::E164;
 use crate::error::Error;
 use crate::row::{Row, RowKey};
-use crate::rows::{Account, Band, Currency, Exchange, Name, Number, Ported, Price, Screen, Trunk, User, Webhook, Zone};
+use crate::rows::{
+    Account, Announcement, Band, Currency, Exchange, Name, Number, Ported, Price, Screen, Trunk, User, Webhook, Zone,
+};
 use clock::Wall;
 use rust_decimal::Decimal;
+use sound::Sound;
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
@@ -45,6 +48,7 @@ pub struct Tables {
     zones: Arc<BTreeMap<Name, Arc<Zone>>>,
     states: Arc<BTreeMap<Name, Arc<Zone>>>,
     bands: Arc<BTreeMap<Name, Arc<Band>>>,
+    announcements: Arc<BTreeMap<Name, Arc<Announcement>>>,
 }
 
 impl Tables {
@@ -114,6 +118,18 @@ impl Tables {
         &self.states
     }
 
+    /// The uploaded announcements by name.
+    #[must_use]
+    pub fn announcements(&self) -> &BTreeMap<Name, Arc<Announcement>> {
+        &self.announcements
+    }
+
+    /// The audio of the uploaded or built-in announcement with this name.
+    #[must_use]
+    pub fn sound(&self, name: &str) -> Option<Sound> {
+        self.announcements.get(name).map(|row| row.audio.clone()).or_else(|| sound::built_in(name))
+    }
+
     /// The bands by name.
     #[must_use]
     pub fn bands(&self) -> &BTreeMap<Name, Arc<Band>> {
@@ -166,6 +182,7 @@ impl Tables {
             RowKey::Webhook(name) => self.webhooks.get(name).cloned().map(Row::Webhook),
             RowKey::Zone(name) => self.zones.get(name).cloned().map(Row::Zone),
             RowKey::State(name) => self.states.get(name).cloned().map(Row::State),
+            RowKey::Announcement(name) => self.announcements.get(name).cloned().map(Row::Announcement),
             RowKey::Band(name) => self.bands.get(name).cloned().map(Row::Band),
             RowKey::Exchange { from, to, since } => {
                 self.exchanges.get(&(*from, *to, *since)).copied().map(Row::Exchange)
@@ -191,6 +208,7 @@ impl Tables {
             .chain(self.zones.values().cloned().map(Row::Zone))
             .chain(self.states.values().cloned().map(Row::State))
             .chain(self.bands.values().cloned().map(Row::Band))
+            .chain(self.announcements.values().cloned().map(Row::Announcement))
     }
 
     /// A copy without the tables that may be large.
@@ -269,6 +287,7 @@ impl Tables {
             Row::Webhook(row) => drop(Arc::make_mut(&mut self.webhooks).insert(row.name.clone(), row)),
             Row::Zone(row) => drop(Arc::make_mut(&mut self.zones).insert(row.name.clone(), row)),
             Row::State(row) => drop(Arc::make_mut(&mut self.states).insert(row.name.clone(), row)),
+            Row::Announcement(row) => drop(Arc::make_mut(&mut self.announcements).insert(row.name.clone(), row)),
             Row::Band(row) => drop(Arc::make_mut(&mut self.bands).insert(row.name.clone(), row)),
             Row::Exchange(row) => {
                 Arc::make_mut(&mut self.exchanges).insert((row.from, row.to, row.since), row);
@@ -327,6 +346,7 @@ impl Tables {
             RowKey::Webhook(name) => drop(Arc::make_mut(&mut self.webhooks).remove(name)),
             RowKey::Zone(name) => drop(Arc::make_mut(&mut self.zones).remove(name)),
             RowKey::State(name) => drop(Arc::make_mut(&mut self.states).remove(name)),
+            RowKey::Announcement(name) => drop(Arc::make_mut(&mut self.announcements).remove(name)),
             RowKey::Band(name) => drop(Arc::make_mut(&mut self.bands).remove(name)),
             RowKey::Exchange { from, to, since } => {
                 Arc::make_mut(&mut self.exchanges).remove(&(*from, *to, *since));

@@ -1,6 +1,7 @@
 //! Cross-row validation: references must resolve, and nothing may be ambiguous.
 
 mod ahead;
+mod announcements;
 mod decks;
 mod destructive;
 mod domains;
@@ -61,6 +62,7 @@ impl Tables {
         rules.user_rows().for_each(|row| rules.user(row));
         self.screens().values().for_each(|row| rules.screen(row));
         rules.webhooks();
+        rules.announcements();
         rules.decks();
         rules.trunks();
         rules.routes();
@@ -168,6 +170,7 @@ impl Rules<'_> {
             Kind::Webhook => tables.webhooks().contains_key(name),
             Kind::Zone => tables.zones().contains_key(name),
             Kind::State => tables.states().contains_key(name),
+            Kind::Announcement => tables.announcements().contains_key(name) || sound::BUILT_IN.contains(&&**name),
             Kind::Band => tables.bands().contains_key(name),
             Kind::Number | Kind::Ported | Kind::Exchange => true,
         };
@@ -195,6 +198,7 @@ impl Rules<'_> {
             Kind::Webhook => Box::new(tables.webhooks().keys()),
             Kind::Zone => Box::new(tables.zones().keys()),
             Kind::State => Box::new(tables.states().keys()),
+            Kind::Announcement => Box::new(tables.announcements().keys()),
             Kind::Band => Box::new(tables.bands().keys()),
             Kind::Number | Kind::Ported | Kind::Exchange => Box::new(std::iter::empty()),
         };
@@ -218,6 +222,7 @@ impl Rules<'_> {
     fn account(&mut self, row: &Account) {
         let key = RowKey::Account(row.name.clone());
         self.account_domain(&key, row);
+        self.account_announcements(row);
         self.refer(&key, "sell_deck", Kind::Deck, row.sell_deck.as_ref());
         self.refer(&key, "inbound_deck", Kind::Deck, row.inbound_deck.as_ref());
         self.refer(&key, "seller", Kind::Account, row.invoice.as_ref().and_then(|invoice| invoice.seller.as_ref()));

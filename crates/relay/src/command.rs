@@ -1,27 +1,15 @@
 //! Commands from the switch to a relay worker, and their bounded queue.
 
 use crate::event::{Events, Tap};
-use crate::port_pool::Pair;
-use crate::socket::MediaSocket;
+use crate::slots::{Endpoint, Endpoints, Slot};
 use crate::sys::Wakeup;
-use crate::{Error, SessionId, Side, Update};
+use crate::{EngineCommand, Error, SessionId, Side, Update};
 use parking_lot::Mutex;
 use smallvec::SmallVec;
 use std::collections::VecDeque;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-
-/// The two sockets of one side of one stream.
-pub(crate) struct Endpoint {
-    /// The RTP socket, then the RTCP socket, indexed by [`crate::Component`].
-    pub(crate) sockets: [MediaSocket; 2],
-    /// The port pair, returned to the pool when the sockets are closed.
-    pub(crate) pair: Pair,
-}
-
-/// The endpoints of every stream, side A then side B.
-pub(crate) type Endpoints = SmallVec<[[Endpoint; 2]; 1]>;
 
 /// For each stream and side, an optional endpoint that replaces the current one or starts a new stream.
 pub(crate) type Changes = SmallVec<[[Option<Endpoint>; 2]; 1]>;
@@ -57,7 +45,21 @@ pub(crate) enum Command {
     Update(SessionId, Box<Update>),
     Locate(SessionId, Box<Found>),
     Watch(SessionId),
+    Engine(SessionId, Box<EngineCommand>),
+    /// A running session that moves to an engine worker.
+    Adopt(Box<Slot>),
     Release(SessionId),
+}
+
+impl Command {
+    /// The existing session that the command refers to.
+    pub(crate) const fn session(&self) -> Option<SessionId> {
+        match self {
+            Self::Open(_) | Self::Adopt(_) => None,
+            Self::Change(id, _) | Self::Update(id, _) | Self::Locate(id, _) | Self::Engine(id, _) => Some(*id),
+            Self::Watch(id) | Self::Release(id) => Some(*id),
+        }
+    }
 }
 
 /// One worker's command queue. It outlives the thread, so a restarted worker resumes where the previous one stopped.
@@ -80,11 +82,11 @@ impl Queue {
         })
     }
 
-    /// Queues a command, or returns it if the queue is full. A command that releases a session is always accepted,
-    /// since there is at most one per session.
+    /// Queues a command, or returns it if the queue is full. A command that releases or moves a session is always
+    /// accepted, since there is at most one per session.
     pub(crate) fn push(&self, command: Command) -> Result<(), Command> {
         let mut waiting = self.waiting.lock();
-        let may_refuse = !matches!(command, Command::Release(_));
+        let may_refuse = !matches!(command, Command::Release(_) | Command::Adopt(_));
         if may_refuse && waiting.len() >= self.limit {
             self.refused.fetch_add(1, Ordering::Relaxed);
             return Err(command);

@@ -76,6 +76,13 @@ pub enum Event {
         /// The SRTP packet indices for sent and for received packets.
         progress: Box<[Progress; 2]>,
     },
+    /// The media engine has a digit for a side that receives digits in SIP INFO.
+    Digit {
+        /// The receiving side.
+        to: Side,
+        /// The digit.
+        digit: engine::Digit,
+    },
     /// The session is gone and its ports are free. The last event.
     Released(Box<Stats>),
 }

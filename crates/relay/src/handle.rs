@@ -1,20 +1,24 @@
 //! The switch's handle to the relay: allocates ports and passes on SDP parameters.
 
-use crate::command::{Change, Changes, Command, Endpoint, Endpoints, Found, Opening, Queue};
+use crate::command::{Change, Changes, Command, Found, Opening, Queue};
 use crate::counters::{Counters, Gauges};
 use crate::event::{Event, Events, Tap};
 use crate::interfaces::Faces;
 use crate::null_relay::{Pairs, Still, StillSession};
 use crate::port_pool::{Pair, PortPool};
 use crate::session::MAX_STREAMS;
+use crate::slots::{Endpoint, Endpoints};
 use crate::socket::open_pair;
 use crate::sys::reserve_descriptors;
-use crate::{Error, Options, Port, Remote, SessionId, Side, Update, strays};
+use crate::{EngineCommand, Error, Options, Port, Remote, SessionId, Side, Update, strays};
 use dtls::Identity;
+use engine::Budget;
 use parking_lot::Mutex;
+use rustc_hash::FxHashMap;
 use smallvec::SmallVec;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -43,12 +47,15 @@ pub(crate) struct ShardState {
     /// The values already reported to the metrics recorder. They are kept here so that they survive a restart of the
     /// worker's actor.
     pub(crate) published: Mutex<Gauges>,
+    /// The sessions that have moved from this worker to an engine worker, with that worker's index.
+    pub(crate) moved: Mutex<FxHashMap<SessionId, usize>>,
 }
 
 pub(crate) struct Shared {
     pub(crate) options: Options,
     faces: Faces,
     pub(crate) pool: Mutex<PortPool>,
+    /// The relay workers, followed by the engine workers.
     pub(crate) shards: Vec<ShardState>,
     sequence: AtomicU64,
     exhausted: AtomicU64,
@@ -73,9 +80,9 @@ impl Handle {
         options.check()?;
         let shard = |_| {
             let (counters, published) = (Counters::default(), Mutex::new(Gauges::default()));
-            Ok(ShardState { queue: Queue::new(options.queue)?, counters, published })
+            Ok(ShardState { queue: Queue::new(options.queue)?, counters, published, moved: Mutex::default() })
         };
-        let workers = if options.still { 0 } else { options.workers };
+        let workers = if options.still { 0 } else { options.workers + options.engine_workers };
         let shards = (0..workers).map(shard).collect::<Result<Vec<_>, Error>>()?;
         if let Some(first) = shards.first() {
             reserve_descriptors(options.descriptors(), first.queue.wakeup.fd());
@@ -129,7 +136,7 @@ impl Handle {
         }
         let (changes, local) = self.bind(ports)?;
         let endpoints: Endpoints = changes.into_iter().filter_map(|[a, b]| Some([a?, b?])).collect();
-        let shard = self.shared.least_loaded();
+        let shard = self.shared.least_loaded(0..self.shared.options.workers);
         let id = SessionId::new(shard, self.shared.sequence.fetch_add(1, Ordering::Relaxed));
         let state = &self.shared.shards[shard];
         state.counters.sessions.fetch_add(1, Ordering::Relaxed);
@@ -206,6 +213,26 @@ impl Handle {
             // A rejection only affects a statistic, and is counted.
             let _ = shard.queue.push(Command::Watch(id));
         }
+    }
+
+    /// Sends a request to a session's media engine. It is dropped, and counted, if the worker is overloaded.
+    pub fn command_engine(&self, id: SessionId, command: EngineCommand) {
+        if let Some(shard) = self.shared.shards.get(id.shard()) {
+            let _ = shard.queue.push(Command::Engine(id, Box::new(command)));
+        }
+    }
+
+    /// The CPU budget of the media engine.
+    #[must_use]
+    pub fn budget(&self) -> &Arc<Budget> {
+        &self.shared.options.budget
+    }
+
+    /// The number of sessions on the engine workers.
+    #[must_use]
+    pub fn engine_sessions(&self) -> u64 {
+        let engines = self.shared.shards.iter().skip(self.shared.options.workers);
+        engines.map(|shard| shard.counters.sessions.load(Ordering::Relaxed)).sum()
     }
 
     /// Ends a session: closes its sockets, frees its ports and emits [`crate::Event::Released`]. An unknown ID is
@@ -358,8 +385,8 @@ impl Shared {
         port.held.is_some_and(is_told)
     }
 
-    fn least_loaded(&self) -> usize {
+    pub(crate) fn least_loaded(&self, shards: Range<usize>) -> usize {
         let load = |shard: &usize| self.shards[*shard].counters.sessions.load(Ordering::Relaxed);
-        (0..self.shards.len()).min_by_key(load).unwrap_or(0)
+        shards.min_by_key(load).unwrap_or(0)
     }
 }

@@ -5,8 +5,9 @@
 //! workers own the sockets and carry out its decisions. The switch uses a [`Handle`] to allocate ports, pass on each
 //! side's negotiated SDP parameters, and get statistics when the call ends.
 //!
-//! The packet path has no actors, locks or allocations; tapped RTCP adds only the cost of the tap. This crate never
-//! parses SDP, transcodes or depends on calls.
+//! The packet path has no actors, locks or allocations; tapped RTCP adds only the cost of the tap. Sessions that
+//! need transcoding or another media service run the `engine` crate on separate threads. This crate never parses SDP
+//! or depends on calls.
 
 mod command;
 mod counters;
@@ -35,7 +36,9 @@ pub use error::Error;
 pub use event::{Event, Events, Rtcp, SideStats, Stats, Tap};
 pub use handle::{Allocation, Handle, Ports};
 pub use interfaces::Network;
-pub use media::{Component, Payload, PayloadKind, Port, Protection, Protocol, Remote, SessionId, Side, Stage, Update};
+pub use media::{
+    Component, EngineCommand, Payload, PayloadKind, Port, Protection, Protocol, Remote, SessionId, Side, Stage, Update,
+};
 pub use null_relay::StillSession;
 pub use options::{Options, monotonic};
 pub use reason::{Drops, Reason};

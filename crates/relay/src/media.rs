@@ -226,3 +226,24 @@ impl Update {
         }
     }
 }
+
+/// A request to a session's media engine.
+#[derive(Clone, Debug)]
+pub enum EngineCommand {
+    /// Starts or reconfigures the engine. With `None` it stops, and packets are relayed unchanged again.
+    Configure(Option<engine::Plan>),
+    /// Passes on a digit that a side sent in SIP INFO.
+    Info {
+        /// The side that sent the digit.
+        from: Side,
+        /// The digit.
+        digit: engine::Digit,
+    },
+    /// Plays a clip to a side instead of the other side's audio.
+    Play {
+        /// The side that hears the clip.
+        to: Side,
+        /// What to play; `None` stops the playback.
+        playback: Option<engine::Playback>,
+    },
+}

@@ -4,6 +4,7 @@ use crate::interfaces::Faces;
 use crate::{Error, Network};
 use clock::Instant;
 use dtls::Identity;
+use engine::Budget;
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
 use std::sync::{Arc, LazyLock};
@@ -35,6 +36,10 @@ pub struct Options {
     pub listens: Duration,
     /// The number of packet forwarding threads: at least one, and ideally one per core.
     pub workers: usize,
+    /// The number of threads for sessions that use the media engine: at least one.
+    pub engine_workers: usize,
+    /// The CPU budget of the engine workers, which they keep up to date.
+    pub budget: Arc<Budget>,
     /// The media timeout, after which [`crate::Event::Silence`] is emitted.
     pub silence: Duration,
     /// How long a side that should send media may send none, after one-way audio detection has started, before
@@ -69,6 +74,8 @@ impl Options {
             start: 0,
             listens: Duration::ZERO,
             workers: std::thread::available_parallelism().map_or(1, std::num::NonZero::get),
+            engine_workers: 1,
+            budget: Arc::default(),
             silence: Duration::from_secs(60),
             unheard: Duration::from_secs(10),
             nap: Duration::from_micros(500),
@@ -103,13 +110,13 @@ impl Options {
     #[must_use]
     pub fn descriptors(&self) -> u64 {
         let pairs = u64::try_from(self.pairs().count()).unwrap_or(u64::MAX);
-        pairs * 2 * Faces::new(self).used().count() as u64 + self.workers as u64 * 2
+        pairs * 2 * Faces::new(self).used().count() as u64 + self.descriptors_for(0)
     }
 
     /// File descriptors needed for `sessions` single-stream sessions: four per session and two per worker.
     #[must_use]
     pub const fn descriptors_for(&self, sessions: u64) -> u64 {
-        sessions * 4 + self.workers as u64 * 2
+        sessions * 4 + (self.workers + self.engine_workers) as u64 * 2
     }
 
     /// The RTP ports: the even ports of the range whose following odd port is in the range too.
@@ -134,7 +141,7 @@ impl Options {
         if *self.ports.start() == 0 || self.pairs().count() < 2 {
             return Err(Error::Options("the media port range must hold at least two even/odd port pairs"));
         }
-        if self.workers == 0 || self.workers > 1024 {
+        if [self.workers, self.engine_workers].iter().any(|workers| !(1..=1024).contains(workers)) {
             return Err(Error::Options("the number of media workers must be between 1 and 1024"));
         }
         if self.dscp > 63 {

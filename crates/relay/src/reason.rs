@@ -23,11 +23,13 @@ pub enum Reason {
     Repeated,
     /// A side requires encryption, but has no keys yet or none that suit what the other side sends.
     Keyless,
+    /// The packet had to be transcoded, but its payload is corrupt or in an unsupported codec.
+    Undecodable,
 }
 
 impl Reason {
     /// Every reason, in the order of its index.
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 11] = [
         Self::Malformed,
         Self::Source,
         Self::Payload,
@@ -38,6 +40,7 @@ impl Reason {
         Self::Forged,
         Self::Repeated,
         Self::Keyless,
+        Self::Undecodable,
     ];
 
     /// The metric label.
@@ -54,6 +57,7 @@ impl Reason {
             Self::Forged => "forged",
             Self::Repeated => "repeated",
             Self::Keyless => "keyless",
+            Self::Undecodable => "undecodable",
         }
     }
 }

@@ -49,6 +49,16 @@ pub enum Verdict {
     Drop(Reason),
 }
 
+/// Where to send a packet that the relay has produced itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Route {
+    /// The socket to send from.
+    pub(crate) component: Component,
+    pub(crate) to: SocketAddr,
+    /// A second destination, as in [`Verdict::Forward`].
+    pub(crate) also: Option<SocketAddr>,
+}
+
 /// An outgoing ICE or DTLS datagram for one side.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Transmit {
@@ -271,6 +281,29 @@ impl Session {
             Some(stream) => stream.handle_packet(now, side, component, source, packet),
             None => Verdict::Drop(Reason::Early),
         }
+    }
+
+    /// Whether an accepted packet is RTCP rather than RTP (RFC 5761 §4).
+    pub(crate) fn is_rtcp(packet: &[u8]) -> bool {
+        rtcp::is_muxed(packet)
+    }
+
+    /// Parses an RTP packet for the media engine.
+    pub(crate) fn parse(packet: &[u8]) -> Option<engine::Packet<'_>> {
+        let header = rtp::Header::parse(packet)?;
+        let rtp::Header { payload_type, sequence, timestamp, ssrc, .. } = header;
+        let (marker, payload) = (packet[1] & 0x80 != 0, header.payload_of(packet));
+        Some(engine::Packet { payload_type, marker, sequence, timestamp, ssrc, payload })
+    }
+
+    /// Where to send a packet of the media engine; `None` if the side does not receive it at present.
+    pub(crate) fn route(&self, side: Side, stream: u8, is_rtcp: bool) -> Option<Route> {
+        self.streams.get(usize::from(stream))?.route(side, is_rtcp)
+    }
+
+    /// The arrival time, code and timestamp of the last RFC 4733 packet from a side.
+    pub(crate) fn last_event(&self, side: Side, stream: u8) -> Option<(Instant, u8, u32)> {
+        self.streams.get(usize::from(stream))?.last_event(side)
     }
 
     /// Records that a packet from `source` could not be decrypted with the side's keys.

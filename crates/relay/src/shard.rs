@@ -144,6 +144,8 @@ fn publish(handle: &Handle, index: usize) {
         let all = handle.gauges();
         metrics::gauge!("tandem_relay_sessions").set(all.sessions as f64);
         metrics::gauge!("tandem_relay_free_port_pairs").set(all.free_pairs as f64);
+        metrics::gauge!("tandem_media_engine_sessions").set(handle.engine_sessions() as f64);
+        metrics::gauge!("tandem_media_engine_budget_ratio").set(handle.budget().utilisation());
     }
 }
 

@@ -1,12 +1,34 @@
 //! One worker's sessions, indexed by their sockets' epoll tokens.
 
-use crate::command::Endpoints;
 use crate::event::{Events, Tap};
+use crate::port_pool::Pair;
 use crate::session::Session;
+use crate::socket::MediaSocket;
 use crate::{Component, SessionId, Side};
 use clock::Instant;
+use engine::Engine;
 use rustc_hash::FxHashMap;
 use smallvec::SmallVec;
+
+/// The two sockets of one side of one stream.
+pub(crate) struct Endpoint {
+    /// The RTP socket, then the RTCP socket, indexed by [`crate::Component`].
+    pub(crate) sockets: [MediaSocket; 2],
+    /// The port pair, returned to the pool when the sockets are closed.
+    pub(crate) pair: Pair,
+}
+
+/// The endpoints of every stream, side A then side B.
+pub(crate) type Endpoints = SmallVec<[[Endpoint; 2]; 1]>;
+
+/// A session's engine.
+pub(crate) struct Service {
+    pub(crate) engine: Engine,
+    /// The deadline under which the session is in its worker's timers.
+    pub(crate) armed: Option<Instant>,
+    /// The buffer in which outgoing packets are encrypted.
+    pub(crate) packet: Vec<u8>,
+}
 
 /// A session and its sockets.
 pub(crate) struct Slot {
@@ -21,6 +43,8 @@ pub(crate) struct Slot {
     pub(crate) ready: SmallVec<[[[u16; 2]; 2]; 1]>,
     /// The next handshake deadline, as of the last handshake step.
     pub(crate) due: Option<Instant>,
+    /// The media engine, if the call uses a media service.
+    pub(crate) service: Option<Box<Service>>,
 }
 
 /// An epoll token that identifies one socket by slot, stream, side and component.

@@ -71,7 +71,11 @@ pub(crate) fn start_worker(
 ) -> io::Result<JoinHandle<()>> {
     handle.shared.shards[index].queue.resume();
     let mut worker = Worker::new(handle.clone(), index)?;
-    std::thread::Builder::new().name(format!("relay-{index}")).spawn(move || ended(work(&mut worker)))
+    let name = match index.checked_sub(handle.shared.options.workers) {
+        Some(index) => format!("engine-{index}"),
+        None => format!("relay-{index}"),
+    };
+    std::thread::Builder::new().name(name).spawn(move || ended(work(&mut worker)))
 }
 
 fn work(worker: &mut Worker) -> Exit {

@@ -22,6 +22,12 @@ impl Poller {
         Ok(epoll::add(&self.0, source, epoll::EventData::new_u64(token), epoll::EventFlags::IN)?)
     }
 
+    /// Stops watching a source that stays open.
+    pub(crate) fn remove(&self, source: BorrowedFd<'_>) {
+        // This fails only for a source that was not being watched.
+        let _ = epoll::delete(&self.0, source);
+    }
+
     /// Waits until a source is readable or `timeout` has passed, rounded up to milliseconds.
     pub(crate) fn wait(&self, ready: &mut Ready, timeout: Option<Duration>) -> io::Result<()> {
         let timeout = timeout.and_then(|timeout| Timespec::try_from(timeout).ok());
@@ -31,6 +37,12 @@ impl Poller {
             Err(error) => Err(error.into()),
         }
     }
+}
+
+/// Lowers the scheduling priority of the calling thread, to a third of the CPU share of other threads.
+pub(crate) fn yield_to_other_threads() {
+    // Raising the nice value needs no privilege, and the thread works the same without it.
+    let _ = rustix::process::nice(5);
 }
 
 /// The events of the last wait.

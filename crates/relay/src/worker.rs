@@ -7,17 +7,20 @@
 //! epoll's own check. A socket that was also ready in the previous round is read repeatedly, up to a limit that keeps a
 //! flooded port from starving the others.
 //!
-//! The worker never logs or allocates per packet; only an RTCP tap might.
+//! The worker never logs or allocates per packet; only an RTCP tap or a media engine might.
 
-use crate::command::{Change, Command, Endpoint, Endpoints, Found, Opening};
+mod services;
+
+use crate::command::{Change, Command, Found, Opening};
 use crate::counters::Tally;
 use crate::dtls_timers::Dues;
 use crate::handle::{Handle, ShardState};
 use crate::session::{Session, Transmit, Verdict};
-use crate::slots::{Slot, Slots, Token};
-use crate::sys::{Poller, Ready, thread_cpu};
+use crate::slots::{Endpoint, Endpoints, Slot, Slots, Token};
+use crate::sys::{Poller, Ready, thread_cpu, yield_to_other_threads};
 use crate::{Component, Event, Events, Reason, Rtcp, SessionId, Side, Stats, Update};
 use clock::{Instant, Wall};
+use services::Timers;
 use smallvec::{SmallVec, smallvec};
 use std::collections::VecDeque;
 use std::io;
@@ -46,6 +49,10 @@ pub(crate) struct Worker {
     next_tick: Instant,
     /// The ICE and DTLS handshake deadlines that fall before `next_tick`.
     dues: Dues,
+    timers: Timers,
+    /// This worker's part of the engine's CPU budget, in microseconds per second, and when it was last measured.
+    load: u32,
+    measured: Instant,
 }
 
 impl Worker {
@@ -54,7 +61,8 @@ impl Worker {
         poller.add(handle.shared.shards[index].queue.wakeup.fd(), Token::WAKEUP)?;
         let (slots, commands, tally) = (Slots::default(), VecDeque::new(), Tally::default());
         let (next_tick, dues) = (Instant::ORIGIN, Dues::default());
-        Ok(Self { handle, index, poller, slots, commands, tally, cpu: Duration::ZERO, next_tick, dues })
+        let (cpu, timers, measured) = (Duration::ZERO, Timers::default(), Instant::ORIGIN);
+        Ok(Self { handle, index, poller, slots, commands, tally, cpu, next_tick, dues, timers, load: 0, measured })
     }
 
     /// Runs until stopped.
@@ -63,6 +71,9 @@ impl Worker {
         let mut ready = Ready::with_capacity(BATCH);
         let mut buffer = [0; PACKET_BYTES + srtp::TRAILER];
         let mut round = 0_u16;
+        if self.is_engine_worker() {
+            yield_to_other_threads();
+        }
         // A previous thread may have died between clearing the wakeup and draining the queue.
         self.handle_commands(clock());
         while !self.shard().queue.is_stopped() {
@@ -80,6 +91,7 @@ impl Worker {
                 self.handle_tick(now);
             }
             self.handle_dues(now);
+            self.handle_timers(now);
             self.handle.shared.shards[self.index].counters.publish(&mut self.tally);
             // Sleeping costs an extra wakeup, so it only pays off if several packets will accumulate.
             if now.since(before) < nap / 2 && !ready.is_full() {
@@ -107,9 +119,12 @@ impl Worker {
                 Command::Change(_, change) => {
                     self.handle.shared.give_back(change.endpoints.into_iter().flatten().flatten());
                 }
-                Command::Update(..) | Command::Locate(..) | Command::Watch(_) | Command::Release(_) => {}
+                Command::Adopt(slot) => end(slot.endpoints, slot.events, Stats { failed, ..slot.session.stats() }),
+                Command::Update(..) | Command::Locate(..) | Command::Engine(..) => {}
+                Command::Watch(_) | Command::Release(_) => {}
             }
         }
+        self.report_load(0);
         self.handle.shared.shards[self.index].counters.publish(&mut self.tally);
     }
 
@@ -117,9 +132,9 @@ impl Worker {
         &self.handle.shared.shards[self.index]
     }
 
-    /// The epoll timeout: none without sessions, otherwise until the next tick or handshake deadline.
+    /// The epoll timeout: none without sessions, otherwise until the next tick, handshake or engine deadline.
     fn patience(&self, now: Instant) -> Option<Duration> {
-        let next = self.dues.first().map_or(self.next_tick, |due| due.min(self.next_tick));
+        let next = [self.dues.first(), self.timers.first()].into_iter().flatten().fold(self.next_tick, Instant::min);
         (!self.slots.is_empty()).then(|| next.since(now))
     }
 
@@ -129,6 +144,7 @@ impl Worker {
         for token in ready.tokens().filter(|token| *token != Token::WAKEUP).map(Token::unpack) {
             if let Some(slot) = self.slots.at(token.slot) {
                 slot.read(now, round, token, buffer, &mut self.tally);
+                self.timers.arm(slot);
                 self.dues.note((now, self.next_tick), slot.id, slot.due.take());
             }
         }
@@ -138,12 +154,15 @@ impl Worker {
         self.handle.shared.shards[self.index].queue.take(&mut self.commands);
         // Pop one at a time, so that the remaining commands can still be released if an event sink panics.
         while let Some(command) = self.commands.pop_front() {
+            let Some(command) = self.redirect(command) else { continue };
             match command {
                 Command::Open(opening) => self.open(now, *opening),
                 Command::Change(id, change) => self.change(id, *change),
                 Command::Update(id, update) => self.update(now, id, *update),
                 Command::Locate(id, found) => self.locate(now, id, &found),
                 Command::Watch(id) => self.listen(now, id),
+                Command::Engine(id, command) => self.command_engine(now, id, *command),
+                Command::Adopt(slot) => self.adopt(now, slot),
                 Command::Release(id) => self.close(id),
             }
         }
@@ -159,14 +178,7 @@ impl Worker {
         session.latch_from(self.handle.shared.options.latch_from.clone());
         session.expect(hosts);
         let ready = smallvec![[[0; 2]; 2]; endpoints.len()];
-        let index = self.slots.insert(Box::new(Slot { id, session, endpoints, events, tap, ready, due: None }));
-        if let Err(error) = self.watch(index) {
-            tracing::error!(%error, "relay: failed to poll a media session's sockets");
-            if let Some(slot) = self.slots.remove(id) {
-                let stats = Stats { failed: true, ..Stats::default() };
-                release(&self.handle, self.index, slot.endpoints, &slot.events, stats);
-            }
-        }
+        self.insert(Box::new(Slot { id, session, endpoints, events, tap, ready, due: None, service: None }));
     }
 
     fn watch(&mut self, index: u32) -> io::Result<()> {
@@ -266,6 +278,10 @@ impl Worker {
             let stats = slot.session.stats();
             release(&self.handle, self.index, slot.endpoints, &slot.events, stats);
         }
+        // An idle worker has no ticks that would correct its load.
+        if self.load > 0 && self.slots.is_empty() {
+            self.report_load(0);
+        }
     }
 
     /// Checks the timers of all sessions. A periodic sweep is cheaper than a per-session timer reset by every packet.
@@ -286,6 +302,7 @@ impl Worker {
         }
         let cpu = thread_cpu();
         self.shard().counters.add_cpu(cpu.saturating_sub(self.cpu));
+        self.measure_load(now, cpu.saturating_sub(self.cpu));
         self.cpu = cpu;
     }
 
@@ -349,6 +366,14 @@ impl Slot {
             }
         };
         match self.session.handle_packet(now, side, stream, component, source, &buffer[..length]) {
+            Verdict::Forward { is_rtcp, .. }
+                if self.service.is_some() && self.serve(now, token, &buffer[..length], is_rtcp, tally) =>
+            {
+                self.endpoints[usize::from(stream)][side.index()].sockets[component as usize].confirm();
+                if is_rtcp {
+                    self.tell(token, source, &buffer[..length]);
+                }
+            }
             Verdict::Forward { component, to, also, is_rtcp, payload_type } => {
                 self.endpoints[usize::from(stream)][side.index()].sockets[token.component as usize].confirm();
                 if let (Some(number), Some(byte)) = (payload_type, buffer.get_mut(1)) {
@@ -374,6 +399,13 @@ impl Slot {
                         tally.dropped(reason);
                     }
                 }
+            }
+            // The other side is an announcement, which has no address.
+            Verdict::Drop(Reason::NoRemote)
+                if self.service.is_some()
+                    && self.serve(now, token, &buffer[..length], Session::is_rtcp(&buffer[..length]), tally) =>
+            {
+                self.endpoints[usize::from(stream)][side.index()].sockets[component as usize].confirm();
             }
             Verdict::Drop(reason) => tally.dropped(reason),
         }

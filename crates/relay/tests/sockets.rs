@@ -352,3 +352,25 @@ fn what_cannot_be_given_changes_nothing() {
     assert_eq!(relay.handle().gauges().free_pairs, 1);
     assert_eq!(call.say(Side::A, &rtp(1, b"on")).0, rtp(1, b"on"));
 }
+
+#[test]
+fn session_moves_to_an_engine_worker_and_keeps_its_ports_and_commands() {
+    use engine::{Codec, Content, Encoding, Format, Leg, Plan};
+    let leg = |codec, number| Leg {
+        formats: vec![Format { number, clock_hz: 8000, content: Content::Audio(codec), forward_as: None }],
+        encoding: Some(Encoding { codec, number, ptime_ms: 20, max_bitrate: None }),
+        ..Leg::default()
+    };
+    let relay = Relay::start(options(53, 30000..=30099)).expect("started");
+    let (call, handle) = (call(&relay), relay.handle());
+    let plan = Plan { stream: 0, legs: [leg(Codec::Pcmu, 0), leg(Codec::Pcma, 8)] };
+    handle.command_engine(call.id, relay::EngineCommand::Configure(Some(plan)));
+    until("the engine counts against the budget", || handle.budget().utilisation() > 0.0);
+    let (heard, source) = call.say(Side::A, &rtp(1, &[0xff; 160]));
+    assert_eq!((heard[1] & 0x7f, &heard[12..], source), (8, &[0xd5; 160][..], call.local[1]), "silence as A-law");
+    assert_eq!((handle.engine_sessions(), handle.gauges().sessions), (1, 1));
+    handle.release(call.id);
+    while !matches!(call.event(), Event::Released(_)) {}
+    until("the budget is free again", || handle.budget().utilisation() == 0.0);
+    assert_eq!((handle.gauges().sessions, handle.gauges().free_pairs), (0, 50));
+}

@@ -156,6 +156,12 @@ impl Target {
         }
     }
 
+    /// The name of the announcement, if the target is one.
+    #[must_use]
+    pub fn announcement(&self) -> Option<&str> {
+        self.trunk()?.announcement()
+    }
+
     /// The target's trunk; `None` for a SIP user.
     #[must_use]
     pub const fn trunk(&self) -> Option<&Arc<Trunk>> {
@@ -170,6 +176,7 @@ impl Target {
 impl fmt::Display for Target {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::Trunk(trunk) if let Some(name) = trunk.announcement() => write!(f, "announcement {name}"),
             Self::Trunk(trunk) => write!(f, "trunk {}", trunk.name),
             Self::Registered(trunk) => write!(f, "registered {}", trunk.name),
             Self::User(user) => write!(f, "user {}", user.name),

@@ -20,6 +20,7 @@ mod payload;
 mod plan;
 mod policy;
 mod protocol;
+mod recode;
 mod rewrite;
 mod session;
 
@@ -31,7 +32,7 @@ pub use address::Host;
 pub use align::{answering, following, media_count, with_audio_at};
 pub use description::LocalDescription;
 pub use direction::Direction;
-pub use held::{agreeing, resumed};
+pub use held::{agreeing, resumed, sending};
 pub use keying::{Crypto, Fingerprint, Keying, without_keys};
 pub use media::Media;
 pub use negotiate::{Common, Negotiated, common_codec, hold, negotiated};
@@ -40,6 +41,7 @@ pub use origin::Origin;
 pub use payload::Payload;
 pub use plan::{DtlsLeg, MediaAddress, Rewrite, Target};
 pub use protocol::Protocol;
+pub use recode::{Recoding, recoded};
 pub use rewrite::rewrite;
 pub use session::{RemoteOrigin, Session};
 

@@ -20,7 +20,7 @@ use crate::transport::{Sender, Sent};
 use crate::trunks::{self, Acquired, Trunks, Waiter};
 use ::call::effect::Delivery;
 use ::call::effect::{Absent, AttemptFlags, Direction, Event, Reservations};
-use ::call::input::Refused;
+use ::call::input::{Hop, Refused};
 use ::call::record::Record;
 use ::call::{CallId, Effect, Input};
 use bytes::Bytes;
@@ -184,6 +184,7 @@ impl CallEffects {
                 Performed::Answer(Input::Anchored(given))
             }
             Effect::UpdateMedia(steer) => self.done(|| self.media.steer(slot, &steer)),
+            Effect::Engine(request) => self.done(|| self.media.command_engine(slot, *request)),
             Effect::FreeMedia => match self.media.free(slot) {
                 // The result follows when the worker has closed the session.
                 true => Performed::Done,
@@ -315,6 +316,8 @@ impl CallEffects {
     fn seize(self: &Arc<Self>, me: &CallRef, now: Now, purpose: Purpose) -> Performed {
         let trunk = match purpose.leg() {
             Target::User(_) => return self.seized(me, now, purpose),
+            // An announcement takes no channel.
+            Target::Trunk(trunk) if trunk.announcement().is_some() => return self.admitted(me, now, purpose),
             Target::Trunk(trunk) if purpose.has_others() && self.trunks.is_down(trunk, now.mono) => {
                 return Performed::Answer(purpose.refusal().input(Refused::Down));
             }
@@ -374,6 +377,9 @@ impl CallEffects {
         let trunk = match &target {
             Target::User(user) => return self.at_contacts(me, attempt, target.clone(), user_aor(user)),
             Target::Registered(trunk) => return self.at_contacts(me, attempt, target.clone(), trunk_aor(trunk)),
+            Target::Trunk(trunk) if trunk.announcement().is_some() => {
+                return Performed::Answer(Input::Seized { attempt, result: Ok([Hop::to_announcement()].into()) });
+            }
             Target::Trunk(trunk) => Arc::clone(trunk),
         };
         let gateways = self.trunks.candidates(&trunk, now.mono, seed, urge.is_emergency);

@@ -7,12 +7,17 @@ use crate::chance;
 use crate::destinations::Guard;
 use crate::transport::resolver::Resolver;
 use ::call::Input;
-use ::call::effect::{self, MediaSide, MediaUpdate, Wanted};
+use ::call::effect::{self, EngineRequest, MediaSide, MediaUpdate, Wanted};
 use ::call::input::{MediaStats, SideStats};
 use dtls::Failure;
-use relay::{Event, Events, Payload, PayloadKind, Port, Protection, Protocol, Remote, Side, Stage, Stats, Update};
+use engine::{Clip, Playback};
+use parking_lot::Mutex;
+use relay::{
+    EngineCommand, Event, Events, Payload, PayloadKind, Port, Protection, Protocol, Remote, Side, Stage, Stats, Update,
+};
 use sip::{Transport, sdp};
 use smallvec::SmallVec;
+use sound::Sound;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -28,6 +33,25 @@ pub(crate) struct Media {
     pub(crate) guard: Arc<Guard>,
     /// Whether SRTP keys may be sent over unencrypted signalling.
     pub(crate) clear_keys: bool,
+    pub(crate) clips: Arc<Clips>,
+}
+
+/// The engine's clip of each sound that has been played, so that all calls share its encoded frames.
+#[derive(Default)]
+pub(crate) struct Clips(Mutex<Vec<(Sound, Arc<Clip>)>>);
+
+impl Clips {
+    fn of(&self, sound: Sound) -> Arc<Clip> {
+        let mut clips = self.0.lock();
+        if let Some((_, clip)) = clips.iter().find(|(known, _)| Arc::ptr_eq(known.ulaw(), sound.ulaw())) {
+            return Arc::clone(clip);
+        }
+        // Samples that only their entry and its clip refer to belong to a replaced or deleted announcement.
+        clips.retain(|(known, _)| Arc::strong_count(known.ulaw()) > 2);
+        let clip = Arc::new(Clip::new(Arc::clone(sound.ulaw()), sound.is_wideband()));
+        clips.push((sound, Arc::clone(&clip)));
+        clip
+    }
 }
 
 impl Media {
@@ -73,6 +97,24 @@ impl Media {
             let (media, side, source) = (self.clone(), side(steer.side), steer.host);
             tokio::spawn(async move { media.locate(session, side, (host, port), source).await });
         }
+    }
+
+    /// Passes a call's request to its media engine.
+    pub(crate) fn command_engine(&self, slot: &CallSlot, request: EngineRequest) {
+        let Some(session) = slot.media() else { return };
+        let command = match request {
+            EngineRequest::Configure(plan) => EngineCommand::Configure(plan),
+            EngineRequest::Info { from, digit } => EngineCommand::Info { from: side(from), digit },
+            EngineRequest::Play { to, playback } => {
+                let with_clip = |effect::Playback { sound, offset, repeats }| Playback {
+                    clip: self.clips.of(sound),
+                    offset,
+                    repeats,
+                };
+                EngineCommand::Play { to: side(to), playback: playback.map(with_clip) }
+            }
+        };
+        self.relay.command_engine(session, command);
     }
 
     /// Resolves a host name from an SDP (RFC 8866 §5.7). If that fails, the relay latches onto the party's audio.
@@ -131,6 +173,7 @@ fn events(call: CallRef) -> Events {
                 tracing::info!(%reason, "media: ICE or DTLS failed");
                 Input::MediaInsecure { side: media_side(side), reason: insecure(&reason) }
             }
+            Event::Digit { to, digit } => Input::MediaDigit { to: media_side(to), digit },
             Event::Released(stats) => Input::MediaFreed(Box::new(figures(&stats))),
         };
         call.tell(CallMessage::Input(Box::new(input)));

@@ -334,6 +334,7 @@ fn settle(calls: &Calls) {
         quality: Arc::clone(&calls.effects.trunks.quality),
         key_secret: Some(KeySecret::new(chance::with(|random| random.random()))),
         clear_keys: media.clear_keys,
+        engine_budget: Arc::clone(media.relay.budget()),
         fingerprint: media.relay.identity().map(|identity| identity.fingerprint().to_string().into()),
         ..Settings::default()
     });
@@ -399,7 +400,7 @@ fn assemble(
         outlet: Arc::clone(&outlet),
         trunks: Arc::clone(&trunks),
         registrar: Arc::clone(&registrar),
-        media: Media { relay: relay.clone(), resolver, guard, clear_keys: options.clear_keys },
+        media: Media { relay: relay.clone(), resolver, guard, clear_keys: options.clear_keys, clips: Arc::default() },
         credit: Arc::clone(&credit),
         records: cdr.clone(),
         feed: Arc::clone(&feed),

@@ -328,6 +328,7 @@ impl Trunks {
         }
         match self.known(name) {
             Some(gate) => gate.figures.count(event),
+            None if name.starts_with(Trunk::ANNOUNCEMENT) => {}
             // Phones have no trunk; their calls are counted together.
             None => Figures::of_phones().count(event),
         }

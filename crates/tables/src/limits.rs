@@ -108,7 +108,7 @@ fn values(row: &Row) -> usize {
         Row::Route(row) => row.trunks.len(),
         Row::Webhook(row) => row.events.len(),
         Row::Zone(row) | Row::State(row) => row.prefixes.len(),
-        Row::Band(_) => 0,
+        Row::Band(_) | Row::Announcement(_) => 0,
         Row::Account(_)
         | Row::Deck(_)
         | Row::Rate(_)

@@ -149,6 +149,14 @@ fn media(config: &Config) -> relay::Options {
     if let Some(workers) = config.media.workers {
         options.workers = workers;
     }
+    let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
+    let engine_cores = config.media.engine_cores.unwrap_or(cores as f64 / 2.0);
+    // With the budget spent, each thread is then busy at most two thirds of the time and packets do not queue up.
+    options.engine_workers = ((engine_cores * 1.5).ceil() as usize).max(1);
+    options.budget = engine::Budget::of_cores(engine_cores).into();
+    if !engine::Codec::Opus.is_available() {
+        tracing::info!("media: libopus.so.0 is not installed, so this node cannot transcode Opus");
+    }
     options
 }
 

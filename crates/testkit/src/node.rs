@@ -134,6 +134,8 @@ pub struct Node {
     pub steers: Vec<MediaUpdate>,
     /// Media updates for offers not yet answered.
     pub offers: Vec<MediaUpdate>,
+    /// Requests to the media engine, in order.
+    pub engine: Vec<call::effect::EngineRequest>,
     /// Gateway outcomes.
     pub outcomes: Vec<(String, Outcome)>,
     /// Metric events.
@@ -212,6 +214,7 @@ impl Node {
             reserved: Vec::new(),
             steers: Vec::new(),
             offers: Vec::new(),
+            engine: Vec::new(),
             outcomes: Vec::new(),
             events: Vec::new(),
             made: 0,
@@ -394,13 +397,10 @@ impl Node {
     fn perform_one(&mut self, now: Now, net: &mut Net, effect: Effect, ended: &mut bool) -> Option<Input> {
         match effect {
             Effect::Send { bytes, to, mark, outline } => self.transmit(now, net, (bytes, outline), to, mark),
-            Effect::AcquireIngress { .. } => Some(Input::Admitted(match self.policy.admit {
-                Some(refused) => Err(refused),
-                None => {
-                    self.books.admitted += 1;
-                    Ok(())
-                }
-            })),
+            Effect::AcquireIngress { .. } => {
+                self.books.admitted += i64::from(self.policy.admit.is_none());
+                Some(Input::Admitted(self.policy.admit.map_or(Ok(()), Err)))
+            }
             Effect::AcquireEgress { attempt, target, urge, wants, .. } => {
                 let has_credit = |wants: &Reservation| self.credit(wants).is_none_or(|credit| wants.least <= credit);
                 let is_paid = wants.iter().all(has_credit);
@@ -431,6 +431,10 @@ impl Node {
             }
             Effect::UpdateMedia(steer) => {
                 self.steer(*steer);
+                None
+            }
+            Effect::Engine(request) => {
+                self.engine.push(*request);
                 None
             }
             Effect::FreeMedia => {
@@ -586,6 +590,7 @@ impl Node {
 
     fn seize(&self, target: &Target, urge: AttemptFlags) -> Result<SmallVec<[Hop; 1]>, Refused> {
         let trunk = match target {
+            Target::Trunk(trunk) if trunk.announcement().is_some() => return Ok([Hop::to_announcement()].into()),
             Target::Trunk(trunk) => trunk,
             Target::Registered(_) | Target::User(_) => return self.registered(),
         };
@@ -616,8 +621,8 @@ impl Node {
 }
 
 /// The test kit counts no channels for SIP users.
-const fn is_counted(target: &Target) -> bool {
-    !matches!(target, Target::User(_))
+fn is_counted(target: &Target) -> bool {
+    target.trunk().is_some_and(|trunk| trunk.announcement().is_none())
 }
 
 /// The key that identifies an initial INVITE.

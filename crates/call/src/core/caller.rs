@@ -4,22 +4,14 @@ use crate::capabilities::TRANSPARENT_OPTIONS;
 use crate::context::Env;
 use crate::identity::numbers;
 use crate::identity::source::Source;
-use crate::media::Codecs;
+use crate::media::{Codecs, codecs_of};
 use clock::Wall;
-use model::Trunk;
-use sip::sdp::codec_name;
 use sip::session_timer::Policy;
 use sip::{Flow, Message, Name};
 use smallvec::SmallVec;
 use std::sync::Arc;
 use trunk::Identity;
 use trunk::translate::Unread;
-
-/// The codecs that a trunk allows, normalised to their registered names: rows from older releases may use other names.
-pub(crate) fn codecs_of(trunk: Option<&Trunk>) -> Codecs {
-    let codecs = &trunk?.codecs;
-    (!codecs.is_empty()).then(|| codecs.iter().map(|name| Arc::from(codec_name(name).unwrap_or(name))).collect())
-}
 
 /// The details of a call's caller and its INVITE: source, numbers, identity and supported options.
 #[derive(Clone, Debug)]

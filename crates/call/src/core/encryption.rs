@@ -3,8 +3,9 @@
 use crate::context::Env;
 use crate::core::{Core, advertised};
 use crate::effect::MediaSide;
+use crate::identity::numbers;
 use crate::identity::source::Source;
-use crate::media::{KeyMaker, Way};
+use crate::media::{KeyMaker, Profile, Way};
 use bytes::Bytes;
 use model::Srtp;
 use sip::sdp::Error;
@@ -19,6 +20,8 @@ pub(crate) enum Unfit {
     Called,
     /// The callee requires SRTP, but its signalling is unencrypted, so SDES keys must not be sent to it.
     Read,
+    /// The parties share no codec, and the media engine has no CPU time left to transcode.
+    NoBudget,
 }
 
 impl Unfit {
@@ -29,6 +32,7 @@ impl Unfit {
             Self::Said(_) => "offer cannot be passed on",
             Self::Called => "encrypted media refused",
             Self::Read => "keys only over TLS",
+            Self::NoBudget => "no capacity to transcode",
         }
     }
 
@@ -38,6 +42,7 @@ impl Unfit {
         match self {
             Self::Said(Error::NoKeys) => builder.add(Name::Warning, format_args!("302 {here} \"{}\"", Error::NoKeys)),
             Self::Said(error) => builder.add(Name::Warning, format_args!("399 {here} \"{error}\"")),
+            Self::NoBudget => builder.add(Name::Warning, format_args!("399 {here} \"{}\"", self.reason())),
             Self::Called => {
                 builder.add(Name::Warning, format_args!("302 {here} \"the called side takes no encrypted media\""));
             }
@@ -70,7 +75,8 @@ impl Core {
     pub(crate) fn secure(&mut self, env: &Env<'_>, wishes: [Srtp; 2], ways: [Way; 2]) {
         let shakes = ways.iter().any(|way| way.shakes) && env.settings.fingerprint.is_some();
         // Keys passed through end to end would be exposed as well.
-        let wants_keys = wishes != [Srtp::Off; 2] || shakes || !env.settings.clear_keys;
+        let wants_keys =
+            wishes != [Srtp::Off; 2] || shakes || !env.settings.clear_keys || self.media.needs_clear_audio();
         let maker = if wants_keys { self.key_maker(env) } else { None };
         self.media.secure(wishes, maker);
         self.media.reach(MediaSide::A, ways[0]);
@@ -101,12 +107,13 @@ impl Core {
         self.tx.client(client)?.request.as_ref().and_then(Sent::message)?.sdp()
     }
 
-    /// Resets the SRTP policy of `side` to the one configured for its party, after an attempt to replace that party has
-    /// failed.
-    pub(crate) fn restore_wish(&mut self, side: MediaSide) {
+    /// Resets the SRTP policy and media settings of `side` to those configured for its party, after an attempt to
+    /// replace that party has failed.
+    pub(crate) fn restore_wish(&mut self, env: &Env<'_>, side: MediaSide) {
         let is_emergency = self.caller.as_ref().is_some_and(|caller| caller.emergency);
         if let Some(party) = self.party(side) {
             self.media.wish(side, wish_of(&party, is_emergency));
+            self.media.set_profile(side, || Profile::of(env, numbers::origin(&party), is_emergency));
         }
     }
 

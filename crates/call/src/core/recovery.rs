@@ -239,6 +239,7 @@ const fn absence(purpose: Purpose) -> Option<Duration> {
         | Purpose::Abandoned
         | Purpose::Bridge { .. }
         | Purpose::Notify
+        | Purpose::Digit
         | Purpose::Page
         | Purpose::StillWaits
         | Purpose::AfterTransfer(_) => None,

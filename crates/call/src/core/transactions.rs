@@ -141,6 +141,8 @@ pub(crate) enum Purpose {
     Refresh(MediaSide),
     /// NOTIFY of a transfer's progress.
     Notify,
+    /// An INFO with a digit from the media engine.
+    Digit,
     /// An out-of-dialog MESSAGE.
     Page,
     /// A request that checks whether the caller is still waiting for the call to be answered.

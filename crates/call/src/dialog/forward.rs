@@ -12,8 +12,9 @@ use crate::core::{Core, Request};
 use crate::dialog::ack::{self, await_ack};
 use crate::dialog::glare::{glare, refuse_glare};
 use crate::dialog::session_timers::{self, agree_session, session_of};
-use crate::dialog::{abandoned_invite, local, replaces};
+use crate::dialog::{abandoned_invite, digits, local, replaces};
 use crate::effect::{Effect, MediaSide, Point};
+use crate::media::Profile;
 use crate::message::body;
 use crate::message::topology_hiding::TopologyHiding;
 use bytes::Bytes;
@@ -71,7 +72,7 @@ pub(crate) fn request_with(
         Ok(sdp) => sdp,
         Err(error) => {
             if message.to_tag().is_none() {
-                core.restore_wish(side);
+                core.restore_wish(env, side);
             }
             return core.refuse_description(env, server, error);
         }
@@ -123,6 +124,10 @@ fn describe(
         // The internal leg between two of our calls does not require SRTP, but uses it if both sides can.
         core.media.wish(side, Srtp::Optional);
     }
+    if message.to_tag().is_none() {
+        // The party that replaces another does not inherit its codec list and DTMF method.
+        core.media.set_profile(side, Profile::default);
+    }
     // The PRACK of a reliable offer carries its answer (RFC 3262 §5). Any other SDP is an offer.
     if message.method() == Method::Prack && core.media.open_offer() == Some(side.other()) {
         return core.media.answer(&mut core.out, side, &body, true, true).map(Some);
@@ -170,6 +175,9 @@ pub(crate) fn response(core: &mut Core, env: &Env<'_>, about: About, server: u32
     let Some(path) = path_at(core, &request) else { return };
     let other = side.other();
     let offers = core.media.open_offer() == Some(side) && request.has_sdp();
+    if matches!(code, 405 | 415 | 501) && digits::convert(core, env, server, side, &request, true) {
+        return;
+    }
     if code >= 300 {
         let refreshes = offers && !matches!(code, 408 | 481 | 487) && is_refresh(core, side, &request);
         if offers {

@@ -5,8 +5,8 @@ use crate::capabilities::{ALLOW, TRANSPARENT_OPTIONS};
 use crate::context::Env;
 use crate::core::transactions::Purpose;
 use crate::core::{Core, Request};
-use crate::dialog::replaces;
 use crate::dialog::session_timers::{self, agree_session, session_of};
+use crate::dialog::{digits, replaces};
 use crate::effect::{Effect, MediaSide, Point};
 use crate::message::topology_hiding::TopologyHiding;
 use sip::{Message, Method, Name};
@@ -34,6 +34,7 @@ pub(crate) fn answer(
             core.refuse(env, server, 603);
             true
         }
+        Method::Info => digits::convert(core, env, server, side, message, false),
         Method::Invite
         | Method::Ack
         | Method::Bye
@@ -41,7 +42,6 @@ pub(crate) fn answer(
         | Method::Register
         | Method::Prack
         | Method::Update
-        | Method::Info
         | Method::Message
         | Method::Refer
         | Method::Subscribe

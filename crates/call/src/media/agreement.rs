@@ -30,9 +30,13 @@ impl Media {
         let place = |session: &Session, stream| {
             session.media(stream).and_then(|media| media.rtp_address()).filter(|_| self.bypasses())
         };
+        // A transcoded leg's codec does not concern the other party.
+        let audio = self.recoding().and_then(|services| self.current_audio(services));
+        let is_transcoded = audio.is_some_and(|audio| audio.transcoded.is_some());
         let term = |stream| {
             let agreed = negotiated(&offer, &answer, stream)?;
             let mut codecs: Vec<Box<str>> = agreed.payloads.iter().map(|common| common.answer.name.into()).collect();
+            codecs.retain(|_| !is_transcoded);
             codecs.sort_unstable();
             codecs.dedup();
             let (mut flows, mut places) =

@@ -44,7 +44,7 @@ impl Media {
             let said = said.as_ref().and_then(|said| said.media(stream));
             let protection = self.protect(from, told, said.or(Some(media)), media.protocol());
             let steer = steering::offering(from, stream, &media, to_new, protection);
-            MediaUpdate { receives: steer.receives && passes, resumes: self.resumes, ..steer }
+            MediaUpdate { receives: steer.receives && passes, resumes: self.resumes, ..self.addressed(steer) }
         }));
         steers
     }

@@ -16,7 +16,7 @@ impl Media {
         let is_elsewhere = |index: &usize| answer.live_audio().is_some_and(|(now, _)| now != *index);
         let moved =
             self.offered_stream(from).filter(is_elsewhere).and_then(|index| with_audio_at(&answer, index, offer));
-        agreeing(offer, moved.unwrap_or(answer))
+        agreeing(self.with_music(from.other(), offer).as_ref().unwrap_or(offer), moved.unwrap_or(answer))
     }
 
     /// Reorders a new offer from a DTLS leg to match the call's streams; `None` if it needs no change.

@@ -2,7 +2,7 @@
 //! parallel.
 
 use crate::effect::{Effect, MediaSide, Port, Wanted};
-use crate::media::{Codecs, Media, Ports};
+use crate::media::{Codecs, Media, Ports, recoding};
 use bytes::Bytes;
 use sip::sdp::{Error, NO_DIGITS, Session, negotiated};
 use std::collections::VecDeque;
@@ -37,6 +37,9 @@ impl Media {
     /// the negotiated codecs; otherwise the `allowed` ones are used. `None` if the other side never sent SDP.
     pub(crate) fn repeat(&mut self, to: MediaSide, narrow: bool, allowed: &Codecs) -> Option<Bytes> {
         let session = self.said(to.other()).or_else(|| self.waiting(to.other()))?;
+        if let Some(recoded) = self.recoding().and_then(|_| self.history(to).repeat(&session, narrow)) {
+            return self.write_formats(to, &recoded, &recoding::widened(allowed, &recoded)).ok();
+        }
         let agreed = if narrow { self.agreed_codecs() } else { None };
         let codecs = agreed.or_else(|| allowed.clone());
         let narrowed = self.write_offer(to, &session, &codecs);

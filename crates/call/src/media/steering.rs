@@ -17,7 +17,14 @@ impl Media {
         offerer: MediaSide,
         (offer, answer): (&Session, &Session),
     ) {
-        let codec = codec(offer, answer);
+        let said = if offerer == MediaSide::A { [offer, answer] } else { [answer, offer] };
+        let served = self.services.as_deref().and_then(|services| self.audio(services, said));
+        if let Some(services) = &mut self.services {
+            services.player.follow(out, served.is_some(), served.as_ref().and_then(|audio| audio.held));
+            Self::configure_engine(out, served.as_ref());
+        }
+        let codec =
+            served.as_ref().and_then(|audio| audio.transcoded.as_deref()).unwrap_or_else(|| codec(offer, answer));
         if *self.codec != *codec {
             self.codec = codec.into();
         }
@@ -38,7 +45,11 @@ impl Media {
                 // rtcp-mux is negotiated end to end only if keys are; otherwise it is per leg.
                 let own_mux = told.zip(said).map(|(told, said)| told.rtcp_mux() && said.rtcp_mux());
                 let mux = own_mux.unwrap_or_else(|| agreed.as_ref().is_some_and(|agreed| agreed.rtcp_mux));
-                let steer = side_of(said, agreed.as_ref(), offers, mux);
+                let mut steer = side_of(said, agreed.as_ref(), offers, mux);
+                if let Some(served) = served.as_ref().filter(|served| usize::from(served.plan.stream) == stream) {
+                    steer.payloads = served.payloads(side);
+                    steer.receives |= served.held == Some(side);
+                }
                 let Protected { protocol, protection, handshake } = self.protect(side, told, said, protocol);
                 // DTLS keys follow the audio if it moves to another stream.
                 let progress = match handshake {
@@ -47,8 +58,16 @@ impl Media {
                     None => None,
                 };
                 let steer = MediaUpdate { stream, side, protocol, protection, handshake, resumes, progress, ..steer };
-                out.push_back(Effect::UpdateMedia(Box::new(steer)));
+                out.push_back(Effect::UpdateMedia(Box::new(self.addressed(steer))));
             }
+        }
+    }
+
+    /// Removes the local party's placeholder address from a relay update.
+    pub(super) fn addressed(&self, steer: MediaUpdate) -> MediaUpdate {
+        match self.services.as_ref().and_then(|services| services.profile(steer.side).announcement.as_ref()) {
+            Some(_) => MediaUpdate { remote: None, rtcp: None, ..steer },
+            None => steer,
         }
     }
 }
@@ -65,7 +84,7 @@ fn codec<'a>(offer: &Session, answer: &'a Session) -> &'a str {
 }
 
 /// The protocol of a stream. Some peers offer keys on plain RTP, and encrypt if the answer has keys too.
-fn protocol(offered: Option<Description<'_>>, answered: Option<Description<'_>>) -> Protocol {
+pub(super) fn protocol(offered: Option<Description<'_>>, answered: Option<Description<'_>>) -> Protocol {
     let (Some(offered), Some(answered)) = (offered, answered) else { return Protocol::Rtp };
     let has_keys = |media: &Description<'_>| media.cryptos().next().is_some();
     let protocol = answered.protocol();

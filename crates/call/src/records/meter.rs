@@ -17,6 +17,10 @@ const STRETCH: u64 = 60;
 /// the request waits until then. That rule covers small reservations, and retries after a request got nothing, because
 /// a payment may arrive meanwhile.
 const LEAD: Duration = Duration::from_secs(15);
+/// The payer is warned when this node's allocation of its credit lasts no more than this many seconds.
+const WARNING: u64 = 30;
+/// The credit that a node keeps, as a multiple of what it grants: a call gets an eighth of low credit at a time.
+const SPARE_PER_GRANT: u64 = 7;
 /// The minimum interval between credit requests.
 const PAUSE: Duration = Duration::from_millis(200);
 /// The timeout after which an unanswered credit request is repeated.
@@ -147,6 +151,15 @@ impl Meter {
     /// When the credit ran out, if it has.
     pub(crate) fn ended(&self, now: Instant) -> Option<Instant> {
         self.until.filter(|until| *until <= now)
+    }
+
+    /// Whether the account's credit is about to run out, judged by a request that raises the reservation to `total`
+    /// after `talked` seconds. A small reservation alone does not say so, because low credit is granted in parts.
+    pub(crate) fn is_running_dry(&self, talked: u64, total: Money) -> bool {
+        self.price.lasts(total).is_some_and(|paid| {
+            let granted = paid.saturating_sub(self.price.lasts(self.reserved).unwrap_or(paid));
+            paid.saturating_sub(talked) + granted * SPARE_PER_GRANT <= WARNING
+        })
     }
 
     /// Whether it is time to request more credit.

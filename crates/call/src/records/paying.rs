@@ -61,6 +61,14 @@ impl Connected {
         total > before
     }
 
+    /// Whether the call is about to end unless `account` gets more credit. Call it before [`Self::reserved`].
+    pub(crate) fn is_running_dry(&self, now: Instant, attempt: u32, account: &str, total: Money) -> bool {
+        self.callees().filter(|callee| callee.attempt == attempt).any(|callee| {
+            let talked = callee.duration(now).unwrap_or_default().as_secs();
+            callee.meters.iter().any(|meter| **meter.account() == *account && meter.is_running_dry(talked, total))
+        })
+    }
+
     /// Requests more credit when due, and returns whether a leg's credit is exhausted. The call then counts as ended
     /// when the credit ran out, so the delay in noticing is not charged.
     pub(crate) fn pay(&mut self, core: &mut Core, env: &Env<'_>) -> bool {

@@ -8,7 +8,7 @@ use crate::core::Core;
 use crate::core::attempt::Try;
 use crate::effect::{Effect, MediaSide, Point};
 use crate::message::body;
-use crate::setup::fork;
+use crate::setup::{early_media, fork};
 use bytes::Bytes;
 use sip::{Message, Name};
 
@@ -51,6 +51,9 @@ pub(crate) fn relay(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &Mes
         core.out.push_back(Effect::Checkpoint(Point::C1));
     }
     core.respond(env, server, code, bytes);
+    if code == 180 {
+        early_media::ring(core, env);
+    }
 }
 
 /// Rewrites the callee's SDP for the caller.

@@ -4,15 +4,16 @@
 use crate::capabilities;
 use crate::context::Env;
 use crate::core::attempt::{Try, trunk_of};
-use crate::core::caller::{Caller, codecs_of};
+use crate::core::caller::Caller;
 use crate::core::encryption::{Unfit, is_read, wish_of};
 use crate::core::transactions::{Client, Purpose};
 use crate::core::{Core, is_sips, push_hex};
 use crate::effect::MediaSide;
 use crate::identity::asserted::{Said, assert_identity, escaped, host_of, name_before, phone_mark};
+use crate::identity::numbers;
 use crate::identity::source::Source;
 use crate::input::Hop;
-use crate::media::{Codecs, Way, is_shaken};
+use crate::media::{Codecs, Services, Way, codecs_of, is_keyed, is_shaken};
 use crate::message::body;
 use crate::message::topology_hiding::{TopologyHiding, home, is_trusted};
 use crate::note::Note;
@@ -22,6 +23,7 @@ use model::{Identity, Notation, RequestUri, Srtp, Trunk};
 use routing::{Missed, Target};
 use sip::addr::NameAddr;
 use sip::param::Params;
+use sip::sdp::Session;
 use sip::session_timer::Policy;
 use sip::{Builder, Flow, Method, Name};
 use std::borrow::Cow;
@@ -33,21 +35,35 @@ pub(crate) fn prepare(core: &mut Core, env: &Env<'_>, attempt: &mut Try) {
     let Some(caller) = core.caller.take() else { return };
     core.codecs_to = prepare_for(core, env, &caller, MediaSide::B, attempt);
     attempt.srtp = srtp_between(caller.source.trunk(), attempt, caller.emergency);
+    let parties = [numbers::origin(&caller.source), attempt.plan.target.as_origin()];
+    let is_relayed = is_relayed(caller.source.trunk(), attempt);
+    core.media.set_services(Services::between(env, parties.map(Some), caller.emergency).filter(|_| is_relayed));
+    let mut wish = wish_of(&caller.source, caller.emergency);
+    let has_sdes = |offer: Arc<Session>| is_keyed(&offer) && !is_shaken(&offer);
+    if core.media.needs_clear_audio() && core.callers_offer().ok().flatten().is_some_and(has_sdes) {
+        // The keys cannot pass end to end, so each leg is encrypted separately instead of losing its encryption.
+        (wish, attempt.srtp) = (wish.max(Srtp::Optional), attempt.srtp.max(Srtp::Optional));
+    }
+    let from = way_of_caller(core, env, &caller);
+    let to = Way { shakes: attempt.hops.iter().any(Hop::is_web), ..attempt.way(env) };
+    core.secure(env, [wish, attempt.srtp], [from, to]);
+    core.caller = Some(caller);
+    let seed = core.chance.next();
+    core.media.renew_callee(seed);
+}
+
+/// The properties of the caller's connection that determine its SRTP key exchange.
+pub(crate) fn way_of_caller(core: &mut Core, env: &Env<'_>, caller: &Caller) -> Way {
     let offers_handshake = match core.callers_offer() {
         Ok(Some(offer)) => is_shaken(&offer),
         Ok(None) | Err(_) => caller.flow.transport.is_web(),
     };
-    let from = Way {
+    Way {
         shakes: offers_handshake,
         is_read: is_read(env, caller.flow.transport),
         is_web: caller.flow.transport.is_web(),
         refuses_feedback: false,
-    };
-    let to = Way { shakes: attempt.hops.iter().any(Hop::is_web), ..attempt.way(env) };
-    core.secure(env, [wish_of(&caller.source, caller.emergency), attempt.srtp], [from, to]);
-    core.caller = Some(caller);
-    let seed = core.chance.next();
-    core.media.renew_callee(seed);
+    }
 }
 
 /// Prepares an attempt on behalf of `caller` for the leg on `side`. Returns the codecs that may be offered to legs A
@@ -129,6 +145,10 @@ pub(crate) fn invite(core: &mut Core, env: &Env<'_>, attempt: &mut Try) -> Resul
         return Err(Failure::Unfit);
     }
     let offer = offer_for(core).map_err(|error| {
+        if error == sip::sdp::Error::NoCommonCodec && core.media.lacks_budget() {
+            core.unfit = Some(Unfit::NoBudget);
+            return Failure::Capacity;
+        }
         core.unfit = Some(Unfit::Said(error));
         failure_of(&error)
     })?;
@@ -367,10 +387,12 @@ pub(crate) fn srtp_between(other: Option<&Arc<Trunk>>, attempt: &Try, is_emergen
 }
 
 /// Whether media between an attempt's target and the `other` party's trunk goes through the relay. It does, unless both
-/// allow bypass and neither requires SRTP.
+/// allow bypass and neither requires SRTP or has a media service.
 pub(crate) fn is_relayed(other: Option<&Arc<Trunk>>, attempt: &Try) -> bool {
     let bypasses = |trunk: Option<&Arc<Trunk>>| {
-        trunk.is_some_and(|trunk| trunk.media == model::Media::Bypass && trunk.srtp != Srtp::Required)
+        trunk.is_some_and(|trunk| {
+            trunk.media == model::Media::Bypass && trunk.srtp != Srtp::Required && !trunk.has_media_services()
+        })
     };
     !(bypasses(other) && bypasses(trunk_of(&attempt.plan.target)))
 }

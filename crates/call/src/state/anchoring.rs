@@ -79,7 +79,7 @@ fn wanted(core: &mut Core, attempt: &Try) -> Wanted {
     let offer = core.callers_offer().ok().flatten();
     let streams = offer.as_ref().map_or(1, |offer| offer.media_count());
     let caller = place(heard, offer.as_deref());
-    core.media.wanted(streams, [caller, hop.remote.ip()])
+    core.media.wanted(streams, [caller, hop.media_peer(caller)])
 }
 
 fn start(core: &mut Core, env: &Env<'_>, mut attempt: Try) -> State {
@@ -93,7 +93,8 @@ fn start(core: &mut Core, env: &Env<'_>, mut attempt: Try) -> State {
         }
         Err(failure) => {
             core.resources.surrender(&mut core.out, attempt.number);
-            Seizing::after_failure(core, env, &attempt, failure, failure.reject().reason)
+            let reason = core.unfit.filter(|unfit| *unfit == Unfit::NoBudget).map(Unfit::reason);
+            Seizing::after_failure(core, env, &attempt, failure, reason.unwrap_or(failure.reject().reason))
         }
     }
 }

@@ -70,7 +70,7 @@ impl Connected {
                     }
                     Purpose::Notify => transferor::end(core, env),
                     Purpose::AfterTakeover(_) => core.meet_stray(env, about.client, &message),
-                    Purpose::Abandoned | Purpose::Farewell | Purpose::Page | Purpose::StillWaits => {}
+                    Purpose::Abandoned | Purpose::Farewell | Purpose::Digit | Purpose::Page | Purpose::StillWaits => {}
                 }
                 State::Connected(self)
             }
@@ -120,6 +120,7 @@ impl Connected {
             }
             Purpose::Abandoned
             | Purpose::Farewell
+            | Purpose::Digit
             | Purpose::Page
             | Purpose::StillWaits
             | Purpose::AfterTakeover(_) => State::Connected(self),
@@ -232,7 +233,7 @@ impl Connected {
         match replaces {
             Some(side) if !replaces::is_under_way(core, side) => {
                 if !is_replaced {
-                    core.restore_wish(side);
+                    core.restore_wish(env, side);
                 }
                 self.unless_left(core, env)
             }

@@ -11,7 +11,7 @@ use crate::record::EndedBy;
 use crate::records::charging::Ending;
 use crate::records::paying;
 use crate::setup::gate;
-use crate::state::{Anchoring, Clearing, State};
+use crate::state::{Anchoring, Announcing, Clearing, State};
 use clock::Instant;
 use routing::Target;
 use std::sync::Arc;
@@ -54,10 +54,7 @@ impl Seizing {
                 core.route = Some(Box::new(Route::new(plan.attempts, since)));
                 Self::next(core, env).unwrap_or_else(|| Clearing::refused(core, env, 404, 3, "no route"))
             }
-            Err(refusal) => {
-                let reason = refusal.to_string();
-                Clearing::refused(core, env, refusal.sip_code(), u16::from(refusal.q850()), &reason)
-            }
+            Err(refusal) => Announcing::unrouted(core, env, refusal),
         }
     }
 
@@ -138,8 +135,8 @@ impl Seizing {
             return state;
         }
         match core.take_refusal(failure) {
-            Some((failure, message)) => Clearing::failed(core, env, attempt, failure, Some(&*message), ending),
-            None => Clearing::failed(core, env, attempt, failure, message, ending),
+            Some((failure, message)) => Announcing::failed(core, env, attempt, failure, Some(&*message), ending),
+            None => Announcing::failed(core, env, attempt, failure, message, ending),
         }
     }
 

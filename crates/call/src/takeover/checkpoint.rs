@@ -102,7 +102,7 @@ fn snapshot(core: &Core, state: &State, moving: Option<&Moving>, now: Now) -> Op
     let caller = core.caller.as_deref()?;
     let progress = match state {
         State::Arriving | State::PagerMessage(_) | State::Clearing(_) | State::Over => return None,
-        State::Admitting(_) | State::Seizing(_) | State::Anchoring(_) | State::Trying(_) => {
+        State::Admitting(_) | State::Seizing(_) | State::Anchoring(_) | State::Trying(_) | State::Announcing(_) => {
             Progress::Setup(Box::new(setup(core, state, now)?))
         }
         State::Answering(state) => {
@@ -143,6 +143,7 @@ fn snapshot(core: &Core, state: &State, moving: Option<&Moving>, now: Now) -> Op
     let leg_charges = leg_charges(&progress);
     let (destination, other_destination) = destinations(&progress);
     let callee_user = callee_user(&progress);
+    let services = core.media.services.as_ref().map(|services| services.stored(now.mono));
     Some(Snapshot {
         version: VERSION,
         id: core.id,
@@ -158,7 +159,7 @@ fn snapshot(core: &Core, state: &State, moving: Option<&Moving>, now: Now) -> Op
         deals,
         security,
         reserved,
-        extension: Extension { attempt_payers, leg_charges, destination, other_destination, callee_user },
+        extension: Extension { services, attempt_payers, leg_charges, destination, other_destination, callee_user },
     })
 }
 
@@ -219,6 +220,7 @@ fn invites(core: &Core) -> Vec<Out> {
             | Purpose::Bridge { .. }
             | Purpose::Refresh(_)
             | Purpose::Notify
+            | Purpose::Digit
             | Purpose::Page
             | Purpose::StillWaits
             | Purpose::AfterTransfer(_)
@@ -299,6 +301,7 @@ pub(super) fn setup(core: &Core, state: &State, now: Now) -> Option<Setup> {
         State::Arriving
         | State::PagerMessage(_)
         | State::Admitting(_)
+        | State::Announcing(_)
         | State::Answering(_)
         | State::Connected(_)
         | State::Transferring(_)

@@ -1,5 +1,6 @@
 //! The extension block of a call checkpoint ([`crate::tail`]).
 
+use crate::media::StoredServices;
 use crate::record::{DealTerms, Destination, StoredCharge};
 
 /// The checkpoint fields added after the fixed field order of checkpoints was frozen.
@@ -24,6 +25,9 @@ pub(crate) struct Extension {
     /// The SIP user that answered the call.
     #[prost(string, optional, tag = "50")]
     pub(crate) callee_user: Option<String>,
+    /// The call's media services.
+    #[prost(message, optional, tag = "100")]
+    pub(crate) services: Option<StoredServices>,
 }
 
 /// The parts of one open CDR's [`rating::Deal`] that its fixed-order encoding leaves out.

@@ -1,7 +1,7 @@
 //! Takeover of an unanswered call: cancels the INVITE to the callee and routes the call again, starting with the same
 //! attempt. The caller's transaction continues on this node, and its INVITE gets one final response.
 
-use crate::context::Env;
+use crate::context::{Env, past};
 use crate::core::attempt::{Route, Try};
 use crate::core::caller::Caller;
 use crate::core::leg::Leg;
@@ -10,7 +10,6 @@ use crate::core::{Core, response_flow};
 use crate::effect::{Effect, MediaSide, Point};
 use crate::state::{Admitting, Seizing, State};
 use crate::takeover::format::{AttemptPart, Out, Setup, TryPart};
-use crate::takeover::past;
 use crate::takeover::restore::{restore_leg, restore_target};
 use crate::takeover::undo::{Restored, Undone, moved, recall, surrender_spare};
 use clock::{Instant, Now, Wall};

@@ -1,22 +1,21 @@
 //! Restores a call from its checkpoint: on the same node after its actor failed, or on the node that takes over.
 
-use crate::context::Env;
+use crate::context::{Env, past};
 use crate::core::Core;
-use crate::core::caller::{Caller, codecs_of};
+use crate::core::caller::Caller;
 use crate::core::leg::{Leg, Path};
 use crate::core::pending::{TransferReinvite, Transferor};
 use crate::core::resources::Resources;
 use crate::effect::MediaSide;
 use crate::identity::numbers;
 use crate::identity::source::Source;
-use crate::media::{Codecs, Media};
+use crate::media::{Codecs, Media, Services, codecs_of};
 use crate::records::answered::Connected;
 use crate::records::charging::Callee;
 use crate::setup::write_invite;
 use crate::state::{Admitting, State};
 use crate::takeover::extension::LegCharges;
 use crate::takeover::format::{CallerPart, Established, LegPart, Progress, Snapshot, TargetPart};
-use crate::takeover::past;
 use crate::takeover::undo::Undone;
 use clock::Instant;
 use credit::Money;
@@ -80,6 +79,10 @@ pub(crate) fn restore(snapshot: Snapshot, age: Duration, env: &Env<'_>) -> Parts
             let legs = &snapshot.extension.leg_charges;
             call.resume_paying(env, |leg, account| reserved(&snapshot.reserved, legs, leg, account));
             core.media.security = snapshot.security;
+            core.media.set_services(
+                snapshot.extension.services.as_ref().map(|stored| Services::restored(stored, env.now.mono, age)),
+            );
+            core.media.restore_playback();
             core.media.identify(env.settings.fingerprint.clone());
             if let Some(reinvite) = &mut core.reinvite {
                 reinvite.vital = !snapshot.is_reinvite_news;

@@ -7,7 +7,7 @@
 use crate::context::Env;
 use crate::core::Core;
 use crate::core::attempt::{Try, trunk_of};
-use crate::core::caller::{Caller, codecs_of};
+use crate::core::caller::Caller;
 use crate::core::leg::Leg;
 use crate::core::pending::{Subscription, TransferReinvite, Transferor};
 use crate::dialog::bye::Why;
@@ -17,7 +17,7 @@ use crate::identity::asserted::{Retold, Said, at_host};
 use crate::identity::numbers;
 use crate::identity::source::Source;
 use crate::input::Hop;
-use crate::media::{Codecs, Handover};
+use crate::media::{Codecs, Handover, Services, codecs_of};
 use crate::record::{EndedBy, Record};
 use crate::records::answered::Connected;
 use crate::records::charging::{self, Callee, Ending, Payer};
@@ -86,9 +86,13 @@ impl Transfer {
             self.handover.renew(handover);
         }
         let stays = core.party(self.by.other());
+        let mut parties = [stays.as_ref().map(numbers::origin); 2];
+        parties[self.by.index()] = Some(attempt.plan.target.as_origin());
+        self.handover.set_services(Services::between(env, parties, self.payer.emergency));
         let stays = stays.as_ref().and_then(Source::trunk);
         attempt.srtp = write_invite::srtp_between(stays, attempt, self.payer.emergency);
-        let wants_keys = attempt.srtp != Srtp::Off || core.media.is_secured() || attempt.hops.iter().any(Hop::is_web);
+        let has_keys = attempt.srtp != Srtp::Off || core.media.is_secured() || attempt.hops.iter().any(Hop::is_web);
+        let wants_keys = has_keys || self.handover.needs_clear_audio();
         let maker = if wants_keys { core.key_maker(env) } else { None };
         self.handover.secure(attempt.srtp, maker);
         write_invite::is_relayed(stays, attempt) && !core.resources.is_anchored()
@@ -97,8 +101,8 @@ impl Transfer {
     /// The ports that the call needs once the new party has joined it.
     pub(crate) fn ports(&self, core: &Core, attempt: &Try) -> Wanted {
         let stays = core.paths.first().map(|path| path.leg(self.by.other()).flow.remote.ip());
-        let comes = attempt.hops.front().map(|hop| hop.remote.ip());
-        let Some((stays, comes)) = stays.zip(comes) else { return Wanted::new() };
+        let Some((stays, hop)) = stays.zip(attempt.hops.front()) else { return Wanted::new() };
+        let comes = hop.media_peer(stays);
         self.handover.wanted(if self.by == MediaSide::A { [comes, stays] } else { [stays, comes] })
     }
 

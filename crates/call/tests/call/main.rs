@@ -2,6 +2,7 @@
 //! program: each file is a module of it.
 
 mod admission;
+mod announcements;
 mod attempts;
 mod attended;
 mod browsers;
@@ -30,6 +31,7 @@ mod phones;
 mod prices;
 mod rerouting;
 mod restart_setup;
+mod services;
 mod session;
 mod setup;
 mod streams;

@@ -8,8 +8,9 @@ use crate::output::{remark, say};
 use crate::toml_input;
 use anyhow::{Context as _, anyhow, bail};
 use clap::Args;
-use model::document::{Preview, Wrong};
+use model::document::{Preview, Wrong, embed_audio};
 use serde_json::{Value, json};
+use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -58,6 +59,8 @@ pub(crate) fn apply(client: &Client, arguments: &ApplyArguments) -> anyhow::Resu
         for file in toml_files(path)? {
             let text = read(&file, |rows| refuses(client, &file, rows))?;
             marks.extend(Mark::of(&file, &text));
+            let text = embed_audio(text, |name| read_audio(&file.with_file_name(name)))
+                .map_err(|(line, why)| anyhow!("{}:{line}: {why}", file.display()))?;
             files.push(json!({ "name": file.display().to_string(), "text": text }));
         }
     }
@@ -122,6 +125,14 @@ fn read(file: &Path, refuses: impl Fn(&str) -> Option<String>) -> anyhow::Result
     });
     looked.and_then(|()| preview.map_or(Ok(true), |preview| unless_wrong(preview.finish()))).map_err(told)?;
     if comes_once { Ok(text) } else { toml_input::text(file, MOST).map_err(told) }
+}
+
+/// Reads an announcement's file, but only enough of it to see that it is too large.
+fn read_audio(path: &Path) -> Result<Vec<u8>, String> {
+    let mut bytes = Vec::new();
+    let read =
+        std::fs::File::open(path).and_then(|file| file.take(sound::MAX_FILE_BYTES as u64 + 1).read_to_end(&mut bytes));
+    read.map(|_| bytes).map_err(|error| crate::system::why(&error))
 }
 
 /// The node's error for these rows, if it rejects them.

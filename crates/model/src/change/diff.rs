@@ -67,6 +67,9 @@ impl Tables {
         walk(self.webhooks(), after.webhooks(), |was, new| step(take, was, new, Row::Webhook, RowKey::Webhook));
         walk(self.zones(), after.zones(), |was, new| step(take, was, new, Row::Zone, RowKey::Zone));
         walk(self.states(), after.states(), |was, new| step(take, was, new, Row::State, RowKey::State));
+        walk(self.announcements(), after.announcements(), |was, new| {
+            step(take, was, new, Row::Announcement, RowKey::Announcement)
+        });
         walk(self.bands(), after.bands(), |was, new| step(take, was, new, Row::Band, RowKey::Band));
         walk(self.exchange_rows(), after.exchange_rows(), |was, new| {
             take(match new {

@@ -58,6 +58,7 @@ pub(super) fn account(fields: &mut Fields<'_, '_>) -> Option<Row> {
         cps: fields.get("cps", |value| whole(value, 0..=u32::MAX)).unwrap_or_default(),
         fees: super::fees::fees(fields),
         bundles: super::fees::bundles(fields),
+        announcements: super::announcement::announcements(fields),
         numbering: numbering(fields),
         fraud: super::fraud::fraud(fields),
         invoice: super::invoicing::invoicing(fields),

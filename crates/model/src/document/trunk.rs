@@ -9,8 +9,8 @@ use super::value::{
 };
 use crate::row::Row;
 use crate::rows::{
-    CallerPolicy, Egress, Gateway, Ingress, Media, Name, Redirect, Referral, Registration, Srtp, Transport, Trunk,
-    WithoutLeader,
+    CallerPolicy, Dtmf, Egress, Gateway, Ingress, Media, Name, Redirect, Referral, Registration, Srtp, Transport,
+    Trunk, WithoutLeader,
 };
 use codec::{NAMES, NO_DIGITS, codec_name};
 use rustc_hash::FxHashSet;
@@ -31,6 +31,8 @@ pub(super) fn trunk(fields: &mut Fields<'_, '_>) -> Option<Row> {
         media: fields.get("media", |value| word(value, Media::of_word, Media::WORDS)).unwrap_or_default(),
         srtp: fields.get("srtp", |value| word(value, Srtp::of_word, Srtp::WORDS)).unwrap_or_default(),
         codecs: fields.get("codecs", codecs).unwrap_or_default(),
+        transcode: fields.get("transcode", flag).unwrap_or_default(),
+        dtmf: fields.get("dtmf", |value| word(value, Dtmf::of_word, Dtmf::WORDS)),
         session_expires: fields.get("session_expires", session_expires).unwrap_or(Trunk::SESSION_EXPIRES),
         redirect: fields.get("redirect", |value| word(value, Redirect::of_word, Redirect::WORDS)).unwrap_or_default(),
         refer: fields.get("refer", |value| word(value, Referral::of_word, Referral::WORDS)).unwrap_or_default(),
@@ -42,6 +44,18 @@ pub(super) fn trunk(fields: &mut Fields<'_, '_>) -> Option<Row> {
     };
     if row.codecs.iter().all(|codec| codec == NO_DIGITS) && !row.codecs.is_empty() {
         fields.wrong("codecs", "the list allows no audio codec", "list the allowed codecs, such as \"PCMA\"");
+    }
+    let is_convertible = |codec: &String| codec::CONVERTIBLE.contains(&codec.as_str());
+    if !row.codecs.is_empty() && !row.codecs.iter().any(is_convertible) {
+        let mend = format!("add one of {} to `codecs`", codec::CONVERTIBLE.join(", "));
+        if row.transcode {
+            fields.wrong("transcode", "none of the trunk's codecs can be transcoded", &mend);
+        } else if row.dtmf == Some(Dtmf::Inband) {
+            fields.wrong("dtmf", "tones cannot be generated in any of the trunk's codecs", &mend);
+        }
+    }
+    if row.dtmf == Some(Dtmf::Rfc4733) && row.codecs.iter().any(|codec| codec == NO_DIGITS) {
+        fields.wrong("dtmf", "`codecs` excludes RFC 4733 events", &format!("remove \"{NO_DIGITS}\" from `codecs`"));
     }
     if !fields.has("ingress") && !fields.has("egress") {
         fields.wrong(

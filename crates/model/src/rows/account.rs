@@ -135,6 +135,9 @@ pub struct Account {
     /// How a node that cannot reach the ledger treats the account's calls.
     #[serde(default)]
     pub without_ledger: WithoutLedger,
+    /// The announcements that the account's parties hear or play.
+    #[serde(default)]
+    pub announcements: Option<Box<super::Announcements>>,
 }
 
 impl Account {

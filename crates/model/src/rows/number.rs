@@ -20,11 +20,13 @@ pub enum Destination {
     Number(E164),
     /// Through a routing plan.
     Plan(Name),
+    /// To an announcement, which answers the call and ends it when it is over.
+    Announcement(Name),
 }
 
 /// The text is not a valid destination.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("a destination is `trunk:NAME`, `user:NAME`, `number:+…` or `plan:NAME`")]
+#[error("a destination is `trunk:NAME`, `user:NAME`, `number:+…`, `plan:NAME` or `announcement:NAME`")]
 pub struct BadDestination;
 
 impl FromStr for Destination {
@@ -36,6 +38,7 @@ impl FromStr for Destination {
             Some(("trunk", name)) => Ok(Self::Trunk(name.into())),
             Some(("user", name)) => Ok(Self::User(name.into())),
             Some(("plan", name)) => Ok(Self::Plan(name.into())),
+            Some(("announcement", name)) => Ok(Self::Announcement(name.into())),
             Some(("number", number)) => number.parse().map(Self::Number).map_err(|_| BadDestination),
             Some(_) => Err(BadDestination),
         }
@@ -48,6 +51,7 @@ impl fmt::Display for Destination {
             Self::Trunk(name) => write!(f, "trunk:{name}"),
             Self::User(name) => write!(f, "user:{name}"),
             Self::Number(number) => write!(f, "number:{number}"),
+            Self::Announcement(name) => write!(f, "announcement:{name}"),
             Self::Plan(name) => write!(f, "plan:{name}"),
         }
     }

@@ -31,6 +31,18 @@ words! {
 }
 
 words! {
+    /// How DTMF digits are exchanged with a peer.
+    Dtmf {
+        /// As RTP events (RFC 4733).
+        Rfc4733 = "rfc4733",
+        /// In SIP INFO requests.
+        Info = "info",
+        /// As tones in the audio.
+        Inband = "inband",
+    }
+}
+
+words! {
     /// How a 3xx response is handled (RFC 3261 §8.1.3.4).
     Redirect {
         /// Call the contacts in the response.
@@ -112,6 +124,12 @@ pub struct Trunk {
     pub srtp: Srtp,
     /// The allowed codecs, in order; empty allows all.
     pub codecs: Vec<String>,
+    /// Whether the trunk's calls are transcoded if their legs share no codec.
+    #[serde(default)]
+    pub transcode: bool,
+    /// The peer's DTMF method, to and from which digits are converted. With `None` they pass unchanged.
+    #[serde(default)]
+    pub dtmf: Option<Dtmf>,
     /// Session interval to request, in seconds (RFC 4028). At least 90, or 0 to request none.
     pub session_expires: u32,
     /// How 3xx responses from the trunk are handled.
@@ -154,6 +172,8 @@ impl Trunk {
             media: Media::default(),
             srtp: Srtp::default(),
             codecs: Vec::new(),
+            transcode: false,
+            dtmf: None,
             session_expires: Self::SESSION_EXPIRES,
             redirect: Redirect::default(),
             refer: Referral::default(),
@@ -162,6 +182,28 @@ impl Trunk {
             ingress: None,
             egress: None,
         }
+    }
+
+    /// The prefix of the stand-in trunks of announcements. A configured trunk's name cannot contain a colon.
+    pub const ANNOUNCEMENT: &str = "announcement:";
+
+    /// The stand-in trunk through which a DID of `account` reaches an announcement. It is not in the tables, and has no
+    /// limits or gateways.
+    #[must_use]
+    pub fn of_announcement(name: &str, account: Option<Name>) -> Self {
+        Self { account, session_expires: 0, ..Self::named(&[Self::ANNOUNCEMENT, name].concat()) }
+    }
+
+    /// The name of the announcement, if this is its stand-in trunk.
+    #[must_use]
+    pub fn announcement(&self) -> Option<&str> {
+        self.name.strip_prefix(Self::ANNOUNCEMENT)
+    }
+
+    /// Whether the trunk's calls may need the media engine, which rules out media bypass.
+    #[must_use]
+    pub const fn has_media_services(&self) -> bool {
+        self.transcode || self.dtmf.is_some()
     }
 
     /// Whether the peer registers with us.

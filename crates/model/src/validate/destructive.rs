@@ -84,6 +84,7 @@ impl Tables {
                 (Kind::Webhook, tables.webhooks().len()),
                 (Kind::Zone, tables.zones().len()),
                 (Kind::State, tables.states().len()),
+                (Kind::Announcement, tables.announcements().len()),
                 (Kind::Band, tables.bands().len()),
             ]
         };

@@ -167,6 +167,8 @@ fn account() -> impl Strategy<Value = Row> {
                 let (actions, ignore) = (vec![model::FraudAction::Block], vec![model::Detector::Sequential]);
                 Box::new(model::Fraud { actions, tolerance: 5, ignore, limits })
             }),
+            announcements: prepaid
+                .then(|| model::Announcements { hold: Some("hold-music".into()), ..Default::default() }.into()),
             credit_limit: (!prepaid).then(|| rust_decimal::Decimal::new(500, 0)),
             timezone: prepaid.then(|| "Europe/Berlin".into()),
             warn_below: prepaid.then(|| rust_decimal::Decimal::new(2000, 2)),

@@ -47,6 +47,8 @@ const SECTIONS: &[(&str, &str)] = &[
     ("`[[user]]`", "[[user]]\nname = 'a'\nha1 = 'HASH'\nKEY"),
     ("`[[screen]]`", "[[screen]]\nname = 'a'\nKEY"),
     ("`[[screen.emergency]]`", "[[screen]]\nname = 'a'\n[[screen.emergency]]\nnumber = '112'\ntrunks = ['t']\nKEY"),
+    ("`[account.announcements]`", "[[account]]\nname = 'a'\ncurrency = 'EUR'\n[account.announcements]\nKEY"),
+    ("`[[announcement]]`", "[[announcement]]\nname = 'a'\nfile = 'a.wav'\nKEY"),
     ("`[[webhook]]`", "[[webhook]]\nname = 'a'\nurl = 'https://h'\nKEY"),
 ];
 

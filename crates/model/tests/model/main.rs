@@ -1,5 +1,6 @@
 //! The tables from TOML to a change of rows, through the public interface only.
 
+mod announcements;
 mod change;
 mod document;
 mod documented;

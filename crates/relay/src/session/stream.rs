@@ -8,7 +8,7 @@ use super::quality::Reception;
 use super::report::{Reported, Sent};
 use super::rtcp_dtls::RtcpDtls;
 use super::rtp::Header;
-use super::{Own, Verdict, keepalive, mos, rtcp};
+use super::{Own, Route, Verdict, keepalive, mos, rtcp};
 use crate::{
     Component, Drops, Payload, PayloadKind, Protection, Protocol, Reason, Remote, Side, SideStats, Stage, Update,
 };
@@ -245,6 +245,16 @@ impl Stream {
         })
     }
 
+    pub(super) fn route(&self, side: Side, is_rtcp: bool) -> Option<Route> {
+        let party = Some(&self.parties[side.index()]).filter(|party| party.protocol == Protocol::Rtp)?;
+        let (component, places) = if is_rtcp { party.rtcp_places() } else { (Component::Rtp, party.places().ok()) };
+        places.map(|(to, also)| Route { component, to, also })
+    }
+
+    pub(super) const fn last_event(&self, side: Side) -> Option<(Instant, u8, u32)> {
+        self.parties[side.index()].digits.last()
+    }
+
     /// The given side's state and the opposite side's.
     fn of(&mut self, side: Side) -> (&mut Party, &mut Party) {
         let [a, b] = &mut self.parties;
@@ -422,7 +432,7 @@ impl Party {
         self.reception.record(now, &header, packet.len(), jitter_clock_hz);
         match kind {
             PayloadKind::Audio => self.payload = Some(header.payload_type),
-            PayloadKind::TelephoneEvent => self.digits.record(header.timestamp, header.payload_of(packet)),
+            PayloadKind::TelephoneEvent => self.digits.record(now, header.timestamp, header.payload_of(packet)),
             PayloadKind::Other => {}
         }
         let (to, also) = to.places()?;
@@ -477,6 +487,15 @@ impl Party {
         self.rtp.places().ok_or(Reason::NoRemote)
     }
 
+    /// The socket from which this side gets RTCP, and its destinations.
+    fn rtcp_places(&self) -> (Component, Option<Places>) {
+        let (component, places) = match self.rtcp_mux {
+            true => (Component::Rtp, self.rtp.places()),
+            false => (Component::Rtcp, self.rtcp.places(&self.rtp)),
+        };
+        (component, places.filter(|_| !self.is_deaf))
+    }
+
     fn received(&self) -> u64 {
         self.reception.received() + self.datagrams.packets
     }
@@ -515,11 +534,8 @@ impl Party {
             let repeated = i32::try_from(to.reception.repeated()).unwrap_or(i32::MAX);
             self.rtp.note_lost(heard.lost.saturating_add(repeated));
         }
-        let (component, places) = match to.rtcp_mux {
-            true => (Component::Rtp, to.rtp.places()),
-            false => (Component::Rtcp, to.rtcp.places(&to.rtp)),
-        };
-        let (to, also) = places.filter(|_| !to.is_deaf).ok_or(Reason::NoRemote)?;
+        let (component, places) = to.rtcp_places();
+        let (to, also) = places.ok_or(Reason::NoRemote)?;
         if let Some(ntp_middle) = reports.sent {
             self.sent.record(now, ntp_middle);
         }

@@ -54,7 +54,7 @@ fn follow(
     for (branch, destination) in branches(row) {
         let next = match destination {
             Destination::Number(number) => view.number(*number),
-            Destination::Trunk(_) | Destination::User(_) | Destination::Plan(_) => None,
+            Destination::Trunk(_) | Destination::User(_) | Destination::Plan(_) | Destination::Announcement(_) => None,
         };
         let leads = match next {
             Some(next) => left > 0 && follow(view, next, attempt, found, left - 1, numbers),
@@ -86,6 +86,7 @@ fn is_end(row: &Number, destination: &Destination, attempt: &Attempt) -> bool {
             Destination::User(name) => {
                 calls(row.number) && matches!(&attempt.target, super::Target::User(user) if user.name == *name)
             }
+            Destination::Announcement(name) => calls(row.number) && attempt.target.announcement() == Some(name),
             Destination::Plan(name) => calls(row.number) && attempt.plan.as_ref() == Some(name),
             Destination::Number(number) => calls(*number),
         }

@@ -213,7 +213,7 @@ impl<'a> Planner<'a> {
         let of_trunk = || match &row.to {
             Destination::Trunk(name) => self.view.trunk(name)?.ingress.as_ref()?.plan.as_deref(),
             Destination::User(name) => self.view.user(name)?.plan.as_deref(),
-            Destination::Number(_) | Destination::Plan(_) => None,
+            Destination::Number(_) | Destination::Plan(_) | Destination::Announcement(_) => None,
         };
         self.plan_of_account(row.account.as_ref()).or_else(of_trunk).or_else(|| self.plan_of_origin())
     }
@@ -272,6 +272,11 @@ impl<'a> Planner<'a> {
             }
             Destination::User(user) => {
                 self.push_user(user, &text(row.number), led);
+                Ok(())
+            }
+            Destination::Announcement(name) => {
+                let trunk = Trunk::of_announcement(name, gate::owner(self.view, row).cloned());
+                self.push(Target::Trunk(trunk.into()), &text(row.number), None, Prefix::EMPTY, led);
                 Ok(())
             }
             Destination::Plan(plan) => self.forward(row, text(row.number), |planner, text| {

@@ -43,6 +43,18 @@ pub fn resumed(session: Session) -> Session {
     Session::from_bytes(out.into()).unwrap_or(session)
 }
 
+/// Lets all audio streams send, so that a party on hold accepts music.
+///
+/// # Errors
+/// Fails if the result exceeds a limit of this module.
+pub fn sending(session: &Session) -> Result<Session, Error> {
+    let directions: SmallVec<[Direction; 4]> = session
+        .medias()
+        .map(|media| Direction::of(media.is_audio() || media.direction().sends(), media.direction().receives()))
+        .collect();
+    with_directions(session, &directions)
+}
+
 /// Replaces all direction attributes with the given ones, one per stream.
 fn with_directions(session: &Session, directions: &[Direction]) -> Result<Session, Error> {
     let body = session.body();

@@ -490,6 +490,7 @@ impl Turn<'_> {
                 | Effect::Outcome { .. }
                 | Effect::Anchor { .. }
                 | Effect::UpdateMedia(_)
+                | Effect::Engine(_)
                 | Effect::FreeMedia
                 | Effect::Record(_)
                 | Effect::Event(_)

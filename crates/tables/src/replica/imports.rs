@@ -87,7 +87,7 @@ pub(crate) fn heads(engine: &Engine, import: RequestId, pieces: u32) -> Result<C
             Head::Plan(plan) => Some(Row::Plan(plan)),
             Head::Account(_) | Head::Rate(_) | Head::Route(_) | Head::Trunk(_) | Head::Number(_) => None,
             Head::User(_) | Head::Ported(_) | Head::Screen(_) | Head::Exchange(_) | Head::Webhook(_) => None,
-            Head::Zone(_) | Head::State(_) | Head::Band(_) => None,
+            Head::Zone(_) | Head::State(_) | Head::Band(_) | Head::Announcement(_) => None,
         }));
     })?;
     Ok(heads)
@@ -159,6 +159,7 @@ enum Head {
     Zone(IgnoredAny),
     State(IgnoredAny),
     Band(IgnoredAny),
+    Announcement(IgnoredAny),
 }
 
 fn key(import: RequestId, piece: u32) -> Vec<u8> {

@@ -62,6 +62,7 @@ pub(crate) fn count(tables: &Tables) -> u64 {
         tables.zones().len(),
         tables.states().len(),
         tables.bands().len(),
+        tables.announcements().len(),
         tables.exchanges().count(),
     ];
     (rates + routes + rest.into_iter().sum::<usize>()) as u64

@@ -94,6 +94,10 @@ prefixes = ["33", "49"]
 name = "NJ"
 prefixes = ["1201"]
 
+[[announcement]]
+name = "closed"
+audio = "UklGRigAAABXQVZFZm10IBAAAAAHAAEAQB8AAEAfAAABAAgAZGF0YQQAAAD/////"
+
 [[band]]
 name = "peak"
 hours = "Mon-Fri 08:00-18:00 UTC"

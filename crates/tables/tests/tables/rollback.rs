@@ -22,6 +22,7 @@ fn altered(row: &Row) -> Option<Row> {
         Kind::Webhook => json.replace("portal.example", "other.example"),
         Kind::Zone => json.replace("\"33\"", "\"34\""),
         Kind::State => json.replace("1201", "1973"),
+        Kind::Announcement => json.replace("////", "AAAA"),
         Kind::Band => json.replace("08:00", "09:00"),
     };
     (other != json).then(|| serde_json::from_str(&other).unwrap())

@@ -20,6 +20,9 @@ pub(crate) struct Media {
     /// The number of threads that relay packets; one per core by default.
     #[serde(default)]
     pub workers: Option<usize>,
+    /// The CPU cores that transcoding and other media services may use; half of all by default.
+    #[serde(default)]
+    pub engine_cores: Option<f64>,
     /// Whether SRTP keys may be sent in SIP without TLS.
     #[serde(default = "yes")]
     pub clear_keys: bool,
@@ -49,6 +52,7 @@ impl Media {
             advertise: None,
             ports: default_ports(),
             workers: None,
+            engine_cores: None,
             clear_keys: true,
             latch_from: Vec::new(),
         }
@@ -97,6 +101,9 @@ impl Media {
                 "is a list: name one address of each family, or one for each of `address`, in their order and of the same family"
                     .to_owned(),
             ));
+        }
+        if self.engine_cores.is_some_and(|cores| !(0.0..=512.0).contains(&cores)) {
+            return Err(("media.engine_cores", "must be from 0 to 512; leave it out for half of the cores".to_owned()));
         }
         if self.workers == Some(0) {
             return Err(("media.workers", "must be at least 1; leave it out for one per core".to_owned()));

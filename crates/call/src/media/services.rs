@@ -1,0 +1,274 @@
+//! The media services that a call may use, as configured for its two parties: transcoding, DTMF conversion and
+//! playback.
+
+use crate::context::{Env, past};
+use crate::effect::MediaSide;
+use crate::media::player::Player;
+use crate::media::{Codecs, Handover, Media};
+use clock::Instant;
+use engine::{Codec, Digit};
+use model::{Announcements, Dtmf, Name, Trunk};
+use routing::Origin;
+use sip::sdp::{NO_DIGITS, Payload, codec_name};
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The codecs that a trunk allows, normalised to their registered names: rows from older releases may use other names.
+pub(crate) fn codecs_of(trunk: Option<&Trunk>) -> Codecs {
+    let codecs = &trunk?.codecs;
+    (!codecs.is_empty()).then(|| codecs.iter().map(|name| Arc::from(codec_name(name).unwrap_or(name))).collect())
+}
+
+/// One party's media settings.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Profile {
+    pub(super) codecs: Codecs,
+    pub(super) dtmf: Option<Dtmf>,
+    /// The party has sent a digit in INFO that was converted.
+    pub(super) sends_info: bool,
+    /// The announcement, if the party is one.
+    pub(super) announcement: Option<Name>,
+    /// The announcements of the party's account: see [`Announcements`].
+    pub(super) hold: Option<Name>,
+    pub(super) low_balance: Option<Name>,
+    pub(super) ringback: Option<Name>,
+}
+
+/// The announcements of a party's account.
+fn announcements<'v>(env: &Env<'v>, party: Origin<'_>) -> Option<&'v Announcements> {
+    env.view.account(party.account()?)?.announcements.as_deref()
+}
+
+impl Profile {
+    /// The settings of a party. Codec lists do not restrict emergency calls, and nothing is played into them.
+    pub(crate) fn of(env: &Env<'_>, party: Origin<'_>, is_emergency: bool) -> Self {
+        let (trunk, account) = (party.trunk(), announcements(env, party).filter(|_| !is_emergency));
+        Self {
+            codecs: codecs_of(trunk.filter(|_| !is_emergency)),
+            dtmf: trunk.and_then(|trunk| trunk.dtmf),
+            sends_info: false,
+            announcement: trunk.and_then(Trunk::announcement).map(Name::from),
+            hold: account.and_then(|account| account.hold.clone()),
+            low_balance: account.and_then(|account| account.low_balance.clone()),
+            ringback: account.and_then(|account| account.ringback.clone()),
+        }
+    }
+
+    /// The settings of the local party, when it stands in for a callee that has not answered.
+    pub(crate) fn local() -> Self {
+        Self { announcement: Some(Name::default()), ..Self::default() }
+    }
+
+    /// Whether anything may be played because of this party.
+    fn plays(&self) -> bool {
+        [&self.announcement, &self.hold, &self.low_balance, &self.ringback].iter().any(|name| name.is_some())
+    }
+
+    /// Whether the party's codec list allows a format.
+    pub(super) fn allows(&self, payload: &Payload<'_>) -> bool {
+        let lists = |codecs: &[Arc<str>], name: &str| codecs.iter().any(|codec| codec.eq_ignore_ascii_case(name));
+        self.codecs.as_deref().is_none_or(|codecs| match is_event(payload) {
+            true => !lists(codecs, NO_DIGITS),
+            false => lists(codecs, payload.name),
+        })
+    }
+}
+
+/// Whether a format is RFC 4733 events.
+pub(super) fn is_event(payload: &Payload<'_>) -> bool {
+    payload.name.eq_ignore_ascii_case("telephone-event")
+}
+
+/// The codec of a format, if this node can decode and encode it.
+pub(super) fn convertible(payload: &Payload<'_>) -> Option<Codec> {
+    Codec::named(payload.name).filter(|codec| codec.clock_hz() == payload.clock && codec.is_available())
+}
+
+/// The media services of a call. Most calls have none.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Services {
+    pub(super) profiles: [Profile; 2],
+    /// The legs may use different codecs.
+    pub(super) transcodes: bool,
+    /// Transcoding is configured, but the engine's CPU budget was spent when the attempt began.
+    lacks_budget: bool,
+    /// The digits that wait to be sent in INFO, each with its receiver. They are not replicated.
+    pub(crate) outgoing_digits: VecDeque<(MediaSide, Digit)>,
+    pub(super) player: Player,
+}
+
+impl Services {
+    /// The services between the parties of legs A and B, if they configure any. An emergency call ignores the budget.
+    pub(crate) fn between(env: &Env<'_>, parties: [Option<Origin<'_>>; 2], is_emergency: bool) -> Option<Self> {
+        let trunks = || parties.iter().flatten().filter_map(|party| party.trunk());
+        let plays = |party: &Origin<'_>| {
+            announcements(env, *party).is_some_and(|account| {
+                account.hold.is_some() || account.low_balance.is_some() || account.ringback.is_some()
+            })
+        };
+        let is_configured = |trunk: &Trunk| trunk.has_media_services() || trunk.announcement().is_some();
+        (trunks().any(is_configured) || parties.iter().flatten().any(plays)).then(|| {
+            let wants = trunks().any(|trunk| trunk.transcode);
+            let lacks_budget = wants && !is_emergency && env.settings.engine_budget.is_spent();
+            let profiles =
+                parties.map(|party| party.map(|party| Profile::of(env, party, is_emergency)).unwrap_or_default());
+            Self { transcodes: wants && !lacks_budget, lacks_budget, ..Self::of(profiles) }
+        })
+    }
+
+    /// The services of parties with these settings, without transcoding.
+    pub(crate) fn of(profiles: [Profile; 2]) -> Self {
+        Self { profiles, ..Self::default() }
+    }
+
+    /// Whether one party is an announcement.
+    pub(super) fn has_local_party(&self) -> bool {
+        self.profiles.iter().any(|profile| profile.announcement.is_some())
+    }
+
+    fn needs_clear_audio(&self) -> bool {
+        self.recodes() || self.profiles.iter().any(Profile::plays)
+    }
+
+    pub(super) fn profile(&self, side: MediaSide) -> &Profile {
+        &self.profiles[side.index()]
+    }
+
+    /// Whether either party has a configured DTMF method.
+    pub(super) fn converts_digits(&self) -> bool {
+        self.profiles.iter().any(|profile| profile.dtmf.is_some())
+    }
+
+    /// Whether each leg negotiates its own formats.
+    pub(super) fn recodes(&self) -> bool {
+        self.transcodes || self.converts_digits()
+    }
+
+    /// Converts the services to their form in a checkpoint.
+    pub(crate) fn stored(&self, now: Instant) -> StoredServices {
+        let text = |name: &Option<Name>| name.as_deref().map(str::to_owned);
+        let stored = |profile: &Profile| StoredProfile {
+            codecs: profile.codecs.iter().flat_map(|codecs| codecs.iter().map(ToString::to_string)).collect(),
+            dtmf: profile.dtmf.map(|dtmf| dtmf.as_str().to_owned()),
+            sends_info: profile.sends_info,
+            announcement: text(&profile.announcement),
+            hold: text(&profile.hold),
+            low_balance: text(&profile.low_balance),
+        };
+        StoredServices {
+            profiles: self.profiles.iter().map(stored).collect(),
+            transcodes: self.transcodes,
+            played_ms: self.player.position(now).map(|played| played.as_millis() as u64),
+            has_warned: self.player.has_warned,
+        }
+    }
+
+    /// The reverse of [`Self::stored`], for a checkpoint that is `age` old.
+    pub(crate) fn restored(stored: &StoredServices, now: Instant, age: Duration) -> Self {
+        let name = |text: &Option<String>| text.as_deref().map(Name::from);
+        let restored = |stored: &StoredProfile| Profile {
+            codecs: (!stored.codecs.is_empty())
+                .then(|| stored.codecs.iter().map(|name| name.as_str().into()).collect()),
+            dtmf: stored.dtmf.as_deref().and_then(Dtmf::of_word),
+            sends_info: stored.sends_info,
+            announcement: name(&stored.announcement),
+            hold: name(&stored.hold),
+            low_balance: name(&stored.low_balance),
+            ringback: None,
+        };
+        let mut services = Self::of([0, 1].map(|index| stored.profiles.get(index).map(restored).unwrap_or_default()));
+        services.transcodes = stored.transcodes;
+        services.player.resumed = stored.played_ms.map(|ms| past(now, Duration::from_millis(ms) + age));
+        services.player.has_warned = stored.has_warned;
+        services
+    }
+}
+
+/// [`Services`] in a checkpoint. The negotiated formats are in the SDP of each leg, and codec state is not replicated.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct StoredServices {
+    /// The settings of legs A and B.
+    #[prost(message, repeated, tag = "1")]
+    profiles: Vec<StoredProfile>,
+    #[prost(bool, tag = "2")]
+    transcodes: bool,
+    /// The position in the announcement or the music on hold.
+    #[prost(uint64, optional, tag = "3")]
+    played_ms: Option<u64>,
+    #[prost(bool, tag = "4")]
+    has_warned: bool,
+}
+
+/// A [`Profile`] in a checkpoint.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct StoredProfile {
+    /// The allowed codecs; empty allows all.
+    #[prost(string, repeated, tag = "1")]
+    codecs: Vec<String>,
+    #[prost(string, optional, tag = "2")]
+    dtmf: Option<String>,
+    #[prost(bool, tag = "3")]
+    sends_info: bool,
+    #[prost(string, optional, tag = "4")]
+    announcement: Option<String>,
+    #[prost(string, optional, tag = "5")]
+    hold: Option<String>,
+    #[prost(string, optional, tag = "6")]
+    low_balance: Option<String>,
+}
+
+/// Replaces a call's services. A call that had any keeps its playback and at least an empty set, so that its engine is
+/// still switched off.
+pub(super) fn replace(services: &mut Option<Box<Services>>, new: Option<Services>) {
+    *services = match services.take() {
+        Some(old) => Some(Box::new(Services { player: old.player, ..new.unwrap_or_default() })),
+        None => new.map(Box::new),
+    };
+}
+
+impl Media {
+    /// Sets the services for the next attempt.
+    pub(crate) fn set_services(&mut self, services: Option<Services>) {
+        replace(&mut self.services, services);
+    }
+
+    /// Sets one party's settings, when the party is replaced.
+    pub(crate) fn set_profile(&mut self, side: MediaSide, profile: impl FnOnce() -> Profile) {
+        if let Some(services) = &mut self.services {
+            services.profiles[side.index()] = profile();
+        }
+    }
+
+    /// The services, if each leg negotiates its own formats.
+    pub(super) fn recoding(&self) -> Option<&Services> {
+        self.services.as_deref().filter(|services| services.recodes() && !self.bypasses())
+    }
+
+    /// Whether the engine may have to read the audio, so that SRTP must terminate on this node.
+    pub(crate) fn needs_clear_audio(&self) -> bool {
+        self.services.as_deref().is_some_and(Services::needs_clear_audio)
+    }
+
+    /// Whether one party is an announcement.
+    pub(crate) fn has_local_party(&self) -> bool {
+        self.services.as_deref().is_some_and(Services::has_local_party)
+    }
+
+    /// Whether the attempt could have been transcoded if the engine had CPU time left.
+    pub(crate) fn lacks_budget(&self) -> bool {
+        self.services.as_ref().is_some_and(|services| services.lacks_budget)
+    }
+}
+
+impl Handover {
+    /// Sets the services between the remaining party and the new one.
+    pub(crate) fn set_services(&mut self, services: Option<Services>) {
+        replace(&mut self.services, services);
+    }
+
+    /// Like [`Media::needs_clear_audio`].
+    pub(crate) fn needs_clear_audio(&self) -> bool {
+        self.services.as_deref().is_some_and(Services::needs_clear_audio)
+    }
+}

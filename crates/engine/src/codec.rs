@@ -1,0 +1,166 @@
+//! The codecs that the engine can decode and encode.
+
+use crate::opus;
+use audio_codec::g722::{G722Decoder, G722Encoder};
+use audio_codec::pcma::{PcmaDecoder, PcmaEncoder};
+use audio_codec::pcmu::{PcmuDecoder, PcmuEncoder};
+
+/// The sample rate of G.711, in hertz.
+pub(crate) const NARROWBAND: u32 = 8000;
+/// The sample rate of G.722, and the highest at which the engine processes audio.
+pub(crate) const WIDEBAND: u32 = 16_000;
+/// The longest audio in one received packet, in milliseconds (RFC 3551 §4.2).
+const LONGEST_PACKET_MS: usize = 200;
+/// The most samples that one packet decodes to.
+pub(crate) const MAX_SAMPLES: usize = LONGEST_PACKET_MS * WIDEBAND as usize / 1000;
+/// The largest payload that the engine encodes, in bytes.
+pub(crate) const MAX_ENCODED: usize = 1200;
+
+/// An audio codec.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Codec {
+    /// G.711 A-law.
+    Pcma,
+    /// G.711 µ-law.
+    Pcmu,
+    /// G.722 at 64 kbit/s.
+    G722,
+    /// Opus (RFC 7587), through the system's libopus.
+    Opus,
+}
+
+impl Codec {
+    /// All codecs, cheapest first.
+    pub const ALL: [Self; 4] = [Self::Pcma, Self::Pcmu, Self::G722, Self::Opus];
+
+    /// The codec with this SDP encoding name, in any case.
+    #[must_use]
+    pub fn named(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|codec| codec.name().eq_ignore_ascii_case(name))
+    }
+
+    /// The SDP encoding name.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Pcma => "PCMA",
+            Self::Pcmu => "PCMU",
+            Self::G722 => "G722",
+            Self::Opus => "opus",
+        }
+    }
+
+    /// The RTP clock rate in hertz. That of G.722 is half its sample rate (RFC 3551 §4.5.2).
+    #[must_use]
+    pub const fn clock_hz(self) -> u32 {
+        match self {
+            Self::Pcma | Self::Pcmu | Self::G722 => 8000,
+            Self::Opus => 48_000,
+        }
+    }
+
+    /// The static payload type (RFC 3551 §6).
+    #[must_use]
+    pub const fn static_number(self) -> Option<u8> {
+        match self {
+            Self::Pcma => Some(8),
+            Self::Pcmu => Some(0),
+            Self::G722 => Some(9),
+            Self::Opus => None,
+        }
+    }
+
+    /// Whether this process can use the codec. The first call for Opus loads libopus.
+    #[must_use]
+    pub fn is_available(self) -> bool {
+        self != Self::Opus || opus::is_available()
+    }
+
+    /// The sample rate in hertz. Opus works at any rate, so it uses `preferred`, which saves resampling.
+    pub(crate) const fn sample_rate(self, preferred: u32) -> u32 {
+        match self {
+            Self::Pcma | Self::Pcmu => NARROWBAND,
+            Self::G722 => WIDEBAND,
+            Self::Opus => preferred,
+        }
+    }
+}
+
+/// How audio is encoded for a party.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Encoding {
+    /// The codec.
+    pub codec: Codec,
+    /// The payload type.
+    pub number: u8,
+    /// The requested audio per packet in milliseconds. The nearest length that the codec supports is used.
+    pub ptime_ms: u16,
+    /// The party's `maxaveragebitrate` for Opus, in bits per second (RFC 7587 §6.1).
+    pub max_bitrate: Option<u32>,
+}
+
+impl Encoding {
+    /// The audio per packet in milliseconds.
+    pub(crate) fn frame_ms(&self) -> u32 {
+        match (self.codec, u32::from(self.ptime_ms).clamp(10, 120) / 10 * 10) {
+            // RFC 6716 §2.1.4.
+            (Codec::Opus, 30) => 20,
+            (Codec::Opus, 50) => 40,
+            (Codec::Opus, ms) => ms.min(60),
+            (Codec::Pcma | Codec::Pcmu | Codec::G722, ms) => ms,
+        }
+    }
+}
+
+/// The decoder of one stream.
+pub(crate) enum Decoder {
+    Waveform(Box<dyn audio_codec::Decoder>),
+    Opus(opus::Decoder),
+}
+
+impl Decoder {
+    /// Creates a decoder; `None` if the codec is unavailable. `rate` is the result of [`Codec::sample_rate`].
+    pub(crate) fn new(codec: Codec, rate: u32) -> Option<Self> {
+        Some(match codec {
+            Codec::Pcma => Self::Waveform(Box::new(PcmaDecoder::new())),
+            Codec::Pcmu => Self::Waveform(Box::new(PcmuDecoder::new())),
+            Codec::G722 => Self::Waveform(Box::new(G722Decoder::new())),
+            Codec::Opus => Self::Opus(opus::Decoder::new(rate)?),
+        })
+    }
+
+    /// Decodes a payload and returns the number of samples; `None` if it is corrupt or too long for `samples`.
+    pub(crate) fn decode(&mut self, payload: &[u8], samples: &mut [i16]) -> Option<usize> {
+        match self {
+            Self::Waveform(decoder) => decoder.decode_into(payload, samples).ok(),
+            Self::Opus(decoder) => decoder.decode(payload, samples),
+        }
+    }
+}
+
+/// The encoder of one stream.
+pub(crate) enum Encoder {
+    Waveform(Box<dyn audio_codec::Encoder>),
+    Opus(opus::Encoder),
+}
+
+impl Encoder {
+    /// Creates an encoder; `None` if the codec is unavailable. `rate` is the result of [`Codec::sample_rate`].
+    pub(crate) fn new(encoding: &Encoding, rate: u32) -> Option<Self> {
+        Some(match encoding.codec {
+            Codec::Pcma => Self::Waveform(Box::new(PcmaEncoder::new())),
+            Codec::Pcmu => Self::Waveform(Box::new(PcmuEncoder::new())),
+            Codec::G722 => Self::Waveform(Box::new(G722Encoder::new())),
+            Codec::Opus => Self::Opus(opus::Encoder::new(rate, encoding.max_bitrate)?),
+        })
+    }
+
+    /// Encodes one frame of [`Encoding::frame_ms`] into `buffer` and returns the payload.
+    pub(crate) fn encode<'b>(&mut self, samples: &[i16], buffer: &'b mut [u8; MAX_ENCODED]) -> Option<&'b [u8]> {
+        let length = match self {
+            Self::Waveform(encoder) => encoder.encode_into(samples, buffer).ok(),
+            Self::Opus(encoder) => encoder.encode(samples, buffer),
+        };
+        buffer.get(..length?)
+    }
+}

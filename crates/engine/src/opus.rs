@@ -1,0 +1,150 @@
+//! Bindings to the system's libopus.
+//!
+//! The library is loaded on first use instead of being linked, so Tandem builds and runs without it.
+
+#![allow(unsafe_code, reason = "calls into a C library")]
+
+use libloading::Library;
+use std::ffi::{c_int, c_void};
+use std::ptr::{self, NonNull};
+use std::sync::LazyLock;
+
+// From opus_defines.h.
+const APPLICATION_VOIP: c_int = 2048;
+const SET_BITRATE: c_int = 4002;
+const SET_COMPLEXITY: c_int = 4010;
+const SET_INBAND_FEC: c_int = 4012;
+const SET_PACKET_LOSS_PERC: c_int = 4014;
+
+/// The encoder's effort, 0–10. Higher values double the CPU time for no audible gain on telephone speech.
+const COMPLEXITY: c_int = 4;
+/// The bit rate, unless the receiver asks for less.
+const BITRATE: u32 = 32_000;
+/// The packet loss for which the encoder adds forward error correction.
+const EXPECTED_LOSS_PERCENT: c_int = 5;
+
+type State = *mut c_void;
+
+/// The functions of opus.h that the engine uses.
+struct Api {
+    encoder_create: unsafe extern "C" fn(i32, c_int, c_int, *mut c_int) -> State,
+    encoder_ctl: unsafe extern "C" fn(State, c_int, ...) -> c_int,
+    encode: unsafe extern "C" fn(State, *const i16, c_int, *mut u8, i32) -> i32,
+    encoder_destroy: unsafe extern "C" fn(State),
+    decoder_create: unsafe extern "C" fn(i32, c_int, *mut c_int) -> State,
+    decode: unsafe extern "C" fn(State, *const u8, i32, *mut i16, c_int, c_int) -> c_int,
+    decoder_destroy: unsafe extern "C" fn(State),
+    /// Keeps the functions valid.
+    _library: Library,
+}
+
+static API: LazyLock<Option<Api>> = LazyLock::new(|| load().ok());
+
+fn load() -> Result<Api, libloading::Error> {
+    // SAFETY: libopus runs no code when it is loaded, and these are the signatures of its ABI version 0.
+    unsafe {
+        let library = Library::new("libopus.so.0")?;
+        Ok(Api {
+            encoder_create: *library.get(b"opus_encoder_create\0")?,
+            encoder_ctl: *library.get(b"opus_encoder_ctl\0")?,
+            encode: *library.get(b"opus_encode\0")?,
+            encoder_destroy: *library.get(b"opus_encoder_destroy\0")?,
+            decoder_create: *library.get(b"opus_decoder_create\0")?,
+            decode: *library.get(b"opus_decode\0")?,
+            decoder_destroy: *library.get(b"opus_decoder_destroy\0")?,
+            _library: library,
+        })
+    }
+}
+
+pub(crate) fn is_available() -> bool {
+    API.is_some()
+}
+
+/// A mono encoder.
+pub(crate) struct Encoder {
+    api: &'static Api,
+    state: NonNull<c_void>,
+}
+
+// SAFETY: the state is plain memory that only this value refers to.
+unsafe impl Send for Encoder {}
+
+impl Encoder {
+    pub(crate) fn new(rate: u32, max_bitrate: Option<u32>) -> Option<Self> {
+        let api = API.as_ref()?;
+        // SAFETY: the error pointer may be null, and invalid arguments return null.
+        let state = unsafe { (api.encoder_create)(rate.cast_signed(), 1, APPLICATION_VOIP, ptr::null_mut()) };
+        let state = NonNull::new(state)?;
+        let bitrate = max_bitrate.unwrap_or(BITRATE).clamp(6_000, BITRATE).cast_signed();
+        for (request, value) in [
+            (SET_BITRATE, bitrate),
+            (SET_COMPLEXITY, COMPLEXITY),
+            (SET_INBAND_FEC, 1),
+            (SET_PACKET_LOSS_PERC, EXPECTED_LOSS_PERCENT),
+        ] {
+            // SAFETY: each of these requests takes one integer.
+            unsafe { (api.encoder_ctl)(state.as_ptr(), request, value) };
+        }
+        Some(Self { api, state })
+    }
+
+    pub(crate) fn encode(&mut self, samples: &[i16], payload: &mut [u8]) -> Option<usize> {
+        let (count, room) = (c_int::try_from(samples.len()).ok()?, i32::try_from(payload.len()).ok()?);
+        // SAFETY: both buffers are passed with their lengths.
+        let length =
+            unsafe { (self.api.encode)(self.state.as_ptr(), samples.as_ptr(), count, payload.as_mut_ptr(), room) };
+        usize::try_from(length).ok()
+    }
+}
+
+impl Drop for Encoder {
+    fn drop(&mut self) {
+        // SAFETY: the state came from `opus_encoder_create` and is not used again.
+        unsafe { (self.api.encoder_destroy)(self.state.as_ptr()) };
+    }
+}
+
+/// A decoder that mixes stereo down to mono.
+pub(crate) struct Decoder {
+    api: &'static Api,
+    state: NonNull<c_void>,
+}
+
+// SAFETY: the state is plain memory that only this value refers to.
+unsafe impl Send for Decoder {}
+
+impl Decoder {
+    pub(crate) fn new(rate: u32) -> Option<Self> {
+        let api = API.as_ref()?;
+        // SAFETY: the error pointer may be null, and invalid arguments return null.
+        let state = unsafe { (api.decoder_create)(rate.cast_signed(), 1, ptr::null_mut()) };
+        Some(Self { api, state: NonNull::new(state)? })
+    }
+
+    pub(crate) fn decode(&mut self, payload: &[u8], samples: &mut [i16]) -> Option<usize> {
+        // The library takes an empty payload for a request to conceal.
+        if payload.is_empty() { Some(0) } else { self.run(payload, samples, false) }
+    }
+
+    /// Fills `samples` with the lost audio before the packet `next`, using that packet's forward error correction if it
+    /// has any. Fails unless the length is a multiple of 2.5 ms.
+    pub(crate) fn recover(&mut self, next: &[u8], samples: &mut [i16]) -> Option<usize> {
+        self.run(next, samples, true)
+    }
+
+    fn run(&mut self, payload: &[u8], samples: &mut [i16], recovers: bool) -> Option<usize> {
+        let (length, room) = (i32::try_from(payload.len()).ok()?, c_int::try_from(samples.len()).ok()?);
+        let (state, fec) = (self.state.as_ptr(), c_int::from(recovers));
+        // SAFETY: both buffers are passed with their lengths, and the decoder has one channel.
+        let count = unsafe { (self.api.decode)(state, payload.as_ptr(), length, samples.as_mut_ptr(), room, fec) };
+        usize::try_from(count).ok()
+    }
+}
+
+impl Drop for Decoder {
+    fn drop(&mut self) {
+        // SAFETY: the state came from `opus_decoder_create` and is not used again.
+        unsafe { (self.api.decoder_destroy)(self.state.as_ptr()) };
+    }
+}

@@ -1,0 +1,103 @@
+//! The engine's configuration: the audio formats and DTMF method negotiated with each party.
+
+use crate::{Codec, Encoding};
+
+/// The configuration of an engine.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Plan {
+    /// The index of the audio stream's `m=` line.
+    pub stream: u8,
+    /// The caller's leg and the callee's.
+    pub legs: [Leg; 2],
+}
+
+/// What was negotiated with one party.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Leg {
+    /// The formats that the party may send, its preferred one first.
+    pub formats: Vec<Format>,
+    /// How audio is encoded for the party; `None` if the engine supports none of its codecs.
+    pub encoding: Option<Encoding>,
+    /// How digits are sent to the party.
+    pub digits: DigitMethod,
+    /// Whether DTMF tones in the party's audio are detected and removed.
+    pub detects_tones: bool,
+}
+
+/// A payload type that a party may send.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Format {
+    /// The payload type.
+    pub number: u8,
+    /// The RTP clock rate in hertz.
+    pub clock_hz: u32,
+    /// What the packets carry.
+    pub content: Content,
+    /// The payload type of the same format on the other leg; `None` if the other party does not accept it.
+    pub forward_as: Option<u8>,
+}
+
+/// What the packets of a format carry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Content {
+    /// Audio that the engine can decode.
+    Audio(Codec),
+    /// RFC 4733 events.
+    Events,
+    /// Comfort noise or redundancy, without which a call still works.
+    Auxiliary,
+    /// Audio in another codec, which can only be forwarded.
+    Opaque,
+}
+
+/// How digits are sent to a party.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum DigitMethod {
+    /// As RFC 4733 events.
+    Events(EventFormat),
+    /// In SIP INFO requests.
+    Info,
+    /// As tones in the audio.
+    #[default]
+    Tones,
+}
+
+/// The `telephone-event` format that a party receives.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct EventFormat {
+    /// The payload type.
+    pub number: u8,
+    /// The clock rate of event durations, in hertz.
+    pub clock_hz: u32,
+}
+
+impl Leg {
+    /// Looks up a payload type. Static types are decoded even if they were not negotiated: a transfer target sends its
+    /// early media before its answer is applied.
+    pub(crate) fn format(&self, number: u8) -> Option<Format> {
+        self.formats.iter().find(|format| format.number == number).copied().or_else(|| {
+            let codec = Codec::ALL.into_iter().find(|codec| codec.static_number() == Some(number))?;
+            Some(Format { number, clock_hz: codec.clock_hz(), content: Content::Audio(codec), forward_as: None })
+        })
+    }
+
+    /// The RTP clock rate of the party's preferred format.
+    pub(crate) fn clock_hz(&self) -> u32 {
+        self.formats.first().map_or(8000, |format| format.clock_hz)
+    }
+}
+
+impl Plan {
+    /// An estimate of the engine's CPU time for this plan, in microseconds per second. It counts against the
+    /// [`crate::Budget`] until the real use has been measured.
+    #[must_use]
+    pub fn estimated_load(&self) -> u32 {
+        const FORWARDING: u32 = 1_000;
+        let coding = |leg: &Leg| match (leg.formats.first(), leg.encoding.map(|encoding| encoding.codec)) {
+            (Some(Format { forward_as: Some(_), .. }), _) | (_, None | Some(Codec::Pcma | Codec::Pcmu)) => 0,
+            (_, Some(Codec::G722)) => 2_000,
+            (_, Some(Codec::Opus)) => 10_000,
+        };
+        FORWARDING + self.legs.iter().map(coding).sum::<u32>()
+    }
+}

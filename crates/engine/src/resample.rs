@@ -1,0 +1,61 @@
+//! Converts a stream between 8 and 16 kHz.
+
+use crate::codec::{NARROWBAND, WIDEBAND};
+use std::f32::consts::PI;
+use std::sync::LazyLock;
+
+/// The length of the low-pass filter at 16 kHz. It delays the audio by 2 ms.
+const TAPS: usize = 64;
+/// The filter passes 3.4 kHz, and attenuates by more than 70 dB whatever would alias below that.
+const CUTOFF_HZ: f32 = 3900.0;
+
+/// The filter, and its two phases for upsampling.
+static FILTER: LazyLock<([f32; TAPS], [[f32; TAPS / 2]; 2])> = LazyLock::new(|| {
+    let tap = |index: usize| {
+        let x = index as f32 - (TAPS - 1) as f32 / 2.0;
+        let turn = 2.0 * PI * x / TAPS as f32;
+        let blackman = 0.42 + 0.5 * turn.cos() + 0.08 * (2.0 * turn).cos();
+        (2.0 * PI * CUTOFF_HZ / WIDEBAND as f32 * x).sin() / (PI * x) * blackman
+    };
+    (std::array::from_fn(tap), [1, 0].map(|phase| std::array::from_fn(|index| 2.0 * tap(2 * index + phase))))
+});
+
+/// The filter state of one stream.
+#[derive(Default)]
+pub(crate) struct Resampler {
+    /// The input that the filter still needs.
+    input: Vec<f32>,
+}
+
+impl Resampler {
+    /// Converts `samples` from the rate `from` to the rate `to`, and appends them to `output`.
+    pub(crate) fn convert(&mut self, (from, to): (u32, u32), samples: &[i16], output: &mut Vec<i16>) {
+        if from == to {
+            return output.extend_from_slice(samples);
+        }
+        let (filter, phases) = &*FILTER;
+        let (window, step) = if from == NARROWBAND { (TAPS / 2, 1) } else { (TAPS, 2) };
+        if self.input.is_empty() {
+            self.input.resize(window - step, 0.0);
+        }
+        self.input.extend(samples.iter().copied().map(f32::from));
+        let mut used = 0;
+        for input in self.input.windows(window).step_by(step) {
+            match step {
+                1 => output.extend(phases.iter().map(|phase| dot(phase, input) as i16)),
+                _ => output.push(dot(filter, input) as i16),
+            }
+            used += step;
+        }
+        self.input.drain(..used);
+    }
+}
+
+/// The dot product of two slices whose length is a multiple of 8. The separate sums let the compiler use SIMD.
+pub(crate) fn dot(one: &[f32], other: &[f32]) -> f32 {
+    let mut sums = [0.0; 8];
+    for (one, other) in one.as_chunks::<8>().0.iter().zip(other.as_chunks::<8>().0) {
+        sums = std::array::from_fn(|lane| sums[lane] + one[lane] * other[lane]);
+    }
+    sums.iter().sum()
+}

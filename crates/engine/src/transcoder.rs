@@ -1,0 +1,114 @@
+//! The receiving half of transcoding: decodes a stream, conceals its losses and removes its DTMF tones.
+//!
+//! There is no jitter buffer. Each packet is processed when it arrives, and the receiving party's buffer absorbs the
+//! jitter of both legs, as it does in a relayed call.
+
+use crate::codec::{Decoder, MAX_SAMPLES};
+use crate::conceal::Concealer;
+use crate::reception::Order;
+use crate::tones::{Detected, Detector};
+use crate::{Codec, Packet};
+
+/// The longest loss that is concealed, in milliseconds. A longer one is passed on as a pause.
+const LONGEST_LOSS_MS: usize = 120;
+/// The longest pause that is taken from the sender's timestamps. After a longer one the stream starts again.
+const LONGEST_PAUSE_MS: usize = 60_000;
+/// The shortest pause that ends an in-band digit.
+const DIGIT_PAUSE_MS: usize = 30;
+
+/// What precedes a packet's audio.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Gap {
+    /// The audio follows the previous packet's, after a pause of this many samples.
+    Pause(usize),
+    /// The audio has no known relation to the previous packet's.
+    Restart,
+}
+
+/// The decoder and the timeline of one incoming stream.
+pub(crate) struct Transcoder {
+    pub(crate) codec: Codec,
+    /// The sample rate of the decoded audio, in hertz.
+    pub(crate) rate: u32,
+    decoder: Decoder,
+    concealer: Concealer,
+    detector: Option<Detector>,
+    /// The timestamp that follows the last decoded audio.
+    expected: Option<u32>,
+    /// Audio is missing since the last decoded packet.
+    has_loss: bool,
+    samples: Vec<i16>,
+}
+
+impl Transcoder {
+    /// Creates a transcoder for a receiver at `preferred_rate`; `None` if the codec is unavailable.
+    pub(crate) fn new(codec: Codec, preferred_rate: u32, detects_tones: bool) -> Option<Self> {
+        let rate = codec.sample_rate(preferred_rate);
+        // The G.722 decoder adapts to the signal, and is wrong for a while after a loss.
+        let fade_ms = if codec == Codec::G722 { 20 } else { 4 };
+        Some(Self {
+            codec,
+            rate,
+            decoder: Decoder::new(codec, rate)?,
+            concealer: Concealer::new(rate, fade_ms),
+            detector: detects_tones.then(|| Detector::new(rate)),
+            expected: None,
+            has_loss: false,
+            samples: vec![0; MAX_SAMPLES + LONGEST_LOSS_MS * rate as usize / 1000],
+        })
+    }
+
+    /// Records a packet's place in the stream. Must be called for every packet, also those that are not audio.
+    pub(crate) fn note(&mut self, order: Order) {
+        self.has_loss |= order == Order::AfterLoss;
+        self.expected.take_if(|_| order == Order::First);
+    }
+
+    /// Decodes a packet. Returns what precedes its audio, and the audio including any concealed loss; `None` if the
+    /// payload is corrupt.
+    pub(crate) fn decode(&mut self, packet: &Packet<'_>, found: &mut impl FnMut(Detected)) -> Option<(Gap, &[i16])> {
+        let (rate, clock_hz) = (u64::from(self.rate), u64::from(self.codec.clock_hz()));
+        let per_ms = self.rate as usize / 1000;
+        let ticks = self.expected.map(|expected| packet.timestamp.wrapping_sub(expected));
+        let missing = ticks.map(|ticks| (u64::from(ticks) * rate / clock_hz) as usize);
+        let (gap, concealed) = match missing {
+            Some(missing @ 1..) if self.has_loss && missing <= LONGEST_LOSS_MS * per_ms => {
+                self.conceal(packet.payload, missing);
+                (Gap::Pause(0), missing)
+            }
+            Some(missing) if missing <= LONGEST_PAUSE_MS * per_ms => (Gap::Pause(missing), 0),
+            Some(_) | None => (Gap::Restart, 0),
+        };
+        let (lost, rest) = self.samples.split_at_mut(concealed);
+        // A corrupt packet is concealed like a lost one.
+        self.has_loss = true;
+        let count = self.decoder.decode(packet.payload, &mut rest[..MAX_SAMPLES])?;
+        let audio = &mut rest[..count];
+        self.has_loss = false;
+        self.expected = Some(packet.timestamp.wrapping_add((count as u64 * clock_hz / rate) as u32));
+        // The detector sees only received audio, so that a loss does not split a digit in two.
+        let has_tone = self.detector.as_mut().is_some_and(|detector| {
+            if !matches!(gap, Gap::Pause(samples) if samples < DIGIT_PAUSE_MS * per_ms) {
+                detector.pause(found);
+            }
+            detector.analyse(audio, found)
+        });
+        if has_tone {
+            lost.fill(0);
+            audio.fill(0);
+        }
+        self.concealer.receive(audio);
+        Some((gap, &self.samples[..concealed + count]))
+    }
+
+    fn conceal(&mut self, next: &[u8], missing: usize) {
+        let gap = &mut self.samples[..missing];
+        let is_recovered = match &mut self.decoder {
+            Decoder::Opus(decoder) => decoder.recover(next, gap) == Some(missing),
+            Decoder::Waveform(_) => false,
+        };
+        if !is_recovered {
+            self.concealer.conceal(gap);
+        }
+    }
+}
