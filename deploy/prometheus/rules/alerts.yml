@@ -505,6 +505,16 @@ groups:
             Calls that get no ports are rejected. Widen [media] ports or add an address, raise LimitNOFILE to match,
             then drain and restart the node.
           runbook_url: docs/operate/alerts.md#mediaportslow
+      - alert: MediaEngineBusy
+        expr: tandem_media_engine_budget_ratio > 0.8
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.node }} in {{ $labels.site }} is running out of CPU time for transcoding"
+          description: >-
+            Once the budget is used up, calls without a common codec are rejected. Raise [media] engine_cores or add
+            a node.
+          runbook_url: docs/operate/alerts.md#mediaenginebusy
       - alert: FilesNearLimit
         expr: process_open_fds{job="tandem"} / process_max_fds{job="tandem"} > 0.9
         for: 1m

@@ -321,6 +321,19 @@ tests:
           - labels: ALERTS{alertname="MediaPortsLow",alertstate="firing",node="lon-1",severity="page",site="lon"}
             value: 1
 
+  - name: the budget of the media engine
+    interval: 10s
+    input_series:
+      - {series: 'tandem_media_engine_budget_ratio{node="fra-1",site="fra"}', values: 0.9x20}
+      - {series: 'tandem_media_engine_budget_ratio{node="lon-1",site="lon"}', values: 0.5x20}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 30s, exp_samples: []}
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 2m
+        exp_samples:
+          - labels: ALERTS{alertname="MediaEngineBusy",alertstate="firing",node="fra-1",severity="page",site="fra"}
+            value: 1
+
   - name: open files
     interval: 10s
     input_series:
