@@ -3,6 +3,7 @@
 
 mod amount;
 mod column;
+mod error;
 mod facts;
 mod row;
 mod search;
@@ -11,8 +12,9 @@ mod totals;
 
 pub use amount::Amount;
 pub use column::{COLUMNS, COUNT, Column, Kind};
+pub use error::Error;
 pub use facts::{Fact, Key, Measures};
 pub use row::{Cdr, Charge};
 pub use search::{Filter, NUMBERS, Order, Outcome, Page, Position, SUFFIX_DIGITS, Search, digits};
-pub use store::{Error, MemoryStore, Rejected, Sink, Store};
+pub use store::{MemoryStore, Rejected, Sink, Store};
 pub use totals::{Dimension, Group, Grouper, Period, Totals, TotalsQuery};

@@ -1,23 +1,13 @@
 //! The interfaces for writing CDRs to a destination and for querying them. Both block, so callers run them off the
 //! call path.
 
+use crate::error::Error;
 use crate::facts::Fact;
 use crate::row::Cdr;
 use crate::search::{Order, Page, Position, Search};
 use crate::totals::{Grouper, Totals, TotalsQuery};
 use clock::Wall;
 use std::collections::BTreeMap;
-
-/// Why a store or sink failed.
-#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum Error {
-    /// The request itself is wrong, so repeating it does not help.
-    #[error("{0}")]
-    Invalid(String),
-    /// The destination is down, full or too slow. The request may succeed later.
-    #[error("{0}")]
-    Unavailable(String),
-}
 
 /// A row that a sink will never accept.
 #[derive(Clone, PartialEq, Eq, Debug)]

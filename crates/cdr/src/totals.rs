@@ -1,7 +1,7 @@
 //! Sums of [facts](crate::Fact) by group and period.
 
+use crate::error::Error;
 use crate::facts::{Key, Measures};
-use crate::store::Error;
 use clock::Wall;
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, ToSpan};
