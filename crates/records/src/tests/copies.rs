@@ -461,7 +461,8 @@ fn a_sink_backlog_stays_replicated_and_the_heir_delivers_it_without_exporting_it
         (0..40).for_each(|call| ours.put_closed(&row(call, 1)).expect("kept"));
         copying.go_on();
         assert_eq!(ours.export(Pace::hurried()).expect("exports"), 40);
-        assert_eq!((ours.state().beyond_replica(0), ours.state().size()), (15, 25));
+        assert_eq!(ours.state().beyond_replica(0), 15);
+        assert_eq!(ours.state().size(), 25);
         // Two batches of ten.
         assert_eq!((own_feed.deliver(), own_feed.deliver()), (Ok(true), Ok(true)));
         ours.put_closed(&row(40, 1)).expect("kept");
