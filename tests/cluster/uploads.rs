@@ -81,7 +81,7 @@ fn a_sheet_is_imported_once_its_questions_are_answered_and_a_later_notice_supers
         "columns: Destination=destination, Code=prefix, Rate=rate, Barred=closed, Start (CET)=from",
         "not imported: Promo",
         "options stored with the deck: --column Barred=closed --column 'Start (CET)=from' --ignore-column Promo \
-         --ignore-note 'Billing is' --increment 30/6 --timezone +01:00",
+         --ignore-note 'Billing is 30/6' --increment 30/6 --timezone +01:00",
         "  PREFIX  DESTINATION     RATE     CONNECT FEE  INCREMENT  FROM",
         "  48      Poland          0.03     0            30/6       2099-02-09T23:00:00Z",
         "  4870    Poland premium  blocked  -            -          2099-02-09T23:00:00Z",

@@ -180,6 +180,12 @@ pub struct Profile {
     /// The sheet of a workbook.
     pub(super) sheet: Option<String>,
     pub(super) layout: Option<LayoutAnswer>,
+    /// The options that come from a stored profile rather than from this import.
+    recalled: Vec<(String, String)>,
+    /// The indices of the columns whose header the stored profile does not have.
+    pub(super) new_columns: Vec<usize>,
+    /// Whether the stored profile has no headers, and therefore applies to every sheet.
+    pub(super) is_for_any_layout: bool,
 }
 
 /// An option of a [`Profile`] with an invalid value.
@@ -340,15 +346,36 @@ impl Profile {
     /// `has_column` accepts the column's header or number.
     pub(super) fn over(&self, stored: &ImportProfile, has_column: impl Fn(&str) -> bool) -> Self {
         let given: Vec<_> = self.options.iter().map(|(option, value)| subject(option, value)).collect();
-        let mut merged = self.clone();
+        let mut merged = Self { is_for_any_layout: stored.headers.is_empty(), ..self.clone() };
         for (option, value) in &stored.options {
             let subject = subject(option, value);
             if !given.contains(&subject) && (subject.0 != "column" || has_column(&subject.1)) {
                 // Stored options were checked when they were stored. One that exceeds a limit now is asked for again.
                 let _ = merged.set(option, value);
+                merged.recalled.push((option.clone(), value.clone()));
             }
         }
         merged
+    }
+
+    /// The values of an option that come from a stored profile rather than from this import.
+    pub(super) fn recalled<'p>(&'p self, option: &'p str) -> impl Iterator<Item = &'p str> {
+        self.recalled.iter().filter(move |(name, _)| name == option).map(|(_, value)| value.as_str())
+    }
+
+    /// Replaces the stored texts of `ignore_note`: `replace` returns the texts for each.
+    pub(super) fn restate_notes(&mut self, replace: impl Fn(&str) -> Vec<String>) {
+        let notes: Vec<_> = self.options.extract_if(.., |(option, _)| *option == "ignore_note").collect();
+        for text in notes.iter().flat_map(|(_, text)| replace(text)) {
+            // A text past a limit is not stored, so the next import asks about its note.
+            let _ = self.set("ignore_note", &text);
+        }
+    }
+
+    /// The normalized texts of `ignore_note` that match a note, or the sheet that it is on.
+    pub(super) fn ignoring(&self, note: &str, sheet: Option<&str>) -> impl Iterator<Item = &String> {
+        let (note, sheet) = (normalized(note), sheet.map(normalized));
+        self.ignored_notes.iter().filter(move |ignored| note.contains(*ignored) || sheet.as_ref() == Some(*ignored))
     }
 
     /// The billing increments for a row of this prefix that has none.
@@ -377,8 +404,7 @@ impl Profile {
 
     /// Whether the operator chose to ignore a note, or the sheet that it is on.
     pub(super) fn ignores(&self, note: &str, sheet: Option<&str>) -> bool {
-        let (note, sheet) = (normalized(note), sheet.map(normalized));
-        self.ignored_notes.iter().any(|ignored| note.contains(ignored) || sheet.as_ref() == Some(ignored))
+        self.ignoring(note, sheet).next().is_some()
     }
 }
 

@@ -7,6 +7,7 @@ mod notes;
 mod prefixes;
 mod prices;
 mod qualifiers;
+mod recalled;
 mod remark;
 mod review;
 mod schedule;
@@ -90,6 +91,8 @@ pub struct RateList {
     report: Report,
     /// Only the rates that the file lists. Set once the deck's existing rates have been merged into `rates`.
     listed: Option<Body>,
+    /// Whether the file has no way to give a price for some calls only, apart from surcharges.
+    is_flat: bool,
     /// Fields missing from the file, which keep their existing values.
     silent: Silent,
     /// The prefixes for which an option gives the increments, even if the file does not.
@@ -140,6 +143,7 @@ impl RateList {
             superseded: Body::default(),
             report: Report::default(),
             listed: None,
+            is_flat: false,
             silent: Silent::default(),
             given_increments: Vec::new(),
             currency: None,

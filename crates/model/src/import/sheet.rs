@@ -44,6 +44,9 @@ pub(super) trait Form {
     /// Applies the operator's import profile, before the file is read.
     fn configure(&mut self, _profile: &Profile) {}
 
+    /// Adjusts the import profile to what the file contained, before the profile is stored.
+    fn amend(&self, _profile: &mut Profile) {}
+
     /// The required fields whose values come from import options, so that the file needs no column for them.
     fn given(&self) -> Vec<usize> {
         Vec::new()
@@ -281,7 +284,8 @@ impl<F: Form> Sheet<F> {
             let warnings = self.change.take().map(|change| change.what).into_iter().collect();
             self.form.finish(Report { columns, notes, warnings }, &mut self.mistakes);
         }
-        let Self { form, mistakes, reading, mut preview, .. } = self;
+        let Self { form, mistakes, mut reading, mut preview, .. } = self;
+        form.amend(&mut reading.profile);
         preview.profile = reading.profile.to_stored(std::mem::take(&mut preview.profile.headers));
         preview.questions = mistakes.into_questions();
         let errors: Vec<Error> = preview.questions.iter().map(|question| question.error.clone()).collect();

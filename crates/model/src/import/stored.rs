@@ -63,7 +63,9 @@ pub(super) fn recall(
     let shared = known.headers.iter().filter(|header| has(&found, header)).count();
     let is_unrelated = !known.options.is_empty() && shared * 2 < known.headers.len();
     let needs_answer = given.layout.is_none() && (is_unrelated || before.columns.iter().any(is_lost));
-    (given.over(known, still_exists), Some(LayoutChange { what: describe(&known.headers, &found), needs_answer }))
+    let mut profile = given.over(known, still_exists);
+    profile.new_columns = (0..found.len()).filter(|place| !has(&known.headers, &found[*place])).collect();
+    (profile, Some(LayoutChange { what: describe(&known.headers, &found), needs_answer }))
 }
 
 fn describe(before: &[String], now: &[String]) -> String {

@@ -141,6 +141,17 @@ impl List for ZoneList {
         spread(self.zones.iter(), self.zones.len()).map(sample).collect()
     }
 
+    fn complete(&mut self, tables: &Tables) {
+        let mut removed = self.zones.iter().flat_map(|(name, prefixes)| {
+            let old = tables.zones().get(name).into_iter().flat_map(|zone| &zone.prefixes);
+            old.filter(|prefix| !prefixes.contains(*prefix)).map(move |prefix| (name, prefix))
+        });
+        if let Some((name, prefix)) = removed.next() {
+            let what = "prefixes removed from their zone, because the file does not list them";
+            self.report.warnings.push(format!("{what}: {} (first: {prefix} from {name})", 1 + removed.count()));
+        }
+    }
+
     fn put_into(&self, tables: &mut Tables) {
         self.rows().for_each(|row| tables.put(row));
     }

@@ -292,3 +292,68 @@ fn a_list_of_origins_defines_the_zones_that_a_sheet_names() {
     let rates = carrier.import("Code,Origin,Rate\n31,EEA,1\n31,Group 2,2\n", &[]);
     assert_eq!(rates.as_deref(), Ok("31 origin=buy-eea 1; 31 origin=buy-group-2 2"));
 }
+
+#[test]
+fn a_stored_unit_is_asked_for_again_when_its_column_changes() {
+    for later in ["Name,Code,Rate (EUR/min)\nUK,44,0.013\n", "Name,Code,Rate\nUK,44,0.013 EUR\n"] {
+        let mut carrier = Carrier::new();
+        carrier.import("Name,Code,Rate\nUK,44,1.2\n", &[("rate_unit", "cents")]).expect("cents");
+        assert!(carrier.import(later, &[]).expect_err(later).contains("--rate-unit"));
+        carrier.import(later, &[("layout", "changed")]).expect_err("that does not confirm a unit");
+        assert_eq!(carrier.import(later, &[("rate_unit", "whole")]).as_deref(), Ok("44 0.013"));
+    }
+}
+
+#[test]
+fn a_changed_or_missing_note_stops_the_options_that_restate_it() {
+    let sheet =
+        |both: &str| format!("All destinations in this list are billed in increments of {both}\nCode,Rate\n31,1\n");
+    let mut carrier = Carrier::new();
+    carrier.import(&sheet("60/60"), &[("increment", "60/60"), ("ignore_note", "All destinations")]).expect("answered");
+    carrier.import(&sheet("60/60"), &[]).expect("the same note");
+    carrier.import(&sheet("30/6"), &[]).expect_err("another increment");
+    let bare = "Code,Rate\n31,1\n";
+    assert!(carrier.import(bare, &[]).expect_err("no note").contains("--increment may be wrong"));
+    carrier.import(bare, &[("layout", "changed")]).expect("confirmed");
+    carrier.import(bare, &[]).expect("the note is forgotten");
+}
+
+#[test]
+fn a_flat_price_or_a_block_ends_qualified_rates_but_not_surcharges() {
+    let mut carrier = Carrier::new();
+    let first =
+        "prefix,origin,surcharge,rate\n31,,,2\n31,eea,,1\n31,invalid,true,5\n32,,,2\n32,eea,,1\n33,,,2\n33,eea,,1\n";
+    carrier.import(first, &[]).expect("qualified");
+    let rates = carrier.import("prefix,rate\n31,3\n32,blocked\n33,2\n", &[]).expect("flat");
+    let ended = "31 3; 31 origin=eea 1 to:2027-01-15; 31 origin=invalid,surcharge 5; 32 blocked; \
+                 32 origin=eea 1 to:2027-01-15; 33 2; 33 origin=eea 1";
+    assert_eq!(rates, ended);
+    assert!(carrier.warnings.contains("precedence: 1 (33 for origin=eea at 1)"), "{}", carrier.warnings);
+    let rates = carrier.import("prefix,rate,from,to\n33,blocked,2027-02-01,2027-03-01\n", &[]).expect("temporary");
+    assert!(rates.contains("33 origin=eea 1 to:2027-02-01") && rates.ends_with("eea 1 from:2027-03-01"), "{rates}");
+}
+
+#[test]
+fn columns_of_seconds_are_offered_as_increments() {
+    let error = Carrier::new().import("Code,Rate,Min,Inc\n52,0.02,60,60\n", &[]).expect_err("unmapped");
+    assert!(
+        error.contains("(initial, next)") && error.contains("(next, initial") && !error.contains("first_rate"),
+        "{error}"
+    );
+}
+
+#[test]
+fn a_band_is_found_by_its_hours() {
+    let sheet = "prefix,band_hours,rate\n31,Mon-Fri 08:00-18:00 UTC,1\n";
+    assert_eq!(Carrier::new().import(sheet, &[]).as_deref(), Ok("31 band=peak 1"));
+    Carrier::new().import(&sheet.replace("18", "19"), &[]).expect_err("no such band");
+}
+
+#[test]
+fn a_list_of_origins_reports_the_prefixes_that_it_removes() {
+    let mut reader = Zones::new(Path::new("z.csv"), None);
+    reader.feed(b"zone,prefix\neea,33\n");
+    let mut list = reader.finish().expect("it reads");
+    list.complete(&Carrier::new().tables);
+    assert!(list.report().warnings.concat().ends_with("1 (first: 49 from eea)"));
+}

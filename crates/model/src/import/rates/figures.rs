@@ -6,7 +6,7 @@ use crate::import::dates::{DateOrder, Dates, midnight, month};
 use clock::Wall;
 
 /// The numbers of seconds that commonly occur in billing increments.
-const USUAL_SECONDS: [u32; 15] = [0, 1, 5, 6, 10, 12, 15, 18, 20, 30, 45, 60, 90, 120, 180];
+pub(super) const USUAL_SECONDS: [u32; 15] = [0, 1, 5, 6, 10, 12, 15, 18, 20, 30, 45, 60, 90, 120, 180];
 
 /// Month names. `dates::month` matches only three letters, so it would accept `market` and `decrease`.
 const MONTHS: &str = "\

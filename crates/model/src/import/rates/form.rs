@@ -8,6 +8,7 @@ use super::notes::{Dating, Notes, effective_date};
 use super::prefixes::Prefixes;
 use super::prices::{PriceColumn, price_columns};
 use super::qualifiers::{self, Qualifiers};
+use super::recalled::{self, IgnoredNotes};
 use super::remark::{Remarks, known};
 use super::review::{Kind, Review};
 use super::spellings::{
@@ -42,6 +43,7 @@ pub(super) struct RateForm {
     remarks: Remarks,
     review: Review,
     notes: Notes,
+    ignored_notes: IgnoredNotes,
     pub(super) qualifiers: Qualifiers,
     prices: Vec<PriceColumn>,
     /// Whether the file distinguishes rates by any qualifier.
@@ -201,6 +203,10 @@ impl Form for RateForm {
         self.list.begin = profile.from.as_deref().and_then(|from| profile.date(from)).or(self.list.begin);
     }
 
+    fn amend(&self, profile: &mut Profile) {
+        self.ignored_notes.amend(profile);
+    }
+
     fn given(&self) -> Vec<usize> {
         self.profile.prefix.map(|_| PREFIX).into_iter().collect()
     }
@@ -227,6 +233,9 @@ impl Form for RateForm {
         self.prices = price_columns(layout, &self.profile, mistakes);
         self.is_qualified =
             qualifiers::has_columns(layout) || self.prices.iter().any(|price| !price.qualifier.is_none());
+        self.list.is_flat = !qualifiers::has_columns(layout)
+            && self.prices.iter().all(|price| price.qualifier.is_none() || price.qualifier.is_surcharge());
+        recalled::check_columns(layout, &self.profile, mistakes);
         check_setup_charge(layout, mistakes);
         self.check_units(layout, mistakes);
         self.check_dates(layout, mistakes);
@@ -264,6 +273,7 @@ impl Form for RateForm {
         if self.count == 0 && self.list.begin.is_none() {
             self.list.begin = effective_date(note, &self.profile, mistakes);
         }
+        self.ignored_notes.add(note, &self.profile);
         self.notes.review(note, &self.profile, mistakes);
     }
 
@@ -361,6 +371,7 @@ impl RateForm {
             remarks: Remarks::default(),
             review: Review::default(),
             notes: Notes::default(),
+            ignored_notes: IgnoredNotes::default(),
             qualifiers: Qualifiers::default(),
             prices: Vec::new(),
             is_qualified: false,
@@ -416,6 +427,7 @@ impl RateForm {
         let dating =
             Dating { now: self.list.now, from: self.list.begin, are_all_rows_dated: !self.blanks.has_undated_row };
         self.notes.finish(dating, mistakes);
+        self.ignored_notes.finish(&self.profile, mistakes);
     }
 
     fn put_held(&mut self, mistakes: &mut Mistakes) {

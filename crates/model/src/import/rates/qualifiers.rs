@@ -2,7 +2,7 @@
 
 use super::prices::jurisdiction;
 use super::review::flag;
-use super::spellings::{BAND, JURISDICTION, ORIGIN, ORIGIN_PREFIXES, SURCHARGE};
+use super::spellings::{BAND, BAND_HOURS, JURISDICTION, ORIGIN, ORIGIN_PREFIXES, SURCHARGE};
 use crate::digits::Prefix;
 use crate::import::cells::{Cells, Told};
 use crate::import::columns::Layout;
@@ -17,7 +17,7 @@ use crate::tables::Tables;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
-const COLUMNS: [usize; 5] = [ORIGIN, ORIGIN_PREFIXES, JURISDICTION, BAND, SURCHARGE];
+const COLUMNS: [usize; 6] = [ORIGIN, ORIGIN_PREFIXES, JURISDICTION, BAND, BAND_HOURS, SURCHARGE];
 
 /// The most combinations of cells whose qualifier is cached.
 const MAX_CACHED: usize = 1_024;
@@ -27,6 +27,8 @@ const MAX_CACHED: usize = 1_024;
 pub(super) struct Qualifiers {
     known_zones: BTreeSet<Name>,
     known_bands: BTreeSet<Name>,
+    /// A band for each normalized text of hours.
+    bands_by_hours: BTreeMap<String, Name>,
     /// The zones made from the cells of `origin_prefixes`.
     pub(super) zones: BTreeMap<Name, Arc<Zone>>,
     cache: HashMap<String, Qualifier>,
@@ -70,6 +72,8 @@ impl Qualifiers {
     pub(super) fn know(&mut self, tables: &Tables) {
         self.known_zones = tables.zones().keys().cloned().chain([INVALID_ORIGIN.into()]).collect();
         self.known_bands = tables.bands().keys().cloned().collect();
+        self.bands_by_hours =
+            tables.bands().values().map(|band| (normalized(band.hours.as_str()), band.name.clone())).collect();
     }
 
     /// The qualifier of a row of a sheet for `deck`.
@@ -95,6 +99,14 @@ impl Qualifiers {
             None => cells.get(ORIGIN, mistakes, |text| self.named(ORIGIN, text, (deck, profile), layout))?.flatten(),
         };
         let band = cells.get(BAND, mistakes, |text| self.named(BAND, text, (deck, profile), layout))?.flatten();
+        // Next to a label, the hours only describe it.
+        let band = match cells.text(BAND) {
+            "" => cells.get(BAND_HOURS, mistakes, |text| match self.bands_by_hours.get(&normalized(text)) {
+                Some(name) => Ok(name.clone()),
+                None => problem(format!("no band has the hours {:?}", begin(text)), "first apply a [[band]] with them"),
+            })?,
+            _ => band,
+        };
         let jurisdiction = cells.get(JURISDICTION, mistakes, |text| match jurisdiction(text) {
             None if !is_unrestricted(text) => unclear(layout, JURISDICTION, text, "a jurisdiction", &[]),
             found => Ok(found),

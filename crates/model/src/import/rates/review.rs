@@ -1,7 +1,7 @@
 //! Reviews the unmapped columns of a rate sheet. Each stops the import unless its header and all its cells are plainly
 //! descriptive.
 
-use super::figures::{Figures, is_month};
+use super::figures::{Figures, USUAL_SECONDS, is_month};
 use super::vocabulary::{
     ALARMS, CATEGORIES, CHANGES, Concern, DATE_HEADERS, FILLER, IDENTIFIERS, NAMES, NETWORKS, PLACES, PRICE_HEADERS,
     SENTENCE, SUPERSEDED,
@@ -80,11 +80,19 @@ impl Watched {
         let (layout, place) = (cells.layout, self.place);
         let (map, ignore) = (layout.map_option(place, self.field.unwrap_or("FIELD")), layout.ignore_option(place));
         let is_amount = text.starts_with("0.") || text.starts_with("0,");
+        let header = plain(&layout.headers[place]);
+        let is_seconds = whole(text).parse().is_ok_and(|seconds| USUAL_SECONDS.contains(&seconds))
+            && !["fee", "charge", "rate", "price", "cost", "peak"].iter().any(|word| header.contains(word));
+        let is_next = ["inc", "next", "sub", "add"].iter().any(|start| header.starts_with(start));
         let likely: &[&str] = match concern {
+            Concern::Price | Concern::Increment | Concern::Unknown if is_seconds && is_next => {
+                &["next", "initial", "increment"]
+            }
+            Concern::Price | Concern::Unknown if is_seconds => &["initial", "next"],
             Concern::Blocking => &["closed", "open", "deleted", "status"],
             Concern::Increment => &["increment", "initial", "next"],
             Concern::Currency => &["currency"],
-            Concern::Price => match plain(&layout.headers[place]) {
+            Concern::Price => match header {
                 header if header.contains("offpeak") => &["rate:band=off-peak", "rate"],
                 header if header.contains("peak") => &["rate:band=peak", "rate"],
                 header if header.contains("weekend") => &["rate:band=weekend", "rate"],

@@ -3,6 +3,7 @@
 use super::qualifiers::listed_zone_start;
 use super::{RateList, Removal};
 use crate::breakout::Breakout;
+use crate::qualifier::Qualifier;
 use crate::rows::Price;
 use crate::tables::{Rates as Body, Tables};
 use crate::time::show_short;
@@ -24,7 +25,9 @@ fn has_same_terms(one: &Price, other: &Price) -> bool {
 fn listing(what: &str, mut prices: impl Iterator<Item = Price>) -> Option<String> {
     let describe = |price: Price| {
         let rate = if price.closed { "blocked".to_owned() } else { format!("at {}", price.rate) };
-        format!("{} {rate} from {}", price.prefix, price.from.map_or_else(String::new, show_short))
+        let qualifier = if price.qualifier.is_none() { String::new() } else { format!(" for {}", price.qualifier) };
+        let from = price.from.map_or_else(String::new, |from| format!(" from {}", show_short(from)));
+        format!("{}{qualifier} {rate}{from}", price.prefix)
     };
     let named: Vec<String> = prices.by_ref().take(NAMED).map(describe).collect();
     let rest = prices.count();
@@ -78,6 +81,7 @@ impl RateList {
         self.end_removed(&listed, there);
         if !self.replace {
             self.supersede(&listed, there);
+            self.end_qualified(&listed, there);
         } else if !self.is_empty() {
             self.keep_until_begun(&listed, there);
         }
@@ -133,6 +137,51 @@ impl RateList {
         }
     }
 
+    /// Ends the deck's qualified rates of each prefix that the file blocks or gives one new price for all calls, because
+    /// they would take precedence. Surcharges stay. Warns about both the ended and the remaining qualified rates.
+    fn end_qualified(&mut self, listed: &Body, there: &Body) {
+        let (mut ended, mut kept) = (Body::default(), Body::default());
+        for general in listed.iter().filter(|price| price.qualifier.is_none()) {
+            let begin = general.from.unwrap_or(self.now);
+            let overrides = |was: &Price| {
+                !was.qualifier.is_none()
+                    && !was.qualifier.is_surcharge()
+                    && was.to.is_none_or(|to| to > begin.max(self.now))
+                    && general.to.is_none_or(|to| to > self.now && was.from < Some(to))
+                    && listed.versions(was).next().is_none()
+            };
+            for was in there.of_prefix(general.prefix).filter(overrides) {
+                // The carrier may send its qualified rates in a separate sheet.
+                let current = there.version_at(&general, begin.max(self.now));
+                let is_repeated = current.is_some_and(|current| has_same_terms(&current, &general));
+                if !general.closed && (is_repeated || !self.is_flat) {
+                    kept.put(&was);
+                    continue;
+                }
+                ended.put(&was);
+                if was.from < Some(begin) {
+                    // An earlier row of the file may have ended it already.
+                    let to = self.rates.same(&was).and_then(|known| known.to).map_or(begin, |to| to.min(begin));
+                    self.rates.put(&Price { to: Some(to), ..was });
+                } else {
+                    self.superseded.put(&was);
+                }
+                // A temporary rate only interrupts it.
+                let is_free = |end: &Wall| {
+                    was.to.is_none_or(|to| to > *end)
+                        && listed.version_at(&general, *end).is_none()
+                        && there.version_at(&was, *end) == Some(was)
+                };
+                if let Some(end) = general.to.filter(is_free) {
+                    self.rates.put(&Price { from: Some(end), ..was });
+                }
+            }
+        }
+        let ended = listing("qualified rates that end, because the file has one rate for all calls", ended.iter());
+        let kept = listing("qualified rates that are not in the file and still take precedence", kept.iter());
+        self.report.warnings.extend(ended.into_iter().chain(kept));
+    }
+
     /// Deletes existing future rates that would later override one of the file's, because the most recent rate notice
     /// takes precedence.
     ///
@@ -179,7 +228,11 @@ impl RateList {
             if new.is_none() && last.replace(was.prefix) != Some(was.prefix) {
                 dropped.push(was.prefix);
             }
-            let Some(begin) = new.map_or(list_begin, |new| new.from).filter(|begin| *begin > self.now) else {
+            // A block for all calls does not wait for the rest of the list.
+            let block =
+                || listed.versions(&Price { qualifier: Qualifier::NONE, ..was }).next().filter(|new| new.closed);
+            let Some(begin) = new.or_else(block).map_or(list_begin, |new| new.from).filter(|begin| *begin > self.now)
+            else {
                 continue;
             };
             if was.from.is_none_or(|from| from < begin) && self.rates.same(&was).is_none() {

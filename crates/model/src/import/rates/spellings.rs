@@ -27,6 +27,7 @@ pub(super) const ORIGIN_PREFIXES: usize = 21;
 pub(super) const JURISDICTION: usize = 22;
 pub(super) const BAND: usize = 23;
 pub(super) const SURCHARGE: usize = 24;
+pub(super) const BAND_HOURS: usize = 25;
 
 /// The fields of a rate sheet, in the order of the index constants above. Header spellings are normalised as by
 /// `columns::plain`.
@@ -216,4 +217,5 @@ pub(super) const COLUMNS: &[Column] = &[
     Column::optional("jurisdiction", &[]),
     Column::optional("band", &["timeband"]),
     Column::optional("surcharge", &[]),
+    Column::optional("band_hours", &[]),
 ];

@@ -235,6 +235,16 @@ impl RateForm {
             cells.wrong(field, mistakes, what, ONE_CURRENCY);
             return Err(Told);
         }
+        let option = if field == CONNECT_FEE { "fee_unit" } else { "rate_unit" };
+        if own.currency.is_some()
+            && !own.is_cents
+            && self.profile.recalled(option).any(|unit| unit.starts_with("cents"))
+        {
+            let mend = format!("give --{0} whole or --{0} cents", option.replace('_', "-"));
+            cells.wrong(field, mistakes, "the amount names a currency, but the stored unit is cents", &mend);
+            mistakes.offer(Answer::each(option, &["whole", "cents"]));
+            return Err(Told);
+        }
         let scale = given.unwrap_or(Scale { is_cents: header.is_cents, seconds: 60 });
         let amount = if own.is_cents || scale.is_cents { amount / Decimal::ONE_HUNDRED } else { amount };
         Ok(Some(match scale.seconds {
