@@ -5,12 +5,14 @@
 mod table;
 
 use super::bar::grouped;
-use super::{ClientArgs, confirm, who};
+use super::{Client, ClientArgs, confirm, escape, rows, who};
 use crate::output::{remark, say};
 use anyhow::{Context as _, anyhow};
 use clap::Args;
+use model::Prefix;
 use serde_json::{Value, json};
 use sheets::{Book, End, Unreadable};
+use std::collections::BTreeMap;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -28,7 +30,7 @@ pub(crate) struct Arguments {
     /// Read a column as npa, nxx, npanxx, block or state. Repeatable.
     #[arg(long, value_name = "HEADER=FIELD")]
     column: Vec<String>,
-    /// Delete states that are not in the files.
+    /// Delete the states and codes that are not in the files.
     #[arg(long)]
     replace: bool,
     /// Only show what would change.
@@ -56,12 +58,12 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
             table.read(&file.display().to_string(), &text)?;
         }
     }
-    let converted = table.finish();
+    let client = arguments.reach.client();
+    let converted = table.finish(&stored(&client)?, arguments.replace);
     converted.warnings.iter().for_each(|warning| remark(warning));
     let file = json!({ "name": "the imported states", "text": converted.toml });
     let body = json!({ "files": [file], "comment": arguments.comment, "who": who() });
-    let client = arguments.reach.client();
-    let path = |dry_run: bool| format!("tables?dry_run={dry_run}&prune={}", arguments.replace);
+    let path = |dry_run: bool| format!("tables?dry_run={dry_run}&prune={}", converted.deletes_states);
     let mut expect = String::new();
     if !arguments.dry_run && confirm::is_asked(&client, arguments.yes) {
         let would = client.send("PUT", &path(true), &body)?;
@@ -86,6 +88,22 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
         false => format!("revision {}", answer.get("revision").and_then(Value::as_u64).unwrap_or_default()),
     });
     Ok(ExitCode::SUCCESS)
+}
+
+/// The state of each code in the tables.
+fn stored(client: &Client) -> anyhow::Result<BTreeMap<Prefix, String>> {
+    let (mut codes, mut after) = (BTreeMap::new(), String::new());
+    loop {
+        let page = client.get(&format!("states?limit={}{after}", api::LIMIT_MAX))?;
+        let next = page["next"].as_str().map(escape);
+        for state in rows(page, "states")? {
+            let name = state["name"].as_str().unwrap_or_default();
+            let prefixes = state["prefixes"].as_array().into_iter().flatten().filter_map(Value::as_str);
+            codes.extend(prefixes.map(|code| (Prefix::leading(code), name.to_owned())));
+        }
+        let Some(next) = next else { return Ok(codes) };
+        after = format!("&after={next}");
+    }
 }
 
 /// The decoded text of a file, or of each sheet of a workbook.

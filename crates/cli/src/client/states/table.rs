@@ -36,6 +36,8 @@ pub(super) struct Converted {
     pub(super) toml: String,
     pub(super) prefixes: u64,
     pub(super) states: usize,
+    /// Whether a state of the tables has no code left.
+    pub(super) deletes_states: bool,
     pub(super) warnings: Vec<String>,
 }
 
@@ -125,12 +127,20 @@ impl StateTable {
         Ok(true)
     }
 
-    pub(super) fn finish(self) -> Converted {
+    /// The state of the longest prefix of `code` that has at most `length` digits.
+    fn state_of(&self, code: Prefix, length: usize) -> Option<&String> {
+        (1..=length).rev().find_map(|length| self.states.get(&code.first(length))?.as_ref())
+    }
+
+    /// The states after the import. The `stored` codes that the files do not list stay, unless `replace` is set.
+    pub(super) fn finish(mut self, stored: &BTreeMap<Prefix, String>, replace: bool) -> Converted {
+        for (code, name) in stored.iter().filter(|_| !replace) {
+            self.states.entry(*code).or_insert_with(|| Some(name.clone()));
+        }
         let mut by_state: BTreeMap<&str, Vec<String>> = BTreeMap::new();
         for (prefix, state) in &self.states {
             let Some(name) = state else { continue };
-            let shorter = [7, 4].into_iter().filter(|length| *length < prefix.len());
-            if shorter.filter_map(|length| self.states.get(&prefix.first(length))?.as_ref()).next() != Some(name) {
+            if self.state_of(*prefix, prefix.len().saturating_sub(1)) != Some(name) {
                 by_state.entry(name).or_default().push(format!("{prefix:?}"));
             }
         }
@@ -148,8 +158,18 @@ impl StateTable {
         if self.without_state > 0 {
             warnings.push(format!("rows skipped because they have no state: {}", self.without_state));
         }
+        for (what, is_moved) in [("codes removed", false), ("codes moved to another state", true)] {
+            let mut changed = stored.iter().filter(|(code, name)| {
+                let now = self.state_of(**code, code.len());
+                now != Some(*name) && now.is_some() == is_moved
+            });
+            if let Some((first, name)) = changed.next() {
+                warnings.push(format!("{what}: {} (first: {first} from {name})", 1 + changed.count()));
+            }
+        }
+        let deletes_states = stored.values().any(|name| !by_state.contains_key(name.as_str()));
         let prefixes = by_state.values().map(|prefixes| prefixes.len() as u64).sum();
-        Converted { toml, prefixes, states: by_state.len(), warnings }
+        Converted { toml, prefixes, states: by_state.len(), deletes_states, warnings }
     }
 }
 
@@ -165,7 +185,8 @@ mod tests {
         if let Err(error) = table.read("f", text) {
             return error.to_string();
         }
-        let document = Document::parse(&[("t".into(), table.finish().toml)]).expect("the result is valid");
+        let document =
+            Document::parse(&[("t".into(), table.finish(&BTreeMap::new(), false).toml)]).expect("the result is valid");
         let state = |row: &Row| {
             let Row::State(state) = row else { panic!("{row:?}") };
             state.prefixes.iter().fold(state.name.to_string(), |text, prefix| format!("{text} {prefix}"))
@@ -185,6 +206,21 @@ mod tests {
         ] {
             assert_eq!(imported(text, &[]), expected, "{text}");
         }
+    }
+
+    #[test]
+    fn stored_codes_stay_unless_they_are_replaced() {
+        let stored =
+            [("1201200", "NJ"), ("1212555", "NY")].map(|(code, name)| (Prefix::leading(code), name.to_owned()));
+        let import = |replace: bool| {
+            let mut table = StateTable::new(&[]).expect("no options");
+            table.read("f", "npanxx,state\n201202,NJ\n212555,NJ\n").expect("it reads");
+            table.finish(&stored.clone().into(), replace)
+        };
+        let (added, replaced) = (import(false), import(true));
+        assert_eq!((added.prefixes, added.deletes_states, replaced.prefixes), (3, true, 2));
+        assert_eq!(added.warnings, ["codes moved to another state: 1 (first: 1212555 from NY)"]);
+        assert_eq!(replaced.warnings[0], "codes removed: 1 (first: 1201200 from NJ)");
     }
 
     #[test]
