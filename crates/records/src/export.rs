@@ -6,7 +6,7 @@
 
 use crate::csv_cell::csv_cell;
 use crate::csv_file::COLUMNS;
-use crate::other_charges;
+use crate::other_charges::{self, OtherCharge};
 use crate::read::{Columns, Filter};
 use rust_decimal::Decimal;
 
@@ -15,7 +15,7 @@ const NEUTRAL: [&str; 10] =
     ["id", "call_id", "started", "ringing", "answered", "ended", "duration_ms", "sip_code", "q850", "ended_by"];
 /// The CDR columns that a customer's export has in addition to `NEUTRAL`. This is an allowlist, so that a new column
 /// stays hidden from customers until it is added here.
-const CUSTOMER: [&str; 16] = [
+const CUSTOMER: [&str; 17] = [
     "billed_seconds",
     "ingress_trunk",
     "ingress_account",
@@ -29,6 +29,7 @@ const CUSTOMER: [&str; 16] = [
     "destination",
     "sell_prefix",
     "payer",
+    "other_charges",
     "payer_role",
     "sell_increments",
     "sell_connect_fee",
@@ -99,10 +100,14 @@ fn show_charges_of(account: &str, row: &mut Columns, is_for_customer: bool) {
     let is_single = charges.len() == 1 && sold.is_none();
     let amounts = charges.iter().map(|charge| &charge.amount).chain(sold);
     let total = amounts.filter_map(|amount| amount.parse().ok()).fold(Decimal::ZERO, Decimal::saturating_add);
-    // No one rate explains the sum of several charges.
+    // No one rate explains the sum of several charges, so they are listed.
+    let all = charges.iter().cloned().chain(sold.map(|_| sold_charge(row)));
+    let all: Vec<_> = all.map(|charge| OtherCharge { deck: String::new(), ..charge }).collect();
+    let listed = if is_single { String::new() } else { serde_json::to_string(&all).unwrap_or_default() };
     let of_single = |value: &str| if is_single { value.to_owned() } else { String::new() };
     let columns = [
         ("payer", account.to_owned()),
+        (other_charges::COLUMN, listed),
         ("sell_amount", total.to_string()),
         ("currency", first.currency.clone()),
         ("billed_seconds", first.billed_seconds.to_string()),
@@ -118,6 +123,25 @@ fn show_charges_of(account: &str, row: &mut Columns, is_for_customer: bool) {
     ];
     let called = is_for_customer.then(|| ("called_out", csv_cell(&first.number).into_owned()));
     row.extend(columns.into_iter().chain(called).map(|(column, value)| (column.to_owned(), value)));
+}
+
+/// The charge in a row's sell columns.
+fn sold_charge(row: &Columns) -> OtherCharge {
+    let value = |column: &str| row.get(column).cloned().unwrap_or_default();
+    OtherCharge {
+        role: value("payer_role"),
+        account: value("payer"),
+        number: value("called_e164"),
+        deck: String::new(),
+        prefix: value("sell_prefix"),
+        destination: value("sell_destination"),
+        rate: value("sell_rate"),
+        billed_seconds: value("billed_seconds").parse().unwrap_or_default(),
+        amount: value("sell_amount"),
+        currency: value("currency"),
+        increments: value("sell_increments"),
+        connect_fee: value("sell_connect_fee"),
+    }
 }
 
 /// The row as an export with this filter shows it; `None` if it belongs to another payer or carrier.

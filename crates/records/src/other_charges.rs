@@ -8,12 +8,13 @@ use serde::{Deserialize, Serialize};
 pub(crate) const COLUMN: &str = "other_charges";
 
 /// One element of the JSON array in the CDR column `other_charges`. Amounts are strings, so that no reader rounds them.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct OtherCharge {
     pub(crate) role: String,
-    account: String,
+    pub(crate) account: String,
     pub(crate) number: String,
-    deck: String,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) deck: String,
     pub(crate) prefix: String,
     pub(crate) destination: String,
     pub(crate) rate: String,

@@ -176,3 +176,13 @@ fn customer_sees_only_its_own_side_of_a_call_that_is_not_charged_to_it() {
     assert_eq!(seen("callee", "false").as_deref(), Some("+sent"));
     assert_eq!((seen("acme", "false"), seen("rival", "true")), (None, None));
 }
+
+#[test]
+fn several_charges_of_one_account_are_listed() {
+    let filter = read::Filter { payer: Some("hotel".into()), ..read::Filter::default() };
+    let rows = export_of(&[forwarded_twice(1, "garage"), forwarded_twice(2, "hotel")], &filter);
+    assert_eq!(rows[0]["other_charges"], "");
+    let charges: Vec<serde_json::Value> = serde_json::from_str(&rows[1]["other_charges"]).expect("JSON");
+    assert_eq!(charges.iter().map(|charge| &charge["amount"]).collect::<Vec<_>>(), ["0.500000", "0.060000"]);
+    assert!(charges.iter().all(|charge| charge["prefix"] != "" && charge["rate"] != ""), "{charges:?}");
+}
