@@ -54,6 +54,12 @@ pub struct DerivedDeck {
     pub rates: u64,
     /// The end of the notice period.
     pub notice_ends: String,
+    /// The number of prefixes that are not sold, because the vendors' offer ends within the notice period.
+    #[serde(default)]
+    pub omitted: u64,
+    /// The first 20 of those prefixes.
+    #[serde(default)]
+    pub omitted_prefixes: Vec<String>,
     /// The deck's changes from now on, including those scheduled earlier. Lists the first 20 and counts all.
     pub notice: RateNotice,
 }
@@ -125,15 +131,18 @@ pub struct RateQualifiers {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub origin: Option<String>,
     /// The leading digits of the zone's callers, separated by commas. They replace `origin` if the zone is named after
-    /// another deck, and therefore probably after a vendor.
+    /// another deck or a trunk, and therefore probably after a vendor.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub origin_prefixes: Option<String>,
     /// The US jurisdiction.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub jurisdiction: Option<String>,
-    /// The time band.
+    /// The name of the time band; absent if it is named after another deck or a trunk.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub band: Option<String>,
+    /// The band's hours and time zone, such as `Mon-Fri 08:00-18:00 Europe/Berlin`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub band_hours: Option<String>,
 }
 
 /// The price of a rate.

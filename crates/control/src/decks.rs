@@ -90,12 +90,15 @@ pub async fn derive(
     let (rates, mut answer) = run(principal, move || {
         // Whole seconds, because customers read these times.
         let now = Wall(api::now().0 / 1000 * 1000);
-        let mut rates = pricing::derive(view.tables(), &deck.head.name, &recipe, now, give_way).map_err(refused)?;
+        let pricing::Derived { mut rates, omitted } =
+            pricing::derive(view.tables(), &deck.head.name, &recipe, now, give_way).map_err(refused)?;
         if !has_names {
             rates.iter_mut().for_each(|rate| rate.destination = Breakout::NONE);
         }
         let answer = preview(view.tables(), &deck, &rates, now)?;
-        Ok((rates, api::DerivedDeck { notice_ends: show_time(recipe.notice_end(now)), ..answer }))
+        let omitted_prefixes = omitted.iter().take(PREVIEW).map(ToString::to_string).collect();
+        let (notice_ends, omitted) = (show_time(recipe.notice_end(now)), omitted.len() as u64);
+        Ok((rates, api::DerivedDeck { notice_ends, omitted, omitted_prefixes, ..answer }))
     })
     .await?;
     (answer.revision, answer.dry_run) = (revision, request.dry_run);

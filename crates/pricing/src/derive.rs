@@ -60,6 +60,8 @@ struct Node {
     /// What the sell deck has promised so far, then what each vendor charges.
     quotes: Vec<Rc<Schedule<Quote>>>,
     derived: Schedule<Terms>,
+    /// Whether a vendor offers calls that the sell deck does not.
+    is_omitted: bool,
 }
 
 struct Deriver<'t> {
@@ -74,11 +76,20 @@ struct Deriver<'t> {
     notice_end: Wall,
 }
 
-/// Computes all rates that `deck` has after deriving it at `now`, in order. Its recent history is among them.
+/// The result of a derivation.
+#[derive(Clone, PartialEq, Debug)]
+pub struct Derived {
+    /// All rates of the deck, in order. Its recent history is among them.
+    pub rates: Vec<Price>,
+    /// The prefixes that are not sold, for some or all calls, because the vendors' offer ends within the notice period.
+    pub omitted: Vec<Prefix>,
+}
+
+/// Derives `deck` at `now`.
 ///
 /// # Errors
 /// Fails if the recipe is invalid, an exchange rate is missing, or the result exceeds a limit.
-pub fn derive(tables: &Tables, deck: &Name, recipe: &Recipe, now: Wall, pause: fn()) -> Result<Vec<Price>, Error> {
+pub fn derive(tables: &Tables, deck: &Name, recipe: &Recipe, now: Wall, pause: fn()) -> Result<Derived, Error> {
     let names = std::iter::once(deck).chain(&recipe.vendors);
     let chains = names.map(|name| chain(tables, name)).collect::<Result<Vec<_>, _>>()?;
     recipe.check(tables, &chains[0], &chains[1..], now)?;
@@ -89,7 +100,7 @@ pub fn derive(tables: &Tables, deck: &Name, recipe: &Recipe, now: Wall, pause: f
     let deriver = Deriver { tables, recipe, chains, classes, groups, now, notice_end };
 
     let (mut walk, mut rates) = (Walk::of_chains(&deriver.chains, now, pause), Vec::new());
-    let mut ancestors = Ancestors::new(deriver.root());
+    let (mut ancestors, mut omitted) = (Ancestors::new(deriver.root()), Vec::new());
     while let Some(prefix) = walk.advance() {
         let parent = ancestors.parent(prefix);
         let node = deriver.node(prefix, parent, &walk)?;
@@ -97,9 +108,10 @@ pub fn derive(tables: &Tables, deck: &Name, recipe: &Recipe, now: Wall, pause: f
         if rates.len() > MAX_RATES {
             return Err(Error::TooLarge);
         }
+        omitted.extend(node.is_omitted.then_some(prefix));
         ancestors.push(prefix, node);
     }
-    Ok(rows::with_history(rates, deriver.chains[0].deck(), now))
+    Ok(Derived { rates: rows::with_history(rates, deriver.chains[0].deck(), now), omitted })
 }
 
 impl Deriver<'_> {
@@ -113,7 +125,12 @@ impl Deriver<'_> {
             times.dedup();
             Rc::new(Schedule::unoffered(times))
         });
-        Node { name: Breakout::NONE, quotes: quotes.collect(), derived: Schedule::unoffered(vec![self.now]) }
+        Node {
+            name: Breakout::NONE,
+            quotes: quotes.collect(),
+            derived: Schedule::unoffered(vec![self.now]),
+            is_omitted: false,
+        }
     }
 
     fn node(&self, prefix: Prefix, parent: &Node, walk: &Walk<'_>) -> Result<Node, Error> {
@@ -127,8 +144,8 @@ impl Deriver<'_> {
         times.sort_unstable();
         times.dedup();
         check_cases(prefix, times.len(), self.classes.len())?;
-        let derived = self.prices(prefix, times, &quotes);
-        Ok(Node { name: walk.name().unwrap_or(parent.name), quotes, derived })
+        let (derived, is_omitted) = self.prices(prefix, times, &quotes);
+        Ok(Node { name: walk.name().unwrap_or(parent.name), quotes, derived, is_omitted })
     }
 
     /// Looks up a prefix in a deck, at each of `times`.
@@ -147,8 +164,9 @@ impl Deriver<'_> {
     }
 
     /// The sell prices of a prefix. Works backwards in time, because a decrease must not be undone without notice.
-    fn prices(&self, prefix: Prefix, times: Vec<Wall>, quotes: &[Rc<Schedule<Quote>>]) -> Schedule<Terms> {
-        let width = self.classes.len();
+    /// Also returns whether an offer was left out for that reason.
+    fn prices(&self, prefix: Prefix, times: Vec<Wall>, quotes: &[Rc<Schedule<Quote>>]) -> (Schedule<Terms>, bool) {
+        let (width, mut is_omitted) = (self.classes.len(), false);
         let mut values = vec![None; times.len() * width];
         for group in self.groups.iter().filter(|group| self.classes[group[0]].occurs(prefix)) {
             let promised = |at: Wall| {
@@ -169,10 +187,11 @@ impl Deriver<'_> {
                     }
                 };
                 group.iter().for_each(|class| values[period * width + class] = price);
+                is_omitted |= wanted.is_some() && price.is_none();
                 later = price;
             }
         }
-        Schedule { times, values, width }
+        (Schedule { times, values, width }, is_omitted)
     }
 
     /// The quote of the nth cheapest vendor, or of the most expensive if there are fewer.

@@ -1,8 +1,12 @@
 //! Merges a deck with its bases into one list of rates.
 
+mod flatten;
+
 use crate::Error;
+use crate::class::classes;
 use crate::walk::{Walk, chain, check_cases, with_dates};
 use clock::Wall;
+use flatten::flatten;
 use model::{Name, Price, Tables};
 use std::cmp::Reverse;
 
@@ -21,7 +25,10 @@ pub enum Period {
 /// Fails if the deck does not exist, or a prefix has too many dates.
 pub fn export(tables: &Tables, deck: &Name, period: Period, pause: fn()) -> Result<Vec<Price>, Error> {
     let (Period::At(start) | Period::From(start)) = period;
-    let levels = chain(tables, deck)?.decks().iter().map(|&deck| vec![&**deck]).collect();
+    let chains = [chain(tables, deck)?];
+    let levels = chains[0].decks().iter().map(|&deck| vec![&**deck]).collect();
+    // Computed only if a prefix needs them.
+    let mut all_classes = None;
     let (mut walk, mut exported) = (Walk::new(levels, start, pause), Vec::new());
     while let Some(prefix) = walk.advance() {
         let levels = walk.rates.iter().enumerate();
@@ -30,6 +37,21 @@ pub fn export(tables: &Tables, deck: &Name, period: Period, pause: fn()) -> Resu
         check_cases(prefix, rates.len(), 1)?;
         // In order of precedence: the deck before its base, and the most recent rate first.
         rates.sort_by_key(|(level, rate)| (rate.qualifier, *level, Reverse(rate.from)));
+        for is_surcharge in [false, true] {
+            let is_of_kind = |(_, rate): &(usize, Price)| rate.qualifier.is_surcharge() == is_surcharge;
+            let Some(&(level, first)) = rates.iter().find(|rate| is_of_kind(rate)) else { continue };
+            let of_kind = || rates.iter().copied().filter(is_of_kind);
+            if of_kind().all(|(own, _)| own == level) || of_kind().all(|(_, rate)| rate.qualifier == first.qualifier) {
+                continue;
+            }
+            let classes = match &all_classes {
+                Some(known) => known,
+                None => &*all_classes.insert(classes(tables, &chains)?),
+            };
+            let flat = flatten(&of_kind().collect::<Vec<_>>(), classes, start)?;
+            exported.extend(flat.into_iter().filter(|rate| period == Period::From(start) || rate.is_in_effect(start)));
+            rates.retain(|rate| !is_of_kind(rate));
+        }
         for rivals in rates.chunk_by(|(_, one), (_, other)| one.qualifier == other.qualifier) {
             let resolved = resolve(rivals, start).into_iter();
             match period {

@@ -17,7 +17,7 @@ mod terms;
 mod walk;
 
 pub use compare::{Comparison, Destination, Offer, PriceRange, compare};
-pub use derive::{Recipe, derive};
+pub use derive::{Derived, Recipe, derive};
 pub use error::Error;
 pub use export::{Period, export};
 pub use notice::{Change, ChangeKind, changes};

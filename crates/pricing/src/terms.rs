@@ -43,6 +43,11 @@ impl Terms {
             .saturating_add(self.rate.saturating_mul(rest.into()))
     }
 
+    /// Sixty times the price of a call of `seconds` without the connect fee.
+    pub(crate) fn time_sixtieths(&self, seconds: u32) -> Decimal {
+        Self { connect_fee: Decimal::ZERO, ..*self }.sixtieths(seconds.into())
+    }
+
     /// The price of a three-minute call at an exchange rate.
     pub(crate) fn usual_cost(&self, exchange: Decimal) -> Decimal {
         self.sixtieths(USUAL_MS / 1000).saturating_mul(exchange) / Decimal::from(60)

@@ -248,7 +248,16 @@ fn derive(client: &Client, arguments: Derive) -> anyhow::Result<()> {
         say(&answer.to_string());
         return Ok(());
     }
-    let DerivedDeck { revision, changed, rates, notice, .. } = serde_json::from_value(answer).context(INCOMPATIBLE)?;
+    let DerivedDeck { revision, changed, rates, notice, omitted, omitted_prefixes, .. } =
+        serde_json::from_value(answer).context(INCOMPATIBLE)?;
+    if omitted > 0 {
+        let more = if omitted > omitted_prefixes.len() as u64 { ", …" } else { "" };
+        say(&format!(
+            "warning: prefixes not sold, because the vendors' rates end within the notice period: {} ({}{more})",
+            grouped(omitted),
+            omitted_prefixes.join(", ")
+        ));
+    }
     if !changed {
         say(&format!("{name} is up to date: nothing has changed"));
         return Ok(());
@@ -288,10 +297,12 @@ fn print_notice(notice: &RateNotice) {
 
 fn print_changes(notice: &RateNotice) {
     let row = |change: &RateChange| {
-        let api::RateQualifiers { origin, origin_prefixes, jurisdiction, band } = &change.qualifiers;
+        let api::RateQualifiers { origin, origin_prefixes, jurisdiction, band, band_hours } = &change.qualifiers;
         let origin = origin.as_ref().or(origin_prefixes.as_ref()).map(|origin| format!("origin {origin}"));
-        let remarks: Vec<String> =
-            [origin, jurisdiction.clone(), band.clone(), change.remark()].into_iter().flatten().collect();
+        let remarks: Vec<String> = [origin, jurisdiction.clone(), band.clone(), band_hours.clone(), change.remark()]
+            .into_iter()
+            .flatten()
+            .collect();
         json!({
             "prefix": change.prefix, "destination": change.destination, "change": change.change,
             "previous": change.previous.as_ref().map(terms), "rate": change.price.as_ref().map(terms),

@@ -2,7 +2,7 @@
 
 use api::{ComparedDeck, ExportedRate, Problem, RateChange, RateNotice, RateQualifiers, RateTerms, SheetFormat};
 use clock::Wall;
-use model::{Conditions, Deck, Name, Price, Qualifier, Tables, Zone};
+use model::{Conditions, Deck, Price, Qualifier, Tables};
 use pricing::{Comparison, Destination, Terms};
 use serde::Serialize;
 use sheets::write::Content::{self, Amount, Count, Text};
@@ -53,34 +53,33 @@ fn terms(terms: Terms) -> RateTerms {
 }
 
 /// Describes the qualifiers of one deck to its customers.
-pub(super) struct Qualifiers(BTreeMap<Name, String>);
+pub(super) struct Qualifiers<'t> {
+    tables: &'t Tables,
+    deck: &'t str,
+    /// The caller prefixes of the zones whose name is private.
+    zones: BTreeMap<&'t str, String>,
+}
 
-impl Qualifiers {
-    /// A vendor's zones are named after its deck, as in `alpha-eea`, and a derived deck uses them too. Such zones are
-    /// described by their prefixes, so that the name stays private.
-    pub(super) fn of(tables: &Tables, deck: &Name) -> Self {
-        let is_private = |zone: &str| {
-            let mut owners = zone.match_indices('-').map(|(end, _)| &zone[..end]).chain([zone]);
-            owners.any(|owner| *owner != **deck && tables.decks().contains_key(owner))
-        };
-        let prefixes = |zone: &Zone| zone.prefixes.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
-        let private = tables.zones().values().filter(|zone| is_private(&zone.name));
-        Self(private.map(|zone| (zone.name.clone(), prefixes(zone))).collect())
+impl<'t> Qualifiers<'t> {
+    pub(super) fn of(tables: &'t Tables, deck: &'t str) -> Self {
+        let private = tables.zones().values().filter(|zone| tables.is_private_name(&zone.name, deck));
+        Self { tables, deck, zones: private.map(|zone| (&*zone.name, zone.listed_prefixes())).collect() }
     }
 
     fn describe(&self, qualifier: Qualifier) -> RateQualifiers {
         let Conditions { origin, jurisdiction, band, surcharge: _ } = qualifier.conditions();
-        let origin_prefixes = origin.and_then(|zone| self.0.get(zone)).cloned();
+        let origin_prefixes = origin.and_then(|zone| self.zones.get(zone)).cloned();
         RateQualifiers {
             origin: origin.filter(|_| origin_prefixes.is_none()).map(str::to_owned),
             origin_prefixes,
             jurisdiction: jurisdiction.map(|word| word.to_string()),
-            band: band.map(str::to_owned),
+            band: band.filter(|band| !self.tables.is_private_name(band, self.deck)).map(str::to_owned),
+            band_hours: band.and_then(|band| self.tables.bands().get(band)).map(|band| band.hours.as_str().to_owned()),
         }
     }
 }
 
-pub(super) fn change(change: &pricing::Change, qualifiers: &Qualifiers) -> RateChange {
+pub(super) fn change(change: &pricing::Change, qualifiers: &Qualifiers<'_>) -> RateChange {
     RateChange {
         prefix: change.prefix.to_string(),
         destination: change.destination.to_string(),
@@ -112,13 +111,14 @@ pub(super) fn rates(tables: &Tables, deck: &Deck, rates: &[Price], format: Sheet
         let (deck, currency) = (deck.name.to_string(), deck.currency.to_string());
         return json(&api::ExportedDeck { deck, currency, rates: rows.collect() });
     }
-    let columns: [Column<ExportedRate>; 14] = [
+    let columns: [Column<ExportedRate>; 15] = [
         column("prefix", Text, |row| Some(row.prefix.clone())),
         column("destination", Text, |row| Some(row.destination.clone())),
         optional("origin", Text, |row| row.qualifiers.origin.clone()),
         optional("origin_prefixes", Text, |row| row.qualifiers.origin_prefixes.clone()),
         optional("jurisdiction", Text, |row| row.qualifiers.jurisdiction.clone()),
         optional("band", Text, |row| row.qualifiers.band.clone()),
+        optional("band_hours", Text, |row| row.qualifiers.band_hours.clone()),
         optional("surcharge", Text, |row| row.surcharge.then(|| "true".to_owned())),
         column("rate", Amount, |row| Some(if row.closed { "blocked".to_owned() } else { row.price.rate.clone() })),
         optional("first_rate", Amount, |row| row.price.first_rate.clone().filter(|_| !row.closed)),
@@ -135,13 +135,14 @@ pub(super) fn notice(notice: &RateNotice, format: SheetFormat) -> Result<Downloa
     if format == SheetFormat::Json {
         return json(notice);
     }
-    let columns: [Column<&RateChange>; 17] = [
+    let columns: [Column<&RateChange>; 18] = [
         column("prefix", Text, |row| Some(row.prefix.clone())),
         column("destination", Text, |row| Some(row.destination.clone())),
         optional("origin", Text, |row| row.qualifiers.origin.clone()),
         optional("origin_prefixes", Text, |row| row.qualifiers.origin_prefixes.clone()),
         optional("jurisdiction", Text, |row| row.qualifiers.jurisdiction.clone()),
         optional("band", Text, |row| row.qualifiers.band.clone()),
+        optional("band_hours", Text, |row| row.qualifiers.band_hours.clone()),
         column("change", Text, |row| Some(row.change.clone())),
         column("effective (UTC)", Text, |row| Some(short(&row.effective))),
         column("rate", Amount, |row| Some(row.price.as_ref().map_or("blocked", |price| &price.rate).to_owned())),

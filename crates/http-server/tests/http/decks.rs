@@ -97,3 +97,27 @@ fn a_customer_gets_its_own_prices_and_notice_and_no_other_deck() {
     assert!(server.get("/api/v1/decks/acme/export?format=csv").1.contains("\n33,%3D1+1,,0.5,"), "no formula");
     assert_eq!(server.get("/api/v1/deck-comparison?decks=acme").0, 403);
 }
+
+#[test]
+fn a_customer_sees_prefixes_and_hours_instead_of_vendors_names() {
+    let mut server = TestServer::new();
+    let own = r#"{ prefix = "33", rate = "0.4", origin = "vendor-eea" }, { prefix = "33", rate = "0.3", band = "vendor-peak" },"#;
+    let text = TABLES.replacen("rate = [", &format!("rate = [{own}"), 1)
+        + "[[band]]\nname = \"vendor-peak\"\nhours = \"Mon-Fri 08:00-18:00 UTC\"\n";
+    assert_eq!(
+        server.ask("PUT", "/api/v1/tables", Some(json!({ "files": [{ "name": "t.toml", "text": text }] }))).0,
+        200
+    );
+    server.token = Some(token(&server, "portal", Role::Customer, Some("acme")));
+    let mut pages = vec![server.get("/api/v1/decks/acme/rates?limit=1").1];
+    while let Some(next) = serde_json::from_str::<Value>(pages.last().unwrap()).unwrap()["next"].as_str() {
+        assert!(pages.len() < 3, "{pages:?}");
+        pages.push(server.get(&format!("/api/v1/decks/acme/rates?limit=1&after={next}")).1);
+    }
+    let paths = ["", "/export", "/export?format=csv"];
+    for text in paths.map(|path| server.get(&format!("/api/v1/decks/acme{path}")).1).into_iter().chain([pages.concat()])
+    {
+        assert!(text.contains("33, 49") && text.contains("Mon-Fri 08:00-18:00 UTC"), "{text}");
+        assert!(!text.contains("vendor") && !text.contains("retail"), "{text}");
+    }
+}

@@ -17,8 +17,8 @@ const CUSTOMER_FIELDS: [(Kind, &[&str]); 3] = [
 ];
 
 /// The fields that reveal the provider's routing, costs, systems or fraud thresholds.
-const PROVIDER_FIELDS: [&str; 7] =
-    ["fraud", "import", "plan", "buy_deck", "vendor_credit_limit", "warn_url", "external_id"];
+const PROVIDER_FIELDS: [&str; 8] =
+    ["base", "fraud", "import", "plan", "buy_deck", "vendor_credit_limit", "warn_url", "external_id"];
 
 /// The shortest IPv4 and IPv6 prefix lengths, and the most blocks, that a customer may set as source addresses.
 const WIDEST_BLOCK: (u8, u8) = (24, 48);
@@ -207,7 +207,27 @@ impl Tables {
                 .filter(|(_, to)| self.owner_of(to) != Some(account))
                 .for_each(|(key, _)| fields[key] = "other".into());
         }
+        if let (Row::Rate(rate), Audience::Customer(_), Value::Object(fields)) = (row, audience, &mut fields) {
+            let conditions = rate.qualifier.conditions();
+            let is_private = |name: &&str| self.is_private_name(name, &rate.deck);
+            if let Some(zone) = conditions.origin.filter(is_private).and_then(|name| self.zones().get(name)) {
+                fields.remove("origin");
+                fields.insert("origin_prefixes".into(), zone.listed_prefixes().into());
+            }
+            if let Some(band) = conditions.band.and_then(|name| self.bands().get(name)) {
+                fields.retain(|key, _| key != "band" || !is_private(&&*band.name));
+                fields.insert("band_hours".into(), band.hours.as_str().into());
+            }
+        }
         fields
+    }
+
+    /// Whether the customers of `deck` must not see the name of a zone or band, because it is or begins with the name of
+    /// another deck or a trunk. A vendor's zones are named like `alpha-eea`, and a derived deck uses them too.
+    #[must_use]
+    pub fn is_private_name(&self, name: &str, deck: &str) -> bool {
+        let mut owners = name.match_indices(['-', '_', '.']).map(|(end, _)| &name[..end]).chain([name]);
+        owners.any(|owner| owner != deck && (self.decks().contains_key(owner) || self.trunks().contains_key(owner)))
     }
 
     /// The account of the user or trunk that a destination names.

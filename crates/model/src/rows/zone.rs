@@ -17,6 +17,12 @@ pub struct Zone {
 impl Zone {
     /// The most origin zones.
     pub const MOST: usize = 10_000;
+
+    /// The prefixes, separated by commas.
+    #[must_use]
+    pub fn listed_prefixes(&self) -> String {
+        self.prefixes.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
+    }
 }
 
 /// A time band, such as peak or weekend.

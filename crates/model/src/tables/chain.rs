@@ -6,6 +6,7 @@ use crate::qualifier::{CallClass, Fit, Label};
 use crate::rows::{Deck, Name, Price};
 use clock::Wall;
 use smallvec::SmallVec;
+use std::cmp::Reverse;
 use std::sync::Arc;
 
 /// The most decks in a chain: a deck and three levels of bases.
@@ -108,17 +109,17 @@ impl<'t> DeckChain<'t> {
         }
     }
 
-    /// Selects among the rates that are in effect and apply to the call: the longest prefix, then the closest
-    /// [fit](CallClass::fit), then the deck before its base, then the most recent. A surcharge is selected in the same
+    /// Selects among the rates that are in effect and apply to the call: the longest prefix, then the deck before
+    /// its base, then the closest [fit](CallClass::fit), then the most recent. A surcharge is selected in the same
     /// way, independently of the rate's prefix.
     #[must_use]
     pub fn select(&self, number: Prefix, at: Wall, class: &CallClass<'_>) -> Option<Selection<'t>> {
-        type Best<'t> = Option<((usize, Fit), Matched<'t>)>;
+        type Best<'t> = Option<((usize, Reverse<usize>, Fit), Matched<'t>)>;
         let (mut rate, mut surcharge): (Best<'t>, Best<'t>) = (None, None);
-        for &deck in &self.decks {
+        for (level, &deck) in self.decks.iter().enumerate() {
             let mut offer = |fit: Fit, price: Price| {
                 let best = if price.qualifier.is_surcharge() { &mut surcharge } else { &mut rate };
-                let rank = (price.prefix.len(), fit);
+                let rank = (price.prefix.len(), Reverse(level), fit);
                 if best.as_ref().is_none_or(|(known, _)| rank > *known) {
                     *best = Some((rank, Matched { deck: &deck.head.name, price }));
                 }

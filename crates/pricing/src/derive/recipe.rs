@@ -49,16 +49,29 @@ impl Recipe {
     /// The sell price for a vendor's price.
     pub(super) fn sell(&self, cost: &Terms, exchange: Decimal) -> Terms {
         let factor = exchange.saturating_mul(Decimal::ONE + self.markup / Decimal::ONE_HUNDRED);
-        let sell = |cost: Decimal, add: Decimal| {
-            let exact = cost.saturating_mul(factor).saturating_add(add);
+        // Divides last, so that rounding up sees an exact amount.
+        let sell = |cost: Decimal, divisor: u32, add: Decimal| {
+            let marked_up = cost.saturating_mul(factor);
+            let exact = if divisor == 1 { marked_up } else { marked_up / Decimal::from(divisor) }.saturating_add(add);
             let mut price = exact.round_dp_with_strategy(self.decimals, RoundingStrategy::ToPositiveInfinity);
             price.rescale(if price.is_zero() { 0 } else { self.decimals });
             price
         };
         let (initial, next) = self.increment.unwrap_or((cost.initial, cost.next));
-        let rate = sell(cost.rate, self.add);
-        let first_rate = cost.first_rate.map(|first| sell(first, self.add)).filter(|first| *first != rate);
-        Terms { rate, first_rate, connect_fee: sell(cost.connect_fee, Decimal::ZERO), initial, next }
+        let (rate, mut connect_fee) = (sell(cost.rate, 1, self.add), sell(cost.connect_fee, 1, Decimal::ZERO));
+        let first_rate = match cost.first_rate {
+            Some(first) if initial == cost.initial => Some(sell(first, 1, self.add)),
+            Some(_) if initial > 0 => Some(sell(cost.time_sixtieths(initial), initial, self.add)),
+            Some(first) => {
+                // Without an initial increment, only the fee can recover the vendor's premium for it.
+                let premium = first.saturating_sub(cost.rate).max(Decimal::ZERO).saturating_mul(cost.initial.into());
+                connect_fee =
+                    sell(cost.connect_fee.saturating_mul(60.into()).saturating_add(premium), 60, Decimal::ZERO);
+                None
+            }
+            None => None,
+        };
+        Terms { rate, first_rate: first_rate.filter(|first| *first != rate), connect_fee, initial, next }
     }
 
     pub(super) fn check(

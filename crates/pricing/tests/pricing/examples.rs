@@ -127,3 +127,31 @@ fn an_exception_is_written_with_the_qualifier_that_describes_it() {
     let general = rates.iter().filter(|rate| rate.prefix.len() == 1);
     assert_eq!(general.map(|rate| rate.qualifier.as_str()).collect::<Vec<_>>(), ["", "origin=eea,band=peak"]);
 }
+
+#[test]
+fn another_initial_increment_is_priced_from_the_vendors_cost_for_it() {
+    let mut tables = tables();
+    let first = |prefix, first: &str, then| Price { first_rate: first.parse().ok(), initial: 10, ..rate(prefix, then) };
+    replace(&mut tables, "a", &[first("33", "0.30", "0.01"), first("34", "0.01", "0.30")]);
+    let rates = derive(&mut tables, &Recipe { increment: Some((60, 60)), ..recipe(&["a"]) }, day(0));
+    assert_eq!(rates.iter().map(|rate| rate.first_rate.unwrap().to_string()).collect::<Vec<_>>(), ["0.0584", "0.2517"]);
+}
+
+#[test]
+fn an_offer_that_ends_within_the_notice_period_is_reported() {
+    let mut tables = tables();
+    replace(&mut tables, "a", &[rate("33", "0.01"), Price { to: Some(day(3)), ..rate("34", "0.01") }]);
+    let recipe = Recipe { notice_days: 7, ..recipe(&["a"]) };
+    let derived = pricing::derive(&tables, &"sell".into(), &recipe, day(0), || {}).unwrap();
+    assert_eq!((derived.rates.len(), derived.omitted), (1, vec![Prefix::leading("34")]));
+}
+
+#[test]
+fn an_exception_overrides_the_qualified_rates_of_its_base() {
+    let mut tables = tables();
+    replace(&mut tables, "list", &[rate("49", "0.1"), qualified("49", "origin=eea", "0.01")]);
+    replace(&mut tables, "c", &[rate("49", "blocked")]);
+    assert_eq!(Call::new("4930", &["eea"]).terms(&tables, "c", day(0)), None);
+    let exported = pricing::export(&tables, &"c".into(), pricing::Period::From(day(0)), || {}).unwrap();
+    assert_eq!(exported, [rate("49", "blocked")]);
+}

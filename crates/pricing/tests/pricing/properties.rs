@@ -15,15 +15,21 @@ fn units(amount: Decimal) -> i128 {
     amount.mantissa() * 10i128.pow(8 - amount.scale())
 }
 
-/// Sixty times the price of a call, adding one increment at a time.
-fn cost(terms: &Terms, seconds: u32) -> i128 {
+/// Sixty times the price of a call of 1, 2, 3 and more seconds, adding one increment at a time.
+fn costs(terms: &Terms) -> impl Iterator<Item = i128> {
     let mut cost =
         units(terms.connect_fee) * 60 + units(terms.first_rate.unwrap_or(terms.rate)) * i128::from(terms.initial);
     let (mut paid, increment) = (terms.initial, units(terms.rate) * i128::from(terms.next));
-    while paid < seconds {
-        (cost, paid) = (cost + increment, paid + terms.next);
-    }
-    cost
+    (1..).map(move |seconds| {
+        if paid < seconds {
+            (cost, paid) = (cost + increment, paid + terms.next);
+        }
+        cost
+    })
+}
+
+fn cost(terms: &Terms, seconds: usize) -> i128 {
+    costs(terms).nth(seconds - 1).unwrap()
 }
 
 /// Whether a call is no longer possible, or costs more at some duration.
@@ -31,7 +37,7 @@ fn rises(old: Option<Terms>, new: Option<Terms>) -> bool {
     match (old, new) {
         _ if old == new => false,
         (Some(old), Some(new)) => {
-            new.rate > old.rate || (1..700).any(|seconds| cost(&new, seconds) > cost(&old, seconds))
+            new.rate > old.rate || costs(&new).zip(costs(&old)).take(700).any(|(new, old)| new > old)
         }
         (old, _) => old.is_some(),
     }
@@ -46,17 +52,19 @@ fn expected(tables: &Tables, recipe: &Recipe, call: &Call, at: Wall) -> Option<T
     };
     let offers = recipe.vendors.iter().filter_map(|vendor| Some((call.terms(tables, vendor, at)?, tenths(vendor))));
     let mut offers: Vec<(Terms, i128)> = offers.collect();
-    offers.sort_by_key(|(terms, tenths)| cost(terms, 180) * tenths);
+    offers.sort_by_cached_key(|(terms, tenths)| cost(terms, 180) * tenths);
     let (chosen, tenths) = offers[recipe.nth.min(offers.len()).checked_sub(1)?];
-    let sell = |amount: Decimal, add: Decimal| {
-        let exact = units(amount) * tenths * (100 + recipe.markup.mantissa()) + units(add) * 1000;
-        let step = 10i128.pow(11 - recipe.decimals);
+    let sell = |amount: i128, divisor: i128, add: Decimal| {
+        let exact = amount * tenths * (100 + recipe.markup.mantissa()) + units(add) * 1000 * divisor;
+        let step = 10i128.pow(11 - recipe.decimals) * divisor;
         Decimal::from_i128_with_scale((exact + step - 1) / step, recipe.decimals)
     };
     let (initial, next) = recipe.increment.unwrap_or((chosen.initial, chosen.next));
-    let rate = sell(chosen.rate, recipe.add);
-    let first_rate = chosen.first_rate.map(|first| sell(first, recipe.add)).filter(|first| *first != rate);
-    Some(Terms { rate, first_rate, connect_fee: sell(chosen.connect_fee, Decimal::ZERO), initial, next })
+    let rate = sell(units(chosen.rate), 1, recipe.add);
+    let first_cost = || cost(&chosen, initial as usize) - units(chosen.connect_fee) * 60;
+    let first_rate =
+        chosen.first_rate.map(|_| sell(first_cost(), initial.into(), recipe.add)).filter(|first| *first != rate);
+    Some(Terms { rate, first_rate, connect_fee: sell(units(chosen.connect_fee), 1, Decimal::ZERO), initial, next })
 }
 
 fn recipes() -> impl Strategy<Value = Recipe> {
@@ -73,8 +81,12 @@ fn recipes() -> impl Strategy<Value = Recipe> {
 }
 
 proptest! {
-    // Each case makes thousands of lookups. `PROPTEST_CASES` raises their number.
-    #![proptest_config(ProptestConfig { cases: ProptestConfig::default().cases / 16, ..ProptestConfig::default() })]
+    // Each case makes thousands of lookups. `PROPTEST_CASES` raises their number. Shrinking stops after 10 s.
+    #![proptest_config(ProptestConfig {
+        cases: ProptestConfig::default().cases / 16,
+        max_shrink_time: 10_000,
+        ..ProptestConfig::default()
+    })]
 
     #[test]
     fn every_call_costs_the_chosen_vendors_price_plus_markup(vendors in vendors(true), recipe in recipes()) {

@@ -50,7 +50,7 @@ pub(crate) fn recipe(vendors: &[&str]) -> Recipe {
 
 /// Derives and stores the deck `sell`.
 pub(crate) fn derive(tables: &mut Tables, recipe: &Recipe, now: Wall) -> Vec<Price> {
-    let rates = pricing::derive(tables, &"sell".into(), recipe, now, || {}).unwrap();
+    let rates = pricing::derive(tables, &"sell".into(), recipe, now, || {}).unwrap().rates;
     replace(tables, "sell", &rates);
     assert_eq!(tables.decks()["sell"].len(), rates.len(), "two rates have the same key");
     rates

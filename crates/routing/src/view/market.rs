@@ -222,6 +222,8 @@ struct Span {
     to: Option<Wall>,
     qualifier: Qualifier,
     is_surcharge: bool,
+    /// The position of the rate's deck in its chain; 0 is the buy deck itself.
+    level: u8,
     /// Whether the standard call is billed for exactly its duration and without rounding, so that the costs of a rate
     /// and a surcharge can be added. Set only in qualified decks.
     is_additive: bool,
@@ -234,7 +236,7 @@ impl Span {
 }
 
 /// The packed cost of the standard call at one rate of a deck, and the rate's conditions.
-fn cached(list: &BuyDeck, price: Price) -> (u32, Span) {
+fn cached(list: &BuyDeck, level: u8, price: Price) -> (u32, Span) {
     let is_surcharge = price.qualifier.is_surcharge();
     // A surcharge has no increments of its own.
     let price = if is_surcharge { Price { initial: 1, next: 1, ..price } } else { price };
@@ -250,7 +252,7 @@ fn cached(list: &BuyDeck, price: Price) -> (u32, Span) {
         Cost::Amount(amount) => packed(amount),
         Cost::Unknown => ASK,
     };
-    (cost, Span { from: price.from, to: price.to, qualifier: price.qualifier, is_surcharge, is_additive })
+    (cost, Span { from: price.from, to: price.to, qualifier: price.qualifier, is_surcharge, level, is_additive })
 }
 
 impl Shelf {
@@ -261,11 +263,14 @@ impl Shelf {
             (SmallVec::from_elem(Span::default(), 1), FxHashMap::from_iter([(Span::default(), 0)]));
         for (place, list) in lists.iter().enumerate() {
             let place = u16::try_from(place).ok()?;
-            for price in list.decks.iter().rev().flat_map(|deck| deck.prices_around(digits)) {
+            let decks = list.decks.iter().enumerate().rev();
+            for (level, price) in
+                decks.flat_map(|(level, deck)| deck.prices_around(digits).map(move |price| (level, price)))
+            {
                 if rows.len() == ROOM {
                     return None;
                 }
-                let (cost, span) = cached(list, price);
+                let (cost, span) = cached(list, u8::try_from(level).ok()?, price);
                 let span = known.get(&span).copied().or_else(|| {
                     let number = u16::try_from(spans.len()).ok()?;
                     spans.push(span);

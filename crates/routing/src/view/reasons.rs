@@ -99,8 +99,8 @@ fn passed_over(
     let line = |(deck, price): (&model::Name, Price)| {
         let why = match class.fit(price.qualifier) {
             None => "it does not match this call",
-            Some(_) if price.qualifier != chosen.price.qualifier => "it is less specific",
             Some(_) if deck != chosen.deck => "the exception replaces it",
+            Some(_) if price.qualifier != chosen.price.qualifier => "it is less specific",
             Some(_) => "it is older",
         };
         format!("not prefix {}: {why}", named(&price))

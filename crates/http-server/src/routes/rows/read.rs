@@ -62,7 +62,11 @@ pub(super) async fn list(
 ) -> Result<Json<Value>, Problem> {
     let (audience, limit) = (audience(&principal, listing.account)?, paging::limit(listing.limit)?);
     may_filter(&principal, external_id.as_deref())?;
-    let after = listing.after.map(|id| table.key(parent.as_deref(), &id).map_err(|_| paging::invalid_cursor()));
+    let hides_qualifiers = table.kind == Kind::Rate && matches!(audience, Audience::Customer(_));
+    let counted = listing.after.as_deref().filter(|_| hides_qualifiers).and_then(|id| id.rsplit_once('~'));
+    let counted = counted.and_then(|(id, count)| Some((id, count.parse::<usize>().ok()?)));
+    let (after, skipped) = counted.map_or((listing.after.as_deref(), 0), |(id, count)| (Some(id), count));
+    let after = after.map(|id| table.key(parent.as_deref(), id).map_err(|_| paging::invalid_cursor()));
     let (after, view) = (after.transpose()?, state.tables.view());
     blocking(move || {
         let (tables, kind) = (view.tables(), table.kind);
@@ -74,7 +78,8 @@ pub(super) async fn list(
         // An account sees its sell deck without owning it.
         let owner = audience.account().map(|name| &**name).filter(|_| !matches!(kind, Kind::Deck | Kind::Rate));
         let rows = tables.list((kind, parent.as_deref()), after.as_ref(), (owner, external_id.as_deref()));
-        let (rows, next) = paging::page(rows.filter(|row| audience.sees(tables, row)), limit, |row| row.key().id());
+        let cursor = |row: &model::Row| if hides_qualifiers { counted_cursor(tables, row) } else { row.key().id() };
+        let (rows, next) = paging::page(rows.skip(skipped).filter(|row| audience.sees(tables, row)), limit, cursor);
         let rows: Vec<Value> = rows.iter().map(|row| table.json(tables, row, &audience)).collect();
         let mut page = json!({ plural(kind): rows, "more": next.is_some() });
         if let Some(next) = next {
@@ -83,6 +88,19 @@ pub(super) async fn list(
         Ok(Json(page))
     })
     .await
+}
+
+/// A cursor that names no zone or band: the key of a rate without its qualifier, and the rate's position after that key.
+fn counted_cursor(tables: &Tables, row: &model::Row) -> String {
+    let model::Row::Rate(rate) = row else { return row.key().id() };
+    if rate.qualifier.is_none() {
+        return row.key().id();
+    }
+    let general =
+        model::Row::Rate(model::Rate { qualifier: model::Qualifier::NONE, ..model::Rate::clone(rate) }.into()).key();
+    let before =
+        tables.list((Kind::Rate, Some(&rate.deck)), Some(&general), (None, None)).take_while(|other| other != row);
+    format!("{}~{}", general.id(), before.count() + 1)
 }
 
 /// Checks that the client may filter by `external_id`. A customer cannot see that field, so it must not probe it

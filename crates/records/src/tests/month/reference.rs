@@ -110,7 +110,7 @@ impl<'b> Quote<'b> {
                     place(&bands, rate.band)?,
                 );
                 let applies = rate.surcharge == surcharge && number.starts_with(rate.prefix) && rate.from <= call.at;
-                applies.then_some(((Reverse(rate.prefix.len()), places, level, Reverse(rate.from)), (level, rate)))
+                applies.then_some(((Reverse(rate.prefix.len()), level, places, Reverse(rate.from)), (level, rate)))
             });
             ranked.min_by_key(|(rank, _)| *rank).map(|(_, found)| found)
         };

@@ -10,6 +10,7 @@ use smallvec::SmallVec;
 #[derive(Clone, Copy)]
 struct Best {
     prefix: Prefix,
+    level: u8,
     fit: Fit,
     row: Row,
 }
@@ -23,11 +24,11 @@ impl Shelf {
             for row in rows.iter().rev() {
                 let span = &self.spans[usize::from(row.span)];
                 let best = &mut found[usize::from(row.list)][usize::from(span.is_surcharge)];
-                if best.is_some_and(|best| best.prefix != prefix) || !span.holds(at) {
+                if best.is_some_and(|best| (best.prefix, best.level) != (prefix, span.level)) || !span.holds(at) {
                     continue;
                 }
                 if let Some(fit) = class.fit(span.qualifier).filter(|fit| best.is_none_or(|best| *fit > best.fit)) {
-                    *best = Some(Best { prefix, fit, row: *row });
+                    *best = Some(Best { prefix, level: span.level, fit, row: *row });
                 }
             }
         }
