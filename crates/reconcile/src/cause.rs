@@ -68,13 +68,19 @@ pub(crate) struct Precision {
     duration_ms: u64,
     /// The value of an amount's last decimal place, in millionths.
     amount: u64,
+    /// For each of [`INCREMENTS`], whether most durations in the file are rounded to it.
+    is_usual: [bool; INCREMENTS.len()],
 }
 
 impl Precision {
     pub(crate) fn of(list: &CallList) -> Self {
         // Whole minutes are billed minutes, and so exact.
         let duration_ms = if list.minute_decimals == 0 { 0 } else { 30_000 / 10_u64.pow(list.minute_decimals.min(5)) };
-        Self { duration_ms, amount: 10_u64.pow(6 - list.amount_decimals.clamp(2, 6)) }
+        let is_usual = INCREMENTS.map(|increments| {
+            let is_rounded = |ms: u64| billed(ms.saturating_sub(duration_ms), increments) * 1_000 <= ms + duration_ms;
+            list.calls.iter().filter(|call| is_rounded(call.duration_ms)).count() * 10 >= list.calls.len() * 9
+        });
+        Self { duration_ms, amount: 10_u64.pow(6 - list.amount_decimals.clamp(2, 6)), is_usual }
     }
 
     fn is_about(self, their: &PartnerCall, duration_ms: u64) -> bool {
@@ -91,14 +97,16 @@ impl Precision {
     }
 
     pub(crate) fn duration_cause(self, their: &PartnerCall, our: &OurCall) -> Option<Cause> {
-        if INCREMENTS.into_iter().any(|increments| self.is_billed(their, billed(our.duration_ms, increments))) {
+        let explains = |increments| self.is_billed(their, billed(our.duration_ms, increments));
+        let from_setup = [our.ringing, Some(our.started)].into_iter().flatten();
+        let has_ringing = from_setup
+            .map(|from| our.ended.0.saturating_sub(from.0))
+            .any(|ms| self.is_about(their, ms) || self.is_billed(their, billed(ms, our.increments)));
+        // The ringing can end on an increment by chance, so the rest of the file decides between the two.
+        if INCREMENTS.into_iter().zip(self.is_usual).any(|(it, is_usual)| explains(it) && (is_usual || !has_ringing)) {
             return Some(Cause::Increments);
         }
-        let mut longer =
-            [our.ringing, Some(our.started)].into_iter().flatten().map(|from| our.ended.0.saturating_sub(from.0));
-        longer
-            .any(|ms| self.is_about(their, ms) || self.is_billed(their, billed(ms, our.increments)))
-            .then_some(Cause::RingingBilled)
+        has_ringing.then_some(Cause::RingingBilled)
     }
 
     /// Why the amounts differ for the same duration; `None` if theirs is ours rounded to the file's decimal places.
