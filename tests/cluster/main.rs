@@ -33,6 +33,7 @@ mod phones;
 mod portal;
 mod raw;
 mod records;
+mod reports;
 mod rows;
 mod runbooks;
 mod secrets;

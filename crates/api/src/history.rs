@@ -24,6 +24,16 @@ pub struct CdrSearch {
     pub carrier: Option<String>,
     /// Only CDRs with this ingress or egress trunk.
     pub trunk: Option<String>,
+    /// Only calls that this account pays for, or would have paid for. Unlike `payer`, it hides no column.
+    pub charged_to: Option<String>,
+    /// Only attempts to this account's trunks, and calls for which it is owed a charge.
+    pub vendor: Option<String>,
+    /// Only CDRs with this ingress trunk; empty for those without one.
+    pub ingress_trunk: Option<String>,
+    /// Only CDRs with this egress trunk. Unlike `carrier`, it hides no column.
+    pub egress_trunk: Option<String>,
+    /// Only `answered` attempts, the `final` attempt of each call, or that of each `failed` call.
+    pub outcome: Option<String>,
     /// From or to this SIP user.
     pub user: Option<String>,
     /// Only CDRs with this destination name.

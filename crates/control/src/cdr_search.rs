@@ -87,21 +87,33 @@ fn filter(asked: &CdrSearch) -> Result<Filter, Problem> {
     }
     let CdrSearch { number, prefix, account, payer, carrier, trunk, user, destination, sip_code, call_id, .. } =
         asked.clone();
+    let outcome = match (asked.outcome.as_deref(), asked.failed) {
+        (None, false) => None,
+        (None | Some("failed"), true) | (Some("failed"), false) => Some(Outcome::Failed),
+        (Some("answered"), false) => Some(Outcome::Answered),
+        (Some("final"), false) => Some(Outcome::Final),
+        (Some(_), _) => return Err(Problem::parameter("outcome", "choose one of `answered`, `failed` and `final`")),
+    };
+    let either = |name: &str, export: Option<String>, plain: &Option<String>| match (export, plain) {
+        (Some(_), Some(_)) => Err(Problem::parameter(name, "it cannot be combined with the same filter of an export")),
+        (export, plain) => Ok(export.or_else(|| plain.clone())),
+    };
     Ok(Filter {
         since: time("since", &asked.since)?,
         until: time("until", &asked.until)?,
         number,
         prefix,
-        payer,
+        payer: either("charged_to", payer, &asked.charged_to)?,
+        vendor: asked.vendor.clone(),
         account,
         trunk,
-        egress_trunk: carrier,
+        ingress_trunk: asked.ingress_trunk.clone(),
+        egress_trunk: either("egress_trunk", carrier, &asked.egress_trunk)?,
         user,
         destination,
         sip_code,
         call_id,
-        outcome: asked.failed.then_some(Outcome::Failed),
-        ..Filter::default()
+        outcome,
     })
 }
 

@@ -1,6 +1,7 @@
 //! Reads a partner's uploaded CDR file and compares it with the CDR store. The `reconcile` crate does the comparison.
 
-use crate::reports::{complete_until, problem, times, timezone, with_store};
+use crate::cdr_search::problem;
+use crate::reports::{complete_until, times, timezone, with_store};
 use crate::{ControlPlane, Upload};
 use api::{Problem, ReconcileQuery, ReconciliationDifference, ReconciliationFinding, show_time};
 use cdr::Amount;

@@ -1,6 +1,7 @@
 //! Serves reports from the CDR store. The `reports` crate does the calculations.
 
 use crate::ControlPlane;
+use crate::cdr_search::{problem, switched_off};
 use api::{Principal, Problem, ReportQuery, ReportRow, show_time};
 use cdr::{Dimension, Filter, Outcome, Period, Store};
 use clock::Wall;
@@ -8,7 +9,6 @@ use model::Tables;
 pub use reports::Kind;
 use reports::{Figures, Request, Row, Side, Times};
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Semaphore;
 
@@ -65,9 +65,7 @@ pub(crate) async fn with_store<T: Send + 'static>(
     slots: &'static Semaphore,
     job: impl FnOnce(&dyn Store) -> Result<T, Problem> + Send + 'static,
 ) -> Result<T, Problem> {
-    let store: Arc<dyn Store> = control.cdr_store().ok_or_else(|| {
-        Problem::new(503, "this node has no CDR store").mend("ask another node, or see [records] in node.toml")
-    })?;
+    let store = control.cdr_store().ok_or_else(switched_off)?;
     let Ok(Ok(slot)) = tokio::time::timeout(WAIT, slots.acquire()).await else {
         metrics::counter!("tandem_queue_full_total", "queue" => "reports").increment(1);
         return Err(Problem::new(503, "this node is busy with other reports").mend("try again later"));
@@ -77,13 +75,6 @@ pub(crate) async fn with_store<T: Send + 'static>(
         job(&*store)
     });
     job.await.map_err(|error| Problem::new(500, format!("internal error: {error}")))?
-}
-
-pub(crate) fn problem(error: cdr::Error) -> Problem {
-    match error {
-        cdr::Error::Invalid(what) => Problem::new(400, what),
-        cdr::Error::Unavailable(what) => Problem::new(503, what).mend("try again later"),
-    }
 }
 
 /// The time after which CDRs of a range may be missing from the store, unless it is up to date.
@@ -259,7 +250,7 @@ fn parameters(filter: Filter) -> BTreeMap<String, String> {
     let all = [
         ("since", filter.since.map(show_time)),
         ("until", filter.until.map(show_time)),
-        ("payer", filter.payer),
+        ("charged_to", filter.payer),
         ("ingress_trunk", filter.ingress_trunk),
         ("vendor", filter.vendor),
         ("egress_trunk", filter.egress_trunk),

@@ -47,6 +47,21 @@ pub(crate) struct Arguments {
     /// Only calls from or to this SIP user.
     #[arg(long, value_name = "NAME", conflicts_with_all = FROM_FILES)]
     user: Option<String>,
+    /// Only calls that this account pays for, with all columns.
+    #[arg(long, value_name = "ACCOUNT", conflicts_with_all = FROM_FILES)]
+    charged_to: Option<String>,
+    /// Only attempts to this account's trunks, and calls for which it is owed a charge.
+    #[arg(long, value_name = "ACCOUNT", conflicts_with_all = FROM_FILES)]
+    vendor: Option<String>,
+    /// Only calls from this trunk.
+    #[arg(long, value_name = "NAME", conflicts_with_all = FROM_FILES)]
+    ingress_trunk: Option<String>,
+    /// Only attempts to this trunk, with all columns.
+    #[arg(long, value_name = "NAME", conflicts_with_all = FROM_FILES)]
+    egress_trunk: Option<String>,
+    /// Only answered attempts, the final attempt of each call, or that of each failed call: answered, final or failed.
+    #[arg(long, value_name = "OUTCOME", conflicts_with_all = FROM_FILES)]
+    outcome: Option<String>,
     /// Only calls with this destination name.
     #[arg(long, value_name = "NAME", conflicts_with_all = FROM_FILES)]
     destination: Option<String>,
@@ -91,7 +106,12 @@ pub(crate) struct Arguments {
 /// The options that read the CSV files instead of the history.
 const FROM_FILES: [&str; 4] = ["follow", "after", "cursor_file", "files"];
 /// The options that select CDRs.
-const FILTERS: [&str; 13] = [
+const FILTERS: [&str; 18] = [
+    "charged_to",
+    "vendor",
+    "ingress_trunk",
+    "egress_trunk",
+    "outcome",
     "since",
     "until",
     "trunk",
@@ -230,12 +250,25 @@ fn search(client: &Client, arguments: &Arguments, now: Wall, after: Option<&str>
 }
 
 /// The query parameters for the filters that only the history supports.
-fn history_filters(Arguments { prefix, user, destination, sip_code, call_id, .. }: &Arguments) -> String {
+fn history_filters(arguments: &Arguments) -> String {
+    let Arguments { prefix, user, destination, sip_code, call_id, .. } = arguments;
+    let Arguments { charged_to, vendor, ingress_trunk, egress_trunk, outcome, .. } = arguments;
     let code = sip_code.map(|code| code.to_string());
-    [("prefix", prefix), ("user", user), ("destination", destination), ("sip_code", &code), ("call_id", call_id)]
-        .into_iter()
-        .filter_map(|(name, value)| Some(format!("&{name}={}", escape(value.as_deref()?))))
-        .collect()
+    [
+        ("prefix", prefix),
+        ("user", user),
+        ("destination", destination),
+        ("sip_code", &code),
+        ("call_id", call_id),
+        ("charged_to", charged_to),
+        ("vendor", vendor),
+        ("ingress_trunk", ingress_trunk),
+        ("egress_trunk", egress_trunk),
+        ("outcome", outcome),
+    ]
+    .into_iter()
+    .filter_map(|(name, value)| Some(format!("&{name}={}", escape(value.as_deref()?))))
+    .collect()
 }
 
 /// Fetches and prints as many pages as requested. Returns the last response without its rows.

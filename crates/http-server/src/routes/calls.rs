@@ -165,6 +165,11 @@ async fn search_cdrs(
 ) -> Answered<CdrPage> {
     let limit = paging::limit(search.limit)?;
     check_trunk(&state, &principal, search.trunk.as_deref())?;
+    check_trunk(&state, &principal, search.ingress_trunk.as_deref())?;
+    if search.vendor.is_some() || search.egress_trunk.is_some() {
+        principal.require_staff("a search by vendor or egress trunk")?;
+    }
+    principal.account_filter(search.charged_to.clone())?;
     if search.carrier.is_some() {
         principal.require_staff("a carrier's export").map_err(|problem| problem.field("carrier"))?;
     }

@@ -35,11 +35,20 @@ fn server_with_calls() -> TestServer {
     server
 }
 
+/// The IDs of the CDRs that a row's search lists.
+fn listed(server: &TestServer, row: &Value) -> Vec<Value> {
+    let pair = |(name, value): (&String, &Value)| format!("{name}={}", value.as_str().unwrap());
+    let query: Vec<String> = row["search"].as_object().unwrap().iter().map(pair).collect();
+    let page = server.json(&format!("/api/v1/cdrs/search?{}", query.join("&")));
+    page["cdrs"].as_array().unwrap().iter().map(|cdr| cdr["id"].clone()).collect()
+}
+
 #[test]
 fn a_profit_report_has_its_figures_and_the_search_for_its_calls() {
-    let report = server_with_calls().json(&format!("/api/v1/reports/profit?by=trunk,day&account=acme&{RANGE}"));
+    let server = server_with_calls();
+    let report = server.json(&format!("/api/v1/reports/profit?by=trunk,day&account=acme&{RANGE}"));
     let search = json!({
-        "since": "2026-03-02T00:00:00.000Z", "until": "2026-03-03T00:00:00.000Z", "payer": "acme",
+        "since": "2026-03-02T00:00:00.000Z", "until": "2026-03-03T00:00:00.000Z", "charged_to": "acme",
         "egress_trunk": "carrier-trunk", "outcome": "answered",
     });
     let row = json!({
@@ -47,6 +56,7 @@ fn a_profit_report_has_its_figures_and_the_search_for_its_calls() {
         "revenue": "0.040000", "cost": "0.030000", "profit": "0.010000", "margin": 25.0, "search": search,
     });
     assert_eq!(report["rows"], json!([row]));
+    assert_eq!(listed(&server, &row), ["a-1"]);
 }
 
 #[test]
@@ -59,11 +69,15 @@ fn a_customer_gets_only_its_own_traffic_and_spend() {
         assert!(["carrier", "rival", "0.03", "cost"].iter().all(|word| !text.contains(word)), "{text}");
         let report: Value = serde_json::from_str(&text).unwrap();
         assert_eq!((&report["rows"][0]["trunk"], &report["totals"][0][field]), (&json!("pbx"), &expected));
+        assert_eq!(listed(&server, &report["rows"][0]), ["a-1"]);
     }
     for refused in ["profit?by=day", "traffic?account=rival", "traffic?vendor=carrier", "spend?trunk=carrier-trunk"] {
         assert_eq!(get(refused).0, 403, "{refused}");
     }
     assert_eq!(get("traffic?by=vendor").0, 400);
+    for probe in ["vendor=carrier", "egress_trunk=carrier-trunk", "ingress_trunk=carrier-trunk", "charged_to=rival"] {
+        assert_eq!(server.ask("GET", &format!("/api/v1/cdrs/search?{probe}"), None).0, 403, "{probe}");
+    }
 }
 
 #[test]
