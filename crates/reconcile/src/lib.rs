@@ -53,6 +53,8 @@ pub fn reconcile(
     let precision = Precision::of(theirs);
     let matcher = Matcher::new(theirs, &ours, precision);
     let offset_ms = matcher.offset_ms();
+    // A time in whole seconds stands for all of that second.
+    let last = if times().all(|time| time.0.is_multiple_of(1_000)) { Wall(last.0 + 999) } else { last };
     let (first, last) = (matching::corrected(first, offset_ms), matching::corrected(last, offset_ms));
     let covered = period.clone().unwrap_or(first..Wall(last.0 + 1));
     let mut result = Reconciliation::new(theirs, covered, offset_ms);

@@ -92,8 +92,11 @@ fn the_form_of_a_file_does_not_change_the_result() {
     let utf16: Vec<u8> = "\u{feff}".encode_utf16().chain(german.encode_utf16()).flat_map(u16::to_le_bytes).collect();
     let american = "End Time\tDestination\tMinutes\tCharge\n3/2/2026 5:00:29 AM\t99#447700900100\t0.33\t0.02\n\
         3/2/2026 5:02:24 AM\tsip:+447700900101@192.0.2.1:5060\t1.25\t0.075\n";
+    let tandem = "answered,called_in,called_out,billed_seconds\n2026-03-02T10:00:09.000Z,07700900100,,20\n\
+        2026-03-02T10:01:09.000Z,07700900101,,75\n";
     let headless = "1772445600,+447700900100,20\n1772445660,+447700900101,75\n";
-    let files: [(&[u8], &[(&str, &str)]); 3] = [
+    let files: [(&[u8], &[(&str, &str)]); 4] = [
+        (tandem.as_bytes(), &[]),
         (&utf16, &[("timezone", "Europe/Berlin")]),
         (american.as_bytes(), &[("timezone", "America/New_York"), ("dates", "month-first")]),
         (headless.as_bytes(), &[("column", "1=start"), ("column", "2=called"), ("column", "3=duration")]),

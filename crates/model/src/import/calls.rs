@@ -28,6 +28,7 @@ const MINUTES: usize = 9;
 const AMOUNT: usize = 10;
 const CURRENCY: usize = 11;
 const DESTINATION: usize = 12;
+const CALLED_IN: usize = 13;
 
 /// The fields that can give a call's time and its duration, the preferred one first.
 const TIMES: [usize; 4] = [ANSWER, START, END, DATE];
@@ -241,6 +242,8 @@ impl Form for CallForm {
         Column::optional("currency", &["buycurrency"]),
         // Holds the called number if no other column does, and otherwise a name.
         Column::optional("destination", &[]),
+        // The called number in another Tandem's export for a customer, whose `called_out` may be empty.
+        Column::optional("called_in", &[]),
         // Not compared. These headers would otherwise be taken for the amount.
         Column::repeated("rate", &[
             "pricemin", "pricepermin", "priceperminute", "costmin", "costpermin", "costperminute",
@@ -253,6 +256,9 @@ impl Form for CallForm {
     const ROW_BYTES: usize = 600;
 
     fn settle(layout: &mut Layout) {
+        if !layout.is_explicit(CALLED) {
+            layout.rename(CALLED_IN, CALLED);
+        }
         if layout.place(CALLED).is_none() {
             layout.rename(DESTINATION, CALLED);
         }
