@@ -37,8 +37,11 @@ pub struct Report {
     pub since: String,
     /// The exclusive end of the range in `timezone`.
     pub until: String,
-    /// The time zone. If the report is grouped by account, accounts with their own time zone use that by default.
+    /// The time zone.
     pub timezone: String,
+    /// Whether the rows of an account that has its own time zone use that one instead, for the range and the periods.
+    #[serde(default)]
+    pub account_timezones: bool,
     /// What `attempts` counts: `calls` on the customer side, `attempts` on the vendor side.
     pub counts: String,
     /// The fields of the rows, in the order of a table.

@@ -54,6 +54,7 @@ pub async fn report(
             totals: report.totals.into_iter().map(total).collect(),
             complete_until: complete_until(store, report.range.since, report.range.until),
             timezone: request.timezone,
+            account_timezones: !request.account_zones.is_empty(),
         })
     })
     .await

@@ -131,7 +131,8 @@ fn path(arguments: &Arguments) -> String {
 
 fn lines(report: &api::Report, with_commands: bool, width: usize) -> anyhow::Result<Vec<String>> {
     let api::Report { since, until, timezone, .. } = report;
-    let range = format!("{since} to {until}, time zone {timezone}");
+    let exception = if report.account_timezones { " or the account's" } else { "" };
+    let range = format!("{since} to {until}, time zone {timezone}{exception}");
     if report.rows.is_empty() {
         return Ok(vec![format!("no calls from {range}")]);
     }
