@@ -113,6 +113,7 @@ fn an_ambiguity_is_named_and_not_guessed() {
         ("start,called,duration\n2026-03-02 10:00:00,4477,20", &[][..], "--timezone"),
         ("start,called,duration\n02/03/2026 10:00:00,4477,20", UTC, "--dates day-first"),
         ("start;called;duration;cost\n2026-03-02 10:00:00;4477;20;1,250", UTC, "--decimal"),
+        ("start;called;duration;cost\n2026-03-02 10:00:00;4477;1.234;0,25", UTC, "separate thousands"),
         ("start,called,duration\n2026-03-02,4477,20", UTC, "no time of day"),
         ("start,called,duration\n2026-03-02 10:00:00,4.477E+11,20", UTC, "lost digits"),
         ("start,called,duration\n2026-03-02 10:00:00,4477009xxx,20", UTC, "masked"),

@@ -5,7 +5,7 @@ use super::columns::{Column, Layout, words};
 use super::dates::{DateOrder, Dates, Stamp};
 use super::list::Report;
 use super::mistakes::Mistakes;
-use super::money::{Money, Unit, money};
+use super::money::{Money, Unit, may_part_thousands, money};
 use super::preview::Answer;
 use super::profile::{DecimalSign, Profile};
 use super::sheet::{Form, Sheet, reader};
@@ -102,6 +102,9 @@ struct CallForm {
     /// Milliseconds per unit of the duration.
     duration_unit: u32,
     amount_unit: Unit,
+    /// Whether a number has a decimal comma, and the first line with one such as `1.234`, which is then ambiguous.
+    has_decimal_comma: bool,
+    grouped_line: Option<u32>,
     /// The time of each call as written, until the order of day and month is known. `None` for a Unix time.
     stamps: Vec<Option<Stamp>>,
     list: CallList,
@@ -115,6 +118,12 @@ impl CallForm {
     fn call(&mut self, cells: &Cells<'_>, mistakes: &mut Mistakes) -> Result<(), Told> {
         let duration_ms = cells.get(self.duration, mistakes, |text| self.duration_ms(text))?.unwrap_or(0);
         let amount = cells.get(AMOUNT, mistakes, |text| self.amount(text))?.unwrap_or(0);
+        for text in [self.duration, AMOUNT].map(|field| cells.text(field)) {
+            self.has_decimal_comma |= text.rfind(',') > text.rfind('.');
+            if may_part_thousands(text, Some(DecimalSign::Comma)) {
+                self.grouped_line.get_or_insert(cells.line());
+            }
+        }
         if duration_ms == 0 && amount == 0 {
             self.list.unanswered += 1;
             return Ok(());
@@ -309,6 +318,10 @@ impl Form for CallForm {
 
     fn finish(&mut self, report: Report, mistakes: &mut Mistakes) {
         self.list.report = report;
+        if let Some(line) = self.grouped_line.filter(|_| self.has_decimal_comma && self.decimal.is_none()) {
+            let what = "a point may separate thousands here, because other numbers have a decimal comma";
+            mistakes.line(line, what.into(), "save the file without thousands separators".into());
+        }
         let order = self.dates.order();
         for (call, stamp) in self.list.calls.iter_mut().zip(&self.stamps) {
             let Some(stamp) = stamp else { continue };

@@ -111,7 +111,7 @@ pub(super) fn money(text: &str, sign: Option<DecimalSign>) -> Read<Money> {
 }
 
 /// Whether a point may be a thousands separator, given that the decimal separator is a comma.
-fn may_part_thousands(text: &str, sign: Option<DecimalSign>) -> bool {
+pub(super) fn may_part_thousands(text: &str, sign: Option<DecimalSign>) -> bool {
     sign == Some(DecimalSign::Comma)
         && text.contains('.')
         && !text.contains(',')
