@@ -39,7 +39,11 @@ fn node(lab: &Lab) -> Node<'_> {
         "#,
         lab.host(GATEWAY)
     );
-    Node::start(lab, &Tables::default().ingress("pbx", lab.host(CALLER), "").with(&prices))
+    Node::start_with(
+        lab,
+        &Tables::default().ingress("pbx", lab.host(CALLER), "").with(&prices),
+        "[ladder]\ndisk_percent = 0",
+    )
 }
 
 #[test]
@@ -58,7 +62,8 @@ fn ended_calls_are_reported_and_reconciled_and_a_failed_one_keeps_its_trace_over
 
     let total = |kind: &str| node.json(&["report", kind, "--since", "1h"])["totals"][0].clone();
     wait_until("the store has both calls", STORED, || total("traffic")["attempts"] == 2);
-    assert_eq!((&total("traffic")["asr"], &total("profit")["profit"]), (&50.0.into(), &"0.040000".into()));
+    assert_eq!(total("traffic")["asr"], 50.0);
+    assert_eq!(total("profit")["profit"], "0.040000");
     let by = "account,ingress_trunk,vendor,trunk,destination,hour";
     let (_, table) = node.cli(&["report", "traffic", "--since", "1h", "--by", by, "--calls"]);
     let commands: Vec<&str> = table.lines().filter_map(|line| line.strip_prefix("  tandem ")).collect();
