@@ -245,13 +245,13 @@ impl Invoicing {
         result.map_err(|error| Problem::new(500, format!("internal error: {error}")))?.map_err(|error| problem(&error))
     }
 
-    /// Submits a billing record, and returns it with its number; `None` if another request took its place. The stored
-    /// record decides, because the ledger also refuses our own retry after a lost response.
+    /// Submits a billing record, and returns it with its number; `None` if its place was taken. That includes our own
+    /// retry after a lost response, after which the caller finds that nothing is left to do.
     async fn commit(&self, account: &str, change: Change) -> Result<Option<BillingRecord>, Problem> {
-        self.tables.change_ledger(change.clone()).await?;
-        let Change::Bill { record: wanted, .. } = change else { return Ok(None) };
+        let outcome = self.tables.change_ledger(change.clone()).await?;
+        let (ledger::Outcome::Done, Change::Bill { record: wanted, .. }) = (outcome, change) else { return Ok(None) };
         let stored = self.tables.billing_records(Some(account)).await?;
-        Ok(stored.into_iter().find(|record| record.sequence == wanted.sequence && record.body == wanted.body))
+        Ok(stored.into_iter().find(|record| record.sequence == wanted.sequence))
     }
 }
 
