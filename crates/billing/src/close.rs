@@ -1,10 +1,11 @@
 //! Closes a period by writing its invoice.
 
 use crate::calls::Usage;
+use crate::error::Error;
 use crate::history::{Billed, Body, EntryKey};
 use crate::invoice::{AccountSummary, Invoice, Lines};
 use crate::period::Period;
-use crate::snapshot::{Billing, Error};
+use crate::snapshot::Billing;
 use clock::Wall;
 use credit::{Day, Money};
 use ledger::{Change, Item, LedgerEntry};

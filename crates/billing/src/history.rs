@@ -1,9 +1,9 @@
 //! The content of an account's billing records, and what they have covered so far.
 
 use crate::calls::Usage;
+use crate::error::Error;
 use crate::invoice::Invoice;
 use crate::period::Period;
-use crate::snapshot::Error;
 use clock::Wall;
 use credit::{Day, Money};
 use ledger::{BillingRecord, Change, LedgerEntry};

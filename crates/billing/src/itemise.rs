@@ -1,8 +1,8 @@
 //! The itemised calls of an invoice. They show only the customer's own side: no cost, carrier or other account.
 
 use crate::calls::{Calls, Usage};
+use crate::error::Error;
 use crate::history::Body;
-use crate::snapshot::Error;
 use cdr::{Column, Store};
 use credit::Money;
 use ledger::BillingRecord;

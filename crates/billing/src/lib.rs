@@ -9,6 +9,7 @@
 
 mod calls;
 mod close;
+mod error;
 mod history;
 mod html;
 mod invoice;
@@ -19,13 +20,14 @@ mod snapshot;
 mod statement;
 
 pub use close::Closing;
+pub use error::Error;
 pub use history::{History, invoice_of};
 pub use html::html;
 pub use invoice::{AccountSummary, Invoice, InvoiceLine, InvoiceParty};
 pub use itemise::{ITEMISED_COLUMNS, itemise};
 pub use period::{BadPeriod, Period};
 pub use rerate::{RerateOptions, RerateResult, ReratedDestination};
-pub use snapshot::{Billing, Error};
+pub use snapshot::Billing;
 pub use statement::Statement;
 
 #[cfg(test)]

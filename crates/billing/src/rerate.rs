@@ -1,10 +1,11 @@
 //! Rates a period's calls again, and posts the difference. The CDRs stay as they are.
 
 use crate::calls::Charge;
+use crate::error::Error;
 use crate::history::{Body, Correction};
 use crate::invoice::{Invoice, Lines};
 use crate::period::Period;
-use crate::snapshot::{Billing, Error};
+use crate::snapshot::Billing;
 use cdr::{Cdr, Column};
 use credit::{Day, Money};
 use ledger::{Change, Item, LedgerEntry};

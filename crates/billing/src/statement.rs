@@ -1,7 +1,8 @@
 //! An account's statement: how its balance changed over a period.
 
+use crate::error::Error;
 use crate::period::Period;
-use crate::snapshot::{Billing, Error};
+use crate::snapshot::Billing;
 use credit::Money;
 use ledger::{InvoicePart, Item};
 use schemars::JsonSchema;

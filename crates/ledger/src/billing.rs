@@ -1,54 +1,8 @@
-//! Billing records: invoices, credit notes and re-ratings. The ledger orders and numbers them and posts their entries
-//! in one step. The `billing` crate defines their content.
+//! Orders and numbers billing records, and posts their entries in the same step.
 
+use crate::billing_record::{BillingRecord, Counter};
 use crate::entry::{Item, LedgerEntry};
 use crate::{Around, Key, Ledger, Outcome, Writes, total};
-use model::Name;
-use serde::{Deserialize, Serialize};
-
-/// An immutable record of an account's billing.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct BillingRecord {
-    /// The account.
-    pub account: Name,
-    /// The number of earlier records of the account. The record was computed from exactly those, so the ledger refuses
-    /// it if there are more by now.
-    pub sequence: u64,
-    /// The number series of an invoice or credit note; `None` for a record without a number.
-    pub series: Option<Name>,
-    /// The position in the series, from 1. The ledger assigns it.
-    pub serial: u64,
-    /// The content, as JSON.
-    pub body: String,
-}
-
-impl BillingRecord {
-    /// The number of the invoice or credit note, such as `INV-000042`.
-    #[must_use]
-    pub fn number(&self) -> Option<String> {
-        self.series.as_ref().map(|series| format!("{series}-{:06}", self.serial))
-    }
-}
-
-/// A count that orders billing records.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-pub enum Counter {
-    /// The records of an account.
-    Account(Name),
-    /// The numbers issued in a series.
-    Series(Name),
-}
-
-/// What an invoice or credit note posts to the balance.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum InvoicePart {
-    /// The tax, since charges are posted without it.
-    Tax,
-    /// The difference between the exact charges and the lines in whole minor units.
-    Rounding,
-    /// The charges that a credit note refunds.
-    Refund,
-}
 
 impl Ledger {
     /// The value of a counter.

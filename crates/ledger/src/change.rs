@@ -1,7 +1,7 @@
 //! Ledger changes as stored in the Raft log, and their outcomes. They are JSON with named fields, so a new field needs
 //! `#[serde(default)]`.
 
-use crate::billing::BillingRecord;
+use crate::billing_record::BillingRecord;
 use crate::bundles::Usage;
 use crate::entry::LedgerEntry;
 use crate::fees::Renewal;

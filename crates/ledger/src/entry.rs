@@ -1,6 +1,5 @@
 //! Ledger entries: the dated, itemised changes of a balance other than call charges, which the CDRs itemise.
 
-use crate::billing::InvoicePart;
 use crate::payment::Payment;
 use credit::{Day, Money};
 use model::{FeeUnit, Name};
@@ -59,6 +58,17 @@ pub enum Item {
         /// What the amount is.
         part: InvoicePart,
     },
+}
+
+/// What an invoice or credit note posts to the balance.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum InvoicePart {
+    /// The tax, since charges are posted without it.
+    Tax,
+    /// The difference between the exact charges and the lines in whole minor units.
+    Rounding,
+    /// The charges that a credit note refunds.
+    Refund,
 }
 
 /// The place of an entry in its account's listing: its day, the time of posting and its ID.

@@ -9,6 +9,7 @@
 //! write.
 
 mod billing;
+mod billing_record;
 mod bundles;
 mod change;
 mod entry;
@@ -18,10 +19,10 @@ mod plan;
 pub mod vendor;
 mod worth;
 
-pub use billing::{BillingRecord, Counter, InvoicePart};
+pub use billing_record::{BillingRecord, Counter};
 pub use bundles::{BundleStatus, RatedCall, Usage, UsageSums, covering_bundle, uses_bundles};
 pub use change::{Booking, Change, Charge, Outcome};
-pub use entry::{Item, LedgerEntry, Position};
+pub use entry::{InvoicePart, Item, LedgerEntry, Position};
 pub use fees::{Line, Renewal, Subscription, Subscriptions, fee_units};
 pub use payment::{BadPayment, Payment, amount, places, shown};
 pub use plan::{PlanBackup, ServicePlan, total};
