@@ -85,6 +85,7 @@ fn head() -> Tables {
             name: "d".into(),
             external_id: None,
             base: None,
+            import: None,
             rounding: Default::default(),
             currency: "EUR".parse().expect("it reads"),
         }
