@@ -94,7 +94,11 @@ pub(crate) fn pack(rows: &[&Cdr]) -> Vec<u8> {
 }
 
 pub(crate) fn unpack(bytes: &[u8]) -> Result<Vec<Cdr>> {
-    rows(&lz4_flex::decompress_size_prepended(bytes).map_err(failed)?).ok_or_else(damaged)
+    let (length, compressed) = bytes.split_first_chunk().ok_or_else(damaged)?;
+    let length = u32::from_le_bytes(*length) as usize;
+    let plain = lz4_flex::decompress(compressed, length).map_err(failed)?;
+    // lz4 can accept truncated input, which would read as rows with fewer columns.
+    rows(&plain).filter(|_| plain.len() == length).ok_or_else(damaged)
 }
 
 /// Encodes a block compactly. Each row comes with its offset in the order in which its segment received the rows.
