@@ -45,7 +45,9 @@ fn read(bytes: &[u8], options: &[(&str, &str)]) -> Result<CallList, String> {
     reader.finish().map_err(|errors| errors[0].to_string())
 }
 
-const UTC: &[(&str, &str)] = &[("timezone", "UTC")];
+type Options = &'static [(&'static str, &'static str)];
+
+const UTC: Options = &[("timezone", "UTC")];
 
 fn compare(durations: &[u64], file: &[u8], options: &[(&str, &str)]) -> Reconciliation {
     reconcile(&store(durations), &Party::Carrier("alpha".into()), &read(file, options).unwrap(), None).unwrap()
@@ -95,7 +97,7 @@ fn the_form_of_a_file_does_not_change_the_result() {
     let tandem = "answered,called_in,called_out,billed_seconds\n2026-03-02T10:00:09.000Z,07700900100,,20\n\
         2026-03-02T10:01:09.000Z,07700900101,,75\n";
     let headless = "1772445600,+447700900100,20\n1772445660,+447700900101,75\n";
-    let files: [(&[u8], &[(&str, &str)]); 4] = [
+    let files: [(&[u8], Options); 4] = [
         (tandem.as_bytes(), &[]),
         (&utf16, &[("timezone", "Europe/Berlin")]),
         (american.as_bytes(), &[("timezone", "America/New_York"), ("dates", "month-first")]),
