@@ -216,6 +216,8 @@ impl Billing<'_> {
         match (Jurisdiction::of_word(origin), &zone) {
             (Some(jurisdiction), _) => recorded.jurisdiction = recorded.jurisdiction.and(Some(jurisdiction)),
             (None, Some(zone)) if !recorded.origins.contains(&zone[0]) => recorded.origins = zone,
+            // The number may have been erased or be in a national format, which must not draw the rate for `invalid`.
+            (None, None) if caller.is_empty() => recorded.origins = &[],
             (None, Some(_) | None) => {}
         }
         // Where the CDR allows two readings, the one that explains the old amount is right: the recorded class may be

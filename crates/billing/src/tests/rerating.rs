@@ -90,6 +90,15 @@ fn rerating_uses_qualifiers_the_lrn_and_the_rates_at_the_time_of_the_call() {
 }
 
 #[test]
+fn a_caller_counts_as_invalid_only_if_the_cdr_shows_it() {
+    let mut world = World::new("EUR", "");
+    world.call("01-01T10:00", "1", &[(Column::CallerIn, "02071230000")]);
+    world.call("01-02T10:00", "1", &[(Column::CallerIn, "anonymous"), (Column::OriginClass, "invalid")]);
+    world.set_rates("{ prefix = '44', rate = '1' }, { prefix = '44', rate = '3', origin = 'invalid' }");
+    assert_eq!(["01", "02"].map(|day| world.preview(&format!("2027-01-{day}")).0.difference), ["0.00", "2.00"]);
+}
+
+#[test]
 fn calls_that_a_bundle_has_credited_are_not_refunded_again() {
     let mut world = World::new("EUR", "bundle = [{ name = 'uk', minutes = 3, prefixes = ['44'] }]");
     for ended in ["01-10T10:00", "01-10T11:00", "01-11T10:00", "01-11T11:00"] {
