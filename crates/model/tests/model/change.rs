@@ -220,8 +220,37 @@ fn route() -> impl Strategy<Value = Row> {
     })
 }
 
-fn row() -> impl Strategy<Value = Row> {
-    let plan = (name(), any::<bool>()).prop_map(|(name, cost)| {
+fn rate() -> impl Strategy<Value = Row> {
+    let qualifier = prop::sample::select(vec!["", "origin=eea", "origin=invalid,jurisdiction=intrastate,band=peak"]);
+    (name(), prefix(), 0..3i64, maybe(0..3u64), qualifier).prop_map(|(deck, prefix, rate, from, qualifier)| {
+        let qualifier = qualifier.parse().expect("a qualifier");
+        let first_rate = (rate == 2).then_some(rust_decimal::Decimal::ONE);
+        let (rate, connect_fee) = (rust_decimal::Decimal::new(rate, 4), rust_decimal::Decimal::ZERO);
+        let from = from.map(|day| Wall(day * 86_400_000));
+        let (closed, destination) = (rate.is_zero(), Breakout::named(if from.is_some() { "Ghana \"1\"" } else { "" }));
+        let (initial, next, to) = (60, 60, None);
+        Row::Rate(
+            Rate {
+                deck,
+                prefix,
+                qualifier,
+                rate,
+                first_rate,
+                connect_fee,
+                initial,
+                next,
+                from,
+                to,
+                closed,
+                destination,
+            }
+            .into(),
+        )
+    })
+}
+
+fn plan() -> impl Strategy<Value = Row> {
+    (name(), any::<bool>()).prop_map(|(name, cost)| {
         let order = if cost { Order::Cost } else { Order::Priority };
         let margin_percent = cost.then(|| rust_decimal::Decimal::new(75, 1));
         Row::Plan(
@@ -235,7 +264,10 @@ fn row() -> impl Strategy<Value = Row> {
             }
             .into(),
         )
-    });
+    })
+}
+
+fn row() -> impl Strategy<Value = Row> {
     let deck = name().prop_map(|name| {
         Row::Deck(
             Deck {
@@ -249,34 +281,6 @@ fn row() -> impl Strategy<Value = Row> {
             .into(),
         )
     });
-    let qualifier = prop::sample::select(vec!["", "origin=eea", "origin=invalid,jurisdiction=intrastate,band=peak"]);
-    let rate =
-        (name(), prefix(), 0..3i64, maybe(0..3u64), qualifier).prop_map(|(deck, prefix, rate, from, qualifier)| {
-            let qualifier = qualifier.parse().expect("a qualifier");
-            let first_rate = (rate == 2).then_some(rust_decimal::Decimal::ONE);
-            let (rate, connect_fee) = (rust_decimal::Decimal::new(rate, 4), rust_decimal::Decimal::ZERO);
-            let from = from.map(|day| Wall(day * 86_400_000));
-            let (closed, destination) =
-                (rate.is_zero(), Breakout::named(if from.is_some() { "Ghana \"1\"" } else { "" }));
-            let (initial, next, to) = (60, 60, None);
-            Row::Rate(
-                Rate {
-                    deck,
-                    prefix,
-                    qualifier,
-                    rate,
-                    first_rate,
-                    connect_fee,
-                    initial,
-                    next,
-                    from,
-                    to,
-                    closed,
-                    destination,
-                }
-                .into(),
-            )
-        });
     let number = (e164(), name(), maybe(e164())).prop_map(|(number, user, failure)| {
         let to = Destination::User(user);
         let on_failure = failure.map(Destination::Number);
@@ -317,8 +321,8 @@ fn row() -> impl Strategy<Value = Row> {
     });
     prop_oneof![
         1 => exchange,
-        1 => account(), 1 => trunk(), 2 => plan, 4 => route(), 1 => deck,
-        2 => rate, 1 => number, 1 => user, 1 => ported,
+        1 => account(), 1 => trunk(), 2 => plan(), 4 => route(), 1 => deck,
+        2 => rate(), 1 => number, 1 => user, 1 => ported,
     ]
 }
 
