@@ -28,9 +28,9 @@ enum Command {
     /// Run a three-site demo cluster with simulated carriers and real audio.
     Demo(demo::Arguments),
     #[command(flatten)]
-    Client(cli::Command),
+    Client(Box<cli::Command>),
     /// Generate SIP calls and RTP for load tests.
-    Load(load_command::Arguments),
+    Load(Box<load_command::Arguments>),
     /// Print a completion script for a shell.
     Completions {
         /// bash, elvish, fish, powershell or zsh.
