@@ -91,7 +91,7 @@ fn an_uploaded_file_is_reconciled_or_its_ambiguity_is_named() {
         (response.status().as_u16(), response.body_mut().read_json::<Value>().unwrap())
     };
     let (status, problem) = post("&column=When%3Dstart");
-    assert!(status == 422 && problem["mend"].as_str().unwrap().contains("--timezone"), "{problem}");
+    assert!(status == 422 && problem["mend"].as_str().unwrap().contains("timezone=UTC"), "{problem}");
     let (_, result) = post("&column=When%3Dstart&timezone=Europe/Berlin");
     let findings = json!([
         { "finding": "only_ours", "cause": "unknown", "calls": 1, "difference": "-0.030000" },
