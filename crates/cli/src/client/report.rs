@@ -101,7 +101,7 @@ pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<Exit
     } else {
         lines(&report, arguments.calls, text_table::terminal())?.iter().for_each(|line| say(line));
     }
-    if let Some(time) = report.complete_until {
+    if let Some(time) = report.complete_until.filter(|_| !client.json) {
         remark(&format!("the CDR store is behind: calls that ended after {time} may be missing"));
     }
     Ok(ExitCode::SUCCESS)
