@@ -40,6 +40,8 @@ fn exported(node: &tests::cluster::Member, deck: &str) -> Vec<serde_json::Value>
     for rate in &mut rates {
         rate["rate"] = rate["rate"].as_str().and_then(|text| text.parse::<f64>().ok()).expect("an amount").into();
     }
+    // The rates of one prefix come in another order when a base deck is merged in.
+    rates.sort_by_cached_key(ToString::to_string);
     rates
 }
 
