@@ -57,10 +57,10 @@ impl<'lab> Node<'lab> {
         Self::start_from(lab, tables, &format!("{config}\n{more}"))
     }
 
-    /// Starts a node on whatever the lab's data directory holds, and applies no tables.
+    /// Starts a node on whatever the lab's data directory holds, and applies no tables. CDRs of any age are kept.
     #[track_caller]
     pub fn start_on_existing_data(lab: &'lab Lab) -> Self {
-        lab.write("node.toml", &config(lab, 60));
+        lab.write("node.toml", &format!("{}keep_days = 0\n", config(lab, 60)));
         let mut node = Self { lab, process: spawn(lab, &[]) };
         node.wait_ready();
         node
