@@ -245,7 +245,8 @@ pub(crate) fn nobody() -> Identity {
 
 /// Joins the cluster as an unreachable witness, so that all its messages are accepted.
 pub(crate) async fn join(at: &Raw, name: &str, mesh: &str) -> JoinReply {
-    let from = Identity { name: name.to_owned(), ..nobody() };
+    // A cluster whose tables use recent columns refuses an older protocol.
+    let from = Identity { name: name.to_owned(), protocol: placement::PROTOCOL, ..nobody() };
     let request = JoinRequest {
         from: Some(from),
         request: name.as_bytes().to_vec(),
