@@ -181,8 +181,8 @@ mod tests {
     fn descriptors_cover_every_port_and_each_worker() {
         let mut o = options(20000..=20007);
         o.workers = 2;
-        assert_eq!(o.descriptors(), 8 + 4);
-        assert_eq!(o.descriptors_for(100), 404);
+        assert_eq!(o.descriptors(), 8 + 6, "two relay workers and one engine worker");
+        assert_eq!(o.descriptors_for(100), 406);
     }
 
     #[test]
