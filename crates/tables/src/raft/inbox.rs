@@ -79,11 +79,18 @@ impl Inbox {
                 let last = self.log.end().0.max(self.replica.summary().applied);
                 let (before, newest) = (request.prev_log_id, request.entries.last().map(|entry| entry.log_id));
                 let is_complete = is_complete(last, before, newest, request.leader_commit);
-                raft.runtime_config().elect(is_complete);
+                if !is_complete {
+                    raft.runtime_config().elect(false);
+                }
                 if let Some(committed) = request.leader_commit.filter(|_| !is_complete) {
                     self.await_entries(raft, &request.entries, last.max(newest), committed).await?;
                 }
-                answer(raft.append_entries(request).await)
+                let response = raft.append_entries(request).await;
+                // The log is complete only once these entries are in it.
+                if is_complete {
+                    raft.runtime_config().elect(true);
+                }
+                answer(response)
             }
             RaftCall::Vote if !self.may_vote() => Err(Error::Behind),
             RaftCall::Vote => match codec::read(body).map_err(garbled)?.0 {
