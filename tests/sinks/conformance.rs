@@ -139,6 +139,12 @@ fn the_embedded_store_conforms() {
     let any = Search { limit: 1, ..Search::default() };
     wait_until("it answers", Duration::from_secs(20), || store.search(&any).is_ok());
     check(&mut store.clone(), &store);
+    // RocksDB aborts if a thread uses it while the process exits. A node avoids that with `_exit`.
+    drop(store);
+    wait_until("the history's threads have ended", Duration::from_secs(20), || {
+        let threads = std::fs::read_dir("/proc/self/task").expect("Linux").flatten();
+        !threads.filter_map(|thread| std::fs::read(thread.path().join("comm")).ok()).any(|name| name == b"history\n")
+    });
 }
 
 #[test]
