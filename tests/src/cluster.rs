@@ -121,7 +121,12 @@ impl<'lab> Cluster<'lab> {
         let mut tables = self.topology.tables.as_ref().expect("it has tables").text.clone();
         // An older release does not know the example's fraud settings.
         if self.members.iter().any(|member| member.executable() != crate::node::executable()) {
-            tables = tables.split_inclusive('\n').filter(|line| !line.starts_with("fraud = ")).collect();
+            let mut document: toml::Table = tables.parse().expect("valid TOML");
+            let accounts = document.get_mut("account").and_then(toml::Value::as_array_mut);
+            for account in accounts.into_iter().flatten().filter_map(toml::Value::as_table_mut) {
+                account.remove("fraud");
+            }
+            tables = document.to_string();
         }
         let revision = self.apply(self.members[0].name(), &tables);
         self.wait_revision(revision, Duration::from_secs(5));
