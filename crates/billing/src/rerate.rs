@@ -212,7 +212,7 @@ impl Billing<'_> {
         let by_number = self.view.classify(caller, number, at);
         let (mut recorded, origin) = (by_number.clone(), row.get(Column::OriginClass));
         let zone = (!origin.is_empty()).then(|| [Label::of(origin)]);
-        // The CDR has the class that was in force, which may come from an asserted identity that it does not have.
+        // The CDR records the class that was applied, but not the asserted identity that may have decided it.
         match (Jurisdiction::of_word(origin), &zone) {
             (Some(jurisdiction), _) => recorded.jurisdiction = recorded.jurisdiction.and(Some(jurisdiction)),
             (None, Some(zone)) if !recorded.origins.contains(&zone[0]) => recorded.origins = zone,
