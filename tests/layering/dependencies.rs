@@ -101,6 +101,7 @@ const FLOORS: &[(&str, u32)] = &[
     ("control", 4),
     ("cli", 5),
     ("http-server", 5),
+    ("console", 5),
     ("tandem", 6),
 ];
 

@@ -18,6 +18,7 @@ mod memory;
 mod plane;
 pub mod reconciliation;
 pub mod reports;
+pub mod rows;
 pub mod sample;
 mod simulate;
 mod vendors;

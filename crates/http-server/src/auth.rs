@@ -76,6 +76,11 @@ impl Guard {
         self.configured.load().is_empty()
     }
 
+    /// Whether a request comes directly from a local client of a node that requires no token.
+    pub(crate) fn trusts(&self, headers: &HeaderMap) -> bool {
+        self.is_open() && !is_proxied(headers) && local_host(headers).is_ok()
+    }
+
     /// Whether a token of node.toml has this name.
     pub(crate) fn has_name(&self, name: &str) -> bool {
         self.configured.load().values().any(|principal| principal.token == name)
@@ -94,16 +99,19 @@ impl Guard {
         }
         // Once the cluster has tokens, a mistyped one, or a request that a proxy forwards without one, must not get the
         // full access of a local client.
-        let is_proxied = headers.contains_key(FORWARDED) || headers.contains_key("x-forwarded-for");
         let needs_token = !configured.is_empty()
             || has_stored_form(headers)
-            || !stored.is_empty() && (is_proxied || headers.contains_key(AUTHORIZATION));
+            || !stored.is_empty() && (is_proxied(headers) || headers.contains_key(AUTHORIZATION));
         match secret {
             _ if !needs_token => local_host(headers).map(|()| local_client()),
             Some(_) => Err(unauthorized("unknown token")),
             None => Err(Problem::new(401, "no token").mend("send `Authorization: Bearer TOKEN`")),
         }
     }
+}
+
+fn is_proxied(headers: &HeaderMap) -> bool {
+    headers.contains_key(FORWARDED) || headers.contains_key("x-forwarded-for")
 }
 
 fn local_client() -> Principal {

@@ -155,6 +155,11 @@ pub(crate) struct Guest {
 }
 
 impl Guest {
+    /// The client's source address.
+    pub(crate) const fn address(&self) -> IpAddr {
+        self.from
+    }
+
     /// Restarts the idle time, after a response or on connecting.
     pub(crate) fn rests(&self) {
         self.since.store(self.now(), Ordering::Release);

@@ -26,4 +26,4 @@ pub use auth::Token;
 pub use error::Error;
 pub use https::Tls;
 pub use recorder::Recorder;
-pub use server::{Access, Listener, Options, PendingServer, Server};
+pub use server::{Access, Listener, Options, Peer, PendingServer, Server};

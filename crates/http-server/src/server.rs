@@ -20,7 +20,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::graceful::{GracefulShutdown, Watcher};
 use std::convert::Infallible;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -124,7 +124,7 @@ impl Listener {
     #[must_use]
     pub fn server(self, control: Arc<dyn ControlPlane>, tables: tables::Handle, recorder: Recorder) -> Server {
         let (server, opening) = self.early(recorder);
-        opening.open(control, tables);
+        opening.open(control, tables, Imports::default(), None);
         server
     }
 
@@ -137,33 +137,45 @@ impl Listener {
             tracing::warn!(%listen, "http: no token is set, so every local user has full access to the API");
         }
         let (opened, open) = watch::channel(None);
-        let opening = PendingServer { opened, recorder: recorder.clone(), guard };
-        let front = Front { open, https, requests: Arc::new(Semaphore::new(REQUESTS)) };
+        let opening = PendingServer { opened, recorder: recorder.clone(), guard: Arc::clone(&guard) };
+        let front = Front { open, guard, https, requests: Arc::new(Semaphore::new(REQUESTS)) };
         (Server { listener, listen, front, recorder }, opening)
     }
 }
 
 /// The handle that enables the full API on a server that so far answers only liveness checks.
 pub struct PendingServer {
-    opened: watch::Sender<Option<Router>>,
+    opened: watch::Sender<Option<Routers>>,
     recorder: Recorder,
     guard: Arc<Guard>,
 }
 
 impl PendingServer {
-    /// Starts serving all routes.
-    pub fn open(self, control: Arc<dyn ControlPlane>, tables: tables::Handle) {
+    /// Starts serving all routes. `pages` gets the requests outside the API, each with a [`Peer`] as an extension, and
+    /// authenticates them itself.
+    pub fn open(self, control: Arc<dyn ControlPlane>, tables: tables::Handle, imports: Imports, pages: Option<Router>) {
         let Self { opened, recorder, guard } = self;
+        let api = router(AppState { control, tables, recorder, guard, imports, streams: Streams::default() });
         // Sending fails only if the server has already stopped.
-        let _ = opened.send(Some(router(AppState {
-            control,
-            tables,
-            recorder,
-            guard,
-            imports: Imports::default(),
-            streams: Streams::default(),
-        })));
+        let _ = opened.send(Some(Routers { api, pages }));
     }
+}
+
+/// What the server knows about the sender of a request for a page.
+#[derive(Clone, Copy, Debug)]
+pub struct Peer {
+    /// The source address of the connection.
+    pub address: IpAddr,
+    /// Whether the connection uses TLS.
+    pub is_https: bool,
+    /// Whether the client is on this machine and has full access to the API without a token.
+    pub is_trusted: bool,
+}
+
+#[derive(Clone)]
+struct Routers {
+    api: Router,
+    pages: Option<Router>,
 }
 
 /// An HTTP server that is ready to serve.
@@ -210,7 +222,8 @@ async fn welcome(listener: &BoundedListener, connections: &mut JoinSet<()>, fron
 /// The state shared by all connections.
 #[derive(Clone)]
 struct Front {
-    open: watch::Receiver<Option<Router>>,
+    open: watch::Receiver<Option<Routers>>,
+    guard: Arc<Guard>,
     https: Option<Arc<Https>>,
     requests: Arc<Semaphore>,
 }
@@ -264,7 +277,7 @@ impl Front {
     /// connection that sends only those is evicted like an idle one.
     async fn respond(
         mut self,
-        request: Request<Body>,
+        mut request: Request<Body>,
         guest: &Arc<Guest>,
         is_private: bool,
     ) -> (Response, Option<Held>) {
@@ -290,7 +303,10 @@ impl Front {
             (None, "/readyz") => None,
             (None, _) => self.open.wait_for(Option::is_some).await.ok().and_then(|router| router.clone()),
         };
-        let response = match router {
+        let is_api = is_health || matches!(path, "/metrics" | "/api") || path.starts_with("/api/");
+        let (address, is_trusted) = (guest.address(), self.guard.trusts(request.headers()));
+        request.extensions_mut().insert(Peer { address, is_https: self.https.is_some(), is_trusted });
+        let response = match router.map(|Routers { api, pages }| pages.filter(|_| !is_api).unwrap_or(api)) {
             Some(router) => router.oneshot(request).await.unwrap_or_else(|never| match never {}),
             None => Problem::new(503, "the node is starting").into_response(),
         };

@@ -12,7 +12,7 @@ use clap::Args;
 use cli::output::say;
 use control::Control;
 use control::Machine;
-use http_server::{Listener, Recorder};
+use http_server::{Listener, PendingServer, Recorder};
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 use std::path::{Path, PathBuf};
@@ -245,10 +245,10 @@ async fn serve(file: &Path, config: &Config, http: http_server::Options) -> anyh
     let renewal = Renewal::new(file, config, listener.access(), &options, Arc::clone(&machine))?;
     let drain_seconds = renewal.drain_seconds();
     let renewing = tokio::spawn(renewal.run(hangup));
-    let (console, opening) = listener.early(recorder);
-    let address = console.address();
+    let (server, opening) = listener.early(recorder);
+    let address = server.address();
     let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
-    let console = tokio::spawn(console.serve(async move {
+    let server = tokio::spawn(server.serve(async move {
         let _ = stopped.await;
     }));
     let logged = tokio::spawn(logging::watch());
@@ -264,7 +264,7 @@ async fn serve(file: &Path, config: &Config, http: http_server::Options) -> anyh
     let sinks = start_sinks(config, &node, &control)?;
     tokio::spawn(Arc::clone(&control).run_events());
     let traces = control.keep_traces(config.ladder.disk_options(&config.node.data_dir))?;
-    opening.open(Arc::clone(&control) as _, node.parts().tables.clone());
+    open_http(opening, config, &control, &node.parts().tables);
     let publishing = tokio::spawn(control::publish(Arc::clone(node.parts())));
     let accounts = tokio::spawn(control::balances::watch(node.parts().tables.clone(), Arc::clone(&control)));
     let fraud = tokio::spawn(Arc::clone(&control).run_fraud());
@@ -285,8 +285,21 @@ async fn serve(file: &Path, config: &Config, http: http_server::Options) -> anyh
     logged.abort();
     renewing.abort();
     let _ = stop.send(());
-    let _ = console.await;
+    let _ = server.await;
     Ok(0)
+}
+
+/// Starts serving the API and the console.
+fn open_http(opening: PendingServer, config: &Config, control: &Arc<Control>, tables: &tables::Handle) {
+    let imports = control::Imports::default();
+    let pages = console::router(console::Options {
+        node: config.node.name.clone(),
+        site: config.node.site.clone(),
+        control: Arc::clone(control) as _,
+        tables: tables.clone(),
+        imports: imports.clone(),
+    });
+    opening.open(Arc::clone(control) as _, tables.clone(), imports, Some(pages));
 }
 
 /// Starts the CDR sinks, and points searches and reports at the one that `search_sink` names.

@@ -11,8 +11,8 @@ use axum::http::header::{CONTENT_TYPE, ETAG, IF_MATCH, LOCATION};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
+use model::Kind;
 use model::resource::{Action, Edit, Edits, Permits, Shown};
-use model::{FraudAction, Kind, Withheld};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -101,9 +101,7 @@ impl Writer {
         let permits = Permits { losses: confirm, moves, foreign: allow_foreign };
         let mut edits = Edits { edits, audience: audience(&self.principal, account)?, permits };
         let key = idempotency_key(&self.headers, &self.principal, &edits)?;
-        if !Withheld::from(&state.tables.cluster()).has("fraud") {
-            edits.edits.iter_mut().for_each(block_fraud_by_default);
-        }
+        control::rows::add_defaults(&mut edits, &state.tables);
         let by = self.principal.sign(who.unwrap_or_default(), comment.unwrap_or_default());
         Ok(state.tables.edit(EditRequest { edits, dry_run, by }, key).await)
     }
@@ -142,17 +140,6 @@ impl Writer {
         }
         table.columns.add_defaults(&mut row);
         Ok((status, headers, Json(row)).into_response())
-    }
-}
-
-/// Makes a new account stop fraud, unless the request sets its actions.
-fn block_fraud_by_default(edit: &mut Edit) {
-    if let Action::Create { kind: Kind::Account, row, .. } = &mut edit.action
-        && row.is_object()
-        && (row["fraud"].is_null() || row["fraud"].is_object())
-        && row["fraud"]["actions"].is_null()
-    {
-        row["fraud"]["actions"] = serde_json::json!([FraudAction::Block, FraudAction::Hangup]);
     }
 }
 

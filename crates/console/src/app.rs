@@ -1,0 +1,28 @@
+//! The state that all requests share.
+
+use crate::access::MenuEntry;
+use crate::form::Uploads;
+use control::{ControlPlane, Imports};
+use std::sync::Arc;
+
+/// The parts of a node that the console uses.
+pub struct Options {
+    /// The name of this node.
+    pub node: String,
+    /// The site of this node.
+    pub site: String,
+    /// The cluster's live state.
+    pub control: Arc<dyn ControlPlane>,
+    /// The replicated tables.
+    pub tables: tables::Handle,
+    /// The node's imports, whose limit is shared with the API.
+    pub imports: Imports,
+}
+
+pub(crate) struct App {
+    pub(crate) options: Options,
+    pub(crate) menu: Vec<MenuEntry>,
+    pub(crate) uploads: Uploads,
+    /// The CSRF token of local users who need no login.
+    pub(crate) local_csrf: String,
+}

@@ -1,0 +1,1 @@
+//! Charts and ladder diagrams as SVG.

@@ -1,0 +1,105 @@
+//! Reads posted forms, and keeps uploaded files between the steps of a task.
+
+use api::Problem;
+use axum::body::{Body, Bytes, to_bytes};
+use axum::http::HeaderMap;
+use axum::http::header::CONTENT_TYPE;
+use parking_lot::Mutex;
+use std::collections::VecDeque;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// The size limit for the form of a user who may import files, and of any other client, in bytes.
+pub(crate) const UPLOAD_MAX: usize = 64 << 20;
+pub(crate) const FORM_MAX: usize = 256 << 10;
+/// The total size of the kept files, in bytes, and their number. The oldest are dropped first.
+const KEPT_MAX: (usize, usize) = (2 * UPLOAD_MAX, 64);
+const KEPT_FOR: Duration = Duration::from_secs(30 * 60);
+
+/// Names and values, in the order of the form or query.
+pub(crate) type Pairs = Vec<(String, String)>;
+
+/// A token of 256 random bits.
+pub(crate) fn random_token() -> String {
+    use rand::{Rng as _, SeedableRng as _};
+    tokens::hash(&rand::rngs::StdRng::from_os_rng().random::<[u8; 32]>())
+}
+
+/// An uploaded file.
+pub(crate) struct Upload {
+    pub(crate) name: String,
+    pub(crate) bytes: Bytes,
+}
+
+struct Kept {
+    ticket: String,
+    owner: String,
+    since: Instant,
+    upload: Arc<Upload>,
+}
+
+/// Recently uploaded files, in this node's memory.
+#[derive(Default)]
+pub(crate) struct Uploads(Arc<Mutex<VecDeque<Kept>>>);
+
+impl Uploads {
+    /// Keeps a file and returns its ticket.
+    fn keep(&self, owner: &str, upload: Upload) -> String {
+        let (ticket, mut kept) = (random_token(), self.0.lock());
+        kept.push_back(Kept {
+            ticket: ticket.clone(),
+            owner: owner.to_owned(),
+            since: Instant::now(),
+            upload: upload.into(),
+        });
+        while kept.iter().map(|kept| kept.upload.bytes.len()).sum::<usize>() > KEPT_MAX.0 || kept.len() > KEPT_MAX.1 {
+            kept.pop_front();
+        }
+        let all = Arc::clone(&self.0);
+        tokio::spawn(async move {
+            tokio::time::sleep(KEPT_FOR).await;
+            all.lock().retain(|kept| kept.since.elapsed() < KEPT_FOR);
+        });
+        ticket
+    }
+
+    pub(crate) fn find(&self, owner: &str, ticket: &str) -> Option<Arc<Upload>> {
+        let kept = self.0.lock();
+        kept.iter().find(|kept| kept.ticket == ticket && kept.owner == owner).map(|kept| Arc::clone(&kept.upload))
+    }
+}
+
+pub(crate) fn decode(encoded: &[u8]) -> Pairs {
+    form_urlencoded::parse(encoded).into_owned().collect()
+}
+
+/// Reads a form. With `uploader`, files are kept for that user, and the value of a file's field is its ticket.
+pub(crate) async fn read(
+    headers: &HeaderMap,
+    body: Body,
+    uploader: Option<(&Uploads, &str)>,
+) -> Result<Pairs, Problem> {
+    let most = if uploader.is_some() { UPLOAD_MAX } else { FORM_MAX };
+    let bytes = to_bytes(body, most).await.map_err(|_| {
+        Problem::new(413, format!("the form is incomplete, or larger than {} KiB", most >> 10))
+            .mend("compress a large file, or load it with `tandem import`")
+    })?;
+    let kind = headers.get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok()).unwrap_or_default();
+    let Ok(boundary) = multer::parse_boundary(kind) else { return Ok(decode(&bytes)) };
+    let malformed = |error: multer::Error| Problem::new(400, format!("the form is malformed: {error}"));
+    let mut parts = multer::Multipart::new(futures_util::stream::iter([Ok::<_, Infallible>(bytes)]), boundary);
+    let mut pairs = Pairs::new();
+    while let Some(part) = parts.next_field().await.map_err(malformed)? {
+        let (field, file) = (part.name().unwrap_or_default().to_owned(), part.file_name().map(str::to_owned));
+        let bytes = part.bytes().await.map_err(malformed)?;
+        match (file, uploader) {
+            (None, _) => pairs.push((field, String::from_utf8_lossy(&bytes).into_owned())),
+            (Some(name), Some((uploads, owner))) if !name.is_empty() => {
+                pairs.push((field, uploads.keep(owner, Upload { name, bytes })));
+            }
+            (Some(_), _) => {}
+        }
+    }
+    Ok(pairs)
+}

@@ -1,0 +1,66 @@
+//! The declaration of one page: its path, handler, users and menu entry.
+
+use crate::access::{Access, Menu, MenuEntry};
+use crate::context::{Cx, Reply};
+use crate::icon::Icon;
+use api::Scope;
+use futures_util::future::LocalBoxFuture;
+use std::time::Duration;
+
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// A page, or the target of a form. Its handler runs on a blocking thread, so that rendering never delays a call.
+pub(crate) struct Page {
+    pub(crate) is_post: bool,
+    pub(crate) path: &'static str,
+    pub(crate) access: Access,
+    pub(crate) timeout: Duration,
+    pub(crate) handler: Box<dyn Fn(Cx) -> LocalBoxFuture<'static, Reply> + Send + Sync>,
+    menu: Option<(Menu, &'static str, Icon)>,
+}
+
+impl Page {
+    /// A page for staff with the scope `read`.
+    pub(crate) fn get<F: Future<Output = Reply> + 'static>(
+        path: &'static str,
+        handler: impl Fn(Cx) -> F + Send + Sync + 'static,
+    ) -> Self {
+        let handler = Box::new(move |cx| Box::pin(handler(cx)) as LocalBoxFuture<'static, Reply>);
+        Self { is_post: false, path, access: Access::Staff(Scope::Read), timeout: TIMEOUT, handler, menu: None }
+    }
+
+    /// The target of a form, for staff with the scope `tables`. If the handler fails, the page with the same path is
+    /// shown with the error and the posted values.
+    pub(crate) fn post<F: Future<Output = Reply> + 'static>(
+        path: &'static str,
+        handler: impl Fn(Cx) -> F + Send + Sync + 'static,
+    ) -> Self {
+        Self { is_post: true, ..Self::get(path, handler).scope(Scope::Tables) }
+    }
+
+    pub(crate) fn access(self, access: Access) -> Self {
+        Self { access, ..self }
+    }
+
+    pub(crate) fn scope(self, scope: Scope) -> Self {
+        // A later scope must not turn a portal page into a staff page.
+        if self.access == Access::Customers { self } else { self.access(Access::Staff(scope)) }
+    }
+
+    /// Makes this a page of the portal.
+    pub(crate) fn for_customers(self) -> Self {
+        self.access(Access::Customers)
+    }
+
+    pub(crate) fn timeout(self, timeout: Duration) -> Self {
+        Self { timeout, ..self }
+    }
+
+    pub(crate) fn menu(self, menu: Menu, label: &'static str, icon: Icon) -> Self {
+        Self { menu: Some((menu, label, icon)), ..self }
+    }
+
+    pub(crate) fn menu_entry(&self) -> Option<MenuEntry> {
+        self.menu.map(|(menu, label, icon)| MenuEntry { menu, label, icon, path: self.path, access: self.access })
+    }
+}

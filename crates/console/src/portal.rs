@@ -1,0 +1,7 @@
+//! The customer portal.
+
+use crate::Page;
+
+pub(crate) fn pages() -> Vec<Page> {
+    Vec::new()
+}
