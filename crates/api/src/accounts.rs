@@ -19,6 +19,9 @@ pub struct Accounts {
     /// Why charging is currently suspended; absent if it is not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waits: Option<String>,
+    /// Nodes that did not respond. Their calls are missing from `running_cost`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub missing: Vec<crate::Missing>,
 }
 
 /// One account.
@@ -40,6 +43,10 @@ pub struct Account {
     /// Call charges today, in the account's time zone.
     #[schemars(extend("format" = "decimal"))]
     pub spent_today: String,
+    /// The cost so far of its active calls, which is not yet in `balance` or `spent_today`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("format" = "decimal"))]
+    pub running_cost: Option<String>,
     /// How many whole hours the balance lasts at today's spending rate; absent if nothing was spent or there is no
     /// limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]

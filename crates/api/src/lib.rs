@@ -21,6 +21,7 @@ pub mod pcap;
 mod principal;
 mod problem;
 mod reconciliation;
+mod rejections;
 mod reports;
 mod rows;
 mod tables;
@@ -53,6 +54,7 @@ pub use live::{
 pub use principal::{Author, Principal, Role, Scope, UNNAMED_TOKEN};
 pub use problem::Problem;
 pub use reconciliation::{ReconcileQuery, Reconciliation, ReconciliationDifference, ReconciliationFinding};
+pub use rejections::{RejectedSource, Rejections};
 pub use reports::{Report, ReportQuery, ReportRow};
 pub use rows::{CHANGES_MAX, Changed, ChangedRow, Changes, Entries, RowAction, RowChange};
 pub use time::{now, parse_time, show_time, span_ms};

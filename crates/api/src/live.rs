@@ -120,6 +120,9 @@ pub struct Call {
     pub answered: Option<String>,
     /// Seconds since the answer.
     pub seconds: u64,
+    /// Seconds since the INVITE; only while the call is being set up.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub setup_seconds: Option<u64>,
     /// Encoding name of the audio; empty if not known.
     pub codec: String,
     /// Attempts so far.
@@ -273,6 +276,9 @@ pub struct Share {
     /// Attempts from this node to the trunk.
     #[serde(default)]
     pub egress: Traffic,
+    /// Calls from the trunk that this node has rejected since it started, by reason; absent if there were none.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub rejected: BTreeMap<String, u64>,
 }
 
 /// A trunk's traffic counters in one direction, on one node since it started. Subtract two readings for an interval.
@@ -285,6 +291,9 @@ pub struct Traffic {
     pub attempts: u64,
     /// The number that were answered.
     pub answered: u64,
+    /// The number that ended unanswered; absent for a node of an older release.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failed: Option<u64>,
     /// The number that rang, or were answered at once.
     pub rang: u64,
     /// The sum of their post-dial delays, in milliseconds.

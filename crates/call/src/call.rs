@@ -237,11 +237,17 @@ impl Call {
 
     /// Emits a no-audio metrics event for each answered leg except `heard`, the side from which media was received.
     fn count_unheard(&mut self, heard: Option<MediaSide>) {
-        let Some(call) = self.state.connected().filter(|_| !self.core.media.has_local_party()) else { return };
-        let unheard = answered_legs(&self.core, call).filter(|(side, ..)| Some(*side) != heard);
-        let event = |(_, trunk, direction)| Effect::Event(Count::Unheard { trunk, direction, both: heard.is_none() });
-        let events: SmallVec<[Effect; 2]> = unheard.map(event).collect();
-        self.core.out.extend(events);
+        let legs: SmallVec<[_; 2]> = if let State::Clearing(clearing) = &self.state {
+            // A short call is judged when the relay releases it.
+            clearing.legs().into_iter().flatten().collect()
+        } else {
+            let call = self.state.connected().filter(|_| !self.core.media.has_local_party());
+            call.into_iter().flat_map(|call| answered_legs(&self.core, call)).collect()
+        };
+        for (side, trunk, direction) in legs.into_iter().filter(|(side, ..)| Some(*side) != heard) {
+            self.core.unheard = heard.map(|_| side);
+            self.core.out.push_back(Effect::Event(Count::Unheard { trunk, direction, both: heard.is_none() }));
+        }
     }
 
     /// Rolls back the operations that were in progress at the checkpoint, for a call that is restored on the same node.

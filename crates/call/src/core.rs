@@ -107,6 +107,8 @@ pub(crate) struct Core {
     pub(crate) held: Option<Box<Event>>,
     /// The call has ended and freed its state, and only remains to answer retransmissions.
     pub(crate) rests: bool,
+    /// The side that sent no audio after the answer while the other side did.
+    pub(crate) unheard: Option<MediaSide>,
     /// The call was ended because credit ran out.
     pub(crate) has_run_dry: bool,
     /// A party ended the call by BYE or CANCEL, or reported that it no longer knows the call.
@@ -149,6 +151,7 @@ impl Core {
             delayed: None,
             held: None,
             rests: false,
+            unheard: None,
             has_run_dry: false,
             is_ended_by_party: false,
             must_move_caller: false,

@@ -2,9 +2,11 @@
 
 use crate::note::Note;
 use crate::record::Record;
+use crate::rejection::SetupResult;
 use bytes::Bytes;
 use credit::Money;
 use dtls::Terms;
+use protection::rejections::Customer;
 use routing::Target;
 use serde::{Deserialize, Serialize};
 use sip::sdp::Protocol;
@@ -427,6 +429,15 @@ pub enum Event {
         /// The final status, 0 for none.
         code: u16,
     },
+    /// The caller was sent its final response.
+    SetupEnded {
+        /// The caller's trunk and account.
+        customer: Customer,
+        /// How the setup ended.
+        result: SetupResult,
+        /// The reason, if the switch itself rejected the call.
+        rejected: Option<&'static str>,
+    },
     /// An answered leg ended.
     Ended {
         /// The trunk's name.
@@ -462,6 +473,15 @@ pub enum Event {
         direction: Direction,
         /// `true` if the leg moved to this node, and `false` if it moved away.
         here: bool,
+    },
+    /// A call ends because the party of this leg did not accept the takeover re-INVITE.
+    NotMoved {
+        /// The trunk's name.
+        trunk: Arc<str>,
+        /// Ingress or egress.
+        direction: Direction,
+        /// `silent`, `refused`, or `gone` if the party no longer knows the call.
+        outcome: &'static str,
     },
     /// A request was dropped because its call has too many open transactions.
     TooManyTransactions,

@@ -14,6 +14,7 @@ pub mod id;
 pub mod input;
 pub mod note;
 pub mod record;
+pub mod rejection;
 pub mod tail;
 
 mod call;

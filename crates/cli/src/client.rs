@@ -25,6 +25,7 @@ pub(crate) mod lists;
 pub(crate) mod mock;
 mod moment;
 pub(crate) mod reconcile;
+pub(crate) mod rejections;
 pub(crate) mod report;
 pub(crate) mod route;
 mod states;

@@ -115,6 +115,13 @@ pub enum Command {
         #[command(flatten)]
         reach: ClientArgs,
     },
+    /// List the sources that failed authentication, such as a customer with a new address or a wrong password.
+    Rejections {
+        #[command(flatten)]
+        arguments: client::rejections::Arguments,
+        #[command(flatten)]
+        reach: ClientArgs,
+    },
     /// List the cluster's nodes.
     Nodes(ClientArgs),
     /// Show a live view of nodes, trunks and calls.
@@ -235,6 +242,7 @@ impl Command {
             Self::Tokens { arguments, reach } => client::tokens::run(&reach.client(), &arguments),
             Self::Deliveries { arguments, reach } => client::deliveries::run(&reach.client(), &arguments),
             Self::Fraud { arguments, reach } => client::fraud::run(&reach.client(), &arguments),
+            Self::Rejections { arguments, reach } => client::rejections::run(&reach.client(), &arguments),
             Self::Bans { arguments, reach } => client::bans::run(&reach.client(), &arguments),
             Self::Top(arguments) => top::run(&arguments),
             Self::Nodes(reach) => client::lists::nodes(&reach.client()),

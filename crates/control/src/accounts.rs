@@ -45,6 +45,24 @@ pub fn all(tables: &Tables, ledger: &Ledger, now: Wall, selects: impl Fn(&str) -
     all
 }
 
+/// Adds the cost so far of each account's active calls, and returns the nodes that did not report theirs.
+///
+/// # Errors
+/// The control plane fails to query the nodes.
+pub async fn add_running_costs(
+    plane: &dyn crate::ControlPlane,
+    tables: &Tables,
+    accounts: &mut [api::Account],
+) -> Result<Vec<api::Missing>, Problem> {
+    let running = plane.running_costs(accounts.iter().map(|account| account.name.as_str().into()).collect()).await?;
+    for account in accounts {
+        let currency = tables.accounts().get(account.name.as_str()).map(|row| row.currency);
+        let cost = running.costs.get(account.name.as_str()).copied().unwrap_or_default();
+        account.running_cost = Some(amount(cost, currency));
+    }
+    Ok(running.missing)
+}
+
 fn standing(account: &Account, ledger: &Ledger, now: Wall) -> api::Account {
     let (books, currency) = (ledger.books(), Some(account.currency));
     let opening = account.balance.map_or(Money::ZERO, Money::of_charge);
@@ -64,6 +82,7 @@ fn standing(account: &Account, ledger: &Ledger, now: Wall) -> api::Account {
         balance: amount(balance, currency),
         reserved: amount(books.lent(&account.name), currency),
         spent_today: amount(spent, currency),
+        running_cost: None,
         lasts_hours: left.and_then(|left| lasts(left, spent, since_midnight(account.timezone.as_deref(), now))),
         credit_limit: written(account.credit_limit),
         daily_spend_limit: written(account.daily_spend_limit),

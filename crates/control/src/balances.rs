@@ -101,7 +101,7 @@ impl Warnings {
         }
         let names: Vec<Name> = watched.iter().map(|one| one.account.name.clone()).collect();
         // Read after the ledger, so that a call ending in between is missed rather than counted twice.
-        let unbilled = control.unbilled(&names).await;
+        let unbilled = control.unbilled(&names).await.costs;
         self.failed.retain(|_, at| at.elapsed() < AGAIN);
         for Watched { account, balance, paid, threshold, told } in watched {
             let left = balance - unbilled.get(&account.name).copied().unwrap_or_default();

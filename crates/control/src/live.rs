@@ -15,10 +15,12 @@ mod queries;
 mod question;
 mod records;
 mod registered;
+mod rejections;
 mod restore;
 mod samples;
 mod spending;
 mod traces;
+mod traffic;
 
 use crate::machine::Machine;
 use crate::{Answer, ControlPlane, Import, Sample};
@@ -177,7 +179,8 @@ impl ControlPlane for Control {
         }
         self.parts.calls.takes_new().map_err(|why| match why {
             "stopping" => "the node is shutting down".to_owned(),
-            "no_shard" => {
+            // A node that cannot store CDRs drains itself.
+            "no_shard" if self.parts.cdr.stores() => {
                 "the node is drained, or has no shard of the cluster yet; new calls go to the others".to_owned()
             }
             "tables_astray" => "the node's tables have diverged from the cluster's and are being reloaded".to_owned(),
@@ -187,6 +190,14 @@ impl ControlPlane for Control {
             return Ok(());
         }
         Err("the node is joining the cluster".to_owned())
+    }
+
+    fn rejections(&self) -> Answer<'_, api::Rejections> {
+        Box::pin(async move { Ok(self.rejected_sources().await) })
+    }
+
+    fn running_costs(&self, accounts: Vec<model::Name>) -> Answer<'_, crate::RunningCosts> {
+        Box::pin(async move { Ok(self.unbilled(&accounts).await) })
     }
 
     fn bans(&self) -> Vec<api::Ban> {

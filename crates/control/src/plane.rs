@@ -3,13 +3,23 @@
 use crate::imports::Import;
 use crate::sample::Sample;
 use api::Problem;
-use model::Destination;
-use std::collections::HashMap;
+use credit::Money;
+use model::{Destination, Name};
+use std::collections::{BTreeMap, HashMap};
 use std::pin::Pin;
 use std::sync::Arc;
 
 /// A boxed future result. The caller applies its own timeout.
 pub type Answer<'a, T> = Pin<Box<dyn Future<Output = Result<T, Problem>> + Send + 'a>>;
+
+/// The cost so far of active calls, which is not posted until they end.
+#[derive(Debug, Default)]
+pub struct RunningCosts {
+    /// The cost per account, in its currency. Accounts without any are omitted.
+    pub costs: BTreeMap<Name, Money>,
+    /// The nodes that did not respond.
+    pub missing: Vec<api::Missing>,
+}
 
 /// The cluster's live state, as queried from one node. Results list the nodes that did not respond.
 pub trait ControlPlane: Send + Sync + 'static {
@@ -60,6 +70,16 @@ pub trait ControlPlane: Send + Sync + 'static {
 
     /// Recent webhook requests of all nodes, the newest first.
     fn deliveries(&self, filter: api::DeliveryFilter) -> Answer<'_, api::Deliveries>;
+
+    /// The sources that failed authentication on any node, the most recent first.
+    fn rejections(&self) -> Answer<'_, api::Rejections> {
+        Box::pin(async { Ok(api::Rejections::default()) })
+    }
+
+    /// The cost so far of these accounts' active calls.
+    fn running_costs(&self, _accounts: Vec<Name>) -> Answer<'_, RunningCosts> {
+        Box::pin(async { Ok(RunningCosts::default()) })
+    }
 
     /// The active bans.
     fn bans(&self) -> Vec<api::Ban>;

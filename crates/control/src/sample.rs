@@ -15,6 +15,54 @@ pub(crate) fn units(money: Money) -> f64 {
 
 /// Name, type and description of each sampled metric.
 pub const MEANINGS: &[(&str, &str, &str)] = &[
+    (
+        "tandem_call_attempts_total",
+        "counter",
+        "Calls received from a trunk (ingress) and routing attempts sent to it (egress)",
+    ),
+    ("tandem_calls_answered_total", "counter", "Calls and attempts that were answered"),
+    ("tandem_call_failures_total", "counter", "Unanswered calls and attempts, by SIP status code"),
+    (
+        "tandem_customer_calls_total",
+        "counter",
+        "Authenticated calls from a trunk or from an account's SIP users, by result",
+    ),
+    ("tandem_calls_rejected_total", "counter", "Calls that the switch itself rejected, by reason"),
+    (
+        "tandem_media_one_way_total",
+        "counter",
+        "Answered calls in which this trunk sent no RTP while the other party did",
+    ),
+    ("tandem_media_silent_total", "counter", "Answered calls in which neither party sent RTP"),
+    (
+        "tandem_takeover_failures_total",
+        "counter",
+        "Calls that ended because this trunk did not accept the re-INVITE of a takeover",
+    ),
+    ("tandem_call_duration_seconds", "histogram", "Time from the answer to the end of a call"),
+    (
+        "tandem_post_dial_delay_seconds",
+        "histogram",
+        "Time from the caller's INVITE to the first ringing, labelled with the egress trunk",
+    ),
+    ("tandem_mos", "histogram", "Mean opinion score (MOS) per call leg, estimated with the E-model"),
+    ("tandem_channels_used", "gauge", "The trunk's channels in use on this node, including calls in setup"),
+    (
+        "tandem_account_channels_used",
+        "gauge",
+        "Channels in use on this node by an account that has a channel or CPS limit",
+    ),
+    (
+        "tandem_account_channels_limit",
+        "gauge",
+        "The account's cluster-wide limit of concurrent calls; 0 means unlimited",
+    ),
+    (
+        "tandem_account_registrations",
+        "gauge",
+        "The account's registered addresses of record on this node; absent if none",
+    ),
+    ("tandem_node_drained", "gauge", "1 if this node is drained or draining"),
     ("tandem_calls_active", "gauge", "Active answered calls"),
     ("tandem_channels_limit", "gauge", "The trunk's cluster-wide limit of concurrent calls; 0 means unlimited"),
     ("tandem_gateway_up", "gauge", "1 if the gateway responds or is not pinged; absent until its status is known"),
@@ -72,6 +120,7 @@ pub const MEANINGS: &[(&str, &str, &str)] = &[
 #[derive(Clone, Debug, PartialEq)]
 pub struct Sample {
     name: &'static str,
+    suffix: &'static str,
     labels: Vec<(&'static str, String)>,
     value: f64,
 }
@@ -81,7 +130,12 @@ impl Sample {
     #[must_use]
     pub fn new(name: &'static str, labels: &[(&'static str, &str)], value: f64) -> Self {
         let labels = labels.iter().map(|(key, text)| (*key, (*text).to_owned())).collect();
-        Self { name, labels, value }
+        Self { name, suffix: "", labels, value }
+    }
+
+    /// Makes the sample part of a histogram: `_bucket`, `_sum` or `_count`.
+    pub(crate) fn suffixed(self, suffix: &'static str) -> Self {
+        Self { suffix, ..self }
     }
 }
 
@@ -95,9 +149,9 @@ pub fn render(text: &mut String, common: &[(&'static str, String)], samples: Vec
         let known = MEANINGS.iter().find(|(known, ..)| *known == name);
         let (_, kind, meaning) = known.unwrap_or(&("", "untyped", "A metric of a later version"));
         let _ = writeln!(text, "# HELP {name} {meaning}\n# TYPE {name} {kind}");
-        for Sample { labels, value, .. } in samples {
+        for Sample { suffix, labels, value, .. } in samples {
             let labels = common.iter().chain(&labels).map(|(key, label)| format!("{key}=\"{}\"", escaped(label)));
-            let _ = writeln!(text, "{name}{{{}}} {value}", labels.collect::<Vec<_>>().join(","));
+            let _ = writeln!(text, "{name}{suffix}{{{}}} {value}", labels.collect::<Vec<_>>().join(","));
         }
         text.push('\n');
     }

@@ -8,14 +8,6 @@ use std::sync::Arc;
 
 /// Name and meaning of every counter.
 pub(crate) const COUNTERS: &[(&str, &str)] = &[
-    ("tandem_call_attempts_total", "Calls received from a trunk (ingress) and routing attempts sent to it (egress)"),
-    ("tandem_calls_answered_total", "Calls and attempts that were answered"),
-    ("tandem_call_failures_total", "Unanswered calls and attempts, by SIP status code"),
-    (
-        "tandem_media_one_way_total",
-        "Calls in which this trunk sent no RTP for 10 s after the answer while the other party did",
-    ),
-    ("tandem_media_silent_total", "Calls in which neither party sent RTP for 10 s after the answer"),
     ("tandem_rtp_packets_total", "RTP packets relayed"),
     ("tandem_rtp_lost_packets_total", "RTP packets lost, based on sequence numbers"),
     ("tandem_rtp_dropped_total", "RTP and RTCP packets dropped, by reason"),
@@ -80,6 +72,7 @@ pub(crate) const COUNTERS: &[(&str, &str)] = &[
     ("tandem_relay_refused_total", "Calls that could not be allocated media ports"),
     ("tandem_dns_timeouts_total", "Gateway DNS lookups that timed out"),
     ("tandem_dns_failures_total", "DNS queries that no server answered; cached records are used meanwhile"),
+    ("tandem_dns_withdrawn_total", "Times that cached DNS records ceased to exist; they are used for one more hour"),
     ("tandem_http_evicted_total", "Idle API connections closed to make room for new ones"),
     ("tandem_queue_full_total", "Entries dropped because an internal queue or table was full"),
     ("tandem_ladders_evicted_total", "SIP traces of ended calls that were evicted, by reason"),
@@ -144,21 +137,6 @@ pub(crate) const GAUGES: &[(&str, &str)] = &[
 
 /// Name, meaning and upper bounds of every histogram.
 pub(crate) const HISTOGRAMS: &[(&str, &str, &[f64])] = &[
-    (
-        "tandem_call_duration_seconds",
-        "Time from the answer to the end of a call",
-        &[1.0, 5.0, 10.0, 30.0, 60.0, 120.0, 180.0, 300.0, 600.0, 1200.0, 1800.0, 3600.0, 7200.0, 14400.0],
-    ),
-    (
-        "tandem_post_dial_delay_seconds",
-        "Time from the caller's INVITE to the first ringing, labelled with the egress trunk",
-        &[0.05, 0.1, 0.25, 0.5, 1.0, 1.5, 2.0, 3.0, 4.0, 5.0, 7.5, 10.0, 15.0, 30.0],
-    ),
-    (
-        "tandem_mos",
-        "Mean opinion score (MOS) per call leg, estimated with the E-model",
-        &[1.5, 2.0, 2.5, 2.8, 3.0, 3.2, 3.4, 3.6, 3.8, 4.0, 4.1, 4.2, 4.3, 4.4],
-    ),
     (
         "tandem_takeover_seconds",
         "Time from a node failure until one of its calls was taken over",
@@ -274,6 +252,7 @@ const BEGUN: &[&str] = &[
     "tandem_checkpoints_late_total",
     "tandem_dns_failures_total",
     "tandem_dns_timeouts_total",
+    "tandem_dns_withdrawn_total",
     "tandem_events_lost_total",
     "tandem_fraud_unrecorded_total",
     "tandem_http_evicted_total",
@@ -360,17 +339,17 @@ mod tests {
         let recorder = build("fra-1", "fra").unwrap();
         metrics::with_local_recorder(&recorder, || {
             describe();
-            metrics::histogram!("tandem_mos").record(4.15);
-            metrics::counter!("tandem_call_attempts_total", "trunk" => "alpha", "direction" => "ingress").increment(2);
+            metrics::histogram!("tandem_takeover_seconds").record(1.25);
+            metrics::counter!("tandem_queue_full_total", "queue" => "call").increment(2);
         });
         let text = recorder.handle().render();
         let lines: Vec<&str> = text.lines().collect();
-        let counted = "tandem_call_attempts_total{node=\"fra-1\",site=\"fra\",trunk=\"alpha\",direction=\"ingress\"} 2";
+        let counted = "tandem_queue_full_total{node=\"fra-1\",site=\"fra\",queue=\"call\"} 2";
         assert!(lines.contains(&counted), "{text}");
-        assert!(lines.contains(&"# TYPE tandem_mos histogram"), "{text}");
-        assert!(lines.contains(&"tandem_mos_bucket{node=\"fra-1\",site=\"fra\",le=\"4.1\"} 0"), "{text}");
-        assert!(lines.contains(&"tandem_mos_bucket{node=\"fra-1\",site=\"fra\",le=\"4.2\"} 1"), "{text}");
-        assert!(lines.iter().any(|line| line.starts_with("# HELP tandem_mos ")), "{text}");
+        assert!(lines.contains(&"# TYPE tandem_takeover_seconds histogram"), "{text}");
+        assert!(lines.contains(&"tandem_takeover_seconds_bucket{node=\"fra-1\",site=\"fra\",le=\"1\"} 0"), "{text}");
+        assert!(lines.contains(&"tandem_takeover_seconds_bucket{node=\"fra-1\",site=\"fra\",le=\"1.5\"} 1"), "{text}");
+        assert!(lines.iter().any(|line| line.starts_with("# HELP tandem_takeover_seconds ")), "{text}");
     }
 
     #[test]

@@ -15,6 +15,7 @@ mod live;
 mod paging;
 mod parameters;
 mod reference;
+mod rejections;
 mod reports;
 mod rows;
 mod tables;
@@ -63,6 +64,7 @@ pub(crate) fn routes() -> Vec<crate::route::Route<AppState>> {
     routes.extend(calls::routes());
     routes.extend(live::routes());
     routes.extend(bans::routes());
+    routes.extend(rejections::routes());
     routes.extend(incidents::routes());
     routes.extend(events::routes());
     routes.extend(accounts::routes());

@@ -14,6 +14,7 @@ pub use bans::{Ban, Reason, Subject};
 pub use exchange::Exchange;
 
 use crate::network;
+use crate::rejections::Rejections;
 use bans::Bans;
 use clock::{Instant, Now};
 use generations::Generations;
@@ -121,7 +122,11 @@ impl Output {
 
 /// The bans, the trusted addresses and the used credentials, shared by all threads of a node.
 #[derive(Debug, Default)]
-pub struct Monitor(Mutex<State>);
+pub struct Monitor {
+    state: Mutex<State>,
+    /// The sources that failed authentication on this node.
+    pub rejections: Rejections,
+}
 
 #[derive(Debug, Default)]
 struct State {
@@ -136,11 +141,11 @@ impl Monitor {
     /// treats them as stale.
     #[must_use]
     pub fn new(now: Now) -> Self {
-        Self(Mutex::new(State { replay: Replay::since(now.wall), ..State::default() }))
+        Self { state: Mutex::new(State { replay: Replay::since(now.wall), ..State::default() }), ..Self::default() }
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Records the `verdict` on a request's credentials, and returns the one to act on. A banned sender's password is

@@ -3,6 +3,7 @@
 pub mod auth;
 pub mod destinations;
 pub mod overload;
+pub mod rejections;
 
 use std::net::{IpAddr, Ipv6Addr};
 

@@ -26,7 +26,8 @@ pub enum Event {
         quiet: Duration,
     },
     /// One-way or no audio: both sides should have sent media, but at least one sent none for
-    /// [`crate::Options::unheard`]. Sent at most once after [`crate::Handle::watch`] has started the detection.
+    /// [`crate::Options::unheard`], or for all of a shorter call. Sent at most once after [`crate::Handle::watch`] has
+    /// started the detection.
     Unheard {
         /// The side that sent media, if either did.
         heard: Option<Side>,

@@ -30,6 +30,9 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
 
+/// The shortest call that is checked for one-way audio when it ends. People who hear nothing hang up within seconds.
+const SHORTEST_JUDGED: Duration = Duration::from_secs(2);
+
 /// The most sockets reported per epoll wait.
 const BATCH: usize = 512;
 /// The most packets read from one socket in one iteration of the worker's loop.
@@ -163,7 +166,7 @@ impl Worker {
                 Command::Watch(id) => self.listen(now, id),
                 Command::Engine(id, command) => self.command_engine(now, id, *command),
                 Command::Adopt(slot) => self.adopt(now, slot),
-                Command::Release(id) => self.close(id),
+                Command::Release(id) => self.close(now, id),
             }
         }
     }
@@ -272,9 +275,12 @@ impl Worker {
         }
     }
 
-    fn close(&mut self, id: SessionId) {
+    fn close(&mut self, now: Instant, id: SessionId) {
         if let Some(mut slot) = self.slots.remove(id) {
             self.tally.lost += slot.session.take_lost();
+            if let Some(event) = slot.session.poll_unheard(now, SHORTEST_JUDGED) {
+                (slot.events)(event);
+            }
             let stats = slot.session.stats();
             release(&self.handle, self.index, slot.endpoints, &slot.events, stats);
         }

@@ -1,6 +1,7 @@
 //! Trunks: capacity and gateway health, which calls read without waiting. Each trunk has an actor that pings gateways,
 //! registers with the carrier and tracks configuration changes.
 
+mod customers;
 mod fencings;
 mod leading;
 mod lines;
@@ -27,6 +28,7 @@ use ::trunk::gateway::{self, GatewaySet};
 use ::trunk::quota::Limits;
 use arc_swap::ArcSwap;
 use clock::Instant;
+pub use customers::{CustomerCalls, Customers};
 use fencings::Fencings;
 use leading::Leading;
 use lines::Lines;
@@ -34,7 +36,6 @@ pub(crate) use lines::noted;
 use model::{Trunk, User};
 use parking_lot::Mutex;
 use probe::Prober;
-use routing::view::pool_of;
 use routing::{Quality, View};
 use rustc_hash::FxHashMap;
 pub(crate) use share::{Acquired, Waiter};
@@ -48,7 +49,7 @@ pub use trouble::Trouble;
 use trouble::Troubles;
 use trunk_actor::Ask;
 use trunk_metrics::Figures;
-pub use trunk_metrics::Traffic;
+pub use trunk_metrics::{Histogram, Traffic};
 
 /// How long a trunk's actor may take to stop at shutdown, including unregistering from the carrier.
 const LEAVE: Duration = Duration::from_secs(1);
@@ -99,6 +100,8 @@ pub struct Trunks {
     /// Trunk quality statistics, aggregated over all nodes.
     pub quality: Arc<Quality>,
     told: measuring::Told,
+    /// How the calls of each customer have ended their setup.
+    pub customers: Customers,
 }
 
 /// The status of a trunk, for listings.
@@ -155,6 +158,7 @@ impl Trunks {
             prober: Prober { clients, resolver },
             quality: Arc::default(),
             told: measuring::Told::default(),
+            customers: Customers::default(),
         }
     }
 
@@ -178,8 +182,7 @@ impl Trunks {
             leading: Mutex::default(),
             gateways: Mutex::new(GatewaySet::default()),
             troubles: Mutex::default(),
-            // An account has no call metrics; its trunks do.
-            figures: Figures::new(if pool_of(&trunk.name).is_some() { "" } else { &trunk.name }),
+            figures: Figures::default(),
             door: ActorHandle::default(),
             registered: Mutex::new(None),
             way: Mutex::new(None),
@@ -311,6 +314,13 @@ impl Trunks {
     pub fn count(&self, event: &Event) {
         let name = match event {
             Event::Moved { .. } | Event::TooManyTransactions => return,
+            Event::SetupEnded { customer, result, rejected } => {
+                return self.customers.count(customer, *result, *rejected);
+            }
+            Event::NotMoved { trunk, outcome, .. } => {
+                tracing::warn!(%trunk, outcome, "takeover: a party did not accept the re-INVITE; its call is ended");
+                trunk
+            }
             Event::Attempt { trunk, .. }
             | Event::Answered { trunk, .. }
             | Event::Rang { trunk, .. }
@@ -337,21 +347,28 @@ impl Trunks {
     /// The status of every trunk, and the channels of every account that has a limit.
     #[must_use]
     pub fn standings(&self, view: &View) -> Vec<Standing> {
-        let mut all: Vec<_> = view.trunks().chain(view.pools()).map(|trunk| self.standing(trunk)).collect();
+        self.standings_of(view.trunks().chain(view.pools()))
+    }
+
+    /// The status of these trunks, sorted by name.
+    #[must_use]
+    pub fn standings_of<'v>(&self, trunks: impl Iterator<Item = &'v Arc<Trunk>>) -> Vec<Standing> {
+        let mut all: Vec<_> = trunks.map(|trunk| self.standing(trunk)).collect();
         all.sort_by(|a, b| a.name.cmp(&b.name));
         all
     }
 
-    /// Active answered calls per trunk, ingress and egress. Calls of phones are listed under an empty name. A removed
-    /// trunk is listed while it has calls.
+    /// The ingress and egress traffic of each trunk. Phones are listed under an empty name. A removed trunk is listed
+    /// while it has calls.
     #[must_use]
-    pub fn active(&self, view: &View) -> Vec<(Arc<str>, [i64; 2])> {
-        let of_ways = |figures: &Figures| figures.traffic().map(|way| way.active);
+    pub fn traffic(&self, view: &View) -> Vec<(Arc<str>, [Traffic; 2])> {
         let gates = self.gates.load();
-        let named = gates.values().map(|gate| (Arc::clone(&gate.name), of_ways(&gate.figures)));
-        let mut all: Vec<_> = named.filter(|(name, active)| view.trunk(name).is_some() || *active != [0, 0]).collect();
-        all.push((Arc::from(""), of_ways(Figures::of_phones())));
-        all.sort_unstable();
+        let named = gates.values().map(|gate| (Arc::clone(&gate.name), gate.figures.traffic()));
+        let has_calls = |traffic: &[Traffic; 2]| traffic.iter().any(|way| way.active != 0);
+        let mut all: Vec<_> =
+            named.filter(|(name, traffic)| view.trunk(name).is_some() || has_calls(traffic)).collect();
+        all.push((Arc::from(""), Figures::of_phones().traffic()));
+        all.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
         all
     }
 

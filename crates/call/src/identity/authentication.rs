@@ -7,8 +7,10 @@ use crate::context::Env;
 use crate::identity::numbers::{account_called, dialled};
 use crate::identity::source::Source;
 use crate::note::By;
+use crate::rejection;
 use model::Trunk;
 use protection::auth::Exchange;
+use protection::rejections::Reason;
 use routing::View;
 use routing::view::AuthDomain;
 use sip::digest::{Credentials, Verdict};
@@ -58,8 +60,9 @@ pub(crate) fn identify_source(env: &Env<'_>, invite: &Message, flow: &Flow) -> V
     }
     let domain = domain_of(env.view, invite, &trunks);
     let exchange = &env.settings.authenticate(env.view, env.now, invite, flow.remote.ip(), domain.realm());
-    let verdict = match exchange.credentials() {
-        Some(credentials) => by_digest(env, exchange, flow, &credentials, domain),
+    let credentials = exchange.credentials();
+    let verdict = match &credentials {
+        Some(credentials) => by_digest(env, exchange, flow, credentials, domain),
         None if trunks.iter().any(|trunk| !open(&trunk)) => asked(env, exchange, &trunks, domain),
         None if !trunks.is_empty() && !claims_known_name(env, invite, domain) => Verdicted::Refused(403),
         // A caller from an unknown address is identified only by its credentials: From may hold a number, and the
@@ -70,7 +73,31 @@ pub(crate) fn identify_source(env: &Env<'_>, invite: &Message, flow: &Flow) -> V
     if matches!(verdict, Verdicted::Stranger) {
         exchange.monitor.unauthenticated(env.now.mono, exchange.peer);
     }
+    let login = credentials.as_ref().map(Credentials::username);
+    let name = domain.qualify(login.as_deref().unwrap_or_else(|| from_user(invite)));
+    record(env, exchange, (&name, &trunks), &verdict, login.is_some());
     verdict
+}
+
+/// Updates the list of rejected sources. `claim` is the sender's user name, and the trunks with its address.
+fn record(env: &Env<'_>, exchange: &Exchange<'_>, claim: (&str, &[Arc<Trunk>]), verdict: &Verdicted, has_digest: bool) {
+    let rejections = &exchange.monitor.rejections;
+    let described = |reason| rejection::describe(env.view, exchange, claim, reason);
+    if has_digest {
+        rejections.answer(env.now, exchange.call_id_hash());
+    }
+    let reason = match verdict {
+        Verdicted::Known(..) => return,
+        Verdicted::Challenge(_) => {
+            return rejections.challenge(env.now, exchange.call_id_hash(), described(Reason::NoCredentials));
+        }
+        Verdicted::Stranger => Reason::UnknownSource,
+        Verdicted::Wrong => Reason::WrongPassword,
+        Verdicted::Refused(403) if has_digest => Reason::WrongAddress,
+        Verdicted::Refused(403) => Reason::WrongPrefix,
+        Verdicted::Refused(_) => Reason::UnknownUser,
+    };
+    rejections.reject(env.now, described(reason));
 }
 
 /// The SIP domain in which the sender is authenticated. It comes from the From header or, because From may be

@@ -4,7 +4,7 @@ use crate::context::Env;
 use crate::core::Core;
 use crate::core::attempt::{Try, account_of, trunk_of, user_of};
 use crate::core::caller::Caller;
-use crate::effect::{Direction, Effect, Event as Count, Point};
+use crate::effect::{Direction, Effect, Event as Count, MediaSide, Point};
 use crate::input::MediaStats;
 use crate::record::{CallDirection, Destination, EndedBy, Record, Row};
 use crate::records::meter::Meters;
@@ -271,8 +271,9 @@ pub(crate) fn row(
     }
 }
 
-/// Adds the media statistics to a CDR row, using the worse of the two sides.
-pub(crate) fn add_figures(row: &mut Row, stats: &MediaStats) {
+/// Adds the media statistics to a CDR row, using the worse of the two sides. A side that was reported as `unheard` and
+/// never sent a packet has the lowest MOS.
+pub(crate) fn add_figures(row: &mut Row, stats: &MediaStats, unheard: Option<MediaSide>) {
     let sides = [&stats.a, &stats.b];
     let loss = |side: &crate::input::SideStats| {
         let sent = side.packets.saturating_add(side.lost);
@@ -281,6 +282,9 @@ pub(crate) fn add_figures(row: &mut Row, stats: &MediaStats) {
     };
     let known = sides.iter().map(|side| side.mos).filter(|mos| *mos > 0.0);
     row.mos = known.fold(0.0, |low: f32, mos| if low == 0.0 { mos } else { low.min(mos) });
+    if unheard.is_some_and(|side| sides[side.index()].packets == 0) {
+        row.mos = 1.0;
+    }
     row.jitter_ms = sides.iter().map(|side| side.jitter_ms).fold(0.0, f32::max);
     row.loss_percent = sides.iter().map(|side| loss(side)).fold(0.0, f32::max);
 }

@@ -12,6 +12,7 @@ use crate::media::is_certified;
 use crate::record::{EndedBy, Record};
 use crate::records::answered::Connected;
 use crate::records::charging::{self, Callee, Ending};
+use crate::rejection::SetupResult;
 use crate::setup::final_response;
 use crate::setup::still_waits::Doubt;
 use crate::state::{Anchoring, Clearing, Seizing, State};
@@ -181,9 +182,14 @@ fn open(core: &mut Core, env: &Env<'_>, attempt: &Try) -> Box<Connected> {
         for seconds in trunks.into_iter().flatten().map(|trunk| trunk.max_call_seconds).filter(|seconds| *seconds > 0) {
             limit = limit.min(std::time::Duration::from_secs(u64::from(seconds)));
         }
-        let ingress = caller.source.metric();
+        let (ingress, customer) = (caller.source.metric(), caller.source.customer());
         core.out.push_back(Effect::Record(Record::Open(Box::new(row))));
         core.out.push_back(Effect::Event(Count::Answered { trunk: ingress, direction: Direction::Ingress }));
+        core.out.push_back(Effect::Event(Count::SetupEnded {
+            customer,
+            result: SetupResult::Answered,
+            rejected: None,
+        }));
     }
     core.out.push_back(Effect::Event(Count::Answered { trunk: attempt.metric(), direction: Direction::Egress }));
     core.out.push_back(Effect::Checkpoint(Point::C2));

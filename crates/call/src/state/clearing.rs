@@ -6,15 +6,18 @@ use crate::core::Core;
 use crate::core::attempt::Try;
 use crate::core::event::Event;
 use crate::dialog::bye::Why;
-use crate::effect::{Direction, Effect, MediaSide, Point};
+use crate::effect::{Direction, Effect, Event as Count, MediaSide, Point};
 use crate::record::{EndedBy, Record, Row};
 use crate::records::answered::Connected;
 use crate::records::charging::{self, Callee, Ending};
+use crate::rejection::{self, SetupResult};
 use crate::setup::final_response;
 use crate::state::State;
 use crate::transfer::{attended, transferor};
 use clock::Instant;
+use model::Trunk;
 use sip::{Message, Method};
+use std::sync::Arc;
 use std::time::Duration;
 use trunk::Failure;
 
@@ -196,7 +199,7 @@ impl Clearing {
         match event {
             Event::MediaFreed(stats) => {
                 if let Some(row) = &mut self.row {
-                    charging::add_figures(row, &stats);
+                    charging::add_figures(row, &stats, core.unheard);
                     core.count_quality(row, &stats);
                 }
                 self.write_row(core);
@@ -229,6 +232,14 @@ impl Clearing {
             | Event::Hangup { .. } => {}
         }
         self.settle(core, env)
+    }
+
+    /// The legs of the ended call, with their metrics labels, while its media statistics are awaited.
+    pub(crate) fn legs(&self) -> Option<[(MediaSide, Arc<str>, Direction); 2]> {
+        // The switch itself sends no audio through the relay.
+        let row = self.row.as_ref().filter(|row| !row.egress_trunk.starts_with(Trunk::ANNOUNCEMENT))?;
+        let (ingress, egress) = (row.ingress_trunk.clone(), row.egress_trunk.clone());
+        Some([(MediaSide::A, ingress, Direction::Ingress), (MediaSide::B, egress, Direction::Egress)])
     }
 
     fn write_row(&mut self, core: &mut Core) {
@@ -294,8 +305,13 @@ fn conclude(core: &mut Core, env: &Env<'_>, attempt: Option<&Try>, ending: &Endi
         core.count_failed_attempt(attempt, ending.code);
     }
     if let Some(caller) = &core.caller {
-        let trunk = caller.source.metric();
+        let (trunk, customer) = (caller.source.metric(), caller.source.customer());
         core.count_failure(trunk, Direction::Ingress, told);
+        // The caller may be sent an earlier attempt's response instead of the last failure.
+        let is_ours = ending.by == EndedBy::Switch && ending.code == told;
+        let rejected = rejection::reason_of(told, ending.q850, attempt.is_some()).filter(|_| is_ours);
+        let result = SetupResult::of_failure(told);
+        core.out.push_back(Effect::Event(Count::SetupEnded { customer, result, rejected }));
     }
     let row = core.caller.as_ref().map(|caller| charging::row(core, env, caller, &callee, ending, true));
     if let Some(row) = row {

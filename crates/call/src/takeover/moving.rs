@@ -8,9 +8,9 @@ use crate::core::pending::TransferReinvite;
 use crate::core::transactions::Purpose;
 use crate::dialog::bye::Why;
 use crate::dialog::{ack, forward, replaces};
-use crate::effect::{Effect, MediaSide, Point};
+use crate::effect::{Effect, Event as Count, MediaSide, Point};
 use crate::record::{EndedBy, Record};
-use crate::records::answered::Connected;
+use crate::records::answered::{Connected, answered_legs};
 use crate::records::charging::{self, Ending};
 use crate::setup::final_response;
 use crate::state::{Clearing, State};
@@ -305,6 +305,13 @@ impl Moving {
     /// Ends the call because a party did not move. Its end time is when its media was last seen.
     fn lose(&self, core: &mut Core, env: &Env<'_>, call: Box<Connected>, side: MediaSide, step: Step) -> State {
         let call = self.over_since(call);
+        let outcome = match step {
+            Step::Gone => "gone",
+            Step::Refused => "refused",
+            Step::Silent | Step::Wait | Step::Done => "silent",
+        };
+        let leg = answered_legs(core, &call).find(|(of, ..)| *of == side);
+        core.out.extend(leg.map(|(_, trunk, direction)| Effect::Event(Count::NotMoved { trunk, direction, outcome })));
         let why = Why::cause(41);
         match step {
             // The party no longer knows the dialog, so it has hung up.

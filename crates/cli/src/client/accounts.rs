@@ -71,13 +71,14 @@ pub(crate) struct Pay {
     vendor: bool,
 }
 
-const ACCOUNTS: [text_table::Column; 9] = [
+const ACCOUNTS: [text_table::Column; 10] = [
     ("ACCOUNT", "name"),
     ("BILLING", "billing"),
     ("CURRENCY", "currency"),
     ("BALANCE", "balance"),
     ("RESERVED", "reserved"),
     ("SPENT TODAY", "spent_today"),
+    ("RUNNING COST", "running_cost"),
     ("LASTS", "lasts"),
     ("CREDIT LIMIT", "credit_limit"),
     ("DAILY LIMIT", "daily_spend_limit"),
@@ -119,6 +120,7 @@ pub(crate) fn list(client: &Client) -> anyhow::Result<ExitCode> {
         return Ok(ExitCode::SUCCESS);
     }
     let waits = answer.get("waits").and_then(Value::as_str).map(str::to_owned);
+    let notes = below(&answer);
     let mut shown = rows(answer, "accounts")?;
     shown.iter_mut().for_each(with_span);
     text_table::print(&ACCOUNTS, &shown, "no account; apply a tables file");
@@ -132,7 +134,7 @@ pub(crate) fn list(client: &Client) -> anyhow::Result<ExitCode> {
         say("");
         text_table::print(&VENDORS, &vendors, "");
     }
-    waits.iter().for_each(|why| say(why));
+    waits.iter().chain(&notes).for_each(|why| say(why));
     Ok(ExitCode::SUCCESS)
 }
 

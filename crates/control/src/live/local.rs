@@ -103,6 +103,7 @@ impl Local {
                 None => Answer::refused("does not hold the registration at the moment"),
             },
             Question::Registered { aors } => Answer::Registered { aors: self.registered(aors) },
+            Question::Rejections => Answer::Rejections(super::rejections::local(&self.parts)),
             Question::Unbilled { accounts } => Answer::Unbilled { accounts: self.unbilled(accounts).await },
         }
     }
@@ -293,6 +294,7 @@ impl Local {
             started: summary.started.map(show_time),
             answered: summary.answered.map(show_time),
             seconds: summary.seconds,
+            setup_seconds: summary.started.filter(|_| matches!(summary.state, "setup" | "ringing")).map(seconds_since),
             codec: summary.codec.to_string(),
             attempts: summary.attempts,
             node: self.name.clone(),
@@ -304,14 +306,16 @@ impl Local {
     fn trunks(&self, after: Option<&str>) -> Page<api::Trunk> {
         let view = self.parts.tables.view();
         let standings = self.parts.trunks.standings(&view).into_iter();
+        let mut rejected = super::traffic::rejected_by_trunk(&self.parts, &view);
         let rows = standings.filter(|one| after.is_none_or(|after| *one.name > *after)).map(|one| {
             let account = view.limited(&one.name).and_then(|trunk| trunk.account.as_ref().map(ToString::to_string));
-            (one.name.to_string(), self.trunk(account, one))
+            let rejected = rejected.remove(&one.name).unwrap_or_default();
+            (one.name.to_string(), self.trunk(account, one, rejected))
         });
         Page::fill(rows, usize::MAX, PAGE_BYTES, false)
     }
 
-    fn trunk(&self, account: Option<String>, standing: Standing) -> api::Trunk {
+    fn trunk(&self, account: Option<String>, standing: Standing, rejected: BTreeMap<String, u64>) -> api::Trunk {
         let share = api::Share {
             node: self.name.clone(),
             channels_used: standing.used,
@@ -320,6 +324,7 @@ impl Local {
             why: standing.unregistered.map(Trouble::of_registration),
             ingress: traffic(&standing.traffic[0]),
             egress: traffic(&standing.traffic[1]),
+            rejected,
         };
         let troubles = standing.troubles;
         let gateway = |(address, health): (Arc<str>, State)| {
@@ -394,9 +399,22 @@ impl Local {
 }
 
 fn traffic(way: &Traffic) -> api::Traffic {
-    let Traffic { active, attempts, answered, rang, until_ring, heard, mos_milli } = *way;
-    let pdd_ms_sum = u64::try_from(until_ring.as_millis()).unwrap_or(u64::MAX);
-    api::Traffic { active, attempts, answered, rang, pdd_ms_sum, heard, mos_milli_sum: mos_milli }
+    #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a sum of positive values")]
+    let thousandths = |sum: f64| (sum * 1000.0).round() as u64;
+    api::Traffic {
+        active: way.active,
+        attempts: way.attempts,
+        answered: way.answered,
+        failed: Some(way.failures.values().sum()),
+        rang: way.pdd.count,
+        pdd_ms_sum: thousandths(way.pdd.sum),
+        heard: way.mos.count,
+        mos_milli_sum: thousandths(way.mos.sum),
+    }
+}
+
+fn seconds_since(then: clock::Wall) -> u64 {
+    supervise::now().wall.0.saturating_sub(then.0) / 1000
 }
 
 /// Runs a long scan on a blocking thread.

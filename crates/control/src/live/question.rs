@@ -28,6 +28,9 @@ pub(super) const FRAUD: u32 = 10;
 /// The first inter-node protocol version with [`Question::History`].
 pub(super) const HISTORY: u32 = 10;
 
+/// The first inter-node protocol version with [`Question::Rejections`].
+pub(super) const REJECTIONS: u32 = 11;
+
 /// A query to another node about its live state.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(tag = "ask", rename_all = "snake_case")]
@@ -100,6 +103,8 @@ pub(super) enum Question {
         /// The account names, at most [`AORS`].
         accounts: Vec<String>,
     },
+    /// The sources that failed authentication on the node. Requires protocol [`REJECTIONS`].
+    Rejections,
     /// The events that the requester lacks. Requires protocol [`EVENTS`].
     Events {
         /// The requester's position in the event log.
@@ -214,6 +219,8 @@ pub(super) enum Answer {
         /// Cost in millionths of each account's currency. Accounts with no cost are omitted.
         accounts: BTreeMap<String, i64>,
     },
+    /// The reply to [`Question::Rejections`].
+    Rejections(Page<api::RejectedSource>),
     /// The reply to [`Question::Events`].
     Events {
         /// The events.

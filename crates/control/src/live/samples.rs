@@ -2,8 +2,8 @@
 
 use crate::Sample;
 use crate::sample::{MEASURED, units};
+use placement::Liveness;
 use switch::Parts;
-use switch::trunks::Standing;
 use trunk::gateway::State;
 
 /// Samples for trunks, gateways, accounts with active calls, other nodes and the relay.
@@ -14,6 +14,9 @@ pub(super) fn of(parts: &Parts) -> Vec<Sample> {
         unbilled.map(|(name, cost)| Sample::new("tandem_account_unbilled", &[("account", &*name)], units(cost))),
     );
     all.extend(parts.cluster.mesh().into_iter().flat_map(mesh::Handle::peers).flat_map(|peer| peer_of(&peer)));
+    let replicated = parts.cluster.replicated();
+    let is_drained = replicated.member(parts.cluster.me()).is_some_and(|me| me.liveness == Liveness::Draining);
+    all.push(Sample::new("tandem_node_drained", &[], f64::from(u8::from(is_drained))));
     let cpu = parts.relay.gauges().cpu.as_secs_f64();
     all.push(Sample::new("tandem_relay_cpu_seconds_total", &[], cpu));
     let stalled = parts.stall.stalled();
@@ -24,15 +27,9 @@ pub(super) fn of(parts: &Parts) -> Vec<Sample> {
 
 fn trunks(parts: &Parts) -> Vec<Sample> {
     let view = parts.tables.view();
-    let mut all = Vec::new();
-    for (trunk, active) in parts.trunks.active(&view) {
-        for (direction, calls) in ["ingress", "egress"].into_iter().zip(active) {
-            let labels = [("trunk", &*trunk), ("direction", direction)];
-            all.push(Sample::new("tandem_calls_active", &labels, calls as f64));
-        }
-    }
-    let is_trunk = |one: &Standing| view.trunk(&one.name).is_some();
-    for trunk in parts.trunks.standings(&view).into_iter().filter(is_trunk) {
+    let mut all = super::traffic::samples(parts, &view);
+    for trunk in parts.trunks.standings_of(view.trunks()) {
+        all.push(Sample::new("tandem_channels_used", &[("trunk", &*trunk.name)], trunk.used.into()));
         let limit = trunk.channels.map_or(0.0, f64::from);
         all.push(Sample::new("tandem_channels_limit", &[("trunk", &*trunk.name)], limit));
         if let Some(registered) = trunk.registered {

@@ -82,8 +82,9 @@ async fn all(
         // A vendor balance shows our costs.
         selected.iter_mut().for_each(|account| account.vendor = None);
     }
-    let (accounts, next) = paging::page(selected.into_iter(), limit, |account| account.name.clone());
-    let page = Accounts { accounts, more: next.is_some(), next, waits: waits.map(|why| why.to_string()) };
+    let (mut accounts, next) = paging::page(selected.into_iter(), limit, |account| account.name.clone());
+    let missing = accounts::add_running_costs(&*state.control, view.tables(), &mut accounts).await?;
+    let page = Accounts { accounts, more: next.is_some(), next, waits: waits.map(|why| why.to_string()), missing };
     Ok(options.respond(view.tables(), Kind::Account, &page))
 }
 

@@ -1,6 +1,6 @@
 //! The digest authentication of one request, with every step reported to the monitor.
 
-use super::{Attempt, Monitor, Peer};
+use super::{Attempt, Monitor, Peer, hash};
 use clock::Now;
 use sip::Message;
 use sip::digest::{Algorithm, Challenger, Credentials, Ha1, Verdict};
@@ -25,6 +25,18 @@ impl Exchange<'_> {
     #[must_use]
     pub fn credentials(&self) -> Option<Credentials<'_>> {
         Credentials::of(self.request, self.challenger.realm(), false)
+    }
+
+    /// A hash that the request shares with its retransmissions.
+    #[must_use]
+    pub fn request_hash(&self) -> u64 {
+        hash(&[self.request.bytes()])
+    }
+
+    /// A hash that a challenged request shares with its repetition with credentials (RFC 3261 §8.1.3.5).
+    #[must_use]
+    pub fn call_id_hash(&self) -> u64 {
+        hash(&[self.request.call_id().as_bytes()])
     }
 
     /// The value of WWW-Authenticate for a challenge. `stale` is set in reply to a correct password with an unusable

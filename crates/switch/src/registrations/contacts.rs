@@ -412,6 +412,13 @@ impl Contacts {
             .sum()
     }
 
+    /// Calls `visit` with each AoR in the selected cluster shards.
+    pub fn each_name(&self, shows: impl Fn(u16) -> bool, mut visit: impl FnMut(&str)) {
+        for shard in (0..placement::SHARDS).filter(|shard| shows(*shard)) {
+            self.shards[usize::from(shard)].lock().rows().for_each(|(name, _)| visit(name));
+        }
+    }
+
     /// The first `limit` AoRs after `after`, by name, in the selected cluster shards. A full page means that more may
     /// follow. Scans every row of those shards.
     #[must_use]

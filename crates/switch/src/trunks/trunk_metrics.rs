@@ -1,15 +1,55 @@
-//! Prometheus metrics of one trunk. Handles are cached, so counting on the call path is a single addition.
+//! The traffic counters of one trunk. They are read at scrape time and not kept in the metrics recorder, which would
+//! report a deleted trunk until the process ends.
 
 use ::call::effect::{Direction, Event};
-use metrics::{Counter, Histogram, counter, histogram};
 use parking_lot::Mutex;
-use rustc_hash::FxHashMap;
-use std::sync::OnceLock;
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
-use std::time::Duration;
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+
+/// The upper bounds of a histogram's buckets.
+type Bounds = [f64; 14];
+
+const DURATION_SECONDS: Bounds =
+    [1.0, 5.0, 10.0, 30.0, 60.0, 120.0, 180.0, 300.0, 600.0, 1200.0, 1800.0, 3600.0, 7200.0, 14400.0];
+const PDD_SECONDS: Bounds = [0.05, 0.1, 0.25, 0.5, 1.0, 1.5, 2.0, 3.0, 4.0, 5.0, 7.5, 10.0, 15.0, 30.0];
+const MOS: Bounds = [1.5, 2.0, 2.5, 2.8, 3.0, 3.2, 3.4, 3.6, 3.8, 4.0, 4.1, 4.2, 4.3, 4.4];
+
+/// A Prometheus histogram.
+#[derive(Clone, Debug)]
+pub struct Histogram {
+    bounds: &'static Bounds,
+    /// The number of values in each bucket alone.
+    counts: [u64; 14],
+    /// The number of values.
+    pub count: u64,
+    /// The sum of the values.
+    pub sum: f64,
+}
+
+impl Histogram {
+    const fn new(bounds: &'static Bounds) -> Self {
+        Self { bounds, counts: [0; 14], count: 0, sum: 0.0 }
+    }
+
+    fn record(&mut self, value: f64) {
+        if let Some(count) = self.counts.get_mut(self.bounds.partition_point(|bound| *bound < value)) {
+            *count += 1;
+        }
+        self.count += 1;
+        self.sum += value;
+    }
+
+    /// Each finite upper bound, with the number of values up to it.
+    pub fn buckets(&self) -> impl Iterator<Item = (f64, u64)> {
+        self.bounds.iter().zip(self.counts).scan(0, |total, (bound, count)| {
+            *total += count;
+            Some((*bound, *total))
+        })
+    }
+}
 
 /// A trunk's traffic in one direction since the node started.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, Debug)]
 pub struct Traffic {
     /// Answered calls that are up.
     pub active: i64,
@@ -17,181 +57,90 @@ pub struct Traffic {
     pub attempts: u64,
     /// The number of calls or attempts that were answered.
     pub answered: u64,
-    /// The number of calls or attempts that rang.
-    pub rang: u64,
-    /// Total post-dial delay.
-    pub until_ring: Duration,
-    /// Legs with a MOS measurement.
-    pub heard: u64,
-    /// The sum of the measured legs' MOS values, in thousandths.
-    pub mos_milli: u64,
+    /// The number of calls or attempts that failed, by SIP status code.
+    pub failures: BTreeMap<u16, u64>,
+    /// Answered calls in which only the other party sent audio.
+    pub one_way: u64,
+    /// Answered calls in which neither party sent audio.
+    pub silent: u64,
+    /// Calls that ended because this party did not follow a takeover, by its response.
+    pub not_moved: BTreeMap<&'static str, u64>,
+    /// Post-dial delay in seconds; egress only.
+    pub pdd: Histogram,
+    /// The duration of ended calls in seconds.
+    pub duration: Histogram,
+    /// The MOS of the audio received from the trunk.
+    pub mos: Histogram,
 }
 
-/// Atomic counters behind [`Traffic`], since the metrics recorder cannot be read back.
-#[derive(Default)]
-struct Sums {
-    attempts: AtomicU64,
-    answered: AtomicU64,
-    rang: AtomicU64,
-    until_ring_us: AtomicU64,
-    heard: AtomicU64,
-    mos_milli: AtomicU64,
-}
-
-/// A histogram registered on its first value, to save 17 series for an idle trunk. Counters are registered immediately,
-/// or their first increment would be invisible.
-struct Late {
-    name: &'static str,
-    labels: [(&'static str, String); 2],
-    made: OnceLock<Histogram>,
-}
-
-impl Late {
-    fn new(name: &'static str, trunk: &str, direction: &str) -> Self {
-        let labels = [("trunk", trunk.to_owned()), ("direction", direction.to_owned())];
-        Self { name, labels, made: OnceLock::new() }
-    }
-
-    fn record(&self, value: f64) {
-        self.made.get_or_init(|| histogram!(self.name, &self.labels)).record(value);
-    }
-}
-
-struct Way {
-    name: &'static str,
-    attempts: Counter,
-    answered: Counter,
-    /// Active answered calls. Read on demand, so that a removed trunk is not reported forever.
-    active: AtomicI64,
-    sums: Sums,
-    duration: Late,
-    mos: Late,
-    one_way: Counter,
-    silent: Counter,
-    failures: Mutex<FxHashMap<u16, Counter>>,
-}
-
-/// The metric handles of one trunk.
-pub(crate) struct Figures {
-    trunk: String,
-    ways: [Way; 2],
-    post_dial_delay: Late,
-}
-
-impl Figures {
-    pub(crate) fn new(trunk: &str) -> Self {
-        let trunk = trunk.to_owned();
+impl Default for Traffic {
+    fn default() -> Self {
         Self {
-            ways: [Way::new(&trunk, "ingress"), Way::new(&trunk, "egress")],
-            post_dial_delay: Late::new("tandem_post_dial_delay_seconds", &trunk, "egress"),
-            trunk,
+            active: 0,
+            attempts: 0,
+            answered: 0,
+            failures: BTreeMap::new(),
+            one_way: 0,
+            silent: 0,
+            not_moved: BTreeMap::new(),
+            pdd: Histogram::new(&PDD_SECONDS),
+            duration: Histogram::new(&DURATION_SECONDS),
+            mos: Histogram::new(&MOS),
         }
     }
+}
 
-    /// The metric handles for calls from and to phones, which have no trunk of their own.
+/// The ingress and egress traffic of one trunk.
+#[derive(Default)]
+pub(crate) struct Figures([Mutex<Traffic>; 2]);
+
+impl Figures {
+    /// The traffic from and to phones, which have no trunk of their own.
     pub(crate) fn of_phones() -> &'static Self {
-        static PHONES: OnceLock<Figures> = OnceLock::new();
-        PHONES.get_or_init(|| Self::new(""))
+        static PHONES: LazyLock<Figures> = LazyLock::new(Figures::default);
+        &PHONES
     }
 
     /// Ingress and egress traffic.
     pub(crate) fn traffic(&self) -> [Traffic; 2] {
-        self.ways.each_ref().map(Way::traffic)
+        self.0.each_ref().map(|traffic| traffic.lock().clone())
     }
 
     pub(crate) fn count(&self, event: &Event) {
+        let of = |direction: &Direction| self.0[usize::from(*direction == Direction::Egress)].lock();
         match event {
-            Event::Attempt { direction, .. } => {
-                let way = self.way(*direction);
-                way.attempts.increment(1);
-                add(&way.sums.attempts, 1);
-            }
+            Event::Attempt { direction, .. } => of(direction).attempts += 1,
             Event::Answered { direction, .. } => {
-                let way = self.way(*direction);
-                way.answered.increment(1);
-                add(&way.sums.answered, 1);
-                way.active.fetch_add(1, Ordering::Relaxed);
+                let mut traffic = of(direction);
+                traffic.answered += 1;
+                traffic.active += 1;
             }
-            Event::Carried { direction, here, .. } => {
-                self.way(*direction).active.fetch_add(if *here { 1 } else { -1 }, Ordering::Relaxed);
-            }
-            Event::Moved { .. } | Event::TooManyTransactions => {}
-            Event::Rang { delay, .. } => {
-                self.post_dial_delay.record(delay.as_secs_f64());
-                let sums = &self.way(Direction::Egress).sums;
-                add(&sums.rang, 1);
-                add(&sums.until_ring_us, u64::try_from(delay.as_micros()).unwrap_or(0));
-            }
-            Event::Failed { direction, code, .. } => self.way(*direction).fail(&self.trunk, *code),
-            Event::Heard { direction, mos, .. } => {
-                let way = self.way(*direction);
-                way.mos.record(f64::from(*mos));
-                add(&way.sums.heard, 1);
-                #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "between 1 and 4.5")]
-                add(&way.sums.mos_milli, (mos.clamp(0.0, 5.0) * 1000.0) as u64);
-            }
-            Event::Unheard { direction, both, .. } => {
-                let way = self.way(*direction);
-                if *both { way.silent.increment(1) } else { way.one_way.increment(1) }
-            }
+            Event::Carried { direction, here, .. } => of(direction).active += if *here { 1 } else { -1 },
+            Event::Rang { delay, .. } => of(&Direction::Egress).pdd.record(delay.as_secs_f64()),
+            Event::Failed { direction, code, .. } => *of(direction).failures.entry(*code).or_default() += 1,
+            Event::Heard { direction, mos, .. } => of(direction).mos.record(f64::from(*mos)),
+            Event::Unheard { direction, both: true, .. } => of(direction).silent += 1,
+            Event::Unheard { direction, both: false, .. } => of(direction).one_way += 1,
+            Event::NotMoved { direction, outcome, .. } => *of(direction).not_moved.entry(outcome).or_default() += 1,
             Event::Ended { direction, duration, .. } => {
-                let way = self.way(*direction);
-                way.active.fetch_sub(1, Ordering::Relaxed);
-                way.duration.record(duration.as_secs_f64());
+                let mut traffic = of(direction);
+                traffic.active -= 1;
+                traffic.duration.record(duration.as_secs_f64());
             }
-        }
-    }
-
-    fn way(&self, direction: Direction) -> &Way {
-        match direction {
-            Direction::Ingress => &self.ways[0],
-            Direction::Egress => &self.ways[1],
+            Event::Moved { .. } | Event::TooManyTransactions | Event::SetupEnded { .. } => {}
         }
     }
 }
 
-fn add(sum: &AtomicU64, more: u64) {
-    sum.fetch_add(more, Ordering::Relaxed);
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-impl Way {
-    fn traffic(&self) -> Traffic {
-        let read = |sum: &AtomicU64| sum.load(Ordering::Relaxed);
-        let Sums { attempts, answered, rang, until_ring_us, heard, mos_milli } = &self.sums;
-        Traffic {
-            active: self.active.load(Ordering::Relaxed),
-            attempts: read(attempts),
-            answered: read(answered),
-            rang: read(rang),
-            until_ring: Duration::from_micros(read(until_ring_us)),
-            heard: read(heard),
-            mos_milli: read(mos_milli),
-        }
-    }
-
-    fn new(trunk: &str, name: &'static str) -> Self {
-        let labels = [("trunk", trunk.to_owned()), ("direction", name.to_owned())];
-        Self {
-            name,
-            attempts: counter!("tandem_call_attempts_total", &labels),
-            answered: counter!("tandem_calls_answered_total", &labels),
-            active: AtomicI64::new(0),
-            sums: Sums::default(),
-            duration: Late::new("tandem_call_duration_seconds", trunk, name),
-            mos: Late::new("tandem_mos", trunk, name),
-            one_way: counter!("tandem_media_one_way_total", &labels),
-            silent: counter!("tandem_media_silent_total", &labels),
-            failures: Mutex::default(),
-        }
-    }
-
-    fn fail(&self, trunk: &str, code: u16) {
-        let mut failures = self.failures.lock();
-        let counter = failures.entry(code).or_insert_with(|| {
-            let labels =
-                [("trunk", trunk.to_owned()), ("direction", self.name.to_owned()), ("sip_code", code.to_string())];
-            counter!("tandem_call_failures_total", &labels)
-        });
-        counter.increment(1);
+    #[test]
+    fn buckets_are_cumulative_and_include_their_bound() {
+        let mut histogram = Histogram::new(&DURATION_SECONDS);
+        [0.5, 1.0, 1.5, 20_000.0].into_iter().for_each(|value| histogram.record(value));
+        let counts: Vec<u64> = histogram.buckets().map(|(_, count)| count).collect();
+        assert_eq!((counts[0], counts[1], counts[13], histogram.count), (2, 3, 3, 4));
     }
 }

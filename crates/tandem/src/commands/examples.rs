@@ -39,6 +39,7 @@ const EXAMPLES: &[&str] = &[
     "tandem fraud show 7",
     "tandem fraud stop 7 --action block_international",
     "tandem fraud undo 7",
+    "tandem rejections --account acme",
     "tandem bans --json",
     "tandem bans lift 198.51.100.66",
     "tandem nodes --json",

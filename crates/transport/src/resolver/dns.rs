@@ -148,6 +148,7 @@ impl Dns {
                 tracing::warn!(%name, %kind, is_known, "dns: no name server responds; using cached records");
             }
             Some(News::Denied) => {
+                metrics::counter!("tandem_dns_withdrawn_total").increment(1);
                 tracing::warn!(%name, %kind, "dns: these records no longer exist; using the cached ones for one more hour");
             }
             None => {}

@@ -243,7 +243,10 @@ impl<'a> Drawing<'a> {
                 side.side, side.packets, side.lost, side.jitter_ms
             )
         };
-        heard.iter().map(line).collect()
+        let is_heard = |name: &str| heard.iter().any(|side| side.side == name);
+        let is_one_way = self.call.answered.is_some() && !heard.is_empty();
+        let unheard = ["caller", "callee"].into_iter().filter(|name| is_one_way && !is_heard(name));
+        heard.iter().map(line).chain(unheard.map(|name| format!("no audio from the {name}"))).collect()
     }
 
     fn not_shown(&self) -> Vec<String> {
