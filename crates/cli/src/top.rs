@@ -9,6 +9,7 @@ mod draw;
 mod ladder;
 mod rates;
 mod screen;
+mod trouble;
 mod view;
 
 use crate::client::ClientArgs;

@@ -3,6 +3,7 @@
 use super::ladder::Ladder;
 use super::rates::Figures;
 use super::screen::Screen;
+use super::trouble::Trouble;
 use super::view::{View, ids};
 use crate::client::ladder::{Colour, Row};
 use ratatui::buffer::Buffer;
@@ -13,7 +14,10 @@ use ratatui::widgets::Widget as _;
 use std::time::Instant;
 
 /// The trunk table's headings after the name column.
-const TRUNKS: &str = "CALLS  LIMIT   IN/s   ASR  MOS  OUT/s   ASR   PDD  MOS  GATEWAYS";
+const TRUNKS: &str = " USED  LIMIT   IN/s   ASR  MOS  OUT/s   ASR   PDD  MOS  GW  TROUBLE";
+
+/// The columns kept free for the detail of a trunk's trouble, if the terminal is wide enough.
+const DETAIL: usize = 18;
 
 /// Number of header and footer rows.
 const FRAME: u16 = 3;
@@ -122,16 +126,17 @@ fn help() -> Vec<Line<'static>> {
  Esc             back
  q               quit
 
- CALLS  answered calls that are up, in and out; yellow: all channels are in use
+ USED   channels in use, ringing calls included; yellow: all are in use
  LIMIT  channels of the trunk in the whole cluster
  IN/s   calls a second from it             OUT/s  attempts a second to it
  ASR    answered of a hundred              PDD    seconds from INVITE to ringing
  MOS    listening quality of what it sends, of calls that have ended
+ GW     gateways that are up               TROUBLE  such trunks come first
  LEASE  until the node may not act for its shards any more; renewed all the time
 
  A ladder is followed at its end until you go up, and again from End on.
  Calls a second are of the last ten seconds; ASR, PDD and MOS of the last five
- minutes, or since the nodes started where nothing came since.
+ minutes, or of the time since `tandem top` started.
 ";
     text.lines().map(Line::from).collect()
 }
@@ -163,7 +168,7 @@ fn overview(view: &View, width: usize, room: usize) -> Vec<Line<'static>> {
 
 /// The width left for the trunk name.
 fn name_width(width: usize) -> usize {
-    width.saturating_sub(TRUNKS.len() + 4).clamp(10, 30)
+    width.saturating_sub(TRUNKS.len() + DETAIL).clamp(10, 30)
 }
 
 /// The range of rows that fit, including the selected one.
@@ -198,7 +203,7 @@ fn trunk_line(view: &View, trunk: &api::Trunk, name: usize) -> Line<'static> {
     let Figures { cps, asr, mos: heard, .. } = ingress;
     let up = trunk.gateways.iter().filter(|gateway| gateway.state == "up").count();
     let full = trunk.channels_limit.is_some_and(|limit| trunk.channels_used >= limit);
-    let used = Span::from(format!("{:>5}", ingress.active + egress.active));
+    let used = Span::from(format!("{:>5}", trunk.channels_used));
     Line::from(vec![
         Span::from(format!(" {} ", cut(&trunk.name, name))).bold(),
         if full { used.yellow().bold() } else { used },
@@ -206,13 +211,17 @@ fn trunk_line(view: &View, trunk: &api::Trunk, name: usize) -> Line<'static> {
         Span::from(format!("{:>7}{:>6}{:>6}", rate(egress.cps), percent(egress.asr), seconds(egress.pdd))),
         Span::from(format!("{:>5}  ", mos(egress.mos))),
         gateways(up, trunk.gateways.len()),
+        Trouble::of(trunk, &view.rates).map_or_else(Span::default, |trouble| {
+            let text = Span::from(format!(" {trouble}"));
+            if trouble.is_outage() { text.red().bold() } else { text.yellow() }
+        }),
     ])
 }
 
 fn gateways(up: usize, all: usize) -> Span<'static> {
     let text = format!("{up}/{all}");
     match (up, all) {
-        (_, 0) => Span::from("-").dark_gray(),
+        (_, 0) => Span::from("-  ").dark_gray(),
         (up, all) if up == all => Span::from(text).green(),
         (0, _) => Span::from(text).red().bold(),
         _ => Span::from(text).yellow(),
@@ -289,7 +298,7 @@ fn call_line(call: &api::Call, id: usize) -> Line<'static> {
         cut(&call.ingress_trunk, 10),
         cut(&call.caller, 14),
         cut(&call.called, 14),
-        call.seconds,
+        call.setup_seconds.unwrap_or(call.seconds),
         cut(&call.codec, 5),
         call.node
     ))

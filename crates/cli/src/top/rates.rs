@@ -1,7 +1,7 @@
 //! Recent trunk statistics, derived from each node's cumulative counters. Pure: the time is passed in.
 
-use api::{Traffic, Trunk};
-use std::collections::{BTreeMap, VecDeque};
+use api::{Share, Traffic, Trunk};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
 
 /// The time window over which calls per second are computed.
@@ -16,7 +16,9 @@ pub(super) struct Figures {
     pub(super) active: i64,
     /// Calls or attempts per second; `None` until there are two samples.
     pub(super) cps: Option<f64>,
-    /// ASR in percent.
+    /// The calls or attempts that were answered or failed.
+    pub(super) finished: u64,
+    /// ASR in percent of the finished calls. As a share of the attempts it could exceed 100 %.
     pub(super) asr: Option<f64>,
     /// Post-dial delay in seconds.
     pub(super) pdd: Option<f64>,
@@ -24,14 +26,14 @@ pub(super) struct Figures {
     pub(super) mos: Option<f64>,
 }
 
-/// The traffic counters of one trunk on one node, for ingress and egress.
-type Sums = [Traffic; 2];
-
-/// One sample of all counters, by trunk and node.
+/// One sample of all counters.
 #[derive(Debug)]
 struct Look {
     at: Instant,
-    sums: BTreeMap<(String, String), Sums>,
+    /// The nodes that responded.
+    nodes: BTreeSet<String>,
+    /// The counters of each trunk, on the nodes where it has had traffic.
+    trunks: BTreeMap<String, Vec<Share>>,
 }
 
 /// The samples of the last few minutes.
@@ -42,11 +44,16 @@ pub(super) struct Rates {
 
 impl Rates {
     pub(super) fn take(&mut self, at: Instant, trunks: &[Trunk]) {
-        let shares = trunks.iter().flat_map(|trunk| trunk.nodes.iter().map(|share| (&trunk.name, share)));
-        let sums = shares
-            .map(|(trunk, share)| ((trunk.clone(), share.node.clone()), [share.ingress.clone(), share.egress.clone()]))
-            .collect();
-        self.looks.push_back(Look { at, sums });
+        let nodes: BTreeSet<&str> = trunks.iter().flat_map(|trunk| &trunk.nodes).map(|share| &*share.node).collect();
+        let is_used = |share: &&Share| {
+            !share.rejected.is_empty()
+                || [&share.ingress, &share.egress]
+                    .iter()
+                    .any(|way| way.attempts > 0 || way.active != 0 || way.heard > 0)
+        };
+        let used = |trunk: &Trunk| (trunk.name.clone(), trunk.nodes.iter().filter(is_used).cloned().collect());
+        let nodes = nodes.into_iter().map(str::to_owned).collect();
+        self.looks.push_back(Look { at, nodes, trunks: trunks.iter().map(used).collect() });
         while self.looks.get(1).is_some_and(|second| at.duration_since(second.at) >= LONG) {
             self.looks.pop_front();
         }
@@ -61,38 +68,77 @@ impl Rates {
 
     /// A trunk's ingress and egress statistics.
     pub(super) fn of(&self, trunk: &str) -> [Figures; 2] {
-        [0, 1].map(|way| self.way(way, |name| name == trunk))
+        WAYS.map(|way| self.way(way, Some(trunk)))
     }
 
     /// The ingress and egress statistics of all trunks combined.
     pub(super) fn total(&self) -> [Figures; 2] {
-        [0, 1].map(|way| self.way(way, |_| true))
+        WAYS.map(|way| self.way(way, None))
     }
 
-    fn way(&self, way: usize, which: impl Fn(&str) -> bool) -> Figures {
+    /// The most frequent reason for which a trunk's recent calls were rejected.
+    pub(super) fn rejection(&self, trunk: &str) -> Option<String> {
+        let mut counts = BTreeMap::<&String, u64>::new();
+        for (now, then) in self.pairs(Some(self.oldest()?), Some(trunk)) {
+            for (reason, count) in &now.rejected {
+                let before = then.and_then(|then| then.rejected.get(reason)).filter(|before| *before <= count);
+                *counts.entry(reason).or_default() += count - before.unwrap_or(&0);
+            }
+        }
+        let (reason, _) = counts.into_iter().filter(|(_, count)| *count > 0).max_by_key(|(_, count)| *count)?;
+        Some(reason.clone())
+    }
+
+    /// The sample at the start of the window; `None` until there are two.
+    fn oldest(&self) -> Option<&Look> {
+        self.looks.front().filter(|_| self.window().is_some())
+    }
+
+    /// The current counters of one trunk or of all, each with its value in `then`. A node that did not respond then is
+    /// left out, because its counters cover an unknown time.
+    fn pairs<'a>(&'a self, then: Option<&'a Look>, trunk: Option<&str>) -> Vec<(&'a Share, Option<&'a Share>)> {
+        let Some(last) = self.looks.back() else { return Vec::new() };
+        let trunks: Vec<_> = match trunk {
+            Some(name) => last.trunks.get_key_value(name).into_iter().collect(),
+            None => last.trunks.iter().collect(),
+        };
+        let shares = trunks.into_iter().flat_map(|(name, shares)| shares.iter().map(move |share| (name, share)));
+        let known = shares.filter(|(_, share)| then.is_none_or(|then| then.nodes.contains(&share.node)));
+        let before = |name: &str, node: &str| then?.trunks.get(name)?.iter().find(|share| share.node == node);
+        known.map(|(name, share)| (share, before(name, &share.node))).collect()
+    }
+
+    fn way(&self, way: Way, trunk: Option<&str>) -> Figures {
         let Some(last) = self.looks.back() else { return Figures::default() };
         let mut former = self.looks.iter().rev().skip(1);
         let before = former.next().unwrap_or(last);
         let brief = former.take_while(|look| last.at.duration_since(look.at) <= BRIEF).last().unwrap_or(before);
-        let now = || last.sums.iter().filter(|((trunk, _), _)| which(trunk));
         let since = |then: Option<&Look>| {
-            now().fold(Traffic::default(), |sum, (key, sums)| {
-                plus(sum, &minus(&sums[way], then.and_then(|look| look.sums.get(key)).map(|sums| &sums[way])))
-            })
+            let increases = self.pairs(then, trunk).into_iter().map(|(now, then)| minus(way(now), then.map(way)));
+            increases.fold(Traffic::default(), |sum, increase| plus(sum, &increase))
         };
         let elapsed = last.at.duration_since(brief.at).as_secs_f64();
-        let lately = since(Some(brief)).attempts;
-        let long = since(self.looks.front().filter(|first| first.at < last.at));
-        // Without recent traffic, fall back to the totals since start.
-        let long = if long.attempts == 0 && long.heard == 0 { since(None) } else { long };
+        let long = since(self.oldest());
+        let finished = long.answered + failed(&long);
         Figures {
-            active: now().map(|(_, sums)| sums[way].active).sum(),
-            cps: (elapsed > 0.0).then(|| lately as f64 / elapsed),
-            asr: share(long.answered, long.attempts).map(|share| share * 100.0),
+            active: since(None).active,
+            cps: (elapsed > 0.0).then(|| since(Some(brief)).attempts as f64 / elapsed),
+            finished,
+            asr: share(long.answered, finished).map(|share| share * 100.0),
             pdd: share(long.pdd_ms_sum, long.rang).map(|ms| ms / 1000.0),
             mos: share(long.mos_milli_sum, long.heard).map(|milli| milli / 1000.0),
         }
     }
+}
+
+/// Selects one direction of a trunk's counters.
+type Way = fn(&Share) -> &Traffic;
+
+const WAYS: [Way; 2] = [|share| &share.ingress, |share| &share.egress];
+
+/// The unanswered calls. For a node of an older release they include those in setup.
+fn failed(traffic: &Traffic) -> u64 {
+    traffic.failed.unwrap_or(traffic.attempts.saturating_sub(traffic.answered))
 }
 
 fn share(part: u64, whole: u64) -> Option<f64> {
@@ -108,6 +154,7 @@ fn minus(now: &Traffic, then: Option<&Traffic>) -> Traffic {
         active: now.active,
         attempts: now.attempts - then.attempts,
         answered: now.answered.saturating_sub(then.answered),
+        failed: Some(failed(now).saturating_sub(failed(then))),
         rang: now.rang - then.rang,
         pdd_ms_sum: now.pdd_ms_sum.saturating_sub(then.pdd_ms_sum),
         heard: now.heard - then.heard,
@@ -120,6 +167,7 @@ fn plus(one: Traffic, other: &Traffic) -> Traffic {
         active: one.active + other.active,
         attempts: one.attempts + other.attempts,
         answered: one.answered + other.answered,
+        failed: Some(failed(&one) + failed(other)),
         rang: one.rang + other.rang,
         pdd_ms_sum: one.pdd_ms_sum + other.pdd_ms_sum,
         heard: one.heard + other.heard,
@@ -130,7 +178,6 @@ fn plus(one: Traffic, other: &Traffic) -> Traffic {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use api::Share;
 
     fn trunk(node: &str, egress: Traffic) -> Trunk {
         let share = Share { node: node.into(), egress, ..Share::default() };
@@ -139,7 +186,17 @@ mod tests {
 
     fn traffic(attempts: u64, answered: u64) -> Traffic {
         let (rang, heard) = (attempts, answered);
-        Traffic { active: 3, attempts, answered, rang, pdd_ms_sum: rang * 1500, heard, mos_milli_sum: heard * 4200 }
+        let failed = Some(attempts - answered);
+        Traffic {
+            active: 3,
+            attempts,
+            answered,
+            failed,
+            rang,
+            pdd_ms_sum: rang * 1500,
+            heard,
+            mos_milli_sum: heard * 4200,
+        }
     }
 
     #[test]
@@ -168,7 +225,16 @@ mod tests {
             rates.take(at(60 * minute), &[trunk("fra-1", traffic(1_080, 60))]);
         }
         assert!(rates.looks.len() < 8, "old looks go: {}", rates.looks.len());
-        assert_eq!(rates.of("alpha")[1].cps, Some(0.0));
+        let idle = rates.of("alpha")[1];
+        assert_eq!((idle.cps, idle.asr, idle.pdd, idle.mos), (Some(0.0), None, None, None), "no stale figures");
+    }
+
+    #[test]
+    fn answers_to_earlier_attempts_do_not_raise_asr_above_100_percent() {
+        let (mut rates, began) = (Rates::default(), Instant::now());
+        rates.take(began, &[trunk("fra-1", Traffic { failed: Some(0), ..traffic(3, 0) })]);
+        rates.take(began + Duration::from_secs(2), &[trunk("fra-1", Traffic { failed: Some(1), ..traffic(4, 3) })]);
+        assert_eq!(rates.of("alpha")[1].asr, Some(75.0));
     }
 
     #[test]

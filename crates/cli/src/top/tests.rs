@@ -29,6 +29,7 @@ fn trunk(name: &str) -> api::Trunk {
         active: 7,
         attempts: 200,
         answered: 90,
+        failed: Some(110),
         rang: 150,
         pdd_ms_sum: 300_000,
         heard: 80,
@@ -115,7 +116,7 @@ fn the_overview_fits_a_small_terminal_and_uses_a_wide_one() {
         .filter_map(|node| small.iter().position(|line| line.contains(node) && line.contains("342")))
         .collect();
     assert!(sites.len() == 3 && sites.is_sorted(), "by site: {small:#?}");
-    assert!(line(&small, "trunk-00").ends_with("1/2"), "everything to the last column is there: {small:#?}");
+    assert!(line(&small, "trunk-00").ends_with("1/2 at limit"), "everything to the last column is there: {small:#?}");
     assert!(!small.iter().any(|line| line.contains("trunk-39")), "more than fits");
     assert!(small[23].contains("q quit"));
     let wide = shown(&view, 160, 60);
@@ -126,8 +127,42 @@ fn the_overview_fits_a_small_terminal_and_uses_a_wide_one() {
 fn a_trunk_shows_its_figures_over_all_nodes() {
     let row = shown(&view(answer(1)), 100, 24);
     let row: Vec<&str> = line(&row, "trunk-00").split_whitespace().collect();
-    // Calls, limit; nothing came from it; to it: no rate before a second look, ASR, PDD and MOS since the start.
-    assert_eq!(row, ["trunk-00", "14", "10", "-", "-", "-", "-", "45%", "2.0s", "4.2", "1/2"]);
+    // Channels, limit; nothing came from it; to it: no rate before a second look, ASR, PDD and MOS since the start.
+    assert_eq!(row, ["trunk-00", "10", "10", "-", "-", "-", "-", "45%", "2.0s", "4.2", "1/2", "at", "limit"]);
+}
+
+#[test]
+fn trunks_in_trouble_come_first_among_a_thousand() {
+    let poll = |calls: u64| {
+        let mut answer = answer(1_000);
+        let trunks = &mut answer.trunks.trunks;
+        for trunk in &mut *trunks {
+            trunk.channels_used = 1;
+            trunk.gateways.truncate(1);
+        }
+        trunks[500].channels_used = 10;
+        trunks[600].nodes[0].rejected.insert("wrong_password".into(), calls);
+        trunks[700].nodes[0].ingress = api::Traffic { attempts: calls, failed: Some(calls), ..api::Traffic::default() };
+        trunks[700].nodes[0].rejected.insert("no_route".into(), calls);
+        trunks[800].registered = Some(false);
+        trunks[900].gateways[0].state = "down".into();
+        trunks[950].nodes[0].rejected.insert("long_ago".into(), 7);
+        answer
+    };
+    let mut view = view(poll(1));
+    view.hear(Instant::now() + Duration::from_secs(2), Ok(poll(9)));
+    let lines = shown(&view, 120, 24);
+    let rows = lines.iter().filter(|line| line.starts_with(" trunk-")).take(6);
+    let rows: Vec<_> = rows.map(|row| (row[7..10].trim(), row.rsplit_once("/1").expect("gateways").1.trim())).collect();
+    let troubled = [
+        ("900", "down"),
+        ("800", "no reg."),
+        ("700", "failing (no_route)"),
+        ("500", "at limit"),
+        ("600", "rejected (wrong_password)"),
+        ("00", ""),
+    ];
+    assert_eq!(rows, troubled);
 }
 
 #[test]
@@ -172,7 +207,7 @@ fn keys_lead_down_to_a_call_and_back() {
     assert!(
         line(&help, "MOS    ").ends_with("have ended")
             && line(&help, "until the node").ends_with("time")
-            && line(&help, "nodes started").ends_with("since."),
+            && line(&help, "time since").ends_with("started."),
         "{help:#?}"
     );
     let _ = view.press(Key::Enter);
@@ -337,7 +372,7 @@ fn silence_and_missing_nodes_are_said() {
 #[test]
 fn a_frame_of_text_shows_everything() {
     let lines = frame(&view(answer(100)), 80);
-    assert!(line(&lines, "trunk-99").ends_with("1/2"));
+    assert!(line(&lines, "trunk-99").ends_with("1/2 at limit"));
     assert!(lines.iter().all(|line| line.chars().count() <= 80));
     assert!(shown(&view(Answer::default()), 80, 24).iter().any(|line| line.contains("no trunk")));
     shown(&view(answer(3)), 10, 2);

@@ -4,6 +4,7 @@ use super::ask::{Answer, Wanted};
 use super::ladder::Ladder;
 use super::rates::Rates;
 use super::screen::{Mark, Screen};
+use super::trouble::Trouble;
 use std::ops::ControlFlow;
 use std::time::Instant;
 
@@ -67,8 +68,13 @@ impl View {
     /// Applies a poll result or error.
     pub(super) fn hear(&mut self, now: Instant, heard: Result<Answer, String>) {
         match heard {
-            Ok(answer) => {
+            Ok(mut answer) => {
                 self.rates.take(now, &answer.trunks.trunks);
+                // The sort is stable, so trunks with the same trouble stay in the order of their names.
+                answer.trunks.trunks.sort_by_cached_key(|trunk| {
+                    let trouble = Trouble::of(trunk, &self.rates);
+                    (trouble.is_none(), trouble)
+                });
                 if let Some((id, told)) = &answer.call {
                     self.ladder.hear(id, told);
                 }
@@ -129,7 +135,7 @@ impl View {
         nodes
     }
 
-    /// The names of all trunks.
+    /// The names of all trunks, those in trouble first.
     pub(super) fn trunk_names(&self) -> Vec<&str> {
         self.answer.trunks.trunks.iter().map(|trunk| trunk.name.as_str()).collect()
     }
