@@ -4,9 +4,11 @@ use crate::ControlPlane;
 use api::Problem;
 use api::{Cdr, CdrFilter};
 use api::{now, show_time, span_ms};
+use cdr::Column;
 use clock::Wall;
 use routing::plan::{Made, Tried};
 use routing::{Origin, Quality, View};
+use std::collections::HashSet;
 use std::sync::Arc;
 use trunk::caller::{Presented, is_anonymous, of_origin};
 use trunk::translate;
@@ -57,6 +59,15 @@ impl Past {
         }
         let note = format!("there were more calls; the first {records} records were simulated");
         Ok(Some(Self { calls, quality: control.quality(), note: Some(note) }))
+    }
+
+    /// The calls from trunks that these CDRs are attempts of, each call once.
+    #[must_use]
+    pub fn of_attempts(control: &dyn ControlPlane, attempts: &[cdr::Cdr]) -> Self {
+        let mut seen = HashSet::new();
+        let calls = attempts.iter().filter(|row| seen.insert(row.get(Column::CallId)));
+        let calls = calls.filter_map(|row| dialled(&row.with(&[(Column::Final, "true")]).to_map())).collect();
+        Self { calls, quality: control.quality(), note: None }
     }
 
     /// Routes the calls with the current tables and with the new ones, which are fully in effect from `begun`, and
