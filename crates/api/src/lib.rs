@@ -17,6 +17,7 @@ mod imports;
 mod ladder;
 mod ledger;
 mod live;
+mod logins;
 pub mod pcap;
 mod principal;
 mod problem;
@@ -51,6 +52,7 @@ pub use live::{
     Numbers, Registration, Registrations, Share, Traffic, Trunk, Trunks,
 };
 
+pub use logins::{Invitation, Login, Logins, NewLogin};
 pub use principal::{Author, Principal, Role, Scope, UNNAMED_TOKEN};
 pub use problem::Problem;
 pub use reconciliation::{ReconcileQuery, Reconciliation, ReconciliationDifference, ReconciliationFinding};

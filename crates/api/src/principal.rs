@@ -25,7 +25,7 @@ pub enum Scope {
     Cluster,
     /// Post payments.
     Accounts,
-    /// Create, list and revoke tokens, and thereby obtain any other scope.
+    /// Manage tokens and logins, and thereby obtain any other scope.
     Tokens,
 }
 

@@ -21,6 +21,7 @@ pub(crate) mod imports;
 pub(crate) mod invoices;
 pub(crate) mod ladder;
 pub(crate) mod lists;
+pub(crate) mod logins;
 #[cfg(test)]
 pub(crate) mod mock;
 mod moment;

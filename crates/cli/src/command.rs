@@ -87,6 +87,13 @@ pub enum Command {
         #[command(flatten)]
         reach: ClientArgs,
     },
+    /// List, create, reset or delete the logins of the web console.
+    Logins {
+        #[command(flatten)]
+        arguments: client::logins::Arguments,
+        #[command(flatten)]
+        reach: ClientArgs,
+    },
     /// List, create or revoke API tokens.
     Tokens {
         #[command(flatten)]
@@ -239,6 +246,7 @@ impl Command {
                 None => client::lists::registrations(&reach.client(), &page),
                 Some(Registrations::Delete { name }) => client::lists::unregister(&reach.client(), &name),
             },
+            Self::Logins { arguments, reach } => client::logins::run(&reach.client(), &arguments),
             Self::Tokens { arguments, reach } => client::tokens::run(&reach.client(), &arguments),
             Self::Deliveries { arguments, reach } => client::deliveries::run(&reach.client(), &arguments),
             Self::Fraud { arguments, reach } => client::fraud::run(&reach.client(), &arguments),

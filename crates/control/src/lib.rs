@@ -5,6 +5,7 @@
 pub mod accounts;
 pub mod balances;
 pub mod cdr_search;
+pub mod columns;
 pub mod decks;
 pub mod degradation;
 pub mod entries;
@@ -15,6 +16,7 @@ mod imports;
 pub mod incidents;
 pub mod invoices;
 mod live;
+pub mod logins;
 mod machine;
 mod memory;
 mod plane;

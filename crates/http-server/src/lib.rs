@@ -5,7 +5,6 @@
 //! it.
 
 mod auth;
-mod columns;
 mod connection;
 #[cfg(test)]
 mod documented;
@@ -13,17 +12,20 @@ mod error;
 mod error_format;
 mod https;
 mod openapi;
+mod peer;
 mod preview;
 mod process;
 mod recorder;
 mod request;
 mod route;
 mod routes;
+mod row_schema;
 mod server;
 mod upload;
 
 pub use auth::Token;
 pub use error::Error;
 pub use https::Tls;
+pub use peer::Peer;
 pub use recorder::Recorder;
-pub use server::{Access, Listener, Options, Peer, PendingServer, Server};
+pub use server::{Access, Listener, Options, PendingServer, Server};

@@ -12,6 +12,7 @@ mod imports;
 mod incidents;
 mod invoices;
 mod live;
+mod logins;
 mod paging;
 mod parameters;
 mod reference;
@@ -75,6 +76,7 @@ pub(crate) fn routes() -> Vec<crate::route::Route<AppState>> {
     routes.extend(reports::routes());
     routes.extend(cluster::routes());
     routes.extend(tokens::routes());
+    routes.extend(logins::routes());
     routes.extend(rows::routes(&routes));
     routes.extend(reference::routes());
     routes

@@ -4,6 +4,7 @@ use crate::Error;
 use crate::auth::{Guard, Token};
 use crate::connection::{Asking, BoundedListener, CONNECTIONS, Connection, Guest, HEAD, LongLived, STREAMS};
 use crate::https::{Https, Tls};
+use crate::peer::Peer;
 use crate::recorder::Recorder;
 use crate::routes::{ALIVE, AppState, Streams, TIMEOUT_IMPORT, router};
 use api::Problem;
@@ -20,7 +21,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::graceful::{GracefulShutdown, Watcher};
 use std::convert::Infallible;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -159,17 +160,6 @@ impl PendingServer {
         // Sending fails only if the server has already stopped.
         let _ = opened.send(Some(Routers { api, pages }));
     }
-}
-
-/// What the server knows about the sender of a request for a page.
-#[derive(Clone, Copy, Debug)]
-pub struct Peer {
-    /// The source address of the connection.
-    pub address: IpAddr,
-    /// Whether the connection uses TLS.
-    pub is_https: bool,
-    /// Whether the client is on this machine and has full access to the API without a token.
-    pub is_trusted: bool,
 }
 
 #[derive(Clone)]

@@ -41,6 +41,8 @@ pub(crate) enum Ask {
     Tokens(Box<tokens::Change>),
     /// A change of fraud control. Supported since inter-node protocol 10.
     Fraud(Box<fraud::Change>),
+    /// A change of the logins or the audit log. Supported since inter-node protocol 11.
+    Logins(Box<logins::Change>),
     /// A chunk of an import. Its body follows the header.
     Stage {
         import: RequestId,
@@ -90,7 +92,7 @@ impl Ask {
             }
             Self::Cluster(_) | Self::Stage { .. } | Self::Discard { .. } | Self::ReadIndex => Ok(()),
             Self::Edit(request) => limits::check_signature(&request.by),
-            Self::Tokens(_) | Self::Fraud(_) => Ok(()),
+            Self::Tokens(_) | Self::Fraud(_) | Self::Logins(_) => Ok(()),
             Self::Money(change) => limits::check_ledger(change),
             Self::AddLearner { .. } | Self::SetVoters(_) | Self::RemoveLearner(_) => Ok(()),
         }

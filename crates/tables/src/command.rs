@@ -51,6 +51,9 @@ pub(crate) enum Command {
         /// A change of fraud control, in an entry of its own. Releases without fraud control ignore it.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         fraud: Option<Box<fraud::Change>>,
+        /// A change of the logins or the audit log, in an entry of its own. Releases without a console ignore it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        logins: Option<Box<logins::Change>>,
     },
     /// A change of the cluster state.
     Cluster { id: RequestId, change: ClusterChange },
@@ -95,6 +98,7 @@ impl fmt::Display for Command {
             Self::Change { money: Some(_), .. } => write!(f, "a change of the ledger"),
             Self::Change { tokens: Some(_), .. } => write!(f, "a change of the API tokens"),
             Self::Change { fraud: Some(_), .. } => write!(f, "a change of fraud control"),
+            Self::Change { logins: Some(_), .. } => write!(f, "a change of the logins"),
             Self::Change { base, revisions, .. } => write!(f, "{} revisions on {base}", revisions.len()),
             Self::Cluster { .. } => write!(f, "a change of the cluster"),
             Self::Stage { piece, body, .. } => write!(f, "chunk {piece} of a revision, {} bytes", body.len()),
@@ -123,11 +127,13 @@ mod tests {
             money,
             tokens: None,
             fraud: None,
+            logins: None,
         })
         .expect("written");
         let Older::Change { base, revisions } = serde_json::from_str(&written).expect("they read it");
         assert!(base == 7 && revisions.is_empty());
-        let usual = Command::Change { base: 7, revisions: Vec::new(), money: None, tokens: None, fraud: None };
+        let usual =
+            Command::Change { base: 7, revisions: Vec::new(), money: None, tokens: None, fraud: None, logins: None };
         assert_eq!(serde_json::to_string(&usual).expect("written"), r#"{"Change":{"base":7,"revisions":[]}}"#);
     }
 }

@@ -4,6 +4,7 @@ mod billing;
 mod cluster;
 mod entries;
 mod fraud;
+mod logins;
 mod money;
 mod tokens;
 mod undo;

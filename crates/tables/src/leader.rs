@@ -4,7 +4,10 @@ use crate::ask::Ask;
 use crate::command::{Command, Made, RequestId};
 use crate::error::Error;
 use crate::limits::ENTRY;
-use crate::older::{all_can_apply, all_keep_incidents, all_keep_tokens, may_join_with, may_join_with_blocks};
+use crate::older::{
+    all_can_apply, all_keep_incidents, all_keep_logins, all_keep_tokens, may_join_with, may_join_with_blocks,
+    may_join_with_logins,
+};
 use crate::outcome::{Outcome, Reply};
 use crate::piece::{Pieces, Staged, UNDER_WAY, sent};
 use crate::plan::{NewRevision, Plan, Planned, plan};
@@ -101,6 +104,13 @@ async fn queued(
 }
 
 async fn direct(shared: &Shared, running: &Running, id: RequestId, ask: &Ask) -> Result<Reply, Error> {
+    let cluster = || shared.core.replica.publisher.cluster();
+    let beside_rows = |money, tokens, fraud, logins| async move {
+        let base = shared.core.replica.publisher.guard().revision;
+        let (index, outcome) =
+            running.write(Command::Change { base, revisions: Vec::new(), money, tokens, fraud, logins }).await?;
+        Ok(Reply { index, outcome })
+    };
     let index = match ask {
         Ask::Cluster(change) => {
             admit(shared, change).await?;
@@ -108,27 +118,20 @@ async fn direct(shared: &Shared, running: &Running, id: RequestId, ask: &Ask) ->
             return Ok(Reply { index, outcome });
         }
         Ask::Money(change) => {
-            all_can_apply(&shared.core.replica.publisher.cluster(), change)?;
-            let base = shared.core.replica.publisher.guard().revision;
-            let command =
-                Command::Change { base, revisions: Vec::new(), money: Some(change.clone()), tokens: None, fraud: None };
-            let (index, outcome) = running.write(command).await?;
-            return Ok(Reply { index, outcome });
+            all_can_apply(&cluster(), change)?;
+            return beside_rows(Some(change.clone()), None, None, None).await;
         }
         Ask::Tokens(change) => {
-            all_keep_tokens(&shared.core.replica.publisher.cluster())?;
-            let base = shared.core.replica.publisher.guard().revision;
-            let command =
-                Command::Change { base, revisions: Vec::new(), money: None, tokens: Some(change.clone()), fraud: None };
-            let (index, outcome) = running.write(command).await?;
-            return Ok(Reply { index, outcome });
+            all_keep_tokens(&cluster())?;
+            return beside_rows(None, Some(change.clone()), None, None).await;
         }
         Ask::Fraud(change) => {
-            all_keep_incidents(&shared.core.replica.publisher.cluster())?;
-            let (base, fraud) = (shared.core.replica.publisher.guard().revision, Some(change.clone()));
-            let command = Command::Change { base, revisions: Vec::new(), money: None, tokens: None, fraud };
-            let (index, outcome) = running.write(command).await?;
-            return Ok(Reply { index, outcome });
+            all_keep_incidents(&cluster())?;
+            return beside_rows(None, None, Some(change.clone()), None).await;
+        }
+        Ask::Logins(change) => {
+            all_keep_logins(&cluster())?;
+            return beside_rows(None, None, None, Some(change.clone())).await;
         }
         Ask::Stage { import, piece, body } => stage(running, *import, *piece, body.clone()).await?,
         Ask::Discard { import } => running.write(Command::Discard { import: *import }).await?.0,
@@ -147,6 +150,7 @@ async fn direct(shared: &Shared, running: &Running, id: RequestId, ask: &Ask) ->
 async fn admit(shared: &Shared, change: &ClusterChange) -> Result<(), Error> {
     let (ClusterChange::Join(node) | ClusterChange::Start(node)) = change else { return Ok(()) };
     may_join_with(&shared.core.replica.tokens.read(), node)?;
+    may_join_with_logins(&shared.core.replica.logins.read(), node)?;
     may_join_with_blocks(shared.core.replica.publisher.guard().blocks(), node)?;
     let withheld = Withheld::from_node(&node.name, node.protocol);
     if withheld.is_empty() {
@@ -228,7 +232,7 @@ async fn commit(shared: &Shared, running: &Running, base: u64, planned: &mut [Pl
         return Ok(None);
     }
     running
-        .write(Command::Change { base, revisions, money: None, tokens: None, fraud: None })
+        .write(Command::Change { base, revisions, money: None, tokens: None, fraud: None, logins: None })
         .await
         .map(|(index, _)| Some(index))
 }

@@ -15,6 +15,8 @@ const TOKENS: u32 = 9;
 const FEES: u32 = 10;
 /// The first protocol version that supports fraud control.
 const FRAUD: u32 = 10;
+/// The first protocol version that supports the console's logins and audit log.
+const LOGINS: u32 = 11;
 
 /// Returns an error while any member runs a release that could not decode or apply this change of the ledger.
 pub(crate) fn all_can_apply(cluster: &Cluster, change: &ledger::Change) -> Result<(), Error> {
@@ -69,6 +71,23 @@ pub(crate) fn may_join_with_blocks(blocks: &fraud::Blocks, node: &Member) -> Res
     Err(Error::Membership(format!(
         "node {} runs a release without fraud control, but calls are blocked; upgrade the node, or undo the incidents \
          that `tandem fraud` lists",
+        node.name
+    )))
+}
+
+/// Returns an error while any member runs a release without logins, and so would permanently miss a change to them.
+pub(crate) fn all_keep_logins(cluster: &Cluster) -> Result<(), Error> {
+    all_support(cluster, LOGINS, "logins and the audit log cannot be changed")
+}
+
+/// Rejects a joining node whose release ignores logins, if any exist, because none could be deleted while it is a member.
+pub(crate) fn may_join_with_logins(store: &logins::Store, node: &Member) -> Result<(), Error> {
+    if store.logins.is_empty() || node.protocol >= LOGINS {
+        return Ok(());
+    }
+    Err(Error::Membership(format!(
+        "node {} runs a release without the console, but logins exist; upgrade the node, or delete the logins that \
+         `tandem logins` lists",
         node.name
     )))
 }

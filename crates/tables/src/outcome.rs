@@ -20,6 +20,8 @@ pub(crate) enum Outcome {
     Tokens(tokens::Outcome),
     /// The result of a change of fraud control.
     Fraud(fraud::Outcome),
+    /// The result of a change of the logins.
+    Logins(logins::Outcome),
 }
 
 /// An outcome or an error.
@@ -58,6 +60,10 @@ impl Outcome {
 
     pub(crate) fn of_fraud(self) -> Result<fraud::Outcome, Error> {
         if let Self::Fraud(outcome) = self { Ok(outcome) } else { Err(misplaced()) }
+    }
+
+    pub(crate) fn of_logins(self) -> Result<logins::Outcome, Error> {
+        if let Self::Logins(outcome) = self { Ok(outcome) } else { Err(misplaced()) }
     }
 
     pub(crate) fn of_tokens(self) -> Result<tokens::Outcome, Error> {

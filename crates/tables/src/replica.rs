@@ -9,6 +9,7 @@ mod billing;
 pub(crate) mod entries;
 mod fraud;
 mod imports;
+mod logins;
 mod money;
 mod snapshot;
 pub(crate) mod spool;
@@ -56,6 +57,7 @@ pub(crate) struct Replica {
     pub(crate) publisher: Publisher,
     pub(crate) money: Money,
     pub(crate) tokens: RwLock<Tokens>,
+    pub(crate) logins: RwLock<::logins::Store>,
     pub(crate) fraud: RwLock<::fraud::Store>,
     /// The index of the last Raft log entry whose changes are written to the store and published.
     pub(crate) applied: watch::Sender<u64>,
@@ -115,8 +117,9 @@ impl Replica {
         let (summary, past) = (Mutex::new(state.summary()), Mutex::default());
         let whole = AtomicBool::new(engine.get(Family::Meta, RENEWING_KEY)?.is_none());
         let (money, tokens) = (Money::load(&engine)?, RwLock::new(tokens::load(&engine)?));
-        let (fraud, state) = (RwLock::new(fraud), Mutex::new(state));
-        let replica = Self { engine, publisher, money, tokens, fraud, applied, past, whole, summary, state, kept };
+        let (logins, fraud, state) = (RwLock::new(logins::load(&engine)?), RwLock::new(fraud), Mutex::new(state));
+        let replica =
+            Self { engine, publisher, money, tokens, logins, fraud, applied, past, whole, summary, state, kept };
         replica.settle(&replica.state());
         Ok(replica)
     }
@@ -128,6 +131,7 @@ impl Replica {
         *state = loaded;
         self.money.reload(&self.engine)?;
         *self.tokens.write() = tokens::load(&self.engine)?;
+        *self.logins.write() = logins::load(&self.engine)?;
         *self.fraud.write() = fraud::load(&self.engine)?;
         if self.publisher.guard().revision != state.revision {
             let view = View::build(&state.tables, state.revision).with_blocks(self.fraud.read().blocks());

@@ -45,7 +45,7 @@ enum Action {
     },
 }
 
-fn role() -> impl clap::builder::TypedValueParser<Value = Role> {
+pub(super) fn role() -> impl clap::builder::TypedValueParser<Value = Role> {
     PossibleValuesParser::new(Role::ALL.map(Role::as_str)).try_map(|name| Role::named(&name).ok_or("no such role"))
 }
 

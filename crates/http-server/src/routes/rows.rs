@@ -7,13 +7,14 @@ pub(super) use read::{RowOptions, rows_in_schema};
 pub(super) use write::{IDEMPOTENCY_KEY, idempotency_key};
 
 use super::{AppState, Route};
-use crate::columns::{Form, Section, schema};
 use crate::route::Content;
+use crate::row_schema::{Form, schema};
 use api::{Changed, Changes, Entries, Listing, Principal, Problem, Scope};
 use axum::Extension;
 use axum::extract::{FromRequestParts, RawPathParams};
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode};
+use control::columns::Section;
 use model::resource::{Audience, Refusal};
 use model::{Kind, RowKey};
 use schemars::json_schema;

@@ -68,7 +68,12 @@ impl Answers {
             Outcome::Revision(applied) => Stored::Revision(applied.revision),
             Outcome::Cluster(outcome) => Stored::Cluster(outcome.clone()),
             // Such a request is safe to repeat, or the ledger detects the duplicate. An edit is stored as its revision.
-            Outcome::Nothing | Outcome::Money(_) | Outcome::Edited(_) | Outcome::Tokens(_) | Outcome::Fraud(_) => {
+            Outcome::Nothing
+            | Outcome::Money(_)
+            | Outcome::Edited(_)
+            | Outcome::Tokens(_)
+            | Outcome::Fraud(_)
+            | Outcome::Logins(_) => {
                 return Ok(());
             }
         };

@@ -124,7 +124,10 @@ impl Replica {
                 effects.fraud = true;
                 self.change_fraud(state, &mut effects.batch, &change).map(Ok)
             }
-            Command::Change { base, revisions, money: None, tokens: None, fraud: None } => {
+            Command::Change { logins: Some(change), .. } => {
+                self.change_logins(state, &mut effects.batch, &change).map(Ok)
+            }
+            Command::Change { base, revisions, money: None, tokens: None, fraud: None, logins: None } => {
                 let rows = |Made { id, info, change }: Made| (id, info, Rows::Here(change));
                 commit(self, state, effects, base, revisions.into_iter().map(rows).collect())
             }
@@ -195,6 +198,9 @@ fn make(
     };
     state.revision = info.revision;
     replica.revoke_orphans(state, batch, &info)?;
+    if info.deleted > 0 {
+        replica.delete_orphaned_logins(state, batch)?;
+    }
     state.answers.put(batch, id, &Outcome::revision(info.revision))?;
     effects.made.push(info);
     Ok(())

@@ -7,7 +7,6 @@ use crate::outcome::Outcome;
 use crate::store::{self, Batch, Engine, Family};
 use fraud::{Change, Incident, Key, Store};
 use model::Name;
-use serde::de::DeserializeOwned;
 
 /// The key prefix of incidents in [`Family::Cluster`], followed by the ID in decimal digits.
 const INCIDENTS: &[u8] = b"$i";
@@ -15,20 +14,10 @@ const INCIDENTS: &[u8] = b"$i";
 const HISTORIES: &[u8] = b"$h";
 
 pub(super) fn load(engine: &Engine) -> Result<Store, Error> {
-    let incidents = read::<Incident>(engine, INCIDENTS)?.into_iter().map(|(_, incident)| (incident.id, incident));
-    Ok(Store { incidents: incidents.collect(), histories: read(engine, HISTORIES)?.into_iter().collect() })
-}
-
-/// The records under `prefix`, each with the rest of its key.
-fn read<T: DeserializeOwned>(engine: &Engine, prefix: &[u8]) -> Result<Vec<(Name, T)>, Error> {
-    let mut records = Vec::new();
-    engine.scan(Family::Cluster, prefix, |key, value| {
-        let Some(name) = key.strip_prefix(prefix).map(String::from_utf8_lossy) else { return Ok(false) };
-        let record = serde_json::from_slice(value).map_err(|error| engine.broken(format!("fraud control: {error}")))?;
-        records.push((Name::from(&*name), record));
-        Ok(true)
-    })?;
-    Ok(records)
+    let incidents =
+        store::read_all::<Incident>(engine, INCIDENTS)?.into_iter().map(|(_, incident)| (incident.id, incident));
+    let histories = store::read_all(engine, HISTORIES)?.into_iter().map(|(name, history)| (Name::from(name), history));
+    Ok(Store { incidents: incidents.collect(), histories: histories.collect() })
 }
 
 impl Replica {

@@ -4,7 +4,7 @@
 //! different keys, and a node of an older release can stay in the cluster.
 
 use super::batch::{Batch, Family, LARGE, Op};
-use super::{ENCRYPTED_FORMAT, Engine, FORMAT, FORMAT_KEY};
+use super::{ENCRYPTED_FORMAT, Engine, FORMAT, FORMAT_KEY, LOGINS};
 use crate::Error;
 use crate::keyring::{Keyring, Undecryptable};
 use memchr::memmem;
@@ -13,8 +13,8 @@ use model::{Kind, RowKey};
 /// The key in [`Family::Meta`] of the ID of the key that the whole store is encrypted with. The value is empty during a
 /// conversion, and absent if nothing is encrypted.
 const KEY_ID: &[u8] = b"encryption";
-/// The column families that hold rows.
-const FAMILIES: [Family; 4] = [Family::Rows, Family::Changes, Family::Log, Family::Staged];
+/// The column families that hold secrets.
+const FAMILIES: [Family; 5] = [Family::Rows, Family::Changes, Family::Log, Family::Staged, Family::Cluster];
 /// The JSON tags of the rows for which [`has_secrets`] is true.
 const SECRET_TAGS: [&[u8]; 4] = [b"\"Account\":", b"\"Trunk\":", b"\"User\":", b"\"Webhook\":"];
 
@@ -30,7 +30,8 @@ fn is_secret(family: Family, key: &[u8], value: &[u8]) -> bool {
         Family::Changes => SECRET_TAGS.iter().any(|tag| memmem::find(value, tag).is_some()),
         // These may be compressed, so they cannot be searched.
         Family::Log | Family::Staged => true,
-        Family::History | Family::Meta | Family::Cluster => false,
+        Family::Cluster => key.starts_with(LOGINS),
+        Family::History | Family::Meta => false,
     }
 }
 

@@ -1,10 +1,10 @@
 //! Reads rows from this node's view of the tables.
 
 use super::{JSON, Table, Target, audience, not_found, plural};
-use crate::columns::{Form, schema};
 use crate::request::Parameters;
 use crate::route::Content;
 use crate::routes::{AppState, blocking, paging};
+use crate::row_schema::{Form, schema};
 use api::{Listing, Principal, Problem};
 use axum::Json;
 use axum::extract::{FromRequestParts, State};

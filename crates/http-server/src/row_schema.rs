@@ -1,6 +1,6 @@
 //! JSON Schemas of rows.
 
-use super::{Column, SECRETS, Section, Type};
+use control::columns::{Column, Section, Type, plain};
 use schemars::{Schema, SchemaGenerator, json_schema};
 use serde_json::{Value, json};
 
@@ -46,7 +46,7 @@ pub(crate) fn schema(section: &Section, form: Form, generator: &mut SchemaGenera
         Form::Row => format!("{title}Row"),
     };
     if !generator.definitions().contains_key(&name) {
-        let columns = section.columns.iter().filter(|column| form != Form::Row || !SECRETS.contains(&column.key));
+        let columns = section.columns.iter().filter(|column| form != Form::Row || !column.is_secret());
         let required = columns.clone().filter(|column| column.is_required && form != Form::Patch);
         let required: Vec<&str> = required.map(|column| column.key).collect();
         let properties: Value = columns.map(|column| (column.key, property(column, form, generator))).collect();
@@ -86,7 +86,7 @@ fn property(column: &Column, form: Form, generator: &mut SchemaGenerator) -> Val
     if let Some((_, unit)) = UNITS.iter().find(|(start, _)| column.written.starts_with(start)) {
         value["x-unit"] = (*unit).into();
     }
-    if SECRETS.contains(&column.key) {
+    if column.is_secret() {
         value["writeOnly"] = true.into();
     }
     value
@@ -94,8 +94,7 @@ fn property(column: &Column, form: Form, generator: &mut SchemaGenerator) -> Val
 
 fn text(column: &Column, form: Form) -> Value {
     let mut value = json!({ "type": "string" });
-    let words: Vec<&str> = column.written.split('"').skip(1).step_by(2).collect();
-    if column.written.starts_with("`\"") && !words.iter().any(|word| word.contains(':')) {
+    if let Some(words) = column.keywords() {
         value["enum"] = words.into();
     } else if let Some((_, format)) = FORMATS.iter().find(|(start, _)| column.written.starts_with(start)) {
         // A request may give a date for a time.
@@ -113,23 +112,4 @@ fn integer(written: &str) -> Value {
     let number = |at: Option<usize>| words.get(at?)?.parse::<u32>().ok();
     let least = number(to.and_then(|at| at.checked_sub(1))).filter(|_| !written.ends_with("or 0"));
     json!({ "type": "integer", "minimum": least.unwrap_or(0), "maximum": number(to.map(|at| at + 1)).unwrap_or(u32::MAX) })
-}
-
-/// Replaces Markdown links by their text, since they point into the manual.
-fn plain(markdown: &str) -> String {
-    let mut text = markdown.to_owned();
-    while let Some(middle) = text.find("](") {
-        let end = text[middle..].find(')').map_or(text.len(), |end| middle + end + 1);
-        text.replace_range(middle..end, "");
-        // The text may itself contain brackets, as in [`[sip.tls]`](…).
-        let mut depth = 0;
-        let opens = |(_, sign): &(usize, char)| {
-            depth += i32::from(*sign == ']') - i32::from(*sign == '[');
-            depth < 0
-        };
-        if let Some((start, _)) = text[..middle].char_indices().rev().find(opens) {
-            text.remove(start);
-        }
-    }
-    text
 }

@@ -1,11 +1,7 @@
 //! The columns of each table, read from the tables of keys in `docs/reference/tables.md`.
 //!
 //! That page is the one declaration of a column's type, default and meaning, and tests compare it with the TOML reader.
-//! The REST resources, their type checks and their OpenAPI schemas are derived from it.
-
-mod schema;
-
-pub(crate) use schema::{Form, schema};
+//! The REST resources, their OpenAPI schemas and the console's forms are derived from it.
 
 use api::Problem;
 use model::Kind;
@@ -23,30 +19,40 @@ const INTEGERS: [&str; 5] = ["number", "seconds", "calls per second", "SIP codes
 
 /// The keys of a table, or of a table nested in a row.
 #[derive(Debug)]
-pub(crate) struct Section {
+pub struct Section {
     /// The section's heading as written in Markdown, such as `` `[trunk.ingress]` ``.
-    heading: &'static str,
-    columns: Vec<Column>,
+    pub heading: &'static str,
+    /// The keys, in the order of the page.
+    pub columns: Vec<Column>,
 }
 
 /// One key of a configuration table, as the reference page documents it.
 #[derive(Debug)]
-struct Column {
-    key: &'static str,
+pub struct Column {
+    /// The key.
+    pub key: &'static str,
     /// The key's type as written on the reference page, without a leading "list of".
-    written: &'static str,
-    is_list: bool,
-    is_required: bool,
-    default: Option<Value>,
-    meaning: &'static str,
+    pub written: &'static str,
+    /// Whether the value is a list.
+    pub is_list: bool,
+    /// Whether a new row must have it.
+    pub is_required: bool,
+    /// The default, if it is a constant.
+    pub default: Option<Value>,
+    /// The description, in Markdown.
+    pub meaning: &'static str,
 }
 
 /// The type of a column, or of the items of a list.
 #[derive(Clone, Copy)]
-enum Type {
+pub enum Type {
+    /// A string.
     Text,
+    /// A whole number.
     Integer,
+    /// `true` or `false`.
     Boolean,
+    /// A nested table.
     Object(&'static Section),
 }
 
@@ -61,7 +67,8 @@ impl Section {
     }
 
     /// The columns of a table; `None` if operators cannot write it.
-    pub(crate) fn of(kind: Kind) -> Option<&'static Self> {
+    #[must_use]
+    pub fn of(kind: Kind) -> Option<&'static Self> {
         let heading = kind.parent().map_or(format!("`[[{kind}]]`"), |parent| format!("`[[{parent}.{kind}]]`"));
         SECTIONS.iter().find(|section| section.heading == heading)
     }
@@ -71,12 +78,14 @@ impl Section {
     }
 
     /// Whether a string may stand for the table in a list, because it has only one required key.
-    fn has_short_form(&self) -> bool {
+    #[must_use]
+    pub fn has_short_form(&self) -> bool {
         self.columns.iter().filter(|column| column.is_required).count() == 1
     }
 
     /// The dotted paths of this section's keys that hold lists of strings.
-    pub(crate) fn lists(&self) -> Vec<String> {
+    #[must_use]
+    pub fn lists(&self) -> Vec<String> {
         let of_column = |column: &Column| match (column.kind(), column.is_list) {
             (Type::Text, true) => vec![column.key.to_owned()],
             (Type::Object(inner), false) => inner.lists().iter().map(|path| format!("{}.{path}", column.key)).collect(),
@@ -86,7 +95,7 @@ impl Section {
     }
 
     /// Adds the defaults that the export omits. An absent list of tables stays absent, since it may be too long to show.
-    pub(crate) fn add_defaults(&self, row: &mut Value) {
+    pub fn add_defaults(&self, row: &mut Value) {
         let Value::Object(fields) = row else { return };
         for column in &self.columns {
             match (fields.get_mut(column.key), column.kind()) {
@@ -102,7 +111,10 @@ impl Section {
 
     /// Rejects unknown keys and wrong JSON types, some of which the TOML reader would tolerate. `path` is empty or ends
     /// with a dot.
-    pub(crate) fn check(&self, row: &Value, path: &str) -> Result<(), Problem> {
+    ///
+    /// # Errors
+    /// 422, naming the first wrong field.
+    pub fn check(&self, row: &Value, path: &str) -> Result<(), Problem> {
         for (key, value) in row.as_object().into_iter().flatten() {
             let field = format!("{path}{key}");
             let Some(column) = self.columns.iter().find(|column| column.key == key) else {
@@ -142,7 +154,22 @@ impl Column {
         })
     }
 
-    fn kind(&self) -> Type {
+    /// Whether the value is never returned.
+    #[must_use]
+    pub fn is_secret(&self) -> bool {
+        SECRETS.contains(&self.key)
+    }
+
+    /// The only values of a column that takes a keyword.
+    #[must_use]
+    pub fn keywords(&self) -> Option<Vec<&'static str>> {
+        let words: Vec<&str> = self.written.split('"').skip(1).step_by(2).collect();
+        (self.written.starts_with("`\"") && !words.iter().any(|word| word.contains(':'))).then_some(words)
+    }
+
+    /// The type of the value, or of its items.
+    #[must_use]
+    pub fn kind(&self) -> Type {
         let anchor = self.written.split_once("](#").and_then(|(_, link)| link.split(')').next());
         match anchor.and_then(|anchor| SECTIONS.iter().find(|section| section.anchor() == anchor)) {
             Some(section) => Type::Object(section),
@@ -168,6 +195,26 @@ impl Column {
 
 fn wrong_type(field: &str, wanted: &str) -> Problem {
     Problem::new(422, format!("`{field}` has the wrong type")).field(field).mend(format!("send {wanted}"))
+}
+
+/// Replaces Markdown links by their text, since they point into the manual.
+#[must_use]
+pub fn plain(markdown: &str) -> String {
+    let mut text = markdown.to_owned();
+    while let Some(middle) = text.find("](") {
+        let end = text[middle..].find(')').map_or(text.len(), |end| middle + end + 1);
+        text.replace_range(middle..end, "");
+        // The text may itself contain brackets, as in [`[sip.tls]`](…).
+        let mut depth = 0;
+        let opens = |(_, sign): &(usize, char)| {
+            depth += i32::from(*sign == ']') - i32::from(*sign == '[');
+            depth < 0
+        };
+        if let Some((start, _)) = text[..middle].char_indices().rev().find(opens) {
+            text.remove(start);
+        }
+    }
+    text
 }
 
 #[cfg(test)]

@@ -1,0 +1,91 @@
+//! `tandem logins`: lists, creates, resets and deletes the logins of the console and the portal.
+
+use super::lists::{Page, list};
+use super::tokens::role;
+use super::{Client, escape, text_table};
+use crate::output::{remark, say};
+use anyhow::Context as _;
+use api::Role;
+use clap::{Args, Subcommand};
+use serde_json::json;
+use std::process::ExitCode;
+
+/// `tandem logins`
+#[derive(Args)]
+pub(crate) struct Arguments {
+    #[command(subcommand)]
+    action: Option<Action>,
+    #[command(flatten)]
+    page: Page,
+}
+
+#[derive(Subcommand)]
+enum Action {
+    /// Create a login and print a one-time link with which its user chooses a password.
+    Create {
+        /// The login's name, such as an email address.
+        name: String,
+        /// viewer, operator, commercial, admin or customer.
+        #[arg(long, hide_possible_values = true, value_parser = role())]
+        role: Role,
+        /// The account that a login with the role customer sees.
+        #[arg(long, value_name = "NAME")]
+        account: Option<String>,
+    },
+    /// Remove a login's password, second factor and sessions, and print a new link.
+    Reset {
+        /// The login's name.
+        name: String,
+    },
+    /// Delete a login and end its sessions.
+    Delete {
+        /// The login's name.
+        name: String,
+    },
+}
+
+const COLUMNS: [text_table::Column; 6] = [
+    ("LOGIN", "name"),
+    ("ROLE", "role"),
+    ("ACCOUNT", "account"),
+    ("STATE", "state"),
+    ("TOTP", "totp"),
+    ("LAST LOGIN", "last_login"),
+];
+
+/// Runs the command.
+///
+/// # Errors
+/// The node is unreachable or rejects the request.
+pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<ExitCode> {
+    match &arguments.action {
+        None => {
+            let none = "no login; create one with `tandem logins create`";
+            return list(client, &arguments.page.path("logins"), &COLUMNS, none, |_| {});
+        }
+        Some(Action::Create { name, role, account }) => {
+            let request = api::NewLogin { name: name.clone(), role: *role, account: account.clone() };
+            invite(client, "logins", &serde_json::to_value(request)?)?;
+        }
+        Some(Action::Reset { name }) => invite(client, &format!("logins/{}/reset", escape(name)), &json!({}))?,
+        Some(Action::Delete { name }) => {
+            client.delete(&format!("logins/{}", escape(name)))?;
+            say(&if client.json { json!({ "deleted": name }).to_string() } else { format!("{name} is deleted") });
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Prints only the link on standard output, so that a script can capture it.
+fn invite(client: &Client, path: &str, request: &serde_json::Value) -> anyhow::Result<()> {
+    let answer = client.send("POST", path, request)?;
+    if client.json {
+        say(&answer.to_string());
+        return Ok(());
+    }
+    let api::Invitation { name, path, expires } = serde_json::from_value(answer)
+        .context("the node's response contains no link; check that the node runs the same release")?;
+    say(&format!("{}{path}", client.base));
+    remark(&format!("send this link to {name} only; it works once, until {expires}"));
+    Ok(())
+}

@@ -1,0 +1,67 @@
+//! Routes that list, create, reset and delete the console's logins.
+
+use super::{AppState, Route, paging};
+use crate::peer::Peer;
+use crate::request::{Body, Parameters};
+use api::{Invitation, Listing, Logins, NewLogin, Principal, Problem, Scope};
+use axum::Json;
+use axum::extract::{FromRequestParts, Path, State};
+use axum::http::header::CACHE_CONTROL;
+use axum::http::request::Parts;
+use axum::http::{Method, StatusCode};
+use axum::response::IntoResponse;
+use control::logins::{Auditor, listed};
+
+pub(super) fn routes() -> Vec<Route> {
+    let create = Route::new(Method::POST, "/api/v1/logins", "Creates a login and returns its invitation, once", create);
+    let summary = "Removes a login's password, second factor and sessions, and returns a new invitation";
+    let routes = [
+        Route::new(Method::GET, "/api/v1/logins", "The logins of the console and the portal", list)
+            .query::<Listing>()
+            .response::<Logins>(),
+        Route { statuses: vec![StatusCode::CREATED], ..create }.body::<NewLogin>().response::<Invitation>(),
+        Route::new(Method::POST, "/api/v1/logins/{name}/reset", summary, reset)
+            .body::<Reset>()
+            .response::<Invitation>(),
+        Route::new(Method::DELETE, "/api/v1/logins/{name}", "Deletes a login and ends its sessions", delete),
+    ];
+    routes.map(|route| route.scope(Scope::Tokens)).into()
+}
+
+/// An empty JSON object. Requiring it keeps web pages from resetting a login on a node without tokens.
+#[derive(serde::Deserialize, schemars::JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct Reset {}
+
+impl FromRequestParts<AppState> for Auditor {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, state: &AppState) -> Result<Self, Problem> {
+        let by = Principal::from_request_parts(parts, state).await?.token;
+        Ok(Self { tables: state.tables.clone(), by, address: parts.extensions.get::<Peer>().map(|peer| peer.address) })
+    }
+}
+
+async fn list(
+    State(state): State<AppState>,
+    Parameters(listing): Parameters<Listing>,
+) -> Result<Json<Logins>, Problem> {
+    let (limit, store) = (paging::limit(listing.limit)?, state.tables.logins());
+    let matching = (store.logins.values())
+        .filter(|login| listing.after.as_ref().is_none_or(|after| login.name > *after))
+        .filter(|login| listing.account.is_none() || login.account == listing.account);
+    let (logins, next) = paging::page(matching.map(listed), limit, |login| login.name.clone());
+    Ok(Json(Logins { logins, more: next.is_some(), next }))
+}
+
+async fn create(auditor: Auditor, Body(request): Body<NewLogin>) -> Result<impl IntoResponse, Problem> {
+    Ok((StatusCode::CREATED, [(CACHE_CONTROL, "no-store")], Json(auditor.create(request).await?)))
+}
+
+async fn reset(auditor: Auditor, Path(name): Path<String>, _: Body<Reset>) -> Result<impl IntoResponse, Problem> {
+    Ok(([(CACHE_CONTROL, "no-store")], Json(auditor.reset(&name).await?)))
+}
+
+async fn delete(auditor: Auditor, Path(name): Path<String>) -> Result<StatusCode, Problem> {
+    auditor.delete(&name).await.map(|()| StatusCode::NO_CONTENT)
+}
