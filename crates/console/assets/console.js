@@ -1,1 +1,141 @@
-// Progressive enhancement.
+// Improves pages that also work without it: theme, time zone, live regions, instant filters and keyboard shortcuts.
+"use strict";
+
+const root = document.documentElement;
+const all = (selector) => [...document.querySelectorAll(selector)];
+
+if (localStorage.theme) root.dataset.theme = localStorage.theme;
+
+function switchTheme() {
+  const current = root.dataset.theme ?? (matchMedia("(prefers-color-scheme: dark)").matches ? "dark" : "light");
+  localStorage.theme = root.dataset.theme = current === "dark" ? "light" : "dark";
+}
+
+// The node formats times and draws charts, so it must know the zone.
+function reportZone() {
+  const zone = Intl.DateTimeFormat().resolvedOptions().timeZone;
+  if (!zone || root.dataset.zone === zone) return;
+  const cookie = `tandem_zone=${encodeURIComponent(zone)}`;
+  const wasSet = document.cookie.includes(cookie);
+  document.cookie = `${cookie}; Path=/; Max-Age=31536000; SameSite=Lax`;
+  if (!wasSet && document.cookie.includes(cookie) && !("posted" in root.dataset) && zone !== "UTC") location.reload();
+}
+reportZone();
+
+// Changes only what differs, so that scroll positions, tooltips and open sections survive a refresh.
+function morph(old, fresh) {
+  if (old.isEqualNode(fresh)) return;
+  if (old.nodeName !== fresh.nodeName || old.nodeType !== Node.ELEMENT_NODE) return old.replaceWith(fresh);
+  for (const name of new Set([...old.getAttributeNames(), ...fresh.getAttributeNames()])) {
+    if (name === "open") continue;
+    const value = fresh.getAttribute(name);
+    if (value === null) old.removeAttribute(name);
+    else if (value !== old.getAttribute(name)) old.setAttribute(name, value);
+  }
+  const [olds, freshes] = [[...old.childNodes], [...fresh.childNodes]];
+  olds.forEach((child, at) => (freshes[at] ? morph(child, freshes[at]) : child.remove()));
+  old.append(...freshes.slice(olds.length));
+}
+
+// Fetches a new copy of the page; null if that fails or the user has meanwhile asked for another one.
+async function fetchPage() {
+  const [url, offline] = [location.href, document.getElementById("offline")];
+  try {
+    const response = await fetch(url, { headers: { "X-Refresh": "true" }, signal: AbortSignal.timeout(20000) });
+    // The session has ended.
+    if (response.redirected) location.reload();
+    const page = new DOMParser().parseFromString(await response.text(), "text/html");
+    offline.hidden = response.ok;
+    return response.ok && url === location.href ? page : null;
+  } catch {
+    offline.hidden = false;
+    return null;
+  }
+}
+
+function replace(region, page) {
+  const fresh = page?.getElementById(region.id);
+  if (fresh) morph(region, fresh);
+}
+
+// A row must not move under a button that the user is about to press, or under text that is being copied.
+function isInUse(region) {
+  const selection = getSelection();
+  const isSelected = !selection.isCollapsed && region.contains(selection.anchorNode);
+  return isSelected || region.querySelector(":focus-visible, button:hover, .button:hover") !== null;
+}
+
+async function refreshForever() {
+  const refreshed = new Map();
+  const began = Date.now();
+  for (;;) {
+    await new Promise((resolve) => setTimeout(resolve, 250));
+    const isDue = (region) => Date.now() - (refreshed.get(region.id) ?? began) >= region.dataset.live * 1000;
+    const due = document.hidden ? [] : all("[data-live]").filter(isDue);
+    if (due.length === 0) continue;
+    const page = await fetchPage();
+    for (const region of due) {
+      refreshed.set(region.id, Date.now());
+      if (!isInUse(region)) replace(region, page);
+    }
+  }
+}
+
+let typing;
+function filterSoon(form) {
+  clearTimeout(typing);
+  typing = setTimeout(async () => {
+    history.replaceState(null, "", `?${new URLSearchParams(new FormData(form))}`);
+    const page = await fetchPage();
+    replace(document.getElementById(form.dataset.filter), page);
+  }, 200);
+}
+
+async function copy(button) {
+  const text = button.previousElementSibling;
+  getSelection().selectAllChildren(text);
+  // The clipboard is only available over HTTPS and on loopback. Otherwise the text is at least selected.
+  await navigator.clipboard?.writeText(text.textContent);
+  button.textContent = navigator.clipboard ? "Copied" : "Selected";
+}
+
+function showMenu(isShown) {
+  document.body.classList.toggle("menu-open", isShown);
+  document.querySelector("[data-menu]")?.setAttribute("aria-expanded", isShown);
+  if (isShown) document.querySelector("#menu li a").focus();
+}
+
+addEventListener("DOMContentLoaded", () => {
+  document.querySelector("[aria-invalid], .bare input:not([hidden], [type=hidden])")?.focus();
+  refreshForever();
+});
+
+addEventListener("click", (event) => {
+  const pressed = (attribute) => event.target.closest(`[${attribute}]`);
+  if (pressed("data-theme-switch")) switchTheme();
+  if (pressed("data-copy")) copy(pressed("data-copy"));
+  if (pressed("data-back")) {
+    event.preventDefault();
+    history.back();
+  }
+  if (!event.target.closest("#menu")) showMenu(pressed("data-menu") !== null);
+});
+
+addEventListener("input", ({ target: { form } }) => form?.dataset.filter && filterSoon(form));
+
+// A double click must not post twice. A form that downloads a file leaves the page open, so the lock expires.
+addEventListener("submit", (event) => {
+  const form = event.target;
+  if (form.getAttribute("method") !== "post") return;
+  if (form.ariaBusy) return event.preventDefault();
+  form.ariaBusy = "true";
+  setTimeout(() => (form.ariaBusy = null), 3000);
+});
+
+addEventListener("keydown", (event) => {
+  if (event.key === "Escape") showMenu(false);
+  if (event.key === "/" && !event.target.closest("input, textarea, select")) {
+    event.preventDefault();
+    document.getElementById("search")?.select();
+  }
+});

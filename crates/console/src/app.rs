@@ -2,7 +2,10 @@
 
 use crate::access::MenuEntry;
 use crate::form::Uploads;
+use crate::throttle::Throttle;
 use control::{ControlPlane, Imports};
+use parking_lot::Mutex;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 /// The parts of a node that the console uses.
@@ -17,6 +20,8 @@ pub struct Options {
     pub tables: tables::Handle,
     /// The node's imports, whose limit is shared with the API.
     pub imports: Imports,
+    /// The directory of the `tandem demo` that runs this node, if one does.
+    pub demo: Option<PathBuf>,
 }
 
 pub(crate) struct App {
@@ -25,4 +30,7 @@ pub(crate) struct App {
     pub(crate) uploads: Uploads,
     /// The CSRF token of local users who need no login.
     pub(crate) local_csrf: String,
+    /// The sessions that were started without a quorum.
+    pub(crate) local_logins: Mutex<logins::Store>,
+    pub(crate) throttle: Mutex<Throttle>,
 }

@@ -3,9 +3,9 @@
 //! The node keeps no state between the steps. The preview posts the form's fields again, with a digest of what it showed.
 
 use crate::context::{Cx, Halt};
-use crate::form::random_token;
 use crate::ui::{self, Field, Tone};
 use api::{Code, Problem};
+use control::logins::random_secret;
 use maud::{Markup, Render, html};
 use model::resource::{Action, Edit, Edits, Permits};
 use model::{Kind, RowKey};
@@ -24,7 +24,7 @@ impl Cx {
 
     /// A random key that is the same whenever one confirmation is repeated.
     pub(crate) fn once(&self) -> String {
-        self.value("_once").map_or_else(random_token, str::to_owned)
+        self.value("_once").map_or_else(random_secret, str::to_owned)
     }
 }
 
@@ -35,11 +35,19 @@ pub(crate) struct Review {
     warnings: Vec<String>,
     effect: Markup,
     button: String,
+    has_comment: bool,
 }
 
 impl Review {
     pub(crate) fn new(title: impl Into<String>) -> Self {
-        Self { title: title.into(), lines: Vec::new(), warnings: Vec::new(), effect: html! {}, button: "Apply".into() }
+        Self {
+            title: title.into(),
+            lines: Vec::new(),
+            warnings: Vec::new(),
+            effect: html! {},
+            button: "Apply".into(),
+            has_comment: true,
+        }
     }
 
     /// The diff. If it differs at the time of the confirmation, the user is asked again.
@@ -58,6 +66,11 @@ impl Review {
 
     pub(crate) fn button(self, label: impl Into<String>) -> Self {
         Self { button: label.into(), ..self }
+    }
+
+    /// For an action that stores no comment.
+    pub(crate) fn without_comment(self) -> Self {
+        Self { has_comment: false, ..self }
     }
 
     /// The author and comment, once the user has confirmed exactly this diff.
@@ -81,7 +94,9 @@ impl Review {
                 (ui::hidden("_csrf", &cx.user.csrf))
                 (ui::hidden("_reviewed", &digest))
                 (ui::hidden("_once", cx.once()))
-                (Field::text(cx, "_comment", "Comment").placeholder(&self.title).hint("Recorded with your name."))
+                @if self.has_comment {
+                    (Field::text(cx, "_comment", "Comment").placeholder(&self.title).hint("Recorded with your name."))
+                }
                 div.row.submit {
                     button.primary { (self.button) }
                     button name="_back" value="true" data-back[!cx.has_form_page] { "Back" }

@@ -10,6 +10,7 @@ use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE, LOCATION, SET_COOKIE
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use clock::Wall;
+use control::logins::Auditor;
 use control::{ControlPlane, Imports};
 use http_server::Peer;
 use jiff::tz::TimeZone;
@@ -133,6 +134,20 @@ impl Cx {
     /// Describes what this request has done, for the audit log.
     pub(crate) fn audit(&self, action: impl Into<String>) {
         *self.audited.lock() = Some(action.into());
+    }
+
+    /// Notes that the handler has written its own entry in the audit log.
+    pub(crate) fn skip_audit(&self) {
+        self.audit("");
+    }
+
+    pub(crate) fn auditor(&self) -> Auditor {
+        self.auditor_as(&self.principal().token)
+    }
+
+    /// For a user who is only just signing in.
+    pub(crate) fn auditor_as(&self, name: &str) -> Auditor {
+        Auditor { tables: self.tables().clone(), by: name.to_owned(), address: Some(self.peer.address) }
     }
 
     /// The browser's time zone; UTC until the script has reported it.

@@ -4,6 +4,7 @@ use api::Problem;
 use axum::body::{Body, Bytes, to_bytes};
 use axum::http::HeaderMap;
 use axum::http::header::CONTENT_TYPE;
+use control::logins::random_secret;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -19,12 +20,6 @@ const KEPT_FOR: Duration = Duration::from_secs(30 * 60);
 
 /// Names and values, in the order of the form or query.
 pub(crate) type Pairs = Vec<(String, String)>;
-
-/// A token of 256 random bits.
-pub(crate) fn random_token() -> String {
-    use rand::{Rng as _, SeedableRng as _};
-    tokens::hash(&rand::rngs::StdRng::from_os_rng().random::<[u8; 32]>())
-}
 
 /// An uploaded file.
 pub(crate) struct Upload {
@@ -46,7 +41,7 @@ pub(crate) struct Uploads(Arc<Mutex<VecDeque<Kept>>>);
 impl Uploads {
     /// Keeps a file and returns its ticket.
     fn keep(&self, owner: &str, upload: Upload) -> String {
-        let (ticket, mut kept) = (random_token(), self.0.lock());
+        let (ticket, mut kept) = (random_secret(), self.0.lock());
         kept.push_back(Kept {
             ticket: ticket.clone(),
             owner: owner.to_owned(),

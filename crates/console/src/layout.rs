@@ -3,7 +3,7 @@
 use crate::access::{Menu, MenuEntry};
 use crate::context::{Cx, NOTICE_COOKIE, Reply};
 use crate::ui::{self, Tone};
-use crate::{assets, icon};
+use crate::{assets, demo, icon};
 use axum::http::StatusCode;
 use axum::response::{Html, IntoResponse as _};
 use maud::{DOCTYPE, Markup, html};
@@ -34,7 +34,7 @@ impl Cx {
                     body.framed {
                         a.skip href="#main" { "Skip to content" }
                         (menu(self))
-                        div.content { (top_bar(self)) (main) }
+                        div.content { (top_bar(self)) (demo::bar(self)) (main) }
                     }
                 } @else {
                     body.bare { header { (brand()) } (main) }
@@ -96,11 +96,8 @@ fn menu(cx: &Cx) -> Markup {
 
 fn top_bar(cx: &Cx) -> Markup {
     let principal = cx.principal();
-    let hint = if principal.account.is_some() {
-        "Search numbers and calls"
-    } else {
-        "Search numbers, calls, customers, trunks"
-    };
+    let hint =
+        if principal.account.is_some() { "Search calls by number" } else { "Search numbers, calls, customers, trunks" };
     html! {
         header.top {
             button.plain.narrow-only type="button" data-menu aria-label="Menu" aria-controls="menu" aria-expanded="false" {
@@ -114,6 +111,12 @@ fn top_bar(cx: &Cx) -> Markup {
             }
             span #offline .badge.bad role="status" hidden { "Connection lost" }
             button.plain type="button" data-theme-switch aria-label="Switch between light and dark" { (icon::THEME) }
+            @if cx.user.session.is_some() {
+                a.user href="/profile" { (icon::USERS) span { (principal.token) } }
+                (ui::action(cx, "/logout", "Sign out", Tone::Neutral))
+            } @else {
+                a.badge.warn.wide-only href="/logins" { "No login required" }
+            }
         }
     }
 }

@@ -4,13 +4,17 @@
 //! from a request context to a response (`page.rs`), built from the components in `ui.rs`, `list.rs` and `change.rs`.
 
 mod access;
+mod admin;
 mod app;
 mod assets;
 mod change;
 mod chart;
 mod commercial;
+mod config;
 mod context;
+mod demo;
 mod form;
+mod history;
 mod icon;
 mod layout;
 mod links;
@@ -18,11 +22,15 @@ mod list;
 mod operations;
 mod page;
 mod portal;
+mod search;
 mod serve;
 mod session;
+mod sign_in;
+mod throttle;
 mod ui;
 
 pub use app::Options;
+pub use demo::kill_file;
 
 use access::Menu;
 use context::{Cx, Halt, Reply};
@@ -31,6 +39,16 @@ use page::Page;
 
 /// The router for all pages and assets. Each request must have an [`http_server::Peer`] as an extension.
 pub fn router(options: Options) -> axum::Router {
-    let pages = [operations::pages(), commercial::pages(), portal::pages()];
+    let pages = [
+        operations::pages(),
+        commercial::pages(),
+        portal::pages(),
+        config::pages(),
+        history::pages(),
+        admin::pages(),
+        search::pages(),
+        sign_in::pages(),
+        demo::pages(),
+    ];
     serve::router(options, pages.into_iter().flatten().collect())
 }

@@ -3,11 +3,11 @@
 use crate::access::Access;
 use crate::app::{App, Options};
 use crate::context::{Cx, Halt, Reply};
-use crate::form::{self, Uploads, random_token};
+use crate::form::{self, Uploads};
 use crate::page::Page;
-use crate::session::{self, User};
+use crate::session;
 use crate::{assets, links, ui};
-use api::{Principal, Problem, Scope};
+use api::{Problem, Scope};
 use axum::Router;
 use axum::body::Body;
 use axum::extract::{FromRequestParts as _, RawPathParams, Request};
@@ -15,9 +15,11 @@ use axum::http::header::{self, HeaderName};
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::any;
+use control::logins::random_secret;
 use http_server::Peer;
 use jiff::tz::TimeZone;
 use maud::html;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,6 +32,9 @@ static RENDERING: Semaphore = Semaphore::const_new(16);
 /// How long a client may take to send a form, and a form with a file.
 const FORM_TIMEOUT: Duration = Duration::from_secs(15);
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(300);
+
+/// How long a response waits for its entry in the audit log, which takes longer only without a quorum.
+const AUDIT_WAIT: Duration = Duration::from_secs(1);
 
 const HEADERS: [(HeaderName, &str); 4] = [
     (
@@ -51,7 +56,14 @@ struct Endpoint {
 
 pub(crate) fn router(options: Options, pages: Vec<Page>) -> Router {
     let menu = pages.iter().filter_map(Page::menu_entry).collect();
-    let app = Arc::new(App { options, menu, uploads: Uploads::default(), local_csrf: random_token() });
+    let app = Arc::new(App {
+        options,
+        menu,
+        uploads: Uploads::default(),
+        local_csrf: random_secret(),
+        local_logins: Mutex::default(),
+        throttle: Mutex::default(),
+    });
     let mut endpoints = BTreeMap::<&str, Endpoint>::new();
     for page in pages {
         let endpoint = endpoints.entry(page.path).or_default();
@@ -73,10 +85,8 @@ async fn serve(app: Arc<App>, endpoint: Arc<Endpoint>, request: Request) -> Resp
     let params = RawPathParams::from_request_parts(&mut parts, &()).await;
     let params = params.iter().flatten().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
     let zone = session::cookie(&parts.headers, "tandem_zone").and_then(|name| TimeZone::get(&name).ok());
-    let nobody = Principal { token: String::new(), role: None, scopes: Vec::new(), account: None };
-    let user = session::identify(&app, peer, &parts.headers);
     let mut cx = Cx {
-        user: user.unwrap_or(User { principal: nobody, csrf: String::new() }),
+        user: session::identify(&app, peer, &parts.headers).await,
         app,
         peer,
         path: parts.uri.path().to_owned(),
@@ -95,10 +105,6 @@ async fn serve(app: Arc<App>, endpoint: Arc<Endpoint>, request: Request) -> Resp
         Ok(()) => run(cx.clone(), endpoint, is_post).await,
         Err(halt) => Err(halt),
     };
-    let action = cx.audited.lock().take();
-    if let Some(action) = action {
-        tracing::info!(user = cx.principal().token, address = %peer.address, action, "console: audit");
-    }
     let mut response = respond(&cx, reply);
     response.headers_mut().extend(HEADERS.map(|(name, value)| (name, HeaderValue::from_static(value))));
     response
@@ -157,7 +163,16 @@ async fn run(cx: Cx, endpoint: Arc<Endpoint>, is_post: bool) -> Reply {
     let (permit, runtime) = (RENDERING.acquire().await, Handle::current());
     let job = tokio::task::spawn_blocking(move || {
         let _permit = permit;
-        runtime.block_on(handle(cx, &endpoint, is_post))
+        // This thread continues if the client disconnects, so no action escapes the audit log.
+        runtime.block_on(async {
+            let reply = handle(cx.clone(), &endpoint, is_post).await;
+            let action = cx.audited.lock().take().filter(|action| is_post && !action.is_empty());
+            if let Some(action) = action {
+                let auditor = cx.auditor();
+                let _ = timeout(AUDIT_WAIT, tokio::spawn(async move { auditor.record(&action).await })).await;
+            }
+            reply
+        })
     });
     job.await.map_err(|error| Problem::new(500, format!("internal error: {error}")))?
 }

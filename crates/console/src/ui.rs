@@ -9,6 +9,7 @@ pub(crate) use format::{ago, count, duration, grouped, input_time, time};
 use crate::context::Cx;
 use api::{Missing, Problem};
 use maud::{Markup, Render, html};
+use model::Kind;
 
 /// What a colour says.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -152,6 +153,20 @@ pub(crate) fn link_button(url: impl Render, label: impl Render) -> Markup {
 
 pub(crate) fn primary_link(url: impl Render, label: impl Render) -> Markup {
     html! { a.button.primary href=(url) { (label) } }
+}
+
+/// The heading of a table.
+pub(crate) fn table_title(kind: Kind) -> String {
+    let title = match kind.as_str() {
+        "deck" => "Rate decks",
+        "plan" => "Routing plans",
+        "user" => "SIP users",
+        "ported" => "Ported numbers",
+        "exchange" => "Exchange rates",
+        "band" => "Time bands",
+        word => return format!("{}{}s", word[..1].to_uppercase(), &word[1..]),
+    };
+    title.to_owned()
 }
 
 /// The lines of a diff, coloured by their first character.

@@ -22,6 +22,8 @@ const INTEGERS: [&str; 5] = ["number", "seconds", "calls per second", "SIP codes
 pub struct Section {
     /// The section's heading as written in Markdown, such as `` `[trunk.ingress]` ``.
     pub heading: &'static str,
+    /// The text below the heading.
+    text: &'static str,
     /// The keys, in the order of the page.
     pub columns: Vec<Column>,
 }
@@ -63,7 +65,7 @@ impl Section {
         let rows =
             text.lines().skip_while(|line| *line != KEYS_HEADER).skip(2).take_while(|line| line.starts_with('|'));
         let columns: Vec<Column> = rows.filter_map(Column::parse).collect();
-        (!columns.is_empty()).then_some(Self { heading: text.lines().next()?, columns })
+        (!columns.is_empty()).then_some(Self { heading: text.lines().next()?, text, columns })
     }
 
     /// The columns of a table; `None` if operators cannot write it.
@@ -71,6 +73,13 @@ impl Section {
     pub fn of(kind: Kind) -> Option<&'static Self> {
         let heading = kind.parent().map_or(format!("`[[{kind}]]`"), |parent| format!("`[[{parent}.{kind}]]`"));
         SECTIONS.iter().find(|section| section.heading == heading)
+    }
+
+    /// The first sentence about the table, without links.
+    #[must_use]
+    pub fn summary(&self) -> String {
+        let paragraph = plain(&self.text.split("\n\n").nth(1).unwrap_or_default().replace('\n', " "));
+        paragraph.split_inclusive(". ").next().unwrap_or_default().trim_end().to_owned()
     }
 
     fn anchor(&self) -> String {

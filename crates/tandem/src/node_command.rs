@@ -298,6 +298,7 @@ fn open_http(opening: PendingServer, config: &Config, control: &Arc<Control>, ta
         control: Arc::clone(control) as _,
         tables: tables.clone(),
         imports: imports.clone(),
+        demo: std::env::var_os("TANDEM_DEMO_DIR").map(PathBuf::from),
     });
     opening.open(Arc::clone(control) as _, tables.clone(), imports, Some(pages));
 }

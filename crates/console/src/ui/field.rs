@@ -163,7 +163,9 @@ impl Render for Field<'_> {
         let default = if is_checkbox && !cx.form.is_empty() { "" } else { &self.default };
         let value = cx.raw(name).unwrap_or(default);
         let problems = cx.problem.iter().flat_map(|first| std::iter::once(first).chain(&first.more));
-        let is_named = |field: &str| field.split('[').next() == Some(name);
+        let is_named = |field: &str| {
+            field.strip_prefix(name.as_str()).is_some_and(|rest| rest.is_empty() || rest.starts_with('['))
+        };
         let invalid = problems.filter_map(|problem| problem.field.as_deref()).any(is_named).then_some("true");
         // A page may have several forms with the same field.
         let id = format!("{name}-{}", cx.next_id());

@@ -1,0 +1,145 @@
+//! Who changed what, and undoing it.
+
+use crate::change::Review;
+use crate::list::{Cell, Column, List};
+use crate::ui::{self, Tone};
+use crate::{Cx, Menu, Page, Reply, icon};
+use api::{Problem, Scope};
+use maud::{Markup, html};
+use std::time::Duration;
+use tables::RevisionInfo;
+
+/// A revision may have a million rows.
+const TIMEOUT: Duration = Duration::from_secs(120);
+/// The most rows of a revision whose diff is read for a list.
+const SMALL: u64 = 50;
+/// How many of the latest revisions have their diff in a list.
+const DETAILED: usize = 100;
+
+pub(crate) fn pages() -> Vec<Page> {
+    vec![
+        Page::get("/history", list).menu(Menu::Configuration, "History", icon::CLOCK),
+        Page::get("/history/{revision}", show).timeout(TIMEOUT),
+        Page::post("/history/{revision}", undo).timeout(TIMEOUT),
+    ]
+}
+
+fn rows(info: &RevisionInfo) -> u64 {
+    info.added + info.changed + info.deleted
+}
+
+fn counts(info: &RevisionInfo) -> String {
+    let counts = [(info.added, "added"), (info.changed, "changed"), (info.deleted, "deleted")];
+    let parts =
+        counts.iter().filter(|(count, _)| *count > 0).map(|(count, what)| format!("{} {what}", ui::count(*count)));
+    parts.collect::<Vec<_>>().join(", ")
+}
+
+/// The revisions, latest first. Recent small ones come with their diff.
+async fn revisions(cx: &Cx) -> Vec<(RevisionInfo, Vec<String>)> {
+    let mut revisions = Vec::new();
+    for (at, info) in cx.tables().history().into_iter().rev().enumerate() {
+        let is_detailed = at < DETAILED && rows(&info) <= SMALL;
+        let lines = if is_detailed { cx.tables().show(info.revision).await.unwrap_or_default() } else { Vec::new() };
+        revisions.push((info, lines));
+    }
+    revisions
+}
+
+fn row((info, lines): (RevisionInfo, Vec<String>)) -> Vec<Cell> {
+    let changes = match lines.len() {
+        0 => Cell::text(counts(&info)),
+        1..=3 => Cell::markup(lines.join("\n"), ui::diff(&lines)),
+        _ => Cell::markup(lines.join("\n"), html! { (counts(&info)) }),
+    };
+    let revision = Cell::text(info.revision).sort_key(info.revision as f64).link(format!("/history/{}", info.revision));
+    vec![revision, Cell::time(info.at), Cell::text(info.author()), Cell::text(&info.comment), changes]
+}
+
+fn table() -> List {
+    let [revision, time, author, comment, changes] =
+        ["Revision", "Time", "Author", "Comment", "Changes"].map(Column::text);
+    List::new("history", [revision, time, author, comment, changes.wide_only()])
+}
+
+async fn list(cx: Cx) -> Reply {
+    let list = table()
+        .empty("No changes yet", "Every change of the configuration becomes a revision that you can undo here.")
+        .render(&cx, revisions(&cx).await.into_iter().map(row))?;
+    cx.page("History", html! { div.card { (list) } })
+}
+
+/// The recent changes of one row, named as in a diff.
+pub(crate) async fn of_row(cx: &Cx, key: &str) -> Result<Markup, crate::Halt> {
+    let names = |line: &String| {
+        let rest = line.get(2..).and_then(|rest| rest.strip_prefix(key));
+        rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(": "))
+    };
+    let mut revisions = revisions(cx).await;
+    revisions.retain_mut(|(_, lines)| {
+        lines.retain(names);
+        !lines.is_empty()
+    });
+    let hint = html! { "Imports and older changes are in the " a href="/history" { "history" } "." };
+    table().page_size(10).empty("No recent changes", hint).render(cx, revisions.into_iter().map(row))
+}
+
+fn requested(cx: &Cx) -> Result<RevisionInfo, Problem> {
+    let number = cx.param("revision");
+    let info = cx.tables().history().into_iter().find(|info| info.revision.to_string() == number);
+    info.ok_or_else(|| Problem::new(404, format!("there is no revision {number} in the history")))
+}
+
+async fn show(cx: Cx) -> Reply {
+    let info = requested(&cx)?;
+    let lines = cx.tables().show(info.revision).await?;
+    let actions = html! {
+        @if cx.may(Scope::Tables) {
+            @if info.revision < cx.tables().revision() {
+                (ui::action(&cx, cx.url_with(&[("all", "true")]), "Roll back to this revision", Tone::Neutral))
+            }
+            (ui::action(&cx, cx.path(), "Undo this change", Tone::Info))
+        }
+    };
+    let facts = ui::facts(&[
+        ("Author", html! { (info.author()) }),
+        ("Time", html! { (ui::time(&cx, info.at)) span.muted { " (" (ui::ago(&cx, info.at)) ")" } }),
+        ("Comment", html! { (info.comment) }),
+        ("Rows", html! { (counts(&info)) }),
+    ]);
+    let body = html! { div.card { (facts) } (ui::card("Changes", ui::diff(&lines))) };
+    cx.page_with(format!("Revision {}", info.revision), actions, body)
+}
+
+async fn undo(cx: Cx) -> Reply {
+    let (revision, is_rollback, tables) = (requested(&cx)?.revision, cx.value("all").is_some(), cx.tables());
+    // The change must apply to the very tables that the confirmed diff was made from.
+    let seen = tables.revision();
+    let run = async |by, dry_run| match is_rollback {
+        true => tables.rollback_from(Some(seen), revision, by, dry_run).await,
+        false => tables.undo(revision, Some(seen), by, dry_run).await,
+    };
+    let lines = run(cx.sign(""), true).await.map_err(reworded)?.lines;
+    if lines.is_empty() {
+        return Err(Problem::new(409, "nothing would change, because the rows already have those values").into());
+    }
+    let (title, warnings) = match is_rollback {
+        true => (
+            format!("Roll back to revision {revision}"),
+            vec![format!("this undoes all {} later revisions", seen - revision)],
+        ),
+        false => (format!("Undo revision {revision}"), Vec::new()),
+    };
+    let by = Review::new(&title).lines(lines).warnings(warnings).confirm(&cx)?;
+    let made = run(by, false).await.map_err(reworded)?.revision;
+    cx.audit(format!("{title}: revision {made}"));
+    cx.redirect("/history", &format!("Saved as revision {made}."))
+}
+
+/// Replaces advice that is meant for the command line.
+fn reworded(error: tables::Error) -> Problem {
+    match matches!(error, tables::Error::Entangled { .. }) {
+        true => Problem::from(error).mend("undo the later revisions first, or edit the rows"),
+        false => error.into(),
+    }
+}
