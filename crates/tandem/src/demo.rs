@@ -1,6 +1,8 @@
 //! `tandem demo`: runs three sites as three processes, applies tables at one, places calls with real audio through all
-//! three, and shows a live view and a pass/fail report.
+//! three, and shows a live view and a pass/fail report. It then keeps a made-up provider running for the console.
 
+mod business;
+mod network;
 mod partners;
 mod promises;
 mod records;
@@ -11,6 +13,7 @@ mod view;
 
 use clap::Args;
 use cli::output::say;
+use network::Network;
 use partners::Partners;
 use promises::{Facts, Promise};
 use scene::{Death, Scene};
@@ -27,6 +30,12 @@ pub(crate) struct Arguments {
     /// Exit after the report instead of staying up.
     #[arg(long)]
     exit: bool,
+    /// Skip the scripted failure and its report, and only run the provider that the web console shows.
+    #[arg(long, conflicts_with_all = ["exit", "calls"])]
+    console: bool,
+    /// Use only addresses of this loopback /24, such as 127.0.50.0, to run next to other nodes.
+    #[arg(long, value_parser = Network::parse, value_name = "ADDRESS")]
+    network: Option<Network>,
 }
 
 /// The index of the site whose node the demo kills.
@@ -53,7 +62,8 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
 
 fn show(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     crate::limits::raise_open_files();
-    let mut stage = Stage::start()?;
+    let network = arguments.network.unwrap_or_default();
+    let mut stage = Stage::start(network, !arguments.exit)?;
     say(&format!("tandem demo: three sites, each its own process: {}", stage.sites()));
     let formed = match stage.wait_formed()? {
         Ok(formed) => formed,
@@ -66,13 +76,29 @@ fn show(arguments: &Arguments) -> anyhow::Result<ExitCode> {
         "one cluster after {:.1} s: every node sees the others and owns its share of shards",
         formed.as_secs_f64()
     ));
+    if !arguments.exit {
+        stage.wait_past_loaded()?;
+    }
     let visible = stage.apply_tables()?;
     say(&format!(
         "tables applied at {}, and active at all three sites {} ms later",
         stage.entrance(),
         visible.as_millis()
     ));
-    let facts = perform(&mut stage, arguments.calls, visible)?;
+    let held = arguments.console || report(&perform(&mut stage, network, arguments.calls, visible)?);
+    if !arguments.exit {
+        business::configure(stage.client(), network)?;
+        let _traffic = business::traffic(network, &stage.entrances())?;
+        say(&format!("\nThe sites stay up with simulated customers (Ctrl-C ends them). Try:\n{}", stage.hints()));
+        say(&format!("\nOpen the console, and kill a site yourself: {}", stage.console()));
+        stage.follow_console()?;
+    }
+    stage.stop();
+    Ok(if held { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+/// Prints the results, and returns whether all checks have passed.
+fn report(facts: &Facts) -> bool {
     say(&format!(
         "{} restarted with its data and rejoined the cluster after {:.1} s",
         facts.death.node,
@@ -80,16 +106,11 @@ fn show(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     ));
     summary(&facts.usual).iter().for_each(|line| say(line));
     say("");
-    let promises = promises::of(&facts);
+    let promises = promises::of(facts);
     promises.iter().for_each(|promise| say(&shown(promise)));
     let held = promises.iter().all(|promise| promise.held);
     say(if held { "\nEverything that was promised held." } else { "\nSomething that was promised did not hold." });
-    if !arguments.exit {
-        say(&format!("\nThe sites stay up (Ctrl-C ends them). Try:\n{}", stage.hints()));
-        stage.wait();
-    }
-    stage.stop();
-    Ok(if held { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    held
 }
 
 /// Summarises the regular calls. The checks printed below decide the result.
@@ -126,10 +147,10 @@ fn shown(promise: &Promise) -> String {
 }
 
 /// Places the regular calls and, midway, a burst that exceeds the small carrier's channels.
-fn perform(stage: &mut Stage, calls: u64, visible: Duration) -> anyhow::Result<Facts> {
+fn perform(stage: &mut Stage, network: Network, calls: u64, visible: Duration) -> anyhow::Result<Facts> {
     let began = Instant::now();
     let entrances = stage.entrances();
-    let mut usual = Partners::usual(calls, &entrances)?;
+    let mut usual = Partners::usual(calls, network, &entrances)?;
     let mut burst: Option<Partners> = None;
     let mut death: Option<Death> = None;
     let mut view = view::View::open();
@@ -142,7 +163,7 @@ fn perform(stage: &mut Stage, calls: u64, visible: Duration) -> anyhow::Result<F
             death = Some(Death { node, calls: carried, at: began.elapsed() });
         }
         if burst.is_none() && (usual.snapshot().offered >= calls / 3 || usual.finished()) {
-            burst = Some(Partners::burst(&entrances)?);
+            burst = Some(Partners::burst(network, &entrances)?);
         }
         let answers = stage.ask();
         let burst = burst.as_ref().map(Partners::snapshot);

@@ -1,5 +1,6 @@
 //! The demo's simulated peers: a PBX that places calls, and carriers that answer with their own audio.
 
+use super::network::Network;
 use anyhow::{Context as _, anyhow};
 use load::{Mix, NumberRange, Options, Progress, Report, Snapshot};
 use std::net::SocketAddr;
@@ -7,11 +8,11 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-/// The simulated PBX's address. It and the carriers' addresses below also appear in the demo's tables.
-const PBX: ([u8; 4], u16) = ([127, 0, 9, 1], 5060);
-const PBX_SECOND: ([u8; 4], u16) = ([127, 0, 9, 2], 5060);
-const ALPHA: ([u8; 4], u16) = ([127, 0, 9, 10], 5080);
-const BETA: ([u8; 4], u16) = ([127, 0, 9, 20], 5080);
+/// The simulated PBX's host and port. It and the carriers below also appear in the demo's tables.
+const PBX: (u8, u16) = (1, 5060);
+const PBX_SECOND: (u8, u16) = (2, 5060);
+const ALPHA: (u8, u16) = (10, 5080);
+const BETA: (u8, u16) = (20, 5080);
 /// The name of the demo's trunk with a low channel limit.
 pub(super) const SMALL: &str = "beta";
 /// Interval between calls in milliseconds, slow enough to follow on screen.
@@ -24,6 +25,19 @@ const HELD: Duration = Duration::from_secs(6);
 /// Timeout after which a partner fails over to the next ingress node.
 const FAILOVER: Duration = Duration::from_millis(500);
 
+/// One customer's calls to one carrier.
+pub(super) struct Flow {
+    pub caller: SocketAddr,
+    pub callee: SocketAddr,
+    /// The first of 10,000 called numbers.
+    pub first_number: String,
+    /// Calls per second.
+    pub rate: f64,
+    pub hold: Duration,
+    /// The most concurrent calls.
+    pub most: u64,
+}
+
 /// A load generator run on its own thread.
 pub(super) struct Partners {
     progress: Arc<Progress>,
@@ -35,8 +49,8 @@ impl Partners {
     ///
     /// # Errors
     /// Fails if the thread cannot be started.
-    pub(super) fn usual(calls: u64, entrances: &[SocketAddr]) -> anyhow::Result<Self> {
-        let mut options = options(PBX, ALPHA, entrances)?;
+    pub(super) fn usual(calls: u64, network: Network, entrances: &[SocketAddr]) -> anyhow::Result<Self> {
+        let mut options = options(network.partner(PBX), network.partner(ALPHA), entrances)?;
         options.rate = 1_000.0 / f64::from(EVERY);
         options.calls = Some(calls);
         // Allow twice the time that the calls need at this rate, so that the call count ends the run rather than the
@@ -54,13 +68,27 @@ impl Partners {
     ///
     /// # Errors
     /// Fails if the thread cannot be started.
-    pub(super) fn burst(entrances: &[SocketAddr]) -> anyhow::Result<Self> {
-        let mut options = options(PBX_SECOND, BETA, entrances)?;
+    pub(super) fn burst(network: Network, entrances: &[SocketAddr]) -> anyhow::Result<Self> {
+        let mut options = options(network.partner(PBX_SECOND), network.partner(BETA), entrances)?;
         options.rate = 1_000.0;
         options.calls = Some(AT_ONCE);
         options.hold = HELD;
         options.called_numbers = NumberRange { first: "+491510000000".into(), count: 10_000 };
         Self::start("burst", options)
+    }
+
+    /// Starts calls that continue until the result is dropped.
+    ///
+    /// # Errors
+    /// Fails if the thread cannot be started.
+    pub(super) fn endless(flow: Flow, entrances: &[SocketAddr]) -> anyhow::Result<Self> {
+        let mut options = options(flow.caller, flow.callee, entrances)?;
+        (options.rate, options.hold, options.max_in_flight) = (flow.rate, flow.hold, flow.most);
+        options.duration = Duration::from_secs(30 * 24 * 3600);
+        options.ring = Duration::from_millis(900);
+        options.mix = Mix { answered: 7, busy: 1, cancelled: 1, no_answer: 1 };
+        options.called_numbers = NumberRange { first: flow.first_number, count: 10_000 };
+        Self::start("customer", options)
     }
 
     fn start(name: &str, options: Options) -> anyhow::Result<Self> {
@@ -111,9 +139,9 @@ impl Partners {
     }
 }
 
-fn options(caller: ([u8; 4], u16), callee: ([u8; 4], u16), entrances: &[SocketAddr]) -> anyhow::Result<Options> {
+fn options(caller: SocketAddr, callee: SocketAddr, entrances: &[SocketAddr]) -> anyhow::Result<Options> {
     let [first, more @ ..] = entrances else { return Err(anyhow!("no node takes calls")) };
-    let mut options = Options::new(SocketAddr::from(caller), Some(SocketAddr::from(callee)), *first);
+    let mut options = Options::new(caller, Some(callee), *first);
     options.more_targets = more.to_vec();
     options.audio = true;
     options.failover = Some(FAILOVER);

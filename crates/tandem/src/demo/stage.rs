@@ -3,8 +3,9 @@
 mod formed;
 mod site;
 
+use super::network::Network;
 use super::scene::Answers;
-use super::told;
+use super::{business, told};
 use anyhow::{Context as _, bail};
 use api::{Cluster, Trunk};
 use cli::output::say;
@@ -21,6 +22,10 @@ const PATIENCE: Duration = Duration::from_secs(20);
 const SPREAD: Duration = Duration::from_secs(10);
 /// Timeout for channels to be released after the last call.
 const RELEASE: Duration = Duration::from_secs(10);
+/// Timeout for a node to load the made-up CDRs.
+const LOADING: Duration = Duration::from_secs(60);
+/// The name of their file.
+const PAST_CALLS: &str = "past.csv";
 /// Polling interval.
 const LOOK: Duration = Duration::from_millis(5);
 
@@ -33,16 +38,23 @@ pub(super) struct Stage {
 }
 
 impl Stage {
-    /// Starts the nodes and waits until each responds.
+    /// Starts the nodes and waits until each responds. With `has_past`, the first node finds made-up CDRs to load.
     ///
     /// # Errors
     /// Fails if a node fails to start. The error includes its log.
-    pub(super) fn start() -> anyhow::Result<Self> {
+    pub(super) fn start(network: Network, has_past: bool) -> anyhow::Result<Self> {
         let began = Instant::now();
         let folder = std::env::temp_dir().join(format!("tandem-demo-{}", std::process::id()));
         std::fs::create_dir_all(&folder).with_context(|| format!("{}: cannot be created", folder.display()))?;
         let topology = topology::bundled::three_sites()?.with_data_dir(&folder.join("data").display().to_string());
-        let mut stage = Self { sites: Vec::new(), topology, folder, began };
+        let mut stage = Self { sites: Vec::new(), topology: network.topology(topology)?, folder, began };
+        if let Some(first) = stage.topology.nodes.first().filter(|_| has_past) {
+            let records = PathBuf::from(&first.data_dir).join("cdr");
+            std::fs::create_dir_all(&records).with_context(|| format!("{}: cannot be created", records.display()))?;
+            let nodes: Vec<_> =
+                stage.topology.nodes.iter().map(|node| (node.site.clone(), node.name.clone())).collect();
+            business::write_past_calls(&records.join(PAST_CALLS), &nodes, api::now())?;
+        }
         for node in &stage.topology.nodes {
             stage.sites.push(Site::start(node, &stage.folder)?);
         }
@@ -70,6 +82,33 @@ impl Stage {
             }
             std::thread::sleep(LOOK * 10);
         }
+    }
+
+    /// Waits until the history has the made-up CDRs, and removes their file, which holds no call of this demo.
+    ///
+    /// # Errors
+    /// Fails if a node's process has exited, or the CDRs are not loaded in time.
+    pub(super) fn wait_past_loaded(&mut self) -> anyhow::Result<()> {
+        let deadline = Instant::now() + LOADING;
+        let is_loaded = |page: serde_json::Value| page["incomplete_after"].is_null() && !page["cdrs"][0].is_null();
+        while !self.client().get("cdrs/search?limit=1").is_ok_and(is_loaded) {
+            self.check_alive()?;
+            if Instant::now() > deadline {
+                bail!("the past CDRs were not loaded within {} s", LOADING.as_secs());
+            }
+            std::thread::sleep(LOOK * 50);
+        }
+        Ok(std::fs::remove_file(self.records()[0].join(PAST_CALLS))?)
+    }
+
+    /// The API of the node through which the demo applies changes.
+    pub(super) fn client(&self) -> &cli::Client {
+        &self.sites[0].client
+    }
+
+    /// The address of that node's console.
+    pub(super) fn console(&self) -> String {
+        format!("{}/", self.sites[0].node.url())
     }
 
     /// Checks that the demo can continue.
@@ -199,11 +238,22 @@ impl Stage {
         )
     }
 
-    /// Blocks until a node exits or the user interrupts the demo.
-    pub(super) fn wait(&mut self) {
+    /// Kills and restarts nodes as the console's buttons ask, until a node exits or the user interrupts the demo.
+    ///
+    /// # Errors
+    /// Fails if a node cannot be started.
+    pub(super) fn follow_console(&mut self) -> anyhow::Result<()> {
         while let Ok(()) = self.check_alive() {
-            std::thread::sleep(Duration::from_millis(500));
+            for site in &mut self.sites {
+                match (console::kill_file(&self.folder, &site.node.name).exists(), site.is_killed()) {
+                    (true, false) => site.kill(),
+                    (false, true) => *site = Site::start(&site.node, &self.folder)?,
+                    _ => {}
+                }
+            }
+            std::thread::sleep(LOOK * 20);
         }
+        Ok(())
     }
 
     /// Stops the nodes gracefully and removes their directory.

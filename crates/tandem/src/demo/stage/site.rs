@@ -38,6 +38,7 @@ impl Site {
             .arg("node")
             .arg("-c")
             .arg(&config)
+            .env("TANDEM_DEMO_DIR", folder)
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .stderr(fs::File::create(&log)?)
