@@ -202,9 +202,14 @@ pub fn share_of(pitch: f64, samples: &[i16]) -> f64 {
 
 /// Where `scripts/install` puts SIP.js.
 pub(crate) fn library() -> PathBuf {
+    npm_package("sip.js")
+}
+
+/// Where `scripts/install` puts a package from npm.
+pub fn npm_package(name: &str) -> PathBuf {
     let home = std::env::var_os("HOME").map_or_else(std::env::temp_dir, PathBuf::from);
     let folder = std::env::var_os("TANDEM_WEB").map_or_else(|| home.join(".cache/tandem-web"), PathBuf::from);
-    folder.join("node_modules/sip.js")
+    folder.join("node_modules").join(name)
 }
 
 impl Drop for Browser {

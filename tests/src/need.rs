@@ -61,7 +61,7 @@ impl Tool {
             Self::Wire => "tshark, and root for it",
             Self::Sngrep => "sngrep",
             Self::Prometheus => "prometheus",
-            Self::Chromium => "chromium, and SIP.js",
+            Self::Chromium => "chromium, SIP.js and axe-core",
             Self::Dpkg => "dpkg-deb, and root for it",
             Self::Linphone => "linphonec",
             Self::Pjsua => "pjsua with DTLS-SRTP",
@@ -93,7 +93,10 @@ impl Tool {
             Self::Nft => Links::can_be_cut(),
             Self::Tshark | Self::Sngrep | Self::Prometheus | Self::Linphone => program(self.name()).is_some(),
             Self::Pjsua => pjsua::folder().join("bin/pjsua-dtls").is_file(),
-            Self::Chromium => program("chromium").is_some() && browser::library().is_dir(),
+            Self::Chromium => {
+                program("chromium").is_some()
+                    && ["sip.js", "axe-core"].iter().all(|name| browser::npm_package(name).is_dir())
+            }
             Self::Wire => program("tshark").is_some() && is_root(),
             Self::Dpkg => program("dpkg-deb").is_some() && is_root(),
             Self::Mount => Volume::can_be_mounted(),

@@ -159,7 +159,8 @@ mod tests {
     /// An untested runbook eventually becomes wrong.
     #[test]
     fn every_runbook_is_typed_by_a_test() {
-        let tests: String = ["cluster", "chaos", "network"].into_iter().flat_map(files).map(|(_, text)| text).collect();
+        let tests: String =
+            ["cluster", "chaos", "network", "console"].into_iter().flat_map(files).map(|(_, text)| text).collect();
         let (mut typed, mut untyped) = (0, Vec::new());
         for (file, text) in files("../docs/operate") {
             let page = Page { name: format!("operate/{file}"), text };

@@ -1,0 +1,152 @@
+//! Editing rows, the history, lists and search.
+
+use crate::Task;
+use crate::demo::Demo;
+use serde_json::json;
+use tests::tables::Tables;
+use tests::{Node, node};
+
+pub(crate) const TASKS: &[Task] = &[
+    ("12 edit and undo", edit_and_undo),
+    ("conflict", second_editor_is_told),
+    ("rows", rows_are_added_listed_exported_and_deleted),
+    ("search", search_finds_rows_and_calls),
+    ("time zone", times_are_local),
+    ("empty", every_page_of_an_empty_node_opens),
+];
+
+fn edit_and_undo(demo: &Demo<'_>) {
+    let browser = &demo.browser;
+    browser.open("/config/trunk/delta");
+    browser.click("Edit");
+    browser.fill("Channels", "many");
+    browser.fill("Max call seconds", "7200");
+    browser.click("Preview change");
+    browser.expect("many is not a whole number");
+    browser.check("row-form");
+    browser.fill("Channels", "77");
+    browser.click("Preview change");
+    browser.click("Back");
+    browser.click("Preview change");
+    browser.expect("channels 0 → 77");
+    browser.expect("max_call_seconds 0 → 7200");
+    assert!(!demo.cli(&["export"]).contains("channels = 77"), "a preview changes nothing");
+    browser.fill("Comment", "Limit <b>delta</b>");
+    browser.check("preview");
+    browser.click("Apply");
+    browser.expect("Saved as revision");
+    browser.check("row");
+    assert!(demo.cli(&["export"]).contains("channels = 77"));
+
+    browser.click("History");
+    browser.expect("admin Limit <b>delta</b> ~ trunk delta");
+    browser.check("history");
+    browser.click_in("Limit <b>delta</b>", &browser.read("document.querySelector('tbody a').innerText"));
+    browser.click("Undo this change");
+    browser.expect("channels 77 → 0");
+    browser.click("Apply");
+    browser.expect("admin Undo revision");
+    assert!(!demo.cli(&["export"]).contains("channels = 77"));
+}
+
+fn second_editor_is_told(demo: &Demo<'_>) {
+    let browser = &demo.browser;
+    browser.open("/config/user/bob?edit=true");
+    browser.fill("Channels", "3");
+    let url = format!("{}/api/v1/users/bob?who=billing", demo.url(2));
+    assert_eq!(node::send("PATCH", &url, "application/json", r#"{"external_id":"crm-7"}"#).0, 200);
+    browser.click("Preview change");
+    browser.expect("was changed by billing");
+    browser.click("Preview change");
+    browser.click("Apply");
+    browser.expect("External ID crm-7");
+    browser.expect("Channels 3");
+}
+
+fn rows_are_added_listed_exported_and_deleted(demo: &Demo<'_>) {
+    const TEXT: &str = "=1+2<script>alert(1)</script>";
+    let browser = &demo.browser;
+    browser.open("/config/number");
+    browser.click("Add number");
+    for (label, value) in
+        [("Number", "+442071239999"), ("To", "user:alice"), ("Account", "acme"), ("External ID", TEXT)]
+    {
+        browser.fill(label, value);
+    }
+    browser.click("Preview change");
+    browser.click("Apply");
+    browser.expect(TEXT);
+    browser.check("rows");
+    let first = || browser.read("document.querySelector('tbody a').innerText");
+    browser.click("Number");
+    browser.click("Number");
+    assert_eq!(first(), "+442071239999");
+    browser.fill("Filter number", "BOB");
+    tests::process::wait_until("the list is filtered", crate::devtools::LIMIT, || first() == "+442071230002");
+    let (_, csv) = browser.fetch("/config/number?export=number&number.q=script");
+    assert!(csv.lines().count() == 2 && csv.contains("\n+442071239999,%3D1+2<script>"), "{csv}");
+
+    browser.open("/config/number/+442071239999");
+    browser.click("Delete");
+    browser.expect("- number +442071239999");
+    browser.click("Apply");
+    browser.expect_no("442071239999");
+
+    browser.open("/config/plan/retail");
+    browser.check("plan");
+    browser.click("Add route");
+    browser.fill("Prefix", "351");
+    browser.fill("Trunk", "beta");
+    browser.click("Preview change");
+    browser.click("Apply");
+    browser.expect("351 beta");
+}
+
+fn search_finds_rows_and_calls(demo: &Demo<'_>) {
+    let browser = &demo.browser;
+    browser.open("/search?q=ACME");
+    assert_eq!(browser.href("acme-pbx"), "/trunks/acme-pbx");
+    browser.open("/search?q=%2B44+20+7123+0001");
+    assert_eq!(browser.href("Calls from or to"), "/calls?number=%2B442071230001");
+    browser.check("search");
+    browser.click_in("Numbers", "+442071230001");
+    browser.expect("user:alice");
+    browser.phone();
+    browser.click("Menu");
+    browser.click("All tables");
+    browser.check("tables-phone");
+}
+
+fn times_are_local(demo: &Demo<'_>) {
+    let browser = &demo.browser;
+    let set_zone = |zone: &str| browser.tab.call("Emulation.setTimezoneOverride", json!({ "timezoneId": zone }));
+    set_zone("Asia/Tokyo");
+    browser.open("/history");
+    let title = || browser.read("document.querySelector('time').title");
+    let is_local = tests::process::holds_within(crate::devtools::LIMIT, || title().ends_with("JST"));
+    set_zone("");
+    browser.open("/history");
+    assert!(is_local, "{}", title());
+}
+
+/// A node without tokens and logins needs no sign-in on loopback.
+fn every_page_of_an_empty_node_opens(demo: &Demo<'_>) {
+    let (browser, node) = (&demo.browser, Node::start(demo.lab, &Tables::default()));
+    browser.open(&format!("{}/config", node.url()));
+    let links =
+        |selector: &str| browser.read(&format!("[...document.querySelectorAll('{selector}')].map(a => a.pathname)"));
+    let (menu, tables) = (links("#menu li a"), links("a.tile"));
+    let forms = tables.replace("/config/", "/config/new/");
+    assert!(menu.split(',').count() > 10 && tables.split(',').count() > 10, "{menu} {tables}");
+    for path in [&menu, &tables, &forms].into_iter().flat_map(|paths| paths.split(',')) {
+        let (status, page) = browser.fetch(path);
+        assert_eq!(status, 200, "{path}: {page}");
+    }
+    for path in menu.split(',').filter(|_| std::env::var_os("SCREENSHOTS").is_some()) {
+        browser.open(&format!("{}{path}", node.url()));
+        browser.check(&format!("empty{}", path.replace('/', "-")));
+    }
+    let proxied = ureq::get(format!("{}/history", node.url())).header("X-Forwarded-For", "192.0.2.1").call();
+    let page = proxied.expect("it answers").body_mut().read_to_string().expect("text");
+    assert!(page.contains("tandem logins create"), "a proxy's client must sign in: {page}");
+}

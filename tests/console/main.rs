@@ -1,0 +1,46 @@
+//! The console's daily tasks, performed by Chromium on the cluster of `tandem demo`.
+//!
+//! All tasks share one cluster and one browser, because starting those takes longer than any task. `TASKS=a,b` selects
+//! tasks by part of their name. With `SCREENSHOTS=DIRECTORY`, every checked page is saved there in both themes.
+
+mod browser;
+mod commercial;
+mod configuration;
+mod demo;
+mod devtools;
+mod logins;
+mod operations;
+
+use demo::Demo;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::time::Instant;
+use tests::process::report;
+use tests::{Lab, Tool};
+
+/// A task's name and steps. It starts signed in as the admin `admin`, on a wide screen.
+type Task = (&'static str, fn(&Demo<'_>));
+
+#[test]
+fn daily_tasks_are_done_in_a_browser() {
+    if !tests::has(Tool::Chromium) {
+        return;
+    }
+    let wanted = std::env::var("TASKS").unwrap_or_default();
+    let tasks = [operations::TASKS, commercial::TASKS, configuration::TASKS, logins::TASKS].concat();
+    let (lab, began) = (Lab::shared(), Instant::now());
+    let demo = Demo::start(&lab);
+    report(&format!("console: started in {:.1?}", began.elapsed()));
+    let mut failed = Vec::new();
+    for (name, task) in tasks.into_iter().filter(|(name, _)| wanted.split(',').any(|part| name.contains(part))) {
+        let began = Instant::now();
+        let result = catch_unwind(AssertUnwindSafe(|| {
+            demo.browser.wide();
+            demo.sign_in_as("admin", None);
+            task(&demo);
+        }));
+        let faults = demo.browser.take_faults();
+        report(&format!("console: {name} took {:.1?}{}", began.elapsed(), faults.concat()));
+        failed.extend((result.is_err() || !faults.is_empty()).then_some(name));
+    }
+    assert!(failed.is_empty(), "these tasks failed: {failed:?}");
+}

@@ -1,0 +1,5 @@
+//! The operator's tasks.
+
+use crate::Task;
+
+pub(crate) const TASKS: &[Task] = &[];
