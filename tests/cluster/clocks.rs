@@ -1,18 +1,17 @@
 //! A node's wall clock jumps by an hour, which affects only the times in its CDRs.
 
-use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant, SystemTime};
 
 use tests::cluster::{ALPHA, CARRIER_PORT, PBX};
 use tests::process::{report, sleep_until, wait_until};
+use tests::wall_clock::{HOUR, WallClock};
 use tests::{Agent, Cdr, Cluster, Lab};
 
 use crate::distance::steady;
 
 /// The node whose clock jumps.
 const JUMPER: &str = "lon-1";
-pub(crate) const HOUR: i64 = 3_600;
 /// How long to observe after a jump: longer than any lease, failure detection or retransmission.
 const WATCH: Duration = Duration::from_secs(4);
 /// Pause between rounds of calls. Unpaced calls starve the nodes of CPU, and a lease then expires without any clock jump.
@@ -23,44 +22,6 @@ const RECORDED: Duration = Duration::from_secs(40);
 /// The phone's host number, and its number of the tables.
 const PHONE: u8 = 130;
 const NUMBER: &str = "442071230001";
-
-/// Debian's libfaketime, which `scripts/install` installs.
-pub(crate) fn library() -> PathBuf {
-    let mut folders = std::fs::read_dir("/usr/lib").expect("a system").flatten().map(|entry| entry.path());
-    let library =
-        folders.find_map(|folder| Some(folder.join("faketime/libfaketimeMT.so.1")).filter(|path| path.exists()));
-    library.expect("libfaketime is not installed: run scripts/install test")
-}
-
-/// A wall clock that a test can set.
-pub(crate) struct WallClock(PathBuf);
-
-impl WallClock {
-    /// Of a node from its next start on, and of all others that were given one. Monotonic time goes on as it does.
-    pub(crate) fn of(cluster: &mut Cluster<'_>, lab: &Lab, node: &str) -> Self {
-        let clock = Self(lab.path("clock"));
-        clock.set(0);
-        let (library, file) = (library(), clock.0.to_string_lossy().into_owned());
-        for (name, value) in [
-            ("LD_PRELOAD", &*library.to_string_lossy()),
-            ("FAKETIME_TIMESTAMP_FILE", &file),
-            ("FAKETIME_NO_CACHE", "1"),
-            ("DONT_FAKE_MONOTONIC", "1"),
-            ("NO_FAKE_STAT", "1"),
-        ] {
-            cluster.set_variable(node, name, value);
-        }
-        clock
-    }
-
-    /// So many seconds ahead of the true time.
-    pub(crate) fn set(&self, ahead: i64) {
-        // In one step: a file that is half written would be read.
-        let new = self.0.with_extension("new");
-        std::fs::write(&new, format!("{ahead:+}\n")).expect("writable");
-        std::fs::rename(new, &self.0).expect("the same folder");
-    }
-}
 
 /// Seconds since 1970 of an RFC 3339 time in UTC.
 fn seconds(time: &str) -> i64 {

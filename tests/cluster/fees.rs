@@ -9,11 +9,11 @@ use tests::cluster::Member;
 use tests::page::Page;
 use tests::process::{holds_within, wait_until};
 use tests::tables::Tables;
+use tests::wall_clock::{HOUR, WallClock};
 use tests::{Agent, Cdr, Cluster, Lab, Node};
 
 use crate::accounts::balance;
 use crate::calls::wide_of;
-use crate::clocks::{HOUR, WallClock};
 use crate::records::{running, written};
 
 const WAIT: Duration = Duration::from_secs(10);

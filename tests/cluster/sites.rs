@@ -8,11 +8,11 @@ use std::time::{Duration, Instant};
 use tests::cluster::{Member, moved, row};
 use tests::node::finals;
 use tests::process::{report, sleep_until, wait_until};
+use tests::wall_clock::{HOUR, WallClock, library};
 use tests::{Agent, Cluster, Lab, Page, Tool, page};
 use topology::{Link, Node, Target};
 
 use crate::calls::wide_of;
-use crate::clocks::{HOUR, WallClock, library};
 use crate::runbooks::{LEFT, answered, tables, written};
 
 const WAIT: Duration = Duration::from_secs(10);

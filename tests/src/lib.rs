@@ -26,6 +26,7 @@ pub mod tables;
 pub mod telephone;
 pub mod traces;
 pub mod volume;
+pub mod wall_clock;
 
 pub use agent::Agent;
 pub use baresip::Baresip;
