@@ -40,7 +40,7 @@ pub use consumer::Consumer;
 pub use csv_cell::csv_cell;
 pub use csv_file::COLUMNS;
 pub use error::Error;
-pub use feed::{Feed, FeedOptions};
+pub use feed::{Feed, FeedOptions, STORE_SINK};
 pub use folder::MemoryFolder;
 use outbox::Outbox;
 pub use outbox::booked::Scale;

@@ -14,8 +14,6 @@ use std::sync::Arc;
 /// The most sinks of a node. Each has a thread and reads the whole CDR log.
 const MAX_SINKS: usize = 16;
 const MAX_NAME: usize = 32;
-/// The name under which the embedded store is fed.
-pub(crate) const EMBEDDED: &str = "store";
 
 /// The protocol of a sink.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Deserialize)]
@@ -135,7 +133,7 @@ pub fn check(sinks: &[SinkConfig], searched: Option<&str>) -> Result<(), (&'stat
         let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
         let checked = if !(1..=MAX_NAME).contains(&name.len()) || !name.bytes().all(is_allowed) {
             Err(format!("`name` must be 1 to {MAX_NAME} letters, digits, `-` or `_`"))
-        } else if name == EMBEDDED || sinks[..index].iter().any(|other| other.name() == name) {
+        } else if name == records::STORE_SINK || sinks[..index].iter().any(|other| other.name() == name) {
             Err(format!("the name `{name}` is taken; give the sink another `name`"))
         } else {
             sink.open().map(drop)

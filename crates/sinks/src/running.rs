@@ -1,8 +1,8 @@
 //! The configured sinks of a running node.
 
-use crate::config::{EMBEDDED, Kind, SinkConfig};
+use crate::config::{Kind, SinkConfig};
 use crate::store::{Members, SqlStore};
-use records::{Feed, FeedOptions};
+use records::{Feed, FeedOptions, STORE_SINK};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -40,7 +40,7 @@ impl Sinks {
         sinks: &[SinkConfig],
         mut searched: Option<StoreOptions>,
     ) -> Result<Self, String> {
-        let is_removed = |name: &str| name != EMBEDDED && sinks.iter().all(|sink| sink.name() != name);
+        let is_removed = |name: &str| name != STORE_SINK && sinks.iter().all(|sink| sink.name() != name);
         log.remove_sinks(is_removed).map_err(|error| error.to_string())?;
         let (mut feeds, mut store) = (Vec::new(), None);
         for sink in sinks {

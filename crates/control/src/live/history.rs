@@ -4,13 +4,10 @@ use super::Control;
 use super::question::{Answer, HISTORY, Question};
 use clock::Wall;
 use history::{CsvFiles, History, Member, Options};
-use records::{Feed, FeedOptions};
+use records::{Feed, FeedOptions, STORE_SINK};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 use switch::Parts;
-
-/// The name of the history's cursor in the CDR log, and its `sink` label in metrics.
-const HISTORY_SINK: &str = "store";
 
 pub(super) fn open(parts: Arc<Parts>, site: String, options: Options) -> History {
     History::new(options, Box::new(Members { parts, site, runtime: tokio::runtime::Handle::current() }))
@@ -67,10 +64,10 @@ impl Control {
     pub fn start_history(&self, file_every: Duration) -> std::io::Result<Option<Arc<Feed>>> {
         let (history, log) = (&self.local.history, &self.parts.cdr);
         if !history.is_on() {
-            return log.remove_sinks(|name| name == HISTORY_SINK).map(|()| None).map_err(std::io::Error::other);
+            return log.remove_sinks(|name| name == STORE_SINK).map(|()| None).map_err(std::io::Error::other);
         }
         let interval = (file_every / 2).min(Duration::from_millis(500));
-        let options = FeedOptions { name: HISTORY_SINK.to_owned(), batch_rows: 2_000, interval };
+        let options = FeedOptions { name: STORE_SINK.to_owned(), batch_rows: 2_000, interval };
         let feed = Arc::new(log.feed(options, Box::new(history.clone())).map_err(std::io::Error::other)?);
         let (files, running) = (CsvFiles { folder: log.folder(), escape: records::csv_cell }, Arc::downgrade(&feed));
         history.start(files, move || running.upgrade()?.complete_until())?;
