@@ -45,6 +45,8 @@ pub(crate) struct State {
     pub(crate) is_masked: bool,
     /// The number of rows at the last full compaction.
     pub(crate) compacted: u64,
+    /// The number of segments in the day's summaries.
+    pub(crate) summarised: u32,
 }
 
 /// The description of a segment.

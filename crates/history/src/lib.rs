@@ -12,6 +12,7 @@ mod node;
 mod privacy;
 mod rollup;
 mod search;
+mod summary;
 mod term;
 #[cfg(test)]
 mod tests;

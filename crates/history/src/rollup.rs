@@ -3,10 +3,10 @@
 //! Every time zone is offset by whole quarters of an hour, so its hours, days and months are sums of rollups. Whatever
 //! the rollups do not cover is added from the rows, so totals are always exact.
 
-use crate::block;
-use crate::day::{Day, key};
+use crate::day::{Day, SEGMENT_BLOCKS, key};
 use crate::error::{Result, failed};
 use crate::term::Term;
+use crate::{block, summary};
 use cdr::{Cdr, Dimension, Error, Fact, Grouper, Key, Measures, TotalsQuery};
 use clock::Wall;
 use rocksdb::WriteBatch;
@@ -31,8 +31,17 @@ fn rollup_key(cube: usize, slot: u64) -> Vec<u8> {
 }
 
 fn read(day: &Day<'_>, cube: usize, slot: u64) -> Result<Vec<(Key, Measures)>> {
-    let Some(bytes) = day.get(&rollup_key(cube, slot))? else { return Ok(Vec::new()) };
-    let stored: Vec<(Key, Vec<u8>)> = postcard::from_bytes(&block::inflate(&bytes)?).map_err(failed)?;
+    day.get(&rollup_key(cube, slot))?.map_or(Ok(Vec::new()), |bytes| decode(&bytes))
+}
+
+pub(crate) fn encode(sums: Vec<(Key, Measures)>) -> Result<Vec<u8>> {
+    let encode = |(key, measures): (Key, Measures)| Ok((key, postcard::to_stdvec(&measures).map_err(failed)?));
+    let stored = sums.into_iter().map(encode).collect::<Result<Vec<_>>>()?;
+    block::deflate(&[postcard::to_stdvec(&stored).map_err(failed)?])
+}
+
+pub(crate) fn decode(bytes: &[u8]) -> Result<Vec<(Key, Measures)>> {
+    let stored: Vec<(Key, Vec<u8>)> = postcard::from_bytes(&block::inflate(bytes)?).map_err(failed)?;
     let decode = |(key, mut measures): (Key, Vec<u8>)| {
         // Each measure is a varint, so the measures that a later release has appended read as zero.
         measures.resize(measures.len() + size_of::<Measures>() / size_of::<u64>(), 0);
@@ -63,26 +72,31 @@ pub(crate) fn add(day: &Day<'_>, rows: &[(u16, Cdr)], batch: &mut WriteBatch) ->
             for (key, measures) in read(day, cube, slot)? {
                 *sums.entry(key).or_default() += measures;
             }
-            let encode = |(key, measures): (Key, Measures)| Ok((key, postcard::to_stdvec(&measures).map_err(failed)?));
-            let stored = sums.into_iter().map(encode).collect::<Result<Vec<_>>>()?;
-            let plain = postcard::to_stdvec(&stored).map_err(failed)?;
-            batch.put_cf(&day.family, rollup_key(cube, slot), block::deflate(&[plain])?);
+            batch.put_cf(&day.family, rollup_key(cube, slot), encode(sums.into_iter().collect())?);
         }
     }
     Ok(())
 }
 
+/// The first of the cubes that has all dimensions of a query.
+pub(crate) fn find_cube(cubes: &[&[Dimension]], query: &TotalsQuery) -> Option<usize> {
+    let needed = query.by.iter().chain(query.only.iter().map(|(dimension, _)| dimension));
+    cubes.iter().position(|cube| needed.clone().all(|dimension| cube.contains(dimension)))
+}
+
+/// Whether the query needs all of a span, and does not split it into periods.
+fn is_whole(span: &Range<Wall>, query: &TotalsQuery, grouper: &Grouper<'_>) -> bool {
+    query.since <= span.start
+        && span.end <= query.until
+        && grouper.period_start(span.start) == grouper.period_start(Wall(span.end.0 - 1))
+}
+
 /// Adds one day to the totals of a query.
 pub(crate) fn sum(day: &Day<'_>, query: &TotalsQuery, grouper: &mut Grouper<'_>, deadline: Instant) -> Result<()> {
     day.tail()?.iter().try_for_each(|row| add_row(grouper, row))?;
-    let needed = query.by.iter().chain(query.only.iter().map(|(dimension, _)| dimension));
-    let cube = CUBES.iter().position(|cube| needed.clone().all(|dimension| cube.contains(dimension)));
-    // Adds a rollup if the query needs all of its span and does not split it.
+    let (cube, is_whole_day) = (find_cube(&CUBES, query), is_whole(&day.span, query, grouper));
     let mut try_rollup = |slot: u64, span: Range<Wall>| -> Result<bool> {
-        let is_whole = query.since <= span.start
-            && span.end <= query.until
-            && grouper.period_start(span.start) == grouper.period_start(Wall(span.end.0 - 1));
-        let Some(cube) = cube.filter(|_| is_whole) else { return Ok(false) };
+        let Some(cube) = cube.filter(|_| is_whole(&span, query, grouper)) else { return Ok(false) };
         read(day, cube, slot)?.iter().try_for_each(|(key, measures)| grouper.add(span.start, key, *measures))?;
         Ok(true)
     };
@@ -97,14 +111,19 @@ pub(crate) fn sum(day: &Day<'_>, query: &TotalsQuery, grouper: &mut Grouper<'_>,
             uncovered.insert(start / QUARTER_MS);
         }
     }
-    if uncovered.is_empty() { Ok(()) } else { sum_rows(day, query, &uncovered, grouper, deadline) }
+    let summarised = if is_whole_day { summary::sum(day, query, grouper)? } else { 0 };
+    if uncovered.is_empty() || summarised == day.state.segments {
+        return Ok(());
+    }
+    sum_rows(day, query, &uncovered, summarised, grouper, deadline)
 }
 
-/// Adds the sealed rows that ended in these quarters, which are counted from 1970.
+/// Adds the rows from segment `first` on that ended in these quarters, which are counted from 1970.
 fn sum_rows(
     day: &Day<'_>,
     query: &TotalsQuery,
     quarters: &BTreeSet<u64>,
+    first: u32,
     grouper: &mut Grouper<'_>,
     deadline: Instant,
 ) -> Result<()> {
@@ -115,10 +134,10 @@ fn sum_rows(
             continue;
         }
         if Instant::now() > deadline {
-            let advice = "shorten the range, or group by only one of customer, vendor and destination";
+            let advice = "shorten the range, or group and filter by less";
             return Err(Error::Invalid(format!("these totals need too many CDRs to be read; {advice}")));
         }
-        for block in blocks {
+        for block in blocks.into_iter().filter(|block| block / SEGMENT_BLOCKS >= first) {
             let rows = day.block(block)?;
             let mut wanted = rows.iter().filter(|(_, row)| quarters.contains(&(row.ended().0 / QUARTER_MS)));
             wanted.try_for_each(|(_, row)| add_row(grouper, row))?;

@@ -2,10 +2,10 @@
 
 use super::Database;
 use super::append::Postings;
-use crate::block;
 use crate::day::{DAY_MS, State, key};
 use crate::error::{Result, failed};
 use crate::privacy::{self, Erasure, Erasures};
+use crate::{block, summary};
 use cdr::{Cdr, Error};
 use clock::Wall;
 use rocksdb::{BottommostLevelCompaction, CompactOptions, WriteBatch};
@@ -27,13 +27,27 @@ impl Database {
         Ok(())
     }
 
-    /// Seals a past day's tail, and compacts the day if it has grown by a tenth.
+    /// Seals a past day's tail, and summarises and compacts the day if it has grown by a tenth.
     pub(crate) fn close(&self, day: u64, state: State) -> Result<()> {
         if state.rows > state.sealed {
             let _writing = self.writing.lock();
             self.seal(day)?;
         }
+        self.summarise(day)?;
         if state.rows > state.compacted + state.compacted / 10 { self.compact(day) } else { Ok(()) }
+    }
+
+    fn summarise(&self, number: u64) -> Result<()> {
+        let State { segments, summarised, .. } = self.state(number);
+        if segments > summarised + summarised / 10
+            && let Some(day) = self.day(number)?
+        {
+            let mut batch = WriteBatch::default();
+            summary::write(&day, &mut batch)?;
+            let _writing = self.writing.lock();
+            self.commit(number, State { summarised: day.state.segments, ..self.state(number) }, batch)?;
+        }
+        Ok(())
     }
 
     /// Rewrites a day's files, which removes overwritten values from the disk.

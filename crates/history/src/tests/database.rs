@@ -82,6 +82,7 @@ fn totals_equal_those_of_the_reference_store_in_any_time_zone() {
         (vec![Dimension::EgressTrunk], vec![]),
         (vec![Dimension::IngressTrunk], payer.clone()),
         (vec![Dimension::Destination], payer),
+        (vec![Dimension::Destination, Dimension::EgressTrunk], vec![]),
         (vec![Dimension::Payer, Dimension::Vendor], vec![]),
     ] {
         for (period, zone, since) in [
@@ -97,6 +98,16 @@ fn totals_equal_those_of_the_reference_store_in_any_time_zone() {
             assert!(!expected.groups.is_empty() && database.totals(&query).unwrap() == expected, "{query:?}");
         }
     }
+}
+
+#[test]
+fn rows_that_arrive_after_a_summary_are_counted_once() {
+    let (_folder, database, reference) = filled(&rows(140, 20), 10);
+    let (_, state) = database.days().pop_first().unwrap();
+    assert_eq!((state.summarised, state.segments, state.rows - state.sealed), (12, 13, 10));
+    let by = vec![Dimension::Payer, Dimension::Destination];
+    let query = TotalsQuery { until: after_hours(24), by, ..TotalsQuery::default() };
+    assert_eq!(database.totals(&query), reference.totals(&query));
 }
 
 #[test]

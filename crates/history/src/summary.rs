@@ -1,0 +1,67 @@
+//! Summaries: a past day's sums by account and destination together.
+//!
+//! There are too many such combinations to update a rollup for each segment, or to keep one per quarter of an hour. So
+//! a summary is computed from the rows once the day is over, and covers the segments that the day had then.
+
+use crate::day::{Day, key};
+use crate::error::Result;
+use crate::{rollup, term};
+use cdr::{Dimension, Group, Grouper, Key, Measures, TotalsQuery};
+use rocksdb::WriteBatch;
+
+/// The combinations of dimensions that have summaries, each with its account first. Part of the stored format.
+const CUBES: [&[Dimension]; 2] = [
+    &[Dimension::Vendor, Dimension::EgressTrunk, Dimension::Destination, Dimension::Currency],
+    &[Dimension::Payer, Dimension::IngressTrunk, Dimension::Destination, Dimension::Currency],
+];
+/// A summary is stored in this many parts, so that a query for one account reads only one.
+const PARTS: u8 = 32;
+
+fn part_of(account: &str) -> u8 {
+    term::hash(0, account)[0] % PARTS
+}
+
+fn part_key(cube: usize, part: u8) -> Vec<u8> {
+    key(b'd', (cube as u64) << 8 | u64::from(part))
+}
+
+/// Computes the summaries of a day's segments. One with more than [`Grouper::MAX_GROUPS`] groups is left out.
+pub(crate) fn write(day: &Day<'_>, batch: &mut WriteBatch) -> Result<()> {
+    let (since, until) = (day.span.start, day.span.end);
+    let queries = CUBES.map(|cube| TotalsQuery { since, until, by: cube.to_vec(), ..TotalsQuery::default() });
+    let mut groupers = queries.each_ref().map(|query| Grouper::new(query).ok());
+    for block in day.candidates(&[])?.into_iter().flat_map(|(_, blocks)| blocks) {
+        for fact in day.block(block)?.iter().flat_map(|(_, row)| cdr::Fact::of(row)) {
+            for grouper in &mut groupers {
+                grouper.take_if(|grouper| grouper.add(since, &fact.key, fact.measures).is_err());
+            }
+        }
+    }
+    for (cube, grouper) in groupers.into_iter().enumerate() {
+        let Some(grouper) = grouper else {
+            (0..PARTS).for_each(|part| batch.delete_cf(&day.family, part_key(cube, part)));
+            continue;
+        };
+        let mut parts = vec![Vec::<(Key, Measures)>::new(); PARTS.into()];
+        for Group { key, measures, .. } in grouper.finish().groups {
+            parts[usize::from(part_of(key.get(CUBES[cube][0])))].push((key, measures));
+        }
+        for (part, sums) in (0..).zip(parts) {
+            batch.put_cf(&day.family, part_key(cube, part), rollup::encode(sums)?);
+        }
+    }
+    Ok(())
+}
+
+/// Adds a day's summary to a query that needs the whole day. Returns how many segments it covers: none if no summary
+/// has the query's dimensions.
+pub(crate) fn sum(day: &Day<'_>, query: &TotalsQuery, grouper: &mut Grouper<'_>) -> Result<u32> {
+    let Some(cube) = rollup::find_cube(&CUBES, query).filter(|_| day.state.summarised > 0) else { return Ok(0) };
+    let wanted = query.only.iter().find(|(dimension, _)| *dimension == CUBES[cube][0]).map(|(_, name)| part_of(name));
+    for part in wanted.map_or(0..PARTS, |part| part..part + 1) {
+        // A summary has all of its parts or none.
+        let Some(bytes) = day.get(&part_key(cube, part))? else { return Ok(0) };
+        rollup::decode(&bytes)?.iter().try_for_each(|(key, measures)| grouper.add(day.span.start, key, *measures))?;
+    }
+    Ok(day.state.summarised)
+}
