@@ -60,8 +60,6 @@ fn ended_calls_are_reported_and_reconciled_and_a_failed_one_keeps_its_trace_over
     let find = |is_answered: bool| cdrs.iter().find(|cdr| cdr.answered.is_empty() != is_answered).expect("a CDR");
     let (answered, failed) = (find(true), find(false));
 
-    // A store that has just started answers 503 until it has caught up.
-    wait_until("the store answers", STORED, || node.cli(&["report", "traffic"]).0 == Some(0));
     let total = |kind: &str| node.json(&["report", kind, "--since", "1h"])["totals"][0].clone();
     wait_until("the store has both calls", STORED, || total("traffic")["attempts"] == 2);
     assert_eq!(total("traffic")["asr"], 50.0);

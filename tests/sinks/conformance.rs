@@ -2,7 +2,7 @@
 
 use crate::rows::{AWKWARD, START, row};
 use crate::servers::{ClickHouse, Postgres};
-use cdr::{Cdr, Dimension, Filter, MemoryStore, Order, Outcome, Period, Search, Sink, Store, TotalsQuery};
+use cdr::{Cdr, Column, Dimension, Filter, MemoryStore, Order, Outcome, Period, Search, Sink, Store, TotalsQuery};
 use clock::Wall;
 use sinks::SinkConfig;
 use std::time::Duration;
@@ -95,6 +95,27 @@ fn check(sink: &mut dyn Sink, store: &dyn Store) {
     for query in totals_queries() {
         assert_eq!(store.totals(&query), reference.totals(&query), "{query:?}");
     }
+    check_erasure(store, &reference);
+}
+
+/// Erases a frequent caller, and the called party of a row with further charges.
+fn check_erasure(store: &dyn Store, reference: &MemoryStore) {
+    let everything = Search { limit: 1_000, ..Search::default() };
+    let (before, called) = (reference.search(&everything).expect("rows").rows, crate::rows::row(13, 1));
+    let numbers = ["3012345678", &called.get(Column::CalledE164)[1..]];
+    assert!(matches!(store.erase("101"), Err(cdr::Error::Invalid(_))));
+    numbers.iter().for_each(|number| store.erase(number).expect("erased"));
+    let after = store.search(&everything).expect("rows").rows;
+    assert!(after.len() == before.len() && numbers.iter().all(|it| !format!("{after:?}").contains(it)));
+    for (before, after) in before.iter().zip(&after) {
+        let erased = before.erased(|number| numbers.iter().any(|it| number.ends_with(it)));
+        assert_eq!(after, erased.as_ref().unwrap_or(before));
+    }
+    // The other party is still found, and the totals stay.
+    let filter = Filter { number: Some(crate::rows::row(5, 1).get(Column::CalledIn).to_owned()), ..Filter::default() };
+    assert_eq!(store.search(&Search { filter, ..everything }).expect("rows").rows[0].get(Column::CallerIn), "erased");
+    let query = &totals_queries()[0];
+    assert_eq!(store.totals(query), reference.totals(query));
 }
 
 fn check_database(config: &SinkConfig) {
@@ -121,7 +142,7 @@ impl history::Cluster for Alone {
     }
 
     fn now(&self) -> Wall {
-        Wall(START + 100 * HOUR)
+        Wall(START + 200 * HOUR)
     }
 
     fn ask(&self, node: u64, _: String, _: Duration) -> Result<String, String> {
@@ -136,8 +157,6 @@ fn the_embedded_store_conforms() {
     let store = history::History::new(options, Box::new(Alone));
     let files = history::CsvFiles { folder: lab.dir().to_owned(), escape: switch::cdr::csv_cell };
     store.start(files, || Some(Wall(START))).expect("starts");
-    let any = Search { limit: 1, ..Search::default() };
-    wait_until("it answers", Duration::from_secs(20), || store.search(&any).is_ok());
     check(&mut store.clone(), &store);
     // RocksDB aborts if a thread uses it while the process exits. A node avoids that with `_exit`.
     drop(store);

@@ -48,6 +48,15 @@ pub trait Store: Send + Sync {
     /// # Errors
     /// See [`Error`].
     fn complete_until(&self) -> Result<Wall, Error>;
+
+    /// [Erases](Cdr::erased) a number from the rows that a search for it finds. Searches reflect that on return.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if the number is too short, or the store cannot be changed. After [`Error::Unavailable`], some
+    /// rows may still have the number, and the request can be repeated.
+    fn erase(&self, _number: &str) -> Result<(), Error> {
+        Err(Error::Invalid("this store cannot erase numbers".to_owned()))
+    }
 }
 
 /// A store that scans rows in memory. It defines the answers against which the real stores are tested.

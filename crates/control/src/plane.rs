@@ -113,7 +113,7 @@ pub trait ControlPlane: Send + Sync + 'static {
     /// The matching CDRs, oldest first, at most [`CdrFilter::limit`](api::CdrFilter::limit), which is always set.
     fn cdrs(&self, filter: api::CdrFilter) -> Answer<'_, api::Cdrs>;
 
-    /// Erases a subscriber's number from the embedded CDR history.
+    /// Erases a subscriber's number from the embedded CDR history, and from the database that answers searches.
     fn erase_cdrs(&self, _number: String) -> Answer<'_, ()> {
         Box::pin(async { Err(crate::cdr_search::switched_off()) })
     }

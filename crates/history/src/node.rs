@@ -16,10 +16,12 @@ use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// The timeout of a request other than a query.
 const TIMEOUT: Duration = Duration::from_secs(10);
+/// How often a query is retried while this node is starting.
+const POLL: Duration = Duration::from_millis(100);
 /// The most bytes of rows per request, unless one row is larger.
 const APPEND_BYTES: usize = 400 << 10;
 
@@ -65,6 +67,8 @@ struct Progress {
     /// Whether this node is a holder that has caught up, and so answers queries.
     is_ready: bool,
     complete_until: Wall,
+    /// Until when queries wait for a holder to become ready, because this node has just started.
+    starting_until: Option<Instant>,
 }
 
 impl History {
@@ -97,17 +101,6 @@ impl History {
             Error::Unavailable(why) => Reply::Unavailable(why),
         }));
         self.0.long_replies.lock().first(reply)
-    }
-
-    /// Erases a number from all calls so far. Searches reflect it on return. Every node then rewrites its files in the
-    /// background; one that is down does so when it returns.
-    ///
-    /// # Errors
-    /// [`Error::Invalid`] if the number is too short, and [`Error::Unavailable`] if a running holder did not record the
-    /// request.
-    pub fn erase(&self, number: &str) -> Result<()> {
-        let erasure = Erasure::new(number, self.0.cluster.now()).map_err(Error::Invalid)?;
-        self.0.write(&Request::Erase(erasure), true)
     }
 }
 
@@ -150,6 +143,12 @@ impl Store for History {
         }
         let reply = self.0.query(&Request::CompleteUntil, TIMEOUT)?;
         if let Reply::CompleteUntil(time) = reply { Ok(time) } else { Err(unexpected()) }
+    }
+
+    /// Also covers the calls in progress. Every node rewrites its files in the background; one that is down does so
+    /// when it returns.
+    fn erase(&self, number: &str) -> Result<()> {
+        self.0.write(&Request::Erase(Erasure::new(number, self.0.cluster.now())?), true)
     }
 }
 
@@ -198,8 +197,19 @@ impl Node {
         failure.or_else(|| (copies == 0).then(|| failed("no node can store it"))).map_or(Ok(()), Err)
     }
 
-    /// Sends a query to the first holder that answers it, which is this node if possible.
+    /// Like [`Self::ask_holders`], but waits for them during this node's first seconds.
     fn query(&self, request: &Request, timeout: Duration) -> Result<Reply> {
+        loop {
+            let is_starting = self.progress.lock().starting_until.is_some_and(|until| Instant::now() < until);
+            match self.ask_holders(request, timeout) {
+                Err(Error::Unavailable(_)) if is_starting => std::thread::sleep(POLL),
+                result => return result,
+            }
+        }
+    }
+
+    /// Sends a query to the first holder that answers it, which is this node if possible.
+    fn ask_holders(&self, request: &Request, timeout: Duration) -> Result<Reply> {
         let (mut holders, me) = (self.stores(), self.cluster.me());
         holders.truncate(COPIES);
         holders.sort_by_key(|holder| holder.id != me);

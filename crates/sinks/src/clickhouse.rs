@@ -201,6 +201,18 @@ impl Database for ClickHouse {
     fn replacing_progress(&self) -> &'static str {
         ""
     }
+
+    fn json(&self, text: &str) -> String {
+        self.text(text)
+    }
+
+    fn keys(&self, keys: &[i32]) -> String {
+        format!("CAST([{}] AS Array(Int32))", list(keys))
+    }
+
+    fn update(&self, assignments: &str, condition: &str) -> String {
+        format!("ALTER TABLE cdr UPDATE {assignments} WHERE {condition} SETTINGS mutations_sync = 1")
+    }
 }
 
 const fn type_of(column: Column) -> &'static str {

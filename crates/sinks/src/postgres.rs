@@ -134,7 +134,7 @@ impl Database for Postgres {
     }
 
     fn has_keys(&self, keys: &[i32]) -> String {
-        format!("search_keys @> ARRAY[{}]", list(keys))
+        format!("search_keys @> {}", self.keys(keys))
     }
 
     fn matches(&self, column: &str, pattern: &str) -> String {
@@ -143,5 +143,17 @@ impl Database for Postgres {
 
     fn replacing_progress(&self) -> &'static str {
         "ON CONFLICT (node) DO UPDATE SET complete_until = excluded.complete_until"
+    }
+
+    fn json(&self, text: &str) -> String {
+        format!("nullif({}, '')::json", self.text(text))
+    }
+
+    fn keys(&self, keys: &[i32]) -> String {
+        format!("ARRAY[{}]", list(keys))
+    }
+
+    fn update(&self, assignments: &str, condition: &str) -> String {
+        format!("UPDATE cdr SET {assignments} WHERE {condition}")
     }
 }

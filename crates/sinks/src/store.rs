@@ -5,7 +5,8 @@
 
 use crate::batch::unavailable;
 use crate::schema::{self, DIMENSIONS, MEASURES, QUARTER, list};
-use cdr::{Cdr, Error, Fact, Filter, Grouper, Order, Outcome, Page, Position, Search, Store, Totals, TotalsQuery};
+use cdr::{Cdr, Column, Kind};
+use cdr::{Error, Fact, Filter, Grouper, Order, Outcome, Page, Position, Search, Store, Totals, TotalsQuery};
 use clock::Wall;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,6 +15,8 @@ use std::sync::Arc;
 const SCANNED: usize = 50_000;
 /// The fewest and the most rows that are fetched at once.
 const FETCHED: (usize, usize) = (100, 10_000);
+/// The most rows that one statement erases a number from. ClickHouse limits the size of a statement.
+const ERASED: usize = 200;
 /// The start of the year 2200. ClickHouse cannot represent times much later.
 const LATEST: u64 = 7_258_118_400_000;
 
@@ -43,6 +46,12 @@ pub(crate) trait Database: Send + Sync {
     fn matches(&self, column: &str, pattern: &str) -> String;
     /// What follows an insert into `cdr_progress` so that it replaces the node's row.
     fn replacing_progress(&self) -> &'static str;
+    /// A literal for a JSON column.
+    fn json(&self, text: &str) -> String;
+    /// A literal for the column `search_keys`.
+    fn keys(&self, keys: &[i32]) -> String;
+    /// A statement that changes rows of `cdr`, and returns when they are changed.
+    fn update(&self, assignments: &str, condition: &str) -> String;
 }
 
 /// The CDR history in a PostgreSQL or ClickHouse sink.
@@ -129,6 +138,24 @@ impl SqlStore {
             Ok(())
         })?;
         Ok(rows)
+    }
+
+    /// Stores new versions of rows, given as pairs of old and new, that differ only in text and JSON columns.
+    fn replace(&self, rows: &[(&Cdr, Cdr)]) -> Result<(), Error> {
+        let (db, times) = (&self.database, rows.iter().map(|(row, _)| row.ended()));
+        let Some((first, last)) = times.clone().min().zip(times.max()) else { return Ok(()) };
+        let assign = |name: &str, value: &dyn Fn(&Cdr) -> String| {
+            let cases = rows.iter().map(|(_, row)| format!("WHEN id = {} THEN {}", db.text(row.id()), value(row)));
+            format!("{name} = CASE {} ELSE {name} END", cases.collect::<Vec<_>>().join(" "))
+        };
+        let mut assignments = vec![assign("search_keys", &|row| db.keys(&schema::search_keys(row)))];
+        for column in Column::ALL.into_iter().filter(|it| rows.iter().any(|(old, new)| old.get(*it) != new.get(*it))) {
+            let literal = |text: &str| if column.kind() == Kind::Json { db.json(text) } else { db.text(text) };
+            assignments.push(assign(column.name(), &|row| literal(row.get(column))));
+        }
+        let ids = list(rows.iter().map(|(row, _)| db.text(row.id())));
+        let condition = format!("ended BETWEEN {} AND {} AND id IN ({ids})", self.time(first), self.time(last));
+        self.query(&db.update(&list(assignments), &condition), |_| Ok(()))
     }
 
     /// Adds the rows that ended in `since..until`.
@@ -235,5 +262,21 @@ impl Store for SqlStore {
         })?;
         let until = (self.members)().into_iter().map(|node| reported.get(&node).copied().unwrap_or_default());
         Ok(until.min().unwrap_or_default())
+    }
+
+    fn erase(&self, number: &str) -> Result<(), Error> {
+        let digits = cdr::digits_to_erase(number)?;
+        let filter = Filter { number: Some(digits.clone()), ..Filter::default() };
+        let mut search = Search { filter, limit: ERASED, ..Search::default() };
+        loop {
+            let Page { rows, next } = self.search(&search)?;
+            let erased =
+                rows.iter().filter_map(|row| Some((row, row.erased(|it| cdr::digits(it).ends_with(&digits))?)));
+            self.replace(&erased.collect::<Vec<_>>())?;
+            search.after = next;
+            if search.after.is_none() {
+                return Ok(());
+            }
+        }
     }
 }

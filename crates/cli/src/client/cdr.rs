@@ -172,7 +172,10 @@ pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<Exit
     let now = Wall(u64::try_from(now.as_millis()).unwrap_or(u64::MAX));
     if let Some(number) = &arguments.erase {
         client.send("POST", "cdrs/erasures", &serde_json::json!({ "number": number }))?;
-        remark("the number is erased from the CDR history; CSV files and sinks still have it");
+        remark(
+            "the number is erased from the searchable CDRs. It stays in CSV files and in sinks other than `search_sink`, \
+             and in SIP traces and events until they expire",
+        );
         return Ok(ExitCode::SUCCESS);
     }
     let mut first_page = first_of_search(client, arguments, now)?;

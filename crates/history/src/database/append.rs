@@ -5,7 +5,7 @@ use crate::day::{BLOCK_ROWS, Day, Family, SEGMENT_BLOCKS, SEGMENT_ROWS, STATE_KE
 use crate::day::{bucket_key, day_of, id_key, key, posting};
 use crate::error::{Result, damaged, failed};
 use crate::term::Term;
-use crate::{block, privacy, rollup};
+use crate::{block, rollup};
 use cdr::{Cdr, Column};
 use rand::{Rng as _, SeedableRng as _};
 use rocksdb::WriteBatch;
@@ -27,7 +27,7 @@ impl Database {
         }
         for (day, mut rows) in by_day {
             if self.state(day).is_masked {
-                rows.iter_mut().for_each(|row| *row = Cow::Owned(privacy::mask(row)));
+                rows.iter_mut().for_each(|row| *row = Cow::Owned(row.masked()));
             }
             self.append_to(day, &rows.iter().map(|row| &**row).collect::<Vec<_>>())?;
         }

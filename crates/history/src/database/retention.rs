@@ -4,7 +4,7 @@ use super::Database;
 use super::append::Postings;
 use crate::day::{DAY_MS, State, key};
 use crate::error::{Result, failed};
-use crate::privacy::{self, Erasure, Erasures};
+use crate::privacy::{Erasure, Erasures};
 use crate::{block, summary};
 use cdr::{Cdr, Error};
 use clock::Wall;
@@ -62,7 +62,7 @@ impl Database {
 
     /// Masks the numbers in a day's rows, including the rows that arrive later.
     pub(crate) fn mask(&self, day: u64) -> Result<()> {
-        self.rewrite(day, true, |row| Some(privacy::mask(row)))?;
+        self.rewrite(day, true, |row| Some(row.masked()))?;
         self.flush()
     }
 

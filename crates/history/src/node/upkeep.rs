@@ -10,7 +10,7 @@ use crate::wire::{DayCopy, Reply, Request, Status};
 use cdr::Sink as _;
 use clock::Wall;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// The pause between two rounds of copying, and between two checks for retention.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -18,6 +18,8 @@ const PAUSE: Duration = Duration::from_secs(1);
 const RETRY: Duration = Duration::from_secs(5);
 /// The timeout for a node's status. It is short, because a holder that has just started waits for it.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
+/// For how long after a start queries wait for the holders' first round, instead of failing.
+const STARTING: Duration = Duration::from_secs(8);
 /// The setting with the last saved `complete_until` of a holder that has caught up; `null` on any other node.
 const COMPLETE: &str = "complete_until";
 /// How far [`COMPLETE`] may lag, so that an idle node seldom writes.
@@ -30,6 +32,7 @@ impl History {
     /// # Errors
     /// A thread cannot be started.
     pub fn start(&self, files: CsvFiles, fed_until: impl Fn() -> Option<Wall> + Send + 'static) -> std::io::Result<()> {
+        self.0.progress.lock().starting_until = Some(Instant::now() + STARTING);
         self.repeat("load CDR files", move |history| history.load(&files))?;
         self.repeat("copy CDRs between nodes", move |history| history.synchronise(fed_until()))?;
         self.repeat("apply retention", Self::retain)

@@ -155,6 +155,19 @@ fn an_empty_new_holder_does_not_answer_in_place_of_the_other() {
 }
 
 #[test]
+fn a_search_right_after_the_start_waits_for_the_first_round() {
+    let (lab, rows) = (Lab::new(&["fra"], None), rows(1, 1));
+    lab.node(1).write(&rows).unwrap();
+    let files = CsvFiles { folder: lab.folder.path().to_owned(), escape: |text| text.into() };
+    let slow_feed = || {
+        std::thread::sleep(Duration::from_millis(200));
+        None
+    };
+    lab.node(1).start(files, slow_feed).unwrap();
+    assert_eq!(lab.found(1), rows);
+}
+
+#[test]
 fn history_moves_to_upgraded_nodes_and_avoids_those_that_switch_it_off() {
     let lab = Lab::new(&["fra", "ams", "lon"], None);
     lab.join(2, "ams", false);

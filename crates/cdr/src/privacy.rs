@@ -1,0 +1,66 @@
+//! Masking and erasure of personal data in CDR rows. Neither changes a column that amounts or totals depend on.
+
+use crate::column::Column;
+use crate::error::Error;
+use crate::row::Cdr;
+use crate::search::digits;
+use serde_json::Value;
+
+/// How many characters at the end of a number are masked.
+const MASKED: usize = 4;
+/// What replaces an erased number.
+const ERASED: &str = "erased";
+/// The fewest digits of a number to erase. Shorter ones would match other subscribers.
+const ERASED_DIGITS: usize = 7;
+
+const CALLER: [Column; 2] = [Column::CallerIn, Column::CallerOut];
+const CALLED: [Column; 4] = [Column::CalledIn, Column::CalledOut, Column::CalledE164, Column::Lrn];
+
+/// The [`digits`] of a number to erase.
+///
+/// # Errors
+/// [`Error::Invalid`] if there are too few to identify one subscriber.
+pub fn digits_to_erase(number: &str) -> Result<String, Error> {
+    let too_short = || Error::Invalid(format!("a number to erase needs at least {ERASED_DIGITS} digits"));
+    Some(digits(number)).filter(|digits| digits.len() >= ERASED_DIGITS).ok_or_else(too_short)
+}
+
+impl Cdr {
+    /// A copy with `x` for the last characters of each number, and without users and SIP Call-IDs.
+    #[must_use]
+    pub fn masked(&self) -> Self {
+        let hide = |number: &str| {
+            let length = if number == ERASED { 0 } else { number.chars().count().min(MASKED) };
+            number.chars().take(number.chars().count() - length).chain(std::iter::repeat_n('x', length)).collect()
+        };
+        replace(self, true, true, hide)
+    }
+
+    /// A copy without the parties that have a number for which `is_erased` holds; `None` if there is no such party.
+    #[must_use]
+    pub fn erased(&self, is_erased: impl Fn(&str) -> bool) -> Option<Self> {
+        let has = |columns: &[Column]| columns.iter().any(|column| is_erased(self.get(*column)));
+        // Many subscribers share an LRN, so it identifies none of them.
+        let (caller, called) = (has(&CALLER), has(&CALLED[..3]));
+        (caller || called).then(|| replace(self, caller, called, |_| ERASED.to_owned()))
+    }
+}
+
+/// Replaces the numbers of the caller, the called party or both.
+fn replace(row: &Cdr, caller: bool, called: bool, hide: impl Fn(&str) -> String) -> Cdr {
+    // A user agent may put its number or address into the Call-ID.
+    let mut changes = vec![(Column::IngressCallId, String::new()), (Column::EgressCallId, String::new())];
+    let sides = [(caller, &CALLER[..], Column::IngressUser), (called, &CALLED[..], Column::EgressUser)];
+    for (_, numbers, user) in sides.into_iter().filter(|(is_hidden, ..)| *is_hidden) {
+        let known = numbers.iter().filter(|column| !row.get(**column).is_empty());
+        changes.extend(known.map(|column| (*column, hide(row.get(*column)))));
+        changes.push((user, String::new()));
+    }
+    if called && let Ok(mut charges) = serde_json::from_str::<Vec<Value>>(row.get(Column::OtherCharges)) {
+        for number in charges.iter_mut().filter_map(|charge| charge.get_mut("number")) {
+            *number = hide(number.as_str().unwrap_or_default()).into();
+        }
+        changes.push((Column::OtherCharges, Value::from(charges).to_string()));
+    }
+    row.with(&changes.iter().map(|(column, value)| (*column, value.as_str())).collect::<Vec<_>>())
+}
