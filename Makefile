@@ -138,9 +138,9 @@ sinks:
 
 # Measures a release build. Run it on an otherwise idle machine.
 figures: release
-	@scripts/install test
+	@scripts/install test sinks
 	@$(TEST_ENV); export TANDEM_BIN="$$CARGO_TARGET_DIR/release/tandem"; \
-	cargo test --workspace --test cluster --test fraud -- --include-ignored --nocapture --test-threads 1 figure_ two_milliseconds $(ARGS)
+	cargo test --workspace --test cluster --test fraud --test sinks -- --include-ignored --nocapture --test-threads 1 figure_ two_milliseconds $(ARGS)
 
 fuzz:
 	@scripts/install build

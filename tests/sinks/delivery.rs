@@ -1,12 +1,12 @@
-//! Each sink by itself: repeated batches, rejected rows, migration, outages and speed.
+//! Each sink by itself: repeated batches, rejected rows, migration and outages.
 
 use crate::receiver::{REFUSED_CODEC, Receiver};
 use crate::rows::row;
 use crate::servers::{ClickHouse, Kafka, Postgres};
 use cdr::{Cdr, Column, Error, Rejected};
 use sinks::SinkConfig;
-use std::time::{Duration, Instant};
-use tests::process::{report, wait_until};
+use std::time::Duration;
+use tests::process::wait_until;
 use tests::{Lab, Tool};
 
 fn rows(numbers: std::ops::Range<u64>) -> Vec<Cdr> {
@@ -107,29 +107,4 @@ fn kafka_consumers_read_every_row() {
     wait_until("all rows are consumed", Duration::from_secs(30), || server.rows().len() == batch.len());
     let consumed = server.rows();
     assert!(batch.iter().all(|row| consumed.contains(row)));
-}
-
-#[test]
-#[ignore = "a measurement, for a release build"]
-fn figure_rows_per_second() {
-    let (lab, rows) = (Lab::alone(), rows(0..100_000));
-    let measure = |config: SinkConfig, batch: usize| {
-        let mut sink = config.open().expect("valid");
-        let began = Instant::now();
-        rows.chunks(batch).for_each(|rows| assert_eq!(sink.write(rows), Ok(Vec::new())));
-        report(&format!("{}: {:.0} rows per second", config.name(), rows.len() as f64 / began.elapsed().as_secs_f64()));
-    };
-    measure(Postgres::new(&lab).config(), 5_000);
-    let searched = Postgres::new(&lab);
-    let store = searched.config().open_store(Box::new(Vec::new)).expect("valid");
-    cdr::Store::complete_until(&store).expect("the search index is built");
-    measure(SinkConfig { name: Some("postgres with the search index".to_owned()), ..searched.config() }, 5_000);
-    measure(Receiver::start(&lab).config(), 500);
-    if tests::has(Tool::SinkPeers) {
-        measure(ClickHouse::start(&lab).config(), 5_000);
-        let kafka = Kafka::start(&lab);
-        if kafka.config().open().is_ok() {
-            measure(kafka.config(), 5_000);
-        }
-    }
 }

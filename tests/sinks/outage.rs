@@ -1,62 +1,89 @@
-//! A cluster keeps every CDR through a crash, a database outage and the loss of a disk.
+//! A cluster keeps and invoices every CDR through a crash, a database outage and the loss of a disk.
 
+use crate::carrier::{BALANCE, PBX, section, tables};
 use crate::receiver::Receiver;
 use crate::servers::{ClickHouse, Kafka, Postgres};
 use cdr::{Cdr, Column};
-use sinks::SinkConfig;
+use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 use tests::cdr::millionths;
 use tests::cluster::{ALPHA, CARRIER_PORT, Member, row};
-use tests::process::{holds_within, report, wait_until};
+use tests::process::{holds_within, report, sleep_until, wait_until};
+use tests::wall_clock::{HOUR, WallClock};
 use tests::{Agent, Cluster, Lab, Tool};
 
-const PBX: u8 = 141;
 const WAIT: Duration = Duration::from_secs(4);
 const RECOVERY: Duration = Duration::from_secs(60);
-/// The account's opening balance in millionths.
-const BALANCE: i64 = 1_000_000_000_000;
 const CRASHED: &str = "ams-1";
 const LOST: &str = "lon-1";
+/// 2031-02-01T00:00:00Z, when a billing period ends.
+const MIDNIGHT: i64 = 22_311 * 24 * HOUR;
+
+/// The size of a trial.
+#[derive(Clone, Copy)]
+struct Trial {
+    /// How long the sinks are down.
+    outage: Duration,
+    /// The interval between rounds of calls, which is also the duration of most calls.
+    pace: Duration,
+    /// Whether it includes ClickHouse and Kafka, and loses a disk while calls begin and end.
+    is_full: bool,
+}
 
 /// The `id` and sell amount of each row, sorted.
 type Amounts = Vec<(String, i64)>;
-
-fn tables(lab: &Lab) -> String {
-    format!(
-        "[[account]]\nname = 'thrifty'\ncurrency = 'EUR'\nbilling = 'prepaid'\nbalance = '1000000'\nsell_deck = 'thrifty'\n\
-         [[deck]]\nname = 'thrifty'\ncurrency = 'EUR'\n[[deck.rate]]\nprefix = '44'\nrate = '0.07'\n\
-         [[trunk]]\nname = 'thrifty'\naccount = 'thrifty'\nmedia = 'bypass'\n\
-         ingress = {{ from = ['{}/32'], plan = 'direct', caller_policy = 'pass' }}\n\
-         [[trunk]]\nname = 'direct'\nmedia = 'bypass'\negress = {{ gateways = ['{}:{CARRIER_PORT}'] }}\n\
-         [[plan]]\nname = 'direct'\nroute = [{{ prefix = '44', trunks = ['direct'] }}]\n",
-        lab.host(PBX),
-        lab.host(ALPHA),
-    )
-}
-
-fn section(sink: &SinkConfig) -> String {
-    let secret = sink.secret.as_ref().map_or_else(String::new, |secret| format!("secret = '{secret}'\n"));
-    format!("[[records.sink]]\nkind = '{}'\nurl = '{}'\n{secret}", sink.name(), sink.url)
-}
 
 fn running<'a>(cluster: &'a Cluster<'_>) -> impl Iterator<Item = &'a Member> {
     cluster.members().iter().filter(|member| member.is_started())
 }
 
-/// Places calls on all running nodes, and ends all but one per node and round. Returns the answered Call-IDs.
-fn load(cluster: &Cluster<'_>, pbx: &Agent, duration: Duration) -> Vec<String> {
-    let (began, mut answered) = (Instant::now(), Vec::new());
-    while began.elapsed() < duration {
-        let round = Instant::now();
-        for node in running(cluster).map(Member::sip) {
-            let calls = pbx.settle((0..10).map(|_| pbx.call(&node, "4420123456")).collect(), WAIT).answered;
-            calls.iter().skip(1).for_each(|call| pbx.hang_up(call, &node));
-            answered.extend(calls);
-        }
-        tests::process::sleep_until(round + Duration::from_millis(250));
+/// Calls on all running nodes, in rounds. One call per node and round stays up until the end of the trial.
+struct Load {
+    pbx: Agent,
+    pace: Duration,
+    /// The Call-IDs of all answered calls.
+    answered: Vec<String>,
+    /// The calls that the next round ends, with their nodes.
+    ending: Vec<(String, String)>,
+}
+
+impl Load {
+    /// Places the calls of one round and ends those of the previous one, without waiting for responses.
+    fn offer(&mut self, cluster: &Cluster<'_>) -> Vec<(String, Vec<String>)> {
+        let place = |node: String| (node.clone(), (0..10).map(|_| self.pbx.call(&node, "4420123456")).collect());
+        let offered = running(cluster).map(Member::sip).map(place).collect();
+        self.ending.drain(..).for_each(|(call, node)| self.pbx.hang_up(&call, &node));
+        offered
     }
-    answered
+
+    fn settle(&mut self, offered: Vec<(String, Vec<String>)>, limit: Duration) {
+        for (node, calls) in offered {
+            let calls = self.pbx.settle(calls, limit).answered;
+            self.ending.extend(calls.iter().skip(1).map(|call| (call.clone(), node.clone())));
+            self.answered.extend(calls);
+        }
+    }
+
+    /// Runs rounds for some time, and returns how many calls were answered.
+    fn run(&mut self, cluster: &Cluster<'_>, duration: Duration) -> usize {
+        let (began, before) = (Instant::now(), self.answered.len());
+        while began.elapsed() < duration {
+            let (round, offered) = (Instant::now(), self.offer(cluster));
+            self.settle(offered, WAIT);
+            sleep_until(round + self.pace);
+        }
+        self.answered.len() - before
+    }
+
+    /// Kills a node in the middle of a round, when it has answered its first call.
+    fn kill(&mut self, cluster: &mut Cluster<'_>, name: &str) {
+        let (offered, victim) = (self.offer(cluster), cluster.member(name).sip());
+        let first = offered.iter().filter(|(node, _)| *node == victim).map(|(_, calls)| calls[0].clone());
+        self.pbx.settle(first.collect(), WAIT);
+        cluster.kill(name);
+        self.settle(offered, self.pace);
+    }
 }
 
 fn amounts<'a>(rows: impl Iterator<Item = (&'a str, &'a str)>) -> Amounts {
@@ -87,13 +114,18 @@ fn of_store(member: &Member) -> Amounts {
 }
 
 /// Kills a node and deletes its disk while its sinks are behind, and removes it. Returns the rows of its CSV files.
-fn lose_node(cluster: &mut Cluster<'_>) -> Vec<tests::Cdr> {
+fn lose_node(cluster: &mut Cluster<'_>, load: &mut Load, trial: Trial) -> Vec<tests::Cdr> {
     let lost = cluster.member(LOST);
-    wait_until("its backlog is exported and replicated", RECOVERY, || {
-        let is_settled = ["tandem_cdr_pending", "tandem_cdr_unreplicated"].iter().all(|it| lost.metric(it, "") == 0.0);
-        is_settled && lost.metric("tandem_cdr_sink_lag_rows", "sink=\"postgres\"") > 0.0
-    });
-    cluster.kill(LOST);
+    assert!(holds_within(RECOVERY, || lost.metric("tandem_cdr_sink_lag_rows", "sink=\"postgres\"") > 0.0));
+    if trial.is_full {
+        load.kill(cluster, LOST);
+    } else {
+        // The calls of the short trial are so short that their CDRs could be lost before they are replicated.
+        wait_until("its backlog is exported and replicated", RECOVERY, || {
+            ["tandem_cdr_pending", "tandem_cdr_unreplicated"].iter().all(|it| lost.metric(it, "") == 0.0)
+        });
+        cluster.kill(LOST);
+    }
     let collected = cluster.member(LOST).cdrs();
     std::fs::remove_dir_all(&cluster.member(LOST).node().data_dir).expect("its directory");
     wait_until("it is removed", RECOVERY, || cluster.other_than(LOST).cli(&["cluster", "remove", LOST]).0 == Some(0));
@@ -119,36 +151,68 @@ fn exported(cluster: &Cluster<'_>, collected: &[tests::Cdr], answered: &[String]
     amounts
 }
 
-fn survive(outage: Duration, has_all_sinks: bool) {
+fn balance(member: &Member) -> Option<i64> {
+    row(&member.json(&["accounts"]), "thrifty").and_then(|it| it["balance"].as_str().map(millionths))
+}
+
+/// Invoices the days before and after [`MIDNIGHT`]. The invoices must list each charged call, and explain the balance.
+fn assert_invoiced(cluster: &Cluster<'_>, expected: &Amounts) {
+    let (member, mut invoices) = (cluster.member(CRASHED), Vec::new());
+    for day in ["2031-01-31", "2031-02-01"] {
+        let close = ["invoices", "close", day, "--account", "thrifty"];
+        let is_ready = || member.cli(&[&close[..], &["--dry-run"]].concat()).0 == Some(0);
+        assert!(holds_within(RECOVERY, is_ready), "{:?}\n{}", member.cli(&close), cluster.logs());
+        invoices.extend(member.json(&close)["accounts"][0].get("invoice").cloned());
+    }
+    let amount = |value: &Value| millionths(value.as_str().expect("an amount"));
+    let lines = invoices.iter().flat_map(|invoice| invoice["lines"].as_array().expect("a list"));
+    let calls: u64 = lines.filter_map(|line| line["calls"].as_u64()).sum();
+    assert_eq!(calls, expected.iter().filter(|(_, amount)| *amount > 0).count() as u64, "{invoices:#?}");
+    assert!(invoices.iter().all(|invoice| amount(&invoice["summary"]["not_itemised"]) == 0), "{invoices:#?}");
+    let invoiced: i64 = invoices.iter().map(|invoice| amount(&invoice["total"])).sum();
+    for member in running(cluster) {
+        wait_until("the invoices add up to the balance", RECOVERY, || balance(member) == Some(BALANCE - invoiced));
+    }
+    report(&format!("{} invoices for {calls} calls and {invoiced} millionths", invoices.len()));
+}
+
+fn survive(trial: Trial) {
     let lab = Lab::shared();
     let (mut postgres, receiver) = (Postgres::new(&lab), Receiver::start(&lab));
-    let (clickhouse, kafka) = has_all_sinks.then(|| (ClickHouse::start(&lab), Kafka::start(&lab))).unzip();
+    let (clickhouse, kafka) = trial.is_full.then(|| (ClickHouse::start(&lab), Kafka::start(&lab))).unzip();
     let mut sinks = vec![postgres.config(), receiver.config()];
     sinks.extend(clickhouse.iter().map(ClickHouse::config).chain(kafka.iter().map(Kafka::config)));
     let mut cluster = Cluster::new(&lab, topology::bundled::three_sites().expect("valid"));
     cluster.members().iter().for_each(|member| member.configure(&sinks.iter().map(section).collect::<String>()));
+    let [clock, ..] = ["fra-1", CRASHED, LOST].map(|name| WallClock::of(&mut cluster, &lab, name));
+    // The period ends during the outage.
+    let midnight = SystemTime::UNIX_EPOCH.elapsed().expect("after 1970") + Duration::from_secs(8) + trial.outage / 2;
+    let ahead = MIDNIGHT - midnight.as_secs().cast_signed();
+    clock.set(ahead);
     cluster.serve();
     cluster.wait_revision(cluster.apply("fra-1", &tables(&lab)), WAIT);
     let (pbx, _carrier) = (Agent::bind(&lab, PBX, 5060), Agent::bind(&lab, ALPHA, CARRIER_PORT));
+    let mut load = Load { pbx, pace: trial.pace, answered: Vec::new(), ending: Vec::new() };
 
-    let mut answered = load(&cluster, &pbx, Duration::from_secs(2));
-    cluster.kill(CRASHED);
+    load.run(&cluster, 8 * trial.pace);
+    load.kill(&mut cluster, CRASHED);
     postgres.stop();
     receiver.set_down(true);
     drop(clickhouse);
+    kafka.iter().for_each(|kafka| kafka.set_hung(true));
+    load.run(&cluster, 2 * trial.pace);
     cluster.restart(CRASHED);
     cluster.wait_formed();
-    let during_outage = load(&cluster, &pbx, outage);
-    assert!(during_outage.len() >= 30, "calls do not depend on sinks\n{}", cluster.logs());
-    answered.extend(during_outage);
-    let collected = lose_node(&mut cluster);
+    assert!(load.run(&cluster, trial.outage) >= 30, "calls do not depend on sinks\n{}", cluster.logs());
+    let collected = lose_node(&mut cluster, &mut load, trial);
     postgres.start();
     receiver.set_down(false);
-    let clickhouse = has_all_sinks.then(|| ClickHouse::start(&lab));
-    answered.extend(load(&cluster, &pbx, Duration::from_secs(1)));
-    pbx.hang_up_all(RECOVERY / 4);
+    let clickhouse = trial.is_full.then(|| ClickHouse::start(&lab));
+    kafka.iter().for_each(|kafka| kafka.set_hung(false));
+    load.run(&cluster, 4 * trial.pace);
+    load.pbx.hang_up_all(RECOVERY / 4);
 
-    let expected = exported(&cluster, &collected, &answered);
+    let expected = exported(&cluster, &collected, &load.answered);
     let holds_all = |name: &str, read: &dyn Fn() -> Amounts| {
         let is_equal = holds_within(RECOVERY, || read() == expected);
         assert!(is_equal, "{name} has {} of {} rows\n{}", read().len(), expected.len(), cluster.logs());
@@ -165,13 +229,12 @@ fn survive(outage: Duration, has_all_sinks: bool) {
     assert_eq!(postgres.psql("SELECT sum(revenue_micros) FROM cdr_totals"), Ok(charged.to_string()));
     for member in running(&cluster) {
         holds_all("the embedded store", &|| of_store(member));
-        wait_until("the balance equals the CDRs", RECOVERY, || {
-            let accounts = member.json(&["accounts"]);
-            row(&accounts, "thrifty").and_then(|it| it["balance"].as_str().map(millionths)) == Some(BALANCE - charged)
-        });
+        wait_until("the balance equals the CDRs", RECOVERY, || balance(member) == Some(BALANCE - charged));
         assert!(!member.log().contains("p%40ss") && !member.log().contains("p@ss"));
     }
     report(&format!("{} CDRs, {} of them exported by the lost node", expected.len(), collected.len()));
+    clock.set(ahead + 25 * HOUR);
+    assert_invoiced(&cluster, &expected);
 }
 
 #[test]
@@ -202,14 +265,14 @@ fn search_sink_makes_the_nodes_search_the_database() {
 #[test]
 fn every_cdr_arrives_once_despite_a_crash_a_database_outage_and_a_lost_disk() {
     if tests::has(Tool::Postgres) {
-        survive(Duration::from_secs(3), false);
+        survive(Trial { outage: Duration::from_secs(3), pace: Duration::from_millis(250), is_full: false });
     }
 }
 
 #[test]
 #[ignore = "takes minutes: make sinks"]
-fn all_four_sinks_catch_up_after_an_outage_of_minutes() {
+fn all_four_sinks_and_the_invoices_are_complete_after_an_outage_of_minutes() {
     if tests::has(Tool::Postgres) && tests::has(Tool::SinkPeers) {
-        survive(Duration::from_secs(150), true);
+        survive(Trial { outage: Duration::from_secs(150), pace: Duration::from_secs(2), is_full: true });
     }
 }

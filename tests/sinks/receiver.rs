@@ -19,6 +19,7 @@ pub(crate) const REFUSED_CODEC: &str = "refused";
 struct State {
     rows: Vec<Cdr>,
     is_down: bool,
+    is_discarding: bool,
 }
 
 pub(crate) struct Receiver {
@@ -50,6 +51,11 @@ impl Receiver {
         self.state.lock().expect("not poisoned").is_down = is_down;
     }
 
+    /// Accepts batches without parsing them from now on, so that a measurement is that of the sender.
+    pub(crate) fn discard(&self) {
+        self.state.lock().expect("not poisoned").is_discarding = true;
+    }
+
     /// All accepted rows, in order.
     pub(crate) fn rows(&self) -> Vec<Cdr> {
         self.state.lock().expect("not poisoned").rows.clone()
@@ -65,19 +71,23 @@ fn serve(mut stream: &TcpStream, state: &Mutex<State>) -> anyhow::Result<()> {
     let header = |name: &str| headers.get(name).map_or("", String::as_str);
     let mut body = String::new();
     reader.take(header("content-length").parse()?).read_to_string(&mut body)?;
-    let rows: Vec<Cdr> = serde_json::from_str::<Batch>(&body)?.cdrs.iter().map(Cdr::from_map).collect();
-    let signed = format!("{}.{}.{body}", header("webhook-id"), header("webhook-timestamp"));
-    let signature = BASE64_STANDARD.encode(hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, KEY), signed.as_bytes()));
     let mut state = state.lock().expect("not poisoned");
     let status = if state.is_down {
         503
-    } else if header("webhook-signature") != format!("v1,{signature}") {
-        401
-    } else if rows.iter().any(|row| row.get(Column::Codec) == REFUSED_CODEC) {
-        422
-    } else {
-        state.rows.extend(rows);
+    } else if state.is_discarding {
         200
+    } else {
+        let rows: Vec<Cdr> = serde_json::from_str::<Batch>(&body)?.cdrs.iter().map(Cdr::from_map).collect();
+        let signed = format!("{}.{}.{body}", header("webhook-id"), header("webhook-timestamp"));
+        let signature = BASE64_STANDARD.encode(hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, KEY), signed.as_bytes()));
+        if header("webhook-signature") != format!("v1,{signature}") {
+            401
+        } else if rows.iter().any(|row| row.get(Column::Codec) == REFUSED_CODEC) {
+            422
+        } else {
+            state.rows.extend(rows);
+            200
+        }
     };
     Ok(write!(stream, "HTTP/1.1 {status} -\r\nconnection: close\r\ncontent-length: 0\r\n\r\n")?)
 }

@@ -146,7 +146,7 @@ impl ClickHouse {
 pub(crate) struct Kafka {
     brokers: String,
     messages: PathBuf,
-    _process: Process,
+    process: Process,
 }
 
 impl Kafka {
@@ -154,11 +154,16 @@ impl Kafka {
         let process = Process::start(python("kafka.py").arg(lab.dir()), lab.dir(), "kafka");
         let read = || fs::read_to_string(lab.path("brokers")).unwrap_or_default();
         wait_until("the brokers listen", START, || read().ends_with('\n'));
-        Self { brokers: read().trim().to_owned(), messages: lab.path("messages"), _process: process }
+        Self { brokers: read().trim().to_owned(), messages: lab.path("messages"), process }
     }
 
     pub(crate) fn config(&self) -> SinkConfig {
         config(Kind::Kafka, format!("kafka://{}/cdr", self.brokers))
+    }
+
+    /// Freezes the brokers, or lets them continue. The mock keeps nothing over a restart.
+    pub(crate) fn set_hung(&self, is_hung: bool) {
+        self.process.signal(if is_hung { "STOP" } else { "CONT" });
     }
 
     /// The rows that librdkafka has consumed so far.
