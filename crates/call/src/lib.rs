@@ -36,6 +36,7 @@ mod setup;
 mod state;
 mod summary;
 mod takeover;
+mod test_calls;
 mod transfer;
 
 pub use call::Call;
@@ -51,3 +52,4 @@ pub use note::Note;
 pub use settings::{KeySecret, Settings, UnknownSource};
 pub use summary::Summary;
 pub use takeover::checkpoint::Checkpoint;
+pub use test_calls::{TestCalls, TestTicket};

@@ -32,7 +32,7 @@ pub(crate) const fn reason_of(code: u16, q850: u16, is_routed: bool) -> Option<&
         (480, 20) => "not_registered",
         (480, 19) => return None,
         (402, _) => "credit",
-        (403, _) => "blocked",
+        (403, _) | (480, 21) => "blocked",
         (404, 3) => "no_route",
         (404 | 484, _) => "invalid_number",
         (482 | 483, _) => "loop",

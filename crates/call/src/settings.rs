@@ -1,5 +1,6 @@
 //! Node-wide call settings. Per-trunk settings are in the tables.
 
+use crate::test_calls::TestCalls;
 use clock::Now;
 use protection::auth::{Exchange, Monitor, Peer};
 use routing::Quality;
@@ -87,6 +88,8 @@ pub struct Settings {
     pub quality: Arc<Quality>,
     /// The CPU budget of this node's media engine. While it is spent, new attempts are not transcoded.
     pub engine_budget: Arc<engine::Budget>,
+    /// The test calls that this node is placing.
+    pub test_calls: Arc<TestCalls>,
 }
 
 impl Settings {
@@ -129,6 +132,7 @@ impl Default for Settings {
             max_redirects: 5,
             quality: Arc::default(),
             engine_budget: Arc::default(),
+            test_calls: Arc::default(),
         }
     }
 }

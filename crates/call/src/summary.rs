@@ -9,6 +9,9 @@ use crate::record::{EndedBy, Row};
 use crate::records::charging::{self, Callee, Ending};
 use crate::state::State;
 use clock::{Now, Wall};
+use model::E164;
+use rating::Role;
+use routing::plan::is_well_known_emergency;
 use std::sync::Arc;
 
 /// The fields that `tandem calls` shows for a call.
@@ -50,6 +53,12 @@ pub struct Summary {
     pub codec: Arc<str>,
     /// Attempts so far.
     pub attempts: u32,
+    /// The number that the current leg calls, if it is an E.164 number.
+    pub destination: Option<E164>,
+    /// The accounts that pay for the current leg, including those that forwarded or transferred the call.
+    pub payers: Vec<Arc<str>>,
+    /// Whether it is an emergency call.
+    pub emergency: bool,
 }
 
 impl Call {
@@ -80,6 +89,9 @@ impl Call {
             seconds: 0,
             codec: core.media.codec().clone(),
             attempts: core.attempts,
+            destination: None,
+            payers: Vec::new(),
+            emergency: caller.is_some_and(|caller| caller.emergency || is_well_known_emergency(&caller.called_in)),
         };
         match &self.state {
             State::Arriving | State::PagerMessage(_) | State::Admitting(_) | State::Announcing(_) => {}
@@ -116,6 +128,11 @@ impl Summary {
         self.egress_trunk = trunk_of(&attempt.plan.target).map_or_else(|| Arc::from(""), |trunk| trunk.name.clone());
         (self.egress_account, self.egress_user) = (account_of(&attempt.plan.target), user_of(&attempt.plan.target));
         (self.caller_out, self.called_out) = (attempt.caller_out.clone(), attempt.called_out.clone());
+        self.destination = attempt.plan.called.parse().ok();
+        self.emergency |= is_well_known_emergency(&attempt.plan.called);
+        let payers = attempt.plan.bill_to.iter().flat_map(|last| last.chain());
+        self.payers =
+            payers.filter(|payer| payer.role != Role::IngressVendor).map(|payer| payer.account.clone()).collect();
         if attempt.ringing.is_some() {
             self.state = "ringing";
         }
@@ -130,6 +147,9 @@ impl Summary {
         if callee.payer.is_none() {
             self.caller_out = callee.caller_out.clone();
         }
+        self.destination = callee.destination.number();
+        self.emergency |= is_well_known_emergency(&callee.called_out);
+        self.payers = callee.deal.iter().flat_map(|deal| deal.payers()).cloned().collect();
         self.answered = callee.answered;
         self.attempts = callee.attempt;
         self.seconds = callee.duration(now.mono).unwrap_or_default().as_secs();

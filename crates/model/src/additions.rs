@@ -150,6 +150,15 @@ const ADDITIONS: &[Addition] = &[
         is_used: |row| matches!(row, Row::Rate(rate) if rate.first_rate.is_some()),
     },
     Addition { column: "base", since: 10, is_used: |row| matches!(row, Row::Deck(deck) if deck.base.is_some()) },
+    Addition { column: "suspended", since: 11, is_used: |row| matches!(row, Row::Account(row) if row.suspended) },
+    Addition { column: "divert", since: 11, is_used: |row| matches!(row, Row::Account(row) if row.divert.is_some()) },
+    Addition { column: "disabled", since: 11, is_used: |row| matches!(row, Row::Trunk(trunk) if trunk.disabled) },
+    Addition {
+        column: "disabled_until",
+        since: 11,
+        is_used: |row| matches!(row, Row::Trunk(trunk) if trunk.disabled_until.is_some()),
+    },
+    Addition { column: "schedule", since: 11, is_used: |row| matches!(row, Row::Schedule(_)) },
 ];
 
 /// The conditions of a rate; none for other rows.
@@ -165,7 +174,7 @@ fn has_numbering(row: &Row) -> bool {
         Row::User(user) => user.numbering.is_some(),
         Row::Deck(_) | Row::Rate(_) | Row::Plan(_) | Row::Route(_) => false,
         Row::Number(_) | Row::Ported(_) | Row::Screen(_) | Row::Exchange(_) | Row::Webhook(_) => false,
-        Row::Zone(_) | Row::State(_) | Row::Band(_) | Row::Announcement(_) => false,
+        Row::Zone(_) | Row::State(_) | Row::Band(_) | Row::Announcement(_) | Row::Schedule(_) => false,
     }
 }
 
@@ -213,7 +222,7 @@ fn wants_encryption(row: &Row) -> bool {
         Row::User(user) => user.srtp != Srtp::Off,
         Row::Account(_) | Row::Deck(_) | Row::Rate(_) | Row::Plan(_) | Row::Route(_) => false,
         Row::Number(_) | Row::Ported(_) | Row::Screen(_) | Row::Exchange(_) | Row::Webhook(_) => false,
-        Row::Zone(_) | Row::State(_) | Row::Band(_) | Row::Announcement(_) => false,
+        Row::Zone(_) | Row::State(_) | Row::Band(_) | Row::Announcement(_) | Row::Schedule(_) => false,
     }
 }
 
@@ -224,7 +233,7 @@ fn wants_digest(row: &Row) -> bool {
         Row::Trunk(trunk) => trunk.ingress.as_ref().map(|ingress| ingress.digest),
         Row::Account(_) | Row::Deck(_) | Row::Rate(_) | Row::Plan(_) | Row::Route(_) => None,
         Row::Number(_) | Row::Ported(_) | Row::Screen(_) | Row::Exchange(_) | Row::Webhook(_) => None,
-        Row::Zone(_) | Row::State(_) | Row::Band(_) | Row::Announcement(_) => None,
+        Row::Zone(_) | Row::State(_) | Row::Band(_) | Row::Announcement(_) | Row::Schedule(_) => None,
     };
     digest.is_some_and(|digest| digest != Algorithm::default())
 }

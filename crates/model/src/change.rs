@@ -110,6 +110,9 @@ impl Tables {
         if declares(Kind::Announcement) {
             keys.extend(self.announcements().keys().cloned().map(RowKey::Announcement));
         }
+        if declares(Kind::Schedule) {
+            keys.extend(self.schedules().keys().cloned().map(RowKey::Schedule));
+        }
         if declares(Kind::Band) {
             keys.extend(self.bands().keys().cloned().map(RowKey::Band));
         }

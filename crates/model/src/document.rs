@@ -17,6 +17,7 @@ mod pieces;
 mod portable;
 mod preview;
 mod routes;
+mod schedule;
 mod secrets;
 mod shapes;
 mod source;
@@ -178,7 +179,7 @@ impl Document {
                     source.report(key.span(), what, "remove it; nodes are configured in their node.toml".into());
                 }
                 "account" | "deck" | "plan" | "trunk" | "number" | "user" | "ported" | "screen" | "exchange"
-                | "webhook" | "zone" | "state" | "band" | "announcement" => {
+                | "webhook" | "zone" | "state" | "band" | "announcement" | "schedule" => {
                     self.read_rows(source, name, value);
                 }
                 _ => match WITHIN.iter().find(|(within, _)| *within == name) {
@@ -249,6 +250,7 @@ impl Document {
             Kind::Zone => self.add(source, zones::zone(&mut fields), fields),
             Kind::State => self.add(source, zones::state(&mut fields), fields),
             Kind::Announcement => self.add(source, announcement::announcement(&mut fields), fields),
+            Kind::Schedule => self.add(source, schedule::schedule(&mut fields), fields),
             Kind::Band => self.add(source, zones::band(&mut fields), fields),
             Kind::Trunk => self.add(source, trunk::trunk(&mut fields), fields),
             Kind::Plan => {
@@ -299,7 +301,7 @@ const WITHIN: [(&str, &str); 7] = [
     ("emergency", "[[screen.emergency]]"),
 ];
 
-const DOCUMENT_KEYS: [&str; 14] = [
+const DOCUMENT_KEYS: [&str; 15] = [
     "account",
     "trunk",
     "plan",
@@ -314,4 +316,5 @@ const DOCUMENT_KEYS: [&str; 14] = [
     "state",
     "band",
     "announcement",
+    "schedule",
 ];

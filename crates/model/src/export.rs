@@ -6,7 +6,7 @@ use crate::rows::{
     Account, Deck, Destination, Egress, Emergency, Exchange, Gateway, ImportProfile, Ingress, Number, Numbering,
     PlanHead, Rate, Registration, Route, RouteTrunk, Screen, Srtp, Trunk, User, Webhook, WithoutLedger,
 };
-use crate::rows::{Bundle, Coverage, Fee};
+use crate::rows::{Bundle, Coverage, Fee, Schedule, ScheduledChange};
 use crate::tables::Tables;
 use secret::{Algorithm, Ha1};
 use std::fmt::{Display, Write};
@@ -31,7 +31,7 @@ fn write_row(text: &mut String, row: &Row) {
         Kind::Rate => "deck.rate",
         kind @ (Kind::Account | Kind::Deck | Kind::Plan | Kind::Trunk | Kind::Number) => kind.as_str(),
         kind @ (Kind::User | Kind::Ported | Kind::Screen | Kind::Exchange | Kind::Webhook) => kind.as_str(),
-        kind @ (Kind::Zone | Kind::State | Kind::Band | Kind::Announcement) => kind.as_str(),
+        kind @ (Kind::Zone | Kind::State | Kind::Band | Kind::Announcement | Kind::Schedule) => kind.as_str(),
     };
     if !text.is_empty() {
         text.push('\n');
@@ -152,6 +152,7 @@ pub(crate) fn sections(row: &Row) -> Vec<Section> {
         Row::Screen(row) => screen(&mut section, row),
         Row::Exchange(row) => exchange(&mut section, row),
         Row::Webhook(row) => webhook(&mut section, row),
+        Row::Schedule(row) => schedule(&mut section, row),
         Row::Zone(row) | Row::State(row) => {
             section.text("name", &row.name);
             section.put("prefixes", bracket(row.prefixes.iter().map(|prefix| quote(&prefix.to_string()))));
@@ -185,6 +186,8 @@ fn account(to: &mut Section, row: &Account) {
     to.optional("external_id", row.external_id.as_ref());
     to.text("currency", row.currency);
     to.text("billing", row.billing);
+    to.unless("suspended", row.suspended, false);
+    to.optional("divert", row.divert.as_ref());
     to.optional("domain", row.domain.as_ref());
     to.optional("realm", row.realm.as_ref());
     to.optional("balance", row.balance);
@@ -418,6 +421,23 @@ fn webhook(to: &mut Section, row: &Webhook) {
     to.optional("account", row.account.as_ref());
 }
 
+fn schedule(to: &mut Section, row: &Schedule) {
+    let change = |change: &ScheduledChange| {
+        let mut keys = Section::new("");
+        keys.text("action", change.action);
+        keys.text("table", &change.table);
+        keys.optional("parent", change.parent.as_ref());
+        keys.optional("key", change.key.as_ref());
+        keys.optional("row", change.row.as_ref());
+        brace(&keys, |entry| &entry.value)
+    };
+    to.text("name", &row.name);
+    to.text("at", crate::time::show(row.at));
+    to.put("changes", bracket(row.changes.iter().map(change)));
+    to.unless("confirm", row.confirm, false);
+    to.optional("error", row.error.as_ref());
+}
+
 fn emergency(entry: &Emergency) -> String {
     let mut keys = Section::new("");
     keys.text("number", entry.number);
@@ -430,6 +450,8 @@ fn trunk(to: &mut Section, row: &Trunk) {
     to.text("name", &row.name);
     to.optional("external_id", row.external_id.as_ref());
     to.optional("account", row.account.as_ref());
+    to.unless("disabled", row.disabled, false);
+    to.optional("disabled_until", row.disabled_until.map(crate::time::show));
     to.unless("channels", row.channels, 0);
     to.unless("cps", row.cps, 0);
     to.text("without_leader", row.without_leader);

@@ -3,8 +3,8 @@
 use crate::digits::{E164, Prefix};
 use crate::qualifier::Qualifier;
 use crate::rows::{
-    Account, Announcement, Band, Currency, Deck, Exchange, Name, Number, PlanHead, Ported, Price, Rate, Route, Screen,
-    Trunk, User, Webhook, Zone, words,
+    Account, Announcement, Band, Currency, Deck, Exchange, Name, Number, PlanHead, Ported, Price, Rate, Route,
+    Schedule, Screen, Trunk, User, Webhook, Zone, words,
 };
 use clock::Wall;
 use serde::{Deserialize, Serialize};
@@ -46,6 +46,22 @@ words! {
         Band = "band",
         /// `[[announcement]]`.
         Announcement = "announcement",
+        /// `[[schedule]]`.
+        Schedule = "schedule",
+    }
+}
+
+impl Kind {
+    /// The table's name in URLs, such as `numbers`.
+    #[must_use]
+    pub fn plural(self) -> String {
+        if self == Self::Ported { self.to_string() } else { format!("{self}s") }
+    }
+
+    /// The inverse of [`Kind::plural`].
+    #[must_use]
+    pub fn of_plural(plural: &str) -> Option<Self> {
+        KINDS.into_iter().find(|kind| kind.plural() == plural)
     }
 }
 
@@ -84,6 +100,8 @@ pub enum Row {
     Band(Arc<Band>),
     /// Recorded audio.
     Announcement(Arc<Announcement>),
+    /// Changes that take effect at a set time.
+    Schedule(Arc<Schedule>),
 }
 
 impl Row {
@@ -142,6 +160,7 @@ impl Row {
             Self::State(row) => RowKey::State(row.name.clone()),
             Self::Announcement(row) => RowKey::Announcement(row.name.clone()),
             Self::Band(row) => RowKey::Band(row.name.clone()),
+            Self::Schedule(row) => RowKey::Schedule(row.name.clone()),
         }
     }
 }
@@ -208,6 +227,8 @@ pub enum RowKey {
     Band(Name),
     /// An announcement, by name.
     Announcement(Name),
+    /// A schedule, by name.
+    Schedule(Name),
 }
 
 impl Price {
@@ -239,6 +260,7 @@ impl RowKey {
             Self::State(_) => Kind::State,
             Self::Announcement(_) => Kind::Announcement,
             Self::Band(_) => Kind::Band,
+            Self::Schedule(_) => Kind::Schedule,
         }
     }
 
@@ -250,7 +272,9 @@ impl RowKey {
         match self {
             Self::Account(name) | Self::Deck(name) | Self::Plan(name) => bytes.extend_from_slice(name.as_bytes()),
             Self::Trunk(name) | Self::User(name) | Self::Screen(name) => bytes.extend_from_slice(name.as_bytes()),
-            Self::Webhook(name) | Self::Announcement(name) => bytes.extend_from_slice(name.as_bytes()),
+            Self::Webhook(name) | Self::Announcement(name) | Self::Schedule(name) => {
+                bytes.extend_from_slice(name.as_bytes())
+            }
             Self::Zone(name) | Self::State(name) | Self::Band(name) => bytes.extend_from_slice(name.as_bytes()),
             Self::Number(number) | Self::Ported(number) => {
                 bytes.extend_from_slice(&number.digits().word().to_be_bytes());
@@ -296,6 +320,7 @@ impl RowKey {
             Kind::State => Self::State(name()?),
             Kind::Announcement => Self::Announcement(name()?),
             Kind::Band => Self::Band(name()?),
+            Kind::Schedule => Self::Schedule(name()?),
             Kind::Number => Self::Number(number()?),
             Kind::Ported => Self::Ported(number()?),
             Kind::Rate => {
@@ -338,6 +363,7 @@ const KINDS: [Kind; Kind::WORDS.len()] = [
     Kind::State,
     Kind::Band,
     Kind::Announcement,
+    Kind::Schedule,
 ];
 
 /// The first byte of a key. It is stored on disk, so a letter must never change its meaning.
@@ -359,6 +385,7 @@ pub(crate) const fn tag(kind: Kind) -> u8 {
         Kind::State => b'J',
         Kind::Band => b'B',
         Kind::Announcement => b'M',
+        Kind::Schedule => b'C',
     }
 }
 
@@ -390,7 +417,7 @@ impl fmt::Display for RowKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} ", self.kind())?;
         match self {
-            Self::Account(name) | Self::Deck(name) | Self::Plan(name) => f.write_str(name),
+            Self::Account(name) | Self::Deck(name) | Self::Plan(name) | Self::Schedule(name) => f.write_str(name),
             Self::Trunk(name) | Self::User(name) | Self::Screen(name) | Self::Webhook(name) => f.write_str(name),
             Self::Zone(name) | Self::State(name) | Self::Band(name) | Self::Announcement(name) => f.write_str(name),
             Self::Number(number) | Self::Ported(number) => write!(f, "{number}"),

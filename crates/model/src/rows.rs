@@ -14,6 +14,7 @@ mod number;
 mod numbering;
 mod plan;
 mod rounding;
+mod schedule;
 mod screen;
 mod trunk;
 mod user;
@@ -33,6 +34,7 @@ pub use number::{ByReason, Destination, MAX_CHAIN, Number, Ported};
 pub use numbering::{BadExtension, Dials, Extension, Format, Identity, Numbering, RequestUri, Short};
 pub use plan::{Order, PlanHead, Route, RouteTrunk};
 pub use rounding::{Round, Rounding};
+pub use schedule::{RowAction, Schedule, ScheduledChange};
 pub use screen::{Emergency, Screen};
 pub(crate) use trunk::split_host_port;
 pub use trunk::{

@@ -20,7 +20,8 @@ use crate::digits::E164;
 use crate::error::Error;
 use crate::row::{Row, RowKey};
 use crate::rows::{
-    Account, Announcement, Band, Currency, Exchange, Name, Number, Ported, Price, Screen, Trunk, User, Webhook, Zone,
+    Account, Announcement, Band, Currency, Exchange, Name, Number, Ported, Price, Schedule, Screen, Trunk, User,
+    Webhook, Zone,
 };
 use clock::Wall;
 use rust_decimal::Decimal;
@@ -49,6 +50,7 @@ pub struct Tables {
     states: Arc<BTreeMap<Name, Arc<Zone>>>,
     bands: Arc<BTreeMap<Name, Arc<Band>>>,
     announcements: Arc<BTreeMap<Name, Arc<Announcement>>>,
+    schedules: Arc<BTreeMap<Name, Arc<Schedule>>>,
 }
 
 impl Tables {
@@ -130,6 +132,12 @@ impl Tables {
         self.announcements.get(name).map(|row| row.audio.clone()).or_else(|| sound::built_in(name))
     }
 
+    /// The schedules by name.
+    #[must_use]
+    pub fn schedules(&self) -> &BTreeMap<Name, Arc<Schedule>> {
+        &self.schedules
+    }
+
     /// The bands by name.
     #[must_use]
     pub fn bands(&self) -> &BTreeMap<Name, Arc<Band>> {
@@ -183,6 +191,7 @@ impl Tables {
             RowKey::Zone(name) => self.zones.get(name).cloned().map(Row::Zone),
             RowKey::State(name) => self.states.get(name).cloned().map(Row::State),
             RowKey::Announcement(name) => self.announcements.get(name).cloned().map(Row::Announcement),
+            RowKey::Schedule(name) => self.schedules.get(name).cloned().map(Row::Schedule),
             RowKey::Band(name) => self.bands.get(name).cloned().map(Row::Band),
             RowKey::Exchange { from, to, since } => {
                 self.exchanges.get(&(*from, *to, *since)).copied().map(Row::Exchange)
@@ -209,6 +218,7 @@ impl Tables {
             .chain(self.states.values().cloned().map(Row::State))
             .chain(self.bands.values().cloned().map(Row::Band))
             .chain(self.announcements.values().cloned().map(Row::Announcement))
+            .chain(self.schedules.values().cloned().map(Row::Schedule))
     }
 
     /// A copy without the tables that may be large.
@@ -288,6 +298,7 @@ impl Tables {
             Row::Zone(row) => drop(Arc::make_mut(&mut self.zones).insert(row.name.clone(), row)),
             Row::State(row) => drop(Arc::make_mut(&mut self.states).insert(row.name.clone(), row)),
             Row::Announcement(row) => drop(Arc::make_mut(&mut self.announcements).insert(row.name.clone(), row)),
+            Row::Schedule(row) => drop(Arc::make_mut(&mut self.schedules).insert(row.name.clone(), row)),
             Row::Band(row) => drop(Arc::make_mut(&mut self.bands).insert(row.name.clone(), row)),
             Row::Exchange(row) => {
                 Arc::make_mut(&mut self.exchanges).insert((row.from, row.to, row.since), row);
@@ -347,6 +358,7 @@ impl Tables {
             RowKey::Zone(name) => drop(Arc::make_mut(&mut self.zones).remove(name)),
             RowKey::State(name) => drop(Arc::make_mut(&mut self.states).remove(name)),
             RowKey::Announcement(name) => drop(Arc::make_mut(&mut self.announcements).remove(name)),
+            RowKey::Schedule(name) => drop(Arc::make_mut(&mut self.schedules).remove(name)),
             RowKey::Band(name) => drop(Arc::make_mut(&mut self.bands).remove(name)),
             RowKey::Exchange { from, to, since } => {
                 Arc::make_mut(&mut self.exchanges).remove(&(*from, *to, *since));

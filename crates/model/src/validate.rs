@@ -62,6 +62,7 @@ impl Tables {
         rules.user_rows().for_each(|row| rules.user(row));
         self.screens().values().for_each(|row| rules.screen(row));
         rules.webhooks();
+        rules.schedules();
         rules.announcements();
         rules.decks();
         rules.trunks();
@@ -172,7 +173,7 @@ impl Rules<'_> {
             Kind::State => tables.states().contains_key(name),
             Kind::Announcement => tables.announcements().contains_key(name) || sound::BUILT_IN.contains(&&**name),
             Kind::Band => tables.bands().contains_key(name),
-            Kind::Number | Kind::Ported | Kind::Exchange => true,
+            Kind::Number | Kind::Ported | Kind::Exchange | Kind::Schedule => true,
         };
         // Finding a suggestion is slow, and a list may have a million wrong names.
         if !there && self.faults.len() < MAX_FAULTS {
@@ -200,7 +201,7 @@ impl Rules<'_> {
             Kind::State => Box::new(tables.states().keys()),
             Kind::Announcement => Box::new(tables.announcements().keys()),
             Kind::Band => Box::new(tables.bands().keys()),
-            Kind::Number | Kind::Ported | Kind::Exchange => Box::new(std::iter::empty()),
+            Kind::Number | Kind::Ported | Kind::Exchange | Kind::Schedule => Box::new(std::iter::empty()),
         };
         let near: Vec<&str> =
             names.map(|known| &**known).filter(|known| known.len().abs_diff(name.len()) < 3).take(LIKE).collect();
@@ -223,6 +224,9 @@ impl Rules<'_> {
         let key = RowKey::Account(row.name.clone());
         self.account_domain(&key, row);
         self.account_announcements(row);
+        if let Some(to) = &row.divert {
+            self.destination(&key, "divert", to);
+        }
         self.refer(&key, "sell_deck", Kind::Deck, row.sell_deck.as_ref());
         self.refer(&key, "inbound_deck", Kind::Deck, row.inbound_deck.as_ref());
         self.refer(&key, "seller", Kind::Account, row.invoice.as_ref().and_then(|invoice| invoice.seller.as_ref()));
@@ -252,6 +256,13 @@ impl Rules<'_> {
                 let what = format!("there are more than {} webhooks", Webhook::MOST);
                 self.fault(key, "name", what, "delete one, or let one receiver distribute the events");
             }
+        }
+    }
+
+    fn schedules(&mut self) {
+        if let Some(name) = self.tables.schedules().keys().nth(crate::Schedule::MOST) {
+            let what = format!("there are more than {} schedules", crate::Schedule::MOST);
+            self.fault(RowKey::Schedule(name.clone()), "name", what, "put changes of the same time into one schedule");
         }
     }
 

@@ -222,6 +222,12 @@ impl Handle {
         }
     }
 
+    /// The bound address behind one of the relay's advertised media addresses. Any other address is returned unchanged.
+    #[must_use]
+    pub fn bound_address(&self, advertised: SocketAddr) -> SocketAddr {
+        self.shared.faces.own(advertised)
+    }
+
     /// The CPU budget of the media engine.
     #[must_use]
     pub fn budget(&self) -> &Arc<Budget> {

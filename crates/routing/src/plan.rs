@@ -14,6 +14,7 @@ mod trade;
 pub use advice::advice;
 pub use forwarders::Forwarder;
 pub(crate) use forwarders::forwarders;
+pub use gate::is_well_known_emergency;
 pub(crate) use planner::plan;
 pub use replay::{Made, Tried, replay};
 pub use repriced::repriced;
@@ -312,13 +313,22 @@ pub enum Refusal {
     /// DIDs forward in a loop, or in a chain longer than eight.
     #[error("numbers forward in a circle")]
     Loop,
+    /// The caller's account is suspended.
+    #[error("account suspended")]
+    Suspended,
+    /// The account of the called DID, SIP user or extension is suspended.
+    #[error("called account suspended")]
+    CalleeSuspended,
+    /// The trunks that could take the call are disabled, or belong to suspended accounts.
+    #[error("trunks disabled")]
+    Disabled,
 }
 
 impl Refusal {
     /// Whether the tables forbid the call, as opposed to not knowing where to send it.
     #[must_use]
     pub const fn is_forbidden(&self) -> bool {
-        matches!(self, Self::DeniedCalled(_) | Self::DeniedCaller | Self::Unpriced)
+        matches!(self, Self::DeniedCalled(_) | Self::DeniedCaller | Self::Unpriced | Self::Suspended)
     }
 
     /// The final response (RFC 3261 §21).
@@ -326,9 +336,11 @@ impl Refusal {
     pub const fn sip_code(&self) -> u16 {
         match self {
             Self::NoRoute | Self::NoPlan | Self::UnknownNumber => 404,
-            Self::DeniedCalled(_) | Self::DeniedCaller | Self::Unpriced => 403,
+            Self::DeniedCalled(_) | Self::DeniedCaller | Self::Unpriced | Self::Suspended => 403,
             Self::InvalidNumber => 484,
             Self::Loop => 482,
+            Self::CalleeSuspended => 480,
+            Self::Disabled => 503,
         }
     }
 
@@ -338,9 +350,11 @@ impl Refusal {
         match self {
             Self::NoRoute | Self::NoPlan => 3,
             Self::UnknownNumber => 1,
-            Self::DeniedCalled(_) | Self::DeniedCaller | Self::Unpriced => 21,
+            Self::DeniedCalled(_) | Self::DeniedCaller | Self::Unpriced | Self::Suspended => 21,
             Self::InvalidNumber => 28,
             Self::Loop => 25,
+            Self::CalleeSuspended => 21,
+            Self::Disabled => 38,
         }
     }
 }

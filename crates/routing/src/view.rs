@@ -56,6 +56,8 @@ pub struct View {
     by_quality: bool,
     trunks: Arc<TrunkIndex>,
     accounts: Accounts,
+    /// The suspended accounts. Every attempt is checked against them, and usually there are none.
+    suspended: FxHashSet<Name>,
     screening: Arc<Screening>,
     blocks: Arc<::fraud::Blocks>,
 }
@@ -72,6 +74,10 @@ fn pool_name(account: &str) -> Name {
 #[must_use]
 pub fn pool_of(name: &str) -> Option<&str> {
     name.strip_prefix(POOL)
+}
+
+fn suspended(tables: &Tables) -> FxHashSet<Name> {
+    tables.accounts().find(model::tables::Term::Suspended).map(|row| row.name.clone()).collect()
 }
 
 /// Trunks indexed by name and by the ways in which a request identifies them.
@@ -99,6 +105,7 @@ impl View {
             by_quality: tables.plans().values().any(|plan| plan.head().order == Order::Quality),
             trunks: Arc::new(TrunkIndex::build(tables)),
             accounts: Accounts::default().updated(&Tables::default(), tables),
+            suspended: suspended(tables),
             screening: Arc::new(Screening::build(tables)),
             blocks: Arc::default(),
         }
@@ -127,6 +134,7 @@ impl View {
             by_quality: tables.plans().values().any(|plan| plan.head().order == Order::Quality),
             trunks: touched.keep(Kind::Trunk, &previous.trunks, || TrunkIndex::build(tables)),
             accounts: previous.accounts.updated(&previous.tables, tables),
+            suspended: suspended(tables),
             screening: touched.keep(Kind::Screen, &previous.screening, || Screening::build(tables)),
             blocks: Arc::clone(&previous.blocks),
         }
@@ -210,6 +218,12 @@ impl View {
     #[must_use]
     pub fn account(&self, name: &str) -> Option<&Arc<Account>> {
         self.tables.accounts().get(name)
+    }
+
+    /// Whether there is an account, and it is suspended.
+    #[must_use]
+    pub fn is_suspended(&self, account: Option<&Name>) -> bool {
+        account.is_some_and(|name| self.suspended.contains(name))
     }
 
     /// The DID for this number, if it is ours.

@@ -1,6 +1,6 @@
 //! The inputs for call decisions: the tables, the cluster-wide settings and our addresses.
 
-use ::call::{Call, Context, Error, Locals, Settings};
+use ::call::{Call, Context, Error, Locals, Settings, TestCalls};
 use clock::Now;
 use protection::auth::Monitor;
 use routing::View;
@@ -12,14 +12,21 @@ pub(crate) struct Contexts {
     pub(crate) tables: tables::Handle,
     /// The authentication monitor, which tracks banned sources and the digest responses already used.
     pub(crate) auth: Arc<Monitor>,
+    pub(crate) test_calls: Arc<TestCalls>,
     settings: OnceLock<Settings>,
-    locals: Arc<Locals>,
+    pub(crate) locals: Arc<Locals>,
 }
 
 impl Contexts {
     /// Creates the context builder. This happens before the node joins its cluster, so the settings are set later.
     pub(crate) fn new(tables: tables::Handle, locals: Arc<Locals>) -> Self {
-        Self { tables, auth: Arc::new(Monitor::new(supervise::now())), settings: OnceLock::new(), locals }
+        Self {
+            tables,
+            auth: Arc::new(Monitor::new(supervise::now())),
+            test_calls: Arc::default(),
+            settings: OnceLock::new(),
+            locals,
+        }
     }
 
     /// Stores the call settings once the node has joined its cluster. Later calls, as after a restart of the

@@ -331,6 +331,7 @@ fn settle(calls: &Calls) {
     calls.contexts.settle(Settings {
         challenger: Challenger::new(secret, model::REALM, NONCE),
         auth: Arc::clone(&calls.contexts.auth),
+        test_calls: Arc::clone(&calls.contexts.test_calls),
         quality: Arc::clone(&calls.effects.trunks.quality),
         key_secret: Some(KeySecret::new(chance::with(|random| random.random()))),
         clear_keys: media.clear_keys,
@@ -415,6 +416,8 @@ fn assemble(
     let messages = Arc::clone(&outlet.messages);
     let parts = Parts {
         fraud: Arc::clone(&calls.effects.fraud),
+        test_calls: Arc::clone(&calls.contexts.test_calls),
+        locals: Arc::clone(&calls.contexts.locals),
         auth: Arc::clone(&calls.contexts.auth),
         calls,
         trunks,

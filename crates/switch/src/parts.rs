@@ -35,6 +35,10 @@ pub struct Parts {
     pub feed: Arc<Feed>,
     /// Events of the legs that fraud control counts.
     pub fraud: Arc<FraudFeed>,
+    /// The test calls that this node is placing.
+    pub test_calls: Arc<::call::TestCalls>,
+    /// The SIP listeners.
+    pub locals: Arc<::call::Locals>,
     /// SIP traces.
     pub traces: Arc<Traces>,
     /// The media relay.

@@ -108,6 +108,7 @@ fn values(row: &Row) -> usize {
         Row::Route(row) => row.trunks.len(),
         Row::Webhook(row) => row.events.len(),
         Row::Zone(row) | Row::State(row) => row.prefixes.len(),
+        Row::Schedule(row) => row.changes.len(),
         Row::Band(_) | Row::Announcement(_) => 0,
         Row::Account(_)
         | Row::Deck(_)

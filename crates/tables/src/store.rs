@@ -128,7 +128,7 @@ fn delete_row(batch: &mut Batch, key: &RowKey) {
         | RowKey::Screen(_)
         | RowKey::Exchange { .. }
         | RowKey::Webhook(_) => return,
-        RowKey::Zone(_) | RowKey::State(_) | RowKey::Band(_) | RowKey::Announcement(_) => return,
+        RowKey::Zone(_) | RowKey::State(_) | RowKey::Band(_) | RowKey::Announcement(_) | RowKey::Schedule(_) => return,
     };
     let first = body.to_bytes();
     // The first child key is the parent's name, a NUL, and a prefix of eight zero bytes.

@@ -38,6 +38,9 @@ pub(crate) enum Verdicted {
 /// Identifies the sender of an INVITE by source address, certificate or digest, or by the combination that the trunk
 /// requires.
 pub(crate) fn identify_source(env: &Env<'_>, invite: &Message, flow: &Flow) -> Verdicted {
+    if let Some(origin) = env.settings.test_calls.origin(invite, flow) {
+        return Verdicted::Known(Source::Trunk(origin), By::Address);
+    }
     let trunks = without_other_accounts(env.view, invite, by_connection(env, invite, flow));
     let dialled = dialled(invite).unwrap_or_default();
     let fits = |trunk: &&Arc<Trunk>| {

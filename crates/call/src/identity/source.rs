@@ -48,11 +48,11 @@ impl Source {
     }
 
     /// The trunk or SIP user against which the party's channels are counted. `None` for a SIP user that has no channel
-    /// limit of its own and shares none with its account.
+    /// limit of its own and shares none with its account, and for the origin of a test call.
     pub(crate) fn place(&self, view: &View) -> Option<Target> {
         let shares = |user: &User| user.account.as_ref().is_some_and(|account| view.pool(account).is_some());
         match self {
-            Self::Trunk(trunk) => Some(Target::Trunk(trunk.clone())),
+            Self::Trunk(trunk) => trunk.tested().is_none().then(|| Target::Trunk(trunk.clone())),
             Self::User(user) => (user.channels > 0 || shares(user)).then(|| Target::User(user.clone())),
         }
     }

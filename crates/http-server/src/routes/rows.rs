@@ -45,8 +45,8 @@ impl Table {
 
     /// The URL of the collection, with `parent` as the deck or plan.
     fn path(self, parent: &str) -> String {
-        let above = self.kind.parent().map(|kind| format!("{}/{parent}/", plural(kind))).unwrap_or_default();
-        format!("/api/v1/{above}{}", plural(self.kind))
+        let above = self.kind.parent().map(|kind| format!("{}/{parent}/", kind.plural())).unwrap_or_default();
+        format!("/api/v1/{above}{}", self.kind.plural())
     }
 
     /// Parses a key from a URL. One that cannot be parsed names no row.
@@ -57,10 +57,6 @@ impl Table {
     fn content(self, media_type: &'static str, form: Form) -> Content {
         Content::new(media_type, move |generator| schema(self.columns, form, generator))
     }
-}
-
-fn plural(kind: Kind) -> String {
-    if kind == Kind::Ported { kind.to_string() } else { format!("{kind}s") }
 }
 
 /// The table of a route, and the values in its path.
@@ -125,10 +121,11 @@ fn of_table(table: Table) -> Vec<Route> {
     let of = format!("`[[{}{kind}]]`", kind.parent().map(|parent| format!("{parent}.")).unwrap_or_default());
     let with_row = |route: Route| route.response_as(table.content(JSON, Form::Row)).response_header(ETAG.0, ETAG.1);
     let conditional = |route: Route| writing(route.header(IF_MATCH));
-    // Prices and spending limits need the same scope as CDRs and balances.
-    let scope = if matches!(kind, Kind::Account | Kind::Deck | Kind::Rate) { Scope::Records } else { Scope::Read };
+    // Prices and spending limits need the same scope as CDRs and balances. A schedule may hold either.
+    let is_priced = matches!(kind, Kind::Account | Kind::Deck | Kind::Rate);
+    let scope = if is_priced || kind == Kind::Schedule { Scope::Records } else { Scope::Read };
     let is_owned = matches!(kind, Kind::Trunk | Kind::User | Kind::Number);
-    let reading = |route: Route| Route { for_accounts: is_owned || scope == Scope::Records, ..route.scope(scope) };
+    let reading = |route: Route| Route { for_accounts: is_owned || is_priced, ..route.scope(scope) };
     let by_customers = |route: Route| if is_owned { route.for_customers() } else { route };
     let list = Route::new(Method::GET, &all, format!("Lists the rows of {of}"), read::list);
     let create = Route::new(Method::POST, &all, format!("Creates a row of {of}"), write::create);
@@ -160,7 +157,7 @@ fn writing(route: Route) -> Route {
 
 fn page(table: Table) -> Content {
     Content::new(JSON, move |generator| {
-        let (rows, row) = (plural(table.kind), schema(table.columns, Form::Row, generator));
+        let (rows, row) = (table.kind.plural(), schema(table.columns, Form::Row, generator));
         let name = format!("{}{}Page", rows[..1].to_uppercase(), &rows[1..]);
         let page = serde_json::json!({
             "type": "object",

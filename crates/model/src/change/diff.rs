@@ -70,6 +70,7 @@ impl Tables {
         walk(self.announcements(), after.announcements(), |was, new| {
             step(take, was, new, Row::Announcement, RowKey::Announcement)
         });
+        walk(self.schedules(), after.schedules(), |was, new| step(take, was, new, Row::Schedule, RowKey::Schedule));
         walk(self.bands(), after.bands(), |was, new| step(take, was, new, Row::Band, RowKey::Band));
         walk(self.exchange_rows(), after.exchange_rows(), |was, new| {
             take(match new {

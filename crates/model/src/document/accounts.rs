@@ -3,8 +3,8 @@
 use super::fields::Fields;
 use super::numbering::numbering;
 use super::value::{
-    Problem, Read, Value, currency, destination, e164, list, money, name, parsed, prefix, price, set, text, whole,
-    word, words,
+    Problem, Read, Value, currency, destination, e164, flag, list, money, name, parsed, prefix, price, set, text,
+    whole, word, words,
 };
 use crate::REALM;
 use crate::hours::is_zone;
@@ -59,6 +59,8 @@ pub(super) fn account(fields: &mut Fields<'_, '_>) -> Option<Row> {
         fees: super::fees::fees(fields),
         bundles: super::fees::bundles(fields),
         announcements: super::announcement::announcements(fields),
+        suspended: fields.get("suspended", flag).unwrap_or_default(),
+        divert: fields.get("divert", destination),
         numbering: numbering(fields),
         fraud: super::fraud::fraud(fields),
         invoice: super::invoicing::invoicing(fields),

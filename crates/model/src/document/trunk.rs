@@ -4,8 +4,8 @@ use super::accounts::{digest, secret};
 use super::fields::Fields;
 use super::numbering::numbering;
 use super::value::{
-    Problem, Read, Value, e164, flag, host, list, name, parsed, prefix, set, short, tech_prefix, text, username, whole,
-    word, words,
+    Problem, Read, Value, e164, flag, host, list, moment, name, parsed, prefix, set, short, tech_prefix, text,
+    username, whole, word, words,
 };
 use crate::row::Row;
 use crate::rows::{
@@ -22,6 +22,8 @@ pub(super) fn trunk(fields: &mut Fields<'_, '_>) -> Option<Row> {
     let row = Trunk {
         external_id: fields.get("external_id", words),
         account,
+        disabled: fields.get("disabled", flag).unwrap_or_default(),
+        disabled_until: fields.get("disabled_until", moment),
         channels: fields.get("channels", any).unwrap_or_default(),
         cps: fields.get("cps", any).unwrap_or_default(),
         without_leader: fields

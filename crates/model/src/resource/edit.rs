@@ -1,5 +1,7 @@
 //! Creates, patches and deletes single rows. All edits of a request become one change, or none.
 
+mod schedule;
+
 use super::ownership::{Audience, Permits, forbidden};
 use super::{Code, Refusal, Shown, patch};
 use crate::change::Change;
@@ -132,7 +134,13 @@ impl Edits {
                 after.check_unused_caller(*number).map_err(placed)?;
             }
         }
-        Ok(Edited { change: before.diff(&after), losses: before.row_losses(&after, Vec::new(), ""), after })
+        let change = before.diff(&after);
+        for row in &change.put {
+            if let Row::Schedule(schedule) = row {
+                after.rehearse(schedule).map_err(placed)?;
+            }
+        }
+        Ok(Edited { change, losses: before.row_losses(&after, Vec::new(), ""), after })
     }
 
     /// Each edit's row as it is in `tables`; `None` if it does not exist there.

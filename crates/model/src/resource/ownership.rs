@@ -207,6 +207,12 @@ impl Tables {
                 .filter(|(_, to)| self.owner_of(to) != Some(account))
                 .for_each(|(key, _)| fields[key] = "other".into());
         }
+        if let (Row::Account(row), Audience::Customer(account)) = (row, audience)
+            && let Some(to) = row.divert.as_ref().filter(|to| !matches!(to, Destination::Number(_)))
+            && self.owner_of(to) != Some(account)
+        {
+            fields["divert"] = "other".into();
+        }
         if let (Row::Rate(rate), Audience::Customer(_), Value::Object(fields)) = (row, audience, &mut fields) {
             let conditions = rate.qualifier.conditions();
             let is_private = |name: &&str| self.is_private_name(name, &rate.deck);

@@ -1,6 +1,6 @@
 //! `[[account]]`: a customer, a vendor or both, to which calls are charged.
 
-use super::{Bundle, Fee, Name, Numbering, words};
+use super::{Bundle, Destination, Fee, Name, Numbering, words};
 use crate::digits::serde_by_text;
 use rust_decimal::Decimal;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
@@ -138,6 +138,12 @@ pub struct Account {
     /// The announcements that the account's parties hear or play.
     #[serde(default)]
     pub announcements: Option<Box<super::Announcements>>,
+    /// Whether all calls from and to the account are rejected, except emergency calls.
+    #[serde(default)]
+    pub suspended: bool,
+    /// Where calls to all the account's DIDs go, in place of their own destinations.
+    #[serde(default)]
+    pub divert: Option<Destination>,
 }
 
 impl Account {

@@ -2,6 +2,7 @@
 
 use super::{Extension, Name, Numbering, words};
 use crate::digits::{E164, Prefix, serde_by_text};
+use clock::Wall;
 use secret::{Algorithm, Ha1};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use std::fmt;
@@ -108,6 +109,12 @@ pub struct Trunk {
     pub external_id: Option<Name>,
     /// The account that its calls are charged to.
     pub account: Option<Name>,
+    /// Whether routing skips the trunk until further notice.
+    #[serde(default)]
+    pub disabled: bool,
+    /// Routing skips the trunk before this time.
+    #[serde(default)]
+    pub disabled_until: Option<Wall>,
     /// Cluster-wide limit on concurrent calls, in both directions combined; 0 is unlimited.
     pub channels: u32,
     /// Cluster-wide CPS limit; 0 is unlimited.
@@ -165,6 +172,8 @@ impl Trunk {
             name: name.into(),
             external_id: None,
             account: None,
+            disabled: false,
+            disabled_until: None,
             channels: 0,
             cps: 0,
             without_leader: WithoutLeader::default(),
@@ -198,6 +207,33 @@ impl Trunk {
     #[must_use]
     pub fn announcement(&self) -> Option<&str> {
         self.name.strip_prefix(Self::ANNOUNCEMENT)
+    }
+
+    /// The prefix of the stand-in trunks of test calls.
+    pub const TEST: &str = "test:";
+
+    /// The stand-in trunk from which a test call through `trunk` originates. It is not in the tables, has no account,
+    /// and may present any caller ID.
+    #[must_use]
+    pub fn of_test(trunk: &str) -> Self {
+        Self {
+            session_expires: 0,
+            refer: Referral::Refuse,
+            ingress: Some(Ingress { caller_policy: CallerPolicy::Pass, ..Ingress::default() }),
+            ..Self::named(&[Self::TEST, trunk].concat())
+        }
+    }
+
+    /// The name of the trunk under test, if this is the stand-in trunk of a test call.
+    #[must_use]
+    pub fn tested(&self) -> Option<&str> {
+        self.name.strip_prefix(Self::TEST)
+    }
+
+    /// Whether routing skips the trunk at this time.
+    #[must_use]
+    pub fn is_disabled(&self, at: Wall) -> bool {
+        self.disabled || self.disabled_until.is_some_and(|until| at < until)
     }
 
     /// Whether the trunk's calls may need the media engine, which rules out media bypass.

@@ -21,6 +21,8 @@ pub enum Term<'r> {
     Caller(E164),
     /// The account has this SIP domain.
     Domain(&'r str),
+    /// The account is suspended.
+    Suspended,
 }
 
 /// A row that can be looked up in a secondary index, for example by its account.
@@ -100,7 +102,10 @@ fn common<'r>(account: Option<&'r str>, external_id: Option<&'r str>) -> impl It
 
 impl Indexed for Account {
     fn terms(&self) -> impl Iterator<Item = Term<'_>> {
-        common(Some(&self.name), self.external_id.as_deref()).chain(self.domain.as_deref().map(Term::Domain))
+        common(Some(&self.name), self.external_id.as_deref())
+            .chain(self.domain.as_deref().map(Term::Domain))
+            .chain(self.divert.as_ref().map(Term::LeadsTo))
+            .chain(self.suspended.then_some(Term::Suspended))
     }
 }
 

@@ -86,6 +86,7 @@ impl Tables {
                 (Kind::State, tables.states().len()),
                 (Kind::Announcement, tables.announcements().len()),
                 (Kind::Band, tables.bands().len()),
+                (Kind::Schedule, tables.schedules().len()),
             ]
         };
         for ((kind, was), (_, now)) in counts(self).into_iter().zip(counts(after)) {
@@ -180,6 +181,8 @@ fn of_account(was: &Account, now: &Account) -> Vec<&'static str> {
         (is_free(was.channels, now.channels), "the channel limit is removed"),
         (is_free(was.cps, now.cps), "the CPS limit is removed"),
         (has_fraud_limits(was) && !has_fraud_limits(now), "the fraud limits are removed"),
+        (was.suspended && !now.suspended, "it is no longer suspended"),
+        (was.divert.is_some() && now.divert.is_none(), "its numbers are no longer diverted"),
     ])
 }
 
@@ -190,6 +193,7 @@ fn has_fraud_limits(account: &Account) -> bool {
 fn of_trunk(was: &Trunk, now: &Trunk) -> Vec<&'static str> {
     let (old, new) = (was.ingress.as_ref(), now.ingress.as_ref());
     let both = || old.zip(new);
+    let is_disabled = |trunk: &Trunk| trunk.disabled || trunk.disabled_until.is_some();
     told([
         (old.is_some() && new.is_none(), "it can no longer send calls"),
         (was.takes_calls() && !now.takes_calls(), "it can no longer receive calls"),
@@ -207,6 +211,7 @@ fn of_trunk(was: &Trunk, now: &Trunk) -> Vec<&'static str> {
         (is_free(was.channels, now.channels), "the channel limit is removed"),
         (is_free(was.cps, now.cps), "the CPS limit is removed"),
         (is_free(was.max_call_seconds, now.max_call_seconds), "the call duration limit is removed"),
+        (is_disabled(was) && !is_disabled(now), "it is no longer disabled"),
     ])
 }
 

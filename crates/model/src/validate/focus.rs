@@ -65,9 +65,9 @@ impl Focus {
         } else if let RowKey::Route { plan, .. } = key {
             self.plans.insert(plan.clone());
         } else {
-            // Nothing refers to a rate or ported number. Emergency numbers may collide with any extension, and
-            // a state's prefixes with those of any other.
-            return matches!(key.kind(), Kind::Rate | Kind::Ported)
+            // Nothing refers to a rate, ported number or schedule. Emergency numbers may collide with any extension,
+            // and a state's prefixes with those of any other.
+            return matches!(key.kind(), Kind::Rate | Kind::Ported | Kind::Schedule)
                 || (now.is_some() && !matches!(key.kind(), Kind::Screen | Kind::State));
         }
         true
@@ -91,6 +91,7 @@ impl Focus {
 
     fn leading_to(&mut self, after: &Tables, to: &Destination) {
         self.numbers.extend(after.numbers().find(Term::LeadsTo(to)).map(|row| row.number));
+        self.accounts.extend(after.accounts().find(Term::LeadsTo(to)).map(|row| row.name.clone()));
     }
 
     /// Adds a DID and those that forward to it, whose chains may have become too long.

@@ -15,7 +15,7 @@ impl Rules<'_> {
         }
     }
 
-    fn destination(&mut self, key: &RowKey, field: &'static str, destination: &Destination) {
+    pub(super) fn destination(&mut self, key: &RowKey, field: &'static str, destination: &Destination) {
         match destination {
             Destination::Trunk(trunk) => self.callable(key, field, trunk),
             Destination::User(user) => self.refer(key, field, Kind::User, Some(user)),

@@ -67,7 +67,7 @@ impl Tables {
                 }
                 Row::Exchange(row) => doubts.exchange(row),
                 Row::Number(_) | Row::Ported(_) | Row::Webhook(_) => {}
-                Row::Zone(_) | Row::State(_) | Row::Band(_) | Row::Announcement(_) => {}
+                Row::Zone(_) | Row::State(_) | Row::Band(_) | Row::Announcement(_) | Row::Schedule(_) => {}
             }
         }
         let said = |Doubt { text, more, .. }: Doubt| match more {

@@ -134,6 +134,8 @@ fn account() -> impl Strategy<Value = Row> {
             domain: None,
             realm: None,
             name,
+            suspended: prepaid,
+            divert: prepaid.then(|| "number:+447700900123".parse().expect("it reads")),
             currency,
             billing,
             balance,

@@ -50,6 +50,14 @@ const SECTIONS: &[(&str, &str)] = &[
     ("`[account.announcements]`", "[[account]]\nname = 'a'\ncurrency = 'EUR'\n[account.announcements]\nKEY"),
     ("`[[announcement]]`", "[[announcement]]\nname = 'a'\nfile = 'a.wav'\nKEY"),
     ("`[[webhook]]`", "[[webhook]]\nname = 'a'\nurl = 'https://h'\nKEY"),
+    (
+        "`[[schedule]]`",
+        "[[schedule]]\nname = 'a'\nat = '2036-01-01'\nchanges = [{ action = 'delete', table = 'users', key = 'u' }]\nKEY",
+    ),
+    (
+        "`[[schedule.changes]]`",
+        "[[schedule]]\nname = 'a'\nat = '2036-01-01'\n[[schedule.changes]]\naction = 'delete'\ntable = 'users'\nkey = 'u'\nKEY",
+    ),
 ];
 
 fn page(name: &str) -> String {

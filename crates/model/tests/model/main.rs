@@ -11,6 +11,7 @@ mod lists;
 mod pieces;
 mod rate_sheets;
 mod resources;
+mod schedules;
 mod validation;
 mod webhooks;
 mod workbooks;

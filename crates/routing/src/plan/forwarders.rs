@@ -51,7 +51,7 @@ fn follow(
 ) -> bool {
     let Some(rest) = numbers.checked_sub(1) else { return false };
     *numbers = rest;
-    for (branch, destination) in branches(row) {
+    for (branch, destination) in branches(view, row) {
         let next = match destination {
             Destination::Number(number) => view.number(*number),
             Destination::Trunk(_) | Destination::User(_) | Destination::Plan(_) | Destination::Announcement(_) => None,

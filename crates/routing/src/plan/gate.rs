@@ -11,7 +11,8 @@ use model::{Destination, Name, Number, Prefix, Trunk};
 use rating::{Quote, Role};
 use std::sync::Arc;
 
-/// Emergency numbers that need no price even if no screen lists them, so that a gap in the tables cannot block them.
+/// Emergency numbers that need no price and no active account even if no screen lists them, so that a gap in the tables
+/// cannot block them.
 const WELL_KNOWN_EMERGENCY: [&str; 6] = ["112", "911", "999", "000", "110", "119"];
 
 /// The refusal of a destination that a fraud incident blocks.
@@ -65,13 +66,16 @@ pub(super) fn authorize(
     }
     match view.quote(&deck, view.rated_digits(called), caller.network(), at) {
         Quote::Closed(_) => Err(Refusal::DeniedCalled("price list")),
-        Quote::Unknown if account.is_limited() && !is_well_known_emergency(called) => Err(Refusal::Unpriced),
+        Quote::Unknown if called.kind == Kind::Short && is_well_known_emergency(&called.digits.to_string()) => Ok(()),
+        Quote::Unknown if account.is_limited() => Err(Refusal::Unpriced),
         Quote::Unknown | Quote::Price(_) => Ok(()),
     }
 }
 
-fn is_well_known_emergency(called: &Called) -> bool {
-    called.kind == Kind::Short && WELL_KNOWN_EMERGENCY.contains(&&*called.digits.to_string())
+/// Whether a normalised number is an emergency number in some country, whether or not a screen lists it.
+#[must_use]
+pub fn is_well_known_emergency(called: &str) -> bool {
+    WELL_KNOWN_EMERGENCY.contains(&called)
 }
 
 /// Whether a leg to `callee` stays within the payer's account and uses no paid carrier. Such a leg is free.
@@ -88,6 +92,12 @@ pub(super) fn owner<'v>(view: &'v View, row: &'v Number) -> Option<&'v Name> {
         Destination::User(name) => view.user(name)?.account.as_ref(),
         Destination::Number(_) | Destination::Plan(_) | Destination::Announcement(_) => None,
     })
+}
+
+/// The destination to which the owner of a DID diverts it. The number that calls are diverted to keeps its own.
+pub(super) fn diversion<'v>(view: &'v View, row: &Number) -> Option<&'v Destination> {
+    let to = view.account(owner(view, row)?)?.divert.as_ref()?;
+    (*to != Destination::Number(row.number)).then_some(to)
 }
 
 /// The charges for reaching a DID: that of the carrier which delivers the call on `ingress`, and that of the DID's

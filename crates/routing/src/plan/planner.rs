@@ -1,5 +1,7 @@
 //! The routing steps: emergency numbers, blocklists, DIDs, ported numbers and the routes of a plan.
 
+mod service;
+
 use super::order::order;
 use super::standing::{Branch, branches};
 use super::trade::{Buyer, NotSold, Trade};
@@ -34,10 +36,22 @@ pub(crate) fn plan(
     redirected: Option<(&Attempt, &str)>,
 ) -> (Result<Plan, Refusal>, Vec<Candidate>) {
     let country = view.notation(query.origin).country;
-    let (plan, chain, rows, requests, inbound) = Default::default();
+    let (plan, chain, rows, requests, inbound, skipped) = Default::default();
     let is_redirect = redirected.is_some();
-    let mut planner =
-        Planner { view, query, caller, country, plan, chain, numbers: 0, rows, requests, inbound, is_redirect };
+    let mut planner = Planner {
+        view,
+        query,
+        caller,
+        country,
+        plan,
+        chain,
+        numbers: 0,
+        rows,
+        requests,
+        inbound,
+        is_redirect,
+        skipped,
+    };
     let dialled: Arc<str> = query.called.into();
     let deck = query.origin.trunk().and_then(Trunk::sell_deck).cloned();
     match redirected {
@@ -60,9 +74,9 @@ pub(crate) fn plan(
         }
     }
     match planner.run(&dialled) {
+        Ok(()) if !planner.plan.attempts.is_empty() => (Ok(planner.plan), Vec::new()),
+        Ok(()) | Err(Refusal::NoRoute) => (Err(planner.skipped.unwrap_or(Refusal::NoRoute)), planner.plan.candidates),
         Err(refusal) => (Err(refusal), planner.plan.candidates),
-        Ok(()) if planner.plan.attempts.is_empty() => (Err(Refusal::NoRoute), planner.plan.candidates),
-        Ok(()) => (Ok(planner.plan), Vec::new()),
     }
 }
 
@@ -94,20 +108,32 @@ struct Planner<'a> {
     inbound: Vec<BillTo>,
     /// The origin is redirecting another party's call.
     is_redirect: bool,
+    /// Why a target that is out of service was skipped. It is the refusal if no other target remains.
+    skipped: Option<Refusal>,
 }
 
 impl<'a> Planner<'a> {
     fn run(&mut self, dialled: &Arc<str>) -> Result<(), Refusal> {
         let view = self.view;
+        if let Some(trunk) = self.query.origin.trunk().and_then(Trunk::tested) {
+            return self.call_tested(trunk, dialled);
+        }
         if let Some(emergency) = view.screening().emergency(dialled, self.country) {
             return self.call_emergency(emergency);
+        }
+        if view.is_suspended(self.query.origin.account()) {
+            if let Some(emergency) = view.screening().emergency_here(dialled, self.country) {
+                return self.call_emergency(emergency);
+            }
+            if !gate::is_well_known_emergency(dialled) {
+                return Err(Refusal::Suspended);
+            }
         }
         if view.screening().blocks_caller(Prefix::leading(self.query.caller)) {
             return Err(Refusal::DeniedCaller);
         }
         if let Some(user) = view.user_in(self.query.origin.account().map(|name| &**name), dialled) {
-            self.push_user(&user.name, dialled, Led::default());
-            return Ok(());
+            return self.push_user(&user.name, dialled, Led::default());
         }
         if let Some(colleague) = view.colleague(self.query.origin, dialled) {
             return self.call_colleague(colleague, dialled);
@@ -139,7 +165,7 @@ impl<'a> Planner<'a> {
                         self.plan.number = Some(row.clone());
                         return self.through_number(row, None);
                     }
-                    None => self.push_user(name, dialled, Led::default()),
+                    None => self.push_user(name, dialled, Led::default())?,
                 }
             }
             // A PBX that does not know one of its own extensions would otherwise loop forever.
@@ -221,9 +247,10 @@ impl<'a> Planner<'a> {
     fn call_emergency(&mut self, emergency: &Emergency) -> Result<(), Refusal> {
         self.plan.emergency = true;
         let called: Arc<str> = emergency.number.to_string().into();
-        for trunk in &emergency.trunks {
-            self.push_trunk(trunk, &called, None, Prefix::EMPTY, Led::default());
-        }
+        let view = self.view;
+        let mut trunks: SmallVec<[_; 8]> = emergency.trunks.iter().filter_map(|name| view.trunk(name)).collect();
+        trunks.sort_by_key(|trunk| self.is_out_of_service(trunk));
+        trunks.into_iter().for_each(|trunk| self.push_known(trunk, &called, None, Prefix::EMPTY, Led::default()));
         if self.plan.attempts.is_empty() { Err(Refusal::NoRoute) } else { Ok(()) }
     }
 
@@ -234,6 +261,7 @@ impl<'a> Planner<'a> {
             self.note(false, || (format!("number {}", row.number), String::new(), Refusal::Loop.to_string()));
             return Err(Refusal::Loop);
         }
+        self.check_owner(row)?;
         self.authorize_on_net(row)?;
         let charged = self.inbound.len();
         let ingress = self.query.origin.trunk().filter(|_| self.chain.is_empty() && !self.is_redirect);
@@ -242,9 +270,10 @@ impl<'a> Planner<'a> {
         self.chain.push(row.number);
         let leads_on = row.by_reason.as_ref().is_some_and(|by| by.no_answer.is_some());
         let rings = row.ring_seconds.or(ring_seconds).or_else(|| leads_on.then_some(RING_SECONDS));
+        let rings = if self.is_diverted(row) { ring_seconds } else { rings };
         let mut first = Err(Refusal::NoRoute);
         let mut leads = false;
-        for (branch, destination) in branches(row) {
+        for (branch, destination) in branches(self.view, row) {
             // A destination that was not called cannot be busy or unanswered.
             let may_follow =
                 first.is_ok() || matches!(branch, Branch::To | Branch::Failure | Branch::When(Missed::Unreachable));
@@ -267,13 +296,12 @@ impl<'a> Planner<'a> {
         let text = |number: E164| -> Arc<str> { number.to_string().into() };
         match destination {
             Destination::Trunk(trunk) => {
-                self.push_trunk(trunk, &text(row.number), None, Prefix::EMPTY, led);
+                let trunk = self.view.trunk(trunk).ok_or(Refusal::NoRoute)?;
+                self.check_trunk(trunk, None, Prefix::EMPTY, led)?;
+                self.push_known(trunk, &text(row.number), None, Prefix::EMPTY, led);
                 Ok(())
             }
-            Destination::User(user) => {
-                self.push_user(user, &text(row.number), led);
-                Ok(())
-            }
+            Destination::User(user) => self.push_user(user, &text(row.number), led),
             Destination::Announcement(name) => {
                 let trunk = Trunk::of_announcement(name, gate::owner(self.view, row).cloned());
                 self.push(Target::Trunk(trunk.into()), &text(row.number), None, Prefix::EMPTY, led);
@@ -416,6 +444,9 @@ impl<'a> Planner<'a> {
         if index.order == Order::Quality {
             self.by_quality(index, destination(prefix, text), &mut open);
         }
+        if self.is_exempt() {
+            open.sort_by_key(|trunk| self.is_out_of_service(trunk));
+        }
         if index.order == Order::Cost || index.margin.is_some() || self.view.has_closed_codes() {
             let (number, is_short) = self.view.rated_digits(called);
             let buyer = Buyer {
@@ -536,6 +567,10 @@ impl<'a> Planner<'a> {
     }
 
     fn push_known(&mut self, trunk: &Arc<Trunk>, called: &Arc<str>, plan: Option<&Name>, prefix: Prefix, led: Led<'_>) {
+        if let Err(refusal) = self.check_trunk(trunk, plan, prefix, led) {
+            self.skipped = Some(refusal);
+            return;
+        }
         let name = &trunk.name;
         // A short number means something else in another country. Emergency numbers have their own trunks.
         let is_short = !called.starts_with('+') && plan.is_some();
@@ -560,10 +595,12 @@ impl<'a> Planner<'a> {
         }
     }
 
-    fn push_user(&mut self, name: &Name, called: &Arc<str>, led: Led<'_>) {
+    fn push_user(&mut self, name: &Name, called: &Arc<str>, led: Led<'_>) -> Result<(), Refusal> {
         if let Some(user) = self.view.user(name) {
+            self.check_callee(user.account.as_ref(), || format!("user {name}"))?;
             self.push(Target::User(user.clone()), called, None, Prefix::EMPTY, led);
         }
+        Ok(())
     }
 
     fn push(&mut self, target: Target, called: &Arc<str>, plan: Option<&Name>, prefix: Prefix, led: Led<'_>) {

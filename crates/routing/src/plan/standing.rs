@@ -2,7 +2,7 @@
 //!
 //! As in [`super::forwarders`], this is derived from the tables and the attempts, so the call stores nothing for it.
 
-use super::{Attempt, MAX_NUMBERS};
+use super::{Attempt, MAX_NUMBERS, gate};
 use crate::view::View;
 use model::MAX_CHAIN;
 use model::digits::E164;
@@ -34,12 +34,13 @@ type Way = SmallVec<[(E164, Branch); 4]>;
 /// Maximum paths examined per attempt, since DIDs may lead to it many times.
 const MOST_WAYS: usize = 16;
 
-/// A DID's destinations with their conditions, in the order in which they are tried.
-pub(super) fn branches(number: &Number) -> impl Iterator<Item = (Branch, &Destination)> {
+/// A DID's destinations with their conditions, in the order in which they are tried. A diversion replaces them all.
+pub(super) fn branches<'v>(view: &'v View, number: &'v Number) -> impl Iterator<Item = (Branch, &'v Destination)> {
+    let diversion = gate::diversion(view, number);
     let by_reason = number.by_reason.as_deref();
     let when = |missed, destination: Option<_>| Some((Branch::When(missed), destination?));
     [
-        Some((Branch::To, &number.to)),
+        Some((Branch::To, diversion.unwrap_or(&number.to))),
         when(Missed::Busy, by_reason.and_then(|by| by.busy.as_ref())),
         when(Missed::NoAnswer, by_reason.and_then(|by| by.no_answer.as_ref())),
         when(Missed::Unreachable, by_reason.and_then(|by| by.unreachable.as_ref())),
@@ -47,6 +48,7 @@ pub(super) fn branches(number: &Number) -> impl Iterator<Item = (Branch, &Destin
     ]
     .into_iter()
     .flatten()
+    .filter(move |(branch, _)| diversion.is_none() || *branch == Branch::To)
 }
 
 /// Whether `next` is the fallback when `failed` fails for this reason; `None` if no DID decides that.
@@ -70,8 +72,9 @@ pub(crate) fn stands_in(
 
 /// Whether a DID falls back from one of its branches to another for this reason.
 fn fits(view: &View, number: E164, from: Branch, to: Branch, why: Option<Missed>) -> bool {
-    let says =
-        |missed| view.number(number).is_some_and(|row| branches(row).any(|(branch, _)| branch == Branch::When(missed)));
+    let says = |missed| {
+        view.number(number).is_some_and(|row| branches(view, row).any(|(branch, _)| branch == Branch::When(missed)))
+    };
     match (from, to) {
         (Branch::To, Branch::When(missed)) => why == Some(missed),
         // `on_failure` does not apply to busy.
@@ -86,7 +89,7 @@ fn fits(view: &View, number: E164, from: Branch, to: Branch, why: Option<Missed>
 fn ways(view: &View, row: &Number, attempt: &Attempt, way: &mut Way, found: &mut Vec<Way>, numbers: &mut u32) {
     let Some(rest) = numbers.checked_sub(1) else { return };
     *numbers = rest;
-    for (branch, destination) in branches(row) {
+    for (branch, destination) in branches(view, row) {
         if found.len() == MOST_WAYS {
             return;
         }

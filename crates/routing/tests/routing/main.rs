@@ -1,6 +1,7 @@
 //! The tables from TOML to a planned call, through the public interface only.
 
 mod index;
+mod interventions;
 mod memory;
 mod money;
 mod month;

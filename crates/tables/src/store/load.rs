@@ -63,6 +63,7 @@ pub(crate) fn count(tables: &Tables) -> u64 {
         tables.states().len(),
         tables.bands().len(),
         tables.announcements().len(),
+        tables.schedules().len(),
         tables.exchanges().count(),
     ];
     (rates + routes + rest.into_iter().sum::<usize>()) as u64

@@ -98,6 +98,11 @@ prefixes = ["1201"]
 name = "closed"
 audio = "UklGRigAAABXQVZFZm10IBAAAAAHAAEAQB8AAEAfAAABAAgAZGF0YQQAAAD/////"
 
+[[schedule]]
+name = "block"
+at = "2036-01-01T00:00:00Z"
+changes = [{ action = "create", table = "screens", row = '{"name": "later", "block_called": ["4489"]}' }]
+
 [[band]]
 name = "peak"
 hours = "Mon-Fri 08:00-18:00 UTC"

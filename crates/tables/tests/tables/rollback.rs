@@ -24,6 +24,7 @@ fn altered(row: &Row) -> Option<Row> {
         Kind::State => json.replace("1201", "1973"),
         Kind::Announcement => json.replace("////", "AAAA"),
         Kind::Band => json.replace("08:00", "09:00"),
+        Kind::Schedule => json.replace("4489", "4490"),
     };
     (other != json).then(|| serde_json::from_str(&other).unwrap())
 }

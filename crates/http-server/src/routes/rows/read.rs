@@ -1,6 +1,6 @@
 //! Reads rows from this node's view of the tables.
 
-use super::{JSON, Table, Target, audience, not_found, plural};
+use super::{JSON, Table, Target, audience, not_found};
 use crate::request::Parameters;
 use crate::route::Content;
 use crate::routes::{AppState, blocking, paging};
@@ -81,7 +81,7 @@ pub(super) async fn list(
         let cursor = |row: &model::Row| if hides_qualifiers { counted_cursor(tables, row) } else { row.key().id() };
         let (rows, next) = paging::page(rows.skip(skipped).filter(|row| audience.sees(tables, row)), limit, cursor);
         let rows: Vec<Value> = rows.iter().map(|row| table.json(tables, row, &audience)).collect();
-        let mut page = json!({ plural(kind): rows, "more": next.is_some() });
+        let mut page = json!({ kind.plural(): rows, "more": next.is_some() });
         if let Some(next) = next {
             page["next"] = next.into();
         }
@@ -153,7 +153,7 @@ impl RowOptions {
     /// The listing as JSON, with the rows if they were requested.
     pub(in crate::routes) fn respond(&self, tables: &Tables, kind: Kind, listing: &impl Serialize) -> Json<Value> {
         let mut listing = json!(listing);
-        let items = listing[plural(kind)].as_array_mut().filter(|_| self.include_row);
+        let items = listing[kind.plural()].as_array_mut().filter(|_| self.include_row);
         for item in items.into_iter().flatten() {
             let id = item.get("name").or(item.get("number")).and_then(Value::as_str);
             let row = id.and_then(|id| tables.get(&RowKey::of_id(kind, None, id)?));

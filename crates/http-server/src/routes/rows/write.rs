@@ -1,6 +1,6 @@
 //! Turns requests into edits for the leader, and its replies into responses.
 
-use super::{JSON, MERGE_PATCH, Table, Target, audience, plural};
+use super::{JSON, MERGE_PATCH, Table, Target, audience};
 use crate::request::{Body, Parameters};
 use crate::route::Header;
 use crate::routes::AppState;
@@ -240,8 +240,8 @@ fn edit_of(change: RowChange, path: &str) -> Result<Edit, Problem> {
     let RowChange { action, table, parent, key, row, if_match, cascade } = change;
     let wrong =
         |field: &str, what: &str| Problem::new(422, format!("`{field}` {what}")).field(format!("{path}.{field}"));
-    let Some(table) = Table::all().find(|known| plural(known.kind) == table) else {
-        let known: Vec<String> = Table::all().map(|known| plural(known.kind)).collect();
+    let Some(table) = Table::all().find(|known| known.kind.plural() == table) else {
+        let known: Vec<String> = Table::all().map(|known| known.kind.plural()).collect();
         return Err(wrong("table", "is not a table").mend(format!("the tables are {}", known.join(", "))));
     };
     let (is_create, is_delete) = (action == RowAction::Create, action == RowAction::Delete);

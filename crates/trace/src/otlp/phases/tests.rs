@@ -114,6 +114,9 @@ fn a_call_that_comes_from_another_node_has_its_root_here_and_the_answer_there() 
     let summary = |answered: Option<u64>| Summary {
         id: ID,
         state: "connected",
+        destination: None,
+        payers: Vec::new(),
+        emergency: false,
         caller: "442071230001".into(),
         called: "447700900001".into(),
         ingress_trunk: trunk("in"),
