@@ -31,6 +31,12 @@ pub struct Account {
     pub name: String,
     /// `prepaid` or `postpaid`; `removed` if it was deleted from the tables but still has a balance.
     pub billing: String,
+    /// Whether its calls are rejected, except emergency calls.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub suspended: bool,
+    /// Whether calls to its DIDs are diverted.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub diverted: bool,
     /// The currency of all amounts; absent if the account was removed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub currency: Option<String>,

@@ -18,6 +18,7 @@ mod ladder;
 mod ledger;
 mod live;
 mod logins;
+mod operations;
 pub mod pcap;
 mod principal;
 mod problem;
@@ -26,6 +27,7 @@ mod rejections;
 mod reports;
 mod rows;
 mod tables;
+mod test_call;
 mod time;
 mod tokens;
 
@@ -53,13 +55,15 @@ pub use live::{
 };
 
 pub use logins::{Invitation, Login, Logins, NewLogin};
+pub use operations::{Disabling, Diversion, Hangup, HungUp, Intervention, Operation, Suspension};
 pub use principal::{Author, Principal, Role, Scope, UNNAMED_TOKEN};
 pub use problem::Problem;
 pub use reconciliation::{ReconcileQuery, Reconciliation, ReconciliationDifference, ReconciliationFinding};
 pub use rejections::{RejectedSource, Rejections};
 pub use reports::{Report, ReportQuery, ReportRow};
 pub use rows::{CHANGES_MAX, Changed, ChangedRow, Changes, Entries, RowAction, RowChange};
-pub use time::{now, parse_time, show_time, span_ms};
+pub use test_call::{IncomingAudio, OutgoingAudio, TestAudio, TestCall, TestCallReport};
+pub use time::{now, parse_future, parse_time, show_time, span_ms};
 pub use tokens::{CreatedToken, NewToken, Token, Tokens};
 
 /// The most rows in a listing.

@@ -110,6 +110,15 @@ pub struct Call {
     /// The called number as sent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub called_out: Option<String>,
+    /// The called number in E.164 format, after any forwarding; only while the call is live.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub destination: Option<String>,
+    /// The accounts that pay, including those that forwarded the call; only while the call is live.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub payers: Vec<String>,
+    /// Whether it is a live emergency call.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub emergency: bool,
     /// When its INVITE was received.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(extend("format" = "date-time"))]
@@ -237,6 +246,13 @@ pub struct Trunk {
     /// Its account.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub account: Option<String>,
+    /// Whether routing currently skips it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub disabled: bool,
+    /// When it returns to service; absent unless it is disabled for a time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("format" = "date-time"))]
+    pub disabled_until: Option<String>,
     /// Channels in use on all nodes that answer.
     pub channels_used: u32,
     /// The channel limit; absent if unlimited.

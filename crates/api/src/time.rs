@@ -39,6 +39,14 @@ pub fn span_ms(text: &str) -> Option<u64> {
     count.parse::<u32>().ok().filter(|count| *count > 0).map(|count| u64::from(count) * seconds * 1000)
 }
 
+/// Parses a time as [`parse_time`] does, or a duration from `now` as [`span_ms`] does. `None` unless it is after `now`.
+#[must_use]
+pub fn parse_future(text: &str, now: Wall) -> Option<Wall> {
+    // Whole seconds are easier to read in the tables.
+    let after = || span_ms(text).map(|span| Wall((now.0 + span).next_multiple_of(1000)));
+    parse_time(text).or_else(after).filter(|at| *at > now)
+}
+
 /// The current wall-clock time.
 #[must_use]
 pub fn now() -> Wall {

@@ -25,12 +25,15 @@ pub(crate) mod logins;
 #[cfg(test)]
 pub(crate) mod mock;
 mod moment;
+pub(crate) mod operations;
 pub(crate) mod reconcile;
 pub(crate) mod rejections;
 pub(crate) mod report;
 pub(crate) mod route;
+pub(crate) mod schedule;
 mod states;
 pub(crate) mod tables;
+mod test_call;
 mod text_table;
 pub(crate) mod tokens;
 
@@ -258,11 +261,6 @@ impl std::error::Error for Unreachable {}
 
 fn is_unreachable(error: &anyhow::Error) -> bool {
     error.is::<Unreachable>()
-}
-
-/// Whether the error is a 404.
-pub(crate) fn is_unknown(error: &anyhow::Error) -> bool {
-    error.downcast_ref::<Refused>().is_some_and(|refused| refused.status == 404)
 }
 
 /// Whether the error is a 422: the node has read the request and rejects its content.

@@ -24,6 +24,13 @@ pub enum Command {
     },
     /// Roll the tables back to a revision, or undo a single revision.
     Rollback(client::tables::Rollback),
+    /// List, add or cancel changes that take effect at a set time.
+    Schedule {
+        #[command(flatten)]
+        arguments: client::schedule::Arguments,
+        #[command(flatten)]
+        reach: ClientArgs,
+    },
     /// Show how a call would be routed and priced.
     Route(client::route::Arguments),
     /// List, inspect or hang up active calls.
@@ -35,15 +42,17 @@ pub enum Command {
         #[command(flatten)]
         reach: ClientArgs,
     },
-    /// List trunks with their channels and gateway status.
+    /// List trunks with their channels and gateway status, or disable or test one.
     Trunks {
+        #[command(subcommand)]
+        action: Option<client::operations::TrunkAction>,
         /// Only the trunks of this account.
         #[arg(long, value_name = "NAME")]
         account: Option<String>,
         #[command(flatten)]
         reach: ClientArgs,
     },
-    /// List account balances and today's spend, or manage payments.
+    /// List account balances and today's spend, manage payments, or suspend or divert an account.
     Accounts {
         #[command(subcommand)]
         what: Option<client::accounts::What>,
@@ -164,8 +173,8 @@ pub enum Command {
 pub(crate) enum Calls {
     /// Show the SIP trace of an active or recently ended call.
     Show(client::ladder::Show),
-    /// Hang up one call, or all calls of a trunk.
-    Hangup(client::lists::Ended),
+    /// Hang up one call, or the calls of a trunk, an account or a prefix.
+    Hangup(client::operations::Ended),
 }
 
 #[derive(Subcommand)]
@@ -231,9 +240,11 @@ impl Command {
             Self::Calls { which, list, reach } => match which {
                 None => client::lists::calls(&reach.client(), &list),
                 Some(Calls::Show(show)) => client::ladder::show(&reach.client(), &show),
-                Some(Calls::Hangup(which)) => client::lists::hangup(&reach.client(), &which),
+                Some(Calls::Hangup(which)) => client::operations::hangup(&reach.client(), &which),
             },
-            Self::Trunks { account, reach } => client::lists::trunks(&reach.client(), account.as_deref()),
+            Self::Trunks { action: Some(action), reach, .. } => client::operations::on_trunk(&reach.client(), &action),
+            Self::Trunks { account, reach, .. } => client::lists::trunks(&reach.client(), account.as_deref()),
+            Self::Schedule { arguments, reach } => client::schedule::run(&reach.client(), &arguments),
             Self::Accounts { what, reach } => match what {
                 None => client::accounts::list(&reach.client()),
                 Some(what) => client::accounts::run(&reach.client(), &what),

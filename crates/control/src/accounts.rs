@@ -78,6 +78,8 @@ fn standing(account: &Account, ledger: &Ledger, now: Wall) -> api::Account {
     api::Account {
         name: account.name.to_string(),
         billing: account.billing.as_str().to_owned(),
+        suspended: account.suspended,
+        diverted: account.divert.is_some(),
         currency: Some(account.currency.to_string()),
         balance: amount(balance, currency),
         reserved: amount(books.lent(&account.name), currency),

@@ -19,6 +19,7 @@ mod rejections;
 mod restore;
 mod samples;
 mod spending;
+mod test_call;
 mod traces;
 mod traffic;
 
@@ -137,6 +138,18 @@ impl Control {
         }
     }
 
+    /// Marks the trunks that routing currently skips.
+    fn mark_disabled(&self, mut trunks: Vec<api::Trunk>) -> Vec<api::Trunk> {
+        let (view, now) = (self.parts.tables.view(), supervise::now().wall);
+        for trunk in &mut trunks {
+            if let Some(row) = view.trunk(&trunk.name).filter(|row| row.is_disabled(now)) {
+                trunk.disabled = true;
+                trunk.disabled_until = row.disabled_until.filter(|_| !row.disabled).map(api::show_time);
+            }
+        }
+        trunks
+    }
+
     /// Pairs each node that did not respond to a query with its node ID.
     fn numbered(&self, missing: Vec<api::Missing>) -> Vec<(NodeId, api::Missing)> {
         let replicated = self.parts.cluster.replicated();
@@ -217,6 +230,7 @@ impl ControlPlane for Control {
         all.extend(self.events().lags().into_iter().map(lag));
         all.extend(crate::balances::samples(&self.parts.tables));
         all.extend(crate::incidents::samples(&self.parts.tables));
+        all.extend(crate::schedules::sample(&self.parts.tables));
         all
     }
 
@@ -271,12 +285,16 @@ impl ControlPlane for Control {
         })
     }
 
+    fn test_call(&self, trunk: String, asked: api::TestCall) -> Answer<'_, api::TestCallReport> {
+        Box::pin(self.place_test_call(trunk, asked))
+    }
+
     fn trunks(&self) -> Answer<'_, api::Trunks> {
         Box::pin(async move {
             let read = |told| if let Told::Trunks(page) = told { Some(page) } else { None };
             let Heard { told, missing } = self.gather(usize::MAX, |after, _| Question::Trunks { after }, read).await?;
             Ok(api::Trunks {
-                trunks: merge::trunks(told.into_iter().map(|(_, page)| page)),
+                trunks: self.mark_disabled(merge::trunks(told.into_iter().map(|(_, page)| page))),
                 missing,
                 ..api::Trunks::default()
             })

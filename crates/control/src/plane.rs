@@ -43,6 +43,12 @@ pub trait ControlPlane: Send + Sync + 'static {
     /// Ends a call on whichever node has it; `false` if there is none with this ID. Otherwise as [`ControlPlane::call`].
     fn hangup(&self, id: String) -> Answer<'_, bool>;
 
+    /// Calls a number from this node through one trunk, even a disabled one, and reports the result when the call is
+    /// over.
+    fn test_call(&self, _trunk: String, _asked: api::TestCall) -> Answer<'_, api::TestCallReport> {
+        Box::pin(async { Err(Problem::new(503, "this node cannot place calls")) })
+    }
+
     /// The state of every trunk, sorted by name.
     fn trunks(&self) -> Answer<'_, api::Trunks>;
 

@@ -13,6 +13,7 @@ mod incidents;
 mod invoices;
 mod live;
 mod logins;
+mod operations;
 mod paging;
 mod parameters;
 mod reference;
@@ -64,6 +65,7 @@ pub(crate) fn routes() -> Vec<crate::route::Route<AppState>> {
     let mut routes = health::routes();
     routes.extend(calls::routes());
     routes.extend(live::routes());
+    routes.extend(operations::routes());
     routes.extend(bans::routes());
     routes.extend(rejections::routes());
     routes.extend(incidents::routes());

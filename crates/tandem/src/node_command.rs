@@ -268,6 +268,7 @@ async fn serve(file: &Path, config: &Config, http: http_server::Options) -> anyh
     let publishing = tokio::spawn(control::publish(Arc::clone(node.parts())));
     let accounts = tokio::spawn(control::balances::watch(node.parts().tables.clone(), Arc::clone(&control)));
     let fraud = tokio::spawn(Arc::clone(&control).run_fraud());
+    let schedules = tokio::spawn(control::schedules::run(node.parts().tables.clone()));
     watchdog::start()?;
     tracing::info!(node = %config.node.name, site = %config.node.site, http = %address, "takes calls");
     if let Some(ended) = until_told(&mut node, &mut signals, &drain_seconds).await {
@@ -282,6 +283,7 @@ async fn serve(file: &Path, config: &Config, http: http_server::Options) -> anyh
     publishing.abort();
     accounts.abort();
     fraud.abort();
+    schedules.abort();
     logged.abort();
     renewing.abort();
     let _ = stop.send(());

@@ -49,6 +49,8 @@ pub(crate) enum What {
         #[command(flatten)]
         most: Most,
     },
+    #[command(flatten)]
+    Intervene(super::operations::AccountAction),
 }
 
 /// `tandem accounts pay`
@@ -134,6 +136,13 @@ pub(crate) fn list(client: &Client) -> anyhow::Result<ExitCode> {
         say("");
         text_table::print(&VENDORS, &vendors, "");
     }
+    for state in ["suspended", "diverted"] {
+        let names: Vec<&str> =
+            shown.iter().filter(|row| row[state] == true).filter_map(|row| row["name"].as_str()).collect();
+        if !names.is_empty() {
+            say(&format!("{state}: {}", names.join(", ")));
+        }
+    }
     waits.iter().chain(&notes).for_each(|why| say(why));
     Ok(ExitCode::SUCCESS)
 }
@@ -201,6 +210,7 @@ fn with_span(row: &mut Value) {
 /// Fails if the node is unreachable or rejects the request. Nothing is posted then.
 pub(crate) fn run(client: &Client, what: &What) -> anyhow::Result<ExitCode> {
     match what {
+        What::Intervene(action) => super::operations::on_account(client, action),
         What::Pay(pay) => book(client, pay),
         What::Statement { name, period } => super::invoices::statement(client, name, period),
         What::Entries { name, month, after, most } => {

@@ -48,14 +48,19 @@ pub(crate) fn show(client: &Client, asked: &Show) -> anyhow::Result<ExitCode> {
         return Ok(ExitCode::SUCCESS);
     }
     let call = read(answer)?;
-    let width = Some(terminal()).filter(|width| *width < usize::MAX).unwrap_or(USUAL);
-    let paint =
-        Paint::new(std::io::stdout().is_terminal() && std::env::var_os("NO_COLOR").is_none_or(|no| no.is_empty()));
-    Drawing::new(&call, width).rows().iter().for_each(|row| say_styled(&paint.text(row)));
+    draw(&call);
     if *messages {
         call.ladder.iter().for_each(say_whole);
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Prints the ladder diagram of a call.
+pub(super) fn draw(call: &api::Call) {
+    let width = Some(terminal()).filter(|width| *width < usize::MAX).unwrap_or(USUAL);
+    let paint =
+        Paint::new(std::io::stdout().is_terminal() && std::env::var_os("NO_COLOR").is_none_or(|no| no.is_empty()));
+    Drawing::new(call, width).rows().iter().for_each(|row| say_styled(&paint.text(row)));
 }
 
 /// Fetches a live or ended call with its SIP trace, merged from all nodes involved, without message text.

@@ -1,12 +1,11 @@
 //! Listings with live state.
 
 use super::text_table::{self, Column, cell};
-use super::{Client, escape, is_fault_of_node, is_unknown, rows};
+use super::{Client, escape, rows};
 use crate::output::say;
 use api::parse_time;
 use clap::Args;
 use serde_json::{Value, json};
-use std::collections::BTreeSet;
 use std::process::ExitCode;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -18,17 +17,6 @@ pub(crate) struct Which {
     trunk: Option<String>,
     #[command(flatten)]
     page: Page,
-}
-
-/// The calls to hang up.
-#[derive(Args)]
-#[group(required = true, multiple = false)]
-pub(crate) struct Ended {
-    /// The call ID, as shown by `tandem calls`.
-    id: Option<String>,
-    /// Hang up every call from or to this trunk.
-    #[arg(long, value_parser = clap::builder::NonEmptyStringValueParser::new(), value_name = "NAME")]
-    trunk: Option<String>,
 }
 
 /// The row limit of a listing.
@@ -143,63 +131,6 @@ fn call_row(call: &mut Value) {
     }
 }
 
-/// `tandem calls hangup`
-///
-/// # Errors
-/// Fails if the node cannot be reached, or there is no such call.
-pub(crate) fn hangup(client: &Client, which: &Ended) -> anyhow::Result<ExitCode> {
-    if let Some(id) = &which.id {
-        end(client, id)?;
-        say(&format!("{id} is being ended"));
-        return Ok(ExitCode::SUCCESS);
-    }
-    let (lines, is_whole) = hangup_all(client, which.trunk.as_deref().unwrap_or_default())?;
-    lines.iter().for_each(|line| say(line));
-    Ok(if is_whole { ExitCode::SUCCESS } else { ExitCode::FAILURE })
-}
-
-fn end(client: &Client, id: &str) -> anyhow::Result<()> {
-    client.delete(&format!("calls/{}", escape(id)))
-}
-
-/// Hangs up all calls of a trunk. Returns the output lines and whether all calls were ended. A call whose node does not
-/// respond does not block the others.
-fn hangup_all(client: &Client, trunk: &str) -> anyhow::Result<(Vec<String>, bool)> {
-    let (mut ended, mut after, mut missing) = (0, String::new(), BTreeSet::new());
-    let (mut unsettled, mut first) = (0, None);
-    loop {
-        let mut answer = client.get(&format!("calls?limit={}&trunk={}{after}", api::LIMIT_MAX, escape(trunk)))?;
-        let more = answer.get_mut("more").map(Value::take) == Some(Value::Bool(true));
-        missing.extend(below(&answer));
-        let calls = rows(answer, "calls")?;
-        let is_last = !more || calls.is_empty();
-        for call in calls {
-            let id = call.get("id").and_then(Value::as_str).unwrap_or_default();
-            match end(client, id) {
-                Ok(()) => ended += 1,
-                Err(error) if is_unknown(&error) => {} // It has ended by itself.
-                Err(error) if is_fault_of_node(&error) => {
-                    unsettled += 1;
-                    first.get_or_insert(error);
-                }
-                // The other calls would fail the same way.
-                Err(error) => return Err(error),
-            }
-            after = format!("&after={}", escape(id));
-        }
-        if is_last {
-            if more {
-                missing
-                    .insert("the trunk has more calls than were listed; run the command again to end them".to_owned());
-            }
-            missing.extend(first.map(|error| format!("{unsettled} more call(s) may still be up: {error}")));
-            let is_whole = missing.is_empty();
-            let said = format!("{ended} call(s) of {trunk} are being ended");
-            return Ok((std::iter::once(said).chain(missing).collect(), is_whole));
-        }
-    }
-}
-
 /// `tandem trunks`
 ///
 /// # Errors
@@ -224,7 +155,9 @@ fn trunk_row(trunk: &mut Value) {
     let Ok(read) = serde_json::from_value::<api::Trunk>(trunk.clone()) else { return };
     let using = read.nodes.iter().filter(|share| share.channels_used > 0);
     let by_node: Vec<String> = using.map(|share| format!("{} {}", share.node, share.channels_used)).collect();
-    let gateways: Vec<String> = read.gateways.iter().map(gateway_text).collect();
+    let until = read.disabled_until.as_ref().map(|until| format!(" until {until}")).unwrap_or_default();
+    let disabled = read.disabled.then(|| format!("DISABLED{until}"));
+    let gateways: Vec<String> = disabled.into_iter().chain(read.gateways.iter().map(gateway_text)).collect();
     trunk["nodes"] = json!(by_node.join(", "));
     trunk["gateways"] = json!(gateways);
     // Only one node registers for the whole cluster.
@@ -335,36 +268,6 @@ fn span(of: Duration) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::client::mock::node;
-
-    const LISTED: (&str, u16, &str) = (
-        "/api/v1/calls?limit=10000&trunk=thief",
-        200,
-        r#"{"calls":[{"id":"1.1.1"},{"id":"1.1.2"},{"id":"1.1.3"}],"more":false}"#,
-    );
-
-    #[test]
-    fn a_call_that_cannot_be_ended_keeps_no_other_one_up() {
-        const SILENT: (&str, u16, &str) =
-            ("/api/v1/calls/1.1.1", 503, r#"{"error":"`1.1.1` may be at lon-1, which does not answer: down"}"#);
-        // The second call has already ended.
-        let (client, asked) = node(&[LISTED, SILENT, ("/api/v1/calls/1.1.3", 200, "{}")], 4);
-        let (said, is_whole) = hangup_all(&client, "thief").expect("it goes on");
-        assert_eq!(asked.iter().last().as_deref(), Some("/api/v1/calls/1.1.3"));
-        assert_eq!(said[0], "1 call(s) of thief are being ended");
-        assert!(
-            said[1].starts_with("1 more call(s) may still be up: `1.1.1` may be at lon-1") && !is_whole,
-            "{said:?}"
-        );
-    }
-
-    #[test]
-    fn what_is_refused_for_all_calls_is_said_at_once() {
-        let (client, asked) = node(&[LISTED, ("/api/v1/calls/1.1.1", 401, r#"{"error":"no token"}"#)], 2);
-        let refused = hangup_all(&client, "thief").expect_err("nobody lets it");
-        assert!(refused.to_string().contains("no token"), "{refused}");
-        assert_eq!(asked.iter().count(), 2);
-    }
 
     #[test]
     fn a_trunk_shows_who_uses_it_and_which_site_sees_a_gateway_otherwise() {

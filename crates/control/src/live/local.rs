@@ -297,6 +297,9 @@ impl Local {
             setup_seconds: summary.started.filter(|_| matches!(summary.state, "setup" | "ringing")).map(seconds_since),
             codec: summary.codec.to_string(),
             attempts: summary.attempts,
+            destination: summary.destination.map(|number| number.to_string()),
+            payers: summary.payers.iter().filter(|name| !name.is_empty()).map(ToString::to_string).collect(),
+            emergency: summary.emergency,
             node: self.name.clone(),
             site: self.site.clone(),
             ..api::Call::default()
@@ -346,6 +349,7 @@ impl Local {
             nodes: vec![share],
             gateways: standing.gateways.into_iter().map(gateway).collect(),
             registered: standing.registered,
+            ..api::Trunk::default()
         }
     }
 
