@@ -23,6 +23,7 @@ mod harness;
 mod history;
 mod identity;
 mod imports;
+mod interventions;
 mod invoices;
 mod ladder;
 mod limits;
