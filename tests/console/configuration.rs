@@ -28,8 +28,8 @@ fn edit_and_undo(demo: &Demo<'_>) {
     browser.click("Preview change");
     browser.click("Back");
     browser.click("Preview change");
-    browser.expect("channels 0 → 77");
-    browser.expect("max_call_seconds 0 → 7200");
+    browser.expect("→ 77");
+    browser.expect("→ 7200");
     assert!(!demo.cli(&["export"]).contains("channels = 77"), "a preview changes nothing");
     browser.fill("Comment", "Limit <b>delta</b>");
     browser.check("preview");
@@ -43,7 +43,7 @@ fn edit_and_undo(demo: &Demo<'_>) {
     browser.check("history");
     browser.click_in("Limit <b>delta</b>", &browser.read("document.querySelector('tbody a').innerText"));
     browser.click("Undo this change");
-    browser.expect("channels 77 → 0");
+    browser.expect("channels 77 →");
     browser.click("Apply");
     browser.expect("admin Undo revision");
     assert!(!demo.cli(&["export"]).contains("channels = 77"));

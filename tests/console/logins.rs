@@ -91,6 +91,8 @@ fn roles_reach_only_their_pages(demo: &Demo<'_>) {
     assert_eq!((create(&csrf()), create(&admins_csrf), browser.fetch("/audit").0), (403, 403, 403));
     assert_eq!(browser.post("/history/1", &[("_csrf", &csrf())]).0, 403);
     assert!(!demo.cli(&["logins"]).contains("extra"));
+    let proxied = ureq::get(format!("{}/api/v1/logins", demo.url(1))).header("X-Forwarded-For", "192.0.2.1").call();
+    assert!(matches!(proxied, Err(ureq::Error::StatusCode(401))), "{proxied:?}");
 
     demo.sign_in_as("customer", Some("globex"));
     for path in menu.split(',').filter(|path| *path != "/").chain(["/config/account/globex", "/history/1"]) {

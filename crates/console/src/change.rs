@@ -13,8 +13,8 @@ use routing::{Touched, View};
 use serde_json::Value;
 use tables::{EditRequest, Signature};
 
-/// How many revisions are searched for the author of a conflicting change.
-const REVISIONS_SEARCHED: usize = 20;
+/// How many recently changed rows are searched for the author of a conflicting change.
+const ROWS_SEARCHED: u64 = 1000;
 
 impl Cx {
     /// Whether this request is the confirmation of a preview.
@@ -190,9 +190,8 @@ impl Change {
 async fn name_other_editor(cx: &Cx, problem: Problem) -> Problem {
     let Some(row) = problem.place.clone().filter(|_| problem.code == Code::PreconditionFailed) else { return problem };
     let mut error = format!("somebody else changed {row} while you were editing it");
-    let history = if cx.principal().account.is_none() { cx.tables().history() } else { Vec::new() };
-    for info in history.iter().rev().take(REVISIONS_SEARCHED) {
-        let lines = cx.tables().show(info.revision).await.unwrap_or_default();
+    let searched = if cx.principal().account.is_none() { ROWS_SEARCHED } else { 0 };
+    for (info, lines) in cx.tables().recent_diffs(searched).await.unwrap_or_default() {
         if let Some(how) = lines.iter().find_map(|line| line.strip_prefix(&format!("~ {row}: "))) {
             let author = Some(info.author()).filter(|author| !author.is_empty()).unwrap_or_else(|| "somebody".into());
             error = format!(

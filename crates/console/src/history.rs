@@ -11,10 +11,8 @@ use tables::RevisionInfo;
 
 /// A revision may have a million rows.
 const TIMEOUT: Duration = Duration::from_secs(120);
-/// The most rows of a revision whose diff is read for a list.
-const SMALL: u64 = 50;
-/// How many of the latest revisions have their diff in a list.
-const DETAILED: usize = 100;
+/// How many changed rows of the latest revisions are read for a list.
+const DETAILED: u64 = 1000;
 
 pub(crate) fn pages() -> Vec<Page> {
     vec![
@@ -24,26 +22,11 @@ pub(crate) fn pages() -> Vec<Page> {
     ]
 }
 
-fn rows(info: &RevisionInfo) -> u64 {
-    info.added + info.changed + info.deleted
-}
-
 fn counts(info: &RevisionInfo) -> String {
     let counts = [(info.added, "added"), (info.changed, "changed"), (info.deleted, "deleted")];
     let parts =
         counts.iter().filter(|(count, _)| *count > 0).map(|(count, what)| format!("{} {what}", ui::count(*count)));
     parts.collect::<Vec<_>>().join(", ")
-}
-
-/// The revisions, latest first. Recent small ones come with their diff.
-async fn revisions(cx: &Cx) -> Vec<(RevisionInfo, Vec<String>)> {
-    let mut revisions = Vec::new();
-    for (at, info) in cx.tables().history().into_iter().rev().enumerate() {
-        let is_detailed = at < DETAILED && rows(&info) <= SMALL;
-        let lines = if is_detailed { cx.tables().show(info.revision).await.unwrap_or_default() } else { Vec::new() };
-        revisions.push((info, lines));
-    }
-    revisions
 }
 
 fn row((info, lines): (RevisionInfo, Vec<String>)) -> Vec<Cell> {
@@ -63,9 +46,13 @@ fn table() -> List {
 }
 
 async fn list(cx: Cx) -> Reply {
+    let recent = cx.tables().recent_diffs(DETAILED).await?;
+    let oldest = recent.last().map_or(u64::MAX, |(info, _)| info.revision);
+    let older = cx.tables().history().into_iter().rev().filter(|info| info.revision < oldest);
+    let revisions = recent.into_iter().chain(older.map(|info| (info, Vec::new())));
     let list = table()
         .empty("No changes yet", "Every change of the configuration becomes a revision that you can undo here.")
-        .render(&cx, revisions(&cx).await.into_iter().map(row))?;
+        .render(&cx, revisions.map(row))?;
     cx.page("History", html! { div.card { (list) } })
 }
 
@@ -75,12 +62,12 @@ pub(crate) async fn of_row(cx: &Cx, key: &str) -> Result<Markup, crate::Halt> {
         let rest = line.get(2..).and_then(|rest| rest.strip_prefix(key));
         rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(": "))
     };
-    let mut revisions = revisions(cx).await;
+    let mut revisions = cx.tables().recent_diffs(DETAILED).await?;
     revisions.retain_mut(|(_, lines)| {
         lines.retain(names);
         !lines.is_empty()
     });
-    let hint = html! { "Imports and older changes are in the " a href="/history" { "history" } "." };
+    let hint = html! { "Older changes are in the " a href="/history" { "history" } "." };
     table().page_size(10).empty("No recent changes", hint).render(cx, revisions.into_iter().map(row))
 }
 

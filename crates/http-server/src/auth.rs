@@ -110,7 +110,8 @@ impl Guard {
     }
 }
 
-fn is_proxied(headers: &HeaderMap) -> bool {
+/// Whether a reverse proxy has forwarded the request.
+pub(crate) fn is_proxied(headers: &HeaderMap) -> bool {
     headers.contains_key(FORWARDED) || headers.contains_key("x-forwarded-for")
 }
 

@@ -274,6 +274,16 @@ impl Handle {
         blocking(&self.shared.core.replica, move || replica.show(revision)).await
     }
 
+    /// The latest revisions with their diffs, latest first, for as long as they have at most `rows` rows together. This
+    /// goes back through the history once, while each call of [`Handle::show`] starts again from the present.
+    ///
+    /// # Errors
+    /// The history cannot be read.
+    pub async fn recent_diffs(&self, rows: u64) -> Result<Vec<(RevisionInfo, Vec<String>)>, Error> {
+        let replica = Arc::clone(&self.shared.core.replica);
+        blocking(&self.shared.core.replica, move || replica.recent_diffs(rows)).await
+    }
+
     /// Reserves a slot in this node's queue of proposed changes, and sends the request to the leader.
     async fn ask(&self, ask: Ask) -> Answer {
         let place = self.place()?;

@@ -195,6 +195,20 @@ impl Replica {
         Ok(change.lines(&before))
     }
 
+    /// The diffs of the latest revisions, latest first, for as long as they have at most `rows` rows together.
+    pub(crate) fn recent_diffs(&self, mut rows: u64) -> Result<Vec<(RevisionInfo, Vec<String>)>, Error> {
+        let now = self.publisher.view();
+        let (mut tables, mut diffs) = (now.tables().clone(), Vec::new());
+        for info in self.publisher.history().into_iter().rev().filter(|info| info.revision <= now.revision) {
+            let Some(left) = rows.checked_sub(info.added + info.changed + info.deleted) else { break };
+            tables.apply_unchecked(&self.inverse(info.revision, now.revision)?);
+            let lines = store::change(&self.engine, info.revision)?.lines(&tables);
+            diffs.push((info, lines));
+            rows = left;
+        }
+        Ok(diffs)
+    }
+
     /// The tables before a past revision, and that revision's change.
     pub(crate) fn change(&self, revision: Revision) -> Result<(Tables, Change), Error> {
         let now = self.publisher.view();

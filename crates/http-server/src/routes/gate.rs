@@ -3,7 +3,7 @@
 
 use super::parameters::Declared;
 use super::{AppState, Route};
-use crate::auth::has_stored_form;
+use crate::auth::{has_stored_form, is_proxied};
 use crate::route::ACCOUNT_HEADER;
 use api::{Code, Principal, Problem, Scope, now};
 use axum::extract::{Request, State};
@@ -76,6 +76,10 @@ pub(super) async fn pass(State(gate): State<Arc<Gate>>, mut request: Request, ne
 /// The sender of a request, limited to the account in [`ACCOUNT_HEADER`] if there is one.
 pub(super) fn principal(state: &AppState, headers: &HeaderMap) -> Result<Principal, Problem> {
     let principal = state.guard.authenticate(headers, &state.tables.tokens(), now())?;
+    // A proxy that was set up for the console must not also give its clients the API of a node without tokens.
+    if principal.token.is_empty() && is_proxied(headers) && !state.tables.logins().logins.is_empty() {
+        return Err(Problem::new(401, "no token").mend("send `Authorization: Bearer TOKEN`"));
+    }
     let mut values = headers.get_all(ACCOUNT_HEADER.0).iter();
     let Some(value) = values.next() else { return Ok(principal) };
     // Ignoring a malformed header would give the request the token's full access.
