@@ -41,7 +41,7 @@ run:
 
 release:
 	@scripts/install build
-	@$(ENV); cargo build --release -p tandem
+	@$(ENV); cargo build --release -p tandem --features kafka
 
 # The executable that is shipped and benchmarked, with link-time optimisation across all crates and, with BOLT=1, a
 # profile-guided code layout. It takes four times as long to build.

@@ -95,7 +95,9 @@ impl SinkConfig {
             Kind::Kafka => Box::new(crate::kafka::Kafka::new(&self.url, ca.as_ref())?),
             #[cfg(not(feature = "kafka"))]
             Kind::Kafka => {
-                return Err("this build has no Kafka client; build Tandem with `--features kafka`".into());
+                return Err(
+                    "this build has no Kafka client; install a package, or build with `--features kafka`".into()
+                );
             }
         })
     }
