@@ -27,6 +27,25 @@ pub struct Cluster {
     pub missing: Vec<Missing>,
 }
 
+/// Where peers send their calls and registrations.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct SipAddresses {
+    /// The UDP addresses of all nodes that carry calls, sorted by site. If the cluster knows none, the listeners of the
+    /// responding node.
+    pub addresses: Vec<SipAddress>,
+}
+
+/// A SIP listener as peers see it.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct SipAddress {
+    /// The site of its node.
+    pub site: String,
+    /// The advertised host and port.
+    pub address: String,
+    /// The SIP transport, such as `udp`.
+    pub transport: String,
+}
+
 /// A request to drain a node, or to return it to service.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]

@@ -1,5 +1,6 @@
 //! Bulk imports from CSV files.
 
+use model::import::Profile;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -32,6 +33,9 @@ pub struct Imported {
     /// What was skipped or counted, and how prices change.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,
+    /// Those of the `notes` that name customers who would be sold below cost.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub below_cost: Vec<String>,
     /// What the operator should check.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
@@ -84,6 +88,45 @@ pub struct ImportOption {
     /// What the operator must append to `value`, such as `FIELD` or `ZONE`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub input: Option<String>,
+}
+
+impl ImportOption {
+    /// The option in words, as an answer to a question.
+    #[must_use]
+    pub fn label(&self) -> String {
+        let (subject, meaning) = Profile::split(&self.value).unwrap_or(("", &self.value));
+        match (self.option.as_str(), meaning) {
+            ("column", "") if subject.is_empty() => "Map another column".to_owned(),
+            ("column", "") => "Read it as another field".to_owned(),
+            ("column", "rate:origin=") => "It is the rate for the callers in a zone".to_owned(),
+            ("origin" | "band", "any") => "The rate is for all other calls".to_owned(),
+            ("origin", "invalid") => "The rate is for a missing or invalid caller ID".to_owned(),
+            ("column", field) => format!("Column `{subject}` holds `{field}`"),
+            ("ignore_column", _) => format!("Skip column `{}`", self.value),
+            ("ignore_note", _) => "Skip it; the rows and options reflect it".to_owned(),
+            ("from_note", _) => "Take the date from this title, also in later sheets".to_owned(),
+            ("remark", "open") => "The rate applies".to_owned(),
+            ("remark", "closed") => "The prefix is blocked".to_owned(),
+            ("remark", _) => "The prefix is deleted".to_owned(),
+            ("layout", "changed") => "It is the same sheet; keep the stored options".to_owned(),
+            ("layout", _) => "It is another kind of sheet; use no stored option".to_owned(),
+            ("from", "") => "Enter the effective date".to_owned(),
+            (option, "") => format!("Enter the {}", option.replace('_', " ")),
+            (_, _) => self.value.clone(),
+        }
+    }
+}
+
+/// Adds an answer to the names and values of import options. It replaces an earlier one for the same column.
+pub fn add_import_answer(options: &mut Vec<(String, String)>, answer: (String, String)) {
+    let column = |(option, value): &(String, String)| match option.as_str() {
+        "column" => Profile::split(value).map(|(header, _)| header.trim().to_lowercase()),
+        "ignore_column" => Some(value.trim().to_lowercase()),
+        _ => None,
+    };
+    let answered = column(&answer);
+    options.retain(|earlier| answered.is_none() || column(earlier) != answered);
+    options.push(answer);
 }
 
 /// A column of an imported file.

@@ -37,7 +37,7 @@ pub use self::tables::{
 };
 pub use accounts::{Account, Accounts, Paid, Pay, Payment, Payments, VendorBalance};
 pub use bans::{Ban, Bans};
-pub use cluster::{Cluster, Drain, Member, Rescue};
+pub use cluster::{Cluster, Drain, Member, Rescue, SipAddress, SipAddresses};
 pub use code::Code;
 pub use decks::{
     CompareQuery, ComparedDeck, DeckComparison, DeriveDeck, DerivedDeck, ExportQuery, ExportedDeck, ExportedRate,
@@ -46,7 +46,9 @@ pub use decks::{
 pub use events::{Deliveries, Delivery, DeliveryFilter, EventFilter};
 pub use fraud::{Incident, IncidentAction, IncidentChange, IncidentFilter, Incidents};
 pub use history::{CdrErasure, CdrPage, CdrSearch};
-pub use imports::{ImportColumn, ImportOption, ImportPreview, ImportQuestion, ImportState, Imported, Imports};
+pub use imports::{
+    ImportColumn, ImportOption, ImportPreview, ImportQuestion, ImportState, Imported, Imports, add_import_answer,
+};
 pub use ladder::{CallQuery, MediaSide, Move, Step};
 pub use ledger::{BundleUsage, LedgerEntries, LedgerEntry};
 pub use live::{

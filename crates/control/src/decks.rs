@@ -9,9 +9,10 @@ use api::{Principal, Problem, SheetFormat, show_time};
 use clock::Wall;
 use model::resource::Audience;
 use model::tables::DeckRows;
-use model::{Breakout, Name, Price, Row, RowKey, Tables, Withheld};
+use model::{Breakout, Name, Prefix, Price, Row, RowKey, Tables, Withheld};
 use pricing::ChangeKind;
 use routing::View;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tables::{Handle, give_way};
@@ -167,6 +168,52 @@ pub async fn export(
     .await
 }
 
+/// The current and future rates of up to `most` prefixes of a deck and its bases, and whether more prefixes match.
+/// `search` is a number or prefix, or part of a destination name. Only a search by name reads the whole deck.
+///
+/// # Errors
+/// As [`export`].
+pub fn browse(
+    tables: &Tables,
+    principal: &Principal,
+    (name, search): (&str, &str),
+    most: usize,
+) -> Result<(api::ExportedDeck, bool), Problem> {
+    let deck = visible(tables, principal, name)?;
+    let levels = tables.deck_chain(name).map_or_else(Vec::new, |chain| chain.decks().to_vec());
+    let is_number = !search.contains(char::is_alphabetic);
+    let digits: String = search.chars().filter(char::is_ascii_digit).collect();
+    let digits = Prefix::leading(if is_number { digits.strip_prefix("00").unwrap_or(&digits) } else { "" });
+    let (word, now, mut prefixes) = (search.to_lowercase(), api::now(), BTreeSet::new());
+    // Neighbouring prefixes mostly share their name.
+    let mut last = (Breakout::NONE, false);
+    for level in &levels {
+        let mut found = BTreeSet::new();
+        for rate in level.prices_around(digits).filter(|rate| rate.to.is_none_or(|to| to > now)) {
+            if !is_number && rate.destination != last.0 {
+                last = (rate.destination, rate.destination.as_str().to_lowercase().contains(&word));
+            }
+            if (is_number || last.1) && found.insert(rate.prefix) && found.len() > most {
+                break;
+            }
+        }
+        prefixes.append(&mut found);
+    }
+    let mut excerpt = tables.clone();
+    for level in levels {
+        let rates = prefixes.iter().take(most).flat_map(|&prefix| {
+            let around = level.prices_around(prefix).skip_while(move |rate| rate.prefix.len() < prefix.len());
+            around.take_while(move |rate| rate.prefix == prefix)
+        });
+        excerpt.clear_rates(&level.head.name);
+        excerpt.put_rates(&level.head.name, rates);
+    }
+    let rates = pricing::export(&excerpt, &deck.head.name, pricing::Period::From(now), || {}).map_err(refused)?;
+    let rates = sheet::exported(tables, &deck.head, &rates).collect();
+    let shown = api::ExportedDeck { deck: name.to_owned(), currency: deck.head.currency.to_string(), rates };
+    Ok((shown, prefixes.len() > most))
+}
+
 /// The rate notice of a deck. It contains only that deck's prices, so it is fit to send to a customer.
 ///
 /// # Errors
@@ -194,7 +241,7 @@ pub async fn compare(view: Arc<View>, principal: &Principal, query: api::Compare
     let tables = view.tables();
     let bought = || {
         let decks = tables.trunks().values().filter_map(|trunk| trunk.egress.as_ref()?.buy_deck.as_deref());
-        decks.collect::<std::collections::BTreeSet<&str>>().into_iter().collect()
+        decks.collect::<BTreeSet<&str>>().into_iter().collect()
     };
     let names: Vec<&str> = query.decks.as_deref().map_or_else(bought, |names| names.split(',').collect());
     let decks: Result<Vec<_>, _> = names.into_iter().map(|name| visible(tables, principal, name)).collect();

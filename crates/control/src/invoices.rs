@@ -6,6 +6,7 @@ use crate::accounts::unknown;
 use api::{ClosePeriod, ClosedAccount, ClosedPeriod, Principal, Problem, Rerate, Rerated, ReratedAccount};
 use billing::{Billing, Closing, History, Invoice, Period, RerateOptions, Statement};
 use credit::Day;
+use futures_util::stream::{self, BoxStream, StreamExt as _};
 use ledger::{BillingRecord, Change};
 use model::{Account, Name};
 use std::sync::Arc;
@@ -84,27 +85,34 @@ impl Invoicing {
         invoice_of(&self.record(number).await?)
     }
 
-    /// Returns a blocking job that writes an invoice's itemised calls as CSV. The job passes each chunk to a callback,
-    /// and stops if that returns `false`.
+    /// An invoice's itemised calls as chunks of CSV, which are written as they are read.
     ///
     /// # Errors
-    /// As [`Invoicing::get`]. The job fails if the CDR store does.
-    pub async fn itemise(&self, number: &str) -> Result<ItemisedCalls, Problem> {
+    /// As [`Invoicing::get`], and 503 if the CDR store fails at once. A later failure ends the stream with an error, so
+    /// that the file does not look complete.
+    pub async fn itemise(&self, number: &str) -> Result<BoxStream<'static, Result<Vec<u8>, Failure>>, Problem> {
         let (record, store, view) = (self.record(number).await?, self.store()?, self.tables.view());
-        Ok(Box::new(move |send| {
+        let (sender, mut chunks) = tokio::sync::mpsc::channel(2);
+        tokio::task::spawn_blocking(move || {
             let new = || csv::Writer::from_writer(Vec::new());
-            let mut csv = new();
-            let mut flush = |csv: csv::Writer<Vec<u8>>| {
-                let is_sent = send(csv.into_inner()?);
-                if is_sent { Ok(()) } else { Err(Failure::from("the client has gone")) }
+            let flush = |csv: csv::Writer<Vec<u8>>| {
+                sender.blocking_send(Ok(csv.into_inner()?)).map_err(|_| Failure::from("the client has gone"))
             };
-            csv.write_record(billing::ITEMISED_COLUMNS)?;
-            billing::itemise(&record, view.tables(), &*store, |cells| {
-                csv.write_record(cells.map(|cell| records::csv_cell(cell).into_owned()))?;
-                if csv.get_ref().len() < CHUNK { Ok(()) } else { flush(std::mem::replace(&mut csv, new())) }
-            })?;
-            flush(csv)
-        }))
+            let write = || {
+                let mut csv = new();
+                csv.write_record(billing::ITEMISED_COLUMNS)?;
+                billing::itemise(&record, view.tables(), &*store, |cells| {
+                    csv.write_record(cells.map(|cell| records::csv_cell(cell).into_owned()))?;
+                    if csv.get_ref().len() < CHUNK { Ok(()) } else { flush(std::mem::replace(&mut csv, new())) }
+                })?;
+                flush(csv)
+            };
+            if let Err(error) = write() {
+                let _ = sender.blocking_send(Err(error));
+            }
+        });
+        let first = chunks.recv().await.transpose().map_err(|error| Problem::new(503, error.to_string()))?;
+        Ok(stream::iter(first.map(Ok)).chain(stream::poll_fn(move |context| chunks.poll_recv(context))).boxed())
     }
 
     /// Closes a period for one account or all. An account that fails does not stop the others.
@@ -257,9 +265,6 @@ impl Invoicing {
 
 /// Why itemised calls were not written completely.
 pub type Failure = Box<dyn std::error::Error + Send + Sync>;
-
-/// The job that [`Invoicing::itemise`] returns.
-pub type ItemisedCalls = Box<dyn FnOnce(&mut dyn FnMut(Vec<u8>) -> bool) -> Result<(), Failure> + Send>;
 
 fn parse(period: &str) -> Result<Period, Problem> {
     period.parse().map_err(|error: billing::BadPeriod| Problem::parameter("period", error.to_string()))

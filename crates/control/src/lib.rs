@@ -20,6 +20,7 @@ pub mod logins;
 mod machine;
 mod memory;
 pub mod operations;
+pub mod payments;
 mod plane;
 pub mod reconciliation;
 pub mod reports;
@@ -28,6 +29,7 @@ pub mod sample;
 pub mod schedules;
 mod simulate;
 mod vendors;
+pub mod visible;
 pub mod workbook;
 
 pub use history::Options as HistoryOptions;

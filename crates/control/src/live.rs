@@ -213,6 +213,26 @@ impl ControlPlane for Control {
         Box::pin(async move { Ok(self.unbilled(&accounts).await) })
     }
 
+    fn sip_addresses(&self) -> api::SipAddresses {
+        let (replicated, transports) = (self.parts.cluster.replicated(), &self.parts.transports);
+        let listener = |site: &str, address: &str, transport: sip::Transport| api::SipAddress {
+            site: site.to_owned(),
+            address: address.to_owned(),
+            transport: transport.param().to_owned(),
+        };
+        let mut addresses = Vec::new();
+        for member in replicated.members().values().filter(|member| !member.witness) {
+            addresses.extend(member.sip.iter().map(|address| listener(&member.site, address, sip::Transport::Udp)));
+        }
+        if addresses.is_empty() {
+            for (transport, _, advertised) in transports.locals() {
+                addresses.push(listener(&self.local.site, &transports.host(transport, advertised), transport));
+            }
+        }
+        addresses.sort();
+        api::SipAddresses { addresses }
+    }
+
     fn bans(&self) -> Vec<api::Ban> {
         bans::list(&self.parts)
     }

@@ -99,6 +99,11 @@ pub trait ControlPlane: Send + Sync + 'static {
     /// The nodes of the cluster.
     fn nodes(&self) -> Answer<'_, api::Nodes>;
 
+    /// Where peers send their calls and registrations.
+    fn sip_addresses(&self) -> api::SipAddresses {
+        api::SipAddresses::default()
+    }
+
     /// The cluster as this node sees it.
     fn cluster(&self) -> Answer<'_, api::Cluster>;
 

@@ -25,6 +25,12 @@ const UNITS: [(&str, &str); 4] = [
     ("amount", "currency units"),
 ];
 
+/// The fields of a rate that are not columns. They replace names that would reveal a vendor.
+const CUSTOMER_RATE_FIELDS: [(&str, &str); 2] = [
+    ("origin_prefixes", "For a token of an account: the callers' prefixes, separated by commas, if `origin` is hidden"),
+    ("band_hours", "For a token of an account: the hours and time zone of the rate's band"),
+];
+
 /// The three JSON forms of a row.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Form {
@@ -56,6 +62,10 @@ pub(crate) fn schema(section: &Section, form: Form, generator: &mut SchemaGenera
         }
         if form != Form::Row {
             object["additionalProperties"] = false.into();
+        } else if section.heading == "`[[deck.rate]]`" {
+            for (key, description) in CUSTOMER_RATE_FIELDS {
+                object["properties"][key] = json!({ "type": "string", "description": description });
+            }
         }
         generator.definitions_mut().insert(name.clone(), object);
     }

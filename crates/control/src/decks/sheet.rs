@@ -93,11 +93,15 @@ pub(super) fn change(change: &pricing::Change, qualifiers: &Qualifiers<'_>) -> R
     }
 }
 
-/// A deck's rates, under the headers that the importer reads without options.
-pub(super) fn rates(tables: &Tables, deck: &Deck, rates: &[Price], format: SheetFormat) -> Result<Download, Problem> {
+/// A deck's rates as its customers see them.
+pub(super) fn exported<'t>(
+    tables: &'t Tables,
+    deck: &'t Deck,
+    rates: &'t [Price],
+) -> impl Iterator<Item = ExportedRate> + 't {
     let qualifiers = Qualifiers::of(tables, &deck.name);
     let time = |time: Option<Wall>| time.map(api::show_time);
-    let rows = rates.iter().map(|rate| ExportedRate {
+    rates.iter().map(move |rate| ExportedRate {
         prefix: rate.prefix.to_string(),
         destination: rate.destination.to_string(),
         qualifiers: qualifiers.describe(rate.qualifier),
@@ -106,7 +110,12 @@ pub(super) fn rates(tables: &Tables, deck: &Deck, rates: &[Price], format: Sheet
         from: time(rate.from),
         to: time(rate.to),
         closed: rate.closed,
-    });
+    })
+}
+
+/// A deck's rates, under the headers that the importer reads without options.
+pub(super) fn rates(tables: &Tables, deck: &Deck, rates: &[Price], format: SheetFormat) -> Result<Download, Problem> {
+    let rows = exported(tables, deck, rates);
     if format == SheetFormat::Json {
         let (deck, currency) = (deck.name.to_string(), deck.currency.to_string());
         return json(&api::ExportedDeck { deck, currency, rates: rows.collect() });

@@ -209,6 +209,8 @@ impl Weigher<'_> {
             summary: summary.to_string(),
             columns: columns.into_iter().map(column).collect(),
             samples: list.samples().into_iter().map(sample).collect(),
+            // The other line counts the changed prefixes.
+            below_cost: led_to.iter().filter(|line| !line.starts_with("codes ")).cloned().collect(),
             notes: [notes, led_to].concat(),
             warnings,
             simulated,

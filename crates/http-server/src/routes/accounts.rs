@@ -5,16 +5,16 @@ use super::rows::{RowOptions, rows_in_schema};
 use super::{AppState, Route};
 use crate::request::{Body, Parameters};
 use api::Problem;
-use api::now;
 use api::{Accounts, LIMIT_MAX, Listing, Paid, Pay, Payments};
 use api::{Principal, Scope};
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::Method;
-use control::accounts::{self, payment, unknown};
-use control::entries;
+use control::accounts::{self, payment};
+use control::payments::{self, currency};
+use control::{entries, visible};
 use credit::Day;
-use ledger::{Outcome, Payment, shown, vendor};
+use ledger::{Payment, vendor};
 use model::{Currency, Kind};
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -75,27 +75,13 @@ async fn all(
 ) -> Result<Json<serde_json::Value>, Problem> {
     let limit = paging::limit_or_all(listing.limit)?;
     let (view, waits) = (state.tables.view(), state.tables.keeps_ledger().err());
-    let mut selected = accounts::all(view.tables(), &state.tables.ledger(), now(), |name| {
+    let selected = visible::accounts(view.tables(), &state.tables.ledger(), &principal, |name| {
         listing.selects(name, Some(name)) && options.selects(view.tables(), Kind::Account, name)
     });
-    if principal.account.is_some() {
-        // A vendor balance shows our costs.
-        selected.iter_mut().for_each(|account| account.vendor = None);
-    }
     let (mut accounts, next) = paging::page(selected.into_iter(), limit, |account| account.name.clone());
     let missing = accounts::add_running_costs(&*state.control, view.tables(), &mut accounts).await?;
     let page = Accounts { accounts, more: next.is_some(), next, waits: waits.map(|why| why.to_string()), missing };
     Ok(options.respond(view.tables(), Kind::Account, &page))
-}
-
-/// An account's currency; `None` if it was removed from the tables but the ledger still has the balance `book`.
-fn currency(state: &AppState, name: &str, book: &str) -> Result<Option<Currency>, Problem> {
-    let view = state.tables.view();
-    match view.account(name) {
-        Some(account) => Ok(Some(account.currency)),
-        None if vendor::account_of(name).is_none() && state.tables.books().book(book).is_some() => Ok(None),
-        None => Err(unknown(view.tables(), name)),
-    }
 }
 
 /// Like [`currency`], but an account that the principal may not see does not exist.
@@ -109,7 +95,7 @@ fn visible_currency(
         // Without the usual suggestion of a similar name.
         return Err(Problem::new(404, format!("there is no account `{name}`")));
     }
-    currency(state, name, book)
+    currency(&state.tables, name, book)
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -196,7 +182,7 @@ async fn pay(
     principal: Principal,
     Body(asked): Body<Pay>,
 ) -> Result<Json<Paid>, Problem> {
-    post_payment(&state, &name, &name, principal, asked).await
+    payments::post(&state.tables, &name, &name, &principal, asked).await.map(Json)
 }
 
 async fn pay_vendor(
@@ -205,59 +191,5 @@ async fn pay_vendor(
     principal: Principal,
     Body(asked): Body<Pay>,
 ) -> Result<Json<Paid>, Problem> {
-    post_payment(&state, &name, &vendor::book_name(&name), principal, asked).await
-}
-
-/// Posts a payment to the balance `book`, which belongs to the account `name`.
-async fn post_payment(
-    state: &AppState,
-    name: &str,
-    book: &str,
-    principal: Principal,
-    asked: Pay,
-) -> Result<Json<Paid>, Problem> {
-    let currency = currency(state, name, book)?;
-    let is_correction = !asked.correction.trim().is_empty();
-    if currency.is_none() && !is_correction {
-        let what = format!("account `{name}` has been deleted, so it accepts only corrections, not payments");
-        return Err(Problem::new(409, what)
-            .mend("post a correction to settle its remaining balance, or recreate the account with `tandem apply`"));
-    }
-    let wrong = |field: &str, error: ledger::BadPayment| Problem::new(422, error.to_string()).field(field);
-    let money = ledger::amount(asked.amount.trim(), currency, is_correction).map_err(|error| wrong("amount", error))?;
-    let wanted = Payment {
-        account: book.into(),
-        reference: asked.reference.trim().to_owned(),
-        amount: money,
-        at: now().0,
-        who: asked.who,
-        token: principal.token,
-        correction: asked.correction.trim().to_owned(),
-        request: 0,
-    };
-    wanted.check().map_err(|error| wrong("reference", error))?;
-    if book != name && state.tables.books().book(book).is_none() {
-        // The ledger accepts a payment only for an account or an existing balance.
-        state.tables.money(vec![credit::Entry::Open { account: book.into() }]).await?;
-    }
-    let (booked, known) = match state.tables.pay(wanted.clone()).await? {
-        Outcome::Done => (wanted, false),
-        Outcome::Known(there) if there.amount != wanted.amount => {
-            let what = format!(
-                "payment `{}` was already posted at {} with the amount {}, not {}",
-                there.reference,
-                payment(&there, currency).at,
-                shown(there.amount, currency),
-                shown(wanted.amount, currency)
-            );
-            return Err(Problem::new(409, what).field("reference").mend("use a new reference for a different payment"));
-        }
-        Outcome::Known(there) => (there, true),
-        Outcome::NoAccount => return Err(unknown(state.tables.view().tables(), name)),
-        Outcome::Elsewhere(_) | Outcome::Stranger => {
-            return Err(Problem::new(500, "unexpected response from the ledger"));
-        }
-    };
-    let balance = state.tables.books().book(book).map_or_else(Default::default, credit::Book::balance);
-    Ok(Json(Paid { payment: payment(&booked, currency), known, balance: shown(balance, currency) }))
+    payments::post(&state.tables, &name, &vendor::book_name(&name), &principal, asked).await.map(Json)
 }

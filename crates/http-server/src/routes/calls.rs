@@ -10,7 +10,7 @@ use axum::extract::{Path, State};
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::http::{HeaderMap, Method, StatusCode};
 use axum::response::IntoResponse;
-use control::cdr_search;
+use control::{cdr_search, visible};
 
 type Answered<T> = Result<Json<T>, Problem>;
 
@@ -28,6 +28,7 @@ pub(super) fn routes() -> Vec<Route> {
             .response::<Call>(),
         Route::new(Method::GET, "/api/v1/calls/{id}/pcap", "The SIP messages of a call as a pcap file", pcap)
             .scope(Scope::Records)
+            .for_accounts()
             .response_as(Content::binary(PCAP))
             .response_as(Content::binary(FILE)),
         Route::new(Method::DELETE, "/api/v1/calls/{id}", "Ends a call", hangup).scope(Scope::Calls).for_accounts(),
@@ -53,36 +54,12 @@ async fn calls(
     principal: Principal,
     Parameters(filter): Parameters<CallFilter>,
 ) -> Answered<Calls> {
-    check_trunk(&state, &principal, filter.trunk.as_deref())?;
-    let (account, limit) = (principal.account_filter(filter.account)?, Some(paging::limit(filter.limit)?));
-    let page = state.control.calls(CallFilter { account: account.clone(), limit, ..filter }).await?;
-    let selected = page.calls.into_iter().filter(|call| account.as_deref().is_none_or(|name| call.involves(name)));
-    Ok(Json(Calls { calls: selected.filter_map(|call| visible(&principal, call)).collect(), ..page }))
-}
-
-/// Checks a request's `trunk` filter, so that a token limited to an account cannot discover its calls' carriers by
-/// filtering for them.
-fn check_trunk(state: &AppState, principal: &Principal, trunk: Option<&str>) -> Result<(), Problem> {
-    let view = state.tables.view();
-    if trunk.is_none_or(|name| principal.sees(view.trunk(name).and_then(|trunk| trunk.account.as_deref()))) {
-        return Ok(());
-    }
-    principal.require_staff("this trunk").map_err(|problem| problem.field("trunk"))
-}
-
-fn visible(principal: &Principal, call: Call) -> Option<Call> {
-    match &principal.account {
-        Some(account) => call.seen_by(account),
-        None => Some(call),
-    }
+    let limit = Some(paging::limit(filter.limit)?);
+    visible::calls(&*state.control, &state.tables.view(), &principal, CallFilter { limit, ..filter }).await.map(Json)
 }
 
 async fn find(state: &AppState, principal: &Principal, id: &str, messages: bool) -> Result<Call, Problem> {
-    let found = state.control.call(CallQuery { id: id.to_owned(), messages }).await?;
-    found.and_then(|call| visible(principal, call)).ok_or_else(|| {
-        Problem::new(404, format!("there is no call `{id}`, either active or recently ended"))
-            .mend("`tandem calls` lists active calls and `tandem cdr` ended ones")
-    })
+    visible::call(&*state.control, &state.tables.view(), principal, id, messages).await
 }
 
 async fn call(
@@ -93,7 +70,6 @@ async fn call(
 ) -> Answered<Call> {
     // Message texts reveal more about the parties than the `read` scope allows.
     if messages {
-        principal.require_staff("the SIP trace").map_err(|problem| problem.field("messages"))?;
         principal.require(Scope::Calls).or_else(|_| principal.require(Scope::Records))?;
     }
     find(&state, &principal, &id, messages).await.map(Json)
@@ -145,7 +121,7 @@ async fn cdrs(
     if principal.account.is_none() {
         return Ok(Json(state.control.cdrs(filter).await?));
     }
-    check_trunk(&state, &principal, filter.trunk.as_deref())?;
+    visible::check_trunk(&state.tables.view(), &principal, filter.trunk.as_deref())?;
     if filter.carrier.is_some() {
         principal.require_staff("a carrier's export").map_err(|problem| problem.field("carrier"))?;
     }
@@ -161,24 +137,10 @@ async fn cdrs(
 async fn search_cdrs(
     State(state): State<AppState>,
     principal: Principal,
-    Parameters(mut search): Parameters<CdrSearch>,
+    Parameters(search): Parameters<CdrSearch>,
 ) -> Answered<CdrPage> {
     let limit = paging::limit(search.limit)?;
-    check_trunk(&state, &principal, search.trunk.as_deref())?;
-    check_trunk(&state, &principal, search.ingress_trunk.as_deref())?;
-    if search.vendor.is_some() || search.egress_trunk.is_some() {
-        principal.require_staff("a search by vendor or egress trunk")?;
-    }
-    principal.account_filter(search.charged_to.clone())?;
-    if search.carrier.is_some() {
-        principal.require_staff("a carrier's export").map_err(|problem| problem.field("carrier"))?;
-    }
-    let owner = |name: &str| state.tables.view().user(name).and_then(|user| user.account.clone());
-    if search.user.as_deref().is_some_and(|name| !principal.sees(owner(name).as_deref())) {
-        principal.require_staff("this user").map_err(|problem| problem.field("user"))?;
-    }
-    search.account = principal.account_filter(search.account.take())?;
-    principal.account_filter(search.payer.clone())?;
+    let search = visible::cdr_search(&state.tables.view(), &principal, search)?;
     let store = state.control.cdr_store().ok_or_else(cdr_search::switched_off)?;
     blocking(move || cdr_search::page(&*store, &search, limit, principal.account.as_deref())).await.map(Json)
 }

@@ -12,7 +12,6 @@ use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
 use billing::{Invoice, Statement};
 use control::invoices::Invoicing;
-use futures_util::{StreamExt, stream};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -123,16 +122,7 @@ async fn page(Billing(invoicing): Billing, Path(number): Path<String>) -> Result
 }
 
 async fn calls(Billing(billing): Billing, Path(number): Path<String>) -> Result<Response, Problem> {
-    let job = billing.itemise(&number).await?;
-    let (sender, mut chunks) = tokio::sync::mpsc::channel(2);
-    tokio::task::spawn_blocking(move || {
-        if let Err(error) = job(&mut |chunk| sender.blocking_send(Ok(chunk)).is_ok()) {
-            let _ = sender.blocking_send(Err(error));
-        }
-    });
-    // An early failure gets an error response. A later one aborts the body, so that it does not look complete.
-    let first = chunks.recv().await.transpose().map_err(|error| Problem::new(503, error.to_string()))?;
-    let body = stream::iter(first.map(Ok)).chain(stream::poll_fn(move |context| chunks.poll_recv(context)));
+    let body = billing.itemise(&number).await?;
     Ok(([(CONTENT_TYPE, "text/csv; charset=utf-8")], axum::body::Body::from_stream(body)).into_response())
 }
 

@@ -37,6 +37,9 @@ pub(super) fn routes() -> Vec<Route> {
         .scope(Scope::Calls)
         .for_accounts(),
         Route::new(Method::GET, "/api/v1/nodes", "The nodes of the cluster", nodes).response::<Nodes>(),
+        Route::new(Method::GET, "/api/v1/sip-addresses", "The SIP addresses of all sites", sip_addresses)
+            .for_accounts()
+            .response::<api::SipAddresses>(),
         listing(Route::new(Method::GET, "/api/v1/numbers", "DIDs and the status of their destinations", numbers))
             .query::<RowOptions>()
             .response_as(rows_in_schema::<Numbers, Number>(Kind::Number)),
@@ -55,9 +58,7 @@ async fn trunks(State(state): State<AppState>, Selected(listing): Selected, opti
 
 async fn registrations(State(state): State<AppState>, Selected(mut listing): Selected) -> Answered<Registrations> {
     listing.limit = Some(paging::limit(listing.limit)?);
-    let mut page = state.control.registrations(listing.clone()).await?;
-    page.registrations.retain(|row| listing.includes(row.account.as_deref()));
-    Ok(Json(page))
+    control::visible::registrations(&*state.control, listing).await.map(Json)
 }
 
 async fn unregister(
@@ -85,6 +86,10 @@ fn account_of<'v>(view: &'v View, destination: &Destination) -> Option<&'v str> 
 
 async fn nodes(State(state): State<AppState>) -> Answered<Nodes> {
     Ok(Json(state.control.nodes().await?))
+}
+
+async fn sip_addresses(State(state): State<AppState>) -> Json<api::SipAddresses> {
+    Json(state.control.sip_addresses())
 }
 
 async fn numbers(

@@ -235,6 +235,8 @@ fn customer_sees_and_ends_what_is_its_own() {
         (&only("cdrs")["account"], &only("accounts/acme/payments")["reference"]),
         (&json!("acme"), &json!("first"))
     );
+    let (status, trace) = server.get(&format!("/api/v1/calls/{CALL}?messages=true"));
+    assert!(status == 200 && !trace.contains("BYE"), "the only message went to a carrier: {trace}");
     assert_eq!(server.ask("DELETE", "/api/v1/registrations/alice", None).0, 204);
     assert_eq!(server.ask("DELETE", &format!("/api/v1/calls/{CALL}"), None).0, 204);
     for probe in [
@@ -250,7 +252,6 @@ fn customer_sees_and_ends_what_is_its_own() {
         "cdrs/search?payer=rival",
         "cdrs/search?account=rival",
         "cdrs/search?user=bob",
-        &format!("calls/{CALL}?messages=true"),
     ] {
         assert_eq!(server.get(&format!("/api/v1/{probe}")).0, 403, "{probe}");
     }

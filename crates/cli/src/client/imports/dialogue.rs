@@ -3,11 +3,10 @@
 //! The node finds the questions and their possible answers. Each answer is an option of the next request.
 
 use super::profile::as_argument;
-use super::{Options, Request, said};
+use super::{Request, said};
 use crate::client::{confirm, text_table};
 use anyhow::{Context as _, bail};
 use api::{ImportOption, ImportPreview, ImportQuestion, Imported};
-use model::import::Profile;
 use std::io::{self, BufRead, Write};
 
 /// The widest cell of the table of sample rows, in characters.
@@ -40,7 +39,7 @@ pub(super) fn run(request: &mut Request<'_>, refusal: anyhow::Error) -> anyhow::
             continue;
         };
         let before = request.options.clone();
-        add(&mut request.options, chosen);
+        api::add_import_answer(&mut request.options, chosen);
         match request.send("preview=true", expect) {
             Ok(next) => earlier.push((before, std::mem::replace(&mut answer, next))),
             Err(error) => {
@@ -61,18 +60,6 @@ pub(super) fn run(request: &mut Request<'_>, refusal: anyhow::Error) -> anyhow::
     request.send("dry_run=false", expect.or(Some(answer.revision)))
 }
 
-/// Adds an answer. It replaces an earlier one for the same column.
-fn add(options: &mut Options, answer: (String, String)) {
-    let column = |(option, value): &(String, String)| match option.as_str() {
-        "column" => Profile::split(value).map(|(header, _)| header.trim().to_lowercase()),
-        "ignore_column" => Some(value.trim().to_lowercase()),
-        _ => None,
-    };
-    let answered = column(&answer);
-    options.retain(|earlier| answered.is_none() || column(earlier) != answered);
-    options.push(answer);
-}
-
 /// The headers, their fields and the first rows. Columns that do not fit into `width` continue in a further block.
 fn table(preview: &ImportPreview, width: usize) -> Vec<String> {
     let (mut lines, mut block) = (Vec::new(), vec![String::new(); preview.rows.len() + 2]);
@@ -91,30 +78,6 @@ fn table(preview: &ImportPreview, width: usize) -> Vec<String> {
     lines.into_iter().chain(block).map(|line| line.trim_end().to_owned()).collect()
 }
 
-/// An answer in words.
-fn label(answer: &ImportOption) -> String {
-    let (subject, meaning) = Profile::split(&answer.value).unwrap_or(("", &answer.value));
-    match (answer.option.as_str(), meaning) {
-        ("column", "") if subject.is_empty() => "Map another column".to_owned(),
-        ("column", "") => "Read it as another field".to_owned(),
-        ("column", "rate:origin=") => "It is the rate for the callers in a zone".to_owned(),
-        ("origin" | "band", "any") => "The rate is for all other calls".to_owned(),
-        ("origin", "invalid") => "The rate is for a missing or invalid caller ID".to_owned(),
-        ("column", field) => format!("Column `{subject}` holds `{field}`"),
-        ("ignore_column", _) => format!("Skip column `{}`", answer.value),
-        ("ignore_note", _) => "Skip it; the rows and options reflect it".to_owned(),
-        ("from_note", _) => "Take the date from this title, also in later sheets".to_owned(),
-        ("remark", "open") => "The rate applies".to_owned(),
-        ("remark", "closed") => "The prefix is blocked".to_owned(),
-        ("remark", _) => "The prefix is deleted".to_owned(),
-        ("layout", "changed") => "It is the same sheet; keep the stored options".to_owned(),
-        ("layout", _) => "It is another kind of sheet; use no stored option".to_owned(),
-        ("from", "") => "Enter the effective date".to_owned(),
-        (option, "") => format!("Enter the {}", option.replace('_', " ")),
-        (_, _) => answer.value.clone(),
-    }
-}
-
 struct Terminal<I, O> {
     input: I,
     output: O,
@@ -125,7 +88,7 @@ impl<I: BufRead, O: Write> Terminal<I, O> {
     fn ask(&mut self, question: &ImportQuestion, fields: &[String]) -> anyhow::Result<Option<(String, String)>> {
         let ImportQuestion { problem, answers } = question;
         writeln!(self.output, "\n{}: {}", problem.place.as_deref().unwrap_or_default(), problem.error)?;
-        let labels: Vec<String> = answers.iter().map(|answer| label(answer).replace(char::is_control, " ")).collect();
+        let labels: Vec<String> = answers.iter().map(|answer| answer.label().replace(char::is_control, " ")).collect();
         let width = labels.iter().map(|label| label.chars().count()).max().unwrap_or(0);
         for (number, (label, answer)) in (1..).zip(labels.iter().zip(answers)) {
             writeln!(self.output, "  {number:>2}) {label:width$}  {}", as_argument(answer))?;
