@@ -1,7 +1,72 @@
-//! The commercial team's pages: customers, rates, balances, profit and invoices.
+//! The commercial pages: customers, balances, rates, profit and invoices.
+//!
+//! The portal shares the modules that are visible to the crate. They get their data from `control` with the request's
+//! principal, which is what limits a customer to its own account.
 
-use crate::Page;
+pub(crate) mod account;
+pub(crate) mod amount;
+mod balances;
+mod customers;
+mod derive;
+mod import;
+pub(crate) mod invoices;
+mod new_customer;
+mod payment;
+mod profit;
+pub(crate) mod rates;
+pub(crate) mod settings;
+
+use crate::{Cx, Menu, Page, icon, segment, ui};
+use api::Scope;
+use maud::{Markup, Render, html};
+use std::time::Duration;
+
+/// The timeout of pages that read a whole deck, or bill all accounts.
+pub(crate) const TIMEOUT_BULK: Duration = Duration::from_secs(900);
 
 pub(crate) fn pages() -> Vec<Page> {
-    Vec::new()
+    let records = |page: Page| page.scope(Scope::Records);
+    let bulk = |page: Page| page.timeout(TIMEOUT_BULK);
+    vec![
+        records(Page::get("/customers", customers::list)).menu(Menu::Business, "Customers", icon::USERS),
+        Page::get("/customers/new", new_customer::form).scope(Scope::Tables),
+        Page::post("/customers/new", new_customer::create),
+        records(Page::get("/customers/{name}", customers::show)),
+        records(Page::get("/customers/{name}/settings", settings::page)),
+        Page::get("/customers/{name}/payment", payment::form).scope(Scope::Accounts),
+        Page::post("/customers/{name}/payment", payment::post).scope(Scope::Accounts),
+        Page::get("/customers/{name}/prices", derive::choose_deck).scope(Scope::Tables),
+        Page::post("/customers/{name}/prices", derive::give_own_deck),
+        records(Page::get("/balances", balances::page)).menu(Menu::Business, "Balances", icon::WALLET),
+        records(Page::get("/rates", rates::list)).menu(Menu::Business, "Rates", icon::TAG),
+        Page::get("/rates/import", import::form).scope(Scope::Tables),
+        bulk(Page::post("/rates/import", import::submit)),
+        records(Page::get("/rates/{deck}", rates::show)),
+        bulk(records(Page::get("/rates/{deck}/export", rates::export))),
+        bulk(records(Page::get("/rates/{deck}/notice", rates::notice))),
+        Page::get("/rates/{deck}/derive", derive::form).scope(Scope::Tables),
+        bulk(Page::post("/rates/{deck}/derive", derive::derive)),
+        records(Page::get("/profit", profit::page)).menu(Menu::Business, "Profit", icon::CHART),
+        records(Page::get("/invoices", invoices::list)).menu(Menu::Business, "Invoices", icon::FILE),
+        Page::get("/invoices/close", invoices::close_form).scope(Scope::Accounts),
+        bulk(Page::post("/invoices/close", invoices::close)).scope(Scope::Accounts),
+        records(Page::get("/invoices/{number}", invoices::show)),
+        records(Page::get("/invoices/{number}/html", invoices::html)),
+        records(Page::get("/invoices/{number}/calls", invoices::calls)),
+    ]
+}
+
+/// The URL of a row's page below `collection`, in the portal if the viewer is a customer.
+pub(crate) fn page_url(cx: &Cx, collection: &str, key: &str) -> String {
+    let root = if cx.principal().account.is_some() { "/portal" } else { "" };
+    format!("{root}/{collection}/{}", segment(key))
+}
+
+fn customer_url(name: &str) -> String {
+    format!("/customers/{}", segment(name))
+}
+
+/// A card with a form that is posted to its own page.
+pub(crate) fn form_card(cx: &Cx, submit: &str, fields: impl Render) -> Markup {
+    html! { div.card { (ui::form(cx, "", submit, fields)) } }
 }

@@ -1,0 +1,138 @@
+//! Imports a rate sheet in three steps: upload it, map its columns, and review its effect.
+//!
+//! The node keeps only the file. Each step carries the answers so far in its form, and reads the file again.
+
+mod mapping;
+
+use super::{form_card, page_url};
+use super::rates::Usage;
+use crate::change::Review;
+use crate::form::random_token;
+use crate::ui::{self, Field, Tone};
+use crate::{Cx, Reply};
+use api::{Imported, Problem};
+use control::{Import, ImportOf, Past, Upload};
+use maud::{Markup, html};
+use model::import::Profile;
+use tables::Signature;
+
+pub(super) const NEW_DECK: &str = "/config/deck/new";
+/// The importer yields to calls between chunks of this many bytes.
+const CHUNK: usize = 64 << 10;
+
+/// The names and values of import options, in the order in which they were given.
+type Options = Vec<(String, String)>;
+
+/// How the file is read.
+enum Pass {
+    /// Only report, with a simulation on these calls.
+    Preview(Option<Past>),
+    Apply(Signature),
+}
+
+pub(super) async fn form(cx: Cx) -> Reply {
+    if cx.value("mapped").is_some() && cx.problem.is_none() {
+        // The user has gone back from the review.
+        let (_, options) = mapping::options(&cx);
+        return mapping::page(&cx, &read(&cx, &options, Pass::Preview(None)).await?, &options, None);
+    }
+    let view = cx.view();
+    if view.tables().decks().is_empty() {
+        let empty = ui::empty("No rate decks yet", "A sheet is imported into a deck, which sets its currency.");
+        return cx.page_with("Import a rate sheet", ui::primary_link(NEW_DECK, "New deck"), empty);
+    }
+    let (usage, mut decks) = (Usage::of(view.tables()), Vec::from_iter(view.tables().decks().values()));
+    decks.sort_by_key(|deck| !usage.is_bought(&deck.head.name));
+    let decks = decks.iter().map(|deck| (deck.head.name.to_string(), format!("{} ({})", deck.head.name, deck.head.currency)));
+    let scope = [("", "Changes: keep the deck's other rates"), ("true", "A full list: delete the deck's other rates")];
+    let fields = html! {
+        (Field::select(&cx, "deck", "Deck", decks))
+        (Field::select(&cx, "replace", "The sheet contains", scope))
+        (Field::file(&cx, "file", "Rate sheet").required().hint("CSV or a workbook, as the carrier sent it."))
+    };
+    cx.page("Import a rate sheet", html! { (steps(0)) (form_card(&cx, "Upload", fields)) })
+}
+
+fn steps(current: usize) -> Markup {
+    html! {
+        ol.steps {
+            @for (place, step) in ["Upload", "Map the columns", "Review and apply"].into_iter().enumerate() {
+                li aria-current=[(place == current).then_some("step")] { (step) }
+            }
+        }
+    }
+}
+
+pub(super) async fn submit(cx: Cx) -> Reply {
+    let (deck, (earlier, options)) = (cx.required("deck")?, mapping::options(&cx));
+    let is_mapped = cx.value("mapped").is_some();
+    let past = Past::asked(cx.control(), (is_mapped && !cx.is_confirmed()).then_some("1h"), true).await?;
+    let draft = match read(&cx, &options, Pass::Preview(past)).await {
+        Ok(draft) => draft,
+        // A mistyped answer must not lose the earlier ones.
+        Err(problem) if options != earlier => {
+            return mapping::page(&cx, &read(&cx, &earlier, Pass::Preview(None)).await?, &earlier, Some(&problem));
+        }
+        Err(problem) => return Err(problem.into()),
+    };
+    if !is_mapped || draft.preview.as_ref().is_some_and(|preview| !preview.questions.is_empty()) {
+        return mapping::page(&cx, &draft, &options, None);
+    }
+    let by = Review::new(format!("Import {} into {deck}", cx.file("file")?.name))
+        .lines(vec![format!("~ deck {deck}: {}", draft.summary)])
+        .warnings(draft.warnings.clone())
+        .effect(effect(&draft))
+        .button("Apply rates")
+        .confirm(&cx)?;
+    let Imported { revision, added, changed, removed, .. } = read(&cx, &options, Pass::Apply(by)).await?;
+    let notice = format!("Imported as revision {revision}: {added} rates added, {changed} changed, {removed} removed.");
+    cx.redirect(page_url(&cx, "rates", deck), &notice)
+}
+
+async fn read(cx: &Cx, options: &Options, pass: Pass) -> Result<Imported, Problem> {
+    let (file, deck, mut profile) = (cx.file("file")?, cx.required("deck")?.to_owned(), Profile::default());
+    for (option, value) in options {
+        profile.set(option, value).map_err(|error| Problem::new(400, error.what).mend(error.mend))?;
+    }
+    let (dry_run, past, by) = match pass {
+        Pass::Preview(past) => (true, past, cx.sign("")),
+        Pass::Apply(by) => (false, None, by),
+    };
+    let what = ImportOf::Rates { deck, preview: dry_run, past };
+    let running = cx.imports().begin(&random_token(), &what, &file.name, &by)?;
+    let ((chunks, upload), progress) = (Upload::channel(), running.progress());
+    progress.received(file.bytes.len());
+    let feed = async {
+        let starts = (0..file.bytes.len()).step_by(CHUNK);
+        for chunk in starts.map(|start| Some(file.bytes.slice(start..file.bytes.len().min(start + CHUNK)))).chain([None]) {
+            // The importer stops reading a hopeless file.
+            let _ = chunks.send(chunk).await;
+        }
+    };
+    let (name, replace) = (file.name.clone(), cx.value("replace").is_some());
+    let import = Import { what, file: name, sheet: None, profile, replace, dry_run, expect: None, by, upload, progress };
+    let ((), result) = tokio::join!(feed, cx.control().import(import));
+    running.end(result.as_ref().err());
+    result
+}
+
+fn effect(draft: &Imported) -> Markup {
+    let bullets = |lines: &[String]| html! { ul.findings { @for line in lines { li { (ui::sentence(line)) } } } };
+    let notes: Vec<String> = draft.notes.iter().filter(|note| !draft.below_cost.contains(note)).cloned().collect();
+    let tone = |count: u64, tone: Tone| if count == 0 { Tone::Neutral } else { tone };
+    html! {
+        (ui::stats(html! {
+            (ui::stat("Added", ui::count(draft.added), "", tone(draft.added, Tone::Info)))
+            (ui::stat("Changed", ui::count(draft.changed), "", tone(draft.changed, Tone::Warn)))
+            (ui::stat("Removed", ui::count(draft.removed), "", tone(draft.removed, Tone::Bad)))
+            (ui::stat("Unchanged", ui::count(draft.same), "", Tone::Neutral))
+        }))
+        @if draft.below_cost.is_empty() {
+            (ui::notice(Tone::Good, "These rates make no customer's prices fall below cost."))
+        } @else {
+            (ui::notice(Tone::Bad, html! { strong { "Sold below cost" } (bullets(&draft.below_cost)) }))
+        }
+        @if !notes.is_empty() { (ui::card("Details", bullets(&notes))) }
+        @if !draft.simulated.is_empty() { (ui::card("The last hour's calls at these rates", bullets(&draft.simulated))) }
+    }
+}

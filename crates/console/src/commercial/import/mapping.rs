@@ -1,0 +1,119 @@
+//! The step of an import that shows the start of the file, and asks what its columns and remarks mean.
+
+use super::{Options, steps};
+use crate::ui::{self, Tone};
+use crate::{Cx, Reply};
+use api::{ImportOption, ImportPreview, ImportQuestion, Imported, Problem, add_import_answer};
+use maud::{Markup, html};
+
+/// The most questions on one page. An answer often settles those that follow.
+const QUESTIONS: usize = 10;
+
+/// The options that earlier pages collected, and those together with this form's answers.
+pub(super) fn options(cx: &Cx) -> (Options, Options) {
+    let pair = |text: &str| text.split_once('=').map(|(option, value)| (option.to_owned(), value.to_owned()));
+    let earlier: Options = cx.values("option").into_iter().filter_map(pair).collect();
+    let mut all = earlier.clone();
+    for question in 0..QUESTIONS {
+        let Some((choice, answer)) = cx.value(&format!("answer.{question}")).and_then(|it| it.split_once(':')) else {
+            continue;
+        };
+        let typed = cx.value(&format!("input.{question}.{choice}")).unwrap_or_default();
+        pair(&format!("{answer}{typed}")).into_iter().for_each(|answer| add_import_answer(&mut all, answer));
+    }
+    for (place, header) in (0..).map_while(|place| Some((place, cx.value(&format!("header.{place}"))?))) {
+        let field = cx.value(&format!("field.{place}"));
+        if field != cx.value(&format!("detected.{place}")) {
+            let (option, value) = match field {
+                Some(field) => ("column", format!("{header}={field}")),
+                None => ("ignore_column", header.to_owned()),
+            };
+            add_import_answer(&mut all, (option.to_owned(), value));
+        }
+    }
+    (earlier, all)
+}
+
+pub(super) fn page(cx: &Cx, draft: &Imported, options: &Options, problem: Option<&Problem>) -> Reply {
+    let preview = draft.preview.clone().unwrap_or_default();
+    let fields = html! {
+        @for name in ["deck", "replace", "file"] { (ui::hidden(name, cx.value(name).unwrap_or_default())) }
+        (ui::hidden("mapped", "true"))
+        @for (option, value) in options { (ui::hidden("option", &format!("{option}={value}"))) }
+        @if !preview.columns.is_empty() { (columns(&preview)) }
+        @for (place, one) in preview.questions.iter().take(QUESTIONS).enumerate() { (question(place, one)) }
+        @if preview.questions.len() > QUESTIONS { p.muted { (preview.questions.len() - QUESTIONS) " more follow." } }
+    };
+    let body = html! {
+        (steps(1))
+        @if let Some(problem) = problem { (ui::problem(problem)) }
+        @if preview.questions.is_empty() {
+            (ui::notice(Tone::Good, format!("All {} rows can be read. Check that the columns are right.", ui::count(draft.rows))))
+        } @else {
+            (ui::notice(Tone::Warn, "The sheet leaves questions open. The deck remembers your answers for the next one."))
+        }
+        div.card.mapping { (ui::form(cx, "", "Continue", fields)) }
+    };
+    let actions = ui::link_button(crate::url("/rates/import", &[("deck", cx.required("deck")?)]), "Upload another file");
+    cx.page_with(format!("Columns of {}", cx.file("file")?.name), actions, body)
+}
+
+fn columns(preview: &ImportPreview) -> Markup {
+    let is_unique =
+        |header: &str| preview.columns.iter().filter(|it| it.header.eq_ignore_ascii_case(header)).count() == 1;
+    html! {
+        div.scroll tabindex="0" role="region" aria-label="The first rows of the sheet" {
+            table.sheet {
+                thead { tr {
+                    @for (place, column) in preview.columns.iter().enumerate() {
+                        @let (name, detected) = (format!("field.{place}"), column.field.as_deref().unwrap_or_default());
+                        // A stored header still fits when the carrier moves the column; its number does not.
+                        @let header = if is_unique(&column.header) { column.header.clone() } else { (place + 1).to_string() };
+                        th {
+                            (ui::hidden(&format!("header.{place}"), &header))
+                            (ui::hidden(&format!("detected.{place}"), detected))
+                            label for=(name) { (column.header) }
+                            select id=(name) name=(name) {
+                                option value="" { "Not imported" }
+                                @for field in &preview.fields {
+                                    option value=(field) selected[field == detected] { (field.replace('_', " ")) }
+                                }
+                            }
+                        }
+                    }
+                } }
+                tbody {
+                    @for row in &preview.rows {
+                        tr { @for place in 0..preview.columns.len() { td { (row.get(place).map_or("", String::as_str)) } } }
+                    }
+                }
+            }
+        }
+    }
+}
+
+fn question(place: usize, ImportQuestion { problem, answers }: &ImportQuestion) -> Markup {
+    if answers.is_empty() {
+        return ui::problem(problem);
+    }
+    // The selects above the columns already offer every field.
+    let is_new = |(_, answer): &(usize, &ImportOption)| answer.input.as_deref().is_none_or(|it| !it.ends_with("FIELD"));
+    html! {
+        fieldset.question {
+            legend { (ui::sentence(&problem.error)) }
+            @if let Some(at) = &problem.place { p.muted { (ui::prose(at)) } }
+            @for (choice, answer) in answers.iter().enumerate().filter(is_new) {
+                div {
+                    label {
+                        input type="radio" name={ "answer." (place) } value={ (choice) ":" (answer.option) "=" (answer.value) };
+                        span { (ui::prose(&answer.label())) }
+                    }
+                    @if let Some(input) = &answer.input {
+                        input type="text" name={ "input." (place) "." (choice) } aria-label=(input) placeholder=(input.to_lowercase());
+                    }
+                }
+            }
+            @if answers.iter().enumerate().any(|answer| !is_new(&answer)) { p.muted { "You can choose any column's field in the table above." } }
+        }
+    }
+}

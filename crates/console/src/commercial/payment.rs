@@ -1,0 +1,78 @@
+//! Posts a payment from a customer or to a vendor. The ledger posts each reference once, so a repeated form is harmless.
+
+use super::account::{self, currency};
+use super::{form_card, amount, customer_url};
+use crate::change::Review;
+use crate::ui::{self, Field, Tone};
+use crate::{Cx, Reply};
+use api::{Pay, Problem};
+use maud::html;
+
+/// The balance that the form is for.
+struct Target {
+    account: api::Account,
+    /// The balance's name in the ledger.
+    book: String,
+    balance: String,
+    title: String,
+}
+
+fn target(cx: &Cx) -> Result<Target, Problem> {
+    let account = account::find(cx, cx.param("name"))?;
+    let name = &account.name;
+    let (book, balance, title) = match cx.value("vendor") {
+        None => (name.clone(), account.balance.clone(), format!("Payment from {name}")),
+        Some(_) => {
+            let balance = account.vendor.as_ref().map_or("0", |vendor| &vendor.balance);
+            (ledger::vendor::book_name(name).to_string(), balance.to_owned(), format!("Payment to {name}"))
+        }
+    };
+    Ok(Target { account, book, balance, title })
+}
+
+pub(super) async fn form(cx: Cx) -> Reply {
+    let Target { account, balance, title, .. } = target(&cx)?;
+    let fields = html! {
+        @if let Some(vendor) = cx.value("vendor") { (ui::hidden("vendor", vendor)) }
+        (Field::text(&cx, "amount", &format!("Amount in {}", currency(&account))).required().placeholder("100.00"))
+        (Field::text(&cx, "reference", "Reference").required().hint("Such as the bank's transaction ID. Each reference is posted only once."))
+        (Field::text(&cx, "correction", "Reason for a correction").hint("Only for a correction, whose amount may be negative. The customer sees it."))
+    };
+    let body = html! {
+        (ui::stats(ui::stat("Balance", amount::markup(&balance, currency(&account)), "Before this payment", Tone::Neutral)))
+        (form_card(&cx, "Preview", fields))
+    };
+    cx.page(title, body)
+}
+
+pub(super) async fn post(cx: Cx) -> Reply {
+    let Target { account, book, balance, title } = target(&cx)?;
+    let (currency, reference) = (currency(&account), cx.required("reference")?);
+    let (written, correction) = (cx.required("amount")?, cx.value("correction"));
+    let money = ledger::amount(written, currency.parse().ok(), correction.is_some());
+    let money = money.map_err(|error| Problem::new(422, error.to_string()).field("amount"))?.to_decimal();
+    let is_known = cx.tables().payments_after(&book, reference, 1).await?.is_some();
+    let after = if is_known { balance.clone() } else { amount::decimal(&balance).saturating_add(money).to_string() };
+    let effect = ui::stats(html! {
+        (ui::stat("Balance now", amount::markup(&balance, currency), "", Tone::Neutral))
+        (ui::stat("Balance afterwards", amount::markup(&after, currency), "", Tone::Good))
+    });
+    let kind = if correction.is_some() { "correction" } else { "payment" };
+    let known = format!("The reference {reference} is already posted, and is not posted again.");
+    Review::new(title)
+        .lines(vec![format!("+ {kind} {reference}: {written} {currency}")])
+        .warnings(Vec::from_iter(is_known.then_some(known)))
+        .effect(effect)
+        .button("Post payment")
+        .confirm(&cx)?;
+    let request = Pay {
+        amount: written.to_owned(),
+        reference: reference.to_owned(),
+        correction: correction.unwrap_or_default().to_owned(),
+        who: String::new(),
+    };
+    let paid = control::payments::post(cx.tables(), &account.name, &book, cx.principal(), request).await?;
+    let outcome = if paid.known { "was already posted" } else { "is posted" };
+    let notice = format!("The {kind} {reference} {outcome}. The balance is {}.", amount::text(&paid.balance, currency));
+    cx.redirect(customer_url(&account.name), &notice)
+}

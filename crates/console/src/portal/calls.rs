@@ -1,0 +1,219 @@
+//! A customer's live and past calls, and its own leg of their SIP traces.
+
+use crate::chart::ladder;
+use crate::commercial::{amount, page_url};
+use crate::list::{Cell, Column, List};
+use crate::ui::{self, Field, Tone};
+use crate::{Cx, Halt, Reply};
+use api::{CallFilter, Cdr, CdrPage, CdrSearch, Problem};
+use control::{cdr_search, visible};
+use maud::{Markup, html};
+
+/// The calls that a page loads.
+const BATCH: usize = 500;
+/// The calls on the overview.
+const LATEST: usize = 8;
+
+pub(super) async fn live(cx: Cx) -> Reply {
+    let filter = CallFilter { limit: Some(BATCH), after: cx.value("after").map(str::to_owned), ..CallFilter::default() };
+    let page = visible::calls(cx.control(), &cx.view(), cx.principal(), filter).await?;
+    let rows = page.calls.iter().map(|call| {
+        let is_outbound = call.ingress_account.is_some();
+        let (trunk, user) = if is_outbound { (&call.ingress_trunk, &call.ingress_user) } else { (&call.egress_trunk, &call.egress_user) };
+        vec![
+            time(call.started.as_deref().unwrap_or_default()).link(page_url(&cx, "calls", &call.id)),
+            Cell::text(if is_outbound { "Outbound" } else { "Inbound" }),
+            Cell::mono(&call.caller),
+            Cell::mono(&call.called),
+            Cell::text(user.as_ref().unwrap_or(trunk)),
+            Cell::badge(if call.answered.is_some() { Tone::Good } else { Tone::Info }, &call.state),
+            Cell::duration(call.seconds * 1_000),
+        ]
+    });
+    let columns = [
+        Column::text("Started"),
+        Column::text("Direction").wide_only(),
+        Column::text("From").wide_only(),
+        Column::text("To"),
+        Column::text("Trunk or phone").wide_only(),
+        Column::text("State"),
+        Column::number("Duration"),
+    ];
+    let list = List::new("live", columns)
+        .sorted_by_descending("Started")
+        .live()
+        .more(page.next.as_deref().map(|next| cx.url_with(&[("after", next)])))
+        .empty("No calls at the moment", "This page updates by itself.");
+    let body = html! {
+        @if !page.missing.is_empty() { (ui::notice(Tone::Warn, "Some calls may be missing from this list at the moment.")) }
+        (list.render(&cx, rows)?)
+    };
+    cx.page("Live calls", body)
+}
+
+fn search(cx: &Cx, search: CdrSearch, limit: usize) -> Result<CdrPage, Problem> {
+    let (search, account) = (visible::cdr_search(&cx.view(), cx.principal(), search)?, cx.account()?);
+    let store = cx.control().cdr_store().ok_or_else(|| Problem::new(503, "the call history is not available"))?;
+    cx.blocking(|| cdr_search::page(&*store, &search, limit, Some(account)))
+}
+
+fn time(text: &str) -> Cell {
+    api::parse_time(text).map_or_else(Cell::none, Cell::time)
+}
+
+/// The first of these columns that has a value.
+fn column<'c>(cdr: &'c Cdr, names: &[&str]) -> &'c str {
+    names.iter().filter_map(|name| cdr.get(*name)).find(|value| !value.is_empty()).map_or("", String::as_str)
+}
+
+/// How a call ended, in a subscriber's words.
+fn result(is_answered: bool, sip_code: &str) -> (Tone, String) {
+    let (tone, text) = match sip_code {
+        _ if is_answered => (Tone::Good, "Answered"),
+        "486" | "600" => (Tone::Neutral, "Busy"),
+        "408" | "480" => (Tone::Neutral, "No answer"),
+        "487" => (Tone::Neutral, "Cancelled"),
+        "603" => (Tone::Neutral, "Declined"),
+        "404" | "410" | "484" | "604" => (Tone::Warn, "Unknown number"),
+        "402" => (Tone::Bad, "No credit"),
+        "403" => (Tone::Bad, "Not allowed"),
+        _ => return (Tone::Bad, format!("Failed ({sip_code})")),
+    };
+    (tone, text.to_owned())
+}
+
+fn list(cx: &Cx, cdrs: &[Cdr], more: Option<String>, hint: &str) -> Result<Markup, Halt> {
+    let rows = cdrs.iter().map(|cdr| {
+        let (tone, result) = result(!column(cdr, &["answered"]).is_empty(), column(cdr, &["sip_code"]));
+        let charge = match column(cdr, &["sell_amount"]) {
+            "" => Cell::none(),
+            charge => Cell::number(charge).unit(column(cdr, &["currency"])),
+        };
+        vec![
+            time(column(cdr, &["started", "ended"])).link(page_url(cx, "calls", column(cdr, &["call_id"]))),
+            Cell::mono(column(cdr, &["caller_in"])),
+            Cell::mono(column(cdr, &["called_in", "called_out"])),
+            Cell::text(column(cdr, &["destination"])),
+            Cell::badge(tone, result),
+            Cell::duration(column(cdr, &["duration_ms"]).parse().unwrap_or(0)),
+            charge,
+        ]
+    });
+    let columns = [
+        Column::text("Started"),
+        Column::text("From").wide_only(),
+        Column::text("To"),
+        Column::text("Destination").wide_only(),
+        Column::text("Result"),
+        Column::number("Duration").wide_only(),
+        Column::number("Charge"),
+    ];
+    List::new("calls", columns).more(more).empty("No calls", hint).render(cx, rows)
+}
+
+/// The last few calls. A failure of the CDR store is shown in their place.
+pub(super) fn latest(cx: &Cx) -> Result<Markup, Halt> {
+    match search(cx, CdrSearch { outcome: Some("final".to_owned()), ..CdrSearch::default() }, LATEST) {
+        Ok(page) => Ok(html! { div.searched { (list(cx, &page.cdrs, None, "Calls appear here a few seconds after they end.")?) } }),
+        Err(problem) => Ok(ui::problem(&problem)),
+    }
+}
+
+pub(super) async fn history(cx: Cx) -> Reply {
+    let text = |name: &str| cx.value(name).map(str::to_owned);
+    let asked = CdrSearch {
+        number: text("number"),
+        since: cx.time("since")?.map(api::show_time),
+        until: cx.time("until")?.map(api::show_time),
+        // Earlier attempts would repeat the call.
+        outcome: text("outcome").or_else(|| Some("final".to_owned())),
+        after: text("after"),
+        ..CdrSearch::default()
+    };
+    let page = search(&cx, asked, BATCH)?;
+    let more = page.next.as_deref().map(|next| cx.url_with(&[("after", next)]));
+    let body = html! {
+        (ui::filters(&cx, "Search", html! {
+            (Field::text(&cx, "number", "Number").placeholder("Or its last six digits"))
+            (Field::datetime(&cx, "since", "From"))
+            (Field::datetime(&cx, "until", "Until"))
+            (Field::select(&cx, "outcome", "Result", [("", "All"), ("answered", "Answered"), ("failed", "Not answered")]))
+        }))
+        @if page.incomplete_after.is_some() { (ui::notice(Tone::Warn, "The latest calls may still be missing.")) }
+        (list(&cx, &page.cdrs, more, "None matches. Calls appear here a few seconds after they end.")?)
+    };
+    cx.page("Call history", body)
+}
+
+pub(super) async fn show(cx: Cx) -> Reply {
+    let id = cx.param("id");
+    // A trace expires long before its CDR, and a live call has no CDR yet.
+    let call = visible::call(cx.control(), &cx.view(), cx.principal(), id, true).await.ok();
+    let asked = CdrSearch { call_id: Some(id.to_owned()), outcome: Some("final".to_owned()), ..CdrSearch::default() };
+    let cdr = search(&cx, asked, 1).ok().and_then(|mut page| page.cdrs.pop());
+    let (called, facts) = match (&cdr, &call) {
+        (Some(cdr), _) => (column(cdr, &["called_in", "called_out"]), cdr_facts(&cx, cdr)),
+        (None, Some(call)) => (&*call.called, call_facts(&cx, call)),
+        (None, None) => return Err(Problem::new(404, "there is no such call").into()),
+    };
+    let traced = call.as_ref().filter(|call| !call.ladder.is_empty());
+    let pcap = html! { @if traced.is_some() { (ui::link_button(format!("{}/pcap", page_url(&cx, "calls", id)), "Download pcap")) } };
+    let trace = traced.map_or_else(|| ui::empty("No SIP trace", "Traces are kept for a limited time."), ladder::draw);
+    let body = html! {
+        (ui::card("Summary", facts))
+        (ui::card_with("SIP messages of your equipment", pcap, trace))
+    };
+    cx.page(format!("Call to {called}"), body)
+}
+
+/// A definition list without the facts that are unknown.
+fn known<const N: usize>(facts: [(&'static str, Markup); N]) -> Markup {
+    ui::facts(&facts.into_iter().filter(|(_, value)| !value.0.is_empty()).collect::<Vec<_>>())
+}
+
+fn shown_time(cx: &Cx, text: &str) -> Markup {
+    html! { @if let Some(at) = api::parse_time(text) { (ui::time(cx, at)) } }
+}
+
+fn cdr_facts(cx: &Cx, cdr: &Cdr) -> Markup {
+    let text = |name: &str| html! { (column(cdr, &[name])) };
+    let (tone, result) = result(!column(cdr, &["answered"]).is_empty(), column(cdr, &["sip_code"]));
+    let price = |name: &str, unit: &str| match column(cdr, &[name]) {
+        "" => html! {},
+        price => html! { (amount::decimal(price).normalize()) " " (column(cdr, &["currency"])) (unit) },
+    };
+    known([
+        ("Result", ui::badge(tone, result)),
+        ("Started", shown_time(cx, column(cdr, &["started"]))),
+        ("From", text("caller_in")),
+        ("To", html! { (column(cdr, &["called_in", "called_out"])) }),
+        ("Destination", text("destination")),
+        ("Duration", html! { (ui::duration(column(cdr, &["duration_ms"]).parse().unwrap_or(0))) }),
+        ("Ended by", text("ended_by")),
+        ("Rate", price("sell_rate", " per minute")),
+        ("Billing increment", text("sell_increments")),
+        ("Charge", price("sell_amount", "")),
+        ("SIP Call-ID", text("ingress_call_id")),
+    ])
+}
+
+fn call_facts(cx: &Cx, call: &api::Call) -> Markup {
+    let (tone, state) = match call.sip_code {
+        Some(code) => result(call.answered.is_some(), &code.to_string()),
+        None => (Tone::Info, call.state.clone()),
+    };
+    known([
+        ("Result", ui::badge(tone, state)),
+        ("Started", shown_time(cx, call.started.as_deref().unwrap_or_default())),
+        ("From", html! { (call.caller) }),
+        ("To", html! { (call.called) }),
+        ("Duration", html! { (ui::duration(call.seconds * 1_000)) }),
+        ("Codec", html! { (call.codec) }),
+    ])
+}
+
+pub(super) async fn pcap(cx: Cx) -> Reply {
+    let call = visible::call(cx.control(), &cx.view(), cx.principal(), cx.param("id"), true).await;
+    let call = call.map_err(|_| Problem::new(404, "there is no SIP trace of this call"))?;
+    cx.download(&format!("{}.pcap", call.id), "application/vnd.tcpdump.pcap", api::pcap::write(&call.ladder).0)
+}
