@@ -1,5 +1,176 @@
 //! The tasks of the commercial team and of customers.
 
-use crate::Task;
+mod portal;
 
-pub(crate) const TASKS: &[Task] = &[];
+use crate::Task;
+use crate::demo::Demo;
+use serde_json::Value;
+
+pub(crate) const TASKS: &[Task] = &[
+    ("6 add a customer", add_a_customer),
+    ("7 import a rate sheet", import_a_rate_sheet),
+    ("8 derive prices", derive_prices),
+    ("9 post a payment", post_a_payment),
+    ("11 read profit", read_profit),
+    ("11 close the month", close_the_month),
+    ("portal: read the account", portal::read),
+    ("portal: change forwarding and access", portal::change),
+    ("portal: see nothing else", portal::see_nothing_else),
+];
+
+/// Reads a resource of the REST API, which the demo serves to local clients.
+fn api(demo: &Demo<'_>, path: &str) -> Value {
+    let (status, body) = demo.browser.fetch(&format!("/api/v1/{path}"));
+    assert_eq!(status, 200, "{path}: {body}");
+    serde_json::from_str(&body).expect("JSON")
+}
+
+fn add_a_customer(demo: &Demo<'_>) {
+    let browser = &demo.browser;
+    browser.open("/customers");
+    browser.check("customers");
+    browser.click("Add customer");
+    let password = browser.read("document.querySelector('[name=password]').value");
+    for (label, value) in [
+        ("Account name", "hooli"),
+        ("Company", "Hooli <b>Ltd</b>"),
+        ("Credit limit or opening balance", "250"),
+        ("Phone number", "020 7123 0900"),
+    ] {
+        browser.fill(label, value);
+    }
+    browser.click("Preview");
+    browser.expect("020 7123 0900 is not a phone number");
+    browser.check("new-customer");
+    browser.fill("Phone number", "+44 20 7123 0900");
+    browser.click("Preview");
+    browser.expect("+ trunk hooli-pbx");
+    browser.click("Apply");
+    for setting in [&format!("lon {}:5060", demo.lab.host(21)), "User name hooli-pbx", &password, "+442071230900"] {
+        browser.expect(setting);
+    }
+    browser.check("customer-settings");
+    browser.click("revision");
+    for row in ["+ account hooli", "+ trunk hooli-pbx", "+ number +442071230900"] {
+        browser.expect(row);
+    }
+    assert_eq!(api(demo, "accounts/hooli")["credit_limit"], "250");
+    browser.open("/customers/hooli");
+    browser.expect("Hooli <b>Ltd</b>");
+    browser.check("customer-empty");
+}
+
+fn import_a_rate_sheet(demo: &Demo<'_>) {
+    let browser = &demo.browser;
+    let sheet = "Destination,Digits to dial,Rate,Barred\nInternational networks,882,1.60,N\nSpain,34,0.007,N\nIridium,8816,4.20,Y\n";
+    browser.open("/rates");
+    browser.check("decks");
+    browser.click("Import a sheet for delta");
+    browser.upload("Rate sheet", "delta.csv", sheet);
+    browser.check("import-upload");
+    browser.click("Upload");
+    browser.fill("Digits to dial", "prefix");
+    browser.click("Continue");
+    browser.check("import-columns");
+    browser.fill("Column Barred holds closed", "true");
+    browser.click("Continue");
+    browser.expect("Sold below cost");
+    browser.expect("globex: with plan retail, calls to 882 always lose money");
+    browser.check("import-review");
+    assert_eq!(api(demo, "decks/delta/rates/882")["rate"], "0.9", "a preview changes nothing");
+    browser.click("Apply rates");
+    browser.expect("2 rates added, 1 changed");
+    browser.expect("Iridium blocked");
+    browser.check("deck");
+    browser.fill("Number, prefix or destination", "+34 600 000 000");
+    browser.click("Find");
+    browser.expect("Spain 0.007");
+    browser.expect_no("Iridium");
+}
+
+fn derive_prices(demo: &Demo<'_>) {
+    let browser = &demo.browser;
+    browser.open("/customers/initech");
+    browser.click("Derive prices");
+    browser.expect("initech shares the deck retail");
+    browser.check("own-deck");
+    browser.click("Preview");
+    browser.click("Apply");
+    browser.fill("Markup in percent", "50");
+    browser.check("derive");
+    browser.click("Preview");
+    browser.check("derive-review");
+    browser.click("Apply prices");
+    // The cheapest vendor charges 0.061 and 0.004.
+    browser.expect("Pakistan mobile increase 0.055 1/1 0.0915");
+    browser.expect("United States decrease 0.011 1/1 0.006");
+    browser.check("rate-notice");
+    let (status, notice) = browser.fetch(&browser.href("Download CSV"));
+    assert!(
+        status == 200 && notice.lines().any(|line| line.starts_with("923,") && line.contains("0.0915")),
+        "{notice}"
+    );
+    assert_eq!(api(demo, "decks/retail/rates/1")["rate"], "0.011", "the other customers keep their prices");
+}
+
+fn post_a_payment(demo: &Demo<'_>) {
+    let browser = &demo.browser;
+    browser.open("/balances");
+    browser.expect("Low on credit 1");
+    browser.expect("of 10");
+    browser.check("balances");
+    for outcome in ["The payment SEPA-77 is posted", "The payment SEPA-77 was already posted"] {
+        browser.open("/balances");
+        browser.click("Post payment for initech");
+        browser.fill("Amount in EUR", "500.00");
+        browser.fill("Reference", "SEPA-77");
+        browser.click("Preview");
+        if outcome.contains("already") {
+            browser.check("payment-review");
+        }
+        browser.click("Post payment");
+        browser.expect(outcome);
+    }
+    browser.check("customer");
+    let payments = api(demo, "accounts/initech/payments")["payments"].take();
+    let posted: Vec<_> = payments.as_array().into_iter().flatten().filter(|it| it["reference"] == "SEPA-77").collect();
+    assert!(matches!(posted[..], [one] if one["amount"] == "500.00" && one["who"] == "admin"), "{payments}");
+}
+
+fn read_profit(demo: &Demo<'_>) {
+    let browser = &demo.browser;
+    browser.open_until("/profit?period=week", "umbrella");
+    browser.check("profit");
+    browser.click("globex");
+    browser.click("gamma");
+    browser.expect("By destination");
+    browser.expect_no("United Kingdom");
+    let row = browser.read("[...document.querySelectorAll('tbody tr')].at(-1).innerText");
+    assert!(row.starts_with("Pakistan mobile") && row.contains('−'), "the worst row is the loss: {row}");
+    browser.check("profit-narrowed");
+    browser.click("Calls of Pakistan mobile");
+    browser.expect("+92300000");
+    browser.expect_no("+234800000");
+}
+
+fn close_the_month(demo: &Demo<'_>) {
+    let browser = &demo.browser;
+    browser.open("/invoices");
+    browser.check("invoices-empty");
+    browser.click("Close a month");
+    browser.click("Preview");
+    browser.expect("+ invoice to globex");
+    browser.check("close-review");
+    assert_eq!(api(demo, "invoices")["invoices"][0], Value::Null, "a preview issues nothing");
+    browser.click("Issue invoices");
+    browser.expect("Invoices issued: 3.");
+    browser.check("invoices");
+    browser.click_in("acme", "INV-");
+    let total = api(demo, "invoices?account=acme")["invoices"][0]["total"].take();
+    browser.expect(&format!("Total {} EUR", total.as_str().expect("an amount")));
+    browser.check("invoice");
+    assert!(browser.fetch(&browser.href("Itemised calls")).1.contains("+44770090"));
+    browser.open("/invoices/close");
+    browser.click("Preview");
+    browser.expect("Nothing is left to invoice");
+}

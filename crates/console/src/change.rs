@@ -179,11 +179,35 @@ impl Change {
                 .into());
         }
         let title = self.review.title.clone();
-        let by = self.review.lines(preview.lines).warnings(preview.losses).confirm(cx)?;
+        let review = match cx.principal().account {
+            None => self.review.lines(preview.lines).warnings(preview.losses),
+            Some(_) => self.review.lines(customer_diff(cx, &self.edits)),
+        };
+        let by = review.confirm(cx)?;
         let revision = submit(false, by).await?.revision;
         cx.audit(format!("{title}: revision {revision}"));
         Ok(revision)
     }
+}
+
+/// The diff of patches, from the rows as a customer sees them. The full diff may name a carrier as an old value.
+fn customer_diff(cx: &Cx, edits: &[Edit]) -> Vec<String> {
+    fn compare(path: &str, old: &Value, new: &Value) -> Vec<String> {
+        let text = |value: &Value| if value.is_null() { "none".to_owned() } else { value.to_string().replace('"', "") };
+        match new.as_object() {
+            Some(fields) => fields.iter().flat_map(|(name, new)| compare(name, &old[name], new)).collect(),
+            None if path == "password" => vec!["a new password".to_owned()],
+            None if old == new || old.is_null() && new.as_array().is_some_and(Vec::is_empty) => Vec::new(),
+            None => vec![format!("{path} {} -> {}", text(old), text(new))],
+        }
+    }
+    let mut lines = Vec::new();
+    for edit in edits {
+        let Action::Patch(key, patch) = &edit.action else { continue };
+        let old = cx.view().tables().show(key, &cx.audience()).map(|shown| shown.row).unwrap_or_default();
+        lines.extend(compare("", &old, patch).iter().map(|change| format!("~ {key}: {change}")));
+    }
+    lines
 }
 
 /// Adds to a conflict who changed the row, and how. A customer is not told, since it may not see all fields.

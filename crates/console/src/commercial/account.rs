@@ -149,7 +149,8 @@ pub(crate) async fn ledger(cx: &Cx, account: &api::Account) -> Result<Markup, Ha
     let entries = cx.tables().entries(&account.name, Day(0)..Day(i32::MAX), None, ENTRIES).await?;
     let rows = entries.iter().map(|entry| {
         let entry = control::entries::entry(entry, currency(account).parse().ok());
-        let details: Vec<_> = [Some(entry.name), entry.reason].into_iter().flatten().filter(|it| !it.is_empty()).collect();
+        let details: Vec<_> =
+            [Some(entry.name), entry.reason].into_iter().flatten().filter(|it| !it.is_empty()).collect();
         vec![
             Cell::text(&entry.date),
             Cell::badge(if entry.kind == "payment" { Tone::Good } else { Tone::Neutral }, entry.kind.replace('_', " ")),

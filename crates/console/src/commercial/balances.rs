@@ -125,7 +125,10 @@ fn vendor_list(cx: &Cx, accounts: &[api::Account]) -> Result<Markup, Halt> {
                 return Usage { share: 1.0, text: "At the limit: routes skip it".to_owned() };
             }
             let share = (-amount::float(&vendor.balance)).max(0.0) / amount::float(limit).max(f64::MIN_POSITIVE);
-            Usage { share, text: format!("{} % of {}", (share * 100.0).floor(), amount::text(limit, currency(account))) }
+            Usage {
+                share,
+                text: format!("{} % of {}", (share * 100.0).floor(), amount::text(limit, currency(account))),
+            }
         });
         Some(vec![
             Cell::text(&account.name).link(customer_url(&account.name)),
@@ -135,6 +138,7 @@ fn vendor_list(cx: &Cx, accounts: &[api::Account]) -> Result<Markup, Halt> {
             payment_cell(cx, &account.name, "?vendor=true"),
         ])
     });
-    let hint = "An account gets one with the first call to its trunk that has a buy deck. A negative balance is what we owe.";
+    let hint =
+        "An account gets one with the first call to its trunk that has a buy deck. A negative balance is what we owe.";
     List::new("vendors", columns).empty("No vendor balances yet", hint).render(cx, rows)
 }

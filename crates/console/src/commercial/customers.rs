@@ -75,6 +75,8 @@ pub(super) async fn show(cx: Cx) -> Reply {
             (ui::primary_link(format!("{here}/payment{}", if is_customer { "" } else { "?vendor=true" }), "Post payment"))
         }
     };
+    let add_number = url("/config/new/number", &[("account", name)]);
+    let add_number = html! { @if cx.may(Scope::Tables) { (ui::link_button(add_number, "Add number")) } };
     let body = html! {
         (ui::stats(html! {
             @if is_customer { (account::stats(&cx, &balance)) }
@@ -91,7 +93,7 @@ pub(super) async fn show(cx: Cx) -> Reply {
         @if is_customer {
             (account::ledger(&cx, &balance).await?)
             (ui::card("Invoices", invoices::of_account(&cx, Some(name)).await?))
-            (ui::card("Numbers", numbers(&cx, &view, name)?))
+            (ui::card_with("Numbers", add_number, numbers(&cx, &view, name)?))
         }
     };
     cx.page_with(name, actions, body)
@@ -123,7 +125,10 @@ fn terms(cx: &Cx, view: &View, account: &Account) -> Markup {
 
 fn numbers(cx: &Cx, view: &View, account: &str) -> Result<Markup, Halt> {
     let rows = view.tables().numbers().find(Term::Account(account)).take(NUMBERS).map(|row| {
-        vec![Cell::mono(row.number.to_string()).link(row_url(&RowKey::Number(row.number))), Cell::text(row.to.to_string())]
+        vec![
+            Cell::mono(row.number.to_string()).link(row_url(&RowKey::Number(row.number))),
+            Cell::text(row.to.to_string()),
+        ]
     });
     let list = List::new("numbers", [Column::text("Number"), Column::text("Destination")]).page_size(10);
     list.empty("No numbers", "This account has no DIDs.").render(cx, rows)

@@ -1,7 +1,7 @@
 //! Derives a sell deck from vendors' decks.
 
-use super::{form_card, page_url};
 use super::rates::{self, Usage};
+use super::{form_card, page_url};
 use crate::change::{Change, Review};
 use crate::ui::{self, Field, Tone};
 use crate::{Cx, Reply};
@@ -69,7 +69,10 @@ pub(super) async fn form(cx: Cx) -> Reply {
     let vendors: BTreeSet<&str> = view.trunks().filter_map(|it| it.egress.as_ref()?.buy_deck.as_deref()).collect();
     let title = format!("Derive {name}");
     if vendors.is_empty() {
-        return cx.page(title, ui::empty("No vendor's prices yet", "Give a carrier's trunk a buy deck, and import its rate sheet."));
+        return cx.page(
+            title,
+            ui::empty("No vendor's prices yet", "Give a carrier's trunk a buy deck, and import its rate sheet."),
+        );
     }
     let (chosen, customers) = (cx.values("vendors"), Usage::of(view.tables()).customers(name));
     let nth = [("1", "The cheapest vendor"), ("2", "The second cheapest"), ("3", "The third cheapest")];
@@ -131,7 +134,10 @@ pub(super) async fn derive(cx: Cx) -> Reply {
         .confirm(&cx)?;
     let request = DeriveDeck { dry_run: false, who: by.who, comment: by.comment, ..request };
     let derived = control::decks::derive(cx.tables(), cx.principal(), name.to_owned(), request).await?;
-    cx.redirect(notice_url, &format!("Derived {name} as revision {}. Send this notice to its customers.", derived.revision))
+    cx.redirect(
+        notice_url,
+        &format!("Derived {name} as revision {}. Send this notice to its customers.", derived.revision),
+    )
 }
 
 fn effect(cx: &Cx, draft: &DerivedDeck) -> Markup {

@@ -4,19 +4,19 @@
 
 mod mapping;
 
-use super::{form_card, page_url};
 use super::rates::Usage;
+use super::{form_card, page_url};
 use crate::change::Review;
-use crate::form::random_token;
 use crate::ui::{self, Field, Tone};
 use crate::{Cx, Reply};
 use api::{Imported, Problem};
+use control::logins::random_secret;
 use control::{Import, ImportOf, Past, Upload};
 use maud::{Markup, html};
 use model::import::Profile;
 use tables::Signature;
 
-pub(super) const NEW_DECK: &str = "/config/deck/new";
+pub(super) const NEW_DECK: &str = "/config/new/deck";
 /// The importer yields to calls between chunks of this many bytes.
 const CHUNK: usize = 64 << 10;
 
@@ -43,7 +43,8 @@ pub(super) async fn form(cx: Cx) -> Reply {
     }
     let (usage, mut decks) = (Usage::of(view.tables()), Vec::from_iter(view.tables().decks().values()));
     decks.sort_by_key(|deck| !usage.is_bought(&deck.head.name));
-    let decks = decks.iter().map(|deck| (deck.head.name.to_string(), format!("{} ({})", deck.head.name, deck.head.currency)));
+    let decks =
+        decks.iter().map(|deck| (deck.head.name.to_string(), format!("{} ({})", deck.head.name, deck.head.currency)));
     let scope = [("", "Changes: keep the deck's other rates"), ("true", "A full list: delete the deck's other rates")];
     let fields = html! {
         (Field::select(&cx, "deck", "Deck", decks))
@@ -99,18 +100,21 @@ async fn read(cx: &Cx, options: &Options, pass: Pass) -> Result<Imported, Proble
         Pass::Apply(by) => (false, None, by),
     };
     let what = ImportOf::Rates { deck, preview: dry_run, past };
-    let running = cx.imports().begin(&random_token(), &what, &file.name, &by)?;
+    let running = cx.imports().begin(&random_secret(), &what, &file.name, &by)?;
     let ((chunks, upload), progress) = (Upload::channel(), running.progress());
     progress.received(file.bytes.len());
     let feed = async {
         let starts = (0..file.bytes.len()).step_by(CHUNK);
-        for chunk in starts.map(|start| Some(file.bytes.slice(start..file.bytes.len().min(start + CHUNK)))).chain([None]) {
+        for chunk in
+            starts.map(|start| Some(file.bytes.slice(start..file.bytes.len().min(start + CHUNK)))).chain([None])
+        {
             // The importer stops reading a hopeless file.
             let _ = chunks.send(chunk).await;
         }
     };
     let (name, replace) = (file.name.clone(), cx.value("replace").is_some());
-    let import = Import { what, file: name, sheet: None, profile, replace, dry_run, expect: None, by, upload, progress };
+    let import =
+        Import { what, file: name, sheet: None, profile, replace, dry_run, expect: None, by, upload, progress };
     let ((), result) = tokio::join!(feed, cx.control().import(import));
     running.end(result.as_ref().err());
     result

@@ -1,6 +1,6 @@
 //! Invoices and credit notes, and closing a month.
 
-use super::{form_card, amount, customer_url, page_url};
+use super::{amount, customer_url, form_card, page_url};
 use crate::change::Review;
 use crate::list::{Cell, Column, List};
 use crate::ui::{self, Field, Tone};
@@ -56,7 +56,8 @@ pub(crate) async fn of_account(cx: &Cx, account: Option<&str>) -> Result<Markup,
         Column::number("Net").wide_only(),
         Column::number("Total"),
     ]);
-    let list = List::new("invoices", columns).more(more).empty("No invoices yet", "They are issued when a month is closed.");
+    let list =
+        List::new("invoices", columns).more(more).empty("No invoices yet", "They are issued when a month is closed.");
     if account.is_some() { list.page_size(10).render(cx, rows) } else { list.render(cx, rows) }
 }
 
@@ -67,9 +68,12 @@ pub(crate) async fn show(cx: Cx) -> Reply {
         @if is_invoice { (ui::link_button(format!("{here}/calls"), "Itemised calls")) }
         (ui::primary_link(format!("{here}/html"), "Download to print"))
     };
-    let mut dates = vec![("Period", html! { (invoice.from) " to " (invoice.through) }), ("Issued", html! { (invoice.date) })];
+    let mut dates =
+        vec![("Period", html! { (invoice.from) " to " (invoice.through) }), ("Issued", html! { (invoice.date) })];
     dates.extend(invoice.due.as_ref().map(|due| ("Due", html! { (due) })));
-    dates.extend(invoice.corrects.iter().map(|it| ("Corrects", html! { a href=(page_url(&cx, "invoices", it)) { (it) } })));
+    dates.extend(
+        invoice.corrects.iter().map(|it| ("Corrects", html! { a href=(page_url(&cx, "invoices", it)) { (it) } })),
+    );
     let body = html! {
         (ui::columns(html! {
             (ui::card("From", party(&invoice.seller)))
@@ -127,10 +131,12 @@ pub(crate) async fn calls(cx: Cx) -> Reply {
 
 pub(super) async fn close_form(cx: Cx) -> Reply {
     let view = cx.view();
-    let invoiced = view.tables().accounts().values().filter(|it| it.invoice.as_ref().is_some_and(|it| it.seller.is_some()));
+    let invoiced =
+        view.tables().accounts().values().filter(|it| it.invoice.as_ref().is_some_and(|it| it.seller.is_some()));
     let accounts: Vec<_> = invoiced.map(|account| (&*account.name, &*account.name)).collect();
     if accounts.is_empty() {
-        let hint = "Create an account with your company's invoice details, and name it as the seller in each customer's.";
+        let hint =
+            "Create an account with your company's invoice details, and name it as the seller in each customer's.";
         return cx.page("Close a month", ui::empty("No customer is invoiced", hint));
     }
     let fields = html! {
@@ -177,18 +183,30 @@ pub(super) async fn close(cx: Cx) -> Reply {
     let mut warnings = failures(&accounts);
     for draft in &drafts {
         let missing = draft.summary.as_ref().map(|it| &it.not_itemised).filter(|it| !amount::decimal(it).is_zero());
-        let warning = |missing| format!("{}: {missing} {} of calls have no CDR and are not invoiced", draft.account, draft.currency);
+        let warning = |missing| {
+            format!("{}: {missing} {} of calls have no CDR and are not invoiced", draft.account, draft.currency)
+        };
         warnings.extend(missing.map(warning));
     }
-    let line = |it: &&Invoice| format!("+ invoice to {} for {} to {}: {}", it.account, it.from, it.through, amount::text(&it.total, &it.currency));
+    let line = |it: &&Invoice| {
+        format!(
+            "+ invoice to {} for {} to {}: {}",
+            it.account,
+            it.from,
+            it.through,
+            amount::text(&it.total, &it.currency)
+        )
+    };
     Review::new(format!("Close {}", request.period))
         .lines(drafts.iter().map(line).collect::<Vec<_>>())
         .warnings(warnings)
         .effect(effect)
+        .without_comment()
         .button("Issue invoices")
         .confirm(&cx)?;
     let closed = invoicing(&cx).close(&ClosePeriod { dry_run: false, ..request.clone() }).await?.accounts;
     let (issued, failed) = (with_result(&closed, "issued").count(), with_result(&closed, "failed").count());
-    let failed = if failed == 0 { String::new() } else { format!(" Failed: {failed}; close the month again to see why.") };
+    let failed =
+        if failed == 0 { String::new() } else { format!(" Failed: {failed}; close the month again to see why.") };
     cx.redirect("/invoices", &format!("Closed {}. Invoices issued: {issued}.{failed}", request.period))
 }

@@ -2,10 +2,10 @@
 
 use super::{form_card, rates, settings};
 use crate::change::Change;
-use crate::form::random_token;
 use crate::ui::{self, Field};
 use crate::{Cx, Reply};
 use api::Problem;
+use control::logins::random_secret;
 use maud::html;
 use model::{E164, Kind};
 use serde_json::{Value, json};
@@ -47,7 +47,7 @@ pub(super) async fn form(cx: Cx) -> Reply {
         }))
         (ui::fieldset("Trunk and number", html! {
             (Field::text(&cx, "address", "IP address of the PBX").placeholder("192.0.2.10").hint("With a port if it is not 5060. Leave it empty if the PBX registers."))
-            (Field::text(&cx, "password", "SIP password").value(&random_token()[..PASSWORD_LENGTH]).hint("Used only if the PBX registers."))
+            (Field::text(&cx, "password", "SIP password").value(&random_secret()[..PASSWORD_LENGTH]).hint("Used only if the PBX registers."))
             (Field::text(&cx, "number", "Phone number").placeholder("+442071230000").hint("Calls to it go to the PBX, which also presents it as its caller ID."))
         }))
     };

@@ -1,7 +1,7 @@
 //! Posts a payment from a customer or to a vendor. The ledger posts each reference once, so a repeated form is harmless.
 
 use super::account::{self, currency};
-use super::{form_card, amount, customer_url};
+use super::{amount, customer_url, form_card};
 use crate::change::Review;
 use crate::ui::{self, Field, Tone};
 use crate::{Cx, Reply};
@@ -63,6 +63,7 @@ pub(super) async fn post(cx: Cx) -> Reply {
         .lines(vec![format!("+ {kind} {reference}: {written} {currency}")])
         .warnings(Vec::from_iter(is_known.then_some(known)))
         .effect(effect)
+        .without_comment()
         .button("Post payment")
         .confirm(&cx)?;
     let request = Pay {

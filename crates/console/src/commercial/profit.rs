@@ -78,7 +78,8 @@ pub(super) async fn page(cx: Cx) -> Reply {
     groups.totals.sort_by(|a, b| float(b.revenue.as_ref()).total_cmp(&float(a.revenue.as_ref())));
     groups.rows.sort_by(|a, b| float(b.profit.as_ref()).total_cmp(&float(a.profit.as_ref())));
     let currencies: Vec<_> = groups.totals.iter().filter_map(|it| it.currency.as_deref()).map(|it| (it, it)).collect();
-    let total = groups.totals.iter().find(|it| it.currency.as_deref() == cx.value("currency")).or(groups.totals.first());
+    let total =
+        groups.totals.iter().find(|it| it.currency.as_deref() == cx.value("currency")).or(groups.totals.first());
     let can_narrow = open.len() > 1;
     let body = html! {
         (controls(&cx, range, &currencies))
@@ -153,8 +154,16 @@ fn course_chart(course: &Report, total: &ReportRow, (first, last): (Date, Date),
     };
     let sums = |figure: fn(&ReportRow) -> Option<&String>| -> Vec<f64> {
         let sum = |(start, _): &(String, String)| {
-            let is_in = |row: &&ReportRow| [&row.hour, &row.day, &row.month].into_iter().flatten().any(|it| it.starts_with(start));
-            course.rows.iter().filter(|row| row.currency == total.currency).filter(is_in).map(|row| float(figure(row))).sum()
+            let is_in = |row: &&ReportRow| {
+                [&row.hour, &row.day, &row.month].into_iter().flatten().any(|it| it.starts_with(start))
+            };
+            course
+                .rows
+                .iter()
+                .filter(|row| row.currency == total.currency)
+                .filter(is_in)
+                .map(|row| float(figure(row)))
+                .sum()
         };
         periods.iter().map(sum).collect()
     };
@@ -169,7 +178,9 @@ fn course_chart(course: &Report, total: &ReportRow, (first, last): (Date, Date),
 fn group(cx: &Cx, row: &ReportRow, dimension: &str, can_narrow: bool) -> (String, Option<String>) {
     match key(row, dimension) {
         "" => (if dimension == "destination" { "Unnamed" } else { "No account" }.to_owned(), None),
-        name => (name.to_owned(), can_narrow.then(|| cx.url_with(&[(dimension, name), ("by", ""), ("groups.page", "")]))),
+        name => {
+            (name.to_owned(), can_narrow.then(|| cx.url_with(&[(dimension, name), ("by", ""), ("groups.page", "")])))
+        }
     }
 }
 
@@ -186,9 +197,15 @@ fn ranking(cx: &Cx, rows: &[&ReportRow], (dimension, label): (&str, &str), can_n
     ui::card(format!("{title} {}s", label.to_lowercase()), chart::bars(bars))
 }
 
-fn list(cx: &Cx, rows: &[&ReportRow], (dimension, label): (&str, &'static str), can_narrow: bool) -> Result<Markup, Halt> {
+fn list(
+    cx: &Cx,
+    rows: &[&ReportRow],
+    (dimension, label): (&str, &'static str),
+    can_narrow: bool,
+) -> Result<Markup, Halt> {
     let row = |row: &&ReportRow| {
-        let ((name, narrowed), currency) = (group(cx, row, dimension, can_narrow), row.currency.as_deref().unwrap_or_default());
+        let ((name, narrowed), currency) =
+            (group(cx, row, dimension, can_narrow), row.currency.as_deref().unwrap_or_default());
         let search: Vec<_> = row.search.iter().flatten().map(|(name, value)| (&**name, &**value)).collect();
         let profit = amount::optional_cell(row.profit.as_deref(), currency);
         vec![

@@ -4,7 +4,9 @@ use super::{amount, page_url};
 use crate::list::{Cell, Column, List};
 use crate::ui::{self, Field, Tone};
 use crate::{Cx, Halt, Reply, row_url, url};
-use api::{ExportQuery, ExportedRate, NoticeQuery, Problem, RateChange, RateNotice, RateQualifiers, Scope, SheetFormat};
+use api::{
+    ExportQuery, ExportedRate, NoticeQuery, Problem, RateChange, RateNotice, RateQualifiers, Scope, SheetFormat,
+};
 use control::decks::{self, Download};
 use maud::{Markup, html};
 use model::{RowKey, Tables};
@@ -76,7 +78,8 @@ pub(super) async fn list(cx: Cx) -> Reply {
             true => (url("/rates/import", &[("deck", name)]), "Import a sheet"),
             false => (format!("{here}/derive"), "Derive prices"),
         };
-        let action = html! { @if cx.may(Scope::Tables) { a href=(action) aria-label={ (label) " for " (name) } { (label) } } };
+        let action =
+            html! { @if cx.may(Scope::Tables) { a href=(action) aria-label={ (label) " for " (name) } { (label) } } };
         vec![
             Cell::text(name).link(here),
             Cell::badge(tone, side),
@@ -150,7 +153,11 @@ pub(crate) fn rates(cx: &Cx, name: &str) -> Result<Markup, Halt> {
             Cell::mono(format!("+{}", rate.prefix)),
             destination(&rate.destination, &conditions),
             if rate.closed { Cell::badge(Tone::Bad, "blocked") } else { Cell::number(&rate.price.rate) },
-            if amount::decimal(&rate.price.connect_fee).is_zero() { Cell::none() } else { Cell::number(&rate.price.connect_fee) },
+            if amount::decimal(&rate.price.connect_fee).is_zero() {
+                Cell::none()
+            } else {
+                Cell::number(&rate.price.connect_fee)
+            },
             if rate.closed { Cell::none() } else { Cell::text(&rate.price.increment) },
             validity,
         ]
@@ -213,7 +220,8 @@ pub(crate) async fn notice(cx: Cx) -> Reply {
     let notice: RateNotice = serde_json::from_slice(&file.bytes)
         .map_err(|error| Problem::new(500, format!("internal error: the rate notice is unreadable: {error}")))?;
     let rows = notice.changes.iter().map(change_row);
-    let empty = ("No price changes", "None takes effect on or after this date. Choose an earlier one to see past changes.");
+    let empty =
+        ("No price changes", "None takes effect on or after this date. Choose an earlier one to see past changes.");
     let list = List::new("changes", CHANGE_COLUMNS.map(change_column)).empty(empty.0, empty.1).render(&cx, rows)?;
     let since = Field::date(&cx, "since", "Changes from").value(notice.since.get(..10).unwrap_or_default());
     let body = html! {

@@ -34,7 +34,12 @@ pub(super) fn render(cx: &Cx, name: &str, added: Option<Added<'_>>) -> Reply {
         }
         (ui::card("Send this to the customer", ui::code(&text)))
     };
-    cx.page_with(format!("Settings for {name}"), ui::link_button(customer_url(name), "Open the account"), body)
+    let invitation = crate::url("/logins", &[("role", "customer"), ("account", name)]);
+    let actions = html! {
+        @if cx.may(api::Scope::Tokens) { (ui::link_button(invitation, "Invite to the portal")) }
+        (ui::link_button(customer_url(name), "Open the account"))
+    };
+    cx.page_with(format!("Settings for {name}"), actions, body)
 }
 
 /// `password` is that of the account's only trunk, if it has just been set.

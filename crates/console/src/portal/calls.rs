@@ -15,11 +15,16 @@ const BATCH: usize = 500;
 const LATEST: usize = 8;
 
 pub(super) async fn live(cx: Cx) -> Reply {
-    let filter = CallFilter { limit: Some(BATCH), after: cx.value("after").map(str::to_owned), ..CallFilter::default() };
+    let filter =
+        CallFilter { limit: Some(BATCH), after: cx.value("after").map(str::to_owned), ..CallFilter::default() };
     let page = visible::calls(cx.control(), &cx.view(), cx.principal(), filter).await?;
     let rows = page.calls.iter().map(|call| {
         let is_outbound = call.ingress_account.is_some();
-        let (trunk, user) = if is_outbound { (&call.ingress_trunk, &call.ingress_user) } else { (&call.egress_trunk, &call.egress_user) };
+        let (trunk, user) = if is_outbound {
+            (&call.ingress_trunk, &call.ingress_user)
+        } else {
+            (&call.egress_trunk, &call.egress_user)
+        };
         vec![
             time(call.started.as_deref().unwrap_or_default()).link(page_url(&cx, "calls", &call.id)),
             Cell::text(if is_outbound { "Outbound" } else { "Inbound" }),
@@ -114,7 +119,9 @@ fn list(cx: &Cx, cdrs: &[Cdr], more: Option<String>, hint: &str) -> Result<Marku
 /// The last few calls. A failure of the CDR store is shown in their place.
 pub(super) fn latest(cx: &Cx) -> Result<Markup, Halt> {
     match search(cx, CdrSearch { outcome: Some("final".to_owned()), ..CdrSearch::default() }, LATEST) {
-        Ok(page) => Ok(html! { div.searched { (list(cx, &page.cdrs, None, "Calls appear here a few seconds after they end.")?) } }),
+        Ok(page) => Ok(
+            html! { div.searched { (list(cx, &page.cdrs, None, "Calls appear here a few seconds after they end.")?) } },
+        ),
         Err(problem) => Ok(ui::problem(&problem)),
     }
 }

@@ -43,7 +43,12 @@ pub(super) async fn list(cx: Cx) -> Reply {
         let change = change("equipment/users", &user.name, "Change password");
         vec![Cell::text(format!("Phone {}", user.name)), Cell::text("Any"), state(&user.name), change]
     });
-    let columns = [Column::text("Name"), Column::text("Source addresses").wide_only(), Column::text("Registration"), Column::actions()];
+    let columns = [
+        Column::text("Name"),
+        Column::text("Source addresses").wide_only(),
+        Column::text("Registration"),
+        Column::actions(),
+    ];
     let list = List::new("equipment", columns).empty("No trunks or phones", "Ask your provider to add one.");
     let body = html! {
         (list.render(&cx, trunks.chain(users))?)
@@ -94,7 +99,8 @@ pub(super) async fn trunk_form(cx: Cx) -> Reply {
 
 pub(super) async fn change_trunk(cx: Cx) -> Reply {
     let name = cx.param("name");
-    let sources = cx.value("ingress.from").unwrap_or_default().split([',', ' ', '\r', '\n']).filter(|it| !it.is_empty());
+    let sources =
+        cx.value("ingress.from").unwrap_or_default().split([',', ' ', '\r', '\n']).filter(|it| !it.is_empty());
     let mut patch = json!({ "ingress": { "from": sources.collect::<Vec<_>>() } });
     if let Some(password) = cx.value("ingress.password") {
         patch["ingress"]["password"] = json!(password);

@@ -45,7 +45,14 @@ pub(super) async fn list(cx: Cx) -> Reply {
         let (url, to) = (page_url(&cx, "numbers", number), |field: &str| row[field].as_str());
         let cell = |field: &str| to(field).or(to("on_failure")).map_or_else(Cell::none, |to| Cell::text(describe(to)));
         let change = html! { a href=(url) aria-label={ "Change forwarding of " (number) } { "Change forwarding" } };
-        vec![Cell::mono(number), cell("to"), cell("on_busy"), cell("on_no_answer"), cell("on_unreachable"), Cell::markup("", change)]
+        vec![
+            Cell::mono(number),
+            cell("to"),
+            cell("on_busy"),
+            cell("on_no_answer"),
+            cell("on_unreachable"),
+            Cell::markup("", change),
+        ]
     });
     let columns = [
         Column::text("Number"),
@@ -112,6 +119,9 @@ pub(super) async fn forward(cx: Cx) -> Reply {
     }
     patch.insert("ring_seconds".to_owned(), json!(cx.parsed::<u32>("ring_seconds")?));
     let number = shown.key.id();
-    Change::new(format!("Change forwarding of {number}")).patch(shown.key, patch.into(), cx.value("etag")).commit(&cx).await?;
+    Change::new(format!("Change forwarding of {number}"))
+        .patch(shown.key, patch.into(), cx.value("etag"))
+        .commit(&cx)
+        .await?;
     cx.redirect("/portal/numbers", &format!("The forwarding of {number} is changed."))
 }

@@ -53,6 +53,7 @@ fn terms(terms: Terms) -> RateTerms {
 }
 
 /// Describes the qualifiers of one deck to its customers.
+#[derive(Clone)]
 pub(super) struct Qualifiers<'t> {
     tables: &'t Tables,
     deck: &'t str,
@@ -98,7 +99,7 @@ pub(super) fn exported<'t>(
     tables: &'t Tables,
     deck: &'t Deck,
     rates: &'t [Price],
-) -> impl Iterator<Item = ExportedRate> + 't {
+) -> impl Iterator<Item = ExportedRate> + Clone + 't {
     let qualifiers = Qualifiers::of(tables, &deck.name);
     let time = |time: Option<Wall>| time.map(api::show_time);
     rates.iter().map(move |rate| ExportedRate {

@@ -54,7 +54,8 @@ pub(super) fn page(cx: &Cx, draft: &Imported, options: &Options, problem: Option
         }
         div.card.mapping { (ui::form(cx, "", "Continue", fields)) }
     };
-    let actions = ui::link_button(crate::url("/rates/import", &[("deck", cx.required("deck")?)]), "Upload another file");
+    let actions =
+        ui::link_button(crate::url("/rates/import", &[("deck", cx.required("deck")?)]), "Upload another file");
     cx.page_with(format!("Columns of {}", cx.file("file")?.name), actions, body)
 }
 
