@@ -232,6 +232,10 @@ fn scheduled_change_is_made_once_although_the_leader_dies() {
     peers.inbound.dial(&node.sip(), PORTED, WAIT).expect("answered");
     assert!(peers.pbx.talks(1, WAIT));
 
+    let (status, said) = node.cli(&["calls", "hangup", "--account", "acme"]);
+    assert!(status == Some(1) && said.contains(&format!("no answer from {leader}")), "{said}");
+    assert!(peers.pbx.talks(0, WAIT), "a failed node keeps no call of another one up");
+
     let errors = |node: &Member| schedules(node).iter().map(|row| row["error"].clone()).collect::<Vec<_>>();
     wait_until("the failure", WAIT, || errors(node) == [json!(format!("there is no ported +{PORTED}"))]);
     cluster.start_all();

@@ -7,6 +7,7 @@ mod cluster;
 mod decks;
 mod imports;
 mod live;
+mod operations;
 mod programs;
 mod reports;
 mod roles;
