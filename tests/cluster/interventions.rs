@@ -298,6 +298,14 @@ fn test_call_reports_what_the_carrier_did() {
     assert!(results.iter().all(|one| one["call"]["state"] == "ended"), "{results:#?}");
     assert_eq!(beta.most(), 0, "a test call never fails over");
 
+    // The agent offers PCMA first, so this call goes through the media engine, whose RTCP proves nothing.
+    let transcoding = format!(
+        "[[trunk]]\nname = 'alpha'\ncodecs = ['PCMU']\ntranscode = true\negress = {{ gateways = ['{}:{CARRIER_PORT}'] }}\n",
+        lab.host(ALPHA)
+    );
+    cluster.apply(node.name(), &transcoding);
+    assert_eq!(verdict(&test(carrier::REPORTS)), json!([true, 200, "sound", "unconfirmed"]));
+
     refuses(node, "trunks test alpha 999", "not an international number");
     refuses(node, "trunks test inbound +442079460000", "has no gateway");
 }

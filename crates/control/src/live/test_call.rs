@@ -74,7 +74,9 @@ impl Control {
 
     /// The address at which this process reaches its own SIP listener for UDP.
     fn own_listener(&self) -> Result<SocketAddr, Problem> {
-        let listener = self.parts.locals.sip.iter().find(|local| local.transport == sip::Transport::Udp);
+        let listeners = self.parts.locals.sip.iter().filter(|local| local.transport == sip::Transport::Udp);
+        // The relay more often has an IPv4 address.
+        let listener = listeners.min_by_key(|local| local.bound.is_ipv6());
         let none = || Problem::new(409, "a test call needs a SIP listener for UDP").mend("use a node that has one");
         let mut address = listener.ok_or_else(none)?.bound;
         if address.ip().is_unspecified() {
