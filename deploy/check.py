@@ -75,8 +75,8 @@ def check_alert(where, rule):
     if not re.search(r"\$labels\.(trunk|site|account)", said) and rule["alert"] not in OF_ALL:
         wrong(f"{where}: the summary names neither the trunk, the site nor the account")
     path, _, anchor = notes.get("runbook_url", "").partition("#")
-    page = ROOT / path
-    if not page.is_file():
+    page = ROOT / re.sub(r"^\{\{ \$externalURL }}/consoles/(.+)\.html$", r"docs/operate/\1.md", path)
+    if not page.is_file() or not (HERE / f"prometheus/consoles/{page.stem}.html").is_file():
         wrong(f"{where}: no such runbook: {path}")
     elif anchor and anchor not in anchors(page):
         wrong(f"{where}: {path} has no heading #{anchor}")

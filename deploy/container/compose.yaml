@@ -50,9 +50,12 @@ services:
       - --config.file=/etc/prometheus/prometheus.yml
       - --storage.tsdb.path=/prometheus
       - --web.listen-address=127.0.0.1:9090
+      - --web.external-url=http://127.0.0.1:9090
+      - --web.console.templates=/etc/prometheus/runbooks
     volumes:
       - ./prometheus.yml:/etc/prometheus/prometheus.yml:ro
       - ../prometheus/rules:/etc/prometheus/rules:ro
+      - ../prometheus/consoles:/etc/prometheus/runbooks:ro
       - prometheus:/prometheus
 
   grafana:

@@ -7,6 +7,13 @@ route:
   group_interval: 5m
   repeat_interval: 12h
   routes:
+    # A carrier's outage fails the calls of many customers, so they are sent as one notification.
+    - matchers: ['alertname="CustomerCallsFail"']
+      receiver: pages
+      group_by: [alertname]
+      group_wait: 0s
+      group_interval: 1m
+      repeat_interval: 1h
     - matchers: ['severity="page"']
       receiver: pages
       group_wait: 0s
@@ -38,6 +45,9 @@ inhibit_rules:
   - source_matchers: ['alertname=~"TrunkUnreachable|TrunkDeliversNothing"']
     target_matchers: ['alertname=~"TrunkNerFell|TrunkAsrFell|TrunkDeliversNothing|GatewayDown|GatewayDownAtSite"']
     equal: [trunk]
+  # A fault that affects all customers is not reported for each of them.
+  - source_matchers: ['alertname=~"CallsFail|CallsStopped|PhonesGone"']
+    target_matchers: ['alertname=~"CustomerCallsFail|CustomerWentQuiet|CustomerPhonesGone"']
 
 receivers:
   - name: pages

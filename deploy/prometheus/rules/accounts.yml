@@ -3,7 +3,7 @@
 # spent      The cost of an account's calls that ended in the last hour, plus the cost so far of its active calls, in
 #            the account's currency.
 #
-# Accounts with less than four days of history have no baseline and are skipped.
+# Accounts with less than four days of history have no baseline, so NewAccountSpendsMuch uses fixed amounts.
 groups:
   - name: tandem-accounts
     interval: 1m
@@ -18,7 +18,7 @@ groups:
           description: >-
             `tandem fraud --account {{ $labels.account }}` lists the incident. Stop the calls with `tandem fraud stop`,
             or close the incident with `tandem fraud undo`.
-          runbook_url: docs/operate/alerts.md#fraudsuspected
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#fraudsuspected"
       - alert: FraudBlocked
         expr: max by (account) (tandem_fraud_incidents{action!="alert"})
         labels: {severity: ticket}
@@ -26,7 +26,7 @@ groups:
           summary: "Fraud control blocks calls of account {{ $labels.account }}"
           description: >-
             Contact the customer and change the stolen password. `tandem fraud undo` then lifts the block.
-          runbook_url: docs/operate/alerts.md#fraudblocked
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#fraudblocked"
       # Only the Raft leader exports this counter. After a leader change, the new leader continues from the same value.
       - record: account:tandem_account_charged:max
         expr: max by (account) (tandem_account_charged_total)
@@ -49,9 +49,25 @@ groups:
           summary: "Account {{ $labels.account }} spent {{ $value | humanize }} in one hour, over five times its weekly peak"
           description: >-
             This is most likely toll fraud through a stolen password or a compromised PBX. `tandem cdr --account
-            {{ $labels.account }}` shows the destinations. Block them, end the active calls and set a
-            `daily_spend_limit`, then contact the customer.
-          runbook_url: docs/operate/alerts.md#accountspendsfarmore
+            {{ $labels.account }}` shows the destinations. Stop the calls with `tandem accounts suspend
+            {{ $labels.account }} --hangup`, then contact the customer.
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#accountspendsfarmore"
+      # The amounts are in the account's currency. In the first four days of a Prometheus server every account looks
+      # new, so only the cost of active calls counts, which is small for ordinary traffic.
+      - alert: NewAccountSpendsMuch
+        expr: |
+          (
+            sum by (account) (tandem_account_unbilled) > 100
+            or account:tandem_account_spent:sum1h > 200 and on () account:tandem_account_spent:sum1h offset 4d
+          )
+          unless max_over_time(account:tandem_account_spent:sum1h[1d] offset 4d)
+        labels: {severity: page}
+        annotations:
+          summary: "New account {{ $labels.account }} has spent {{ $value | printf \"%.0f\" }} in a short time"
+          description: >-
+            This may be toll fraud. `tandem calls --account {{ $labels.account }}` shows the destinations. Stop the calls
+            with `tandem accounts suspend {{ $labels.account }} --hangup`.
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#newaccountspendsmuch"
       - alert: AccountSpendsMore
         expr: |
           account:tandem_account_spent:sum1h > 50
@@ -64,4 +80,4 @@ groups:
           description: >-
             This may be a calling campaign or normal growth. Ask the customer whether it is intended. The account's
             `cps` and `channels` throttle the traffic, and `daily_spend_limit` caps it.
-          runbook_url: docs/operate/alerts.md#accountspendsmore
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#accountspendsmore"

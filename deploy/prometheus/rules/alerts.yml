@@ -1,7 +1,7 @@
 # Alerts. The severity is page (act now) or ticket (act in working hours). Each description gives the first step, and
 # docs/operate/alerts.md has the full runbook. The labels `trunk` and `site` identify what is affected.
 #
-# runbook_url is a path in this repository. Prefix it with a base URL if you publish the manual on the web.
+# Prometheus itself serves the page at runbook_url, from ../consoles.
 groups:
   - name: tandem-partners
     rules:
@@ -31,7 +31,7 @@ groups:
             NER on calls to {{ $labels.trunk }} is more than 30 % below its level of the last hour. Check which SIP code
             is rising on the Trunks and partners dashboard and contact the carrier. If it persists, route the traffic to
             another trunk.
-          runbook_url: docs/operate/alerts.md#trunknerfell
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#trunknerfell"
       # The same check over five minutes, for trunks with little traffic.
       - alert: TrunkNerFell
         expr: |
@@ -54,7 +54,7 @@ groups:
             NER on calls to {{ $labels.trunk }} over five minutes is more than 30 % below its level of the last hour.
             Check which SIP code is rising on the Trunks and partners dashboard and contact the carrier. If it persists,
             route the traffic to another trunk.
-          runbook_url: docs/operate/alerts.md#trunknerfell
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#trunknerfell"
       - alert: TrunkAsrFell
         expr: |
           (
@@ -76,7 +76,7 @@ groups:
             ASR on calls to {{ $labels.trunk }} is more than 30 % below its level of the last hour, although calls may
             still be delivered. Check the CDRs (`tandem cdr --trunk {{ $labels.trunk }}`) to see whether one prefix or
             all are affected.
-          runbook_url: docs/operate/alerts.md#trunkasrfell
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#trunkasrfell"
       # More calls from this trunk are failing than before. The cause is usually on this switch, not at the peer.
       - alert: TrunkIngressNerFell
         expr: trunk_direction:tandem_ner_fell:ratio1m{direction="ingress"}
@@ -88,7 +88,7 @@ groups:
             NER on calls from {{ $labels.trunk }} is more than 30 % below its level of the last hour. If an egress trunk
             is also alerting, that is the cause. Otherwise run `tandem route {{ $labels.trunk }} NUMBER` with a failed
             number to see why it is rejected.
-          runbook_url: docs/operate/alerts.md#trunkingressnerfell
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#trunkingressnerfell"
       # Needs no baseline, so it covers new trunks and outages longer than an hour.
       - alert: TrunkDeliversNothing
         expr: |
@@ -101,8 +101,8 @@ groups:
           summary: "All calls to trunk {{ $labels.trunk }} are failing"
           description: >-
             Every attempt to {{ $labels.trunk }} in the last five minutes failed. Check the SIP codes and the gateway
-            status (`tandem trunks`), contact the carrier, and remove the trunk from the routing plan until it is fixed.
-          runbook_url: docs/operate/alerts.md#trunkdeliversnothing
+            status (`tandem trunks`), contact the carrier, and take the trunk out with `tandem trunks disable`.
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#trunkdeliversnothing"
       # ITU-T E.721 allows 11 s at the 95th percentile for international calls, but callers give up sooner.
       - alert: TrunkPddHigh
         expr: |
@@ -114,7 +114,7 @@ groups:
                 > 2 * (trunk_direction:tandem_post_dial_delay_seconds:p95_1h offset 10m)
             )
           )
-          and on (trunk) sum by (trunk) (increase(tandem_post_dial_delay_seconds_count[5m])) >= 30
+          and on (trunk) 300 * sum by (trunk) (trunk_direction_site:tandem_post_dial_delay_seconds_bucket:rate5m{le="+Inf"}) >= 30
         for: 2m
         labels: {severity: ticket}
         annotations:
@@ -123,37 +123,35 @@ groups:
             The 95th percentile of post-dial delay on {{ $labels.trunk }} is above 11 s, or above 4 s and twice its
             level of the last hour. Look for retransmissions to its gateways or for one slow gateway, then contact the
             carrier.
-          runbook_url: docs/operate/alerts.md#trunkpddhigh
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#trunkpddhigh"
       - alert: TrunkOneWayAudio
         expr: |
           sum by (trunk, direction) (increase(tandem_media_one_way_total{trunk!=""}[2m])) >= 5
-          and sum by (trunk, direction) (increase(tandem_media_one_way_total[2m]))
-            > 0.05 * sum by (trunk, direction) (increase(tandem_calls_answered_total[2m]))
+            > 0.05 * 120 * sum by (trunk, direction) (trunk_direction_site:tandem_calls_answered:rate5m)
         labels: {severity: page}
         annotations:
-          summary: "One-way audio on {{ $value | humanize }} calls: no RTP from trunk {{ $labels.trunk }}"
+          summary: "One-way audio on {{ $value | printf \"%.0f\" }} calls: no RTP from trunk {{ $labels.trunk }}"
           description: >-
-            In two minutes, {{ $value | humanize }} answered calls had no audio from {{ $labels.trunk }} while the other
+            In two minutes, {{ $value | printf "%.0f" }} answered calls had no audio from {{ $labels.trunk }} while the other
             party was sending. Inspect one with `tandem calls show ID`. Check its SDP address and whether packets are
             dropped (source, payload).
-          runbook_url: docs/operate/alerts.md#trunkonewayaudio
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#trunkonewayaudio"
       - alert: TrunkNoAudio
         expr: |
           sum by (trunk, direction) (increase(tandem_media_silent_total{trunk!=""}[2m])) >= 5
-          and sum by (trunk, direction) (increase(tandem_media_silent_total[2m]))
-            > 0.05 * sum by (trunk, direction) (increase(tandem_calls_answered_total[2m]))
+            > 0.05 * 120 * sum by (trunk, direction) (trunk_direction_site:tandem_calls_answered:rate5m)
         labels: {severity: page}
         annotations:
-          summary: "No audio on {{ $value | humanize }} calls of trunk {{ $labels.trunk }}"
+          summary: "No audio on {{ $value | printf \"%.0f\" }} calls of trunk {{ $labels.trunk }}"
           description: >-
-            In two minutes, {{ $value | humanize }} answered calls of {{ $labels.trunk }} had no audio in either
+            In two minutes, {{ $value | printf "%.0f" }} answered calls of {{ $labels.trunk }} had no audio in either
             direction. If many trunks are affected, check [media] advertise and the site's firewall. If only this one
             is, check its SDP.
-          runbook_url: docs/operate/alerts.md#trunknoaudio
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#trunknoaudio"
       - alert: TrunkMosLow
         expr: |
           trunk_direction:tandem_mos:p50_5m{trunk!=""} < 3.5
-          and on (trunk) sum by (trunk) (increase(tandem_mos_count[5m])) >= 20
+          and on (trunk) 300 * sum by (trunk) (trunk_direction_site:tandem_mos_count:rate5m) >= 20
         for: 2m
         labels: {severity: ticket}
         annotations:
@@ -161,7 +159,7 @@ groups:
           description: >-
             The median MOS on {{ $labels.trunk }} is below 3.5. Check the Quality dashboard. If one site is affected,
             the cause is that site's uplink. If all sites are, it is the peer's network.
-          runbook_url: docs/operate/alerts.md#trunkmoslow
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#trunkmoslow"
       - alert: TrunkChannelsNearLimit
         # A saturated trunk fluctuates just below its limit as calls end and new ones start.
         expr: max_over_time(trunk:tandem_channels_used:ratio[1m]) > 0.9
@@ -172,7 +170,57 @@ groups:
           description: >-
             Calls above the limit are rejected or fail over to the next trunk. Check the trunk's ACD for stuck calls. If
             traffic has really grown, agree on more channels with {{ $labels.trunk }} and raise `channels`.
-          runbook_url: docs/operate/alerts.md#trunkchannelsnearlimit
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#trunkchannelsnearlimit"
+      - alert: TrunkUnreachable
+        expr: max by (trunk) (trunk_gateway_site:tandem_gateway_up:max) == 0
+        for: 20s
+        labels: {severity: page}
+        annotations:
+          summary: "All gateways of trunk {{ $labels.trunk }} are down"
+          description: >-
+            Every gateway of {{ $labels.trunk }} is down as seen from every site. `tandem trunks` shows the reason: no
+            response, `answers 503`, or a DNS failure. Calls fail over to the next trunk of the route, if there is one.
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#trunkunreachable"
+      # One node registers for the whole cluster, and another takes over within seconds if it fails.
+      - alert: TrunkNotRegistered
+        expr: max by (trunk) (tandem_trunk_registered) == 0 unless on () node:tandem_unscraped:bool
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "Registration with carrier {{ $labels.trunk }} is failing, so inbound calls cannot arrive"
+          description: >-
+            `tandem trunks` shows the reason. `registration refused: 403` means wrong credentials or a closed account.
+            Otherwise the registrar is not responding or its name does not resolve.
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#trunknotregistered"
+      - alert: GatewayDown
+        expr: |
+          max by (trunk, gateway) (trunk_gateway_site:tandem_gateway_up:max) == 0
+          unless on (trunk) max by (trunk) (trunk_gateway_site:tandem_gateway_up:max) == 0
+        for: 1m
+        labels: {severity: ticket}
+        annotations:
+          summary: "Gateway {{ $labels.gateway }} of trunk {{ $labels.trunk }} is down from all sites"
+          description: >-
+            The other gateways of {{ $labels.trunk }} are carrying its calls. Tell the carrier which address is not
+            responding.
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#gatewaydown"
+      - alert: GatewayDownAtSite
+        expr: |
+          trunk_gateway_site:tandem_gateway_up:max == 0
+          unless on (trunk, gateway) max by (trunk, gateway) (trunk_gateway_site:tandem_gateway_up:max) == 0
+        for: 1m
+        labels: {severity: ticket}
+        annotations:
+          summary: "Site {{ $labels.site }} cannot reach gateway {{ $labels.gateway }} of trunk {{ $labels.trunk }}"
+          description: >-
+            Other sites can reach the gateway, so check the path from {{ $labels.site }}: IP routing, firewalls, and
+            whether the carrier's allowlist includes the addresses of {{ $labels.site }}.
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#gatewaydownatsite"
+
+  # Reads a day of samples per account.
+  - name: tandem-credit
+    interval: 1m
+    rules:
       # Active calls are charged only when they end, so subtract their cost so far from the remaining credit.
       - record: account:tandem_account_unbilled:sum
         expr: sum by (account) (tandem_account_unbilled) or max by (account) (tandem_account_charged_total) * 0
@@ -196,52 +244,7 @@ groups:
             At the last hour's rate, calls from {{ $labels.account }} will soon be rejected or already are, or it has
             used 95 % of its daily limit. Check the balance with `tandem accounts`, notify the customer, and post the
             payment when it arrives.
-          runbook_url: docs/operate/alerts.md#accountrunslow
-      - alert: TrunkUnreachable
-        expr: max by (trunk) (trunk_gateway_site:tandem_gateway_up:max) == 0
-        for: 20s
-        labels: {severity: page}
-        annotations:
-          summary: "All gateways of trunk {{ $labels.trunk }} are down"
-          description: >-
-            Every gateway of {{ $labels.trunk }} is down as seen from every site. `tandem trunks` shows the reason: no
-            response, `answers 503`, or a DNS failure. Calls fail over to the next trunk of the route, if there is one.
-          runbook_url: docs/operate/alerts.md#trunkunreachable
-      # One node registers for the whole cluster, and another takes over within seconds if it fails.
-      - alert: TrunkNotRegistered
-        expr: max by (trunk) (tandem_trunk_registered) == 0
-        for: 1m
-        labels: {severity: page}
-        annotations:
-          summary: "Registration with carrier {{ $labels.trunk }} is failing, so inbound calls cannot arrive"
-          description: >-
-            `tandem trunks` shows the reason. `registration refused: 403` means wrong credentials or a closed account.
-            Otherwise the registrar is not responding or its name does not resolve.
-          runbook_url: docs/operate/alerts.md#trunknotregistered
-      - alert: GatewayDown
-        expr: |
-          max by (trunk, gateway) (trunk_gateway_site:tandem_gateway_up:max) == 0
-          unless on (trunk) max by (trunk) (trunk_gateway_site:tandem_gateway_up:max) == 0
-        for: 1m
-        labels: {severity: ticket}
-        annotations:
-          summary: "Gateway {{ $labels.gateway }} of trunk {{ $labels.trunk }} is down from all sites"
-          description: >-
-            The other gateways of {{ $labels.trunk }} are carrying its calls. Tell the carrier which address is not
-            responding.
-          runbook_url: docs/operate/alerts.md#gatewaydown
-      - alert: GatewayDownAtSite
-        expr: |
-          trunk_gateway_site:tandem_gateway_up:max == 0
-          unless on (trunk, gateway) max by (trunk, gateway) (trunk_gateway_site:tandem_gateway_up:max) == 0
-        for: 1m
-        labels: {severity: ticket}
-        annotations:
-          summary: "Site {{ $labels.site }} cannot reach gateway {{ $labels.gateway }} of trunk {{ $labels.trunk }}"
-          description: >-
-            Other sites can reach the gateway, so check the path from {{ $labels.site }}: IP routing, firewalls, and
-            whether the carrier's allowlist includes the addresses of {{ $labels.site }}.
-          runbook_url: docs/operate/alerts.md#gatewaydownatsite
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#accountrunslow"
 
   - name: tandem-nodes
     rules:
@@ -255,7 +258,7 @@ groups:
             No node in {{ $labels.site }} is reachable. Its calls fail over automatically, with no manual promotion. On
             the Failover dashboard, check that takeovers complete and unreplicated calls fall. Then check the power,
             uplink and hosts of {{ $labels.site }}.
-          runbook_url: docs/operate/lose-a-site.md
+          runbook_url: "{{ $externalURL }}/consoles/lose-a-site.html"
       - alert: NodeDown
         expr: node:tandem_down:bool
         for: 15s
@@ -265,7 +268,7 @@ groups:
           description: >-
             Neither Prometheus nor any other node can reach {{ $labels.node }}. Its calls fail over automatically. Check
             the machine and `journalctl -u tandem`. Exit code 2 means that node.toml is invalid.
-          runbook_url: docs/operate/alerts.md#nodedown
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#nodedown"
       # An upgrade causes one or two restarts. A crashing node is back before NodeDown fires.
       - alert: NodeRestarts
         expr: changes(process_start_time_seconds{job="tandem"}[15m]) >= 3
@@ -275,7 +278,7 @@ groups:
           description: >-
             The node keeps crashing or being killed. Read the last lines before each restart in `journalctl -u tandem`
             or the previous container's log. Drain the node so that it loses no more calls.
-          runbook_url: docs/operate/alerts.md#noderestarts
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#noderestarts"
       # Catches repeated short stalls, such as half of every second. They are audible and make other nodes look slow.
       - alert: NodeStarved
         expr: rate(tandem_stalled_seconds_total[1m]) > 0.1
@@ -286,7 +289,7 @@ groups:
           description: >-
             The node is starved of CPU by an overloaded host or a container CPU limit. Its calls have audio gaps, and it
             delays calls at other sites. Drain it, then investigate the machine.
-          runbook_url: docs/operate/alerts.md#nodestarved
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#nodestarved"
       - alert: NodeStoodStill
         expr: increase(tandem_stalled_seconds_total[10m]) > 1
         labels: {severity: ticket}
@@ -295,7 +298,7 @@ groups:
           description: >-
             The machine was paused, for example by a snapshot, a live migration or a hung disk. Other nodes took over
             its calls if a pause exceeded one second. The node's log shows when it happened.
-          runbook_url: docs/operate/alerts.md#nodestoodstill
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#nodestoodstill"
       - alert: NameServersFail
         expr: increase(tandem_dns_failures_total[2m]) >= 5
         for: 30s
@@ -306,9 +309,27 @@ groups:
             Gateways are being called at their cached addresses, for up to three days. A restart would lose that cache.
             The log lists the failing names. If all names fail, check your DNS servers; if one does, check that
             carrier's DNS zone.
-          runbook_url: docs/operate/alerts.md#nameserversfail
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#nameserversfail"
+      - alert: DnsNameWithdrawn
+        expr: increase(tandem_dns_withdrawn_total[1h]) > 0
+        labels: {severity: ticket}
+        annotations:
+          summary: "A DNS name that {{ $labels.node }} in {{ $labels.site }} uses no longer exists"
+          description: >-
+            The node uses the cached records for one more hour, and calls to that gateway then fail. Find the name by
+            searching its log for `no longer exist`, and contact the carrier.
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#dnsnamewithdrawn"
+      - alert: NodeLeftDrained
+        expr: tandem_node_drained == 1
+        for: 1h
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.node }} in {{ $labels.site }} has been drained for an hour"
+          description: >-
+            The node takes no calls. If the maintenance is over, run `tandem cluster undrain {{ $labels.node }}`.
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#nodeleftdrained"
       - alert: NodeNotScraped
-        expr: up{job="tandem"} == 0 and on (node) node:tandem_node_up:max == 1
+        expr: node:tandem_unscraped:bool
         for: 1m
         labels: {severity: ticket}
         annotations:
@@ -316,7 +337,7 @@ groups:
           description: >-
             {{ $labels.node }} is running, but its metrics and alerts are missing. Check the token (scope metrics), the
             firewall and the scrape duration.
-          runbook_url: docs/operate/alerts.md#nodenotscraped
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#nodenotscraped"
       - alert: NodeSeenByFew
         expr: |
           up{job="tandem"} == 1
@@ -330,7 +351,7 @@ groups:
             There is a partial network partition around {{ $labels.node }}. Calls continue, but a second failure could
             drop some. Run `tandem cluster status --node` against each node to find the broken link, then check the port
             of [cluster] listen on it.
-          runbook_url: docs/operate/alerts.md#nodeseenbyfew
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#nodeseenbyfew"
       - alert: UplinkLost
         expr: max_over_time(tandem_uplink_lost[5m]) == 1
         labels: {severity: page}
@@ -339,11 +360,12 @@ groups:
           description: >-
             Carriers and customers answer other nodes but not this one. It has handed over its calls and returns to service
             by itself. Check the transit link, routing and firewall of {{ $labels.site }}.
-          runbook_url: docs/operate/alerts.md#uplinklost
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#uplinklost"
       - alert: RaftNoLeader
         expr: |
           (sum(tandem_raft_leader) or vector(0)) == 0
           and on () count(up{job="tandem"} == 1) > 0
+          unless on () node:tandem_unscraped:bool
         for: 30s
         labels: {severity: page}
         annotations:
@@ -352,7 +374,7 @@ groups:
             Each node keeps serving calls within its share of the trunk limits, but configuration changes and takeovers
             are impossible. Usually most voters are down or partitioned. Run `tandem cluster status` on each node, then
             bring the missing nodes back.
-          runbook_url: docs/operate/alerts.md#raftnoleader
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#raftnoleader"
       # A normal election takes only a second or two. There is no `for`, so that this fires within 30 seconds.
       - alert: RaftStandsStill
         expr: tandem_raft_waiting_seconds > 5 and on (node) tandem_raft_leader == 1
@@ -363,7 +385,7 @@ groups:
             {{ $labels.node }} cannot replicate its log to a majority of the voters. Calls continue, but configuration
             changes and takeovers are impossible. `tandem cluster status` shows which voters are down, and the log of
             {{ $labels.node }} lists the lagging nodes.
-          runbook_url: docs/operate/alerts.md#raftstandsstill
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#raftstandsstill"
       # A lease lasts 1 s and is renewed every 0.2 s, so about 0.8 s normally remains.
       - alert: LeaseNearItsEnd
         expr: |
@@ -381,7 +403,7 @@ groups:
             {{ $labels.node }} has {{ $value | humanize }} s of its lease left on average; normal is 0.8 s, or 0.3 s on
             the Raft leader. The network to the leader is slow, or one of the two machines is overloaded. If the lease
             expires, the calls of {{ $labels.node }} are paused and other nodes take them over.
-          runbook_url: docs/operate/alerts.md#leasenearitsend
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#leasenearitsend"
       - alert: LeaseLost
         expr: max_over_time(tandem_lease_remaining_seconds[30s]) == 0
         for: 10s
@@ -391,7 +413,7 @@ groups:
           description: >-
             The node cannot reach the Raft leader, or there is no leader, so it is running in isolation. If RaftNoLeader
             is also firing, fix that first. Otherwise check the network between {{ $labels.site }} and the other sites.
-          runbook_url: docs/operate/alerts.md#leaselost
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#leaselost"
       - alert: TablesBehind
         expr: scalar(max(tandem_table_revision)) - tandem_table_revision > 0
         for: 2m
@@ -401,7 +423,7 @@ groups:
           description: >-
             The node is routing with outdated tables. Check that it can reach the Raft leader (`tandem cluster status`)
             and that its disk is healthy. If both are fine, restart it.
-          runbook_url: docs/operate/alerts.md#tablesbehind
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#tablesbehind"
       - alert: TablesAstray
         expr: max_over_time(tandem_tables_astray[1m]) == 1
         labels: {severity: page}
@@ -410,7 +432,7 @@ groups:
           description: >-
             The node takes no calls until it has copied the leader's tables, which takes seconds. Its previous tables
             are saved in data_dir; check them for lost changes.
-          runbook_url: docs/operate/alerts.md#tablesastray
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#tablesastray"
       - alert: ClocksDiffer
         expr: abs(tandem_clock_ahead_seconds) >= 1
         for: 1m
@@ -420,16 +442,16 @@ groups:
           description: >-
             CDRs of calls that move between nodes will have wrong timestamps. If several nodes report
             {{ $labels.peer }}, check time synchronisation on that machine.
-          runbook_url: docs/operate/alerts.md#clocksdiffer
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#clocksdiffer"
       - alert: ActorRestarts
         expr: sum by (node, site, actor) (increase(tandem_actor_restarts_total[10m])) >= 3
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.actor }} on {{ $labels.node }} in {{ $labels.site }} was restarted {{ $value | humanize }} times in 10 minutes"
+          summary: "{{ $labels.actor }} on {{ $labels.node }} in {{ $labels.site }} was restarted {{ $value | printf \"%.0f\" }} times in 10 minutes"
           description: >-
             This is a bug, possibly triggered by a peer. Save the log of {{ $labels.node }} around the word `panicked`
             and report it. If the restarts continue, drain the node.
-          runbook_url: docs/operate/alerts.md#actorrestarts
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#actorrestarts"
       - alert: DiskAlmostFull
         expr: tandem_disk_free_bytes / tandem_disk_size_bytes < 0.05
         for: 1m
@@ -439,7 +461,7 @@ groups:
           description: >-
             A node that cannot store CDRs stops accepting calls. Move old files out of data_dir/cdr first. Never touch
             tables/ or outbox/.
-          runbook_url: docs/operate/alerts.md#diskalmostfull
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#diskalmostfull"
       - alert: DiskFilling
         expr: |
           tandem_disk_free_bytes / tandem_disk_size_bytes < 0.3
@@ -451,7 +473,7 @@ groups:
           description: >-
             {{ $value | humanizePercentage }} of the disk is free. Check that the CDR collector is still removing files
             from data_dir/cdr.
-          runbook_url: docs/operate/alerts.md#diskfilling
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#diskfilling"
       - alert: CertificateExpiresSoon
         expr: tandem_certificate_expiry_timestamp_seconds - time() < 21 * 86400
         for: 5m
@@ -460,7 +482,7 @@ groups:
           summary: "Certificate {{ $labels.file }} on {{ $labels.node }} in {{ $labels.site }} expires in {{ $value | humanizeDuration }}"
           description: >-
             Issue a new certificate from the same CA and install it. The node reloads it automatically.
-          runbook_url: docs/operate/certificates.md
+          runbook_url: "{{ $externalURL }}/consoles/certificates.html"
       - alert: CertificateExpires
         expr: tandem_certificate_expiry_timestamp_seconds - time() < 3 * 86400
         for: 1m
@@ -471,7 +493,7 @@ groups:
             After expiry, new TLS connections will fail. For [cluster.tls], {{ $labels.node }} will be cut off from the
             cluster when a connection breaks. For [sip.tls], calls over TLS will fail. Install a new certificate now;
             the node reloads it automatically.
-          runbook_url: docs/operate/certificates.md
+          runbook_url: "{{ $externalURL }}/consoles/certificates.html"
       - alert: Overload
         expr: |
           max by (node, site) (tandem_overload_level) > 0
@@ -483,16 +505,16 @@ groups:
           description: >-
             {{ $labels.node }} is receiving more calls than it can carry. Find the trunk whose traffic has grown on the
             Trunks and partners dashboard. Lower its `cps`, or move traffic to other nodes.
-          runbook_url: docs/operate/alerts.md#overload
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#overload"
       - alert: QueueFull
         expr: sum by (node, site, queue) (increase(tandem_queue_full_total[5m])) > 10
         for: 1m
         labels: {severity: ticket}
         annotations:
-          summary: "Queue {{ $labels.queue }} on {{ $labels.node }} in {{ $labels.site }} overflowed {{ $value | humanize }} times"
+          summary: "Queue {{ $labels.queue }} on {{ $labels.node }} in {{ $labels.site }} overflowed {{ $value | printf \"%.0f\" }} times"
           description: >-
             Entries that did not fit were dropped. The runbook explains what each queue holds and the impact.
-          runbook_url: docs/operate/alerts.md#queuefull
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#queuefull"
       - alert: MediaPortsLow
         expr: |
           tandem_relay_free_port_pairs < 100
@@ -504,7 +526,7 @@ groups:
           description: >-
             Calls that get no ports are rejected. Widen [media] ports or add an address, raise LimitNOFILE to match,
             then drain and restart the node.
-          runbook_url: docs/operate/alerts.md#mediaportslow
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#mediaportslow"
       - alert: MediaEngineBusy
         expr: tandem_media_engine_budget_ratio > 0.8
         for: 1m
@@ -514,7 +536,7 @@ groups:
           description: >-
             Once the budget is used up, calls without a common codec are rejected. Raise [media] engine_cores or add
             a node.
-          runbook_url: docs/operate/alerts.md#mediaenginebusy
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#mediaenginebusy"
       - alert: FilesNearLimit
         expr: process_open_fds{job="tandem"} / process_max_fds{job="tandem"} > 0.9
         for: 1m
@@ -524,7 +546,7 @@ groups:
           description: >-
             Each call with audio needs four sockets. Raise LimitNOFILE in the systemd unit, then drain and restart the
             node.
-          runbook_url: docs/operate/alerts.md#filesnearlimit
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#filesnearlimit"
 
   - name: tandem-calls
     rules:
@@ -532,26 +554,27 @@ groups:
       # evening decline is too gradual to trigger this.
       - alert: CallsStopped
         expr: |
-          sum(trunk_direction:tandem_call_attempts:rate5m{direction="ingress"})
+          (sum(trunk_direction:tandem_call_attempts:rate5m{direction="ingress"}) or 0 * count(tandem_call_attempts_total))
             < 0.1 * sum(trunk_direction:tandem_call_attempts:rate1h{direction="ingress"} offset 10m)
           and 3600 * sum(trunk_direction:tandem_call_attempts:rate1h{direction="ingress"} offset 10m) >= 600
+          unless on () node:tandem_unscraped:bool
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: "Inbound traffic has almost stopped: {{ $value | humanize }} calls per second"
+          summary: "Inbound traffic has almost stopped: {{ $value | printf \"%.2f\" }} calls per second"
           description: >-
             Traffic was ten times higher in the previous hour. From outside your network, check that your SIP addresses
             are reachable and that their DNS names resolve.
-          runbook_url: docs/operate/alerts.md#callsstopped
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#callsstopped"
       # Typical causes are a configuration change, a limit, or a node that rejects calls. One trunk is a ticket
       # (TrunkIngressNerFell), but most of all traffic is a page.
       - alert: CallsFail
         expr: |
-          (
+          clamp_max((
             sum(trunk_direction_site:tandem_call_failures:rate1m{direction="ingress"})
               - sum(trunk_direction_site:tandem_calls_delivered:rate1m{direction="ingress"})
               + sum(trunk_direction_site:tandem_calls_answered:rate1m{direction="ingress"})
-          ) / (sum(trunk_direction_site:tandem_call_attempts:rate1m{direction="ingress"}) > 0) > 0.5
+          ) / sum(trunk_direction_site:tandem_call_attempts:rate1m{direction="ingress"}), 1) > 0.5
           and 60 * sum(trunk_direction_site:tandem_call_attempts:rate1m{direction="ingress"}) >= 20
         for: 20s
         labels: {severity: page}
@@ -560,12 +583,13 @@ groups:
           description: >-
             `tandem cdr --failed` shows the reasons. For a sudden rise in 404 or 403, check `tandem history` for a
             recent change and revert it with `tandem rollback`.
-          runbook_url: docs/operate/alerts.md#callsfail
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#callsfail"
       # Calls to unregistered phones count as delivered, so the NER alerts do not cover this.
       - alert: PhonesGone
         expr: |
           sum(tandem_registrations) < 0.5 * sum(tandem_registrations offset 10m)
           and sum(tandem_registrations offset 10m) >= 20
+          unless on () node:tandem_unscraped:bool
         for: 1m
         labels: {severity: page}
         annotations:
@@ -573,7 +597,7 @@ groups:
           description: >-
             Calls to unregistered phones get 480. `tandem numbers` shows who is affected. If it is one customer, the
             problem is in their network. If it is all customers, the problem is in yours.
-          runbook_url: docs/operate/alerts.md#phonesgone
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#phonesgone"
       # A single-site cluster cannot replicate calls to another site, so it is excluded.
       - alert: CallsUnprotected
         expr: |
@@ -588,7 +612,7 @@ groups:
             These calls would be lost if {{ $labels.site }} failed. Check whether another site is down or draining, or
             whether the link from {{ $labels.site }} is slow (checkpoint lag). If two sites remain, the number should
             fall to zero within seconds.
-          runbook_url: docs/operate/alerts.md#callsunprotected
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#callsunprotected"
       - alert: CheckpointLagHigh
         expr: |
           histogram_quantile(0.99, sum by (site, le) (rate(tandem_checkpoint_lag_seconds_bucket[5m]))) > 0.25
@@ -601,7 +625,7 @@ groups:
           description: >-
             Calls wait for their checkpoint to be acknowledged, then time out and proceed without a replica. Check the
             round-trip times from {{ $labels.site }} on the Cluster dashboard, and the CPU load of its standby nodes.
-          runbook_url: docs/operate/alerts.md#checkpointlaghigh
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#checkpointlaghigh"
       - alert: TakeoversFail
         expr: |
           sum by (site) (increase(tandem_takeover_calls_total{result=~"silent|refused|unreadable"}[5m])) >= 5
@@ -609,11 +633,26 @@ groups:
             > 0.05 * sum by (site) (increase(tandem_takeover_calls_total[5m]))
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.site }} failed to take over {{ $value | humanize }} calls from a failed node"
+          summary: "{{ $labels.site }} failed to take over {{ $value | printf \"%.0f\" }} calls from a failed node"
           description: >-
             `silent` means that a party did not answer the re-INVITE from the new address; check that the peer allows
             the addresses of {{ $labels.site }}. `unreadable` means that the nodes run incompatible versions.
-          runbook_url: docs/operate/alerts.md#takeoversfail
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#takeoversfail"
+      # The counter appears with its first call, which increase() would miss, so a new series counts in full.
+      - alert: TrunkTakeoversFail
+        expr: |
+          sum by (trunk, outcome) (
+            (tandem_takeover_failures_total{outcome!="gone"} unless tandem_takeover_failures_total offset 15m)
+              unless on (node) up offset 15m == 0
+              or increase(tandem_takeover_failures_total{outcome!="gone"}[15m])
+          ) >= 3
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $value | printf \"%.0f\" }} calls were lost because {{ or $labels.trunk \"phones\" }} did not follow a takeover"
+          description: >-
+            The peer ignored (`silent`) or rejected (`refused`) the re-INVITE from another site. Ask it to allow the
+            addresses of all sites.
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#trunktakeoversfail"
       # Files are written every five seconds, so the normal backlog is a few seconds of CDRs.
       - alert: CdrOutboxGrows
         expr: |
@@ -626,7 +665,7 @@ groups:
           description: >-
             The CDRs are safely stored but have not been written to CSV files. Look for `call records cannot be
             exported` in the node's log, and check its disk.
-          runbook_url: docs/operate/alerts.md#cdroutboxgrows
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#cdroutboxgrows"
       # A single occurrence means only that the disk was slow to confirm; the CDRs were stored.
       - alert: CdrNotStoring
         expr: tandem_cdr_storing == 0
@@ -637,7 +676,7 @@ groups:
           description: >-
             The disk is full or failing, so calls go to other nodes. Free space by moving old files out of data_dir/cdr,
             or replace a failing disk.
-          runbook_url: docs/operate/alerts.md#cdrnotstoring
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#cdrnotstoring"
       - alert: CdrFailed
         expr: |
           sum by (node, site) (increase(tandem_cdr_failed_total[5m])) > 0
@@ -648,7 +687,7 @@ groups:
           description: >-
             A CDR was lost, or is being held in memory after a disk error. Check for a full or failing disk. The node
             accepts no calls while it cannot store CDRs.
-          runbook_url: docs/operate/alerts.md#cdrfailed
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#cdrfailed"
       - alert: CdrSinkBehind
         expr: tandem_cdr_sink_lag_seconds > 600
         for: 1m
@@ -658,7 +697,7 @@ groups:
           description: >-
             The destination is down, slow or full. The node keeps the CDRs and retries. Look for `failed to write to a
             sink` in its log.
-          runbook_url: docs/operate/alerts.md#cdrsinkbehind
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#cdrsinkbehind"
       - alert: CdrSinkBacklogNotReplicated
         expr: tandem_cdr_sink_unreplicated_rows > 0
         for: 5m
@@ -668,7 +707,7 @@ groups:
           description: >-
             The sink's backlog has outgrown the replica on another node. The sink would miss these CDRs if the node's
             disk failed, and will miss them once the CDR log reaches 8 GB.
-          runbook_url: docs/operate/alerts.md#cdrsinkbacklognotreplicated
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#cdrsinkbacklognotreplicated"
       - alert: CdrSinkRejects
         expr: sum by (node, site, sink) (increase(tandem_cdr_sink_rejected_total[15m])) > 0
         labels: {severity: ticket}
@@ -676,7 +715,7 @@ groups:
           summary: "CDR sink {{ $labels.sink }} rejected CDRs of {{ $labels.node }} in {{ $labels.site }}"
           description: >-
             The rows and the reasons are in data_dir/cdr-rejected on that node. They are not sent again.
-          runbook_url: docs/operate/alerts.md#cdrsinkrejects
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#cdrsinkrejects"
       - alert: WebhookBehind
         expr: max by (webhook) (tandem_webhook_lag_seconds) > 600
         for: 1m
@@ -686,7 +725,7 @@ groups:
           description: >-
             The receiver is down, slow or rejects events. They are retried for up to 24 hours. See the errors with
             `tandem deliveries --failed`.
-          runbook_url: docs/operate/alerts.md#webhookbehind
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#webhookbehind"
       - alert: EventsLost
         expr: sum by (node, site) (increase(tandem_events_lost_total[15m])) > 0
         labels: {severity: ticket}
@@ -695,7 +734,7 @@ groups:
           description: >-
             Events expired before a webhook accepted them, or could not be stored. Subscribers should reread the current
             state from the API.
-          runbook_url: docs/operate/alerts.md#eventslost
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#eventslost"
       - alert: CdrNotCopied
         expr: |
           tandem_cdr_unreplicated_seconds > 30
@@ -707,7 +746,7 @@ groups:
           description: >-
             These CDRs would be lost if the node's disk failed. Check that the node holding its replica is up and has
             free disk space.
-          runbook_url: docs/operate/alerts.md#cdrnotcopied
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#cdrnotcopied"
       - alert: MediaGapLong
         expr: |
           histogram_quantile(0.95, sum by (site, le) (increase(tandem_media_gap_seconds_bucket[5m]))) > 3
@@ -718,4 +757,4 @@ groups:
           description: >-
             The 95th percentile of the audio gap is above 3 s. Note the time, and compare it with the takeover times and
             the CPU load of {{ $labels.site }}.
-          runbook_url: docs/operate/alerts.md#mediagaplong
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#mediagaplong"

@@ -19,8 +19,8 @@ tests:
       - {series: 'tandem_account_charged_total{account="large",node="fra-1",site="fra"}', values: 0+50x1440 72060+60x12}
       # 1 per hour, then 20.
       - {series: 'tandem_account_charged_total{account="small",node="fra-1",site="fra"}', values: 0+0.08x1440 117+1.6x12}
-      # A new customer that starts at 1,000 per hour.
-      - {series: 'tandem_account_charged_total{account="new",node="fra-1",site="fra"}', values: _x1430 0+90x22}
+      # A new customer that starts at 3,000 per hour.
+      - {series: 'tandem_account_charged_total{account="new",node="fra-1",site="fra"}', values: _x1441 0+250x11}
     promql_expr_test:
       - {expr: 'max_over_time(ALERTS[5d])', eval_time: 120h, exp_samples: []}
       # Ten minutes later.
@@ -29,11 +29,13 @@ tests:
         exp_samples:
           - {labels: 'ALERTS{alertname="AccountSpendsFarMore",account="asleep",alertstate="firing",severity="page"}', value: 1}
           - {labels: 'ALERTS{alertname="AccountSpendsFarMore",account="stolen",alertstate="firing",severity="page"}', value: 1}
+          - {labels: 'ALERTS{alertname="NewAccountSpendsMuch",account="new",alertstate="firing",severity="page"}', value: 1}
       - expr: ALERTS{alertstate="firing"}
         eval_time: 121h
         exp_samples:
           - {labels: 'ALERTS{alertname="AccountSpendsFarMore",account="asleep",alertstate="firing",severity="page"}', value: 1}
           - {labels: 'ALERTS{alertname="AccountSpendsFarMore",account="stolen",alertstate="firing",severity="page"}', value: 1}
+          - {labels: 'ALERTS{alertname="NewAccountSpendsMuch",account="new",alertstate="firing",severity="page"}', value: 1}
           - {labels: 'ALERTS{alertname="AccountSpendsMore",account="asleep",alertstate="firing",severity="ticket"}', value: 1}
           - {labels: 'ALERTS{alertname="AccountSpendsMore",account="campaign",alertstate="firing",severity="ticket"}', value: 1}
           - {labels: 'ALERTS{alertname="AccountSpendsMore",account="stolen",alertstate="firing",severity="ticket"}', value: 1}
@@ -49,3 +51,15 @@ tests:
         exp_samples:
           - {labels: 'ALERTS{alertname="FraudSuspected",account="open",alertstate="firing",severity="page"}', value: 1}
           - {labels: 'ALERTS{alertname="FraudBlocked",account="stopped",alertstate="firing",severity="ticket"}', value: 1}
+  - name: premium calls of an account that Prometheus has only just seen, next to a large ordinary one
+    interval: 5m
+    input_series:
+      - {series: 'tandem_account_unbilled{account="stolen",node="fra-1",site="fra"}', values: 20 321 stale}
+      - {series: 'tandem_account_unbilled{account="large",node="fra-1",site="fra"}', values: 30x3}
+      - {series: 'tandem_account_charged_total{account="large",node="fra-1",site="fra"}', values: 0+500x3}
+    promql_expr_test:
+      - expr: ALERTS
+        eval_time: 5m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="NewAccountSpendsMuch",account="stolen",alertstate="firing",severity="page"}', value: 1}
+      - {expr: ALERTS, eval_time: 10m, exp_samples: []}

@@ -1,7 +1,7 @@
 # Numeric examples of ASR, NER, ACD, PDD, MOS and channel usage, as defined in rules/recording.yml.
 rule_files: [../rules/recording.yml]
 evaluation_interval: 10s
-group_eval_order: [tandem-trunks-1m, tandem-trunks-5m, tandem-trunks-1h, tandem-quality, tandem-channels, tandem-nodes-seen]
+group_eval_order: [tandem-trunks-1m, tandem-trunks-5m, tandem-quality, tandem-trunks-1h, tandem-channels, tandem-nodes-seen]
 
 tests:
   - name: ASR and NER, a trunk over two sites
@@ -19,9 +19,14 @@ tests:
       - {series: 'tandem_call_attempts_total{trunk="alpha",direction="egress",node="lon-1",site="lon"}', values: 0+100x60}
       - {series: 'tandem_calls_answered_total{trunk="alpha",direction="egress",node="lon-1",site="lon"}', values: 0+70x60}
       - {series: 'tandem_call_failures_total{trunk="alpha",direction="egress",node="lon-1",site="lon",sip_code="503"}', values: 0+30x60}
-      # A trunk without attempts has no ratio, rather than a misleading one.
+      # A trunk without attempts adds no series.
       - {series: 'tandem_call_attempts_total{trunk="idle",direction="egress",node="lon-1",site="lon"}', values: 0x60}
       - {series: 'tandem_calls_answered_total{trunk="idle",direction="egress",node="lon-1",site="lon"}', values: 0x60}
+      - {series: 'tandem_call_failures_total{trunk="idle",direction="egress",node="lon-1",site="lon",sip_code="486"}', values: 7x60}
+      - {series: 'tandem_mos_bucket{trunk="idle",direction="egress",node="lon-1",site="lon",le="+Inf"}', values: 7x60}
+      - {series: 'tandem_calls_active{trunk="idle",direction="egress",node="lon-1",site="lon"}', values: 0x60}
+      - {series: 'tandem_channels_used{trunk="idle",node="lon-1",site="lon"}', values: 0x60}
+      - {series: 'tandem_channels_limit{trunk="idle",node="lon-1",site="lon"}', values: 10x60}
     promql_expr_test:
       - expr: round(trunk_direction_site:tandem_asr:ratio5m, 0.0001)
         eval_time: 9m
@@ -46,7 +51,7 @@ tests:
         exp_samples:
           - {labels: 'trunk_direction_site:tandem_call_attempts:rate5m{direction="egress",site="fra",trunk="alpha"}', value: 10}
           - {labels: 'trunk_direction_site:tandem_call_attempts:rate5m{direction="egress",site="lon",trunk="alpha"}', value: 10}
-          - {labels: 'trunk_direction_site:tandem_call_attempts:rate5m{direction="egress",site="lon",trunk="idle"}', value: 0}
+      - {expr: '{__name__=~".+:.+",trunk="idle"}', eval_time: 9m, exp_samples: []}
 
   - name: ACD, and quantiles of PDD and MOS
     interval: 10s
@@ -81,11 +86,11 @@ tests:
   - name: channel use over the cluster, and no limit is no ratio
     interval: 10s
     input_series:
-      - {series: 'tandem_calls_active{trunk="alpha",direction="egress",node="fra-1",site="fra"}', values: 30x10}
-      - {series: 'tandem_calls_active{trunk="alpha",direction="ingress",node="lon-1",site="lon"}', values: 20x10}
+      - {series: 'tandem_channels_used{trunk="alpha",node="fra-1",site="fra"}', values: 30x10}
+      - {series: 'tandem_channels_used{trunk="alpha",node="lon-1",site="lon"}', values: 20x10}
       - {series: 'tandem_channels_limit{trunk="alpha",node="fra-1",site="fra"}', values: 100x10}
       - {series: 'tandem_channels_limit{trunk="alpha",node="lon-1",site="lon"}', values: 100x10}
-      - {series: 'tandem_calls_active{trunk="free",direction="egress",node="fra-1",site="fra"}', values: 30x10}
+      - {series: 'tandem_channels_used{trunk="free",node="fra-1",site="fra"}', values: 30x10}
       - {series: 'tandem_channels_limit{trunk="free",node="fra-1",site="fra"}', values: 0x10}
     promql_expr_test:
       - expr: trunk:tandem_channels_used:ratio

@@ -1,7 +1,7 @@
 # Tests for alerts that compare with the previous hour. They use one-minute evaluation steps to keep the run short.
 rule_files: [../rules/recording.yml, ../rules/alerts.yml]
 evaluation_interval: 1m
-group_eval_order: [tandem-trunks-1m, tandem-trunks-5m, tandem-trunks-1h, tandem-quality, tandem-channels, tandem-nodes-seen, tandem-partners, tandem-nodes, tandem-calls]
+group_eval_order: [tandem-trunks-1m, tandem-trunks-5m, tandem-quality, tandem-trunks-1h, tandem-channels, tandem-nodes-seen, tandem-partners, tandem-credit, tandem-nodes, tandem-calls]
 
 tests:
   - name: nobody calls any more and half of the phones are gone; another night it only grows late
@@ -71,3 +71,38 @@ tests:
           - {labels: 'ALERTS{alertname="AccountRunsLow",account="daily",alertstate="firing",severity="ticket"}', value: 1}
           - {labels: 'ALERTS{alertname="AccountRunsLow",account="empty",alertstate="firing",severity="ticket"}', value: 1}
           - {labels: 'ALERTS{alertname="AccountRunsLow",account="talks",alertstate="firing",severity="ticket"}', value: 1}
+
+  - name: a node is left drained, a name is withdrawn, and a carrier does not follow a takeover
+    interval: 1m
+    input_series:
+      - {series: 'tandem_node_drained{node="fra-1",site="fra"}', values: 1x64 0x10}
+      - {series: 'tandem_node_drained{node="lon-1",site="lon"}', values: 1x30 0x44}
+      - {series: 'tandem_dns_withdrawn_total{node="lon-1",site="lon"}', values: 0x9 1x65}
+      - {series: 'tandem_takeover_failures_total{trunk="alpha",direction="egress",outcome="silent",node="lon-1"}', values: _x55 8x20}
+      - {series: 'tandem_takeover_failures_total{trunk="beta",direction="egress",outcome="silent",node="lon-1"}', values: _x55 1x20}
+      - {series: 'tandem_takeover_failures_total{trunk="beta",direction="egress",outcome="gone",node="lon-1"}', values: _x55 9x20}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 62m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="NodeLeftDrained",alertstate="firing",node="fra-1",severity="ticket",site="fra"}', value: 1}
+          - {labels: 'ALERTS{alertname="DnsNameWithdrawn",alertstate="firing",node="lon-1",severity="ticket",site="lon"}', value: 1}
+          - {labels: 'ALERTS{alertname="TrunkTakeoversFail",alertstate="firing",outcome="silent",severity="ticket",trunk="alpha"}', value: 1}
+      - {expr: ALERTS, eval_time: 72m, exp_samples: []}
+
+  - name: the node that leads, registers with a carrier and has most calls and phones is not scraped
+    interval: 1m
+    input_series:
+      - {series: 'up{job="tandem",node="fra-1",site="fra"}', values: 1x29 0x10}
+      - {series: 'tandem_raft_leader{node="fra-1",site="fra"}', values: 1x29 stale}
+      - {series: 'tandem_trunk_registered{trunk="alpha",node="fra-1",site="fra"}', values: 1x29 stale}
+      - {series: 'tandem_registrations{node="fra-1",site="fra"}', values: 40x29 stale}
+      - {series: 'tandem_call_attempts_total{trunk="alpha",direction="ingress",node="fra-1",site="fra"}', values: 0+600x29 stale}
+      - {series: 'up{job="tandem",node="lon-1",site="lon"}', values: 1x40}
+      - {series: 'tandem_node_up{peer="fra-1",node="lon-1",site="lon"}', values: 1x40}
+      - {series: 'tandem_raft_leader{node="lon-1",site="lon"}', values: 0x40}
+      - {series: 'tandem_trunk_registered{trunk="alpha",node="lon-1",site="lon"}', values: 0x40}
+      - {series: 'tandem_registrations{node="lon-1",site="lon"}', values: 10x40}
+      - {series: 'tandem_call_attempts_total{trunk="alpha",direction="ingress",node="lon-1",site="lon"}', values: 0x40}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS)', eval_time: 38m, exp_samples: [{labels: '{alertname="NodeNotScraped"}', value: 1}]}

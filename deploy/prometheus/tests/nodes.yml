@@ -1,7 +1,7 @@
 # Tests for the node and site alerts. Each has a case that fires and a similar one that does not; see partners.yml.
 rule_files: [../rules/recording.yml, ../rules/alerts.yml]
 evaluation_interval: 10s
-group_eval_order: [tandem-trunks-1m, tandem-trunks-5m, tandem-trunks-1h, tandem-quality, tandem-channels, tandem-nodes-seen, tandem-partners, tandem-nodes, tandem-calls]
+group_eval_order: [tandem-trunks-1m, tandem-trunks-5m, tandem-quality, tandem-trunks-1h, tandem-channels, tandem-nodes-seen, tandem-partners, tandem-credit, tandem-nodes, tandem-calls]
 
 tests:
   - name: a site of one node is killed
@@ -50,7 +50,7 @@ tests:
                 No node in fra is reachable. Its calls fail over automatically, with no manual promotion. On the
                 Failover dashboard, check that takeovers complete and unreplicated calls fall. Then check the power,
                 uplink and hosts of fra.
-              runbook_url: docs/operate/lose-a-site.md
+              runbook_url: /consoles/lose-a-site.html
 
   - name: one node of two dies, and the site is not down; a restart within ten seconds is nothing
     interval: 10s

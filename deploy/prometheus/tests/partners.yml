@@ -3,7 +3,7 @@
 # has a full hour of history, and the others have twenty minutes.
 rule_files: [../rules/recording.yml, ../rules/alerts.yml]
 evaluation_interval: 10s
-group_eval_order: [tandem-trunks-1m, tandem-trunks-5m, tandem-trunks-1h, tandem-quality, tandem-channels, tandem-nodes-seen, tandem-partners, tandem-nodes, tandem-calls]
+group_eval_order: [tandem-trunks-1m, tandem-trunks-5m, tandem-quality, tandem-trunks-1h, tandem-channels, tandem-nodes-seen, tandem-partners, tandem-credit, tandem-nodes, tandem-calls]
 
 tests:
   - name: a partner answers 503 for a minute, and the right alert is there within that minute
@@ -53,7 +53,7 @@ tests:
                 NER on calls to alpha is more than 30 % below its level of the last hour. Check which SIP code is rising
                 on the Trunks and partners dashboard and contact the carrier. If it persists, route the traffic to
                 another trunk.
-              runbook_url: docs/operate/alerts.md#trunknerfell
+              runbook_url: /consoles/alerts.html#trunknerfell
 
   - name: ten seconds of 503 wake nobody
     interval: 10s
@@ -401,19 +401,19 @@ tests:
   - name: channels over all sites against the limit, which every node says
     interval: 10s
     input_series:
-      - series: tandem_calls_active{trunk="alpha",direction="egress",node="fra-1",site="fra"}
+      - series: tandem_channels_used{trunk="alpha",node="fra-1",site="fra"}
         values: 50x30
-      - series: tandem_calls_active{trunk="alpha",direction="ingress",node="lon-1",site="lon"}
+      - series: tandem_channels_used{trunk="alpha",node="lon-1",site="lon"}
         values: 45x30
       - series: tandem_channels_limit{trunk="alpha",node="fra-1",site="fra"}
         values: 100x30
       - series: tandem_channels_limit{trunk="alpha",node="lon-1",site="lon"}
         values: 100x30
-      - series: tandem_calls_active{trunk="beta",direction="egress",node="fra-1",site="fra"}
+      - series: tandem_channels_used{trunk="beta",node="fra-1",site="fra"}
         values: 80x30
       - series: tandem_channels_limit{trunk="beta",node="fra-1",site="fra"}
         values: 100x30
-      - series: tandem_calls_active{trunk="free",direction="egress",node="fra-1",site="fra"}
+      - series: tandem_channels_used{trunk="free",node="fra-1",site="fra"}
         values: 5000x30
       - series: tandem_channels_limit{trunk="free",node="fra-1",site="fra"}
         values: 0x30
@@ -428,7 +428,7 @@ tests:
   - name: a trunk that is full, and wavers as calls end and others come
     interval: 10s
     input_series:
-      - series: tandem_calls_active{trunk="alpha",direction="egress",node="fra-1",site="fra"}
+      - series: tandem_channels_used{trunk="alpha",node="fra-1",site="fra"}
         values: 16 20 17 18 16 20 17 18 16 20 17 18 16 20 17 18 16 20 17 18 16 20 17 18 16 20 17 18 16 20 17 18
       - series: tandem_channels_limit{trunk="alpha",node="fra-1",site="fra"}
         values: 20x32
