@@ -2,7 +2,7 @@
 """Generates dashboards/*.json. Edit this file, not the JSON; `generate.py --check` fails if the JSON is out of date.
 
 Every panel needs a title, a unit, a description and queries with legends. The queries are at panels[].targets[].expr.
-To run one outside Grafana, replace $site, $node, $trunk and $direction with `.*`. Queries use the nodes' metrics and
+To run one outside Grafana, replace $site, $node, $account, $trunk and $direction with `.*`. Queries use the nodes' metrics and
 the series from deploy/prometheus/rules/recording.yml. A query for events that may not have happened yet returns 0 with
 the label `none`, so an empty panel indicates a fault.
 """
@@ -16,11 +16,24 @@ SOURCE = {"type": "prometheus", "uid": "tandem"}
 AT_SITE = 'site=~"$site"'
 ON_NODE = 'site=~"$site", node=~"$node"'
 OF_TRUNK = 'trunk=~"$trunk", direction=~"$direction"'
+OF_CUSTOMER = 'account=~"$account", trunk=~"$trunk"'
+# The most lines in a panel and rows in a table, so that both stay readable with a thousand trunks.
+LINES, ROWS = 9, 14
 RED, ORANGE, GREEN, GREY = "red", "orange", "green", "#808080"
 
 
 def or_none(expr, label):
     return f'{expr} or on () label_replace(vector(0), "{label}", "none", "", "")'
+
+
+def named(expr: str) -> str:
+    """Gives the calls of SIP users, which have no trunk, a name."""
+    return f'label_replace({expr}, "trunk", "(phones)", "trunk", "")'
+
+
+def worst(pick: str, expr: str) -> str:
+    """The series that were highest (topk) or lowest (bottomk) in the last ten minutes of the time range."""
+    return f"({expr}) and {pick}({LINES}, avg_over_time(({expr})[10m:15s] @ end()))"
 
 
 def quantile(share, metric, by="", match=ON_NODE, window="[1m]"):
@@ -93,6 +106,27 @@ def timeline(title, description, *queries, words=("down", "up"), colours=(RED, G
     return panel("state-timeline", title, "bool", description, *queries, defaults=defaults, options=options, **more)
 
 
+def table(title: str, description: str, by: str, *columns: tuple, lowest_first: bool = False, **more) -> dict:
+    """The worst rows by the first column. Each column is (heading, unit, expr), with optional thresholds."""
+    ranking = f"{'bottomk' if lowest_first else 'topk'}({ROWS}, sum by ({by}) ({columns[0][2]}))"
+    rows = [f"sum by ({by}) ({column[2]}) and {ranking}" for column in columns]
+    rows = [named(row) if "trunk" in by else row for row in rows]
+    overrides = []
+    for heading, unit, _, *thresholds in columns:
+        properties = [{"id": "unit", "value": unit}]
+        for one in thresholds:
+            properties += [{"id": "custom.cellOptions", "value": {"type": "color-background"}}, {"id": "thresholds", "value": one}]
+        overrides.append({"matcher": {"id": "byName", "options": heading}, "properties": properties})
+    names = {f"Value #{chr(ord('A') + number)}": column[0] for number, column in enumerate(columns)} | {"Value": columns[0][0]}
+    return panel(
+        "table", title, "short", description, *((column[0], row) for column, row in zip(columns, rows)),
+        transformations=[{"id": "merge", "options": {}}, {"id": "organize", "options": {"excludeByName": {"Time": True}, "renameByName": names}}],
+        overrides=overrides,
+        options={"showHeader": True, "sortBy": [{"displayName": columns[0][0], "desc": not lowest_first}]},
+        **({"width": 24, "height": 10} | more),
+    )
+
+
 def heat(title, unit, description, expr, **more):
     options = {
         "calculate": False,
@@ -124,6 +158,7 @@ def variable(name, label, query, default=".*"):
 SITE = variable("site", "Site", 'label_values(up{job="tandem"}, site)')
 NODE = variable("node", "Node", 'label_values(up{job="tandem", site=~"$site"}, node)')
 TRUNK = variable("trunk", "Trunk", "label_values(tandem_call_attempts_total, trunk)")
+ACCOUNT = variable("account", "Account", "label_values(tandem_account_balance, account)")
 DIRECTION = variable("direction", "Direction", "label_values(tandem_call_attempts_total, direction)")
 
 # Panels that show a site failure at a glance, shared by the Cluster and Failover dashboards.
@@ -177,19 +212,25 @@ def cluster():
     return [
         number("Nodes down", "short", "Nodes that neither Prometheus nor any other node can reach.",
                ("down", "count(node:tandem_down:bool) or vector(0)"), steps((None, GREEN), (1, RED))),
-        number("Alerts", "short", "Number of firing alerts. See the Alerts page in Prometheus for details.",
+        number("Alerts", "short", "Number of firing alerts.",
                ("firing", 'count(ALERTS{alertstate="firing"}) or vector(0)'), steps((None, GREEN), (1, ORANGE), (5, RED))),
         number("Active calls", "short", "Answered calls across the cluster.",
                ("calls", 'sum(tandem_calls_active{direction="ingress"})')),
         number("Calls per second", "cps", "Inbound call attempts per second, over the last minute.",
-               ("attempts/s", 'sum(trunk_direction_site:tandem_call_attempts:rate1m{direction="ingress"})')),
+               ("attempts/s", 'sum(trunk_direction_site:tandem_call_attempts:rate1m{direction="ingress"}) or vector(0)')),
         number("Unreplicated calls", "short", "Calls that are not replicated to another site.",
                ("unreplicated", "sum(tandem_calls_unprotected)"), steps((None, GREEN), (10, ORANGE), (100, RED))),
         number("Raft leader", "short",
                "The current Raft leader. Red means that there is none, so the configuration cannot be changed.",
                ("{{node}}", '(max by (node) (tandem_raft_leader) == 1) or on () label_replace(vector(0), "node", "none", "", "")'),
                steps((None, RED), (1, GREEN)), name=True),
+        table("Firing alerts", "The alerts that are firing, with the trunk, account or node that each one names.",
+              "severity, alertname, subject",
+              ("alerts", "short", or_none('label_replace(label_join(ALERTS{alertstate="firing"}, "subject", " ", "trunk", "account", "node", "site"), '
+                                          '"subject", "$1", "subject", " *([^ ]*).*")', "alertname"))),
         NODES_ALIVE,
+        timeline("Nodes in service", "A drained node takes no new calls.",
+                 ("{{node}}", f"1 - max by (node) (tandem_node_drained{{{AT_SITE}}})"), words=("drained", "in service"), colours=(ORANGE, GREEN), width=24, height=5),
         CALLS_BY_SITE,
         lines("Calls per second by site", "cps", "Inbound call attempts per second, stacked.",
               ("{{site}}", f'sum by (site) (trunk_direction_site:tandem_call_attempts:rate1m{{direction="ingress", {AT_SITE}}})'),
@@ -197,8 +238,8 @@ def cluster():
         lines("Inbound NER and ASR", "percentunit",
               "By site. NER is the share of calls delivered, and ASR the share answered. See recording.yml for the "
               "definitions.",
-              ("{{site}} NER", f'sum by (site) (trunk_direction_site:tandem_calls_delivered:rate5m{{direction="ingress", {AT_SITE}}}) / (sum by (site) (trunk_direction_site:tandem_call_attempts:rate5m{{direction="ingress", {AT_SITE}}}) > 0)'),
-              ("{{site}} ASR", f'sum by (site) (trunk_direction_site:tandem_calls_answered:rate5m{{direction="ingress", {AT_SITE}}}) / (sum by (site) (trunk_direction_site:tandem_call_attempts:rate5m{{direction="ingress", {AT_SITE}}}) > 0)'),
+              ("{{site}} NER", f'clamp_max(sum by (site) (trunk_direction_site:tandem_calls_delivered:rate5m{{direction="ingress", {AT_SITE}}}) / (sum by (site) (trunk_direction_site:tandem_call_attempts:rate5m{{direction="ingress", {AT_SITE}}}) > 0), 1)'),
+              ("{{site}} ASR", f'clamp_max(sum by (site) (trunk_direction_site:tandem_calls_answered:rate5m{{direction="ingress", {AT_SITE}}}) / (sum by (site) (trunk_direction_site:tandem_call_attempts:rate5m{{direction="ingress", {AT_SITE}}}) > 0), 1)'),
               low=0, high=1),
         UNPROTECTED,
         lines("Rejected SIP messages", "cps",
@@ -215,89 +256,119 @@ def cluster():
     ]
 
 
+def by_trunk(pick: str, expr: str, legend: str = "{{trunk}} {{direction}}") -> tuple[str, str]:
+    """A query for the worst trunks."""
+    return legend, or_none(named(worst(pick, expr)), "trunk")
+
+
 def trunks():
     both = "trunk, direction"
-    table = panel(
-        "table", "Trunks, last five minutes", "short",
-        "One row per trunk and direction. Attempts and ratios cover five minutes, and call duration fifteen. Active "
-        "calls are cluster-wide.",
-        ("attempts/s", f"sum by ({both}) (trunk_direction_site:tandem_call_attempts:rate5m{{{OF_TRUNK}}})"),
-        ("ASR", f"trunk_direction:tandem_asr:ratio5m{{{OF_TRUNK}}}"),
-        ("NER", f"trunk_direction:tandem_ner:ratio5m{{{OF_TRUNK}}}"),
-        ("ACD", f"sum by ({both}) (trunk_direction:tandem_call_duration_seconds:avg_15m{{{OF_TRUNK}}})"),
-        ("calls", f"sum by ({both}) (tandem_calls_active{{{OF_TRUNK}}})"),
-        width=24, height=9,
-        transformations=[
-            {"id": "merge", "options": {}},
-            {"id": "organize", "options": {
-                "excludeByName": {"Time": True, "__name__": True},
-                "renameByName": {"Value #A": "attempts/s", "Value #B": "ASR", "Value #C": "NER", "Value #D": "ACD", "Value #E": "calls"}}},
-        ],
-        overrides=[
-            {"matcher": {"id": "byRegexp", "options": "ASR|NER"}, "properties": [
-                {"id": "unit", "value": "percentunit"}, {"id": "custom.cellOptions", "value": {"type": "color-background"}},
-                {"id": "thresholds", "value": steps((None, RED), (0.4, ORANGE), (0.6, GREEN))}]},
-            {"matcher": {"id": "byName", "options": "ACD"}, "properties": [{"id": "unit", "value": "s"}]},
-            {"matcher": {"id": "byName", "options": "attempts/s"}, "properties": [{"id": "unit", "value": "cps"}]},
-        ],
-        options={"showHeader": True, "sortBy": [{"displayName": "NER", "desc": False}]},
-    )
+    of = lambda name: f"trunk_direction:tandem_{name}{{{OF_TRUNK}}}"
+    failures = f'sum by (trunk, direction, sip_code) (rate(tandem_call_failures_total{{sip_code!~"480|486|487|600|603|607", {OF_TRUNK}, {AT_SITE}}}[1m])) > 0'
+    gateways = f'max by (trunk, gateway, site) (tandem_gateway_up{{trunk=~"$trunk", {AT_SITE}}})'
+    registered = 'max by (trunk) (tandem_trunk_registered{trunk=~"$trunk"})'
     return [
-        table,
-        lines("NER", "percentunit",
+        table("Worst trunks, last five minutes",
+              "The trunks with the most undelivered calls, one row per direction. Call duration covers fifteen minutes. "
+              "Select a trunk above to see any other.",
+              both,
+              ("undelivered/s", "cps", f"{of('calls_undelivered:ratio5m')} * {of('call_attempts:rate5m')}"),
+              ("attempts/s", "cps", of("call_attempts:rate5m")),
+              ("NER", "percentunit", of("ner:ratio5m"), steps((None, RED), (0.8, ORANGE), (0.95, GREEN))),
+              ("ASR", "percentunit", of("asr:ratio5m"), steps((None, RED), (0.2, ORANGE), (0.4, GREEN))),
+              ("ACD", "s", of("call_duration_seconds:avg_15m")),
+              ("calls", "short", f"tandem_calls_active{{{OF_TRUNK}}}")),
+        lines("NER, lowest trunks", "percentunit",
               "Network effectiveness ratio: the share of attempts that were delivered, per minute. The first line to "
               "fall identifies the faulty trunk.",
-              ("{{trunk}} {{direction}}", f"trunk_direction:tandem_ner:ratio1m{{{OF_TRUNK}}}"), low=0, high=1, width=12),
-        lines("ASR", "percentunit", "Answer-seizure ratio: the share of attempts that were answered, per minute.",
-              ("{{trunk}} {{direction}}", f"trunk_direction:tandem_asr:ratio1m{{{OF_TRUNK}}}"), low=0, high=1, width=12),
+              by_trunk("bottomk", of("ner:ratio1m")), low=0, high=1, width=12),
+        lines("ASR, lowest trunks", "percentunit", "Answer-seizure ratio: the share of attempts that were answered, per minute.",
+              by_trunk("bottomk", of("asr:ratio1m")), low=0, high=1, width=12),
         lines("Failures by SIP code", "cps",
-              "Unanswered attempts. 486, 480, 487, 600, 603 and 607 reflect user behaviour, and all other codes are "
-              "network failures. 408 means that the gateway did not respond.",
-              ("{{trunk}} {{sip_code}}", or_none(f"sum by (trunk, sip_code) (rate(tandem_call_failures_total{{{OF_TRUNK}, {AT_SITE}}}[1m]))", "sip_code")),
-              stack=True, low=0, width=12),
-        lines("Call attempts per second", "cps", "Calls from the trunk (ingress) and attempts to it (egress).",
-              ("{{trunk}} {{direction}}", f"sum by ({both}) (trunk_direction_site:tandem_call_attempts:rate1m{{{OF_TRUNK}, {AT_SITE}}})"), low=0, width=12),
-        lines("Channels in use", "percentunit",
-              "Active calls across the cluster, as a share of the trunk's limit. Trunks without a limit are not "
-              "shown.",
-              ("{{trunk}}", 'trunk:tandem_channels_used:ratio{trunk=~"$trunk"} or on () label_replace(vector(0), "trunk", "no trunk with a limit", "", "")'),
-              low=0, high=1),
+              "The most frequent network failures. Busy, unanswered and cancelled calls are left out. 408 means that the "
+              "gateway did not respond.",
+              by_trunk("topk", failures, "{{trunk}} {{direction}} {{sip_code}}"), low=0, width=12),
+        lines("Call attempts per second, busiest trunks", "cps", "Calls from the trunk (ingress) and attempts to it (egress).",
+              by_trunk("topk", f"sum by ({both}) (trunk_direction_site:tandem_call_attempts:rate1m{{{OF_TRUNK}, {AT_SITE}}})"), low=0, width=12),
+        lines("Channels in use, fullest trunks", "percentunit",
+              "Calls across the cluster, including ringing ones, as a share of the trunk's limit. Trunks without a "
+              "limit are not shown.",
+              by_trunk("topk", 'trunk:tandem_channels_used:ratio{trunk=~"$trunk"}', "{{trunk}}"), low=0, high=1),
         timeline("Gateways by site",
-                 "Whether each gateway answers OPTIONS pings from each site. Red at only one site indicates a problem "
-                 "on the path from that site.",
-                 ("{{trunk}} {{gateway}} from {{site}}", f'max by (trunk, gateway, site) (tandem_gateway_up{{trunk=~"$trunk", {AT_SITE}}})'), width=16),
+                 "Whether the least available gateways answer OPTIONS pings from each site. Red at only one site "
+                 "indicates a problem on the path from that site.",
+                 ("{{trunk}} {{gateway}} from {{site}}", worst("bottomk", gateways)), width=16),
         lines("NER by site", "percentunit",
-              "If one site is below the others, check the path from that site to the peer.",
-              ("{{trunk}} {{direction}} {{site}}", f"trunk_direction_site:tandem_ner:ratio5m{{{OF_TRUNK}, {AT_SITE}}}"), low=0, high=1),
-        lines("Post-dial delay, 95th percentile", "s", "Time from the INVITE to ringing.",
-              ("{{trunk}}", f"trunk_direction:tandem_post_dial_delay_seconds:p95_5m{{trunk=~\"$trunk\"}}"), low=0),
-        lines("Average call duration", "s",
+              "The lowest values. If one site is below the others, check the path from that site to the peer.",
+              by_trunk("bottomk", f"trunk_direction_site:tandem_ner:ratio5m{{{OF_TRUNK}, {AT_SITE}}}", "{{trunk}} {{direction}} {{site}}"), low=0, high=1, width=12),
+        timeline("Registrations with carriers", "Whether a node is registered with the carrier, the least available first.",
+                 ("{{trunk}}", f'{worst("bottomk", registered)} or on () label_replace(vector(1), "trunk", "none configured", "", "")'),
+                 words=("failing", "registered"), width=12),
+        lines("Post-dial delay, 95th percentile", "s", "Time from the INVITE to ringing, for the slowest trunks.",
+              by_trunk("topk", of("post_dial_delay_seconds:p95_5m"), "{{trunk}}"), low=0, width=12),
+        lines("Average call duration, shortest", "s",
               "ACD of the calls that ended in the last fifteen minutes. A sudden fall to a few seconds suggests false "
               "answer supervision or missing audio.",
-              ("{{trunk}} {{direction}}", f"trunk_direction:tandem_call_duration_seconds:avg_15m{{{OF_TRUNK}}}"), low=0),
+              by_trunk("bottomk", of("call_duration_seconds:avg_15m")), low=0, width=12),
+    ]
+
+
+def customers() -> list[dict]:
+    both, account = "account, trunk", 'account=~"$account"'
+    recent = lambda series, more="": f"sum_over_time({series}:increase1m{{{OF_CUSTOMER}{more}}}[10m])"
+    calls, rejected = "customer_result:tandem_customer_calls", "customer_reason:tandem_calls_rejected"
+    by_account = lambda pick, expr: ("{{account}}", or_none(worst(pick, expr), "account"))
+    unbilled = f"sum by (account) (tandem_account_unbilled{{{account}}})"
+    left = f"max by (account) (tandem_account_left{{{account}}}) - ({unbilled} or 0 * max by (account) (tandem_account_left))"
+    return [
+        table("Customers with the most failed calls, last ten minutes",
+              "A customer is a trunk, or the phones of an account. Failed calls include those that the switch rejected "
+              "after authentication.",
+              both,
+              ("failed", "short", or_none("round(" + recent(calls, ', result="failed"') + ")", "account")),
+              ("unanswered", "short", "round(" + recent(calls, ', result="unanswered"') + ")"),
+              ("answered", "short", "round(" + recent(calls, ', result="answered"') + ")"), width=12),
+        table("Most rejected calls, last ten minutes",
+              "Calls that the switch itself rejected. `tandem rejections` lists the addresses of those that failed "
+              "authentication.",
+              f"{both}, reason", ("rejected", "short", or_none(f"round({recent(rejected)})", "account")), width=12),
+        lines("Rejected calls by reason", "short", "Calls per minute. The metrics reference explains each reason.",
+              ("{{reason}}", or_none(f"sum by (reason) ({rejected}:increase1m{{{OF_CUSTOMER}}})", "reason")), low=0),
+        lines("Channels in use, fullest accounts", "percentunit", "As a share of the account's limit, including ringing calls.",
+              by_account("topk", f"account:tandem_account_channels_used:ratio{{{account}}}"), low=0, high=1),
+        lines("Registered phones, largest accounts", "short", "Registered addresses of record.",
+              by_account("topk", f"account:tandem_account_registrations:sum{{{account}}}"), low=0),
+        lines("Running cost, highest accounts", "short",
+              "The cost so far of active calls, in each account's currency. A steep line suggests toll fraud.",
+              by_account("topk", unbilled), low=0),
+        lines("Spend in the last hour, highest accounts", "short", "Including active calls, in each account's currency.",
+              by_account("topk", f"account:tandem_account_spent:sum1h{{{account}}} > 0"), low=0),
+        lines("Credit left, lowest accounts", "short",
+              "Balance plus credit limit, minus the running cost, in each account's currency.", by_account("bottomk", left)),
     ]
 
 
 def quality():
     trunk = 'trunk=~"$trunk"'
+    of = lambda name: f"trunk_direction:tandem_{name}{{{OF_TRUNK}}}"
+    unheard = lambda name: f"sum by (trunk, direction) (rate({name}{{{OF_TRUNK}, {AT_SITE}}}[1m])) > 0"
     return [
-        lines("MOS, 10th percentile", "none",
+        lines("MOS, 10th percentile, lowest trunks", "none",
               "One tenth of the calls that ended in the last five minutes scored lower. G.711 reaches at most 4.4, "
               "and users complain below 3.6.",
-              ("{{trunk}}", f"trunk_direction:tandem_mos:p10_5m{{{trunk}}}"), low=1, high=4.5, width=12),
+              ("{{trunk}} {{direction}}", named(worst("bottomk", of("mos:p10_5m")))), low=1, high=4.5, width=12),
         lines("MOS, median by site", "none",
-              "If one site is low, check that site's uplink. If all sites are low, the problem is in the peer's "
-              "network.",
-              ("{{trunk}} {{site}}", f"trunk_direction_site:tandem_mos:p50_5m{{{trunk}, {AT_SITE}}}"), low=1, high=4.5, width=12),
-        lines("MOS, average", "none", "Average of the calls that ended in the last five minutes.",
-              ("{{trunk}}", f"trunk_direction:tandem_mos:avg_5m{{{trunk}}}"), low=1, high=4.5),
+              "The lowest values. If one site is low, check that site's uplink. If all sites are low, the problem is in "
+              "the peer's network.",
+              ("{{trunk}} {{direction}} {{site}}", named(worst("bottomk", f"trunk_direction_site:tandem_mos:p50_5m{{{OF_TRUNK}, {AT_SITE}}}"))), low=1, high=4.5, width=12),
+        lines("MOS, average, lowest trunks", "none", "Average of the calls that ended in the last five minutes.",
+              ("{{trunk}} {{direction}}", named(worst("bottomk", of("mos:avg_5m")))), low=1, high=4.5),
         lines("One-way audio", "cps", "Answered calls in which this trunk sent no RTP while the other party did.",
-              ("{{trunk}} {{direction}}", or_none(f"sum by (trunk, direction) (rate(tandem_media_one_way_total{{{OF_TRUNK}, {AT_SITE}}}[1m]))", "trunk")), low=0),
+              by_trunk("topk", unheard("tandem_media_one_way_total")), low=0),
         lines("No audio", "cps", "Answered calls in which neither party sent RTP.",
-              ("{{trunk}} {{direction}}", or_none(f"sum by (trunk, direction) (rate(tandem_media_silent_total{{{OF_TRUNK}, {AT_SITE}}}[1m]))", "trunk")), low=0),
-        lines("Post-dial delay", "s", "Median and 95th percentile, over five minutes.",
-              ("{{trunk}} median", f"trunk_direction:tandem_post_dial_delay_seconds:p50_5m{{{trunk}}}"),
-              ("{{trunk}} 95th percentile", f"trunk_direction:tandem_post_dial_delay_seconds:p95_5m{{{trunk}}}"), low=0, width=12),
+              by_trunk("topk", unheard("tandem_media_silent_total")), low=0),
+        lines("Post-dial delay, median", "s", "Over five minutes, for the slowest trunks.",
+              by_trunk("topk", of("post_dial_delay_seconds:p50_5m"), "{{trunk}}"), low=0, width=12),
         lines("RTP packets lost", "percentunit",
               "Share of expected packets that did not arrive, based on sequence numbers.",
               ("{{site}}", f"sum by (site) (rate(tandem_rtp_lost_packets_total{{{AT_SITE}}}[1m])) / (sum by (site) (rate(tandem_rtp_packets_total{{{AT_SITE}}}[1m]) + rate(tandem_rtp_lost_packets_total{{{AT_SITE}}}[1m])) > 0)"),
@@ -311,9 +382,9 @@ def quality():
               ("{{reason}}", or_none(f"sum by (reason) (rate(tandem_rtp_dropped_total{{{AT_SITE}}}[1m]))", "reason")), low=0),
         heat("MOS distribution", "none",
              "Number of ended calls by MOS. A second, lower band points to one trunk or site.",
-             f"sum by (le) (increase(tandem_mos_bucket{{{trunk}, {AT_SITE}}}[5m]))"),
+             f"300 * sum by (le) (trunk_direction_site:tandem_mos_bucket:rate5m{{{trunk}, {AT_SITE}}})"),
         heat("Post-dial delay distribution", "s", "Number of calls by post-dial delay.",
-             f"sum by (le) (increase(tandem_post_dial_delay_seconds_bucket{{{trunk}, {AT_SITE}}}[5m]))", width=24),
+             f"300 * sum by (le) (trunk_direction_site:tandem_post_dial_delay_seconds_bucket:rate5m{{{trunk}, {AT_SITE}}})", width=24),
     ]
 
 
@@ -454,6 +525,7 @@ def main():
     boards = {
         "cluster": dashboard("tandem-cluster", "Cluster", copy(cluster()), [SITE]),
         "trunks": dashboard("tandem-trunks", "Trunks and partners", copy(trunks()), [SITE, TRUNK, DIRECTION]),
+        "customers": dashboard("tandem-customers", "Customers and money", copy(customers()), [ACCOUNT, TRUNK]),
         "quality": dashboard("tandem-quality", "Quality", copy(quality()), [SITE, TRUNK, DIRECTION]),
         "failover": dashboard("tandem-failover", "Failover", copy(failover()), [SITE]),
         "node": dashboard("tandem-node", "Node", copy(node()), [SITE, NODE]),

@@ -28,6 +28,8 @@ GREEN, RED, GREY, INK, PAPER, PANEL = "#56a64b", "#e02f44", "#8e8e8e", "#d8d9da"
 # Maximum number of points per line.
 STEPS = 300
 LEGEND = 9
+# The labels that name a table's row, in order.
+ROW_LABELS = ("severity", "alertname", "subject", "account", "trunk", "direction", "reason")
 
 
 class Refused(Exception):
@@ -64,7 +66,7 @@ class Prometheus:
 def filled(query, step):
     """A query with dashboard variables set to All, and Grafana's built-in variables substituted."""
     query = query.replace("$__rate_interval", f"{max(60, step * 4)}s").replace("$__interval", f"{step}s")
-    return re.sub(r"\$(site|direction|trunk|node)\b", ".*", query)
+    return re.sub(r"\$(site|direction|trunk|account|node)\b", ".*", query)
 
 
 def name_of(target, labels):
@@ -209,19 +211,20 @@ def draw_number(box, panel, answers):
 
 
 def draw_table(box, panel, columns):
-    """One row per trunk and direction, and one column per query."""
-    rows = sorted({key for _, cells in columns for key in cells})
+    """One row per set of labels, sorted by the first column, and one column per query."""
+    first = columns[0][1]
+    rows = sorted(sorted(first), key=first.get, reverse=panel["options"]["sortBy"][0]["desc"])
     overrides = [(one["matcher"]["options"], one["properties"]) for one in panel["fieldConfig"].get("overrides", [])]
-    out, wide = [], box.width / (len(columns) + 1)
-    out += [text(box.x + wide * (number + 1), box.y + 12, name, 11, GREY) for number, (name, _) in enumerate(columns)]
+    out, wide = [], box.width / (len(columns) + 2)
+    out += [text(box.x + wide * (number + 2), box.y + 12, name, 11, GREY) for number, (name, _) in enumerate(columns)]
     for number, key in enumerate(rows[: int((box.height - 20) // 17)]):
         y = box.y + 30 + 17 * number
-        out.append(text(box.x + 6, y, " ".join(key), 11))
+        out.append(text(box.x + 6, y, " · ".join(key), 11))
         for column, (name, cells) in enumerate(columns):
-            properties = {one["id"]: one["value"] for names, all in overrides if re.fullmatch(names, name) for one in all}
+            properties = {one["id"]: one["value"] for names, all in overrides if names == name for one in all}
             value = cells.get(key, math.nan)
             colour = INK if math.isnan(value) or "thresholds" not in properties else colour_of(properties, value)
-            out.append(text(box.x + wide * (column + 1), y, short(value, properties.get("unit", "short")), 11, colour))
+            out.append(text(box.x + wide * (column + 2), y, short(value, properties.get("unit", "short")), 11, colour))
     return out
 
 
@@ -263,7 +266,7 @@ def draw_panel(prometheus, panel):
         answers = [(name_of(target, labels), value) for target, query in targets for labels, value in prometheus.now(query)]
         return out + draw_number(box, panel, answers)
     if kind == "table":
-        key = lambda labels: tuple(value for name, value in sorted(labels.items(), reverse=True) if name in ("trunk", "direction"))
+        key = lambda labels: tuple(labels[name] for name in ROW_LABELS if name in labels)
         columns = [(target["legendFormat"], {key(labels): value for labels, value in prometheus.now(query)}) for target, query in targets]
         return out + draw_table(box, panel, columns)
     lines = [(name_of(target, labels), points) for target, query in targets for labels, points in prometheus.lines(query)]

@@ -52,10 +52,12 @@ pub(crate) fn draw(prometheus: &Prometheus<'_>, span: Duration, folder: &Path) {
     let output = command.output().expect("python3 is there");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let drawn = String::from_utf8_lossy(&output.stdout).lines().count();
-    assert_eq!(drawn, 5, "a page a dashboard");
+    assert_eq!(drawn, 6, "a page a dashboard");
 }
 
 /// With everything that may be chosen above a dashboard chosen.
 fn filled(query: &str) -> String {
-    ["$site", "$direction", "$trunk", "$node"].iter().fold(query.to_owned(), |query, name| query.replace(name, ".*"))
+    ["$site", "$direction", "$trunk", "$account", "$node"]
+        .iter()
+        .fold(query.to_owned(), |query, name| query.replace(name, ".*"))
 }
