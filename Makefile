@@ -6,7 +6,7 @@ ENV := . scripts/build-env
 TEST_ENV := . scripts/test-env
 ARGS ?=
 
-.PHONY: help fuzz run test test-long api network sinks sim check deny oldest fix bench load week cluster figures failover upgrade release dist deploy-check deb
+.PHONY: help fuzz run test test-long api network sinks incidents sim check deny oldest fix bench load week cluster figures failover upgrade release dist deploy-check deb
 
 help:
 	@echo 'make run           build and start the demo: a three-site cluster with calls and real audio'
@@ -24,6 +24,7 @@ help:
 	@echo 'make dist          build the shipped executable with full LTO; BOLT=1 adds profile-guided layout'
 	@echo 'make bench         compare capacity with Kamailio and rtpengine'
 	@echo 'make sinks         test the ClickHouse and Kafka sinks, and a database outage of minutes'
+	@echo 'make incidents     replay a night of incidents against Prometheus, and print what was reported and how soon'
 	@echo 'make cluster       run the long cluster tests: 100 rounds at a trunk limit, rolling restarts'
 	@echo 'make week          keep pjsua2, baresip and Linphone calls on hold for ten minutes'
 	@echo 'make figures       measure changes, imports and cross-site requests on three release-build nodes'
@@ -54,7 +55,7 @@ test:
 	@scripts/test $(ARGS)
 
 # One suite at a time, even under `make -j`, because several of them measure. A failed suite does not stop the others.
-LONG_SUITES = api network sinks cluster week load figures failover $(if $(BEFORE),upgrade) sim
+LONG_SUITES = api network sinks incidents cluster week load figures failover $(if $(BEFORE),upgrade) sim
 test-long:
 	@failed=; for suite in $(LONG_SUITES); do $(MAKE) --no-print-directory $$suite ARGS= || failed="$$failed $$suite"; done; \
 	test -n "$(BEFORE)" || echo 'NOT RUN: make upgrade needs BEFORE=FILE, the executable of an earlier release'; \
@@ -129,6 +130,12 @@ cluster:
 	@scripts/install build test
 	@$(TEST_ENV); export TANDEM_BIN="$$CARGO_TARGET_DIR/debug/tandem"; \
 	cargo test --workspace --test start --test cluster -- --ignored --nocapture --test-threads 1 --skip figure_ $(ARGS)
+
+# TANDEM_PICTURES=DIR keeps pictures of the dashboards.
+incidents:
+	@scripts/install build test
+	@$(TEST_ENV); export TANDEM_BIN="$$CARGO_TARGET_DIR/debug/tandem"; \
+	cargo test --workspace --test start --test operations -- --ignored --nocapture incidents:: $(ARGS)
 
 # The sink tests that need large peers or take minutes.
 sinks:

@@ -34,6 +34,7 @@ mod phones;
 mod portal;
 mod raw;
 mod records;
+mod rejections;
 mod reports;
 mod rows;
 mod runbooks;

@@ -5,6 +5,7 @@
 mod collected;
 mod dashboards;
 mod disk;
+mod incidents;
 mod manual;
 mod pod;
 mod prometheus;
@@ -101,6 +102,7 @@ fn each_fault_fires_its_alert_and_every_panel_shows_something() {
     let is_missed = |member: &Member| member.sees(&name).is_some_and(|node| node["state"] != "up");
     let is_shown = || cluster.members().iter().filter(|member| member.is_started()).all(is_missed);
     fires(&prometheus, ("a site dies", since), is_shown, &["SiteDown"], ("site", &site));
+    prometheus.open_runbooks();
     cluster.restart(&name);
     cluster.wait_formed();
     // A call's results are counted at its end, and seen by the second scrape after it.

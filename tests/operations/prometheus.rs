@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 use std::fmt::Write as _;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::Command;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -29,45 +30,56 @@ pub(crate) struct Prometheus<'lab> {
 }
 
 impl<'lab> Prometheus<'lab> {
-    /// Starts it on every node of a cluster.
+    /// Starts it on every node of a cluster, at [`SPEED`].
     #[track_caller]
     pub(crate) fn start(lab: &'lab Lab, cluster: &Cluster<'_>) -> Self {
+        Self::launch(lab, cluster, (HOST, SPEED), &[])
+    }
+
+    /// Starts it with its files unchanged, on this host of the lab. It has a closed port for the `unscraped` nodes.
+    #[track_caller]
+    pub(crate) fn at_normal_speed(lab: &'lab Lab, cluster: &Cluster<'_>, host: u8, unscraped: &[String]) -> Self {
+        Self::launch(lab, cluster, (host, 1), unscraped)
+    }
+
+    #[track_caller]
+    fn launch(lab: &'lab Lab, cluster: &Cluster<'_>, (host, speed): (u8, u32), unscraped: &[String]) -> Self {
         let deploy = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../deploy/prometheus");
-        let config = std::fs::read_to_string(deploy.join("prometheus.yml")).expect("there");
-        let targets: String = cluster
-            .topology()
-            .nodes
-            .iter()
-            .map(|node| {
-                format!("- targets: [\"{}\"]\n  labels: {{node: {}, site: {}}}\n", node.http, node.name, node.site)
-            })
-            .collect();
-        let targets = lab.write("targets.yml", &targets);
-        let token = lab.write("token", "none is asked for on loopback");
-        for file in ["recording.yml", "alerts.yml"] {
-            let rules = std::fs::read_to_string(deploy.join("rules").join(file)).expect("there");
-            lab.write(&format!("rules-{file}"), &faster(&rules));
+        let read = |file: &str| faster(&std::fs::read_to_string(deploy.join(file)).expect("there"), speed);
+        let (name, mut targets) = (format!("prometheus-{host}"), String::new());
+        for node in &cluster.topology().nodes {
+            let target = SocketAddr::new(node.http.ip(), node.http.port() + u16::from(unscraped.contains(&node.name)));
+            let _ =
+                writeln!(targets, "- targets: [\"{target}\"]\n  labels: {{node: {}, site: {}}}", node.name, node.site);
         }
-        let config = faster(&config)
+        let targets = lab.write(&format!("{name}-targets.yml"), &targets);
+        let token = lab.write("token", "none is asked for on loopback");
+        for file in ["recording.yml", "alerts.yml", "accounts.yml", "customers.yml"] {
+            lab.write(&format!("rules-{file}"), &read(&format!("rules/{file}")));
+        }
+        let scrape = (SCRAPE * SPEED / speed).as_millis();
+        let config = read("prometheus.yml")
             .replace("rules/*.yml", &lab.path("rules-*.yml").display().to_string())
-            .replace("scrape_timeout: 5s", &format!("scrape_timeout: {}ms", SCRAPE.as_millis()))
+            .replace("scrape_timeout: 5s", &format!("scrape_timeout: {scrape}ms"))
+            .replace("- targets: [\"127.0.0.1:9093\"]", "- targets: []")
             .replace("targets/tandem.yml", &targets.display().to_string())
             .replace("/etc/prometheus/tandem-token", &token.display().to_string());
-        assert!(config.contains(&format!("scrape_interval: {}ms", SCRAPE.as_millis())), "{config}");
-        let config = lab.write("prometheus.yml", &config);
-        let address = format!("{}:9090", lab.host(HOST));
+        assert!(config.contains(&format!("scrape_interval: {scrape}ms")), "{config}");
+        let config = lab.write(&format!("{name}.yml"), &config);
+        let address = format!("{}:9090", lab.host(host));
         let mut command = Command::new("prometheus");
         command
             .arg(format!("--config.file={}", config.display()))
-            .arg(format!("--storage.tsdb.path={}", lab.path("prometheus").display()))
-            .arg(format!("--query.lookback-delta={}s", (LOOKBACK / SPEED).as_secs()))
+            .arg(format!("--storage.tsdb.path={}", lab.path(&name).display()))
+            .arg(format!("--query.lookback-delta={}s", (LOOKBACK / speed).as_secs()))
+            .arg(format!("--web.console.templates={}", deploy.join("consoles").display()))
+            .arg(format!("--web.external-url=http://{address}"))
             .arg(format!("--web.listen-address={address}"));
-        let process = Process::start(&mut command, lab.dir(), "prometheus");
+        let process = Process::start(&mut command, lab.dir(), &name);
         let prometheus = Self { url: format!("http://{address}"), process, _lab: lab };
+        let scraped = cluster.members().iter().filter(|node| !unscraped.iter().any(|name| name == node.name())).count();
         wait_until("every node is scraped", START + SCRAPE, || {
-            prometheus
-                .get("/api/v1/query?query=up==1")
-                .is_some_and(|answer| series(&answer).len() == cluster.members().len())
+            prometheus.get("/api/v1/query?query=up==1").is_some_and(|answer| series(&answer).len() == scraped)
         });
         prometheus
     }
@@ -82,19 +94,50 @@ impl<'lab> Prometheus<'lab> {
         serde_json::from_str(&answer.body_mut().read_to_string().ok()?).ok()
     }
 
+    fn alerts(&self) -> Vec<Value> {
+        self.get("/api/v1/alerts").and_then(|all| all["data"]["alerts"].as_array().cloned()).unwrap_or_default()
+    }
+
+    /// The summaries of the alerts that are firing.
+    pub(crate) fn firing(&self) -> Vec<String> {
+        let alerts = self.alerts().into_iter().filter(|alert| alert["state"] == "firing");
+        alerts.map(|alert| alert["annotations"]["summary"].to_string()).collect()
+    }
+
+    /// Follows the runbook link of each current alert. The page must have the section that the link names.
+    #[track_caller]
+    pub(crate) fn open_runbooks(&self) {
+        for alert in self.alerts() {
+            let link = alert["annotations"]["runbook_url"].as_str().unwrap_or_default();
+            let (url, anchor) = link.split_once('#').unwrap_or((link, ""));
+            let mut response = ureq::get(url).call().unwrap_or_else(|error| panic!("{link}: {error}"));
+            let page = response.body_mut().read_to_string().expect("text");
+            assert!(page.contains(&format!(" id=\"{anchor}")), "{link} leads nowhere");
+        }
+    }
+
+    /// When a selector first matched a series, within the last hour.
+    pub(crate) fn first_seen(&self, selector: &str) -> Option<SystemTime> {
+        let form = [("query", format!("{selector}[1h]"))];
+        let mut answer = ureq::post(format!("{}/api/v1/query", self.url)).send_form(form).expect("a valid query");
+        let answer: Value = serde_json::from_str(&answer.body_mut().read_to_string().expect("text")).expect("JSON");
+        let first = series(&answer).into_iter().filter_map(|line| line["values"][0][0].as_f64()).reduce(f64::min)?;
+        Some(UNIX_EPOCH + Duration::from_secs_f64(first))
+    }
+
     /// Waits until one of the alerts fires with this label; its name.
     #[track_caller]
     pub(crate) fn wait_alert(&self, limit: Duration, alerts: &[&str], (label, value): (&str, &str)) -> String {
         let mut fired = None;
         let mut all = Value::Null;
         holds_within(limit, || {
-            all = self.get("/api/v1/alerts").unwrap_or_default();
-            let list = all["data"]["alerts"].as_array().cloned().unwrap_or_default();
+            let list = self.alerts();
             let is_it = |alert: &Value| {
                 let name = alert["labels"]["alertname"].as_str().unwrap_or_default();
                 alert["state"] == "firing" && alerts.contains(&name) && alert["labels"][label] == value
             };
             fired = list.iter().find(|alert| is_it(alert)).map(|alert| alert["labels"]["alertname"].clone());
+            all = list.into();
             fired.is_some()
         });
         let fired = fired.and_then(|name| name.as_str().map(str::to_owned));
@@ -122,16 +165,21 @@ impl<'lab> Prometheus<'lab> {
     }
 }
 
-/// Rules or a configuration for a Prometheus whose time goes by at [`SPEED`].
-fn faster(text: &str) -> String {
+/// Rules or a configuration for a Prometheus whose time goes by `speed` times as fast.
+fn faster(text: &str, speed: u32) -> String {
     let (mut faster, mut rest) = (String::with_capacity(text.len()), text);
     let next = |rest: &str| BEFORE.iter().filter_map(|before| Some(rest.find(before)? + before.len())).min();
     while let Some(at) = next(rest) {
         faster.push_str(&rest[..at]);
         rest = &rest[at..];
-        if let Some((seconds, length)) = duration(rest) {
-            let _ = write!(faster, "{}ms", seconds * 1_000 / SPEED);
+        while let Some((seconds, length)) = duration(rest) {
+            let _ = write!(faster, "{}ms", seconds * 1_000 / speed);
             rest = &rest[length..];
+            // The step of a subquery follows its range.
+            if let Some(step) = rest.strip_prefix(':') {
+                faster.push(':');
+                rest = step;
+            }
         }
     }
     faster + rest
@@ -159,5 +207,6 @@ fn every_duration_is_shorter_and_nothing_else_changes() {
                  labels: {window: 1m}\n    on: [a, b]\n";
     let quick = "  - name: trunks-1m\n    interval: 12000ms\n    expr: a:rate5m offset 120000ms > 60 * rate(b_1h[60000ms])\n    \
                  for: 4000ms\n    labels: {window: 1m}\n    on: [a, b]\n";
-    assert_eq!(faster(rules), quick);
+    assert_eq!(faster(rules, SPEED), quick);
+    assert_eq!(faster("a[1h:1m]", SPEED), "a[720000ms:12000ms]");
 }

@@ -51,6 +51,11 @@ impl Traffic {
         options.caller_numbers = NumberRange { first: "+442071230100".into(), count: 100 };
         let first = if unlimited { "+447700900000" } else { "+493000000000" };
         options.called_numbers = NumberRange { first: first.into(), count: 10_000 };
+        Self::with(options)
+    }
+
+    /// Any other calls.
+    pub(crate) fn with(options: Options) -> Self {
         let progress = Arc::new(Progress::default());
         let shared = Arc::clone(&progress);
         let thread = std::thread::spawn(move || load::run(&options, &shared));

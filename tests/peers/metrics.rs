@@ -64,6 +64,7 @@ fn a_trunk_that_was_removed_is_told_of_no_more() {
     assert_eq!(status, Some(0), "{said}");
     wait_until("beta is gone", Duration::from_secs(5), || there("beta") == [false; 3]);
     assert_eq!(there("alpha"), [true; 3]);
+    assert!(!scrape(&node).contains("\"beta\""), "no counter is left either");
 }
 
 /// `increase()` of Prometheus sees no rise of a series that was not there before it.
