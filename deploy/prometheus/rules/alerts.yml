@@ -124,30 +124,6 @@ groups:
             level of the last hour. Look for retransmissions to its gateways or for one slow gateway, then contact the
             carrier.
           runbook_url: "{{ $externalURL }}/consoles/alerts.html#trunkpddhigh"
-      - alert: TrunkOneWayAudio
-        expr: |
-          sum by (trunk, direction) (increase(tandem_media_one_way_total{trunk!=""}[2m])) >= 5
-            > 0.05 * 120 * sum by (trunk, direction) (trunk_direction_site:tandem_calls_answered:rate5m)
-        labels: {severity: page}
-        annotations:
-          summary: "One-way audio on {{ $value | printf \"%.0f\" }} calls: no RTP from trunk {{ $labels.trunk }}"
-          description: >-
-            In two minutes, {{ $value | printf "%.0f" }} answered calls had no audio from {{ $labels.trunk }} while the other
-            party was sending. Inspect one with `tandem calls show ID`. Check its SDP address and whether packets are
-            dropped (source, payload).
-          runbook_url: "{{ $externalURL }}/consoles/alerts.html#trunkonewayaudio"
-      - alert: TrunkNoAudio
-        expr: |
-          sum by (trunk, direction) (increase(tandem_media_silent_total{trunk!=""}[2m])) >= 5
-            > 0.05 * 120 * sum by (trunk, direction) (trunk_direction_site:tandem_calls_answered:rate5m)
-        labels: {severity: page}
-        annotations:
-          summary: "No audio on {{ $value | printf \"%.0f\" }} calls of trunk {{ $labels.trunk }}"
-          description: >-
-            In two minutes, {{ $value | printf "%.0f" }} answered calls of {{ $labels.trunk }} had no audio in either
-            direction. If many trunks are affected, check [media] advertise and the site's firewall. If only this one
-            is, check its SDP.
-          runbook_url: "{{ $externalURL }}/consoles/alerts.html#trunknoaudio"
       - alert: TrunkMosLow
         expr: |
           trunk_direction:tandem_mos:p50_5m{trunk!=""} < 3.5
@@ -216,6 +192,34 @@ groups:
             Other sites can reach the gateway, so check the path from {{ $labels.site }}: IP routing, firewalls, and
             whether the carrier's allowlist includes the addresses of {{ $labels.site }}.
           runbook_url: "{{ $externalURL }}/consoles/alerts.html#gatewaydownatsite"
+
+  - name: tandem-audio
+    interval: 30s
+    rules:
+      - alert: TrunkOneWayAudio
+        expr: |
+          sum by (trunk, direction) (increase(tandem_media_one_way_total{trunk!=""}[2m])) >= 5
+            > 0.05 * 120 * sum by (trunk, direction) (trunk_direction_site:tandem_calls_answered:rate1m)
+        labels: {severity: page}
+        annotations:
+          summary: "One-way audio on {{ $value | printf \"%.0f\" }} calls: no RTP from trunk {{ $labels.trunk }}"
+          description: >-
+            In two minutes, {{ $value | printf "%.0f" }} answered calls had no audio from {{ $labels.trunk }} while the other
+            party was sending. Inspect one with `tandem calls show ID`. Check its SDP address and whether packets are
+            dropped (source, payload).
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#trunkonewayaudio"
+      - alert: TrunkNoAudio
+        expr: |
+          sum by (trunk, direction) (increase(tandem_media_silent_total{trunk!=""}[2m])) >= 5
+            > 0.05 * 120 * sum by (trunk, direction) (trunk_direction_site:tandem_calls_answered:rate1m)
+        labels: {severity: page}
+        annotations:
+          summary: "No audio on {{ $value | printf \"%.0f\" }} calls of trunk {{ $labels.trunk }}"
+          description: >-
+            In two minutes, {{ $value | printf "%.0f" }} answered calls of {{ $labels.trunk }} had no audio in either
+            direction. If many trunks are affected, check [media] advertise and the site's firewall. If only this one
+            is, check its SDP.
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#trunknoaudio"
 
   # Reads a day of samples per account.
   - name: tandem-credit
@@ -554,9 +558,10 @@ groups:
       # evening decline is too gradual to trigger this.
       - alert: CallsStopped
         expr: |
-          (sum(trunk_direction:tandem_call_attempts:rate5m{direction="ingress"}) or 0 * count(tandem_call_attempts_total))
+          (sum(trunk_direction:tandem_call_attempts:rate5m{direction="ingress"}) or vector(0))
             < 0.1 * sum(trunk_direction:tandem_call_attempts:rate1h{direction="ingress"} offset 10m)
           and 3600 * sum(trunk_direction:tandem_call_attempts:rate1h{direction="ingress"} offset 10m) >= 600
+          unless on () max(up{job="tandem"}) == 0
           unless on () node:tandem_unscraped:bool
         for: 1m
         labels: {severity: page}
@@ -617,7 +622,7 @@ groups:
         expr: |
           histogram_quantile(0.99, sum by (site, le) (rate(tandem_checkpoint_lag_seconds_bucket[5m]))) > 0.25
           or sum by (site) (rate(tandem_checkpoints_late_total[5m]))
-            > 0.05 * sum by (site) (rate(tandem_call_attempts_total{direction="ingress"}[5m])) > 0
+            > 0.05 * sum by (site) (trunk_direction_site:tandem_call_attempts:rate5m{direction="ingress"}) > 0
         for: 2m
         labels: {severity: ticket}
         annotations:

@@ -21,15 +21,24 @@
 #
 # Rule names follow level:metric:operation. Calls of SIP users have an empty trunk label. A trunk without calls has no
 # series here, except for the status of its gateways.
+#
+# A rule's cost is the number of series that it reads, so each group runs only as often as its alerts need.
 groups:
   # One-minute rates, for fast alerts.
   - name: tandem-trunks-1m
+    interval: 20s
     rules:
       - record: trunk_direction_site:tandem_call_attempts:rate1m
         expr: sum by (trunk, direction, site) (rate(tandem_call_attempts_total[1m])) > 0
+      - record: trunk_direction_site:tandem_calls_unanswered:rate1m
+        expr: sum by (trunk, direction, site) (rate(tandem_call_failures_total{sip_code=~"480|486|487|600|603|607"}[1m])) > 0
+      - record: trunk_direction_site:tandem_calls_undelivered:rate1m
+        expr: sum by (trunk, direction, site) (rate(tandem_call_failures_total{sip_code!~"480|486|487|600|603|607"}[1m])) > 0
       - record: trunk_direction_site:tandem_call_failures:rate1m
         expr: |
-          sum by (trunk, direction, site) (rate(tandem_call_failures_total[1m])) > 0
+          trunk_direction_site:tandem_calls_unanswered:rate1m + trunk_direction_site:tandem_calls_undelivered:rate1m
+            or trunk_direction_site:tandem_calls_unanswered:rate1m
+            or trunk_direction_site:tandem_calls_undelivered:rate1m
             or trunk_direction_site:tandem_call_attempts:rate1m * 0
       - record: trunk_direction_site:tandem_calls_answered:rate1m
         expr: |
@@ -38,10 +47,7 @@ groups:
       - record: trunk_direction_site:tandem_calls_delivered:rate1m
         expr: |
           trunk_direction_site:tandem_calls_answered:rate1m
-            + (
-              sum by (trunk, direction, site) (rate(tandem_call_failures_total{sip_code=~"480|486|487|600|603|607"}[1m]))
-                or trunk_direction_site:tandem_calls_answered:rate1m * 0
-            )
+            + (trunk_direction_site:tandem_calls_unanswered:rate1m or trunk_direction_site:tandem_calls_answered:rate1m * 0)
       - record: trunk_direction:tandem_call_attempts:rate1m
         expr: sum by (trunk, direction) (trunk_direction_site:tandem_call_attempts:rate1m)
       - record: trunk_direction:tandem_asr:ratio1m
@@ -78,13 +84,19 @@ groups:
 
   # Rates for dashboards, and for alerts on trunks with little traffic.
   - name: tandem-trunks-5m
-    interval: 30s
+    interval: 1m
     rules:
       - record: trunk_direction_site:tandem_call_attempts:rate5m
         expr: sum by (trunk, direction, site) (rate(tandem_call_attempts_total[5m])) > 0
+      - record: trunk_direction_site:tandem_calls_unanswered:rate5m
+        expr: sum by (trunk, direction, site) (rate(tandem_call_failures_total{sip_code=~"480|486|487|600|603|607"}[5m])) > 0
+      - record: trunk_direction_site:tandem_calls_undelivered:rate5m
+        expr: sum by (trunk, direction, site) (rate(tandem_call_failures_total{sip_code!~"480|486|487|600|603|607"}[5m])) > 0
       - record: trunk_direction_site:tandem_call_failures:rate5m
         expr: |
-          sum by (trunk, direction, site) (rate(tandem_call_failures_total[5m])) > 0
+          trunk_direction_site:tandem_calls_unanswered:rate5m + trunk_direction_site:tandem_calls_undelivered:rate5m
+            or trunk_direction_site:tandem_calls_unanswered:rate5m
+            or trunk_direction_site:tandem_calls_undelivered:rate5m
             or trunk_direction_site:tandem_call_attempts:rate5m * 0
       - record: trunk_direction_site:tandem_calls_answered:rate5m
         expr: |
@@ -93,10 +105,7 @@ groups:
       - record: trunk_direction_site:tandem_calls_delivered:rate5m
         expr: |
           trunk_direction_site:tandem_calls_answered:rate5m
-            + (
-              sum by (trunk, direction, site) (rate(tandem_call_failures_total{sip_code=~"480|486|487|600|603|607"}[5m]))
-                or trunk_direction_site:tandem_calls_answered:rate5m * 0
-            )
+            + (trunk_direction_site:tandem_calls_unanswered:rate5m or trunk_direction_site:tandem_calls_answered:rate5m * 0)
       - record: trunk_direction_site:tandem_asr:ratio5m
         expr: clamp_max(trunk_direction_site:tandem_calls_answered:rate5m / trunk_direction_site:tandem_call_attempts:rate5m, 1)
       - record: trunk_direction_site:tandem_ner:ratio5m
@@ -134,10 +143,14 @@ groups:
               sum by (trunk, direction) (trunk_direction_site:tandem_calls_answered:rate5m)
                 + sum by (trunk, direction) (trunk_direction_site:tandem_call_failures:rate5m) > 0
             )
+      - record: trunk:tandem_calls_active:sum
+        expr: sum by (trunk) (tandem_calls_active{trunk!=""} > 0)
+      - record: site:tandem_calls_active:sum
+        expr: sum by (site) (tandem_calls_active{direction="ingress"})
 
   # Histograms have most of the series, so each is read only once.
   - name: tandem-quality
-    interval: 1m
+    interval: 2m
     rules:
       - record: trunk_direction_site:tandem_post_dial_delay_seconds_bucket:rate5m
         expr: |
@@ -186,7 +199,7 @@ groups:
 
   # One-hour baselines for the alerts, added up from the recorded rates, which are far fewer than the scraped series.
   - name: tandem-trunks-1h
-    interval: 2m
+    interval: 4m
     rules:
       - record: trunk_direction_site:tandem_call_attempts:rate1h
         expr: sum_over_time(trunk_direction_site:tandem_call_attempts:rate1m[1h:1m]) / 60
@@ -236,8 +249,6 @@ groups:
   - name: tandem-channels
     interval: 30s
     rules:
-      - record: trunk:tandem_calls_active:sum
-        expr: sum by (trunk) (tandem_calls_active{trunk!=""} > 0)
       - record: trunk:tandem_channels_used:sum
         expr: sum by (trunk) (tandem_channels_used > 0)
       # Every node reports the same limit; 0 means unlimited.
@@ -249,8 +260,6 @@ groups:
       - record: account:tandem_account_channels_used:ratio
         expr: |
           clamp_max(sum by (account) (tandem_account_channels_used > 0) / max by (account) (tandem_account_channels_limit > 0), 1)
-      - record: site:tandem_calls_active:sum
-        expr: sum by (site) (tandem_calls_active{direction="ingress"})
 
   - name: tandem-nodes-seen
     rules:
