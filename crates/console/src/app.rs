@@ -28,6 +28,7 @@ pub(crate) struct App {
     pub(crate) options: Options,
     pub(crate) menu: Vec<MenuEntry>,
     pub(crate) uploads: Uploads,
+    pub(crate) snapshots: crate::operations::Shared,
     /// The CSRF token of local users who need no login.
     pub(crate) local_csrf: String,
     /// The sessions that were started without a quorum.

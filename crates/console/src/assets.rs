@@ -8,6 +8,7 @@ use std::sync::LazyLock;
 const STYLE: &str = concat!(
     include_str!("../assets/console.css"),
     include_str!("../assets/charts.css"),
+    include_str!("../assets/operations.css"),
     include_str!("../assets/commercial.css"),
 );
 

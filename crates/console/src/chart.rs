@@ -1,7 +1,7 @@
 //! Charts as inline SVG: time series, sparklines and rankings.
 //!
-//! A chart has no `viewBox`. Positions are percentages, so it fills any width while its text keeps its size. Colours are
-//! CSS classes, so it follows the theme and needs no `style` attribute, which the content security policy forbids.
+//! A chart has no `viewBox`. Positions are percentages, so it fills any width while its text keeps its size. Colours
+//! are CSS classes, so it follows the theme and needs no `style` attribute, which the content security policy forbids.
 
 mod axis;
 pub(crate) mod ladder;
@@ -174,7 +174,9 @@ impl Chart {
                     svg viewBox="0 0 100 100" preserveAspectRatio="none" { (marks) }
                     @for (index, label) in self.labels.iter().enumerate() {
                         @if index % step == step / 2 {
-                            text.tick x=(percent(centre(index, count))) y="100%" dy="18" text-anchor="middle" { (label) }
+                            text.tick x=(percent(centre(index, count))) y="100%" dy="18" text-anchor="middle" {
+                                (label)
+                            }
                         }
                         rect.probe x=(percent(share(index, count))) width=(percent(share(1, count))) height="100%" {
                             title { (self.tooltip(index)) }
@@ -280,7 +282,8 @@ pub(crate) fn bars(bars: impl IntoIterator<Item = Bar>) -> Markup {
                 li {
                     span { @if let Some(href) = &bar.href { a href=(href) { (bar.label) } } @else { (bar.label) } }
                     svg class=(bar.colour.class()) aria-hidden="true" {
-                        rect x=(scaled(bar.value.min(0.0) - low)) width=(scaled(bar.value.abs())) height="100%" rx="3" {}
+                        rect x=(scaled(bar.value.min(0.0) - low)) width=(scaled(bar.value.abs()))
+                        height="100%" rx="3" {}
                     }
                     span.num { (bar.text) }
                 }

@@ -1,17 +1,16 @@
 //! What the live calls cost per minute, by account and destination, so that toll fraud shows while the calls are up.
 //!
-//! These are estimates from the caller's account and the current rates. The exact cost so far is
+//! These are estimates from the current rates. The exact cost so far is
 //! [`ControlPlane::running_costs`](crate::ControlPlane::running_costs).
 
 use clock::Wall;
 use credit::Money;
 use fraud::Leg;
 use model::{Account, Name, Prefix};
-use routing::view::Sale;
-use routing::{CallerId, Origin, View};
+use rating::Role;
+use routing::{BillTo, CallerId, Sale, View};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use trunk::translate;
 
 /// The fewest leading digits by which numbers are grouped, so that a catch-all rate does not hide the country.
 const DIGITS: usize = 3;
@@ -19,7 +18,7 @@ const DIGITS: usize = 3;
 /// One account's live calls to one prefix.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Exposure {
-    /// The calling account.
+    /// The paying account.
     pub account: Name,
     /// The first digits of the called numbers, in E.164.
     pub prefix: Prefix,
@@ -33,7 +32,8 @@ pub struct Exposure {
     pub per_minute: Money,
 }
 
-/// Groups calls by account and prefix, high-risk and expensive ones first. Calls without an account are left out.
+/// Groups calls by account and prefix, high-risk and expensive ones first. Calls without an account or a route
+/// are left out.
 #[must_use]
 pub fn of(view: &View, calls: &[api::Call], now: Wall) -> Vec<Exposure> {
     let mut groups = BTreeMap::<(Name, Prefix), Exposure>::new();
@@ -51,20 +51,23 @@ pub fn of(view: &View, calls: &[api::Call], now: Wall) -> Vec<Exposure> {
 }
 
 fn of_call(view: &View, call: &api::Call, at: Wall) -> Option<Exposure> {
-    let account = view.account(call.ingress_account.as_deref()?)?;
-    let user = || Some(Origin::User(view.user(call.ingress_user.as_deref()?)?));
-    let origin = view.trunk(&call.ingress_trunk).map(|trunk| Origin::Trunk(trunk)).or_else(user)?;
-    let called = translate::called(view, origin, &call.called).ok()?.number;
+    // The first payer is the account that chose the final number, which for a forwarded call is not the caller's.
+    let account = view.account(call.payers.first().or(call.ingress_account.as_ref())?)?;
+    let called = call.destination.as_deref()?;
     let number = Prefix::leading(called.strip_prefix('+')?);
+    let own_trunk = view.trunk(&call.ingress_trunk).filter(|trunk| trunk.account.as_ref() == Some(&account.name));
+    let deck = own_trunk.and_then(|trunk| trunk.sell_deck()).cloned();
+    let bill_to =
+        BillTo { account: account.name.clone(), number: called.into(), role: Role::Caller, deck, previous: None };
     let deal = view.deal(&Sale {
         payer: &account.name,
         taker: call.egress_account.as_deref().unwrap_or_default(),
         trunk: view.trunk(&call.egress_trunk).map(|trunk| &**trunk),
-        called: &called,
-        sold_as: &called,
+        called,
+        sold_as: called,
         at,
         is_ours: false,
-        bill_to: None,
+        bill_to: Some(&bill_to),
         caller: CallerId::default(),
     });
     let (sold, bought) = deal.as_ref().map_or((None, None), |deal| (deal.sold, deal.bought));

@@ -117,7 +117,7 @@ async fn spread(plane: &dyn ControlPlane, revision: u64) {
 }
 
 /// A warning for each plan with routes whose trunks are all out of service.
-async fn dead_routes(view: Arc<View>) -> Vec<String> {
+pub async fn dead_routes(view: Arc<View>) -> Vec<String> {
     let now = supervise::now().wall;
     // A plan may have a million routes.
     let search = move || {

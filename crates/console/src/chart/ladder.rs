@@ -1,7 +1,7 @@
 //! The ladder diagram of a call: a lifeline per party, an arrow per SIP message, and a note per decision.
 //!
-//! It is a list with one small SVG per row, so that a screen reader follows it in order, notes wrap like any text, and a
-//! row can open to show its message without a script.
+//! It is a list with one small SVG per row, so that a screen reader follows it in order, notes wrap like any text, and
+//! a row can open to show its message without a script.
 
 use super::{centre, percent};
 use api::{Call, Step};
