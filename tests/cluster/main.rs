@@ -8,6 +8,7 @@ mod bans;
 mod calls;
 mod changes;
 mod clocks;
+mod consoles;
 mod credit;
 mod days;
 mod decks;
