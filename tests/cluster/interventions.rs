@@ -37,6 +37,8 @@ fn serving(lab: &Lab) -> Cluster<'_> {
          [[trunk]]\nname = 'inbound'\ningress = {{ from = ['{inbound}'], plan = 'retail', caller_policy = 'pass' }}\n\
          [[number]]\nnumber = '+{OFFICE}'\naccount = 'acme'\nto = 'trunk:acme-pbx'\n\
          [[number]]\nnumber = '+{FORWARDING}'\naccount = 'acme'\nto = 'number:+{PREMIUM}'\n\
+         [[plan]]\nname = 'retail'\n\
+         route = [{{ prefix = '44', trunks = ['alpha', 'beta'] }}, {{ prefix = '', trunks = ['beta'] }}]\n\
          [[ported]]\nnumber = '+{PORTED}'\nlrn = '+442079469999'\n\
          [[screen]]\nname = 'emergency'\nemergency = [{{ number = '999', trunks = ['alpha', 'beta'] }}]\n"
     );
