@@ -88,7 +88,10 @@ impl Partners {
         options.ring = Duration::from_millis(900);
         options.mix = Mix { answered: 7, busy: 1, cancelled: 1, no_answer: 1 };
         options.called_numbers = NumberRange { first: flow.first_number, count: 10_000 };
-        Self::start("customer", options)
+        let mut partners = Self::start("customer", options)?;
+        // Never joined: a BYE to a killed site is retransmitted for 32 s, which must not delay the end of the demo.
+        partners.thread = None;
+        Ok(partners)
     }
 
     fn start(name: &str, options: Options) -> anyhow::Result<Self> {
