@@ -31,7 +31,7 @@ fn edit_and_undo(demo: &Demo<'_>) {
     browser.expect("→ 77");
     browser.expect("→ 7200");
     assert!(!demo.cli(&["export"]).contains("channels = 77"), "a preview changes nothing");
-    browser.fill("Comment", "Limit <b>delta</b>");
+    browser.fill("Comment", "As agreed in the new contract");
     browser.check("preview");
     browser.click("Apply");
     browser.expect("Saved as revision");
@@ -39,9 +39,9 @@ fn edit_and_undo(demo: &Demo<'_>) {
     assert!(demo.cli(&["export"]).contains("channels = 77"));
 
     browser.click("History");
-    browser.expect("admin Limit <b>delta</b> ~ trunk delta");
+    browser.expect("admin As agreed in the new contract ~ trunk delta");
     browser.check("history");
-    browser.click_in("Limit <b>delta</b>", &browser.read("document.querySelector('tbody a').innerText"));
+    browser.click_in("As agreed in the new contract", &browser.read("document.querySelector('tbody a').innerText"));
     browser.click("Undo this change");
     browser.expect("channels 77 →");
     browser.click("Apply");
@@ -100,6 +100,7 @@ fn rows_are_added_listed_exported_and_deleted(demo: &Demo<'_>) {
     browser.click("Preview change");
     browser.click("Apply");
     browser.expect("351 beta");
+    browser.expect("admin Add route + route retail");
 }
 
 fn search_finds_rows_and_calls(demo: &Demo<'_>) {

@@ -132,7 +132,7 @@ fn console_outlives_sites(demo: &Demo<'_>) {
     browser.open("/");
     browser.click("Kill lon");
     wait_lon("down");
-    browser.open("/");
+    browser.expect("Nodes up 2 of 3");
     browser.check("site-down");
     browser.click("Bring lon back");
     wait_lon("up");

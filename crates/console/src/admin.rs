@@ -24,16 +24,10 @@ fn login_url(name: &str) -> String {
 }
 
 fn role_fields(cx: &Cx, role: &str, account: Option<&str>) -> Markup {
-    let meaning = |role: Role| match role {
-        Role::Viewer => "Viewer: sees everything, changes nothing",
-        Role::Operator => "Operator: configuration, calls and nodes",
-        Role::Commercial => "Commercial: configuration and payments",
-        Role::Admin => "Admin: everything, including logins",
-        Role::Customer => "Customer: the portal of one account",
-    };
+    let hint = "Operators and commercial staff change the configuration. Only admins manage logins.";
     let view = cx.view();
     html! {
-        (Field::select(cx, "role", "Role", Role::ALL.map(|role| (role.as_str(), meaning(role)))).value(role))
+        (Field::select(cx, "role", "Role", Role::ALL.map(|role| (role.as_str(), role.as_str()))).value(role).hint(hint))
         (Field::text(cx, "account", "Account")
             .value(account.unwrap_or_default())
             .suggest(view.tables().accounts().keys())

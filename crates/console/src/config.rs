@@ -174,7 +174,7 @@ async fn show(cx: Cx) -> Reply {
         @if let Some(child) = table.kind.child().and_then(|kind| Table::new(kind, Some(&id))) {
             (ui::card_with(table_title(child.kind), child.add_button(&cx), child.list(&cx)?))
         }
-        (ui::card("Recent changes", history::of_row(&cx, &key.to_string()).await?))
+        (ui::card("Recent changes", history::of_row(&cx, &key).await?))
     };
     cx.page_with(title(&key), actions, body)
 }

@@ -3,9 +3,10 @@
 use crate::change::Review;
 use crate::list::{Cell, Column, List};
 use crate::ui::{self, Tone};
-use crate::{Cx, Menu, Page, Reply, icon};
+use crate::{Cx, Halt, Menu, Page, Reply, icon};
 use api::{Problem, Scope};
 use maud::{Markup, html};
+use model::RowKey;
 use std::time::Duration;
 use tables::RevisionInfo;
 
@@ -33,7 +34,7 @@ fn row((info, lines): (RevisionInfo, Vec<String>)) -> Vec<Cell> {
     let changes = match lines.len() {
         0 => Cell::text(counts(&info)),
         1..=3 => Cell::markup(lines.join("\n"), ui::diff(&lines)),
-        _ => Cell::markup(lines.join("\n"), html! { (counts(&info)) }),
+        more => Cell::markup(lines.join("\n"), html! { (more) " rows" }),
     };
     let revision = Cell::text(info.revision).sort_key(info.revision as f64).link(format!("/history/{}", info.revision));
     vec![revision, Cell::time(info.at), Cell::text(info.author()), Cell::text(&info.comment), changes]
@@ -56,11 +57,13 @@ async fn list(cx: Cx) -> Reply {
     cx.page("History", html! { div.card { (list) } })
 }
 
-/// The recent changes of one row, named as in a diff.
-pub(crate) async fn of_row(cx: &Cx, key: &str) -> Result<Markup, crate::Halt> {
+/// The recent changes of one row, and of the rates or routes in it.
+pub(crate) async fn of_row(cx: &Cx, key: &RowKey) -> Result<Markup, Halt> {
+    let (own, nested) = (key.to_string(), key.kind().child().map(|child| format!("{child} {} ", key.id())));
     let names = |line: &String| {
-        let rest = line.get(2..).and_then(|rest| rest.strip_prefix(key));
-        rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(": "))
+        let row = line.get(2..).unwrap_or_default();
+        row.strip_prefix(&own).is_some_and(|rest| rest.is_empty() || rest.starts_with(": "))
+            || nested.as_ref().is_some_and(|nested| row.starts_with(nested))
     };
     let mut revisions = cx.tables().recent_diffs(DETAILED).await?;
     revisions.retain_mut(|(_, lines)| {

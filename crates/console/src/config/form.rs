@@ -71,9 +71,17 @@ fn group(cx: &Cx, kind: Kind, section: &Section, row: &Value, path: &str, has_hi
     }
 }
 
-/// The first sentence of a column's description.
+/// The first sentence of a column's description, without the TOML syntax of its examples.
 fn hint(column: &Column) -> Markup {
-    ui::sentence(plain(column.meaning).split(". ").next().unwrap_or_default())
+    ui::sentence(
+        plain(column.meaning)
+            .replace("[\"", "")
+            .replace("\"]", "")
+            .replace('"', "")
+            .split(". ")
+            .next()
+            .unwrap_or_default(),
+    )
 }
 
 fn field(cx: &Cx, column: &Column, name: &str, value: &Value, has_hint: bool) -> Markup {

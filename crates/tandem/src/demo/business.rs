@@ -38,7 +38,7 @@ const DESTINATIONS: [Destination; 9] = [
     Destination { name: "Germany", prefix: "49", numbers: "+49302312", route: ("beta", "49"), cost: 5_500, price: 14_000, weight: 8 },
     Destination { name: "France", prefix: "33", numbers: "+3319900", route: ("beta", "33"), cost: 8_000, price: 19_000, weight: 7 },
     Destination { name: "United States", prefix: "1", numbers: "+1202555", route: ("gamma", ""), cost: 4_000, price: 11_000, weight: 14 },
-    Destination { name: "Nigeria mobile", prefix: "23480", numbers: "+234800000", route: ("gamma", ""), cost: 98_000, price: 145_000, weight: 10 },
+    Destination { name: "Nigeria mobile", prefix: "23480", numbers: "+234800000", route: ("gamma", ""), cost: 98_000, price: 145_000, weight: 21 },
     // Sold below cost, for the profit report to find.
     Destination { name: "Pakistan mobile", prefix: "923", numbers: "+92300000", route: ("gamma", ""), cost: 61_000, price: 55_000, weight: 5 },
     Destination { name: "International networks", prefix: "882", numbers: "+8821600", route: ("delta", "882"), cost: 900_000, price: 1_400_000, weight: 0 },

@@ -131,7 +131,7 @@ impl Stage {
             bail!("no node, no tables")
         };
         let file = json!({ "name": format!("cluster/{}", tables.file), "text": tables.text });
-        let body = json!({ "files": [file], "comment": "demo", "who": "demo" });
+        let body = json!({ "files": [file], "comment": "First tables", "who": "demo" });
         let asked = Instant::now();
         let applied = first.client.send("PUT", "tables?dry_run=false&prune=false", &body)?;
         let revision = applied.get("revision").and_then(serde_json::Value::as_u64).unwrap_or(0);

@@ -10,8 +10,8 @@ const HOUR: u64 = 60 * MINUTE;
 const DAY: u64 = 24 * HOUR;
 /// Reaches into the previous month, so that there is one to close.
 const DAYS: u64 = 35;
-/// The relative traffic in each hour of the day, in UTC.
-const DAILY_CURVE: [u64; 24] = [3, 2, 2, 2, 2, 3, 5, 8, 12, 14, 15, 14, 12, 13, 14, 14, 12, 10, 8, 7, 6, 5, 4, 3];
+/// The relative traffic by the hours before now, so that the demo always starts in the busy hour.
+const DAILY_CURVE: [u64; 24] = [15, 14, 12, 8, 5, 3, 2, 2, 2, 2, 3, 3, 4, 5, 6, 7, 8, 10, 12, 14, 14, 13, 12, 14];
 /// The destination whose carrier has been rejecting most calls, and for how long.
 const OUTAGE: (&str, u64) = ("Nigeria mobile", 25 * MINUTE);
 /// Account, trunk and sell deck, repeated by their share of the calls.
@@ -50,13 +50,9 @@ pub(in crate::demo) fn write(file: &Path, nodes: &[(String, String)], now: Wall)
             writer.write_record(row.iter().map(|(column, _)| column))?;
         }
         writer.write_record(row.iter().map(|(_, value)| value))?;
-        // Few rows load quickly, so only the last hours have enough for statistics by the minute.
-        let curve = DAILY_CURVE[(ended / HOUR % 24) as usize];
-        let per_hour = match now.0 - ended {
-            age if age < 2 * HOUR => 700,
-            age if age < DAY => curve * 8,
-            age => curve * (2 * DAYS - age / DAY) / DAYS,
-        };
+        // Few rows load quickly, so only the last day has enough for statistics by the minute.
+        let age = now.0 - ended;
+        let per_hour = DAILY_CURVE[(age / HOUR % 24) as usize] * (28 >> (age / DAY * 2).min(4));
         ended += 1 + dice.below(2 * HOUR / per_hour);
     }
     Ok(writer.flush()?)
