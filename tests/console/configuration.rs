@@ -10,9 +10,9 @@ pub(crate) const TASKS: &[Task] = &[
     ("12 edit and undo", edit_and_undo),
     ("conflict", second_editor_is_told),
     ("rows", rows_are_added_listed_exported_and_deleted),
-    ("search", search_finds_rows_and_calls),
+    ("search box", search_finds_rows_and_calls),
     ("time zone", times_are_local),
-    ("empty", every_page_of_an_empty_node_opens),
+    ("blank node", every_page_of_an_empty_node_opens),
 ];
 
 fn edit_and_undo(demo: &Demo<'_>) {
