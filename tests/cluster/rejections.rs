@@ -149,7 +149,12 @@ fn one_way_audio_is_detected_in_a_call_of_three_seconds() {
     let node = &cluster.members()[0];
     let mut cdrs = Vec::new();
     wait_until("three CDRs", WAIT, || {
-        cdrs = node.json(&["cdr"])["cdrs"].as_array().cloned().unwrap_or_default();
+        cdrs = node
+            .cli(&["cdr", "--json"])
+            .1
+            .lines()
+            .filter_map(|line| serde_json::from_str::<Value>(line).ok())
+            .collect();
         cdrs.len() == 3
     });
     let text = |cdr: &Value, column: &str| cdr[column].as_str().unwrap_or_default().to_owned();

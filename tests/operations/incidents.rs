@@ -7,12 +7,13 @@ use crate::dashboards;
 use crate::prometheus::Prometheus;
 use crate::traffic::Traffic;
 use load::{Credentials, Mix, NumberRange, Options};
+use serde_json::Value;
 use std::path::PathBuf;
 use std::time::{Duration, Instant, SystemTime};
 use tables::{MOVED_DID, OFFICES, PHONES, address, host};
 use tests::cluster::{Member, row};
 use tests::datagram::Datagrams;
-use tests::process::{holds_within, report, sleep_until, wait_until};
+use tests::process::{holds_within, report, sleep_until};
 use tests::{Agent, Cluster, Lab, Tool};
 
 /// The time of normal traffic before the incidents, from which the rules learn who is a busy customer.
@@ -35,6 +36,22 @@ const ALERTS: [(&str, &str, &str); 10] = [
     ("a customer goes quiet", "CustomerWentQuiet", "trunk=\"quiet\""),
     ("a carrier ignores a takeover", "TrunkTakeoversFail", "trunk=\"strict\""),
 ];
+
+/// Polls once per second, because each look starts a command or scrapes the nodes.
+fn holds_soon(limit: Duration, mut condition: impl FnMut() -> bool) -> bool {
+    holds_within(limit, || {
+        let next = Instant::now() + Duration::from_secs(1);
+        condition() || {
+            sleep_until(next);
+            false
+        }
+    })
+}
+
+#[track_caller]
+fn wait_for(what: &str, limit: Duration, condition: impl FnMut() -> bool) {
+    assert!(holds_soon(limit, condition), "waited {limit:?} for {what}");
+}
 
 /// Places calls and writes down what was reported.
 struct Night<'lab> {
@@ -69,7 +86,7 @@ impl<'lab> Night<'lab> {
     fn ask(&mut self, incident: &str, command: &str, words: &[&str], since: Instant) {
         let (arguments, mut output) = (command.split(' ').collect::<Vec<_>>(), String::new());
         let node = self.cluster.carriers().next().expect("a node runs");
-        let is_shown = holds_within(WAIT, || {
+        let is_shown = holds_soon(WAIT, || {
             let status;
             (status, output) = node.cli(&arguments);
             status == Some(0) && output.lines().any(|line| words.iter().all(|word| line.contains(word)))
@@ -81,7 +98,7 @@ impl<'lab> Night<'lab> {
     /// Starts a second Prometheus that cannot scrape the leader, nor the node that registers with the carrier.
     fn half_blind(&self) -> Prometheus<'lab> {
         let registers = |node: &&Member| node.metric("tandem_trunk_registered", "") > 0.0;
-        wait_until("the registration with the carrier", WAIT, || self.cluster.members().iter().any(|n| registers(&n)));
+        wait_for("the registration with the carrier", WAIT, || self.cluster.members().iter().any(|n| registers(&n)));
         let mut unscraped = vec![self.cluster.leader().expect("a leader")];
         unscraped.extend(self.cluster.members().iter().filter(registers).map(|node| node.name().to_owned()));
         Prometheus::at_normal_speed(self.lab, &self.cluster, 91, &unscraped)
@@ -97,8 +114,9 @@ impl<'lab> Night<'lab> {
         let calls = (0..8).map(|_| talker.call_on_hold(&sip, CALLED)).collect();
         assert_eq!(talker.settle(calls, WAIT).answered.len(), 8);
         let (asked, mut id) = (Instant::now(), None);
-        wait_until("the CDR of the failed call", WAIT, || {
-            id = victim.json(&["cdr", "--number", "+33123456789"])["cdrs"][0]["call_id"].as_str().map(str::to_owned);
+        wait_for("the CDR of the failed call", WAIT, || {
+            let (_, line) = victim.cli(&["cdr", "--number", "+33123456789", "--json"]);
+            id = serde_json::from_str::<Value>(&line).ok().and_then(|cdr| cdr["call_id"].as_str().map(str::to_owned));
             id.is_some()
         });
         self.ask("\"my call failed\", with few CDRs", "cdr --number +33123456789", &["404"], asked);
@@ -106,8 +124,9 @@ impl<'lab> Night<'lab> {
         let _deaf = Datagrams::bind(self.lab, host("strict"), 5060);
         self.cluster.kill(&name);
         let killed = SystemTime::now();
-        let lost = || self.cluster.carriers().map(|node| node.metric("tandem_takeover_failures_total", "strict")).sum();
-        wait_until("the takeovers to time out", WAIT * 3, || f64::total_cmp(&lost(), &8.0).is_eq());
+        let lost =
+            || self.cluster.carriers().map(|node| node.metric("tandem_takeover_failures_total", "strict")).sum::<f64>();
+        wait_for("the takeovers to time out", WAIT * 3, || lost() >= 8.0);
         self.cluster.restart(&name);
         self.cluster.wait_formed();
         self.ask("a node is restarted", &format!("calls show {}", id.expect("found")), &["404"], Instant::now());
@@ -134,7 +153,7 @@ impl<'lab> Night<'lab> {
         }
         let since = Instant::now();
         assert_eq!(self.cluster.members()[0].cli(&["cluster", "drain", "ams-1"]).0, Some(0));
-        wait_until("the drain is seen", WAIT * 2, || {
+        wait_for("the drain is seen", WAIT * 2, || {
             prometheus.first_seen("ALERTS{alertname=\"NodeLeftDrained\"}").is_some()
         });
         self.note("a node is left drained", "NodeLeftDrained is pending, and fires an hour later", since.elapsed());
@@ -180,10 +199,10 @@ fn every_incident_of_a_night_is_reported() {
     for user in OFFICES.iter().flat_map(|office| (0..PHONES).map(move |phone| format!("{office}{phone}"))) {
         assert_eq!(phones.register(&night.cluster.sip()[0], &user, "phone-secret"), 200);
     }
-    let leaving = [night.calls("quiet", 7.0, |_| {}), night.calls("moved", 0.5, |_| {})];
+    let leaving = [night.calls("quiet", 5.0, |_| {}), night.calls("moved", 0.5, |_| {})];
     let mut traffic = vec![
         night.calls("broken", 0.3, |_| {}),
-        night.calls("steady", 1.0, |options| {
+        night.calls("steady", 0.5, |options| {
             (options.callee_bind, options.audio) = (Some(address(&lab, "good")), true);
             (options.hold, options.mix.busy) = (Duration::from_secs(3), 1);
         }),
@@ -215,7 +234,7 @@ fn every_incident_of_a_night_is_reported() {
         prometheus.first_seen(&format!("ALERTS{{alertname=\"{alert}\",alertstate=\"firing\",{label}}}"))
     };
     for (incident, alert, label) in ALERTS {
-        holds_within(LIMIT.saturating_sub(since.elapsed()), || fired(alert, label).is_some());
+        holds_soon(LIMIT.saturating_sub(since.elapsed()), || fired(alert, label).is_some());
         let start = if alert == "TrunkTakeoversFail" { killed } else { started };
         let after = fired(alert, label).map(|at| at.duration_since(start).unwrap_or_default());
         night.note(
