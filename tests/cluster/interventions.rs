@@ -31,7 +31,7 @@ fn serving(lab: &Lab) -> Cluster<'_> {
     let tables = format!(
         "[[account]]\nname = 'acme'\ncurrency = 'EUR'\nplan = 'retail'\nsell_deck = 'flat'\n\
          [[deck]]\nname = 'flat'\ncurrency = 'EUR'\nrate = [{{ prefix = '', rate = '0.01' }}]\n\
-         [[trunk]]\nname = 'acme-pbx'\naccount = 'acme'\nnumbering = {{ country = 'GB', dials = ['e164', 'national'] }}\n\
+         [[trunk]]\nname = 'acme-pbx'\naccount = 'acme'\nnumbering = {{ country = 'GB' }}\n\
          ingress = {{ from = ['{pbx}'], plan = 'retail', caller_policy = 'pass' }}\n\
          egress = {{ gateways = ['{pbx}:5060'] }}\n\
          [[trunk]]\nname = 'inbound'\ningress = {{ from = ['{inbound}'], plan = 'retail', caller_policy = 'pass' }}\n\
@@ -152,7 +152,7 @@ fn disable(cluster: &mut Cluster<'_>, peers: &Peers) {
 
 fn end_calls(cluster: &mut Cluster<'_>, peers: &Peers) {
     let nodes = cluster.sip();
-    for (node, number) in nodes.iter().zip([PREMIUM, &format!("00{PREMIUM}"), LONDON]) {
+    for (node, number) in nodes.iter().zip([&format!("+{PREMIUM}"), &format!("00{PREMIUM}"), LONDON]) {
         peers.pbx.dial(node, number, WAIT).expect("answered");
     }
     peers.inbound.dial(&nodes[0], PREMIUM, WAIT).expect("not a call of acme");
