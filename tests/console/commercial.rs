@@ -54,7 +54,8 @@ fn add_a_customer(demo: &Demo<'_>) {
     for row in ["+ account hooli", "+ trunk hooli-pbx", "+ number +442071230900"] {
         browser.expect(row);
     }
-    assert_eq!(api(demo, "accounts/hooli")["credit_limit"], "250");
+    let account = api(demo, "accounts/hooli");
+    assert_eq!([&account["credit_limit"], &account["sell_deck"], &account["plan"]], ["250", "retail", "retail"]);
     browser.open("/customers/hooli");
     browser.expect("Hooli <b>Ltd</b>");
     browser.check("customer-empty");
@@ -73,6 +74,7 @@ fn import_a_rate_sheet(demo: &Demo<'_>) {
     browser.click("Continue");
     browser.check("import-columns");
     browser.fill("Column Barred holds closed", "true");
+    browser.fill("Billing increment", "60/60");
     browser.click("Continue");
     browser.expect("Sold below cost");
     browser.expect("globex: with plan retail, calls to 882 always lose money");
@@ -84,7 +86,7 @@ fn import_a_rate_sheet(demo: &Demo<'_>) {
     browser.check("deck");
     browser.fill("Number, prefix or destination", "+34 600 000 000");
     browser.click("Find");
-    browser.expect("Spain 0.007");
+    browser.expect("Spain 0.007 – 60/60");
     browser.expect_no("Iridium");
 }
 
@@ -92,7 +94,7 @@ fn derive_prices(demo: &Demo<'_>) {
     let browser = &demo.browser;
     browser.open("/customers/initech");
     browser.click("Derive prices");
-    browser.expect("initech shares the deck retail");
+    browser.expect("initech pays by the deck retail, which it shares with acme");
     browser.check("own-deck");
     browser.click("Preview");
     browser.click("Apply");
@@ -119,19 +121,23 @@ fn post_a_payment(demo: &Demo<'_>) {
     browser.expect("Low on credit 1");
     browser.expect("of 10");
     browser.check("balances");
-    for outcome in ["The payment SEPA-77 is posted", "The payment SEPA-77 was already posted"] {
+    let preview = || {
         browser.open("/balances");
         browser.click("Post payment for initech");
         browser.fill("Amount in EUR", "500.00");
         browser.fill("Reference", "SEPA-77");
         browser.click("Preview");
-        if outcome.contains("already") {
-            browser.check("payment-review");
-        }
-        browser.click("Post payment");
-        browser.expect(outcome);
-    }
+    };
+    preview();
+    browser.check("payment-review");
+    let confirmation = browser.read("JSON.stringify([...new FormData(document.querySelector('main form'))])");
+    browser.click("Post payment");
+    browser.expect("The payment SEPA-77 is posted");
     browser.check("customer");
+    let confirmation: Vec<(&str, &str)> = serde_json::from_str(&confirmation).expect("the form's fields");
+    assert!(browser.post("/customers/initech/payment", &confirmation).1.contains("SEPA-77 was already posted"));
+    preview();
+    browser.expect("The reference SEPA-77 is already posted");
     let payments = api(demo, "accounts/initech/payments")["payments"].take();
     let posted: Vec<_> = payments.as_array().into_iter().flatten().filter(|it| it["reference"] == "SEPA-77").collect();
     assert!(matches!(posted[..], [one] if one["amount"] == "500.00" && one["who"] == "admin"), "{payments}");
@@ -146,7 +152,7 @@ fn read_profit(demo: &Demo<'_>) {
     browser.expect("By destination");
     browser.expect_no("United Kingdom");
     let row = browser.read("[...document.querySelectorAll('tbody tr')].at(-1).innerText");
-    assert!(row.starts_with("Pakistan mobile") && row.contains('−'), "the worst row is the loss: {row}");
+    assert!(row.starts_with("Pakistan mobile") && row.contains('-'), "the worst row is the loss: {row}");
     browser.check("profit-narrowed");
     browser.click("Calls of Pakistan mobile");
     browser.expect("+92300000");

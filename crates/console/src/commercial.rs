@@ -36,7 +36,7 @@ pub(crate) fn pages() -> Vec<Page> {
         Page::get("/customers/{name}/payment", payment::form).scope(Scope::Accounts),
         Page::post("/customers/{name}/payment", payment::post).scope(Scope::Accounts),
         Page::get("/customers/{name}/prices", derive::choose_deck).scope(Scope::Tables),
-        Page::post("/customers/{name}/prices", derive::give_own_deck),
+        bulk(Page::post("/customers/{name}/prices", derive::give_own_deck)),
         records(Page::get("/balances", balances::page)).menu(Menu::Business, "Balances", icon::WALLET),
         records(Page::get("/rates", rates::list)).menu(Menu::Business, "Rates", icon::TAG),
         Page::get("/rates/import", import::form).scope(Scope::Tables),

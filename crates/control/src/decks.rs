@@ -106,12 +106,33 @@ pub async fn derive(
     if answer.changed && !request.dry_run {
         let (name, by) = (Name::from(name), principal.sign(request.who, request.comment));
         let import = tables::Import { replace: vec![RowKey::Deck(name.clone())], by, expect: Some(revision) };
-        let batches = (0..rates.len()).step_by(BATCH).map(move |start| {
-            rates[start..].iter().take(BATCH).map(|rate| Row::Rate(rate.of_deck(&name).into())).collect()
-        });
-        answer.revision = tables.import(batches, import, |_| {}).await?;
+        answer.revision = tables.import(batches(rates, name), import, |_| {}).await?;
     }
     Ok(answer)
+}
+
+fn batches(rates: Vec<Price>, deck: Name) -> impl Iterator<Item = Vec<Row>> + Send + 'static {
+    (0..rates.len())
+        .step_by(BATCH)
+        .map(move |start| rates[start..].iter().take(BATCH).map(|rate| Row::Rate(rate.of_deck(&deck).into())).collect())
+}
+
+/// Commits `rows`, which create the deck `to`, as one revision with a copy of the rates that [`export`] gives for `from`.
+///
+/// # Errors
+/// The tables reject the rows, or are not at the revision that `import` expects. Nothing has changed then.
+pub async fn copy(
+    tables: &Handle,
+    principal: &Principal,
+    (from, to): (Option<Name>, Name),
+    rows: Vec<Row>,
+    import: tables::Import,
+) -> Result<u64, Problem> {
+    principal.require_staff("copying a deck")?;
+    let (view, period) = (tables.view(), pricing::Period::From(api::now()));
+    let export = move |from: Name| pricing::export(view.tables(), &from, period, give_way).map_err(refused);
+    let rates = run(principal, move || from.map_or(Ok(Vec::new()), export)).await?;
+    Ok(tables.import(std::iter::once(rows).chain(batches(rates, to)), import, |_| {}).await?)
 }
 
 /// Describes the effect of replacing the rates of `deck`.

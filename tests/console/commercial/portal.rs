@@ -4,8 +4,7 @@ use super::api;
 use crate::demo::Demo;
 use std::collections::BTreeSet;
 
-/// What the demo's carriers, other customers and costs would look like on a page. Carriers listen on port 5080, and
-/// 0.021 is the cost of acme's live calls.
+/// What the demo's carriers, other customers and costs would look like on a page. Carriers listen on port 5080.
 const HIDDEN: [&str; 13] = [
     "alpha",
     "beta",
@@ -13,7 +12,7 @@ const HIDDEN: [&str; 13] = [
     "delta",
     ":5080",
     "sip:9900",
-    "0.021000",
+    "buy_",
     "profit",
     "vendor",
     "globex",

@@ -38,14 +38,27 @@ impl Usage {
     }
 }
 
+/// The share of a limit that is used, from 0 to 1. A limit of 0 is reached at once.
+pub(super) fn share_of(used: f64, limit: f64) -> f64 {
+    match () {
+        () if used >= limit => 1.0,
+        () if used > 0.0 => used / limit,
+        () => 0.0,
+    }
+}
+
+/// Rounded down, so that 100 means that the limit is reached.
+pub(super) fn percent(share: f64) -> f64 {
+    (share * 100.0).floor()
+}
+
 /// The spending limit that an account is closest to; `None` if it has none.
 pub(super) fn credit_usage(account: &api::Account, warn_below: Option<rust_decimal::Decimal>) -> Option<Usage> {
     let (balance, mut usages) = (amount::float(&account.balance), Vec::new());
     let mut of_limit = |used: f64, limit: &Option<String>, name: &str| {
         let Some(limit) = limit.as_deref().map(amount::float) else { return };
-        let share = if used >= limit { 1.0 } else { used.max(0.0) / limit.max(f64::MIN_POSITIVE) };
-        let percent = (share * 100.0).floor();
-        let text = if share >= 1.0 { format!("At its {name}") } else { format!("{percent} % of {name}") };
+        let share = share_of(used, limit);
+        let text = if share >= 1.0 { format!("At its {name}") } else { format!("{} % of {name}", percent(share)) };
         usages.push(Usage { share, text });
     };
     of_limit(amount::float(&account.spent_today), &account.daily_spend_limit, "daily limit");
@@ -98,10 +111,14 @@ pub(crate) fn stats(cx: &Cx, account: &api::Account) -> Markup {
     let daily = limit("daily limit", &account.daily_spend_limit);
     html! {
         (ui::stat("Balance", amount::markup(&account.balance, currency), terms, Tone::Neutral))
+        @if let Some(limit) = account.credit_limit.as_deref().filter(|_| account.billing == "postpaid") {
+            @let left = amount::decimal(limit).saturating_add(amount::decimal(&account.balance)).to_string();
+            (ui::stat("Credit left", amount::markup(&left, currency), "Without calls in progress", Tone::Neutral))
+        }
         (ui::stat("Spent today", amount::markup(&account.spent_today, currency), daily, Tone::Neutral))
         @if let Some(usage) = usage.filter(|usage| usage.share >= NEAR) {
             @let note = if usage.share >= 1.0 { "Chargeable calls are refused" } else { "Calls stop at the limit" };
-            (ui::stat("Credit", html! { span.words { (usage.text) } }, note, usage.tone()))
+            (ui::stat("Warning", html! { span.words { (usage.text) } }, note, usage.tone()))
         }
         @if let Some(fees) = &account.monthly_fees {
             (ui::stat("Monthly fees", amount::markup(fees, currency), "Charged in advance", Tone::Neutral))
@@ -189,6 +206,7 @@ mod tests {
         assert_eq!(usage("postpaid", "-500", [None, None], None), None);
         assert_eq!(usage("postpaid", "-50", [Some("100"), None], None), is("50 % of credit limit", false));
         assert_eq!(usage("postpaid", "-50", [Some("100"), Some("10")], None), is("90 % of daily limit", true));
+        assert_eq!(usage("postpaid", "0", [Some("100"), None], None), is("0 % of credit limit", false));
         assert_eq!(usage("postpaid", "0", [Some("0"), None], None), is("At its credit limit", true));
         assert_eq!(usage("postpaid", "5", [Some("0"), None], None), is("0 % of credit limit", false));
         assert_eq!(usage("prepaid", "20", [None, None], Some(5)), is("Runs out in 5 h", true));

@@ -14,15 +14,15 @@ pub(crate) fn decimal(amount: &str) -> Decimal {
     amount.parse().unwrap_or_default()
 }
 
-/// An amount such as `−1,234.50`.
+/// An amount such as `-1,234.50`.
 pub(crate) fn rounded(amount: &str, currency: &str) -> String {
     let places = currency.parse().map_or(2, ledger::places);
     let mut value = decimal(amount).round_dp_with_strategy(places, RoundingStrategy::MidpointAwayFromZero);
     value.rescale(places);
-    format!("{}{}", if value < Decimal::ZERO { "−" } else { "" }, ui::grouped(&value.abs().to_string()))
+    format!("{}{}", if value < Decimal::ZERO { "-" } else { "" }, ui::grouped(&value.abs().to_string()))
 }
 
-/// An amount such as `−1,234.50 EUR`.
+/// An amount such as `-1,234.50 EUR`.
 pub(crate) fn text(amount: &str, currency: &str) -> String {
     format!("{} {currency}", rounded(amount, currency))
 }
@@ -47,7 +47,7 @@ mod tests {
     #[test]
     fn amounts_are_rounded_to_the_minor_unit_of_their_currency() {
         for (amount, currency, shown) in [
-            ("-1234.505", "EUR", "−1,234.51"),
+            ("-1234.505", "EUR", "-1,234.51"),
             ("-0.004", "EUR", "0.00"),
             ("1234.5", "JPY", "1,235"),
             ("7", "KWD", "7.000"),

@@ -1,6 +1,6 @@
 //! Who is near a spending or channel limit, and what we owe to vendors.
 
-use super::account::{NEAR, Usage, credit_usage, currency};
+use super::account::{NEAR, Usage, credit_usage, currency, percent, share_of};
 use super::customers::is_customer;
 use super::{amount, customer_url};
 use crate::list::{Cell, Column, List};
@@ -124,11 +124,8 @@ fn vendor_list(cx: &Cx, accounts: &[api::Account]) -> Result<Markup, Halt> {
             if vendor.exhausted {
                 return Usage { share: 1.0, text: "At the limit: routes skip it".to_owned() };
             }
-            let share = (-amount::float(&vendor.balance)).max(0.0) / amount::float(limit).max(f64::MIN_POSITIVE);
-            Usage {
-                share,
-                text: format!("{} % of {}", (share * 100.0).floor(), amount::text(limit, currency(account))),
-            }
+            let share = share_of(-amount::float(&vendor.balance), amount::float(limit));
+            Usage { share, text: format!("{} % of {}", percent(share), amount::text(limit, currency(account))) }
         });
         Some(vec![
             Cell::text(&account.name).link(customer_url(&account.name)),

@@ -91,9 +91,11 @@ pub(super) async fn show(cx: Cx) -> Reply {
             @if let Some(row) = row { (terms(&cx, &view, row)) }
         }))
         @if is_customer {
-            (account::ledger(&cx, &balance).await?)
+            (ui::columns(html! {
+                (account::ledger(&cx, &balance).await?)
+                (ui::card_with("Numbers", add_number, numbers(&cx, &view, name)?))
+            }))
             (ui::card("Invoices", invoices::of_account(&cx, Some(name)).await?))
-            (ui::card_with("Numbers", add_number, numbers(&cx, &view, name)?))
         }
     };
     cx.page_with(name, actions, body)
@@ -107,7 +109,7 @@ fn terms(cx: &Cx, view: &View, account: &Account) -> Markup {
     let trunks: Vec<_> = view.tables().trunks().find(Term::Account(&account.name)).collect();
     let trunks = html! {
         @if trunks.is_empty() { (none()) }
-        span.row { @for trunk in trunks { a href=(page_url(cx, "trunks", &trunk.name)) { (trunk.name) } } }
+        span.row.links { @for trunk in trunks { a href=(page_url(cx, "trunks", &trunk.name)) { (trunk.name) } } }
     };
     let facts = ui::facts(&[
         ("Company", account.invoice.as_ref().map_or_else(none, |invoice| html! { (invoice.name) })),

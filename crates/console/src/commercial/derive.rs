@@ -7,7 +7,7 @@ use crate::ui::{self, Field, Tone};
 use crate::{Cx, Reply};
 use api::{DeriveDeck, DerivedDeck, Problem};
 use maud::{Markup, html};
-use model::{Kind, RowKey};
+use model::{Kind, Row, RowKey};
 use serde_json::json;
 use std::collections::BTreeSet;
 
@@ -22,8 +22,9 @@ pub(super) async fn choose_deck(cx: Cx) -> Reply {
     let deck = account.sell_deck.as_deref();
     let mut others = deck.map(|deck| Usage::of(view.tables()).customers(deck)).unwrap_or_default();
     others.retain(|other| *other != name);
+    let has_base = deck.and_then(|deck| view.deck(deck)).is_some_and(|deck| deck.head.base.is_some());
     let is_base = view.tables().decks().values().any(|other| other.head.base.as_deref() == deck);
-    if let Some(deck) = deck.filter(|_| others.is_empty() && !is_base && cx.value("deck").is_none()) {
+    if let Some(deck) = deck.filter(|_| others.is_empty() && !is_base && !has_base && cx.value("deck").is_none()) {
         return cx.redirect(derive_url(&cx, deck), "");
     }
     let fields = html! {
@@ -33,9 +34,11 @@ pub(super) async fn choose_deck(cx: Cx) -> Reply {
     let body = html! {
         @if let Some(deck) = deck {
             (ui::notice(Tone::Info, html! {
-                (name) " shares the deck " (deck) @if !others.is_empty() { " with " (rates::some_of(&others)) } ". "
-                a href=(derive_url(&cx, deck)) { "Derive that deck for all of them" }
-                ", or give " (name) " its own. That starts with today's prices."
+                (name) " pays by the deck " (deck) ", which "
+                @if !others.is_empty() { "it shares with " (rates::some_of(&others)) }
+                @else if has_base { "holds exceptions to another deck" } @else { "is the base of other decks" }
+                ". You can " a href=(derive_url(&cx, deck)) { "derive the shared prices" }
+                ", or first give " (name) " its own copy."
             }))
         }
         (form_card(&cx, "Preview", fields))
@@ -46,20 +49,27 @@ pub(super) async fn choose_deck(cx: Cx) -> Reply {
 pub(super) async fn give_own_deck(cx: Cx) -> Reply {
     let (view, name, deck) = (cx.view(), cx.param("name"), cx.required("deck")?);
     let account = view.account(name).ok_or_else(|| control::accounts::unknown(view.tables(), name))?;
-    // With the old deck as its base and its rounding, the new one prices every call alike until it is derived.
-    let mut row = json!({ "name": deck, "currency": account.currency });
-    if let Some(old) = account.sell_deck.as_deref().and_then(|old| view.deck(old)) {
-        let fields = view.tables().to_json(&model::Row::Deck(old.head.clone()), &cx.audience());
+    let (old, mut row) = (account.sell_deck.as_ref(), json!({ "name": deck, "currency": account.currency }));
+    if let Some(old) = old.and_then(|old| view.deck(old)) {
+        let fields = view.tables().to_json(&Row::Deck(old.head.clone()), &cx.audience());
         for key in ["currency", "round_seconds", "round_amount", "decimals"] {
             row[key] = fields[key].clone();
         }
-        row["base"] = json!(old.head.name);
     }
-    Change::new(format!("Give {name} its own deck"))
-        .create(Kind::Deck, None, row)
-        .patch(RowKey::Account(name.into()), json!({ "sell_deck": deck }), cx.value("etag"))
-        .commit(&cx)
-        .await?;
+    let (title, keys) =
+        (format!("Give {name} its own deck"), [RowKey::Deck(deck.into()), RowKey::Account(name.into())]);
+    let change = Change::new(&title).create(Kind::Deck, None, row);
+    let after = change.patch(keys[1].clone(), json!({ "sell_deck": deck }), cx.value("etag")).view_after(&cx)?;
+    let rates = old.map_or("no rates".to_owned(), |old| format!("the current and future rates of {old}"));
+    let lines = vec![
+        format!("+ deck {deck}: {rates}"),
+        format!("~ account {name}: sell_deck {} -> {deck}", old.map_or("none", |old| old)),
+    ];
+    let by = Review::new(title).lines(lines).confirm(&cx)?;
+    // A deck may be too large for an edit, so both rows are committed with an import of its rates.
+    let rows = keys.iter().filter_map(|key| after.tables().get(key)).collect();
+    let import = tables::Import { replace: Vec::new(), by, expect: Some(after.revision) };
+    control::decks::copy(cx.tables(), cx.principal(), (old.cloned(), deck.into()), rows, import).await?;
     cx.redirect(derive_url(&cx, deck), &format!("{name} now pays by the deck {deck}."))
 }
 
@@ -67,6 +77,10 @@ pub(super) async fn form(cx: Cx) -> Reply {
     let (view, name) = (cx.view(), cx.param("deck"));
     let deck = view.deck(name).ok_or_else(|| Problem::new(404, format!("there is no deck `{name}`")))?;
     let vendors: BTreeSet<&str> = view.trunks().filter_map(|it| it.egress.as_ref()?.buy_deck.as_deref()).collect();
+    if let Some(base) = &deck.head.base {
+        cx.skip_audit();
+        return cx.redirect(derive_url(&cx, base), &format!("The deck {name} holds exceptions, so derive its base."));
+    }
     let title = format!("Derive {name}");
     if vendors.is_empty() {
         return cx.page(

@@ -75,22 +75,21 @@ pub(crate) async fn show(cx: Cx) -> Reply {
         invoice.corrects.iter().map(|it| ("Corrects", html! { a href=(page_url(&cx, "invoices", it)) { (it) } })),
     );
     let body = html! {
-        (ui::columns(html! {
-            (ui::card("From", party(&invoice.seller)))
-            (ui::card("To", party(&invoice.customer)))
-            (ui::card("Dates", ui::facts(&dates)))
-        }))
+        div.card.letterhead { (party("From", &invoice.seller)) (party("To", &invoice.customer)) (ui::facts(&dates)) }
         (ui::card("Charges", lines(&invoice)))
         @for note in [&invoice.seller.note, &invoice.customer.note].into_iter().flatten() { p.muted { (note) } }
     };
     cx.page_with(format!("{} {}", if is_invoice { "Invoice" } else { "Credit note" }, invoice.number), actions, body)
 }
 
-fn party(party: &InvoiceParty) -> Markup {
+fn party(role: &str, party: &InvoiceParty) -> Markup {
     html! {
-        strong { (party.name) }
-        @for line in &party.address { br; (line) }
-        @if let Some(id) = &party.tax_id { br; span.muted { "Tax ID " (id) } }
+        p {
+            span.muted { (role) } br;
+            strong { (party.name) }
+            @for line in &party.address { br; (line) }
+            @if let Some(id) = &party.tax_id { br; "Tax ID " (id) }
+        }
     }
 }
 

@@ -14,9 +14,10 @@ use std::net::{IpAddr, SocketAddr};
 /// The hexadecimal digits of a proposed SIP password.
 const PASSWORD_LENGTH: usize = 24;
 
-/// The options of a select that may also stay empty, which comes last.
-fn choices<'n>(names: impl Iterator<Item = &'n str>, none: &'n str) -> Vec<(&'n str, &'n str)> {
-    names.map(|name| (name, name)).chain([("", none)]).collect()
+/// A select that proposes the first of `names`, and may also stay empty.
+fn choice<'c>(cx: &'c Cx, (name, label): (&str, &str), names: &[&str], none: &str) -> Field<'c> {
+    let choices = names.iter().map(|name| (*name, *name)).chain([("", none)]);
+    Field::select(cx, name, label, choices).value(names.first().unwrap_or(&""))
 }
 
 pub(super) async fn form(cx: Cx) -> Reply {
@@ -25,19 +26,23 @@ pub(super) async fn form(cx: Cx) -> Reply {
     let mut decks: Vec<_> = tables.decks().values().filter(|deck| !usage.is_bought(&deck.head.name)).collect();
     decks.sort_by_key(|deck| std::cmp::Reverse(usage.customers(&deck.head.name).len()));
     let currency = decks.first().map_or("EUR", |deck| deck.head.currency.as_str());
-    let decks = choices(decks.iter().map(|deck| &*deck.head.name), "None: calls are free");
-    let plans = choices(tables.plans().keys().map(|name| &**name), "None: no outbound calls");
-    let sellers = tables.accounts().values().filter(|it| it.invoice.as_ref().is_some_and(|it| it.seller.is_none()));
-    let sellers = choices(sellers.map(|account| &*account.name), "Nobody: no invoices");
+    let decks: Vec<&str> = decks.iter().map(|deck| &*deck.head.name).collect();
+    let plans: Vec<&str> = tables.plans().keys().map(|name| &**name).collect();
+    let details =
+        || tables.accounts().values().filter_map(|it| Some((&*it.name, it.invoice.as_ref()?.seller.as_deref())));
+    let mut sellers: Vec<&str> = details().filter(|(_, seller)| seller.is_none()).map(|(name, _)| name).collect();
+    // A customer that is not invoiced has such details too.
+    let in_use = details().find_map(|(_, seller)| seller);
+    sellers.sort_by_key(|name| Some(*name) != in_use);
     let billing = [("postpaid", "Postpaid, up to a credit limit"), ("prepaid", "Prepaid, from an opening balance")];
     let fields = html! {
         (ui::fieldset("Customer", html! {
             (Field::text(&cx, "name", "Account name").required().placeholder("acme").hint("Letters, digits, dots and dashes. It cannot be changed later."))
             (Field::text(&cx, "company", "Company").placeholder("Acme Ltd").hint("The legal name, for invoices."))
-            (Field::select(&cx, "sell_deck", "Prices", decks))
-            (Field::select(&cx, "plan", "Routing plan", plans))
+            (choice(&cx, ("sell_deck", "Prices"), &decks, "None: calls are free"))
+            (choice(&cx, ("plan", "Routing plan"), &plans, "None: no outbound calls"))
             (Field::text(&cx, "currency", "Currency").required().value(currency))
-            (Field::select(&cx, "seller", "Invoiced by", sellers))
+            (choice(&cx, ("seller", "Invoiced by"), &sellers, "Nobody: no invoices"))
         }))
         (ui::fieldset("Limits", html! {
             (Field::select(&cx, "billing", "Billing", billing))

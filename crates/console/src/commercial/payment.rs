@@ -51,17 +51,19 @@ pub(super) async fn post(cx: Cx) -> Reply {
     let (written, correction) = (cx.required("amount")?, cx.value("correction"));
     let money = ledger::amount(written, currency.parse().ok(), correction.is_some());
     let money = money.map_err(|error| Problem::new(422, error.to_string()).field("amount"))?.to_decimal();
-    let is_known = cx.tables().payments_after(&book, reference, 1).await?.is_some();
-    let after = if is_known { balance.clone() } else { amount::decimal(&balance).saturating_add(money).to_string() };
+    // A repeated confirmation passes, and is answered like the first.
+    if !cx.is_confirmed() && cx.tables().payments_after(&book, reference, 1).await?.is_some() {
+        let problem = Problem::new(409, format!("the reference `{reference}` is already posted")).field("reference");
+        return Err(problem.mend("use another one if this is a different payment").into());
+    }
+    let after = amount::decimal(&balance).saturating_add(money).to_string();
     let effect = ui::stats(html! {
         (ui::stat("Balance now", amount::markup(&balance, currency), "", Tone::Neutral))
         (ui::stat("Balance afterwards", amount::markup(&after, currency), "", Tone::Good))
     });
     let kind = if correction.is_some() { "correction" } else { "payment" };
-    let known = format!("The reference {reference} is already posted, and is not posted again.");
     Review::new(title)
         .lines(vec![format!("+ {kind} {reference}: {written} {currency}")])
-        .warnings(Vec::from_iter(is_known.then_some(known)))
         .effect(effect)
         .without_comment()
         .button("Post payment")

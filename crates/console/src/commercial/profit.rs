@@ -81,6 +81,7 @@ pub(super) async fn page(cx: Cx) -> Reply {
     let total =
         groups.totals.iter().find(|it| it.currency.as_deref() == cx.value("currency")).or(groups.totals.first());
     let can_narrow = open.len() > 1;
+    let tabs = html! { @if can_narrow { (ui::tabs(&cx, "by", &open)) } };
     let body = html! {
         (controls(&cx, range, &currencies))
         @if let Some(time) = groups.complete_until.as_deref().and_then(api::parse_time) {
@@ -93,7 +94,7 @@ pub(super) async fn page(cx: Cx) -> Reply {
                 (ui::card(format!("Cost and profit per {unit}"), course_chart(&course, total, range, unit)))
                 (ranking(&cx, &rows, by, can_narrow))
             }))
-            (ui::card_with(format!("By {}", by.1.to_lowercase()), ui::tabs(&cx, "by", &open), list(&cx, &rows, by, can_narrow)?))
+            (ui::card_with(format!("By {}", by.1.to_lowercase()), tabs, list(&cx, &rows, by, can_narrow)?))
         } @else {
             (ui::empty("No charged calls in this period", "A call has a profit if its customer has a sell deck and its trunk a buy deck."))
         }

@@ -74,7 +74,7 @@ pub(super) async fn list(cx: Cx) -> Reply {
             (false, true) => (Tone::Neutral, "unused"),
         };
         users.extend(usage.carriers.get(name).into_iter().flatten());
-        let (action, label) = match usage.is_bought(name) {
+        let (action, label) = match usage.is_bought(name) || deck.head.base.is_some() {
             true => (url("/rates/import", &[("deck", name)]), "Import a sheet"),
             false => (format!("{here}/derive"), "Derive prices"),
         };
@@ -141,7 +141,10 @@ pub(crate) fn rates(cx: &Cx, name: &str) -> Result<Markup, Halt> {
     let search = cx.value("search").unwrap_or_default();
     let (deck, more) = decks::browse(cx.view().tables(), cx.principal(), (name, search), PREFIXES)?;
     let now = api::show_time(api::now());
+    // With equally many decimals, the decimal points line up.
+    let places = deck.rates.iter().map(|rate| amount::decimal(&rate.price.rate).scale() as usize).max().unwrap_or(0);
     let row = |rate: &ExportedRate| {
+        let per_minute = format!("{:.places$}", amount::decimal(&rate.price.rate));
         let conditions = conditions(&rate.qualifiers, rate.surcharge);
         let day = |time: &str| time.get(..10).unwrap_or(time).to_owned();
         let validity = match (rate.from.as_deref().filter(|from| **from > *now), &rate.to) {
@@ -152,7 +155,7 @@ pub(crate) fn rates(cx: &Cx, name: &str) -> Result<Markup, Halt> {
         vec![
             Cell::mono(format!("+{}", rate.prefix)),
             destination(&rate.destination, &conditions),
-            if rate.closed { Cell::badge(Tone::Bad, "blocked") } else { Cell::number(&rate.price.rate) },
+            if rate.closed { Cell::badge(Tone::Bad, "blocked") } else { Cell::number(per_minute) },
             if amount::decimal(&rate.price.connect_fee).is_zero() {
                 Cell::none()
             } else {

@@ -76,13 +76,17 @@ pub(super) async fn form(cx: Cx) -> Reply {
         (ui::etag(&cx, &shown.key))
         @for (field, label) in DESTINATIONS {
             @let current = shown.row[field].as_str().unwrap_or_default();
-            @let choices = choices(&own, current, field == "to");
-            div.forwarding {
+            @let choices = match field {
+                "to" => choices(&own, current, None),
+                _ if field == "on_failure" || shown.row["on_failure"].is_null() => choices(&own, current, Some("Do not forward")),
+                _ => choices(&own, current, Some("As on any other failure")),
+            };
+            div.pair {
                 (Field::select(&cx, field, label, choices).value(current))
                 (Field::text(&cx, &format!("{field}_number"), "Or to another number").placeholder("+447700900123"))
             }
         }
-        (Field::number(&cx, "ring_seconds", "Seconds to ring").value(shown.row["ring_seconds"].as_u64().map(|it| it.to_string()).unwrap_or_default()).hint("Before a call counts as not answered; 30 by default."))
+        div.pair { (Field::number(&cx, "ring_seconds", "Seconds to ring").value(shown.row["ring_seconds"].as_u64().map(|it| it.to_string()).unwrap_or_default()).hint("Before a call counts as not answered; 30 by default.")) }
     };
     let body = html! {
         p.muted { "A call that is forwarded to another number is charged like a call from you to that number." }
@@ -91,8 +95,9 @@ pub(super) async fn form(cx: Cx) -> Reply {
     cx.page(format!("Forwarding of {}", shown.key.id()), body)
 }
 
-fn choices(own: &[String], current: &str, is_required: bool) -> Vec<(String, String)> {
-    let mut choices = Vec::from_iter((!is_required).then(|| (String::new(), "Do not forward".to_owned())));
+/// `none` is the label of the empty choice, if there is one.
+fn choices(own: &[String], current: &str, none: Option<&str>) -> Vec<(String, String)> {
+    let mut choices = Vec::from_iter(none.map(|label| (String::new(), label.to_owned())));
     let other = Some(current).filter(|current| !current.is_empty() && !own.iter().any(|to| to == current));
     choices.extend(other.into_iter().chain(own.iter().map(String::as_str)).map(|to| (to.to_owned(), describe(to))));
     choices

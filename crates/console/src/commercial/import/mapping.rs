@@ -9,6 +9,12 @@ use maud::{Markup, html};
 /// The most questions on one page. An answer often settles those that follow.
 const QUESTIONS: usize = 10;
 
+/// The options that fill gaps in a sheet, with their labels. The importer rarely has to ask for them.
+const DEFAULTS: [(&str, &str); 2] = [
+    ("increment", "Billing increment for rows without one, such as 60/1"),
+    ("from", "Effective date for rows without one, such as 2027-01-31"),
+];
+
 /// The options that earlier pages collected, and those together with this form's answers.
 pub(super) fn options(cx: &Cx) -> (Options, Options) {
     let pair = |text: &str| text.split_once('=').map(|(option, value)| (option.to_owned(), value.to_owned()));
@@ -31,6 +37,12 @@ pub(super) fn options(cx: &Cx) -> (Options, Options) {
             add_import_answer(&mut all, (option.to_owned(), value));
         }
     }
+    for (option, _) in DEFAULTS {
+        // An emptied field withdraws its option.
+        all.retain(|answer| answer.0 != option || !earlier.contains(answer));
+        let is_answered = all.iter().any(|answer| answer.0 == option);
+        all.extend(cx.value(option).filter(|_| !is_answered).map(|value| (option.to_owned(), value.to_owned())));
+    }
     (earlier, all)
 }
 
@@ -43,6 +55,12 @@ pub(super) fn page(cx: &Cx, draft: &Imported, options: &Options, problem: Option
         @if !preview.columns.is_empty() { (columns(&preview)) }
         @for (place, one) in preview.questions.iter().take(QUESTIONS).enumerate() { (question(place, one)) }
         @if preview.questions.len() > QUESTIONS { p.muted { (preview.questions.len() - QUESTIONS) " more follow." } }
+        div.pair {
+            @for (option, label) in DEFAULTS {
+                @let value = options.iter().rev().find(|(name, _)| name == option).map(|(_, value)| value);
+                label.field { (label) input type="text" name=(option) value=[value]; }
+            }
+        }
     };
     let body = html! {
         (steps(1))
