@@ -135,10 +135,6 @@ impl Change {
         self.edit(Edit { action: Action::Patch(key, patch), if_match: etag.map(str::to_owned) })
     }
 
-    pub(crate) fn delete(self, key: RowKey, etag: Option<&str>) -> Self {
-        self.edit(Edit { action: Action::Delete { key, cascade: false }, if_match: etag.map(str::to_owned) })
-    }
-
     /// Allows rows to move between accounts, and to refer to the numbers of another account. Only for staff.
     pub(crate) fn across_accounts(self, is_allowed: bool) -> Self {
         Self { permits: Permits { moves: is_allowed, foreign: is_allowed, ..self.permits }, ..self }

@@ -253,6 +253,8 @@ impl Stage {
             }
             std::thread::sleep(LOOK * 20);
         }
+        // A graceful stop would spend seconds on handing simulated calls to nodes that are stopping too.
+        self.sites.iter_mut().for_each(Site::kill);
         Ok(())
     }
 
