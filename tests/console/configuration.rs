@@ -11,6 +11,7 @@ pub(crate) const TASKS: &[Task] = &[
     ("conflict", second_editor_is_told),
     ("rows", rows_are_added_listed_exported_and_deleted),
     ("search box", search_finds_rows_and_calls),
+    ("policy", foreign_code_is_blocked_and_faults_are_noticed),
     ("time zone", times_are_local),
     ("blank node", every_page_of_an_empty_node_opens),
 ];
@@ -74,6 +75,7 @@ fn rows_are_added_listed_exported_and_deleted(demo: &Demo<'_>) {
         browser.fill(label, value);
     }
     browser.click("Preview change");
+    browser.expect("+ number +442071239999: account acme, external_id =1+2");
     browser.click("Apply");
     browser.expect(TEXT);
     browser.check("rows");
@@ -105,6 +107,9 @@ fn rows_are_added_listed_exported_and_deleted(demo: &Demo<'_>) {
 
 fn search_finds_rows_and_calls(demo: &Demo<'_>) {
     let browser = &demo.browser;
+    browser.open("/history");
+    browser.tab.call("Input.dispatchKeyEvent", json!({ "type": "keyDown", "key": "/" }));
+    assert_eq!(browser.read("document.activeElement.id"), "search");
     browser.open("/search?q=ACME");
     assert_eq!(browser.href("acme-pbx"), "/trunks/acme-pbx");
     browser.open("/search?q=%2B44+20+7123+0001");
@@ -116,6 +121,20 @@ fn search_finds_rows_and_calls(demo: &Demo<'_>) {
     browser.click("Menu");
     browser.click("All tables");
     browser.check("tables-phone");
+}
+
+/// This also shows that the checks of the other tasks can fail.
+fn foreign_code_is_blocked_and_faults_are_noticed(demo: &Demo<'_>) {
+    let browser = &demo.browser;
+    browser.open("/search");
+    browser.read(
+        "document.querySelector('main').append(document.createElement('input'),
+         Object.assign(document.createElement('script'), { text: 'window.hasRun = true' }))",
+    );
+    assert_eq!(browser.read("window.hasRun"), "undefined");
+    browser.check("faulty");
+    let faults = browser.take_faults().concat();
+    assert!(faults.contains("Content Security Policy") && faults.contains("faulty: \"label"), "{faults}");
 }
 
 fn times_are_local(demo: &Demo<'_>) {

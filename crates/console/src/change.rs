@@ -7,7 +7,7 @@ use crate::ui::{self, Field, Tone};
 use api::{Code, Problem};
 use control::logins::random_secret;
 use maud::{Markup, Render, html};
-use model::resource::{Action, Edit, Edits, Permits};
+use model::resource::{Action, Edit, Edits, Permits, Shown};
 use model::{Kind, RowKey};
 use routing::{Touched, View};
 use serde_json::Value;
@@ -176,7 +176,7 @@ impl Change {
         }
         let title = self.review.title.clone();
         let review = match cx.principal().account {
-            None => self.review.lines(preview.lines).warnings(preview.losses),
+            None => self.review.lines(with_new_fields(preview.lines, &preview.rows)).warnings(preview.losses),
             Some(_) => self.review.lines(customer_diff(cx, &self.edits)),
         };
         let by = review.confirm(cx)?;
@@ -184,6 +184,25 @@ impl Change {
         cx.audit(format!("{title}: revision {revision}"));
         Ok(revision)
     }
+}
+
+/// Adds its fields to the line of each new row, which otherwise has only its key.
+fn with_new_fields(mut lines: Vec<String>, rows: &[Option<Shown>]) -> Vec<String> {
+    fn fields(path: &str, value: &Value) -> Vec<String> {
+        match value.as_object() {
+            Some(inner) => inner.iter().flat_map(|(name, value)| fields(&format!("{path}.{name}"), value)).collect(),
+            None => vec![format!("{} {}", path.trim_start_matches('.'), value.to_string().replace('"', ""))],
+        }
+    }
+    for Shown { key, row, .. } in rows.iter().flatten() {
+        let (added, mut row) = (format!("+ {key}"), row.as_object().cloned().unwrap_or_default());
+        // Rates and routes have lines of their own.
+        row.retain(|name, value| *value != key.id() && key.kind().child().is_none_or(|child| child.as_str() != name));
+        if let Some(line) = lines.iter_mut().find(|line| **line == added && !row.is_empty()) {
+            *line = format!("{added}: {}", fields("", &row.into()).join(", "));
+        }
+    }
+    lines
 }
 
 /// The diff of patches, from the rows as a customer sees them. The full diff may name a carrier as an old value.

@@ -76,7 +76,8 @@ impl<'p> Table<'p> {
 
     fn add_button(self, cx: &Cx) -> Markup {
         let url = url(&format!("/config/new/{}", self.kind), &[("in", self.parent.unwrap_or_default())]);
-        html! { @if cx.may(Scope::Tables) { (ui::primary_link(url, format!("Add {}", self.kind))) } }
+        // An announcement needs audio, which the form has no field for.
+        html! { @if cx.may(Scope::Tables) && self.kind != Kind::Announcement { (ui::primary_link(url, format!("Add {}", self.kind))) } }
     }
 
     fn rows<'t>(self, tables: &'t Tables, account: Option<&'t str>) -> impl Iterator<Item = Row> + use<'t, 'p>

@@ -170,7 +170,11 @@ async fn run(cx: Cx, endpoint: Arc<Endpoint>, is_post: bool) -> Reply {
             let action = cx.audited.lock().take().filter(|action| is_post && !action.is_empty());
             if let Some(action) = action {
                 let auditor = cx.auditor();
-                let _ = timeout(AUDIT_WAIT, tokio::spawn(async move { auditor.record(&action).await })).await;
+                let _ = timeout(
+                    AUDIT_WAIT,
+                    tokio::spawn(async move { auditor.record(action.trim_end_matches('.')).await }),
+                )
+                .await;
             }
             reply
         })

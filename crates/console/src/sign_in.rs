@@ -94,7 +94,7 @@ fn with_session(cx: &Cx, (name, secret): (&str, &str), to: &str, notice: &str) -
 /// Changes the credentials of a login, which ends all its sessions, and continues in a new one.
 async fn renew(cx: &Cx, name: &str, operation: impl FnOnce(Ticket) -> Operation, (to, done): (&str, &str)) -> Reply {
     let (secret, session) = ticket(SESSION);
-    cx.auditor_as(name).change(name, operation(session), done).await?;
+    cx.auditor_as(name).change(name, operation(session), done.trim_end_matches('.')).await?;
     with_session(cx, (name, &secret), to, done)
 }
 
