@@ -3,12 +3,12 @@
 //! These are estimates from the current rates. The exact cost so far is
 //! [`ControlPlane::running_costs`](crate::ControlPlane::running_costs).
 
+use crate::rates::Parties;
 use clock::Wall;
 use credit::Money;
 use fraud::Leg;
 use model::{Account, Name, Prefix};
-use rating::Role;
-use routing::{BillTo, CallerId, Sale, View};
+use routing::View;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
@@ -55,21 +55,8 @@ fn of_call(view: &View, call: &api::Call, at: Wall) -> Option<Exposure> {
     let account = view.account(call.payers.first().or(call.ingress_account.as_ref())?)?;
     let called = call.destination.as_deref()?;
     let number = Prefix::leading(called.strip_prefix('+')?);
-    let own_trunk = view.trunk(&call.ingress_trunk).filter(|trunk| trunk.account.as_ref() == Some(&account.name));
-    let deck = own_trunk.and_then(|trunk| trunk.sell_deck()).cloned();
-    let bill_to =
-        BillTo { account: account.name.clone(), number: called.into(), role: Role::Caller, deck, previous: None };
-    let deal = view.deal(&Sale {
-        payer: &account.name,
-        taker: call.egress_account.as_deref().unwrap_or_default(),
-        trunk: view.trunk(&call.egress_trunk).map(|trunk| &**trunk),
-        called,
-        sold_as: called,
-        at,
-        is_ours: false,
-        bill_to: Some(&bill_to),
-        caller: CallerId::default(),
-    });
+    let (ingress_trunk, egress_trunk) = (&*call.ingress_trunk, &*call.egress_trunk);
+    let deal = Parties { payer: &account.name, ingress_trunk, egress_trunk, called }.deal(view, at);
     let (sold, bought) = deal.as_ref().map_or((None, None), |deal| (deal.sold, deal.bought));
     // Without the account's own limits, fraud control counts only high-risk legs.
     let unlimited = Account { fraud: None, ..Account::clone(account) };

@@ -22,6 +22,7 @@ mod memory;
 pub mod operations;
 pub mod payments;
 mod plane;
+mod rates;
 pub mod reconciliation;
 pub mod reports;
 pub mod rows;
