@@ -188,6 +188,12 @@ pub struct Attempt {
     /// Every charge that the attempt would have if it were answered, from the caller's to the vendor's.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub charges: Vec<Charge>,
+    /// The payer's price minus the carrier's for a three-minute call, with the currency; absent if either is unknown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub profit: Option<String>,
+    /// That profit in percent of the payer's price, as a decimal.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub margin: Option<String>,
 }
 
 /// What one party would pay, or be paid, for an attempt.

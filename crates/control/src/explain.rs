@@ -133,7 +133,8 @@ fn answer(view: &View, query: &Query<'_>, identity: &Identity) -> api::Route {
                         })
                         .collect();
                     let shown = attempt(view, one, identity.shown_to(account, one), plan.emergency);
-                    api::Attempt { payer: payer.map(str::to_owned), charges, ..shown }
+                    let (profit, margin) = sale.and_then(|sale| earnings(view, &sale)).unzip();
+                    api::Attempt { payer: payer.map(str::to_owned), charges, profit, margin: margin.flatten(), ..shown }
                 })
                 .collect(),
             steps: plan.attempts.iter().filter_map(|one| short_call_loss(view, one, account, query.at)).collect(),
@@ -150,6 +151,14 @@ fn answer(view: &View, query: &Query<'_>, identity: &Identity) -> api::Route {
             ..api::Route::default()
         },
     }
+}
+
+/// The profit on the standard call, and its margin unless the call is free.
+fn earnings(view: &View, sale: &routing::Sale<'_>) -> Option<(String, Option<String>)> {
+    let bill = rating::Bill::of(view.deal(sale).as_ref(), rating::USUAL_MS);
+    let margin = bill.profit?.checked_div(bill.sell_amount?).and_then(|share| share.checked_mul(100.into()));
+    let margin = margin.map(|percent| percent.round_dp(1).normalize().to_string());
+    Some((format!("{} {}", bill.profit?.normalize(), bill.currency?), margin))
 }
 
 /// A warning if an attempt earns money on the standard call, but loses money on a short one.
