@@ -101,6 +101,7 @@ fn find_a_call(demo: &Demo<'_>) {
     for text in ["From trunk acme-pbx, known by its address", "prefix 44 of plan retail", "costs nothing"] {
         browser.expect(text);
     }
+    browser.expect("Destination United Kingdom mobile");
     check_both(browser, "call-failed");
     browser.click("INVITE");
     browser.expect("Max-Forwards:");
@@ -127,7 +128,7 @@ fn follow_a_live_call(demo: &Demo<'_>) {
     browser.open(&call);
     browser.click("Hang up");
     browser.click("Hang up");
-    for text in ["an operator ended it", "at 0.011000 per minute", "From the callee MOS"] {
+    for text in ["an operator ended it", "at 0.011 per minute", "From the callee MOS"] {
         browser.expect(text);
     }
     browser.check("call");
@@ -169,7 +170,7 @@ fn test_a_route(demo: &Demo<'_>) {
     test("acme-pbx", "+447700900123");
     let figures = ["Goes to", "Customer pays", "Carrier charges", "Profit"].map(|label| stat(browser, label));
     assert_eq!(figures, ["alpha", "0.039 EUR", "0.021 EUR", "0.054 EUR"]);
-    browser.expect("margin 46 %");
+    browser.expect("margin 46.2 %");
     check_both(browser, "route");
     test("acme-pbx", "12");
     browser.expect("would be rejected with 404");
@@ -182,10 +183,10 @@ fn stop_fraud(demo: &Demo<'_>) {
     let calls =
         |account: &str| demo.cli(&["calls", "--json"]).matches(&format!("\"ingress_account\":\"{account}\"")).count();
     browser.open("/fraud");
-    browser.expect("umbrella calls the group premium");
+    browser.expect("Calls of umbrella to the group premium");
     assert_eq!(first(browser, "td"), "umbrella", "high-risk calls come first");
     check_both(browser, "fraud");
-    browser.click("umbrella");
+    browser.click("Calls of umbrella");
     browser.expect("+882 International networks High-risk");
     check_both(browser, "fraud-account");
     assert!(calls("umbrella") > 0);
@@ -229,8 +230,11 @@ fn find_a_rejected_phone(demo: &Demo<'_>) {
     browser.expect("alice is no longer registered");
 
     let banned = demo.lab.host(202).to_string();
+    // Each node limits the rate of requests from one address.
+    let mut nodes = [11, 21, 31].map(|host| format!("{}:5060", demo.lab.host(host))).into_iter().cycle();
     wait_until("a ban", LIMIT, || {
-        stranger.register(&node, "nobody", "guess") != 403 || demo.cli(&["bans"]).contains(&banned)
+        stranger.register(&nodes.next().unwrap_or_default(), "nobody", "guess");
+        demo.cli(&["bans"]).contains(&banned)
     });
     browser.open("/rejections");
     browser.expect(&format!("{} Wrong password REGISTER alice acme", demo.lab.host(201)));

@@ -220,7 +220,11 @@ fn centre(index: usize, count: usize) -> f64 {
 /// The stretches of a series between its gaps, with the horizontal position of each value.
 fn stretches<T: Copy>(values: &[Option<T>]) -> Vec<Vec<(f64, T)>> {
     let placed = |(index, value): (usize, &Option<T>)| Some((centre(index, values.len()), (*value)?));
-    let points: Vec<_> = values.iter().enumerate().map(placed).collect();
+    // The first and the last value extend to the edges.
+    let edge = |x: f64, value: Option<&Option<T>>| Some((x, (*value?)?));
+    let inner = values.iter().enumerate().map(placed);
+    let points: Vec<_> =
+        [edge(0.0, values.first())].into_iter().chain(inner).chain([edge(100.0, values.last())]).collect();
     let stretches = points.split(Option::is_none).filter(|stretch| !stretch.is_empty());
     stretches.map(|stretch| stretch.iter().flatten().copied().collect()).collect()
 }
@@ -301,9 +305,9 @@ mod tests {
     }
 
     #[test]
-    fn a_gap_breaks_the_line_and_a_lone_value_stays_visible() {
+    fn a_gap_breaks_the_line() {
         let drawn = chart([Some(4.0), Some(0.0), Some(f64::NAN), Some(2.0)]).lines().into_string();
-        assert!(drawn.contains(r#"d="M 12.50 0.00 37.50 100.00h0M 87.50 50.00h0""#), "{drawn}");
+        assert!(drawn.contains(r#"d="M 0.00 0.00 12.50 0.00 37.50 100.00h0M 87.50 50.00 100.00 50.00h0""#), "{drawn}");
         assert!(drawn.contains("Profit, a to &lt;d&gt;. EUR: lowest 0, highest 4, latest 2."), "{drawn}");
         assert!(chart([None; 4]).lines().into_string().contains("No data"));
     }

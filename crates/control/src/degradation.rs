@@ -99,8 +99,42 @@ pub struct Degradation {
     pub usual: Option<f64>,
     /// The calls of the period; for [`Symptom::Quiet`], those that were expected.
     pub calls: u64,
-    /// The most frequent SIP status code and CDR reason among the period's newest unanswered calls.
+    /// The most frequent SIP status code and CDR reason among the period's newest bad calls, if they were not answered.
     pub cause: Option<(u64, String)>,
+    /// Another subject that has most of these bad calls, and whose own degradation explains this one.
+    pub due_to: Option<Subject>,
+}
+
+/// A degradation with the evidence by which it is related to others.
+struct Verdict {
+    found: Degradation,
+    /// The subjects that most of its bad calls belong to.
+    sharing: Vec<Subject>,
+    /// How much worse than expected its calls are on average, in margins.
+    depth: f64,
+    /// The same, summed over its calls.
+    weight: f64,
+}
+
+impl Verdict {
+    /// Whether `other` has most of this one's bad calls, and is either worse off or a much larger trouble.
+    fn is_explained_by(&self, other: &Self) -> bool {
+        let (own, its) = (&self.found, &other.found);
+        let is_alike = its.symptom == own.symptom && its.until.is_none() && self.sharing.contains(&its.subject);
+        let is_worse = (other.depth, other.weight, own.subject.kind) > (self.depth, self.weight, its.subject.kind);
+        is_alike && other.weight >= self.weight * if is_worse { 0.6 } else { 2.0 }
+    }
+}
+
+/// Sets `due_to`, but only to a subject that nothing else explains. Each trouble therefore has an entry without it.
+fn related(verdicts: &[Verdict]) -> Vec<Degradation> {
+    let is_cause = |one: &&Verdict| !verdicts.iter().any(|other| one.is_explained_by(other));
+    let causes: Vec<&Verdict> = verdicts.iter().filter(is_cause).collect();
+    let relate = |one: &Verdict| {
+        let cause = causes.iter().find(|cause| one.is_explained_by(cause));
+        Degradation { due_to: cause.map(|cause| cause.found.subject.clone()), ..one.found.clone() }
+    };
+    verdicts.iter().map(relate).collect()
 }
 
 /// The traffic of the last three hours.
@@ -144,8 +178,9 @@ impl Survey {
             let newest = if rank < EXAMINED { suspect.newest_calls(store)? } else { Newest::none(now) };
             found.extend(suspect.verdict(&newest));
         }
-        found.sort_by_key(|one| (one.until.is_some(), one.since.is_none(), one.symptom, Reverse(one.calls)));
-        survey.degradations = found;
+        let mut all = related(&found);
+        all.sort_by_key(|one| (one.until.is_some(), one.since.is_none(), one.symptom, Reverse(one.calls)));
+        survey.degradations = all;
         Ok(survey)
     }
 
@@ -223,7 +258,7 @@ impl Suspect<'_> {
     /// The quarters up to the cut, and single calls after it.
     fn bins(&self, symptom: Symptom, Newest { cut, rows }: &Newest) -> Vec<Bin> {
         let bin = |start, end, sums| Bin::new(start, end, symptom, &self.subject.figures(sums));
-        let call = |row: &Cdr| bin(row.ended(), row.ended(), Fact::of(row).first()?.measures);
+        let call = |row: &Cdr| Bin::new(row.ended(), row.ended(), symptom, &self.figures_of(row));
         let calls: Vec<Bin> = rows.iter().filter_map(call).collect();
         let quarter = |(index, sums): (usize, &Measures)| {
             let (start, end) = (self.survey.quarter(index), self.survey.quarter(index + 1));
@@ -234,13 +269,15 @@ impl Suspect<'_> {
     }
 
     /// The most serious symptom, preferring one that lasts.
-    fn verdict(&self, newest: &Newest) -> Option<Degradation> {
+    fn verdict(&self, newest: &Newest) -> Option<Verdict> {
         let judge = |yardstick: Yardstick| {
             let episode = yardstick.last_episode(&self.bins(yardstick.symptom, newest))?;
             let span = episode.since..=episode.until.unwrap_or(self.now);
-            let is_about_answers = matches!(yardstick.symptom, Symptom::Failures | Symptom::NoAnswers);
-            let unanswered = newest.rows.iter().filter(|row| span.contains(&row.ended()) && !row.is_answered());
-            (*span.end() > self.survey.quarter(RECENT)).then(|| Degradation {
+            let is_bad = |row: &&Cdr| span.contains(&row.ended()) && yardstick.is_bad(&self.figures_of(row));
+            let bad: Vec<&Cdr> = newest.rows.iter().filter(is_bad).collect();
+            let depth = yardstick.depth(episode.value);
+            let weight = depth * f64::from(episode.calls);
+            let found = Degradation {
                 subject: self.subject.clone(),
                 symptom: yardstick.symptom,
                 since: Some(episode.since).filter(|since| *since >= self.survey.quarter(1)),
@@ -249,11 +286,26 @@ impl Suspect<'_> {
                 value: episode.value,
                 usual: yardstick.usual,
                 calls: episode.calls.into(),
-                cause: commonest_cause(unanswered.filter(|_| is_about_answers)),
+                cause: commonest_cause(&bad),
+                due_to: None,
+            };
+            (*span.end() > self.survey.quarter(RECENT)).then(|| Verdict {
+                found,
+                sharing: shared_by_most(&bad),
+                depth,
+                weight,
             })
         };
-        let found = self.yardsticks().filter_map(judge).chain(self.quiet(&newest.rows));
-        found.min_by_key(|one| (one.until.is_some(), one.symptom))
+        let quiet =
+            self.quiet(&newest.rows).map(|found| Verdict { found, sharing: Vec::new(), depth: 0.0, weight: 0.0 });
+        self.yardsticks()
+            .filter_map(judge)
+            .chain(quiet)
+            .min_by_key(|one| (one.found.until.is_some(), one.found.symptom))
+    }
+
+    fn figures_of(&self, row: &Cdr) -> Figures {
+        self.subject.figures(Fact::of(row).first().map(|fact| fact.measures).unwrap_or_default())
     }
 
     /// A customer that called steadily, and then stopped.
@@ -273,16 +325,37 @@ impl Suspect<'_> {
             usual: u32::try_from(usual * 4).ok().map(f64::from),
             calls,
             cause: None,
+            due_to: None,
         })
     }
 }
 
-fn commonest_cause<'r>(rows: impl Iterator<Item = &'r Cdr>) -> Option<(u64, String)> {
-    let mut counts = BTreeMap::<(u64, &str), u32>::new();
-    for row in rows {
-        *counts.entry((row.integer(Column::SipCode).unwrap_or(0), row.get(Column::Reason))).or_default() += 1;
-    }
-    counts.into_iter().max_by_key(|(_, count)| *count).map(|((code, reason), _)| (code, reason.to_owned()))
+/// The most frequent value, with its count.
+fn commonest<T: Ord>(values: impl Iterator<Item = T>) -> Option<(T, usize)> {
+    let mut counts = BTreeMap::new();
+    values.for_each(|value| *counts.entry(value).or_default() += 1);
+    counts.into_iter().max_by_key(|(_, count)| *count)
+}
+
+fn commonest_cause(rows: &[&Cdr]) -> Option<(u64, String)> {
+    let unanswered = rows.iter().filter(|row| !row.is_answered());
+    let causes = unanswered.map(|row| (row.integer(Column::SipCode).unwrap_or(0), row.get(Column::Reason)));
+    commonest(causes).map(|((code, reason), _)| (code, reason.to_owned()))
+}
+
+/// The subjects that at least two thirds of these rows belong to.
+fn shared_by_most(rows: &[&Cdr]) -> Vec<Subject> {
+    let shared = |kind: Kind| {
+        let names = rows.iter().map(|row| match kind {
+            Kind::Account => row.customer(),
+            Kind::IngressTrunk => row.get(Column::IngressTrunk),
+            Kind::EgressTrunk => row.get(Column::EgressTrunk),
+            Kind::Destination => row.get(Column::Destination),
+        });
+        let (name, _) = commonest(names).filter(|(_, count)| count * 3 >= rows.len() * 2)?;
+        Some(Subject { kind, name: name.to_owned() })
+    };
+    [Kind::Account, Kind::IngressTrunk, Kind::EgressTrunk, Kind::Destination].into_iter().filter_map(shared).collect()
 }
 
 #[cfg(test)]

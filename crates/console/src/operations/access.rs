@@ -104,7 +104,10 @@ pub(super) async fn rejections(cx: Cx) -> Reply {
     let columns =
         [Column::text("Address"), Column::text("Reason"), method, user, owner, Column::number("Requests"), last];
     let sources = List::new("sources", columns)
-        .empty("No source was rejected", "A customer whose address or password has changed would appear here.")
+        .empty(
+            if rejections.is_some() { "No source was rejected" } else { "No figures yet" },
+            "A customer whose address or password has changed would appear here.",
+        )
         .live()
         .render(&cx, rejections.iter().flat_map(|all| &all.rejections).map(row))?;
     let body = html! {

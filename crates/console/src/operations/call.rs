@@ -157,7 +157,9 @@ fn routing(cx: &Cx, steps: &[api::Step], earlier: &[Cdr], last: &Cdr) -> Markup 
                     @if !row.get(Column::CalledOut).is_empty() {
                         p { "Sent as " span.mono { (row.get(Column::CalledOut)) } }
                     }
-                    @if !row.is_answered() { p { (capitalised(row.get(Column::Reason))) } }
+                    @if !row.is_answered() && row.get(Column::Reason) != summary::REFUSED {
+                        p { (capitalised(row.get(Column::Reason))) }
+                    }
                 }
             }
             @if summary::callee(last).is_empty() && last.time(Column::Ended).is_some() {

@@ -82,11 +82,11 @@ fn party_fields(cx: &Cx) -> Markup {
 fn search_form(cx: &Cx) -> Markup {
     let further = || FURTHER.into_iter().filter_map(|(name, label)| Some((name, label, cx.value(name)?)));
     let fields = html! {
-        (Field::text(cx, "number", "Number or Call-ID").placeholder("+442079460000 or +4420*"))
+        (Field::text(cx, "number", "Number or Call-ID").placeholder("946000 or +4420*"))
         (party_fields(cx))
         (Field::select(cx, "outcome", "Outcome", OUTCOMES))
-        (Field::datetime(cx, "since", "From"))
-        (Field::datetime(cx, "until", "To"))
+        (Field::datetime(cx, "since", "Since"))
+        (Field::datetime(cx, "until", "Until"))
         @for (name, _, value) in further() { (ui::hidden(name, value)) }
     };
     html! {
@@ -124,7 +124,7 @@ fn results(cx: &Cx, page: &api::CdrPage) -> Result<Markup, Halt> {
         vec![
             Cell::time(row.ended()).link(call_url(row.get(Of::CallId))),
             Cell::mono(row.get(Of::CallerIn)),
-            Cell::mono(known(Of::CalledE164).unwrap_or(row.get(Of::CalledIn))),
+            Cell::mono(known(Of::CalledE164).unwrap_or(row.get(Of::CalledIn))).link(call_url(row.get(Of::CallId))),
             Cell::text(summary::caller(&row)),
             Cell::text(summary::callee(&row)),
             Cell::badge(tone, outcome),

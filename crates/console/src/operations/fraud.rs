@@ -55,7 +55,9 @@ fn open_incidents(cx: &Cx, account: Option<&str>) -> Markup {
                     }
                     div {
                         strong {
-                            a href=(spending_url(&incident.account)) { (incident.account) } " calls " (destinations(incident))
+                            a href=(spending_url(&incident.account)) {
+                                "Calls of " (incident.account) " to " (destinations(incident))
+                            }
                         }
                         p {
                             (capitalised(&incident.reason)) ". Incident " (incident.id)

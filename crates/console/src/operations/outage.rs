@@ -84,16 +84,17 @@ fn effect(cx: &Cx, trunk: &str, after: &View) -> Markup {
         Err(problem) => return ui::notice(Tone::Warn, format!("The effect is unknown: {}.", problem.error)),
     };
     let lines = Past::of_attempts(cx.control(), &page.rows).lines(&cx.view(), after, api::now());
-    let (losses, others): (Vec<_>, Vec<_>) =
-        lines.iter().partition(|line| line.contains("would be refused") || line.contains("below cost"));
+    let (refused, others): (Vec<_>, Vec<_>) = lines.iter().partition(|line| line.contains("would be refused"));
+    let (losses, others): (Vec<_>, Vec<_>) = others.into_iter().partition(|line| line.contains("below cost"));
     let which = if page.next.is_some() { "The newest" } else { "All" };
     html! {
         p {
             (which) " " (counted(page.rows.len(), "attempt")) " to " (trunk)
             " were routed again without it. Calls of SIP users are left out."
         }
-        @for line in &losses { (ui::notice(Tone::Bad, capitalised(line))) }
+        @for line in &refused { (ui::notice(Tone::Bad, capitalised(line))) }
         ul.lines { @for line in &others { li { (capitalised(line)) } } }
+        @if !losses.is_empty() { (ui::notice(Tone::Warn, html! { @for line in &losses { p { (capitalised(line)) } } })) }
         h3 { "Customers affected" }
         (customers(&page.rows))
     }

@@ -43,7 +43,7 @@ fn stats(cx: &Cx, status: &Status, survey: Option<&Survey>) -> Markup {
     let calls = ui::count(nodes.iter().filter_map(|node| node.calls).sum());
     let registered = counted(nodes.iter().filter_map(|node| node.registrations).sum::<u64>(), "registration");
     let cps = figure(status.samples.back().and_then(|sample| sample.cps), 1, "");
-    let cps_trend = chart::sparkline("CPS", Colour::Series(0), status.samples.iter().map(|sample| sample.cps));
+    let cps_trend = chart::sparkline("CPS", Colour::Series(0), status.samples.iter().filter_map(|sample| sample.cps));
     let hour = Figures { side: Side::Customer, sums: survey.map(|survey| recent(&survey.total)).unwrap_or_default() };
     let since = survey.map_or_else(String::new, |it| format!(" since {}", clock(cx, it.quarter(RECENT))));
     let ended = counted(hour.attempts(), "call") + &since;

@@ -1,6 +1,7 @@
 //! Which customers, carriers and destinations went bad in the last hour, since when, and their figures.
 
 use super::snapshots::{self, known, shown};
+use super::summary;
 use super::troubles::{self, Severity, Trouble};
 use super::words::{account_url, clock, counted, figure, sip_status, trunk_url};
 use crate::chart::{self, Chart, Colour, float};
@@ -76,9 +77,26 @@ fn is_taken_out(cx: &Cx, Subject { kind, name }: &Subject) -> bool {
     }
 }
 
+/// `from acme`, or `to alpha`.
+fn directed(Subject { kind, name }: &Subject) -> String {
+    format!("{} {name}", if matches!(kind, Kind::Account | Kind::IngressTrunk) { "from" } else { "to" })
+}
+
+/// A sentence on the degradation that explains this one, or on those that this one explains.
+fn related(survey: &Survey, found: &Degradation) -> String {
+    const NAMED: usize = 4;
+    let explained = survey.degradations.iter().filter(|other| other.due_to.as_ref() == Some(&found.subject));
+    let names: Vec<&str> = explained.map(|other| &*other.subject.name).collect();
+    match (&found.due_to, names.len()) {
+        (Some(cause), _) => format!(" These are mostly calls {}.", directed(cause)),
+        (None, 0) => String::new(),
+        (None, ..=NAMED) => format!(" Also affects {}.", names.join(", ")),
+        (None, count) => format!(" Also affects {} and {} more.", names[..NAMED].join(", "), count - NAMED),
+    }
+}
+
 fn trouble(cx: &Cx, survey: &Survey, found: &Degradation) -> Trouble {
-    let Degradation { subject, symptom, since, is_exact, until, value, usual, calls, cause } = found;
-    let direction = if matches!(subject.kind, Kind::Account | Kind::IngressTrunk) { "from" } else { "to" };
+    let Degradation { subject, symptom, since, is_exact, until, value, usual, calls, cause, due_to } = found;
     let (what, name, decimals, unit) = match symptom {
         Symptom::Failures => ("Failed calls", "NER", 0, " %"),
         Symptom::NoAnswers => ("Few answers on calls", "ASR", 0, " %"),
@@ -94,23 +112,26 @@ fn trouble(cx: &Cx, survey: &Survey, found: &Degradation) -> Trouble {
         (None, Some(until)) => format!("until {}", clock(cx, *until)),
     };
     let usually = usual.map(|usual| format!(", usually {usual:.decimals$}{unit}")).unwrap_or_default();
-    let cause = cause.as_ref().map(|(code, reason)| format!(" Mostly {}: {reason}.", sip_status(*code)));
+    let cause = cause.as_ref().map(|(code, reason)| match &**reason {
+        summary::REFUSED => format!(" Mostly {}.", sip_status(*code)),
+        reason => format!(" Mostly {}: {reason}.", sip_status(*code)),
+    });
     let detail = match symptom {
         Symptom::Quiet => format!("It placed {} calls per hour before.", figure(*usual, 0, "")),
         Symptom::Failures | Symptom::NoAnswers | Symptom::PoorAudio | Symptom::SlowSetup => {
-            let calls = counted(*calls, "call");
-            format!("{name} {value:.decimals$}{unit} over {calls}{usually}.{}", cause.unwrap_or_default())
+            let (calls, related) = (counted(*calls, "call"), related(survey, found));
+            format!("{name} {value:.decimals$}{unit} over {calls}{usually}.{}{related}", cause.unwrap_or_default())
         }
     };
     let (severity, colour) = match (until, since, symptom) {
         (Some(_), ..) => (Severity::Notice, Colour::Muted),
         _ if is_taken_out(cx, subject) => (Severity::Notice, Colour::Muted),
-        (None, Some(_), Symptom::Failures) => (Severity::Critical, Colour::Bad),
+        (None, Some(_), Symptom::Failures) if due_to.is_none() => (Severity::Critical, Colour::Bad),
         (None, ..) => (Severity::Warning, Colour::Warn),
     };
     let course =
         |trend: &Trend| chart::sparkline(name, colour, trend.map(|sums| symptom.figure(&subject.figures(sums))));
-    let trouble = Trouble::new(severity, format!("{what} {direction} {} {period}", subject.name), detail);
+    let trouble = Trouble::new(severity, format!("{what} {} {period}", directed(subject)), detail);
     Trouble { trend: survey.trends.get(subject).map(course), ..trouble.link(subject_url(subject)) }
 }
 
@@ -163,7 +184,7 @@ fn ranking(cx: &Cx, survey: Option<&Survey>, names: &Names) -> Result<Markup, Ha
     List::new("ranking", columns)
         .sorted_by_descending("Failed")
         .empty(
-            "No calls in the last hour",
+            if survey.is_some() { "No calls in the last hour" } else { "No figures yet" },
             "Calls appear here when they end. Destinations are named by the rate decks.",
         )
         .live()
@@ -202,7 +223,8 @@ pub(super) async fn subject(cx: Cx) -> Reply {
             Kind::Destination => {},
         }
         (ui::link_button(&search(""), "All calls"))
-        (ui::primary_link(&search("failed"), "Unanswered calls"))
+        // The search knows only calls that failed in the end, and would hide the attempts that failed over.
+        @if subject.kind != Kind::EgressTrunk { (ui::primary_link(&search("failed"), "Unanswered calls")) }
     };
     cx.page_with(&format!("{} {}", names.one, subject.name), actions, ui::live("subject", body))
 }

@@ -51,22 +51,14 @@ fn charge(attempt: &Attempt, is_vendor: bool) -> Option<&Charge> {
     attempt.charges.iter().rfind(|charge| roles.contains(&&*charge.role))
 }
 
-/// The number in an amount such as `0.03 EUR`, with its currency.
-fn amount(text: &str) -> Option<(f64, &str)> {
-    text.split_once(' ').and_then(|(number, currency)| Some((number.parse().ok()?, currency)))
-}
-
-/// The profit in percent of the price; `None` if cost and profit are in different currencies.
-fn margin(candidate: &Candidate) -> Option<f64> {
-    let ((cost, bought_in), (profit, sold_in)) =
-        (amount(candidate.cost.as_ref()?)?, amount(candidate.profit.as_ref()?)?);
-    (bought_in == sold_in && cost + profit > 0.0).then(|| 100.0 * profit / (cost + profit))
+fn profit_tone(profit: &str) -> Tone {
+    if profit.starts_with('-') { Tone::Bad } else { Tone::Good }
 }
 
 fn result(cx: &Cx, route: &Route) -> Markup {
     let skipped: Vec<&Candidate> = route.candidates.iter().filter(|candidate| !candidate.kept).collect();
     let headline = match route.attempts.first() {
-        Some(first) => first_choice(route, first),
+        Some(first) => first_choice(first),
         None => {
             let status = sip_status(route.sip_code.unwrap_or(0).into());
             let text =
@@ -103,7 +95,7 @@ fn result(cx: &Cx, route: &Route) -> Markup {
     }
 }
 
-fn first_choice(route: &Route, first: &Attempt) -> Markup {
+fn first_choice(first: &Attempt) -> Markup {
     let rate = |label, is_vendor| match charge(first, is_vendor) {
         Some(it) => ui::stat(
             label,
@@ -113,10 +105,9 @@ fn first_choice(route: &Route, first: &Attempt) -> Markup {
         ),
         None => ui::stat(label, DASH, "no rate", Tone::Neutral),
     };
-    let candidate = candidate(route, first);
-    let profit = candidate.and_then(|candidate| candidate.profit.as_deref());
-    let tone = profit.map_or(Tone::Neutral, |profit| if profit.starts_with('-') { Tone::Bad } else { Tone::Good });
-    let margin = candidate.and_then(margin).map(|margin| format!(", margin {margin:.0} %")).unwrap_or_default();
+    let profit = first.profit.as_deref();
+    let tone = profit.map_or(Tone::Neutral, profit_tone);
+    let margin = first.margin.as_ref().map(|margin| format!(", margin {margin} %")).unwrap_or_default();
     let sent = format!("as {}", first.called_out.as_ref().unwrap_or(&first.called));
     ui::stats(html! {
         (ui::stat("Goes to", target(first), sent, Tone::Neutral))
@@ -131,9 +122,7 @@ fn tried(cx: &Cx, route: &Route, attempt: &Attempt) -> Markup {
     html! {
         div {
             strong { (trunk_link(cx, target(attempt))) }
-            @if let Some(profit) = candidate.and_then(|candidate| candidate.profit.as_ref()) {
-                (ui::badge(if profit.starts_with('-') { Tone::Bad } else { Tone::Good }, format!("Profit {profit}")))
-            }
+            @if let Some(profit) = &attempt.profit { (ui::badge(profit_tone(profit), format!("Profit {profit}"))) }
         }
         @if let Some(Candidate { by, why, .. }) = candidate { p { (capitalised(by)) ": " (why) } }
         p {

@@ -6,7 +6,7 @@ use super::status::Status;
 use super::words::{account_url, capitalised, clock, counted, moment, spending_url, trunk_url};
 use crate::ui::{self, Tone};
 use crate::{Cx, url};
-use control::degradation::Survey;
+use control::degradation::{Degradation, Survey};
 use maud::{Markup, html};
 use routing::view::pool_of;
 use std::collections::{BTreeMap, BTreeSet};
@@ -73,10 +73,11 @@ pub(super) fn list(troubles: &[Trouble]) -> Markup {
 
 /// All troubles, the worst first. Within a severity, those that affect more calls come first.
 pub(super) fn all(cx: &Cx, status: &Status, survey: Option<&Survey>, customers: Option<&Customers>) -> Vec<Trouble> {
+    let is_current = |found: &Degradation| found.until.is_none() && found.due_to.is_none();
     let mut all = of_cluster(&status.cluster);
     all.extend(of_fraud(cx));
     all.extend(status.trunks.iter().flat_map(|trunk| of_trunk(cx, trunk)));
-    all.extend(survey.iter().flat_map(|survey| quality::troubles(cx, survey, |found| found.until.is_none())));
+    all.extend(survey.iter().flat_map(|survey| quality::troubles(cx, survey, is_current)));
     all.extend(customers.iter().flat_map(|customers| of_customers(cx, customers)));
     all.sort_by_key(|trouble| trouble.severity);
     all

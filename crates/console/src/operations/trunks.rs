@@ -25,12 +25,13 @@ pub(super) fn named(cx: &Cx) -> Result<Arc<model::Trunk>, Problem> {
 }
 
 /// A trunk's state in a word or two.
-fn state(cx: &Cx, row: &model::Trunk, trunk: &api::Trunk) -> (Tone, String) {
+fn state(cx: &Cx, survey: Option<&Survey>, row: &model::Trunk, trunk: &api::Trunk) -> (Tone, String) {
     let gateways = |state: &str| trunk.gateways.iter().filter(|gateway| gateway.state == state).count();
     let (tone, state) = match troubles::outage(cx, row) {
         Some(until) => return (Tone::Info, format!("Out until {until}")),
         None if gateways("down") > 0 && gateways("down") == trunk.gateways.len() => (Tone::Bad, "Down"),
         None if trunk.registered == Some(false) => (Tone::Bad, "Not registered"),
+        None if is_degraded(survey, &row.name) => (Tone::Warn, "Degraded"),
         None if gateways("down") > 0 => (Tone::Warn, "Partly down"),
         None if trunk.channels_limit.is_some_and(|limit| trunk.channels_used >= limit) => (Tone::Warn, "Full"),
         None if gateways("up") > 0 => (Tone::Good, "Up"),
@@ -38,6 +39,11 @@ fn state(cx: &Cx, row: &model::Trunk, trunk: &api::Trunk) -> (Tone, String) {
         None => (Tone::Neutral, "Idle"),
     };
     (tone, state.to_owned())
+}
+
+fn is_degraded(survey: Option<&Survey>, name: &str) -> bool {
+    let mut current = survey.iter().flat_map(|survey| &survey.degradations).filter(|found| found.until.is_none());
+    current.any(|found| found.subject.name == name && subjects(name).contains(&found.subject))
 }
 
 fn subjects(name: &str) -> [Subject; 2] {
@@ -63,10 +69,12 @@ pub(super) async fn list(cx: Cx) -> Reply {
     let mut trunks: Vec<_> = view.trunks().map(|row| (row, status.trunk(&row.name).unwrap_or(&unread))).collect();
     trunks.sort_by_cached_key(|(row, trunk)| {
         let worst = troubles::of_trunk(&cx, trunk).first().map(|trouble| trouble.severity);
+        let worst = worst.or(is_degraded(survey, &row.name).then_some(Severity::Warning));
         (worst.is_none(), worst, Reverse(trunk.channels_used), row.name.clone())
     });
     let row = |(row, trunk): (&Arc<model::Trunk>, &api::Trunk)| {
-        let ((tone, state), hour) = (state(&cx, row, trunk), survey.and_then(|survey| last_hour(survey, &row.name)));
+        let ((tone, state), hour) =
+            (state(&cx, survey, row, trunk), survey.and_then(|survey| last_hour(survey, &row.name)));
         let direction = match (row.ingress.is_some(), row.takes_calls()) {
             (true, true) => "In and out",
             (true, false) => "In",
@@ -123,7 +131,7 @@ pub(super) async fn page(cx: Cx) -> Reply {
             (ui::card(if is_urgent { "Needs attention" } else { "Notices" }, troubles::list(&troubles)))
         }
         (ui::columns(html! {
-            (ui::card("Now", now(&cx, &status, &row, trunk)))
+            (ui::card("Now", now(&cx, &status, known(reading.as_ref()), &row, trunk)))
             @if !trunk.gateways.is_empty() { (ui::card("Gateways", gateways(trunk))) }
             (rejected(trunk))
         }))
@@ -150,13 +158,13 @@ fn traffic(cx: &Cx, survey: &Survey, subjects: &[Subject; 2]) -> Markup {
     }
 }
 
-fn now(cx: &Cx, status: &Status, row: &model::Trunk, trunk: &api::Trunk) -> Markup {
-    let (tone, state) = state(cx, row, trunk);
+fn now(cx: &Cx, status: &Status, survey: Option<&Survey>, row: &model::Trunk, trunk: &api::Trunk) -> Markup {
+    let (tone, state) = state(cx, survey, row, trunk);
     let channels = html! {
         a href=(url("/live", &[("trunk", &row.name)])) { (channels(trunk)) " in use" }
         @if let Some(limit) = trunk.channels_limit {
             @let share = f64::from(trunk.channels_used) / f64::from(limit.max(1));
-            " " (ui::meter(share, if share < 0.8 { Tone::Info } else { Tone::Warn }, "Channels in use"))
+            " " (ui::meter(share, if share < 0.8 { Tone::Info } else { Tone::Warn }, ""))
         }
     };
     let cps_limit = trunk.cps_limit.map(|limit| format!(" of {limit}")).unwrap_or_default();

@@ -139,12 +139,22 @@ impl Yardstick {
         self.symptom.figure(figures).map_or(0.0, |value| self.deviation((self.symptom.calls(figures), value)))
     }
 
+    /// How much worse than expected a value is, in margins.
+    pub(super) fn depth(&self, value: f64) -> f64 {
+        (value - self.expected) / self.margin
+    }
+
+    /// Whether these sums, such as those of one call, are beyond the margin.
+    pub(super) fn is_bad(&self, figures: &Figures) -> bool {
+        self.symptom.figure(figures).is_some_and(|value| self.depth(value) > 1.0)
+    }
+
     /// The last bad period among bins in chronological order.
     pub(super) fn last_episode(&self, bins: &[Bin]) -> Option<Episode> {
         let (mut last, mut first, mut worst, mut sum, mut peak) = (None, 0, None, 0.0, 0.0);
         for (index, bin) in bins.iter().enumerate() {
             // A call as expected counts -1, and one at the margin counts 0.
-            sum += f64::from(bin.calls) * ((bin.value - self.expected) / self.margin - 1.0);
+            sum += f64::from(bin.calls) * (self.depth(bin.value) - 1.0);
             if sum > peak {
                 (peak, worst) = (sum, Some(index));
             } else if sum <= 0.0 || peak - sum >= RECOVERY_CALLS {

@@ -22,7 +22,7 @@ fn store(ages: Range<u64>, step: usize, ending: impl Fn(u64) -> Ending) -> Memor
     let call = |age: u64| {
         let (id, ended) = (age.to_string(), show_time(ago(age)));
         let columns = [(Column::Id, &*id), (Column::Ended, &ended), (Column::Final, "true"), (Column::Payer, "acme")];
-        Cdr::default().with(&[&columns, ending(age)].concat())
+        Cdr::default().with(&[&columns[..], ending(age)].concat())
     };
     let mut store = MemoryStore::default();
     store.write(&ages.step_by(step).map(call).collect::<Vec<_>>()).unwrap();
@@ -51,6 +51,14 @@ fn a_busy_customer_is_dated_to_the_minute_from_rollups() {
         };
         assert!(!one.is_exact && one.since.unwrap().0.abs_diff(ago(onset).0) < 60_000, "{onset}: {one:?}");
     }
+}
+
+#[test]
+fn a_customer_whose_calls_to_one_destination_fail_is_explained_by_that_destination() {
+    const FAILING: Ending = &[(Column::Destination, "Nigeria"), (Column::SipCode, "503"), (Column::Q850, "41")];
+    let found = found(&store(30..10_000, 30, |age| if age <= 1_200 && age % 60 == 0 { FAILING } else { ANSWERED }));
+    let due_to = |name| found.iter().find(|one| one.subject.name == name).unwrap().due_to.clone().map(|it| it.name);
+    assert_eq!([due_to("acme"), due_to("Nigeria")], [Some("Nigeria".to_owned()), None]);
 }
 
 #[test]
