@@ -1,5 +1,8 @@
 //! A night on call: incidents at single customers and carriers happen together on three nodes, watched in real time by
 //! a Prometheus with the rules of `deploy/`. Prints what was reported and how soon. `make incidents` runs it.
+//!
+//! `TANDEM_SPEED=4` runs Prometheus and the calls four times as fast. The times of alerts are then scaled back, which
+//! overstates those that wait for a SIP timeout.
 
 mod tables;
 
@@ -37,6 +40,11 @@ const ALERTS: [(&str, &str, &str); 10] = [
     ("a carrier ignores a takeover", "TrunkTakeoversFail", "trunk=\"strict\""),
 ];
 
+/// How many times faster than real time the night passes.
+fn speed() -> u32 {
+    std::env::var("TANDEM_SPEED").map_or(1, |speed| speed.parse().expect("TANDEM_SPEED is a whole number"))
+}
+
 /// Polls once per second, because each look starts a command or scrapes the nodes.
 fn holds_soon(limit: Duration, mut condition: impl FnMut() -> bool) -> bool {
     holds_within(limit, || {
@@ -53,11 +61,15 @@ fn wait_for(what: &str, limit: Duration, condition: impl FnMut() -> bool) {
     assert!(holds_soon(limit, condition), "waited {limit:?} for {what}");
 }
 
-/// Places calls and writes down what was reported.
+/// Prints a row of the table.
+fn note(incident: &str, reported: &str, after: Duration) {
+    report(&format!("| {incident} | {reported} | {:.1} s |", after.as_secs_f64()));
+}
+
+/// The cluster and its parties.
 struct Night<'lab> {
     lab: &'lab Lab,
     cluster: Cluster<'lab>,
-    table: Vec<String>,
 }
 
 impl<'lab> Night<'lab> {
@@ -66,7 +78,7 @@ impl<'lab> Night<'lab> {
         let nodes: Vec<_> = self.cluster.sip().iter().map(|sip| sip.parse().expect("an address")).collect();
         let mut options = Options::new(address(self.lab, from), None, nodes[0]);
         options.more_targets = nodes[1..].to_vec();
-        (options.rate, options.duration) = (rate, WARM + LIMIT * 2);
+        (options.rate, options.duration) = (rate * f64::from(speed()), WARM + LIMIT * 2);
         options.failover = Some(Duration::from_secs(1));
         options.called_numbers = NumberRange { first: CALLED.into(), count: 1_000 };
         change(&mut options);
@@ -77,13 +89,9 @@ impl<'lab> Night<'lab> {
         Agent::bind(self.lab, host(name), 5060)
     }
 
-    fn note(&mut self, incident: &str, reported: &str, after: Duration) {
-        self.table.push(format!("| {incident} | {reported} | {:.1} s |", after.as_secs_f64()));
-    }
-
     /// Runs a command until its output has a line with all of `words`.
     #[track_caller]
-    fn ask(&mut self, incident: &str, command: &str, words: &[&str], since: Instant) {
+    fn ask(&self, incident: &str, command: &str, words: &[&str], since: Instant) {
         let (arguments, mut output) = (command.split(' ').collect::<Vec<_>>(), String::new());
         let node = self.cluster.carriers().next().expect("a node runs");
         let is_shown = holds_soon(WAIT, || {
@@ -92,7 +100,7 @@ impl<'lab> Night<'lab> {
             status == Some(0) && output.lines().any(|line| words.iter().all(|word| line.contains(word)))
         });
         assert!(is_shown, "tandem {command} does not show {words:?}:\n{output}");
-        self.note(incident, format!("`tandem {command}` {}", words.join(" ")).trim_end(), since.elapsed());
+        note(incident, format!("`tandem {command}` {}", words.join(" ")).trim_end(), since.elapsed());
     }
 
     /// Starts a second Prometheus that cannot scrape the leader, nor the node that registers with the carrier.
@@ -101,7 +109,7 @@ impl<'lab> Night<'lab> {
         wait_for("the registration with the carrier", WAIT, || self.cluster.members().iter().any(|n| registers(&n)));
         let mut unscraped = vec![self.cluster.leader().expect("a leader")];
         unscraped.extend(self.cluster.members().iter().filter(registers).map(|node| node.name().to_owned()));
-        Prometheus::at_normal_speed(self.lab, &self.cluster, 91, &unscraped)
+        Prometheus::launch(self.lab, &self.cluster, (91, speed()), &unscraped)
     }
 
     /// Kills a node with calls to a carrier that then ignores all requests, restarts it and looks for an old trace.
@@ -134,7 +142,7 @@ impl<'lab> Night<'lab> {
     }
 
     /// The cures that the runbooks name, each with one command.
-    fn intervene(&mut self, prometheus: &Prometheus<'_>, thief: &Agent) {
+    fn intervene(&self, prometheus: &Prometheus<'_>, thief: &Agent) {
         let cost = |night: &Self| {
             let accounts = night.cluster.members()[0].json(&["accounts"]);
             row(&accounts, "stolen").and_then(|row| row["running_cost"].as_str()?.parse::<f64>().ok()).expect("a cost")
@@ -156,15 +164,15 @@ impl<'lab> Night<'lab> {
         wait_for("the drain is seen", WAIT * 2, || {
             prometheus.first_seen("ALERTS{alertname=\"NodeLeftDrained\"}").is_some()
         });
-        self.note("a node is left drained", "NodeLeftDrained is pending, and fires an hour later", since.elapsed());
+        note("a node is left drained", "NodeLeftDrained is pending, and fires an hour later", since.elapsed());
     }
 
     /// Starts the incidents that are made of calls.
     fn start_trouble(&self) -> Vec<Traffic> {
-        let ringing = |carrier: &str, seconds: u64| {
+        let ringing = |carrier: &str, seconds: u32| {
             let callee = address(self.lab, carrier);
             move |options: &mut Options| {
-                (options.callee_bind, options.ring) = (Some(callee), Duration::from_secs(seconds))
+                (options.callee_bind, options.ring) = (Some(callee), Duration::from_secs(seconds.into()))
             }
         };
         self.cluster.apply("fra-1", &tables::plan("broken", "33", "main"));
@@ -175,8 +183,8 @@ impl<'lab> Night<'lab> {
             self.calls("typo", 0.1, |options| {
                 options.credentials = Some(Credentials { username: "typo".into(), password: "old".into() });
             }),
-            self.calls("dialler", 2.0, ringing("slow", 12)),
-            self.calls("agency", 1.0, ringing("slower", 14)),
+            self.calls("dialler", 2.0, ringing("slow", 12 / speed())),
+            self.calls("agency", 1.0, ringing("slower", 14 / speed())),
             self.calls("unheard", 0.3, |options| (options.audio, options.hold) = (true, Duration::from_secs(4))),
             self.calls("patient", 0.2, |options| {
                 ringing("ringer", 60)(options);
@@ -191,10 +199,10 @@ impl<'lab> Night<'lab> {
 fn every_incident_of_a_night_is_reported() {
     assert!(tests::has(Tool::Prometheus));
     let lab = Lab::beside();
-    let mut night = Night { lab: &lab, cluster: Cluster::three_sites(&lab), table: Vec::new() };
+    let mut night = Night { lab: &lab, cluster: Cluster::three_sites(&lab) };
     let [_main, _mute, phones, thief] = ["main", "mute", "phones", "stolen"].map(|name| night.agent(name));
-    night.cluster.wait_revision(night.cluster.apply("fra-1", &tables::text(&lab)), WAIT);
-    let prometheus = Prometheus::at_normal_speed(&lab, &night.cluster, 90, &[]);
+    night.cluster.wait_revision(night.cluster.apply("fra-1", &tables::text(&lab, speed())), WAIT);
+    let prometheus = Prometheus::launch(&lab, &night.cluster, (90, speed()), &[]);
     let (began, blinded, half_blind) = (Instant::now(), SystemTime::now(), night.half_blind());
     for user in OFFICES.iter().flat_map(|office| (0..PHONES).map(move |phone| format!("{office}{phone}"))) {
         assert_eq!(phones.register(&night.cluster.sip()[0], &user, "phone-secret"), 200);
@@ -207,13 +215,14 @@ fn every_incident_of_a_night_is_reported() {
             (options.hold, options.mix.busy) = (Duration::from_secs(3), 1);
         }),
     ];
-    sleep_until(began + WARM);
+    sleep_until(Instant::now() + WARM / speed());
+    report("| incident | reported | after |\n|---|---|---|");
     assert_eq!(prometheus.first_seen("ALERTS{alertstate=\"firing\"}"), None, "all is well so far");
     assert_eq!(half_blind.first_seen("ALERTS{severity=\"page\",alertstate=\"firing\"}"), None);
     let unscraped = half_blind.first_seen("ALERTS{alertname=\"NodeNotScraped\",alertstate=\"firing\"}");
     drop(half_blind);
     let after = unscraped.expect("a ticket").duration_since(blinded).unwrap_or_default();
-    night.note("the leader cannot be scraped", "NodeNotScraped, and no page", after);
+    note("the leader cannot be scraped", "NodeNotScraped, and no page", after * speed());
 
     leaving.into_iter().for_each(Traffic::end);
     let (since, started) = (Instant::now(), SystemTime::now());
@@ -226,30 +235,29 @@ fn every_incident_of_a_night_is_reported() {
     // As if their registrations had expired.
     (0..PHONES)
         .for_each(|phone| _ = night.cluster.members()[0].json(&["registrations", "delete", &format!("west{phone}")]));
-    night.ask("a carrier rings for ever", "calls --trunk ringer", &["ringing", " 12 "], since);
+    night.ask("a carrier rings for ever", "calls --trunk ringer", &["ringing", " 5 "], since);
     night.ask(ALERTS[3].0, "top --once", &["dialler", "20     20", "at limit"], since);
     let killed = night.lose_a_node();
 
     let fired = |alert: &str, label: &str| {
         prometheus.first_seen(&format!("ALERTS{{alertname=\"{alert}\",alertstate=\"firing\",{label}}}"))
     };
+    let (deadline, mut missed) = ((since + LIMIT / speed()).max(Instant::now() + WAIT), Vec::new());
     for (incident, alert, label) in ALERTS {
-        holds_soon(LIMIT.saturating_sub(since.elapsed()), || fired(alert, label).is_some());
+        holds_soon(deadline.saturating_duration_since(Instant::now()), || fired(alert, label).is_some());
         let start = if alert == "TrunkTakeoversFail" { killed } else { started };
-        let after = fired(alert, label).map(|at| at.duration_since(start).unwrap_or_default());
-        night.note(
-            incident,
-            &after.map_or_else(|| "NOTHING".to_owned(), |_| format!("{alert} {label}")),
-            after.unwrap_or(LIMIT),
-        );
+        match fired(alert, label).map(|at| at.duration_since(start).unwrap_or_default()) {
+            Some(after) => note(incident, &format!("{alert} {label}"), after * speed()),
+            None => missed.push(incident),
+        }
     }
     let pictures = std::env::var_os("TANDEM_PICTURES").map_or_else(|| lab.path("pictures"), PathBuf::from);
     dashboards::draw(&prometheus, began.elapsed(), &pictures);
-    report(&format!("firing: {}", prometheus.firing().join(", ")));
+    let firing = prometheus.firing();
     prometheus.open_runbooks();
     night.intervene(&prometheus, &thief);
-    report(&format!("| incident | reported | after |\n|---|---|---|\n{}", night.table.join("\n")));
-    assert!(!night.table.concat().contains("NOTHING"));
+    report(&format!("\nfiring before the cures:\n{}", firing.join("\n")));
+    assert!(missed.is_empty(), "not reported: {missed:?}");
     assert_eq!(prometheus.first_seen("ALERTS{trunk=~\"steady|good\",alertstate=\"firing\"}"), None, "a false alarm");
     traffic.into_iter().for_each(Traffic::end);
 }

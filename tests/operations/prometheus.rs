@@ -36,14 +36,14 @@ impl<'lab> Prometheus<'lab> {
         Self::launch(lab, cluster, (HOST, SPEED), &[])
     }
 
-    /// Starts it with its files unchanged, on this host of the lab. It has a closed port for the `unscraped` nodes.
+    /// Starts it on a host of the lab, `speed` times as fast. It has a closed port for the `unscraped` nodes.
     #[track_caller]
-    pub(crate) fn at_normal_speed(lab: &'lab Lab, cluster: &Cluster<'_>, host: u8, unscraped: &[String]) -> Self {
-        Self::launch(lab, cluster, (host, 1), unscraped)
-    }
-
-    #[track_caller]
-    fn launch(lab: &'lab Lab, cluster: &Cluster<'_>, (host, speed): (u8, u32), unscraped: &[String]) -> Self {
+    pub(crate) fn launch(
+        lab: &'lab Lab,
+        cluster: &Cluster<'_>,
+        (host, speed): (u8, u32),
+        unscraped: &[String],
+    ) -> Self {
         let deploy = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../deploy/prometheus");
         let read = |file: &str| faster(&std::fs::read_to_string(deploy.join(file)).expect("there"), speed);
         let (name, mut targets) = (format!("prometheus-{host}"), String::new());

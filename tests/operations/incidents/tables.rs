@@ -46,13 +46,14 @@ fn account(name: &str, more: &str) -> String {
     format!("[[account]]\nname = \"{name}\"\ncurrency = \"EUR\"\nbilling = \"postpaid\"\n{more}\n")
 }
 
-pub(super) fn text(lab: &Lab) -> String {
+/// The tables. Premium calls cost `speed` times 6.00 per minute.
+pub(super) fn text(lab: &Lab, speed: u32) -> String {
     let deck = |name: &str, rate: &str| {
         format!(
             "[[deck]]\nname = \"{name}\"\ncurrency = \"EUR\"\nrate = [{{ prefix = \"44\", rate = \"{rate}\", initial = 1, next = 1 }}]\n"
         )
     };
-    let mut text = deck("premium", "6.00") + &deck("retail", "0.02");
+    let mut text = deck("premium", &(6 * speed).to_string()) + &deck("retail", "0.02");
     for (name, carrier) in CUSTOMERS {
         let of_account = match name {
             "agency" => "channels = 10",
