@@ -27,6 +27,15 @@ groups:
           description: >-
             Contact the customer and change the stolen password. `tandem fraud undo` then lifts the block.
           runbook_url: "{{ $externalURL }}/consoles/alerts.html#fraudblocked"
+      - alert: ScheduledChangeFailed
+        expr: max(tandem_schedules_failed) > 0
+        labels: {severity: page}
+        annotations:
+          summary: "A scheduled change was not made"
+          description: >-
+            `tandem schedule` shows the error. If it was a cut-over, calls to the number may fail until the change is
+            made by hand.
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#scheduledchangefailed"
       # Only the Raft leader exports this counter. After a leader change, the new leader continues from the same value.
       - record: account:tandem_account_charged:max
         expr: max by (account) (tandem_account_charged_total)

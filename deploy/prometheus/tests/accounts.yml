@@ -51,6 +51,17 @@ tests:
         exp_samples:
           - {labels: 'ALERTS{alertname="FraudSuspected",account="open",alertstate="firing",severity="page"}', value: 1}
           - {labels: 'ALERTS{alertname="FraudBlocked",account="stopped",alertstate="firing",severity="ticket"}', value: 1}
+  - name: a failed schedule pages until it is cancelled
+    interval: 5m
+    input_series:
+      - {series: 'tandem_schedules_failed{node="fra-1",site="fra"}', values: 0 1 0}
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 4m, exp_samples: []}
+      - expr: ALERTS
+        eval_time: 7m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="ScheduledChangeFailed",alertstate="firing",severity="page"}', value: 1}
+      - {expr: ALERTS, eval_time: 12m, exp_samples: []}
   - name: premium calls of an account that Prometheus has only just seen, next to a large ordinary one
     interval: 5m
     input_series:
