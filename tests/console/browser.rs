@@ -14,6 +14,13 @@ const USER: &str = include_str!("user.js");
 /// The tallest screenshot, in pixels.
 const TALLEST: u64 = 2400;
 
+/// Where to save the picture of this name, if it is wanted.
+pub(crate) fn screenshot_directory(name: &str) -> Option<PathBuf> {
+    let is_named = |file: &str| [".webp", "-dark.webp"].iter().any(|end| file.strip_suffix(end) == Some(name));
+    let is_wanted = std::env::var("PICTURES").ok().is_none_or(|files| files.split_whitespace().any(is_named));
+    std::env::var_os("SCREENSHOTS").filter(|_| is_wanted).map(PathBuf::from)
+}
+
 pub(crate) struct Browser {
     pub(crate) tab: Tab,
     /// The node's URL, to which paths are relative.
@@ -154,7 +161,7 @@ impl Browser {
     pub(crate) fn check(&self, name: &str) {
         self.tab.evaluate(&self.axe).expect("axe-core loads");
         let mut faults = vec![self.act("faults", &json!([]))];
-        if let Some(directory) = std::env::var_os("SCREENSHOTS").map(PathBuf::from) {
+        if let Some(directory) = screenshot_directory(name) {
             std::fs::create_dir_all(&directory).expect("SCREENSHOTS names a directory");
             self.save(directory.join(format!("{name}.webp")));
             self.read("document.documentElement.dataset.theme = 'dark'");

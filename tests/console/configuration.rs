@@ -1,6 +1,7 @@
 //! Editing rows, the history, lists and search.
 
 use crate::Task;
+use crate::browser::screenshot_directory;
 use crate::demo::Demo;
 use serde_json::json;
 use tests::tables::Tables;
@@ -162,7 +163,7 @@ fn every_page_of_an_empty_node_opens(demo: &Demo<'_>) {
         let (status, page) = browser.fetch(path);
         assert_eq!(status, 200, "{path}: {page}");
     }
-    for path in menu.split(',').filter(|_| std::env::var_os("SCREENSHOTS").is_some()) {
+    for path in menu.split(',').filter(|_| screenshot_directory("empty").is_some()) {
         browser.open(&format!("{}{path}", node.url()));
         browser.check(&format!("empty{}", path.replace('/', "-")));
     }

@@ -1,7 +1,8 @@
 //! The console's daily tasks, performed by Chromium on the cluster of `tandem demo`.
 //!
 //! All tasks share one cluster and one browser, because starting those takes longer than any task. `TASKS=a,b` selects
-//! tasks by part of their name. With `SCREENSHOTS=DIRECTORY`, every checked page is saved there in both themes.
+//! tasks by part of their name. With `SCREENSHOTS=DIRECTORY`, every checked page is saved there in both themes,
+//! or only those whose files `PICTURES` lists.
 
 mod browser;
 mod commercial;
