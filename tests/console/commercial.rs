@@ -26,7 +26,7 @@ fn api(demo: &Demo<'_>, path: &str) -> Value {
 }
 
 fn add_a_customer(demo: &Demo<'_>) {
-    let browser = &demo.browser;
+    let (browser, pbx) = (&demo.browser, demo.lab.host(150).to_string());
     browser.open("/customers");
     browser.check("customers");
     browser.click("Add customer");
@@ -59,6 +59,16 @@ fn add_a_customer(demo: &Demo<'_>) {
     browser.open("/customers/hooli");
     browser.expect("Hooli <b>Ltd</b>");
     browser.check("customer-empty");
+
+    browser.open("/customers/new");
+    let fields = [("Account name", "piper"), ("Billing", "prepaid"), ("Credit limit", "300"), ("IP address", &pbx)];
+    fields.into_iter().for_each(|(label, value)| browser.fill(label, value));
+    browser.click("Preview");
+    browser.click("Apply");
+    browser.expect(&format!("Send calls from {pbx}/32 Calls arrive at {pbx}:5060"));
+    browser.expect_no("Password");
+    browser.open("/customers/piper");
+    browser.expect("Balance 300.00 EUR Prepaid");
 }
 
 fn import_a_rate_sheet(demo: &Demo<'_>) {
@@ -75,6 +85,9 @@ fn import_a_rate_sheet(demo: &Demo<'_>) {
     browser.check("import-columns");
     browser.fill("Column Barred holds closed", "true");
     browser.fill("Billing increment", "60/60");
+    browser.click("Continue");
+    browser.click("Back");
+    browser.expect("All 3 rows can be read");
     browser.click("Continue");
     browser.expect("Sold below cost");
     browser.expect("globex: with plan retail, calls to 882 always lose money");
@@ -138,6 +151,13 @@ fn post_a_payment(demo: &Demo<'_>) {
     assert!(browser.post("/customers/initech/payment", &confirmation).1.contains("SEPA-77 was already posted"));
     preview();
     browser.expect("The reference SEPA-77 is already posted");
+    browser.open("/customers/delta");
+    browser.click("Post payment");
+    browser.fill("Amount in EUR", "75");
+    browser.fill("Reference", "SEPA-78");
+    browser.click("Preview");
+    browser.click("Post payment");
+    assert_eq!(api(demo, "accounts/delta/vendor-payments")["payments"][0]["amount"], "75.00");
     let payments = api(demo, "accounts/initech/payments")["payments"].take();
     let posted: Vec<_> = payments.as_array().into_iter().flatten().filter(|it| it["reference"] == "SEPA-77").collect();
     assert!(matches!(posted[..], [one] if one["amount"] == "500.00" && one["who"] == "admin"), "{payments}");

@@ -28,6 +28,7 @@ fn apply(demo: &Demo<'_>, tables: &str) {
 pub(super) fn read(demo: &Demo<'_>) {
     let browser = &demo.browser;
     demo.sign_in_as("customer", Some("acme"));
+    browser.click("Overview");
     browser.expect("The credit limit is 5,000.00 EUR");
     browser.check("portal");
     browser.click("Live calls");
@@ -44,6 +45,8 @@ pub(super) fn read(demo: &Demo<'_>) {
     browser.expect("United Kingdom mobile");
     browser.expect_no("Cancelled");
     browser.check("portal-calls");
+    let export = browser.fetch("/portal/calls?outcome=answered&export=calls").1;
+    assert!(export.lines().count() > 1_000, "an export has more than the page's batch: {export}");
     browser.click("Prices");
     browser.fill("Number, prefix or destination", "germany");
     browser.click("Find");

@@ -113,7 +113,7 @@ pub(crate) fn stats(cx: &Cx, account: &api::Account) -> Markup {
         (ui::stat("Balance", amount::markup(&account.balance, currency), terms, Tone::Neutral))
         @if let Some(limit) = account.credit_limit.as_deref().filter(|_| account.billing == "postpaid") {
             @let left = amount::decimal(limit).saturating_add(amount::decimal(&account.balance)).to_string();
-            (ui::stat("Credit left", amount::markup(&left, currency), "Without calls in progress", Tone::Neutral))
+            (ui::stat("Credit left", amount::markup(&left, currency), "Live calls are not counted yet", Tone::Neutral))
         }
         (ui::stat("Spent today", amount::markup(&account.spent_today, currency), daily, Tone::Neutral))
         @if let Some(usage) = usage.filter(|usage| usage.share >= NEAR) {
@@ -163,7 +163,8 @@ pub(crate) async fn spend_chart(cx: &Cx, account: &api::Account) -> Markup {
 
 /// A card with the latest changes of the balance other than calls.
 pub(crate) async fn ledger(cx: &Cx, account: &api::Account) -> Result<Markup, Halt> {
-    let entries = cx.tables().entries(&account.name, Day(0)..Day(i32::MAX), None, ENTRIES).await?;
+    let entries =
+        cx.tables().entries(&account.name, Day(0)..Day(i32::MAX), None, super::batch(cx, "ledger", ENTRIES)).await?;
     let rows = entries.iter().map(|entry| {
         let entry = control::entries::entry(entry, currency(account).parse().ok());
         let details: Vec<_> =

@@ -168,7 +168,10 @@ fn effect(cx: &Cx, draft: &DerivedDeck) -> Markup {
                         td { (ui::badge(rates::change_tone(change), &change.change)) }
                         td.num { (rates::terms(change.previous.as_ref())) }
                         td.num { (rates::terms(change.price.as_ref())) }
-                        td { @if let Some(at) = api::parse_time(&change.effective) { (ui::time(cx, at)) } }
+                        td {
+                            @if let Some(at) = api::parse_time(&change.effective).filter(|at| *at > api::now()) { (ui::time(cx, at)) }
+                            @else { "At once" }
+                        }
                     }
                 }
             }

@@ -1,6 +1,6 @@
 //! Invoices and credit notes, and closing a month.
 
-use super::{amount, customer_url, form_card, page_url};
+use super::{amount, batch, customer_url, form_card, next_batch, page_url};
 use crate::change::Review;
 use crate::list::{Cell, Column, List};
 use crate::ui::{self, Field, Tone};
@@ -33,8 +33,9 @@ pub(super) async fn list(cx: Cx) -> Reply {
 
 /// The list of one account's invoices, or of all that the viewer may see.
 pub(crate) async fn of_account(cx: &Cx, account: Option<&str>) -> Result<Markup, Halt> {
-    let invoices = invoicing(cx).list(account.map(str::to_owned), cx.value("after"), BATCH).await?;
-    let more = invoices.get(BATCH - 1).map(|last| cx.url_with(&[("after", &last.number)]));
+    let most = batch(cx, "invoices", BATCH);
+    let invoices = invoicing(cx).list(account.map(str::to_owned), cx.value("after"), most).await?;
+    let more = next_batch(cx, "invoices", invoices.get(most - 1).map(|last| &*last.number))?;
     let rows = invoices.iter().map(|invoice| {
         let mut cells = vec![Cell::mono(&invoice.number).link(page_url(cx, "invoices", &invoice.number))];
         cells.extend(account.is_none().then(|| Cell::text(&invoice.account).link(customer_url(&invoice.account))));

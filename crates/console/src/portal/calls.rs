@@ -1,13 +1,14 @@
 //! A customer's live and past calls, and its own leg of their SIP traces.
 
 use crate::chart::ladder;
-use crate::commercial::{amount, page_url};
+use crate::commercial::{amount, batch, next_batch, page_url};
 use crate::list::{Cell, Column, List};
 use crate::ui::{self, Field, Tone};
 use crate::{Cx, Halt, Reply};
 use api::{CallFilter, Cdr, CdrPage, CdrSearch, Problem};
 use control::{cdr_search, visible};
 use maud::{Markup, html};
+use std::collections::HashSet;
 
 /// The calls that a page loads.
 const BATCH: usize = 500;
@@ -15,8 +16,11 @@ const BATCH: usize = 500;
 const LATEST: usize = 8;
 
 pub(super) async fn live(cx: Cx) -> Reply {
-    let filter =
-        CallFilter { limit: Some(BATCH), after: cx.value("after").map(str::to_owned), ..CallFilter::default() };
+    let filter = CallFilter {
+        limit: Some(batch(&cx, "live", BATCH)),
+        after: cx.value("after").map(str::to_owned),
+        ..CallFilter::default()
+    };
     let page = visible::calls(cx.control(), &cx.view(), cx.principal(), filter).await?;
     let rows = page.calls.iter().map(|call| {
         let is_outbound = call.ingress_account.is_some();
@@ -47,7 +51,7 @@ pub(super) async fn live(cx: Cx) -> Reply {
     let list = List::new("live", columns)
         .sorted_by_descending("Started")
         .live()
-        .more(page.next.as_deref().map(|next| cx.url_with(&[("after", next)])))
+        .more(next_batch(&cx, "live", page.next.as_deref())?)
         .empty("No calls at the moment", "This page updates by itself.");
     let body = html! {
         @if !page.missing.is_empty() { (ui::notice(Tone::Warn, "Some calls may be missing from this list at the moment.")) }
@@ -59,7 +63,12 @@ pub(super) async fn live(cx: Cx) -> Reply {
 fn search(cx: &Cx, search: CdrSearch, limit: usize) -> Result<CdrPage, Problem> {
     let (search, account) = (visible::cdr_search(&cx.view(), cx.principal(), search)?, cx.account()?);
     let store = cx.control().cdr_store().ok_or_else(|| Problem::new(503, "the call history is not available"))?;
-    cx.blocking(|| cdr_search::page(&*store, &search, limit, Some(account)))
+    let mut page = cx.blocking(|| cdr_search::page(&*store, &search, limit, Some(account)))?;
+    // Failed attempts before a call's last one would repeat the call. The answered legs of a transfer are each charged.
+    let mut listed = HashSet::new();
+    page.cdrs
+        .retain(|cdr| listed.insert(column(cdr, &["call_id"]).to_owned()) || !column(cdr, &["answered"]).is_empty());
+    Ok(page)
 }
 
 fn time(text: &str) -> Cell {
@@ -95,7 +104,7 @@ fn list(cx: &Cx, cdrs: &[Cdr], more: Option<String>, hint: &str) -> Result<Marku
             charge => Cell::number(charge).unit(column(cdr, &["currency"])),
         };
         vec![
-            time(column(cdr, &["started", "ended"])).link(page_url(cx, "calls", column(cdr, &["call_id"]))),
+            time(column(cdr, &["ended"])).link(page_url(cx, "calls", column(cdr, &["call_id"]))),
             Cell::mono(column(cdr, &["caller_in"])),
             Cell::mono(column(cdr, &["called_in", "called_out"])),
             Cell::text(column(cdr, &["destination"])),
@@ -105,7 +114,7 @@ fn list(cx: &Cx, cdrs: &[Cdr], more: Option<String>, hint: &str) -> Result<Marku
         ]
     });
     let columns = [
-        Column::text("Started"),
+        Column::text("Ended"),
         Column::text("From").wide_only(),
         Column::text("To"),
         Column::text("Destination").wide_only(),
@@ -118,7 +127,7 @@ fn list(cx: &Cx, cdrs: &[Cdr], more: Option<String>, hint: &str) -> Result<Marku
 
 /// The last few calls. A failure of the CDR store is shown in their place.
 pub(super) fn latest(cx: &Cx) -> Result<Markup, Halt> {
-    match search(cx, CdrSearch { outcome: Some("final".to_owned()), ..CdrSearch::default() }, LATEST) {
+    match search(cx, CdrSearch::default(), LATEST) {
         Ok(page) => Ok(
             html! { div.searched { (list(cx, &page.cdrs, None, "Calls appear here a few seconds after they end.")?) } },
         ),
@@ -132,13 +141,12 @@ pub(super) async fn history(cx: Cx) -> Reply {
         number: text("number"),
         since: cx.time("since")?.map(api::show_time),
         until: cx.time("until")?.map(api::show_time),
-        // Earlier attempts would repeat the call.
-        outcome: text("outcome").or_else(|| Some("final".to_owned())),
+        outcome: text("outcome"),
         after: text("after"),
         ..CdrSearch::default()
     };
-    let page = search(&cx, asked, BATCH)?;
-    let more = page.next.as_deref().map(|next| cx.url_with(&[("after", next)]));
+    let page = search(&cx, asked, batch(&cx, "calls", BATCH))?;
+    let more = next_batch(&cx, "calls", page.next.as_deref())?;
     let body = html! {
         (ui::filters(&cx, "Search", html! {
             (Field::text(&cx, "number", "Number").placeholder("Or its last six digits"))
@@ -156,7 +164,7 @@ pub(super) async fn show(cx: Cx) -> Reply {
     let id = cx.param("id");
     // A trace expires long before its CDR, and a live call has no CDR yet.
     let call = visible::call(cx.control(), &cx.view(), cx.principal(), id, true).await.ok();
-    let asked = CdrSearch { call_id: Some(id.to_owned()), outcome: Some("final".to_owned()), ..CdrSearch::default() };
+    let asked = CdrSearch { call_id: Some(id.to_owned()), ..CdrSearch::default() };
     let cdr = search(&cx, asked, 1).ok().and_then(|mut page| page.cdrs.pop());
     let (called, facts) = match (&cdr, &call) {
         (Some(cdr), _) => (column(cdr, &["called_in", "called_out"]), cdr_facts(&cx, cdr)),

@@ -2,7 +2,7 @@
 
 use super::own_row;
 use crate::change::Change;
-use crate::commercial::{form_card, page_url};
+use crate::commercial::{batch, form_card, next_batch, page_url};
 use crate::list::{Cell, Column, List};
 use crate::ui::{self, Field};
 use crate::{Cx, Reply};
@@ -38,8 +38,9 @@ pub(super) async fn list(cx: Cx) -> Reply {
     let (view, audience) = (cx.view(), cx.audience());
     let after = cx.value("after").and_then(|number| RowKey::of_id(Kind::Number, None, number));
     let own = view.tables().list((Kind::Number, None), after.as_ref(), (Some(cx.account()?), None));
-    let numbers: Vec<Value> = own.take(BATCH).map(|row| view.tables().to_json(&row, &audience)).collect();
-    let more = numbers.get(BATCH - 1).and_then(|last| Some(cx.url_with(&[("after", last["number"].as_str()?)])));
+    let most = batch(&cx, "numbers", BATCH);
+    let numbers: Vec<Value> = own.take(most).map(|row| view.tables().to_json(&row, &audience)).collect();
+    let more = next_batch(&cx, "numbers", numbers.get(most - 1).and_then(|last| last["number"].as_str()))?;
     let rows = numbers.iter().map(|row| {
         let number = row["number"].as_str().unwrap_or_default();
         let (url, to) = (page_url(&cx, "numbers", number), |field: &str| row[field].as_str());
