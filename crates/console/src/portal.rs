@@ -113,7 +113,12 @@ fn statement_table(statement: &billing::Statement) -> Markup {
                 @for (label, amount) in changes {
                     @if !amount::decimal(amount).is_zero() { tr { (cells(label, amount)) } }
                 }
-                tr.total { (cells(if statement.complete { "Closing balance" } else { "Balance so far" }, &statement.closing_balance)) }
+                tr.total {
+                    (cells(
+                        if statement.complete { "Closing balance" } else { "Balance so far" },
+                        &statement.closing_balance,
+                    ))
+                }
             }
         }
     }

@@ -63,7 +63,8 @@ pub(super) fn change(demo: &Demo<'_>) {
     apply(
         demo,
         "[[number]]\nnumber = \"+442071230800\"\naccount = \"acme\"\nto = \"user:carol\"\non_busy = \"trunk:gamma\"\n\
-         on_failure = \"trunk:alpha\"\n[[user]]\nname = \"carol\"\naccount = \"acme\"\npassword = \"the first password\"\n",
+         on_failure = \"trunk:alpha\"\n\
+         [[user]]\nname = \"carol\"\naccount = \"acme\"\npassword = \"the first password\"\n",
     );
     demo.sign_in_as("customer", Some("acme"));
     browser.click("Numbers");

@@ -72,7 +72,10 @@ pub(super) async fn show(cx: Cx) -> Reply {
             @if cx.may(Scope::Tables) { (ui::link_button(format!("{here}/prices"), "Derive prices")) }
         }
         @if cx.may(Scope::Accounts) {
-            (ui::primary_link(format!("{here}/payment{}", if is_customer { "" } else { "?vendor=true" }), "Post payment"))
+            (ui::primary_link(
+                format!("{here}/payment{}", if is_customer { "" } else { "?vendor=true" }),
+                "Post payment",
+            ))
         }
     };
     let add_number = url("/config/new/number", &[("account", name)]);
@@ -83,7 +86,12 @@ pub(super) async fn show(cx: Cx) -> Reply {
             @if let Some(vendor) = &balance.vendor {
                 @let note = format!("Today's calls cost {}", amount::text(&vendor.cost_today, currency(&balance)));
                 @let tone = if vendor.exhausted { Tone::Bad } else { Tone::Neutral };
-                (ui::stat("Our balance with this vendor", amount::markup(&vendor.balance, currency(&balance)), note, tone))
+                (ui::stat(
+                    "Our balance with this vendor",
+                    amount::markup(&vendor.balance, currency(&balance)),
+                    note,
+                    tone,
+                ))
             }
         }))
         (ui::columns(html! {

@@ -94,17 +94,23 @@ pub(super) async fn form(cx: Cx) -> Reply {
         (ui::fieldset("Vendors' decks", html! {
             div.choices {
                 @for vendor in vendors.into_iter().filter(|vendor| *vendor != name) {
-                    label { input type="checkbox" name="vendors" value=(vendor) checked[chosen.is_empty() || chosen.contains(&vendor)]; (vendor) }
+                    label {
+                        input type="checkbox" name="vendors" value=(vendor)
+                            checked[chosen.is_empty() || chosen.contains(&vendor)]; (vendor)
+                    }
                 }
             }
         }))
         (ui::fieldset("Price", html! {
-            (Field::select(&cx, "nth", "Base each price on", nth).hint("The second cheapest keeps a margin when the first fails."))
+            (Field::select(&cx, "nth", "Base each price on", nth)
+                .hint("The second cheapest keeps a margin when the first fails."))
             (Field::text(&cx, "markup", "Markup in percent").value("20"))
             (Field::text(&cx, "add", &format!("Plus {} per minute", deck.head.currency)).placeholder("0.002"))
-            (Field::text(&cx, "increment", "Billing increment").placeholder("60/1").hint("The vendor's if it is empty."))
+            (Field::text(&cx, "increment", "Billing increment").placeholder("60/1")
+                .hint("The vendor's if it is empty."))
             (Field::number(&cx, "decimals", "Decimals").value("4").hint("Prices are rounded up."))
-            (Field::number(&cx, "notice_days", "Days of notice").value("7").hint("For increases. Decreases apply at once."))
+            (Field::number(&cx, "notice_days", "Days of notice").value("7")
+                .hint("For increases. Decreases apply at once."))
         }))
     };
     let body = html! {
@@ -159,7 +165,12 @@ fn effect(cx: &Cx, draft: &DerivedDeck) -> Markup {
         (rates::change_stats(&draft.notice))
         div.card { table.sheet {
             caption { "The first changes, in " (draft.notice.currency) " per minute" }
-            thead { tr { th { "Prefix" } th { "Destination" } th { "Change" } th.num { "Before" } th.num { "After" } th { "Effective" } } }
+            thead {
+                tr {
+                    th { "Prefix" } th { "Destination" } th { "Change" }
+                    th.num { "Before" } th.num { "After" } th { "Effective" }
+                }
+            }
             tbody {
                 @for change in &draft.notice.changes {
                     tr {
@@ -169,7 +180,9 @@ fn effect(cx: &Cx, draft: &DerivedDeck) -> Markup {
                         td.num { (rates::terms(change.previous.as_ref())) }
                         td.num { (rates::terms(change.price.as_ref())) }
                         td {
-                            @if let Some(at) = api::parse_time(&change.effective).filter(|at| *at > api::now()) { (ui::time(cx, at)) }
+                            @if let Some(at) = api::parse_time(&change.effective).filter(|at| *at > api::now()) {
+                                (ui::time(cx, at))
+                            }
                             @else { "At once" }
                         }
                     }

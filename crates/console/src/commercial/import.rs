@@ -4,7 +4,7 @@
 
 mod mapping;
 
-use super::rates::Usage;
+use super::rates::{NEW_DECK, Usage};
 use super::{form_card, page_url};
 use crate::change::Review;
 use crate::ui::{self, Field, Tone};
@@ -16,7 +16,6 @@ use maud::{Markup, html};
 use model::import::Profile;
 use tables::Signature;
 
-pub(super) const NEW_DECK: &str = "/config/new/deck";
 /// The importer yields to calls between chunks of this many bytes.
 const CHUNK: usize = 64 << 10;
 
@@ -137,6 +136,8 @@ fn effect(draft: &Imported) -> Markup {
             (ui::notice(Tone::Bad, html! { strong { "Sold below cost" } (bullets(&draft.below_cost)) }))
         }
         @if !notes.is_empty() { (ui::card("Details", bullets(&notes))) }
-        @if !draft.simulated.is_empty() { (ui::card("The last hour's calls at these rates", bullets(&draft.simulated))) }
+        @if !draft.simulated.is_empty() {
+            (ui::card("The last hour's calls at these rates", bullets(&draft.simulated)))
+        }
     }
 }

@@ -104,14 +104,19 @@ fn lines(invoice: &Invoice) -> Markup {
                     tr {
                         td { (line.description) }
                         td.num { (line.calls.map(ui::count).unwrap_or_default()) }
-                        td.num { (line.billed_seconds.map(|seconds| ui::duration(seconds * 1_000)).unwrap_or_default()) }
+                        td.num {
+                            (line.billed_seconds.map(|seconds| ui::duration(seconds * 1_000)).unwrap_or_default())
+                        }
                         (money(&line.amount))
                     }
                 }
             }
             tfoot {
                 tr { th colspan="3" scope="row" { "Net" } (money(&invoice.net)) }
-                tr { th colspan="3" scope="row" { (invoice.tax_name) " " (invoice.tax_percent) " %" } (money(&invoice.tax)) }
+                tr {
+                    th colspan="3" scope="row" { (invoice.tax_name) " " (invoice.tax_percent) " %" }
+                    (money(&invoice.tax))
+                }
                 tr.total { th colspan="3" scope="row" { "Total" } (money(&invoice.total)) }
             }
         }
@@ -176,7 +181,9 @@ pub(super) async fn close(cx: Cx) -> Reply {
     let count = |result: &str| with_result(&accounts, result).count().to_string();
     let effect = ui::stats(html! {
         (ui::stat("New invoices", count("draft"), "", Tone::Info))
-        @for (currency, total) in totals { (ui::stat("Total", amount::markup(&total.to_string(), currency), "With tax", Tone::Neutral)) }
+        @for (currency, total) in totals {
+            (ui::stat("Total", amount::markup(&total.to_string(), currency), "With tax", Tone::Neutral))
+        }
         (ui::stat("Already invoiced", count("already_closed"), "", Tone::Neutral))
         (ui::stat("Nothing to invoice", count("nothing_to_invoice"), "", Tone::Neutral))
     });

@@ -37,7 +37,8 @@ pub(super) async fn form(cx: Cx) -> Reply {
     let billing = [("postpaid", "Postpaid, up to a credit limit"), ("prepaid", "Prepaid, from an opening balance")];
     let fields = html! {
         (ui::fieldset("Customer", html! {
-            (Field::text(&cx, "name", "Account name").required().placeholder("acme").hint("Letters, digits, dots and dashes. It cannot be changed later."))
+            (Field::text(&cx, "name", "Account name").required().placeholder("acme")
+                .hint("Letters, digits, dots and dashes. It cannot be changed later."))
             (Field::text(&cx, "company", "Company").placeholder("Acme Ltd").hint("The legal name, for invoices."))
             (choice(&cx, ("sell_deck", "Prices"), &decks, "None: calls are free"))
             (choice(&cx, ("plan", "Routing plan"), &plans, "None: no outbound calls"))
@@ -46,14 +47,19 @@ pub(super) async fn form(cx: Cx) -> Reply {
         }))
         (ui::fieldset("Limits", html! {
             (Field::select(&cx, "billing", "Billing", billing))
-            (Field::text(&cx, "limit", "Credit limit or opening balance").required().placeholder("100.00").hint("Calls stop when it is used up."))
+            (Field::text(&cx, "limit", "Credit limit or opening balance").required().placeholder("100.00")
+                .hint("Calls stop when it is used up."))
             (Field::number(&cx, "channels", "Channels").value("10").hint("Concurrent calls. 0 is unlimited."))
-            (Field::text(&cx, "daily_spend_limit", "Daily spend limit").hint("Optional. It bounds the damage from fraud."))
+            (Field::text(&cx, "daily_spend_limit", "Daily spend limit")
+                .hint("Optional. It bounds the damage from fraud."))
         }))
         (ui::fieldset("Trunk and number", html! {
-            (Field::text(&cx, "address", "IP address of the PBX").placeholder("192.0.2.10").hint("With a port if it is not 5060. Leave it empty if the PBX registers."))
-            (Field::text(&cx, "password", "SIP password").value(&random_secret()[..PASSWORD_LENGTH]).hint("Used only if the PBX registers."))
-            (Field::text(&cx, "number", "Phone number").placeholder("+442071230000").hint("Calls to it go to the PBX, which also presents it as its caller ID."))
+            (Field::text(&cx, "address", "IP address of the PBX").placeholder("192.0.2.10")
+                .hint("With a port if it is not 5060. Leave it empty if the PBX registers."))
+            (Field::text(&cx, "password", "SIP password").value(&random_secret()[..PASSWORD_LENGTH])
+                .hint("Used only if the PBX registers."))
+            (Field::text(&cx, "number", "Phone number").placeholder("+442071230000")
+                .hint("Calls to it go to the PBX, which also presents it as its caller ID."))
         }))
     };
     cx.page("Add customer", form_card(&cx, "Preview", fields))

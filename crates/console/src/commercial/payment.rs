@@ -1,4 +1,4 @@
-//! Posts a payment from a customer or to a vendor. The ledger posts each reference once, so a repeated form is harmless.
+//! Posts a payment from a customer or to a vendor. The ledger posts each reference once, so a repeat is harmless.
 
 use super::account::{self, currency};
 use super::{amount, customer_url, form_card};
@@ -35,11 +35,15 @@ pub(super) async fn form(cx: Cx) -> Reply {
     let fields = html! {
         @if let Some(vendor) = cx.value("vendor") { (ui::hidden("vendor", vendor)) }
         (Field::text(&cx, "amount", &format!("Amount in {}", currency(&account))).required().placeholder("100.00"))
-        (Field::text(&cx, "reference", "Reference").required().hint("Such as the bank's transaction ID. Each reference is posted only once."))
-        (Field::text(&cx, "correction", "Reason for a correction").hint("Only for a correction, whose amount may be negative. The customer sees it."))
+        (Field::text(&cx, "reference", "Reference").required()
+            .hint("Such as the bank's transaction ID. Each reference is posted only once."))
+        (Field::text(&cx, "correction", "Reason for a correction")
+            .hint("Only for a correction, whose amount may be negative. The customer sees it."))
     };
     let body = html! {
-        (ui::stats(ui::stat("Balance", amount::markup(&balance, currency(&account)), "Before this payment", Tone::Neutral)))
+        (ui::stats(
+            ui::stat("Balance", amount::markup(&balance, currency(&account)), "Before this payment", Tone::Neutral),
+        ))
         (form_card(&cx, "Preview", fields))
     };
     cx.page(title, body)

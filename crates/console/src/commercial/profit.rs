@@ -96,7 +96,10 @@ pub(super) async fn page(cx: Cx) -> Reply {
             }))
             (ui::card_with(format!("By {}", by.1.to_lowercase()), tabs, list(&cx, &rows, by, can_narrow)?))
         } @else {
-            (ui::empty("No charged calls in this period", "A call has a profit if its customer has a sell deck and its trunk a buy deck."))
+            (ui::empty(
+                "No charged calls in this period",
+                "A call has a profit if its customer has a sell deck and its trunk a buy deck.",
+            ))
         }
     };
     cx.page("Profit", body)
@@ -138,7 +141,12 @@ fn stats(total: &ReportRow) -> Markup {
         (ui::stat("Revenue", money(&total.revenue), "From calls, without fees", Tone::Neutral))
         (ui::stat("Cost", money(&total.cost), "What vendors charge", Tone::Neutral))
         (ui::stat("Profit", money(&total.profit), margin, tone))
-        (ui::stat("Charged calls", ui::count(total.charges.unwrap_or(0)), format!("{minutes} billed minutes"), Tone::Neutral))
+        (ui::stat(
+            "Charged calls",
+            ui::count(total.charges.unwrap_or(0)),
+            format!("{minutes} billed minutes"),
+            Tone::Neutral,
+        ))
     })
 }
 

@@ -12,6 +12,7 @@ use maud::{Markup, html};
 use model::{RowKey, Tables};
 use std::collections::{BTreeMap, BTreeSet};
 
+pub(super) const NEW_DECK: &str = "/config/new/deck";
 /// The most prefixes that a page loads. A deck may have millions.
 const PREFIXES: usize = 1_000;
 
@@ -103,7 +104,7 @@ pub(super) async fn list(cx: Cx) -> Reply {
     let list = List::new("decks", columns).empty("No rate decks yet", hint).render(&cx, rows)?;
     let actions = html! {
         @if cx.may(Scope::Tables) {
-            (ui::link_button(super::import::NEW_DECK, "New deck"))
+            (ui::link_button(NEW_DECK, "New deck"))
             (ui::primary_link("/rates/import", "Import a rate sheet"))
         }
     };
@@ -183,7 +184,11 @@ pub(crate) fn rates(cx: &Cx, name: &str) -> Result<Markup, Halt> {
             @if let Some(deck) = cx.value("deck") { (ui::hidden("deck", deck)) }
             (Field::text(cx, "search", "Number, prefix or destination").placeholder("+447700900123"))
         }))
-        @if more { p.muted { "These are the first " (ui::count(PREFIXES as u64)) " prefixes. Search for others, or download all." } }
+        @if more {
+            p.muted {
+                "These are the first " (ui::count(PREFIXES as u64)) " prefixes. Search for others, or download all."
+            }
+        }
         div.searched { (ui::card(format!("Rates in {}", deck.currency), list)) }
     })
 }

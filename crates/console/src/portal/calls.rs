@@ -54,7 +54,9 @@ pub(super) async fn live(cx: Cx) -> Reply {
         .more(next_batch(&cx, "live", page.next.as_deref())?)
         .empty("No calls at the moment", "This page updates by itself.");
     let body = html! {
-        @if !page.missing.is_empty() { (ui::notice(Tone::Warn, "Some calls may be missing from this list at the moment.")) }
+        @if !page.missing.is_empty() {
+            (ui::notice(Tone::Warn, "Some calls may be missing from this list at the moment."))
+        }
         (list.render(&cx, rows)?)
     };
     cx.page("Live calls", body)
@@ -152,7 +154,12 @@ pub(super) async fn history(cx: Cx) -> Reply {
             (Field::text(&cx, "number", "Number").placeholder("Or its last six digits"))
             (Field::datetime(&cx, "since", "From"))
             (Field::datetime(&cx, "until", "Until"))
-            (Field::select(&cx, "outcome", "Result", [("", "All"), ("answered", "Answered"), ("failed", "Not answered")]))
+            (Field::select(
+                &cx,
+                "outcome",
+                "Result",
+                [("", "All"), ("answered", "Answered"), ("failed", "Not answered")],
+            ))
         }))
         @if page.incomplete_after.is_some() { (ui::notice(Tone::Warn, "The latest calls may still be missing.")) }
         (list(&cx, &page.cdrs, more, "None matches. Calls appear here a few seconds after they end.")?)
@@ -172,7 +179,9 @@ pub(super) async fn show(cx: Cx) -> Reply {
         (None, None) => return Err(Problem::new(404, "there is no such call").into()),
     };
     let traced = call.as_ref().filter(|call| !call.ladder.is_empty());
-    let pcap = html! { @if traced.is_some() { (ui::link_button(format!("{}/pcap", page_url(&cx, "calls", id)), "Download pcap")) } };
+    let pcap = html! {
+        @if traced.is_some() { (ui::link_button(format!("{}/pcap", page_url(&cx, "calls", id)), "Download pcap")) }
+    };
     let trace = traced.map_or_else(|| ui::empty("No SIP trace", "Traces are kept for a limited time."), ladder::draw);
     let body = html! {
         (ui::card("Summary", facts))

@@ -91,7 +91,8 @@ pub(super) async fn trunk_form(cx: Cx) -> Reply {
         (ui::etag(&cx, &shown.key))
         (Field::area(&cx, "ingress.from", "Source addresses").value(sources.join("\n")).hint(hint))
         @if ingress["username"].is_string() {
-            (Field::password(&cx, "ingress.password", "New password").hint("At least 12 characters. Leave it empty to keep the password."))
+            (Field::password(&cx, "ingress.password", "New password")
+                .hint("At least 12 characters. Leave it empty to keep the password."))
         }
     };
     cx.page(format!("Access of trunk {}", shown.key.id()), form_card(&cx, "Preview", fields))

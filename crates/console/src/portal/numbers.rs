@@ -73,13 +73,16 @@ pub(super) async fn form(cx: Cx) -> Reply {
     let trunks = view.tables().trunks().find(Term::Account(account)).filter(|trunk| trunk.takes_calls());
     let users = view.users_of_account(account).iter().map(|user| format!("user:{}", user.name));
     let own: Vec<String> = trunks.map(|trunk| format!("trunk:{}", trunk.name)).chain(users).collect();
+    let ring_seconds = shown.row["ring_seconds"].as_u64().map(|seconds| seconds.to_string()).unwrap_or_default();
     let fields = html! {
         (ui::etag(&cx, &shown.key))
         @for (field, label) in DESTINATIONS {
             @let current = shown.row[field].as_str().unwrap_or_default();
             @let choices = match field {
                 "to" => choices(&own, current, None),
-                _ if field == "on_failure" || shown.row["on_failure"].is_null() => choices(&own, current, Some("Do not forward")),
+                _ if field == "on_failure" || shown.row["on_failure"].is_null() => {
+                    choices(&own, current, Some("Do not forward"))
+                }
                 _ => choices(&own, current, Some("As on any other failure")),
             };
             div.pair {
@@ -87,7 +90,10 @@ pub(super) async fn form(cx: Cx) -> Reply {
                 (Field::text(&cx, &format!("{field}_number"), "Or to another number").placeholder("+447700900123"))
             }
         }
-        div.pair { (Field::number(&cx, "ring_seconds", "Seconds to ring").value(shown.row["ring_seconds"].as_u64().map(|it| it.to_string()).unwrap_or_default()).hint("Before a call counts as not answered; 30 by default.")) }
+        div.pair {
+            (Field::number(&cx, "ring_seconds", "Seconds to ring").value(ring_seconds)
+                .hint("Before a call counts as not answered; 30 by default."))
+        }
     };
     let body = html! {
         p.muted { "A call that is forwarded to another number is charged like a call from you to that number." }

@@ -66,9 +66,15 @@ pub(super) fn page(cx: &Cx, draft: &Imported, options: &Options, problem: Option
         (steps(1))
         @if let Some(problem) = problem { (ui::problem(problem)) }
         @if preview.questions.is_empty() {
-            (ui::notice(Tone::Good, format!("All {} rows can be read. Check that the columns are right.", ui::count(draft.rows))))
+            (ui::notice(
+                Tone::Good,
+                format!("All {} rows can be read. Check that the columns are right.", ui::count(draft.rows)),
+            ))
         } @else {
-            (ui::notice(Tone::Warn, "The sheet leaves questions open. The deck remembers your answers for the next one."))
+            (ui::notice(
+                Tone::Warn,
+                "The sheet leaves questions open. The deck remembers your answers for the next one.",
+            ))
         }
         div.card.mapping { (ui::form(cx, "", "Continue", fields)) }
     };
@@ -87,7 +93,8 @@ fn columns(preview: &ImportPreview) -> Markup {
                     @for (place, column) in preview.columns.iter().enumerate() {
                         @let (name, detected) = (format!("field.{place}"), column.field.as_deref().unwrap_or_default());
                         // A stored header still fits when the carrier moves the column; its number does not.
-                        @let header = if is_unique(&column.header) { column.header.clone() } else { (place + 1).to_string() };
+                        @let header =
+                            if is_unique(&column.header) { column.header.clone() } else { (place + 1).to_string() };
                         th {
                             (ui::hidden(&format!("header.{place}"), &header))
                             (ui::hidden(&format!("detected.{place}"), detected))
@@ -103,7 +110,11 @@ fn columns(preview: &ImportPreview) -> Markup {
                 } }
                 tbody {
                     @for row in &preview.rows {
-                        tr { @for place in 0..preview.columns.len() { td { (row.get(place).map_or("", String::as_str)) } } }
+                        tr {
+                            @for place in 0..preview.columns.len() {
+                                td { (row.get(place).map_or("", String::as_str)) }
+                            }
+                        }
                     }
                 }
             }
@@ -124,15 +135,19 @@ fn question(place: usize, ImportQuestion { problem, answers }: &ImportQuestion) 
             @for (choice, answer) in answers.iter().enumerate().filter(is_new) {
                 div {
                     label {
-                        input type="radio" name={ "answer." (place) } value={ (choice) ":" (answer.option) "=" (answer.value) };
+                        input type="radio" name={ "answer." (place) }
+                            value={ (choice) ":" (answer.option) "=" (answer.value) };
                         span { (ui::prose(&answer.label())) }
                     }
                     @if let Some(input) = &answer.input {
-                        input type="text" name={ "input." (place) "." (choice) } aria-label=(input) placeholder=(input.to_lowercase());
+                        input type="text" name={ "input." (place) "." (choice) } aria-label=(input)
+                            placeholder=(input.to_lowercase());
                     }
                 }
             }
-            @if answers.iter().enumerate().any(|answer| !is_new(&answer)) { p.muted { "You can choose any column's field in the table above." } }
+            @if answers.iter().enumerate().any(|answer| !is_new(&answer)) {
+                p.muted { "You can choose any column's field in the table above." }
+            }
         }
     }
 }
