@@ -275,7 +275,7 @@ fn an_empty_node_says_what_to_do(demo: &Demo<'_>) {
         ("rejections", "No source was rejected"),
     ] {
         browser.open_until(&format!("{}/{page}", node.url()), text);
-        if page.is_empty() || std::env::var_os("SCREENSHOTS").is_some() {
+        if page.is_empty() || crate::browser::screenshot_directory("empty").is_some() {
             browser.check(&format!("empty-{page}"));
         }
     }
