@@ -131,6 +131,10 @@ impl<'lab> Night<'lab> {
             id.is_some()
         });
         self.ask("\"my call failed\", with few CDRs", "cdr --number +33123456789", &["404"], asked);
+        // Traces are written in batches, and other calls keep failing.
+        let written = || victim.metric("tandem_ladders_saved_total", "written");
+        let before = written();
+        wait_for("the next traces to be written", WAIT, || written() > before);
         drop(strict);
         let _deaf = Datagrams::bind(self.lab, host("strict"), 5060);
         self.cluster.kill(&name);
