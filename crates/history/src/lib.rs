@@ -4,6 +4,7 @@
 
 mod block;
 mod cluster;
+mod cube;
 mod database;
 mod day;
 mod error;

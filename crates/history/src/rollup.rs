@@ -4,9 +4,9 @@
 //! the rollups do not cover is added from the rows, so totals are always exact.
 
 use crate::day::{Day, SEGMENT_BLOCKS, key};
-use crate::error::{Result, failed};
+use crate::error::Result;
 use crate::term::Term;
-use crate::{block, summary};
+use crate::{cube, summary};
 use cdr::{Cdr, Dimension, Error, Fact, Grouper, Key, Measures, TotalsQuery};
 use clock::Wall;
 use rocksdb::WriteBatch;
@@ -31,23 +31,7 @@ fn rollup_key(cube: usize, slot: u64) -> Vec<u8> {
 }
 
 fn read(day: &Day<'_>, cube: usize, slot: u64) -> Result<Vec<(Key, Measures)>> {
-    day.get(&rollup_key(cube, slot))?.map_or(Ok(Vec::new()), |bytes| decode(&bytes))
-}
-
-pub(crate) fn encode(sums: Vec<(Key, Measures)>) -> Result<Vec<u8>> {
-    let encode = |(key, measures): (Key, Measures)| Ok((key, postcard::to_stdvec(&measures).map_err(failed)?));
-    let stored = sums.into_iter().map(encode).collect::<Result<Vec<_>>>()?;
-    block::deflate(&[postcard::to_stdvec(&stored).map_err(failed)?])
-}
-
-pub(crate) fn decode(bytes: &[u8]) -> Result<Vec<(Key, Measures)>> {
-    let stored: Vec<(Key, Vec<u8>)> = postcard::from_bytes(&block::inflate(bytes)?).map_err(failed)?;
-    let decode = |(key, mut measures): (Key, Vec<u8>)| {
-        // Each measure is a varint, so the measures that a later release has appended read as zero.
-        measures.resize(measures.len() + size_of::<Measures>() / size_of::<u64>(), 0);
-        Ok((key, postcard::from_bytes(&measures).map_err(failed)?))
-    };
-    stored.into_iter().map(decode).collect()
+    day.get(&rollup_key(cube, slot))?.map_or(Ok(Vec::new()), |bytes| cube::decode(&bytes))
 }
 
 /// Adds the rows of a new segment to the day's rollups.
@@ -72,16 +56,10 @@ pub(crate) fn add(day: &Day<'_>, rows: &[(u16, Cdr)], batch: &mut WriteBatch) ->
             for (key, measures) in read(day, cube, slot)? {
                 *sums.entry(key).or_default() += measures;
             }
-            batch.put_cf(&day.family, rollup_key(cube, slot), encode(sums.into_iter().collect())?);
+            batch.put_cf(&day.family, rollup_key(cube, slot), cube::encode(sums.into_iter().collect())?);
         }
     }
     Ok(())
-}
-
-/// The first of the cubes that has all dimensions of a query.
-pub(crate) fn find_cube(cubes: &[&[Dimension]], query: &TotalsQuery) -> Option<usize> {
-    let needed = query.by.iter().chain(query.only.iter().map(|(dimension, _)| dimension));
-    cubes.iter().position(|cube| needed.clone().all(|dimension| cube.contains(dimension)))
 }
 
 /// Whether the query needs all of a span, and does not split it into periods.
@@ -94,7 +72,7 @@ fn is_whole(span: &Range<Wall>, query: &TotalsQuery, grouper: &Grouper<'_>) -> b
 /// Adds one day to the totals of a query.
 pub(crate) fn sum(day: &Day<'_>, query: &TotalsQuery, grouper: &mut Grouper<'_>, deadline: Instant) -> Result<()> {
     day.tail()?.iter().try_for_each(|row| add_row(grouper, row))?;
-    let (cube, is_whole_day) = (find_cube(&CUBES, query), is_whole(&day.span, query, grouper));
+    let (cube, is_whole_day) = (cube::find(&CUBES, query), is_whole(&day.span, query, grouper));
     let mut try_rollup = |slot: u64, span: Range<Wall>| -> Result<bool> {
         let Some(cube) = cube.filter(|_| is_whole(&span, query, grouper)) else { return Ok(false) };
         read(day, cube, slot)?.iter().try_for_each(|(key, measures)| grouper.add(span.start, key, *measures))?;

@@ -5,7 +5,7 @@
 
 use crate::day::{Day, key};
 use crate::error::Result;
-use crate::{rollup, term};
+use crate::{cube, term};
 use cdr::{Dimension, Group, Grouper, Key, Measures, TotalsQuery};
 use rocksdb::WriteBatch;
 
@@ -47,7 +47,7 @@ pub(crate) fn write(day: &Day<'_>, batch: &mut WriteBatch) -> Result<()> {
             parts[usize::from(part_of(key.get(CUBES[cube][0])))].push((key, measures));
         }
         for (part, sums) in (0..).zip(parts) {
-            batch.put_cf(&day.family, part_key(cube, part), rollup::encode(sums)?);
+            batch.put_cf(&day.family, part_key(cube, part), cube::encode(sums)?);
         }
     }
     Ok(())
@@ -56,12 +56,12 @@ pub(crate) fn write(day: &Day<'_>, batch: &mut WriteBatch) -> Result<()> {
 /// Adds a day's summary to a query that needs the whole day. Returns how many segments it covers: none if no summary
 /// has the query's dimensions.
 pub(crate) fn sum(day: &Day<'_>, query: &TotalsQuery, grouper: &mut Grouper<'_>) -> Result<u32> {
-    let Some(cube) = rollup::find_cube(&CUBES, query).filter(|_| day.state.summarised > 0) else { return Ok(0) };
+    let Some(cube) = cube::find(&CUBES, query).filter(|_| day.state.summarised > 0) else { return Ok(0) };
     let wanted = query.only.iter().find(|(dimension, _)| *dimension == CUBES[cube][0]).map(|(_, name)| part_of(name));
     for part in wanted.map_or(0..PARTS, |part| part..part + 1) {
         // A summary has all of its parts or none.
         let Some(bytes) = day.get(&part_key(cube, part))? else { return Ok(0) };
-        rollup::decode(&bytes)?.iter().try_for_each(|(key, measures)| grouper.add(day.span.start, key, *measures))?;
+        cube::decode(&bytes)?.iter().try_for_each(|(key, measures)| grouper.add(day.span.start, key, *measures))?;
     }
     Ok(day.state.summarised)
 }
