@@ -61,7 +61,7 @@ pub struct ReconciliationFinding {
     /// `only_theirs`, `only_ours`, `duration` or `price`.
     pub finding: String,
     /// The likely cause: `increments`, `ringing_billed`, `rate`, `connect_fee`, `rounding`, `duplicate`,
-    /// `not_answered`, `period_edge` or `unknown`.
+    /// `not_answered`, `period_edge`, `masked` or `unknown`.
     pub cause: String,
     /// The number of calls.
     pub calls: u64,

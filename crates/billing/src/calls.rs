@@ -112,18 +112,21 @@ impl Calls<'_> {
         span: &Range<Wall>,
         mut visit: impl FnMut(&Cdr, &Charge, Usage) -> Result<(), E>,
     ) -> Result<(), E> {
+        self.scan_answered(span, |row| self.charges(row).try_for_each(|(charge, usage)| visit(row, &charge, usage)))
+    }
+
+    /// Visits the account's answered calls that ended in `span`, oldest first, including those without a charge.
+    pub(crate) fn scan_answered<E: From<cdr::Error>>(
+        &self,
+        span: &Range<Wall>,
+        mut visit: impl FnMut(&Cdr) -> Result<(), E>,
+    ) -> Result<(), E> {
         let (since, until, payer) = (Some(span.start), Some(span.end), Some(self.account.to_owned()));
         let filter = Filter { since, until, payer, outcome: Some(Outcome::Answered), ..Filter::default() };
         let mut search = Search { filter, order: Order::Oldest, after: None, limit: PAGE };
         loop {
             let page = self.store.search(&search)?;
-            for row in &page.rows {
-                for charge in self.charges(row) {
-                    let amount = Money(Amount::parse(&charge.amount).unwrap_or_default().0);
-                    let amount = self.convert(row, amount, charge.currency.parse().unwrap_or(self.currency));
-                    visit(row, &charge, Usage { calls: 1, seconds: charge.billed_seconds, amount })?;
-                }
-            }
+            page.rows.iter().try_for_each(&mut visit)?;
             search.after = page.next;
             if search.after.is_none() {
                 return Ok(());
@@ -131,12 +134,18 @@ impl Calls<'_> {
         }
     }
 
-    fn charges(&self, row: &Cdr) -> impl Iterator<Item = Charge> {
+    /// The charges of a row that the account pays, each with its amount in the account's currency.
+    pub(crate) fn charges(&self, row: &Cdr) -> impl Iterator<Item = (Charge, Usage)> {
         let others = Some(row.get(Column::OtherCharges)).filter(|text| !text.is_empty());
         let mut all: Vec<Charge> = others.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
         all.extend(Charge::of_sell_columns(row));
         all.retain(|charge| charge.account == self.account && Role::named(&charge.role).is_some_and(Role::pays));
-        all.into_iter()
+        all.into_iter().map(move |charge| {
+            let amount = Money(Amount::parse(&charge.amount).unwrap_or_default().0);
+            let amount = self.convert(row, amount, charge.currency.parse().unwrap_or(self.currency));
+            let usage = Usage { calls: 1, seconds: charge.billed_seconds, amount };
+            (charge, usage)
+        })
     }
 
     /// The sum of the calls that ended in `span`. It comes from the store's rollups unless a charge is in another

@@ -46,6 +46,9 @@ pub struct RerateResult {
     pub changed: u64,
     /// The charges that keep their amount, because the deck has no rate for them or the CDR lacks the number.
     pub unrated: u64,
+    /// The answered outbound calls that have no sell price in their CDR. They stay free.
+    #[serde(default)]
+    pub unpriced: u64,
     /// The sum of the amounts in the CDRs.
     #[schemars(extend("format" = "decimal"))]
     pub charged: String,
@@ -107,6 +110,7 @@ impl Comparison {
 struct Sums {
     all: Comparison,
     unrated: u64,
+    unpriced: u64,
     /// The number of rated charges per day.
     rated: BTreeMap<Day, Correction>,
     changed: BTreeMap<String, Comparison>,
@@ -158,6 +162,7 @@ impl Billing<'_> {
             calls: sums.all.calls,
             changed: changed.iter().map(|(_, sum)| sum.calls).sum(),
             unrated: sums.unrated,
+            unpriced: sums.unpriced,
             charged: self.shown(sums.all.old),
             rerated: self.shown(sums.all.new),
             in_bundles: self.shown(in_bundles),
@@ -172,8 +177,9 @@ impl Billing<'_> {
 
     fn compare(&self, options: &RerateOptions) -> Result<Sums, Error> {
         let (mut sums, mut calendar) = (Sums::default(), self.calendar());
-        self.calls().scan(&self.span(options.period), |row, charge, usage| {
-            let (old, number) = (usage.amount, rated_number(row, charge));
+        let (calls, mut unpriced) = (self.calls(), 0);
+        let mut add = |row: &Cdr, charge: &Charge, old: Money| {
+            let number = rated_number(row, charge);
             let new = number.and_then(|number| self.price(row, charge, number, old, options.deck.as_ref()));
             let day = calendar.day(row.ended());
             sums.unrated += u64::from(new.is_none());
@@ -188,9 +194,14 @@ impl Billing<'_> {
             let prefix = Prefix::leading(&charge.prefix);
             let bundle = number.and_then(|number| ledger::covering_bundle(&self.account.bundles, number, prefix));
             sums.days.entry((day, bundle.map(|it| it.name.clone()))).or_default().add(old, new);
+        };
+        calls.scan_answered(&self.span(options.period), |row| {
+            let is_outbound = row.customer() == calls.account && row.get(Column::Direction) == "outbound";
+            unpriced += u64::from(is_outbound && row.get(Column::SellAmount).is_empty());
+            calls.charges(row).for_each(|(charge, usage)| add(row, &charge, usage.amount));
             Ok::<_, Error>(())
         })?;
-        Ok(sums)
+        Ok(Sums { unpriced, ..sums })
     }
 
     /// A charge's amount by the current decks, with the rates that they have for the time of the call.

@@ -42,6 +42,8 @@ pub enum Cause {
     NotAnswered,
     /// The call crosses or lies beyond an edge of the period.
     PeriodEdge,
+    /// The called number in our CDR is masked or erased.
+    Masked,
 }
 
 impl Cause {
@@ -57,6 +59,7 @@ impl Cause {
             Self::Duplicate => "duplicate",
             Self::NotAnswered => "not_answered",
             Self::PeriodEdge => "period_edge",
+            Self::Masked => "masked",
         }
     }
 }

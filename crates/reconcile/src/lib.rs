@@ -77,7 +77,8 @@ pub fn reconcile(
         };
         if is_covered && !paired.contains(&*our.id) {
             let began_earlier = period.as_ref().is_some_and(|period| our.started < period.start);
-            result.add_ours(our, began_earlier.then_some(Cause::PeriodEdge))?;
+            let cause = if our.is_masked { Some(Cause::Masked) } else { began_earlier.then_some(Cause::PeriodEdge) };
+            result.add_ours(our, cause)?;
         }
         Ok(())
     })?;

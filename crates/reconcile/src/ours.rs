@@ -43,6 +43,8 @@ pub struct OurCall {
     pub amount: Amount,
     /// The ISO 4217 code; empty if the call has no charge.
     pub currency: Box<str>,
+    /// Whether the called number is masked or erased, so that the call cannot be paired.
+    pub(crate) is_masked: bool,
     pub(crate) connect_fee: Amount,
     /// The initial and the next billing increment, in seconds.
     pub(crate) increments: (u64, u64),
@@ -117,6 +119,7 @@ impl Party {
             billed_seconds: charges.first().map_or(duration_ms.div_ceil(1_000), |charge| charge.billed_seconds),
             amount: charges.iter().fold(Amount(0), |sum, charge| sum + charge.amount),
             currency: charges.first().map_or("", |charge| &charge.currency).into(),
+            is_masked: row.get(called).ends_with("xxxx") || row.get(called) == "erased",
             connect_fee: row.amount(fee).unwrap_or_default(),
             increments: increments.and_then(|(a, b)| a.parse().ok().zip(b.parse().ok())).unwrap_or((1, 1)),
         })

@@ -154,3 +154,14 @@ fn amounts_in_another_currency_are_not_compared() {
     let error = reconcile(&store(&[20]), &Party::Carrier("alpha".into()), &list, None).unwrap_err();
     assert!(error.to_string().contains("is in EUR, but the file"), "{error}");
 }
+
+#[test]
+fn a_masked_call_is_reported_as_masked() {
+    let all = cdr::Search { limit: 9, ..cdr::Search::default() };
+    let row = cdr::Store::search(&store(&[30]), &all).unwrap().rows.remove(0);
+    let mut masked = MemoryStore::default();
+    masked.write(&[row.with(&[(Column::CalledOut, "+447700900100")]).masked()]).unwrap();
+    let theirs = read(b"answer,called,duration\n2026-03-02T10:00:09Z,+447700900100,30\n", &[]).unwrap();
+    let result = reconcile(&masked, &Party::Carrier("alpha".to_owned()), &theirs, None).unwrap();
+    assert_eq!(result.differences.iter().map(|it| it.cause).collect::<Vec<_>>(), [None, Some(crate::Cause::Masked)]);
+}

@@ -107,3 +107,14 @@ fn calls_that_a_bundle_has_credited_are_not_refunded_again() {
     world.set_rates("{ prefix = '44', rate = '0.25' }");
     assert_eq!((world.rerate("2027-01").as_str(), world.balance()), ("-0.75 adjustment", money("-0.25")));
 }
+
+#[test]
+fn calls_without_a_price_are_counted_and_stay_free() {
+    let mut world = World::new("EUR", "");
+    world.call("01-10T10:00", "1", &[]);
+    for direction in ["outbound", "internal"] {
+        world.call("01-11T10:00", "0", &[(Column::SellAmount, ""), (Column::Direction, direction)]);
+    }
+    let (result, change) = world.preview("2027-01");
+    assert_eq!((result.calls, result.unpriced, change.is_some()), (1, 1, false));
+}

@@ -137,6 +137,9 @@ pub(crate) fn run(client: &Client, Arguments { action, account, after, most }: A
                 say(&invoice.to_string());
             } else {
                 text_table::print(&INVOICES, std::slice::from_ref(&invoice), "");
+                for corrected in invoice["corrects"].as_array().into_iter().flatten() {
+                    say(&format!("corrects {}", cell(Some(corrected))));
+                }
                 print_lines(&invoice);
             }
             Ok(ExitCode::SUCCESS)
@@ -194,10 +197,23 @@ pub(crate) fn rerate(
         text_table::print(&DESTINATIONS, destinations, "");
     }
     for row in &accounts {
-        warn_unless_zero(row, &row["unrated"], "calls have no rate in the deck and keep their amount");
+        warn_unless_zero(
+            row,
+            &row["unrated"],
+            "calls keep their amount: the deck has no rate, or their number is masked or erased",
+        );
+        warn_unless_zero(
+            row,
+            &row["unpriced"],
+            "answered outbound calls had no price when they were made, and stay free",
+        );
         warn_unless_zero(row, &row["in_bundles"], "of the change is within bundles and is not posted");
         warn_unless_zero(row, &row["already_posted"], "of the change was posted earlier");
-        warn_unless_zero(row, &row["skipped_days"], "is skipped, because it has lost CDRs since its last re-rating");
+        warn_unless_zero(
+            row,
+            &row["skipped_days"],
+            "is skipped, because CDRs have expired or been masked since its last re-rating",
+        );
     }
     if !request.post && accounts.iter().any(|row| row["posts"].is_string()) {
         say("nothing has changed; to post the difference, add --post REASON");
