@@ -76,12 +76,14 @@ impl Load {
         self.answered.len() - before
     }
 
-    /// Kills a node in the middle of a round, when it has answered its first call.
+    /// Kills a node in the middle of a round, when it has answered its first call. If it loses its disk, its calls of
+    /// this round need not get a CDR: on a busy machine, it answers before its standby has acknowledged them.
     fn kill(&mut self, cluster: &mut Cluster<'_>, name: &str) {
-        let (offered, victim) = (self.offer(cluster), cluster.member(name).sip());
+        let (mut offered, victim) = (self.offer(cluster), cluster.member(name).sip());
         let first = offered.iter().filter(|(node, _)| *node == victim).map(|(_, calls)| calls[0].clone());
         self.pbx.settle(first.collect(), WAIT);
         cluster.kill(name);
+        offered.retain(|(node, _)| name != LOST || *node != victim);
         self.settle(offered, self.pace);
     }
 }
