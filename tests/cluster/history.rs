@@ -19,6 +19,21 @@ fn holds(member: &Member, rows: u32) -> bool {
     member.metric("tandem_history_holder", "") > 0.0 && member.metric("tandem_history_rows", "") >= f64::from(rows)
 }
 
+/// Calls two numbers that differ only in their country code.
+fn assert_erasure_needs_one_subscriber(member: &Member, pbx: &Agent) {
+    for number in ["+12079461111", "+492079461111"] {
+        wait_until("the call is answered", SOON, || pbx.dial(&member.sip(), number, SOON).is_ok());
+    }
+    assert!(pbx.hang_up_all(SOON));
+    wait_until("both are found", SOON, || found(member, &["--number", "2079461111"]) == 2);
+    let (status, output) = member.cli(&["cdr", "--erase", "2079461111"]);
+    assert!(status == Some(2) && output.contains("+12079461111, +492079461111"), "{output}");
+    assert_eq!(found(member, &["--number", "2079461111"]), 2);
+    for wrong in [&["--number", ""][..], &["--since", "2026-12", "--until", "2026-11"]] {
+        assert_eq!(member.cli(&[&["cdr"], wrong].concat()).0, Some(2), "{wrong:?}");
+    }
+}
+
 #[test]
 fn history_is_searched_from_any_node_and_copied_again_after_a_holder_is_lost() {
     let lab = Lab::shared();
@@ -38,13 +53,15 @@ fn history_is_searched_from_any_node_and_copied_again_after_a_holder_is_lost() {
     let commands = [page.commands(""), page.commands("Export or erase one subscriber")].concat();
     let outputs: Vec<String> = commands.iter().map(|command| cluster.type_at("ams-1", command, &[])).collect();
     assert!(outputs[0].contains("+442079460000") && outputs[2].contains(",+442079460000,"), "{outputs:?}");
+    assert!(outputs[3].contains("from 1 CDR"), "{outputs:?}");
 
     cluster.kill(&lost);
     let survivors: Vec<&Member> = cluster.members().iter().filter(|it| it.name() != lost).collect();
     wait_until("the others still find all calls", SOON, || survivors.iter().all(|it| found(it, &[]) == 3));
     wait_until("the node is removed", SOON, || survivors[0].cli(&["cluster", "remove", &lost]).0 == Some(0));
     wait_until("there are two copies again", SOON, || survivors.iter().all(|it| holds(it, 3)));
-    for survivor in survivors {
+    for survivor in &survivors {
         assert_eq!((found(survivor, &[]), found(survivor, &["--prefix", "+4420"])), (3, 2));
     }
+    assert_erasure_needs_one_subscriber(survivors[0], &pbx);
 }

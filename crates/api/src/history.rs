@@ -77,6 +77,16 @@ pub struct CdrPage {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CdrErasure {
-    /// The subscriber's number, with at least seven digits. It matches like `number` in a search.
+    /// The subscriber's number, with at least seven digits. It matches like `number` in a search. Without a leading `+`,
+    /// it is refused if it matches several international numbers.
     pub number: String,
+}
+
+/// The result of an erasure.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct CdrsErased {
+    /// The number, as requested.
+    pub number: String,
+    /// How many stored CDRs had it.
+    pub cdrs: u64,
 }

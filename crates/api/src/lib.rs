@@ -45,7 +45,7 @@ pub use decks::{
 };
 pub use events::{Deliveries, Delivery, DeliveryFilter, EventFilter};
 pub use fraud::{Incident, IncidentAction, IncidentChange, IncidentFilter, Incidents};
-pub use history::{CdrErasure, CdrPage, CdrSearch};
+pub use history::{CdrErasure, CdrPage, CdrSearch, CdrsErased};
 pub use imports::{
     ImportColumn, ImportOption, ImportPreview, ImportQuestion, ImportState, Imported, Imports, add_import_answer,
 };

@@ -4,6 +4,8 @@ use api::{CdrPage, CdrSearch, Problem, parse_time, show_time};
 use cdr::{Cdr, Column, Filter, Order, Outcome, Position, Search, Store};
 use clock::Wall;
 use records::{export, read};
+use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// How long one request may search before it returns what it has.
@@ -69,6 +71,38 @@ pub fn page(store: &dyn Store, asked: &CdrSearch, limit: usize, customer: Option
     })
 }
 
+/// Erases a number from all `stores`, and returns how many CDRs had it in the store with the most. Blocks.
+///
+/// # Errors
+/// 400 if the number is too short or may belong to several subscribers, and 503 if a store is unavailable.
+pub(crate) fn erase(stores: &[Arc<dyn Store>], number: &str) -> Result<u64, Problem> {
+    let counts = stores.iter().map(|store| count_to_erase(&**store, number)).collect::<Result<Vec<_>, _>>()?;
+    stores.iter().try_for_each(|store| store.erase(number)).map_err(problem)?;
+    counts.into_iter().max().ok_or_else(switched_off)
+}
+
+fn count_to_erase(store: &dyn Store, number: &str) -> Result<u64, Problem> {
+    let digits = cdr::digits_to_erase(number).map_err(problem)?;
+    let filter = Filter { number: Some(digits.clone()), ..Filter::default() };
+    let mut search = Search { filter, limit: api::LIMIT_MAX, ..Search::default() };
+    let (mut count, mut international) = (0, BTreeSet::new());
+    loop {
+        let page = store.search(&search).map_err(problem)?;
+        count += page.rows.len() as u64;
+        let numbers = page.rows.iter().flat_map(|row| cdr::NUMBERS.map(|column| row.get(column)));
+        international.extend(numbers.filter(|it| it.starts_with('+') && it.ends_with(&digits)).map(str::to_owned));
+        if international.len() > 1 && !number.trim_start().starts_with('+') {
+            let found = international.into_iter().take(5).collect::<Vec<_>>().join(", ");
+            let what = format!("`{number}` matches several subscribers, such as {found}; nothing was erased");
+            return Err(Problem::new(400, what).field("number").mend("write it with + and the country code"));
+        }
+        search.after = page.next;
+        if search.after.is_none() {
+            return Ok(count);
+        }
+    }
+}
+
 fn position(text: &str) -> Result<Position, Problem> {
     let read = |(ended, id): (&str, &str)| Some(Position { ended: Wall(ended.parse().ok()?), id: id.to_owned() });
     text.split_once('_').and_then(read).ok_or_else(|| {
@@ -85,6 +119,13 @@ fn filter(asked: &CdrSearch) -> Result<Filter, Problem> {
     if asked.prefix.as_deref().is_some_and(|prefix| cdr::digits(prefix).is_empty()) {
         return Err(Problem::parameter("prefix", "a prefix needs a country code").mend("write it as +4420"));
     }
+    if asked.number.as_deref().is_some_and(|number| number.trim().is_empty() || number.contains(',')) {
+        return Err(Problem::parameter("number", "a search takes exactly one number"));
+    }
+    let (since, until) = (time("since", &asked.since)?, time("until", &asked.until)?);
+    if since.zip(until).is_some_and(|(since, until)| since > until) {
+        return Err(Problem::parameter("since", "`since` must be before `until`"));
+    }
     let CdrSearch { number, prefix, account, payer, carrier, trunk, user, destination, sip_code, call_id, .. } =
         asked.clone();
     let outcome = match (asked.outcome.as_deref(), asked.failed) {
@@ -99,8 +140,8 @@ fn filter(asked: &CdrSearch) -> Result<Filter, Problem> {
         (export, plain) => Ok(export.or_else(|| plain.clone())),
     };
     Ok(Filter {
-        since: time("since", &asked.since)?,
-        until: time("until", &asked.until)?,
+        since,
+        until,
         number,
         prefix,
         payer: either("charged_to", payer, &asked.charged_to)?,

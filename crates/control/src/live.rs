@@ -378,15 +378,10 @@ impl ControlPlane for Control {
         Box::pin(self.records(filter))
     }
 
-    fn erase_cdrs(&self, number: String) -> Answer<'_, ()> {
+    fn erase_cdrs(&self, number: String) -> Answer<'_, u64> {
         let embedded = self.local.history.is_on().then(|| Arc::new(self.local.history.clone()) as _);
         let stores: Vec<Arc<dyn cdr::Store>> = embedded.into_iter().chain(self.external_store.get().cloned()).collect();
-        Box::pin(local::blocking(move || {
-            if stores.is_empty() {
-                return Err(crate::cdr_search::switched_off());
-            }
-            stores.iter().try_for_each(|store| store.erase(&number)).map_err(crate::cdr_search::problem)
-        }))
+        Box::pin(local::blocking(move || crate::cdr_search::erase(&stores, &number)))
     }
 
     fn cdr_store(&self) -> Option<Arc<dyn cdr::Store>> {

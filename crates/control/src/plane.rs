@@ -125,7 +125,8 @@ pub trait ControlPlane: Send + Sync + 'static {
     fn cdrs(&self, filter: api::CdrFilter) -> Answer<'_, api::Cdrs>;
 
     /// Erases a subscriber's number from the embedded CDR history, and from the database that answers searches.
-    fn erase_cdrs(&self, _number: String) -> Answer<'_, ()> {
+    /// Returns how many CDRs had it.
+    fn erase_cdrs(&self, _number: String) -> Answer<'_, u64> {
         Box::pin(async { Err(crate::cdr_search::switched_off()) })
     }
 

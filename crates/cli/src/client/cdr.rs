@@ -171,9 +171,14 @@ pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<Exit
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
     let now = Wall(u64::try_from(now.as_millis()).unwrap_or(u64::MAX));
     if let Some(number) = &arguments.erase {
-        client.send("POST", "cdrs/erasures", &serde_json::json!({ "number": number }))?;
+        let answer = client.send("POST", "cdrs/erasures", &serde_json::json!({ "number": number }))?;
+        match answer["cdrs"].as_u64() {
+            Some(0) => remark("no searchable CDR has this number; check that it is right"),
+            Some(count) => say(&format!("erased the number from {count} CDR(s)")),
+            None => {}
+        }
         remark(
-            "the number is erased from the searchable CDRs. It stays in CSV files and in sinks other than `search_sink`, \
+            "an erased number stays in CSV files and in sinks other than `search_sink`, \
              and in SIP traces and events until they expire",
         );
         return Ok(ExitCode::SUCCESS);
@@ -229,7 +234,13 @@ fn first_of_search(client: &Client, arguments: &Arguments, now: Wall) -> anyhow:
         Ok(page) => page["incomplete_after"].as_str().and_then(parse_time) == Some(Wall(0)),
         Err(error) => error.downcast_ref::<Refused>().is_some_and(|refused| matches!(refused.status, 404 | 503)),
     };
-    if is_lacking && history_filters(arguments).is_empty() { Ok(None) } else { page.map(Some) }
+    if !is_lacking || !history_filters(arguments).is_empty() {
+        return page.map(Some);
+    }
+    if let Err(error) = page {
+        remark(&format!("{error}; reading the nodes' CSV files instead, in which no number is erased or masked"));
+    }
+    Ok(None)
 }
 
 /// One page from the history, with the oldest row first.

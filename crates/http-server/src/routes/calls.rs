@@ -4,7 +4,7 @@ use super::{AppState, Route, blocking, paging};
 use crate::request::{Body, Parameters, negotiate};
 use crate::route::{Content, FILE};
 use api::{Call, CallFilter, CallQuery, Calls, Cdr, CdrFilter, Cdrs, Principal, Problem, Scope, parse_time, show_time};
-use api::{CdrErasure, CdrPage, CdrSearch};
+use api::{CdrErasure, CdrPage, CdrSearch, CdrsErased};
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
@@ -45,7 +45,7 @@ pub(super) fn routes() -> Vec<Route> {
         Route::new(Method::POST, "/api/v1/cdrs/erasures", "Erases a number from the CDR history", erase_cdrs)
             .scope(Scope::Secrets)
             .body::<CdrErasure>()
-            .response::<CdrErasure>(),
+            .response::<CdrsErased>(),
     ]
 }
 
@@ -149,10 +149,10 @@ async fn erase_cdrs(
     State(state): State<AppState>,
     principal: Principal,
     Body(erasure): Body<CdrErasure>,
-) -> Answered<CdrErasure> {
-    state.control.erase_cdrs(erasure.number.clone()).await?;
+) -> Answered<CdrsErased> {
+    let cdrs = state.control.erase_cdrs(erasure.number.clone()).await?;
     tracing::info!(token = principal.token, "history: a subscriber's number is being erased from the CDRs");
-    Ok(Json(erasure))
+    Ok(Json(CdrsErased { number: erasure.number, cdrs }))
 }
 
 /// Whether the number is in a CDR column that the client may see. A match in a hidden column would confirm a withheld
