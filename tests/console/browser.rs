@@ -58,6 +58,13 @@ impl Browser {
         self.wait_loaded();
     }
 
+    /// Presses the browser's Back button.
+    #[track_caller]
+    pub(crate) fn back(&self) {
+        self.read("(window.isLeaving = true, history.back())");
+        self.wait_loaded();
+    }
+
     #[track_caller]
     fn wait_loaded(&self) {
         let is_loaded =

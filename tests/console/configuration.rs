@@ -12,6 +12,7 @@ pub(crate) const TASKS: &[Task] = &[
     ("conflict", second_editor_is_told),
     ("rows", rows_are_added_listed_exported_and_deleted),
     ("search box", search_finds_rows_and_calls),
+    ("export", long_list_is_exported_whole_or_not_at_all),
     ("policy", foreign_code_is_blocked_and_faults_are_noticed),
     ("time zone", times_are_local),
     ("blank node", every_page_of_an_empty_node_opens),
@@ -38,6 +39,8 @@ fn edit_and_undo(demo: &Demo<'_>) {
     browser.click("Apply");
     browser.expect("Saved as revision");
     browser.check("row");
+    browser.back();
+    browser.expect("Preview change");
     assert!(demo.cli(&["export"]).contains("channels = 77"));
 
     browser.click("History");
@@ -48,6 +51,16 @@ fn edit_and_undo(demo: &Demo<'_>) {
     browser.expect("channels 77 →");
     browser.click("Apply");
     browser.expect("admin Undo revision");
+    browser.open("/customers/initech/payment");
+    browser.fill("Amount", "-5");
+    browser.fill("Reference", "refund 7");
+    browser.click("Preview");
+    browser.expect("give a reason.");
+    browser.fill("Amount", "5");
+    browser.click("Preview");
+    browser.click("Post payment");
+    browser.click("Audit log");
+    browser.expect("initech: + payment refund 7: 5");
     assert!(!demo.cli(&["export"]).contains("channels = 77"));
 }
 
@@ -122,6 +135,21 @@ fn search_finds_rows_and_calls(demo: &Demo<'_>) {
     browser.click("Menu");
     browser.click("All tables");
     browser.check("tables-phone");
+}
+
+fn long_list_is_exported_whole_or_not_at_all(demo: &Demo<'_>) {
+    let browser = &demo.browser;
+    // The export of a later page begins with the first row all the same.
+    browser.open("/calls?destination=France");
+    browser.click("Next");
+    let query = browser.read("new URLSearchParams(new FormData(document.querySelector('.list-tools')))");
+    let (_, csv) = browser.fetch(&format!("/calls?{query}&export=calls"));
+    let found = demo.cli(&["cdr", "--prefix", "+33", "--all", "--csv"]).lines().count();
+    assert!(found > 200 && csv.lines().count() == found, "{} of {found}", csv.lines().count());
+    browser.open("/calls?calls.sort=-Price");
+    browser.expect("cover only 2,000 rows");
+    let (status, page) = browser.fetch("/calls?export=calls");
+    assert!(status == 413 && page.contains("would be incomplete"), "{status}");
 }
 
 /// This also shows that the checks of the other tasks can fail.

@@ -13,7 +13,9 @@ use tokio_tungstenite::tungstenite::{Message, WebSocket, client};
 /// The timeout of any step. It is long because other tests share the machine.
 pub(crate) const LIMIT: Duration = Duration::from_secs(30);
 
-const OPTIONS: [&str; 11] = [
+const OPTIONS: [&str; 12] = [
+    // A page that comes back from this cache would still be marked as leaving.
+    "--disable-back-forward-cache",
     "--headless",
     "--no-first-run",
     "--disable-gpu",

@@ -18,9 +18,12 @@ function reportZone() {
   const cookie = `tandem_zone=${encodeURIComponent(zone)}`;
   const wasSet = document.cookie.includes(cookie);
   document.cookie = `${cookie}; Path=/; Max-Age=31536000; SameSite=Lax`;
-  if (!wasSet && document.cookie.includes(cookie) && !("posted" in root.dataset) && zone !== "UTC") location.reload();
+  if (!wasSet && document.cookie.includes(cookie) && !root.dataset.posted && zone !== "UTC") location.reload();
 }
 reportZone();
+
+// Back and Reload must lead to the form, and not offer to post it again.
+if (root.dataset.posted) history.replaceState(null, "", root.dataset.posted === "form" ? location.href : document.referrer);
 
 // Changes only what differs, so that scroll positions, tooltips and open sections survive a refresh.
 function morph(old, fresh) {

@@ -131,7 +131,9 @@ async fn change(cx: Cx) -> Reply {
     let notice = match cx.value("do") {
         Some("reset") => {
             review(format!("Reset {name}"), "its password, second factor and sessions stop working", "Reset")?;
-            return invitation(&cx, &auditor.reset(&name).await?);
+            let link = auditor.reset(&name).await?;
+            cx.skip_audit();
+            return invitation(&cx, &link);
         }
         Some("delete") => {
             review(format!("Delete {name}"), "its sessions end at once", "Delete")?;

@@ -73,13 +73,15 @@ impl Review {
         Self { has_comment: false, ..self }
     }
 
-    /// The author and comment, once the user has confirmed exactly this diff.
+    /// The author and comment, once the user has confirmed exactly this diff. The title and the diff are then the
+    /// default entry in the audit log.
     ///
     /// # Errors
     /// Halts with the preview until then.
     pub(crate) fn confirm(self, cx: &Cx) -> Result<Signature, Halt> {
         let digest = tokens::hash(self.lines.join("\n").as_bytes());
         if cx.value("_reviewed") == Some(&digest) {
+            cx.audit(format!("{}: {}", self.title, self.lines.join("; ")).trim_end_matches([':', ' ']));
             return Ok(cx.sign(cx.value("_comment").unwrap_or(&self.title)));
         }
         let body = html! {
@@ -89,7 +91,7 @@ impl Review {
             @for warning in &self.warnings { (ui::notice(Tone::Warn, ui::sentence(warning))) }
             @if !self.lines.is_empty() { (ui::card("What will change", ui::diff(&self.lines))) }
             (self.effect)
-            form.form.card method="post" {
+            form.form.card method="post" action=(cx.url_with(&[])) {
                 @for (name, value) in cx.form.iter().filter(|(name, _)| !name.starts_with('_')) { (ui::hidden(name, value)) }
                 (ui::hidden("_csrf", &cx.user.csrf))
                 (ui::hidden("_reviewed", &digest))
@@ -186,12 +188,24 @@ impl Change {
     }
 }
 
+/// A value without JSON's quotes and escapes.
+fn plain(value: &Value) -> String {
+    match value {
+        Value::String(text) => text.clone(),
+        Value::Array(items) => format!("[{}]", items.iter().map(plain).collect::<Vec<_>>().join(", ")),
+        Value::Object(fields) => {
+            fields.iter().map(|(name, value)| format!("{name} {}", plain(value))).collect::<Vec<_>>().join(" ")
+        }
+        Value::Null | Value::Bool(_) | Value::Number(_) => value.to_string(),
+    }
+}
+
 /// Adds its fields to the line of each new row, which otherwise has only its key.
 fn with_new_fields(mut lines: Vec<String>, rows: &[Option<Shown>]) -> Vec<String> {
     fn fields(path: &str, value: &Value) -> Vec<String> {
         match value.as_object() {
             Some(inner) => inner.iter().flat_map(|(name, value)| fields(&format!("{path}.{name}"), value)).collect(),
-            None => vec![format!("{} {}", path.trim_start_matches('.'), value.to_string().replace('"', ""))],
+            None => vec![format!("{} {}", path.trim_start_matches('.'), plain(value))],
         }
     }
     for Shown { key, row, .. } in rows.iter().flatten() {
@@ -208,7 +222,7 @@ fn with_new_fields(mut lines: Vec<String>, rows: &[Option<Shown>]) -> Vec<String
 /// The diff of patches, from the rows as a customer sees them. The full diff may name a carrier as an old value.
 fn customer_diff(cx: &Cx, edits: &[Edit]) -> Vec<String> {
     fn compare(path: &str, old: &Value, new: &Value) -> Vec<String> {
-        let text = |value: &Value| if value.is_null() { "none".to_owned() } else { value.to_string().replace('"', "") };
+        let text = |value: &Value| if value.is_null() { "none".to_owned() } else { plain(value) };
         match new.as_object() {
             Some(fields) => fields.iter().flat_map(|(name, new)| compare(name, &old[name], new)).collect(),
             None if path == "password" => vec!["a new password".to_owned()],

@@ -17,7 +17,7 @@ pub(crate) mod rates;
 pub(crate) mod settings;
 
 use crate::{Cx, Menu, Page, icon, segment, ui};
-use api::{Problem, Scope};
+use api::Scope;
 use maud::{Markup, Render, html};
 use std::time::Duration;
 
@@ -60,20 +60,6 @@ pub(crate) fn pages() -> Vec<Page> {
 pub(crate) fn page_url(cx: &Cx, collection: &str, key: &str) -> String {
     let root = if cx.principal().account.is_some() { "/portal" } else { "" };
     format!("{root}/{collection}/{}", segment(key))
-}
-
-/// How many rows to load for a list whose source is paged: `usual`, or many more if the list is being exported.
-pub(crate) fn batch(cx: &Cx, list: &str, usual: usize) -> usize {
-    if cx.value("export") == Some(list) { api::LIMIT_MAX } else { usual }
-}
-
-/// The URL of the batch that follows the cursor `after`. Fails for an export, which must not look complete.
-pub(crate) fn next_batch(cx: &Cx, list: &str, after: Option<&str>) -> Result<Option<String>, Problem> {
-    if after.is_some() && cx.value("export") == Some(list) {
-        let what = format!("an export has at most {} rows, and this list has more", ui::count(api::LIMIT_MAX as u64));
-        return Err(Problem::new(413, what).mend("narrow the search, or use the API"));
-    }
-    Ok(after.map(|after| cx.url_with(&[("after", after), (&format!("{list}.page"), "")])))
 }
 
 fn customer_url(name: &str) -> String {

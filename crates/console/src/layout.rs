@@ -4,6 +4,7 @@ use crate::access::{Menu, MenuEntry};
 use crate::context::{Cx, NOTICE_COOKIE, Reply};
 use crate::ui::{self, Tone};
 use crate::{assets, demo, icon};
+use api::Problem;
 use axum::http::StatusCode;
 use axum::response::{Html, IntoResponse as _};
 use maud::{DOCTYPE, Markup, html};
@@ -22,13 +23,22 @@ impl Cx {
             main #main tabindex="-1" {
                 div.title { h1 { (title.as_ref()) } div.row { (actions) } }
                 @if let Some(notice) = &notice { div role="status" { (ui::notice(Tone::Good, notice)) } }
-                @if let Some(problem) = &self.problem { (ui::problem(problem)) }
+                @match &self.problem {
+                    // The details may name the provider's nodes.
+                    Some(problem) if problem.status >= 500 && self.principal().account.is_some() => {
+                        (ui::problem(&Problem::new(503, "this is not available at the moment").mend("try again later")))
+                    }
+                    Some(problem) => { (ui::problem(problem)) }
+                    None => {}
+                }
                 (body)
             }
         };
+        // Tells the script whether this URL can be fetched again in place of the POST.
+        let posted = (!self.form.is_empty()).then_some(if self.has_form_page { "form" } else { "action" });
         let document = html! {
             (DOCTYPE)
-            html lang="en" data-zone=[self.cookie("tandem_zone")] data-posted[!self.form.is_empty()] {
+            html lang="en" data-zone=[self.cookie("tandem_zone")] data-posted=[posted] {
                 (head(title.as_ref()))
                 @if self.principal().role.is_some() {
                     body.framed {

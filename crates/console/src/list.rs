@@ -16,7 +16,26 @@ use records::csv_cell;
 /// The most rows that are read to sort, filter or export.
 const ROWS_MAX: usize = 100_000;
 
+/// How many rows of a paged source are loaded to sort or filter them.
+const SEARCHED: usize = 2000;
+/// The parameter with the cursor of a paged source.
+const CURSOR: &str = "after";
+
 type Row = Vec<Cell>;
+
+/// How many rows to load for a list whose source is paged: `usual`, or more to sort, filter or export them.
+pub(crate) fn batch(cx: &Cx, list: &str, usual: usize) -> usize {
+    match cx.value("export") == Some(list) {
+        true => api::LIMIT_MAX,
+        false if is_rearranged(cx, list) => usual.max(SEARCHED),
+        false => usual,
+    }
+}
+
+/// Whether the user has sorted or filtered a list.
+fn is_rearranged(cx: &Cx, list: &str) -> bool {
+    ["sort", "q"].iter().any(|name| cx.value(&format!("{list}.{name}")).is_some())
+}
 
 /// One column of a list.
 pub(crate) struct Column {
@@ -64,6 +83,8 @@ struct Selection {
     rows: Vec<Row>,
     /// Whether the source has rows that were not read.
     is_partial: bool,
+    /// The number of rows that were read.
+    read: usize,
 }
 
 impl List {
@@ -93,7 +114,7 @@ impl List {
         Self { is_live: true, ..self }
     }
 
-    /// The URL of the source's next batch of rows, which the last page links to.
+    /// The cursor of the source's next [`batch`], which the last page passes on as the parameter `after`.
     pub(crate) fn more(self, more: Option<String>) -> Self {
         Self { more, ..self }
     }
@@ -127,8 +148,11 @@ impl List {
             div.list {
                 @if !is_empty { (self.tools(cx, filter)) }
                 div id=(self.parameter("rows")) data-live=[self.is_live.then_some(2)] {
-                    @if selection.is_partial && most == ROWS_MAX {
-                        (ui::notice(Tone::Warn, format!("Only the first {} rows were read.", ui::count(ROWS_MAX as u64))))
+                    @if selection.is_partial && (is_rearranged(cx, &self.id) || selection.read == ROWS_MAX) {
+                        (ui::notice(Tone::Warn, html! {
+                            "Sorting and filtering cover only " (ui::count(selection.read as u64))
+                            " rows. There are more: narrow the search to cover them all."
+                        }))
                     }
                     @if is_empty {
                         (self.empty)
@@ -155,7 +179,8 @@ impl List {
         let words: Vec<String> = filter.unwrap_or_default().split_whitespace().map(str::to_lowercase).collect();
         let matches =
             |row: &Row| words.iter().all(|word| row.iter().any(|cell| cell.text.to_lowercase().contains(word)));
-        let mut rows: Vec<Row> = (&mut *source).take(most).filter(matches).collect();
+        let mut read = 0;
+        let mut rows: Vec<Row> = (&mut *source).take(most).inspect(|_| read += 1).filter(matches).collect();
         let (title, is_descending) =
             sort.map_or(("", false), |sort| (sort.trim_start_matches('-'), sort.starts_with('-')));
         if let Some(at) = self.columns.iter().position(|column| !title.is_empty() && column.title == title) {
@@ -165,14 +190,15 @@ impl List {
                 one.is_blank().cmp(&other.is_blank()).then(order)
             });
         }
-        Selection { rows, is_partial: source.next().is_some() }
+        Selection { rows, is_partial: self.more.is_some() || source.next().is_some(), read }
     }
 
     /// A column with units is followed by a column that holds them, so that its values stay numbers.
-    fn csv(&self, Selection { rows, is_partial }: &Selection) -> Result<Vec<u8>, Problem> {
+    fn csv(&self, Selection { rows, is_partial, read }: &Selection) -> Result<Vec<u8>, Problem> {
         if *is_partial {
-            let what = format!("the list has more than {ROWS_MAX} rows, so its export would be incomplete");
-            return Err(Problem::new(413, what).mend("export it with the command line or the API"));
+            let what =
+                format!("the export would be incomplete, because there are over {} rows", ui::count(*read as u64));
+            return Err(Problem::new(413, what).mend("narrow the search, or use the API"));
         }
         let titled = self.columns.iter().enumerate().filter(|(_, column)| !column.title.is_empty());
         let mut fields = Vec::new();
@@ -199,7 +225,7 @@ impl List {
         let (name, page) = (self.parameter("q"), self.parameter("page"));
         html! {
             form.list-tools action=(cx.path()) data-filter=(self.parameter("rows")) {
-                @for (other, value) in cx.query.iter().filter(|(other, _)| *other != name && *other != page) {
+                @for (other, value) in cx.query.iter().filter(|(other, _)| *other != name && *other != page && other != CURSOR) {
                     (ui::hidden(other, value))
                 }
                 input type="search" name=(name) value=[filter] placeholder="Filter" aria-label={ "Filter " (self.id) };
@@ -221,7 +247,7 @@ impl List {
                 Some(sort) if sort == down => (Some("descending"), up),
                 _ => (None, if column.is_number { down } else { up }),
             };
-            let url = cx.url_with(&[(&self.parameter("sort"), next), (&self.parameter("page"), "")]);
+            let url = cx.url_with(&[(&self.parameter("sort"), next), (&self.parameter("page"), ""), (CURSOR, "")]);
             html! {
                 th.num[column.is_number].wide-only[column.is_wide_only] scope="col" aria-sort=[order] {
                     @if up.is_empty() { span.unseen { "Actions" } } @else { a href=(url) { (up) } }
@@ -246,17 +272,17 @@ impl List {
         }
     }
 
-    fn footer(&self, cx: &Cx, Selection { rows, is_partial }: &Selection, page: usize) -> Markup {
+    fn footer(&self, cx: &Cx, Selection { rows, is_partial, .. }: &Selection, page: usize) -> Markup {
         let (total, last) = (rows.len(), rows.len().min(page * self.page_size));
         let to_page = |page: usize| cx.url_with(&[(&self.parameter("page"), &page.to_string())]);
-        let next = if last < total { Some(to_page(page + 1)) } else { self.more.clone() };
-        let is_open_ended = *is_partial || self.more.is_some();
+        let to_batch = |cursor: &str| cx.url_with(&[(CURSOR, cursor), (&self.parameter("page"), "")]);
+        let next = if last < total { Some(to_page(page + 1)) } else { self.more.as_deref().map(to_batch) };
         html! {
             @if page > 1 || next.is_some() {
                 div.list-footer {
                     span {
                         (ui::count(((page - 1) * self.page_size + 1).min(last) as u64)) "–" (ui::count(last as u64)) " of "
-                        @if is_open_ended { "more than " } (ui::count(total as u64))
+                        @if *is_partial { "more than " } (ui::count(total as u64))
                     }
                     @if page > 1 { a.button.small href=(to_page(page - 1)) rel="prev" { "Previous" } }
                     @if let Some(next) = next { a.button.small href=(next) rel="next" { "Next" } }

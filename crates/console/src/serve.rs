@@ -186,7 +186,11 @@ async fn handle(mut cx: Cx, endpoint: &Endpoint, is_post: bool) -> Reply {
     let get = endpoint.get.as_ref().filter(|page| page.access.admits(cx.principal()));
     let goes_back = cx.value("_back").is_some();
     if let Some(post) = endpoint.post.as_ref().filter(|_| is_post && !goes_back) {
-        match call(post, &cx).await {
+        let reply = call(post, &cx).await;
+        if let (Err(Halt::Problem(problem)), Some(action)) = (&reply, cx.audited.lock().as_mut()) {
+            *action = format!("Failed ({}): {action}", problem.status);
+        }
+        match reply {
             Err(Halt::Problem(problem)) if get.is_some() => cx.problem = Some(*problem),
             reply => return reply,
         }

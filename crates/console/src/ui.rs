@@ -72,14 +72,22 @@ pub(crate) fn problem(problem: &Problem) -> Markup {
         div.notice.bad role="alert" {
             @for one in std::iter::once(problem).chain(&problem.more).take(SHOWN) {
                 p {
-                    strong { (sentence(&one.error)) }
-                    @if let Some(mend) = &one.mend { " " (sentence(mend)) }
+                    strong { (sentence(&without_commands(&one.error))) }
+                    @let mend = without_commands(one.mend.as_deref().unwrap_or_default());
+                    @if !mend.is_empty() { " " (sentence(&mend)) }
                     @if let Some(place) = one.place.as_ref().filter(|_| one.place != one.field) { " (" (place) ")" }
                 }
             }
             @if problem.more.len() >= SHOWN { p { "And " (problem.more.len() + 1 - SHOWN) " more." } }
         }
     }
+}
+
+/// Removes the advice for the command line that has no use on a page: options, and commands that only list.
+fn without_commands(message: &str) -> String {
+    let is_listing = |clause: &&str| clause.starts_with("see `tandem ") || clause.starts_with("`tandem ");
+    let clauses = message.split("; ").filter(|clause| !is_listing(clause));
+    clauses.map(|clause| clause.split(": `--").next().unwrap_or(clause)).collect::<Vec<_>>().join("; ")
 }
 
 /// Formats a message of a lower crate as a sentence.

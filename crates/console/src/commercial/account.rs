@@ -2,7 +2,7 @@
 
 use super::amount;
 use crate::chart::{Chart, Colour};
-use crate::list::{Cell, Column, List};
+use crate::list::{Cell, Column, List, batch};
 use crate::ui::{self, Tone};
 use crate::{Cx, Halt};
 use api::{Problem, ReportQuery};
@@ -163,8 +163,7 @@ pub(crate) async fn spend_chart(cx: &Cx, account: &api::Account) -> Markup {
 
 /// A card with the latest changes of the balance other than calls.
 pub(crate) async fn ledger(cx: &Cx, account: &api::Account) -> Result<Markup, Halt> {
-    let entries =
-        cx.tables().entries(&account.name, Day(0)..Day(i32::MAX), None, super::batch(cx, "ledger", ENTRIES)).await?;
+    let entries = cx.tables().entries(&account.name, Day(0)..Day(i32::MAX), None, batch(cx, "ledger", ENTRIES)).await?;
     let rows = entries.iter().map(|entry| {
         let entry = control::entries::entry(entry, currency(account).parse().ok());
         let details: Vec<_> =

@@ -1,8 +1,8 @@
 //! Invoices and credit notes, and closing a month.
 
-use super::{amount, batch, customer_url, form_card, next_batch, page_url};
+use super::{amount, customer_url, form_card, page_url};
 use crate::change::Review;
-use crate::list::{Cell, Column, List};
+use crate::list::{Cell, Column, List, batch};
 use crate::ui::{self, Field, Tone};
 use crate::{Cx, Halt, Reply};
 use api::{ClosePeriod, ClosedAccount, Problem, Scope};
@@ -35,7 +35,7 @@ pub(super) async fn list(cx: Cx) -> Reply {
 pub(crate) async fn of_account(cx: &Cx, account: Option<&str>) -> Result<Markup, Halt> {
     let most = batch(cx, "invoices", BATCH);
     let invoices = invoicing(cx).list(account.map(str::to_owned), cx.value("after"), most).await?;
-    let more = next_batch(cx, "invoices", invoices.get(most - 1).map(|last| &*last.number))?;
+    let more = invoices.get(most - 1).map(|last| last.number.to_string());
     let rows = invoices.iter().map(|invoice| {
         let mut cells = vec![Cell::mono(&invoice.number).link(page_url(cx, "invoices", &invoice.number))];
         cells.extend(account.is_none().then(|| Cell::text(&invoice.account).link(customer_url(&invoice.account))));

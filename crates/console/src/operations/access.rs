@@ -3,7 +3,7 @@
 use super::snapshots::{self, known};
 use super::words::{account_url, capitalised, moment, trunk_url};
 use crate::change::Review;
-use crate::list::{Cell, Column, List};
+use crate::list::{Cell, Column, List, batch};
 use crate::ui::{self, Field, Tone};
 use crate::{Cx, Halt, Reply, url};
 use api::{Ban, Listing, Registration, RejectedSource, Scope};
@@ -24,7 +24,7 @@ fn button(cx: &Cx, url: &str, label: &str) -> Cell {
 
 pub(super) async fn registrations(cx: Cx) -> Reply {
     let [only, after] = ["account", "after"].map(|name| cx.value(name).map(str::to_owned));
-    let listing = Listing { account: only, after, limit: Some(BATCH) };
+    let listing = Listing { account: only, after, limit: Some(batch(&cx, "registrations", BATCH)) };
     let page = cx.control().registrations(listing.clone()).await?;
     let row = |one: &Registration| {
         vec![
@@ -52,7 +52,7 @@ pub(super) async fn registrations(cx: Cx) -> Reply {
         Column::actions(),
     ];
     let list = List::new("registrations", columns)
-        .more(page.next.as_deref().map(|next| cx.url_with(&[("after", next)])))
+        .more(page.next.clone())
         .empty(
             "No registrations",
             "Phones and PBXs appear here when they register. If one is missing, see Rejected sources.",

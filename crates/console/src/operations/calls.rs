@@ -3,7 +3,7 @@
 use super::snapshots::{self, LIVE_CALLS};
 use super::summary;
 use super::words::{call_url, capitalised, clock, counted, moment};
-use crate::list::{Cell, Column, List};
+use crate::list::{Cell, Column, List, batch};
 use crate::ui::{self, Field, Tone};
 use crate::{Cx, Halt, Reply};
 use api::{CdrSearch, Problem, show_time};
@@ -106,7 +106,7 @@ fn search_form(cx: &Cx) -> Markup {
 pub(super) async fn search(cx: Cx) -> Reply {
     let found = query(&cx).and_then(|query| {
         let store = snapshots::store(cx.control())?;
-        cx.blocking(|| cdr_search::page(&*store, &query, BATCH, None))
+        cx.blocking(|| cdr_search::page(&*store, &query, batch(&cx, "calls", BATCH), None))
     });
     let results = match found {
         Ok(page) => results(&cx, &page)?,
@@ -146,7 +146,7 @@ fn results(cx: &Cx, page: &api::CdrPage) -> Result<Markup, Halt> {
     ];
     let list = List::new("calls", columns)
         .page_size(BATCH)
-        .more(page.next.as_deref().map(|next| cx.url_with(&[("after", next)])))
+        .more(page.next.clone())
         .empty(
             "No calls found",
             "A number matches as a whole, or by its last six or more digits. End it with * to search by prefix.",

@@ -1,8 +1,8 @@
 //! A customer's live and past calls, and its own leg of their SIP traces.
 
 use crate::chart::ladder;
-use crate::commercial::{amount, batch, next_batch, page_url};
-use crate::list::{Cell, Column, List};
+use crate::commercial::{amount, page_url};
+use crate::list::{Cell, Column, List, batch};
 use crate::ui::{self, Field, Tone};
 use crate::{Cx, Halt, Reply};
 use api::{CallFilter, Cdr, CdrPage, CdrSearch, Problem};
@@ -51,7 +51,7 @@ pub(super) async fn live(cx: Cx) -> Reply {
     let list = List::new("live", columns)
         .sorted_by_descending("Started")
         .live()
-        .more(next_batch(&cx, "live", page.next.as_deref())?)
+        .more(page.next.clone())
         .empty("No calls at the moment", "This page updates by itself.");
     let body = html! {
         @if !page.missing.is_empty() {
@@ -148,7 +148,7 @@ pub(super) async fn history(cx: Cx) -> Reply {
         ..CdrSearch::default()
     };
     let page = search(&cx, asked, batch(&cx, "calls", BATCH))?;
-    let more = next_batch(&cx, "calls", page.next.as_deref())?;
+    let more = page.next.clone();
     let body = html! {
         (ui::filters(&cx, "Search", html! {
             (Field::text(&cx, "number", "Number").placeholder("Or its last six digits"))

@@ -2,8 +2,8 @@
 
 use super::own_row;
 use crate::change::Change;
-use crate::commercial::{batch, form_card, next_batch, page_url};
-use crate::list::{Cell, Column, List};
+use crate::commercial::{form_card, page_url};
+use crate::list::{Cell, Column, List, batch};
 use crate::ui::{self, Field};
 use crate::{Cx, Reply};
 use api::Problem;
@@ -40,7 +40,7 @@ pub(super) async fn list(cx: Cx) -> Reply {
     let own = view.tables().list((Kind::Number, None), after.as_ref(), (Some(cx.account()?), None));
     let most = batch(&cx, "numbers", BATCH);
     let numbers: Vec<Value> = own.take(most).map(|row| view.tables().to_json(&row, &audience)).collect();
-    let more = next_batch(&cx, "numbers", numbers.get(most - 1).and_then(|last| last["number"].as_str()))?;
+    let more = numbers.get(most - 1).and_then(|last| last["number"].as_str()).map(str::to_owned);
     let rows = numbers.iter().map(|row| {
         let number = row["number"].as_str().unwrap_or_default();
         let (url, to) = (page_url(&cx, "numbers", number), |field: &str| row[field].as_str());

@@ -8,9 +8,9 @@ use model::RowKey;
 
 /// A form that is posted to `action`, or to this page if that is empty.
 pub(crate) fn form(cx: &Cx, action: impl AsRef<str>, submit: impl Render, fields: impl Render) -> Markup {
-    let action = Some(action.as_ref()).filter(|action| !action.is_empty());
+    let action = if action.as_ref().is_empty() { cx.url_with(&[]) } else { action.as_ref().to_owned() };
     html! {
-        form.form method="post" action=[action] enctype="multipart/form-data" {
+        form.form method="post" action=(action) enctype="multipart/form-data" {
             (hidden("_csrf", &cx.user.csrf))
             (fields)
             div.row.submit { button.primary { (submit) } }

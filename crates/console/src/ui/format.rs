@@ -46,7 +46,7 @@ pub(crate) fn ago(cx: &Cx, at: Wall) -> Markup {
         seconds @ ..60 => format!("{seconds} s"),
         seconds @ ..7200 => format!("{} min", seconds / 60),
         seconds @ ..172_800 => format!("{} h", seconds / 3600),
-        seconds => format!("{} days", seconds / 86_400),
+        seconds => format!("{} days", (seconds + 43_200) / 86_400),
     };
     element(cx, at, &if at > now { format!("in {span}") } else { format!("{span} ago") })
 }
