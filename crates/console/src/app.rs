@@ -28,7 +28,8 @@ pub(crate) struct App {
     pub(crate) options: Options,
     pub(crate) menu: Vec<MenuEntry>,
     pub(crate) uploads: Uploads,
-    pub(crate) snapshots: crate::operations::Shared,
+    /// What pages keep between requests, by type.
+    pub(crate) page_state: Mutex<axum::http::Extensions>,
     /// The CSRF token of local users who need no login.
     pub(crate) local_csrf: String,
     /// The sessions that were started without a quorum.

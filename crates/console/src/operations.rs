@@ -11,6 +11,7 @@ mod route;
 mod snapshots;
 mod status;
 mod summary;
+mod trouble;
 mod troubles;
 mod trunks;
 mod watched;
@@ -18,7 +19,6 @@ mod words;
 
 use crate::{Menu, Page, icon};
 use api::Scope;
-pub(crate) use snapshots::Shared;
 
 pub(crate) fn pages() -> Vec<Page> {
     vec![

@@ -60,7 +60,7 @@ pub(crate) fn router(options: Options, pages: Vec<Page>) -> Router {
         options,
         menu,
         uploads: Uploads::default(),
-        snapshots: crate::operations::Shared::default(),
+        page_state: Mutex::default(),
         local_csrf: random_secret(),
         local_logins: Mutex::default(),
         throttle: Mutex::default(),

@@ -270,7 +270,8 @@ fn audio(media: &[api::MediaSide], last: &Cdr) -> Markup {
     };
     let side = |side: &api::MediaSide| {
         let loss = 100.0 * float(side.lost) / float(side.lost + side.packets);
-        let rest = format!("{}, {loss:.1} % lost, jitter {:.1} ms", counted(side.packets, "packet"), side.jitter_ms);
+        let rest =
+            format!("{}, {loss:.1} % lost, jitter {:.1}\u{a0}ms", counted(side.packets, "packet"), side.jitter_ms);
         let value = if side.packets == 0 { ui::badge(Tone::Bad, "No audio received") } else { rated(side.mos, rest) };
         (if side.side == "caller" { "From the caller" } else { "From the callee" }, value)
     };

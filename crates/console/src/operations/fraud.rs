@@ -2,7 +2,7 @@
 
 use super::snapshots::{self, LIVE_CALLS, Spending};
 use super::words::{account_url, capitalised, clock, counted, moment, money, rounded, spending_url};
-use crate::change::Review;
+use crate::change::{Change, Review};
 use crate::list::{Cell, Column, List};
 use crate::ui::{self, Tone};
 use crate::{Cx, Halt, Reply, url};
@@ -326,7 +326,7 @@ pub(super) async fn suspend(cx: Cx) -> Reply {
 
 pub(super) async fn resume(cx: Cx) -> Reply {
     let name = named(&cx)?.name.clone();
-    let change = crate::change::Change::new(format!("Resume {name}"));
+    let change = Change::new(format!("Resume {name}"));
     change
         .patch(model::RowKey::Account(name.clone()), serde_json::json!({ "suspended": false }), None)
         .commit(&cx)

@@ -2,7 +2,8 @@
 
 use super::snapshots::{self, Day, HOUR_MS, known, shown};
 use super::status::Status;
-use super::troubles::{self, Trouble, is_down};
+use super::trouble::{self, Trouble};
+use super::troubles::{self, is_down};
 use super::words::{DASH, clock, counted, figure};
 use crate::chart::{self, Chart, Colour, float};
 use crate::ui::{self, Tone};
@@ -75,7 +76,7 @@ fn attention(cx: &Cx, troubles: &[Trouble], has_cdrs: bool) -> Markup {
     }
     let shown = if cx.value("all").is_some() { troubles.len() } else { troubles.len().min(TROUBLES) };
     html! {
-        (troubles::list(&troubles[..shown]))
+        (trouble::list(&troubles[..shown]))
         @if shown < troubles.len() { p.more { a href=(cx.url_with(&[("all", "1")])) { "Show all " (troubles.len()) } } }
     }
 }

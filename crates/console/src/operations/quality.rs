@@ -2,7 +2,7 @@
 
 use super::snapshots::{self, known, shown};
 use super::summary;
-use super::troubles::{self, Severity, Trouble};
+use super::trouble::{self, Severity, Trouble};
 use super::words::{account_url, clock, counted, figure, sip_status, trunk_url};
 use crate::chart::{self, Chart, Colour, float};
 use crate::list::{Cell, Column, List};
@@ -140,7 +140,7 @@ pub(super) async fn page(cx: Cx) -> Reply {
     let names = KINDS.iter().find(|names| cx.value("by") == Some(names.slug)).unwrap_or(&KINDS[0]);
     let went_bad = shown(reading.as_ref(), |survey| match &troubles(&cx, survey, |_| true)[..] {
         [] => ui::empty("Nothing went bad", "NER, ASR, MOS, PDD and call volume are as in the hours before."),
-        troubles => troubles::list(troubles),
+        troubles => trouble::list(troubles),
     });
     let survey = known(reading.as_ref());
     let title = survey.map_or_else(|| "Last hour".to_owned(), |it| format!("Since {}", clock(&cx, it.quarter(RECENT))));
@@ -211,7 +211,7 @@ pub(super) async fn subject(cx: Cx) -> Reply {
     let body = shown(reading.as_ref(), |survey| {
         let troubles = troubles(&cx, survey, |found| found.subject == subject);
         html! {
-            @if !troubles.is_empty() { (ui::card("Went bad in the last hour", troubles::list(&troubles))) }
+            @if !troubles.is_empty() { (ui::card("Went bad in the last hour", trouble::list(&troubles))) }
             (figures(&cx, survey, &subject))
         }
     });

@@ -33,13 +33,17 @@ const AUXILIARY: Pace = pace(3, 30, 120, 40);
 
 /// The state that the operator's pages keep between requests.
 #[derive(Default)]
-pub(crate) struct Shared {
+struct Shared {
     status: Watched<Status>,
     survey: Watched<Survey>,
     day: Watched<Day>,
     calls: Watched<api::Calls>,
     spending: Watched<Spending>,
     customers: Watched<Customers>,
+}
+
+fn shared(cx: &Cx) -> Arc<Shared> {
+    Arc::clone(cx.app.page_state.lock().get_or_insert_default::<Arc<Shared>>())
 }
 
 /// Shows a reading, or why there is none. The rest of the page works either way.
@@ -71,7 +75,7 @@ pub(super) async fn status(cx: &Cx) -> Reading<Status> {
         let (cluster, trunks) = runtime.block_on(async { tokio::join!(control.cluster(), control.trunks()) });
         Ok(Status::new(at, cluster?, trunks?.trunks, previous))
     });
-    required(cx.app.snapshots.status.get("", STATUS, reader).await)
+    required(shared(cx).status.get("", STATUS, reader).await)
 }
 
 pub(super) async fn survey(cx: &Cx) -> Option<Reading<Survey>> {
@@ -79,7 +83,7 @@ pub(super) async fn survey(cx: &Cx) -> Option<Reading<Survey>> {
     let reader: Reader<Survey> = Arc::new(move |_, previous| {
         Survey::take(&*store(&*control)?, api::now(), previous).map_err(cdr_search::problem)
     });
-    cx.app.snapshots.survey.get("", AUXILIARY, reader).await
+    shared(cx).survey.get("", AUXILIARY, reader).await
 }
 
 /// All calls of the last 24 hours, by hour.
@@ -96,7 +100,7 @@ pub(super) async fn day(cx: &Cx) -> Option<Reading<Day>> {
         let query = TotalsQuery { since, until, period: Some(Period::Hour), ..TotalsQuery::default() };
         Ok(Day { since, totals: store(&*control)?.totals(&query).map_err(cdr_search::problem)? })
     });
-    cx.app.snapshots.day.get("", AUXILIARY, reader).await
+    shared(cx).day.get("", AUXILIARY, reader).await
 }
 
 /// Up to [`LIVE_CALLS`] live calls.
@@ -105,7 +109,7 @@ pub(super) async fn calls(cx: &Cx, account: Option<&str>, trunk: Option<&str>) -
     let (account, trunk) = (account.map(str::to_owned), trunk.map(str::to_owned));
     let filter = api::CallFilter { account, trunk, limit: Some(LIVE_CALLS), ..api::CallFilter::default() };
     let reader: Reader<api::Calls> = Arc::new(move |runtime, _| runtime.block_on(control.calls(filter.clone())));
-    required(cx.app.snapshots.calls.get(&key, CALLS, reader).await)
+    required(shared(cx).calls.get(&key, CALLS, reader).await)
 }
 
 /// What live calls cost.
@@ -145,7 +149,7 @@ pub(super) async fn spending(cx: &Cx, account: Option<&str>) -> Reading<Spending
         exposures.retain(|exposure| is_wanted(&exposure.account));
         Ok(Spending { exposures, is_sample: more, running: running?.costs, missing })
     });
-    required(cx.app.snapshots.spending.get(account.unwrap_or_default(), CALLS, reader).await)
+    required(shared(cx).spending.get(account.unwrap_or_default(), CALLS, reader).await)
 }
 
 /// What keeps customers from calling.
@@ -160,5 +164,5 @@ pub(super) async fn customers(cx: &Cx) -> Option<Reading<Customers>> {
         let accounts = control::accounts::all(tables.view().tables(), &tables.ledger(), api::now(), |_| true);
         Ok(Customers { accounts, rejections: runtime.block_on(control.rejections())? })
     });
-    cx.app.snapshots.customers.get("", AUXILIARY, reader).await
+    shared(cx).customers.get("", AUXILIARY, reader).await
 }

@@ -3,7 +3,8 @@
 use super::quality;
 use super::snapshots::{self, known, shown};
 use super::status::Status;
-use super::troubles::{self, Severity};
+use super::trouble::{self, Severity};
+use super::troubles;
 use super::words::{DASH, account_url, capitalised, figure, trunk_url};
 use crate::chart::{self, Bar, Colour, float};
 use crate::list::{Cell, Column, List};
@@ -128,7 +129,7 @@ pub(super) async fn page(cx: Cx) -> Reply {
     let is_urgent = troubles.iter().any(|trouble| trouble.severity < Severity::Notice);
     let body = html! {
         @if !troubles.is_empty() {
-            (ui::card(if is_urgent { "Needs attention" } else { "Notices" }, troubles::list(&troubles)))
+            (ui::card(if is_urgent { "Needs attention" } else { "Notices" }, trouble::list(&troubles)))
         }
         (ui::columns(html! {
             (ui::card("Now", now(&cx, &status, known(reading.as_ref()), &row, trunk)))
