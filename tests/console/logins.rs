@@ -133,7 +133,14 @@ fn console_outlives_sites(demo: &Demo<'_>) {
     browser.click("Kill lon");
     wait_lon("down");
     browser.expect("Nodes up 2 of 3");
+    browser.expect("Critical Site lon is down");
     browser.check("site-down");
+    for page in ["/live", "/trunks", "/fraud"] {
+        browser.open(page);
+        browser.expect("Not included: lon-1");
+    }
+    browser.open("/calls?outcome=answered");
+    browser.expect("Answered");
     browser.click("Bring lon back");
     wait_lon("up");
 

@@ -3,6 +3,8 @@
 use crate::browser::Browser;
 use crate::devtools::LIMIT;
 use crate::{Task, demo::Demo};
+use tests::agent::digest;
+use tests::datagram::{Datagrams, request};
 use tests::process::wait_until;
 use tests::tables::Tables;
 use tests::{Agent, Lab, Node};
@@ -173,7 +175,7 @@ fn test_a_route(demo: &Demo<'_>) {
     browser.expect("margin 46.2 %");
     check_both(browser, "route");
     test("acme-pbx", "12");
-    browser.expect("would be rejected with 404");
+    browser.expect("would be rejected with 403 Forbidden: no price");
     test("<b>nobody", "+447700900123");
     browser.expect("There is no trunk or user <b>nobody");
 }
@@ -217,7 +219,7 @@ fn stop_fraud(demo: &Demo<'_>) {
 
 fn find_a_rejected_phone(demo: &Demo<'_>) {
     let (browser, node) = (&demo.browser, format!("{}:5060", demo.lab.host(11)));
-    let (phone, stranger) = (Agent::bind(demo.lab, 201, 5060), Agent::bind(demo.lab, 202, 5060));
+    let phone = Agent::bind(demo.lab, 201, 5060);
     assert_eq!(
         [phone.register(&node, "alice", "old-secret"), phone.register(&node, "alice", "alice-secret")],
         [403, 200]
@@ -230,10 +232,21 @@ fn find_a_rejected_phone(demo: &Demo<'_>) {
     browser.expect("alice is no longer registered");
 
     let banned = demo.lab.host(202).to_string();
-    // Each node limits the rate of requests from one address.
-    let mut nodes = [11, 21, 31].map(|host| format!("{}:5060", demo.lab.host(host))).into_iter().cycle();
-    wait_until("a ban", LIMIT, || {
-        stranger.register(&nodes.next().unwrap_or_default(), "nobody", "guess");
+    // Most guesses get no response, so they are sent without waiting for one.
+    let (stranger, mut guesses) = (Datagrams::bind(demo.lab, 202, 0), 0);
+    let send = |id: u32, headers: &str| {
+        let text = request("REGISTER", &node, stranger.address(), &format!("guess{id}"));
+        stranger.send(&node, text.replace("Contact:", &format!("{headers}Contact:")).as_bytes());
+    };
+    send(0, "");
+    let challenge = stranger.receive_start("SIP/2.0 401", LIMIT).expect("a challenge");
+    let wrong =
+        format!("Authorization: {}\r\n", digest::answer(&challenge, "nobody", "guess", "REGISTER", "sip:tandem"));
+    wait_until("a ban", LIMIT / 3, || {
+        for _ in 0..4 {
+            guesses += 1;
+            send(guesses, &wrong);
+        }
         demo.cli(&["bans"]).contains(&banned)
     });
     browser.open("/rejections");
