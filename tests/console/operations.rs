@@ -112,6 +112,12 @@ fn find_a_call(demo: &Demo<'_>) {
 
     browser.open("/calls?number=%3Ci%3Enobody&since=yesterday");
     browser.expect("is not a time");
+    browser.wide();
+    let written = format!("%2B44+(0){}", &number[3..]);
+    browser.open(&format!("/calls?number={written}"));
+    browser.expect(&format!("{number} acme-pbx"));
+    browser.open("/calls?account=Acme");
+    browser.expect("There is no account named Acme");
     browser.open("/calls/0.0.0");
     browser.expect("There is no call");
     open_first_call(browser, "/calls?destination=Pakistan+mobile&outcome=answered", "no longer stored");
@@ -196,6 +202,7 @@ fn stop_fraud(demo: &Demo<'_>) {
     browser.click("Block and hang up");
     browser.expect("No live calls");
     assert_eq!(calls("umbrella"), 0);
+    browser.expect("by admin");
 
     // Without an incident.
     browser.open("/fraud/accounts/globex");
@@ -211,6 +218,9 @@ fn stop_fraud(demo: &Demo<'_>) {
     browser.click("Apply");
     browser.expect_no("is suspended");
 
+    // The thief has gone on dialling, and those rejections are no outage.
+    browser.open("/quality");
+    browser.expect("Notice Failed calls to International networks");
     browser.open("/fraud");
     browser.click("Close");
     browser.click("Close the incident");

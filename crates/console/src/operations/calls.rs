@@ -35,13 +35,31 @@ fn is_call_id(text: &str) -> bool {
     is_ours || text.contains('@') || (text.len() >= 16 && text.contains(char::is_alphabetic))
 }
 
+/// Removes the national prefix from a number such as `+44 (0)20 7946 0000`.
+fn without_trunk_prefix(number: &str) -> String {
+    number.replace("(0)", "")
+}
+
+/// A notice for each account or trunk in the form that does not exist. The search still runs, since a deleted one may
+/// have CDRs.
+fn unknown_parties(cx: &Cx) -> Markup {
+    let view = cx.view();
+    let account = cx.value("account").filter(|name| view.account(name).is_none()).map(|name| ("account", name));
+    let trunk = cx.value("trunk").filter(|name| view.trunk(name).is_none()).map(|name| ("trunk", name));
+    html! {
+        @for (kind, name) in account.into_iter().chain(trunk) {
+            (ui::notice(Tone::Warn, format!("There is no {kind} named {name}. Names are case-sensitive.")))
+        }
+    }
+}
+
 fn query(cx: &Cx) -> Result<CdrSearch, Problem> {
     let text = |name: &str| cx.value(name).map(str::to_owned);
     let (mut number, mut call_id, mut prefix) = (None, None, text("prefix"));
     match text("number") {
         Some(id) if is_call_id(&id) => call_id = Some(id),
         Some(start) if start.ends_with('*') => prefix = Some(start.trim_end_matches('*').to_owned()),
-        other => number = other,
+        other => number = other.as_deref().map(without_trunk_prefix),
     }
     // A carrier sees every attempt; anybody else asks for calls.
     let outcome = match cx.value("outcome") {
@@ -91,6 +109,7 @@ fn search_form(cx: &Cx) -> Markup {
     };
     html! {
         (ui::filters(cx, "Find calls", fields))
+        (unknown_parties(cx))
         @if further().next().is_some() {
             p.chips {
                 @for (name, label, value) in further() {
@@ -169,7 +188,7 @@ async fn matching_live(cx: &Cx) -> Markup {
         return html! {};
     };
     let Ok(live) = snapshots::calls(cx, cx.value("account"), cx.value("trunk")).await else { return html! {} };
-    let filter = cdr::Filter { number: Some(number.to_owned()), ..cdr::Filter::default() };
+    let filter = cdr::Filter { number: Some(without_trunk_prefix(number)), ..cdr::Filter::default() };
     let matches = |call: &&api::Call| call.id == number || filter.matches(&super::call::as_cdr(call));
     html! {
         @for call in live.calls.iter().filter(matches).take(5) {

@@ -36,6 +36,15 @@ fn destinations(incident: &Incident) -> String {
     incident.group.as_ref().map_or_else(|| prefixes.join(", "), |group| format!("the group {group}"))
 }
 
+/// Who took an action. The name is empty on a node that requires no login.
+fn author(action: &api::IncidentAction) -> &str {
+    match action.taken_by.as_deref() {
+        None => "Tandem",
+        Some("") => "an operator",
+        Some(name) => name,
+    }
+}
+
 fn open_incidents(cx: &Cx, account: Option<&str>) -> Markup {
     let filter = IncidentFilter { account: account.map(str::to_owned), limit: Some(INCIDENTS), ..Default::default() };
     let mut open = incidents::list(cx.tables(), &filter).incidents;
@@ -66,7 +75,7 @@ fn open_incidents(cx: &Cx, account: Option<&str>) -> Markup {
                         @for taken in incident.actions.iter().filter(|it| it.action != "alert" && it.undone.is_none()) {
                             p {
                                 (capitalised(&taken.action.replace('_', " "))) " at " (clock(cx, moment(&taken.taken)))
-                                " by " (taken.taken_by.as_deref().filter(|by| !by.is_empty()).unwrap_or("Tandem")) "."
+                                " by " (author(taken)) "."
                             }
                         }
                     }

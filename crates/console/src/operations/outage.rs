@@ -93,11 +93,20 @@ fn effect(cx: &Cx, trunk: &str, after: &View) -> Markup {
             " were routed again without it. Calls of SIP users are left out."
         }
         @for line in &refused { (ui::notice(Tone::Bad, capitalised(line))) }
-        ul.lines { @for line in &others { li { (capitalised(line)) } } }
+        ul.lines { @for line in &others { li { (capitalised(&with_rounded_amounts(line))) } } }
         @if !losses.is_empty() { (ui::notice(Tone::Warn, html! { @for line in &losses { p { (capitalised(line)) } } })) }
         h3 { "Customers affected" }
         (customers(&page.rows))
     }
+}
+
+/// Turns `cost 17.184871 EUR, not 15.666226` into `cost 17.18 EUR instead of 15.67`.
+fn with_rounded_amounts(line: &str) -> String {
+    if !line.starts_with("cost ") && !line.starts_with("profit ") {
+        return line.to_owned();
+    }
+    let round = |word: &str| word.parse::<f64>().map_or_else(|_| word.to_owned(), |amount| format!("{amount:.2}"));
+    line.split(' ').map(round).collect::<Vec<_>>().join(" ").replace(", not ", " instead of ")
 }
 
 fn customers(rows: &[Cdr]) -> Markup {

@@ -23,6 +23,8 @@ pub(super) async fn page(cx: Cx) -> Reply {
     let (status, survey) = (status?, known(survey.as_ref()));
     let troubles = troubles::all(&cx, &status, survey, known(customers.as_ref()));
     let body = html! {
+        // Until the cluster declares a silent node down, nothing else explains why its calls are not counted.
+        @if !status.cluster.nodes.iter().any(is_down) { (ui::missing(&status.cluster.missing)) }
         (stats(&cx, &status, survey))
         div.split {
             (ui::card("Needs attention", attention(&cx, &troubles, survey.is_some())))

@@ -77,6 +77,11 @@ fn is_taken_out(cx: &Cx, Subject { kind, name }: &Subject) -> bool {
     }
 }
 
+/// Whether the calls fail because a fraud incident blocks them, as intended.
+pub(super) fn is_blocked(found: &Degradation) -> bool {
+    found.cause.as_ref().is_some_and(|(code, reason)| *code == 403 && reason.contains("fraud"))
+}
+
 /// `from acme`, or `to alpha`.
 fn directed(Subject { kind, name }: &Subject) -> String {
     format!("{} {name}", if matches!(kind, Kind::Account | Kind::IngressTrunk) { "from" } else { "to" })
@@ -125,7 +130,7 @@ fn trouble(cx: &Cx, survey: &Survey, found: &Degradation) -> Trouble {
     };
     let (severity, colour) = match (until, since, symptom) {
         (Some(_), ..) => (Severity::Notice, Colour::Muted),
-        _ if is_taken_out(cx, subject) => (Severity::Notice, Colour::Muted),
+        _ if is_taken_out(cx, subject) || is_blocked(found) => (Severity::Notice, Colour::Muted),
         (None, Some(_), Symptom::Failures) if due_to.is_none() => (Severity::Critical, Colour::Bad),
         (None, ..) => (Severity::Warning, Colour::Warn),
     };

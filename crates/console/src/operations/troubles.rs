@@ -15,7 +15,8 @@ const REJECTED_MS: u64 = 600_000;
 
 /// All troubles, the worst first. Within a severity, those that affect more calls come first.
 pub(super) fn all(cx: &Cx, status: &Status, survey: Option<&Survey>, customers: Option<&Customers>) -> Vec<Trouble> {
-    let is_current = |found: &Degradation| found.until.is_none() && found.due_to.is_none();
+    let is_current =
+        |found: &Degradation| found.until.is_none() && found.due_to.is_none() && !quality::is_blocked(found);
     let mut all = of_cluster(&status.cluster);
     all.extend(of_fraud(cx));
     all.extend(status.trunks.iter().flat_map(|trunk| of_trunk(cx, trunk)));
