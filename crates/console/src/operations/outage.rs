@@ -94,7 +94,9 @@ fn effect(cx: &Cx, trunk: &str, after: &View) -> Markup {
         }
         @for line in &refused { (ui::notice(Tone::Bad, capitalised(line))) }
         ul.lines { @for line in &others { li { (capitalised(&with_rounded_amounts(line))) } } }
-        @if !losses.is_empty() { (ui::notice(Tone::Warn, html! { @for line in &losses { p { (capitalised(line)) } } })) }
+        @if !losses.is_empty() {
+            (ui::notice(Tone::Warn, html! { @for line in &losses { p { (capitalised(line)) } } }))
+        }
         h3 { "Customers affected" }
         (customers(&page.rows))
     }

@@ -68,7 +68,8 @@ fn stats(cx: &Cx, status: &Status, survey: Option<&Survey>) -> Markup {
 fn attention(cx: &Cx, troubles: &[Trouble], has_cdrs: bool) -> Markup {
     if cx.view().trunks().next().is_none() && troubles.is_empty() {
         let hint = html! {
-            a href="/config/new/trunk" { "Add a carrier's trunk" } ", then " a href="/customers/new" { "a customer" } "."
+            a href="/config/new/trunk" { "Add a carrier's trunk" } ", then "
+            a href="/customers/new" { "a customer" } "."
         };
         return ui::empty("No trunks yet", hint);
     }
