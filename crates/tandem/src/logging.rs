@@ -26,13 +26,15 @@ const USUAL: &str = "info";
 
 /// Maximum log levels of libraries, unless they are named explicitly. ractor opens an unused span around every actor
 /// poll. openraft reports an unreachable peer several times per second, which the mesh logs once. stun_types and
-/// rtc_dtls warn about any packet from unknown senders.
-const LIBRARIES: [(&str, LevelFilter); 5] = [
+/// rtc_dtls warn about any packet from unknown senders. rskafka logs every connection attempt, and the sink reports
+/// the failure itself.
+const LIBRARIES: [(&str, LevelFilter); 6] = [
     ("ractor", LevelFilter::WARN),
     ("hickory_resolver", LevelFilter::WARN),
     ("openraft", LevelFilter::ERROR),
     ("stun_types", LevelFilter::ERROR),
     ("rtc_dtls", LevelFilter::ERROR),
+    ("rskafka", LevelFilter::OFF),
 ];
 
 /// Starts logging at `TANDEM_LOG`, or INFO, until the returned guard is dropped. Phone numbers and addresses of calls
