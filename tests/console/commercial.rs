@@ -43,6 +43,10 @@ fn add_a_customer(demo: &Demo<'_>) {
     browser.expect("020 7123 0900 is not a phone number");
     browser.check("new-customer");
     browser.fill("Phone number", "+44 20 7123 0900");
+    browser.fill("Daily spend limit", "1.000");
+    browser.click("Preview");
+    browser.expect("The daily limit 1.000 is not an amount in EUR");
+    browser.fill("Daily spend limit", "");
     browser.click("Preview");
     browser.expect("+ trunk hooli-pbx");
     browser.click("Apply");
@@ -101,6 +105,15 @@ fn import_a_rate_sheet(demo: &Demo<'_>) {
     browser.click("Find");
     browser.expect("Spain 0.007 – 60/60");
     browser.expect_no("Iridium");
+
+    // The second trunk of this route would still earn money.
+    browser.open("/rates/import?deck=alpha");
+    browser.upload("Rate sheet", "alpha.csv", "Prefix,Rate,Increment\n447,0.095,1/1\n");
+    browser.click("Upload");
+    browser.click("Continue");
+    browser.expect("Account globex: calls to 447 go to");
+    browser.expect("three minutes cost 0.285 EUR and are sold for 0.117");
+    browser.expect("United Kingdom mobile increase 0.021 1/1 0.095 1/1");
 }
 
 fn derive_prices(demo: &Demo<'_>) {
@@ -168,6 +181,7 @@ fn read_profit(demo: &Demo<'_>) {
     browser.open_until("/profit?period=week", "umbrella");
     browser.check("profit");
     browser.click("globex");
+    browser.click("Vendor");
     browser.click("gamma");
     browser.expect("By destination");
     browser.expect_no("United Kingdom");
@@ -186,6 +200,7 @@ fn close_the_month(demo: &Demo<'_>) {
     browser.click("Close a month");
     browser.click("Preview");
     browser.expect("+ invoice to globex");
+    browser.expect("Account umbrella has calls for");
     browser.check("close-review");
     assert_eq!(api(demo, "invoices")["invoices"][0], Value::Null, "a preview issues nothing");
     browser.click("Issue invoices");

@@ -33,9 +33,12 @@ pub struct Imported {
     /// What was skipped or counted, and how prices change.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,
-    /// Those of the `notes` that name customers who would be sold below cost.
+    /// In a dry run of rates: the customers who would be sold below cost, on every trunk or on the one tried first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub below_cost: Vec<String>,
+    /// In a dry run of rates: the first 20 prefixes whose price without qualifiers changes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub price_changes: Vec<crate::RateChange>,
     /// What the operator should check.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,

@@ -5,8 +5,8 @@ use super::{form_card, page_url};
 use crate::change::{Change, Review};
 use crate::ui::{self, Field, Tone};
 use crate::{Cx, Reply};
-use api::{DeriveDeck, DerivedDeck, Problem};
-use maud::{Markup, html};
+use api::{DeriveDeck, Problem};
+use maud::html;
 use model::{Kind, Row, RowKey};
 use serde_json::json;
 use std::collections::BTreeSet;
@@ -149,45 +149,14 @@ pub(super) async fn derive(cx: Cx) -> Reply {
     let by = Review::new(format!("Derive {name}"))
         .lines(vec![format!("~ deck {name}: {} rates from {}", ui::count(draft.rates), request.vendors.join(", "))])
         .warnings(Vec::from_iter((draft.omitted > 0).then_some(omitted)))
-        .effect(effect(&cx, &draft))
+        .effect(html! { (rates::change_stats(&draft.notice)) (rates::first_changes(&cx, &draft.notice.changes)) })
         .button("Apply prices")
         .confirm(&cx)?;
     let request = DeriveDeck { dry_run: false, who: by.who, comment: by.comment, ..request };
     let derived = control::decks::derive(cx.tables(), cx.principal(), name.to_owned(), request).await?;
+    cx.audit(format!("Derive {name}: revision {}", derived.revision));
     cx.redirect(
         notice_url,
         &format!("Derived {name} as revision {}. Send this notice to its customers.", derived.revision),
     )
-}
-
-fn effect(cx: &Cx, draft: &DerivedDeck) -> Markup {
-    html! {
-        (rates::change_stats(&draft.notice))
-        div.card { table.sheet {
-            caption { "The first changes, in " (draft.notice.currency) " per minute" }
-            thead {
-                tr {
-                    th { "Prefix" } th { "Destination" } th { "Change" }
-                    th.num { "Before" } th.num { "After" } th { "Effective" }
-                }
-            }
-            tbody {
-                @for change in &draft.notice.changes {
-                    tr {
-                        td.mono { "+" (change.prefix) }
-                        td { (change.destination) }
-                        td { (ui::badge(rates::change_tone(change), &change.change)) }
-                        td.num { (rates::terms(change.previous.as_ref())) }
-                        td.num { (rates::terms(change.price.as_ref())) }
-                        td {
-                            @if let Some(at) = api::parse_time(&change.effective).filter(|at| *at > api::now()) {
-                                (ui::time(cx, at))
-                            }
-                            @else { "At once" }
-                        }
-                    }
-                }
-            }
-        } }
-    }
 }

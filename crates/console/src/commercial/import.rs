@@ -4,7 +4,7 @@
 
 mod mapping;
 
-use super::rates::{NEW_DECK, Usage};
+use super::rates::{NEW_DECK, Usage, first_changes};
 use super::{form_card, page_url};
 use crate::change::Review;
 use crate::ui::{self, Field, Tone};
@@ -81,10 +81,11 @@ pub(super) async fn submit(cx: Cx) -> Reply {
     let by = Review::new(format!("Import {} into {deck}", cx.file("file")?.name))
         .lines(vec![format!("~ deck {deck}: {}", draft.summary)])
         .warnings(draft.warnings.clone())
-        .effect(effect(&draft))
+        .effect(effect(&cx, &draft))
         .button("Apply rates")
         .confirm(&cx)?;
     let Imported { revision, added, changed, removed, .. } = read(&cx, &options, Pass::Apply(by)).await?;
+    cx.audit(format!("Import rates into {deck}: revision {revision}"));
     let notice = format!("Imported as revision {revision}: {added} rates added, {changed} changed, {removed} removed.");
     cx.redirect(page_url(&cx, "rates", deck), &notice)
 }
@@ -119,22 +120,23 @@ async fn read(cx: &Cx, options: &Options, pass: Pass) -> Result<Imported, Proble
     result
 }
 
-fn effect(draft: &Imported) -> Markup {
+fn effect(cx: &Cx, draft: &Imported) -> Markup {
     let bullets = |lines: &[String]| html! { ul.findings { @for line in lines { li { (ui::sentence(line)) } } } };
     let notes: Vec<String> = draft.notes.iter().filter(|note| !draft.below_cost.contains(note)).cloned().collect();
     let tone = |count: u64, tone: Tone| if count == 0 { Tone::Neutral } else { tone };
     html! {
         (ui::stats(html! {
-            (ui::stat("Added", ui::count(draft.added), "", tone(draft.added, Tone::Info)))
+            (ui::stat("Added", ui::count(draft.added), "New prefixes, or new dates", tone(draft.added, Tone::Info)))
             (ui::stat("Changed", ui::count(draft.changed), "", tone(draft.changed, Tone::Warn)))
             (ui::stat("Removed", ui::count(draft.removed), "", tone(draft.removed, Tone::Bad)))
             (ui::stat("Unchanged", ui::count(draft.same), "", Tone::Neutral))
         }))
         @if draft.below_cost.is_empty() {
-            (ui::notice(Tone::Good, "These rates make no customer's prices fall below cost."))
+            (ui::notice(Tone::Info, "No changed prefix loses more money than before on a three-minute call."))
         } @else {
             (ui::notice(Tone::Bad, html! { strong { "Sold below cost" } (bullets(&draft.below_cost)) }))
         }
+        @if !draft.price_changes.is_empty() { (first_changes(cx, &draft.price_changes)) }
         @if !notes.is_empty() { (ui::card("Details", bullets(&notes))) }
         @if !draft.simulated.is_empty() {
             (ui::card("The last hour's calls at these rates", bullets(&draft.simulated)))

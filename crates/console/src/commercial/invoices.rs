@@ -5,9 +5,10 @@ use crate::change::Review;
 use crate::list::{Cell, Column, List, batch};
 use crate::ui::{self, Field, Tone};
 use crate::{Cx, Halt, Reply};
-use api::{ClosePeriod, ClosedAccount, Problem, Scope};
+use api::{ClosePeriod, ClosedAccount, Problem, ReportQuery, Scope};
 use billing::{Invoice, InvoiceParty};
 use control::invoices::Invoicing;
+use control::reports;
 use jiff::ToSpan as _;
 use maud::{Markup, html};
 use rust_decimal::Decimal;
@@ -163,6 +164,23 @@ fn failures(accounts: &[ClosedAccount]) -> Vec<String> {
     accounts.iter().filter_map(|it| Some(format!("{}: {}", it.account, it.error.as_ref()?))).collect()
 }
 
+/// Warnings about the accounts that have call charges in a month, but that nobody invoices.
+async fn without_seller(cx: &Cx, month: &str) -> Result<Vec<String>, Problem> {
+    let Ok(first) = format!("{month}-01").parse::<jiff::civil::Date>() else { return Ok(Vec::new()) };
+    let (since, until) = (Some(first.to_string()), Some(first.saturating_add(1.month()).to_string()));
+    let query = ReportQuery { by: Some("account".to_owned()), since, until, ..ReportQuery::default() };
+    let report = reports::report(cx.control(), cx.tables(), cx.principal(), reports::Kind::Spend, query).await?;
+    let view = cx.view();
+    let warning = |row: &api::ReportRow| {
+        let (name, spend) = (row.account.as_deref()?, amount::text(row.spend.as_deref()?, row.currency.as_deref()?));
+        let seller = view.account(name).and_then(|account| account.invoice.as_ref()?.seller.as_ref());
+        seller
+            .is_none()
+            .then(|| format!("account {name} has calls for {spend}, but gets no invoice: it has no `seller`"))
+    };
+    Ok(report.rows.iter().filter_map(warning).collect())
+}
+
 pub(super) async fn close(cx: Cx) -> Reply {
     let (period, account) = (cx.required("period")?.to_owned(), cx.value("account").map(str::to_owned));
     let request = ClosePeriod { period, account, dry_run: true };
@@ -188,6 +206,9 @@ pub(super) async fn close(cx: Cx) -> Reply {
         (ui::stat("Nothing to invoice", count("nothing_to_invoice"), "", Tone::Neutral))
     });
     let mut warnings = failures(&accounts);
+    if request.account.is_none() && !cx.is_confirmed() {
+        warnings.extend(without_seller(&cx, &request.period).await?);
+    }
     for draft in &drafts {
         let missing = draft.summary.as_ref().map(|it| &it.not_itemised).filter(|it| !amount::decimal(it).is_zero());
         let warning = |missing| {

@@ -65,14 +65,17 @@ pub(super) async fn form(cx: Cx) -> Reply {
     cx.page("Add customer", form_card(&cx, "Preview", fields))
 }
 
-/// An amount in the form. Checking it here marks the right input, which has another name than the row's field.
-fn amount<'c>(cx: &'c Cx, field: &str) -> Result<Option<&'c str>, Problem> {
-    let is_valid = |text: &str| text.parse::<rust_decimal::Decimal>().is_ok_and(|amount| !amount.is_sign_negative());
-    match cx.value(field) {
-        Some(text) if !is_valid(text) => {
-            Err(Problem::new(422, format!("`{text}` is not an amount")).field(field).mend("write it as 100.00"))
-        }
-        text => Ok(text),
+/// An amount in the form, by the rules for a payment: `1.000` is refused, because it may be meant as a thousand.
+fn amount<'c>(cx: &'c Cx, field: &str, label: &str) -> Result<Option<&'c str>, Problem> {
+    let currency: model::Currency = cx.required("currency")?.to_uppercase().parse().map_err(|_| {
+        Problem::new(422, "the currency is not valid").field("currency").mend("write three letters, such as EUR")
+    })?;
+    let Some(text) = cx.value(field) else { return Ok(None) };
+    match ledger::amount(text, Some(currency), false) {
+        Ok(_) | Err(ledger::BadPayment::Nothing) => Ok(Some(text)),
+        Err(_) => Err(Problem::new(422, format!("the {label} `{text}` is not an amount in {currency}"))
+            .field(field)
+            .mend("write it without a thousands separator, as 1000 or 1000.50")),
     }
 }
 
@@ -83,8 +86,8 @@ fn account(cx: &Cx, name: &str) -> Result<Value, Problem> {
         "name": name,
         "currency": cx.required("currency")?.to_uppercase(),
         "billing": billing,
-        (if billing == "prepaid" { "balance" } else { "credit_limit" }): amount(cx, "limit")?,
-        "daily_spend_limit": amount(cx, "daily_spend_limit")?,
+        (if billing == "prepaid" { "balance" } else { "credit_limit" }): amount(cx, "limit", "limit or balance")?,
+        "daily_spend_limit": amount(cx, "daily_spend_limit", "daily limit")?,
         "channels": cx.parsed::<u32>("channels")?,
         "sell_deck": cx.value("sell_deck"),
         "plan": cx.value("plan"),

@@ -66,7 +66,7 @@ pub(super) async fn post(cx: Cx) -> Reply {
         (ui::stat("Balance afterwards", amount::markup(&after, currency), "", Tone::Good))
     });
     let kind = if correction.is_some() { "correction" } else { "payment" };
-    Review::new(title)
+    Review::new(&title)
         .lines(vec![format!("+ {kind} {reference}: {written} {currency}")])
         .effect(effect)
         .without_comment()
@@ -80,6 +80,7 @@ pub(super) async fn post(cx: Cx) -> Reply {
     };
     let paid = control::payments::post(cx.tables(), &account.name, &book, cx.principal(), request).await?;
     let outcome = if paid.known { "was already posted" } else { "is posted" };
+    cx.audit(format!("{title}: the {kind} {reference} of {written} {currency} {outcome}"));
     let notice = format!("The {kind} {reference} {outcome}. The balance is {}.", amount::text(&paid.balance, currency));
     cx.redirect(customer_url(&account.name), &notice)
 }

@@ -65,6 +65,10 @@ pub(super) async fn page(cx: Cx) -> Reply {
     let range = range(&cx)?;
     // Grouping by a dimension that is filtered would give one row.
     let mut open: Vec<_> = DIMENSIONS.into_iter().filter(|(name, _)| cx.value(name).is_none()).collect();
+    // The store has daily sums of a customer or vendor by destination, but reads CDRs for a customer by vendor.
+    if open.len() < DIMENSIONS.len() {
+        open.sort_by_key(|(name, _)| *name != "destination");
+    }
     if open.is_empty() {
         open.push(DIMENSIONS[2]);
     }

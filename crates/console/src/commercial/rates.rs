@@ -263,11 +263,11 @@ fn change_column(name: &'static str) -> Column {
 }
 
 /// A price with its increment, which may be all that changes.
-pub(super) fn terms(terms: Option<&api::RateTerms>) -> Markup {
+fn terms(terms: Option<&api::RateTerms>) -> Markup {
     html! { @if let Some(terms) = terms { (terms.rate) " " span.muted { (terms.increment) } } }
 }
 
-pub(super) fn change_tone(change: &RateChange) -> Tone {
+fn change_tone(change: &RateChange) -> Tone {
     match &*change.change {
         "increase" => Tone::Warn,
         "decrease" => Tone::Good,
@@ -289,4 +289,36 @@ fn change_row(change: &RateChange) -> Vec<Cell> {
         price(change.price.as_ref()),
         api::parse_time(&change.effective).map_or_else(Cell::none, Cell::time),
     ]
+}
+
+/// The changes that a preview lists.
+pub(super) fn first_changes(cx: &Cx, changes: &[RateChange]) -> Markup {
+    html! {
+        div.card { table.sheet {
+            caption { "The first changes, per minute" }
+            thead {
+                tr {
+                    th { "Prefix" } th { "Destination" } th { "Change" }
+                    th.num { "Before" } th.num { "After" } th { "Effective" }
+                }
+            }
+            tbody {
+                @for change in changes {
+                    tr {
+                        td.mono { "+" (change.prefix) }
+                        td { (change.destination) }
+                        td { (ui::badge(change_tone(change), &change.change)) }
+                        td.num { (terms(change.previous.as_ref())) }
+                        td.num { (terms(change.price.as_ref())) }
+                        td {
+                            @if let Some(at) = api::parse_time(&change.effective).filter(|at| *at > api::now()) {
+                                (ui::time(cx, at))
+                            }
+                            @else { "At once" }
+                        }
+                    }
+                }
+            }
+        } }
+    }
 }

@@ -1,5 +1,6 @@
 //! Imports a CSV file as one revision: parses it as it streams in, compares it with the tables, and commits it.
 
+mod forecast;
 mod rates;
 
 use super::restore;
@@ -193,7 +194,7 @@ impl Weigher<'_> {
             // A file of users often precedes the file of their DIDs, so a caller ID need not be hosted yet.
             tables.check_ownership(&after, permits, false).map_err(|refusals| Problem::of_refusals(&refusals))?;
         }
-        let (led_to, simulated) = self.foresee(&list, &summary);
+        let foreseen = self.foresee(&list, &summary);
         let count = |rows: usize| rows as u64;
         self.progress.checking(count(summary.rows));
         let Report { columns, notes, warnings } = list.report().clone();
@@ -209,12 +210,9 @@ impl Weigher<'_> {
             summary: summary.to_string(),
             columns: columns.into_iter().map(column).collect(),
             samples: list.samples().into_iter().map(sample).collect(),
-            // The other line counts the changed prefixes.
-            below_cost: led_to.iter().filter(|line| !line.starts_with("codes ")).cloned().collect(),
-            notes: [notes, led_to].concat(),
+            notes: [notes, foreseen.notes].concat(),
             warnings,
-            simulated,
-            ..api::Imported::default()
+            ..foreseen
         };
         let change = || list.change(tables).map_err(|errors| Problem::of_tables(&errors));
         if self.dry_run {
@@ -235,14 +233,26 @@ impl Weigher<'_> {
 
     /// Forecasts the effect once all new rates are in effect: prefixes with price increases, customers sold below cost,
     /// and the simulated effect on past calls.
-    fn foresee(&self, list: &impl List, summary: &Summary) -> (Vec<String>, Vec<String>) {
+    fn foresee(&self, list: &impl List, summary: &Summary) -> api::Imported {
         let is_new = summary.added + summary.changed + summary.removed > 0;
-        let Some(deck) = list.prices_of().filter(|_| is_new || self.past.is_some()) else { return Default::default() };
+        let Some(deck) = list.prices_of().filter(|_| is_new || self.past.is_some()) else {
+            return api::Imported::default();
+        };
         let mut after = self.view.tables().clone();
         list.put_into(&mut after);
         let view = View::rebuild(self.view, &after, &Touched::default(), self.view.revision);
         let begun = summary.begins.map(|(_, latest)| latest).unwrap_or_default();
         let simulated = self.past.map_or_else(Vec::new, |past| past.lines(self.view, &view, begun));
-        (routing::plan::repriced(self.view, &view, deck, begun.max(supervise::now().wall)), simulated)
+        let then = begun.max(supervise::now().wall);
+        let notes = routing::plan::repriced(self.view, &view, deck, then);
+        let mut foreseen = api::Imported { simulated, ..api::Imported::default() };
+        if self.dry_run {
+            let forecast = forecast::Forecast::new(self.view, &view, deck, then);
+            // The other note counts the changed prefixes.
+            let always = notes.iter().filter(|line| !line.starts_with("codes ")).cloned();
+            foreseen.below_cost = always.chain(forecast.routed_losses()).collect();
+            foreseen.price_changes = forecast.price_changes();
+        }
+        api::Imported { notes, ..foreseen }
     }
 }
