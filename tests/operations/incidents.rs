@@ -24,6 +24,8 @@ const WARM: Duration = Duration::from_secs(100);
 /// The time within which every incident must be reported.
 const LIMIT: Duration = Duration::from_secs(270);
 const WAIT: Duration = Duration::from_secs(20);
+/// A trace is written once its call has stopped answering retransmissions, nine seconds after its end.
+const TRACE_WRITTEN: Duration = Duration::from_secs(11);
 const CALLED: &str = "+447700900000";
 /// Selects the firing alerts, except those that a busy test machine rightly causes.
 const FIRING: &str =
@@ -131,10 +133,7 @@ impl<'lab> Night<'lab> {
             id.is_some()
         });
         self.ask("\"my call failed\", with few CDRs", "cdr --number +33123456789", &["404"], asked);
-        // Traces are written in batches, and other calls keep failing.
-        let written = || victim.metric("tandem_ladders_saved_total", "written");
-        let before = written();
-        wait_for("the next traces to be written", WAIT, || written() > before);
+        sleep_until(asked + TRACE_WRITTEN);
         drop(strict);
         let _deaf = Datagrams::bind(self.lab, host("strict"), 5060);
         self.cluster.kill(&name);
