@@ -27,8 +27,8 @@ def or_none(expr, label):
 
 
 def named(expr: str) -> str:
-    """Gives the calls of SIP users, which have no trunk, a name."""
-    return f'label_replace({expr}, "trunk", "(phones)", "trunk", "")'
+    """Gives a name to the calls that have no trunk: those of SIP users and of unknown sources."""
+    return f'label_replace({expr}, "trunk", "(no trunk)", "trunk", "")'
 
 
 def worst(pick: str, expr: str) -> str:
@@ -272,7 +272,7 @@ def trunks():
               "The trunks with the most undelivered calls, one row per direction. Call duration covers fifteen minutes. "
               "Select a trunk above to see any other.",
               both,
-              ("undelivered/s", "cps", f"{of('calls_undelivered:ratio5m')} * {of('call_attempts:rate5m')}"),
+              ("undelivered/s", "cps", f"round({of('calls_undelivered:ratio5m')} * {of('call_attempts:rate5m')}, 0.001)"),
               ("attempts/s", "cps", of("call_attempts:rate5m")),
               ("NER", "percentunit", of("ner:ratio5m"), steps((None, RED), (0.8, ORANGE), (0.95, GREEN))),
               ("ASR", "percentunit", of("asr:ratio5m"), steps((None, RED), (0.2, ORANGE), (0.4, GREEN))),
@@ -318,6 +318,7 @@ def customers() -> list[dict]:
     recent = lambda series, more="": f"sum_over_time({series}:increase1m{{{OF_CUSTOMER}{more}}}[10m])"
     calls, rejected = "customer_result:tandem_customer_calls", "customer_reason:tandem_calls_rejected"
     by_account = lambda pick, expr: ("{{account}}", or_none(worst(pick, expr), "account"))
+    phones = f"account:tandem_account_registrations:sum{{{account}}}"
     unbilled = f"sum by (account) (tandem_account_unbilled{{{account}}})"
     left = f"max by (account) (tandem_account_left{{{account}}}) - ({unbilled} or 0 * max by (account) (tandem_account_left))"
     return [
@@ -337,7 +338,7 @@ def customers() -> list[dict]:
         lines("Channels in use, fullest accounts", "percentunit", "As a share of the account's limit, including ringing calls.",
               by_account("topk", f"account:tandem_account_channels_used:ratio{{{account}}}"), low=0, high=1),
         lines("Registered phones, largest accounts", "short", "Registered addresses of record.",
-              by_account("topk", f"account:tandem_account_registrations:sum{{{account}}}"), low=0),
+              by_account("topk", f"{phones} or 0 * max_over_time({phones}[15m])"), low=0),
         lines("Running cost, highest accounts", "short",
               "The cost so far of active calls, in each account's currency. A steep line suggests toll fraud.",
               by_account("topk", unbilled), low=0),
