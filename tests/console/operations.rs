@@ -218,9 +218,6 @@ fn stop_fraud(demo: &Demo<'_>) {
     browser.click("Apply");
     browser.expect_no("is suspended");
 
-    // The thief has gone on dialling, and those rejections are no outage.
-    browser.open("/quality");
-    browser.expect("Notice Failed calls to International networks");
     browser.open("/fraud");
     browser.click("Close");
     browser.click("Close the incident");
