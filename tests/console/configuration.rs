@@ -60,7 +60,7 @@ fn edit_and_undo(demo: &Demo<'_>) {
     browser.click("Preview");
     browser.click("Post payment");
     browser.click("Audit log");
-    browser.expect("initech: + payment refund 7: 5");
+    browser.expect("Payment from initech: the payment refund 7 of 5 EUR");
     assert!(!demo.cli(&["export"]).contains("channels = 77"));
 }
 

@@ -36,7 +36,7 @@ pub(crate) fn bar(cx: &Cx) -> Markup {
         @if !sites.is_empty() {
             aside.demo aria-label="Demo" {
                 @if let Some((site, _)) = sites.iter().find(|(_, file)| file.exists()) {
-                    span { strong { "Site " (site) " is killed." } " The other sites have taken over its calls." }
+                    span { strong { "Site " (site) " is killed." } " The other sites take over its calls within seconds." }
                     (button(site, "start", format!("Bring {site} back"), Tone::Info))
                 } @else {
                     span { strong { "Demo with simulated traffic." } " Kill a site and watch its calls continue." }
