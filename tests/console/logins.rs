@@ -133,7 +133,7 @@ fn console_outlives_sites(demo: &Demo<'_>) {
     browser.click("Kill lon");
     wait_lon("down");
     browser.expect("Nodes up 2 of 3");
-    browser.expect("Critical Site lon is down");
+    browser.expect("Critical Site lon is down The other nodes have taken over");
     browser.check("site-down");
     for page in ["/live", "/trunks", "/fraud"] {
         browser.open(page);
