@@ -46,6 +46,7 @@ pub use effect::Effect;
 pub use error::Error;
 pub use id::CallId;
 pub use identity::authentication::is_partner;
+pub use identity::rejected::record_wrong_credentials;
 pub use input::Input;
 pub use lines::{Engaged, Lines};
 pub use note::Note;

@@ -193,7 +193,7 @@ impl DialogEvents {
             (Verdict::Malformed, _) => Err(refuse(400)),
             (Verdict::Valid { .. } | Verdict::Stale | Verdict::Wrong, _) => {
                 counters::reject("wrong_digest");
-                ::call::rejection::record_wrong_credentials(view, &exchange, &name);
+                ::call::record_wrong_credentials(view, &exchange, &name);
                 Err(if exchange.monitor.is_throttled(flow.remote.ip()) { None } else { refuse(403) })
             }
         }

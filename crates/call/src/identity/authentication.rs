@@ -5,9 +5,9 @@
 
 use crate::context::Env;
 use crate::identity::numbers::{account_called, dialled};
+use crate::identity::rejected;
 use crate::identity::source::Source;
 use crate::note::By;
-use crate::rejection;
 use model::Trunk;
 use protection::auth::Exchange;
 use protection::rejections::Reason;
@@ -85,7 +85,7 @@ pub(crate) fn identify_source(env: &Env<'_>, invite: &Message, flow: &Flow) -> V
 /// Updates the list of rejected sources. `claim` is the sender's user name, and the trunks with its address.
 fn record(env: &Env<'_>, exchange: &Exchange<'_>, claim: (&str, &[Arc<Trunk>]), verdict: &Verdicted, has_digest: bool) {
     let rejections = &exchange.monitor.rejections;
-    let described = |reason| rejection::describe(env.view, exchange, claim, reason);
+    let described = |reason| rejected::describe(env.view, exchange, claim, reason);
     if has_digest {
         rejections.answer(env.now, exchange.call_id_hash());
     }

@@ -2,6 +2,7 @@
 
 use crate::note::Party;
 use model::{Egress, Srtp, Transport, Trunk, User};
+use protection::rejections::Customer;
 use routing::{Target, View};
 use std::sync::Arc;
 
@@ -65,6 +66,14 @@ impl Source {
     /// The party's `trunk` label in metrics.
     pub(crate) fn metric(&self) -> Arc<str> {
         self.trunk().map_or_else(|| Arc::from("user"), |trunk| trunk.name.clone())
+    }
+
+    /// The party in the metrics per customer.
+    pub(crate) fn customer(&self) -> Customer {
+        match self {
+            Self::Trunk(trunk) => Customer { account: trunk.account.clone(), trunk: Some(trunk.name.clone()) },
+            Self::User(user) => Customer { account: user.account.clone(), trunk: None },
+        }
     }
 
     /// Whether the party is authenticated by digest, from any address.

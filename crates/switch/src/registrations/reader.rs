@@ -70,7 +70,7 @@ pub(super) fn authenticate(registrar: &Registrar, request: &Message, flow: &Flow
         (Verdict::Stale, _) => Asked::Challenge(exchange.challenge(algorithm, true)),
         (Verdict::Wrong | Verdict::Valid { .. }, _) => {
             counters::reject("wrong_digest");
-            ::call::rejection::record_wrong_credentials(&view, &exchange, &user);
+            ::call::record_wrong_credentials(&view, &exchange, &user);
             Asked::Refuse(403, if is_owner { "Forbidden" } else { "Not the owner of this address of record" })
         }
         (Verdict::Malformed, _) => Asked::Refuse(400, "Malformed Authorization"),
