@@ -473,6 +473,9 @@ pub struct Number {
     pub account: Option<String>,
     /// The destination of calls to the DID.
     pub to: String,
+    /// Where its calls go instead, while its account is diverted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub diverted_to: Option<String>,
     /// The fallback if the destination fails.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub on_failure: Option<String>,

@@ -187,12 +187,15 @@ pub(crate) fn numbers(client: &Client, page: &Page) -> anyhow::Result<ExitCode> 
     list(client, &page.path("numbers"), &columns, "no number; apply a tables file", number_row)
 }
 
-/// Formats a DID's failover destinations, each with its condition if it has one.
+/// Formats a DID's failover destinations, each with its condition if it has one, and its diversion.
 fn number_row(number: &mut Value) {
     let reasons = [("on_busy", "busy: "), ("on_no_answer", "no answer: "), ("on_unreachable", "unreachable: ")];
     let known = |field: &str| number.get(field).and_then(Value::as_str).map(str::to_owned);
     let ways = reasons.into_iter().filter_map(|(field, why)| Some(format!("{why}{}", known(field)?)));
     let ways: Vec<String> = ways.chain(known("on_failure")).collect();
+    if let Some(to) = known("diverted_to") {
+        number["state"] = json!(format!("DIVERTED to {to}"));
+    }
     number["on_failure"] = json!(ways.join(", "));
 }
 

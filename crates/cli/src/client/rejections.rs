@@ -37,9 +37,15 @@ pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<Exit
     for (name, value) in [("account", &arguments.account), ("trunk", &arguments.trunk)] {
         path.extend(value.iter().map(|value| format!("&{name}={}", escape(value))));
     }
-    list(client, &path, &columns, "no source failed authentication in the last 24 hours", |row| {
-        if row["banned"] == true {
-            row["address"] = format!("{} (banned)", row["address"].as_str().unwrap_or_default()).into();
-        }
-    })
+    list(
+        client,
+        &path,
+        &columns,
+        "no source failed authentication since the nodes started, or in the last 24 hours",
+        |row| {
+            if row["banned"] == true {
+                row["address"] = format!("{} (banned)", row["address"].as_str().unwrap_or_default()).into();
+            }
+        },
+    )
 }

@@ -87,7 +87,7 @@ pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<Exit
 fn row_of(asked: &Add) -> anyhow::Result<Value> {
     let at = api::parse_future(&asked.at, api::now()).with_context(|| {
         format!(
-            "--at: `{}` is not a duration or a time in the future; write it as 2h or 2027-01-31T07:00:00Z",
+            "--at: `{}` is not a duration, or a time in the future with its zone; write it as 2h or 2027-01-31T07:00:00Z",
             asked.at
         )
     })?;

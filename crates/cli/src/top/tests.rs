@@ -140,6 +140,7 @@ fn trunks_in_trouble_come_first_among_a_thousand() {
             trunk.channels_used = 1;
             trunk.gateways.truncate(1);
         }
+        trunks[400].disabled = true;
         trunks[500].channels_used = 10;
         trunks[600].nodes[0].rejected.insert("wrong_password".into(), calls);
         trunks[700].nodes[0].ingress = api::Traffic { attempts: calls, failed: Some(calls), ..api::Traffic::default() };
@@ -152,12 +153,13 @@ fn trunks_in_trouble_come_first_among_a_thousand() {
     let mut view = view(poll(1));
     view.hear(Instant::now() + Duration::from_secs(2), Ok(poll(9)));
     let lines = shown(&view, 120, 24);
-    let rows = lines.iter().filter(|line| line.starts_with(" trunk-")).take(6);
+    let rows = lines.iter().filter(|line| line.starts_with(" trunk-")).take(7);
     let rows: Vec<_> = rows.map(|row| (row[7..10].trim(), row.rsplit_once("/1").expect("gateways").1.trim())).collect();
     let troubled = [
         ("900", "down"),
         ("800", "no reg."),
         ("700", "failing (no_route)"),
+        ("400", "disabled"),
         ("500", "at limit"),
         ("600", "rejected (wrong_password)"),
         ("00", ""),

@@ -15,6 +15,8 @@ pub(super) enum Trouble {
     Unregistered(Option<String>),
     /// None of its recent calls was answered. Holds the most frequent reason if the switch rejected any.
     Failing(Option<String>),
+    /// An operator has disabled it, until this time if there is one.
+    Disabled(Option<String>),
     /// All its channels are in use.
     Full,
     /// The switch rejected some of its recent calls, most often for this reason.
@@ -28,7 +30,9 @@ impl Trouble {
         let down = trunk.gateways.iter().filter(|gateway| gateway.state == "down").count();
         let is_failing = |way: &Figures| way.finished >= FAILING && way.asr == Some(0.0);
         let reason = rates.rejection(&trunk.name);
-        if down > 0 && down == trunk.gateways.len() {
+        if trunk.disabled {
+            Some(Self::Disabled(trunk.disabled_until.as_ref().map(|until| format!("until {until}"))))
+        } else if down > 0 && down == trunk.gateways.len() {
             Some(Self::Down)
         } else if trunk.registered == Some(false) {
             Some(Self::Unregistered(trunk.nodes.iter().find_map(|share| share.why.clone())))
@@ -41,7 +45,7 @@ impl Trouble {
         }
     }
 
-    /// Whether the trunk carries no calls at all.
+    /// Whether a fault keeps the trunk from carrying any calls.
     pub(super) const fn is_outage(&self) -> bool {
         matches!(self, Self::Down | Self::Unregistered(_) | Self::Failing(_))
     }
@@ -54,6 +58,7 @@ impl fmt::Display for Trouble {
             Self::Down => ("down", None),
             Self::Unregistered(why) => ("no reg.", why.as_ref()),
             Self::Failing(reason) => ("failing", reason.as_ref()),
+            Self::Disabled(until) => ("disabled", until.as_ref()),
             Self::Full => ("at limit", None),
             Self::Rejected(reason) => ("rejected", Some(reason)),
             Self::Degraded => ("degraded", None),

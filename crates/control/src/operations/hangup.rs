@@ -26,7 +26,7 @@ pub async fn hangup(
     if let Some(text) = &asked.prefix {
         // A customer could find the number to which another one forwards its calls, digit by digit.
         by.require_staff("a selection by prefix").map_err(|problem| problem.field("prefix"))?;
-        let digits = text.strip_prefix('+').unwrap_or(text);
+        let digits = text.strip_prefix('+').or_else(|| text.strip_prefix("00")).unwrap_or(text);
         if !digits.starts_with(|first: char| matches!(first, '1'..='9')) || digits.parse::<Prefix>().is_err() {
             let what = format!("`{text}` is not the start of an international number");
             return Err(Problem::new(422, what).field("prefix").mend("begin with the country code, as in 882"));

@@ -106,7 +106,7 @@ async fn numbers(
     blocking(move || {
         let is_visible =
             |to: &Destination| matches!(to, Destination::Number(_)) || principal.sees(account_of(&view, to));
-        let numbers = numbers_of(&rows, &states, &registered, is_visible);
+        let numbers = numbers_of(&view, &rows, &states, &registered, is_visible);
         Ok(options.respond(view.tables(), Kind::Number, &Numbers { numbers, more: next.is_some(), next, missing }))
     })
     .await
@@ -160,6 +160,7 @@ fn by_reason(row: &model::Number, reason: fn(&model::ByReason) -> &Option<Destin
 /// Converts DIDs to their API form. A destination that the client may not see is shown as `other`, because its name may
 /// be a carrier's or another customer's.
 fn numbers_of(
+    view: &View,
     rows: &NumberRows,
     trunks: &States,
     registered: &HashMap<Destination, bool>,
@@ -179,11 +180,16 @@ fn numbers_of(
         Destination::Number(_) | Destination::Plan(_) | Destination::Announcement(_) => None,
     };
     let shown = |to: &Destination| if is_visible(to) { to.to_string() } else { "other".to_owned() };
+    let diversion = |row: &model::Number| {
+        let to = view.account(row.account.as_deref().or_else(|| account_of(view, &row.to))?)?.divert.as_ref()?;
+        (*to != Destination::Number(row.number)).then(|| shown(to))
+    };
     rows.iter()
         .map(|row| Number {
             number: row.number.to_string(),
             account: row.account.as_ref().map(ToString::to_string),
             to: shown(&row.to),
+            diverted_to: diversion(row),
             on_failure: row.on_failure.as_ref().map(shown),
             on_busy: by_reason(row, |by| &by.busy).map(shown),
             on_no_answer: by_reason(row, |by| &by.no_answer).map(shown),

@@ -98,7 +98,10 @@ async fn disable(
     Body(Disabling { until, who, comment }): Body<Disabling>,
 ) -> Answered<Operation> {
     let read = |text: String| {
-        let wrong = || Problem::new(422, format!("`{text}` is not a duration or a time in the future")).field("until");
+        let wrong = || {
+            Problem::new(422, format!("`{text}` is not a duration with a unit, or a time in the future with its zone"))
+                .field("until")
+        };
         api::parse_future(&text, api::now()).ok_or_else(|| wrong().mend("write it as 2h or 2027-01-31T07:00:00Z"))
     };
     let until = until.map(read).transpose()?;
