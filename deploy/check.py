@@ -17,7 +17,7 @@ ROOT = HERE.parent
 # Series that Prometheus generates itself.
 OF_PROMETHEUS = {"up", "ALERTS"}
 # Cluster-wide alerts, which have no trunk or site label.
-OF_ALL = {"RaftNoLeader", "CallsStopped", "CallsFail", "PhonesGone", "WebhookBehind"}
+OF_ALL = {"RaftNoLeader", "CallsStopped", "CallsFail", "PhonesGone", "WebhookBehind", "ScheduledChangeFailed"}
 mistakes = []
 
 
