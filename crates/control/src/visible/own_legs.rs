@@ -34,19 +34,28 @@ mod tests {
     use super::*;
 
     const TABLES: &str = r#"
-account = [{ name = "acme", currency = "EUR" }, { name = "bravo", currency = "EUR" }]
-trunk = [
-  { name = "pbx", account = "acme", ingress = { from = "192.0.2.1" } },
-  { name = "alpha", ingress = { from = "192.0.2.2" } },
-]
-user = [{ name = "bob", account = "bravo", password = "p" }, { name = "alpha", account = "bravo", password = "p" }]
+[[trunk]]
+name = "pbx"
+account = "acme"
+ingress = { from = ["192.0.2.1"] }
+[[trunk]]
+name = "alpha"
+ingress = { from = ["192.0.2.2"] }
+[[user]]
+name = "bob"
+account = "bravo"
+password = "p"
+[[user]]
+name = "alpha"
+account = "bravo"
+password = "p"
 "#;
 
     #[test]
     fn an_account_sees_only_the_messages_of_its_own_equipment() {
         let document = model::Document::parse(&[("t.toml".into(), TABLES.to_owned())]).unwrap();
         let mut tables = Tables::default();
-        tables.apply(&model::Change { put: document.rows().cloned().collect(), delete: Vec::new() }).unwrap();
+        tables.apply_unchecked(&model::Change { put: document.rows().cloned().collect(), delete: Vec::new() });
         let note = |leg: &str, party: &str| Step {
             leg: leg.into(),
             way: "note".into(),
