@@ -338,7 +338,7 @@ def customers() -> list[dict]:
         lines("Channels in use, fullest accounts", "percentunit", "As a share of the account's limit, including ringing calls.",
               by_account("topk", f"account:tandem_account_channels_used:ratio{{{account}}}"), low=0, high=1),
         lines("Registered phones, largest accounts", "short", "Registered addresses of record.",
-              by_account("topk", f"{phones} or 0 * max_over_time({phones}[15m])"), low=0),
+              by_account("topk", f"sum by (account) ({phones} or 0 * max_over_time({phones}[15m]))"), low=0),
         lines("Running cost, highest accounts", "short",
               "The cost so far of active calls, in each account's currency. A steep line suggests toll fraud.",
               by_account("topk", unbilled), low=0),
