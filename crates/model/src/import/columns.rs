@@ -110,7 +110,9 @@ impl Schema {
 
     fn by_header(&self, text: &str) -> Option<Found> {
         let text = (!self.mapped.is_empty()).then(|| normalized(text))?;
-        self.mapped.iter().find(|(header, _)| normalized(header) == text).map(|(_, found)| *found)
+        // A column's number is no header, and may well be a value in the first row of a file without one.
+        let is_number = |key: &str| key.parse().is_ok_and(|number: usize| number <= MAX_COLUMNS);
+        self.mapped.iter().find(|(key, _)| !is_number(key) && normalized(key) == text).map(|(_, found)| *found)
     }
 
     fn by_number(&self, place: usize) -> Option<Found> {
