@@ -56,3 +56,8 @@ fn data_format_2_opens_whole() {
 fn data_format_4_opens_whole() {
     opens_whole("60b2010a");
 }
+
+#[test]
+fn data_format_5_opens_whole() {
+    opens_whole("e4dc814a");
+}
