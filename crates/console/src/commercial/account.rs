@@ -125,7 +125,7 @@ pub(crate) fn stats(cx: &Cx, account: &api::Account) -> Markup {
         }
         @for bundle in &account.bundle_usage {
             @let note = format!("of {} minutes left this month", ui::count(bundle.minutes.into()));
-            (ui::stat(&format!("Bundle {}", bundle.name), ui::count(bundle.left_seconds / 60), note, Tone::Neutral))
+            (ui::stat(format!("Bundle {}", bundle.name), ui::count(bundle.left_seconds / 60), note, Tone::Neutral))
         }
     }
 }

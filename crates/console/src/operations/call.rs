@@ -95,10 +95,10 @@ pub(super) async fn page(cx: Cx) -> Reply {
     };
     let actions = html! {
         @if steps.iter().any(|step| step.message.is_some() || step.message_base64.is_some()) {
-            (ui::link_button(&format!("{}/pcap", call_url(id)), "Download pcap"))
+            (ui::link_button(format!("{}/pcap", call_url(id)), "Download pcap"))
         }
         @if live.is_some() && cx.may(Scope::Calls) {
-            (ui::action(&cx, &format!("{}/hangup", call_url(id)), "Hang up", Tone::Bad))
+            (ui::action(&cx, format!("{}/hangup", call_url(id)), "Hang up", Tone::Bad))
         }
     };
     let awaits_cdr = !last.is_final() && api::now().0.saturating_sub(last.ended().0) < CDR_DELAY_MS;
@@ -126,7 +126,7 @@ fn signalling(traced: &Result<Option<api::Call>, Problem>) -> Markup {
 fn test_link(last: &Cdr) -> Markup {
     let (called, caller) = (last.get(Column::CalledIn), last.get(Column::CallerIn));
     let query = [("trunk", summary::caller(last)), ("called", called), ("caller", caller)];
-    ui::link_button(&url("/route", &query), "Test this route now")
+    ui::link_button(url("/route", &query), "Test this route now")
 }
 
 /// The decisions in the trace or, once that has expired, the attempts in the CDRs.
@@ -302,5 +302,5 @@ pub(super) async fn hangup(cx: Cx) -> Reply {
         .confirm(&cx)?;
     cx.audit(format!("hung up call {id}"));
     let was_live = cx.control().hangup(id.to_owned()).await?;
-    cx.redirect(&call_url(id), if was_live { "The call was ended." } else { "The call had already ended." })
+    cx.redirect(call_url(id), if was_live { "The call was ended." } else { "The call had already ended." })
 }

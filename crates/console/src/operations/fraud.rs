@@ -82,9 +82,9 @@ fn open_incidents(cx: &Cx, account: Option<&str>) -> Markup {
                     @if cx.may(Scope::Tables) {
                         div.row {
                             @if !is_stopped(incident) {
-                                (ui::action(cx, &format!("{path}/stop"), "Stop these calls", Tone::Bad))
+                                (ui::action(cx, format!("{path}/stop"), "Stop these calls", Tone::Bad))
                             }
-                            (ui::action(cx, &format!("{path}/close"), "Close", Tone::Neutral))
+                            (ui::action(cx, format!("{path}/close"), "Close", Tone::Neutral))
                         }
                     }
                 }
@@ -246,16 +246,16 @@ pub(super) async fn account(cx: Cx) -> Reply {
         (ui::card("Open incidents", open_incidents(&cx, Some(name))))
     };
     let actions = html! {
-        (ui::link_button(&account_url(name), "Account"))
+        (ui::link_button(account_url(name), "Account"))
         @if cx.may(Scope::Tables) && account.suspended {
-            (ui::action(&cx, &format!("{path}/resume"), "Resume account", Tone::Info))
+            (ui::action(&cx, format!("{path}/resume"), "Resume account", Tone::Info))
         } @else if cx.may(Scope::Tables) {
-            (ui::action(&cx, &format!("{path}/suspend"), "Suspend account", Tone::Bad))
+            (ui::action(&cx, format!("{path}/suspend"), "Suspend account", Tone::Bad))
         }
     };
-    let calls = ui::link_button(&url("/live", &[("account", name)]), "List the calls");
+    let calls = ui::link_button(url("/live", &[("account", name)]), "List the calls");
     let body = html! { (ui::live("account", state)) (ui::card_with("Live calls by destination", calls, list)) };
-    cx.page_with(&format!("Spending of {name}"), actions, body)
+    cx.page_with(format!("Spending of {name}"), actions, body)
 }
 
 fn incident(cx: &Cx) -> Result<Incident, Problem> {
@@ -279,7 +279,7 @@ pub(super) async fn stop(cx: Cx) -> Reply {
     }
     cx.audit(format!("stopped fraud incident {id} at {account}"));
     cx.redirect(
-        &spending_url(account),
+        spending_url(account),
         "The calls are blocked and being ended. Now change the password that the thief used.",
     )
 }
@@ -318,7 +318,7 @@ pub(super) async fn hangup(cx: Cx) -> Reply {
     let asked = api::Hangup { account: Some(name.clone()), prefix: Some(prefix), ..api::Hangup::default() };
     let hung_up = operations::hangup(cx.tables(), cx.control(), cx.principal(), asked).await?;
     cx.audit(lines.concat());
-    cx.redirect(&spending_url(&name), &ended(&hung_up))
+    cx.redirect(spending_url(&name), &ended(&hung_up))
 }
 
 pub(super) async fn suspend(cx: Cx) -> Reply {
@@ -328,7 +328,7 @@ pub(super) async fn suspend(cx: Cx) -> Reply {
     let by = Review::new(format!("Suspend {name}")).lines(lines).button("Suspend").confirm(&cx)?;
     let done = operations::suspend(cx.tables(), cx.control(), by, &name, hangup).await?;
     cx.redirect(
-        &spending_url(&name),
+        spending_url(&name),
         &format!("{name} is suspended. {}", done.hangup.as_ref().map(ended).unwrap_or_default()),
     )
 }
@@ -340,5 +340,5 @@ pub(super) async fn resume(cx: Cx) -> Reply {
         .patch(model::RowKey::Account(name.clone()), serde_json::json!({ "suspended": false }), None)
         .commit(&cx)
         .await?;
-    cx.redirect(&spending_url(&name), &format!("{name} can call again."))
+    cx.redirect(spending_url(&name), &format!("{name} can call again."))
 }

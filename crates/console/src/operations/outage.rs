@@ -33,7 +33,7 @@ pub(super) async fn form(cx: Cx) -> Reply {
         p { "Routing skips the trunk for new calls. Live calls continue, and calls from the trunk are still accepted." }
         (ui::form(&cx, "", "Preview the effect", until))
     };
-    cx.page(&format!("Take {} out of service", trunk.name), ui::card("Duration", body))
+    cx.page(format!("Take {} out of service", trunk.name), ui::card("Duration", body))
 }
 
 pub(super) async fn disable(cx: Cx) -> Reply {
@@ -56,7 +56,7 @@ pub(super) async fn disable(cx: Cx) -> Reply {
         }
     };
     change.effect(effect).commit(&cx).await?;
-    cx.redirect(&trunk_url(&name), &format!("{name} is out of service until {period}."))
+    cx.redirect(trunk_url(&name), &format!("{name} is out of service until {period}."))
 }
 
 pub(super) async fn enable(cx: Cx) -> Reply {
@@ -66,7 +66,7 @@ pub(super) async fn enable(cx: Cx) -> Reply {
         .patch(RowKey::Trunk(name.clone()), patch, None)
         .commit(&cx)
         .await?;
-    cx.redirect(&trunk_url(&name), &format!("{name} is in service again."))
+    cx.redirect(trunk_url(&name), &format!("{name} is in service again."))
 }
 
 fn last_hour(cx: &Cx, trunk: &str) -> Result<cdr::Page, Problem> {

@@ -223,15 +223,15 @@ pub(super) async fn subject(cx: Cx) -> Reply {
     let search = |outcome| url("/calls", &[(names.filter, &subject.name), ("outcome", outcome)]);
     let actions = html! {
         @match subject.kind {
-            Kind::Account => (ui::link_button(&account_url(&subject.name), "Account")),
-            Kind::IngressTrunk | Kind::EgressTrunk => (ui::link_button(&trunk_url(&subject.name), "Trunk")),
+            Kind::Account => (ui::link_button(account_url(&subject.name), "Account")),
+            Kind::IngressTrunk | Kind::EgressTrunk => (ui::link_button(trunk_url(&subject.name), "Trunk")),
             Kind::Destination => {},
         }
-        (ui::link_button(&search(""), "All calls"))
+        (ui::link_button(search(""), "All calls"))
         // The search knows only calls that failed in the end, and would hide the attempts that failed over.
-        @if subject.kind != Kind::EgressTrunk { (ui::primary_link(&search("failed"), "Unanswered calls")) }
+        @if subject.kind != Kind::EgressTrunk { (ui::primary_link(search("failed"), "Unanswered calls")) }
     };
-    cx.page_with(&format!("{} {}", names.one, subject.name), actions, ui::live("subject", body))
+    cx.page_with(format!("{} {}", names.one, subject.name), actions, ui::live("subject", body))
 }
 
 /// A subject's figures of the last hour, and its charts of the last three.

@@ -139,15 +139,15 @@ pub(super) async fn page(cx: Cx) -> Reply {
         (shown(reading.as_ref(), |survey| traffic(&cx, survey, &subjects)))
     };
     let actions = html! {
-        (ui::link_button(&url("/calls", &[("trunk", name)]), "Calls"))
-        (ui::link_button(&row_url(&RowKey::Trunk(row.name.clone())), "Settings"))
+        (ui::link_button(url("/calls", &[("trunk", name)]), "Calls"))
+        (ui::link_button(row_url(&RowKey::Trunk(row.name.clone())), "Settings"))
         @if cx.may(Scope::Tables) && row.is_disabled(api::now()) {
-            (ui::action(&cx, &format!("{}/enable", trunk_url(name)), "Return to service", Tone::Info))
+            (ui::action(&cx, format!("{}/enable", trunk_url(name)), "Return to service", Tone::Info))
         } @else if cx.may(Scope::Tables) && row.takes_calls() {
-            (ui::primary_link(&format!("{}/disable", trunk_url(name)), "Take out of service"))
+            (ui::primary_link(format!("{}/disable", trunk_url(name)), "Take out of service"))
         }
     };
-    cx.page_with(&format!("Trunk {name}"), actions, ui::live("trunk", body))
+    cx.page_with(format!("Trunk {name}"), actions, ui::live("trunk", body))
 }
 
 fn traffic(cx: &Cx, survey: &Survey, subjects: &[Subject; 2]) -> Markup {

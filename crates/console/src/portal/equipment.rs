@@ -55,7 +55,7 @@ pub(super) async fn list(cx: Cx) -> Reply {
         (ui::card("Registered devices", devices(&cx, &page.registrations)?))
         @if let Some(account) = view.account(name) {
             @let servers = cx.control().sip_addresses().addresses;
-            (ui::card("Connection settings", ui::code(&settings::text(view.tables(), account, &servers, None))))
+            (ui::card("Connection settings", ui::code(settings::text(view.tables(), account, &servers, None))))
         }
     };
     cx.page("Trunks and phones", body)

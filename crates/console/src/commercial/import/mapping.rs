@@ -51,7 +51,7 @@ pub(super) fn page(cx: &Cx, draft: &Imported, options: &Options, problem: Option
     let fields = html! {
         @for name in ["deck", "replace", "file"] { (ui::hidden(name, cx.value(name).unwrap_or_default())) }
         (ui::hidden("mapped", "true"))
-        @for (option, value) in options { (ui::hidden("option", &format!("{option}={value}"))) }
+        @for (option, value) in options { (ui::hidden("option", format!("{option}={value}"))) }
         @if !preview.columns.is_empty() { (columns(&preview)) }
         @for (place, one) in preview.questions.iter().take(QUESTIONS).enumerate() { (question(place, one)) }
         @if preview.questions.len() > QUESTIONS { p.muted { (preview.questions.len() - QUESTIONS) " more follow." } }
