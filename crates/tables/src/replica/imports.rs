@@ -87,7 +87,7 @@ pub(crate) fn heads(engine: &Engine, import: RequestId, pieces: u32) -> Result<C
             Head::Plan(plan) => Some(Row::Plan(plan)),
             Head::Account(_) | Head::Rate(_) | Head::Route(_) | Head::Trunk(_) | Head::Number(_) => None,
             Head::User(_) | Head::Ported(_) | Head::Screen(_) | Head::Exchange(_) | Head::Webhook(_) => None,
-            Head::Zone(_) | Head::State(_) | Head::Band(_) | Head::Announcement(_) => None,
+            Head::Zone(_) | Head::State(_) | Head::Band(_) | Head::Announcement(_) | Head::Schedule(_) => None,
         }));
     })?;
     Ok(heads)
@@ -160,6 +160,7 @@ enum Head {
     State(IgnoredAny),
     Band(IgnoredAny),
     Announcement(IgnoredAny),
+    Schedule(IgnoredAny),
 }
 
 fn key(import: RequestId, piece: u32) -> Vec<u8> {
