@@ -76,8 +76,9 @@ fn look(cluster: &mut Cluster<'_>, lab: &Lab) {
     assert!(lab.path("call.pcap").exists(), "{said}");
 
     let mut commands = Page::read("operate/alerts.md").mentions();
-    // Other tests run the commands that end calls; these calls must continue.
-    commands.retain(|command| command.starts_with("tandem ") && !command.starts_with("tandem calls hangup"));
+    // Other tests run the commands that intervene; these calls must continue.
+    let intervene = ["calls hangup", "accounts suspend", "accounts resume", "trunks disable", "bans lift"];
+    commands.retain(|command| command.starts_with("tandem ") && !intervene.iter().any(|verb| command.contains(verb)));
     commands.retain(|command| !IN_PART.contains(&command.as_str()));
     commands.sort();
     commands.dedup();
