@@ -6,13 +6,14 @@ ENV := . scripts/build-env
 TEST_ENV := . scripts/test-env
 ARGS ?=
 
-.PHONY: help fuzz run test test-long api network sinks incidents sim check deny oldest fix bench load week cluster figures failover upgrade release dist deploy-check deb
+.PHONY: help console fuzz run test test-long api network sinks incidents sim check deny oldest fix bench load week cluster figures failover upgrade release dist deploy-check deb
 
 help:
 	@echo 'make run           build and start the demo: a three-site cluster with calls and real audio'
 	@echo 'make test          run the CI tests, including those with real user agents'
 	@echo 'make test-long     run all long suites in turn; with BEFORE=FILE also the upgrade test'
 	@echo 'make api           check the HTTP API against its OpenAPI document with Schemathesis'
+	@echo 'make console       perform all tasks of the web console in Chromium'
 	@echo 'make network       test the failover matrix and deployment guides in network namespaces (needs root)'
 	@echo 'make sim           run SEEDS=1000 simulated clusters, each with different faults'
 	@echo 'make fuzz          run each fuzz target RUNS=10000000 times under libFuzzer'
@@ -55,7 +56,7 @@ test:
 	@scripts/test $(ARGS)
 
 # One suite at a time, even under `make -j`, because several of them measure. A failed suite does not stop the others.
-LONG_SUITES = api network sinks incidents cluster week load figures failover $(if $(BEFORE),upgrade) sim
+LONG_SUITES = api console network sinks incidents cluster week load figures failover $(if $(BEFORE),upgrade) sim
 test-long:
 	@failed=; for suite in $(LONG_SUITES); do $(MAKE) --no-print-directory $$suite ARGS= || failed="$$failed $$suite"; done; \
 	test -n "$(BEFORE)" || echo 'NOT RUN: make upgrade needs BEFORE=FILE, the executable of an earlier release'; \
@@ -130,6 +131,12 @@ cluster:
 	@scripts/install build test
 	@$(TEST_ENV); export TANDEM_BIN="$$CARGO_TARGET_DIR/debug/tandem"; \
 	cargo test --workspace --test start --test cluster -- --ignored --nocapture --test-threads 1 --skip figure_ $(ARGS)
+
+# All tasks of the console in Chromium. TASKS=a,b selects tasks by part of their name.
+console:
+	@scripts/install build test
+	@$(TEST_ENV); export TANDEM_BIN="$$CARGO_TARGET_DIR/debug/tandem"; \
+	cargo test --workspace --test start --test console -- --ignored --nocapture daily_tasks $(ARGS)
 
 # TANDEM_PICTURES=DIR keeps pictures of the dashboards.
 incidents:

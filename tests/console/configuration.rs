@@ -84,29 +84,29 @@ fn rows_are_added_listed_exported_and_deleted(demo: &Demo<'_>) {
     browser.open("/config/number");
     browser.click("Add number");
     for (label, value) in
-        [("Number", "+442071239999"), ("To", "user:alice"), ("Account", "acme"), ("External ID", TEXT)]
+        [("Number", "+493023129999"), ("To", "user:alice"), ("Account", "acme"), ("External ID", TEXT)]
     {
         browser.fill(label, value);
     }
     browser.click("Preview change");
-    browser.expect("+ number +442071239999: account acme, external_id =1+2");
+    browser.expect("+ number +493023129999: account acme, external_id =1+2");
     browser.click("Apply");
     browser.expect(TEXT);
     browser.check("rows");
     let first = || browser.read("document.querySelector('tbody a').innerText");
     browser.click("Number");
     browser.click("Number");
-    assert_eq!(first(), "+442071239999");
+    assert_eq!(first(), "+493023129999");
     browser.fill("Filter number", "BOB");
     tests::process::wait_until("the list is filtered", crate::devtools::LIMIT, || first() == "+442071230002");
     let (_, csv) = browser.fetch("/config/number?export=number&number.q=script");
-    assert!(csv.lines().count() == 2 && csv.contains("\n+442071239999,%3D1+2<script>"), "{csv}");
+    assert!(csv.lines().count() == 2 && csv.contains("\n+493023129999,%3D1+2<script>"), "{csv}");
 
-    browser.open("/config/number/+442071239999");
+    browser.open("/config/number/+493023129999");
     browser.click("Delete");
-    browser.expect("- number +442071239999");
+    browser.expect("- number +493023129999");
     browser.click("Apply");
-    browser.expect_no("442071239999");
+    browser.expect_no("493023129999");
 
     browser.open("/config/plan/retail");
     browser.check("plan");

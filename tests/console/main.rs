@@ -22,11 +22,21 @@ use tests::{Lab, Tool};
 type Task = (&'static str, fn(&Demo<'_>));
 
 #[test]
+fn main_tasks_are_done_in_a_browser() {
+    perform("1 see the cluster,6 add a customer,portal: see nothing else,conflict,policy,roles");
+}
+
+#[test]
+#[ignore = "takes minutes and a whole core: make console"]
 fn daily_tasks_are_done_in_a_browser() {
+    perform(&std::env::var("TASKS").unwrap_or_default());
+}
+
+/// Performs the tasks whose names contain one of the comma-separated parts of `wanted`.
+fn perform(wanted: &str) {
     if !tests::has(Tool::Chromium) {
         return;
     }
-    let wanted = std::env::var("TASKS").unwrap_or_default();
     let tasks = [operations::TASKS, commercial::TASKS, configuration::TASKS, logins::TASKS].concat();
     let (lab, began) = (Lab::shared(), Instant::now());
     let demo = Demo::start(&lab);
