@@ -170,7 +170,7 @@ fn end_calls(cluster: &mut Cluster<'_>, peers: &Peers) {
 fn divert(cluster: &mut Cluster<'_>, peers: &Peers) {
     let nodes = cluster.sip();
     follow(cluster, "Divert a customer", &[]);
-    assert!(cluster.member("fra-1").cli(&["numbers"]).1.contains("DIVERTED to +447700900123"));
+    assert!(cluster.member("fra-1").cli(&["numbers"]).1.contains("DIVERTED to number:+447700900123"));
     assert!([OFFICE, FORWARDING].iter().all(|did| peers.inbound.dial(&nodes[2], did, WAIT).is_ok()));
     peers.carry([2, 0]);
     assert_eq!(peers.pbx.talking(), 0);

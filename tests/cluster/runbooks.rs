@@ -82,6 +82,9 @@ fn most_nodes_are_lost_for_good_and_the_one_that_is_left_goes_on_with_all_it_has
     }
     let quorum = |cluster: &Cluster<'_>| cluster.member(FIRST).status().is_some_and(|status| status["quorum"] == true);
     wait_until("it knows that it is left alone", WAIT, || !quorum(&cluster));
+    // The lease can end before the last node is declared dead, and a rescue is refused until then.
+    let is_down = |name: &&str| cluster.member(FIRST).sees(name).is_some_and(|node| node["state"] == "down");
+    wait_until("it sees the others as down", WAIT, || OTHERS.iter().all(is_down));
 
     for command in Page::read("operate/lose-a-site.md").commands("Permanent loss of quorum") {
         report(&format!("{command}: {}", cluster.type_at(FIRST, &command, &[]).trim_end()));
