@@ -111,7 +111,7 @@ mod tests {
             ("tandem apply -f x --dry-rum", "there is no option `--dry-rum` here; did you mean `--dry-run`?"),
             ("tandem apply", "`--file PATH...` is missing; see `tandem apply --help`"),
             ("tandem apply -f x --expect two", "`two` cannot be `--expect REVISION`; write a whole number"),
-            ("tandem trunks now", "unexpected argument `now`; see `tandem trunks --help`"),
+            ("tandem nodes now", "unexpected argument `now`; see `tandem nodes --help`"),
             (
                 "tandem import rates --deck d --dates x f",
                 "`x` is not a valid value for `--dates ORDER`; write `day-first`, `month-first`",
