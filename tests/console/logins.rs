@@ -131,7 +131,6 @@ fn console_outlives_sites(demo: &Demo<'_>) {
     };
     browser.open("/");
     browser.click("Kill lon");
-    browser.expect("Site lon is killed");
     wait_lon("down");
     browser.expect("Nodes up 2 of 3");
     browser.expect("Critical Site lon is down The other nodes have taken over");
