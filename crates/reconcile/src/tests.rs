@@ -97,7 +97,9 @@ fn the_form_of_a_file_does_not_change_the_result() {
     let tandem = "answered,called_in,called_out,billed_seconds\n2026-03-02T10:00:09.000Z,07700900100,,20\n\
         2026-03-02T10:01:09.000Z,07700900101,,75\n";
     let headless = "1772445600,+447700900100,20\n1772445660,+447700900101,75\n";
-    let files: [(&[u8], Options); 4] = [
+    let compact = "start,called,duration\n20260302100000,447700900100,20\n20260302100100,447700900101,75\n";
+    let files: [(&[u8], Options); 5] = [
+        (compact.as_bytes(), UTC),
         (tandem.as_bytes(), &[]),
         (&utf16, &[("timezone", "Europe/Berlin")]),
         (american.as_bytes(), &[("timezone", "America/New_York"), ("dates", "month-first")]),
@@ -107,6 +109,13 @@ fn the_form_of_a_file_does_not_change_the_result() {
         let result = compare(&[20, 75], file, options);
         assert_eq!((findings(&result), result.matched.calls, result.offset_ms), (vec![], 2, 0), "{options:?}");
     }
+}
+
+#[test]
+fn a_first_row_is_no_header_because_a_value_equals_a_column_number() {
+    let columns = [("column", "1=start"), ("column", "2=called"), ("column", "3=duration")];
+    let list = read(b"1772445600,+447700900100,3\n1772445660,+447700900101,75\n", &columns).unwrap();
+    assert_eq!(list.calls.iter().map(|call| call.duration_ms).collect::<Vec<_>>(), [3_000, 75_000]);
 }
 
 #[test]

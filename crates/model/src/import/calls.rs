@@ -141,11 +141,17 @@ impl CallForm {
         Ok(())
     }
 
-    /// Reads a date with a time of day, a time of day on `date`, or a Unix time in seconds or milliseconds.
+    /// Reads a date with a time of day, also as `20260131120000`, a time of day on `date`, or a Unix time in seconds
+    /// or milliseconds.
     fn time(&mut self, date: &str, text: &str) -> Read<(Wall, Option<Stamp>)> {
         match (text.len(), text.parse::<u64>(), text.find(':')) {
             (10, Ok(seconds), _) => Ok((Wall(seconds * 1_000), None)),
             (13, Ok(ms), _) => Ok((Wall(ms), None)),
+            (14, Ok(_), _) => {
+                let [year, month, day, hour, minute, second] =
+                    [0..4, 4..6, 6..8, 8..10, 10..12, 12..14].map(|digits| &text[digits]);
+                Ok((Wall(0), Some(self.dates.read(0, &format!("{year}-{month}-{day} {hour}:{minute}:{second}"))?)))
+            }
             (_, _, None) => problem(
                 format!("{text:?} has no time of day"),
                 "write 2026-01-31 12:00:00, or map the column of times with --column HEADER=start",
