@@ -31,10 +31,12 @@ pub fn csv_cell(text: &str) -> Cow<'_, str> {
     Cow::Owned(safe)
 }
 
-/// Whether text is a phone number such as `+442071230000`, possibly with the `#` of a tech prefix, or a negative amount
-/// such as `-0.015`.
+/// Whether text is a phone number such as `+442071230000`, possibly with the `#` of a tech prefix or masked as
+/// `+44207123xxxx`, or a negative amount such as `-0.015`.
 fn is_number(text: &str) -> bool {
     match text.as_bytes() {
+        // Without a digit before it, `x` would be a name in a formula.
+        [b'+', b'0'..=b'9', .., b'x'] => is_number(text.trim_end_matches('x')),
         [b'+', rest @ ..] => rest.iter().all(|byte| byte.is_ascii_digit() || *byte == b'#'),
         [b'-', rest @ ..] => rest.iter().all(|byte| byte.is_ascii_digit() || *byte == b'.'),
         _ => false,
@@ -50,6 +52,7 @@ mod tests {
         for (text, expected) in [
             ("=cmd|' /C calc'!A0", "%3Dcmd|' /C calc'!A0"),
             ("+1+cmd|x", "%2B1+cmd|x"),
+            ("+xx", "%2Bxx"),
             ("-2*3", "%2D2*3"),
             ("@A1", "%40A1"),
             (" =A1", " %3DA1"),
@@ -65,9 +68,17 @@ mod tests {
 
     #[test]
     fn ordinary_values_stay_as_they_are() {
-        for text in
-            ["", "+442071230000", "+99#4420", "*21#", "-0.015000", "a84b-4c@pbx.example", "PCMA/8000", "Côte d'Ivoire"]
-        {
+        for text in [
+            "",
+            "+442071230000",
+            "+4420xxxx",
+            "+99#4420",
+            "*21#",
+            "-0.015000",
+            "a84b-4c@pbx.example",
+            "PCMA/8000",
+            "Côte d'Ivoire",
+        ] {
             assert_eq!(csv_cell(text), text);
         }
     }
