@@ -5,7 +5,7 @@ mod extension;
 mod stored_charge;
 
 pub use destination::{CallDirection, Destination};
-pub use extension::Extension;
+pub use extension::{Extension, RecordedHeader};
 pub use stored_charge::{DealTerms, StoredCharge};
 
 use crate::id::CallId;

@@ -108,6 +108,7 @@ columns! {
     BuyConnectFee "buy_connect_fee" Decimal,
     IngressUser "ingress_user" Text,
     EgressUser "egress_user" Text,
+    Headers "headers" Json,
 }
 
 impl Column {

@@ -26,7 +26,7 @@ pub fn digits_to_erase(number: &str) -> Result<String, Error> {
 }
 
 impl Cdr {
-    /// A copy with `x` for the last characters of each number, and without users and SIP Call-IDs.
+    /// A copy with `x` for the last characters of each number, and without users, SIP Call-IDs and recorded headers.
     #[must_use]
     pub fn masked(&self) -> Self {
         let hide = |number: &str| {
@@ -50,6 +50,8 @@ impl Cdr {
 fn replace(row: &Cdr, caller: bool, called: bool, hide: impl Fn(&str) -> String) -> Cdr {
     // A user agent may put its number or address into the Call-ID.
     let mut changes = vec![(Column::IngressCallId, String::new()), (Column::EgressCallId, String::new())];
+    // A recorded header may hold the number or name of either party.
+    changes.push((Column::Headers, String::new()));
     let sides = [(caller, &CALLER[..], Column::IngressUser), (called, &CALLED[..], Column::EgressUser)];
     for (_, numbers, user) in sides.into_iter().filter(|(is_hidden, ..)| *is_hidden) {
         let known = numbers.iter().filter(|column| !row.get(**column).is_empty());

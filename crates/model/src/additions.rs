@@ -9,6 +9,7 @@ use crate::error::Error;
 use crate::qualifier::Conditions;
 use crate::row::Row;
 use crate::rows::{ByReason, Destination, Egress, Srtp, User, WithoutLedger};
+use crate::rows::{EarlyMedia, Hold, LateOffer, Prack, Trunk};
 use crate::tables::Tables;
 use crate::validate::{Fault, MAX_FAULTS};
 use placement::Cluster;
@@ -159,11 +160,45 @@ const ADDITIONS: &[Addition] = &[
         is_used: |row| matches!(row, Row::Trunk(trunk) if trunk.disabled_until.is_some()),
     },
     Addition { column: "schedule", since: 11, is_used: |row| matches!(row, Row::Schedule(_)) },
+    Addition { column: "prack", since: 12, is_used: |row| of_trunk(row, |trunk| trunk.prack != Prack::Pass) },
+    Addition { column: "hold", since: 12, is_used: |row| of_trunk(row, |trunk| trunk.hold != Hold::Pass) },
+    Addition {
+        column: "late_offer",
+        since: 12,
+        is_used: |row| of_trunk(row, |trunk| trunk.late_offer != LateOffer::Pass),
+    },
+    Addition { column: "tenant", since: 12, is_used: |row| of_trunk(row, |trunk| trunk.tenant.is_some()) },
+    Addition {
+        column: "local_address",
+        since: 12,
+        is_used: |row| of_trunk(row, |trunk| !trunk.local_address.is_empty()),
+    },
+    Addition { column: "username", since: 12, is_used: |row| of_egress(row, |egress| egress.login.is_some()) },
+    Addition { column: "proxy", since: 12, is_used: |row| of_egress(row, |egress| egress.proxy.is_some()) },
+    Addition {
+        column: "early_media",
+        since: 12,
+        is_used: |row| of_egress(row, |egress| egress.early_media != EarlyMedia::Pass),
+    },
+    Addition { column: "rules", since: 12, is_used: has_rules },
 ];
 
 /// The conditions of a rate; none for other rows.
 fn conditions(row: &Row) -> Conditions<'static> {
     if let Row::Rate(rate) = row { rate.qualifier.conditions() } else { Conditions::default() }
+}
+
+fn of_trunk(row: &Row, is_set: fn(&Trunk) -> bool) -> bool {
+    matches!(row, Row::Trunk(trunk) if is_set(trunk))
+}
+
+fn of_egress(row: &Row, is_set: fn(&Egress) -> bool) -> bool {
+    matches!(row, Row::Trunk(trunk) if trunk.egress.as_ref().is_some_and(is_set))
+}
+
+fn has_rules(row: &Row) -> bool {
+    of_egress(row, |egress| !egress.rules.is_empty())
+        || of_trunk(row, |trunk| trunk.ingress.as_ref().is_some_and(|ingress| !ingress.rules.is_empty()))
 }
 
 /// Whether a row sets `numbering`. Losing that column would route calls to the wrong country.

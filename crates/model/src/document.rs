@@ -17,6 +17,7 @@ mod pieces;
 mod portable;
 mod preview;
 mod routes;
+mod rules;
 mod schedule;
 mod secrets;
 mod shapes;

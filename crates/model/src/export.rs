@@ -1,5 +1,7 @@
 //! Exports the tables as TOML, in a stable order. Default values are omitted.
 
+mod rules;
+
 use crate::import::Profile;
 use crate::row::{Kind, Row};
 use crate::rows::{
@@ -95,6 +97,11 @@ impl Section {
         if let Some(value) = value {
             self.text(key, value);
         }
+    }
+
+    /// Adds a keyword unless it is the default.
+    fn keyword<T: Display + PartialEq + Default>(&mut self, key: &'static str, word: T) {
+        self.optional(key, Some(word).filter(|word| *word != T::default()));
     }
 
     /// Adds a string unless it is empty.
@@ -464,6 +471,11 @@ fn trunk(to: &mut Section, row: &Trunk) {
     to.unless("session_expires", row.session_expires, Trunk::SESSION_EXPIRES);
     to.text("redirect", row.redirect);
     to.text("refer", row.refer);
+    to.keyword("prack", row.prack);
+    to.keyword("hold", row.hold);
+    to.keyword("late_offer", row.late_offer);
+    to.optional("tenant", row.tenant.as_ref());
+    to.list("local_address", &row.local_address);
     to.list("extensions", &row.extensions);
 }
 
@@ -484,6 +496,7 @@ fn ingress(row: &Ingress) -> Section {
     to.optional("default_caller", row.default_caller);
     to.list("allow", &row.allow);
     to.list("deny", &row.deny);
+    rules::write(&mut to, &row.rules);
     to
 }
 
@@ -503,6 +516,13 @@ fn egress(row: &Egress) -> Section {
         let keys = registration(row);
         to.secret("register", brace(&keys, |entry| &entry.value), brace(&keys, |entry| &entry.masked));
     }
+    if let Some(login) = &row.login {
+        to.text("username", &login.username);
+        to.secret("password", quote(&login.password), MASK.into());
+    }
+    to.optional("proxy", row.proxy.as_ref());
+    to.keyword("early_media", row.early_media);
+    rules::write(&mut to, &row.rules);
     to
 }
 

@@ -167,7 +167,10 @@ impl Line {
         self.some(bill.buy_currency);
         self.some(bill.exchange_rate);
         self.some(bill.profit);
-        self.text(bill.destination.as_str());
+        let unrated = row.extension.unrated_destinations();
+        self.text(
+            [bill.destination.as_str(), unrated[0], unrated[1]].into_iter().find(|name| !name.is_empty()).unwrap_or(""),
+        );
         self.some(bill.sell_prefix);
         self.some(bill.buy_prefix);
         // STIR/SHAKEN attestation is not implemented yet.
@@ -177,6 +180,7 @@ impl Line {
         self.rating_details(row);
         self.text(&row.extension.ingress_user);
         self.text(&row.extension.egress_user);
+        self.text(&headers(row));
         &self.columns
     }
 
@@ -184,8 +188,8 @@ impl Line {
     fn rating_details(&mut self, row: &Row) {
         let deal = row.deal.as_deref();
         let sides = [deal.and_then(|deal| deal.sold.as_ref()), deal.and_then(|deal| deal.bought.as_ref())];
-        for tariff in sides {
-            self.text(tariff.map_or("", |tariff| tariff.destination.as_str()));
+        for (tariff, unrated) in sides.into_iter().zip(row.extension.unrated_destinations()) {
+            self.text(tariff.map_or(unrated, |tariff| tariff.destination.as_str()));
         }
         let destination = row.extension.destination.unwrap_or_default();
         self.some(destination.number());
@@ -221,6 +225,12 @@ impl Line {
             false => self.text(""),
         }
     }
+}
+
+/// The column `headers`: a JSON object, or empty if no header was recorded.
+fn headers(row: &Row) -> String {
+    let by_name: BTreeMap<_, _> = row.extension.headers.iter().map(|header| (&header.name, &header.value)).collect();
+    if by_name.is_empty() { String::new() } else { serde_json::to_string(&by_name).unwrap_or_default() }
 }
 
 /// Formats RFC 3339 in UTC with milliseconds; `None` if the year does not have four digits. Written digit by digit,

@@ -47,8 +47,8 @@ impl CallerId {
         if may_assert && headers.into_iter().any(|header| notation.reads(header)) {
             return self.network;
         }
-        // A carrier that we register with gets our user name in From, unless it reads the caller ID there.
-        let registers = trunk.egress.as_ref().is_some_and(|egress| egress.register.is_some());
-        if registers && !notation.reads(Identity::From) { Prefix::EMPTY } else { self.from }
+        // A carrier that has given us credentials gets our user name in From, unless it reads the caller ID there.
+        let has_user_name = trunk.egress.as_ref().is_some_and(|egress| egress.credentials().is_some());
+        if has_user_name && !notation.reads(Identity::From) { Prefix::EMPTY } else { self.from }
     }
 }

@@ -85,7 +85,7 @@ fn suspended(tables: &Tables) -> FxHashSet<Name> {
 struct TrunkIndex {
     by_name: FxHashMap<Name, Arc<Trunk>>,
     by_username: FxHashMap<Name, Arc<Trunk>>,
-    by_certificate: FxHashMap<Name, Arc<Trunk>>,
+    by_certificate: FxHashMap<Name, Vec<Arc<Trunk>>>,
     by_source: Sources,
 }
 
@@ -188,10 +188,16 @@ impl View {
         self.trunks.by_username.get(username)
     }
 
-    /// The trunk identified by this lowercase TLS certificate name.
+    /// The first trunk identified by this lowercase TLS certificate name.
     #[must_use]
     pub fn trunk_by_certificate(&self, name: &str) -> Option<&Arc<Trunk>> {
-        self.trunks.by_certificate.get(name)
+        self.trunks_by_certificate(name).first()
+    }
+
+    /// All trunks with this lowercase TLS certificate name: one per tenant.
+    #[must_use]
+    pub fn trunks_by_certificate(&self, name: &str) -> &[Arc<Trunk>] {
+        self.trunks.by_certificate.get(name).map_or(&[], Vec::as_slice)
     }
 
     /// The SIP user with this name.
@@ -385,10 +391,14 @@ impl TrunkIndex {
         let trunks = tables.trunks();
         let username = |trunk: &Arc<Trunk>| Some((trunk.ingress.as_ref()?.username.clone()?, trunk.clone()));
         let certificate = |trunk: &Arc<Trunk>| Some((trunk.ingress.as_ref()?.certificate.clone()?, trunk.clone()));
+        let mut by_certificate: FxHashMap<Name, Vec<Arc<Trunk>>> = FxHashMap::default();
+        for (name, trunk) in trunks.values().filter_map(certificate) {
+            by_certificate.entry(name).or_default().push(trunk);
+        }
         Self {
             by_name: trunks.iter().map(|(name, trunk)| (name.clone(), trunk.clone())).collect(),
             by_username: trunks.values().filter_map(username).collect(),
-            by_certificate: trunks.values().filter_map(certificate).collect(),
+            by_certificate,
             by_source: Sources::build(trunks.values()),
         }
     }

@@ -48,8 +48,9 @@ impl Tables {
     pub fn open(options: &Options, transport: Arc<dyn Transport>) -> Result<(Self, Handle), Error> {
         let engine = Arc::new(Engine::open_with(&options.storage, options.keys.clone())?);
         let replica = Arc::new(Replica::open(Arc::clone(&engine), options)?);
-        let registers = |trunk: &Arc<model::Trunk>| trunk.egress.as_ref().is_some_and(|to| to.register.is_some());
-        if engine.blocks() && options.keys.current().is_none() && replica.publisher.view().trunks().any(registers) {
+        let has_password =
+            |trunk: &Arc<model::Trunk>| trunk.egress.as_ref().is_some_and(|to| to.credentials().is_some());
+        if engine.blocks() && options.keys.current().is_none() && replica.publisher.view().trunks().any(has_password) {
             tracing::warn!("tables: carrier passwords are stored unencrypted; set `key_file` in [node] of node.toml");
         }
         let shared = Arc::new(Shared::new(options, replica, transport, identity::read(&engine)?));

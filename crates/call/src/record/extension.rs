@@ -25,4 +25,35 @@ pub struct Extension {
     /// The row was restored from a replica after it had been written to a CSV file, so only the sinks still need it.
     #[prost(bool, tag = "130")]
     pub is_exported: bool,
+    /// The headers that trunk rules recorded.
+    #[prost(message, repeated, tag = "190")]
+    pub headers: Vec<RecordedHeader>,
+    /// The destination name in the sell deck, for an unanswered attempt. An answered one has it in its tariff.
+    #[prost(string, tag = "191")]
+    pub unrated_sell_destination: String,
+    /// The destination name in the buy deck, for an unanswered attempt.
+    #[prost(string, tag = "192")]
+    pub unrated_buy_destination: String,
+}
+
+impl Extension {
+    /// The sell and buy destination names of an unanswered attempt.
+    #[must_use]
+    pub fn unrated_destinations(&self) -> [&str; 2] {
+        [&self.unrated_sell_destination, &self.unrated_buy_destination]
+    }
+}
+
+/// A SIP header that a trunk's `record` rule copied for the CDR.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct RecordedHeader {
+    /// The attempt whose row gets the header; 0 for all rows of the call.
+    #[prost(uint32, tag = "1")]
+    pub attempt: u32,
+    /// The header's name, in lowercase.
+    #[prost(string, tag = "2")]
+    pub name: String,
+    /// The header's value.
+    #[prost(string, tag = "3")]
+    pub value: String,
 }

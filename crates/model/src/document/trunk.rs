@@ -3,6 +3,7 @@
 use super::accounts::{digest, secret};
 use super::fields::Fields;
 use super::numbering::numbering;
+use super::rules::rules;
 use super::value::{
     Problem, Read, Value, e164, flag, host, list, moment, name, parsed, prefix, set, short, tech_prefix, text,
     username, whole, word, words,
@@ -12,6 +13,7 @@ use crate::rows::{
     CallerPolicy, Dtmf, Egress, Gateway, Ingress, Media, Name, Redirect, Referral, Registration, Srtp, Transport,
     Trunk, WithoutLeader,
 };
+use crate::rows::{EarlyMedia, Hold, LateOffer, Login, Prack};
 use codec::{NAMES, NO_DIGITS, codec_name};
 use rustc_hash::FxHashSet;
 
@@ -38,6 +40,13 @@ pub(super) fn trunk(fields: &mut Fields<'_, '_>) -> Option<Row> {
         session_expires: fields.get("session_expires", session_expires).unwrap_or(Trunk::SESSION_EXPIRES),
         redirect: fields.get("redirect", |value| word(value, Redirect::of_word, Redirect::WORDS)).unwrap_or_default(),
         refer: fields.get("refer", |value| word(value, Referral::of_word, Referral::WORDS)).unwrap_or_default(),
+        prack: fields.get("prack", |value| word(value, Prack::of_word, Prack::WORDS)).unwrap_or_default(),
+        hold: fields.get("hold", |value| word(value, Hold::of_word, Hold::WORDS)).unwrap_or_default(),
+        late_offer: fields
+            .get("late_offer", |value| word(value, LateOffer::of_word, LateOffer::WORDS))
+            .unwrap_or_default(),
+        tenant: fields.get("tenant", tenant),
+        local_address: fields.get("local_address", |value| set(value, parsed)).unwrap_or_default(),
         extensions: fields.get("extensions", |value| set(value, parsed)).unwrap_or_default(),
         numbering: numbering(fields),
         ingress: inner(fields, "ingress", ingress),
@@ -135,6 +144,7 @@ fn ingress(fields: &mut Fields<'_, '_>) -> Option<Ingress> {
         default_caller: fields.get("default_caller", e164),
         allow: fields.get("allow", |value| set(value, prefix)).unwrap_or_default(),
         deny: fields.get("deny", |value| set(value, prefix)).unwrap_or_default(),
+        rules: rules(fields),
         username: user,
         digest: digest(fields, ha1.as_ref()),
         ha1,
@@ -153,6 +163,17 @@ fn certificate(value: &Value<'_>) -> Read<Name> {
     }
     let mend = "write the name in its certificate, for example \"sip.acme.example\"".into();
     Err(Problem { span: value.span(), what: format!("{text:?} is not a valid host name"), mend })
+}
+
+/// Reads one label of a host name (RFC 1035 §2.3.1).
+fn tenant(value: &Value<'_>) -> Read<Name> {
+    let text = text(value)?;
+    let is_label = text.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
+    if is_label && (1..=63).contains(&text.len()) && text.trim_matches('-') == text {
+        return Ok(text.to_ascii_lowercase().into());
+    }
+    let mend = "write only the first part of the tenant's host name: \"acme\" for acme.sbc1.example.com".into();
+    Err(Problem { span: value.span(), what: format!("{text:?} is not a DNS label"), mend })
 }
 
 fn check_ingress(fields: &Fields<'_, '_>, row: &Ingress) {
@@ -208,9 +229,29 @@ fn egress(fields: &mut Fields<'_, '_>) -> Option<Egress> {
             .get("reroute", |value| set(value, |item| short(item, 300..=699)))
             .unwrap_or_else(|| Egress::REROUTE.to_vec()),
         register: inner_register(fields),
+        login: login(fields),
+        proxy: fields.get("proxy", host),
+        early_media: fields
+            .get("early_media", |value| word(value, EarlyMedia::of_word, EarlyMedia::WORDS))
+            .unwrap_or_default(),
+        rules: rules(fields),
     };
     // An invalid gateway is already reported. Return nothing, to avoid a false error that there are no gateways.
     are_all_read.then_some(row)
+}
+
+fn login(fields: &mut Fields<'_, '_>) -> Option<Login> {
+    let (user, password) = (fields.get("username", username), fields.get("password", words));
+    for (has, lacks) in [("username", "password"), ("password", "username")] {
+        if fields.has(has) && !fields.has(lacks) {
+            fields.wrong(
+                lacks,
+                &format!("the trunk has a `{has}` and no `{lacks}`"),
+                &format!("write `{lacks} = \"…\"`"),
+            );
+        }
+    }
+    Some(Login { username: user?, password: password? })
 }
 
 /// Reads a gateway given by address, or as a table with options.

@@ -329,7 +329,7 @@ fn read(tables: &Tables, kind: Kind, parent: Option<&Name>, mut row: Value) -> R
 }
 
 /// Checks that the request's fields are an object, and that its passwords are long enough. A carrier chooses the
-/// password in `egress.register`, so that is exempt.
+/// passwords in `egress`, so those are exempt.
 fn checked(kind: Kind, fields: &Value) -> Refused<&Value> {
     if !fields.is_object() {
         return Err(vec![Refusal::new(

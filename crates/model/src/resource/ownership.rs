@@ -17,8 +17,8 @@ const CUSTOMER_FIELDS: [(Kind, &[&str]); 3] = [
 ];
 
 /// The fields that reveal the provider's routing, costs, systems or fraud thresholds.
-const PROVIDER_FIELDS: [&str; 8] =
-    ["base", "fraud", "import", "plan", "buy_deck", "vendor_credit_limit", "warn_url", "external_id"];
+const PROVIDER_FIELDS: &[&str] =
+    &["base", "rules", "fraud", "import", "plan", "buy_deck", "vendor_credit_limit", "warn_url", "external_id"];
 
 /// The shortest IPv4 and IPv6 prefix lengths, and the most blocks, that a customer may set as source addresses.
 const WIDEST_BLOCK: (u8, u8) = (24, 48);

@@ -1,8 +1,10 @@
 //! `[[trunk]]`: a SIP trunk to a peer, with its ingress and egress rules.
 
+use super::{EarlyMedia, Hold, LateOffer, Login, Prack};
 use super::{Extension, Name, Numbering, words};
 use crate::digits::{E164, Prefix, serde_by_text};
 use clock::Wall;
+use rules::Rules;
 use secret::{Algorithm, Ha1};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use std::fmt;
@@ -143,6 +145,22 @@ pub struct Trunk {
     pub redirect: Redirect,
     /// How REFER requests from the trunk are handled.
     pub refer: Referral,
+    /// How reliable provisional responses are used with the peer.
+    #[serde(default)]
+    pub prack: Prack,
+    /// How a hold is signalled to the peer.
+    #[serde(default)]
+    pub hold: Hold,
+    /// Whether the peer accepts an INVITE without SDP.
+    #[serde(default)]
+    pub late_offer: LateOffer,
+    /// The lowercase DNS label that precedes the node's host name for this trunk. It tells apart the trunks that share
+    /// a certificate.
+    #[serde(default)]
+    pub tenant: Option<Name>,
+    /// The listeners from which requests to the peer may be sent; empty allows all.
+    #[serde(default)]
+    pub local_address: Vec<Cidr>,
     /// The account's extensions that route to this trunk.
     #[serde(default)]
     pub extensions: Vec<Extension>,
@@ -186,6 +204,11 @@ impl Trunk {
             session_expires: Self::SESSION_EXPIRES,
             redirect: Redirect::default(),
             refer: Referral::default(),
+            prack: Prack::default(),
+            hold: Hold::default(),
+            late_offer: LateOffer::default(),
+            tenant: None,
+            local_address: Vec::new(),
             extensions: Vec::new(),
             numbering: None,
             ingress: None,
@@ -296,6 +319,9 @@ pub struct Ingress {
     pub allow: Vec<Prefix>,
     /// Blocked destination prefixes; overrides `allow`.
     pub deny: Vec<Prefix>,
+    /// The rules for calls from the trunk.
+    #[serde(default)]
+    pub rules: Rules,
 }
 
 /// Settings for calls to a trunk.
@@ -316,6 +342,18 @@ pub struct Egress {
     pub reroute: Vec<u16>,
     /// Our registration with the carrier, if it requires one.
     pub register: Option<Registration>,
+    /// Our credentials for calls, if they are not those of `register`.
+    #[serde(default)]
+    pub login: Option<Login>,
+    /// The outbound proxy's host, with an optional port (RFC 3261 §8.1.2).
+    #[serde(default)]
+    pub proxy: Option<Name>,
+    /// What happens to the trunk's audio before the answer.
+    #[serde(default)]
+    pub early_media: EarlyMedia,
+    /// The rules for calls to the trunk.
+    #[serde(default)]
+    pub rules: Rules,
 }
 
 impl Egress {
@@ -325,6 +363,13 @@ impl Egress {
     pub const PROGRESS_SECONDS: u32 = 20;
     /// Default status codes that trigger failover.
     pub const REROUTE: [u16; 6] = [408, 480, 500, 502, 503, 504];
+
+    /// The user name and password that answer the carrier's challenges in calls.
+    #[must_use]
+    pub fn credentials(&self) -> Option<(&str, &str)> {
+        let own = self.login.as_ref().map(|login| (&*login.username, &*login.password));
+        own.or_else(|| self.register.as_ref().map(|register| (&*register.username, &*register.password)))
+    }
 }
 
 impl Default for Egress {
@@ -337,6 +382,10 @@ impl Default for Egress {
             progress_seconds: Self::PROGRESS_SECONDS,
             reroute: Self::REROUTE.to_vec(),
             register: None,
+            login: None,
+            proxy: None,
+            early_media: EarlyMedia::default(),
+            rules: Rules::default(),
         }
     }
 }

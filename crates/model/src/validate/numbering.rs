@@ -44,8 +44,8 @@ impl<'t> Rules<'t> {
         }
         for row in self.trunk_rows().filter(|row| row.numbering.is_some()) {
             let key = RowKey::Trunk(row.name.clone());
-            let registers = row.egress.as_ref().is_some_and(|egress| egress.register.is_some());
-            self.numbering(&self.owner_of(key, row.numbering.as_deref(), row.account.as_ref()), !registers);
+            let has_user_name = row.egress.as_ref().is_some_and(|egress| egress.credentials().is_some());
+            self.numbering(&self.owner_of(key, row.numbering.as_deref(), row.account.as_ref()), !has_user_name);
         }
         for row in self.user_rows().filter(|row| row.numbering.is_some()) {
             let key = RowKey::User(row.name.clone());

@@ -9,7 +9,7 @@ impl Rules<'_> {
     pub(super) fn trunks(&mut self) {
         let mut usernames: FxHashMap<Name, RowKey> = FxHashMap::default();
         let mut sources: FxHashMap<(Cidr, &str), &Name> = FxHashMap::default();
-        let mut certificates: FxHashMap<&Name, &Name> = FxHashMap::default();
+        let mut certificates: FxHashMap<(&Name, Option<&Name>), &Name> = FxHashMap::default();
         for trunk in self.trunk_rows() {
             let key = RowKey::Trunk(trunk.name.clone());
             self.refer(&key, "account", Kind::Account, trunk.account.as_ref());
@@ -22,10 +22,15 @@ impl Rules<'_> {
             self.owner(&key, trunk, ingress);
             self.username(&key, ingress, &mut usernames);
             if let Some(certificate) = &ingress.certificate
-                && let Some(other) = certificates.insert(certificate, &trunk.name)
+                && let Some(other) = certificates.insert((certificate, trunk.tenant.as_ref()), &trunk.name)
             {
                 let what = format!("`certificate` `{certificate}` is also used by trunk `{other}`");
-                self.fault(key.clone(), "certificate", what, "give each trunk its own certificate name");
+                self.fault(
+                    key.clone(),
+                    "certificate",
+                    what,
+                    "give each trunk its own certificate name, or its own `tenant`",
+                );
             }
             if ingress.username.is_none() && ingress.certificate.is_none() {
                 for block in &ingress.from {

@@ -32,6 +32,10 @@ const SECTIONS: &[(&str, &str)] = &[
         "[[trunk]]\nname = 'a'\n[trunk.egress]\ngateways = [{ address = 'h' }]\n[trunk.egress.register]\n\
          registrar = 'h'\nusername = 'u'\npassword = 'p'\nKEY",
     ),
+    (
+        "Trunk rules",
+        "[[trunk]]\nname = 'a'\negress.gateways = ['h']\n[[trunk.egress.rules]]\naction = 'allow'\nheaders = []\nKEY",
+    ),
     ("`[[plan]]`", "[[plan]]\nname = 'a'\nKEY"),
     ("`[[plan.route]]`", "[[plan]]\nname = 'a'\n[[plan.route]]\nprefix = ''\ntrunks = ['t']\nKEY"),
     ("Trunks of a route", "[[plan]]\nname = 'a'\n[[plan.route]]\nprefix = ''\n[[plan.route.trunks]]\ntrunk = 't'\nKEY"),

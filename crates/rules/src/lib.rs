@@ -1,0 +1,128 @@
+//! A trunk's rules for SIP headers, numbers and failure responses.
+//!
+//! A [`Spec`] is a rule as the operator wrote it, and [`Rules`] is a validated, compiled list. Validation keeps rules
+//! away from the headers that a dialog depends on, and matching takes time linear in the input. This crate does not
+//! parse or write SIP messages: it changes a list of [`Header`]s.
+
+mod headers;
+mod names;
+mod rule;
+mod spec;
+mod template;
+
+pub use headers::{Header, Outcome};
+pub use rule::{Invalid, Rule};
+pub use spec::{Action, Phase, Spec};
+pub use template::{Variable, Variables};
+
+use rule::Operation;
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+use std::sync::Arc;
+
+/// The most rules in one list.
+pub const MOST_RULES: usize = 32;
+/// The longest number that a rule reads or writes, in bytes.
+const LONGEST_NUMBER: usize = 64;
+
+/// The rules for one direction of a trunk, in order. They are stored as their [`Spec`]s.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Rules(Arc<[Rule]>);
+
+/// The number that a rule rewrites.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Number {
+    /// The called number.
+    Called,
+    /// The caller ID.
+    Caller,
+}
+
+/// The status and cause of a failure response.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Status {
+    /// The SIP status code.
+    pub code: u16,
+    /// The Q.850 cause in the Reason header (RFC 3326).
+    pub cause: Option<u16>,
+}
+
+/// What a rule did, for the SIP trace.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Acted {
+    /// The rule's position in its list, starting at 1.
+    pub rule: u32,
+    /// The effect, such as `removed X-Note`. It has no header values, which may be secret.
+    pub what: String,
+}
+
+impl Rules {
+    /// Whether there are no rules.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// The rules as they were written.
+    pub fn specs(&self) -> impl Iterator<Item = &Spec> {
+        self.0.iter().map(|rule| &rule.spec)
+    }
+
+    fn numbered(&self) -> impl Iterator<Item = (u32, &Rule)> {
+        (1..).zip(self.0.iter())
+    }
+
+    /// Rewrites a number by the first rule that matches it; `None` if none does, or the result would not be a number.
+    #[must_use]
+    pub fn number(&self, which: Number, number: &str) -> Option<(String, Acted)> {
+        if number.is_empty() || number.len() > LONGEST_NUMBER {
+            return None;
+        }
+        self.numbered().find_map(|(position, rule)| {
+            let Operation::Number(of, pattern, template) = &rule.operation else { return None };
+            let new = (*of == which).then(|| template.replace(pattern, number, &|_| None))??;
+            let name = if which == Number::Called { "called number" } else { "caller ID" };
+            let acted = Acted { rule: position, what: format!("rewrote the {name} {number} to {new}") };
+            (1..=LONGEST_NUMBER).contains(&new.len()).then_some((new, acted))
+        })
+    }
+
+    /// Maps a failure response by the first rule that matches it. A new code without a new cause drops the old cause,
+    /// which would otherwise still decide the failover.
+    #[must_use]
+    pub fn response(&self, status: Status) -> Option<(Status, Acted)> {
+        let matches = |spec: &Spec| {
+            spec.action == Action::Map
+                && spec.code.is_none_or(|code| code == status.code)
+                && spec.cause.is_none_or(|cause| Some(cause) == status.cause)
+        };
+        let (position, Rule { spec, .. }) =
+            self.numbered().find(|(_, rule)| rule::is_mappable(status.code) && matches(&rule.spec))?;
+        let new = Status { code: spec.to_code.unwrap_or(status.code), cause: spec.to_cause };
+        Some((new, Acted { rule: position, what: format!("mapped {status} to {new}") }))
+    }
+}
+
+impl std::fmt::Display for Status {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}", self.code)?;
+        self.cause.map_or(Ok(()), |cause| write!(f, " (cause {cause})"))
+    }
+}
+
+impl FromIterator<Rule> for Rules {
+    fn from_iter<I: IntoIterator<Item = Rule>>(rules: I) -> Self {
+        Self(rules.into_iter().collect())
+    }
+}
+
+impl Serialize for Rules {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(self.specs())
+    }
+}
+
+impl<'de> Deserialize<'de> for Rules {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Vec::deserialize(deserializer)?.into_iter().map(|spec| Rule::new(spec).map_err(de::Error::custom)).collect()
+    }
+}

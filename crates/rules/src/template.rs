@@ -1,0 +1,122 @@
+//! The `value` of a rule: text with `${variables}` and the groups of its regular expression.
+
+use crate::names;
+use regex_lite::{Captures, Regex};
+use std::borrow::Cow;
+
+/// A fact about the call that a rule can write.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Variable {
+    /// The caller ID.
+    Caller,
+    /// The called number.
+    Called,
+    /// The caller's account.
+    Account,
+    /// The trunk that the call came from.
+    IngressTrunk,
+    /// The call's ID, as in its CDRs.
+    CallId,
+    /// The IP address that the call came from.
+    SourceIp,
+    /// The first line of this header in the caller's INVITE.
+    Header(String),
+}
+
+/// Looks up a variable; `None` if the call has no such value, or the receiver may not see it.
+pub type Variables<'a, 'v> = &'a dyn Fn(&Variable) -> Option<Cow<'v, str>>;
+
+const NAMED: [(&str, Variable); 6] = [
+    ("caller", Variable::Caller),
+    ("called", Variable::Called),
+    ("account", Variable::Account),
+    ("ingress_trunk", Variable::IngressTrunk),
+    ("call_id", Variable::CallId),
+    ("source_ip", Variable::SourceIp),
+];
+
+#[derive(Clone, Debug)]
+enum Piece {
+    Text(String),
+    Group(usize),
+    Variable(Variable),
+}
+
+/// A parsed `value`.
+#[derive(Clone, Debug)]
+pub(crate) struct Template(Vec<Piece>);
+
+impl Template {
+    /// Parses a value for a pattern with this many groups, including the whole match. The error is a message and a hint.
+    pub(crate) fn parse(text: &str, groups: usize) -> Result<Self, (String, String)> {
+        if text.chars().any(char::is_control) {
+            return Err(("it holds a control character".into(), "write one line; use one rule per header".into()));
+        }
+        let (mut pieces, mut rest) = (Vec::new(), text);
+        while let Some((before, after)) = rest.split_once('$') {
+            pieces.push(Piece::Text(before.to_owned()));
+            if let Some(after) = after.strip_prefix('$') {
+                pieces.push(Piece::Text("$".into()));
+                rest = after;
+                continue;
+            }
+            let Some((name, after)) = after.strip_prefix('{').and_then(|inner| inner.split_once('}')) else {
+                return Err(("a `$` does not start a variable".into(), "write `${1}`, `${caller}` or `$$`".into()));
+            };
+            pieces.push(placeholder(name, groups)?);
+            rest = after;
+        }
+        pieces.push(Piece::Text(rest.to_owned()));
+        Ok(Self(pieces))
+    }
+
+    /// Whether the value has only groups and the characters of a number.
+    pub(crate) fn is_number(&self) -> bool {
+        self.0.iter().all(|piece| match piece {
+            Piece::Text(text) => text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"+*#".contains(&byte)),
+            Piece::Group(_) => true,
+            Piece::Variable(_) => false,
+        })
+    }
+
+    /// The value for a call; `None` if a variable is unknown or empty.
+    pub(crate) fn expand(&self, groups: Option<&Captures<'_>>, variables: Variables<'_, '_>) -> Option<String> {
+        let mut out = String::with_capacity(64);
+        for piece in &self.0 {
+            match piece {
+                Piece::Text(text) => out.push_str(text),
+                Piece::Group(index) => out.push_str(groups?.get(*index).map_or("", |group| group.as_str())),
+                Piece::Variable(variable) => {
+                    let value = variables(variable).filter(|value| !value.is_empty())?;
+                    // The value may come from a peer.
+                    out.extend(value.chars().map(|sign| if sign.is_control() { ' ' } else { sign }));
+                }
+            }
+        }
+        Some(out)
+    }
+
+    /// `text` with the first match of `pattern` replaced. Replacing every match could take quadratic time.
+    pub(crate) fn replace(&self, pattern: &Regex, text: &str, variables: Variables<'_, '_>) -> Option<String> {
+        let groups = pattern.captures(text)?;
+        let whole = groups.get(0)?;
+        Some([&text[..whole.start()], &self.expand(Some(&groups), variables)?, &text[whole.end()..]].concat())
+    }
+}
+
+fn placeholder(name: &str, groups: usize) -> Result<Piece, (String, String)> {
+    if let Ok(index) = name.parse::<usize>() {
+        let missing = || (format!("`match` has no group {index}"), "put each group in `match` in parentheses".into());
+        return (index < groups).then_some(Piece::Group(index)).ok_or_else(missing);
+    }
+    if let Some(header) = name.strip_prefix("header:") {
+        let is_readable = names::is_name(header) && !names::is_secret(header);
+        let wrong = || (format!("the header {header:?} cannot be read"), "name a header without credentials".into());
+        return is_readable.then(|| Piece::Variable(Variable::Header(header.to_owned()))).ok_or_else(wrong);
+    }
+    let known = NAMED.into_iter().find(|(known, _)| *known == name);
+    known.map(|(_, variable)| Piece::Variable(variable)).ok_or_else(|| {
+        let all = NAMED.map(|(name, _)| name).join(", ");
+        (format!("there is no variable {name:?}"), format!("the variables are {all} and header:NAME"))
+    })
+}
