@@ -40,8 +40,10 @@ pub struct CdrSearch {
     pub destination: Option<String>,
     /// Only attempts with this final SIP status code.
     pub sip_code: Option<u16>,
-    /// Tandem's call ID, or the SIP Call-ID of either leg.
+    /// Tandem's call ID, the SIP Call-ID of either leg, or the STIR/SHAKEN `origid`.
     pub call_id: Option<String>,
+    /// Only CDRs with this STIR/SHAKEN attestation: `A`, `B` or `C`.
+    pub attestation: Option<String>,
     /// Only unanswered calls.
     #[serde(default)]
     pub failed: bool,

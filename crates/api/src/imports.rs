@@ -154,7 +154,7 @@ pub struct Imports {
 pub struct ImportState {
     /// The ID chosen by the client.
     pub id: String,
-    /// The kind of import: `rates`, `numbers`, `ported`, `zones`, `users` or `backup`.
+    /// The kind of import: `rates`, `numbers`, `ported`, `dno`, `zones`, `users` or `backup`.
     pub what: String,
     /// The file name given by the client.
     pub file: String,

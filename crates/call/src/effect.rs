@@ -420,6 +420,13 @@ pub enum Event {
         /// Post-dial delay.
         delay: Duration,
     },
+    /// The STIR/SHAKEN signature of an incoming call was verified, or an outgoing INVITE was to be signed.
+    Stir {
+        /// Ingress for verification, egress for signing.
+        direction: Direction,
+        /// The `result` label.
+        result: &'static str,
+    },
     /// A call or attempt failed.
     Failed {
         /// The trunk's name.

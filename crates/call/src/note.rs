@@ -53,6 +53,13 @@ pub enum Note {
         /// The gateway's name in the tables; `None` for a registered contact.
         gateway: Option<Arc<str>>,
     },
+    /// The caller's STIR/SHAKEN signature was verified, or an attempt was to be signed.
+    Stir {
+        /// The attempt number; `None` for the caller's leg.
+        attempt: Option<u32>,
+        /// The result.
+        text: Box<str>,
+    },
 }
 
 /// The source or destination of a call.

@@ -2,10 +2,12 @@
 
 mod destination;
 mod extension;
+mod stir;
 mod stored_charge;
 
 pub use destination::{CallDirection, Destination};
 pub use extension::{Extension, RecordedHeader};
+pub use stir::StirRecord;
 pub use stored_charge::{DealTerms, StoredCharge};
 
 use crate::id::CallId;

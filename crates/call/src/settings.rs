@@ -90,6 +90,8 @@ pub struct Settings {
     pub engine_budget: Arc<engine::Budget>,
     /// The test calls that this node is placing.
     pub test_calls: Arc<TestCalls>,
+    /// The STIR/SHAKEN keys, CAs and cached certificates.
+    pub stir: Arc<stir::Service>,
 }
 
 impl Settings {
@@ -133,6 +135,7 @@ impl Default for Settings {
             quality: Arc::default(),
             engine_budget: Arc::default(),
             test_calls: Arc::default(),
+            stir: Arc::default(),
         }
     }
 }

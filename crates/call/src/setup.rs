@@ -2,6 +2,7 @@
 //! the caller.
 
 pub(crate) mod attempts;
+pub(crate) mod blocking;
 pub(crate) mod early_media;
 pub(crate) mod final_response;
 pub(crate) mod fork;

@@ -109,6 +109,9 @@ columns! {
     IngressUser "ingress_user" Text,
     EgressUser "egress_user" Text,
     Headers "headers" Json,
+    Origid "origid" Text,
+    Verstat "verstat" Text,
+    X5u "x5u" Text,
 }
 
 impl Column {

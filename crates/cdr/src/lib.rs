@@ -17,6 +17,6 @@ pub use error::Error;
 pub use facts::{Fact, Key, Measures};
 pub use privacy::digits_to_erase;
 pub use row::{Cdr, Charge};
-pub use search::{Filter, NUMBERS, Order, Outcome, Page, Position, SUFFIX_DIGITS, Search, digits};
+pub use search::{CALL_IDS, Filter, NUMBERS, Order, Outcome, Page, Position, SUFFIX_DIGITS, Search, digits};
 pub use store::{MemoryStore, Rejected, Sink, Store};
 pub use totals::{Dimension, Group, Grouper, Period, Totals, TotalsQuery};

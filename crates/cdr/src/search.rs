@@ -10,6 +10,8 @@ pub const SUFFIX_DIGITS: usize = 6;
 /// The columns in which [`Filter::number`] is searched.
 pub const NUMBERS: [Column; 5] =
     [Column::CallerIn, Column::CalledIn, Column::CallerOut, Column::CalledOut, Column::CalledE164];
+/// The columns in which [`Filter::call_id`] is searched.
+pub const CALL_IDS: [Column; 4] = [Column::CallId, Column::IngressCallId, Column::EgressCallId, Column::Origid];
 
 /// Conditions on CDR rows, all of which must hold. An unset one matches every row.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -41,8 +43,11 @@ pub struct Filter {
     pub destination: Option<String>,
     /// The attempt's final SIP status code.
     pub sip_code: Option<u16>,
-    /// Tandem's call ID, or the SIP Call-ID of either leg.
+    /// Tandem's call ID, the SIP Call-ID of either leg, or the STIR/SHAKEN `origid`.
     pub call_id: Option<String>,
+    /// The STIR/SHAKEN attestation. Left out if unset, because older nodes reject a filter with unknown fields.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub attestation: Option<String>,
     /// How the attempt ended.
     pub outcome: Option<Outcome>,
 }
@@ -135,10 +140,8 @@ impl Filter {
             && self.user.as_deref().is_none_or(|it| is(it, &[Column::IngressUser, Column::EgressUser]))
             && self.destination.as_deref().is_none_or(is_destination)
             && self.sip_code.is_none_or(|code| row.integer(Column::SipCode) == Some(code.into()))
-            && self
-                .call_id
-                .as_deref()
-                .is_none_or(|it| is(it, &[Column::CallId, Column::IngressCallId, Column::EgressCallId]))
+            && self.call_id.as_deref().is_none_or(|it| is(it, &CALL_IDS))
+            && self.attestation.as_deref().is_none_or(|it| is(it, &[Column::Attestation]))
             && self.outcome.is_none_or(|outcome| outcome.matches(row))
             && self.number.as_deref().is_none_or(|it| NUMBERS.iter().any(|column| is_number(row.get(*column), it)))
             && self.prefix.as_deref().is_none_or(|it| digits(row.called_number()).starts_with(&digits(it)))

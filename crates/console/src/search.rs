@@ -27,7 +27,7 @@ fn as_number(text: &str) -> Option<String> {
 
 fn rows(tables: &Tables, kind: Kind, text: &str) -> Vec<(String, String)> {
     let exact = RowKey::of_id(kind, None, text).filter(|key| tables.get(key).is_some());
-    let (wanted, scanned) = (text.to_lowercase(), if kind == Kind::Ported { 0 } else { SCANNED });
+    let (wanted, scanned) = (text.to_lowercase(), if matches!(kind, Kind::Ported | Kind::Dno) { 0 } else { SCANNED });
     let similar = tables.list((kind, None), None, (None, None)).take(scanned).map(|row| row.key());
     let similar = similar.filter(|key| Some(key) != exact.as_ref() && key.id().to_lowercase().contains(&wanted));
     let link = |key: RowKey| {

@@ -170,6 +170,7 @@ pub(crate) fn table_title(kind: Kind) -> String {
         "plan" => "Routing plans",
         "user" => "SIP users",
         "ported" => "Ported numbers",
+        "dno" => "Do-not-originate list",
         "exchange" => "Exchange rates",
         "band" => "Time bands",
         word => return format!("{}{}s", word[..1].to_uppercase(), &word[1..]),

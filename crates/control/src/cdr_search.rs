@@ -122,6 +122,9 @@ fn filter(asked: &CdrSearch) -> Result<Filter, Problem> {
     if asked.number.as_deref().is_some_and(|number| number.trim().is_empty() || number.contains(',')) {
         return Err(Problem::parameter("number", "a search takes exactly one number"));
     }
+    if asked.attestation.as_deref().is_some_and(|level| model::Attestation::of_word(level).is_none()) {
+        return Err(Problem::parameter("attestation", "choose one of `A`, `B` and `C`"));
+    }
     let (since, until) = (time("since", &asked.since)?, time("until", &asked.until)?);
     if since.zip(until).is_some_and(|(since, until)| since > until) {
         return Err(Problem::parameter("since", "`since` must be before `until`"));
@@ -154,6 +157,7 @@ fn filter(asked: &CdrSearch) -> Result<Filter, Problem> {
         destination,
         sip_code,
         call_id,
+        attestation: asked.attestation.clone(),
         outcome,
     })
 }
@@ -166,9 +170,9 @@ fn view(asked: &CdrSearch, wanted: &Filter, customer: Option<&str>, row: &Cdr) -
     };
     let shown = export::customer_row(customer, row.to_map())?;
     // A match in a hidden column would confirm its value, such as a withheld caller ID.
-    let Filter { number, prefix, destination, call_id, .. } = wanted.clone();
+    let Filter { number, prefix, destination, call_id, attestation, .. } = wanted.clone();
     let (probing, visible) =
-        (Filter { number, prefix, destination, call_id, ..Filter::default() }, Cdr::from_map(&shown));
+        (Filter { number, prefix, destination, call_id, attestation, ..Filter::default() }, Cdr::from_map(&shown));
     let as_sent = visible.with(&[(Column::CalledE164, visible.get(Column::CalledOut))]);
     (probing.matches(&visible) || probing.matches(&as_sent)).then_some(shown)
 }

@@ -38,6 +38,8 @@ pub enum ImportOf {
     Numbers(NumberOptions, Permits),
     /// Ported numbers and their LRNs, with the country for numbers written without one.
     Ported(Option<Country>),
+    /// The do-not-originate list, with the country for numbers written without one.
+    Dno(Option<Country>),
     /// Origin zones, with the deck whose name begins their names.
     Zones(Option<String>),
     /// SIP users.
@@ -65,6 +67,7 @@ impl ImportOf {
             Self::Rates { .. } => "rates",
             Self::Numbers(..) => "numbers",
             Self::Ported(_) => "ported",
+            Self::Dno(_) => "dno",
             Self::Zones(_) => "zones",
             Self::Users(..) => "users",
             Self::Backup => "backup",

@@ -55,7 +55,7 @@ impl Term {
     /// Appends a row's terms to `terms`.
     pub(crate) fn of_row(row: &Cdr, terms: &mut Vec<Self>) {
         let fields: [(Field, &[Column]); 6] = [
-            (Field::CallId, &[Column::CallId, Column::IngressCallId, Column::EgressCallId]),
+            (Field::CallId, &cdr::CALL_IDS),
             (Field::Account, &[Column::IngressAccount, Column::EgressAccount, Column::Payer]),
             (Field::Trunk, &[Column::IngressTrunk, Column::EgressTrunk]),
             (Field::User, &[Column::IngressUser, Column::EgressUser]),

@@ -181,6 +181,14 @@ const ADDITIONS: &[Addition] = &[
         is_used: |row| of_egress(row, |egress| egress.early_media != EarlyMedia::Pass),
     },
     Addition { column: "rules", since: 12, is_used: has_rules },
+    Addition { column: "stir", since: 12, is_used: |row| matches!(row, Row::Trunk(trunk) if trunk.stir.is_some()) },
+    Addition { column: "dno", since: 12, is_used: |row| matches!(row, Row::Dno(_)) },
+    Addition { column: "redress", since: 12, is_used: |row| matches!(row, Row::Screen(row) if row.redress.is_some()) },
+    Addition {
+        column: "block_invalid_callers",
+        since: 12,
+        is_used: |row| matches!(row, Row::Screen(row) if row.block_invalid_callers),
+    },
 ];
 
 /// The conditions of a rate; none for other rows.
@@ -208,7 +216,7 @@ fn has_numbering(row: &Row) -> bool {
         Row::Trunk(trunk) => trunk.numbering.is_some(),
         Row::User(user) => user.numbering.is_some(),
         Row::Deck(_) | Row::Rate(_) | Row::Plan(_) | Row::Route(_) => false,
-        Row::Number(_) | Row::Ported(_) | Row::Screen(_) | Row::Exchange(_) | Row::Webhook(_) => false,
+        Row::Number(_) | Row::Ported(_) | Row::Dno(_) | Row::Screen(_) | Row::Exchange(_) | Row::Webhook(_) => false,
         Row::Zone(_) | Row::State(_) | Row::Band(_) | Row::Announcement(_) | Row::Schedule(_) => false,
     }
 }
@@ -256,7 +264,7 @@ fn wants_encryption(row: &Row) -> bool {
         Row::Trunk(trunk) => trunk.srtp == Srtp::Required,
         Row::User(user) => user.srtp != Srtp::Off,
         Row::Account(_) | Row::Deck(_) | Row::Rate(_) | Row::Plan(_) | Row::Route(_) => false,
-        Row::Number(_) | Row::Ported(_) | Row::Screen(_) | Row::Exchange(_) | Row::Webhook(_) => false,
+        Row::Number(_) | Row::Ported(_) | Row::Dno(_) | Row::Screen(_) | Row::Exchange(_) | Row::Webhook(_) => false,
         Row::Zone(_) | Row::State(_) | Row::Band(_) | Row::Announcement(_) | Row::Schedule(_) => false,
     }
 }
@@ -267,7 +275,7 @@ fn wants_digest(row: &Row) -> bool {
         Row::User(user) => Some(user.digest),
         Row::Trunk(trunk) => trunk.ingress.as_ref().map(|ingress| ingress.digest),
         Row::Account(_) | Row::Deck(_) | Row::Rate(_) | Row::Plan(_) | Row::Route(_) => None,
-        Row::Number(_) | Row::Ported(_) | Row::Screen(_) | Row::Exchange(_) | Row::Webhook(_) => None,
+        Row::Number(_) | Row::Ported(_) | Row::Dno(_) | Row::Screen(_) | Row::Exchange(_) | Row::Webhook(_) => None,
         Row::Zone(_) | Row::State(_) | Row::Band(_) | Row::Announcement(_) | Row::Schedule(_) => None,
     };
     digest.is_some_and(|digest| digest != Algorithm::default())

@@ -95,6 +95,9 @@ impl Tables {
         if declares(Kind::Ported) {
             keys.extend(self.ported().iter().map(|row| RowKey::Ported(row.number)));
         }
+        if declares(Kind::Dno) {
+            keys.extend(self.dno().iter().map(RowKey::Dno));
+        }
         if declares(Kind::Screen) {
             keys.extend(self.screens().keys().cloned().map(RowKey::Screen));
         }

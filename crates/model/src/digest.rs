@@ -13,8 +13,9 @@ impl Row {
     pub fn digest(&self) -> u64 {
         let mut mix = Mix(self.key().kind() as u64);
         match self {
-            // Hash these two directly, because there are millions of them.
+            // Hash these directly, because there are millions of them.
             Self::Rate(rate) => mix.rate(rate),
+            Self::Dno(number) => mix.word(number.digits().word()),
             Self::Ported(Ported { number, lrn }) => {
                 mix.word(number.digits().word());
                 mix.word(lrn.digits().word());
@@ -57,7 +58,7 @@ impl Row {
             Self::Deck(_) | Self::Route(_) | Self::Trunk(_) | Self::Number(_) | Self::Webhook(_) => {
                 return Cow::Borrowed(self);
             }
-            Self::Rate(_) | Self::User(_) | Self::Ported(_) | Self::Screen(_) | Self::Schedule(_) => {
+            Self::Rate(_) | Self::User(_) | Self::Ported(_) | Self::Dno(_) | Self::Screen(_) | Self::Schedule(_) => {
                 return Cow::Borrowed(self);
             }
             Self::Zone(_) | Self::State(_) | Self::Band(_) | Self::Announcement(_) => return Cow::Borrowed(self),

@@ -22,6 +22,7 @@ mod schedule;
 mod secrets;
 mod shapes;
 mod source;
+mod stir;
 mod suggestions;
 mod syntax_hints;
 mod trunk;
@@ -180,7 +181,7 @@ impl Document {
                     source.report(key.span(), what, "remove it; nodes are configured in their node.toml".into());
                 }
                 "account" | "deck" | "plan" | "trunk" | "number" | "user" | "ported" | "screen" | "exchange"
-                | "webhook" | "zone" | "state" | "band" | "announcement" | "schedule" => {
+                | "webhook" | "zone" | "state" | "band" | "announcement" | "schedule" | "dno" => {
                     self.read_rows(source, name, value);
                 }
                 _ => match WITHIN.iter().find(|(within, _)| *within == name) {
@@ -245,6 +246,7 @@ impl Document {
             Kind::User => self.add(source, accounts::user(&mut fields), fields),
             Kind::Number => self.add(source, accounts::number(&mut fields), fields),
             Kind::Ported => self.add(source, accounts::ported(&mut fields), fields),
+            Kind::Dno => self.add(source, stir::dno(&mut fields), fields),
             Kind::Screen => self.add(source, accounts::screen(&mut fields), fields),
             Kind::Exchange => self.add(source, routes::exchange(&mut fields), fields),
             Kind::Webhook => self.add(source, webhook::webhook(&mut fields), fields),
@@ -302,7 +304,7 @@ const WITHIN: [(&str, &str); 7] = [
     ("emergency", "[[screen.emergency]]"),
 ];
 
-const DOCUMENT_KEYS: [&str; 15] = [
+const DOCUMENT_KEYS: [&str; 16] = [
     "account",
     "trunk",
     "plan",
@@ -311,6 +313,7 @@ const DOCUMENT_KEYS: [&str; 15] = [
     "number",
     "user",
     "ported",
+    "dno",
     "screen",
     "webhook",
     "zone",

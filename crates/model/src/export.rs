@@ -32,7 +32,7 @@ fn write_row(text: &mut String, row: &Row) {
         Kind::Route => "plan.route",
         Kind::Rate => "deck.rate",
         kind @ (Kind::Account | Kind::Deck | Kind::Plan | Kind::Trunk | Kind::Number) => kind.as_str(),
-        kind @ (Kind::User | Kind::Ported | Kind::Screen | Kind::Exchange | Kind::Webhook) => kind.as_str(),
+        kind @ (Kind::User | Kind::Ported | Kind::Dno | Kind::Screen | Kind::Exchange | Kind::Webhook) => kind.as_str(),
         kind @ (Kind::Zone | Kind::State | Kind::Band | Kind::Announcement | Kind::Schedule) => kind.as_str(),
     };
     if !text.is_empty() {
@@ -156,7 +156,11 @@ pub(crate) fn sections(row: &Row) -> Vec<Section> {
             user(&mut section, row);
             inner = row.numbering.as_deref().map(numbering);
         }
-        Row::Screen(row) => screen(&mut section, row),
+        Row::Screen(row) => {
+            screen(&mut section, row);
+            inner = row.redress.as_deref().map(redress);
+        }
+        Row::Dno(number) => section.text("number", number),
         Row::Exchange(row) => exchange(&mut section, row),
         Row::Webhook(row) => webhook(&mut section, row),
         Row::Schedule(row) => schedule(&mut section, row),
@@ -180,9 +184,10 @@ pub(crate) fn sections(row: &Row) -> Vec<Section> {
         Row::Trunk(row) => {
             trunk(&mut section, row);
             let numbering = row.numbering.as_deref().map(numbering);
+            let stir = row.stir.as_deref().map(stir);
             let ingress = row.ingress.as_ref().map(ingress);
             let egress = row.egress.as_ref().map(egress);
-            return std::iter::once(section).chain(numbering).chain(ingress).chain(egress).collect();
+            return std::iter::once(section).chain(numbering).chain(stir).chain(ingress).chain(egress).collect();
         }
     }
     std::iter::once(section).chain(inner).collect()
@@ -413,9 +418,28 @@ fn screen(to: &mut Section, row: &Screen) {
     to.optional("external_id", row.external_id.as_ref());
     to.list("block_called", &row.block_called);
     to.list("block_caller", &row.block_caller);
+    to.unless("block_invalid_callers", row.block_invalid_callers, false);
     if !row.emergency.is_empty() {
         to.put("emergency", bracket(row.emergency.iter().map(emergency)));
     }
+}
+
+fn redress(row: &crate::Redress) -> Section {
+    let mut to = Section::new("redress");
+    to.optional("url", row.url.as_ref());
+    to.optional("tel", row.tel);
+    to.optional("email", row.email.as_ref());
+    to
+}
+
+fn stir(row: &crate::Stir) -> Section {
+    let (mut to, default) = (Section::new("stir"), crate::Stir::DEFAULT);
+    to.optional("sign", row.sign.as_ref());
+    to.unless("verstat", row.verstat, default.verstat);
+    to.optional("attestation", row.attestation);
+    to.optional("verify", Some(row.verify).filter(|verify| *verify != default.verify));
+    to.unless("max_age_seconds", row.max_age_seconds, default.max_age_seconds);
+    to
 }
 
 fn webhook(to: &mut Section, row: &Webhook) {

@@ -13,6 +13,7 @@ mod codes;
 mod columns;
 mod currency;
 mod dates;
+mod dno;
 mod keyed;
 mod list;
 mod mistakes;
@@ -35,6 +36,7 @@ mod zones;
 
 pub use calls::{CallList, Calls, PartnerCall};
 pub use dates::DateOrder;
+pub use dno::{Dno, DnoList};
 pub use list::{List, Report, Sample, Summary};
 pub use numbers::{NumberList, NumberOptions, Numbers};
 pub use ported::{Ported, PortedList};

@@ -48,6 +48,7 @@ pub use rows::{
     RouteTrunk, Screen, Short, Srtp, Transport, Trunk, User, Webhook, WebhookSecret, WithoutLeader, WithoutLedger,
 };
 pub use rows::{Announcement, Announcements};
+pub use rows::{Attestation, Redress, Stir, Verification};
 pub use rows::{Band, Round, Rounding, Zone};
 pub use rows::{Bundle, Coverage, Fee, FeeUnit, Invoicing};
 pub use rows::{Detector, Fraud, FraudAction, FraudLimit, FraudPeriod};

@@ -48,6 +48,8 @@ words! {
         Announcement = "announcement",
         /// `[[schedule]]`.
         Schedule = "schedule",
+        /// `[[dno]]`.
+        Dno = "dno",
     }
 }
 
@@ -55,7 +57,7 @@ impl Kind {
     /// The table's name in URLs, such as `numbers`.
     #[must_use]
     pub fn plural(self) -> String {
-        if self == Self::Ported { self.to_string() } else { format!("{self}s") }
+        if matches!(self, Self::Ported | Self::Dno) { self.to_string() } else { format!("{self}s") }
     }
 
     /// The inverse of [`Kind::plural`].
@@ -102,6 +104,8 @@ pub enum Row {
     Announcement(Arc<Announcement>),
     /// Changes that take effect at a set time.
     Schedule(Arc<Schedule>),
+    /// A number on the do-not-originate list.
+    Dno(E164),
 }
 
 impl Row {
@@ -153,6 +157,7 @@ impl Row {
             Self::Number(row) => RowKey::Number(row.number),
             Self::User(row) => RowKey::User(row.name.clone()),
             Self::Ported(row) => RowKey::Ported(row.number),
+            Self::Dno(number) => RowKey::Dno(*number),
             Self::Screen(row) => RowKey::Screen(row.name.clone()),
             Self::Exchange(row) => RowKey::Exchange { from: row.from, to: row.to, since: row.since },
             Self::Webhook(row) => RowKey::Webhook(row.name.clone()),
@@ -229,6 +234,8 @@ pub enum RowKey {
     Announcement(Name),
     /// A schedule, by name.
     Schedule(Name),
+    /// A number on the do-not-originate list.
+    Dno(E164),
 }
 
 impl Price {
@@ -253,6 +260,7 @@ impl RowKey {
             Self::Number(_) => Kind::Number,
             Self::User(_) => Kind::User,
             Self::Ported(_) => Kind::Ported,
+            Self::Dno(_) => Kind::Dno,
             Self::Screen(_) => Kind::Screen,
             Self::Exchange { .. } => Kind::Exchange,
             Self::Webhook(_) => Kind::Webhook,
@@ -276,7 +284,7 @@ impl RowKey {
                 bytes.extend_from_slice(name.as_bytes())
             }
             Self::Zone(name) | Self::State(name) | Self::Band(name) => bytes.extend_from_slice(name.as_bytes()),
-            Self::Number(number) | Self::Ported(number) => {
+            Self::Number(number) | Self::Ported(number) | Self::Dno(number) => {
                 bytes.extend_from_slice(&number.digits().word().to_be_bytes());
             }
             Self::Rate { deck, prefix, from, qualifier } => {
@@ -323,6 +331,7 @@ impl RowKey {
             Kind::Schedule => Self::Schedule(name()?),
             Kind::Number => Self::Number(number()?),
             Kind::Ported => Self::Ported(number()?),
+            Kind::Dno => Self::Dno(number()?),
             Kind::Rate => {
                 let (deck, prefix, rest) = split_owner(rest)?;
                 let (from, qualifier) = rest.split_at_checked(8)?;
@@ -357,6 +366,7 @@ const KINDS: [Kind; Kind::WORDS.len()] = [
     Kind::User,
     Kind::Ported,
     Kind::Screen,
+    Kind::Dno,
     Kind::Exchange,
     Kind::Webhook,
     Kind::Zone,
@@ -378,6 +388,7 @@ pub(crate) const fn tag(kind: Kind) -> u8 {
         Kind::Number => b'N',
         Kind::User => b'U',
         Kind::Ported => b'O',
+        Kind::Dno => b'Q',
         Kind::Screen => b'S',
         Kind::Exchange => b'X',
         Kind::Webhook => b'W',
@@ -420,7 +431,7 @@ impl fmt::Display for RowKey {
             Self::Account(name) | Self::Deck(name) | Self::Plan(name) | Self::Schedule(name) => f.write_str(name),
             Self::Trunk(name) | Self::User(name) | Self::Screen(name) | Self::Webhook(name) => f.write_str(name),
             Self::Zone(name) | Self::State(name) | Self::Band(name) | Self::Announcement(name) => f.write_str(name),
-            Self::Number(number) | Self::Ported(number) => write!(f, "{number}"),
+            Self::Number(number) | Self::Ported(number) | Self::Dno(number) => write!(f, "{number}"),
             Self::Rate { deck, prefix, from, qualifier } => {
                 write!(f, "{deck} {prefix:?}")?;
                 if !qualifier.is_none() {

@@ -17,6 +17,7 @@ mod plan;
 mod rounding;
 mod schedule;
 mod screen;
+mod stir;
 mod trunk;
 mod user;
 mod webhook;
@@ -37,7 +38,8 @@ pub use numbering::{BadExtension, Dials, Extension, Format, Identity, Numbering,
 pub use plan::{Order, PlanHead, Route, RouteTrunk};
 pub use rounding::{Round, Rounding};
 pub use schedule::{RowAction, Schedule, ScheduledChange};
-pub use screen::{Emergency, Screen};
+pub use screen::{Emergency, Redress, Screen};
+pub use stir::{Attestation, Stir, Verification};
 pub(crate) use trunk::split_host_port;
 pub use trunk::{
     CallerPolicy, Cidr, Dtmf, Egress, Gateway, Ingress, Media, Redirect, Referral, Registration, Srtp, Transport,

@@ -5,6 +5,7 @@
 mod bodies;
 mod chain;
 mod deck;
+mod dno;
 mod indexed;
 mod ported;
 
@@ -12,6 +13,7 @@ pub use bodies::{Opening, PlanRows};
 pub use chain::{DeckChain, MAX_DECK_CHAIN, Matched, Selection};
 pub use deck::DeckRows;
 pub(crate) use deck::Rates;
+pub use dno::DnoRows;
 pub use indexed::{Indexed, Table, Term};
 pub use ported::PortedRows;
 
@@ -43,6 +45,7 @@ pub struct Tables {
     numbers: Table<E164, Number>,
     users: Table<Name, User>,
     ported: Arc<PortedRows>,
+    dno: Arc<DnoRows>,
     screens: Arc<BTreeMap<Name, Arc<Screen>>>,
     exchanges: Arc<BTreeMap<ExchangeKey, Exchange>>,
     webhooks: Arc<BTreeMap<Name, Arc<Webhook>>>,
@@ -94,6 +97,12 @@ impl Tables {
     #[must_use]
     pub fn ported(&self) -> &PortedRows {
         &self.ported
+    }
+
+    /// The do-not-originate list.
+    #[must_use]
+    pub fn dno(&self) -> &DnoRows {
+        &self.dno
     }
 
     /// The blocklists by name.
@@ -186,6 +195,7 @@ impl Tables {
             RowKey::Number(number) => self.numbers.get(number).cloned().map(Row::Number),
             RowKey::User(name) => self.users.get(name).cloned().map(Row::User),
             RowKey::Ported(number) => self.ported.get(*number).map(|lrn| Row::Ported(Ported { number: *number, lrn })),
+            RowKey::Dno(number) => self.dno.contains(*number).then_some(Row::Dno(*number)),
             RowKey::Screen(name) => self.screens.get(name).cloned().map(Row::Screen),
             RowKey::Webhook(name) => self.webhooks.get(name).cloned().map(Row::Webhook),
             RowKey::Zone(name) => self.zones.get(name).cloned().map(Row::Zone),
@@ -211,6 +221,7 @@ impl Tables {
             .chain(self.numbers.values().cloned().map(Row::Number))
             .chain(users)
             .chain(self.ported.iter().map(Row::Ported))
+            .chain(self.dno.iter().map(Row::Dno))
             .chain(self.screens.values().cloned().map(Row::Screen))
             .chain(self.exchanges.values().copied().map(Row::Exchange))
             .chain(self.webhooks.values().cloned().map(Row::Webhook))
@@ -224,8 +235,8 @@ impl Tables {
     /// A copy without the tables that may be large.
     pub(crate) fn small(&self) -> Self {
         let (accounts, trunks, numbers, users) = Default::default();
-        let (decks, plans, ported) = Default::default();
-        Self { accounts, decks, plans, trunks, numbers, users, ported, ..self.clone() }
+        let (decks, plans, ported, dno) = Default::default();
+        Self { accounts, decks, plans, trunks, numbers, users, ported, dno, ..self.clone() }
     }
 
     /// Whether there are no rows.
@@ -293,6 +304,7 @@ impl Tables {
             Row::Number(row) => self.numbers.put(row.number, row),
             Row::User(row) => self.users.put(row.name.clone(), row),
             Row::Ported(row) => Arc::make_mut(&mut self.ported).put(row),
+            Row::Dno(number) => Arc::make_mut(&mut self.dno).put(number),
             Row::Screen(row) => drop(Arc::make_mut(&mut self.screens).insert(row.name.clone(), row)),
             Row::Webhook(row) => drop(Arc::make_mut(&mut self.webhooks).insert(row.name.clone(), row)),
             Row::Zone(row) => drop(Arc::make_mut(&mut self.zones).insert(row.name.clone(), row)),
@@ -326,6 +338,11 @@ impl Tables {
         self.ported = Arc::default();
     }
 
+    /// Empties the do-not-originate list.
+    pub(crate) fn clear_dno(&mut self) {
+        self.dno = Arc::default();
+    }
+
     /// Deletes every rate of a deck, but keeps its header.
     pub fn clear_rates(&mut self, deck: &str) {
         if let Some(deck) = self.decks.get_mut(deck) {
@@ -353,6 +370,7 @@ impl Tables {
             RowKey::Number(number) => self.numbers.delete(number),
             RowKey::User(name) => self.users.delete(name),
             RowKey::Ported(number) => Arc::make_mut(&mut self.ported).delete(*number),
+            RowKey::Dno(number) => Arc::make_mut(&mut self.dno).delete(*number),
             RowKey::Screen(name) => drop(Arc::make_mut(&mut self.screens).remove(name)),
             RowKey::Webhook(name) => drop(Arc::make_mut(&mut self.webhooks).remove(name)),
             RowKey::Zone(name) => drop(Arc::make_mut(&mut self.zones).remove(name)),

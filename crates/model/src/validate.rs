@@ -173,7 +173,7 @@ impl Rules<'_> {
             Kind::State => tables.states().contains_key(name),
             Kind::Announcement => tables.announcements().contains_key(name) || sound::BUILT_IN.contains(&&**name),
             Kind::Band => tables.bands().contains_key(name),
-            Kind::Number | Kind::Ported | Kind::Exchange | Kind::Schedule => true,
+            Kind::Number | Kind::Ported | Kind::Dno | Kind::Exchange | Kind::Schedule => true,
         };
         // Finding a suggestion is slow, and a list may have a million wrong names.
         if !there && self.faults.len() < MAX_FAULTS {
@@ -201,7 +201,7 @@ impl Rules<'_> {
             Kind::State => Box::new(tables.states().keys()),
             Kind::Announcement => Box::new(tables.announcements().keys()),
             Kind::Band => Box::new(tables.bands().keys()),
-            Kind::Number | Kind::Ported | Kind::Exchange | Kind::Schedule => Box::new(std::iter::empty()),
+            Kind::Number | Kind::Ported | Kind::Dno | Kind::Exchange | Kind::Schedule => Box::new(std::iter::empty()),
         };
         let near: Vec<&str> =
             names.map(|known| &**known).filter(|known| known.len().abs_diff(name.len()) < 3).take(LIKE).collect();

@@ -173,14 +173,17 @@ impl Line {
         );
         self.some(bill.sell_prefix);
         self.some(bill.buy_prefix);
-        // STIR/SHAKEN attestation is not implemented yet.
-        self.text("");
+        let stir = row.extension.stir.as_deref();
+        self.text(stir.map_or("", |stir| &stir.attestation));
         self.text(row.deal.as_deref().map_or("", |deal| &deal.payer));
         self.text(&other_charges::written(row));
         self.rating_details(row);
         self.text(&row.extension.ingress_user);
         self.text(&row.extension.egress_user);
         self.text(&headers(row));
+        self.text(stir.map_or("", |stir| &stir.origid));
+        self.text(stir.map_or("", |stir| &stir.verstat));
+        self.text(stir.map_or("", |stir| &stir.x5u));
         &self.columns
     }
 

@@ -307,9 +307,14 @@ pub enum Refusal {
     /// `allow`, `deny`, a blocklist or the payer's rate deck blocks the called number.
     #[error("destination not allowed ({0})")]
     DeniedCalled(&'static str),
-    /// A blocklist blocks the caller.
-    #[error("caller not allowed")]
-    DeniedCaller,
+    /// The caller ID is on a blocklist or invalid.
+    #[error("{why}")]
+    DeniedCaller {
+        /// The reason for the CDR.
+        why: &'static str,
+        /// A screen says where to object, so the response is 603 (ATIS-1000099).
+        has_redress: bool,
+    },
     /// DIDs forward in a loop, or in a chain longer than eight.
     #[error("numbers forward in a circle")]
     Loop,
@@ -328,7 +333,7 @@ impl Refusal {
     /// Whether the tables forbid the call, as opposed to not knowing where to send it.
     #[must_use]
     pub const fn is_forbidden(&self) -> bool {
-        matches!(self, Self::DeniedCalled(_) | Self::DeniedCaller | Self::Unpriced | Self::Suspended)
+        matches!(self, Self::DeniedCalled(_) | Self::DeniedCaller { .. } | Self::Unpriced | Self::Suspended)
     }
 
     /// The final response (RFC 3261 §21).
@@ -336,7 +341,8 @@ impl Refusal {
     pub const fn sip_code(&self) -> u16 {
         match self {
             Self::NoRoute | Self::NoPlan | Self::UnknownNumber => 404,
-            Self::DeniedCalled(_) | Self::DeniedCaller | Self::Unpriced | Self::Suspended => 403,
+            Self::DeniedCaller { has_redress: true, .. } => 603,
+            Self::DeniedCalled(_) | Self::DeniedCaller { .. } | Self::Unpriced | Self::Suspended => 403,
             Self::InvalidNumber => 484,
             Self::Loop => 482,
             Self::CalleeSuspended => 480,
@@ -350,7 +356,7 @@ impl Refusal {
         match self {
             Self::NoRoute | Self::NoPlan => 3,
             Self::UnknownNumber => 1,
-            Self::DeniedCalled(_) | Self::DeniedCaller | Self::Unpriced | Self::Suspended => 21,
+            Self::DeniedCalled(_) | Self::DeniedCaller { .. } | Self::Unpriced | Self::Suspended => 21,
             Self::InvalidNumber => 28,
             Self::Loop => 25,
             Self::CalleeSuspended => 21,

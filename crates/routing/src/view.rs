@@ -238,6 +238,12 @@ impl View {
         self.tables.numbers().get(&number)
     }
 
+    /// Where a blocked caller can object, if a screen says so.
+    #[must_use]
+    pub fn redress(&self) -> Option<&model::Redress> {
+        self.screening.redress.as_deref()
+    }
+
     /// The LRN of a ported number.
     #[must_use]
     pub fn lrn(&self, number: E164) -> Option<E164> {

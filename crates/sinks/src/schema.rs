@@ -63,12 +63,11 @@ pub(crate) const fn quarter(time: Wall) -> u64 {
 /// The column `search_keys`: hashes of the values by which the row can be found. One index then serves every filter.
 pub(crate) fn search_keys(row: &Cdr) -> Vec<i32> {
     use Column as C;
-    let calls = [C::CallId, C::IngressCallId, C::EgressCallId];
     let names = [C::Payer, C::IngressAccount, C::EgressAccount, C::IngressTrunk, C::EgressTrunk, C::Destination];
     let users = [C::IngressUser, C::EgressUser];
     let charges = row.other_charges();
     let charged = charges.iter().flat_map(|charge| [charge.account.as_str(), charge.destination.as_str()]);
-    let texts = calls.into_iter().chain(names).chain(users).map(|column| row.get(column)).chain(charged);
+    let texts = cdr::CALL_IDS.into_iter().chain(names).chain(users).map(|column| row.get(column)).chain(charged);
     let mut keys: Vec<i32> = texts.map(hash).chain(cdr::NUMBERS.map(|column| number_key(row.get(column)))).collect();
     keys.sort_unstable();
     keys.dedup();

@@ -314,6 +314,12 @@ impl Trunks {
     pub fn count(&self, event: &Event) {
         let name = match event {
             Event::Moved { .. } | Event::TooManyTransactions => return,
+            Event::Stir { direction: call::effect::Direction::Ingress, result } => {
+                return metrics::counter!("tandem_stir_verifications_total", "result" => *result).increment(1);
+            }
+            Event::Stir { direction: call::effect::Direction::Egress, result } => {
+                return metrics::counter!("tandem_stir_signatures_total", "result" => *result).increment(1);
+            }
             Event::SetupEnded { customer, result, rejected } => {
                 return self.customers.count(customer, *result, *rejected);
             }

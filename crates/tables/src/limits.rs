@@ -117,6 +117,7 @@ fn values(row: &Row) -> usize {
         | Row::Number(_)
         | Row::User(_)
         | Row::Ported(_)
+        | Row::Dno(_)
         | Row::Exchange(_) => 0,
     }
 }

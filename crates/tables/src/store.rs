@@ -125,6 +125,7 @@ fn delete_row(batch: &mut Batch, key: &RowKey) {
         RowKey::Number(_)
         | RowKey::User(_)
         | RowKey::Ported(_)
+        | RowKey::Dno(_)
         | RowKey::Screen(_)
         | RowKey::Exchange { .. }
         | RowKey::Webhook(_) => return,

@@ -140,6 +140,8 @@ pub(crate) struct Try {
     pub(crate) refuses_feedback: bool,
     /// The hop is connected over WebSocket but rejected DTLS-SRTP, so it is not a WebRTC client.
     pub(crate) is_plain: bool,
+    /// The claims that we signed in the attempt's INVITE.
+    pub(crate) signed: Option<Box<crate::record::StirRecord>>,
 }
 
 /// The target's trunk; `None` for a SIP user.
@@ -194,6 +196,7 @@ impl Try {
             offers_handshake: false,
             refuses_feedback: false,
             is_plain: false,
+            signed: None,
         }
     }
 

@@ -5,6 +5,7 @@ use crate::context::Env;
 use crate::identity::numbers;
 use crate::identity::source::Source;
 use crate::media::{Codecs, codecs_of};
+use crate::record::StirRecord;
 use clock::Wall;
 use sip::session_timer::Policy;
 use sip::{Flow, Message, Name};
@@ -30,6 +31,8 @@ pub(crate) struct Caller {
     pub(crate) called: Box<str>,
     /// The caller ID presented to the callee.
     pub(crate) identity: Identity,
+    /// The claims of the caller's STIR/SHAKEN signature, and the result of its verification.
+    pub(crate) stir: Option<Box<StirRecord>>,
     pub(crate) lrn: Arc<str>,
     pub(crate) call_id: Arc<str>,
     /// Our tag towards the caller. An early dialog for an additional fork gets a different tag.
@@ -78,6 +81,7 @@ impl Caller {
         }
         Self {
             codecs: codecs_of(source.trunk().map(|trunk| &**trunk)),
+            stir: None,
             roams: source.roams(),
             source,
             server,

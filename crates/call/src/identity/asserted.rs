@@ -27,6 +27,20 @@ pub(crate) struct Said<'a> {
     pub(crate) has_tel: bool,
     /// Parameters of the called number, such as `;npdi;rn=+12025550000`.
     pub(crate) parameters: String,
+    /// The verification result for the caller's number, such as `;verstat=TN-Validation-Passed`.
+    pub(crate) verstat: String,
+    pub(crate) signature: Carried,
+}
+
+/// The signature that an outgoing INVITE carries before we add any.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) enum Carried {
+    #[default]
+    Nothing,
+    /// The caller's Identity headers are forwarded.
+    Callers,
+    /// A signing service returned one in a redirection.
+    Redirected,
 }
 
 impl<'a> Said<'a> {
@@ -41,7 +55,7 @@ impl<'a> Said<'a> {
         let category =
             uris.map(|uri| parameters(&uri, &CATEGORIES)).find(|found| !found.is_empty()).unwrap_or_default();
         let parameters = Uri::parse(invite.uri()).map(|uri| parameters(&uri, &NUMBER_PARAMETERS)).unwrap_or_default();
-        Self { from, asserted: named.unwrap_or(known), category, has_tel, parameters }
+        Self { from, asserted: named.unwrap_or(known), category, has_tel, parameters, ..Self::default() }
     }
 }
 
@@ -130,7 +144,7 @@ const NUMBER_PARAMETERS: [&str; 7] = ["npdi", "rn", "rn-context", "cic", "cic-co
 const CATEGORIES: [&str; 3] = ["cpc", "oli", "isup-oli"];
 
 /// The `known` parameters of a URI's number, each with its `;`. Some peers put them after the host.
-fn parameters(uri: &Uri<'_>, known: &[&str]) -> String {
+pub(crate) fn parameters(uri: &Uri<'_>, known: &[&str]) -> String {
     let of_number = uri.user.and_then(|user| user.split_once(';')).map_or("", |(_, params)| params);
     let mut out = String::new();
     for (name, value) in Params::new(of_number).iter().chain(uri.params.iter()) {

@@ -69,6 +69,13 @@ pub(crate) fn identity(env: &Env<'_>, source: &Source, invite: &Message) -> (Str
     (asserted.filter(|_| from.is_empty()).unwrap_or(from), identity)
 }
 
+/// The number that an INVITE presents, before the caller ID policy is applied.
+pub(crate) fn presented(env: &Env<'_>, source: &Source, invite: &Message) -> Option<String> {
+    let notation = notation(env, source);
+    let number = asserted_number(invite, &notation).or_else(|| invite.from()?.parsed_uri()?.number())?;
+    translate::shown(&number, &notation)
+}
+
 /// The identity that `source` may assert when it answers or forwards a call; `None` if it may not present the number.
 pub(crate) fn claimed(env: &Env<'_>, source: &Source, number: &str) -> Option<Identity> {
     let believed = source

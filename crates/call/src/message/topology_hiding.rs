@@ -60,8 +60,7 @@ impl<'a> TopologyHiding<'a> {
         let claimed = crate::identity::asserted::asserted_number(invite, &notations[0])
             .or_else(|| from.clone())
             .unwrap_or_default();
-        let is_signed = trunk::translate::shown(&claimed, &notations[0])
-            .is_some_and(|number| caller.identity.asserted == Some(number));
+        let is_signed = invite.has(Name::Identity) && keeps_signature(env, caller, invite, callee);
         let hidden = caller.hidden;
         let secrets = [Some(claimed), from].into_iter().flatten().filter(|_| hidden && !trusted);
         TopologyHiding {
@@ -72,7 +71,7 @@ impl<'a> TopologyHiding<'a> {
             hidden,
             trusted,
             secrets: secrets.filter_map(|number| telling(&number)).collect(),
-            is_signed: is_signed && (trusted || !hidden),
+            is_signed,
             is_emergency: caller.emergency,
             refer_to: None,
         }
@@ -280,6 +279,12 @@ pub(crate) fn is_trusted(party: &Source) -> bool {
         Source::User(_) => false,
         Source::Trunk(trunk) => trunk.is_trusted(),
     }
+}
+
+/// Whether the caller's Identity headers go to `callee`: the number that they sign is presented, and not withheld from it.
+pub(crate) fn keeps_signature(env: &Env<'_>, caller: &Caller, invite: &Message, callee: &Source) -> bool {
+    let presented = numbers::presented(env, &caller.source, invite);
+    presented.is_some() && presented == caller.identity.asserted && (is_trusted(callee) || !caller.hidden)
 }
 
 /// The host name that we put in From and similar headers sent to a party. It is the `domain` configured for the party's

@@ -34,6 +34,9 @@ pub struct Extension {
     /// The destination name in the buy deck, for an unanswered attempt.
     #[prost(string, tag = "192")]
     pub unrated_buy_destination: String,
+    /// The STIR/SHAKEN signature and its verification.
+    #[prost(message, optional, boxed, tag = "200")]
+    pub stir: Option<Box<super::StirRecord>>,
 }
 
 impl Extension {

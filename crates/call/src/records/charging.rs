@@ -6,7 +6,7 @@ use crate::core::attempt::{Try, account_of, trunk_of, user_of};
 use crate::core::caller::Caller;
 use crate::effect::{Direction, Effect, Event as Count, MediaSide, Point};
 use crate::input::MediaStats;
-use crate::record::{CallDirection, Destination, EndedBy, Record, Row};
+use crate::record::{CallDirection, Destination, EndedBy, Record, Row, StirRecord};
 use crate::records::meter::Meters;
 use clock::{Instant, Wall};
 use model::MAX_CHAIN;
@@ -88,6 +88,9 @@ pub(crate) struct Callee {
     /// The called number and the direction; unknown without an attempt. Stored in a checkpoint's extension block.
     #[serde(skip)]
     pub(crate) destination: Destination,
+    /// The STIR/SHAKEN claims that we signed. Stored in a checkpoint's extension block.
+    #[serde(skip)]
+    pub(crate) signed: Option<Box<StirRecord>>,
 }
 
 impl Callee {
@@ -119,6 +122,7 @@ impl Callee {
             meters: Meters::default(),
             user: user_of(&attempt.plan.target),
             destination: Destination::of(&attempt.plan),
+            signed: attempt.signed.clone(),
         }
     }
 
@@ -215,6 +219,15 @@ fn destination(env: &Env<'_>, caller: &Caller, callee: &Callee, account: &str) -
     Some(destination)
 }
 
+/// The signature in a CDR row: ours if we signed the leg, or else the caller's. A transfer's leg has nothing of the
+/// caller's.
+fn stir(caller: &Caller, callee: &Callee) -> Option<Box<StirRecord>> {
+    let received = caller.stir.as_ref().filter(|_| callee.payer.is_none());
+    let mut record = callee.signed.as_ref().or(received)?.clone();
+    record.verstat = received.map(|received| received.verstat.clone()).unwrap_or_default();
+    Some(record)
+}
+
 /// Builds a CDR row.
 pub(crate) fn row(
     core: &Core,
@@ -267,7 +280,13 @@ pub(crate) fn row(
         ingress_call_id: payer.call_id,
         egress_call_id: callee.call_id.clone(),
         deal: callee.deal.clone(),
-        extension: crate::record::Extension { destination, ingress_user, egress_user, ..Default::default() },
+        extension: crate::record::Extension {
+            destination,
+            ingress_user,
+            egress_user,
+            stir: stir(caller, callee),
+            ..Default::default()
+        },
     }
 }
 

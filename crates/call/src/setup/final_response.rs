@@ -7,6 +7,7 @@ use crate::dialog::ack::await_ack;
 use crate::dialog::session_timers::{agree_session, session_of};
 use crate::effect::MediaSide;
 use crate::message::body;
+use crate::setup::blocking;
 use bytes::Bytes;
 use sip::{Builder, Flow, Message, Name};
 use std::sync::Arc;
@@ -21,8 +22,16 @@ pub(crate) fn add_cause(builder: &mut Builder, q850: u16) {
 /// Rejects the caller's INVITE with a response of our own, with status `code` and Q.850 cause `q850`.
 pub(crate) fn refuse(core: &mut Core, env: &Env<'_>, code: u16, q850: u16) {
     let Some((server, tag)) = core.caller.as_ref().map(|caller| (caller.server, caller.tag.clone())) else { return };
-    let Some(mut reply) = core.reply(server, code, &tag) else { return };
-    add_cause(&mut reply, q850);
+    let blocked = blocking::reason(core, env, code);
+    let reply = match blocked {
+        Some(_) => core.reply_as(server, code, blocking::NETWORK_BLOCKED, &tag),
+        None => core.reply(server, code, &tag),
+    };
+    let Some(mut reply) = reply else { return };
+    match blocked {
+        Some(reason) => reply.add(Name::Reason, reason),
+        None => add_cause(&mut reply, q850),
+    }
     warn(core, env, &mut reply, code);
     Core::sign(env, &mut reply, Name::Server);
     core.respond(env, server, code, reply.finish());

@@ -480,7 +480,9 @@ impl OutgoingInvite {
 
 impl Refusal {
     fn of(message: &Message) -> Self {
-        let q850 = message.q850().and_then(|cause| u8::try_from(cause).ok());
+        // A block holds at every gateway, whatever cause a network on the way has added.
+        let q850 = message.q850().filter(|_| !super::blocking::is_blocked(message));
+        let q850 = q850.and_then(|cause| u8::try_from(cause).ok());
         let failure = Failure::Response { code: message.code().unwrap_or(500), q850 };
         Self { failure, message: Some(Box::new(message.clone())) }
     }

@@ -9,13 +9,14 @@ use crate::core::encryption::{Unfit, is_read, wish_of};
 use crate::core::transactions::{Client, Purpose};
 use crate::core::{Core, is_sips, push_hex};
 use crate::effect::MediaSide;
-use crate::identity::asserted::{Said, assert_identity, escaped, host_of, name_before, phone_mark};
+use crate::identity::asserted::{Carried, Said, assert_identity, escaped, host_of, name_before, phone_mark};
 use crate::identity::numbers;
+use crate::identity::shaken;
 use crate::identity::source::Source;
 use crate::input::Hop;
 use crate::media::{Codecs, Services, Way, codecs_of, is_keyed, is_shaken};
 use crate::message::body;
-use crate::message::topology_hiding::{TopologyHiding, home, is_trusted};
+use crate::message::topology_hiding::{TopologyHiding, home, is_trusted, keeps_signature};
 use crate::note::Note;
 use crate::setup::{gate, redirect};
 use bytes::Bytes;
@@ -162,6 +163,12 @@ pub(crate) fn invite(core: &mut Core, env: &Env<'_>, attempt: &mut Try) -> Resul
     let callee = Source::at(&attempt.plan.target);
     // A signature contains the caller ID, so omit it if that is withheld from this callee.
     let signatures = redirect::signatures(core, &attempt.plan.called, is_trusted(&callee) || !caller.hidden);
+    said.verstat = shaken::verstat(env, &caller, &invite, &callee);
+    if !signatures.is_empty() {
+        said.signature = Carried::Redirected;
+    } else if caller.stir.is_some() && keeps_signature(env, &caller, &invite, &callee) {
+        said.signature = Carried::Callers;
+    }
     let sent = send(core, env, &caller, &said, attempt, &content, |builder, host| {
         TopologyHiding::of_setup(env, &caller, &invite, host, &callee).copy(builder, &invite);
         signatures.iter().for_each(|identity| builder.add(Name::Identity, identity));
@@ -223,6 +230,7 @@ pub(crate) fn send(
     builder.add(Name::Contact, core.contact_as(env, &flow, is_sips(&uri)));
     write_capabilities(&mut builder, env, caller, attempt);
     fill(&mut builder, &host);
+    shaken::sign(core, env, caller, said, attempt, &mut builder);
     Core::sign(env, &mut builder, Name::UserAgent);
     for (name, value) in &attempt.credentials {
         builder.add(*name, value);
@@ -328,10 +336,11 @@ fn write_identity(
         let name = name_of(caller, said.asserted, notation);
         let written = translate::caller(number, notation);
         let mark = phone_mark(&written);
-        let address = [&*name, "<sip:", &escaped(&written), "@", host, mark, &said.category, ">"].concat();
+        let address =
+            [&*name, "<sip:", &escaped(&written), &said.verstat, "@", host, mark, &said.category, ">"].concat();
         assert_identity(builder, notation, &address, "calling", caller.hidden);
         if said.has_tel && !mark.is_empty() && notation.reads(Identity::Asserted) {
-            builder.add_pieces(Name::PAssertedIdentity, &["<tel:", number, ">"]);
+            builder.add_pieces(Name::PAssertedIdentity, &["<tel:", number, &said.verstat, ">"]);
         }
     }
     if caller.identity.privacy && trusted {

@@ -9,6 +9,7 @@ use crate::core::event::Event;
 use crate::core::forwarded;
 use crate::effect::{Direction, Effect, Event as Count, MediaSide};
 use crate::identity::authentication::{self, Verdicted};
+use crate::identity::shaken;
 use crate::media::is_keyed;
 use crate::note::Note;
 use crate::settings::UnknownSource;
@@ -66,6 +67,7 @@ fn arrive(core: &mut Core, env: &Env<'_>, invite: &Arc<Message>, flow: &Flow) ->
     }
     let tag = core.tag(MediaSide::A);
     let caller = Caller::of_invite(env, source, server, invite, flow, tag);
+    let caller = Caller { stir: shaken::claims(&caller.source, invite), ..caller };
     let metric = caller.source.metric();
     let claim = forwarded::claim(env, &caller, invite);
     core.caller = Some(Box::new(caller));

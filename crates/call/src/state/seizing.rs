@@ -10,7 +10,7 @@ use crate::note::Note;
 use crate::record::EndedBy;
 use crate::records::charging::Ending;
 use crate::records::paying;
-use crate::setup::gate;
+use crate::setup::{blocking, gate};
 use crate::state::{Anchoring, Announcing, Clearing, State};
 use clock::Instant;
 use routing::Target;
@@ -122,6 +122,9 @@ impl Seizing {
         message: Option<&sip::Message>,
         ending: Ending,
     ) -> State {
+        if message.is_some_and(blocking::is_blocked) && !attempt.urge.is_emergency {
+            return Clearing::failed(core, env, attempt, failure, message, ending);
+        }
         let dialled = core.caller.as_ref().map_or_else(Box::default, |caller| caller.called.clone());
         if core.reroute(env, &dialled, attempt, failure)
             && let Some(state) = Self::next(core, env)

@@ -8,7 +8,7 @@ use crate::effect::MediaSide;
 use crate::error::Error;
 use crate::identity::source::Source;
 use crate::input::Hop;
-use crate::record::{DealTerms, Destination, StoredCharge};
+use crate::record::{DealTerms, Destination, StirRecord, StoredCharge};
 use crate::records::answered::Connected;
 use crate::records::charging::Callee;
 use crate::records::meter::Meter;
@@ -143,6 +143,7 @@ fn snapshot(core: &Core, state: &State, moving: Option<&Moving>, now: Now) -> Op
     let leg_charges = leg_charges(&progress);
     let (destination, other_destination) = destinations(&progress);
     let callee_user = callee_user(&progress);
+    let (signed, other_signed) = signed(&progress);
     let services = core.media.services.as_ref().map(|services| services.stored(now.mono));
     Some(Snapshot {
         version: VERSION,
@@ -159,7 +160,17 @@ fn snapshot(core: &Core, state: &State, moving: Option<&Moving>, now: Now) -> Op
         deals,
         security,
         reserved,
-        extension: Extension { services, attempt_payers, leg_charges, destination, other_destination, callee_user },
+        extension: Extension {
+            services,
+            attempt_payers,
+            leg_charges,
+            destination,
+            other_destination,
+            callee_user,
+            received_stir: core.caller.as_ref().and_then(|caller| caller.stir.clone()),
+            signed,
+            other_signed,
+        },
     })
 }
 
@@ -175,6 +186,11 @@ fn deals(progress: &Progress) -> Vec<Option<Arc<Deal>>> {
 fn destinations(progress: &Progress) -> (Option<Destination>, Option<Destination>) {
     let Progress::Established(held) = progress else { return (None, None) };
     (Some(held.callee.destination), held.other.as_ref().map(|other| other.destination))
+}
+
+fn signed(progress: &Progress) -> (Option<Box<StirRecord>>, Option<Box<StirRecord>>) {
+    let Progress::Established(held) = progress else { return (None, None) };
+    (held.callee.signed.clone(), held.other.as_ref().and_then(|other| other.signed.clone()))
 }
 
 fn callee_user(progress: &Progress) -> Option<String> {

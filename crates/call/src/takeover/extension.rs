@@ -1,7 +1,7 @@
 //! The extension block of a call checkpoint ([`crate::tail`]).
 
 use crate::media::StoredServices;
-use crate::record::{DealTerms, Destination, StoredCharge};
+use crate::record::{DealTerms, Destination, StirRecord, StoredCharge};
 
 /// The checkpoint fields added after the fixed field order of checkpoints was frozen.
 ///
@@ -28,6 +28,15 @@ pub(crate) struct Extension {
     /// The call's media services.
     #[prost(message, optional, tag = "100")]
     pub(crate) services: Option<StoredServices>,
+    /// The caller's STIR/SHAKEN signature and its verification.
+    #[prost(message, optional, boxed, tag = "200")]
+    pub(crate) received_stir: Option<Box<StirRecord>>,
+    /// The claims that we signed for the most recently opened CDR of an answered call.
+    #[prost(message, optional, boxed, tag = "201")]
+    pub(crate) signed: Option<Box<StirRecord>>,
+    /// The claims that we signed for the other open CDR of a transferred call.
+    #[prost(message, optional, boxed, tag = "202")]
+    pub(crate) other_signed: Option<Box<StirRecord>>,
 }
 
 /// The parts of one open CDR's [`rating::Deal`] that its fixed-order encoding leaves out.

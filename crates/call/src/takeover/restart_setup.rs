@@ -85,6 +85,7 @@ fn adopt_caller(core: &mut Core, env: &Env<'_>, setup: &Setup) {
     core.caller = Some(Box::new(Caller {
         started: former.started,
         lrn: former.lrn,
+        stir: former.stir,
         emergency: former.emergency,
         told: setup.told.as_slice().into(),
         ..caller

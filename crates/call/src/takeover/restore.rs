@@ -46,6 +46,7 @@ pub(crate) fn restore(snapshot: Snapshot, age: Duration, env: &Env<'_>) -> Parts
     core.attempts = snapshot.attempts;
     let has_channel = snapshot.caller.has_channel;
     let mut caller = restore_caller(snapshot.caller, env);
+    caller.stir = snapshot.extension.received_stir;
     let admitted = caller.source.trunk().filter(|_| has_channel).cloned();
     let mut undone = Undone { invites: snapshot.invites, transfer: None, setup: None, answer: None };
     let state = match snapshot.progress {
@@ -71,8 +72,10 @@ pub(crate) fn restore(snapshot: Snapshot, age: Duration, env: &Env<'_>) -> Parts
             undone.answer = held.answer.take();
             held.callee.user = snapshot.extension.callee_user.as_deref().map(Arc::from);
             held.callee.destination = snapshot.extension.destination.unwrap_or_default();
+            held.callee.signed = snapshot.extension.signed;
             if let Some(other) = &mut held.other {
                 other.destination = snapshot.extension.other_destination.unwrap_or_default();
+                other.signed = snapshot.extension.other_signed;
             }
             restore_deals(&mut held, snapshot.deals, &caller, env);
             let mut call = restore_held(&mut core, env, *held, age, admitted);
@@ -170,6 +173,7 @@ fn restore_caller(part: CallerPart, env: &Env<'_>) -> Caller {
         called_in: part.called_in,
         called: Box::default(),
         identity: trunk::Identity::default(),
+        stir: None,
         lrn: part.lrn,
         call_id: part.call_id,
         tag: part.tag,

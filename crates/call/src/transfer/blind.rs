@@ -252,6 +252,7 @@ fn payer(core: &Core, env: &Env<'_>, by: MediaSide, asked: &Asked, message: &Mes
         called_in: asked.number.as_str().into(),
         identity,
         lrn: Arc::default(),
+        stir: None,
         call_id: message.call_id().into(),
         tag: Arc::default(),
         options: SmallVec::new(),

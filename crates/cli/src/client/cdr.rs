@@ -68,9 +68,12 @@ pub(crate) struct Arguments {
     /// Only attempts with this final SIP status code.
     #[arg(long, value_name = "CODE", conflicts_with_all = FROM_FILES)]
     sip_code: Option<u16>,
-    /// Only the call with this ID, or with this SIP Call-ID on either leg.
+    /// Only the call with this ID, this SIP Call-ID on either leg, or this STIR/SHAKEN origid.
     #[arg(long, value_name = "ID", conflicts_with_all = FROM_FILES)]
     call_id: Option<String>,
+    /// Only calls with this STIR/SHAKEN attestation: A, B or C.
+    #[arg(long, value_name = "LEVEL", conflicts_with_all = FROM_FILES)]
+    attestation: Option<String>,
     /// Erase this number from all CDRs in the history, instead of searching. This cannot be undone.
     #[arg(long, value_name = "NUMBER", conflicts_with_all = FROM_FILES, conflicts_with_all = FILTERS)]
     erase: Option<String>,
@@ -106,7 +109,7 @@ pub(crate) struct Arguments {
 /// The options that read the CSV files instead of the history.
 const FROM_FILES: [&str; 4] = ["follow", "after", "cursor_file", "files"];
 /// The options that select CDRs.
-const FILTERS: [&str; 18] = [
+const FILTERS: [&str; 19] = [
     "charged_to",
     "vendor",
     "ingress_trunk",
@@ -124,6 +127,7 @@ const FILTERS: [&str; 18] = [
     "destination",
     "sip_code",
     "call_id",
+    "attestation",
     "failed",
 ];
 
@@ -274,6 +278,7 @@ fn history_filters(arguments: &Arguments) -> String {
         ("destination", destination),
         ("sip_code", &code),
         ("call_id", call_id),
+        ("attestation", &arguments.attestation),
         ("charged_to", charged_to),
         ("vendor", vendor),
         ("ingress_trunk", ingress_trunk),

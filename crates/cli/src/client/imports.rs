@@ -85,6 +85,15 @@ pub(crate) enum Import {
         #[command(flatten)]
         file: Source,
     },
+    /// Import a do-not-originate list: numbers whose calls are blocked.
+    Dno {
+        /// Country of numbers without a country code, such as GB.
+        #[arg(long, value_name = "CODE")]
+        country: Option<String>,
+        /// The file.
+        #[command(flatten)]
+        file: Source,
+    },
     /// Import origin zones from a carrier's list of caller prefixes.
     Zones {
         /// Begin the name of each zone with this deck's name, which keeps the zones of carriers apart.
@@ -184,6 +193,9 @@ pub(crate) fn run(import: &Import) -> anyhow::Result<ExitCode> {
         Import::States(arguments) => return super::states::run(arguments),
         Import::Ported { country, file } => {
             (format!("import/ported?{}", said_beside(&[("country", country.as_ref())])), file)
+        }
+        Import::Dno { country, file } => {
+            (format!("import/dno?{}", said_beside(&[("country", country.as_ref())])), file)
         }
         Import::Zones { deck, file } => (format!("import/zones?{}", said_beside(&[("deck", deck.as_ref())])), file),
         Import::Users { account, country, ownership, file } => {

@@ -194,6 +194,10 @@ fn facts(cx: &Cx, first: &Cdr, last: &Cdr) -> Markup {
         ("ID", mono(Column::CallId)),
         ("Call-ID in", mono(Column::IngressCallId)),
         ("Call-ID out", mono(Column::EgressCallId)),
+        ("Attestation", html! { (last.get(Column::Attestation)) }),
+        ("Verification", html! { (last.get(Column::Verstat)) }),
+        ("Origination ID", mono(Column::Origid)),
+        ("Signer's certificate", mono(Column::X5u)),
     ])
 }
 

@@ -78,6 +78,7 @@ fn query(cx: &Cx) -> Result<CdrSearch, Problem> {
         egress_trunk: text("egress_trunk"),
         user: text("user"),
         destination: text("destination"),
+        attestation: text("attestation"),
         sip_code: cx.parsed("sip_code")?,
         after: text("after"),
         number,

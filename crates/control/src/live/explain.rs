@@ -230,7 +230,11 @@ fn name_of(note: &Note) -> Option<String> {
         Note::Recognised { from: party, .. } | Note::Attempt { to: party, .. } => Some(match party {
             Party::Trunk(name) | Party::Registered(name) | Party::Line(name) => name.to_string(),
         }),
-        Note::TurnedAway { .. } | Note::Planned { .. } | Note::PutOff { .. } | Note::Calling { .. } => None,
+        Note::Stir { .. }
+        | Note::TurnedAway { .. }
+        | Note::Planned { .. }
+        | Note::PutOff { .. }
+        | Note::Calling { .. } => None,
     }
 }
 
@@ -270,6 +274,9 @@ fn words(note: &Note) -> (String, &'static str, String) {
                 text.push_str(&format!(", by number {forwarded_by}"));
             }
             (format!("b{number}"), "attempt", text)
+        }
+        Note::Stir { attempt, text } => {
+            (attempt.map_or_else(|| "a".to_owned(), |attempt| format!("b{attempt}")), "stir", text.to_string())
         }
         Note::PutOff { attempt } => {
             let text = "currently unavailable; the others are tried first".to_owned();

@@ -7,8 +7,8 @@ use super::restore;
 use crate::{Import, ImportOf, Past, Progress, Upload};
 use api::Problem;
 use model::import::{
-    List, NumberList, Numbers, Ported, PortedList, RateList, Reading, Report, Sample, Summary, UserList, Users,
-    ZoneList, Zones,
+    Dno, DnoList, List, NumberList, Numbers, Ported, PortedList, RateList, Reading, Report, Sample, Summary, UserList,
+    Users, ZoneList, Zones,
 };
 use model::{Change, Deck, Error, Row, RowKey, Withheld};
 use routing::{Touched, View};
@@ -25,6 +25,7 @@ enum Rows {
     Rates(Box<RateList>, Option<Arc<Deck>>),
     Numbers(NumberList),
     Ported(PortedList),
+    Dno(DnoList),
     Zones(ZoneList),
     Users(UserList),
     /// Rows that replace their whole table, with the deletions listed explicitly.
@@ -91,6 +92,7 @@ async fn put(tables: &Handle, rows: Rows, by: Signature, expect: u64, progress: 
         }
         Rows::Numbers(list) => tables.import(apart(list), import, told).await,
         Rows::Ported(list) => tables.import(apart(list), import, told).await,
+        Rows::Dno(list) => tables.import(apart(list), import, told).await,
         Rows::Zones(list) => tables.import(apart(list), import, told).await,
         Rows::Users(list) => tables.import(apart(list), import, told).await,
         Rows::Change(change) => tables.propose(Proposal { change, by: import.by, expect: import.expect }).await,
@@ -122,6 +124,14 @@ fn read(
                 reader.is_hopeless()
             })?;
             weigher.weigh(reader.finish(), Rows::Ported, false)
+        }
+        ImportOf::Dno(country) => {
+            let mut reader = Dno::new(file, replace, *country).with(how);
+            feed(upload, |bytes| {
+                reader.feed(bytes);
+                reader.is_hopeless()
+            })?;
+            weigher.weigh(reader.finish(), Rows::Dno, false)
         }
         ImportOf::Zones(deck) => {
             let mut reader = Zones::new(file, deck.as_deref().map(Into::into)).with(how);

@@ -21,7 +21,7 @@ use axum::response::IntoResponse;
 use clock::Wall;
 use control::Past;
 use control::{Import, ImportOf};
-use parameters::{Columns, OfBackup, OfNumbers, OfPorted, OfRates, OfUsers, OfZones, RateProfile};
+use parameters::{Columns, OfBackup, OfNumbers, OfPhoneNumbers, OfRates, OfUsers, OfZones, RateProfile};
 use serde::de::DeserializeOwned;
 use std::convert::Infallible;
 use std::fmt::Display;
@@ -49,7 +49,9 @@ pub(super) fn routes() -> Vec<Route> {
         sheet(Route::new(Method::POST, "/api/v1/import/numbers", "Imports DIDs as one revision", numbers))
             .query::<OfNumbers>(),
         sheet(Route::new(Method::POST, "/api/v1/import/ported", "Imports ported numbers as one revision", ported))
-            .query::<OfPorted>(),
+            .query::<OfPhoneNumbers>(),
+        sheet(Route::new(Method::POST, "/api/v1/import/dno", "Imports a do-not-originate list as one revision", dno))
+            .query::<OfPhoneNumbers>(),
         sheet(Route::new(Method::POST, "/api/v1/import/zones", "Imports origin zones as one revision", zones))
             .query::<OfZones>(),
         sheet(Route::new(Method::POST, "/api/v1/import/users", "Imports SIP users as one revision", users))
@@ -117,9 +119,15 @@ async fn numbers(state: State<AppState>, request: Request) -> Answered {
 }
 
 async fn ported(state: State<AppState>, request: Request) -> Answered {
-    let (profile, mut asked): (_, OfPorted) = with_profile(&request, Profile::COLUMN_OPTIONS)?;
+    let (profile, mut asked): (_, OfPhoneNumbers) = with_profile(&request, Profile::COLUMN_OPTIONS)?;
     let how = asked.how(profile);
     import(state, ImportOf::Ported(given("country", asked.country)?), how, request).await
+}
+
+async fn dno(state: State<AppState>, request: Request) -> Answered {
+    let (profile, mut asked): (_, OfPhoneNumbers) = with_profile(&request, Profile::COLUMN_OPTIONS)?;
+    let how = asked.how(profile);
+    import(state, ImportOf::Dno(given("country", asked.country)?), how, request).await
 }
 
 async fn zones(state: State<AppState>, request: Request) -> Answered {

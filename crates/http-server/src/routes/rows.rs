@@ -113,7 +113,7 @@ fn of_table(table: Table) -> Vec<Route> {
     let kind = table.kind;
     let parameter = match kind.parent().is_some() || kind == Kind::Exchange {
         true => "key",
-        false if matches!(kind, Kind::Number | Kind::Ported) => "number",
+        false if matches!(kind, Kind::Number | Kind::Ported | Kind::Dno) => "number",
         false => "name",
     };
     let all = table.path("{name}");

@@ -63,6 +63,9 @@ impl Tables {
             (Some(was), None) => take(Step::Gone(RowKey::Ported(was.number), 0)),
             (None, None) => {}
         });
+        self.dno().differences(after.dno(), |number, is_added| {
+            take(if is_added { Step::Added(Row::Dno(number)) } else { Step::Gone(RowKey::Dno(number), 0) });
+        });
         walk(self.screens(), after.screens(), |was, new| step(take, was, new, Row::Screen, RowKey::Screen));
         walk(self.webhooks(), after.webhooks(), |was, new| step(take, was, new, Row::Webhook, RowKey::Webhook));
         walk(self.zones(), after.zones(), |was, new| step(take, was, new, Row::Zone, RowKey::Zone));

@@ -262,6 +262,8 @@ pub(super) fn screen(fields: &mut Fields<'_, '_>) -> Option<Row> {
     let external_id = fields.get("external_id", words);
     let block_called = fields.get("block_called", |value| set(value, prefix)).unwrap_or_default();
     let block_caller = fields.get("block_caller", |value| set(value, prefix)).unwrap_or_default();
+    let block_invalid_callers = fields.get("block_invalid_callers", flag).unwrap_or_default();
+    let redress = super::stir::redress(fields);
     let emergency = fields.tables("emergency").unwrap_or_default();
     let emergency = emergency.into_iter().filter_map(|mut entry| {
         let read = read_emergency(&mut entry);
@@ -270,7 +272,10 @@ pub(super) fn screen(fields: &mut Fields<'_, '_>) -> Option<Row> {
         read
     });
     let emergency = emergency.collect();
-    Some(Row::Screen(Screen { name: name?, external_id, block_called, block_caller, emergency }.into()))
+    Some(Row::Screen(
+        Screen { name: name?, external_id, block_called, block_caller, block_invalid_callers, redress, emergency }
+            .into(),
+    ))
 }
 
 fn read_emergency(fields: &mut Fields<'_, '_>) -> Option<Emergency> {

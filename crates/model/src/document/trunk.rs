@@ -49,6 +49,7 @@ pub(super) fn trunk(fields: &mut Fields<'_, '_>) -> Option<Row> {
         local_address: fields.get("local_address", |value| set(value, parsed)).unwrap_or_default(),
         extensions: fields.get("extensions", |value| set(value, parsed)).unwrap_or_default(),
         numbering: numbering(fields),
+        stir: super::stir::stir(fields),
         ingress: inner(fields, "ingress", ingress),
         egress: inner(fields, "egress", egress),
         ..Trunk::named(name.as_deref().unwrap_or_default())

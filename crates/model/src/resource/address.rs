@@ -36,7 +36,7 @@ impl RowKey {
             if qualifier.is_empty() { digits } else { format!("{digits}~{qualifier}") }
         };
         let (first, second) = match self {
-            Self::Number(number) | Self::Ported(number) => (number.to_string(), None),
+            Self::Number(number) | Self::Ported(number) | Self::Dno(number) => (number.to_string(), None),
             Self::Rate { prefix, from, qualifier, .. } => {
                 (digits(prefix, qualifier.as_str()), from.map(crate::time::show))
             }
@@ -67,6 +67,7 @@ impl RowKey {
         Some(match kind {
             Kind::Number => Self::Number(number()?),
             Kind::Ported => Self::Ported(number()?),
+            Kind::Dno => Self::Dno(number()?),
             Kind::Rate => Self::Rate {
                 deck: parent?.into(),
                 prefix: prefix()?,
@@ -129,7 +130,9 @@ impl Tables {
             Some(RowKey::Account(name) | RowKey::Trunk(name) | RowKey::User(name)) => {
                 (Some(name.clone()), None, Prefix::EMPTY)
             }
-            Some(RowKey::Number(number) | RowKey::Ported(number)) => (None, Some(*number), Prefix::EMPTY),
+            Some(RowKey::Number(number) | RowKey::Ported(number) | RowKey::Dno(number)) => {
+                (None, Some(*number), Prefix::EMPTY)
+            }
             Some(RowKey::Rate { prefix, .. } | RowKey::Route { prefix, .. }) => (None, None, *prefix),
             _ => (None, None, Prefix::EMPTY),
         };
@@ -139,8 +142,9 @@ impl Tables {
             Kind::Trunk => indexed(self.trunks(), name, term, Row::Trunk),
             Kind::User => indexed(self.users(), name, term, Row::User),
             Kind::Number => indexed(self.numbers(), number, term, Row::Number),
-            Kind::Ported | Kind::Rate | Kind::Route if term.is_some() => Box::new(std::iter::empty()),
+            Kind::Ported | Kind::Dno | Kind::Rate | Kind::Route if term.is_some() => Box::new(std::iter::empty()),
             Kind::Ported => Box::new(self.ported().iter_from(number).map(Row::Ported)),
+            Kind::Dno => Box::new(self.dno().iter_from(number).map(Row::Dno)),
             Kind::Deck => Box::new(self.decks().values().map(|deck| Row::Deck(deck.head.clone()))),
             Kind::Plan => Box::new(self.plans().values().map(|plan| Row::Plan(plan.head().clone()))),
             Kind::Rate => {

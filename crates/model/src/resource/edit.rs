@@ -351,7 +351,7 @@ fn checked(kind: Kind, fields: &Value) -> Refused<&Value> {
 #[allow(clippy::wildcard_enum_match_arm, reason = "all other tables are keyed by name")]
 const fn key_fields(kind: Kind) -> &'static [&'static str] {
     match kind {
-        Kind::Number | Kind::Ported => &["number"],
+        Kind::Number | Kind::Ported | Kind::Dno => &["number"],
         Kind::Rate => &["prefix", "from"],
         Kind::Route => &["prefix", "hours"],
         Kind::Exchange => &["from", "to", "since"],

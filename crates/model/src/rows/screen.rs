@@ -3,7 +3,7 @@
 
 use super::Name;
 use crate::country::Country;
-use crate::digits::Prefix;
+use crate::digits::{E164, Prefix};
 use serde::{Deserialize, Serialize};
 
 /// A set of call screening rules.
@@ -18,8 +18,26 @@ pub struct Screen {
     pub block_called: Vec<Prefix>,
     /// Blocked prefixes of calling numbers.
     pub block_caller: Vec<Prefix>,
+    /// Whether calling numbers that no numbering plan allows are blocked.
+    #[serde(default)]
+    pub block_invalid_callers: bool,
+    /// Where a blocked caller can object. With it, blocked callers get 603 instead of 403.
+    #[serde(default)]
+    pub redress: Option<Box<Redress>>,
     /// Numbers routed to emergency services regardless of the plan. The first also serves `urn:service:sos`.
     pub emergency: Vec<Emergency>,
+}
+
+/// The contacts in the Reason header of `603 Network Blocked` (ATIS-1000099). At least one is set, and none contains a
+/// character that is special in that header.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct Redress {
+    /// An HTTPS URL.
+    pub url: Option<Name>,
+    /// A phone number.
+    pub tel: Option<E164>,
+    /// An email address.
+    pub email: Option<Name>,
 }
 
 /// An emergency number and the trunks that serve it.

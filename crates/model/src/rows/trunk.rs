@@ -1,7 +1,7 @@
 //! `[[trunk]]`: a SIP trunk to a peer, with its ingress and egress rules.
 
 use super::{EarlyMedia, Hold, LateOffer, Login, Prack};
-use super::{Extension, Name, Numbering, words};
+use super::{Extension, Name, Numbering, Stir, words};
 use crate::digits::{E164, Prefix, serde_by_text};
 use clock::Wall;
 use rules::Rules;
@@ -167,6 +167,9 @@ pub struct Trunk {
     /// The trunk's dialling and number formats.
     #[serde(default)]
     pub numbering: Option<Box<Numbering>>,
+    /// The STIR/SHAKEN policy, if it is not the default.
+    #[serde(default)]
+    pub stir: Option<Box<Stir>>,
     /// Settings for calls from the trunk; `None` allows none.
     pub ingress: Option<Ingress>,
     /// Settings for calls to the trunk; with `None`, calls go only to its registered contacts.
@@ -211,6 +214,7 @@ impl Trunk {
             local_address: Vec::new(),
             extensions: Vec::new(),
             numbering: None,
+            stir: None,
             ingress: None,
             egress: None,
         }
@@ -263,6 +267,12 @@ impl Trunk {
     #[must_use]
     pub const fn has_media_services(&self) -> bool {
         self.transcode || self.dtmf.is_some()
+    }
+
+    /// The trunk's STIR/SHAKEN policy.
+    #[must_use]
+    pub fn stir(&self) -> &Stir {
+        self.stir.as_deref().unwrap_or(Stir::DEFAULT)
     }
 
     /// Whether the peer registers with us.

@@ -80,6 +80,7 @@ impl Tables {
                 (Kind::Number, tables.numbers().len()),
                 (Kind::User, tables.users().len()),
                 (Kind::Ported, tables.ported().len()),
+                (Kind::Dno, tables.dno().len()),
                 (Kind::Screen, tables.screens().len()),
                 (Kind::Webhook, tables.webhooks().len()),
                 (Kind::Zone, tables.zones().len()),

@@ -65,9 +65,9 @@ impl Focus {
         } else if let RowKey::Route { plan, .. } = key {
             self.plans.insert(plan.clone());
         } else {
-            // Nothing refers to a rate, ported number or schedule. Emergency numbers may collide with any extension,
-            // and a state's prefixes with those of any other.
-            return matches!(key.kind(), Kind::Rate | Kind::Ported | Kind::Schedule)
+            // Nothing refers to a rate, ported or DNO number, or schedule. Emergency numbers may collide with any
+            // extension, and a state's prefixes with those of any other.
+            return matches!(key.kind(), Kind::Rate | Kind::Ported | Kind::Dno | Kind::Schedule)
                 || (now.is_some() && !matches!(key.kind(), Kind::Screen | Kind::State));
         }
         true

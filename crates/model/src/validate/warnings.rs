@@ -66,7 +66,7 @@ impl Tables {
                     doubts.number(row);
                 }
                 Row::Exchange(row) => doubts.exchange(row),
-                Row::Number(_) | Row::Ported(_) | Row::Webhook(_) => {}
+                Row::Number(_) | Row::Ported(_) | Row::Dno(_) | Row::Webhook(_) => {}
                 Row::Zone(_) | Row::State(_) | Row::Band(_) | Row::Announcement(_) | Row::Schedule(_) => {}
             }
         }

@@ -124,7 +124,7 @@ impl<'a> Planner<'a> {
             }
         }
         if view.screening().blocks_caller(Prefix::leading(self.query.caller)) {
-            return Err(Refusal::DeniedCaller);
+            return Err(self.blocked("caller not allowed"));
         }
         if let Some(user) = view.user_in(self.query.origin.account().map(|name| &**name), dialled) {
             return self.push_user(&user.name, dialled, Led::default());
@@ -136,6 +136,15 @@ impl<'a> Planner<'a> {
         if let Some(emergency) = view.screening().emergency_here(dialled, self.country) {
             return self.call_emergency(emergency);
         }
+        // Calls within an account are exempt from these two, and so is an emergency number that no screen lists.
+        if !gate::is_well_known_emergency(dialled) {
+            if self.query.caller.parse().is_ok_and(|caller| view.tables().dno().contains(caller)) {
+                return Err(self.blocked("caller is on the do-not-originate list"));
+            }
+            if view.screening().blocks_as_invalid(self.query.caller) {
+                return Err(self.blocked("invalid caller ID"));
+            }
+        }
         let called = Called::parse(dialled)?;
         // This also holds for a call to one of our DIDs.
         gate::screen(view, self.query.origin.trunk(), &called)?;
@@ -146,6 +155,11 @@ impl<'a> Planner<'a> {
             }
             None => self.by_plan(self.plan_of_origin().ok_or(Refusal::NoPlan)?, dialled, &called, Led::default()),
         }
+    }
+
+    /// The refusal of a call because of its caller ID.
+    fn blocked(&self, why: &'static str) -> Refusal {
+        Refusal::DeniedCaller { why, has_redress: self.view.redress().is_some() }
     }
 
     /// Routes to an extension within the account. A SIP user with its own DID is called through it, so that its busy

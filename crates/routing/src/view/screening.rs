@@ -1,10 +1,10 @@
 //! All screens (blocklists and emergency numbers), merged and indexed for lookups.
 
 use crate::index::PrefixIndex;
-use model::country::Country;
-use model::digits::Prefix;
+use model::country::{Country, is_valid_caller};
+use model::digits::{E164, Prefix};
 use model::tables::Tables;
-use model::{Emergency, Screen};
+use model::{Emergency, Redress, Screen};
 use std::collections::BTreeSet;
 
 /// Well-known emergency numbers that people dial in any country.
@@ -15,6 +15,9 @@ pub(super) const KNOWN_ABROAD: [&str; 3] = ["112", "911", "999"];
 pub(crate) struct Screening {
     called: PrefixIndex,
     caller: PrefixIndex,
+    blocks_invalid_callers: bool,
+    /// The contacts of the first screen that has any.
+    pub(crate) redress: Option<Box<Redress>>,
     emergency: Vec<Emergency>,
 }
 
@@ -28,6 +31,8 @@ impl Screening {
         Self {
             called: index(|screen| &screen.block_called),
             caller: index(|screen| &screen.block_caller),
+            blocks_invalid_callers: screens().any(|screen| screen.block_invalid_callers),
+            redress: screens().find_map(|screen| screen.redress.clone()),
             emergency: screens().flat_map(|screen| screen.emergency.iter().cloned()).collect(),
         }
     }
@@ -39,6 +44,15 @@ impl Screening {
     /// Whether a caller number is blocked. A caller without a number is blocked only by the empty prefix.
     pub(crate) fn blocks_caller(&self, digits: Prefix) -> bool {
         self.caller.longest(digits).is_some()
+    }
+
+    /// Whether a caller ID is blocked as a number that cannot exist. A name, such as `anonymous`, is no number.
+    pub(crate) fn blocks_as_invalid(&self, caller: &str) -> bool {
+        let digits = caller.strip_prefix('+').unwrap_or(caller);
+        self.blocks_invalid_callers
+            && !digits.is_empty()
+            && digits.bytes().all(|byte| byte.is_ascii_digit())
+            && !caller.parse().is_ok_and(|number: E164| is_valid_caller(number.digits()))
     }
 
     /// Matches `called` against the emergency numbers for a caller's country, or `urn:service:sos` (RFC 5031 §4.2) with

@@ -307,8 +307,9 @@ fn what_is_forbidden_is_refused() {
     assert_eq!(call(&view, "carrier").to("+12125550123").unwrap_err(), Refusal::DeniedCalled("allow"));
     assert_eq!(call(&view, "pbx").to("+449001234567").unwrap_err(), Refusal::DeniedCalled("screen"));
     let caller = Call { caller: "+6661234", ..call(&view, "pbx") };
-    assert_eq!(caller.to("+442012345678").unwrap_err(), Refusal::DeniedCaller);
-    assert_eq!((Refusal::DeniedCaller.sip_code(), Refusal::DeniedCaller.q850()), (403, 21));
+    let refusal = caller.to("+442012345678").unwrap_err();
+    assert_eq!(refusal.to_string(), "caller not allowed");
+    assert_eq!((refusal.sip_code(), refusal.q850()), (403, 21));
 }
 
 #[test]

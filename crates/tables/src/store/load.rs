@@ -57,6 +57,7 @@ pub(crate) fn count(tables: &Tables) -> u64 {
         tables.numbers().len(),
         tables.users().len(),
         tables.ported().len(),
+        tables.dno().len(),
         tables.screens().len(),
         tables.webhooks().len(),
         tables.zones().len(),

@@ -82,6 +82,9 @@ plan = "retail"
 number = "+447700900001"
 lrn = "+447999000001"
 
+[[dno]]
+number = "+448001111111"
+
 [[screen]]
 name = "default"
 block_called = ["4487"]

@@ -17,6 +17,8 @@ fn altered(row: &Row) -> Option<Row> {
         Kind::Number => json.replace("447700900000", "447700900009"),
         Kind::User => json.replace("442071230001", "442071230009"),
         Kind::Ported => json.replace("447999000001", "447999000009"),
+        // The row is only its key.
+        Kind::Dno => return None,
         Kind::Screen => json.replace("4487", "4488"),
         Kind::Exchange => json.replace("0.9213", "0.9214"),
         Kind::Webhook => json.replace("portal.example", "other.example"),
@@ -57,7 +59,7 @@ async fn a_changed_row_of_each_kind_comes_back() {
         desk = desk.reopen(dir.path()).await;
         assert_eq!(desk.rows(), first);
     }
-    assert_eq!(kinds.len(), Kind::WORDS.len(), "only {kinds:?}");
+    assert_eq!(kinds.len(), Kind::WORDS.len() - 1, "only {kinds:?}");
 }
 
 #[tokio::test]

@@ -70,6 +70,7 @@ const EXAMPLES: &[&str] = &[
     "tandem import rates alpha.csv --deck alpha --column Setup=connect_fee --ignore-column ASR",
     "tandem import numbers dids.csv --account acme --to trunk:acme-pbx --country GB",
     "tandem import ported ported.csv --country US",
+    "tandem import dno dno.csv --country US --replace",
     "tandem import zones origins.csv --deck alpha",
     "tandem import states allutlzd.zip --dry-run",
     "tandem import users users.csv --account acme",

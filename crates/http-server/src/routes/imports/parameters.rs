@@ -79,7 +79,7 @@ sheet_parameters!(OfNumbers {
     pub(super) country: Option<String>,
 });
 
-sheet_parameters!(OfPorted {
+sheet_parameters!(OfPhoneNumbers {
     /// Country of numbers without a country code, such as `GB`.
     pub(super) country: Option<String>,
 });

@@ -1,0 +1,18 @@
+//! STIR/SHAKEN: signed caller IDs (RFC 8224, RFC 8225, RFC 8588) and their diversion (RFC 8946).
+//!
+//! A [`Service`] holds a node's signing keys, the CAs that it trusts and the certificates that it has validated. It
+//! fetches nothing: it names the URLs that it lacks, and is given their contents. Numbers are digits without `+`.
+
+mod chain;
+mod failure;
+mod key;
+mod passport;
+mod service;
+mod trust;
+
+pub use chain::{Call, Chain, Passports};
+pub use failure::{Failure, Unusable};
+pub use key::{Key, origid};
+pub use passport::{Passport, is_x5u};
+pub use service::Service;
+pub use trust::Trust;
