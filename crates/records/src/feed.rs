@@ -125,6 +125,38 @@ pub(crate) struct Feeder {
     progress: Arc<Progress>,
     /// The log's next row number at some time. Once the cursor reaches it, the sink is complete until that time.
     goal: Option<(u64, Wall)>,
+    /// The batch at the cursor, if it was read while the sink wrote the one before.
+    ahead: Option<Batch>,
+}
+
+/// Rows from the log, for one [`Sink::write`].
+struct Batch {
+    rows: Vec<Cdr>,
+    /// The position after the rows.
+    reader: Reader,
+    /// Whether more rows are ready.
+    has_more: bool,
+}
+
+impl Batch {
+    fn read(outbox: &Outbox, mut reader: Reader, most_rows: usize) -> Result<Self, Error> {
+        let own = Origin { node: (*outbox.options.node).into(), site: (*outbox.options.site).into() };
+        let (bound, mut line) = (outbox.visible(true)?, Line::default());
+        let (mut rows, mut has_more) = (Vec::new(), false);
+        outbox.read(&mut reader, bound, |_, value| {
+            has_more = rows.len() >= most_rows;
+            if !has_more {
+                // The CSV export reports an unreadable row and sets it aside.
+                rows.extend(Finished::read(value).ok().map(|found| line.cdr(&own, &found)));
+            }
+            !has_more
+        })?;
+        if !has_more {
+            // Row numbers have gaps after a disk was restored from an older image.
+            reader.skip_to(bound);
+        }
+        Ok(Self { rows, reader, has_more })
+    }
 }
 
 impl Feeder {
@@ -134,7 +166,7 @@ impl Feeder {
         // Alerts see an increase only in a counter that exists beforehand.
         metrics::counter!("tandem_cdr_sink_rejected_total", "sink" => name.clone()).increment(0);
         let progress = Arc::new(Progress { name, started, position: Mutex::new((cursor, None)) });
-        Ok(Self { outbox, options, sink, reader: Reader::at(cursor), progress, goal: None })
+        Ok(Self { outbox, options, sink, reader: Reader::at(cursor), progress, goal: None, ahead: None })
     }
 
     fn run(mut self, stopped: &Receiver<()>) {
@@ -170,13 +202,13 @@ impl Feeder {
         let (goal, since) = *self.goal.get_or_insert((next_row, now));
         let mut has_more = false;
         if self.reader.next() < next_row {
-            let (mut reader, rows) = (self.reader.clone(), &mut Vec::new());
-            has_more = self.read(&mut reader, rows).map_err(|error| error.to_string())?;
-            if !rows.is_empty() {
-                self.write(rows)?;
-            }
-            self.outbox.state().pass_sink(&self.options.name, reader.next()).map_err(|error| error.to_string())?;
-            self.reader = reader;
+            let read = || Batch::read(&self.outbox, self.reader.clone(), self.options.batch_rows);
+            let batch = self.ahead.take().map_or_else(read, Ok).map_err(|error| error.to_string())?;
+            let ahead = self.write_and_read_ahead(&batch)?;
+            let cursor = batch.reader.next();
+            self.outbox.state().pass_sink(&self.options.name, cursor).map_err(|error| error.to_string())?;
+            has_more = batch.has_more;
+            (self.reader, self.ahead) = (batch.reader, ahead);
         }
         let mut position = self.progress.position.lock();
         position.0 = self.reader.next();
@@ -188,23 +220,18 @@ impl Feeder {
         Ok(has_more)
     }
 
-    /// Reads one batch into `rows`, and returns whether more rows are ready.
-    fn read(&self, reader: &mut Reader, rows: &mut Vec<Cdr>) -> Result<bool, Error> {
-        let own = Origin { node: (*self.outbox.options.node).into(), site: (*self.outbox.options.site).into() };
-        let (bound, mut line, mut has_more) = (self.outbox.visible(true)?, Line::default(), false);
-        self.outbox.read(reader, bound, |_, value| {
-            has_more = rows.len() >= self.options.batch_rows;
-            if !has_more {
-                // The CSV export reports an unreadable row and sets it aside.
-                rows.extend(Finished::read(value).ok().map(|found| line.cdr(&own, &found)));
+    /// Writes a batch. During a backlog, a second thread reads the next one meanwhile, so that decoding rows and waiting
+    /// for the sink overlap. If that fails, the next delivery reads the batch again and reports the error.
+    fn write_and_read_ahead(&mut self, batch: &Batch) -> Result<Option<Batch>, String> {
+        let (outbox, most_rows) = (Arc::clone(&self.outbox), self.options.batch_rows);
+        std::thread::scope(|scope| {
+            let read = || Batch::read(&outbox, batch.reader.clone(), most_rows).ok();
+            let reading = batch.has_more.then(|| std::thread::Builder::new().spawn_scoped(scope, read).ok()).flatten();
+            if !batch.rows.is_empty() {
+                self.write(&batch.rows)?;
             }
-            !has_more
-        })?;
-        if !has_more {
-            // Row numbers have gaps after a disk was restored from an older image.
-            reader.skip_to(bound);
-        }
-        Ok(has_more)
+            Ok(reading.and_then(|thread| thread.join().ok()?))
+        })
     }
 
     fn write(&mut self, rows: &[Cdr]) -> Result<(), String> {
