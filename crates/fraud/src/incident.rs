@@ -48,6 +48,10 @@ pub struct Finding {
     pub rule: Rule,
     /// The measured value and its threshold, as a sentence for the operator.
     pub reason: String,
+    /// For a limit, its value and unit, such as `20 concurrent calls`. `None` for a detector, and before inter-node
+    /// protocol 12.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub threshold: Option<String>,
     /// The prefixes of the suspicious calls. Empty for a limit, which concerns its whole group.
     pub destinations: BTreeSet<Prefix>,
 }

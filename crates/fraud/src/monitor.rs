@@ -11,6 +11,7 @@ use clock::{Instant, Now};
 use credit::Money;
 use model::{Account, FraudLimit, FraudPeriod, Name, Prefix, Tables};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::fmt::Display;
 use std::time::Duration;
 
 /// How long a dialled number counts towards sequential dialling.
@@ -43,24 +44,30 @@ impl Counters {
         self.nodes.values().flat_map(|(_, counts)| counts).map(|count| (&count.class, u64::from(count.channels)))
     }
 
-    /// The reason, if the account exceeds `limit`.
-    fn exceeds(&self, account: &Account, limit: &FraudLimit) -> Option<String> {
+    /// A finding for each threshold of `limit` that the account exceeds.
+    fn exceeded(&self, account: &Account, limit: &FraudLimit) -> impl Iterator<Item = Finding> + use<> {
         let FraudLimit { group, per, .. } = limit;
         let usage = self.groups.get(&(group.clone(), *per)).map(Window::total).unwrap_or_default();
         let channels = self.live().filter(|(class, _)| class.groups.contains(group)).map(|(_, up)| up).sum::<u64>();
-        let is_over = |value: u64, most: u32, unit: u64| most > 0 && value > u64::from(most) * unit;
-        let (what, most) = if is_over(channels, limit.channels, 1) {
-            (format!("{channels} concurrent calls"), limit.channels.to_string())
-        } else if is_over(usage.calls, limit.calls, 1) {
-            (format!("{} calls in the last {per}", usage.calls), limit.calls.to_string())
-        } else if is_over(usage.talk_ms, limit.minutes, 60_000) {
-            (format!("{} minutes in the last {per}", usage.talk_ms.div_ceil(60_000)), limit.minutes.to_string())
-        } else {
-            let most = limit.spend.filter(|most| usage.spend > Money::of_charge(*most))?;
-            let spend = usage.spend.to_decimal().round_dp(2);
-            (format!("{spend} {} spent in the last {per}", account.currency), most.to_string())
+        let over = |value: u64, most: u32, unit: u64| (most > 0 && value > u64::from(most) * unit).then_some(most);
+        let finding = |value: &dyn Display, unit: &str, most: &dyn Display| Finding {
+            account: account.name.clone(),
+            rule: Rule::Limit(group.clone()),
+            reason: format!("{group}: {value} {unit}, limit {most}"),
+            threshold: Some(format!("{most} {unit}")),
+            destinations: BTreeSet::new(),
         };
-        Some(format!("{group}: {what}, limit {most}"))
+        let recent = |unit: &str| format!("{unit} in the last {per}");
+        let (minutes, spend) = (usage.talk_ms.div_ceil(60_000), usage.spend.to_decimal().round_dp(2));
+        let overspent = limit.spend.filter(|most| usage.spend > Money::of_charge(*most));
+        [
+            over(channels, limit.channels, 1).map(|most| finding(&channels, "concurrent calls", &most)),
+            over(usage.calls, limit.calls, 1).map(|most| finding(&usage.calls, &recent("calls"), &most)),
+            over(usage.talk_ms, limit.minutes, 60_000).map(|most| finding(&minutes, &recent("minutes"), &most)),
+            overspent.map(|most| finding(&spend, &recent(&format!("{} spent", account.currency)), &most)),
+        ]
+        .into_iter()
+        .flatten()
     }
 
     fn high_risk(&self) -> Vec<Destination> {
@@ -80,16 +87,18 @@ impl Counters {
     }
 
     fn findings(&self, account: &Account, history: &History, now: Now) -> Vec<Finding> {
-        let finding =
-            |rule, reason, destinations| Finding { account: account.name.clone(), rule, reason, destinations };
         let limits = account.fraud.iter().flat_map(|fraud| &fraud.limits);
-        let exceeded = limits.filter_map(|limit| {
-            Some(finding(Rule::Limit(limit.group.clone()), self.exceeds(account, limit)?, BTreeSet::new()))
-        });
+        let exceeded = limits.flat_map(|limit| self.exceeded(account, limit));
         let (destinations, numbers) = (self.high_risk(), self.numbers.iter().map(|(_, number)| *number).collect());
         let evidence = Evidence { account, history, time: LocalTime::of(account, now.wall), destinations, numbers };
-        let detected = detectors::run(&evidence);
-        exceeded.chain(detected.map(|(by, hit)| finding(Rule::Detector(by), hit.reason, hit.destinations))).collect()
+        let detected = detectors::run(&evidence).map(|(by, hit)| Finding {
+            account: account.name.clone(),
+            rule: Rule::Detector(by),
+            reason: hit.reason,
+            threshold: None,
+            destinations: hit.destinations,
+        });
+        exceeded.chain(detected).collect()
     }
 }
 

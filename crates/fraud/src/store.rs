@@ -10,8 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The most incidents kept. The oldest closed one makes room for a new one.
 const INCIDENTS: usize = 10_000;
-/// How long after an operator closes an incident the same rule opens no new one. The calls that caused it stay in the
-/// hourly counts for that long.
+/// How long after an operator closes an incident the same threshold opens no new one. The calls that caused it stay in
+/// the hourly counts for that long.
 const GRACE_MS: u64 = 3_600_000;
 /// How long an incident that only alerts stays open.
 const ALERT_MS: u64 = 24 * 3_600_000;
@@ -122,7 +122,7 @@ impl Store {
             return (Outcome::Done, Vec::new());
         }
         let next = self.incidents.last_key_value().map_or(1, |(id, _)| id + 1);
-        let id = self.latest(finding).filter(|incident| incident.is_open()).map_or(next, |incident| incident.id);
+        let id = self.open(finding).map_or(next, |incident| incident.id);
         let mut keys = vec![Key::Incident(id)];
         if id == next && self.incidents.len() >= INCIDENTS {
             let closed = self.incidents.values().find(|incident| !incident.is_open()).map(|incident| incident.id);
@@ -139,22 +139,29 @@ impl Store {
         (Outcome::Done, keys)
     }
 
-    /// The newest incident of the finding's account and rule.
-    fn latest(&self, finding: &Finding) -> Option<&Incident> {
+    /// The incidents of the finding's account and rule, the newest first. Only the newest can be open.
+    fn related<'a>(&'a self, finding: &'a Finding) -> impl Iterator<Item = &'a Incident> {
         let is_same = |known: &Finding| known.account == finding.account && known.rule.group() == finding.rule.group();
-        self.incidents.values().rev().find(|incident| is_same(&incident.finding))
+        self.incidents.values().rev().filter(move |incident| is_same(&incident.finding))
+    }
+
+    fn open<'a>(&'a self, finding: &'a Finding) -> Option<&'a Incident> {
+        self.related(finding).next().filter(|incident| incident.is_open())
     }
 
     /// Whether a finding would open or extend an incident.
     pub(crate) fn is_news(&self, finding: &Finding, actions: &[FraudAction], at: Wall) -> bool {
-        let Some(incident) = self.latest(finding) else { return true };
-        match incident.actions.get(&FraudAction::Alert).and_then(|alert| alert.undone.as_ref()) {
-            Some(closed) => closed.by.is_none() || at.0 >= closed.at.0.saturating_add(GRACE_MS),
-            None => {
-                actions.iter().any(|action| !incident.actions.contains_key(action))
-                    || finding.destinations.iter().any(|destination| !incident.lists(*destination))
-            }
+        if let Some(incident) = self.open(finding) {
+            return actions.iter().any(|action| !incident.actions.contains_key(action))
+                || finding.destinations.iter().any(|destination| !incident.lists(*destination));
         }
+        let excuses = |incident: &Incident| {
+            let closed = incident.actions.get(&FraudAction::Alert).and_then(|alert| alert.undone.as_ref());
+            let thresholds = incident.finding.threshold.as_ref().zip(finding.threshold.as_ref());
+            closed.is_some_and(|closed| closed.by.is_some() && at.0 < closed.at.0.saturating_add(GRACE_MS))
+                && thresholds.is_none_or(|(then, now)| then == now)
+        };
+        !self.related(finding).any(excuses)
     }
 
     /// The index of the incidents that block or end calls.

@@ -15,6 +15,8 @@ const TOKENS: u32 = 9;
 const FEES: u32 = 10;
 /// The first protocol version that supports fraud control.
 const FRAUD: u32 = 10;
+/// The first protocol version that distinguishes the fraud limits of one destination group.
+const FRAUD_THRESHOLDS: u32 = 12;
 /// The first protocol version that supports the console's logins and audit log.
 const LOGINS: u32 = 11;
 
@@ -61,6 +63,15 @@ pub(crate) fn may_join_with(tokens: &Tokens, node: &Member) -> Result<(), Error>
 /// Returns an error while any member runs a release without fraud control, and so would not enforce an incident.
 pub(crate) fn all_keep_incidents(cluster: &Cluster) -> Result<(), Error> {
     all_support(cluster, FRAUD, "fraud incidents cannot be recorded")
+}
+
+/// Drops a finding's threshold while any member would ignore it, so that all members open the same incidents.
+pub(crate) fn drop_unknown_threshold(cluster: &Cluster, change: &mut fraud::Change) {
+    if let fraud::Change::Detect { finding, .. } = change
+        && cluster.members().values().any(|member| member.protocol < FRAUD_THRESHOLDS)
+    {
+        finding.threshold = None;
+    }
 }
 
 /// Rejects a joining node whose release would ignore the active fraud blocks.

@@ -187,6 +187,26 @@ fn undone_actions_stay_undone_and_a_closed_incident_has_an_hour_of_grace() {
 }
 
 #[test]
+fn closing_an_incident_excuses_only_the_threshold_that_opened_it() {
+    let mut world = limited("group = 'india', calls = 2 }, { group = 'india', calls = 6, per = 'day'");
+    place(&mut world, 3, INDIA, 10);
+    world.run(60);
+    undo(&mut world, FraudAction::Alert);
+    place(&mut world, 3, INDIA, 10);
+    world.run(60);
+    assert!(!world.is_blocked("a", INDIA));
+    place(&mut world, 1, INDIA, 10);
+    world.run(60);
+    assert_eq!(world.store.incidents[&2].finding.reason, "india: 7 calls in the last day, limit 6");
+
+    let stamp = Stamp { at: world.now().wall, by: Some("noc".into()) };
+    world.store.apply(&Change::Undo { id: 2, action: FraudAction::Alert, stamp });
+    place(&mut world, 1, INDIA, 10);
+    world.run(60);
+    assert!(!world.is_blocked("a", INDIA), "both thresholds are excused");
+}
+
+#[test]
 fn an_alert_expires_after_a_day_and_a_block_never_does() {
     for (actions, open) in [("", 0), (BLOCK, 1)] {
         let mut world = World::new(&[("a", actions)]);

@@ -2,7 +2,7 @@
 
 use super::Handle;
 use crate::ask::Ask;
-use crate::older::all_keep_incidents;
+use crate::older::{all_keep_incidents, drop_unknown_threshold};
 use crate::{Error, client};
 use fraud::{Change, Outcome, Store};
 use parking_lot::RwLockReadGuard;
@@ -19,8 +19,9 @@ impl Handle {
     /// # Errors
     /// [`Error::Older`] while a member runs a release without fraud control: nothing has changed. [`Error::NoQuorum`],
     /// [`Error::Write`]: the outcome is unknown, and the change may be repeated.
-    pub async fn change_fraud(&self, change: Change) -> Result<Outcome, Error> {
+    pub async fn change_fraud(&self, mut change: Change) -> Result<Outcome, Error> {
         all_keep_incidents(&self.cluster())?;
+        drop_unknown_threshold(&self.cluster(), &mut change);
         client::ask(&self.shared, Ask::Fraud(Box::new(change)), None).await?.of_fraud()
     }
 }
