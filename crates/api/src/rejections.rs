@@ -26,7 +26,8 @@ pub struct RejectedSource {
     pub method: String,
     /// Why the requests were rejected.
     #[schemars(extend("enum" = [
-        "unknown_source", "no_credentials", "unknown_user", "wrong_password", "wrong_address", "wrong_prefix"
+        "unknown_source", "no_credentials", "unknown_user", "wrong_password", "wrong_address", "wrong_prefix",
+        "banned"
     ]))]
     pub reason: String,
     /// The user name; absent if it does not exist, because it could then be a mistyped password.

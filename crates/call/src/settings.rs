@@ -108,7 +108,8 @@ impl Settings {
         let is_trunk = !view.trunks_from(source).is_empty()
             || request.proven().iter().any(|name| view.trunk_by_certificate(name).is_some());
         let peer = Peer { address: source, is_trunk };
-        Exchange { monitor: &self.auth, challenger: self.challenger.in_realm(realm), now, peer, request }
+        let challenger = self.challenger.in_realm(realm);
+        Exchange { monitor: &self.auth, challenger, now, peer, request, failed_by_ban: false.into() }
     }
 }
 

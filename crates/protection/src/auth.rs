@@ -166,6 +166,8 @@ impl Monitor {
                 verdict
             }
             (Verdict::Wrong | Verdict::Stale | Verdict::Valid { .. }, user) => {
+                // The right password from a banned address says nothing against its user.
+                let user = user.filter(|_| verdict == Verdict::Wrong);
                 let peer = Peer { address: source, ..attempt.peer };
                 state.bans.fail(now.mono, peer, user, request, &mut state.output);
                 Verdict::Wrong

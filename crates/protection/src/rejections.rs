@@ -45,6 +45,8 @@ pub enum Reason {
     WrongAddress,
     /// The address is a trunk's, but the called number lacks its tech prefix.
     WrongPrefix,
+    /// The password is right, but the address or the user is banned.
+    Banned,
 }
 
 impl Reason {
@@ -58,6 +60,7 @@ impl Reason {
             Self::WrongPassword => "wrong_password",
             Self::WrongAddress => "wrong_address",
             Self::WrongPrefix => "wrong_prefix",
+            Self::Banned => "banned",
         }
     }
 }

@@ -6,6 +6,7 @@ use protection::auth::Exchange;
 use protection::rejections::{self, Customer, Reason};
 use routing::View;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 /// Records a request whose credentials for the user `name` were wrong.
 pub fn record_wrong_credentials(view: &View, exchange: &Exchange<'_>, name: &str) {
@@ -27,6 +28,8 @@ pub(super) fn describe(
     let sender = named.or_else(|| trunks.first().cloned().map(Source::Trunk));
     let reason = if reason == Reason::WrongPassword && user.is_none() {
         Reason::UnknownUser
+    } else if exchange.failed_by_ban.load(Ordering::Relaxed) {
+        Reason::Banned
     } else if reason == Reason::NoCredentials && sender.is_none() {
         Reason::UnknownSource
     } else {

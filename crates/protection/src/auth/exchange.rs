@@ -4,6 +4,7 @@ use super::{Attempt, Monitor, Peer, hash};
 use clock::Now;
 use sip::Message;
 use sip::digest::{Algorithm, Challenger, Credentials, Ha1, Verdict};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 /// A request that needs digest authentication.
 #[derive(Debug)]
@@ -18,6 +19,8 @@ pub struct Exchange<'a> {
     pub peer: Peer,
     /// The request.
     pub request: &'a Message,
+    /// Set by [`Self::verify`] if the password is right and only a ban made it fail. The sender must not learn this.
+    pub failed_by_ban: AtomicBool,
 }
 
 impl Exchange<'_> {
@@ -59,6 +62,8 @@ impl Exchange<'_> {
             self.challenger.verify(self.now.wall, credentials, request.method_text(), request.uri(), secret, least);
         let attempt =
             Attempt { user: user.map(|(name, _)| name), peer: self.peer, request: request.bytes(), credentials };
-        self.monitor.review(self.now, attempt, verdict)
+        let reviewed = self.monitor.review(self.now, attempt, verdict);
+        self.failed_by_ban.store(reviewed == Verdict::Wrong && verdict != Verdict::Wrong, Ordering::Relaxed);
+        reviewed
     }
 }

@@ -111,6 +111,14 @@ fn a_banned_address_keeps_its_working_users() {
 }
 
 #[test]
+fn the_right_password_from_a_banned_address_does_not_ban_its_user() {
+    let mut world = World::new();
+    world.guess(OFFICE, "alice", 21);
+    assert!((0..60).all(|_| !world.logs_in(OFFICE, "bob")));
+    assert_eq!(world.bans(), ["192.0.2.1 guessing"]);
+}
+
+#[test]
 fn a_banned_user_is_closed_only_to_addresses_that_have_failed() {
     let mut world = World::new();
     (1..=51).for_each(|host| world.guess(&format!("203.0.113.{host}"), "alice", 1));
