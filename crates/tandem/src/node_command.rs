@@ -201,6 +201,7 @@ fn sip_options(config: &Config, workers: usize) -> Result<transport::Options, tr
         wss: sip.wss.clone(),
         certificates: tls.map(|tls| transport::tls::Certificates::load(files(tls))).transpose()?,
         advertise: sip.advertise.addresses().to_vec(),
+        balancers: config.balancers(),
         workers,
     })
 }

@@ -5,6 +5,7 @@
 //! interpret them and knows nothing of calls.
 
 mod backlog;
+mod balancer;
 mod connection;
 mod error;
 pub mod gate;
@@ -109,6 +110,8 @@ pub struct Options {
     pub certificates: Option<Certificates>,
     /// Public addresses to advertise behind NAT, at most one per address family. Usually only IPv4 is translated.
     pub advertise: Vec<IpAddr>,
+    /// The load balancers, whose connections start with a PROXY protocol header.
+    pub balancers: Vec<relay::Network>,
     /// UDP sockets (SO_REUSEPORT) for each address.
     pub workers: usize,
 }

@@ -25,6 +25,8 @@ pub(crate) enum Trouble {
     Stranger,
     /// The peer did not negotiate SIP over WebSocket on a WebSocket port.
     Upgrade,
+    /// A load balancer did not send a PROXY protocol header.
+    Balancer,
     /// SRTP keys are sent to the peer without TLS.
     Readable,
 }
@@ -38,6 +40,7 @@ impl Trouble {
             Self::Handshake => Some("tls_handshake"),
             Self::Stranger => Some("certificate"),
             Self::Upgrade => Some("no_websocket"),
+            Self::Balancer => Some("no_proxy_header"),
             Self::Readable => None,
         }
     }
@@ -49,6 +52,7 @@ impl Trouble {
             Self::Handshake => "TLS handshake with a peer failed",
             Self::Stranger => "ignored a client certificate; the peer must authenticate by address or password",
             Self::Upgrade => "WebSocket handshake with a peer failed",
+            Self::Balancer => "an address in `proxy_protocol_from` sent no PROXY protocol header",
             Self::Readable => "SRTP keys are sent without TLS, to this peer and possibly others",
         }
     }

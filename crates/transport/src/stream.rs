@@ -3,7 +3,8 @@
 use super::connection::{Act, Arguments, Connection, Shared};
 use super::link::Link;
 use super::silence::Silence;
-use super::{Error, Inbox, Outgoing, Transports, socket};
+use super::{Error, Inbox, Outgoing, Transports, balancer, socket};
+use crate::notices::Trouble;
 use protection::network;
 use ractor::{Actor, ActorProcessingErr, ActorRef, ActorRuntime, SupervisionEvent};
 use sip::{Flow, Transport};
@@ -20,6 +21,9 @@ const PAUSE: Duration = Duration::from_millis(50);
 
 /// Accepted connections per listener that wait for their actor. Further ones wait in the kernel's listen queue.
 const ACCEPTED: usize = 256;
+
+/// How long a load balancer may take to send the PROXY protocol header.
+const HEADER: Duration = Duration::from_secs(3);
 
 /// One bound address.
 pub(super) struct Listener {
@@ -170,7 +174,9 @@ async fn accept(transports: Arc<Transports>, index: usize, streams: ActorRef<Spa
             Ok((stream, remote)) => {
                 socket::stream(&stream, remote);
                 let flow = Flow::new(listener.transport, listener.local, remote);
-                if streams.cast(Spawn::Accepted(stream, flow, permit)).is_err() {
+                if transports.options.balancers.iter().any(|balancer| balancer.holds(remote.ip())) {
+                    tokio::spawn(accept_balanced(Arc::clone(&transports), streams.clone(), (stream, flow, permit)));
+                } else if streams.cast(Spawn::Accepted(stream, flow, permit)).is_err() {
                     return "its actor is gone".to_owned();
                 }
             }
@@ -183,6 +189,24 @@ async fn accept(transports: Arc<Transports>, index: usize, streams: ActorRef<Spa
                 After::GiveUp => return error.to_string(),
             },
         }
+    }
+}
+
+/// Accepts a load balancer's connection as one from its client, so that limits and authentication see the client.
+async fn accept_balanced(
+    transports: Arc<Transports>,
+    streams: ActorRef<Spawn>,
+    (mut stream, flow, permit): (TcpStream, Flow, OwnedSemaphorePermit),
+) {
+    let client = tokio::time::timeout(HEADER, balancer::client_of(&mut stream)).await;
+    match client.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
+        Ok(client) => {
+            let flow = Flow { remote: client.unwrap_or(flow.remote), ..flow };
+            let _ = streams.cast(Spawn::Accepted(stream, flow, permit));
+        }
+        // A health check may connect and close.
+        Err(error) if matches!(error.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset) => {}
+        Err(error) => transports.notices.tell(flow.remote.ip(), Trouble::Balancer, &error),
     }
 }
 

@@ -34,6 +34,11 @@ impl Config {
         self.media.latch_from.iter().copied().map(network).collect()
     }
 
+    /// The networks in `[sip] proxy_protocol_from`.
+    pub(crate) fn balancers(&self) -> Vec<relay::Network> {
+        self.sip.proxy_protocol_from.iter().copied().map(network).collect()
+    }
+
     /// The policy on where peers may direct SIP and media: not to this node's internal listeners, and to special
     /// networks only if `[node] allow_destinations` lists them.
     pub(crate) fn destinations(&self) -> switch::Destinations {

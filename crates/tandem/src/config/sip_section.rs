@@ -24,6 +24,8 @@ pub(crate) struct Sip {
     pub wss: Vec<SocketAddr>,
     /// The address that peers see when the node is behind NAT, or one such address per IP family.
     pub advertise: Advertise,
+    /// The load balancers, whose connections start with a PROXY protocol header.
+    pub proxy_protocol_from: Vec<super::networks::Block>,
 }
 
 /// `advertise = "203.0.113.1"`, or `["203.0.113.1", "2001:db8::1"]`: at most one per family. Listeners of a family
