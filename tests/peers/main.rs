@@ -13,6 +13,7 @@ mod direct;
 mod encryption;
 mod ending;
 mod hostile;
+mod interconnect;
 mod ladder;
 mod limits;
 mod load;

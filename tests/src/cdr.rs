@@ -40,6 +40,10 @@ pub struct Cdr {
     pub payer: String,
     #[serde(default)]
     pub other_charges: String,
+    #[serde(default)]
+    pub destination: String,
+    #[serde(default)]
+    pub headers: String,
 }
 
 impl Cdr {

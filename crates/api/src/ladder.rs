@@ -34,7 +34,8 @@ pub struct Step {
     pub way: String,
     /// The method, the status code and reason of a response, or the text of a note.
     pub what: String,
-    /// For a note: `source`, `plan`, `attempt`, `gateway`, `stir`, `failed`, `ended`, `media`, `moved` or `party`.
+    /// For a note: `source`, `plan`, `attempt`, `gateway`, `rule`, `stir`, `failed`, `ended`, `media`,
+    /// `moved` or `party`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kind: Option<String>,
     /// For a note: the trunk or SIP user that it concerns.

@@ -134,6 +134,12 @@ pub struct RouteQuery {
     /// The time of the call (RFC 3339); now if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub at: Option<String>,
+    /// Whether each attempt shows its INVITE.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub invite: bool,
+    /// Further headers of the caller's INVITE, one `Name: value` per line. They affect only the INVITEs shown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub headers: Option<String>,
 }
 
 /// The routing decision for a call.
@@ -194,6 +200,12 @@ pub struct Attempt {
     /// That profit in percent of the payer's price, as a decimal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub margin: Option<String>,
+    /// The request line and headers of the INVITE, if the query asks for it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub invite: Vec<String>,
+    /// What the rules of both trunks did to that INVITE.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub rules: Vec<String>,
 }
 
 /// What one party would pay, or be paid, for an attempt.

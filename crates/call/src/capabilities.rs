@@ -1,6 +1,8 @@
 //! The SIP methods and extensions that calls support, as listed in Allow and Supported.
 
+use model::{Referral, Trunk};
 use sip::{Message, Name};
+use std::sync::Arc;
 
 /// Option tags that work end to end through the B2BUA, so the two sides may negotiate them (RFC 3261 §19.2).
 pub(crate) const TRANSPARENT_OPTIONS: [&str; 8] =
@@ -11,6 +13,12 @@ pub(crate) const SUPPORTED: &str = "timer, replaces";
 
 /// Our Allow header.
 pub(crate) const ALLOW: &str = "INVITE, ACK, CANCEL, BYE, OPTIONS, PRACK, UPDATE, INFO, MESSAGE, NOTIFY, REFER";
+
+/// Our Allow header for a party. A peer that sees no REFER in it, such as Microsoft Teams, performs transfers itself.
+pub(crate) fn allow(trunk: Option<&Arc<Trunk>>) -> &'static str {
+    let refuses = trunk.is_some_and(|trunk| trunk.refer == Referral::Refuse);
+    if refuses { ALLOW.trim_end_matches(", REFER") } else { ALLOW }
+}
 
 /// The option tags that the INVITE requires and we do not support, for a 420 response (RFC 3261 §8.2.2.3).
 pub(crate) fn unsupported(invite: &Message) -> Option<String> {

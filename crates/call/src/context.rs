@@ -2,7 +2,7 @@
 
 use crate::settings::Settings;
 use clock::{Instant, Now};
-use model::Cidr;
+use model::{Cidr, Trunk};
 use sip::{Flow, Transport};
 use std::borrow::Cow;
 use std::net::{IpAddr, SocketAddr};
@@ -58,6 +58,26 @@ impl Locals {
             Some(local) => Cow::Borrowed(&*local.advertised),
             None => Cow::Owned(flow.local.to_string()),
         }
+    }
+
+    /// Like [`Self::told`], with the trunk's `tenant` before a host name.
+    #[must_use]
+    pub fn told_to(&self, flow: &Flow, trunk: Option<&Trunk>) -> Cow<'_, str> {
+        let here = self.told(flow);
+        match trunk.and_then(|trunk| trunk.tenant.as_ref()).filter(|_| here.parse::<SocketAddr>().is_err()) {
+            Some(tenant) => Cow::Owned(format!("{tenant}.{here}")),
+            None => here,
+        }
+    }
+
+    /// The listeners from which requests to a trunk may be sent. There may be none on this node.
+    #[must_use]
+    pub fn for_trunk(&self, trunk: Option<&Trunk>) -> Cow<'_, Self> {
+        let Some(allowed) = trunk.map(|trunk| &trunk.local_address).filter(|allowed| !allowed.is_empty()) else {
+            return Cow::Borrowed(self);
+        };
+        let is_allowed = |local: &&Local| allowed.iter().any(|block| block.holds(local.bound.ip()));
+        Cow::Owned(Self { sip: self.sip.iter().filter(is_allowed).cloned().collect(), networks: self.networks.clone() })
     }
 
     fn is_local(&self, address: IpAddr) -> bool {

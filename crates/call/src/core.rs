@@ -8,10 +8,12 @@ pub(crate) mod encryption;
 pub(crate) mod event;
 pub(crate) mod forwarded;
 pub(crate) mod leg;
+pub(crate) mod peer;
 pub(crate) mod pending;
 pub(crate) mod recovery;
 pub(crate) mod resources;
 pub(crate) mod transactions;
+pub(crate) mod trunk_rules;
 
 use crate::context::Env;
 use crate::core::attempt::{Route, trunk_of};
@@ -29,7 +31,9 @@ use crate::id::{CallId, hex};
 use crate::identity::source::Source;
 use crate::media::{Codecs, Media};
 use crate::note::Note;
+use crate::record::RecordedHeader;
 use bytes::Bytes;
+use model::Trunk;
 use sip::sdp::Session;
 use sip::transaction::Action;
 use sip::via::MAGIC_COOKIE;
@@ -89,6 +93,8 @@ pub(crate) struct Core {
     pub(crate) codecs_to: [Codecs; 2],
     /// Why no destination with compatible media could be called.
     pub(crate) unfit: Option<Unfit>,
+    /// The headers that trunk rules have copied for the CDR.
+    pub(crate) recorded: Vec<RecordedHeader>,
     /// The number of takeovers by another node.
     pub(crate) takeovers: u32,
     /// The age of the checkpoint from which the call was restored, in tenths of a second.
@@ -142,6 +148,7 @@ impl Core {
             media,
             codecs_to: [None, None],
             unfit: None,
+            recorded: Vec::new(),
             takeovers: 0,
             staleness: 0,
             transferor: None,
@@ -240,13 +247,13 @@ impl Core {
             (None, Some(invite)) if side == MediaSide::A => is_sips(invite.uri()),
             (None, _) => false,
         };
-        self.contact_as(env, flow, is_sips)
+        self.contact_as(env, flow, is_sips, self.trunk_at(side).map(|trunk| &**trunk))
     }
 
     /// Builds our Contact header value for `flow`, without needing a leg. It is a `sips:` URI if `is_sips` is set and
     /// the transport is secure.
-    pub(crate) fn contact_as(&self, env: &Env<'_>, flow: &Flow, is_sips: bool) -> String {
-        let here = advertised(env, flow);
+    pub(crate) fn contact_as(&self, env: &Env<'_>, flow: &Flow, is_sips: bool, trunk: Option<&Trunk>) -> String {
+        let here = env.locals.told_to(flow, trunk);
         let is_sips = is_sips && flow.transport.is_secure();
         let mut contact = String::with_capacity(32 + here.len() + self.name.len());
         for piece in [if is_sips { "<sips:" } else { "<sip:" }, &self.name, "@", &here] {
@@ -316,6 +323,7 @@ impl Core {
     pub(crate) fn rest(&mut self) {
         if !std::mem::replace(&mut self.rests, true) {
             self.caller = None;
+            self.recorded = Vec::new();
             self.paths = SmallVec::new();
             self.transferor = None;
             self.tx.rest();
@@ -371,8 +379,14 @@ impl Core {
         Some(Builder::response(request, code, phrase, tag))
     }
 
-    /// Sends a serialised response.
+    /// Sends a serialised response, after applying the rules of the caller's trunk.
     pub(crate) fn respond(&mut self, env: &Env<'_>, server: u32, code: u16, bytes: Bytes) {
+        let (code, bytes) = trunk_rules::sent_response(self, server, code, bytes);
+        self.respond_as_is(env, server, code, bytes);
+    }
+
+    /// Sends a response to which the rules have been applied, because it is kept for retransmission.
+    pub(crate) fn respond_as_is(&mut self, env: &Env<'_>, server: u32, code: u16, bytes: Bytes) {
         let Some(server) = self.tx.server(server) else { return };
         let action = server.respond(env.now.mono, code, bytes);
         let (outline, to) = (server.outline, server.to);
@@ -404,11 +418,13 @@ impl Core {
         let attempt = self.paths[request.path].attempt;
         let credentials = self.credentials_for(self.paths[request.path].leg(side));
         let is_away = self.paths[request.path].leg(side).is_away() && !self.is_certified(side);
+        let offers = matches!(request.method, "INVITE" | "UPDATE");
+        let body = if offers { self.offer_to(side, request.body) } else { Cow::Borrowed(request.body) };
         let dialog = &mut self.paths[request.path].leg_mut(side).dialog;
         let reserved = dialog.ceiling();
         let mut builder = dialog.request_as(request.method, via, contact.as_deref(), request.max_forwards);
         fill(&mut builder);
-        let bytes = builder.finish_with(request.content_type, request.body);
+        let bytes = builder.finish_with(request.content_type, &body);
         let method = Method::of(request.method.as_bytes());
         let timers = &env.settings.timers;
         let mut client = if method == Method::Invite {

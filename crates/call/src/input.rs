@@ -194,6 +194,13 @@ impl Hop {
         }
     }
 
+    /// The Route header value that sends a request through an outbound proxy (RFC 3261 §8.1.2).
+    #[must_use]
+    pub fn route_through(proxy: &str, transport: Transport) -> Arc<str> {
+        let parameter = if transport == Transport::Udp { ["", ""] } else { [";transport=", transport.param()] };
+        ["<sip:", proxy, parameter[0], parameter[1], ";lr>"].concat().into()
+    }
+
     /// The address for which relay ports are chosen. An announcement has none, so it uses the `other` party's.
     pub(crate) fn media_peer(&self, other: IpAddr) -> IpAddr {
         if self.flow == Some(LOCAL_FLOW) { other } else { self.remote.ip() }

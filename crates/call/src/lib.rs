@@ -13,6 +13,7 @@ pub mod effect;
 pub mod id;
 pub mod input;
 pub mod note;
+pub mod preview;
 pub mod record;
 pub mod rejection;
 pub mod tail;

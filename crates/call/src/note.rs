@@ -60,6 +60,17 @@ pub enum Note {
         /// The result.
         text: Box<str>,
     },
+    /// A trunk's rule acted.
+    Rule {
+        /// The attempt number for an egress rule; 0 for an ingress rule.
+        attempt: u32,
+        /// The trunk.
+        trunk: Arc<str>,
+        /// The rule's position in its list, starting at 1.
+        rule: u32,
+        /// What it did.
+        what: String,
+    },
 }
 
 /// The source or destination of a call.

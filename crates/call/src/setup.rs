@@ -10,5 +10,6 @@ pub(crate) mod gate;
 pub(crate) mod outgoing_invite;
 pub(crate) mod provisional;
 pub(crate) mod redirect;
+pub(crate) mod reliability;
 pub(crate) mod still_waits;
 pub(crate) mod write_invite;

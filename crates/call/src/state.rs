@@ -5,7 +5,7 @@ mod admitting;
 mod anchoring;
 mod announcing;
 mod answering;
-mod arriving;
+pub(crate) mod arriving;
 mod clearing;
 mod connected;
 mod pager_message;

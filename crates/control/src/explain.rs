@@ -3,24 +3,33 @@
 
 use crate::accounts;
 use crate::entries::bundle_step;
+use crate::invite_preview;
 use api::Problem;
 use api::{now, parse_time};
+use call::preview::Sample;
+use call::{Context, Locals, Settings};
 use credit::Money;
 use ledger::{Ledger, shown};
 use model::Country;
 use rating::{Charge, Role};
 use routing::plan::{Origin, Query, Target};
 use routing::{Attempt, Quality, View};
+use rules::Number;
 use std::collections::BTreeSet;
 use trunk::Identity;
 use trunk::caller::Presented;
 use trunk::translate::{self, Read};
 
-/// Plans a call without placing it.
+/// Plans a call without placing it. The INVITEs can be shown only with the settings and listeners of a `node`.
 ///
 /// # Errors
 /// 400 for an invalid time or number, 404 for an unknown trunk or user.
-pub fn route(view: &View, quality: &Quality, query: &api::RouteQuery) -> Result<api::Route, Problem> {
+pub fn route(
+    view: &View,
+    quality: &Quality,
+    query: &api::RouteQuery,
+    node: Option<(&Settings, &Locals)>,
+) -> Result<api::Route, Problem> {
     let at = match &query.at {
         None => now(),
         Some(text) => parse_time(text).ok_or_else(|| {
@@ -53,9 +62,23 @@ pub fn route(view: &View, quality: &Quality, query: &api::RouteQuery) -> Result<
     let asked =
         Query { origin, called: &read.number, caller: shown, at, seed: 0, explain: true, quality: Some(quality) };
     let mut steps = steps(&called, &read, notation.country, shown);
+    if let Some((_, acted)) = translate::called_by_rule(view, origin, &called) {
+        steps.insert(0, invite_preview::rule_text(0, &query.trunk, acted.rule, &acted.what));
+    }
     steps.extend(view.describe_class(identity.caller_id(), &read.number, at));
     let mut route = answer(view, &asked, &identity);
     steps.append(&mut route.steps);
+    if let Some((settings, locals)) = node.filter(|_| query.invite) {
+        let asserted = asserted.as_ref().map(|number| format!("<sip:{number}@caller.invalid>"));
+        let mut headers = invite_preview::headers(query.headers.as_deref().unwrap_or_default())?;
+        headers.extend(asserted.as_deref().map(|address| ("P-Asserted-Identity", address)));
+        let sample =
+            Sample { origin, called: &called, caller: &caller, headers: &headers, is_emergency: route.emergency };
+        let planned = view.explain_from(identity.caller_id(), &asked).0.into_iter().flat_map(|plan| plan.attempts);
+        for (planned, shown) in planned.zip(&mut route.attempts) {
+            invite_preview::add(&Context { view, settings, locals }, at, &sample, &planned, shown)?;
+        }
+    }
     Ok(api::Route { called: Some(read.number.clone()), steps, ..route })
 }
 
@@ -186,13 +209,16 @@ fn attempt(view: &View, attempt: &Attempt, caller: Option<&str>, is_emergency: b
         Target::User(user) => (format!("user:{}", user.name), ""),
     };
     let notation = view.notation(attempt.target.as_origin());
+    let rules = attempt.target.as_origin().trunk().and_then(|trunk| trunk.egress.as_ref()).map(|egress| &egress.rules);
+    let by_rule =
+        |which, number: String| rules.and_then(|rules| rules.number(which, &number)).map_or(number, |(new, _)| new);
     api::Attempt {
         target,
         called: attempt.called.to_string(),
         plan: attempt.plan.as_ref().map(ToString::to_string),
         prefix: attempt.prefix.to_string(),
-        called_out: Some(translate::egress(&attempt.called, prefix, &notation, is_emergency)),
-        caller_out: caller.map(|number| translate::caller(number, &notation).into_owned()),
+        called_out: Some(by_rule(Number::Called, translate::egress(&attempt.called, prefix, &notation, is_emergency))),
+        caller_out: caller.map(|number| by_rule(Number::Caller, translate::caller(number, &notation).into_owned())),
         ..api::Attempt::default()
     }
 }

@@ -14,6 +14,7 @@ pub mod exposure;
 mod fees;
 mod imports;
 pub mod incidents;
+mod invite_preview;
 pub mod invoices;
 mod live;
 pub mod logins;

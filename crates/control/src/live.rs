@@ -178,6 +178,10 @@ fn certain(id: &str, holders: &[NodeId], silent: Vec<(NodeId, api::Missing)>) ->
 }
 
 impl ControlPlane for Control {
+    fn call_settings(&self) -> Option<(&call::Settings, &call::Locals)> {
+        Some((self.parts.calls.settings()?, &self.parts.locals))
+    }
+
     fn quality(&self) -> Arc<routing::Quality> {
         Arc::clone(&self.parts.trunks.quality)
     }

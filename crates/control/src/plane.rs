@@ -57,6 +57,11 @@ pub trait ControlPlane: Send + Sync + 'static {
         Arc::default()
     }
 
+    /// The call settings and listeners of this node, with which it builds INVITEs.
+    fn call_settings(&self) -> Option<(&call::Settings, &call::Locals)> {
+        None
+    }
+
     /// Like [`ControlPlane::trunks`], from this node's state only.
     fn own_trunks(&self) -> Answer<'_, api::Trunks> {
         self.trunks()

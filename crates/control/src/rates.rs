@@ -1,9 +1,7 @@
 //! Looks up the current rates of a call of which only the parties are known.
 
-use cdr::{Cdr, Column, Error, Rejected, Sink};
 use clock::Wall;
-use rating::{Deal, Role, Tariff};
-use records::csv_cell;
+use rating::{Deal, Role};
 use routing::{BillTo, CallerId, Sale, View};
 
 /// The parties of a call. An unknown one is empty.
@@ -27,37 +25,4 @@ impl Parties<'_> {
         let (bill_to, caller) = (Some(&bill_to), CallerId::default());
         view.deal(&Sale { payer, taker, trunk, called, sold_as: called, at, is_ours: false, bill_to, caller })
     }
-}
-
-/// A sink that adds destination names to unanswered attempts. Those are not rated, so their CDRs have none, and every
-/// destination would seem to answer all its calls.
-pub(crate) struct NamingDestinations<S> {
-    pub(crate) tables: tables::Handle,
-    pub(crate) sink: S,
-}
-
-impl<S: Sink> Sink for NamingDestinations<S> {
-    fn write(&mut self, rows: &[Cdr]) -> Result<Vec<Rejected>, Error> {
-        let view = self.tables.view();
-        let rows: Vec<Cdr> = rows.iter().map(|row| named(&view, row).unwrap_or_else(|| row.clone())).collect();
-        drop(view);
-        self.sink.write(&rows)
-    }
-}
-
-fn named(view: &View, row: &Cdr) -> Option<Cdr> {
-    if row.is_answered() || !row.get(Column::Destination).is_empty() {
-        return None;
-    }
-    let [ingress_trunk, egress_trunk] = [Column::IngressTrunk, Column::EgressTrunk].map(|column| row.get(column));
-    let called = Some(row.called_number()).filter(|number| number.starts_with('+'))?;
-    let deal = Parties { payer: row.customer(), ingress_trunk, egress_trunk, called }.deal(view, row.ended())?;
-    let name = |tariff: Option<Tariff>| csv_cell(tariff.map_or("", |tariff| tariff.destination.as_str()));
-    let (sold, bought) = (name(deal.sold), name(deal.bought));
-    let either = if sold.is_empty() { &bought } else { &sold };
-    Some(row.with(&[
-        (Column::Destination, either),
-        (Column::SellDestination, &sold),
-        (Column::BuyDestination, &bought),
-    ]))
 }

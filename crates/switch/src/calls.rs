@@ -94,6 +94,12 @@ pub enum NoCall {
 }
 
 impl Calls {
+    /// The cluster-wide call settings; `None` until the node has joined its cluster.
+    #[must_use]
+    pub fn settings(&self) -> Option<&::call::Settings> {
+        self.contexts.settings.get()
+    }
+
     /// Creates a node's call state, for at most `limit` concurrent calls. `kept` stores the checkpoints held for other
     /// nodes.
     pub(crate) fn new(

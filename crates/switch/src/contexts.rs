@@ -13,7 +13,7 @@ pub(crate) struct Contexts {
     /// The authentication monitor, which tracks banned sources and the digest responses already used.
     pub(crate) auth: Arc<Monitor>,
     pub(crate) test_calls: Arc<TestCalls>,
-    settings: OnceLock<Settings>,
+    pub(crate) settings: OnceLock<Settings>,
     pub(crate) locals: Arc<Locals>,
 }
 

@@ -70,10 +70,10 @@ impl Guard {
     }
 }
 
-/// Whether the address `to` is explicitly configured on `trunk`: as a gateway, as its registrar, or as a single-host
+/// Whether the address `to` is explicitly configured on `trunk`: as a gateway, proxy or registrar, or as a single-host
 /// source address.
 fn names(trunk: &Trunk, to: SocketAddr) -> bool {
-    let gateways = trunk.egress.iter().flat_map(|egress| egress.gateways.iter().cloned());
+    let gateways = crate::hops::first_hops(trunk);
     let is_gateway = |gateway: model::Gateway| {
         let (host, port) = gateway.host_port();
         let is_host = host.parse() == Ok(to.ip()) || host == "localhost" && to.ip().is_loopback();

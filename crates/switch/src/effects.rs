@@ -383,7 +383,7 @@ impl CallEffects {
             Target::Trunk(trunk) => Arc::clone(trunk),
         };
         let gateways = self.trunks.candidates(&trunk, now.mono, seed, urge.is_emergency);
-        if let Some(hops) = hops::literal(&gateways) {
+        if let Some(hops) = hops::literal(&gateways, hops::proxy_of(&trunk)) {
             let hops = self.trunks.guide(&trunk, hops);
             let result = self.or_release(&me.slot, &target, hops, Refused::Unresolvable);
             return Performed::Answer(Input::Seized { attempt, result });

@@ -1,7 +1,7 @@
 //! Resolves configured gateways to next hops, and finds the names by which a peer is known. Only host names need DNS.
 
 use ::call::input::Hop;
-use model::{Gateway, Trunk};
+use model::{Gateway, Name, Trunk};
 use sip::Transport;
 use sip::locate::Target;
 use smallvec::SmallVec;
@@ -26,17 +26,22 @@ enum Search {
 }
 
 /// Resolves all gateways, in order. The transport is configured, so NAPTR is not queried (RFC 3263 §4.1); `seed`
-/// spreads the load over SRV records of equal priority.
+/// spreads the load over SRV records of equal priority. With an outbound `proxy`, that is resolved instead.
 ///
 /// # Errors
 /// Returns the first gateway's error if none resolves.
-pub(crate) async fn find(resolver: &Resolver, gateways: &[Gateway], seed: u64) -> Result<Hops, Unresolved> {
-    let search = |gateway: &Gateway| match literal_hop(gateway) {
+pub(crate) async fn find(
+    resolver: &Resolver,
+    gateways: &[Gateway],
+    proxy: Option<&Name>,
+    seed: u64,
+) -> Result<Hops, Unresolved> {
+    let search = |gateway: &Gateway| match literal_hop(gateway, proxy) {
         Some(hop) => Search::Known(hop),
         None => {
-            let (resolver, gateway) = (resolver.clone(), gateway.clone());
+            let (resolver, gateway, proxy) = (resolver.clone(), gateway.clone(), proxy.cloned());
             // Resolve concurrently, so that a dead name server costs the call only one timeout.
-            Search::Asked(tokio::spawn(async move { look_up(&resolver, &gateway, seed).await }))
+            Search::Asked(tokio::spawn(async move { look_up(&resolver, &gateway, proxy.as_ref(), seed).await }))
         }
     };
     let searches: Vec<Search> = gateways.iter().map(search).collect();
@@ -53,31 +58,53 @@ pub(crate) async fn find(resolver: &Resolver, gateways: &[Gateway], seed: u64) -
     if hops.is_empty() { Err(first.unwrap_or(Unresolved::Nowhere)) } else { Ok(hops) }
 }
 
-async fn look_up(resolver: &Resolver, gateway: &Gateway, seed: u64) -> Result<Vec<Hop>, Unresolved> {
-    let (host, port) = gateway.host_port();
+async fn look_up(
+    resolver: &Resolver,
+    gateway: &Gateway,
+    proxy: Option<&Name>,
+    seed: u64,
+) -> Result<Vec<Hop>, Unresolved> {
+    let first = first_hop(gateway, proxy);
+    let (host, port) = first.host_port();
     let targets = resolver.targets(host, port, Some(transport_of(gateway)), seed).await?;
-    Ok(targets.into_iter().map(|target| hop(gateway, target)).collect())
+    Ok(targets.into_iter().map(|target| hop(gateway, proxy, target)).collect())
 }
 
 /// The next hops for these gateways, if none of them needs a DNS lookup.
 #[must_use]
-pub(crate) fn literal(gateways: &[Gateway]) -> Option<Hops> {
-    gateways.iter().map(literal_hop).collect()
+pub(crate) fn literal(gateways: &[Gateway], proxy: Option<&Name>) -> Option<Hops> {
+    gateways.iter().map(|gateway| literal_hop(gateway, proxy)).collect()
 }
 
-fn literal_hop(gateway: &Gateway) -> Option<Hop> {
-    let (host, port) = gateway.host_port();
+fn literal_hop(gateway: &Gateway, proxy: Option<&Name>) -> Option<Hop> {
+    let first = first_hop(gateway, proxy);
+    let (host, port) = first.host_port();
     let (ip, transport) = (host.parse().ok()?, transport_of(gateway));
     let address = SocketAddr::new(ip, port.unwrap_or(transport.default_port()));
-    Some(hop(gateway, Target { transport, address }))
+    Some(hop(gateway, proxy, Target { transport, address }))
 }
 
-fn hop(gateway: &Gateway, target: Target) -> Hop {
+/// The outbound proxy of a trunk.
+pub(crate) fn proxy_of(trunk: &Trunk) -> Option<&Name> {
+    trunk.egress.as_ref()?.proxy.as_ref()
+}
+
+/// The host that receives the requests for a gateway: the outbound proxy, or the gateway itself.
+pub(crate) fn first_hop(gateway: &Gateway, proxy: Option<&Name>) -> Gateway {
+    Gateway { address: Arc::clone(proxy.unwrap_or(&gateway.address)), ..*gateway }
+}
+
+/// The [`first_hop`] of each gateway of a trunk.
+pub(crate) fn first_hops(trunk: &Trunk) -> impl Iterator<Item = Gateway> {
+    trunk.egress.iter().flat_map(|egress| &egress.gateways).map(|gateway| first_hop(gateway, proxy_of(trunk)))
+}
+
+fn hop(gateway: &Gateway, proxy: Option<&Name>, target: Target) -> Hop {
     Hop {
         gateway: Some(Arc::clone(&gateway.address)),
         host: Arc::clone(&gateway.address),
         uri: None,
-        route: None,
+        route: proxy.map(|proxy| Hop::route_through(proxy, target.transport)),
         transport: target.transport,
         remote: target.address,
         flow: None,
@@ -85,11 +112,11 @@ fn hop(gateway: &Gateway, target: Target) -> Hop {
     }
 }
 
-/// Describes the registrar that we register with for `trunk` as a gateway, so that it can be resolved like one. It uses
+/// Describes the registrar of `trunk`, or its outbound proxy, as a gateway, so that it can be resolved like one. It uses
 /// TLS if all the trunk's gateways do. `None` if we do not register.
 pub(crate) fn registrar(trunk: &Trunk) -> Option<Gateway> {
     let egress = trunk.egress.as_ref()?;
-    let address = Arc::clone(&egress.register.as_ref()?.registrar);
+    let address = Arc::clone(egress.proxy.as_ref().unwrap_or(&egress.register.as_ref()?.registrar));
     let is_secure = !egress.gateways.is_empty() && egress.gateways.iter().all(is_secure);
     let transport = if is_secure { model::Transport::Tls } else { model::Transport::Udp };
     Some(Gateway { address, transport, priority: 1, weight: 1, ping_seconds: 0 })
@@ -119,7 +146,7 @@ fn name_of_caller(trunk: &Trunk, peer: SocketAddr) -> Option<Box<str>> {
 }
 
 async fn names_of_gateways(trunks: &[Arc<Trunk>], resolver: &Resolver, peer: SocketAddr) -> Vec<Box<str>> {
-    let gateways = trunks.iter().filter_map(|trunk| trunk.egress.as_ref()).flat_map(|egress| egress.gateways.clone());
+    let gateways = trunks.iter().flat_map(|trunk| first_hops(trunk));
     // DNS may select TLS for a registrar, regardless of the gateways' transport.
     let registrars = trunks.iter().filter_map(|trunk| registrar(trunk));
     let registrars = registrars.map(|registrar| Gateway { transport: model::Transport::Tls, ..registrar });
@@ -128,7 +155,7 @@ async fn names_of_gateways(trunks: &[Arc<Trunk>], resolver: &Resolver, peer: Soc
     for gateway in secure {
         let resolver = resolver.clone();
         searches.spawn(async move {
-            let hops = find(&resolver, std::slice::from_ref(&gateway), 0).await.unwrap_or_default();
+            let hops = find(&resolver, std::slice::from_ref(&gateway), None, 0).await.unwrap_or_default();
             let leads_there = hops.iter().any(|hop| hop.remote.ip() == peer.ip());
             leads_there.then(|| Box::<str>::from(gateway.host_port().0))
         });
@@ -177,9 +204,9 @@ mod tests {
     #[test]
     fn addresses_need_nobody_who_knows_names() {
         let gateways = [gateway("127.0.54.9:5070"), gateway("[::1]"), gateway("127.0.54.8")];
-        let hops = literal(&gateways).expect("all are addresses");
+        let hops = literal(&gateways, None).expect("all are addresses");
         assert_eq!(remotes(&hops), ["127.0.54.9:5070", "[::1]:5060", "127.0.54.8:5060"]);
-        assert_eq!(literal(&[gateway("127.0.54.9"), gateway("carrier.test")]), None);
+        assert_eq!(literal(&[gateway("127.0.54.9"), gateway("carrier.test")], None), None);
     }
 
     #[tokio::test]
@@ -190,10 +217,10 @@ mod tests {
         let resolver = Resolver::new(&[silent.local_addr().expect("bound")], [(Transport::Udp, listener)]);
         let begun = Instant::now();
         let gateways = ["one.test", "two.test", "three.test:5060", "127.0.54.2"].map(gateway);
-        let hops = find(&resolver, &gateways, 1).await.expect("one is an address");
+        let hops = find(&resolver, &gateways, None, 1).await.expect("one is an address");
         assert_eq!(remotes(&hops), ["127.0.54.2:5060"]);
         assert!(begun.elapsed() < Duration::from_secs(5), "{:?}", begun.elapsed());
-        assert_eq!(find(&resolver, &gateways[..1], 1).await, Err(Unresolved::Unanswered));
+        assert_eq!(find(&resolver, &gateways[..1], None, 1).await, Err(Unresolved::Unanswered));
     }
     #[tokio::test]
     async fn a_peer_has_the_names_that_the_tables_give_its_address_over_tls() {

@@ -282,7 +282,7 @@ impl Trunks {
     /// # Errors
     /// Returns the reason, for the call to report, if no address is found.
     pub(crate) async fn locate(&self, trunk: &Trunk, gateways: &[model::Gateway], seed: u64) -> Result<Hops, Refused> {
-        match hops::find(&self.prober.resolver, gateways, seed).await {
+        match hops::find(&self.prober.resolver, gateways, hops::proxy_of(trunk), seed).await {
             Ok(hops) => Ok(self.guide(trunk, hops)),
             Err(why) => {
                 self.unresolved(&trunk.name, gateways, why);

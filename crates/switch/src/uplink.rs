@@ -156,9 +156,9 @@ impl Monitor<'_> {
         let heard = heard.map(|address| Target { address: address.to_string().into(), transport: Transport::Udp });
         let view = self.here.effects.trunks.view();
         let is_alive = |name: &str| others.is_empty() || others.iter().any(|node| !reports.misses(*node, name));
-        let egress = view.trunks().filter(|trunk| is_alive(&trunk.name)).filter_map(|trunk| trunk.egress.as_ref());
-        let gateways = egress.flat_map(|egress| &egress.gateways);
-        let gateways = gateways.map(|row| Target { address: Arc::clone(&row.address), transport: row.transport });
+        let gateways =
+            view.trunks().filter(|trunk| is_alive(&trunk.name)).flat_map(|trunk| crate::hops::first_hops(trunk));
+        let gateways = gateways.map(|row| Target { address: row.address, transport: row.transport });
         let mut targets = Vec::new();
         for target in heard.chain(rotated(gateways.collect(), self.checks * RECENT, MAX_TARGETS)) {
             if targets.len() < MAX_TARGETS && !targets.contains(&target) {

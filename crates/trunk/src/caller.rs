@@ -90,6 +90,12 @@ fn numbers_in(text: &str) -> impl Iterator<Item = String> {
 #[must_use]
 pub fn of_origin(view: &View, origin: Origin<'_>, presented: &Presented<'_>) -> Identity {
     let owned = |number: E164| origin.account().is_some_and(|account| view.owns(account, number));
+    // The caller ID policy applies to what the trunk's rules make of the numbers.
+    let ingress = origin.trunk().and_then(|trunk| trunk.ingress.as_ref());
+    let by_rule = |number: &str| ingress?.rules.number(rules::Number::Caller, number).map(|(new, _)| new);
+    let (from, asserted) = (by_rule(presented.from), presented.asserted.and_then(by_rule));
+    let (from, asserted) = (from.as_deref().unwrap_or(presented.from), asserted.as_deref().or(presented.asserted));
+    let presented = &Presented { from, asserted, ..*presented };
     let mut identity = match origin {
         Origin::Trunk(trunk) => {
             let usual = Ingress::default();

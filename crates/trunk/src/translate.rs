@@ -35,13 +35,8 @@ pub fn called(view: &View, origin: Origin<'_>, dialled: &str) -> Result<Read, Un
     if dialled.get(..4).is_some_and(|scheme| scheme.eq_ignore_ascii_case("urn:")) {
         return Ok(Read::as_it_is(dialled));
     }
-    let prefix = match origin {
-        Origin::Trunk(trunk) => trunk.ingress.as_ref().map_or("", |ingress| &*ingress.tech_prefix),
-        Origin::User(_) => "",
-    };
-    let plain = plain(dialled);
-    // A call without the prefix was authenticated by digest. Emergency calls need no prefix.
-    let number = without_prefix(&plain, prefix).unwrap_or(&plain);
+    let (plain, rewritten) = (plain(dialled), called_by_rule(view, origin, dialled));
+    let number = rewritten.as_ref().map_or_else(|| without_own_prefix(origin, &plain), |(number, _)| number);
     let number = dialled::without_terminator(number);
     // A habit of dialling *67 first must not block an emergency call.
     let emergency = dialled::behind_code(number).filter(|rest| view.is_emergency(rest));
@@ -54,6 +49,24 @@ pub fn called(view: &View, origin: Origin<'_>, dialled: &str) -> Result<Read, Un
     } else {
         dialled::read(number, &notation)
     }
+}
+
+/// The dialled number as an ingress rule rewrites it; `None` if no rule applies. A rule cannot divert an emergency call.
+#[must_use]
+pub fn called_by_rule(view: &View, origin: Origin<'_>, dialled: &str) -> Option<(String, rules::Acted)> {
+    let ingress = origin.trunk()?.ingress.as_ref().filter(|ingress| !ingress.rules.is_empty())?;
+    let plain = plain(dialled);
+    let number = without_own_prefix(origin, &plain);
+    let bare = dialled::without_terminator(number);
+    let bare = dialled::behind_code(bare).unwrap_or(bare);
+    let is_emergency = view.is_emergency(view.short_number(origin, bare).as_deref().unwrap_or(bare));
+    ingress.rules.number(rules::Number::Called, number).filter(|_| !is_emergency && !dialled.starts_with("urn:"))
+}
+
+/// Strips the origin's tech prefix. A call without it was authenticated by digest. Emergency calls need no prefix.
+fn without_own_prefix<'n>(origin: Origin<'_>, plain: &'n str) -> &'n str {
+    let ingress = origin.trunk().and_then(|trunk| trunk.ingress.as_ref());
+    ingress.and_then(|ingress| without_prefix(plain, &ingress.tech_prefix)).unwrap_or(plain)
 }
 
 /// Formats the called number for a partner. A tech prefix replaces the `+`.

@@ -113,6 +113,8 @@ pub(crate) struct Try {
     pub(crate) called_out: Arc<str>,
     /// Parameters of the called number in the Request-URI, each with its `;`.
     pub(crate) ported: Arc<str>,
+    /// The egress rules that rewrote the numbers, until the SIP trace has them.
+    pub(crate) renumbered: Vec<rules::Acted>,
     pub(crate) call_id: Arc<str>,
     /// Our tag in the attempt's dialogs.
     pub(crate) tag: Arc<str>,
@@ -182,6 +184,7 @@ impl Try {
             caller_out: Arc::default(),
             called_out: Arc::default(),
             ported: Arc::default(),
+            renumbered: Vec::new(),
             call_id: Arc::default(),
             tag: Arc::default(),
             client: 0,

@@ -1,7 +1,7 @@
-//! Answers a carrier's digest challenges (RFC 3261 §22) with the trunk's registration password, for requests both in
+//! Answers a carrier's digest challenges (RFC 3261 §22) with the trunk's password, for requests both in
 //! and outside a dialog.
 
-use model::Trunk;
+use model::{Egress, Trunk};
 use sip::digest::Challenge;
 use sip::{Message, Name};
 use smallvec::SmallVec;
@@ -27,7 +27,7 @@ pub(crate) struct Credentials {
 impl Credentials {
     /// Credentials for a request to this trunk; `None` if it has no password.
     pub(crate) fn of(trunk: Option<&Arc<Trunk>>) -> Option<Box<Self>> {
-        let trunk = trunk.filter(|trunk| trunk.egress.as_ref().is_some_and(|egress| egress.register.is_some()))?;
+        let trunk = trunk.filter(|trunk| trunk.egress.as_ref().is_some_and(|egress| egress.credentials().is_some()))?;
         Some(Box::new(Self { trunk: Arc::clone(trunk), challenges: SmallVec::new(), answered: 0 }))
     }
 
@@ -61,13 +61,13 @@ impl Credentials {
 
     /// Builds the authorization headers that answer all challenges.
     pub(crate) fn headers(&mut self, method: &str, uri: &str, seed: u64) -> Headers {
-        let Some(register) = self.trunk.egress.as_ref().and_then(|egress| egress.register.as_ref()) else {
+        let Some((username, password)) = self.trunk.egress.as_ref().and_then(Egress::credentials) else {
             return Headers::new();
         };
         let mut seed = seed;
         let mut answer = |challenge: &mut Challenge| {
             seed = seed.rotate_left(1);
-            (challenge.header(), challenge.authorize(&register.username, &register.password, method, uri, seed))
+            (challenge.header(), challenge.authorize(username, password, method, uri, seed))
         };
         self.challenges.iter_mut().map(&mut answer).collect()
     }

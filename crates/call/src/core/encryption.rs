@@ -22,6 +22,8 @@ pub(crate) enum Unfit {
     Read,
     /// The parties share no codec, and the media engine has no CPU time left to transcode.
     NoBudget,
+    /// The caller made no offer, and the callee needs one.
+    LateOffer,
 }
 
 impl Unfit {
@@ -33,6 +35,7 @@ impl Unfit {
             Self::Called => "encrypted media refused",
             Self::Read => "keys only over TLS",
             Self::NoBudget => "no capacity to transcode",
+            Self::LateOffer => "the trunk needs an offer",
         }
     }
 
@@ -42,7 +45,9 @@ impl Unfit {
         match self {
             Self::Said(Error::NoKeys) => builder.add(Name::Warning, format_args!("302 {here} \"{}\"", Error::NoKeys)),
             Self::Said(error) => builder.add(Name::Warning, format_args!("399 {here} \"{error}\"")),
-            Self::NoBudget => builder.add(Name::Warning, format_args!("399 {here} \"{}\"", self.reason())),
+            Self::NoBudget | Self::LateOffer => {
+                builder.add(Name::Warning, format_args!("399 {here} \"{}\"", self.reason()))
+            }
             Self::Called => {
                 builder.add(Name::Warning, format_args!("302 {here} \"the called side takes no encrypted media\""));
             }

@@ -130,7 +130,7 @@ pub(crate) enum Purpose {
     Setup,
     /// An INVITE that the call has given up on. A 2xx to it gets ACK and BYE.
     Abandoned,
-    /// A request whose outcome is ignored: CANCEL or BYE.
+    /// A request whose outcome is ignored: CANCEL, BYE or our own PRACK.
     Farewell,
     /// A request forwarded from the other leg.
     Bridge {

@@ -3,6 +3,7 @@
 use crate::context::Env;
 use crate::core::Core;
 use crate::core::transactions::{Acked, Answer, Client};
+use crate::core::trunk_rules;
 use crate::effect::MediaSide;
 use bytes::Bytes;
 use sip::transaction::AnswerRetransmit;
@@ -53,7 +54,8 @@ pub(crate) fn await_ack(
     side: MediaSide,
     late: Option<u32>,
 ) {
-    core.respond(env, server, code, bytes.clone());
+    let (code, bytes) = trunk_rules::sent_response(core, server, code, bytes);
+    core.respond_as_is(env, server, code, bytes.clone());
     let Some((outline, to)) = core.tx.server(server).map(|server| (server.outline, server.to)) else { return };
     let machine = AnswerRetransmit::new(env.now.mono, bytes, cseq, &env.settings.timers);
     core.tx.answers.push(Box::new(Answer { side, outline, to, machine, late }));

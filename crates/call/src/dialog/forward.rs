@@ -65,6 +65,9 @@ pub(crate) fn request_with(
     if local::answer(core, env, server, side, path, message) {
         return;
     }
+    if method == Method::Invite && message.to_tag().is_some() && !message.has_sdp() && core.needs_offer(side.other()) {
+        return renew(core, env, server, path, message);
+    }
     let Some(forwards) = message.max_forwards().unwrap_or(env.settings.max_forwards).checked_sub(1) else {
         return core.refuse(env, server, 483);
     };
@@ -93,6 +96,7 @@ pub(crate) fn request_with(
     let session = refreshes.then(|| core.paths[path].leg(side.other()).timer).flatten();
     let min_se = env.settings.min_se;
     let hiding = TopologyHiding::new(core, env, message, side.other()).with_refer_to(refer_to);
+    let allow = core.allow(side.other());
     core.request(env, side.other(), request, |builder| {
         hiding.copy_all(builder, message);
         for option in local::required(message) {
@@ -102,7 +106,7 @@ pub(crate) fn request_with(
             builder.add(Name::RAck, rack);
         }
         if refreshes {
-            builder.add(Name::Allow, crate::capabilities::ALLOW);
+            builder.add(Name::Allow, allow);
             builder.add(Name::Supported, crate::capabilities::SUPPORTED);
         }
         if let Some(timer) = session {
@@ -308,7 +312,7 @@ fn accept(
     }
     let flow = core.paths[path].leg(side).flow;
     reply.add(Name::Contact, core.contact(env, &flow, side));
-    reply.add(Name::Allow, crate::capabilities::ALLOW);
+    reply.add(Name::Allow, core.allow(side));
     reply.add(Name::Supported, crate::capabilities::SUPPORTED);
     let running = core.paths[path].leg(side).session(request, env.settings.min_se);
     let wishes = session_of(env, running, request);

@@ -1,7 +1,7 @@
 //! In-dialog requests that concern only their own leg. A B2BUA is the endpoint of each of its dialogs, so it answers
 //! them itself: the other phone's response, or lack of one, must not end the call.
 
-use crate::capabilities::{ALLOW, TRANSPARENT_OPTIONS};
+use crate::capabilities::TRANSPARENT_OPTIONS;
 use crate::context::Env;
 use crate::core::transactions::Purpose;
 use crate::core::{Core, Request};
@@ -35,6 +35,14 @@ pub(crate) fn answer(
             true
         }
         Method::Info => digits::convert(core, env, server, side, message, false),
+        Method::Prack if core.is_prack_per_leg(core.trunk_at(MediaSide::B)) => {
+            // An offer in a PRACK cannot be forwarded or rejected, so the session stays as it is (RFC 3262 §5).
+            let sdp = core.media.last(side).filter(|_| message.has_sdp()).unwrap_or_default();
+            if let Some(reply) = core.reply(server, 200, "") {
+                core.respond(env, server, 200, reply.finish_with("application/sdp", &sdp));
+            }
+            true
+        }
         Method::Invite
         | Method::Ack
         | Method::Bye
@@ -71,9 +79,10 @@ fn refresh(core: &mut Core, env: &Env<'_>, server: u32, side: MediaSide, path: u
         body: b"",
     };
     let hiding = TopologyHiding::new(core, env, message, side.other());
+    let allow = core.allow(side.other());
     core.request(env, side.other(), request, |builder| {
         hiding.copy_all(builder, message);
-        builder.add(Name::Allow, ALLOW);
+        builder.add(Name::Allow, allow);
         builder.add(Name::Supported, crate::capabilities::SUPPORTED);
         if let Some(timer) = timer {
             session_timers::write(builder, &timer, min_se);
@@ -88,7 +97,7 @@ fn accept(core: &mut Core, env: &Env<'_>, server: u32, path: usize, refreshed: O
     let Some((to, side)) = core.tx.server(server).map(|server| (server.to, server.side)) else { return };
     let Some(mut reply) = core.reply(server, 200, "") else { return };
     reply.add(Name::Contact, core.contact(env, &to, side));
-    reply.add(Name::Allow, ALLOW);
+    reply.add(Name::Allow, core.allow(side));
     reply.add(Name::Accept, "application/sdp");
     reply.add(Name::Supported, crate::capabilities::SUPPORTED);
     if let Some((side, message)) = refreshed {

@@ -73,11 +73,12 @@ fn refresh(core: &mut Core, env: &Env<'_>, side: MediaSide) {
         body: &body,
     };
     let min_se = env.settings.min_se;
+    let allow = core.allow(side);
     core.request(env, side, request, |builder| {
         builder.add(Name::Supported, crate::capabilities::SUPPORTED);
         builder.add(Name::SessionExpires, format_args!("{seconds};refresher=uac"));
         builder.add(Name::MinSe, min_se);
-        builder.add(Name::Allow, crate::capabilities::ALLOW);
+        builder.add(Name::Allow, allow);
         Core::sign(env, builder, Name::UserAgent);
     });
 }

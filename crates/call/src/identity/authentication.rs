@@ -121,7 +121,7 @@ fn from_user(invite: &Message) -> &str {
 /// no certificate.
 fn by_connection<'v>(env: &Env<'v>, invite: &Message, flow: &Flow) -> Cow<'v, [Arc<Trunk>]> {
     let named = by_certificate(env.view, invite.proven()).into_iter().filter(|trunk| allows_address(trunk, flow));
-    let named: Vec<Arc<Trunk>> = named.cloned().collect();
+    let named = of_tenant(invite, named.collect());
     if !named.is_empty() {
         return Cow::Owned(named);
     }
@@ -129,11 +129,30 @@ fn by_connection<'v>(env: &Env<'v>, invite: &Message, flow: &Flow) -> Cow<'v, [A
     // Any web page can make a browser open a WebSocket from a customer's address (RFC 6455 §10.2).
     let is_web = matches!(flow.transport, Transport::Ws | Transport::Wss);
     let has_password = |trunk: &Trunk| trunk.ingress.as_ref().is_some_and(|ingress| ingress.ha1.is_some());
-    let is_proven = |trunk: &&Arc<Trunk>| has_certificate(trunk, invite.proven()) && (!is_web || has_password(trunk));
+    let is_proven = |trunk: &&Arc<Trunk>| {
+        has_certificate(trunk, invite.proven()) && (!is_web || has_password(trunk)) && !is_tenant(trunk)
+    };
     if trunks.iter().all(|trunk| is_proven(&trunk)) {
         return Cow::Borrowed(trunks);
     }
     Cow::Owned(trunks.iter().filter(is_proven).cloned().collect())
+}
+
+/// Whether a trunk shares its certificate with other tenants, so that only [`of_tenant`] may select it.
+fn is_tenant(trunk: &Trunk) -> bool {
+    trunk.tenant.is_some() && trunk.ingress.as_ref().is_some_and(|ingress| ingress.certificate.is_some())
+}
+
+/// Among the trunks with the sender's certificate, those whose `tenant` begins the host of the Request-URI, or else
+/// those without a tenant.
+fn of_tenant(invite: &Message, mut trunks: Vec<&Arc<Trunk>>) -> Vec<Arc<Trunk>> {
+    if trunks.iter().any(|trunk| trunk.tenant.is_some()) {
+        let label = Uri::parse(invite.uri()).and_then(|uri| uri.host.split('.').next()).unwrap_or("");
+        let is_named = |trunk: &Trunk| trunk.tenant.as_ref().is_some_and(|tenant| tenant.eq_ignore_ascii_case(label));
+        let is_known = trunks.iter().any(|trunk| is_named(trunk));
+        trunks.retain(|trunk| if is_known { is_named(trunk) } else { trunk.tenant.is_none() });
+    }
+    trunks.into_iter().cloned().collect()
 }
 
 /// Drops the trunks that only the source address identifies if From is in another account's SIP domain. Customers may
@@ -163,7 +182,7 @@ pub fn is_partner(view: &View, proven: &[Box<str>]) -> bool {
 /// The trunks whose configured certificate name matches one of the `proven` names. A name in a certificate may begin
 /// with a wildcard for one label. RFC 5922 §7.2 forbids that, but large carriers do it.
 fn by_certificate<'v>(view: &'v View, proven: &[Box<str>]) -> Vec<&'v Arc<Trunk>> {
-    let exact: Vec<_> = proven.iter().filter_map(|name| view.trunk_by_certificate(name)).collect();
+    let exact: Vec<_> = proven.iter().flat_map(|name| view.trunks_by_certificate(name)).collect();
     if !exact.is_empty() || !proven.iter().any(|name| name.starts_with("*.")) {
         return exact;
     }

@@ -25,9 +25,8 @@ impl Media {
         self.early = said.map(|said| self.offering(stays, &said, true)).unwrap_or_default();
     }
 
-    /// Blocks early media from a new party that is being called to replace another, because that media may be encrypted
-    /// with keys that we do not have yet.
-    pub(crate) fn await_keys(&mut self) {
+    /// Blocks the media of the party that is being called until its answer is applied.
+    pub(crate) fn block_early_media(&mut self) {
         self.early.iter_mut().for_each(|steer| steer.receives = false);
     }
 

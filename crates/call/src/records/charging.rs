@@ -9,9 +9,9 @@ use crate::input::MediaStats;
 use crate::record::{CallDirection, Destination, EndedBy, Record, Row, StirRecord};
 use crate::records::meter::Meters;
 use clock::{Instant, Wall};
-use model::MAX_CHAIN;
+use model::{Breakout, MAX_CHAIN};
 use rating::{Charge, Deal, Role};
-use routing::Sale;
+use routing::{BillTo, Sale};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
@@ -91,6 +91,9 @@ pub(crate) struct Callee {
     /// The STIR/SHAKEN claims that we signed. Stored in a checkpoint's extension block.
     #[serde(skip)]
     pub(crate) signed: Option<Box<StirRecord>>,
+    /// The destination names in the sell and buy decks, for a leg that was not answered.
+    #[serde(skip)]
+    pub(crate) unrated: [Breakout; 2],
 }
 
 impl Callee {
@@ -123,7 +126,19 @@ impl Callee {
             user: user_of(&attempt.plan.target),
             destination: Destination::of(&attempt.plan),
             signed: attempt.signed.clone(),
+            unrated: [Breakout::NONE; 2],
         }
+    }
+
+    /// Names the destination of a leg that was not answered, and therefore has no rates. Otherwise every destination
+    /// would seem to answer all its calls. Without an `attempt`, the call was rejected before routing found one.
+    pub(crate) fn unanswered(self, core: &Core, env: &Env<'_>, attempt: Option<&Try>) -> Self {
+        let deal = match attempt {
+            Some(attempt) => self.deal_of(core, env, attempt),
+            None => core.caller.as_deref().and_then(|caller| dialled_deal(env, caller)).map(Arc::new),
+        };
+        let tariffs = deal.map_or([None; 2], |deal| [deal.sold, deal.bought]);
+        Self { unrated: tariffs.map(|tariff| tariff.map_or(Breakout::NONE, |tariff| tariff.destination)), ..self }
     }
 
     /// Records the answer. Without earlier ringing, the PDD is the time until the answer. `replaced` is the leg
@@ -200,6 +215,25 @@ impl Callee {
     }
 }
 
+/// The caller's rate for the number that it dialled.
+fn dialled_deal(env: &Env<'_>, caller: &Caller) -> Option<Deal> {
+    let called = Some(&*caller.called).filter(|called| called.starts_with('+'))?;
+    let deck = caller.source.trunk().and_then(|trunk| trunk.sell_deck()).cloned();
+    let bill_to =
+        BillTo { account: caller.source.account(), number: called.into(), role: Role::Caller, deck, previous: None };
+    env.view.deal(&Sale {
+        payer: &bill_to.account,
+        taker: "",
+        trunk: None,
+        called,
+        sold_as: called,
+        at: caller.started,
+        is_ours: false,
+        bill_to: Some(&bill_to),
+        caller: caller.identity.caller_id(),
+    })
+}
+
 /// The destination in a CDR row. `account` is the one that placed the leg.
 fn destination(env: &Env<'_>, caller: &Caller, callee: &Callee, account: &str) -> Option<Destination> {
     let mut destination = callee.destination;
@@ -248,6 +282,9 @@ pub(crate) fn row(
     // After a transfer, the ingress columns describe the transferor and not the caller.
     let ingress_user = caller.source.user_name().filter(|_| callee.payer.is_none()).unwrap_or_default().to_owned();
     let egress_user = callee.user.as_deref().unwrap_or_default().to_owned();
+    let headers =
+        core.recorded.iter().filter(|header| [0, callee.attempt].contains(&header.attempt)).cloned().collect();
+    let [unrated_sell_destination, unrated_buy_destination] = callee.unrated.map(|name| name.as_str().to_owned());
     Row {
         call: core.id,
         attempt: callee.attempt.max(1),
@@ -285,6 +322,9 @@ pub(crate) fn row(
             ingress_user,
             egress_user,
             stir: stir(caller, callee),
+            headers,
+            unrated_sell_destination,
+            unrated_buy_destination,
             ..Default::default()
         },
     }
@@ -315,7 +355,8 @@ fn attempted(attempt: &Try) -> Effect {
 impl Core {
     /// Closes the CDR row of an attempt that is followed by another.
     pub(crate) fn close_attempt(&mut self, env: &Env<'_>, attempt: &Try, ending: &Ending) {
-        self.close_row(env, &Callee::of(attempt), ending);
+        let callee = Callee::of(attempt).unanswered(self, env, Some(attempt));
+        self.close_row(env, &callee, ending);
     }
 
     /// Records a carrier's 2xx to an INVITE that was already cancelled or timed out. The leg is released at once and no

@@ -34,7 +34,7 @@ pub(crate) fn play(core: &mut Core, env: &Env<'_>, sound: Sound, repeats: bool) 
     let mut reply = core.reply(server, 183, &tag)?;
     reply.copy_ref(&invite, &[Name::RecordRoute]);
     reply.add(Name::Contact, core.contact(env, &flow, MediaSide::A));
-    reply.add(Name::Allow, crate::capabilities::ALLOW);
+    reply.add(Name::Allow, core.allow(MediaSide::A));
     Core::sign(env, &mut reply, Name::Server);
     core.out.push_back(Effect::Checkpoint(Point::C1));
     core.respond(env, server, 183, reply.finish_with("application/sdp", &sdp));

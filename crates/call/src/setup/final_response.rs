@@ -83,7 +83,7 @@ pub(crate) fn answer(core: &mut Core, env: &Env<'_>, message: &Message, sdp: Opt
     let Some(mut reply) = core.reply_as(server, code, message.reason_phrase(), &tag) else { return };
     reply.copy_ref(&invite, &[Name::RecordRoute]);
     reply.add(Name::Contact, core.contact(env, &flow, MediaSide::A));
-    reply.add(Name::Allow, crate::capabilities::ALLOW);
+    reply.add(Name::Allow, core.allow(MediaSide::A));
     reply.add(Name::Supported, crate::capabilities::SUPPORTED);
     let agreed = session_of(env, wishes, &invite);
     agree_session(env, &mut reply, &mut core.paths[0], MediaSide::A, agreed.as_ref());

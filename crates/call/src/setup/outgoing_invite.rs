@@ -11,6 +11,7 @@ use crate::core::credentials::{Credentials, Headers};
 use crate::core::encryption::Unfit;
 use crate::core::event::Loss;
 use crate::core::transactions::Purpose;
+use crate::core::trunk_rules;
 use crate::dialog::abandoned_invite;
 use crate::effect::{Effect, Outcome};
 use crate::input::Hop;
@@ -317,7 +318,9 @@ impl OutgoingInvite {
                 if code == 503 {
                     report(core, &branch.attempt, Outcome::Unavailable(message.retry_after()));
                 }
-                self.on_refusal(core, env, Refusal::of(message))
+                // The gateway's health depends on what it really sent.
+                let mapped = trunk_rules::received_failure(core, &branch.attempt, message);
+                self.on_refusal(core, env, Refusal::of(mapped.as_ref().unwrap_or(message)))
             }
         }
     }

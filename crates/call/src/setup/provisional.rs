@@ -2,47 +2,71 @@
 //!
 //! Reliability (RFC 3262) works end to end. Each early dialog of the callee has its own towards the caller, so RSeq is
 //! unchanged, the callee's retransmissions drive ours, and PRACK goes back through [`crate::dialog::forward`].
+//! A trunk can instead have it per leg ([`crate::setup::reliability`]).
 
 use crate::context::Env;
 use crate::core::Core;
-use crate::core::attempt::Try;
+use crate::core::attempt::{Try, trunk_of};
+use crate::core::peer;
 use crate::effect::{Effect, MediaSide, Point};
 use crate::message::body;
+use crate::setup::reliability::{self, OPTION, Reliability};
 use crate::setup::{early_media, fork};
 use bytes::Bytes;
 use sip::{Message, Name};
 
 /// Forwards the callee's provisional response (18x) to the caller.
-pub(crate) fn relay(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &Message) {
-    let code = message.code().unwrap_or(180);
+pub(crate) fn relay(core: &mut Core, env: &Env<'_>, attempt: &Try, own: &mut Reliability, message: &Message) {
     let path = fork::path_of(core, env, attempt, message);
     let Some(caller) = &core.caller else { return };
-    let (server, flow) = (caller.server, caller.flow);
-    let understands = caller.options.contains(&"100rel");
-    let primary = caller.tag.clone();
-    let reliable =
-        understands && path.is_some() && message.lists(Name::Require, "100rel") && message.get(Name::RSeq).is_some();
-    let sdp = describe(core, message, reliable);
+    let (server, flow, primary) = (caller.server, caller.flow, caller.tag.clone());
+    let callee = trunk_of(&attempt.plan.target);
+    let (is_per_leg, suppresses) =
+        (peer::is_prack_per_leg(caller, callee), peer::suppresses_early_media(caller, callee));
+    let came_reliably = path.is_some() && message.lists(Name::Require, OPTION) && message.get(Name::RSeq).is_some();
+    let is_passed = !is_per_leg && came_reliably && caller.options.contains(&OPTION);
+    // Without an offer in the INVITE, the first reliable response would have to make one (RFC 3262 §5).
+    let is_own = is_per_leg && path.is_some() && reliability::is_wanted(caller) && reliability::has_offer(core);
+    let is_unsendable = is_per_leg && !is_own && caller.required.contains(&OPTION);
+    if let Some(path) = path.filter(|_| is_per_leg && came_reliably)
+        && !own.acknowledge(core, env, path, message)
+    {
+        return;
+    }
+    let is_held_back = suppresses || is_unsendable;
+    let sdp = if is_held_back { None } else { describe(core, message, is_passed || (is_own && came_reliably)) };
     if let Some(path) = path {
-        if sdp.is_none() && !reliable && fork::is_covered(core, path) {
+        // A 2xx need not repeat this SDP.
+        if sdp.is_some() || (is_held_back && message.has_sdp()) {
+            core.paths[path].early = message.sdp();
+        }
+        if is_unsendable || (sdp.is_none() && !is_passed && fork::is_covered(core, path)) {
             return;
         }
         core.paths[path].is_told = true;
-        if sdp.is_some() {
-            core.paths[path].early = message.sdp();
-        }
+    } else if is_unsendable {
+        return;
     }
-    let tag = path.map_or(&*primary, |path| core.paths[path].leg(MediaSide::A).dialog.local_tag());
-    let tag: Box<str> = tag.into();
-    let Some(mut reply) = core.reply_as(server, code, message.reason_phrase(), &tag) else { return };
+    let (code, phrase) = match message.code() {
+        Some(183) if suppresses && message.has_sdp() => (180, &b""[..]),
+        code => (code.unwrap_or(180), message.reason_phrase()),
+    };
+    let tag: Box<str> = path.map_or(&*primary, |path| core.paths[path].leg(MediaSide::A).dialog.local_tag()).into();
+    let Some(mut reply) = core.reply_as(server, code, phrase, &tag) else { return };
     if let Some(invite) = &core.invite {
         reply.copy_ref(invite, &[Name::RecordRoute]);
     }
     reply.add(Name::Contact, core.contact(env, &flow, MediaSide::A));
-    reply.add(Name::Allow, crate::capabilities::ALLOW);
-    if reliable {
-        reply.add(Name::Require, "100rel");
-        reply.copy_ref(message, &[Name::RSeq]);
+    reply.add(Name::Allow, core.allow(MediaSide::A));
+    let rseq = if is_own { own.next_number(core, &tag) } else { None };
+    match rseq {
+        Some(rseq) => reply.add_number(Name::RSeq, rseq),
+        None if is_own => return,
+        None if is_passed => reply.copy_ref(message, &[Name::RSeq]),
+        None => {}
+    }
+    if is_own || is_passed {
+        reply.add(Name::Require, OPTION);
     }
     core.pass_headers(env, &mut reply, message, MediaSide::A);
     Core::sign(env, &mut reply, Name::Server);
@@ -50,7 +74,10 @@ pub(crate) fn relay(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &Mes
     if path.is_some() || sdp.is_some() {
         core.out.push_back(Effect::Checkpoint(Point::C1));
     }
-    core.respond(env, server, code, bytes);
+    match rseq {
+        Some(rseq) => own.send(core, env, (tag, rseq), code, bytes, sdp.is_some()),
+        None => core.respond(env, server, code, bytes),
+    }
     if code == 180 {
         early_media::ring(core, env);
     }

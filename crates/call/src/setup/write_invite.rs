@@ -8,6 +8,7 @@ use crate::core::caller::Caller;
 use crate::core::encryption::{Unfit, is_read, wish_of};
 use crate::core::transactions::{Client, Purpose};
 use crate::core::{Core, is_sips, push_hex};
+use crate::core::{peer, trunk_rules};
 use crate::effect::MediaSide;
 use crate::identity::asserted::{Carried, Said, assert_identity, escaped, host_of, name_before, phone_mark};
 use crate::identity::numbers;
@@ -18,15 +19,16 @@ use crate::media::{Codecs, Services, Way, codecs_of, is_keyed, is_shaken};
 use crate::message::body;
 use crate::message::topology_hiding::{TopologyHiding, home, is_trusted, keeps_signature};
 use crate::note::Note;
-use crate::setup::{gate, redirect};
+use crate::setup::{gate, redirect, reliability};
 use bytes::Bytes;
-use model::{Identity, Notation, RequestUri, Srtp, Trunk};
+use model::{Egress, Identity, Notation, RequestUri, Srtp, Trunk};
 use routing::{Missed, Target};
+use rules::Number;
 use sip::addr::NameAddr;
 use sip::param::Params;
 use sip::sdp::Session;
 use sip::session_timer::Policy;
-use sip::{Builder, Flow, Method, Name};
+use sip::{Builder, Flow, Message, Method, Name};
 use std::borrow::Cow;
 use std::sync::Arc;
 use trunk::{Failure, translate};
@@ -110,8 +112,16 @@ pub(crate) fn write_numbers(env: &Env<'_>, caller: &Caller, attempt: &mut Try) {
         attempt.plan.called.split_at(attempt.plan.called.find(';').unwrap_or(attempt.plan.called.len()));
     let called_out = translate::egress(called, prefix, &notation, caller.emergency);
     let shown = shown_to(caller, attempt).or(caller.identity.asserted.as_deref()).unwrap_or("");
-    let caller_out = translate::caller(shown, &notation).into_owned();
+    let (called_out, called_rule) = trunk_rules::sent_number(attempt, Number::Called, called_out.into());
+    let (caller_out, caller_rule) =
+        trunk_rules::sent_number(attempt, Number::Caller, translate::caller(shown, &notation));
+    attempt.renumbered = called_rule.into_iter().chain(caller_rule).collect();
     (attempt.called_out, attempt.ported, attempt.caller_out) = (called_out.into(), ported.into(), caller_out.into());
+}
+
+/// A caller ID as an attempt's target gets it.
+fn written_caller<'n>(attempt: &Try, number: &'n str, notation: &Notation) -> Cow<'n, str> {
+    trunk_rules::sent_number(attempt, Number::Caller, translate::caller(number, notation)).0
 }
 
 /// The number notation of an attempt's target.
@@ -145,6 +155,10 @@ pub(crate) fn invite(core: &mut Core, env: &Env<'_>, attempt: &mut Try) -> Resul
         core.unfit = Some(unfit);
         return Err(Failure::Unfit);
     }
+    if !invite.has_sdp() && peer::needs_offer(trunk_of(&attempt.plan.target)) {
+        core.unfit = Some(Unfit::LateOffer);
+        return Err(Failure::Unfit);
+    }
     let offer = offer_for(core).map_err(|error| {
         if error == sip::sdp::Error::NoCommonCodec && core.media.lacks_budget() {
             core.unfit = Some(Unfit::NoBudget);
@@ -155,22 +169,36 @@ pub(crate) fn invite(core: &mut Core, env: &Env<'_>, attempt: &mut Try) -> Resul
     })?;
     let (content_type, body) = body::dress(&invite, offer.as_deref());
     let content = Content { side: MediaSide::B, forwards, content_type, body: &body };
+    if core.caller.as_ref().is_some_and(|caller| peer::suppresses_early_media(caller, trunk_of(&attempt.plan.target))) {
+        core.media.block_early_media();
+    }
+    forward(core, env, &invite, attempt, &content)
+}
+
+/// Sends an attempt's INVITE with the headers of the caller's `invite`.
+pub(crate) fn forward(
+    core: &mut Core,
+    env: &Env<'_>,
+    invite: &Message,
+    attempt: &mut Try,
+    content: &Content<'_>,
+) -> Result<(), Failure> {
     let Some(caller) = core.caller.take() else { return Err(Failure::Transport) };
-    let mut said = Said::of(&invite);
+    let mut said = Said::of(invite);
     if !gate::passes_parameters(env, &caller, &said.parameters) {
         said.parameters.clear();
     }
     let callee = Source::at(&attempt.plan.target);
     // A signature contains the caller ID, so omit it if that is withheld from this callee.
     let signatures = redirect::signatures(core, &attempt.plan.called, is_trusted(&callee) || !caller.hidden);
-    said.verstat = shaken::verstat(env, &caller, &invite, &callee);
+    said.verstat = shaken::verstat(env, &caller, invite, &callee);
     if !signatures.is_empty() {
         said.signature = Carried::Redirected;
-    } else if caller.stir.is_some() && keeps_signature(env, &caller, &invite, &callee) {
+    } else if caller.stir.is_some() && keeps_signature(env, &caller, invite, &callee) {
         said.signature = Carried::Callers;
     }
-    let sent = send(core, env, &caller, &said, attempt, &content, |builder, host| {
-        TopologyHiding::of_setup(env, &caller, &invite, host, &callee).copy(builder, &invite);
+    let sent = send(core, env, &caller, &said, attempt, content, |builder, host| {
+        TopologyHiding::of_setup(env, &caller, invite, host, &callee).copy(builder, invite);
         signatures.iter().for_each(|identity| builder.add(Name::Identity, identity));
     });
     core.caller = Some(caller);
@@ -207,7 +235,7 @@ pub(crate) fn send(
     fill: impl FnOnce(&mut Builder, &str),
 ) -> Result<(), Failure> {
     let hop = attempt.hops.front().cloned().ok_or(Failure::Transport)?;
-    let flow = flow_to(env, &hop).ok_or(Failure::Transport)?;
+    let flow = flow_to(env, attempt, &hop).ok_or(Failure::Transport)?;
     let number = core.number();
     // The called number's parameters do not apply if the call is routed to another number.
     let is_same = matches!(attempt.plan.target, Target::Trunk(_)) && *attempt.plan.called == *caller.called;
@@ -227,15 +255,16 @@ pub(crate) fn send(
     builder.add_cseq(attempt.seq, Method::Invite.token());
     write_identity(&mut builder, caller, attempt, said, &host, &notation);
     write_forwarders(&mut builder, env, caller, attempt, &host, &notation);
-    builder.add(Name::Contact, core.contact_as(env, &flow, is_sips(&uri)));
-    write_capabilities(&mut builder, env, caller, attempt);
+    builder.add(Name::Contact, core.contact_as(env, &flow, is_sips(&uri), attempt.plan.target.as_origin().trunk()));
+    write_capabilities(&mut builder, env, caller, attempt, reliability::is_offered(core, attempt));
     fill(&mut builder, &host);
     shaken::sign(core, env, caller, said, attempt, &mut builder);
     Core::sign(env, &mut builder, Name::UserAgent);
     for (name, value) in &attempt.credentials {
         builder.add(*name, value);
     }
-    let bytes = builder.finish_with(content.content_type, content.body);
+    let bytes =
+        trunk_rules::sent_invite(core, caller, attempt, builder.finish_with(content.content_type, content.body))?;
     let timers = &env.settings.timers;
     let mut client = Client::invite(env.now.mono, number, content.side, flow, bytes.clone(), timers);
     client.purpose = Purpose::Setup;
@@ -248,11 +277,12 @@ pub(crate) fn send(
 }
 
 /// The flow to a hop: that of its registration, or a new one from a listener that can reach it.
-pub(crate) fn flow_to(env: &Env<'_>, hop: &Hop) -> Option<Flow> {
+pub(crate) fn flow_to(env: &Env<'_>, attempt: &Try, hop: &Hop) -> Option<Flow> {
     if let Some(flow) = hop.flow {
         return Some(flow);
     }
-    let local = env.locals.pick(hop.transport, hop.remote)?;
+    let locals = env.locals.for_trunk(attempt.plan.target.as_origin().trunk());
+    let local = locals.pick(hop.transport, hop.remote)?;
     Some(Flow::new(hop.transport, local.bound, hop.remote))
 }
 
@@ -291,14 +321,14 @@ pub(crate) fn write_from(
     notation: &Notation,
 ) {
     let tag = &attempt.tag;
-    let account = attempt.egress().and_then(|egress| egress.register.as_ref());
-    if let Some(account) = account.filter(|_| !notation.reads(Identity::From)) {
-        return builder.add_pieces(Name::From, &["<sip:", &escaped(&account.username), "@", host, ">;tag=", tag]);
+    let account = attempt.egress().and_then(Egress::credentials);
+    if let Some((username, _)) = account.filter(|_| !notation.reads(Identity::From)) {
+        return builder.add_pieces(Name::From, &["<sip:", &escaped(username), "@", host, ">;tag=", tag]);
     }
     match shown_to(caller, attempt) {
         Some(number) => {
             let name = name_of(caller, display, notation);
-            let number = translate::caller(number, notation);
+            let number = written_caller(attempt, number, notation);
             let (user, mark) = (escaped(&number), phone_mark(&number));
             builder.add_pieces(Name::From, &[&name, "<sip:", &user, "@", host, mark, ">;tag=", tag]);
         }
@@ -334,7 +364,7 @@ fn write_identity(
     let trusted = is_trusted(&Source::at(&attempt.plan.target));
     if let Some(number) = caller.identity.asserted.as_ref().filter(|_| trusted || !caller.hidden) {
         let name = name_of(caller, said.asserted, notation);
-        let written = translate::caller(number, notation);
+        let written = written_caller(attempt, number, notation);
         let mark = phone_mark(&written);
         let address =
             [&*name, "<sip:", &escaped(&written), &said.verstat, "@", host, mark, &said.category, ">"].concat();
@@ -372,15 +402,19 @@ fn write_forwarders(
     }
 }
 
-fn write_capabilities(builder: &mut Builder, env: &Env<'_>, caller: &Caller, attempt: &Try) {
-    builder.add_pieces(Name::Allow, &[capabilities::ALLOW]);
+fn write_capabilities(builder: &mut Builder, env: &Env<'_>, caller: &Caller, attempt: &Try, offers_prack: bool) {
+    let callee = trunk_of(&attempt.plan.target);
+    builder.add_pieces(Name::Allow, &[capabilities::allow(callee)]);
+    // Preconditions depend on reliable responses from end to end (RFC 3312 §11).
+    let is_per_leg = peer::is_prack_per_leg(caller, callee);
+    let passes = |option: &&&str| !is_per_leg || ![reliability::OPTION, "precondition"].contains(option);
     let mut supported = String::from(capabilities::SUPPORTED);
-    for option in &caller.options {
+    for option in caller.options.iter().filter(passes).chain(offers_prack.then_some(&reliability::OPTION)) {
         supported.push_str(", ");
         supported.push_str(option);
     }
     builder.add(Name::Supported, supported);
-    for required in &caller.required {
+    for required in caller.required.iter().filter(|option| !is_per_leg || **option != reliability::OPTION) {
         builder.add(Name::Require, required);
     }
     if attempt.asks_session || attempt.raised {

@@ -93,7 +93,8 @@ fn start(core: &mut Core, env: &Env<'_>, mut attempt: Try) -> State {
         }
         Err(failure) => {
             core.resources.surrender(&mut core.out, attempt.number);
-            let reason = core.unfit.filter(|unfit| *unfit == Unfit::NoBudget).map(Unfit::reason);
+            let reason =
+                core.unfit.filter(|unfit| matches!(unfit, Unfit::NoBudget | Unfit::LateOffer)).map(Unfit::reason);
             Seizing::after_failure(core, env, &attempt, failure, reason.unwrap_or(failure.reject().reason))
         }
     }

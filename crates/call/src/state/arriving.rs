@@ -7,9 +7,11 @@ use crate::core::caller::{self, Caller};
 use crate::core::encryption::Unfit;
 use crate::core::event::Event;
 use crate::core::forwarded;
+use crate::core::trunk_rules::{self, TooLarge};
 use crate::effect::{Direction, Effect, Event as Count, MediaSide};
 use crate::identity::authentication::{self, Verdicted};
 use crate::identity::shaken;
+use crate::identity::source::Source;
 use crate::media::is_keyed;
 use crate::note::Note;
 use crate::settings::UnknownSource;
@@ -65,14 +67,11 @@ fn arrive(core: &mut Core, env: &Env<'_>, invite: &Arc<Message>, flow: &Flow) ->
     if let Some(reply) = core.reply(server, 100, "") {
         core.respond(env, server, 100, reply.finish());
     }
-    let tag = core.tag(MediaSide::A);
-    let caller = Caller::of_invite(env, source, server, invite, flow, tag);
-    let caller = Caller { stir: shaken::claims(&caller.source, invite), ..caller };
-    let metric = caller.source.metric();
-    let claim = forwarded::claim(env, &caller, invite);
-    core.caller = Some(Box::new(caller));
-    core.invite = Some(invite.clone());
-    core.out.push_back(Effect::Event(Count::Attempt { trunk: metric, direction: Direction::Ingress }));
+    core.out.push_back(Effect::Event(Count::Attempt { trunk: source.metric(), direction: Direction::Ingress }));
+    let Ok(invite) = &adopt(core, env, source, server, invite, flow) else {
+        return Clearing::refused(core, env, 513, 127, "too large for the trunk's rules");
+    };
+    let claim = core.caller.as_ref().and_then(|caller| forwarded::claim(env, caller, invite));
     if let Some(state) = refuse_unfit(core, env, invite) {
         return state;
     }
@@ -80,6 +79,32 @@ fn arrive(core: &mut Core, env: &Env<'_>, invite: &Arc<Message>, flow: &Flow) ->
         Some(claim) => Admitting::check_delivery(core, env, claim),
         None => Admitting::enter(core, env, env.now.mono),
     }
+}
+
+/// Makes `source` the call's caller, and returns its INVITE as the trunk's rules leave it.
+///
+/// # Errors
+/// Fails if the rules make the INVITE too large.
+pub(crate) fn adopt(
+    core: &mut Core,
+    env: &Env<'_>,
+    source: Source,
+    server: u32,
+    invite: &Arc<Message>,
+    flow: &Flow,
+) -> Result<Arc<Message>, TooLarge> {
+    let tag = core.tag(MediaSide::A);
+    let mut caller = Caller::of_invite(env, source, server, invite, flow, tag);
+    core.invite = Some(Arc::clone(invite));
+    let rewritten = trunk_rules::received_invite(core, &caller, invite).map(|new| new.map(Arc::new));
+    if let Ok(Some(invite)) = &rewritten {
+        caller = Caller::of_invite(env, caller.source, server, invite, flow, caller.tag);
+        core.invite = Some(Arc::clone(invite));
+    }
+    caller.stir = core.invite.as_ref().and_then(|invite| shaken::claims(&caller.source, invite));
+    trunk_rules::note_received_numbers(core, env.view, &caller);
+    core.caller = Some(Box::new(caller));
+    Ok(rewritten?.unwrap_or_else(|| Arc::clone(invite)))
 }
 
 /// Rejects an authenticated INVITE that cannot become a call, for example for an unsupported extension or an invalid

@@ -120,7 +120,7 @@ impl PagerMessage {
     }
 
     fn send(&self, core: &mut Core, env: &Env<'_>, hop: &Hop) -> Option<()> {
-        let flow = flow_to(env, hop)?;
+        let flow = flow_to(env, &self.attempt, hop)?;
         let number = core.number();
         let callee = Source::at(&self.attempt.plan.target);
         let notation = numbers::notation(env, &callee);

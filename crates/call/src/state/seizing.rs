@@ -92,7 +92,7 @@ impl Seizing {
         let reason = match (failure, core.unfit) {
             (Failure::Unfit, Some(unfit)) => unfit.reason(),
             (Failure::Response { code: 401 | 407, .. }, _)
-                if attempt.egress().is_none_or(|egress| egress.register.is_none()) =>
+                if attempt.egress().is_none_or(|egress| egress.credentials().is_none()) =>
             {
                 "challenged but no credentials are configured"
             }

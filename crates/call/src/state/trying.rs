@@ -5,12 +5,14 @@ use crate::core::Core;
 use crate::core::attempt::Try;
 use crate::core::event::{About, Event};
 use crate::core::transactions::Purpose;
+use crate::core::trunk_rules;
 use crate::dialog::forward;
 use crate::effect::{Effect, Event as Count, MediaSide, Point};
 use crate::input::Hop;
 use crate::record::EndedBy;
 use crate::records::charging::Ending;
 use crate::setup::outgoing_invite::{OutgoingInvite, Step};
+use crate::setup::reliability::Reliability;
 use crate::setup::still_waits::Vigil;
 use crate::setup::{fork, provisional, write_invite};
 use crate::state::{Answering, Clearing, Seizing, State};
@@ -27,6 +29,9 @@ pub(crate) struct Trying {
     outgoing: OutgoingInvite,
     /// Periodically probes whether the caller is still waiting. Only set after a takeover.
     vigil: Option<Box<Vigil>>,
+    reliability: Reliability,
+    /// The callee's 2xx, while it waits for the caller's PRACK.
+    held: Option<(About, Box<Message>)>,
 }
 
 impl Trying {
@@ -34,7 +39,12 @@ impl Trying {
     pub(super) fn enter(core: &mut Core, env: &Env<'_>, attempt: Try) -> State {
         let outgoing =
             OutgoingInvite::new(core, env, attempt, |core, attempt| write_invite::invite(core, env, attempt));
-        State::Trying(Box::new(Self { outgoing, vigil: Vigil::begin(core, env) }))
+        State::Trying(Box::new(Self {
+            outgoing,
+            vigil: Vigil::begin(core, env),
+            reliability: Reliability::default(),
+            held: None,
+        }))
     }
 
     pub(crate) fn attempt(&self) -> &Try {
@@ -48,12 +58,61 @@ impl Trying {
 
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
         let vigil = self.vigil.as_deref().and_then(Vigil::poll_timeout);
-        vigil.into_iter().chain([self.outgoing.poll_timeout()]).min()
+        let resend = self.reliability.poll_timeout();
+        if self.held.is_some() {
+            return resend;
+        }
+        vigil.into_iter().chain(resend).chain([self.outgoing.poll_timeout()]).min()
     }
 
     pub(super) fn on_event(mut self: Box<Self>, core: &mut Core, env: &Env<'_>, event: Event) -> State {
+        if let Event::Request { side: MediaSide::A, message, .. } = &event
+            && message.method() == Method::Prack
+        {
+            self.reliability.on_prack(core, env, message);
+        } else if let Event::Alarm = event {
+            self.reliability.on_alarm(core, env);
+        }
+        let Some((about, answer)) = self.held.take() else { return self.hold_or_handle(core, env, event) };
+        let is_repeated = matches!(&event, Event::Response { about, .. } if self.outgoing.awaits(about.client));
+        let is_own_prack = matches!(&event, Event::Response { about, .. } if about.purpose == Purpose::Farewell);
+        if self.reliability.delays_answer() && (is_repeated || is_own_prack || matches!(event, Event::Alarm)) {
+            self.held = Some((about, answer));
+            return State::Trying(self);
+        }
+        // Any other event, such as a CANCEL, crossed the answer.
+        if let Event::Request { server, side, path, message } = &event
+            && message.method() == Method::Prack
+        {
+            forward::request(core, env, *server, *side, *path, message);
+            if self.reliability.delays_answer() {
+                self.held = Some((about, answer));
+                return State::Trying(self);
+            }
+        } else if !is_repeated {
+            core.events.push_back(event);
+        }
+        self.handle(core, env, Event::Response { about, message: answer })
+    }
+
+    fn hold_or_handle(mut self: Box<Self>, core: &mut Core, env: &Env<'_>, event: Event) -> State {
+        let is_answer = |about: &About, message: &Message| {
+            self.outgoing.awaits(about.client) && matches!(message.code(), Some(200..300))
+        };
+        if self.reliability.delays_answer()
+            && let Event::Response { about, message } = &event
+            && is_answer(about, message)
+        {
+            self.held = Some((*about, message.clone()));
+            return State::Trying(self);
+        }
+        self.handle(core, env, event)
+    }
+
+    fn handle(mut self: Box<Self>, core: &mut Core, env: &Env<'_>, event: Event) -> State {
         match event {
             Event::Response { about, message } if self.outgoing.awaits(about.client) => {
+                let message = trunk_rules::received_response(core, self.attempt(), &message).map_or(message, Box::new);
                 let step = self.outgoing.on_response(core, env, about.client, &message);
                 self.follow(core, env, step, Some((about, &message)))
             }
@@ -124,7 +183,7 @@ impl Trying {
                     core.out.push_back(Effect::Event(Count::Rang { trunk: self.attempt().metric(), delay }));
                     self.outgoing.rings(env.now);
                 }
-                provisional::relay(core, env, self.attempt(), message);
+                provisional::relay(core, env, self.outgoing.attempt(), &mut self.reliability, message);
                 State::Trying(self)
             }
             (Step::Answered, Some((about, message))) => self.on_answer(core, env, about, message),

@@ -161,6 +161,7 @@ fn snapshot(core: &Core, state: &State, moving: Option<&Moving>, now: Now) -> Op
         security,
         reserved,
         extension: Extension {
+            recorded: core.recorded.clone(),
             services,
             attempt_payers,
             leg_charges,

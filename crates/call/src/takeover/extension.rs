@@ -1,7 +1,7 @@
 //! The extension block of a call checkpoint ([`crate::tail`]).
 
 use crate::media::StoredServices;
-use crate::record::{DealTerms, Destination, StirRecord, StoredCharge};
+use crate::record::{DealTerms, Destination, RecordedHeader, StirRecord, StoredCharge};
 
 /// The checkpoint fields added after the fixed field order of checkpoints was frozen.
 ///
@@ -37,6 +37,9 @@ pub(crate) struct Extension {
     /// The claims that we signed for the other open CDR of a transferred call.
     #[prost(message, optional, boxed, tag = "202")]
     pub(crate) other_signed: Option<Box<StirRecord>>,
+    /// The headers that trunk rules have copied for the CDR.
+    #[prost(message, repeated, tag = "190")]
+    pub(crate) recorded: Vec<RecordedHeader>,
 }
 
 /// The parts of one open CDR's [`rating::Deal`] that its fixed-order encoding leaves out.

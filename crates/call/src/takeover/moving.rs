@@ -67,9 +67,12 @@ impl Moving {
         let ports = core.media.take_over(is_late, spare);
         core.resources.forget_ports();
         let returning = SIDES.map(|side| core.registrant(0, side).is_some_and(|party| !party.is_certified()));
+        // Without the trunk's local address here, another one at least gives the call a chance.
+        let locals = SIDES.map(|side| env.locals.for_trunk(core.trunk_at(side).map(|trunk| &**trunk)));
+        let locals = locals.each_ref().map(|own| if own.sip.is_empty() { env.locals } else { &**own });
         if let Some(path) = core.paths.first_mut() {
-            let legs = path.legs.iter_mut().zip(returning);
-            legs.for_each(|(leg, returns)| leg.take_over(env.locals, spare, returns));
+            let legs = path.legs.iter_mut().zip(returning).zip(locals);
+            legs.for_each(|((leg, returns), locals)| leg.take_over(locals, spare, returns));
         }
         if let Some(transferor) = &mut core.transferor {
             transferor.leg.take_over(env.locals, spare, false);

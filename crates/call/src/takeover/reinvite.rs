@@ -185,9 +185,10 @@ impl TakeoverReinvite {
         let leg = core.paths.first().map(|path| path.leg(self.side));
         let timer = leg.and_then(|leg| leg.timer);
         let min_se = self.interval.map_or(env.settings.min_se, |policy| policy.min_seconds);
+        let allow = core.allow(self.side);
         let sent = core.request(env, self.side, request, |builder| {
             builder.add(Name::Supported, crate::capabilities::SUPPORTED);
-            builder.add(Name::Allow, crate::capabilities::ALLOW);
+            builder.add(Name::Allow, allow);
             if let Some(timer) = timer {
                 session_timers::write(builder, &timer, min_se);
             }

@@ -122,7 +122,7 @@ fn repeat_provisional(core: &mut Core, env: &Env<'_>, setup: &Setup) {
         reply.copy_ref(invite, &[Name::RecordRoute]);
     }
     reply.add(Name::Contact, core.contact(env, &flow, MediaSide::A));
-    reply.add(Name::Allow, crate::capabilities::ALLOW);
+    reply.add(Name::Allow, core.allow(MediaSide::A));
     Core::sign(env, &mut reply, Name::Server);
     core.respond(env, server, 180, reply.finish());
 }

@@ -139,13 +139,13 @@ impl Transfer {
     /// After the transferor has hung up, blocks the new party's early media if it may be encrypted.
     pub(crate) fn await_keys(&self, core: &mut Core) {
         if !self.handover.is_plain() {
-            core.media.await_keys();
+            core.media.block_early_media();
         }
     }
 
     /// Closes the CDR row of a failed attempt and counts it in the metrics.
     pub(crate) fn close_attempt(&self, core: &mut Core, env: &Env<'_>, attempt: &Try, ending: &Ending) {
-        let callee = Callee::paid_by(attempt, Some(Payer::of(&self.payer)));
+        let callee = Callee::paid_by(attempt, Some(Payer::of(&self.payer))).unanswered(core, env, Some(attempt));
         core.count_failed_attempt(attempt, ending.code);
         // Checkpoint first, so that this row's attempt number is never reused.
         core.out.push_back(Effect::Checkpoint(Point::C4));

@@ -66,9 +66,10 @@ pub(crate) fn on_alarm(core: &mut Core, env: &Env<'_>) {
     };
     let timer = core.paths.first().and_then(|path| path.leg(reinvite.side).timer);
     let min_se = env.settings.min_se;
+    let allow = core.allow(reinvite.side);
     core.request(env, reinvite.side, request, |builder| {
         builder.add(Name::Supported, crate::capabilities::SUPPORTED);
-        builder.add(Name::Allow, crate::capabilities::ALLOW);
+        builder.add(Name::Allow, allow);
         if let Some(timer) = timer {
             session_timers::write(builder, &timer, min_se);
         }

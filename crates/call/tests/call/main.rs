@@ -38,3 +38,5 @@ mod streams;
 mod takeover;
 mod targets;
 mod transfer;
+mod trunk_options;
+mod trunk_rules;

@@ -23,6 +23,12 @@ pub(crate) struct Arguments {
     /// Time of the call in RFC 3339; now by default.
     #[arg(long, value_name = "TIME")]
     at: Option<String>,
+    /// Show the INVITE that each attempt would send, and the trunk rules that acted on it.
+    #[arg(long)]
+    invite: bool,
+    /// A header of the caller's INVITE, as `Name: value`; may be repeated.
+    #[arg(long, value_name = "HEADER", requires = "invite")]
+    header: Vec<String>,
     /// How to reach the node.
     #[command(flatten)]
     pub reach: ClientArgs,
@@ -44,6 +50,9 @@ pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<Exit
     }
     if let Some(at) = &arguments.at {
         path.push_str(&format!("&at={}", escape(at)));
+    }
+    if arguments.invite {
+        path.push_str(&format!("&invite=true&headers={}", escape(&arguments.header.join("\n"))));
     }
     let answer = client.get(&path)?;
     let refused = answer.get("refused").is_some_and(|refused| !refused.is_null());
@@ -81,6 +90,9 @@ pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<Exit
         for charge in attempt.get("charges").and_then(Value::as_array).into_iter().flatten() {
             say(&charge_line(charge));
             super::tables::texts(charge, "reasons").iter().for_each(|reason| say(&format!("      {reason}")));
+        }
+        for (key, indent) in [("rules", "   "), ("invite", "      ")] {
+            super::tables::texts(attempt, key).iter().for_each(|line| say(&format!("{indent}{line}")));
         }
     }
     let candidates = rows(answer, "candidates").unwrap_or_default();

@@ -133,7 +133,7 @@ fn test_link(last: &Cdr) -> Markup {
 fn routing(cx: &Cx, steps: &[api::Step], earlier: &[Cdr], last: &Cdr) -> Markup {
     let notes = |leg: String| steps.iter().filter(move |step| step.way == "note" && step.leg == leg);
     let is_decision =
-        |step: &&api::Step| matches!(step.kind.as_deref(), Some("source" | "plan" | "attempt" | "gateway"));
+        |step: &&api::Step| matches!(step.kind.as_deref(), Some("source" | "plan" | "attempt" | "gateway" | "rule"));
     let tried = earlier.iter().chain([last]).filter(|row| !summary::callee(row).is_empty());
     html! {
         ol.decisions {

@@ -30,8 +30,11 @@ async fn plan(cx: &Cx, trunk: &str, called: &str) -> Result<Route, Problem> {
     let (caller, at) = (cx.value("caller").map(str::to_owned), cx.time("at")?.map(show_time));
     let query = RouteQuery { trunk: trunk.to_owned(), called: called.to_owned(), caller, at, ..RouteQuery::default() };
     let view = cx.view();
-    let route =
-        explain::with_credit(explain::route(&view, &cx.control().quality(), &query)?, &view, &cx.tables().ledger());
+    let route = explain::with_credit(
+        explain::route(&view, &cx.control().quality(), &query, None)?,
+        &view,
+        &cx.tables().ledger(),
+    );
     Ok(explain::with_health(route, &cx.control().own_trunks().await.unwrap_or_default()))
 }
 

@@ -231,6 +231,7 @@ fn name_of(note: &Note) -> Option<String> {
             Party::Trunk(name) | Party::Registered(name) | Party::Line(name) => name.to_string(),
         }),
         Note::Stir { .. }
+        | Note::Rule { .. }
         | Note::TurnedAway { .. }
         | Note::Planned { .. }
         | Note::PutOff { .. }
@@ -277,6 +278,10 @@ fn words(note: &Note) -> (String, &'static str, String) {
         }
         Note::Stir { attempt, text } => {
             (attempt.map_or_else(|| "a".to_owned(), |attempt| format!("b{attempt}")), "stir", text.to_string())
+        }
+        Note::Rule { attempt, trunk, rule, what } => {
+            let leg = if *attempt == 0 { "a".to_owned() } else { format!("b{attempt}") };
+            (leg, "rule", crate::invite_preview::rule_text(*attempt, trunk, *rule, what))
         }
         Note::PutOff { attempt } => {
             let text = "currently unavailable; the others are tried first".to_owned();

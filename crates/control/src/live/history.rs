@@ -2,7 +2,6 @@
 
 use super::Control;
 use super::question::{Answer, HISTORY, Question};
-use crate::rates::NamingDestinations;
 use clock::Wall;
 use history::{CsvFiles, History, Member, Options};
 use records::{Feed, FeedOptions, STORE_SINK};
@@ -69,8 +68,7 @@ impl Control {
         }
         let interval = (file_every / 2).min(Duration::from_millis(500));
         let options = FeedOptions { name: STORE_SINK.to_owned(), batch_rows: 2_000, interval };
-        let sink = NamingDestinations { tables: self.parts.tables.clone(), sink: history.clone() };
-        let feed = Arc::new(log.feed(options, Box::new(sink)).map_err(std::io::Error::other)?);
+        let feed = Arc::new(log.feed(options, Box::new(history.clone())).map_err(std::io::Error::other)?);
         let (files, running) = (CsvFiles { folder: log.folder(), escape: records::csv_cell }, Arc::downgrade(&feed));
         history.start(files, move || running.upgrade()?.complete_until())?;
         Ok(Some(feed))

@@ -336,7 +336,7 @@ fn taken_along(history: &[RevisionInfo], to: u64) -> Vec<String> {
 
 async fn route(State(state): State<AppState>, Parameters(query): Parameters<RouteQuery>) -> Answered<api::Route> {
     let view = state.tables.view();
-    let route = explain::route(&view, &state.control.quality(), &query)?;
+    let route = explain::route(&view, &state.control.quality(), &query, state.control.call_settings())?;
     let route = explain::with_credit(route, &view, &state.tables.ledger());
     // Use only local state: an explanation should not wait for other nodes.
     let standing = state.control.own_trunks().await.unwrap_or_default();

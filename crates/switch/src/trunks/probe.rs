@@ -5,6 +5,7 @@ use super::trouble::Trouble;
 use crate::clients::Clients;
 use crate::transport::resolver::Resolver;
 use crate::{chance, hops};
+use ::call::input::Hop;
 use ::trunk::gateway::Outcome;
 use ::trunk::registration::Answer;
 use model::{Gateway, Registration, Transport as Wire, Trunk};
@@ -41,6 +42,10 @@ impl Credentials {
 struct Way {
     flow: Flow,
     advertised: String,
+    /// Our host in Contact.
+    contact: String,
+    /// The Route header for an outbound proxy.
+    route: Option<Arc<str>>,
 }
 
 impl Way {
@@ -66,22 +71,35 @@ pub(super) struct Prober {
 }
 
 impl Prober {
-    fn way(&self, transport: Transport, remote: SocketAddr) -> Option<Way> {
-        let locals = &self.clients.outlet.locals;
+    fn way(&self, trunk: Option<&Trunk>, transport: Transport, remote: SocketAddr) -> Option<Way> {
+        let locals = self.clients.outlet.locals.for_trunk(trunk);
         let local = locals.pick(transport, remote)?;
         let flow = Flow::new(transport, local.bound, remote);
-        Some(Way { advertised: locals.told(&flow).into_owned(), flow })
+        let route = trunk.and_then(hops::proxy_of).map(|proxy| Hop::route_through(proxy, transport));
+        Some(Way {
+            advertised: locals.told(&flow).into_owned(),
+            contact: locals.told_to(&flow, trunk).into_owned(),
+            route,
+            flow,
+        })
     }
 
     /// Pings a gateway with OPTIONS (RFC 3261 §11). All targets are pinged at once, since a call can use any that
     /// answers.
-    pub(super) async fn ping(&self, gateway: &Gateway) -> Shown {
-        let hops = match hops::find(&self.resolver, std::slice::from_ref(gateway), chance::seed()).await {
+    pub(super) async fn ping(&self, trunk: Option<&Trunk>, gateway: &Gateway) -> Shown {
+        let hops = match hops::find(
+            &self.resolver,
+            std::slice::from_ref(gateway),
+            trunk.and_then(hops::proxy_of),
+            chance::seed(),
+        )
+        .await
+        {
             Ok(hops) => hops,
             Err(why) => return (Outcome::Silence, Some(Trouble::Unresolved(why))),
         };
         let mut asked = JoinSet::new();
-        for way in hops.iter().filter_map(|hop| self.way(hop.transport, hop.remote)) {
+        for way in hops.iter().filter_map(|hop| self.way(trunk, hop.transport, hop.remote)) {
             let (prober, gateway) = (self.clone(), gateway.clone());
             asked.spawn(async move {
                 let shown = prober.unless_tls_fails(way.flow, prober.ping_target(&gateway, way)).await;
@@ -114,7 +132,7 @@ impl Prober {
     async fn ping_target(&self, gateway: &Gateway, way: Way) -> Shown {
         let branch = self.clients.branch(chance::seed());
         let uri = format!("sip:{}{}", gateway.address, way.uri_parameter());
-        let us = format!("<sip:ping@{}>", way.advertised);
+        let us = format!("<sip:ping@{}>", way.contact);
         let bytes = head(Method::Options, &uri, &way, &branch)
             .header(Name::From, format_args!("{us};tag={:x}", chance::seed()))
             .header(Name::To, format_args!("<{uri}>"))
@@ -152,7 +170,7 @@ impl Prober {
             Ok(targets) => targets,
             Err(why) => return (Answer::Silence, Trouble::Unresolved(why)),
         };
-        for way in targets.iter().filter_map(|target| self.way(target.transport, target.address)) {
+        for way in targets.iter().filter_map(|target| self.way(Some(trunk), target.transport, target.address)) {
             let asked = tokio::time::timeout(PATIENCE, self.register_at(&trunk.name, row, credentials, expires, &way));
             let asked = match self.unless_tls_fails(way.flow, asked).await {
                 Ok(asked) => asked,
@@ -181,7 +199,7 @@ impl Prober {
         let branch = self.clients.branch(chance::seed());
         let uri = format!("sip:{}", row.registrar);
         let us = format!("<sip:{}@{}>", row.username, row.registrar);
-        let contact = format!("sip:{trunk}@{}{}", way.advertised, way.uri_parameter());
+        let contact = format!("sip:{trunk}@{}{}", way.contact, way.uri_parameter());
         credentials.cseq += 1;
         let mut builder = head(Method::Register, &uri, way, &branch)
             .header(Name::From, format_args!("{us};tag={:x}", chance::seed()))
@@ -240,5 +258,9 @@ fn granted(response: &Message, contact: &str) -> Option<u32> {
 fn head(method: Method, uri: &str, way: &Way, branch: &str) -> Builder {
     let via =
         format_args!("SIP/2.0/{} {};branch={branch};rport", way.flow.transport.via_token(), way.advertised).to_string();
-    Builder::request(method, uri).header(Name::Via, via).header(Name::MaxForwards, 70).header(Name::UserAgent, "Tandem")
+    let mut builder = Builder::request(method, uri).header(Name::Via, via);
+    if let Some(route) = &way.route {
+        builder.add(Name::Route, route);
+    }
+    builder.header(Name::MaxForwards, 70).header(Name::UserAgent, "Tandem")
 }

@@ -112,7 +112,7 @@ async fn any_answers(prober: &Prober, targets: Vec<Target>) -> bool {
     for Target { address, transport } in targets.into_iter().take(MAX_TARGETS) {
         let (prober, gateway) =
             (prober.clone(), Gateway { address, transport, priority: 0, weight: 0, ping_seconds: 0 });
-        pings.spawn(async move { prober.ping(&gateway).await.0 != Outcome::Silence });
+        pings.spawn(async move { prober.ping(None, &gateway).await.0 != Outcome::Silence });
     }
     tokio::time::timeout(CHECK_TIMEOUT, any(pings)).await.unwrap_or(false)
 }

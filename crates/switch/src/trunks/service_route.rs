@@ -67,7 +67,11 @@ impl Trunks {
         if trunk.egress.as_ref().is_some_and(|egress| egress.register.is_some())
             && let Some(way) = self.known(&trunk.name).and_then(|gate| gate.way.lock().clone())
         {
-            hops.iter_mut().for_each(|hop| hop.route = Some(Arc::clone(&way)));
+            // The outbound proxy comes first (RFC 3608 §6.1).
+            let behind = |proxy: Arc<str>| format!("{proxy}, {way}").into();
+            for hop in &mut hops {
+                hop.route = Some(hop.route.take().map_or_else(|| Arc::clone(&way), behind));
+            }
         }
         hops
     }

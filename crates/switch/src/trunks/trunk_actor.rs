@@ -196,8 +196,9 @@ impl State {
             match effect {
                 gateway::Effect::Ping => {
                     let (prober, row, myself) = (self.trunks.prober.clone(), gateway.row().clone(), myself.clone());
+                    let trunk = Arc::clone(&self.trunk);
                     tokio::spawn(async move {
-                        let shown = prober.ping(&row).await;
+                        let shown = prober.ping(Some(&trunk), &row).await;
                         let _ = myself.cast(Ask::Pinged(row.address, shown));
                     });
                 }

@@ -209,7 +209,7 @@ impl Phases {
             // Nothing was sent, and the next attempt reuses the number.
             Note::PutOff { attempt } => self.attempts.retain(|begun| begun.number != Some(*attempt)),
             Note::Calling { attempt, .. } => self.happened(now, Happened::Calling { attempt: *attempt }),
-            Note::Stir { .. } => {}
+            Note::Stir { .. } | Note::Rule { .. } => {}
         }
     }
 
