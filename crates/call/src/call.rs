@@ -78,6 +78,7 @@ impl Call {
                 Some(Event::Admitted(result))
             }
             Input::DeliveryChecked(original) => self.on_delivery_checked(original),
+            Input::Replied { id, reply } => self.on_reply(id, *reply),
             Input::Seized { attempt, result } => {
                 core.resources.seized(&mut core.out, attempt, result.is_ok());
                 Some(Event::Seized { attempt, result })
@@ -155,6 +156,12 @@ impl Call {
             crate::core::forwarded::show(caller, original);
         }
         Some(Event::Admitted(Ok(())))
+    }
+
+    fn on_reply(&mut self, id: u32, reply: crate::inquiry::Reply) -> Option<Event> {
+        let State::Inquiring(state) = &mut self.state else { return None };
+        state.accept(id, reply);
+        Some(Event::Alarm)
     }
 
     fn on_undecryptable(&mut self, side: MediaSide) -> Option<Event> {
@@ -370,7 +377,7 @@ impl Call {
     pub const fn is_set_up(&self) -> bool {
         match self.state {
             State::Arriving | State::PagerMessage(_) | State::Admitting(_) | State::Seizing(_) => false,
-            State::Anchoring(_) | State::Trying(_) | State::Announcing(_) => false,
+            State::Inquiring(_) | State::Anchoring(_) | State::Trying(_) | State::Announcing(_) => false,
             State::Answering(_) | State::Connected(_) | State::Transferring(_) => true,
             State::Clearing(_) | State::Over => true,
         }

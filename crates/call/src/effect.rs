@@ -43,6 +43,20 @@ pub enum Effect {
     /// Find out whether any node recently reported this [`Effect::Delivered`]. Answered by
     /// [`crate::Input::DeliveryChecked`].
     CheckDelivery(Delivery),
+    /// Query an external server before routing. Answered by [`crate::Input::Replied`]. The call has its own deadline.
+    Inquire {
+        /// An ID chosen by the call, to match the reply.
+        id: u32,
+        /// The question.
+        inquiry: Box<crate::inquiry::Inquiry>,
+    },
+    /// Add a DID that has placed an emergency call to the [`crate::Callbacks`] of all nodes.
+    ExpectCallback {
+        /// The DID.
+        number: model::E164,
+        /// For how long.
+        period: Duration,
+    },
     /// Acquire an egress channel for an attempt and resolve its next hops. Answered by [`crate::Input::Seized`].
     AcquireEgress {
         /// The attempt number.
@@ -189,6 +203,8 @@ pub struct AttemptFlags {
     pub has_others: bool,
     /// An emergency call: trunk limits do not apply, and gateways marked as down are tried too.
     pub is_emergency: bool,
+    /// A callback from an emergency service: the limits of the called trunk and account do not apply.
+    pub is_callback: bool,
 }
 
 /// The relay ports that a call requests, for each stream towards leg A and leg B.

@@ -31,6 +31,13 @@ pub enum Input {
     /// The result of [`crate::Effect::CheckDelivery`]: the original caller's number if the delivery is confirmed,
     /// otherwise `None`.
     DeliveryChecked(Option<model::E164>),
+    /// The reply to [`crate::Effect::Inquire`]. It is ignored after the deadline.
+    Replied {
+        /// The inquiry's ID.
+        id: u32,
+        /// The reply.
+        reply: Box<crate::inquiry::Reply>,
+    },
     /// The result of an egress channel request, [`crate::Effect::AcquireEgress`].
     Seized {
         /// The attempt number.

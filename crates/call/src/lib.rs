@@ -12,6 +12,7 @@ mod edge;
 pub mod effect;
 pub mod id;
 pub mod input;
+pub mod inquiry;
 pub mod note;
 pub mod preview;
 pub mod record;
@@ -19,6 +20,7 @@ pub mod rejection;
 pub mod tail;
 
 mod call;
+mod callbacks;
 mod capabilities;
 mod context;
 mod core;
@@ -41,6 +43,7 @@ mod test_calls;
 mod transfer;
 
 pub use call::Call;
+pub use callbacks::Callbacks;
 pub use context::{Context, Local, Locals};
 pub use edge::Dependence;
 pub use effect::Effect;

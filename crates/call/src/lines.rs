@@ -30,7 +30,7 @@ impl Call {
     pub fn lines(&self) -> Lines {
         match &self.state {
             State::Arriving | State::PagerMessage(_) | State::Clearing(_) | State::Over => Lines::new(),
-            State::Admitting(_) | State::Announcing(_) => self.calling(None),
+            State::Admitting(_) | State::Inquiring(_) | State::Announcing(_) => self.calling(None),
             State::Seizing(state) => self.calling(Some(&state.attempt)),
             State::Anchoring(state) => self.calling(Some(&state.attempt)),
             State::Trying(state) => self.calling(Some(state.attempt())),

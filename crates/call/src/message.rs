@@ -2,4 +2,5 @@
 
 pub(crate) mod body;
 pub(crate) mod headers;
+pub(crate) mod pidf;
 pub(crate) mod topology_hiding;

@@ -71,6 +71,11 @@ pub enum Note {
         /// What it did.
         what: String,
     },
+    /// A lookup ended, or something else was found out that the call is routed or sent with.
+    Found {
+        /// The source and the result, as text.
+        what: Box<str>,
+    },
 }
 
 /// The source or destination of a call.

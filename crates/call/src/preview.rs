@@ -57,6 +57,9 @@ impl Sample<'_> {
         let remote = SocketAddr::new(SOMEWHERE, Transport::Udp.default_port());
         let flow = Flow::new(Transport::Udp, remote, remote);
         arriving::adopt(&mut core, &env, source, 0, &Arc::new(self.invite()?), &flow).ok()?;
+        if self.is_emergency {
+            crate::setup::emergency::prepare(&mut core, &env, &routing::Plan::default());
+        }
         let (invite, mut caller) = (core.invite.clone()?, core.caller.take()?);
         caller.emergency = self.is_emergency;
         let mut attempt = Try::new(1, attempt.clone(), now, now.mono);

@@ -92,6 +92,8 @@ pub struct Settings {
     pub test_calls: Arc<TestCalls>,
     /// The STIR/SHAKEN keys, CAs and cached certificates.
     pub stir: Arc<stir::Service>,
+    /// The DIDs that expect a callback from an emergency service.
+    pub callbacks: Arc<crate::Callbacks>,
 }
 
 impl Settings {
@@ -137,6 +139,7 @@ impl Default for Settings {
             engine_budget: Arc::default(),
             test_calls: Arc::default(),
             stir: Arc::default(),
+            callbacks: Arc::default(),
         }
     }
 }

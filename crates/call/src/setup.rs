@@ -4,10 +4,13 @@
 pub(crate) mod attempts;
 pub(crate) mod blocking;
 pub(crate) mod early_media;
+pub(crate) mod emergency;
 pub(crate) mod final_response;
 pub(crate) mod fork;
 pub(crate) mod gate;
+pub(crate) mod lookups;
 pub(crate) mod outgoing_invite;
+pub(crate) mod portability;
 pub(crate) mod provisional;
 pub(crate) mod redirect;
 pub(crate) mod reliability;

@@ -8,6 +8,7 @@ mod answering;
 pub(crate) mod arriving;
 mod clearing;
 mod connected;
+mod inquiring;
 mod pager_message;
 mod seizing;
 mod transferring;
@@ -18,6 +19,7 @@ pub(crate) use anchoring::Anchoring;
 pub(crate) use announcing::Announcing;
 pub(crate) use answering::Answering;
 pub(crate) use clearing::Clearing;
+pub(crate) use inquiring::Inquiring;
 pub(crate) use pager_message::PagerMessage;
 pub(crate) use seizing::Seizing;
 pub(crate) use transferring::Transferring;
@@ -39,6 +41,8 @@ pub(crate) enum State {
     PagerMessage(Box<PagerMessage>),
     /// Waiting for the ingress channel.
     Admitting(Admitting),
+    /// Waiting for an external server before routing.
+    Inquiring(Box<Inquiring>),
     /// Waiting for an attempt's egress channel.
     Seizing(Box<Seizing>),
     /// Waiting for relay ports.
@@ -66,6 +70,7 @@ impl State {
             Self::Arriving => arriving::on_event(core, env, event),
             Self::PagerMessage(state) => state.on_event(core, env, event),
             Self::Admitting(state) => state.on_event(core, env, event),
+            Self::Inquiring(state) => state.on_event(core, env, event),
             Self::Seizing(state) => state.on_event(core, env, event),
             Self::Anchoring(state) => state.on_event(core, env, event),
             Self::Trying(state) => state.on_event(core, env, event),
@@ -93,6 +98,7 @@ impl State {
             Self::Arriving
             | Self::PagerMessage(_)
             | Self::Admitting(_)
+            | Self::Inquiring(_)
             | Self::Announcing(_)
             | Self::Seizing(_)
             | Self::Anchoring(_)
@@ -117,6 +123,7 @@ impl State {
             Self::Arriving
             | Self::PagerMessage(_)
             | Self::Admitting(_)
+            | Self::Inquiring(_)
             | Self::Announcing(_)
             | Self::Seizing(_)
             | Self::Anchoring(_)
@@ -132,6 +139,7 @@ impl State {
             Self::Arriving | Self::Over => None,
             Self::PagerMessage(state) => Some(state.until),
             Self::Admitting(state) => Some(state.until),
+            Self::Inquiring(state) => Some(state.until),
             Self::Announcing(state) => Some(state.until),
             Self::Seizing(state) => Some(state.until),
             Self::Anchoring(state) => Some(state.until),

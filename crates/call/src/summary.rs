@@ -57,7 +57,7 @@ pub struct Summary {
     pub destination: Option<E164>,
     /// The accounts that pay for the current leg, including those that forwarded or transferred the call.
     pub payers: Vec<Arc<str>>,
-    /// Whether it is an emergency call.
+    /// Whether it is an emergency call or may be its callback.
     pub emergency: bool,
 }
 
@@ -91,10 +91,16 @@ impl Call {
             attempts: core.attempts,
             destination: None,
             payers: Vec::new(),
-            emergency: caller.is_some_and(|caller| caller.emergency || is_well_known_emergency(&caller.called_in)),
+            emergency: caller.is_some_and(|caller| {
+                caller.emergency || caller.is_callback() || is_well_known_emergency(&caller.called_in)
+            }),
         };
         match &self.state {
-            State::Arriving | State::PagerMessage(_) | State::Admitting(_) | State::Announcing(_) => {}
+            State::Arriving
+            | State::PagerMessage(_)
+            | State::Admitting(_)
+            | State::Inquiring(_)
+            | State::Announcing(_) => {}
             State::Seizing(state) => summary.attempted(&state.attempt),
             State::Anchoring(state) => summary.attempted(&state.attempt),
             State::Trying(state) => summary.attempted(state.attempt()),

@@ -112,6 +112,10 @@ columns! {
     Origid "origid" Text,
     Verstat "verstat" Text,
     X5u "x5u" Text,
+    Lookups "lookups" Text,
+    CallerName "caller_name" Text,
+    Emergency "emergency" Text,
+    EmergencyLocation "emergency_location" Text,
 }
 
 impl Column {

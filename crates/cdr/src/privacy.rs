@@ -26,7 +26,8 @@ pub fn digits_to_erase(number: &str) -> Result<String, Error> {
 }
 
 impl Cdr {
-    /// A copy with `x` for the last characters of each number, and without users, SIP Call-IDs and recorded headers.
+    /// A copy with `x` for the last characters of each number, and without users, names, addresses, SIP Call-IDs and
+    /// recorded headers.
     #[must_use]
     pub fn masked(&self) -> Self {
         let hide = |number: &str| {
@@ -57,6 +58,9 @@ fn replace(row: &Cdr, caller: bool, called: bool, hide: impl Fn(&str) -> String)
         let known = numbers.iter().filter(|column| !row.get(**column).is_empty());
         changes.extend(known.map(|column| (*column, hide(row.get(*column)))));
         changes.push((user, String::new()));
+    }
+    if caller {
+        changes.extend([Column::CallerName, Column::EmergencyLocation].map(|column| (column, String::new())));
     }
     if called && let Ok(mut charges) = serde_json::from_str::<Vec<Value>>(row.get(Column::OtherCharges)) {
         for number in charges.iter_mut().filter_map(|charge| charge.get_mut("number")) {

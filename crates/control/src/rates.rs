@@ -23,6 +23,17 @@ impl Parties<'_> {
         let trunk = view.trunk(self.egress_trunk).map(|trunk| &**trunk);
         let taker = trunk.and_then(|trunk| trunk.account.as_deref()).unwrap_or_default();
         let (bill_to, caller) = (Some(&bill_to), CallerId::default());
-        view.deal(&Sale { payer, taker, trunk, called, sold_as: called, at, is_ours: false, bill_to, caller })
+        view.deal(&Sale {
+            payer,
+            taker,
+            trunk,
+            called,
+            sold_as: called,
+            at,
+            is_ours: false,
+            bill_to,
+            caller,
+            ported: None,
+        })
     }
 }

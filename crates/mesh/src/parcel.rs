@@ -45,6 +45,8 @@ pub enum Kind {
     Reach = 20,
     /// Failed and successful authentications, and bans. Since protocol 9.
     Auth = 60,
+    /// The DIDs that expect a callback from an emergency service. Since protocol 12.
+    Callbacks = 210,
 }
 
 impl Kind {
@@ -70,6 +72,7 @@ impl Kind {
             10 => Self::Dependents,
             20 => Self::Reach,
             60 => Self::Auth,
+            210 => Self::Callbacks,
             _ => return None,
         })
     }

@@ -53,7 +53,7 @@ const ADDITIONS: &[Addition] = &[
     Addition { column: "on_busy", since: 4, is_used: |row| says(row, |by_reason| &by_reason.busy) },
     Addition { column: "on_no_answer", since: 4, is_used: |row| says(row, |by_reason| &by_reason.no_answer) },
     Addition { column: "on_unreachable", since: 4, is_used: |row| says(row, |by_reason| &by_reason.unreachable) },
-    Addition { column: "emergency", since: 4, is_used: has_national_emergency },
+    Addition { column: "emergency", since: 4, is_used: |row| has_emergency(row, |entry| entry.country.is_some()) },
     Addition { column: "closed", since: 5, is_used: |row| matches!(row, Row::Rate(rate) if rate.closed) },
     Addition {
         column: "destination",
@@ -189,6 +189,20 @@ const ADDITIONS: &[Addition] = &[
         since: 12,
         is_used: |row| matches!(row, Row::Screen(row) if row.block_invalid_callers),
     },
+    Addition { column: "lookup", since: 12, is_used: |row| matches!(row, Row::Lookup(_)) },
+    Addition { column: "trust_rn", since: 12, is_used: |row| matches!(row, Row::Trunk(row) if row.trust_rn.is_some()) },
+    Addition { column: "location", since: 12, is_used: has_location },
+    Addition { column: "test", since: 12, is_used: |row| has_emergency(row, |entry| entry.test) },
+    Addition {
+        column: "callback_minutes",
+        since: 12,
+        is_used: |row| has_emergency(row, |entry| entry.callback_minutes != crate::Emergency::CALLBACK_MINUTES),
+    },
+    Addition {
+        column: "events",
+        since: 12,
+        is_used: |row| matches!(row, Row::Webhook(row) if row.events.contains(&crate::EventType::CallEmergency)),
+    },
 ];
 
 /// The conditions of a rate; none for other rows.
@@ -216,7 +230,13 @@ fn has_numbering(row: &Row) -> bool {
         Row::Trunk(trunk) => trunk.numbering.is_some(),
         Row::User(user) => user.numbering.is_some(),
         Row::Deck(_) | Row::Rate(_) | Row::Plan(_) | Row::Route(_) => false,
-        Row::Number(_) | Row::Ported(_) | Row::Dno(_) | Row::Screen(_) | Row::Exchange(_) | Row::Webhook(_) => false,
+        Row::Number(_)
+        | Row::Ported(_)
+        | Row::Dno(_)
+        | Row::Lookup(_)
+        | Row::Screen(_)
+        | Row::Exchange(_)
+        | Row::Webhook(_) => false,
         Row::Zone(_) | Row::State(_) | Row::Band(_) | Row::Announcement(_) | Row::Schedule(_) => false,
     }
 }
@@ -246,9 +266,14 @@ fn uses_announcement(row: &Row) -> bool {
         || matches!(row, Row::Number(number) if number.destinations().any(is_announcement))
 }
 
-/// Whether an emergency number sets `country`.
-fn has_national_emergency(row: &Row) -> bool {
-    matches!(row, Row::Screen(screen) if screen.emergency.iter().any(|emergency| emergency.country.is_some()))
+/// Whether a screen has an emergency number that `fits`.
+fn has_emergency(row: &Row, fits: fn(&crate::Emergency) -> bool) -> bool {
+    matches!(row, Row::Screen(screen) if screen.emergency.iter().any(fits))
+}
+
+fn has_location(row: &Row) -> bool {
+    matches!(row, Row::Number(number) if number.location.is_some())
+        || matches!(row, Row::User(user) if user.location.is_some())
 }
 
 /// Whether a trunk sets `certificate`. Losing that column would reject the trunk's calls, or admit anyone with its
@@ -264,7 +289,13 @@ fn wants_encryption(row: &Row) -> bool {
         Row::Trunk(trunk) => trunk.srtp == Srtp::Required,
         Row::User(user) => user.srtp != Srtp::Off,
         Row::Account(_) | Row::Deck(_) | Row::Rate(_) | Row::Plan(_) | Row::Route(_) => false,
-        Row::Number(_) | Row::Ported(_) | Row::Dno(_) | Row::Screen(_) | Row::Exchange(_) | Row::Webhook(_) => false,
+        Row::Number(_)
+        | Row::Ported(_)
+        | Row::Dno(_)
+        | Row::Lookup(_)
+        | Row::Screen(_)
+        | Row::Exchange(_)
+        | Row::Webhook(_) => false,
         Row::Zone(_) | Row::State(_) | Row::Band(_) | Row::Announcement(_) | Row::Schedule(_) => false,
     }
 }
@@ -275,7 +306,13 @@ fn wants_digest(row: &Row) -> bool {
         Row::User(user) => Some(user.digest),
         Row::Trunk(trunk) => trunk.ingress.as_ref().map(|ingress| ingress.digest),
         Row::Account(_) | Row::Deck(_) | Row::Rate(_) | Row::Plan(_) | Row::Route(_) => None,
-        Row::Number(_) | Row::Ported(_) | Row::Dno(_) | Row::Screen(_) | Row::Exchange(_) | Row::Webhook(_) => None,
+        Row::Number(_)
+        | Row::Ported(_)
+        | Row::Dno(_)
+        | Row::Lookup(_)
+        | Row::Screen(_)
+        | Row::Exchange(_)
+        | Row::Webhook(_) => None,
         Row::Zone(_) | Row::State(_) | Row::Band(_) | Row::Announcement(_) | Row::Schedule(_) => None,
     };
     digest.is_some_and(|digest| digest != Algorithm::default())

@@ -116,6 +116,9 @@ impl Tables {
         if declares(Kind::Schedule) {
             keys.extend(self.schedules().keys().cloned().map(RowKey::Schedule));
         }
+        if declares(Kind::Lookup) {
+            keys.extend(self.lookups().keys().cloned().map(RowKey::Lookup));
+        }
         if declares(Kind::Band) {
             keys.extend(self.bands().keys().cloned().map(RowKey::Band));
         }

@@ -22,7 +22,7 @@ impl Row {
             }
             Self::Account(_) | Self::Deck(_) | Self::Plan(_) | Self::Route(_) => mix.bytes(&self.written()),
             Self::Trunk(_) | Self::Number(_) | Self::User(_) | Self::Screen(_) => mix.bytes(&self.written()),
-            Self::Exchange(_) | Self::Webhook(_) | Self::Schedule(_) => mix.bytes(&self.written()),
+            Self::Exchange(_) | Self::Webhook(_) | Self::Schedule(_) | Self::Lookup(_) => mix.bytes(&self.written()),
             Self::Zone(_) | Self::State(_) | Self::Band(_) | Self::Announcement(_) => mix.bytes(&self.written()),
         }
         mix.0
@@ -58,7 +58,13 @@ impl Row {
             Self::Deck(_) | Self::Route(_) | Self::Trunk(_) | Self::Number(_) | Self::Webhook(_) => {
                 return Cow::Borrowed(self);
             }
-            Self::Rate(_) | Self::User(_) | Self::Ported(_) | Self::Dno(_) | Self::Screen(_) | Self::Schedule(_) => {
+            Self::Rate(_)
+            | Self::User(_)
+            | Self::Ported(_)
+            | Self::Dno(_)
+            | Self::Lookup(_)
+            | Self::Screen(_)
+            | Self::Schedule(_) => {
                 return Cow::Borrowed(self);
             }
             Self::Zone(_) | Self::State(_) | Self::Band(_) | Self::Announcement(_) => return Cow::Borrowed(self),

@@ -12,6 +12,8 @@ mod hours;
 mod import_profile;
 mod invoicing;
 pub(crate) mod json;
+mod location;
+mod lookup;
 mod numbering;
 mod pieces;
 mod portable;
@@ -181,7 +183,7 @@ impl Document {
                     source.report(key.span(), what, "remove it; nodes are configured in their node.toml".into());
                 }
                 "account" | "deck" | "plan" | "trunk" | "number" | "user" | "ported" | "screen" | "exchange"
-                | "webhook" | "zone" | "state" | "band" | "announcement" | "schedule" | "dno" => {
+                | "webhook" | "zone" | "state" | "band" | "announcement" | "schedule" | "dno" | "lookup" => {
                     self.read_rows(source, name, value);
                 }
                 _ => match WITHIN.iter().find(|(within, _)| *within == name) {
@@ -253,6 +255,7 @@ impl Document {
             Kind::Zone => self.add(source, zones::zone(&mut fields), fields),
             Kind::State => self.add(source, zones::state(&mut fields), fields),
             Kind::Announcement => self.add(source, announcement::announcement(&mut fields), fields),
+            Kind::Lookup => self.add(source, lookup::lookup(&mut fields), fields),
             Kind::Schedule => self.add(source, schedule::schedule(&mut fields), fields),
             Kind::Band => self.add(source, zones::band(&mut fields), fields),
             Kind::Trunk => self.add(source, trunk::trunk(&mut fields), fields),
@@ -304,7 +307,7 @@ const WITHIN: [(&str, &str); 7] = [
     ("emergency", "[[screen.emergency]]"),
 ];
 
-const DOCUMENT_KEYS: [&str; 16] = [
+const DOCUMENT_KEYS: [&str; 17] = [
     "account",
     "trunk",
     "plan",
@@ -321,4 +324,5 @@ const DOCUMENT_KEYS: [&str; 16] = [
     "band",
     "announcement",
     "schedule",
+    "lookup",
 ];

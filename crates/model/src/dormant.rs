@@ -15,7 +15,7 @@ struct Dormant {
 const DORMANT: &[Dormant] = &[Dormant {
     column: "emergency_address",
     is_used: |row| matches!(row, Row::Number(number) if number.emergency_address.is_some()),
-    meanwhile: "it is not sent with calls",
+    meanwhile: "it is not sent with calls; write `location`",
 }];
 
 impl Document {

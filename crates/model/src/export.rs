@@ -32,7 +32,13 @@ fn write_row(text: &mut String, row: &Row) {
         Kind::Route => "plan.route",
         Kind::Rate => "deck.rate",
         kind @ (Kind::Account | Kind::Deck | Kind::Plan | Kind::Trunk | Kind::Number) => kind.as_str(),
-        kind @ (Kind::User | Kind::Ported | Kind::Dno | Kind::Screen | Kind::Exchange | Kind::Webhook) => kind.as_str(),
+        kind @ (Kind::User
+        | Kind::Ported
+        | Kind::Dno
+        | Kind::Lookup
+        | Kind::Screen
+        | Kind::Exchange
+        | Kind::Webhook) => kind.as_str(),
         kind @ (Kind::Zone | Kind::State | Kind::Band | Kind::Announcement | Kind::Schedule) => kind.as_str(),
     };
     if !text.is_empty() {
@@ -151,10 +157,15 @@ pub(crate) fn sections(row: &Row) -> Vec<Section> {
         Row::Rate(row) => rate(&mut section, row),
         Row::Plan(row) => plan(&mut section, row),
         Row::Route(row) => route(&mut section, row),
-        Row::Number(row) => number(&mut section, row),
+        Row::Number(row) => {
+            number(&mut section, row);
+            inner = row.location.as_deref().map(location);
+        }
         Row::User(row) => {
             user(&mut section, row);
-            inner = row.numbering.as_deref().map(numbering);
+            let (numbering, location) =
+                (row.numbering.as_deref().map(numbering), row.location.as_deref().map(location));
+            return [Some(section), numbering, location].into_iter().flatten().collect();
         }
         Row::Screen(row) => {
             screen(&mut section, row);
@@ -163,6 +174,7 @@ pub(crate) fn sections(row: &Row) -> Vec<Section> {
         Row::Dno(number) => section.text("number", number),
         Row::Exchange(row) => exchange(&mut section, row),
         Row::Webhook(row) => webhook(&mut section, row),
+        Row::Lookup(row) => lookup(&mut section, row),
         Row::Schedule(row) => schedule(&mut section, row),
         Row::Zone(row) | Row::State(row) => {
             section.text("name", &row.name);
@@ -452,6 +464,32 @@ fn webhook(to: &mut Section, row: &Webhook) {
     to.optional("account", row.account.as_ref());
 }
 
+fn location(row: &crate::Location) -> Section {
+    let mut to = Section::new("location");
+    to.text("country", row.country);
+    row.parts.iter().for_each(|(part, text)| to.text(part.as_str(), text));
+    to.optional("callback", row.callback);
+    to
+}
+
+fn lookup(to: &mut Section, row: &crate::Lookup) {
+    to.text("name", &row.name);
+    to.url("url", &row.url);
+    if let Some(password) = &row.password {
+        to.secret("password", quote(password), MASK.into());
+    }
+    to.list("provides", &row.provides);
+    to.text("calls", row.calls);
+    to.list("prefixes", &row.prefixes);
+    to.list("trunks", &row.trunks);
+    to.list("accounts", &row.accounts);
+    to.list("routes", &row.routes);
+    to.unless("timeout_ms", row.timeout_ms, crate::Lookup::TIMEOUT_MS);
+    to.unless("cache_seconds", row.cache_seconds, 0);
+    to.text("on_failure", row.on_failure);
+    row.fields.iter().for_each(|(result, pointer)| to.text(result.field_key(), pointer));
+}
+
 fn schedule(to: &mut Section, row: &Schedule) {
     let change = |change: &ScheduledChange| {
         let mut keys = Section::new("");
@@ -474,6 +512,8 @@ fn emergency(entry: &Emergency) -> String {
     keys.text("number", entry.number);
     keys.list("trunks", &entry.trunks);
     keys.optional("country", entry.country);
+    keys.unless("test", entry.test, false);
+    keys.unless("callback_minutes", entry.callback_minutes, Emergency::CALLBACK_MINUTES);
     brace(&keys, |entry| &entry.value)
 }
 
@@ -500,6 +540,9 @@ fn trunk(to: &mut Section, row: &Trunk) {
     to.keyword("late_offer", row.late_offer);
     to.optional("tenant", row.tenant.as_ref());
     to.list("local_address", &row.local_address);
+    if let Some(trust_rn) = row.trust_rn {
+        to.put("trust_rn", trust_rn.to_string());
+    }
     to.list("extensions", &row.extensions);
 }
 

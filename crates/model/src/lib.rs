@@ -51,6 +51,7 @@ pub use rows::{Announcement, Announcements};
 pub use rows::{Attestation, Redress, Stir, Verification};
 pub use rows::{Band, Round, Rounding, Zone};
 pub use rows::{Bundle, Coverage, Fee, FeeUnit, Invoicing};
+pub use rows::{CivicPart, Location, Lookup, LookupCalls, LookupFallback, LookupResult, LookupServer};
 pub use rows::{Detector, Fraud, FraudAction, FraudLimit, FraudPeriod};
 pub use rows::{EarlyMedia, Hold, LateOffer, Login, Prack};
 pub use rows::{RowAction, Schedule, ScheduledChange};

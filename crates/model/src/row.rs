@@ -3,7 +3,7 @@
 use crate::digits::{E164, Prefix};
 use crate::qualifier::Qualifier;
 use crate::rows::{
-    Account, Announcement, Band, Currency, Deck, Exchange, Name, Number, PlanHead, Ported, Price, Rate, Route,
+    Account, Announcement, Band, Currency, Deck, Exchange, Lookup, Name, Number, PlanHead, Ported, Price, Rate, Route,
     Schedule, Screen, Trunk, User, Webhook, Zone, words,
 };
 use clock::Wall;
@@ -50,6 +50,8 @@ words! {
         Schedule = "schedule",
         /// `[[dno]]`.
         Dno = "dno",
+        /// `[[lookup]]`.
+        Lookup = "lookup",
     }
 }
 
@@ -106,6 +108,8 @@ pub enum Row {
     Schedule(Arc<Schedule>),
     /// A number on the do-not-originate list.
     Dno(E164),
+    /// An external lookup.
+    Lookup(Arc<Lookup>),
 }
 
 impl Row {
@@ -166,6 +170,7 @@ impl Row {
             Self::Announcement(row) => RowKey::Announcement(row.name.clone()),
             Self::Band(row) => RowKey::Band(row.name.clone()),
             Self::Schedule(row) => RowKey::Schedule(row.name.clone()),
+            Self::Lookup(row) => RowKey::Lookup(row.name.clone()),
         }
     }
 }
@@ -236,6 +241,8 @@ pub enum RowKey {
     Schedule(Name),
     /// A number on the do-not-originate list.
     Dno(E164),
+    /// A lookup, by name.
+    Lookup(Name),
 }
 
 impl Price {
@@ -269,6 +276,7 @@ impl RowKey {
             Self::Announcement(_) => Kind::Announcement,
             Self::Band(_) => Kind::Band,
             Self::Schedule(_) => Kind::Schedule,
+            Self::Lookup(_) => Kind::Lookup,
         }
     }
 
@@ -280,7 +288,7 @@ impl RowKey {
         match self {
             Self::Account(name) | Self::Deck(name) | Self::Plan(name) => bytes.extend_from_slice(name.as_bytes()),
             Self::Trunk(name) | Self::User(name) | Self::Screen(name) => bytes.extend_from_slice(name.as_bytes()),
-            Self::Webhook(name) | Self::Announcement(name) | Self::Schedule(name) => {
+            Self::Webhook(name) | Self::Announcement(name) | Self::Schedule(name) | Self::Lookup(name) => {
                 bytes.extend_from_slice(name.as_bytes())
             }
             Self::Zone(name) | Self::State(name) | Self::Band(name) => bytes.extend_from_slice(name.as_bytes()),
@@ -329,6 +337,7 @@ impl RowKey {
             Kind::Announcement => Self::Announcement(name()?),
             Kind::Band => Self::Band(name()?),
             Kind::Schedule => Self::Schedule(name()?),
+            Kind::Lookup => Self::Lookup(name()?),
             Kind::Number => Self::Number(number()?),
             Kind::Ported => Self::Ported(number()?),
             Kind::Dno => Self::Dno(number()?),
@@ -374,6 +383,7 @@ const KINDS: [Kind; Kind::WORDS.len()] = [
     Kind::Band,
     Kind::Announcement,
     Kind::Schedule,
+    Kind::Lookup,
 ];
 
 /// The first byte of a key. It is stored on disk, so a letter must never change its meaning.
@@ -397,6 +407,7 @@ pub(crate) const fn tag(kind: Kind) -> u8 {
         Kind::Band => b'B',
         Kind::Announcement => b'M',
         Kind::Schedule => b'C',
+        Kind::Lookup => b'K',
     }
 }
 
@@ -431,6 +442,7 @@ impl fmt::Display for RowKey {
             Self::Account(name) | Self::Deck(name) | Self::Plan(name) | Self::Schedule(name) => f.write_str(name),
             Self::Trunk(name) | Self::User(name) | Self::Screen(name) | Self::Webhook(name) => f.write_str(name),
             Self::Zone(name) | Self::State(name) | Self::Band(name) | Self::Announcement(name) => f.write_str(name),
+            Self::Lookup(name) => f.write_str(name),
             Self::Number(number) | Self::Ported(number) | Self::Dno(number) => write!(f, "{number}"),
             Self::Rate { deck, prefix, from, qualifier } => {
                 write!(f, "{deck} {prefix:?}")?;

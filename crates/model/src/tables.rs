@@ -22,8 +22,8 @@ use crate::digits::E164;
 use crate::error::Error;
 use crate::row::{Row, RowKey};
 use crate::rows::{
-    Account, Announcement, Band, Currency, Exchange, Name, Number, Ported, Price, Schedule, Screen, Trunk, User,
-    Webhook, Zone,
+    Account, Announcement, Band, Currency, Exchange, Lookup, Name, Number, Ported, Price, Schedule, Screen, Trunk,
+    User, Webhook, Zone,
 };
 use clock::Wall;
 use rust_decimal::Decimal;
@@ -54,6 +54,7 @@ pub struct Tables {
     bands: Arc<BTreeMap<Name, Arc<Band>>>,
     announcements: Arc<BTreeMap<Name, Arc<Announcement>>>,
     schedules: Arc<BTreeMap<Name, Arc<Schedule>>>,
+    lookups: Arc<BTreeMap<Name, Arc<Lookup>>>,
 }
 
 impl Tables {
@@ -141,6 +142,12 @@ impl Tables {
         self.announcements.get(name).map(|row| row.audio.clone()).or_else(|| sound::built_in(name))
     }
 
+    /// The lookups by name.
+    #[must_use]
+    pub fn lookups(&self) -> &BTreeMap<Name, Arc<Lookup>> {
+        &self.lookups
+    }
+
     /// The schedules by name.
     #[must_use]
     pub fn schedules(&self) -> &BTreeMap<Name, Arc<Schedule>> {
@@ -202,6 +209,7 @@ impl Tables {
             RowKey::State(name) => self.states.get(name).cloned().map(Row::State),
             RowKey::Announcement(name) => self.announcements.get(name).cloned().map(Row::Announcement),
             RowKey::Schedule(name) => self.schedules.get(name).cloned().map(Row::Schedule),
+            RowKey::Lookup(name) => self.lookups.get(name).cloned().map(Row::Lookup),
             RowKey::Band(name) => self.bands.get(name).cloned().map(Row::Band),
             RowKey::Exchange { from, to, since } => {
                 self.exchanges.get(&(*from, *to, *since)).copied().map(Row::Exchange)
@@ -230,6 +238,7 @@ impl Tables {
             .chain(self.bands.values().cloned().map(Row::Band))
             .chain(self.announcements.values().cloned().map(Row::Announcement))
             .chain(self.schedules.values().cloned().map(Row::Schedule))
+            .chain(self.lookups.values().cloned().map(Row::Lookup))
     }
 
     /// A copy without the tables that may be large.
@@ -311,6 +320,7 @@ impl Tables {
             Row::State(row) => drop(Arc::make_mut(&mut self.states).insert(row.name.clone(), row)),
             Row::Announcement(row) => drop(Arc::make_mut(&mut self.announcements).insert(row.name.clone(), row)),
             Row::Schedule(row) => drop(Arc::make_mut(&mut self.schedules).insert(row.name.clone(), row)),
+            Row::Lookup(row) => drop(Arc::make_mut(&mut self.lookups).insert(row.name.clone(), row)),
             Row::Band(row) => drop(Arc::make_mut(&mut self.bands).insert(row.name.clone(), row)),
             Row::Exchange(row) => {
                 Arc::make_mut(&mut self.exchanges).insert((row.from, row.to, row.since), row);
@@ -377,6 +387,7 @@ impl Tables {
             RowKey::State(name) => drop(Arc::make_mut(&mut self.states).remove(name)),
             RowKey::Announcement(name) => drop(Arc::make_mut(&mut self.announcements).remove(name)),
             RowKey::Schedule(name) => drop(Arc::make_mut(&mut self.schedules).remove(name)),
+            RowKey::Lookup(name) => drop(Arc::make_mut(&mut self.lookups).remove(name)),
             RowKey::Band(name) => drop(Arc::make_mut(&mut self.bands).remove(name)),
             RowKey::Exchange { from, to, since } => {
                 Arc::make_mut(&mut self.exchanges).remove(&(*from, *to, *since));

@@ -63,6 +63,7 @@ impl Tables {
         self.screens().values().for_each(|row| rules.screen(row));
         rules.webhooks();
         rules.schedules();
+        rules.lookups();
         rules.announcements();
         rules.decks();
         rules.trunks();
@@ -173,6 +174,7 @@ impl Rules<'_> {
             Kind::State => tables.states().contains_key(name),
             Kind::Announcement => tables.announcements().contains_key(name) || sound::BUILT_IN.contains(&&**name),
             Kind::Band => tables.bands().contains_key(name),
+            Kind::Lookup => tables.lookups().contains_key(name),
             Kind::Number | Kind::Ported | Kind::Dno | Kind::Exchange | Kind::Schedule => true,
         };
         // Finding a suggestion is slow, and a list may have a million wrong names.
@@ -201,6 +203,7 @@ impl Rules<'_> {
             Kind::State => Box::new(tables.states().keys()),
             Kind::Announcement => Box::new(tables.announcements().keys()),
             Kind::Band => Box::new(tables.bands().keys()),
+            Kind::Lookup => Box::new(tables.lookups().keys()),
             Kind::Number | Kind::Ported | Kind::Dno | Kind::Exchange | Kind::Schedule => Box::new(std::iter::empty()),
         };
         let near: Vec<&str> =
@@ -255,6 +258,18 @@ impl Rules<'_> {
             if at == Webhook::MOST {
                 let what = format!("there are more than {} webhooks", Webhook::MOST);
                 self.fault(key, "name", what, "delete one, or let one receiver distribute the events");
+            }
+        }
+    }
+
+    fn lookups(&mut self) {
+        for (at, row) in self.tables.lookups().values().enumerate() {
+            let key = RowKey::Lookup(row.name.clone());
+            row.trunks.iter().for_each(|name| self.refer(&key, "trunks", Kind::Trunk, Some(name)));
+            row.accounts.iter().for_each(|name| self.refer(&key, "accounts", Kind::Account, Some(name)));
+            row.routes.iter().for_each(|name| self.callable(&key, "routes", name));
+            if at == crate::Lookup::MOST {
+                self.fault(key, "name", format!("there are more than {} lookups", crate::Lookup::MOST), "delete one");
             }
         }
     }

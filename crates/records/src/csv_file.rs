@@ -184,6 +184,11 @@ impl Line {
         self.text(stir.map_or("", |stir| &stir.origid));
         self.text(stir.map_or("", |stir| &stir.verstat));
         self.text(stir.map_or("", |stir| &stir.x5u));
+        let findings = row.extension.findings.as_deref();
+        self.text(findings.map_or("", |findings| &findings.lookups));
+        self.text(findings.map_or("", |findings| &findings.caller_name));
+        self.text(findings.map_or("", |findings| findings.emergency().name()));
+        self.text(findings.map_or("", |findings| &findings.address));
         &self.columns
     }
 

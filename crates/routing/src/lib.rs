@@ -13,6 +13,6 @@ pub mod view;
 
 pub use caller_id::CallerId;
 pub use exhausted::ExhaustedVendors;
-pub use plan::{Attempt, BillTo, Candidate, Forwarder, Missed, Origin, Plan, Query, Refusal, Target};
+pub use plan::{Attempt, BillTo, Candidate, Forwarder, Hints, Missed, Origin, Plan, Query, Refusal, Target};
 pub use quality::Quality;
 pub use view::{Sale, Touched, View};

@@ -26,7 +26,7 @@ use crate::quality::Quality;
 use crate::view::Sale;
 use clock::Wall;
 use model::digits::{E164, Prefix};
-use model::{Destination, Name, Number, Numbering, Trunk, User};
+use model::{Destination, Name, Number, Numbering, Ported, Trunk, User};
 use rating::Role;
 use smallvec::SmallVec;
 use std::fmt;
@@ -93,6 +93,17 @@ pub struct Query<'a> {
     pub quality: Option<&'a Quality>,
 }
 
+/// What is known about a call from outside the tables.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Hints<'a> {
+    /// The routing number of the dialled number, from a lookup or a trusted peer. It overrides `[[ported]]`.
+    pub ported: Option<Ported>,
+    /// The trunks that a lookup chose for the dialled number, in order, instead of those of the plan's route.
+    pub route: &'a [String],
+    /// The call may be a callback from an emergency service, so it reaches the dialled DID whatever blocks it.
+    pub is_callback: bool,
+}
+
 /// The attempts for a call, in order. Never empty.
 #[derive(Clone, Debug, Default)]
 pub struct Plan {
@@ -104,6 +115,10 @@ pub struct Plan {
     pub number: Option<Arc<Number>>,
     /// Whether it is an emergency call, which bypasses all limits.
     pub emergency: bool,
+    /// Whether the emergency number is a test number.
+    pub is_test: bool,
+    /// For how many minutes a callback from the emergency service is expected.
+    pub callback_minutes: u32,
     /// Every trunk considered, with the reason why it is tried or skipped. Filled only to explain a route, as for
     /// `tandem route`.
     pub candidates: Vec<Candidate>,
@@ -205,6 +220,8 @@ pub struct Attempt {
     pub bill_to: Option<Arc<BillTo>>,
     /// The caller ID, which qualified rates depend on. Forwarding and redirection keep it.
     pub caller: CallerId,
+    /// [`Hints::ported`], by which that number is rated.
+    pub ported: Option<Ported>,
 }
 
 /// The account that pays for a leg, and the number that it asked for.
@@ -265,6 +282,7 @@ impl Attempt {
             is_ours,
             bill_to,
             caller: self.caller,
+            ported: self.ported,
         }
     }
 }

@@ -22,7 +22,7 @@ pub(crate) use plans::{Margin, PlanIndex};
 pub(crate) use screening::Screening;
 
 use crate::CallerId;
-use crate::plan::{Attempt, Forwarder, Missed, Origin, Plan, Query, Refusal};
+use crate::plan::{Attempt, Forwarder, Hints, Missed, Origin, Plan, Query, Refusal};
 use clock::Wall;
 use model::change::Change;
 use model::digits::{E164, Prefix};
@@ -349,7 +349,15 @@ impl View {
     /// # Errors
     /// As [`View::plan`].
     pub fn plan_from(&self, caller: CallerId, query: &Query<'_>) -> Result<Plan, Refusal> {
-        crate::plan::plan(self, query, caller, None).0
+        self.plan_with(caller, Hints::default(), query)
+    }
+
+    /// Like [`View::plan_from`], with what is known about the call from outside the tables.
+    ///
+    /// # Errors
+    /// As [`View::plan`].
+    pub fn plan_with(&self, caller: CallerId, hints: Hints<'_>, query: &Query<'_>) -> Result<Plan, Refusal> {
+        crate::plan::plan(self, query, caller, hints, None).0
     }
 
     /// Routes the leg that a customer, `query.origin`, requests by answering `redirected` with a 3xx. The customer pays
@@ -363,7 +371,14 @@ impl View {
         redirected: &Attempt,
         originator: &str,
     ) -> Result<Plan, Refusal> {
-        crate::plan::plan(self, query, redirected.caller, Some((redirected, originator))).0
+        crate::plan::plan(
+            self,
+            query,
+            redirected.caller,
+            Hints { ported: redirected.ported, ..Hints::default() },
+            Some((redirected, originator)),
+        )
+        .0
     }
 
     /// Plans a call and explains the decision on every trunk considered, even if the call is refused.
@@ -373,7 +388,8 @@ impl View {
 
     /// Like [`View::explain`], with the caller ID of [`View::plan_from`].
     pub fn explain_from(&self, caller: CallerId, query: &Query<'_>) -> (Result<Plan, Refusal>, Vec<crate::Candidate>) {
-        let (result, candidates) = crate::plan::plan(self, &Query { explain: true, ..*query }, caller, None);
+        let (result, candidates) =
+            crate::plan::plan(self, &Query { explain: true, ..*query }, caller, Hints::default(), None);
         match result {
             Ok(plan) => {
                 let candidates = plan.candidates.clone();

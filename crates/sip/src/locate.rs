@@ -52,6 +52,8 @@ pub struct Naptr {
     pub flags: String,
     /// `SIP+D2U`, `SIPS+D2T`, …
     pub service: String,
+    /// The substitution expression of an ENUM record (RFC 3402 §3.2); empty in records that lead to SRV.
+    pub regexp: String,
     /// The name to look SRV records up for.
     pub replacement: String,
 }

@@ -1,4 +1,4 @@
-//! Requests that we originate outside any call: OPTIONS to gateways and REGISTER to carriers.
+//! Requests that we originate outside any call: OPTIONS to gateways, REGISTER to carriers and INVITE to lookup servers.
 
 use crate::contexts::Contexts;
 use crate::outlet::Outlet;
@@ -54,15 +54,24 @@ impl Clients {
         waiting.is_some_and(|waiting| waiting.try_send(message).is_ok())
     }
 
+    /// Receives the responses with this branch, until the returned guard is dropped.
+    pub(crate) fn listen<'a>(&'a self, branch: &'a str) -> (mpsc::Receiver<Message>, Waiting<'a>) {
+        let (sender, responses) = mpsc::channel(RESPONSES);
+        self.waiting.lock().insert(branch.into(), sender);
+        (responses, Waiting { clients: self, branch })
+    }
+
+    /// The SIP timers of this node.
+    pub(crate) fn timers(&self) -> &sip::transaction::Timers {
+        &self.contexts.settings().timers
+    }
+
     /// Sends a request and waits for its final response, retransmitting by RFC 3261 §17.1.2.
     ///
     /// # Errors
     /// [`NoAnswer`].
     pub(crate) async fn request(&self, branch: &str, bytes: Bytes, to: Flow) -> Result<Message, NoAnswer> {
-        let (sender, mut responses) = mpsc::channel(RESPONSES);
-        self.waiting.lock().insert(branch.into(), sender);
-        let _waiting = Waiting { clients: self, branch };
-        let timers = &self.contexts.settings().timers;
+        let ((mut responses, _waiting), timers) = (self.listen(branch), self.timers());
         let mut transaction =
             ClientNonInvite::new(supervise::now().mono, bytes.clone(), to.transport.is_reliable(), timers);
         if self.outlet.send(bytes, &to) == Sent::Unreachable {
@@ -93,7 +102,7 @@ impl Clients {
 
 /// A guard that removes a request from the table of pending requests when the wait for its response ends, for any
 /// reason.
-struct Waiting<'a> {
+pub(crate) struct Waiting<'a> {
     clients: &'a Clients,
     branch: &'a str,
 }

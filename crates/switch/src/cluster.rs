@@ -6,6 +6,7 @@
 mod absence;
 mod auth_events;
 pub(crate) mod body;
+pub(crate) mod callbacks;
 pub(crate) mod carried;
 pub(crate) mod deliveries;
 mod follower;

@@ -21,6 +21,7 @@ use crate::trunks::{self, Acquired, Trunks, Waiter};
 use ::call::effect::Delivery;
 use ::call::effect::{Absent, AttemptFlags, Direction, Event, Reservations};
 use ::call::input::{Hop, Refused};
+use ::call::inquiry::{Inquiry, Reply};
 use ::call::record::Record;
 use ::call::{CallId, Effect, Input};
 use bytes::Bytes;
@@ -46,6 +47,8 @@ pub(crate) struct CallEffects {
     pub(crate) feed: Arc<Feed>,
     pub(crate) fraud: Arc<FraudFeed>,
     pub(crate) deliveries: Deliveries,
+    pub(crate) lookups: crate::lookups::Lookups,
+    pub(crate) callbacks: crate::cluster::callbacks::SharedCallbacks,
     /// The SIP traces.
     pub(crate) traces: Arc<Traces>,
 }
@@ -166,6 +169,10 @@ impl CallEffects {
             }),
             Effect::Delivered(delivery) => self.done(|| self.deliveries.remember(now.mono, delivery)),
             Effect::CheckDelivery(delivery) => self.check_delivery(me(slot, actor), now, delivery),
+            Effect::Inquire { id, inquiry } => self.inquire(me(slot, actor), id, *inquiry),
+            Effect::ExpectCallback { number, period } => {
+                self.done(|| self.callbacks.expect(&self.outlet.cluster, now.mono, number, period))
+            }
             Effect::Reserve { attempt, wants } => self.reserve(slot, me(slot, actor), attempt, &wants),
             Effect::AwaitReconnect(absent) => self.done(|| {
                 if let Some(me) = me(slot, actor) {
@@ -265,6 +272,19 @@ impl CallEffects {
             me.tell(CallMessage::Input(Box::new(Input::DeliveryChecked(original))));
         });
         Performed::Done
+    }
+
+    /// Starts an inquiry. Its reply is returned at once if it is known, and otherwise sent to the call later.
+    fn inquire(&self, me: Option<CallRef>, id: u32, inquiry: Inquiry) -> Performed {
+        let Some(me) = me else { return Performed::Done };
+        let input = move |reply| Input::Replied { id, reply: Box::new(reply) };
+        let later = move |reply| _ = me.tell(CallMessage::Input(Box::new(input(reply))));
+        let known = match inquiry {
+            Inquiry::Lookup(request) => {
+                self.lookups.start(request, move |outcome| later(Reply::Lookup(outcome))).map(Reply::Lookup)
+            }
+        };
+        known.map_or(Performed::Done, |reply| Performed::Answer(input(reply)))
     }
 
     fn admit(self: &Arc<Self>, me: &CallRef, from: &Target, now: Now) -> Performed {
@@ -470,8 +490,8 @@ impl Purpose {
         matches!(self, Self::Seize { urge, .. } if urge.has_others)
     }
 
-    /// Whether the channel is for an emergency call, which bypasses all limits.
+    /// Whether the channel is for an emergency call or its callback, which bypass all limits.
     pub(crate) const fn is_emergency(&self) -> bool {
-        matches!(self, Self::Seize { urge, .. } if urge.is_emergency)
+        matches!(self, Self::Seize { urge, .. } if urge.is_emergency || urge.is_callback)
     }
 }

@@ -22,6 +22,7 @@ pub mod feed;
 mod forward_invite;
 pub mod fraud_feed;
 mod hops;
+mod lookups;
 mod media;
 pub mod node;
 mod outlet;

@@ -331,6 +331,7 @@ fn settle(calls: &Calls) {
     calls.contexts.settle(Settings {
         challenger: Challenger::new(secret, model::REALM, NONCE),
         auth: Arc::clone(&calls.contexts.auth),
+        callbacks: Arc::clone(&calls.effects.callbacks.list),
         test_calls: Arc::clone(&calls.contexts.test_calls),
         quality: Arc::clone(&calls.effects.trunks.quality),
         key_secret: Some(KeySecret::new(chance::with(|random| random.random()))),
@@ -398,6 +399,8 @@ fn assemble(
     let traces = Arc::new(Traces::new(options.ladder, collectors.0, collectors.1));
     let feed = Arc::clone(&contacts.feed);
     let effects = CallEffects {
+        lookups: crate::lookups::Lookups::new(tables.clone(), Arc::clone(&clients), resolver.clone()),
+        callbacks: crate::cluster::callbacks::SharedCallbacks::default(),
         outlet: Arc::clone(&outlet),
         trunks: Arc::clone(&trunks),
         registrar: Arc::clone(&registrar),

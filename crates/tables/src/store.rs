@@ -128,6 +128,7 @@ fn delete_row(batch: &mut Batch, key: &RowKey) {
         | RowKey::Dno(_)
         | RowKey::Screen(_)
         | RowKey::Exchange { .. }
+        | RowKey::Lookup(_)
         | RowKey::Webhook(_) => return,
         RowKey::Zone(_) | RowKey::State(_) | RowKey::Band(_) | RowKey::Announcement(_) | RowKey::Schedule(_) => return,
     };

@@ -44,6 +44,10 @@ impl Books {
 /// The node's simulated conditions and failures.
 #[derive(Clone, Debug, Default)]
 pub struct Policy {
+    /// The inquiries that calls have made.
+    pub inquiries: Vec<call::inquiry::Inquiry>,
+    /// The replies to the next inquiries; `None` for one that gets none.
+    pub replies: std::collections::VecDeque<Option<call::inquiry::Reply>>,
     /// The ingress trunk's rejection, if any.
     pub admit: Option<Refused>,
     /// Trunks that have no channel.
@@ -457,6 +461,11 @@ impl Node {
             Effect::CheckDelivery(claim) => {
                 Some(Input::DeliveryChecked(self.policy.deliveries.contains(&claim).then_some(claim.caller)))
             }
+            Effect::Inquire { id, inquiry } => {
+                self.policy.inquiries.push(*inquiry);
+                self.policy.replies.pop_front().flatten().map(|reply| Input::Replied { id, reply: reply.into() })
+            }
+            Effect::ExpectCallback { .. } => None,
             Effect::Checkpoint(_) | Effect::Note(_) => None,
             Effect::Ended => {
                 *ended = true;

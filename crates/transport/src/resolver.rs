@@ -108,6 +108,12 @@ impl Resolver {
         }
     }
 
+    /// Queries the NAPTR records of an ENUM domain (RFC 6116); `None` if no name server gives an answer. They are not
+    /// cached, because phone numbers would displace the records of gateways.
+    pub async fn enum_records(&self, domain: &str) -> Option<Vec<sip::locate::Naptr>> {
+        self.dns.uncached_naptr(domain).await
+    }
+
     /// Our transports in the order of preference, each once.
     fn transports(&self) -> Vec<Transport> {
         let mut transports: Vec<Transport> = Vec::new();

@@ -80,7 +80,13 @@ mod tests {
     fn block_lists_hold_for_caller_and_called_but_not_for_emergency_calls() {
         let blocking =
             Screen { block_called: prefixes(&["881", "112"]), block_caller: prefixes(&["4470"]), ..Screen::default() };
-        let emergency = Emergency { number: "112".parse().unwrap(), trunks: Vec::new(), country: None };
+        let emergency = Emergency {
+            number: "112".parse().unwrap(),
+            trunks: Vec::new(),
+            country: None,
+            test: false,
+            callback_minutes: 0,
+        };
         let screens = [blocking, Screen { emergency: vec![emergency], ..Screen::default() }];
         let check =
             |caller: &str, called: &str| blocks(&screens, Some(Prefix::leading(caller)), Prefix::leading(called));

@@ -5,8 +5,9 @@ use crate::context::Env;
 use crate::identity::numbers;
 use crate::identity::source::Source;
 use crate::media::{Codecs, codecs_of};
-use crate::record::StirRecord;
+use crate::record::{EmergencyRole, Findings, StirRecord};
 use clock::Wall;
+use model::{E164, Ported};
 use sip::session_timer::Policy;
 use sip::{Flow, Message, Name};
 use smallvec::SmallVec;
@@ -34,6 +35,8 @@ pub(crate) struct Caller {
     /// The claims of the caller's STIR/SHAKEN signature, and the result of its verification.
     pub(crate) stir: Option<Box<StirRecord>>,
     pub(crate) lrn: Arc<str>,
+    /// The results of lookups, and the details of an emergency call.
+    pub(crate) findings: Option<Box<Findings>>,
     pub(crate) call_id: Arc<str>,
     /// Our tag towards the caller. An early dialog for an additional fork gets a different tag.
     pub(crate) tag: Arc<str>,
@@ -93,6 +96,7 @@ impl Caller {
             hidden: identity.privacy || identity.from.is_none(),
             identity,
             lrn: Arc::default(),
+            findings: None,
             call_id: invite.call_id().into(),
             tag,
             options: supported,
@@ -101,6 +105,31 @@ impl Caller {
             emergency: false,
             told: Box::default(),
         }
+    }
+
+    /// The number that is presented to the callee, even if it is withheld.
+    pub(crate) fn number(&self) -> Option<E164> {
+        self.identity.asserted.as_ref().or(self.identity.from.as_ref())?.parse().ok()
+    }
+
+    /// The dialled number with its LRN, if that comes from a lookup or a trusted peer.
+    pub(crate) fn ported(&self) -> Option<Ported> {
+        Some(Ported { lrn: self.findings.as_ref()?.lrn()?, number: self.called.parse().ok()? })
+    }
+
+    /// Whether the call may be a callback from an emergency service, and so passes blocks and limits.
+    pub(crate) fn is_callback(&self) -> bool {
+        self.findings.as_ref().is_some_and(|findings| findings.emergency() == EmergencyRole::Callback)
+    }
+
+    /// Whether an attempt delivers a callback to one of our customers. A leg that forwards it elsewhere is an ordinary one.
+    pub(crate) fn is_callback_to(&self, attempt: &routing::Attempt) -> bool {
+        attempt.plan.is_none() && self.is_callback()
+    }
+
+    /// Whether the call needs an ingress channel. Emergency calls and their callbacks never wait for one.
+    pub(crate) fn needs_channel(&self, env: &Env<'_>) -> bool {
+        !env.view.is_emergency(&self.called) && !self.is_callback()
     }
 
     /// Records the To tags of early dialogs that we have ended without notifying the caller.
@@ -117,6 +146,7 @@ impl Caller {
         self.options = SmallVec::new();
         self.required = SmallVec::new();
         self.codecs = None;
+        self.findings = self.findings.take().map(|known| known.for_cdr().into());
         self.told = Box::default();
     }
 }

@@ -133,6 +133,8 @@ impl<'a> TopologyHiding<'a> {
                 Treatment::Passes if field.name == Name::RetryAfter && matches!(message.code(), Some(500..600)) => {
                     false
                 }
+                // It refers to a body part or a location server by a name that often contains the caller's host.
+                Treatment::Passes if self.is_emergency && name.eq_ignore_ascii_case(b"Geolocation") => true,
                 Treatment::Passes => !self.tells(value),
                 Treatment::Personal => !self.hidden,
                 Treatment::Signature => self.is_signed,

@@ -25,6 +25,9 @@ pub struct Extension {
     /// The row was restored from a replica after it had been written to a CSV file, so only the sinks still need it.
     #[prost(bool, tag = "130")]
     pub is_exported: bool,
+    /// The results of lookups, and the details of an emergency call.
+    #[prost(message, optional, boxed, tag = "210")]
+    pub findings: Option<Box<super::Findings>>,
     /// The headers that trunk rules recorded.
     #[prost(message, repeated, tag = "190")]
     pub headers: Vec<RecordedHeader>,

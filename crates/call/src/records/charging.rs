@@ -205,6 +205,7 @@ impl Callee {
             is_ours,
             bill_to: None,
             caller: caller.identity.caller_id(),
+            ported: None,
         };
         env.view.deal(&sale).map(Arc::new)
     }
@@ -231,6 +232,7 @@ fn dialled_deal(env: &Env<'_>, caller: &Caller) -> Option<Deal> {
         is_ours: false,
         bill_to: Some(&bill_to),
         caller: caller.identity.caller_id(),
+        ported: caller.ported(),
     })
 }
 
@@ -285,6 +287,7 @@ pub(crate) fn row(
     let headers =
         core.recorded.iter().filter(|header| [0, callee.attempt].contains(&header.attempt)).cloned().collect();
     let [unrated_sell_destination, unrated_buy_destination] = callee.unrated.map(|name| name.as_str().to_owned());
+    let findings = caller.findings.as_ref().filter(|_| callee.payer.is_none()).map(|known| known.for_cdr().into());
     Row {
         call: core.id,
         attempt: callee.attempt.max(1),
@@ -321,6 +324,7 @@ pub(crate) fn row(
             destination,
             ingress_user,
             egress_user,
+            findings,
             stir: stir(caller, callee),
             headers,
             unrated_sell_destination,

@@ -7,6 +7,7 @@ use crate::context::Env;
 use crate::core::Core;
 use crate::core::caller::Caller;
 use crate::effect::{Effect, Reservations};
+use crate::record::CallDirection;
 use crate::records::answered::Connected;
 use crate::records::charging::Callee;
 use crate::records::meter::{Meter, Meters, Price};
@@ -18,12 +19,17 @@ impl Callee {
     /// Starts reserving credit for a leg that was just answered. The total includes the attempt's reservation.
     pub(crate) fn begin_to_pay(&mut self, core: &mut Core, env: &Env<'_>) {
         let now = env.now.mono;
-        self.meters = self.new_meters(env);
+        self.meters = self.new_meters(env, core.caller.as_deref());
         self.meters.iter_mut().for_each(|meter| meter.look(now));
         self.ask(core, now);
     }
 
-    fn new_meters(&self, env: &Env<'_>) -> Meters {
+    /// An emergency callback to one of our customers has none: it is charged, but never ended for lack of credit.
+    fn new_meters(&self, env: &Env<'_>, caller: Option<&Caller>) -> Meters {
+        let is_inbound = self.payer.is_none() && self.destination.direction() == CallDirection::Inbound;
+        if is_inbound && caller.is_some_and(Caller::is_callback) {
+            return Meters::default();
+        }
         self.deal.iter().flat_map(|deal| Price::all(env, deal, self.started)).map(Meter::new).collect()
     }
 
@@ -86,10 +92,10 @@ impl Connected {
 
     /// Restores the legs' credit reservations from a checkpoint. `reserved` returns the amount, given the index of the
     /// leg's CDR row and an account.
-    pub(crate) fn resume_paying(&mut self, env: &Env<'_>, reserved: impl Fn(usize, &str) -> Money) {
+    pub(crate) fn resume_paying(&mut self, env: &Env<'_>, caller: &Caller, reserved: impl Fn(usize, &str) -> Money) {
         for (at, callee) in self.callees_mut().enumerate() {
             let Some(answered) = callee.answered_mono else { continue };
-            callee.meters = callee.new_meters(env);
+            callee.meters = callee.new_meters(env, Some(caller));
             for meter in callee.meters.iter_mut() {
                 meter.reserve(env.now.mono, answered, reserved(at, meter.account()));
             }
@@ -106,7 +112,8 @@ impl Connected {
 /// The credit reservations that an attempt needs before it starts. `payer` is the transferor; without one, the caller
 /// pays.
 pub(crate) fn wanted(core: &Core, env: &Env<'_>, payer: Option<&Caller>, plan: &Attempt) -> Reservations {
-    let Some(caller) = payer.or(core.caller.as_deref()).filter(|caller| !caller.emergency) else {
+    let pays_first = |caller: &&Caller| !caller.emergency && !caller.is_callback_to(plan);
+    let Some(caller) = payer.or(core.caller.as_deref()).filter(pays_first) else {
         return Reservations::new();
     };
     let at = if payer.is_some() { env.now.wall } else { caller.started };

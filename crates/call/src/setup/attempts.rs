@@ -7,6 +7,7 @@ use crate::core::caller::Caller;
 use crate::effect::AttemptFlags;
 use crate::note::Note;
 use crate::records::paying;
+use crate::setup::emergency;
 use routing::Attempt;
 use sip::Message;
 use trunk::Failure;
@@ -21,7 +22,8 @@ impl Core {
             return None;
         }
         let (plan, has_others) = route.next()?;
-        let urge = AttemptFlags { has_others, is_emergency };
+        let is_callback = payer.or(self.caller.as_deref()).is_some_and(|caller| caller.is_callback_to(&plan));
+        let urge = AttemptFlags { has_others, is_emergency, is_callback };
         route.made += 1;
         let since = route.since;
         self.unfit = None;
@@ -43,10 +45,11 @@ impl Core {
 
     /// Computes the `AttemptFlags` of the current attempt: whether other attempts remain, and whether this is an
     /// emergency call.
-    pub(crate) fn urge(&self) -> AttemptFlags {
+    pub(crate) fn urge(&self, attempt: &Attempt) -> AttemptFlags {
         AttemptFlags {
             has_others: self.route.as_ref().is_some_and(|route| !route.attempts.is_empty()),
             is_emergency: self.caller.as_ref().is_some_and(|caller| caller.emergency),
+            is_callback: self.caller.as_ref().is_some_and(|caller| caller.is_callback_to(attempt)),
         }
     }
 
@@ -84,6 +87,9 @@ impl Core {
     pub(crate) fn reroute(&mut self, env: &Env<'_>, dialled: &str, attempt: &Try, failure: Failure) -> bool {
         let Some(route) = &mut self.route else { return false };
         if attempt.urge.is_emergency {
+            if self.caller.as_deref_mut().is_some_and(|caller| emergency::drops_location(caller, attempt, failure)) {
+                route.attempts.push_front(attempt.plan.clone());
+            }
             // The attempt timed out early in favour of other routes. If they fail too, retry it with the full timeout.
             let is_silent = matches!(failure, Failure::Timeout | Failure::Absent) && !attempt.hops.is_empty();
             if attempt.urge.has_others && is_silent {

@@ -7,8 +7,9 @@ use crate::core::Core;
 use crate::core::caller::Caller;
 use crate::identity::numbers;
 use crate::identity::source::Source;
+use crate::setup::portability;
 use model::country::is_american_alone;
-use routing::{CallerId, Origin, Plan, Query, Refusal};
+use routing::{CallerId, Hints, Origin, Plan, Query, Refusal};
 use sip::param::Params;
 use sip::uri::unescape;
 
@@ -23,7 +24,14 @@ impl Core {
 pub(crate) fn plan(env: &Env<'_>, caller: &Caller, seed: u64) -> Result<Plan, Refusal> {
     let shown = caller.identity.asserted.as_deref().or(caller.identity.from.as_deref()).unwrap_or("");
     let query = Query { caller: shown, ..query(env, numbers::origin(&caller.source), &caller.called, seed) };
-    env.view.plan_from(caller.identity.caller_id(), &query)
+    let route = caller.findings.as_ref().map_or(&[][..], |findings| &findings.route);
+    let hints = Hints { ported: caller.ported(), route, is_callback: caller.is_callback() };
+    let plan = |hints| env.view.plan_with(caller.identity.caller_id(), hints, &query);
+    match plan(hints) {
+        // A routing number without a route is ignored (RFC 4694 §5.1).
+        Err(Refusal::NoRoute) if hints.ported.is_some() => plan(Hints { ported: None, ..hints }),
+        planned => planned,
+    }
 }
 
 /// Whether the portability and trunk group `parameters` of the number that `caller` dialled may be passed on. The
@@ -38,6 +46,10 @@ pub(crate) fn passes_parameters(env: &Env<'_>, caller: &Caller, parameters: &str
     }
     let Some(parameters) = unescape(parameters) else { return false };
     let parameters = Params::new(&parameters);
+    let has_portability = parameters.iter().any(|(name, _)| portability::is_parameter(name));
+    if has_portability && !portability::trusts_caller(env, &caller.source) {
+        return false;
+    }
     let context = parameters.get("rn-context").filter(|context| context.starts_with('+'));
     let notation = numbers::notation(env, &caller.source);
     let is_blocked = |rn: &str| {

@@ -8,14 +8,14 @@
 //! No target is tried twice (RFC 3261 §8.1.3.4). The same number counts as a new target if the 3xx adds a routing
 //! number (RFC 4694), as number portability servers do, or an Identity signature (RFC 8224), as STIR signing services
 //! do. The signature may be a header of the 3xx or embedded in its Contact (RFC 3261 §19.1.1). Every later attempt to
-//! that number carries it, on any trunk.
+//! that number carries it, on any trunk. A trusted trunk's routing number also replaces the route (`portability.rs`).
 
 use crate::context::Env;
 use crate::core::Core;
 use crate::core::attempt::{Route, Signature, Try, trunk_of};
 use crate::identity::numbers;
 use crate::identity::source::Source;
-use crate::setup::gate;
+use crate::setup::{gate, portability};
 use model::Redirect;
 use routing::{Attempt, Origin, Refusal, Target};
 use sip::addr::NameAddr;
@@ -56,6 +56,13 @@ pub(crate) fn follow(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &Me
     let is_for_carrier = core.caller.as_ref().is_some_and(|caller| !gate::dials_through_us(&caller.source));
     let is_metered = is_customer && is_for_carrier && gate::is_metered(env, &sender);
     let followed = if is_passed && !is_metered { Followed::No } else { insert(core, env, attempt, message) };
+    if !is_passed && !is_customer {
+        match portability::read_redirect(core, env, attempt, message, followed == Followed::Yes) {
+            Err(refusal) if refusal.is_forbidden() => return Followed::Refused(FORBIDDEN),
+            Err(_) => return Followed::Refused(UNAVAILABLE),
+            Ok(()) => {}
+        }
+    }
     if followed != Followed::No || !is_customer {
         return followed;
     }

@@ -19,7 +19,7 @@ use crate::media::{Codecs, Services, Way, codecs_of, is_keyed, is_shaken};
 use crate::message::body;
 use crate::message::topology_hiding::{TopologyHiding, home, is_trusted, keeps_signature};
 use crate::note::Note;
-use crate::setup::{gate, redirect, reliability};
+use crate::setup::{emergency, gate, lookups, portability, redirect, reliability};
 use bytes::Bytes;
 use model::{Egress, Identity, Notation, RequestUri, Srtp, Trunk};
 use routing::{Missed, Target};
@@ -184,10 +184,19 @@ pub(crate) fn forward(
     content: &Content<'_>,
 ) -> Result<(), Failure> {
     let Some(caller) = core.caller.take() else { return Err(Failure::Transport) };
+    let location = emergency::attach(env, &caller, attempt, (content.content_type, content.body));
+    let located =
+        location.as_ref().map(|with| Content { content_type: &with.content_type, body: &with.body, ..*content });
+    let content = located.as_ref().unwrap_or(content);
+    let name = lookups::display_name(&caller);
     let mut said = Said::of(invite);
+    if let Some(name) = &name {
+        (said.from, said.asserted) = (name, name);
+    }
     if !gate::passes_parameters(env, &caller, &said.parameters) {
         said.parameters.clear();
     }
+    portability::add_parameters(&caller, &attempt.plan, &mut said.parameters);
     let callee = Source::at(&attempt.plan.target);
     // A signature contains the caller ID, so omit it if that is withheld from this callee.
     let signatures = redirect::signatures(core, &attempt.plan.called, is_trusted(&callee) || !caller.hidden);
@@ -199,6 +208,7 @@ pub(crate) fn forward(
     }
     let sent = send(core, env, &caller, &said, attempt, content, |builder, host| {
         TopologyHiding::of_setup(env, &caller, invite, host, &callee).copy(builder, invite);
+        location.iter().for_each(|location| location.add_headers(builder));
         signatures.iter().for_each(|identity| builder.add(Name::Identity, identity));
     });
     core.caller = Some(caller);

@@ -5,7 +5,7 @@ use crate::core::Core;
 use crate::core::event::Event;
 use crate::effect::{Delivery, Effect};
 use crate::record::EndedBy;
-use crate::state::{Clearing, Seizing, State};
+use crate::state::{Clearing, Inquiring, Seizing, State};
 use clock::Instant;
 
 /// Waiting for the ingress channel or the caller ID check.
@@ -27,14 +27,13 @@ impl Admitting {
 
     /// Requests the caller's channel, or routes the call at once if it needs none.
     pub(super) fn enter(core: &mut Core, env: &Env<'_>, since: Instant) -> State {
-        // Emergency calls never wait for a channel.
-        let caller = core.caller.as_ref().filter(|caller| !env.view.is_emergency(&caller.called));
+        let caller = core.caller.as_ref().filter(|caller| caller.needs_channel(env));
         match caller.and_then(|caller| caller.source.place(env.view)) {
             Some(place) => {
                 core.resources.admit(&mut core.out, place);
                 State::Admitting(Self::new(env, since))
             }
-            None => Seizing::plan(core, env, Ok(()), since),
+            None => Inquiring::enter(core, env, since),
         }
     }
 
@@ -52,6 +51,7 @@ impl Admitting {
     pub(super) fn on_event(self, core: &mut Core, env: &Env<'_>, event: Event) -> State {
         match event {
             Event::Admitted(_) if self.is_checking_delivery => Self::enter(core, env, self.since),
+            Event::Admitted(Ok(())) => Inquiring::enter(core, env, self.since),
             Event::Admitted(result) => Seizing::plan(core, env, result, self.since),
             Event::Cancelled { .. } => Clearing::cancelled(core, env),
             Event::Hangup { reason } => Clearing::ended_early(core, env, 503, 41, EndedBy::Switch, reason),

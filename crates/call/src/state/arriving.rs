@@ -71,6 +71,9 @@ fn arrive(core: &mut Core, env: &Env<'_>, invite: &Arc<Message>, flow: &Flow) ->
     let Ok(invite) = &adopt(core, env, source, server, invite, flow) else {
         return Clearing::refused(core, env, 513, 127, "too large for the trunk's rules");
     };
+    if let Some(caller) = &mut core.caller {
+        crate::setup::emergency::recognise_callback(env, caller, invite);
+    }
     let claim = core.caller.as_ref().and_then(|caller| forwarded::claim(env, caller, invite));
     if let Some(state) = refuse_unfit(core, env, invite) {
         return state;

@@ -10,7 +10,7 @@ use crate::note::Note;
 use crate::record::EndedBy;
 use crate::records::charging::Ending;
 use crate::records::paying;
-use crate::setup::{blocking, gate};
+use crate::setup::{blocking, emergency, gate};
 use crate::state::{Anchoring, Announcing, Clearing, State};
 use clock::Instant;
 use routing::Target;
@@ -51,6 +51,9 @@ impl Seizing {
                 let (lrn, emergency) = (caller.lrn.clone(), plan.emergency);
                 let planned = u32::try_from(plan.attempts.len()).unwrap_or(u32::MAX);
                 core.note(Note::Planned { attempts: planned, lrn, emergency });
+                if emergency {
+                    emergency::prepare(core, env, &plan);
+                }
                 core.route = Some(Box::new(Route::new(plan.attempts, since)));
                 Self::next(core, env).unwrap_or_else(|| Clearing::refused(core, env, 404, 3, "no route"))
             }
@@ -68,7 +71,7 @@ impl Seizing {
     /// Resumes the attempt that was in progress on the call's previous node. Any channel that it held there is already
     /// acquired here. Hops that used that node's connections, and a SIP user's contacts, must be looked up again.
     pub(crate) fn resume(core: &mut Core, env: &Env<'_>, mut attempt: Try) -> State {
-        attempt.urge = core.urge();
+        attempt.urge = core.urge(&attempt.plan);
         let number = attempt.number;
         let is_seized = matches!(core.resources.seized_target(number), Some(Target::Trunk(_)));
         if is_seized && !attempt.hops.is_empty() && attempt.hops.iter().all(|hop| hop.flow.is_none()) {

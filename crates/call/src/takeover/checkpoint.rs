@@ -102,9 +102,12 @@ fn snapshot(core: &Core, state: &State, moving: Option<&Moving>, now: Now) -> Op
     let caller = core.caller.as_deref()?;
     let progress = match state {
         State::Arriving | State::PagerMessage(_) | State::Clearing(_) | State::Over => return None,
-        State::Admitting(_) | State::Seizing(_) | State::Anchoring(_) | State::Trying(_) | State::Announcing(_) => {
-            Progress::Setup(Box::new(setup(core, state, now)?))
-        }
+        State::Admitting(_)
+        | State::Inquiring(_)
+        | State::Seizing(_)
+        | State::Anchoring(_)
+        | State::Trying(_)
+        | State::Announcing(_) => Progress::Setup(Box::new(setup(core, state, now)?)),
         State::Answering(state) => {
             let held = held(core, &state.call, None, now)?;
             Progress::Established(Box::new(Established { answer: answer_out(core), ..held }))
@@ -118,6 +121,7 @@ fn snapshot(core: &Core, state: &State, moving: Option<&Moving>, now: Now) -> Op
             Progress::Established(Box::new(held(core, state.call(), Some(transfer), now)?))
         }
     };
+    let findings = caller.findings.clone();
     let (is_user, name) = match &caller.source {
         Source::Trunk(trunk) => (false, trunk.name.clone()),
         Source::User(user) => (true, user.name.clone()),
@@ -171,6 +175,7 @@ fn snapshot(core: &Core, state: &State, moving: Option<&Moving>, now: Now) -> Op
             received_stir: core.caller.as_ref().and_then(|caller| caller.stir.clone()),
             signed,
             other_signed,
+            findings,
         },
     })
 }
@@ -318,6 +323,7 @@ pub(super) fn setup(core: &Core, state: &State, now: Now) -> Option<Setup> {
         State::Arriving
         | State::PagerMessage(_)
         | State::Admitting(_)
+        | State::Inquiring(_)
         | State::Announcing(_)
         | State::Answering(_)
         | State::Connected(_)

@@ -40,6 +40,9 @@ pub(crate) struct Extension {
     /// The headers that trunk rules have copied for the CDR.
     #[prost(message, repeated, tag = "190")]
     pub(crate) recorded: Vec<RecordedHeader>,
+    /// The results of lookups, and the details of an emergency call.
+    #[prost(message, optional, boxed, tag = "210")]
+    pub(crate) findings: Option<Box<crate::record::Findings>>,
 }
 
 /// The parts of one open CDR's [`rating::Deal`] that its fixed-order encoding leaves out.

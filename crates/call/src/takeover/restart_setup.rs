@@ -8,11 +8,13 @@ use crate::core::leg::Leg;
 use crate::core::transactions::Client;
 use crate::core::{Core, response_flow};
 use crate::effect::{Effect, MediaSide, Point};
-use crate::state::{Admitting, Seizing, State};
+use crate::setup::{emergency, lookups};
+use crate::state::{Admitting, Inquiring, Seizing, State};
 use crate::takeover::format::{AttemptPart, Out, Setup, TryPart};
 use crate::takeover::restore::{restore_leg, restore_target};
 use crate::takeover::undo::{Restored, Undone, moved, recall, surrender_spare};
 use clock::{Instant, Now, Wall};
+use model::Ported;
 use rating::Role;
 use routing::{Attempt, BillTo, CallerId};
 use sip::{Flow, Message, Method, Name, Transport};
@@ -38,7 +40,7 @@ pub(crate) fn begin(core: &mut Core, env: &Env<'_>, state: Admitting, undone: Op
     for part in setup.early {
         end_early(core, env, restore_leg(part, Duration::ZERO, env.now.mono));
     }
-    let caller = core.caller_id();
+    let caller = (core.caller_id(), core.caller.as_deref().and_then(Caller::ported));
     let attempts: Vec<_> = setup.route.attempts.iter().map(|part| restore_attempt(env, part, caller)).collect();
     let (made, redirects, signatures) = (setup.route.made, setup.route.redirects, setup.signatures);
     match setup.attempt {
@@ -55,14 +57,14 @@ pub(crate) fn begin(core: &mut Core, env: &Env<'_>, state: Admitting, undone: Op
 
 /// Admits a call for which no attempt had started, like a new call.
 fn admit(core: &mut Core, env: &Env<'_>, state: Admitting) -> State {
-    let caller = core.caller.as_ref().filter(|caller| !env.view.is_emergency(&caller.called));
+    let caller = core.caller.as_ref().filter(|caller| caller.needs_channel(env));
     let place = caller.and_then(|caller| caller.source.place(env.view));
     match place.filter(|_| core.resources.admitted_trunk().is_none()) {
         Some(place) => {
             core.resources.admit(&mut core.out, place);
             State::Admitting(state)
         }
-        None => Seizing::plan(core, env, Ok(()), state.since()),
+        None => Inquiring::enter(core, env, state.since()),
     }
 }
 
@@ -82,14 +84,17 @@ fn adopt_caller(core: &mut Core, env: &Env<'_>, setup: &Setup) {
         server.to = response_flow(&flow, &invite);
     }
     let caller = Caller::of_invite(env, former.source, former.server, &invite, &flow, tag);
-    core.caller = Some(Box::new(Caller {
+    let caller = core.caller.insert(Box::new(Caller {
         started: former.started,
+        findings: former.findings,
         lrn: former.lrn,
         stir: former.stir,
         emergency: former.emergency,
         told: setup.told.as_slice().into(),
         ..caller
     }));
+    emergency::present_callback(caller);
+    lookups::allow_name(caller);
 }
 
 /// The flow for responses to the caller's INVITE after a takeover. If its connection is gone, a new one is opened to
@@ -142,7 +147,7 @@ fn end_early(core: &mut Core, env: &Env<'_>, mut leg: Leg) {
     core.begin(client, bye);
 }
 
-fn restore_try(env: &Env<'_>, part: TryPart, caller: CallerId, since: Instant) -> Try {
+fn restore_try(env: &Env<'_>, part: TryPart, caller: (CallerId, Option<Ported>), since: Instant) -> Try {
     let then = |(wall, ago): (Wall, Duration)| Now { mono: past(env.now.mono, ago), wall };
     let mut attempt = Try::new(part.number, restore_attempt(env, &part.plan, caller), then(part.started), since);
     attempt.hops = part.hops.into();
@@ -151,7 +156,7 @@ fn restore_try(env: &Env<'_>, part: TryPart, caller: CallerId, since: Instant) -
     attempt
 }
 
-fn restore_attempt(env: &Env<'_>, part: &AttemptPart, caller: CallerId) -> Attempt {
+fn restore_attempt(env: &Env<'_>, part: &AttemptPart, (caller, ported): (CallerId, Option<Ported>)) -> Attempt {
     let forwarded_by = part.forwarded_by.and_then(|number| env.view.number(number).cloned());
     // An older release does not store the payer. Its rule was that the account of a forwarding DID pays.
     let by_forwarder = || {
@@ -173,5 +178,6 @@ fn restore_attempt(env: &Env<'_>, part: &AttemptPart, caller: CallerId) -> Attem
         bill_to: part.bill_to.clone().or_else(by_forwarder),
         forwarded_by,
         caller,
+        ported,
     }
 }

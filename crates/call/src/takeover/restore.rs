@@ -48,6 +48,7 @@ pub(crate) fn restore(snapshot: Snapshot, age: Duration, env: &Env<'_>) -> Parts
     let has_channel = snapshot.caller.has_channel;
     let mut caller = restore_caller(snapshot.caller, env);
     caller.stir = snapshot.extension.received_stir;
+    caller.findings = snapshot.extension.findings;
     let admitted = caller.source.trunk().filter(|_| has_channel).cloned();
     let mut undone = Undone { invites: snapshot.invites, transfer: None, setup: None, answer: None };
     let state = match snapshot.progress {
@@ -81,7 +82,7 @@ pub(crate) fn restore(snapshot: Snapshot, age: Duration, env: &Env<'_>) -> Parts
             restore_deals(&mut held, snapshot.deals, &caller, env);
             let mut call = restore_held(&mut core, env, *held, age, admitted);
             let legs = &snapshot.extension.leg_charges;
-            call.resume_paying(env, |leg, account| reserved(&snapshot.reserved, legs, leg, account));
+            call.resume_paying(env, &caller, |leg, account| reserved(&snapshot.reserved, legs, leg, account));
             core.media.security = snapshot.security;
             core.media.set_services(
                 snapshot.extension.services.as_ref().map(|stored| Services::restored(stored, env.now.mono, age)),
@@ -176,6 +177,7 @@ fn restore_caller(part: CallerPart, env: &Env<'_>) -> Caller {
         identity: trunk::Identity::default(),
         stir: None,
         lrn: part.lrn,
+        findings: None,
         call_id: part.call_id,
         tag: part.tag,
         options: SmallVec::new(),

@@ -253,6 +253,7 @@ fn payer(core: &Core, env: &Env<'_>, by: MediaSide, asked: &Asked, message: &Mes
         identity,
         lrn: Arc::default(),
         stir: None,
+        findings: None,
         call_id: message.call_id().into(),
         tag: Arc::default(),
         options: SmallVec::new(),

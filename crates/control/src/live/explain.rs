@@ -232,6 +232,7 @@ fn name_of(note: &Note) -> Option<String> {
         }),
         Note::Stir { .. }
         | Note::Rule { .. }
+        | Note::Found { .. }
         | Note::TurnedAway { .. }
         | Note::Planned { .. }
         | Note::PutOff { .. }
@@ -283,6 +284,7 @@ fn words(note: &Note) -> (String, &'static str, String) {
             let leg = if *attempt == 0 { "a".to_owned() } else { format!("b{attempt}") };
             (leg, "rule", crate::invite_preview::rule_text(*attempt, trunk, *rule, what))
         }
+        Note::Found { what } => (String::new(), "plan", what.to_string()),
         Note::PutOff { attempt } => {
             let text = "currently unavailable; the others are tried first".to_owned();
             (format!("b{attempt}"), "attempt", text)

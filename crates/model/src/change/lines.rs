@@ -40,7 +40,12 @@ impl Change {
             }
             RowKey::Deck(name) => with_count(key, before.decks().get(name).map_or(0, |deck| deck.len()), "rate"),
             RowKey::Rate { .. } | RowKey::Route { .. } | RowKey::Account(_) | RowKey::Trunk(_) => format!("- {key}"),
-            RowKey::Number(_) | RowKey::User(_) | RowKey::Ported(_) | RowKey::Dno(_) | RowKey::Screen(_) => {
+            RowKey::Number(_)
+            | RowKey::User(_)
+            | RowKey::Ported(_)
+            | RowKey::Dno(_)
+            | RowKey::Lookup(_)
+            | RowKey::Screen(_) => {
                 format!("- {key}")
             }
             RowKey::Exchange { .. } | RowKey::Webhook(_) | RowKey::Schedule(_) => format!("- {key}"),

@@ -1,6 +1,7 @@
 //! Reads accounts, SIP users, DIDs, ported numbers and blocklists.
 
 use super::fields::Fields;
+use super::location::location;
 use super::numbering::numbering;
 use super::value::{
     Problem, Read, Value, currency, destination, e164, flag, list, money, name, parsed, prefix, price, set, text,
@@ -159,6 +160,7 @@ pub(super) fn user(fields: &mut Fields<'_, '_>) -> Option<Row> {
         plan: fields.get("plan", super::value::name),
         srtp: fields.get("srtp", |value| word(value, Srtp::of_word, Srtp::WORDS)).unwrap_or_default(),
         extension: fields.get("extension", extension),
+        location: location(fields),
         numbering: numbering(fields),
         channels: fields.get("channels", |value| whole(value, 0..=u32::MAX)).unwrap_or(User::CHANNELS),
         name: name?,
@@ -236,6 +238,7 @@ pub(super) fn number(fields: &mut Fields<'_, '_>) -> Option<Row> {
         ring_seconds: fields.get("ring_seconds", |value| whole(value, 1..=3600)),
         emergency_address: fields.get("emergency_address", |value| words(value).map(|text| text.to_string())),
         by_reason: by_reason(fields),
+        location: location(fields),
         number: number?,
         to: to?,
     };
@@ -282,8 +285,11 @@ fn read_emergency(fields: &mut Fields<'_, '_>) -> Option<Emergency> {
     let number = fields.need("number", prefix);
     let trunks = fields.need("trunks", |value| list(value, name));
     let country = fields.get("country", parsed);
+    let test = fields.get("test", flag).unwrap_or_default();
+    let callback_minutes =
+        fields.get("callback_minutes", |value| whole(value, 0..=1440)).unwrap_or(Emergency::CALLBACK_MINUTES);
     if number.is_some_and(|number| number.is_empty()) || trunks.as_ref().is_some_and(Vec::is_empty) {
         fields.wrong("number", "an emergency number needs digits and at least one trunk", "write both");
     }
-    Some(Emergency { number: number?, trunks: trunks?, country })
+    Some(Emergency { number: number?, trunks: trunks?, country, test, callback_minutes })
 }

@@ -47,6 +47,7 @@ pub(super) fn trunk(fields: &mut Fields<'_, '_>) -> Option<Row> {
             .unwrap_or_default(),
         tenant: fields.get("tenant", tenant),
         local_address: fields.get("local_address", |value| set(value, parsed)).unwrap_or_default(),
+        trust_rn: fields.get("trust_rn", flag),
         extensions: fields.get("extensions", |value| set(value, parsed)).unwrap_or_default(),
         numbering: numbering(fields),
         stir: super::stir::stir(fields),

@@ -107,6 +107,7 @@ impl List for NumberList {
             let Some(was) = tables.numbers().get(number) else { continue };
             let row = Arc::make_mut(row);
             row.external_id.clone_from(&was.external_id);
+            row.location.clone_from(&was.location);
             for column in &self.silent {
                 match *column {
                     ACCOUNT => row.account.clone_from(&was.account),
@@ -256,6 +257,7 @@ impl NumberForm {
             on_failure: on_failure?,
             ring_seconds: ring_seconds?,
             emergency_address: emergency_address?,
+            location: None,
             by_reason: (by_reason != ByReason::default()).then(|| by_reason.into()),
         })
     }

@@ -1,10 +1,11 @@
 //! `[[number]]`: DIDs. `[[ported]]`: numbers ported to another network.
 
-use super::Name;
+use super::{Location, Name};
 use crate::digits::{E164, serde_by_text};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use std::fmt;
 use std::str::FromStr;
+use std::sync::Arc;
 
 /// Maximum length of a chain of DIDs that forward to each other.
 pub const MAX_CHAIN: usize = 8;
@@ -79,8 +80,11 @@ pub struct Number {
     pub by_reason: Option<Box<ByReason>>,
     /// How long `to` may ring.
     pub ring_seconds: Option<u32>,
-    /// The caller's location, for emergency services.
+    /// The caller's address as free text, which is not sent with calls.
     pub emergency_address: Option<String>,
+    /// The address that is sent with emergency calls from this number.
+    #[serde(default)]
+    pub location: Option<Arc<Location>>,
 }
 
 impl Number {

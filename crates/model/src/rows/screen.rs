@@ -50,4 +50,20 @@ pub struct Emergency {
     /// The country of the callers served; `None` is all countries.
     #[serde(default)]
     pub country: Option<Country>,
+    /// Whether this is a test number, such as 933, which reaches no emergency service.
+    #[serde(default)]
+    pub test: bool,
+    /// For how many minutes after an emergency call the calls to its caller pass blocks and limits.
+    #[serde(default = "callback_minutes")]
+    pub callback_minutes: u32,
+}
+
+impl Emergency {
+    /// The default of `callback_minutes`.
+    pub const CALLBACK_MINUTES: u32 = 60;
+}
+
+/// The default `callback_minutes`, for rows stored before this column existed.
+const fn callback_minutes() -> u32 {
+    Emergency::CALLBACK_MINUTES
 }

@@ -161,6 +161,10 @@ pub struct Trunk {
     /// The listeners from which requests to the peer may be sent; empty allows all.
     #[serde(default)]
     pub local_address: Vec<Cidr>,
+    /// Whether a routing number (RFC 4694) from the peer decides routes and rates. With `None` it does, unless the
+    /// peer's own prices depend on it.
+    #[serde(default)]
+    pub trust_rn: Option<bool>,
     /// The account's extensions that route to this trunk.
     #[serde(default)]
     pub extensions: Vec<Extension>,
@@ -212,6 +216,7 @@ impl Trunk {
             late_offer: LateOffer::default(),
             tenant: None,
             local_address: Vec::new(),
+            trust_rn: None,
             extensions: Vec::new(),
             numbering: None,
             stir: None,

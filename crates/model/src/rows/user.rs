@@ -1,9 +1,10 @@
 //! `[[user]]`: a SIP user, that is, one phone.
 
-use super::{Extension, Name, Numbering, Srtp};
+use super::{Extension, Location, Name, Numbering, Srtp};
 use crate::digits::E164;
 use secret::{Algorithm, Ha1};
 use serde::{Deserialize, Serialize};
+use std::sync::Arc;
 
 /// A SIP user.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -40,6 +41,9 @@ pub struct User {
     /// The user's dialling and number formats.
     #[serde(default)]
     pub numbering: Option<Box<Numbering>>,
+    /// The address that is sent with the user's emergency calls, instead of that of its caller ID.
+    #[serde(default)]
+    pub location: Option<Arc<Location>>,
 }
 
 impl User {

@@ -31,6 +31,8 @@ words! {
         FraudUndone = "fraud.undone",
         /// The tables have a new revision.
         TableChanged = "table.changed",
+        /// An emergency number was dialled.
+        CallEmergency = "call.emergency",
     }
 }
 

@@ -88,6 +88,7 @@ impl Tables {
                 (Kind::Announcement, tables.announcements().len()),
                 (Kind::Band, tables.bands().len()),
                 (Kind::Schedule, tables.schedules().len()),
+                (Kind::Lookup, tables.lookups().len()),
             ]
         };
         for ((kind, was), (_, now)) in counts(self).into_iter().zip(counts(after)) {
@@ -218,6 +219,7 @@ fn of_trunk(was: &Trunk, now: &Trunk) -> Vec<&'static str> {
 
 fn of_user(was: &User, now: &User) -> Vec<&'static str> {
     told([
+        (was.location.is_some() && now.location.is_none(), "its emergency location is removed"),
         (was.plan.is_some() && now.plan.is_none(), "its own plan is removed"),
         (was.account.is_some() && now.account.is_none(), "its calls are no longer charged to an account"),
         (is_free(was.channels, now.channels), "the channel limit is removed"),
@@ -226,6 +228,7 @@ fn of_user(was: &User, now: &User) -> Vec<&'static str> {
 
 fn of_number(was: &Number, now: &Number) -> Vec<&'static str> {
     told([
+        (was.location.is_some() && now.location.is_none(), "its emergency location is removed"),
         (was.emergency_address.is_some() && now.emergency_address.is_none(), "its emergency address is removed"),
         (was.account.is_some() && now.account.is_none(), "it no longer belongs to an account"),
     ])

@@ -66,7 +66,7 @@ impl Tables {
                     doubts.number(row);
                 }
                 Row::Exchange(row) => doubts.exchange(row),
-                Row::Number(_) | Row::Ported(_) | Row::Dno(_) | Row::Webhook(_) => {}
+                Row::Number(_) | Row::Ported(_) | Row::Dno(_) | Row::Lookup(_) | Row::Webhook(_) => {}
                 Row::Zone(_) | Row::State(_) | Row::Band(_) | Row::Announcement(_) | Row::Schedule(_) => {}
             }
         }
@@ -266,7 +266,34 @@ impl Doubts<'_> {
         }
     }
 
+    /// Warns of a DID that a phone or PBX may present in an emergency call, if no address would go with that call.
+    fn location(&mut self, row: &Number) {
+        let (key, after) = (RowKey::Number(row.number), self.after);
+        self.callback(&key, row.location.as_deref());
+        let lacks_address = match &row.to {
+            crate::Destination::User(name) => after.users().get(name).is_some_and(|user| user.location.is_none()),
+            crate::Destination::Trunk(_) => true,
+            crate::Destination::Number(_) | crate::Destination::Plan(_) | crate::Destination::Announcement(_) => false,
+        };
+        if row.location.is_none() && lacks_address && after.screens().values().any(|row| !row.emergency.is_empty()) {
+            self.doubt("location", &key, "number", || {
+                "its emergency calls carry no address unless the caller supplies one; write [number.location]"
+                    .to_owned()
+            });
+        }
+    }
+
+    fn callback(&mut self, key: &RowKey, location: Option<&crate::Location>) {
+        let Some(callback) = location.and_then(|location| location.callback) else { return };
+        if !self.after.numbers().contains_key(&callback) {
+            self.doubt("callback", key, "location", || {
+                format!("its `callback` {callback} is not a DID, so calls from the emergency service may not arrive")
+            });
+        }
+    }
+
     fn user(&mut self, row: &User) {
+        self.callback(&RowKey::User(row.name.clone()), row.location.as_deref());
         let Some(caller) = row.caller else { return };
         let owner = self.after.numbers().get(&caller).and_then(|number| number.account.clone());
         if let Some(owner) = owner.filter(|owner| row.account.as_ref() != Some(owner)) {
@@ -276,6 +303,7 @@ impl Doubts<'_> {
     }
 
     fn number(&mut self, row: &Number) {
+        self.location(row);
         if let (None, crate::Destination::Number(to)) = (&row.account, &row.to)
             && self.after.numbers().get(to).is_none()
         {

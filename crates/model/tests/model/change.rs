@@ -290,8 +290,18 @@ fn row() -> impl Strategy<Value = Row> {
         let busy = ByReason { busy: on_failure.clone(), ..ByReason::default() };
         let by_reason = on_failure.as_ref().map(|_| busy.into());
         Row::Number(
-            Number { number, external_id: None, account, to, on_failure, by_reason, ring_seconds, emergency_address }
-                .into(),
+            Number {
+                number,
+                external_id: None,
+                account,
+                to,
+                on_failure,
+                by_reason,
+                ring_seconds,
+                emergency_address,
+                location: None,
+            }
+            .into(),
         )
     });
     let user = (name(), maybe(e164())).prop_map(|(name, caller)| {
@@ -299,6 +309,7 @@ fn row() -> impl Strategy<Value = Row> {
         let (extension, numbering) = (Some("101".parse().expect("it reads")), caller.map(|_| numbering()));
         let (digest, channels, srtp) = (Default::default(), 3, model::Srtp::Optional);
         let row = User {
+            location: None,
             name,
             external_id: None,
             realm: None,

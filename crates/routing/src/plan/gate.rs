@@ -7,7 +7,7 @@ use crate::CallerId;
 use crate::called::{Called, Kind, NotANumber};
 use crate::view::View;
 use clock::Wall;
-use model::{Destination, Name, Number, Prefix, Trunk};
+use model::{Destination, Name, Number, Ported, Prefix, Trunk};
 use rating::{Quote, Role};
 use std::sync::Arc;
 
@@ -50,6 +50,7 @@ pub(super) fn authorize(
     view: &View,
     payer: &BillTo,
     called: &Called,
+    ported: Option<Ported>,
     caller: CallerId,
     at: Wall,
 ) -> Result<(), Refusal> {
@@ -64,7 +65,7 @@ pub(super) fn authorize(
     if !account.is_limited() && !deck.has_closed() {
         return Ok(());
     }
-    match view.quote(&deck, view.rated_digits(called), caller.network(), at) {
+    match view.quote(&deck, view.rated_digits(called, ported), caller.network(), at) {
         Quote::Closed(_) => Err(Refusal::DeniedCalled("price list")),
         Quote::Unknown if called.kind == Kind::Short && is_well_known_emergency(&called.digits.to_string()) => Ok(()),
         Quote::Unknown if account.is_limited() => Err(Refusal::Unpriced),
@@ -158,9 +159,10 @@ impl View {
         if let Some(trunk) = redirected.target.trunk()
             && !is_internal(sale.payer, Origin::Trunk(trunk))
         {
-            authorize(self, &bill_to, &called, redirected.caller, at)?;
-            let (digits, is_short) = self.rated_digits(&called);
-            let sold_as = Called::parse(sale.sold_as).ok().map(|sold_as| self.rated_digits(&sold_as));
+            authorize(self, &bill_to, &called, redirected.ported, redirected.caller, at)?;
+            let (digits, is_short) = self.rated_digits(&called, redirected.ported);
+            let sold_as =
+                Called::parse(sale.sold_as).ok().map(|sold_as| self.rated_digits(&sold_as, redirected.ported));
             let (account, deck) = (Some(&bill_to.account), bill_to.deck.as_ref());
             let buyer = Buyer { account, deck, number: digits, is_short, sold_as, caller: redirected.caller, at };
             let plan = redirected.plan.as_deref().and_then(|plan| self.plan_index(plan));

@@ -5,7 +5,7 @@ mod service;
 
 use super::gate;
 use super::standing::{Branch, branches};
-use super::{Attempt, BillTo, Candidate, MAX_NUMBERS, Missed, Origin, Plan, Query, Refusal, Target};
+use super::{Attempt, BillTo, Candidate, Hints, MAX_NUMBERS, Missed, Origin, Plan, Query, Refusal, Target};
 use crate::CallerId;
 use crate::called::Called;
 use crate::view::{Colleague, View};
@@ -27,6 +27,7 @@ pub(crate) fn plan(
     view: &View,
     query: &Query<'_>,
     caller: CallerId,
+    hints: Hints<'_>,
     redirected: Option<(&Attempt, &str)>,
 ) -> (Result<Plan, Refusal>, Vec<Candidate>) {
     let country = view.notation(query.origin).country;
@@ -36,6 +37,8 @@ pub(crate) fn plan(
         view,
         query,
         caller,
+        hints,
+        is_calling_back: false,
         country,
         plan,
         chain,
@@ -87,6 +90,9 @@ struct Planner<'a> {
     view: &'a View,
     query: &'a Query<'a>,
     caller: CallerId,
+    hints: Hints<'a>,
+    /// The DID's own destination is being planned for an emergency callback that would otherwise be rejected.
+    is_calling_back: bool,
     /// The caller's country, if configured.
     country: Option<Country>,
     plan: Plan,
@@ -114,6 +120,11 @@ impl<'a> Planner<'a> {
         }
         if let Some(emergency) = view.screening().emergency(dialled, self.country) {
             return self.call_emergency(emergency);
+        }
+        if self.hints.is_callback
+            && let Some(row) = E164::dialled(dialled).and_then(|number| view.number(number))
+        {
+            return self.call_back(row);
         }
         if view.is_suspended(self.query.origin.account()) {
             if let Some(emergency) = view.screening().emergency_here(dialled, self.country) {
@@ -224,7 +235,7 @@ impl<'a> Planner<'a> {
         if account.is_empty() || gate::owner(self.view, row) == Some(account) {
             return Ok(());
         }
-        let verdict = gate::authorize(self.view, payer, &Called::parse(number)?, self.caller, self.query.at);
+        let verdict = gate::authorize(self.view, payer, &Called::parse(number)?, None, self.caller, self.query.at);
         verdict.inspect_err(|refusal| {
             self.note(false, || (format!("number {}", row.number), String::new(), refusal.to_string()));
         })
@@ -254,6 +265,8 @@ impl<'a> Planner<'a> {
 
     fn call_emergency(&mut self, emergency: &Emergency) -> Result<(), Refusal> {
         self.plan.emergency = true;
+        self.plan.is_test = emergency.test;
+        self.plan.callback_minutes = if emergency.test { 0 } else { emergency.callback_minutes };
         let called: Arc<str> = emergency.number.to_string().into();
         let view = self.view;
         let mut trunks: SmallVec<[_; 8]> = emergency.trunks.iter().filter_map(|name| view.trunk(name)).collect();
@@ -455,6 +468,7 @@ impl<'a> Planner<'a> {
                 forwarded_by: led.by.cloned(),
                 bill_to,
                 caller: self.caller,
+                ported: self.hints.ported,
             });
         }
     }

@@ -7,7 +7,7 @@ use crate::plan::{BillTo, Origin};
 use clock::Wall;
 use model::digits::Prefix;
 use model::tables::DeckChain;
-use model::{CallClass, Name, Trunk};
+use model::{CallClass, Name, Ported, Trunk};
 use rating::{Charge, Deal, Quote, Role, Tariff, exchange};
 
 /// The details of a call that determine its rates.
@@ -32,6 +32,8 @@ pub struct Sale<'a> {
     pub bill_to: Option<&'a BillTo>,
     /// The caller ID, which qualified rates depend on.
     pub caller: CallerId,
+    /// A routing number from outside the tables, by which its number is rated.
+    pub ported: Option<Ported>,
 }
 
 impl<'a> Sale<'a> {
@@ -61,19 +63,26 @@ impl<'a> Sale<'a> {
 }
 
 impl View {
+    /// The LRN of `number`: that in `ported`, or else that in the tables.
+    pub(crate) fn routing_number(&self, number: model::E164, ported: Option<Ported>) -> Option<model::E164> {
+        ported.filter(|ported| ported.number == number).map(|ported| ported.lrn).or_else(|| self.lrn(number))
+    }
+
     /// The digits that decks are searched for, and whether they are priced as a short number. A ported number is priced
     /// by its LRN, and a service code by the number inside it.
-    pub(crate) fn rated_digits(&self, called: &Called) -> (Prefix, bool) {
+    pub(crate) fn rated_digits(&self, called: &Called, ported: Option<Ported>) -> (Prefix, bool) {
         match called.number {
-            Some(number) => (self.lrn(number).unwrap_or(number).digits(), called.kind == Kind::Short),
+            Some(number) => {
+                (self.routing_number(number, ported).unwrap_or(number).digits(), called.kind == Kind::Short)
+            }
             None => (called.digits, true),
         }
     }
 
-    fn tariff(&self, deck: &str, number: &str, caller: Prefix, at: Wall) -> Option<Tariff> {
+    fn tariff(&self, deck: &str, number: &str, caller: Prefix, sale: &Sale<'_>) -> Option<Tariff> {
         let chain = self.tables().deck_chain(deck)?;
-        let (digits, is_short) = self.rated_digits(&Called::parse(number).ok()?);
-        self.quote(&chain, (digits, is_short), caller, at).tariff()
+        let (digits, is_short) = self.rated_digits(&Called::parse(number).ok()?, sale.ported);
+        self.quote(&chain, (digits, is_short), caller, sale.at).tariff()
     }
 
     /// Looks up rated digits in a deck and its bases, for a call from `caller`.
@@ -119,7 +128,7 @@ impl View {
     /// One party's charge; `None` if its deck has no rate for the number.
     fn charge(&self, party: &BillTo, sale: &Sale<'_>) -> Option<Charge> {
         let deck = self.deck_name(party)?.clone();
-        let tariff = self.tariff(&deck, &party.number, sale.caller.network(), sale.at)?;
+        let tariff = self.tariff(&deck, &party.number, sale.caller.network(), sale)?;
         Some(Charge { role: party.role, account: party.account.clone(), number: party.number.clone(), deck, tariff })
     }
 
@@ -159,9 +168,9 @@ impl View {
         let Sale { payer, called, sold_as, at, is_ours, .. } = *sale;
         let account = (!sale.is_internal()).then(|| self.account(payer)).flatten();
         let sell_deck = account.and_then(|account| sale.trunk_deck().or(account.sell_deck.as_ref()));
-        let sold = sell_deck.and_then(|deck| self.tariff(deck, sold_as, sale.caller.network(), at));
+        let sold = sell_deck.and_then(|deck| self.tariff(deck, sold_as, sale.caller.network(), sale));
         let buy_deck = sale.buy_deck();
-        let bought = buy_deck.and_then(|deck| self.tariff(deck, called, self.vendor_caller(sale), at));
+        let bought = buy_deck.and_then(|deck| self.tariff(deck, called, self.vendor_caller(sale), sale));
         let other_charges = self.other_charges(sale).into_boxed_slice();
         if sold.is_none() && bought.is_none() && other_charges.is_empty() {
             return None;

@@ -29,7 +29,7 @@ impl View {
     #[must_use]
     pub fn describe_class(&self, caller: CallerId, called: &str, at: Wall) -> Vec<String> {
         let (tables, caller) = (self.tables(), caller.network());
-        let digits = Called::parse(called).map_or(Prefix::EMPTY, |called| self.rated_digits(&called).0);
+        let digits = Called::parse(called).map_or(Prefix::EMPTY, |called| self.rated_digits(&called, None).0);
         let class = self.classify(caller, digits, at);
         let mut lines = Vec::new();
         if self.has_qualifiers || !tables.zones().is_empty() {
@@ -62,7 +62,7 @@ impl View {
             self.tables().deck_chain(&charge.deck).filter(|chain| chain.is_qualified() || chain.decks().len() > 1);
         let Some((chain, called)) = chain.zip(Called::parse(&charge.number).ok()) else { return Vec::new() };
         let caller = if charge.role == Role::Vendor { self.vendor_caller(sale) } else { sale.caller.network() };
-        let digits = self.rated_digits(&called).0;
+        let digits = self.rated_digits(&called, sale.ported).0;
         let class = self.classify(caller, digits, sale.at);
         let Some(selection) = chain.select(digits, sale.at, &class) else { return Vec::new() };
         let found = |Matched { deck, price }: Matched<'_>| match *deck == charge.deck {

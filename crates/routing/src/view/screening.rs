@@ -64,7 +64,7 @@ impl Screening {
         }
         if let Some(service) = called.get(..15).filter(|head| head.eq_ignore_ascii_case("urn:service:sos")) {
             let exact = called.len() == service.len() || called.as_bytes()[15] == b'.';
-            return self.serving(country, |_| exact);
+            return self.serving(country, |entry| exact && !entry.test);
         }
         let dialled = called.strip_prefix('+');
         let digits: Prefix = dialled.unwrap_or(called).parse().ok()?;
@@ -78,7 +78,7 @@ impl Screening {
     /// The local emergency entry for a caller who dials another country's emergency number.
     pub(crate) fn emergency_here(&self, called: &str, country: Option<Country>) -> Option<&Emergency> {
         let known = country.is_some() && KNOWN_ABROAD.contains(&called.strip_prefix('+').unwrap_or(called));
-        if known { self.serving(country, |_| true) } else { None }
+        if known { self.serving(country, |entry| !entry.test) } else { None }
     }
 
     /// The emergency number entry for the caller's country, or else the global one. If the caller's country is unknown,

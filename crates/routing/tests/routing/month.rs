@@ -206,6 +206,7 @@ fn a_month_of_calls_comes_to_what_whole_numbers_say() {
         let (payer, called) = (format!("customer{customer}"), format!("+{number}"));
         let trunk = view.trunk(&format!("carrier{carrier}")).expect("a carrier");
         let sale = Sale {
+            ported: None,
             caller: routing::CallerId::default(),
             payer: &payer,
             taker: "",

@@ -11,7 +11,14 @@ fn srv(priority: u16, weight: u16, port: u16, target: &str) -> Srv {
 }
 
 fn naptr(order: u16, preference: u16, service: &str, replacement: &str) -> Naptr {
-    Naptr { order, preference, flags: "s".to_owned(), service: service.to_owned(), replacement: replacement.to_owned() }
+    Naptr {
+        order,
+        preference,
+        flags: "s".to_owned(),
+        service: service.to_owned(),
+        regexp: String::new(),
+        replacement: replacement.to_owned(),
+    }
 }
 
 /// Runs the search against a zone, and answers the names asked and the targets found.

@@ -482,6 +482,8 @@ impl Turn<'_> {
                 | Effect::Watch { .. }
                 | Effect::Delivered(_)
                 | Effect::CheckDelivery(_)
+                | Effect::Inquire { .. }
+                | Effect::ExpectCallback { .. }
                 | Effect::AcquireEgress { .. }
                 | Effect::Reserve { .. }
                 | Effect::AwaitReconnect(_)

@@ -90,6 +90,7 @@ impl Actor for Follower {
         calls.takeover.follow(calls);
         state.registrations.follow();
         state.auth_events.follow(&calls.cluster, &calls.contexts.auth);
+        calls.effects.callbacks.follow(&calls.cluster);
         Ok(())
     }
 }

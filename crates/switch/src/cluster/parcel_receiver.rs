@@ -65,6 +65,7 @@ impl Receiver for ParcelReceiver {
                 inside.calls.effects.records.receive(&*inside.calls, from, &parcel.body, |answer| reply.send(answer))
             }),
             Kind::Auth => auth_events::receive(&inside.calls.contexts.auth, &parcel.body),
+            Kind::Callbacks => inside.calls.effects.callbacks.receive(&parcel.body),
             Kind::Lines => inside.dispatcher.events.answer(&parcel.body, reply),
             Kind::Call => inside.calls.effects.deliveries.answer(&parcel.body, reply),
             Kind::Dependents => reply.map(|reply| dependents::answer(&inside.calls, from, reply)).is_some(),

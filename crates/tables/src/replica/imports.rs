@@ -86,9 +86,13 @@ pub(crate) fn heads(engine: &Engine, import: RequestId, pieces: u32) -> Result<C
             Head::Deck(deck) => Some(Row::Deck(deck)),
             Head::Plan(plan) => Some(Row::Plan(plan)),
             Head::Account(_) | Head::Rate(_) | Head::Route(_) | Head::Trunk(_) | Head::Number(_) => None,
-            Head::User(_) | Head::Ported(_) | Head::Dno(_) | Head::Screen(_) | Head::Exchange(_) | Head::Webhook(_) => {
-                None
-            }
+            Head::User(_)
+            | Head::Ported(_)
+            | Head::Dno(_)
+            | Head::Lookup(_)
+            | Head::Screen(_)
+            | Head::Exchange(_)
+            | Head::Webhook(_) => None,
             Head::Zone(_) | Head::State(_) | Head::Band(_) | Head::Announcement(_) | Head::Schedule(_) => None,
         }));
     })?;
@@ -164,6 +168,7 @@ enum Head {
     Announcement(IgnoredAny),
     Schedule(IgnoredAny),
     Dno(IgnoredAny),
+    Lookup(IgnoredAny),
 }
 
 fn key(import: RequestId, piece: u32) -> Vec<u8> {

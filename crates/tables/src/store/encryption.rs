@@ -20,7 +20,7 @@ const SECRET_TAGS: [&[u8]; 4] = [b"\"Account\":", b"\"Trunk\":", b"\"User\":", b
 
 /// Whether the rows of a table may hold passwords, their hashes, signing keys or URLs with credentials.
 pub(crate) const fn has_secrets(kind: Kind) -> bool {
-    matches!(kind, Kind::Account | Kind::Trunk | Kind::User | Kind::Webhook)
+    matches!(kind, Kind::Account | Kind::Trunk | Kind::User | Kind::Webhook | Kind::Lookup)
 }
 
 /// Whether a value must be encrypted. Rates and ported numbers are left as they are, so that they still compress.

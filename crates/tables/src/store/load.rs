@@ -65,6 +65,7 @@ pub(crate) fn count(tables: &Tables) -> u64 {
         tables.bands().len(),
         tables.announcements().len(),
         tables.schedules().len(),
+        tables.lookups().len(),
         tables.exchanges().count(),
     ];
     (rates + routes + rest.into_iter().sum::<usize>()) as u64

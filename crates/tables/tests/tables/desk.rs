@@ -106,6 +106,11 @@ name = "block"
 at = "2036-01-01T00:00:00Z"
 changes = [{ action = "create", table = "screens", row = '{"name": "later", "block_called": ["4489"]}' }]
 
+[[lookup]]
+name = "lrn"
+url = "sip:lrn.example"
+provides = ["lrn"]
+
 [[band]]
 name = "peak"
 hours = "Mon-Fri 08:00-18:00 UTC"

@@ -27,6 +27,7 @@ fn altered(row: &Row) -> Option<Row> {
         Kind::Announcement => json.replace("////", "AAAA"),
         Kind::Band => json.replace("08:00", "09:00"),
         Kind::Schedule => json.replace("4489", "4490"),
+        Kind::Lookup => json.replace("lrn.example", "other.example"),
     };
     (other != json).then(|| serde_json::from_str(&other).unwrap())
 }

@@ -208,6 +208,8 @@ impl Phases {
             Note::Attempt { number, to, .. } => self.attempted(queue, now, *number, trunk_of(to)),
             // Nothing was sent, and the next attempt reuses the number.
             Note::PutOff { attempt } => self.attempts.retain(|begun| begun.number != Some(*attempt)),
+            // The text contains numbers and names, which spans do not carry.
+            Note::Found { .. } => {}
             Note::Calling { attempt, .. } => self.happened(now, Happened::Calling { attempt: *attempt }),
             Note::Stir { .. } | Note::Rule { .. } => {}
         }

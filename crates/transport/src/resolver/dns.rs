@@ -61,6 +61,12 @@ impl Dns {
         }
     }
 
+    /// Queries NAPTR records without the cache; `None` if no server gives an answer.
+    pub(super) async fn uncached_naptr(&self, domain: &str) -> Option<Vec<Naptr>> {
+        let reply = self.servers.ask(&rooted(domain)?, RecordType::NAPTR).await?;
+        Some(reply.records.iter().filter_map(naptr).collect())
+    }
+
     /// Prefetches a host's addresses in the background.
     pub(super) fn prepare(&self, host: &str) {
         let Some(name) = rooted(host) else { return };
@@ -185,6 +191,7 @@ fn naptr(data: &RData) -> Option<Naptr> {
             preference: record.preference,
             flags: text(&record.flags),
             service: text(&record.services),
+            regexp: text(&record.regexp),
             replacement: plain(&record.replacement),
         }),
         _ => None,

@@ -24,6 +24,7 @@ pub(super) enum Stage {
 const STARTED: &[&str] = &["call_id", "started"];
 const ANSWERED: &[&str] = &["call_id", "started", "answered"];
 const ENDED: &[&str] = &["call_id", "started", "answered", "ended", "duration_ms", "sip_code", "q850", "ended_by"];
+const EMERGENCY: &[&str] = &["call_id", "started", "emergency", "emergency_location", "ingress_user", "caller_out"];
 /// The CDR columns of the caller's leg, which events show to the caller's account.
 const INGRESS: &[&str] = &["ingress_account", "ingress_trunk", "ingress_call_id", "caller_in", "called_in"];
 /// The CDR columns of the callee's leg, which events show to the callee's account.
@@ -35,6 +36,7 @@ const PLACE: &[&str] = &["node", "site"];
 pub(super) fn implied(row: &Columns, stage: Stage) -> Vec<Event> {
     let is_final = column(row, "final") == "true";
     let mut events = vec![of_call(row, stage, EventType::CallStarted, ("started", STARTED))];
+    events.extend(matches!(column(row, "emergency"), "call" | "test").then(|| emergency(row)));
     if is_final && !column(row, "answered").is_empty() {
         events.push(of_call(row, stage, EventType::CallAnswered, ("answered", ANSWERED)));
     }
@@ -58,6 +60,17 @@ fn of_call(row: &Columns, stage: Stage, kind: EventType, (time, common): (&str, 
         return event.visible_to(caller, &data(&[INGRESS, EGRESS, caller_out]));
     }
     event.visible_to(caller, &data(&[INGRESS])).visible_to(callee, &data(&[EGRESS, caller_out]))
+}
+
+/// The `call.emergency` event, which gives the caller's account the callback number and the address too.
+fn emergency(row: &Columns) -> Event {
+    let data = |parts: &[&[&str]]| {
+        let names = parts.iter().copied().flatten();
+        Value::Object(names.map(|name| ((*name).to_owned(), column(row, name).into())).collect())
+    };
+    let (subject, time) = ((column(row, "call_id"), ""), column(row, "started").to_owned());
+    Event::new(EventType::CallEmergency, subject, time, &data(&[EMERGENCY, INGRESS, EGRESS, PLACE]))
+        .visible_to(column(row, "ingress_account"), &data(&[EMERGENCY, INGRESS]))
 }
 
 /// The `cdr.written` event for a CDR row. Each paying account sees the row as in its own CDR export.

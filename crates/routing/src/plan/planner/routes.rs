@@ -26,7 +26,7 @@ impl<'a> Planner<'a> {
         called: &Called,
         led: Led<'_>,
     ) -> Result<(), Refusal> {
-        let lrn = called.routed_number().and_then(|number| self.view.lrn(number));
+        let lrn = called.routed_number().and_then(|number| self.view.routing_number(number, self.hints.ported));
         if self.plan.lrn.is_none() {
             self.plan.lrn = lrn;
         }
@@ -36,6 +36,9 @@ impl<'a> Planner<'a> {
             let (account, fraud::Finding { reason, .. }) = (format!("account {payer}"), &incident.finding);
             self.note(false, || (account, format!("fraud incident {}", incident.id), reason.clone()));
             return Err(gate::FRAUD_BLOCK);
+        }
+        if led.by.is_none() && !self.hints.route.is_empty() {
+            return self.by_chosen_route(index, text, called);
         }
         let digits = lrn.map_or(called.digits, E164::digits);
         for (prefix, openings) in index.matches(digits) {
@@ -66,6 +69,19 @@ impl<'a> Planner<'a> {
             return self.by_route(index, prefix, &opening.trunks, text, called, led);
         }
         Err(if called.kind == Kind::Unqualified { Refusal::InvalidNumber } else { Refusal::NoRoute })
+    }
+
+    /// Routes over the trunks that a lookup chose, in its order. The plan's margin and the rate decks still apply.
+    fn by_chosen_route(&mut self, index: &PlanIndex, text: &Arc<str>, called: &Called) -> Result<(), Refusal> {
+        let chosen = self.hints.route;
+        let item =
+            |name: &String| RouteTrunk { trunk: name.as_str().into(), priority: None, weight: 1, hairpin: false };
+        let trunks: Vec<RouteTrunk> = chosen.iter().map(item).collect();
+        self.by_route(index, Prefix::EMPTY, &trunks, text, called, Led::default())?;
+        self.plan.attempts.sort_by_key(|attempt| {
+            attempt.target.trunk().and_then(|trunk| chosen.iter().position(|name| **name == *trunk.name))
+        });
+        Ok(())
     }
 
     /// Whether a route applies: an emergency number's route does not match longer numbers, and a country's route
@@ -100,7 +116,8 @@ impl<'a> Planner<'a> {
         // Blocked prefixes are left to `by_money`, which reports them.
         let unpriced = payer.as_deref().filter(|payer| {
             self.view.account(payer).is_some_and(|account| account.is_limited())
-                && gate::authorize(self.view, requester, called, self.caller, self.query.at) == Err(Refusal::Unpriced)
+                && gate::authorize(self.view, requester, called, self.hints.ported, self.caller, self.query.at)
+                    == Err(Refusal::Unpriced)
         });
         let mut open: SmallVec<[&'a Arc<Trunk>; 8]> = SmallVec::with_capacity(trunks.len());
         for item in order(trunks, index.order, self.query.seed) {
@@ -130,7 +147,7 @@ impl<'a> Planner<'a> {
             open.sort_by_key(|trunk| self.is_out_of_service(trunk));
         }
         if index.order == Order::Cost || index.margin.is_some() || self.view.has_closed_codes() {
-            let (number, is_short) = self.view.rated_digits(called);
+            let (number, is_short) = self.view.rated_digits(called, self.hints.ported);
             let buyer = Buyer {
                 account: payer.as_ref(),
                 deck: deck.as_ref(),

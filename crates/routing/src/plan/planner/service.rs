@@ -1,12 +1,31 @@
-//! The operator's interventions in routing: suspended accounts, disabled trunks, diverted DIDs and test calls.
+//! The operator's interventions in routing: suspended accounts, disabled trunks, diverted DIDs and test calls. Emergency
+//! calls and their callbacks are exempt.
 
 use super::{Led, Planner, by_words};
 use crate::called::Called;
 use crate::plan::{Refusal, gate};
-use model::{Name, Number, Prefix, Trunk};
+use model::{Destination, MAX_CHAIN, Name, Number, Prefix, Trunk};
 use std::sync::Arc;
 
-impl Planner<'_> {
+impl<'a> Planner<'a> {
+    /// Routes an emergency callback to a DID, without screening it. If the DID would still reject the call, it goes to
+    /// the DID's own trunk or SIP user. A suspended account therefore receives the call, but cannot forward it.
+    pub(super) fn call_back(&mut self, row: &'a Arc<Number>) -> Result<(), Refusal> {
+        let view = self.view;
+        self.plan.number = Some(row.clone());
+        let usual = self.through_number(row, None);
+        if !self.plan.attempts.is_empty() {
+            return Ok(());
+        }
+        let next = |row: &&'a Arc<Number>| if let Destination::Number(to) = row.to { view.number(to) } else { None };
+        let is_last = |row: &&'a Arc<Number>| matches!(row.to, Destination::Trunk(_) | Destination::User(_));
+        let Some(last) = std::iter::successors(Some(row), next).take(MAX_CHAIN).find(is_last) else { return usual };
+        let inbound = gate::inbound_charges(view, self.query.origin.trunk(), &self.requester().account, row);
+        self.inbound.extend(inbound.into_iter().flatten());
+        self.is_calling_back = true;
+        self.lead_to(last, &last.to, Led { by: Some(last), ..Led::default() })
+    }
+
     /// Routes a test call to the trunk under test and nowhere else. The screens still apply.
     pub(super) fn call_tested(&mut self, trunk: &str, dialled: &Arc<str>) -> Result<(), Refusal> {
         gate::screen(self.view, None, &Called::parse(dialled)?)?;
@@ -21,6 +40,7 @@ impl Planner<'_> {
     /// shows whether they work again.
     pub(super) fn is_exempt(&self) -> bool {
         self.plan.emergency
+            || self.is_calling_back
             || gate::is_well_known_emergency(self.query.called)
             || self.query.origin.trunk().is_some_and(|trunk| trunk.tested().is_some())
     }
@@ -53,7 +73,7 @@ impl Planner<'_> {
 
     /// Rejects a callee of a suspended `account`. `what` names the callee.
     pub(super) fn check_callee(&mut self, account: Option<&Name>, what: impl Fn() -> String) -> Result<(), Refusal> {
-        if !self.view.is_suspended(account) {
+        if self.is_calling_back || !self.view.is_suspended(account) {
             return Ok(());
         }
         self.note(false, || (what(), String::new(), "its account is suspended".to_owned()));

@@ -1,0 +1,72 @@
+//! Lookups by ENUM (RFC 6116): builds the domain name of a number, and reads its NAPTR records.
+
+use crate::portability::Portability;
+use crate::redirect::target;
+use crate::{Answer, Failure, MOST_TARGETS, Request};
+use model::{E164, LookupResult};
+use regex_lite::RegexBuilder;
+use sip::locate::Naptr;
+use sip::uri::{Scheme, Uri};
+
+/// The most bytes of a record's compiled regular expression, which comes from the network.
+const LARGEST_PROGRAM: usize = 64 << 10;
+
+/// The domain name of a number in an ENUM tree (RFC 6116 §3.2).
+#[must_use]
+pub fn domain(number: E164, zone: &str) -> String {
+    let digits = number.digits().to_string();
+    digits.chars().rev().flat_map(|digit| [digit, '.']).chain(zone.chars()).collect()
+}
+
+/// Reads the terminal records of the services `sip` (RFC 3764) and `pstn` (RFC 4769). All others are ignored.
+///
+/// # Errors
+/// [`Failure::Invalid`] if there are such records but none yields a URI, or if the routing number is invalid.
+pub fn answer(request: &Request, records: &[Naptr]) -> Result<Answer, Failure> {
+    let is_for_calls = |service: &str| {
+        let mut services = service.split('+').filter_map(|service| service.split(':').next());
+        services.any(|service| service.eq_ignore_ascii_case("sip") || service.eq_ignore_ascii_case("pstn"))
+    };
+    let mut records: Vec<&Naptr> = records
+        .iter()
+        .filter(|record| record.flags.eq_ignore_ascii_case("u") && is_for_calls(&record.service))
+        .collect();
+    records.sort_by_key(|record| (record.order, record.preference));
+    let number = request.called.to_string();
+    let texts: Vec<String> =
+        records.iter().take(MOST_TARGETS).filter_map(|record| substitute(&record.regexp, &number)).collect();
+    let uris: Vec<Uri<'_>> = texts.iter().filter_map(|text| Uri::parse(text)).collect();
+    if uris.is_empty() && !records.is_empty() {
+        return Err(Failure::Invalid);
+    }
+    let mut answer = Answer::default();
+    for uri in &uris {
+        if request.lookup.provides(LookupResult::Lrn) && answer.lrn.is_none() {
+            answer.lrn = Portability::of_uri(request.called, uri)?.lrn;
+        }
+        if request.lookup.provides(LookupResult::Route) && uri.scheme != Scheme::Tel {
+            answer.route.push(target(uri));
+        }
+    }
+    Ok(answer)
+}
+
+/// Applies a substitution expression, such as `!^(.*)$!tel:\1!`, to a number (RFC 3402 §3.2).
+fn substitute(expression: &str, number: &str) -> Option<String> {
+    let mut parts = expression.split(expression.chars().next()?).skip(1);
+    let (pattern, replacement) = (parts.next()?, parts.next()?);
+    let groups = RegexBuilder::new(pattern).size_limit(LARGEST_PROGRAM).build().ok()?.captures(number)?;
+    let (mut uri, mut signs) = (String::new(), replacement.chars());
+    while let Some(sign) = signs.next() {
+        if sign != '\\' {
+            uri.push(sign);
+            continue;
+        }
+        let escaped = signs.next()?;
+        match escaped.to_digit(10) {
+            Some(group) => uri.push_str(groups.get(group as usize)?.as_str()),
+            None => uri.push(escaped),
+        }
+    }
+    Some(uri)
+}

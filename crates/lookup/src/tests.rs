@@ -1,0 +1,1 @@
+//! Answers in each protocol, the cache and the circuit breaker.
