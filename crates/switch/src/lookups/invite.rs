@@ -25,7 +25,7 @@ pub(super) async fn query(
     request: &Request,
     until: Instant,
 ) -> Result<Answer, Failure> {
-    let hops = hops::find(resolver, std::slice::from_ref(server), chance::seed()).await.unwrap_or_default();
+    let hops = hops::find(resolver, std::slice::from_ref(server), None, chance::seed()).await.unwrap_or_default();
     let hop = hops.first().ok_or(Failure::Unreachable)?;
     let local = clients.outlet.locals.pick(hop.transport, hop.remote).ok_or(Failure::Unreachable)?;
     let flow = Flow::new(hop.transport, local.bound, hop.remote);
