@@ -61,3 +61,16 @@ fn data_format_4_opens_whole() {
 fn data_format_5_opens_whole() {
     opens_whole("e4dc814a");
 }
+
+#[test]
+fn data_format_6_opens_whole() {
+    opens_whole("64091f4f");
+}
+
+#[test]
+fn a_login_of_data_format_6_is_kept() {
+    let lab = Lab::shared();
+    unpack(&lab, "64091f4f");
+    let (_, logins) = Node::start_on_existing_data(&lab).cli(&["logins"]);
+    assert!(logins.lines().any(|line| line.starts_with("noc") && line.contains("operator")), "{logins}");
+}
