@@ -28,6 +28,7 @@ mod interventions;
 mod invoices;
 mod ladder;
 mod limits;
+mod lookups;
 mod newer;
 mod nights;
 mod overload;

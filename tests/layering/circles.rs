@@ -38,6 +38,7 @@ const OPEN: &[(&str, &[&str], &str)] = &[
             "dispatch",
             "effects",
             "forward_invite",
+            "lookups",
             "media",
             "outlet",
             "pools",

@@ -41,6 +41,10 @@ pub struct Cdr {
     #[serde(default)]
     pub other_charges: String,
     #[serde(default)]
+    pub lookups: String,
+    #[serde(default)]
+    pub emergency: String,
+    #[serde(default)]
     pub destination: String,
     #[serde(default)]
     pub headers: String,

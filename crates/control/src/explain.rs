@@ -66,6 +66,9 @@ pub fn route(
         steps.insert(0, invite_preview::rule_text(0, &query.trunk, acted.rule, &acted.what));
     }
     steps.extend(view.describe_class(identity.caller_id(), &read.number, at));
+    if !view.tables().lookups().is_empty() {
+        steps.push("lookups: not queried here, so a real call may be blocked or take another route".to_owned());
+    }
     let mut route = answer(view, &asked, &identity);
     steps.append(&mut route.steps);
     if let Some((settings, locals)) = node.filter(|_| query.invite) {

@@ -70,6 +70,7 @@ pub(crate) const COUNTERS: &[(&str, &str)] = &[
     ("tandem_uplink_checks_total", "Checks of the uplink after silence from all partners, by result"),
     ("tandem_mesh_forwarded_total", "Messages forwarded between two nodes whose direct link is down"),
     ("tandem_relay_refused_total", "Calls that could not be allocated media ports"),
+    ("tandem_lookups_total", "External lookups of calls, by outcome"),
     ("tandem_dns_timeouts_total", "Gateway DNS lookups that timed out"),
     ("tandem_dns_failures_total", "DNS queries that no server answered; cached records are used meanwhile"),
     ("tandem_dns_withdrawn_total", "Times that cached DNS records ceased to exist; they are used for one more hour"),
@@ -146,6 +147,11 @@ pub(crate) const HISTOGRAMS: &[(&str, &str, &[f64])] = &[
         "tandem_media_gap_seconds",
         "Audio gap per call leg caused by a takeover",
         &[0.02, 0.05, 0.1, 0.2, 0.3, 0.5, 0.75, 1.0, 1.5, 2.0, 3.0, 5.0, 10.0],
+    ),
+    (
+        "tandem_lookup_seconds",
+        "Time until a lookup server answered or the query failed",
+        &[0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0],
     ),
     (
         "tandem_checkpoint_lag_seconds",
@@ -268,6 +274,7 @@ const BEGUN_BY_LABEL: &[(&str, &str, &[&str])] = &[
         &[
             "bans",
             "call",
+            "callbacks",
             "calls_elsewhere",
             "checkpoints",
             "checkpoints_kept",

@@ -58,12 +58,6 @@ impl Client {
         }
         self.breaker.record(now, result.as_ref().is_err_and(|failure| failure.is_outage()))
     }
-
-    /// Whether the circuit breaker is open.
-    #[must_use]
-    pub const fn is_open(&self) -> bool {
-        self.breaker.is_open()
-    }
 }
 
 fn key(request: &Request) -> Key {

@@ -465,7 +465,10 @@ impl Node {
                 self.policy.inquiries.push(*inquiry);
                 self.policy.replies.pop_front().flatten().map(|reply| Input::Replied { id, reply: reply.into() })
             }
-            Effect::ExpectCallback { .. } => None,
+            Effect::ExpectCallback { number, period } => {
+                self.settings.callbacks.expect(now.mono, [(number, period)]);
+                None
+            }
             Effect::Checkpoint(_) | Effect::Note(_) => None,
             Effect::Ended => {
                 *ended = true;
@@ -606,7 +609,7 @@ impl Node {
         if urge.has_others && self.policy.down.iter().any(|name| **name == *trunk.name) {
             return Err(Refused::Down);
         }
-        if !urge.is_emergency && self.policy.full.iter().any(|name| **name == *trunk.name) {
+        if !urge.is_emergency && !urge.is_callback && self.policy.full.iter().any(|name| **name == *trunk.name) {
             return Err(Refused::Channels);
         }
         let gateways = trunk.egress.as_ref().map_or(&[][..], |egress| &egress.gateways);

@@ -122,7 +122,8 @@ impl Caller {
         self.findings.as_ref().is_some_and(|findings| findings.emergency() == EmergencyRole::Callback)
     }
 
-    /// Whether an attempt delivers a callback to one of our customers. A leg that forwards it elsewhere is an ordinary one.
+    /// Whether an attempt delivers a callback to one of our customers. A leg that forwards it elsewhere is an ordinary
+    /// one.
     pub(crate) fn is_callback_to(&self, attempt: &routing::Attempt) -> bool {
         attempt.plan.is_none() && self.is_callback()
     }

@@ -33,7 +33,8 @@ pub(crate) fn civic_address(location: &Location) -> String {
     [("country", location.country.as_str())].into_iter().chain(parts).map(element).collect()
 }
 
-/// Adds a location to a body, given with its content type. `civic` is from [`civic_address`], and `id` is a random token.
+/// Adds a location to a body, given with its content type. `civic` is from [`civic_address`], and `id` is a random
+/// token.
 pub(crate) fn attach(civic: &str, id: &str, now: Wall, (content_type, body): (&str, &[u8])) -> Attached {
     let content_id = format!("{id}@location.invalid");
     let (content_type, boundary, mut body) = match open_multipart(content_type, body) {

@@ -9,20 +9,20 @@ use crate::identity::source::Source;
 use crate::message::pidf::{self, Attached};
 use crate::note::Note;
 use crate::record::EmergencyRole;
-use model::{E164, Location};
+use model::{Destination, E164, Location};
 use routing::{Plan, View};
 use sip::Message;
 use std::time::Duration;
 use trunk::Failure;
 
 /// The CDR's address of a call whose INVITE has a location, which is passed on unread.
-const SUPPLIED: &str = "supplied by the caller";
+const SUPPLIED: &str = "caller-supplied";
 
 /// Finds the location and the callback number of a call that was planned as an emergency call.
 pub(crate) fn prepare(core: &mut Core, env: &Env<'_>, plan: &Plan) {
     let (Some(caller), Some(invite)) = (core.caller.as_deref_mut(), &core.invite) else { return };
     // A caller that may present any number must not get the address or the callbacks of another account.
-    let own = caller.number().filter(|number| env.view.owns(&caller.source.account(), *number));
+    let own = caller.number().filter(|number| is_own(env.view, &caller.source, *number));
     let location = location(env.view, &caller.source, own).cloned();
     let callback = location.as_ref().and_then(|location| location.callback);
     let findings = caller.findings.get_or_insert_default();
@@ -43,6 +43,15 @@ pub(crate) fn prepare(core: &mut Core, env: &Env<'_>, plan: &Plan) {
     }
 }
 
+/// Whether a number belongs to the caller's account, or is a DID that leads to the caller.
+fn is_own(view: &View, source: &Source, number: E164) -> bool {
+    let here = match source {
+        Source::Trunk(trunk) => Destination::Trunk(trunk.name.clone()),
+        Source::User(user) => Destination::User(user.name.clone()),
+    };
+    view.owns(&source.account(), number) || view.number(number).is_some_and(|did| did.to == here)
+}
+
 /// The location of a SIP user, or else that of the DID that the caller presents.
 fn location<'a>(view: &'a View, source: &'a Source, own: Option<E164>) -> Option<&'a Location> {
     let of_user = if let Source::User(user) = source { user.location.as_deref() } else { None };
@@ -57,7 +66,8 @@ pub(crate) fn present_callback(caller: &mut Caller) {
     caller.hidden = false;
 }
 
-/// Adds the caller's location to the body of an attempt's INVITE, if there is one to add. `body` has `content_type`.
+/// Adds the caller's location to the body of an attempt's INVITE, if there is one to add. `content` is its type and
+/// bytes.
 pub(crate) fn attach(env: &Env<'_>, caller: &Caller, attempt: &Try, content: (&str, &[u8])) -> Option<Attached> {
     let findings = caller.findings.as_ref().filter(|findings| !findings.civic.is_empty())?;
     let trunk = attempt.plan.target.trunk()?;
@@ -77,9 +87,9 @@ pub(crate) fn drops_location(caller: &mut Caller, attempt: &Try, failure: Failur
     is_new
 }
 
-/// Marks a new call that may be a callback from an emergency service. Most such calls look like any other, so every call
-/// from another account's trunk counts while the DID expects one. A trunk that takes our emergency calls may also mark
-/// a callback itself (RFC 7090 §4).
+/// Marks a new call that may be a callback from an emergency service. Most such calls look like any other, so every
+/// call from another account's trunk counts while the DID expects one. A trunk that takes our emergency calls may also
+/// mark a callback itself (RFC 7090 §4).
 pub(crate) fn recognise_callback(env: &Env<'_>, caller: &mut Caller, invite: &Message) {
     let (view, Some(trunk)) = (env.view, caller.source.trunk()) else { return };
     let Some(did) = caller.called.parse().ok().and_then(|number| view.number(number)) else { return };

@@ -7,7 +7,6 @@ use crate::core::Core;
 use crate::core::caller::Caller;
 use crate::identity::numbers;
 use crate::identity::source::Source;
-use crate::setup::portability;
 use model::country::is_american_alone;
 use routing::{CallerId, Hints, Origin, Plan, Query, Refusal};
 use sip::param::Params;
@@ -46,8 +45,8 @@ pub(crate) fn passes_parameters(env: &Env<'_>, caller: &Caller, parameters: &str
     }
     let Some(parameters) = unescape(parameters) else { return false };
     let parameters = Params::new(&parameters);
-    let has_portability = parameters.iter().any(|(name, _)| portability::is_parameter(name));
-    if has_portability && !portability::trusts_caller(env, &caller.source) {
+    let has_portability = parameters.iter().any(|(name, _)| is_portability_parameter(name));
+    if has_portability && !trusts_rn(env, &caller.source) {
         return false;
     }
     let context = parameters.get("rn-context").filter(|context| context.starts_with('+'));
@@ -61,6 +60,17 @@ pub(crate) fn passes_parameters(env: &Env<'_>, caller: &Caller, parameters: &str
         env.view.blocks_routing_number(numbers::origin(&caller.source), &number)
     };
     !parameters.iter().any(|(name, value)| name.eq_ignore_ascii_case("rn") && value.is_some_and(is_blocked))
+}
+
+/// Whether the routing numbers in the INVITEs of `source` are used. By default those of a paying customer are not.
+pub(crate) fn trusts_rn(env: &Env<'_>, source: &Source) -> bool {
+    let by_default = || env.view.sell_deck_of(numbers::origin(source)).is_none();
+    source.trunk().is_some_and(|trunk| trunk.trust_rn.unwrap_or_else(by_default))
+}
+
+/// Whether a parameter of a called number is about its portability.
+pub(crate) fn is_portability_parameter(name: &str) -> bool {
+    ["npdi", "rn", "rn-context"].iter().any(|known| known.eq_ignore_ascii_case(name))
 }
 
 /// A routing query for the normalised number `called`, without a caller ID.

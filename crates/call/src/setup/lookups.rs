@@ -3,6 +3,7 @@
 use crate::context::Env;
 use crate::core::Core;
 use crate::core::caller::Caller;
+use crate::identity::numbers;
 use crate::note::Note;
 use crate::record::Findings;
 use lookup::{Answer, Failure, Outcome, Request};
@@ -26,7 +27,9 @@ const FAILED: Rejected = Rejected { code: 503, q850: 41, reason: "lookup failed"
 /// second lookup for the same result is thereby a backup of the first.
 pub(crate) fn next(env: &Env<'_>, caller: &Caller) -> Option<Request> {
     let lookups = env.view.tables().lookups();
-    if lookups.is_empty() || caller.source.trunk().is_some_and(|trunk| trunk.tested().is_some()) {
+    // Providers charge per query, and a suspended account's call is rejected anyway.
+    let is_suspended = || env.view.is_suspended(numbers::origin(&caller.source).account());
+    if lookups.is_empty() || is_suspended() || caller.source.trunk().is_some_and(|trunk| trunk.tested().is_some()) {
         return None;
     }
     let (called, shown) = (caller.called.parse::<E164>().ok()?, caller.number());
@@ -123,7 +126,7 @@ fn describe(answer: &Answer) -> String {
         (!answer.route.is_empty()).then(|| format!("route {}", answer.route.join(" "))),
     ];
     let parts: Vec<String> = parts.into_iter().flatten().collect();
-    if parts.is_empty() { "no data".to_owned() } else { parts.join(", ") }
+    if parts.is_empty() { "nothing".to_owned() } else { parts.join(", ") }
 }
 
 /// Stores the caller's looked-up name, unless the call has one already or the caller requests privacy.

@@ -1,4 +1,5 @@
-//! Routing numbers from peers (RFC 4694): in the caller's INVITE, and in the 3xx of a carrier or LRN server in the route.
+//! Routing numbers from peers (RFC 4694): in the caller's INVITE, and in the 3xx of a carrier or LRN server in the
+//! route.
 //!
 //! A routing number decides the route and the prices, so it is used only if the peer is trusted with it (RFC 4694 §5).
 
@@ -6,8 +7,8 @@ use crate::context::Env;
 use crate::core::Core;
 use crate::core::attempt::Try;
 use crate::core::caller::Caller;
+use crate::effect::Effect;
 use crate::identity::numbers;
-use crate::identity::source::Source;
 use crate::note::Note;
 use crate::setup::{gate, lookups};
 use lookup::Portability;
@@ -18,17 +19,6 @@ use sip::param::Params;
 use sip::uri::Uri;
 use sip::{Message, Name};
 
-/// Whether the routing numbers in the INVITEs of `source` are used. By default those of a paying customer are not.
-pub(crate) fn trusts_caller(env: &Env<'_>, source: &Source) -> bool {
-    let by_default = || env.view.sell_deck_of(numbers::origin(source)).is_none();
-    source.trunk().is_some_and(|trunk| trunk.trust_rn.unwrap_or_else(by_default))
-}
-
-/// Whether a parameter of a called number is about its portability.
-pub(crate) fn is_parameter(name: &str) -> bool {
-    ["npdi", "rn", "rn-context"].iter().any(|known| known.eq_ignore_ascii_case(name))
-}
-
 /// Stores the portability parameters of a trusted caller's INVITE.
 pub(crate) fn read_invite(core: &mut Core, env: &Env<'_>) {
     let (Some(caller), Some(invite)) = (core.caller.as_deref_mut(), &core.invite) else { return };
@@ -36,7 +26,7 @@ pub(crate) fn read_invite(core: &mut Core, env: &Env<'_>) {
     let Ok(called) = caller.called.parse() else { return };
     let Ok(Portability { is_dipped: true, lrn }) = Portability::of_uri(called, &uri) else { return };
     let is_blocked = |lrn: E164| env.view.blocks_routing_number(numbers::origin(&caller.source), &lrn.to_string());
-    if trusts_caller(env, &caller.source) && !lrn.is_some_and(is_blocked) {
+    if gate::trusts_rn(env, &caller.source) && !lrn.is_some_and(is_blocked) {
         let findings = caller.findings.get_or_insert_default();
         findings.set_lrn(lrn);
         findings.is_dipped_by_caller = true;
@@ -80,9 +70,7 @@ pub(crate) fn read_redirect(
     let followed = route.attempts.pop_front();
     route.attempts.clear();
     route.put_off = 0;
-    core.out.push_back(crate::effect::Effect::Note(Note::Found {
-        what: format!("trunk {}: LRN {lrn}", trunk.name).into(),
-    }));
+    core.out.push_back(Effect::Note(Note::Found { what: format!("trunk {}: LRN {lrn}", trunk.name).into() }));
     // If the same trunk is in the new route, it gets the number as it wrote it.
     let as_redirected = |next: Attempt| match &followed {
         Some(followed) if followed.target.same(&next.target) => Attempt { called: followed.called.clone(), ..next },
@@ -97,10 +85,11 @@ pub(crate) fn add_parameters(caller: &Caller, attempt: &Attempt, parameters: &mu
     let Some(known) = caller.findings.as_ref().filter(|known| known.is_dipped && attempt.plan.is_some()) else {
         return;
     };
-    if known.is_dipped_by_caller && Params::new(parameters).iter().any(|(name, _)| is_parameter(name)) {
+    if known.is_dipped_by_caller && Params::new(parameters).iter().any(|(name, _)| gate::is_portability_parameter(name))
+    {
         return;
     }
-    let is_other = |one: &&str| !one.is_empty() && !one.split('=').next().is_some_and(is_parameter);
+    let is_other = |one: &&str| !one.is_empty() && !one.split('=').next().is_some_and(gate::is_portability_parameter);
     let others: String = parameters.split(';').filter(is_other).flat_map(|one| [";", one]).collect();
     let rn = known.lrn().map(|lrn| format!(";rn={lrn}")).unwrap_or_default();
     *parameters = format!(";npdi{rn}{others}");

@@ -1,7 +1,7 @@
 //! Waiting for external servers before routing, one inquiry at a time and each with its own deadline.
 //!
-//! The call already has its ingress channel, so a trunk's CPS limit also limits the inquiries. Emergency calls and their
-//! callbacks never wait here.
+//! The call already has its ingress channel, so a trunk's CPS limit also limits the inquiries. Emergency calls and
+//! their callbacks never wait here.
 
 use crate::context::Env;
 use crate::core::Core;

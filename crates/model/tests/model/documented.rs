@@ -56,6 +56,11 @@ const SECTIONS: &[(&str, &str)] = &[
     ("`[[screen.emergency]]`", "[[screen]]\nname = 'a'\n[[screen.emergency]]\nnumber = '112'\ntrunks = ['t']\nKEY"),
     ("`[account.announcements]`", "[[account]]\nname = 'a'\ncurrency = 'EUR'\n[account.announcements]\nKEY"),
     ("`[[announcement]]`", "[[announcement]]\nname = 'a'\nfile = 'a.wav'\nKEY"),
+    ("`[[lookup]]`", "[[lookup]]\nname = 'a'\nurl = 'https://h/{called}'\nprovides = 'lrn'\nKEY"),
+    (
+        "Location",
+        "[[user]]\nname = 'a'\nha1 = 'HASH'\n[user.location]\ncountry = 'GB'\ncity = 'c'\nstreet = 's'\nhouse_number = '1'\nKEY",
+    ),
     ("`[[webhook]]`", "[[webhook]]\nname = 'a'\nurl = 'https://h'\nKEY"),
     (
         "`[[schedule]]`",

@@ -8,6 +8,7 @@ mod fees;
 mod import;
 mod import_profiles;
 mod lists;
+mod lookups;
 mod pieces;
 mod rate_sheets;
 mod resources;

@@ -10,7 +10,8 @@ use tokio::sync::Semaphore;
 /// The most concurrent requests per lookup, each on a blocking thread. Further ones wait within their timeout.
 const CONCURRENT: usize = 64;
 
-/// The connections to one server. It follows no redirect and uses no proxy, since the operator has approved only that URL.
+/// The connections to one server. It follows no redirect and uses no proxy, since the operator has approved only that
+/// URL.
 pub(super) struct Pool {
     agent: ureq::Agent,
     slots: Arc<Semaphore>,

@@ -97,7 +97,8 @@ impl Transaction {
             tokio::select! {
                 Some(response) = responses.recv() => {
                     // The response to our CANCEL has the same branch.
-                    if response.get(Name::CSeq).is_some_and(|cseq| cseq.ends_with("INVITE")) && self.is_final(&mut machine, &response) {
+                    let is_of_invite = response.get(Name::CSeq).is_some_and(|cseq| cseq.ends_with("INVITE"));
+                    if is_of_invite && self.is_final(&mut machine, &response) {
                         let _ = reply.send(response);
                         return;
                     }

@@ -1,5 +1,5 @@
-//! The operator's interventions in routing: suspended accounts, disabled trunks, diverted DIDs and test calls. Emergency
-//! calls and their callbacks are exempt.
+//! The operator's interventions in routing: suspended accounts, disabled trunks, diverted DIDs and test calls.
+//! Emergency calls and their callbacks are exempt.
 
 use super::{Led, Planner, by_words};
 use crate::called::Called;
