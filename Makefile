@@ -155,6 +155,7 @@ figures: release
 	@scripts/install test sinks
 	@$(TEST_ENV); export TANDEM_BIN="$$CARGO_TARGET_DIR/release/tandem"; \
 	cargo test --workspace --test cluster --test fraud --test sinks -- --include-ignored --nocapture --test-threads 1 figure_ two_milliseconds $(ARGS)
+	@$(TEST_ENV); cargo test --release -p stir -- --ignored --nocapture figure_
 
 fuzz:
 	@scripts/install build

@@ -158,6 +158,7 @@ impl Seat {
             file_every: FILE_EVERY,
             hep: None,
             otlp: None,
+            stir: switch::StirOptions::default(),
             surroundings: switch::Surroundings {
                 net: Arc::new(Wire),
                 shelves: Some(self.disk.shelves()),

@@ -27,6 +27,8 @@ pub enum Tool {
     Wire,
     /// Collects HEP.
     Sngrep,
+    /// Signs and verifies STIR/SHAKEN tokens.
+    Secsipidx,
     /// Runs the rules and the queries of the dashboards.
     Prometheus,
     /// Opens the telephone of `examples/browser`, with the library that it needs.
@@ -60,6 +62,7 @@ impl Tool {
             Self::Tshark => "tshark",
             Self::Wire => "tshark, and root for it",
             Self::Sngrep => "sngrep",
+            Self::Secsipidx => "secsipidx",
             Self::Prometheus => "prometheus",
             Self::Chromium => "chromium, SIP.js and axe-core",
             Self::Dpkg => "dpkg-deb, and root for it",
@@ -107,7 +110,7 @@ impl Tool {
                 let import = std::process::Command::new(python()).args(["-c", "import chdb, confluent_kafka"]).output();
                 import.is_ok_and(|output| output.status.success())
             }
-            Self::Keepalived | Self::Nsd => program(self.name()).is_some(),
+            Self::Keepalived | Self::Nsd | Self::Secsipidx => program(self.name()).is_some(),
         }
     }
 }

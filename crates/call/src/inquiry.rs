@@ -1,10 +1,14 @@
 //! The questions for external servers that a new call waits for before it is routed, and their replies.
 
+use std::sync::Arc;
+
 /// A question that the driver answers, with [`crate::Input::Replied`].
 #[derive(Clone, Debug)]
 pub enum Inquiry {
     /// Query a lookup server.
     Lookup(lookup::Request),
+    /// Fetch the certificates at these URLs into the cache of [`crate::Settings::stir`].
+    Certificates(Vec<Arc<str>>),
 }
 
 /// The reply to an [`Inquiry`] of the same kind.
@@ -12,4 +16,6 @@ pub enum Inquiry {
 pub enum Reply {
     /// The result of a lookup.
     Lookup(lookup::Outcome),
+    /// The downloads are over, and their results are in the cache.
+    Certificates,
 }

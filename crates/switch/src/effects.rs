@@ -48,6 +48,7 @@ pub(crate) struct CallEffects {
     pub(crate) fraud: Arc<FraudFeed>,
     pub(crate) deliveries: Deliveries,
     pub(crate) lookups: crate::lookups::Lookups,
+    pub(crate) repositories: Arc<crate::repositories::Repositories>,
     pub(crate) callbacks: crate::cluster::callbacks::SharedCallbacks,
     /// The SIP traces.
     pub(crate) traces: Arc<Traces>,
@@ -280,6 +281,10 @@ impl CallEffects {
         let input = move |reply| Input::Replied { id, reply: Box::new(reply) };
         let later = move |reply| _ = me.tell(CallMessage::Input(Box::new(input(reply))));
         let known = match inquiry {
+            Inquiry::Certificates(urls) => {
+                self.repositories.fetch(urls, move || later(Reply::Certificates));
+                None
+            }
             Inquiry::Lookup(request) => {
                 self.lookups.start(request, move |outcome| later(Reply::Lookup(outcome))).map(Reply::Lookup)
             }

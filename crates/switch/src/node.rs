@@ -77,6 +77,8 @@ pub struct Options {
     pub hep: Option<hep::Options>,
     /// The OpenTelemetry collector for call traces, if any.
     pub otlp: Option<otlp::Options>,
+    /// STIR/SHAKEN settings.
+    pub stir: crate::StirOptions,
     /// Cluster settings; `None` for a standalone node. The node fills in its SIP addresses and clock.
     pub mesh: Option<mesh::Options>,
     /// The network, storage and random seed that the node uses. Only simulations change them from the default.
@@ -333,6 +335,7 @@ fn settle(calls: &Calls) {
         auth: Arc::clone(&calls.contexts.auth),
         callbacks: Arc::clone(&calls.effects.callbacks.list),
         test_calls: Arc::clone(&calls.contexts.test_calls),
+        stir: Arc::clone(&calls.effects.repositories.service),
         quality: Arc::clone(&calls.effects.trunks.quality),
         key_secret: Some(KeySecret::new(chance::with(|random| random.random()))),
         clear_keys: media.clear_keys,
@@ -410,6 +413,7 @@ fn assemble(
         feed: Arc::clone(&feed),
         fraud: Arc::new(crate::fraud_feed::FraudFeed::new(tables.clone())),
         deliveries: crate::cluster::deliveries::Deliveries::default(),
+        repositories: crate::repositories::Repositories::new(options.stir.clone()),
         traces: Arc::clone(&traces),
     };
     let stall = Arc::new(Stall::default());

@@ -16,6 +16,7 @@ mod otlp;
 mod reader;
 mod records;
 mod sip_section;
+mod stir;
 #[cfg(test)]
 mod tests;
 mod wanted;
@@ -30,6 +31,7 @@ pub(crate) use node::Node;
 pub(crate) use otlp::Otlp;
 pub(crate) use records::Records;
 pub(crate) use sip_section::{Sip, Tls as SipTls};
+pub(crate) use stir::Stir;
 
 use cli::toml_input;
 use model::document::slips;
@@ -64,6 +66,8 @@ pub(crate) struct Config {
     pub hep: Option<Hep>,
     /// `[otlp]`
     pub otlp: Option<Otlp>,
+    /// `[stir]`
+    pub stir: Stir,
 }
 
 /// A configuration error with its location and a hint.
@@ -152,6 +156,7 @@ impl Config {
         let (cluster, http) = (reader.get::<Cluster>("cluster"), reader.get::<Http>("http"));
         let (ladder, records) = (reader.get::<Ladder>("ladder"), reader.get::<Records>("records"));
         let (hep, otlp) = (reader.get::<Hep>("hep"), reader.get::<Otlp>("otlp"));
+        let stir = reader.get::<Stir>("stir").unwrap_or_default();
         let checks = [
             node.as_ref().map_or(Ok(()), Node::check),
             sip.as_ref().map_or(Ok(()), Sip::check),
@@ -162,6 +167,7 @@ impl Config {
             records.as_ref().map_or(Ok(()), Records::check),
             hep.as_ref().map_or(Ok(()), Hep::check),
             otlp.as_ref().map_or(Ok(()), Otlp::check),
+            stir.check(),
         ];
         let of_key = |(key, what): (&'static str, String)| Problem::of_key(path, text, key, &what);
         let mut problems: Vec<Problem> = reader.finish().into_iter().map(told).collect();
@@ -170,7 +176,7 @@ impl Config {
             let (sip, media) = (sip.unwrap_or_default(), media.unwrap_or_else(Media::none));
             let (cluster, http) = (cluster.unwrap_or_default(), http.unwrap_or_default());
             let (ladder, records) = (ladder.unwrap_or_default(), records.unwrap_or_default());
-            let config = Self { node, sip, media, cluster, http, ladder, records, hep, otlp };
+            let config = Self { node, sip, media, cluster, http, ladder, records, hep, otlp, stir };
             problems.extend(config.clashes().into_iter().chain(config.check_witness().err()).map(of_key));
             if problems.is_empty() {
                 return Ok(config);

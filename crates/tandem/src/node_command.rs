@@ -177,6 +177,7 @@ fn options(config: &Config) -> anyhow::Result<switch::Options> {
         file_every: config.records.file_every(),
         hep: config.hep.as_ref().map(crate::config::Hep::options),
         otlp: config.otlp.as_ref().map(crate::config::Otlp::options),
+        stir: config.stir.options()?,
         surroundings: switch::Surroundings::default(),
     })
 }

@@ -128,6 +128,10 @@ impl Renewal {
                 renew,
             ));
         }
+        let (stir, service) = (config.stir.clone(), Arc::clone(&options.stir.service));
+        let own = stir.keys.iter().flat_map(|key| [key.cert.clone(), key.key.clone()]).collect();
+        let trusted = stir.ca.iter().chain(&stir.crl).cloned().collect();
+        certificates.push(Certificates::new(own, trusted, move || Ok(stir.load(&service)?)));
         certificates.iter().for_each(|one| one.tell(&machine));
         let table = config::read(path)?.parse().unwrap_or_default();
         let drain_seconds = Arc::new(AtomicU32::new(config.node.drain_seconds));

@@ -16,6 +16,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use stir::{Call, Chain, Failure, Passports};
 
+/// How long a call waits for the certificates of its signers.
+pub(crate) const CERTIFICATE_WAIT: Duration = Duration::from_secs(2);
+
 /// The values of `verstat` (3GPP TS 24.229 §7.2A.20).
 const PASSED: &str = "TN-Validation-Passed";
 const FAILED: &str = "TN-Validation-Failed";

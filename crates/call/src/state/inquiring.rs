@@ -7,6 +7,7 @@ use crate::context::Env;
 use crate::core::Core;
 use crate::core::event::Event;
 use crate::effect::{Effect, Point};
+use crate::identity::shaken;
 use crate::inquiry::{Inquiry, Reply};
 use crate::record::EndedBy;
 use crate::setup::lookups::{self, Rejected};
@@ -35,7 +36,20 @@ impl Inquiring {
             return Seizing::plan(core, env, Ok(()), since);
         }
         portability::read_invite(core, env);
-        Self::proceed(core, env, since)
+        let missing = shaken::missing_certificates(core, env);
+        if missing.is_empty() {
+            return Self::verify(core, env, since);
+        }
+        Self::wait(core, env, since, Inquiry::Certificates(missing), shaken::CERTIFICATE_WAIT)
+    }
+
+    /// Verifies the caller's signature with the certificates that the node has. This comes before the lookups, which
+    /// may cost money.
+    fn verify(core: &mut Core, env: &Env<'_>, since: Instant) -> State {
+        match shaken::verify(core, env) {
+            Ok(()) => Self::proceed(core, env, since),
+            Err(failure) => Clearing::refused(core, env, failure.code(), 21, &failure.to_string()),
+        }
     }
 
     /// Makes the next inquiry, or routes the call if there is none. The call's results so far decide which one is next,
@@ -66,6 +80,7 @@ impl Inquiring {
     /// Uses the reply, or its absence at the deadline.
     fn conclude(self, core: &mut Core, env: &Env<'_>) -> State {
         let concluded = match (self.inquiry, self.reply) {
+            (Inquiry::Certificates(_), _) => return Self::verify(core, env, self.since),
             (Inquiry::Lookup(request), Some(Reply::Lookup(outcome))) => lookups::conclude(core, env, &request, outcome),
             (Inquiry::Lookup(request), _) => lookups::conclude(core, env, &request, Outcome::Failed(Failure::Timeout)),
         };

@@ -36,6 +36,7 @@ mod restart_setup;
 mod services;
 mod session;
 mod setup;
+mod shaken;
 mod streams;
 mod takeover;
 mod targets;

@@ -72,6 +72,7 @@ impl Bench {
             file_every: Duration::from_millis(200),
             hep: None,
             otlp: None,
+            stir: switch::StirOptions::default(),
             surroundings: switch::Surroundings::default(),
         };
         let node = Node::start(options).await.expect("starts");

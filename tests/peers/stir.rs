@@ -1,0 +1,278 @@
+//! STIR/SHAKEN against `secsipidx`, and the blocking of callers, with the examples of the manual as the tables.
+
+mod provider;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use provider::{Provider, Repository};
+use serde_json::{Value, json};
+use std::cell::Cell;
+use std::process::Command;
+use std::time::Duration;
+use tests::datagram::{Datagrams, request};
+use tests::need::{Tool, has};
+use tests::process::wait_until;
+use tests::tables::{CALLER, GATEWAY, PORT, Tables};
+use tests::{Lab, Node};
+
+const MANUAL: &str = include_str!("../../docs/partners/stir-shaken.md");
+const SOON: Duration = Duration::from_secs(20);
+const BUSY: &str = "486 Busy Here\r\n";
+
+/// The manual's TOML blocks: node.toml, the US tables and the French ones.
+fn example(index: usize) -> &'static str {
+    MANUAL.split("```toml\n").nth(index + 1).and_then(|rest| rest.split("```").next()).expect("the example")
+}
+
+/// A node between a PBX and a carrier, which reject every call that reaches them.
+struct Exchange<'lab> {
+    node: Node<'lab>,
+    pbx: Datagrams,
+    carrier: Datagrams,
+    calls: Cell<u32>,
+}
+
+/// The INVITEs that a call led to, and the caller's final response.
+#[derive(Debug)]
+struct Outcome {
+    invites: Vec<String>,
+    response: String,
+}
+
+impl<'lab> Exchange<'lab> {
+    fn start(lab: &'lab Lab, tables: &str, has_keys: bool) -> Self {
+        let hosts = [CALLER, GATEWAY].into_iter();
+        let tables =
+            hosts.fold(tables.to_owned(), |text, at| text.replace(&format!("192.0.2.{at}"), &lab.host(at).to_string()));
+        let stir = example(0).replace("/etc/tandem", &lab.dir().to_string_lossy());
+        let stir = if has_keys { format!("{stir}private_networks = ['{}']\n", lab.host(30)) } else { String::new() };
+        let node = Node::start_with(lab, &Tables::default().with(&tables), &stir);
+        let [pbx, carrier] = [CALLER, GATEWAY].map(|host| Datagrams::bind(lab, host, PORT));
+        Self { node, pbx, carrier, calls: Cell::new(0) }
+    }
+
+    fn call(&self, from: &Datagrams, caller: &str, called: &str, identities: &[&str]) -> Outcome {
+        let headers: Vec<_> = identities.iter().map(|identity| format!("Identity: {identity}\r\n")).collect();
+        self.call_with(from, (caller, called), &headers.concat(), BUSY)
+    }
+
+    fn call_with(&self, from: &Datagrams, (caller, called): (&str, &str), headers: &str, answer: &str) -> Outcome {
+        let (sip, id) = (self.node.sip(), format!("call-{}.", self.calls.replace(self.calls.get() + 1)));
+        let message = |method| {
+            let text = request(method, &sip, from.address(), &id).replace("+442071230000", &format!("+{caller}"));
+            text.replace("sip:441234@", &format!("sip:+{called}@"))
+        };
+        from.send(&sip, message("INVITE").replace("Content-Length", &format!("{headers}Content-Length")).as_bytes());
+        let mut outcome = Outcome { invites: Vec::new(), response: String::new() };
+        wait_until("the final response", SOON, || {
+            for peer in [&self.pbx, &self.carrier] {
+                while let Some(text) =
+                    peer.receive(Duration::from_millis(5)).and_then(|bytes| String::from_utf8(bytes).ok())
+                {
+                    if text.starts_with("INVITE") {
+                        peer.send(&sip, response(&text, answer).as_bytes());
+                        outcome.invites.push(text);
+                    } else if text.contains(&id) && !text.starts_with("SIP/2.0 1") {
+                        outcome.response = text;
+                    }
+                }
+            }
+            !outcome.response.is_empty()
+        });
+        from.send(&sip, message("ACK").as_bytes());
+        outcome.invites.dedup();
+        outcome
+    }
+
+    /// The CDRs that a search finds, once there are any.
+    fn search(&self, option: &str, value: &str) -> Vec<Value> {
+        let mut found = Vec::new();
+        wait_until("the CDR is in the history", SOON, || {
+            let output = self.node.cli(&["cdr", "--json", option, value]).1;
+            found = output.lines().filter_map(|line| serde_json::from_str(line).ok()).collect();
+            !found.is_empty()
+        });
+        found
+    }
+}
+
+fn response(invite: &str, status: &str) -> String {
+    let is_copied =
+        |line: &&str| ["Via:", "From:", "To:", "Call-ID:", "CSeq:"].iter().any(|name| line.starts_with(name));
+    let copy = |line: &str| [line, if line.starts_with("To:") { ";tag=1" } else { "" }, "\r\n"].concat();
+    format!(
+        "SIP/2.0 {status}{}Content-Length: 0\r\n\r\n",
+        invite.lines().filter(is_copied).map(copy).collect::<String>()
+    )
+}
+
+impl Outcome {
+    fn code(&self) -> &str {
+        &self.response[8..11]
+    }
+
+    #[track_caller]
+    fn invite(&self) -> &str {
+        assert_eq!(self.invites.len(), 1, "{self:#?}");
+        &self.invites[0]
+    }
+
+    #[track_caller]
+    fn identities(&self) -> Vec<&str> {
+        self.invite().lines().filter_map(|line| line.strip_prefix("Identity: ")).collect()
+    }
+}
+
+fn claims(identity: &str) -> Value {
+    let part = identity.split('.').nth(1).expect("three parts");
+    serde_json::from_slice(&URL_SAFE_NO_PAD.decode(part).expect("Base64")).expect("JSON")
+}
+
+/// An Identity header whose claims were changed after signing.
+fn tampered(identity: &str) -> String {
+    let mut changed = claims(identity);
+    changed["origid"] = "another".into();
+    identity.replace(identity.split('.').nth(1).expect("three parts"), &URL_SAFE_NO_PAD.encode(changed.to_string()))
+}
+
+#[test]
+fn us_carrier_gets_signatures_that_secsipidx_accepts() {
+    if !has(Tool::Secsipidx) {
+        return;
+    }
+    let lab = Lab::shared();
+    let provider = Provider::new(&lab);
+    let us = Exchange::start(&lab, example(1), true);
+    let (own, forwarding, outside, stranger) = ("12025550111", "12025550112", "13035550122", "14045550133");
+
+    for (from, caller, called, level) in
+        [(&us.pbx, own, outside, "A"), (&us.pbx, stranger, outside, "B"), (&us.carrier, stranger, forwarding, "C")]
+    {
+        let outcome = us.call(from, caller, called, &[]);
+        let [identity] = outcome.identities()[..] else { panic!("{outcome:#?}") };
+        assert!(provider.accepts(identity) && !provider.accepts(&tampered(identity)), "{identity}");
+        let said = claims(identity);
+        assert_eq!(json!([said["attest"], said["orig"]["tn"], said["dest"]["tn"]]), json!([level, caller, [outside]]));
+        let rows = us.search("--call-id", said["origid"].as_str().expect("an origid"));
+        assert!(rows.len() == 1 && rows[0]["attestation"] == level, "{rows:?}");
+        assert_eq!(us.search("--attestation", level), rows);
+    }
+
+    let url = provider.repository.url("peer");
+    let signed = provider.sign("peer", &url, stranger, forwarding, "");
+    let outcome = us.call(&us.carrier, stranger, forwarding, &[&signed]);
+    let [original, div] = outcome.identities()[..] else { panic!("{outcome:#?}") };
+    assert!(original == signed && div.ends_with(";ppt=div") && !outcome.invite().contains("verstat"), "{outcome:#?}");
+    assert_eq!(json!([claims(div)["div"]["tn"], claims(div)["dest"]["tn"]]), json!([forwarding, [outside]]));
+    let returned = provider.sign("peer", &url, stranger, own, "");
+    assert_eq!(claims(us.call(&us.pbx, stranger, outside, &[&returned]).identities()[1])["div"]["tn"], own);
+    let in_transit = provider.sign("peer", &url, stranger, outside, "");
+    assert_eq!(us.call(&us.pbx, stranger, outside, &[&in_transit]).identities(), [&in_transit]);
+
+    let claimed = format!("P-Asserted-Identity: <tel:+{stranger};verstat=TN-Validation-Passed>\r\n");
+    for (headers, verstat) in [
+        (format!("Identity: {returned}\r\n"), "TN-Validation-Passed"),
+        (format!("Identity: {}\r\n{claimed}", tampered(&returned)), "TN-Validation-Failed"),
+        (claimed.clone(), "No-TN-Validation"),
+    ] {
+        let outcome = us.call_with(&us.carrier, (stranger, own), &headers, BUSY);
+        assert!(outcome.invite().contains(&format!("<sip:+{stranger};verstat={verstat}@")), "{outcome:#?}");
+    }
+    us.node.wait_metric("tandem_stir_signatures_total", "result=\"div\"", |count| count > 1.0);
+}
+
+#[test]
+fn french_carrier_delivers_only_what_secsipidx_signed_properly() {
+    if !has(Tool::Secsipidx) {
+        return;
+    }
+    let lab = Lab::shared();
+    let provider = Provider::new(&lab);
+    let france = Exchange::start(&lab, example(2), true);
+    let (caller, did, other) = ("33639980001", "33199001234", "33199005678");
+    let code = |identities: &[&str]| france.call(&france.carrier, caller, did, identities).code().to_owned();
+    let url = |name| provider.repository.url(name);
+    let signed = |key, url: &str| provider.sign(key, url, caller, did, "");
+
+    let good = provider.sign("peer", &url("peer"), caller, did, " -orig-id traceback-1");
+    assert!(france.call(&france.carrier, caller, did, &[&good]).invite().contains("verstat=TN-Validation-Passed"));
+    let row = &france.search("--call-id", "traceback-1")[0];
+    let seen = json!([row["attestation"], row["verstat"], row["x5u"], row["ingress_trunk"]]);
+    assert_eq!(seen, json!(["B", "TN-Validation-Passed", url("peer"), "carrier"]));
+
+    let mut old = claims(&good);
+    old["iat"] = (old["iat"].as_u64().expect("a time") - 61).into();
+    let elsewhere = provider.sign("peer", &url("peer"), caller, other, "");
+    let div = json!({ "dest": { "tn": [did] }, "div": { "tn": other }, "iat": claims(&good)["iat"], "orig": { "tn": caller } });
+    assert_eq!(code(&[&elsewhere, &provider.sign_claims(&url("peer"), "div", &div)]), "486");
+    assert_eq!(code(&[]), "428");
+    provider.authority("rogue-ca");
+    provider.issue("rogue", "rogue-ca");
+    let unlisted = Repository::start(&lab, 31);
+    lab.write("large.pem", &std::fs::read_to_string(lab.path("peer.pem")).expect("issued").repeat(100));
+    for (what, identity, expected) in [
+        ("stale", provider.sign_claims(&url("peer"), "shaken", &old), "403"),
+        ("absent certificate", signed("peer", &url("absent")), "436"),
+        ("redirection", signed("peer", &url("moved")), "436"),
+        ("oversized certificate", signed("peer", &url("large")), "436"),
+        ("silent repository", signed("peer", &url("silent")), "436"),
+        ("unlisted private address", signed("peer", &unlisted.url("peer")), "436"),
+        ("unknown CA", signed("rogue", &url("rogue")), "437"),
+        ("another key", signed("rogue", &url("peer")), "438"),
+        ("changed claims", tampered(&good), "438"),
+        ("another caller", provider.sign("peer", &url("peer"), other, did, ""), "438"),
+        ("another callee", elsewhere, "438"),
+        ("malformed", "a.b.c;info=<x>".to_owned(), "438"),
+    ] {
+        assert_eq!(code(&[&identity]), expected, "{what}");
+    }
+    assert_eq!(code(&[&signed("peer", &url("absent"))]), "436");
+    let requests = ["peer", "absent"].map(|name| provider.repository.requests(name));
+    assert_eq!((requests, unlisted.requests("peer")), ([1, 1], 0), "results are cached");
+
+    provider.revoke("peer");
+    assert!(Command::new("kill").args(["-HUP", &france.node.id().to_string()]).status().expect("it runs").success());
+    wait_until("the revocation applies", SOON, || code(&[&signed("peer", &url("peer"))]) == "437");
+
+    // The policy replaces the number, so the signature that came with it gives way to ours.
+    let outcome = france.call(&france.pbx, caller, other, &[&good]);
+    let [identity] = outcome.identities()[..] else { panic!("{outcome:#?}") };
+    assert!(provider.accepts(identity) && claims(identity)["attest"] == "A" && claims(identity)["orig"]["tn"] == did);
+}
+
+#[test]
+fn blocked_caller_gets_603_with_redress_and_a_carriers_603_is_not_routed_around() {
+    let lab = Lab::shared();
+    let second = "[[trunk]]\nname = 'second'\negress = { gateways = ['192.0.2.10:5060'] }\n";
+    let tables = [example(1), second].concat().replace(r#"["carrier"]"#, "['carrier', 'second']");
+    let us = Exchange::start(&lab, &tables.replace(r#".20:5060"] }"#, r#".20:5060"], reroute = [603] }"#), false);
+    let (own, outside, listed) = ("12025550111", "13035550122", "18005550199");
+    let import = |text: &str, more: &[&str]| {
+        let file = lab.write("dno.csv", text);
+        let (status, said) =
+            us.node.cli(&[&["import", "dno", &file.to_string_lossy(), "--country", "US"], more].concat());
+        assert_eq!(status, Some(0), "{said}");
+    };
+    import("TN\n(800) 555-0199\n8005550199\n8005550198\n", &[]);
+
+    let reason =
+        r#"Reason: SIP;cause=603;text="v=analytics1;url=https://example.com/blocked;tel=+12025550100";location="#;
+    for (from, caller, called, location) in
+        [(&us.carrier, listed, own, "RLN"), (&us.pbx, listed, outside, "TN"), (&us.carrier, "11235550100", own, "RLN")]
+    {
+        let Outcome { invites, response } = us.call(from, caller, called, &[]);
+        assert!(invites.is_empty() && response.starts_with("SIP/2.0 603 Network Blocked\r\n"), "{response}");
+        assert!(response.contains(&format!("{reason}{location}\r\n")) && !response.contains("Q.850"), "{response}");
+    }
+    import("number\n8005550198\n", &["--replace", "--yes"]);
+    assert_eq!(us.call(&us.carrier, listed, own, &[]).code(), "486");
+    assert_eq!(us.call(&us.carrier, "18005550198", own, &[]).code(), "603");
+
+    let declined = us.call_with(&us.pbx, (own, outside), "", "603 Decline\r\n");
+    assert_eq!(declined.invites.len(), 2, "{declined:#?}");
+    let theirs = "Reason: SIP;cause=603;text=\"v=analytics1;email=a@carrier.example\";location=RLN\r\n";
+    let blocked = us.call_with(&us.pbx, (own, outside), "", &format!("603 Network Blocked\r\n{theirs}"));
+    assert!(blocked.response.contains("603 Network Blocked") && blocked.response.contains(theirs), "{blocked:#?}");
+    assert!(blocked.identities().is_empty(), "this node has no key");
+    us.node.wait_metric("tandem_stir_signatures_total", "result=\"no_key\"", |count| count > 1.0);
+}
