@@ -37,7 +37,7 @@ fn rules_act_on_a_call_and_show_in_its_route_trace_and_cdr() {
         .with("[[deck]]\nname = \"sell\"\ncurrency = \"EUR\"\nrate = [{ prefix = \"44\", rate = \"1\", destination = \"UK\" }]")
         .ingress("pbx", lab.host(CALLER), "")
         .with(&example(&lab, "partners/rules.md", "Example"))
-        .egress("beta", lab.host(SECOND_GATEWAY), "udp")
+        .with(&format!("[[trunk]]\nname = \"beta\"\negress.gateways = [\"{}\"]", lab.host(SECOND_GATEWAY)))
         .plan("retail", &["alpha", "beta"]);
     let node = Node::start(&lab, &tables);
     let [caller, alpha, beta] = [CALLER, GATEWAY, SECOND_GATEWAY].map(|host| Datagrams::bind(&lab, host, PORT));
