@@ -12,19 +12,20 @@ const PAGE: &str = "docs/reference/records.md";
 const ENDINGS: [&str; 5] =
     ["call/src", "routing/src/plan.rs", "sip/src/tls_fault.rs", "switch/src/media.rs", "trunk/src/cause.rs"];
 /// All files that write reasons, including one-word reasons.
-const WRITERS: [&str; 9] = [
+const WRITERS: [&str; 10] = [
     "call/src",
     "cli/src",
     "control/src",
     "records/src",
     "routing/src",
     "sip/src",
+    "stir/src",
     "switch/src",
     "tandem/src",
     "trunk/src",
 ];
-/// In a statement with one of these, a string is a log or diagnostic message rather than a CDR reason.
-const ASIDE: [&str; 6] = ["allow", "assert", "debug_assert", "expect", "tracing", "write_str"];
+/// In a statement with one of these, a string is a log message, a diagnostic or a SIP reason phrase rather than a CDR reason.
+const ASIDE: [&str; 7] = ["NETWORK_BLOCKED", "allow", "assert", "debug_assert", "expect", "tracing", "write_str"];
 
 fn read(name: &str) -> String {
     fs::read_to_string(root().join(name)).unwrap_or_else(|error| panic!("{name}: {error}"))

@@ -5,5 +5,4 @@ pub(crate) mod asserted;
 pub(crate) mod authentication;
 pub(crate) mod numbers;
 pub(crate) mod rejected;
-pub(crate) mod shaken;
 pub(crate) mod source;

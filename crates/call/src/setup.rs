@@ -14,5 +14,6 @@ pub(crate) mod portability;
 pub(crate) mod provisional;
 pub(crate) mod redirect;
 pub(crate) mod reliability;
+pub(crate) mod shaken;
 pub(crate) mod still_waits;
 pub(crate) mod write_invite;
