@@ -244,7 +244,7 @@ fn french_carrier_delivers_only_what_secsipidx_signed_properly() {
 fn blocked_caller_gets_603_with_redress_and_a_carriers_603_is_not_routed_around() {
     let lab = Lab::shared();
     let second = "[[trunk]]\nname = 'second'\negress = { gateways = ['192.0.2.10:5060'] }\n";
-    let tables = [example(1), second].concat().replace(r#"["carrier"]"#, "['carrier', 'second']");
+    let tables = [example(1), second].concat().replace("hairpin = true }", "hairpin = true }, 'second'");
     let us = Exchange::start(&lab, &tables.replace(r#".20:5060"] }"#, r#".20:5060"], reroute = [603] }"#), false);
     let (own, outside, listed) = ("12025550111", "13035550122", "18005550199");
     let import = |text: &str, more: &[&str]| {
