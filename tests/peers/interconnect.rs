@@ -61,7 +61,8 @@ fn rules_act_on_a_call_and_show_in_its_route_trace_and_cdr() {
     let columns: Vec<_> = rows.iter().map(|row| (row.sip_code, &*row.headers, &*row.destination)).collect();
     assert_eq!(columns, [(Some(503), r#"{"x-carrier-ref":"88\"31"}"#, "UK"), (Some(486), "", "UK")]);
 
-    let trace = node.cli(&["calls", "show", &rows[0].call_id]).1;
+    // The drawing wraps long notes.
+    let trace = node.json(&["calls", "show", &rows[0].call_id]).to_string();
     let route = "route pbx +442071230000 --caller +442071230001 --invite --header X-Debug:1";
     let route = node.cli(&route.split(' ').collect::<Vec<_>>()).1;
     for note in ["1 of trunk alpha removed X-Debug", "3 of trunk alpha rewrote the called number +442071230000 to 020"]
