@@ -131,7 +131,8 @@ fn console_outlives_sites(demo: &Demo<'_>) {
     };
     browser.open("/");
     browser.click("Kill lon");
-    wait_lon("down");
+    // The node is `down` for only the moment before that, which a poll can miss.
+    wait_lon("fenced");
     browser.expect("Nodes up 2 of 3");
     browser.expect("Critical Site lon is down The other nodes have taken over");
     browser.check("site-down");
