@@ -1,4 +1,4 @@
-//! The console on a busy node: how long its pages take, and what twenty open consoles cost the calls.
+//! The console without a browser: logins across a restart, and response times on a busy node.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -6,101 +6,243 @@ use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
 use tests::agent::Pacer;
-use tests::node::send;
 use tests::process::{report, sleep_until, wait_until};
 use tests::tables::{CALLER, GATEWAY, PORT, Tables};
 use tests::{Agent, Lab, Node};
+use ureq::http::Response;
 
-const TRUNKS: u64 = 1_000;
+const PASSWORD: &str = "twelve and more";
+
+/// A signed-in user.
+struct Session {
+    client: ureq::Agent,
+    url: String,
+    cookie: String,
+}
+
+impl Session {
+    /// Creates a login with these arguments of `tandem logins create`, and accepts its invitation.
+    fn of_new_login(node: &Node<'_>, arguments: &[&str]) -> Self {
+        let (status, output) = node.cli(&[&["logins", "create"], arguments].concat());
+        assert_eq!(status, Some(0), "{output}");
+        let link = output.lines().next().unwrap();
+        Self::start(node, link, &[("new_password", PASSWORD), ("repeated", PASSWORD)]).expect("the link is valid")
+    }
+
+    /// Posts a form that starts a session; `None` if the node rejects it.
+    fn start(node: &Node<'_>, url: &str, form: &[(&str, &str)]) -> Option<Self> {
+        let client: ureq::Agent =
+            ureq::Agent::config_builder().http_status_as_error(false).max_redirects(0).build().into();
+        let response = client.post(url).send_form(form.iter().copied()).unwrap();
+        let lines = response.headers().get_all("set-cookie").iter().filter_map(|line| line.to_str().ok());
+        let cookie = lines.filter_map(|line| line.split(';').next()).find(|it| it.starts_with("tandem_session="))?;
+        Some(Self { client, url: node.url(), cookie: cookie.to_owned() })
+    }
+
+    fn get(&self, path: &str) -> Response<String> {
+        let response = self.client.get(format!("{}{path}", self.url)).header("cookie", &self.cookie).call();
+        response.unwrap().map(|mut body| body.read_to_string().unwrap())
+    }
+
+    /// How long a page takes to arrive completely.
+    fn time(&self, path: &str) -> Duration {
+        let (began, page) = (Instant::now(), self.get(path));
+        assert_eq!(page.status(), 200, "{path}: {}", page.body());
+        began.elapsed()
+    }
+}
+
+#[test]
+fn logins_sessions_and_the_audit_log_survive_a_crash() {
+    let lab = Lab::shared();
+    let mut node = Node::start(&lab, &Tables::default());
+    let before = Session::of_new_login(&node, &["anna", "--role", "admin"]);
+    node.kill();
+    node.restart();
+
+    // Without any login, a local client would see this page too, but not the entry.
+    assert!(before.get("/audit").body().contains("Password set"));
+    let sign_in =
+        |password| Session::start(&node, &format!("{}/login", node.url()), &[("name", "anna"), ("password", password)]);
+    assert!(sign_in("another password").is_none());
+    assert!(sign_in(PASSWORD).is_some_and(|after| after.get("/logins").status() == 200));
+    assert_eq!(Session { cookie: "tandem_session=anna:guessed".to_owned(), ..before }.get("/audit").status(), 303);
+}
+
+/// Each customer and vendor has one trunk.
+const CUSTOMERS: u64 = 900;
+const VENDORS: u64 = 100;
+const DESTINATIONS: u64 = 500;
 /// The past traffic, which is a million CDRs at 200 calls per second.
 const PAST_SECONDS: u64 = 5_000;
+/// The calls that stay up throughout.
+const HELD: usize = 1_000;
 const MEASURED: Duration = Duration::from_secs(20);
+const TARGET: Duration = Duration::from_millis(100);
 /// How often a console refreshes its page.
 const REFRESH: Duration = Duration::from_secs(2);
 /// Each is open in two consoles.
-const PAGES: [&str; 10] = [
+const WATCHED: [&str; 10] = [
     "/",
     "/quality",
     "/quality/customers?name=c7",
     "/calls",
-    "/calls?number=%2B441000000777",
     "/calls/7.1.309",
     "/live",
     "/trunks",
-    "/trunks/t7",
+    "/trunks/c7",
     "/fraud",
+    "/balances",
 ];
+/// These are opened one after the other, [`VISITS`] times each.
+const VISITED: [&str; 23] = [
+    "/calls?number=%2B441000000777",
+    "/calls?account=c8",
+    "/calls?trunk=v8",
+    "/calls?destination=d8",
+    "/calls?outcome=failed",
+    "/calls?calls.sort=-Price",
+    "/fraud/accounts/acme",
+    "/route?trunk=pbx&called=%2B4420123456",
+    "/registrations",
+    "/rejections",
+    "/customers",
+    "/customers/c8",
+    "/rates",
+    "/invoices",
+    "/profit?period=week",
+    "/profit?period=week&by=vendor",
+    "/profit?period=week&by=destination",
+    "/profit?period=week&account=c8",
+    "/config",
+    "/config/trunk",
+    "/config/trunk/v8?edit=true",
+    "/history",
+    "/search?q=c77",
+];
+const PORTAL: [&str; 5] = ["/portal", "/portal/live", "/portal/calls", "/portal/equipment", "/portal/invoices"];
+/// No rollup has these sums for the current day, so they are added up from its CDRs. They are exempt from the target.
+const SCANNING: [&str; 2] = ["/profit?period=week&vendor=v8", "/profit?period=week&destination=d8"];
+const VISITS: usize = 5;
 
-/// Past calls of 900 customers over 100 carriers to 500 destinations. Those of `c7` have failed for ten minutes.
+/// Past calls between random parties, of which a third find the callee busy. Those of `c7` have failed for ten minutes.
 fn past_calls(rate: u64) -> String {
-    let mut text =
-        "id,call_id,final,ended,answered,payer,ingress_trunk,egress_trunk,destination,called_in,sip_code\n".to_owned();
-    let now = Timestamp::now();
-    for call in 0..rate * PAST_SECONDS {
-        let age_ms = PAST_SECONDS * 1_000 - call * 1_000 / rate;
-        let (ended, customer) = (format!("{:.3}", now - Duration::from_millis(age_ms)), call % 900);
-        let (answered, code) = if customer == 7 && age_ms < 600_000 { ("", 503) } else { (&*ended, 200) };
-        let parties = format!("c{customer},t{customer},t{},d{}", 900 + call % 97, call % 499);
-        let _ = writeln!(text, "7.1.{call:x}-1,7.1.{call:x},true,{ended},{answered},{parties},+441{call:09},{code}");
+    let mut text = "id,call_id,final,started,ended,ingress_account,payer,ingress_trunk,egress_account,egress_trunk,\
+        destination,sell_destination,caller_in,called_in,called_e164,ingress_call_id,egress_call_id,pdd_ms,sip_code,\
+        q850,answered,duration_ms,billed_seconds,sell_amount,buy_amount,profit,currency,mos\n"
+        .to_owned();
+    let (now, mut state) = (Timestamp::now(), 1_u64);
+    let mut below = |limit: u64| {
+        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        (state >> 16) % limit
+    };
+    for second in 0..PAST_SECONDS {
+        let age = PAST_SECONDS - second;
+        let [started, ended] = [age + 60, age].map(|age| format!("{:.3}", now - Duration::from_secs(age)));
+        for call in second * rate..(second + 1) * rate {
+            let [customer, vendor, place, busy, pdd, caller, ingress_id, egress_id] =
+                [CUSTOMERS, VENDORS, DESTINATIONS, 3, 3_000, 100_000_000, u64::MAX, u64::MAX].map(&mut below);
+            let _ = write!(
+                text,
+                "7.1.{call:x}-1,7.1.{call:x},true,{started},{ended},c{customer},c{customer},c{customer},v{vendor},\
+                 v{vendor},d{place},d{place},+4420{caller},+441{call:09},+441{call:09},{ingress_id:x},{egress_id:x},{pdd},"
+            );
+            let _ = match busy {
+                _ if customer == 7 && age < 600 => writeln!(text, "503,34,,0,,,,,,"),
+                0 => writeln!(text, "486,17,,0,,,,,,"),
+                _ => writeln!(text, "200,16,{started},60000,60,0.03{place:03},0.02{place:03},0.01,EUR,4.{}", pdd % 4),
+            };
+        }
     }
     text
 }
 
-/// The response times of one console that refreshes a page until `end`.
-fn watch(url: &str, start: Instant, end: Instant) -> Vec<Duration> {
-    let load = |due: Instant| {
-        sleep_until(due);
-        let began = Instant::now();
-        let (status, page) = send("GET", url, "text/plain", "");
-        assert_eq!(status, 200, "{url}: {page}");
-        began.elapsed()
+fn parties(lab: &Lab) -> Tables {
+    let customer = |tables: Tables, number: u64| {
+        let (name, address) = (format!("c{number}"), format!("127.255.{}.{}", number / 250, number % 250 + 1));
+        tables.account(&name, "retail").with(&format!(
+            "[[trunk]]\nname = '{name}'\naccount = '{name}'\ningress = {{ from = ['{address}'], plan = 'retail' }}"
+        ))
     };
-    (0..).map(|count| start + REFRESH * count).take_while(|due| *due < end).map(load).collect()
+    let vendor = |tables: Tables, number: u64| {
+        tables.with(&format!(
+            "[[account]]\nname = 'v{number}'\ncurrency = 'EUR'\n[[trunk]]\nname = 'v{number}'\naccount = 'v{number}'\n\
+             egress = {{ gateways = [{{ address = '{}:{PORT}' }}] }}",
+            lab.host(GATEWAY)
+        ))
+    };
+    (0..VENDORS).fold((0..CUSTOMERS).fold(Tables::usual(lab), customer), vendor)
+}
+
+/// The response times of each of the [`WATCHED`] pages in its two consoles.
+fn watch(session: &Session, opened: Instant, closed: Instant) -> Vec<Vec<Duration>> {
+    let refresh = |page: &str, start: Instant| -> Vec<Duration> {
+        let load = |due: Instant| {
+            sleep_until(due);
+            session.time(page)
+        };
+        (0..).map(|count| start + REFRESH * count).take_while(|due| *due < closed).map(load).collect()
+    };
+    let times: Vec<_> = std::thread::scope(|scope| {
+        let open = |(page, console)| scope.spawn(move || refresh(page, opened + REFRESH * console / 20));
+        let consoles: Vec<_> = WATCHED.into_iter().flat_map(|page| [page; 2]).zip(0_u32..).map(open).collect();
+        consoles.into_iter().map(|console| console.join().unwrap()).collect()
+    });
+    times.chunks(2).map(<[_]>::concat).collect()
+}
+
+/// Reports the response times of a page, and returns their median.
+fn median(page: &str, mut times: Vec<Duration>) -> Duration {
+    let first = times[0];
+    times.sort_unstable();
+    let median = times[times.len() / 2];
+    report(&format!("{page}: first {first:.0?}, median {median:.0?}, longest {:.0?}", times[times.len() - 1]));
+    median
 }
 
 /// `CPS` lowers the call rate and the number of CDRs, for a build that is not optimised.
 #[test]
-#[ignore = "a measurement; takes minutes"]
+#[ignore = "a measurement; takes two minutes"]
 fn figure_twenty_consoles_on_a_busy_node() {
     let (lab, rate) = (Lab::shared(), std::env::var("CPS").map_or(200, |rate| rate.parse().expect("a number")));
     fs::create_dir_all(lab.path("data/cdr")).unwrap();
     lab.write("data/cdr/past.csv", &past_calls(rate));
-    let trunk = |tables: Tables, number: u64| {
-        tables.with(&format!(
-            "[[trunk]]\nname = 't{number}'\ningress = {{ from = ['10.0.{}.{}'] }}",
-            number / 250,
-            number % 250 + 1
-        ))
-    };
-    let node = Node::start(&lab, &(0..TRUNKS).fold(Tables::usual(&lab), trunk));
-    let url = node.url();
-    let is_loaded = || node.metric("tandem_history_rows", "") >= (rate * PAST_SECONDS) as f64;
-    wait_until("the CDRs are loaded", Duration::from_secs(900), is_loaded);
-
-    let _carrier = Agent::bind(&lab, GATEWAY, PORT);
-    let pacer =
-        Pacer::start(&lab, (CALLER, PORT), &[node.sip()], "4420123456", Duration::from_micros(1_000_000 / rate));
-    let alone = Instant::now();
-    let (opened, closed) = (alone + MEASURED, alone + 2 * MEASURED);
-    let times: Vec<Vec<Duration>> = std::thread::scope(|scope| {
-        let open = |(page, console): (&str, u32)| {
-            let url = format!("{url}{page}");
-            scope.spawn(move || watch(&url, opened + REFRESH * console / 20, closed))
-        };
-        let consoles: Vec<_> = PAGES.into_iter().flat_map(|page| [page; 2]).zip(0..).map(open).collect();
-        consoles.into_iter().map(|console| console.join().unwrap()).collect()
-    });
-    let mut slowest = Duration::ZERO;
-    for (page, consoles) in PAGES.into_iter().zip(times.chunks(2)) {
-        let (first, mut times) = (consoles[0][0], consoles.concat());
-        times.sort_unstable();
-        let median = times[times.len() / 2];
-        report(&format!("{page}: first {first:.0?}, median {median:.0?}, longest {:.0?}", times[times.len() - 1]));
-        slowest = slowest.max(median);
+    let (_carrier, holder) = (Agent::bind(&lab, GATEWAY, PORT), Agent::bind(&lab, CALLER, PORT + 2));
+    let (node, began) = (Node::start(&lab, &parties(&lab)), Instant::now());
+    let staff = Session::of_new_login(&node, &["anna", "--role", "admin"]);
+    let customer = Session::of_new_login(&node, &["carl", "--role", "customer", "--account", "c8"]);
+    for _ in 0..HELD {
+        let held = holder.settle(vec![holder.call_on_hold(&node.sip(), "4420123456")], MEASURED);
+        assert_eq!(held.answered.len(), 1, "{held:?}");
     }
+    let is_loaded = || node.metric("tandem_history_rows", "") >= (rate * PAST_SECONDS) as f64;
+    wait_until("the CDRs are loaded", Duration::from_secs(300), is_loaded);
+    report(&format!("the CDRs were loaded after {:.0?}", began.elapsed()));
+
+    let every = Duration::from_micros(1_000_000 / rate);
+    let pacer = Pacer::start(&lab, (CALLER, PORT), &[node.sip()], "4420123456", every);
+    let alone = Instant::now() + REFRESH;
+    let (opened, closed) = (alone + MEASURED, alone + 2 * MEASURED);
+    let watched = WATCHED.into_iter().zip(watch(&staff, opened, closed));
+    let mut medians: Vec<_> = watched.map(|(page, times)| (page, median(page, times))).collect();
+    sleep_until(closed);
     let (before, during) = (pacer.between(alone, opened), pacer.between(opened, closed));
     report(&format!("INVITEs without consoles: {before}\nINVITEs with twenty: {during}"));
-    assert!(send("GET", &url, "text/plain", "").1.contains("Failed calls from c7 since"));
-    assert!(slowest < Duration::from_millis(100), "{slowest:?}");
+    let visit = |session: &Session, page| (page, median(page, (0..VISITS).map(|_| session.time(page)).collect()));
+    medians.extend(VISITED.map(|page| visit(&staff, page)));
+    medians.extend(PORTAL.map(|page| visit(&customer, page)));
+    for page in SCANNING {
+        visit(&staff, page);
+    }
+
+    // The figures count only if the calls were carried and the pages had their content.
+    let calls = pacer.between(alone, closed);
+    assert_eq!(calls.codes.get(&200), Some(&calls.waits.len()), "{:?}", calls.codes);
+    assert_eq!(holder.talking(), HELD);
+    for (page, text) in [("/", "Failed calls from c7 since"), ("/profit?period=week&account=c8", "By destination")] {
+        assert!(staff.get(page).body().contains(text), "{page} lacks `{text}`");
+    }
+    medians.retain(|(_, median)| *median >= TARGET);
+    assert!(medians.is_empty(), "{medians:?}");
     assert!(during.quantile(0.99) < before.quantile(0.99) * 2 + Duration::from_millis(5));
 }
