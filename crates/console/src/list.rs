@@ -14,7 +14,7 @@ use maud::{Markup, Render, html};
 use records::csv_cell;
 
 /// The most rows that are read to sort, filter or export.
-const ROWS_MAX: usize = 100_000;
+pub(crate) const ROWS_MAX: usize = 100_000;
 
 /// How many rows of a paged source are loaded to sort or filter them.
 const SEARCHED: usize = 2000;

@@ -2,7 +2,7 @@
 
 use super::amount;
 use crate::chart::{Chart, Colour};
-use crate::list::{Cell, Column, List, batch};
+use crate::list::{Cell, Column, List, ROWS_MAX};
 use crate::ui::{self, Tone};
 use crate::{Cx, Halt};
 use api::{Problem, ReportQuery};
@@ -17,8 +17,6 @@ pub(super) const NEAR: f64 = 0.8;
 const NEAR_HOURS: f64 = 48.0;
 /// The days of the spend chart.
 const DAYS: i64 = 30;
-/// The most ledger entries that a page loads.
-const ENTRIES: usize = 1_000;
 
 /// How much of one of its limits an account uses.
 #[derive(Debug, PartialEq)]
@@ -161,9 +159,10 @@ pub(crate) async fn spend_chart(cx: &Cx, account: &api::Account) -> Markup {
     ui::card("Call charges, last 30 days", body)
 }
 
-/// A card with the latest changes of the balance other than calls.
+/// A card with the changes of the balance other than calls.
 pub(crate) async fn ledger(cx: &Cx, account: &api::Account) -> Result<Markup, Halt> {
-    let entries = cx.tables().entries(&account.name, Day(0)..Day(i32::MAX), None, batch(cx, "ledger", ENTRIES)).await?;
+    // The store reads all of an account's entries for any limit. One too many shows the list that it is incomplete.
+    let entries = cx.tables().entries(&account.name, Day(0)..Day(i32::MAX), None, ROWS_MAX + 1).await?;
     let rows = entries.iter().map(|entry| {
         let entry = control::entries::entry(entry, currency(account).parse().ok());
         let details: Vec<_> =

@@ -11,9 +11,6 @@ use model::tables::Term;
 use model::{Account, RowKey};
 use routing::View;
 
-/// The most DIDs that a page lists for one account.
-const NUMBERS: usize = 10_000;
-
 /// Whether an account is more than a vendor, or the seller on invoices.
 pub(super) fn is_customer(view: &View, account: &Account) -> bool {
     let (tables, own) = (view.tables(), Term::Account(&account.name));
@@ -134,7 +131,7 @@ fn terms(cx: &Cx, view: &View, account: &Account) -> Markup {
 }
 
 fn numbers(cx: &Cx, view: &View, account: &str) -> Result<Markup, Halt> {
-    let rows = view.tables().numbers().find(Term::Account(account)).take(NUMBERS).map(|row| {
+    let rows = view.tables().numbers().find(Term::Account(account)).map(|row| {
         vec![
             Cell::mono(row.number.to_string()).link(row_url(&RowKey::Number(row.number))),
             Cell::text(row.to.to_string()),
