@@ -242,17 +242,15 @@ fn customer_diff(cx: &Cx, edits: &[Edit]) -> Vec<String> {
 /// Adds to a conflict who changed the row, and how. A customer is not told, since it may not see all fields.
 async fn name_other_editor(cx: &Cx, problem: Problem) -> Problem {
     let Some(row) = problem.place.clone().filter(|_| problem.code == Code::PreconditionFailed) else { return problem };
-    let mut error = format!("somebody else changed {row} while you were editing it");
+    let mut error = format!("{row} was changed while you were editing it");
     let searched = if cx.principal().account.is_none() { ROWS_SEARCHED } else { 0 };
     for (info, lines) in cx.tables().recent_diffs(searched).await.unwrap_or_default() {
         if let Some(how) = lines.iter().find_map(|line| line.strip_prefix(&format!("~ {row}: "))) {
-            let author = Some(info.author()).filter(|author| !author.is_empty()).unwrap_or_else(|| "somebody".into());
-            error = format!(
-                "{row} was changed by {author} in revision {} while you were editing it: `{how}`",
-                info.revision
-            );
+            let author = info.author();
+            let by = if author.is_empty() { author } else { format!(" by {author}") };
+            error = format!("{row} was changed{by} in revision {} while you were editing it: `{how}`", info.revision);
             break;
         }
     }
-    Problem { error, place: None, ..problem }.mend("submit again to preview your change on top of theirs")
+    Problem { error, place: None, ..problem }.mend("submit again to preview your change on top of that one")
 }

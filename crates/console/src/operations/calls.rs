@@ -61,7 +61,7 @@ fn query(cx: &Cx) -> Result<CdrSearch, Problem> {
         Some(start) if start.ends_with('*') => prefix = Some(start.trim_end_matches('*').to_owned()),
         other => number = other.as_deref().map(without_trunk_prefix),
     }
-    // A carrier sees every attempt; anybody else asks for calls.
+    // A carrier sees every attempt; all other searches are for whole calls.
     let outcome = match cx.value("outcome") {
         Some("attempts") => None,
         None if cx.value("vendor").or(cx.value("egress_trunk")).or(cx.value("trunk")).is_some() => None,
