@@ -15,6 +15,7 @@ pub(crate) const TASKS: &[Task] = &[
     ("11 close the month", close_the_month),
     ("portal: read the account", portal::read),
     ("portal: change forwarding and access", portal::change),
+    ("portal: a new account", portal::new_account),
     ("portal: see nothing else", portal::see_nothing_else),
 ];
 
@@ -81,6 +82,13 @@ fn import_a_rate_sheet(demo: &Demo<'_>) {
     browser.open("/rates");
     browser.check("decks");
     browser.click("Import a sheet for delta");
+    browser.upload(
+        "Rate sheet",
+        "scan.png",
+        &(0..=u8::MAX).rev().map(char::from).cycle().take(2_000).collect::<String>(),
+    );
+    browser.click("Upload");
+    browser.expect("is neither text nor a workbook");
     browser.upload("Rate sheet", "delta.csv", sheet);
     browser.check("import-upload");
     browser.click("Upload");
@@ -114,6 +122,12 @@ fn import_a_rate_sheet(demo: &Demo<'_>) {
     browser.expect("Account globex: calls to 447 go to");
     browser.expect("three minutes cost 0.285 EUR and are sold for 0.117");
     browser.expect("United Kingdom mobile increase 0.021 1/1 0.095 1/1");
+
+    browser.open("/rates/import?deck=alpha");
+    browser.upload("Rate sheet", "alpha.csv", "Prefix,Rate\n351,0.01\n");
+    browser.click("Upload");
+    browser.click("Continue");
+    browser.expect("billed per second, because the sheet gives no increment");
 }
 
 fn derive_prices(demo: &Demo<'_>) {
@@ -165,7 +179,9 @@ fn post_a_payment(demo: &Demo<'_>) {
     preview();
     browser.expect("The reference SEPA-77 is already posted");
     browser.open("/customers/delta");
+    browser.check("vendor");
     browser.click("Post payment");
+    browser.check("payment");
     browser.fill("Amount in EUR", "75");
     browser.fill("Reference", "SEPA-78");
     browser.click("Preview");
@@ -198,6 +214,7 @@ fn close_the_month(demo: &Demo<'_>) {
     browser.open("/invoices");
     browser.check("invoices-empty");
     browser.click("Close a month");
+    browser.check("close");
     browser.click("Preview");
     browser.expect("+ invoice to globex");
     browser.expect("Account umbrella has calls for");

@@ -18,6 +18,18 @@ use tables::Signature;
 
 /// The importer yields to calls between chunks of this many bytes.
 const CHUNK: usize = 64 << 10;
+/// The bytes at the start of a file that show whether it is text.
+const SAMPLE: usize = 4 << 10;
+
+/// The importer's phrases that name command-line options, and what the console says instead.
+const REWORDED: [(&str, &str); 6] = [
+    ("neither the file nor --increment gives an increment", "the sheet gives no increment and you entered none"),
+    ("of which --duplicates chose one", "of which one was chosen as you answered"),
+    (" (with `--deleted removed` they fall back to a shorter prefix)", ""),
+    ("so --replace would", "so a full list would"),
+    ("the stored option --", "the stored option "),
+    ("the stored --", "the stored option "),
+];
 
 /// The names and values of import options, in the order in which they were given.
 type Options = Vec<(String, String)>;
@@ -65,7 +77,11 @@ fn steps(current: usize) -> Markup {
 
 pub(super) async fn submit(cx: Cx) -> Reply {
     let (deck, (earlier, options)) = (cx.required("deck")?, mapping::options(&cx));
-    let is_mapped = cx.value("mapped").is_some();
+    let (file, is_mapped) = (cx.file("file")?, cx.value("mapped").is_some());
+    if is_binary(&file.bytes) {
+        let what = format!("{} is neither text nor a workbook", file.name);
+        return Err(Problem::parameter("file", what).mend("upload the rate sheet as CSV, XLSX, XLS or ODS").into());
+    }
     let past = Past::asked(cx.control(), (is_mapped && !cx.is_confirmed()).then_some("1h"), true).await?;
     let draft = match read(&cx, &options, Pass::Preview(past)).await {
         Ok(draft) => draft,
@@ -78,9 +94,9 @@ pub(super) async fn submit(cx: Cx) -> Reply {
     if !is_mapped || draft.preview.as_ref().is_some_and(|preview| !preview.questions.is_empty()) {
         return mapping::page(&cx, &draft, &options, None);
     }
-    let by = Review::new(format!("Import {} into {deck}", cx.file("file")?.name))
+    let by = Review::new(format!("Import {} into {deck}", file.name))
         .lines(vec![format!("~ deck {deck}: {}", draft.summary)])
-        .warnings(draft.warnings.clone())
+        .warnings(draft.warnings.iter().map(|warning| reworded(warning)).collect())
         .effect(effect(&cx, &draft))
         .button("Apply rates")
         .confirm(&cx)?;
@@ -117,12 +133,31 @@ async fn read(cx: &Cx, options: &Options, pass: Pass) -> Result<Imported, Proble
         Import { what, file: name, sheet: None, profile, replace, dry_run, expect: None, by, upload, progress };
     let ((), result) = tokio::join!(feed, cx.control().import(import));
     running.end(result.as_ref().err());
-    result
+    result.map_err(|problem| Problem { error: reworded(&problem.error), ..problem })
+}
+
+fn reworded(message: &str) -> String {
+    REWORDED.iter().fold(message.to_owned(), |message, (phrase, instead)| message.replace(phrase, instead))
+}
+
+/// Whether a file would be read as text although it is an image or the like. Any bytes are text in some encoding, but
+/// a sheet has next to no control characters.
+fn is_binary(bytes: &[u8]) -> bool {
+    let (mut signs, mut controls) = (0, 0);
+    let mut count = |text: &str| {
+        signs += text.chars().count();
+        controls += text.chars().filter(|sign| sign.is_control() && !sign.is_whitespace()).count();
+        Ok::<_, sheets::Unreadable>(())
+    };
+    // The importer reports a file that cannot be decoded at all.
+    let _ = sheets::File::new(u64::MAX).feed(&bytes[..bytes.len().min(SAMPLE)], &mut count);
+    controls * 20 > signs
 }
 
 fn effect(cx: &Cx, draft: &Imported) -> Markup {
     let bullets = |lines: &[String]| html! { ul.findings { @for line in lines { li { (ui::sentence(line)) } } } };
-    let notes: Vec<String> = draft.notes.iter().filter(|note| !draft.below_cost.contains(note)).cloned().collect();
+    let notes: Vec<String> =
+        draft.notes.iter().filter(|note| !draft.below_cost.contains(note)).map(|note| reworded(note)).collect();
     let tone = |count: u64, tone: Tone| if count == 0 { Tone::Neutral } else { tone };
     html! {
         (ui::stats(html! {

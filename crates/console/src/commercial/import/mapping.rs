@@ -1,6 +1,6 @@
 //! The step of an import that shows the start of the file, and asks what its columns and remarks mean.
 
-use super::{Options, steps};
+use super::{Options, reworded, steps};
 use crate::ui::{self, Tone};
 use crate::{Cx, Reply};
 use api::{ImportOption, ImportPreview, ImportQuestion, Imported, Problem, add_import_answer};
@@ -130,7 +130,7 @@ fn question(place: usize, ImportQuestion { problem, answers }: &ImportQuestion) 
     let is_new = |(_, answer): &(usize, &ImportOption)| answer.input.as_deref().is_none_or(|it| !it.ends_with("FIELD"));
     html! {
         fieldset.question {
-            legend { (ui::sentence(&problem.error)) }
+            legend { (ui::sentence(&reworded(&problem.error))) }
             @if let Some(at) = &problem.place { p.muted { (ui::prose(at)) } }
             @for (choice, answer) in answers.iter().enumerate().filter(is_new) {
                 div {
