@@ -25,7 +25,7 @@ impl Session {
     fn of_new_login(node: &Node<'_>, arguments: &[&str]) -> Self {
         let (status, output) = node.cli(&[&["logins", "create"], arguments].concat());
         assert_eq!(status, Some(0), "{output}");
-        let link = output.lines().next().unwrap();
+        let link = output.lines().next().expect("a link");
         Self::start(node, link, &[("new_password", PASSWORD), ("repeated", PASSWORD)]).expect("the link is valid")
     }
 
@@ -33,7 +33,7 @@ impl Session {
     fn start(node: &Node<'_>, url: &str, form: &[(&str, &str)]) -> Option<Self> {
         let client: ureq::Agent =
             ureq::Agent::config_builder().http_status_as_error(false).max_redirects(0).build().into();
-        let response = client.post(url).send_form(form.iter().copied()).unwrap();
+        let response = client.post(url).send_form(form.iter().copied()).expect("the node responds");
         let lines = response.headers().get_all("set-cookie").iter().filter_map(|line| line.to_str().ok());
         let cookie = lines.filter_map(|line| line.split(';').next()).find(|it| it.starts_with("tandem_session="))?;
         Some(Self { client, url: node.url(), cookie: cookie.to_owned() })
@@ -41,7 +41,7 @@ impl Session {
 
     fn get(&self, path: &str) -> Response<String> {
         let response = self.client.get(format!("{}{path}", self.url)).header("cookie", &self.cookie).call();
-        response.unwrap().map(|mut body| body.read_to_string().unwrap())
+        response.expect("the node responds").map(|mut body| body.read_to_string().expect("text"))
     }
 
     /// How long a page takes to arrive completely.
@@ -186,7 +186,7 @@ fn watch(session: &Session, opened: Instant, closed: Instant) -> Vec<Vec<Duratio
     let times: Vec<_> = std::thread::scope(|scope| {
         let open = |(page, console)| scope.spawn(move || refresh(page, opened + REFRESH * console / 20));
         let consoles: Vec<_> = WATCHED.into_iter().flat_map(|page| [page; 2]).zip(0_u32..).map(open).collect();
-        consoles.into_iter().map(|console| console.join().unwrap()).collect()
+        consoles.into_iter().map(|console| console.join().expect("every page loads")).collect()
     });
     times.chunks(2).map(<[_]>::concat).collect()
 }

@@ -47,6 +47,7 @@ fn edit_and_undo(demo: &Demo<'_>) {
     browser.expect("admin As agreed in the new contract ~ trunk delta");
     browser.check("history");
     browser.click_in("As agreed in the new contract", &browser.read("document.querySelector('tbody a').innerText"));
+    browser.check("revision");
     browser.click("Undo this change");
     browser.expect("channels 77 →");
     browser.click("Apply");
@@ -111,6 +112,7 @@ fn rows_are_added_listed_exported_and_deleted(demo: &Demo<'_>) {
     browser.open("/config/plan/retail");
     browser.check("plan");
     browser.click("Add route");
+    browser.check("new-row");
     browser.fill("Prefix", "351");
     browser.fill("Trunk", "beta");
     browser.click("Preview change");

@@ -37,12 +37,15 @@ fn invited_user_adds_a_second_factor_and_is_deleted(demo: &Demo<'_>) {
     browser.check("logins");
     browser.click("Create login");
     let link = shown();
+    browser.check("invitation");
     demo.forget_session();
     demo.accept(&link);
     browser.open(&link);
     browser.expect("already used");
+    browser.check("used-invitation");
 
     browser.click("night@example.com");
+    browser.check("profile");
     browser.click("Set up an authenticator app");
     browser.check("second-factor");
     let key = shown();
@@ -68,6 +71,7 @@ fn invited_user_adds_a_second_factor_and_is_deleted(demo: &Demo<'_>) {
     demo.sign_in("admin", PASSWORD, "");
     browser.open("/logins/night@example.com");
     browser.expect("Second factor turned on");
+    browser.check("login");
     browser.click("Delete");
     browser.click("Delete");
     browser.click("Audit log");
@@ -118,6 +122,8 @@ fn commands_of_the_manual_work(demo: &Demo<'_>) {
     let [created, reset] = &links[..] else { panic!("two links: {links:?}") };
     demo.browser.open(created);
     demo.browser.expect("already used");
+    demo.browser.open(reset);
+    demo.browser.check("welcome");
     demo.accept(reset);
     demo.browser.expect("Password set");
 }

@@ -98,12 +98,31 @@ pub(super) fn change(demo: &Demo<'_>) {
 
     let before = demo.cli(&["export"]);
     browser.click("Change password of carol");
+    browser.check("portal-password");
     browser.fill("New password", "a better password");
     browser.click("Preview");
     assert!(!browser.text().contains("a better password"));
     browser.click("Apply");
     browser.expect("The password of carol is changed");
     assert_ne!(demo.cli(&["export"]), before);
+}
+
+pub(super) fn new_account(demo: &Demo<'_>) {
+    apply(demo, "[[account]]\nname = \"newcomer\"\ncurrency = \"EUR\"\n");
+    demo.sign_in_as("customer", Some("newcomer"));
+    for (page, text) in [
+        ("", "No charged calls"),
+        ("/live", "No calls at the moment"),
+        ("/calls", "No calls"),
+        ("/numbers", "No numbers"),
+        ("/equipment", "No trunks"),
+        ("/rates", "No price list"),
+        ("/invoices", "No invoices yet"),
+    ] {
+        demo.browser.open(&format!("/portal{page}"));
+        demo.browser.expect(text);
+        demo.browser.check(&format!("empty-portal{}", page.replace('/', "-")));
+    }
 }
 
 /// The URLs that a page leads to within the portal, including the exports of its lists.
