@@ -140,7 +140,7 @@ console:
 
 # TANDEM_PICTURES=DIR keeps pictures of the dashboards.
 incidents:
-	@scripts/install build test
+	@scripts/install build test deploy network
 	@$(TEST_ENV); export TANDEM_BIN="$$CARGO_TARGET_DIR/debug/tandem"; \
 	cargo test --workspace --test start --test operations -- --ignored --nocapture incidents:: $(ARGS)
 

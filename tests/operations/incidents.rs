@@ -4,17 +4,22 @@
 //! `TANDEM_SPEED=4` runs Prometheus and the calls four times as fast. The times of alerts are then scaled back, which
 //! overstates those that wait for a SIP timeout.
 
+mod cures;
+mod findings;
+mod name_server;
 mod tables;
 
 use crate::dashboards;
 use crate::prometheus::Prometheus;
 use crate::traffic::Traffic;
+use findings::Findings;
 use load::{Credentials, Mix, NumberRange, Options};
+use name_server::NameServer;
 use serde_json::Value;
 use std::path::PathBuf;
 use std::time::{Duration, Instant, SystemTime};
 use tables::{MOVED_DID, OFFICES, PHONES, address, host};
-use tests::cluster::{Member, row};
+use tests::cluster::Member;
 use tests::datagram::Datagrams;
 use tests::process::{holds_within, report, sleep_until};
 use tests::{Agent, Cluster, Lab, Tool};
@@ -27,12 +32,13 @@ const WAIT: Duration = Duration::from_secs(20);
 /// A trace is written once its call has stopped answering retransmissions, nine seconds after its end.
 const TRACE_WRITTEN: Duration = Duration::from_secs(11);
 const CALLED: &str = "+447700900000";
-/// Selects the firing alerts, except those that a busy test machine rightly causes.
-const FIRING: &str =
-    r#"alertstate="firing",alertname!~"NodeStarved|NodeStoodStill|Overload|CheckpointLagHigh|Lease.*""#;
+/// Leaves out the alerts that a busy test machine rightly causes.
+const NOT_LOAD: &str = r#"alertname!~"NodeStarved|NodeStoodStill|Overload|CheckpointLagHigh|Lease.*""#;
+/// The trunks and accounts to which nothing happens.
+const UNAFFECTED: [&str; 2] = [r#"trunk=~"steady|good""#, r#"account=~"steady|north|south""#];
 
 /// Each incident with the alert that must report it, and the label that must name the culprit.
-const ALERTS: [(&str, &str, &str); 10] = [
+const ALERTS: [(&str, &str, &str); 11] = [
     ("a customer's address changes", "CustomerCannotAuthenticate", "account=\"moved\""),
     ("a customer's password is wrong", "CustomerCannotAuthenticate", "trunk=\"typo\""),
     ("a change breaks one customer's plan", "CustomerCallsFail", "trunk=\"broken\""),
@@ -42,6 +48,7 @@ const ALERTS: [(&str, &str, &str); 10] = [
     ("a stolen account holds 11 premium calls", "NewAccountSpendsMuch", "account=\"stolen\""),
     ("20 of 60 phones vanish", "CustomerPhonesGone", "account=\"west\""),
     ("a customer goes quiet", "CustomerWentQuiet", "trunk=\"quiet\""),
+    ("a carrier's name is withdrawn", "DnsNameWithdrawn", "severity=\"ticket\""),
     ("a carrier ignores a takeover", "TrunkTakeoversFail", "trunk=\"strict\""),
 ];
 
@@ -66,18 +73,26 @@ fn wait_for(what: &str, limit: Duration, condition: impl FnMut() -> bool) {
     assert!(holds_soon(limit, condition), "waited {limit:?} for {what}");
 }
 
-/// Prints a row of the table.
-fn note(incident: &str, reported: &str, after: Duration) {
-    report(&format!("| {incident} | {reported} | {:.1} s |", after.as_secs_f64()));
-}
-
 /// The cluster and its parties.
 struct Night<'lab> {
     lab: &'lab Lab,
     cluster: Cluster<'lab>,
+    findings: &'lab Findings,
 }
 
 impl<'lab> Night<'lab> {
+    fn start(lab: &'lab Lab, name_server: &NameServer<'_>, findings: &'lab Findings) -> Self {
+        let mut cluster = Cluster::new(lab, topology::bundled::three_sites().expect("valid"));
+        let tandem = name_server.tandem();
+        for name in ["fra-1", "lon-1", "ams-1"] {
+            cluster.install(name, Some(&tandem));
+        }
+        cluster.start_all();
+        cluster.wait_formed();
+        cluster.wait_revision(cluster.apply("fra-1", &tables::text(lab, speed())), WAIT);
+        Self { lab, cluster, findings }
+    }
+
     /// Starts calls of one second from a party, spread over all nodes.
     fn calls(&self, from: &str, rate: f64, change: impl FnOnce(&mut Options)) -> Traffic {
         let nodes: Vec<_> = self.cluster.sip().iter().map(|sip| sip.parse().expect("an address")).collect();
@@ -95,17 +110,27 @@ impl<'lab> Night<'lab> {
     }
 
     /// Runs a command until its output has a line with all of `words`.
-    #[track_caller]
     fn ask(&self, incident: &str, command: &str, words: &[&str], since: Instant) {
-        let (arguments, mut output) = (command.split(' ').collect::<Vec<_>>(), String::new());
-        let node = self.cluster.carriers().next().expect("a node runs");
-        let is_shown = holds_soon(WAIT, || {
-            let status;
-            (status, output) = node.cli(&arguments);
-            status == Some(0) && output.lines().any(|line| words.iter().all(|word| line.contains(word)))
+        self.findings.row(incident, || {
+            let (arguments, mut output) = (command.split(' ').collect::<Vec<_>>(), String::new());
+            let node = self.cluster.carriers().next().expect("a node runs");
+            let is_shown = holds_soon(WAIT, || {
+                let status;
+                (status, output) = node.cli(&arguments);
+                status == Some(0) && output.lines().any(|line| words.iter().all(|word| line.contains(word)))
+            });
+            assert!(is_shown, "tandem {command} does not show {words:?}:\n{output}");
+            (format!("`tandem {command}`: {}", words.join(" ")), since.elapsed())
         });
-        assert!(is_shown, "tandem {command} does not show {words:?}:\n{output}");
-        note(incident, format!("`tandem {command}` {}", words.join(" ")).trim_end(), since.elapsed());
+    }
+
+    /// Applies a file as a script would. The command must name what the file takes away.
+    #[track_caller]
+    fn apply_with_loss(&self, text: &str, loss: &str) -> (String, Duration) {
+        let since = Instant::now();
+        let (status, output) = self.cluster.try_apply("fra-1", text);
+        assert!(status == Some(0) && output.contains(loss), "{output}");
+        (format!("`tandem apply`: {loss}"), since.elapsed())
     }
 
     /// Starts a second Prometheus that cannot scrape the leader, nor the node that registers with the carrier.
@@ -147,30 +172,20 @@ impl<'lab> Night<'lab> {
         killed
     }
 
-    /// The cures that the runbooks name, each with one command.
-    fn intervene(&self, prometheus: &Prometheus<'_>, thief: &Agent) {
-        let cost = |night: &Self| {
-            let accounts = night.cluster.members()[0].json(&["accounts"]);
-            row(&accounts, "stolen").and_then(|row| row["running_cost"].as_str()?.parse::<f64>().ok()).expect("a cost")
-        };
-        assert!(cost(self) > 100.0);
-        let since = Instant::now();
-        self.ask("the stolen account is stopped", "accounts suspend stolen --hangup", &[], since);
-        assert!(thief.talks(0, WAIT));
-        assert_eq!(thief.dial(&self.cluster.sip()[0], CALLED, WAIT), Err(403));
-        for (incident, command) in [
-            ("a carrier is taken out", "trunks disable mute --for 2h"),
-            ("calls to a prefix are ended", "calls hangup --prefix 4477"),
-            ("a customer is diverted", "accounts divert moved +447700900999"),
-        ] {
-            self.ask(incident, command, &[], Instant::now());
+    /// Waits for the alert of each incident that began at `started`, or at the failure of a node.
+    fn wait_alerts(&self, prometheus: &Prometheus<'_>, started: SystemTime, killed: Option<SystemTime>) {
+        let left = (LIMIT / speed()).saturating_sub(started.elapsed().unwrap_or_default());
+        let deadline = Instant::now() + left.max(WAIT);
+        for (incident, alert, label) in ALERTS {
+            self.findings.row(incident, || {
+                let start = if alert == "TrunkTakeoversFail" { killed.expect("a node was killed") } else { started };
+                let labels = format!("alertname=\"{alert}\",{label}");
+                let first = || prometheus.fired(&labels).into_iter().map(|(_, at)| at).min();
+                wait_for(alert, deadline.saturating_duration_since(Instant::now()), || first().is_some());
+                let after = first().and_then(|at| at.duration_since(start).ok()).expect("not before the incident");
+                (format!("{alert} {label}"), after * speed())
+            });
         }
-        let since = Instant::now();
-        assert_eq!(self.cluster.members()[0].cli(&["cluster", "drain", "ams-1"]).0, Some(0));
-        wait_for("the drain is seen", WAIT * 2, || {
-            prometheus.first_seen("ALERTS{alertname=\"NodeLeftDrained\"}").is_some()
-        });
-        note("a node is left drained", "NodeLeftDrained is pending, and fires an hour later", since.elapsed());
     }
 
     /// Starts the incidents that are made of calls.
@@ -181,7 +196,12 @@ impl<'lab> Night<'lab> {
                 (options.callee_bind, options.ring) = (Some(callee), Duration::from_secs(seconds.into()))
             }
         };
-        self.cluster.apply("fra-1", &tables::plan("broken", "33", "main"));
+        self.findings.row(ALERTS[2].0, || {
+            self.apply_with_loss(
+                &tables::plan("broken", "33", "main"),
+                "plan broken: 1 of its 1 prefixes lose their routes",
+            )
+        });
         vec![
             self.calls("new-address", 0.5, |options| {
                 options.caller_numbers = NumberRange { first: MOVED_DID.into(), count: 1 }
@@ -200,14 +220,21 @@ impl<'lab> Night<'lab> {
     }
 }
 
+#[track_caller]
+fn assert_none_fired(prometheus: &Prometheus<'_>, labels: &str) {
+    let fired = prometheus.fired(labels);
+    assert!(fired.is_empty(), "false alarms: {fired:#?}");
+}
+
 #[test]
 #[ignore = "takes six minutes; run by `make incidents`"]
 fn every_incident_of_a_night_is_reported() {
-    assert!(tests::has(Tool::Prometheus));
-    let lab = Lab::beside();
-    let mut night = Night { lab: &lab, cluster: Cluster::three_sites(&lab) };
-    let [_main, _mute, phones, thief] = ["main", "mute", "phones", "stolen"].map(|name| night.agent(name));
-    night.cluster.wait_revision(night.cluster.apply("fra-1", &tables::text(&lab, speed())), WAIT);
+    assert!([Tool::Prometheus, Tool::Nsd, Tool::Mount].into_iter().all(tests::has));
+    let (lab, findings) = (Lab::beside(), Findings::default());
+    let name_server = NameServer::start(&lab);
+    let [_main, _mute, _named, phones, thief] =
+        ["main", "mute", "named", "phones", "stolen"].map(|name| Agent::bind(&lab, host(name), 5060));
+    let mut night = Night::start(&lab, &name_server, &findings);
     let prometheus = Prometheus::launch(&lab, &night.cluster, (90, speed()), &[]);
     let (began, blinded, half_blind) = (Instant::now(), SystemTime::now(), night.half_blind());
     for user in OFFICES.iter().flat_map(|office| (0..PHONES).map(move |phone| format!("{office}{phone}"))) {
@@ -216,54 +243,51 @@ fn every_incident_of_a_night_is_reported() {
     let leaving = [night.calls("quiet", 5.0, |_| {}), night.calls("moved", 0.5, |_| {})];
     let mut traffic = vec![
         night.calls("broken", 0.3, |_| {}),
+        night.calls("loyal", 0.3, |_| {}),
         night.calls("steady", 0.5, |options| {
             (options.callee_bind, options.audio) = (Some(address(&lab, "good")), true);
             (options.hold, options.mix.busy) = (Duration::from_secs(3), 1);
         }),
     ];
     sleep_until(Instant::now() + WARM / speed());
-    report("| incident | reported | after |\n|---|---|---|");
-    assert_eq!(prometheus.first_seen(&format!("ALERTS{{{FIRING}}}")), None, "{:?}", prometheus.firing());
-    assert_eq!(half_blind.first_seen(&format!("ALERTS{{severity=\"page\",{FIRING}}}")), None, "a false page");
-    let unscraped = half_blind.first_seen("ALERTS{alertname=\"NodeNotScraped\",alertstate=\"firing\"}");
+    findings.check("no alert before the incidents", || assert_none_fired(&prometheus, NOT_LOAD));
+    findings.row("the leader cannot be scraped", || {
+        assert_none_fired(&half_blind, &format!("severity=\"page\",{NOT_LOAD}"));
+        let (_, at) = half_blind.fired("alertname=\"NodeNotScraped\"").pop().expect("a ticket");
+        ("NodeNotScraped, and no page".to_owned(), at.duration_since(blinded).unwrap_or_default() * speed())
+    });
     drop(half_blind);
-    let after = unscraped.expect("a ticket").duration_since(blinded).unwrap_or_default();
-    note("the leader cannot be scraped", "NodeNotScraped, and no page", after * speed());
 
+    let started = SystemTime::now();
     leaving.into_iter().for_each(Traffic::end);
-    let (since, started) = (Instant::now(), SystemTime::now());
+    let since = Instant::now();
     traffic.extend(night.start_trouble());
-    // The node of `lose_a_node` is not the leader.
-    let leader = night.cluster.member(&night.cluster.leader().expect("a leader")).sip();
-    assert_eq!(thief.settle((0..11).map(|_| thief.call_on_hold(&leader, CALLED)).collect(), WAIT).answered.len(), 11);
+    name_server.withdraw();
+    findings.check("the thief calls and the phones vanish", || {
+        // The node of `lose_a_node` is not the leader.
+        let leader = night.cluster.member(&night.cluster.leader().expect("a leader"));
+        let calls = (0..11).map(|_| thief.call_on_hold(&leader.sip(), CALLED)).collect();
+        assert_eq!(thief.settle(calls, WAIT).answered.len(), 11);
+        // As if their registrations had expired.
+        (0..PHONES).for_each(|phone| _ = leader.json(&["registrations", "delete", &format!("west{phone}")]));
+    });
     night.ask(ALERTS[1].0, "rejections", &["wrong_password", "typo"], since);
     night.ask(ALERTS[0].0, "rejections", &["unknown_source", "moved"], since);
-    // As if their registrations had expired.
-    (0..PHONES)
-        .for_each(|phone| _ = night.cluster.members()[0].json(&["registrations", "delete", &format!("west{phone}")]));
     night.ask("a carrier rings for ever", "calls --trunk ringer", &["ringing", " 5 "], since);
     night.ask(ALERTS[3].0, "top --once", &["dialler", "20     20", "at limit"], since);
-    let killed = night.lose_a_node();
+    let killed = findings.check("a node is lost", || night.lose_a_node());
+    night.wait_alerts(&prometheus, started, killed);
 
-    let fired = |alert: &str, label: &str| {
-        prometheus.first_seen(&format!("ALERTS{{alertname=\"{alert}\",alertstate=\"firing\",{label}}}"))
-    };
-    let (deadline, mut missed) = ((since + LIMIT / speed()).max(Instant::now() + WAIT), Vec::new());
-    for (incident, alert, label) in ALERTS {
-        holds_soon(deadline.saturating_duration_since(Instant::now()), || fired(alert, label).is_some());
-        let start = if alert == "TrunkTakeoversFail" { killed } else { started };
-        match fired(alert, label).map(|at| at.duration_since(start).unwrap_or_default()) {
-            Some(after) => note(incident, &format!("{alert} {label}"), after * speed()),
-            None => missed.push(incident),
-        }
-    }
     let pictures = std::env::var_os("TANDEM_PICTURES").map_or_else(|| lab.path("pictures"), PathBuf::from);
-    dashboards::draw(&prometheus, began.elapsed(), &pictures);
-    let firing = prometheus.firing();
-    prometheus.open_runbooks();
-    night.intervene(&prometheus, &thief);
-    report(&format!("\nfiring before the cures:\n{}", firing.join("\n")));
-    assert!(missed.is_empty(), "not reported: {missed:?}");
-    assert_eq!(prometheus.first_seen("ALERTS{trunk=~\"steady|good\",alertstate=\"firing\"}"), None, "a false alarm");
+    findings.check("the dashboards are drawn", || dashboards::draw(&prometheus, began.elapsed(), &pictures));
+    findings.check("the runbook links open", || prometheus.open_runbooks());
+    night.stop_the_thief(&thief);
+    night.handle_calls(&phones);
+    night.leave_drained(&prometheus);
+    findings.check("no false alarm", || UNAFFECTED.iter().for_each(|labels| assert_none_fired(&prometheus, labels)));
+    for (labels, at) in prometheus.fired("") {
+        report(&format!("fired after {:.0?}: {labels}", at.duration_since(started).unwrap_or_default() * speed()));
+    }
+    findings.finish();
     traffic.into_iter().for_each(Traffic::end);
 }

@@ -98,12 +98,6 @@ impl<'lab> Prometheus<'lab> {
         self.get("/api/v1/alerts").and_then(|all| all["data"]["alerts"].as_array().cloned()).unwrap_or_default()
     }
 
-    /// The summaries of the alerts that are firing.
-    pub(crate) fn firing(&self) -> Vec<String> {
-        let alerts = self.alerts().into_iter().filter(|alert| alert["state"] == "firing");
-        alerts.map(|alert| alert["annotations"]["summary"].to_string()).collect()
-    }
-
     /// Follows the runbook link of each current alert. The page must have the section that the link names.
     #[track_caller]
     pub(crate) fn open_runbooks(&self) {
@@ -116,13 +110,18 @@ impl<'lab> Prometheus<'lab> {
         }
     }
 
-    /// When a selector first matched a series, within the last hour.
-    pub(crate) fn first_seen(&self, selector: &str) -> Option<SystemTime> {
+    /// Each alert that matches `labels` and has fired in the last hour, with the time at which it began.
+    pub(crate) fn fired(&self, labels: &str) -> Vec<(Value, SystemTime)> {
+        self.seen(&format!("ALERTS{{alertstate=\"firing\",{labels}}}"))
+    }
+
+    /// The labels of each series that a selector matched in the last hour, with the time of its first sample.
+    pub(crate) fn seen(&self, selector: &str) -> Vec<(Value, SystemTime)> {
         let form = [("query", format!("{selector}[1h]"))];
         let mut answer = ureq::post(format!("{}/api/v1/query", self.url)).send_form(form).expect("a valid query");
         let answer: Value = serde_json::from_str(&answer.body_mut().read_to_string().expect("text")).expect("JSON");
-        let first = series(&answer).into_iter().filter_map(|line| line["values"][0][0].as_f64()).reduce(f64::min)?;
-        Some(UNIX_EPOCH + Duration::from_secs_f64(first))
+        let first = |line: &Value| UNIX_EPOCH + Duration::from_secs_f64(line["values"][0][0].as_f64().expect("a time"));
+        series(&answer).iter().map(|line| (line["metric"].clone(), first(line))).collect()
     }
 
     /// Waits until one of the alerts fires with this label; its name.

@@ -1,11 +1,12 @@
 //! The customers and carriers of the incidents. Each has its own host, named like its trunk.
 
+use super::name_server::GATEWAY;
 use std::fmt::Write as _;
 use std::net::SocketAddr;
 use tests::Lab;
 
 /// Customers with a trunk, an account and a plan of their name, and the carrier that the plan leads to.
-const CUSTOMERS: [(&str, &str); 11] = [
+const CUSTOMERS: [(&str, &str); 12] = [
     ("steady", "good"),
     ("moved", "main"),
     ("typo", "main"),
@@ -17,10 +18,11 @@ const CUSTOMERS: [(&str, &str); 11] = [
     ("quiet", "main"),
     ("patient", "ringer"),
     ("talker", "strict"),
+    ("loyal", "named"),
 ];
-const CARRIERS: [&str; 7] = ["good", "main", "slow", "slower", "mute", "ringer", "strict"];
+const CARRIERS: [&str; 8] = ["good", "main", "slow", "slower", "mute", "ringer", "strict", "named"];
 /// Hosts that are in no table.
-const OTHERS: [&str; 2] = ["new-address", "phones"];
+const OTHERS: [&str; 3] = ["new-address", "phones", "name-server"];
 /// The accounts with phones, and how many each has.
 pub(super) const OFFICES: [&str; 3] = ["north", "south", "west"];
 pub(super) const PHONES: usize = 20;
@@ -42,7 +44,7 @@ pub(super) fn plan(name: &str, prefix: &str, carrier: &str) -> String {
     format!("[[plan]]\nname = \"{name}\"\nroute = [{{ prefix = \"{prefix}\", trunks = [\"{carrier}\"] }}]\n")
 }
 
-fn account(name: &str, more: &str) -> String {
+pub(super) fn account(name: &str, more: &str) -> String {
     format!("[[account]]\nname = \"{name}\"\ncurrency = \"EUR\"\nbilling = \"postpaid\"\n{more}\n")
 }
 
@@ -57,6 +59,7 @@ pub(super) fn text(lab: &Lab, speed: u32) -> String {
     for (name, carrier) in CUSTOMERS {
         let of_account = match name {
             "agency" => "channels = 10",
+            "moved" => "plan = \"moved\"",
             "stolen" => "sell_deck = \"premium\"",
             "steady" => "sell_deck = \"retail\"\ncredit_limit = \"500\"",
             _ => "",
@@ -73,7 +76,7 @@ pub(super) fn text(lab: &Lab, speed: u32) -> String {
         );
     }
     for name in CARRIERS {
-        let at = address(lab, name);
+        let at = if name == "named" { format!("{GATEWAY}:5060") } else { address(lab, name).to_string() };
         let _ = writeln!(text, "[[trunk]]\nname = \"{name}\"\n[trunk.egress]\ngateways = [{{ address = \"{at}\" }}]");
         if name == "main" {
             let _ =
