@@ -184,12 +184,34 @@ fn divert(cluster: &mut Cluster<'_>, peers: &Peers) {
     assert!(peers.pbx.talks(1, WAIT));
 }
 
+/// A script applies rows from version control, which know nothing of the interventions.
+fn apply_over_interventions(cluster: &mut Cluster<'_>, peers: &Peers) {
+    let file = cluster.member("lon-1").cli(&["export"]).1;
+    // Without its first line, the file is not checked against later changes.
+    let (_, file) = file.split_once('\n').expect("several lines");
+    for heading in ["Suspend an account", "Disable a trunk", "Divert a customer"] {
+        follow(cluster, heading, &[]);
+    }
+    let (status, said) = cluster.try_apply("lon-1", file);
+    assert_eq!(status, Some(0), "{said}");
+    for loss in [
+        "account acme: it is no longer suspended, its numbers are no longer diverted",
+        "trunk alpha: it is no longer disabled",
+    ] {
+        assert!(said.contains(&format!("tandem: warning: {loss}\n")), "{said}");
+    }
+    let undo = said.rsplit('`').nth(1).expect("a command");
+    cluster.type_at("lon-1", undo, &[]);
+    cluster.wait_revision(cluster.member("lon-1").revision(), WAIT);
+    assert_eq!(peers.pbx.dial(&cluster.sip()[0], LONDON, WAIT), Err(403));
+}
+
 #[test]
 fn accounts_trunks_and_calls_are_handled_with_one_command_each() {
     let lab = Lab::shared();
     let peers = Peers::bind(&lab);
     let mut cluster = serving(&lab);
-    for part in [suspend, disable, end_calls, divert] {
+    for part in [suspend, disable, end_calls, divert, apply_over_interventions] {
         part(&mut cluster, &peers);
     }
 }

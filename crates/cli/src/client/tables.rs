@@ -74,7 +74,8 @@ pub(crate) fn apply(client: &Client, arguments: &ApplyArguments) -> anyhow::Resu
         format!("tables?dry_run={dry_run}&prune={}{expect}{since}{simulate}", arguments.prune)
     };
     let mut expect = arguments.expect;
-    if !arguments.dry_run && confirm::is_asked(client, arguments.yes) {
+    let is_asked = confirm::is_asked(client, arguments.yes);
+    if !arguments.dry_run && is_asked {
         let would = client.send("PUT", &path(true, expect), &body)?;
         let losses = texts(&would, "losses");
         if !losses.is_empty() {
@@ -86,10 +87,22 @@ pub(crate) fn apply(client: &Client, arguments: &ApplyArguments) -> anyhow::Resu
     }
     let answer = client.send("PUT", &path(arguments.dry_run, expect), &body)?;
     let code = changed(client, &answer, arguments.dry_run);
+    if !arguments.dry_run && !is_asked && !client.json {
+        warn_of_losses(&answer);
+    }
     if let Some(digest) = answer.get("digest").and_then(Value::as_str).filter(|_| !arguments.dry_run) {
         marks.iter().for_each(|mark| mark.renew(digest));
     }
     Ok(code)
+}
+
+/// Repeats on standard error what a change took away without asking, because scripts often discard the diff. A file
+/// from version control would otherwise end an account's suspension unnoticed.
+fn warn_of_losses(answer: &Value) {
+    let losses = texts(answer, "losses");
+    let Some(revision) = answer.get("revision").and_then(Value::as_u64).filter(|_| !losses.is_empty()) else { return };
+    losses.iter().for_each(|loss| remark(&format!("warning: {loss}")));
+    remark(&format!("if that was not intended, undo the change with `tandem rollback {revision} --only`"));
 }
 
 /// Reads a file in any encoding. A large one is checked before it is loaded or uploaded. `refuses` confirms errors with
