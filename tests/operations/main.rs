@@ -17,7 +17,7 @@ use prometheus::{Prometheus, SCRAPE, SPEED};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use tests::cluster::{ALPHA, BETA, CARRIER_PORT, Member};
-use tests::process::{report, sleep_until, wait_until};
+use tests::process::{holds_within, report, sleep_until, wait_until};
 use tests::{Cluster, Lab, Sipp, Tool};
 use traffic::Traffic;
 
@@ -25,6 +25,8 @@ use traffic::Traffic;
 const LIMIT: Duration = Duration::from_secs(120);
 /// Before a partner can be seen to get worse it must have been seen well: the shortest window of the rules, and some scrapes.
 const WARM: Duration = Duration::from_secs(80);
+/// The longest interval of a rule group. Its panels may be empty until it runs again.
+const SLOWEST_GROUP: Duration = Duration::from_secs(240);
 /// Calls without audio that the rules want to see.
 const UNHEARD: f64 = 5.0;
 
@@ -114,6 +116,10 @@ fn each_fault_fires_its_alert_and_every_panel_shows_something() {
     // For people to look at; that it can draw what Prometheus answers is tried each time.
     let pictures = std::env::var_os("TANDEM_PICTURES").map_or_else(|| lab.path("pictures"), PathBuf::from);
     dashboards::draw(&prometheus, began.elapsed(), &pictures);
-    let empty = dashboards::empty_panels(&prometheus, began.elapsed());
+    let mut empty = Vec::new();
+    holds_within(SLOWEST_GROUP / SPEED, || {
+        empty = dashboards::empty_panels(&prometheus, began.elapsed());
+        empty.is_empty()
+    });
     assert!(empty.is_empty(), "panels without data:\n{}", empty.join("\n"));
 }

@@ -5,22 +5,6 @@
 groups:
   - name: tandem-partners
     rules:
-      # Compares the last minute's NER with the previous hour's, to catch a carrier that starts answering 503. All four
-      # conditions must hold: NER fell by 30 %; failures rose (a sudden traffic increase lowers NER briefly without
-      # any); there were at least 30 attempts; and the fall exceeds four standard deviations for that sample size.
-      - record: trunk_direction:tandem_ner_fell:ratio1m
-        expr: |
-          (
-            trunk_direction:tandem_ner:ratio1m{trunk!=""}
-              < 0.7 * (trunk_direction:tandem_ner:ratio1h offset 5m)
-          )
-          and trunk_direction:tandem_calls_undelivered:ratio1m
-            > (trunk_direction:tandem_calls_undelivered:ratio1h offset 5m) + 0.15
-          and 60 * trunk_direction:tandem_call_attempts:rate1m >= 30
-          and 3600 * (trunk_direction:tandem_call_attempts:rate1h offset 5m) >= 200
-          and ((trunk_direction:tandem_ner:ratio1h offset 5m) - trunk_direction:tandem_ner:ratio1m) ^ 2
-              * 60 * trunk_direction:tandem_call_attempts:rate1m
-            > 16 * (trunk_direction:tandem_ner:ratio1h offset 5m) * (1 - (trunk_direction:tandem_ner:ratio1h offset 5m))
       - alert: TrunkNerFell
         expr: trunk_direction:tandem_ner_fell:ratio1m{direction="egress"}
         for: 20s
@@ -32,7 +16,69 @@ groups:
             is rising on the Trunks and partners dashboard and contact the carrier. If it persists, route the traffic to
             another trunk.
           runbook_url: "{{ $externalURL }}/consoles/alerts.html#trunknerfell"
-      # The same check over five minutes, for trunks with little traffic.
+      # More calls from this trunk are failing than before. The cause is usually on this switch, not at the peer.
+      - alert: TrunkIngressNerFell
+        expr: trunk_direction:tandem_ner_fell:ratio1m{direction="ingress"}
+        for: 20s
+        labels: {severity: ticket}
+        annotations:
+          summary: "Only {{ $value | humanizePercentage }} of calls from trunk {{ $labels.trunk }} are delivered"
+          description: >-
+            NER on calls from {{ $labels.trunk }} is more than 30 % below its level of the last hour. If an egress trunk
+            is also alerting, that is the cause. Otherwise run `tandem route {{ $labels.trunk }} NUMBER` with a failed
+            number to see why it is rejected.
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#trunkingressnerfell"
+      - alert: TrunkUnreachable
+        expr: max by (trunk) (trunk_gateway_site:tandem_gateway_up:max) == 0
+        for: 20s
+        labels: {severity: page}
+        annotations:
+          summary: "All gateways of trunk {{ $labels.trunk }} are down"
+          description: >-
+            Every gateway of {{ $labels.trunk }} is down as seen from every site. `tandem trunks` shows the reason: no
+            response, `answers 503`, or a DNS failure. Calls fail over to the next trunk of the route, if there is one.
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#trunkunreachable"
+      # One node registers for the whole cluster, and another takes over within seconds if it fails.
+      - alert: TrunkNotRegistered
+        expr: max by (trunk) (tandem_trunk_registered) == 0 unless on () node:tandem_unscraped:bool
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "Registration with carrier {{ $labels.trunk }} is failing, so inbound calls cannot arrive"
+          description: >-
+            `tandem trunks` shows the reason. `registration refused: 403` means wrong credentials or a closed account.
+            Otherwise the registrar is not responding or its name does not resolve.
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#trunknotregistered"
+      - alert: GatewayDown
+        expr: |
+          max by (trunk, gateway) (trunk_gateway_site:tandem_gateway_up:max) == 0
+          unless on (trunk) max by (trunk) (trunk_gateway_site:tandem_gateway_up:max) == 0
+        for: 1m
+        labels: {severity: ticket}
+        annotations:
+          summary: "Gateway {{ $labels.gateway }} of trunk {{ $labels.trunk }} is down from all sites"
+          description: >-
+            The other gateways of {{ $labels.trunk }} are carrying its calls. Tell the carrier which address is not
+            responding.
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#gatewaydown"
+      - alert: GatewayDownAtSite
+        expr: |
+          trunk_gateway_site:tandem_gateway_up:max == 0
+          unless on (trunk, gateway) max by (trunk, gateway) (trunk_gateway_site:tandem_gateway_up:max) == 0
+        for: 1m
+        labels: {severity: ticket}
+        annotations:
+          summary: "Site {{ $labels.site }} cannot reach gateway {{ $labels.gateway }} of trunk {{ $labels.trunk }}"
+          description: >-
+            Other sites can reach the gateway, so check the path from {{ $labels.site }}: IP routing, firewalls, and
+            whether the carrier's allowlist includes the addresses of {{ $labels.site }}.
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#gatewaydownatsite"
+
+  # These read many series, which change only every few minutes.
+  - name: tandem-trends
+    interval: 30s
+    rules:
+      # The check of tandem_ner_fell over five minutes, for trunks with little traffic.
       - alert: TrunkNerFell
         expr: |
           (
@@ -77,18 +123,6 @@ groups:
             still be delivered. Check the CDRs (`tandem cdr --trunk {{ $labels.trunk }}`) to see whether one prefix or
             all are affected.
           runbook_url: "{{ $externalURL }}/consoles/alerts.html#trunkasrfell"
-      # More calls from this trunk are failing than before. The cause is usually on this switch, not at the peer.
-      - alert: TrunkIngressNerFell
-        expr: trunk_direction:tandem_ner_fell:ratio1m{direction="ingress"}
-        for: 20s
-        labels: {severity: ticket}
-        annotations:
-          summary: "Only {{ $value | humanizePercentage }} of calls from trunk {{ $labels.trunk }} are delivered"
-          description: >-
-            NER on calls from {{ $labels.trunk }} is more than 30 % below its level of the last hour. If an egress trunk
-            is also alerting, that is the cause. Otherwise run `tandem route {{ $labels.trunk }} NUMBER` with a failed
-            number to see why it is rejected.
-          runbook_url: "{{ $externalURL }}/consoles/alerts.html#trunkingressnerfell"
       # Needs no baseline, so it covers new trunks and outages longer than an hour.
       - alert: TrunkDeliversNothing
         expr: |
@@ -138,7 +172,7 @@ groups:
           runbook_url: "{{ $externalURL }}/consoles/alerts.html#trunkmoslow"
       - alert: TrunkChannelsNearLimit
         # A saturated trunk fluctuates just below its limit as calls end and new ones start.
-        expr: max_over_time(trunk:tandem_channels_used:ratio[1m]) > 0.9
+        expr: max_over_time(trunk:tandem_channels_used:ratio[90s]) > 0.9
         for: 2m
         labels: {severity: ticket}
         annotations:
@@ -147,51 +181,6 @@ groups:
             Calls above the limit are rejected or fail over to the next trunk. Check the trunk's ACD for stuck calls. If
             traffic has really grown, agree on more channels with {{ $labels.trunk }} and raise `channels`.
           runbook_url: "{{ $externalURL }}/consoles/alerts.html#trunkchannelsnearlimit"
-      - alert: TrunkUnreachable
-        expr: max by (trunk) (trunk_gateway_site:tandem_gateway_up:max) == 0
-        for: 20s
-        labels: {severity: page}
-        annotations:
-          summary: "All gateways of trunk {{ $labels.trunk }} are down"
-          description: >-
-            Every gateway of {{ $labels.trunk }} is down as seen from every site. `tandem trunks` shows the reason: no
-            response, `answers 503`, or a DNS failure. Calls fail over to the next trunk of the route, if there is one.
-          runbook_url: "{{ $externalURL }}/consoles/alerts.html#trunkunreachable"
-      # One node registers for the whole cluster, and another takes over within seconds if it fails.
-      - alert: TrunkNotRegistered
-        expr: max by (trunk) (tandem_trunk_registered) == 0 unless on () node:tandem_unscraped:bool
-        for: 1m
-        labels: {severity: page}
-        annotations:
-          summary: "Registration with carrier {{ $labels.trunk }} is failing, so inbound calls cannot arrive"
-          description: >-
-            `tandem trunks` shows the reason. `registration refused: 403` means wrong credentials or a closed account.
-            Otherwise the registrar is not responding or its name does not resolve.
-          runbook_url: "{{ $externalURL }}/consoles/alerts.html#trunknotregistered"
-      - alert: GatewayDown
-        expr: |
-          max by (trunk, gateway) (trunk_gateway_site:tandem_gateway_up:max) == 0
-          unless on (trunk) max by (trunk) (trunk_gateway_site:tandem_gateway_up:max) == 0
-        for: 1m
-        labels: {severity: ticket}
-        annotations:
-          summary: "Gateway {{ $labels.gateway }} of trunk {{ $labels.trunk }} is down from all sites"
-          description: >-
-            The other gateways of {{ $labels.trunk }} are carrying its calls. Tell the carrier which address is not
-            responding.
-          runbook_url: "{{ $externalURL }}/consoles/alerts.html#gatewaydown"
-      - alert: GatewayDownAtSite
-        expr: |
-          trunk_gateway_site:tandem_gateway_up:max == 0
-          unless on (trunk, gateway) max by (trunk, gateway) (trunk_gateway_site:tandem_gateway_up:max) == 0
-        for: 1m
-        labels: {severity: ticket}
-        annotations:
-          summary: "Site {{ $labels.site }} cannot reach gateway {{ $labels.gateway }} of trunk {{ $labels.trunk }}"
-          description: >-
-            Other sites can reach the gateway, so check the path from {{ $labels.site }}: IP routing, firewalls, and
-            whether the carrier's allowlist includes the addresses of {{ $labels.site }}.
-          runbook_url: "{{ $externalURL }}/consoles/alerts.html#gatewaydownatsite"
 
   - name: tandem-audio
     interval: 30s
@@ -221,7 +210,6 @@ groups:
             is, check its SDP.
           runbook_url: "{{ $externalURL }}/consoles/alerts.html#trunknoaudio"
 
-  # Reads a day of samples per account.
   - name: tandem-credit
     interval: 1m
     rules:
@@ -237,9 +225,9 @@ groups:
                 - (account:tandem_account_unbilled:sum offset 1h or account:tandem_account_unbilled:sum * 0)
             )
           or max by (account) (tandem_account_left) - account:tandem_account_unbilled:sum <= 0
-            and max by (account) (increase(tandem_account_charged_total[1d])) + account:tandem_account_unbilled:sum > 0
+            and account:tandem_account_charged:increase1d + account:tandem_account_unbilled:sum > 0
           or max by (account) (tandem_account_left_today) - account:tandem_account_unbilled:sum
-            < 0.05 * (max by (account) (increase(tandem_account_charged_total[1d])) + account:tandem_account_unbilled:sum)
+            < 0.05 * (account:tandem_account_charged:increase1d + account:tandem_account_unbilled:sum)
         for: 1m
         labels: {severity: ticket}
         annotations:
@@ -575,12 +563,12 @@ groups:
       # (TrunkIngressNerFell), but most of all traffic is a page.
       - alert: CallsFail
         expr: |
-          clamp_max((
-            sum(trunk_direction_site:tandem_call_failures:rate1m{direction="ingress"})
-              - sum(trunk_direction_site:tandem_calls_delivered:rate1m{direction="ingress"})
-              + sum(trunk_direction_site:tandem_calls_answered:rate1m{direction="ingress"})
-          ) / sum(trunk_direction_site:tandem_call_attempts:rate1m{direction="ingress"}), 1) > 0.5
-          and 60 * sum(trunk_direction_site:tandem_call_attempts:rate1m{direction="ingress"}) >= 20
+          clamp_max(
+            sum(direction:tandem_calls_undelivered:rate1m{direction="ingress"})
+              / sum(direction:tandem_call_attempts:rate1m{direction="ingress"}),
+            1
+          ) > 0.5
+          and 60 * sum(direction:tandem_call_attempts:rate1m{direction="ingress"}) >= 20
         for: 20s
         labels: {severity: page}
         annotations:

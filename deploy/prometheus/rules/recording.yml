@@ -22,11 +22,12 @@
 # Rule names follow level:metric:operation. Calls of SIP users have an empty trunk label. A trunk without calls has no
 # series here, except for the status of its gateways.
 #
-# A rule's cost is the number of series that it reads, so each group runs only as often as its alerts need.
+# A rule's cost is the number of series that it reads, so each group runs only as often as its alerts need. An interval
+# must stay below the five minutes after which Prometheus drops a series. ../measure.py measures the cost.
 groups:
   # One-minute rates, for fast alerts.
   - name: tandem-trunks-1m
-    interval: 20s
+    interval: 30s
     rules:
       - record: trunk_direction_site:tandem_call_attempts:rate1m
         expr: sum by (trunk, direction, site) (rate(tandem_call_attempts_total[1m])) > 0
@@ -68,9 +69,8 @@ groups:
         expr: |
           clamp_max(
             (
-              sum by (trunk, direction) (trunk_direction_site:tandem_call_failures:rate1m)
-                - sum by (trunk, direction) (trunk_direction_site:tandem_calls_delivered:rate1m)
-                + sum by (trunk, direction) (trunk_direction_site:tandem_calls_answered:rate1m)
+              sum by (trunk, direction) (trunk_direction_site:tandem_calls_undelivered:rate1m)
+                or trunk_direction:tandem_call_attempts:rate1m * 0
             ) / trunk_direction:tandem_call_attempts:rate1m,
             1
           )
@@ -81,10 +81,30 @@ groups:
               sum by (trunk, direction) (trunk_direction_site:tandem_calls_answered:rate1m)
                 + sum by (trunk, direction) (trunk_direction_site:tandem_call_failures:rate1m) > 0
             )
+      # Compares the last minute's NER with the previous hour's, to catch a carrier that starts answering 503. All four
+      # conditions must hold: NER fell by 30 %; failures rose (a sudden traffic increase lowers NER briefly without
+      # any); there were at least 30 attempts; and the fall exceeds four standard deviations for that sample size.
+      - record: trunk_direction:tandem_ner_fell:ratio1m
+        expr: |
+          (
+            trunk_direction:tandem_ner:ratio1m{trunk!=""}
+              < 0.7 * (trunk_direction:tandem_ner:ratio1h offset 5m)
+          )
+          and trunk_direction:tandem_calls_undelivered:ratio1m
+            > (trunk_direction:tandem_calls_undelivered:ratio1h offset 5m) + 0.15
+          and 60 * trunk_direction:tandem_call_attempts:rate1m >= 30
+          and 3600 * (trunk_direction:tandem_call_attempts:rate1h offset 5m) >= 200
+          and ((trunk_direction:tandem_ner:ratio1h offset 5m) - trunk_direction:tandem_ner:ratio1m) ^ 2
+              * 60 * trunk_direction:tandem_call_attempts:rate1m
+            > 16 * (trunk_direction:tandem_ner:ratio1h offset 5m) * (1 - (trunk_direction:tandem_ner:ratio1h offset 5m))
+      - record: direction:tandem_call_attempts:rate1m
+        expr: sum by (direction) (trunk_direction:tandem_call_attempts:rate1m)
+      - record: direction:tandem_calls_undelivered:rate1m
+        expr: sum by (direction) (trunk_direction_site:tandem_calls_undelivered:rate1m)
 
   # Rates for dashboards, and for alerts on trunks with little traffic.
   - name: tandem-trunks-5m
-    interval: 1m
+    interval: 2m
     rules:
       - record: trunk_direction_site:tandem_call_attempts:rate5m
         expr: sum by (trunk, direction, site) (rate(tandem_call_attempts_total[5m])) > 0
@@ -130,9 +150,8 @@ groups:
         expr: |
           clamp_max(
             (
-              sum by (trunk, direction) (trunk_direction_site:tandem_call_failures:rate5m)
-                - sum by (trunk, direction) (trunk_direction_site:tandem_calls_delivered:rate5m)
-                + sum by (trunk, direction) (trunk_direction_site:tandem_calls_answered:rate5m)
+              sum by (trunk, direction) (trunk_direction_site:tandem_calls_undelivered:rate5m)
+                or trunk_direction:tandem_call_attempts:rate5m * 0
             ) / trunk_direction:tandem_call_attempts:rate5m,
             1
           )
@@ -150,7 +169,7 @@ groups:
 
   # Histograms have most of the series, so each is read only once.
   - name: tandem-quality
-    interval: 2m
+    interval: 4m
     rules:
       - record: trunk_direction_site:tandem_post_dial_delay_seconds_bucket:rate5m
         expr: |
@@ -197,7 +216,8 @@ groups:
           sum without (site) (trunk_direction_site:tandem_call_duration_seconds_sum:rate15m)
             / sum without (site) (trunk_direction_site:tandem_call_duration_seconds_count:rate15m)
 
-  # One-hour baselines for the alerts, added up from the recorded rates, which are far fewer than the scraped series.
+  # Baselines for the alerts. Those of trunks are added up from the recorded rates, which are far fewer than the scraped
+  # series.
   - name: tandem-trunks-1h
     interval: 4m
     rules:
@@ -245,9 +265,11 @@ groups:
       - record: trunk_direction:tandem_post_dial_delay_seconds:p95_1h
         expr: |
           histogram_quantile(0.95, sum without (site) (sum_over_time(trunk_direction_site:tandem_post_dial_delay_seconds_bucket:rate5m[1h:5m])))
+      - record: account:tandem_account_charged:increase1d
+        expr: max by (account) (increase(tandem_account_charged_total[1d]))
 
   - name: tandem-channels
-    interval: 30s
+    interval: 1m
     rules:
       - record: trunk:tandem_channels_used:sum
         expr: sum by (trunk) (tandem_channels_used > 0)
