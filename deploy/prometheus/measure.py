@@ -30,7 +30,7 @@ import yaml
 HERE = pathlib.Path(__file__).resolve().parent
 # All times are in seconds at normal speed. The target is CPU time per SCRAPE.
 SCRAPE, TARGET = 10, 2.0
-CYCLE, SCRAPED_HISTORY, RECORDED_HISTORY, DAY = 240, 300, 4_800, 86_400
+WARM_UP, CYCLE, SCRAPED_HISTORY, RECORDED_HISTORY, DAY = 30, 240, 300, 4_800, 86_400
 UNITS = {"s": 1, "m": 60, "h": 3_600, "d": DAY}
 SITES = ("fra", "lon", "ams")
 # The buckets of crates/switch/src/trunks/trunk_metrics.rs. No rule reads those of the call duration, so they are left out.
@@ -168,7 +168,6 @@ class Prometheus:
         return self.write(series, range(-RECORDED_HISTORY, self.now() + 1, interval))
 
     def load(self, groups: list[dict]) -> None:
-        """Replaces the rules. It returns once the evaluations of the previous rules have ended."""
         self.rules.write_text(yaml.safe_dump({"groups": groups}))
         self.ask("/-/reload", b"")
 
@@ -183,8 +182,8 @@ def start(speed: int) -> Iterator[Prometheus]:
         options = [f"--config.file={config}", f"--web.listen-address={address}", f"--query.lookback-delta={300_000 // speed}ms"]
         # Long blocks let the head accept the history, and prevent a compaction during the measurement.
         options += ["--storage.tsdb.min-block-duration=7d", "--storage.tsdb.max-block-duration=7d"]
-        options += ["--web.enable-remote-write-receiver", "--web.enable-lifecycle", "--log.level=error"]
-        process = subprocess.Popen(["prometheus", *options], cwd=folder)
+        options += [f"--storage.tsdb.path={folder}/data", "--web.enable-remote-write-receiver", "--web.enable-lifecycle", "--log.level=error"]
+        process = subprocess.Popen(["prometheus", *options])
         try:
             prometheus = Prometheus(f"http://{address}", config.with_name("rules.yml"), speed)
             while process.poll() is None:
@@ -208,27 +207,30 @@ def read_groups(speed: int) -> Iterator[tuple[dict, int]]:
             yield group, seconds(normal.get("interval", f"{SCRAPE}s"))
 
 
-def fill(prometheus: Prometheus, groups: list[tuple[dict, int]], trunks: int, nodes: int) -> None:
-    """Writes the history, and the samples that the coming cycle will read."""
+def fill(prometheus: Prometheus, groups: list[tuple[dict, int]], trunks: int, nodes: int) -> int:
+    """Writes the history, and the samples that the coming cycle will read. Returns the time at which they end."""
     series, leaders = list(scraped(trunks, nodes)), list(money(trunks))
     prometheus.write(leaders, range(-DAY, 1, SCRAPE))
     prometheus.write(series, range(-SCRAPED_HISTORY, 1, SCRAPE))
     rules = ((rule, interval) for group, interval in groups for rule in group["rules"] if "record" in rule)
     recorded = sum(prometheus.write_history(rule, interval) for rule, interval in rules)
-    # Writing the rest takes less time than has passed.
-    count = prometheus.write(series + leaders, range(SCRAPE, 2 * prometheus.now() + CYCLE, SCRAPE))
+    # Writing the rest takes about as long as the history did.
+    end = 2 * prometheus.now() + CYCLE + 5 * WARM_UP
+    count = prometheus.write(series + leaders, range(SCRAPE, end + 1, SCRAPE))
     print(f"{trunks} trunks on {nodes} nodes: {count} scraped and {recorded} recorded series")
+    return end
 
 
 def measure(prometheus: Prometheus, groups: list[tuple[dict, int]], is_verbose: bool) -> float:
     """Runs the rules for one cycle, and returns their CPU time per SCRAPE."""
     prometheus.load([group for group, _ in groups])
+    # An evaluation that spans the end of the cycle is then made up for by one that spans its start.
+    time.sleep(WARM_UP / prometheus.speed)
     before = prometheus.metric("process_cpu_seconds_total")
     time.sleep(CYCLE / prometheus.speed)
+    used = prometheus.metric("process_cpu_seconds_total") - before
     faults = sum(map(prometheus.metric, ("prometheus_rule_group_iterations_missed_total", "prometheus_rule_evaluation_failures_total")))
     last = json.loads(prometheus.ask("/api/v1/rules"))["data"]["groups"]
-    prometheus.load([])
-    used = prometheus.metric("process_cpu_seconds_total") - before
     intervals = {group["name"]: interval for group, interval in groups}
     for group in last:
         print(f"{group['evaluationTime']:6.2f} s every {intervals[group['name']]:3} s  {group['name']}")
@@ -249,8 +251,10 @@ def main() -> None:
     asked = parser.parse_args()
     groups = list(read_groups(asked.speed))
     with start(asked.speed) as prometheus:
-        fill(prometheus, groups, asked.trunks, asked.nodes)
+        end = fill(prometheus, groups, asked.trunks, asked.nodes)
         cpu = measure(prometheus, groups, asked.verbose)
+        if prometheus.now() > end:
+            sys.exit("measure.py: the samples ended before the cycle did; lower --speed")
         print(f"{cpu:.2f} s of CPU time per {SCRAPE} s; the target is {TARGET:.0f} s", flush=True)
         if asked.pictures:
             subprocess.run([HERE.parent / "grafana/picture.py", prometheus.url, "--minutes", "2", "--to", asked.pictures], check=True)
