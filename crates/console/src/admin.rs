@@ -114,7 +114,7 @@ async fn show(cx: Cx) -> Reply {
     let action = |what: &str, label: &str, tone| ui::action(&cx, cx.url_with(&[("do", what)]), label, tone);
     let actions = html! { (action("reset", "Reset password", Tone::Neutral)) (action("delete", "Delete", Tone::Bad)) };
     let role = ui::form(&cx, cx.path(), "Change role", role_fields(&cx, &login.role, login.account.as_deref()));
-    let body = html! { (ui::card("Role", role)) (ui::card("Activity", audit_list(&cx, Some(&login.name))?)) };
+    let body = html! { (ui::card("Access", role)) (ui::card("Activity", audit_list(&cx, Some(&login.name))?)) };
     cx.page_with(&login.name, html! { (ui::badge(state(&login), &login.state)) (actions) }, body)
 }
 

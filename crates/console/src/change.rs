@@ -91,7 +91,7 @@ impl Review {
             @for warning in &self.warnings { (ui::notice(Tone::Warn, ui::sentence(warning))) }
             @if !self.lines.is_empty() { (ui::card("What will change", ui::diff(&self.lines))) }
             (self.effect)
-            form.form.card method="post" action=(cx.url_with(&[])) {
+            form.form.card[self.has_comment] method="post" action=(cx.url_with(&[])) {
                 @for (name, value) in cx.form.iter().filter(|(name, _)| !name.starts_with('_')) { (ui::hidden(name, value)) }
                 (ui::hidden("_csrf", &cx.user.csrf))
                 (ui::hidden("_reviewed", &digest))

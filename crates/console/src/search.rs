@@ -69,7 +69,10 @@ async fn search(cx: Cx) -> Reply {
     let groups = if text.is_empty() { Vec::new() } else { groups(&cx, text) };
     let body = html! {
         @if groups.is_empty() {
-            div.card { (ui::empty("Nothing found", "Try a phone number, a call ID, or part of the name of a customer, trunk or deck.")) }
+            (ui::empty(
+                if text.is_empty() { "What are you looking for?" } else { "Nothing found" },
+                "Try a phone number, a call ID, or part of the name of a customer, trunk or deck.",
+            ))
         }
         div.tiles {
             @for (heading, links) in &groups {

@@ -4,7 +4,7 @@ mod field;
 mod format;
 
 pub(crate) use field::{Field, action, etag, fieldset, filters, form, hidden};
-pub(crate) use format::{ago, count, duration, grouped, input_time, time};
+pub(crate) use format::{ago, capitalised, count, duration, grouped, input_time, simulated, time};
 
 use crate::context::Cx;
 use api::{Missing, Problem};
@@ -92,9 +92,7 @@ fn without_commands(message: &str) -> String {
 
 /// Formats a message of a lower crate as a sentence.
 pub(crate) fn sentence(message: &str) -> Markup {
-    let mut signs = message.trim_end_matches('.').chars();
-    let first = signs.next().into_iter().flat_map(char::to_uppercase);
-    prose(&first.chain(signs).chain(['.']).collect::<String>())
+    prose(&(capitalised(message.trim_end_matches('.')) + "."))
 }
 
 /// Shows the parts of a text that are in backticks as code.

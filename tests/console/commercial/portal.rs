@@ -32,9 +32,9 @@ pub(super) fn read(demo: &Demo<'_>) {
     browser.expect("The credit limit is 5,000.00 EUR");
     browser.check("portal");
     browser.click("Live calls");
-    browser.expect("connected");
+    browser.expect("Connected");
     browser.check("portal-live");
-    browser.click_in("connected", ":");
+    browser.click_in("Connected", ":");
     browser.expect("200 OK");
     browser.check("portal-call");
     let (status, pcap) = browser.fetch(&browser.href("Download pcap"));

@@ -10,6 +10,7 @@ use maud::{Markup, html};
 use model::tables::Term;
 use model::{Account, RowKey};
 use routing::View;
+use std::collections::BTreeSet;
 
 /// Whether an account is more than a vendor, or the seller on invoices.
 pub(super) fn is_customer(view: &View, account: &Account) -> bool {
@@ -93,7 +94,7 @@ pub(super) async fn show(cx: Cx) -> Reply {
         }))
         (ui::columns(html! {
             @if is_customer { (account::spend_chart(&cx, &balance).await) }
-            @if let Some(row) = row { (terms(&cx, &view, row)) }
+            @if let Some(row) = row { (terms(&cx, &view, row, is_customer)) }
         }))
         @if is_customer {
             (ui::columns(html! {
@@ -106,28 +107,36 @@ pub(super) async fn show(cx: Cx) -> Reply {
     cx.page_with(name, actions, body)
 }
 
-fn terms(cx: &Cx, view: &View, account: &Account) -> Markup {
+fn terms(cx: &Cx, view: &View, account: &Account, is_customer: bool) -> Markup {
     let none = || html! { span.muted { "None" } };
     let deck = |name: &str| html! { a href=(page_url(cx, "rates", name)) { (name) } };
     let plan = |name: &model::Name| html! { a href=(row_url(&RowKey::Plan(name.clone()))) { (name) } };
     let limit = |limit: u32| html! { @if limit == 0 { span.muted { "Unlimited" } } @else { (limit) } };
     let trunks: Vec<_> = view.tables().trunks().find(Term::Account(&account.name)).collect();
+    let bought: BTreeSet<&str> = trunks.iter().filter_map(|trunk| trunk.egress.as_ref()?.buy_deck.as_deref()).collect();
     let trunks = html! {
         @if trunks.is_empty() { (none()) }
-        span.row.links { @for trunk in trunks { a href=(page_url(cx, "trunks", &trunk.name)) { (trunk.name) } } }
+        span.row.links { @for trunk in &trunks { a href=(page_url(cx, "trunks", &trunk.name)) { (trunk.name) } } }
     };
-    let facts = ui::facts(&[
-        ("Company", account.invoice.as_ref().map_or_else(none, |invoice| html! { (invoice.name) })),
-        ("Prices", account.sell_deck.as_deref().map_or_else(none, deck)),
-        ("Routing plan", account.plan.as_ref().map_or_else(none, plan)),
+    let mut facts = vec![("Company", account.invoice.as_ref().map_or_else(none, |invoice| html! { (invoice.name) }))];
+    if is_customer {
+        facts.extend([
+            ("Prices", account.sell_deck.as_deref().map_or_else(none, deck)),
+            ("Routing plan", account.plan.as_ref().map_or_else(none, plan)),
+            ("SIP users", html! { (view.users_of_account(&account.name).len()) }),
+        ]);
+    }
+    if !bought.is_empty() {
+        facts.push(("Buy decks", html! { span.row.links { @for name in &bought { (deck(name)) } } }));
+    }
+    facts.extend([
+        ("Trunks", trunks),
         ("Channels", limit(account.channels)),
         ("Calls per second", limit(account.cps)),
-        ("Trunks", trunks),
-        ("SIP users", html! { (view.users_of_account(&account.name).len()) }),
         ("Time zone", html! { (account.timezone.as_deref().unwrap_or("UTC")) }),
     ]);
     let label = if cx.may(Scope::Tables) { "Edit" } else { "All settings" };
-    ui::card_with("Terms", ui::link_button(row_url(&RowKey::Account(account.name.clone())), label), facts)
+    ui::card_with("Terms", ui::link_button(row_url(&RowKey::Account(account.name.clone())), label), ui::facts(&facts))
 }
 
 fn numbers(cx: &Cx, view: &View, account: &str) -> Result<Markup, Halt> {

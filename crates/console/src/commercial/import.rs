@@ -79,7 +79,7 @@ pub(super) async fn submit(cx: Cx) -> Reply {
     let (deck, (earlier, options)) = (cx.required("deck")?, mapping::options(&cx));
     let (file, is_mapped) = (cx.file("file")?, cx.value("mapped").is_some());
     if is_binary(&file.bytes) {
-        let what = format!("{} is neither text nor a workbook", file.name);
+        let what = format!("`{}` is neither text nor a workbook", file.name);
         return Err(Problem::parameter("file", what).mend("upload the rate sheet as CSV, XLSX, XLS or ODS").into());
     }
     let past = Past::asked(cx.control(), (is_mapped && !cx.is_confirmed()).then_some("1h"), true).await?;
@@ -174,7 +174,8 @@ fn effect(cx: &Cx, draft: &Imported) -> Markup {
         @if !draft.price_changes.is_empty() { (first_changes(cx, &draft.price_changes)) }
         @if !notes.is_empty() { (ui::card("Details", bullets(&notes))) }
         @if !draft.simulated.is_empty() {
-            (ui::card("The last hour's calls at these rates", bullets(&draft.simulated)))
+            @let lines: Vec<_> = draft.simulated.iter().map(|line| ui::simulated(line)).collect();
+            (ui::card("The last hour's calls at these rates", bullets(&lines)))
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Who gets in and who does not: registrations, rejected sources and bans.
 
 use super::snapshots::{self, known};
-use super::words::{account_url, capitalised, moment, trunk_url};
+use super::words::{account_url, moment, trunk_url};
 use crate::change::Review;
 use crate::list::{Cell, Column, List, batch};
 use crate::ui::{self, Field, Tone};
@@ -91,7 +91,7 @@ pub(super) async fn rejections(cx: Cx) -> Reply {
         let known = source.trunk.as_ref().map(|trunk| Cell::text(trunk).link(trunk_url(trunk)));
         vec![
             Cell::markup(&source.address, address),
-            Cell::text(capitalised(&source.reason.replace('_', " "))),
+            Cell::text(ui::capitalised(&source.reason.replace('_', " "))),
             Cell::text(&source.method),
             Cell::mono(source.user.as_ref().or(source.caller.as_ref()).map_or("", String::as_str)),
             known.unwrap_or_else(|| account(source.account.as_deref())),
@@ -122,7 +122,7 @@ pub(super) async fn rejections(cx: Cx) -> Reply {
 fn bans(cx: &Cx) -> Result<Markup, Halt> {
     let row = |Ban { subject, reason, expires }: Ban| {
         let lift = button(cx, &url("/rejections/unban", &[("subject", &subject)]), "Lift");
-        let reason = if reason == "guessing" { "Guessing passwords".to_owned() } else { capitalised(&reason) };
+        let reason = if reason == "guessing" { "Guessing passwords".to_owned() } else { ui::capitalised(&reason) };
         vec![Cell::mono(subject), Cell::text(reason), Cell::time(moment(&expires)), lift]
     };
     List::new(

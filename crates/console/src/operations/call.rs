@@ -4,7 +4,7 @@
 
 use super::snapshots;
 use super::summary;
-use super::words::{DASH, account_url, call_url, capitalised, counted, figure, trunk_link};
+use super::words::{DASH, account_url, call_url, counted, figure, trunk_link};
 use crate::change::Review;
 use crate::chart::{float, ladder};
 use crate::ui::{self, Tone};
@@ -140,7 +140,7 @@ fn routing(cx: &Cx, steps: &[api::Step], earlier: &[Cdr], last: &Cdr) -> Markup 
             li {
                 div { strong { "From " (trunk_link(cx, summary::caller(last))) } }
                 @for step in notes("a".to_owned()).chain(notes(String::new())).filter(is_decision) {
-                    p { (capitalised(&step.what)) }
+                    p { (ui::capitalised(&step.what)) }
                 }
             }
             @for (row, number) in tried.zip(1..) {
@@ -152,18 +152,18 @@ fn routing(cx: &Cx, steps: &[api::Step], earlier: &[Cdr], last: &Cdr) -> Markup 
                     }
                     @let leg = format!("b{}", row.integer(Column::Attempt).unwrap_or(number));
                     @for step in notes(leg).filter(is_decision) {
-                        p { (capitalised(&step.what)) }
+                        p { (ui::capitalised(&step.what)) }
                     }
                     @if !row.get(Column::CalledOut).is_empty() {
                         p { "Sent as " span.mono { (row.get(Column::CalledOut)) } }
                     }
                     @if !row.is_answered() && row.get(Column::Reason) != summary::REFUSED {
-                        p { (capitalised(row.get(Column::Reason))) }
+                        p { (ui::capitalised(row.get(Column::Reason))) }
                     }
                 }
             }
             @if summary::callee(last).is_empty() && last.time(Column::Ended).is_some() {
-                li { div { strong { "Not sent on" } } p { (capitalised(last.get(Column::Reason))) } }
+                li { div { strong { "Not sent on" } } p { (ui::capitalised(last.get(Column::Reason))) } }
             }
         }
     }

@@ -2,7 +2,7 @@
 
 use super::snapshots::{self, LIVE_CALLS};
 use super::summary;
-use super::words::{call_url, capitalised, clock, counted, moment};
+use super::words::{call_url, clock, counted, moment};
 use crate::list::{Cell, Column, List, batch};
 use crate::ui::{self, Field, Tone};
 use crate::{Cx, Halt, Reply};
@@ -211,7 +211,7 @@ pub(super) async fn live(cx: Cx) -> Reply {
             Cell::mono(&call.called).link(call_url(&call.id)),
             Cell::text(call.ingress_user.as_ref().unwrap_or(&call.ingress_trunk)),
             Cell::text(call.egress_user.as_ref().unwrap_or(&call.egress_trunk)),
-            Cell::badge(tone, capitalised(&call.state)),
+            Cell::badge(tone, ui::capitalised(&call.state)),
             Cell::duration(seconds * 1_000),
             Cell::text(&call.codec),
             Cell::text(&call.node),

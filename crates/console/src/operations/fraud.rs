@@ -1,7 +1,7 @@
 //! Fraud while the calls are up: incidents, what each account spends now, and the ways to stop it.
 
 use super::snapshots::{self, LIVE_CALLS, Spending};
-use super::words::{account_url, capitalised, clock, counted, moment, money, rounded, spending_url};
+use super::words::{account_url, clock, counted, moment, money, rounded, spending_url};
 use crate::change::{Change, Review};
 use crate::list::{Cell, Column, List};
 use crate::ui::{self, Tone};
@@ -69,12 +69,12 @@ fn open_incidents(cx: &Cx, account: Option<&str>) -> Markup {
                             }
                         }
                         p {
-                            (capitalised(&incident.reason)) ". Incident " (incident.id)
+                            (ui::capitalised(&incident.reason)) ". Incident " (incident.id)
                             ", since " (clock(cx, moment(&incident.opened))) "."
                         }
                         @for taken in incident.actions.iter().filter(|it| it.action != "alert" && it.undone.is_none()) {
                             p {
-                                (capitalised(&taken.action.replace('_', " "))) " at " (clock(cx, moment(&taken.taken)))
+                                (ui::capitalised(&taken.action.replace('_', " "))) " at " (clock(cx, moment(&taken.taken)))
                                 " by " (author(taken)) "."
                             }
                         }

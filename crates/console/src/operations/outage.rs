@@ -2,7 +2,7 @@
 
 use super::snapshots::{self, HOUR_MS};
 use super::trunks::named;
-use super::words::{capitalised, clock, counted, trunk_url};
+use super::words::{clock, counted, trunk_url};
 use crate::change::Change;
 use crate::chart::{self, Bar, Colour, float};
 use crate::ui::{self, Field, Tone};
@@ -92,23 +92,14 @@ fn effect(cx: &Cx, trunk: &str, after: &View) -> Markup {
             (which) " " (counted(page.rows.len(), "attempt")) " to " (trunk)
             " were routed again without it. Calls of SIP users are left out."
         }
-        @for line in &refused { (ui::notice(Tone::Bad, capitalised(line))) }
-        ul.lines { @for line in &others { li { (capitalised(&with_rounded_amounts(line))) } } }
+        @for line in &refused { (ui::notice(Tone::Bad, ui::simulated(line))) }
+        ul.lines { @for line in &others { li { (ui::simulated(line)) } } }
         @if !losses.is_empty() {
-            (ui::notice(Tone::Warn, html! { @for line in &losses { p { (capitalised(line)) } } }))
+            (ui::notice(Tone::Warn, html! { @for line in &losses { p { (ui::simulated(line)) } } }))
         }
         h3 { "Customers affected" }
         (customers(&page.rows))
     }
-}
-
-/// Turns `cost 17.184871 EUR, not 15.666226` into `cost 17.18 EUR instead of 15.67`.
-fn with_rounded_amounts(line: &str) -> String {
-    if !line.starts_with("cost ") && !line.starts_with("profit ") {
-        return line.to_owned();
-    }
-    let round = |word: &str| word.parse::<f64>().map_or_else(|_| word.to_owned(), |amount| format!("{amount:.2}"));
-    line.split(' ').map(round).collect::<Vec<_>>().join(" ").replace(", not ", " instead of ")
 }
 
 fn customers(rows: &[Cdr]) -> Markup {

@@ -1,6 +1,6 @@
 //! The route tester: where a call would go, why, and what it would earn.
 
-use super::words::{DASH, capitalised, sip_status, trunk_link};
+use super::words::{DASH, sip_status, trunk_link};
 use crate::ui::{self, Field, Tone};
 use crate::{Cx, Reply};
 use api::{Attempt, Candidate, Charge, Problem, Route, RouteQuery, show_time};
@@ -78,8 +78,8 @@ fn result(cx: &Cx, route: &Route) -> Markup {
                         @for attempt in &route.attempts { li { (tried(cx, route, attempt)) } }
                         @for Candidate { what, by, why, .. } in skipped {
                             li.skipped {
-                                div { strong { (capitalised(what)) } (ui::badge(Tone::Neutral, "Skipped")) }
-                                p { (capitalised(why)) } p { (capitalised(by)) }
+                                div { strong { (ui::capitalised(what)) } (ui::badge(Tone::Neutral, "Skipped")) }
+                                p { (ui::capitalised(why)) } p { (ui::capitalised(by)) }
                             }
                         }
                     }
@@ -127,7 +127,7 @@ fn tried(cx: &Cx, route: &Route, attempt: &Attempt) -> Markup {
             strong { (trunk_link(cx, target(attempt))) }
             @if let Some(profit) = &attempt.profit { (ui::badge(profit_tone(profit), format!("Profit {profit}"))) }
         }
-        @if let Some(Candidate { by, why, .. }) = candidate { p { (capitalised(by)) ": " (why) } }
+        @if let Some(Candidate { by, why, .. }) = candidate { p { (ui::capitalised(by)) ": " (why) } }
         p {
             "Sent as " span.mono { (attempt.called_out.as_ref().unwrap_or(&attempt.called)) }
             @if let Some(caller) = &attempt.caller_out { " from " span.mono { (caller) } }

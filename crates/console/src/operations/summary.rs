@@ -1,6 +1,6 @@
 //! Says in one line how a call went, or why it failed.
 
-use super::words::{capitalised, sip_status};
+use super::words::sip_status;
 use crate::ui::{self, Tone};
 use cdr::{Amount, Cdr, Column, Fact};
 
@@ -71,7 +71,7 @@ pub(super) fn of_live(call: &api::Call) -> String {
         "answered" | "connected" => format!("Answered{at}, and up for {}.", ui::duration(call.seconds * 1_000)),
         "setup" => format!("Being set up{at}."),
         "moved" => "Taken over by a node that does not respond.".to_owned(),
-        state => format!("{}{at}.", capitalised(state)),
+        state => format!("{}{at}.", ui::capitalised(state)),
     }
 }
 

@@ -4,8 +4,8 @@ use super::quality;
 use super::snapshots::Customers;
 use super::status::Status;
 use super::trouble::{Severity, Trouble};
-use super::words::{account_url, capitalised, clock, counted, moment, spending_url, trunk_url};
-use crate::{Cx, url};
+use super::words::{account_url, clock, counted, moment, spending_url, trunk_url};
+use crate::{Cx, ui, url};
 use control::degradation::{Degradation, Survey};
 use routing::view::pool_of;
 use std::collections::{BTreeMap, BTreeSet};
@@ -77,7 +77,7 @@ fn of_fraud(cx: &Cx) -> Vec<Trouble> {
             true => (Severity::Warning, "Fraud was stopped"),
             false => (Severity::Critical, "Fraud is suspected"),
         };
-        let detail = format!("{}. Since {}.", capitalised(&incident.reason), clock(cx, moment(&incident.opened)));
+        let detail = format!("{}. Since {}.", ui::capitalised(&incident.reason), clock(cx, moment(&incident.opened)));
         Trouble::new(severity, format!("{state} at {}", incident.account), detail).link(spending_url(&incident.account))
     };
     control::incidents::list(cx.tables(), &api::IncidentFilter::default()).incidents.into_iter().map(trouble).collect()
@@ -113,7 +113,7 @@ pub(super) fn of_trunk(cx: &Cx, trunk: &api::Trunk) -> Vec<Trouble> {
     }
     if trunk.registered == Some(false) {
         let why = trunk.nodes.iter().find_map(|share| share.why.as_deref()).unwrap_or("no response yet");
-        all.push(trouble(Severity::Critical, "is not registered", format!("{}.", capitalised(why))));
+        all.push(trouble(Severity::Critical, "is not registered", format!("{}.", ui::capitalised(why))));
     }
     if let Some(limit) = trunk.channels_limit.filter(|limit| trunk.channels_used >= *limit) {
         let detail = format!("{} of {limit} channels are in use, so further calls are rejected.", trunk.channels_used);

@@ -5,7 +5,7 @@ use super::snapshots::{self, known, shown};
 use super::status::Status;
 use super::trouble::{self, Severity};
 use super::troubles;
-use super::words::{DASH, account_url, capitalised, figure, trunk_url};
+use super::words::{DASH, account_url, figure, trunk_url};
 use crate::chart::{self, Bar, Colour, float};
 use crate::list::{Cell, Column, List};
 use crate::ui::{self, Tone};
@@ -210,7 +210,7 @@ fn rejected(trunk: &api::Trunk) -> Markup {
     let mut counts: Vec<_> = counts.into_iter().filter(|(_, count)| *count > 0).collect();
     counts.sort_by_key(|(_, count)| Reverse(*count));
     let bar = |&(reason, count): &(&str, u64)| Bar {
-        label: capitalised(&reason.replace('_', " ")),
+        label: ui::capitalised(&reason.replace('_', " ")),
         href: None,
         value: float(count),
         text: ui::count(count),

@@ -42,12 +42,6 @@ pub(super) fn moment(text: &str) -> Wall {
     api::parse_time(text).unwrap_or_default()
 }
 
-/// A text with a capital first letter.
-pub(super) fn capitalised(text: &str) -> String {
-    let mut letters = text.chars();
-    letters.next().into_iter().flat_map(char::to_uppercase).chain(letters).collect()
-}
-
 /// A SIP status code with its reason phrase.
 pub(super) fn sip_status(code: u64) -> String {
     format!("{code} {}", u16::try_from(code).map_or("", sip::status::reason))

@@ -35,7 +35,7 @@ pub(super) async fn live(cx: Cx) -> Reply {
             Cell::mono(&call.caller),
             Cell::mono(&call.called),
             Cell::text(user.as_ref().unwrap_or(trunk)),
-            Cell::badge(if call.answered.is_some() { Tone::Good } else { Tone::Info }, &call.state),
+            Cell::badge(if call.answered.is_some() { Tone::Good } else { Tone::Info }, ui::capitalised(&call.state)),
             Cell::duration(call.seconds * 1_000),
         ]
     });
@@ -224,7 +224,7 @@ fn cdr_facts(cx: &Cx, cdr: &Cdr) -> Markup {
 fn call_facts(cx: &Cx, call: &api::Call) -> Markup {
     let (tone, state) = match call.sip_code {
         Some(code) => result(call.answered.is_some(), &code.to_string()),
-        None => (Tone::Info, call.state.clone()),
+        None => (Tone::Info, ui::capitalised(&call.state)),
     };
     known([
         ("Result", ui::badge(tone, state)),

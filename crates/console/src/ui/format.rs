@@ -1,4 +1,4 @@
-//! Numbers, durations and local times as text.
+//! Numbers, durations, local times and the results of simulations as text.
 
 use crate::context::Cx;
 use clock::Wall;
@@ -20,6 +20,30 @@ pub(crate) fn grouped(number: &str) -> String {
         text.push(digit);
     }
     text + tail
+}
+
+/// A text with a capital first letter.
+pub(crate) fn capitalised(text: &str) -> String {
+    let mut letters = text.chars();
+    letters.next().into_iter().flat_map(char::to_uppercase).chain(letters).collect()
+}
+
+/// A line of a simulation on past calls, with its amounts rounded unless that would make them zero.
+pub(crate) fn simulated(line: &str) -> String {
+    let round = |word: &str| match word.parse::<f64>() {
+        Ok(amount) if word.contains('.') && amount.abs() >= 0.01 => format!("{amount:.2}"),
+        _ => word.to_owned(),
+    };
+    capitalised(&match line.split(' ').collect::<Vec<_>>()[..] {
+        ["of", all, "calls", moved, ref rest @ ..] => format!("{moved} of {all} calls {}", rest.join(" ")),
+        ["cost" | "profit", ..] => {
+            line.split(' ').map(round).collect::<Vec<_>>().join(" ").replace(", not ", " instead of ")
+        }
+        [ref start @ .., "loss", "of", loss, currency] => {
+            format!("{} loss of {} {currency}", start.join(" "), round(loss))
+        }
+        _ => line.to_owned(),
+    })
 }
 
 /// `1:05` or `2:01:05`.
@@ -64,6 +88,18 @@ pub(crate) fn input_time(cx: &Cx, at: Wall) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn simulations_are_reworded_and_rounded() {
+        for (line, shown) in [
+            ("of 71 calls 3 would take another route", "3 of 71 calls would take another route"),
+            ("profit -2.948934 EUR, not 1.396066", "Profit -2.95 EUR instead of 1.40"),
+            ("account 1.234: a total loss of 0.00484 EUR", "Account 1.234: a total loss of 0.00484 EUR"),
+            ("3 via trunk 1.234 instead of trunk b", "3 via trunk 1.234 instead of trunk b"),
+        ] {
+            assert_eq!(simulated(line), shown);
+        }
+    }
 
     #[test]
     fn only_the_whole_part_is_grouped() {
