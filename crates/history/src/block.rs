@@ -32,6 +32,13 @@ const BASES: [(Column, Column); 10] = [
     (Column::BuyDestination, Column::Destination),
 ];
 
+/// A value that a row needs in one of some columns to be of use to a query.
+#[derive(Clone, Copy)]
+pub(crate) struct Needed<'v> {
+    pub(crate) columns: &'static [Column],
+    pub(crate) value: &'v str,
+}
+
 fn bases() -> [Option<Column>; COUNT] {
     Column::ALL.map(|column| BASES.iter().find(|(derived, _)| *derived == column).map(|(_, base)| *base))
 }
@@ -58,16 +65,30 @@ fn pieces(rows: &[&Cdr]) -> Vec<Vec<u8>> {
     std::iter::once(count).chain(Column::ALL.into_iter().zip(bases()).map(encode)).collect()
 }
 
-/// Reverses [`pieces`]. Another release may have written fewer or more columns.
-fn rows(bytes: &[u8]) -> Option<Vec<Cdr>> {
+/// Reverses [`pieces`], and numbers the rows. Another release may have written fewer or more columns.
+///
+/// It skips rows that certainly lack a needed value, which costs far less than building and then rejecting them.
+fn rows(bytes: &[u8], needed: &[Needed<'_>]) -> Option<Vec<(usize, Cdr)>> {
     let (count, body) = bytes.split_first_chunk()?;
     let (count, bases) = (u32::from_le_bytes(*count) as usize, bases());
-    let mut cells: Vec<&[u8]> = body.split(|byte| *byte == END).collect();
+    let mut cells: Vec<&[u8]> = Vec::with_capacity(count.saturating_mul(COUNT).min(body.len()) + 1);
+    cells.extend(body.split(|byte| *byte == END));
     cells.pop();
     let columns = cells.len().checked_div(count).unwrap_or(0).min(COUNT);
     if count > cells.len() || cells.len().checked_rem(count).is_some_and(|rest| rest > 0) {
         return None;
     }
+    let is_candidate = |row: &usize| {
+        let cell = |column: Column| cells.get(column as usize * count + row).copied().unwrap_or_default();
+        let may_hold = |column: Column, value: &str| match (bases[column as usize], cell(column)) {
+            (None, stored) => stored == value.as_bytes(),
+            (Some(base), [WHOLE]) if bases[base as usize].is_none() => cell(base) == value.as_bytes(),
+            (Some(_), stored) => stored != [0] || value.is_empty(),
+        };
+        // Other charges name further accounts and destinations.
+        !cell(Column::OtherCharges).is_empty()
+            || needed.iter().all(|it| it.columns.iter().any(|column| may_hold(*column, it.value)))
+    };
     let (mut text, mut ends) = (Vec::new(), [0; COUNT + 1]);
     let decode = |row: usize| {
         text.clear();
@@ -83,9 +104,9 @@ fn rows(bytes: &[u8]) -> Option<Vec<Cdr>> {
             ends[column + 1] = text.len();
         }
         let text = std::str::from_utf8(&text).ok()?;
-        Some(Cdr::from_values(ends[..=columns].windows(2).map(|span| text.get(span[0]..span[1]).unwrap_or(""))))
+        Some((row, Cdr::from_values(ends[..=columns].windows(2).map(|span| text.get(span[0]..span[1]).unwrap_or("")))))
     };
-    (0..count).map(decode).collect()
+    (0..count).filter(is_candidate).map(decode).collect()
 }
 
 /// Encodes rows quickly, for the network and for a day's tail.
@@ -98,7 +119,8 @@ pub(crate) fn unpack(bytes: &[u8]) -> Result<Vec<Cdr>> {
     let length = u32::from_le_bytes(*length) as usize;
     let plain = lz4_flex::decompress(compressed, length).map_err(failed)?;
     // lz4 can accept truncated input, which would read as rows with fewer columns.
-    rows(&plain).filter(|_| plain.len() == length).ok_or_else(damaged)
+    let rows = rows(&plain, &[]).filter(|_| plain.len() == length).ok_or_else(damaged)?;
+    Ok(rows.into_iter().map(|(_, row)| row).collect())
 }
 
 /// Encodes a block compactly. Each row comes with its offset in the order in which its segment received the rows.
@@ -109,10 +131,12 @@ pub(crate) fn encode(block: &[(u16, Cdr)]) -> Result<Vec<u8>> {
     deflate(&all)
 }
 
-pub(crate) fn decode(bytes: &[u8]) -> Result<Vec<(u16, Cdr)>> {
+/// The rows of a block with their offsets, except some of those that lack a needed value.
+pub(crate) fn decode(bytes: &[u8], needed: &[Needed<'_>]) -> Result<Vec<(u16, Cdr)>> {
     let bytes = inflate(bytes)?;
     let (offsets, rest): (Vec<u16>, _) = postcard::take_from_bytes(&bytes).map_err(failed)?;
-    Ok(offsets.into_iter().zip(rows(rest).ok_or_else(damaged)?).collect())
+    let with_offset = |(at, row): (usize, Cdr)| Some((*offsets.get(at)?, row));
+    rows(rest, needed).and_then(|rows| rows.into_iter().map(with_offset).collect()).ok_or_else(damaged)
 }
 
 pub(crate) fn deflate(pieces: &[Vec<u8>]) -> Result<Vec<u8>> {

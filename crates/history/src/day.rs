@@ -4,7 +4,7 @@
 //! and cut into compressed *blocks*, so that a customer's rows are in few blocks. Rows are numbered in the order of
 //! their arrival, which lets another node copy them incrementally. `docs/internals/formats.md` lists the keys.
 
-use crate::block;
+use crate::block::{self, Needed};
 use crate::error::{Result, damaged, failed};
 use crate::term::{self, Term};
 use cdr::Cdr;
@@ -109,7 +109,12 @@ impl<'d> Day<'d> {
     }
 
     pub(crate) fn block(&self, number: u32) -> Result<Vec<(u16, Cdr)>> {
-        block::decode(&self.get(&key(b'b', number))?.ok_or_else(damaged)?)
+        self.block_with(number, &[])
+    }
+
+    /// At least those rows of a block that have the needed values.
+    pub(crate) fn block_with(&self, number: u32, needed: &[Needed<'_>]) -> Result<Vec<(u16, Cdr)>> {
+        block::decode(&self.get(&key(b'b', number))?.ok_or_else(damaged)?, needed)
     }
 
     /// The batches of the tail that have rows from number `from` on. A batch's key is the number after its last row.

@@ -5,7 +5,7 @@
 
 use crate::day::{Day, SEGMENT_BLOCKS, key};
 use crate::error::Result;
-use crate::term::Term;
+use crate::term::Name;
 use crate::{cube, summary};
 use cdr::{Cdr, Dimension, Error, Fact, Grouper, Key, Measures, TotalsQuery};
 use clock::Wall;
@@ -105,8 +105,9 @@ fn sum_rows(
     grouper: &mut Grouper<'_>,
     deadline: Instant,
 ) -> Result<()> {
-    let terms: Vec<Term> =
-        query.only.iter().filter_map(|(dimension, value)| Term::of_fact(*dimension, value)).collect();
+    let names = query.only.iter().filter_map(|(dimension, value)| Name::of_fact(*dimension, value));
+    let terms: Vec<_> = names.clone().filter_map(Name::term).collect();
+    let needed: Vec<_> = names.map(Name::needed).collect();
     for (segment, blocks) in day.candidates(&terms)? {
         if quarters.range(segment.earliest.0 / QUARTER_MS..=segment.latest.0 / QUARTER_MS).next().is_none() {
             continue;
@@ -116,7 +117,7 @@ fn sum_rows(
             return Err(Error::Invalid(format!("these totals need too many CDRs to be read; {advice}")));
         }
         for block in blocks.into_iter().filter(|block| block / SEGMENT_BLOCKS >= first) {
-            let rows = day.block(block)?;
+            let rows = day.block_with(block, &needed)?;
             let mut wanted = rows.iter().filter(|(_, row)| quarters.contains(&(row.ended().0 / QUARTER_MS)));
             wanted.try_for_each(|(_, row)| add_row(grouper, row))?;
         }

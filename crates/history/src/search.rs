@@ -3,7 +3,7 @@
 use crate::day::{Day, Segment};
 use crate::error::Result;
 use crate::privacy::Erasures;
-use crate::term::Term;
+use crate::term::{Name, Term};
 use cdr::{Cdr, Order, Page, Position, Search};
 use clock::Wall;
 use std::collections::BTreeMap;
@@ -49,6 +49,7 @@ impl<'s> Finder<'s> {
         if self.search.order == Order::Newest {
             segments.reverse();
         }
+        let needed: Vec<_> = Name::of_filter(&self.search.filter).map(Name::needed).collect();
         for (segment, blocks) in segments {
             let start = self.start(&segment);
             if self.is_full() && self.found.keys().all(|position| self.precedes(position, &start)) {
@@ -60,7 +61,7 @@ impl<'s> Finder<'s> {
             }
             self.budget = self.budget.saturating_sub(blocks.len());
             for block in blocks {
-                day.block(block)?.into_iter().for_each(|(_, row)| self.offer(row));
+                day.block_with(block, &needed)?.into_iter().for_each(|(_, row)| self.offer(row));
             }
         }
         Ok(!self.is_full())

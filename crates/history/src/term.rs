@@ -1,6 +1,7 @@
 //! Index terms: hashes of the values by which rows are found. The index only narrows a search to some blocks, and the
 //! filter then checks each of their rows, so a collision costs time but never changes a result.
 
+use crate::block::Needed;
 use cdr::{Cdr, Column, Dimension, Filter, NUMBERS, SUFFIX_DIGITS, digits};
 use serde::{Deserialize, Serialize};
 use siphasher::sip128::SipHasher13;
@@ -19,6 +20,21 @@ enum Field {
     User = 6,
     Destination = 7,
     SipCode = 8,
+}
+
+impl Field {
+    /// The columns that are indexed as they are.
+    const fn columns(self) -> &'static [Column] {
+        match self {
+            Self::Number | Self::Prefix => &[],
+            Self::CallId => &cdr::CALL_IDS,
+            Self::Account => &[Column::IngressAccount, Column::EgressAccount, Column::Payer],
+            Self::Trunk => &[Column::IngressTrunk, Column::EgressTrunk],
+            Self::User => &[Column::IngressUser, Column::EgressUser],
+            Self::Destination => &[Column::Destination],
+            Self::SipCode => &[Column::SipCode],
+        }
+    }
 }
 
 /// A hashed value of a row.
@@ -54,16 +70,8 @@ impl Term {
 
     /// Appends a row's terms to `terms`.
     pub(crate) fn of_row(row: &Cdr, terms: &mut Vec<Self>) {
-        let fields: [(Field, &[Column]); 6] = [
-            (Field::CallId, &cdr::CALL_IDS),
-            (Field::Account, &[Column::IngressAccount, Column::EgressAccount, Column::Payer]),
-            (Field::Trunk, &[Column::IngressTrunk, Column::EgressTrunk]),
-            (Field::User, &[Column::IngressUser, Column::EgressUser]),
-            (Field::Destination, &[Column::Destination]),
-            (Field::SipCode, &[Column::SipCode]),
-        ];
-        for (field, columns) in fields {
-            terms.extend(columns.iter().filter_map(|column| Self::new(field, row.get(*column))));
+        for field in [Field::CallId, Field::Account, Field::Trunk, Field::User, Field::Destination, Field::SipCode] {
+            terms.extend(field.columns().iter().filter_map(|column| Self::new(field, row.get(*column))));
         }
         terms.extend(NUMBERS.iter().filter_map(|column| Self::number(row.get(*column))));
         terms.extend(Self::prefix(row.called_number()));
@@ -75,7 +83,22 @@ impl Term {
 
     /// Terms that every row matching the filter has.
     pub(crate) fn of_filter(filter: &Filter) -> Vec<Self> {
-        let sip_code = filter.sip_code.map(|code| code.to_string());
+        let others = [
+            filter.number.as_deref().and_then(Self::number),
+            filter.prefix.as_deref().and_then(Self::prefix),
+            filter.sip_code.and_then(|code| Self::new(Field::SipCode, &code.to_string())),
+        ];
+        Name::of_filter(filter).filter_map(Name::term).chain(others.into_iter().flatten()).collect()
+    }
+}
+
+/// A value that a query asks for exactly. It selects blocks by the index, and then rows within them.
+#[derive(Clone, Copy)]
+pub(crate) struct Name<'v>(Field, &'v str);
+
+impl<'v> Name<'v> {
+    /// Names that every row matching the filter has.
+    pub(crate) fn of_filter(filter: &'v Filter) -> impl Iterator<Item = Self> {
         let values = [
             (Field::CallId, &filter.call_id),
             (Field::User, &filter.user),
@@ -86,21 +109,26 @@ impl Term {
             (Field::Trunk, &filter.ingress_trunk),
             (Field::Trunk, &filter.egress_trunk),
             (Field::Destination, &filter.destination),
-            (Field::SipCode, &sip_code),
         ];
-        let numbers =
-            [filter.number.as_deref().and_then(Self::number), filter.prefix.as_deref().and_then(Self::prefix)];
-        let others = values.into_iter().filter_map(|(field, value)| Self::new(field, value.as_deref()?));
-        numbers.into_iter().flatten().chain(others).collect()
+        values.into_iter().filter_map(|(field, value)| Some(Self(field, value.as_deref()?)))
     }
 
-    /// A term that every row has if one of its facts has this value.
-    pub(crate) fn of_fact(dimension: Dimension, value: &str) -> Option<Self> {
+    /// A name that every row has if one of its facts has this value.
+    pub(crate) const fn of_fact(dimension: Dimension, value: &'v str) -> Option<Self> {
         match dimension {
-            Dimension::Payer | Dimension::Vendor => Self::new(Field::Account, value),
-            Dimension::IngressTrunk | Dimension::EgressTrunk => Self::new(Field::Trunk, value),
-            Dimension::Destination => Self::new(Field::Destination, value),
+            Dimension::Payer | Dimension::Vendor => Some(Self(Field::Account, value)),
+            Dimension::IngressTrunk | Dimension::EgressTrunk => Some(Self(Field::Trunk, value)),
+            Dimension::Destination => Some(Self(Field::Destination, value)),
             Dimension::Currency => None,
         }
+    }
+
+    /// Empty values are not indexed.
+    pub(crate) fn term(self) -> Option<Term> {
+        Term::new(self.0, self.1)
+    }
+
+    pub(crate) const fn needed(self) -> Needed<'v> {
+        Needed { columns: self.0.columns(), value: self.1 }
     }
 }

@@ -40,6 +40,17 @@ fn any_text_survives_encoding_and_damage_is_detected() {
 }
 
 #[test]
+fn decoding_skips_only_rows_that_lack_a_needed_value() {
+    let accounts =
+        [("acme", "acme"), ("acme", ""), ("", "acme"), ("ac", "acme"), ("acme-2", "acme"), ("b", "b"), ("b", "")];
+    let row = |(caller, payer)| Cdr::default().with(&[(Column::IngressAccount, caller), (Column::Payer, payer)]);
+    let encoded = block::encode(&(10..).zip(accounts.map(row)).collect::<Vec<_>>()).unwrap();
+    let needed = block::Needed { columns: &[Column::Payer], value: "acme" };
+    let offsets: Vec<u16> = block::decode(&encoded, &[needed]).unwrap().into_iter().map(|(offset, _)| offset).collect();
+    assert_eq!(offsets, [10, 12, 13, 14]);
+}
+
+#[test]
 fn every_filter_gives_the_pages_of_the_reference_store() {
     let rows = rows(1_000, 50);
     let (_folder, database, reference) = filled(&rows, 300);
@@ -84,6 +95,8 @@ fn totals_equal_those_of_the_reference_store_in_any_time_zone() {
         (vec![Dimension::Destination], payer),
         (vec![Dimension::Destination, Dimension::EgressTrunk], vec![]),
         (vec![Dimension::Payer, Dimension::Vendor], vec![]),
+        (vec![Dimension::Payer], vec![(Dimension::Vendor, "vendor-3".to_owned())]),
+        (vec![Dimension::Vendor], vec![(Dimension::Destination, "Toll-free".to_owned())]),
     ] {
         for (period, zone, since) in [
             (None, "UTC", 0),
