@@ -103,8 +103,9 @@ impl Cx {
         &self.app.options.imports
     }
 
-    /// Runs code that itself waits for asynchronous work, such as a query of the CDR store.
+    /// Runs code that itself waits for asynchronous work, such as a query of the CDR store. Calls get the CPU first.
     pub(crate) fn blocking<T>(&self, job: impl FnOnce() -> T) -> T {
+        let _low = tables::LowPriority::begin();
         tokio::task::block_in_place(job)
     }
 

@@ -128,6 +128,8 @@ impl List {
     }
 
     fn render_rows(self, cx: &Cx, rows: &mut dyn Iterator<Item = Row>) -> Result<Markup, Halt> {
+        // Not for the whole handler, because a thread that it starts would inherit the low priority.
+        let _low = tables::LowPriority::begin();
         let (filter, sort) =
             (cx.value(&self.parameter("q")), cx.value(&self.parameter("sort")).or(self.sort.as_deref()));
         let page = cx.value(&self.parameter("page")).and_then(|page| page.parse().ok()).unwrap_or(1_usize).max(1);

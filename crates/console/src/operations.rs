@@ -17,6 +17,8 @@ mod trunks;
 mod watched;
 mod words;
 
+pub(crate) use snapshots::trunk_states;
+
 use crate::{Menu, Page, icon};
 use api::Scope;
 

@@ -4,6 +4,7 @@ use super::account::{NEAR, Usage, credit_usage, currency, percent, share_of};
 use super::customers::is_customer;
 use super::{amount, customer_url};
 use crate::list::{Cell, Column, List};
+use crate::operations::trunk_states;
 use crate::ui::{self, Tone};
 use crate::{Cx, Halt, Reply};
 use api::Scope;
@@ -35,9 +36,9 @@ fn channel_usage(trunks: &[api::Trunk]) -> HashMap<&str, Usage> {
 }
 
 pub(super) async fn page(cx: Cx) -> Reply {
-    let (view, trunks) = (cx.view(), cx.control().trunks().await?);
+    let (view, (trunks, missing)) = (cx.view(), trunk_states(&cx).await?);
     let accounts = control::visible::accounts(view.tables(), &cx.tables().ledger(), cx.principal(), |_| true);
-    let mut channels = channel_usage(&trunks.trunks);
+    let mut channels = channel_usage(&trunks);
     let mut customers = Vec::new();
     for account in &accounts {
         let row = view.account(&account.name);
@@ -49,7 +50,7 @@ pub(super) async fn page(cx: Cx) -> Reply {
     let urgency = |one: &Standing<'_>| share(one.credit.as_ref()).max(share(one.channels.as_ref()));
     customers.sort_by(|a, b| urgency(b).total_cmp(&urgency(a)));
     let body = html! {
-        (ui::missing(&trunks.missing))
+        (ui::missing(&missing))
         @if let Err(why) = cx.tables().keeps_ledger() { (ui::notice(Tone::Warn, why.to_string())) }
         (ui::live_every("limits", 5, html! {
             (stats(&customers))

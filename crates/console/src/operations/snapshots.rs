@@ -78,9 +78,16 @@ pub(super) async fn status(cx: &Cx) -> Reading<Status> {
     required(shared(cx).status.get("", STATUS, reader).await)
 }
 
+/// The trunks of the latest reading, and the nodes that it omits.
+pub(crate) async fn trunk_states(cx: &Cx) -> Result<(Arc<Vec<api::Trunk>>, Vec<api::Missing>), Problem> {
+    let status = status(cx).await?;
+    Ok((Arc::clone(&status.trunks), status.cluster.missing.clone()))
+}
+
 pub(super) async fn survey(cx: &Cx) -> Option<Reading<Survey>> {
     let control = cx.control_arc();
     let reader: Reader<Survey> = Arc::new(move |_, previous| {
+        let _low = tables::LowPriority::begin();
         Survey::take(&*store(&*control)?, api::now(), previous).map_err(cdr_search::problem)
     });
     shared(cx).survey.get("", AUXILIARY, reader).await
@@ -95,6 +102,7 @@ pub(super) struct Day {
 pub(super) async fn day(cx: &Cx) -> Option<Reading<Day>> {
     let control = cx.control_arc();
     let reader: Reader<Day> = Arc::new(move |_, _| {
+        let _low = tables::LowPriority::begin();
         let until = Wall((api::now().0 / HOUR_MS + 1) * HOUR_MS);
         let since = Wall(until.0.saturating_sub(24 * HOUR_MS));
         let query = TotalsQuery { since, until, period: Some(Period::Hour), ..TotalsQuery::default() };
