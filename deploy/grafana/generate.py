@@ -106,9 +106,9 @@ def timeline(title, description, *queries, words=("down", "up"), colours=(RED, G
     return panel("state-timeline", title, "bool", description, *queries, defaults=defaults, options=options, **more)
 
 
-def table(title: str, description: str, by: str, *columns: tuple, lowest_first: bool = False, **more) -> dict:
+def table(title: str, description: str, by: str, *columns: tuple, lowest_first: bool = False, most: int = ROWS, **more) -> dict:
     """The worst rows by the first column. Each column is (heading, unit, expr), with optional thresholds."""
-    ranking = f"{'bottomk' if lowest_first else 'topk'}({ROWS}, sum by ({by}) ({columns[0][2]}))"
+    ranking = f"{'bottomk' if lowest_first else 'topk'}({most}, sum by ({by}) ({columns[0][2]}))"
     rows = [f"sum by ({by}) ({column[2]}) and {ranking}" for column in columns]
     rows = [named(row) if "trunk" in by else row for row in rows]
     overrides = []
@@ -227,7 +227,9 @@ def cluster():
         table("Firing alerts", "The alerts that are firing, with the trunk, account or node that each one names.",
               "severity, alertname, subject",
               ("alerts", "short", or_none('label_replace(label_join(ALERTS{alertstate="firing"}, "subject", " ", "trunk", "account", "node", "site"), '
-                                          '"subject", "$1", "subject", " *([^ ]*).*")', "alertname"))),
+                                          '"subject", "$1", "subject", " *([^ ]*).*")', "alertname")),
+              # The rows have no rank, so the usual limit could hide a page.
+              most=1000),
         NODES_ALIVE,
         timeline("Nodes in service", "A drained node takes no new calls.",
                  ("{{node}}", f"1 - max by (node) (tandem_node_drained{{{AT_SITE}}})"), words=("drained", "in service"), colours=(ORANGE, GREEN), width=24, height=5),
