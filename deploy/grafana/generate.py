@@ -186,7 +186,7 @@ TAKEOVERS = lines(
     "Totals since the nodes started. kept: both parties moved. ringing: not answered yet. ended: a party reported "
     "that the call was over. silent: a party did not respond. ended_elsewhere, stale: the call had already ended. "
     "refused, unreadable: the takeover failed.",
-    ("{{site}} {{result}}", or_none(f"sum by (site, result) (tandem_takeover_calls_total{{{AT_SITE}}})", "result")),
+    ("{{site}} {{result}}", or_none(f"sum by (site, result) (tandem_takeover_calls_total{{{AT_SITE}}}) > 0", "result")),
     low=0,
     width=12,
 )
@@ -247,7 +247,7 @@ def cluster():
         lines("Rejected SIP messages", "cps",
               "SIP messages dropped or rejected before call processing, by reason. source_rate and unknown_source are "
               "usually internet noise; overload and stalled indicate a problem on the node.",
-              ("{{reason}}", or_none(f"sum by (reason) (rate(tandem_sip_rejected_total{{{AT_SITE}}}[1m]))", "reason")), low=0),
+              ("{{reason}}", or_none(f"sum by (reason) (rate(tandem_sip_rejected_total{{{AT_SITE}}}[1m])) > 0", "reason")), low=0),
         lines("Registrations", "short", "Registered contacts, by site.",
               ("{{site}}", f"sum by (site) (tandem_registrations{{{AT_SITE}}})"), low=0),
         lines("Inter-node round-trip time", "s", "Measured by each node to each other node.",
@@ -382,7 +382,7 @@ def quality():
         lines("RTP packets dropped", "pps",
               "By reason. source: unexpected source address. payload: not negotiated. held: call on hold. no_remote: "
               "destination not known yet.",
-              ("{{reason}}", or_none(f"sum by (reason) (rate(tandem_rtp_dropped_total{{{AT_SITE}}}[1m]))", "reason")), low=0),
+              ("{{reason}}", or_none(f"sum by (reason) (rate(tandem_rtp_dropped_total{{{AT_SITE}}}[1m])) > 0", "reason")), low=0),
         heat("MOS distribution", "none",
              "Number of ended calls by MOS. A second, lower band points to one trunk or site.",
              f"300 * sum by (le) (trunk_direction_site:tandem_mos_bucket:rate5m{{{trunk}, {AT_SITE}}})"),
@@ -467,11 +467,11 @@ def node():
               "switch.",
               ("{{code}} {{way}}", f'sum by (code, way) (rate(tandem_sip_messages_total{{code!="", {ON_NODE}}}[1m]))'), low=0, width=12),
         lines("Rejected SIP messages", "cps", "SIP messages dropped or rejected before call processing.",
-              ("{{node}} {{reason}}", or_none(f"sum by (node, reason) (rate(tandem_sip_rejected_total{{{ON_NODE}}}[1m]))", "reason")), low=0),
+              ("{{node}} {{reason}}", or_none(f"sum by (node, reason) (rate(tandem_sip_rejected_total{{{ON_NODE}}}[1m])) > 0", "reason")), low=0),
         lines("Queue overflows", "cps", "Entries dropped because an internal queue or table was full.",
-              ("{{node}} {{queue}}", or_none(f"sum by (node, queue) (rate(tandem_queue_full_total{{{ON_NODE}}}[1m]))", "queue")), low=0),
+              ("{{node}} {{queue}}", or_none(f"sum by (node, queue) (rate(tandem_queue_full_total{{{ON_NODE}}}[1m])) > 0", "queue")), low=0),
         lines("Actor restarts", "short", "Total since the process started. Each restart indicates a bug.",
-              ("{{node}} {{actor}}", or_none(f"sum by (node, actor) (tandem_actor_restarts_total{{{ON_NODE}}})", "actor")), low=0),
+              ("{{node}} {{actor}}", or_none(f"sum by (node, actor) (tandem_actor_restarts_total{{{ON_NODE}}}) > 0", "actor")), low=0),
         lines("Open files", "percentunit",
               "Share of the open file limit (LimitNOFILE) in use. A call with audio needs four.",
               ("{{node}}", f'process_open_fds{{job="tandem", {ON_NODE}}} / process_max_fds{{job="tandem", {ON_NODE}}}'), low=0, high=1),
