@@ -76,7 +76,7 @@ groups:
 
   # These read many series, which change only every few minutes.
   - name: tandem-trends
-    interval: 30s
+    interval: 1m
     rules:
       # The check of tandem_ner_fell over five minutes, for trunks with little traffic.
       - alert: TrunkNerFell

@@ -27,7 +27,7 @@
 groups:
   # One-minute rates, for fast alerts.
   - name: tandem-trunks-1m
-    interval: 30s
+    interval: 40s
     rules:
       - record: trunk_direction_site:tandem_call_attempts:rate1m
         expr: sum by (trunk, direction, site) (rate(tandem_call_attempts_total[1m])) > 0
