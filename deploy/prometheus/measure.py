@@ -5,8 +5,10 @@
 
 Half of the trunks are customers with an account, and half are carriers. Each has calls on every node. Their samples are
 written in advance through remote write, so that Prometheus does nothing but evaluate rules while it is measured. Each
-recorded series gets 80 minutes of history. Prometheus then runs for one full cycle of its slowest group, with every
-duration divided by --speed. Exits with 1 if the result is above the target, or if an evaluation failed or was missed.
+recorded series gets 80 minutes of history, one sample per cycle of the slowest group. Prometheus then runs for one such
+cycle, with every duration divided by --speed.
+
+Exits with 1 if the result is above the target, or if an evaluation failed or was missed.
 """
 
 import argparse
@@ -24,6 +26,7 @@ import time
 import urllib.parse
 import urllib.request
 from collections.abc import Iterable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 
 import yaml
 
@@ -115,6 +118,11 @@ def field(tag: int, value: bytes) -> bytes:
     return bytes([tag << 3 | 2]) + varint(len(value)) + value
 
 
+def snappy(body: bytes) -> bytes:
+    """Snappy's format, as one uncompressed literal."""
+    return varint(len(body)) + b"\xfc" + struct.pack("<I", len(body) - 1) + body
+
+
 @functools.cache
 def label_field(name: str, value: str) -> bytes:
     return field(1, field(1, name.encode()) + field(2, value.encode()))
@@ -153,19 +161,18 @@ class Prometheus:
         encode = lambda labels: b"".join([label_field(*pair) for pair in sorted(labels.items())])
         encoded = [field(1, encode(labels) + samples(value, rate)) for labels, value, rate in series]
         batch = max(200_000 // len(times), 1)
-        for first in range(0, len(encoded), batch):
-            body = b"".join(encoded[first : first + batch])
-            # Snappy's format, as one uncompressed literal.
-            self.ask("/api/v1/write", varint(len(body)) + b"\xfc" + struct.pack("<I", len(body) - 1) + body)
+        bodies = (b"".join(encoded[first : first + batch]) for first in range(0, len(encoded), batch))
+        with ThreadPoolExecutor(3) as pool:
+            list(pool.map(lambda body: self.ask("/api/v1/write", snappy(body)), bodies))
         return len(encoded)
 
-    def write_history(self, rule: dict, interval: int) -> int:
+    def write_history(self, rule: dict) -> int:
         """Gives the series of a recording rule their value at time 0 as a constant history."""
         form = urllib.parse.urlencode({"query": rule["expr"], "time": self.started + 0.001}).encode()
         result = json.loads(self.ask("/api/v1/query", form))["data"]["result"]
         # Rounding lets most series share their encoded samples.
         series = ((one["metric"] | {"__name__": rule["record"]}, float(f"{float(one['value'][1]):.4g}"), 0) for one in result)
-        return self.write(series, range(-RECORDED_HISTORY, self.now() + 1, interval))
+        return self.write(series, range(-RECORDED_HISTORY, self.now() + 1, CYCLE))
 
     def load(self, groups: list[dict]) -> None:
         self.rules.write_text(yaml.safe_dump({"groups": groups}))
@@ -212,11 +219,14 @@ def fill(prometheus: Prometheus, groups: list[tuple[dict, int]], trunks: int, no
     series, leaders = list(scraped(trunks, nodes)), list(money(trunks))
     prometheus.write(leaders, range(-DAY, 1, SCRAPE))
     prometheus.write(series, range(-SCRAPED_HISTORY, 1, SCRAPE))
-    rules = ((rule, interval) for group, interval in groups for rule in group["rules"] if "record" in rule)
-    recorded = sum(prometheus.write_history(rule, interval) for rule, interval in rules)
-    # Writing the rest takes about as long as the history did.
-    end = 2 * prometheus.now() + CYCLE + 5 * WARM_UP
-    count = prometheus.write(series + leaders, range(SCRAPE, end + 1, SCRAPE))
+    rules = (rule for group, _ in groups for rule in group["rules"] if "record" in rule)
+    recorded = sum(map(prometheus.write_history, rules))
+    began = prometheus.now()
+    middle = began + WARM_UP + CYCLE
+    prometheus.write(series + leaders, range(SCRAPE, middle + 1, SCRAPE))
+    # Makes up for the time that this took, and as much again for its own.
+    end = middle + 2 * (prometheus.now() - began) + WARM_UP
+    count = prometheus.write(series + leaders, range(middle + SCRAPE, end + 1, SCRAPE))
     print(f"{trunks} trunks on {nodes} nodes: {count} scraped and {recorded} recorded series")
     return end
 
@@ -245,7 +255,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("--trunks", type=int, default=1_000, help="the number of trunks (1000)")
     parser.add_argument("--nodes", type=int, default=10, help="the number of nodes (10)")
-    parser.add_argument("--speed", type=int, default=5, help="how many times faster than real time (5)")
+    parser.add_argument("--speed", type=int, default=4, help="how many times faster than real time (4)")
     parser.add_argument("--verbose", action="store_true", help="show the time of each rule")
     parser.add_argument("--pictures", metavar="DIR", help="also draw the dashboards into this folder")
     asked = parser.parse_args()
