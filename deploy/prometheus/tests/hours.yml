@@ -1,7 +1,8 @@
 # Tests for alerts that compare with the previous hour. They use one-minute evaluation steps to keep the run short.
 rule_files: [../rules/recording.yml, ../rules/alerts.yml]
 evaluation_interval: 1m
-group_eval_order: [tandem-trunks-1m, tandem-trunks-5m, tandem-quality, tandem-trunks-1h, tandem-channels, tandem-nodes-seen, tandem-partners, tandem-trends, tandem-audio, tandem-credit, tandem-nodes, tandem-calls]
+group_eval_order: [tandem-trunks-1m, tandem-trunks-5m, tandem-quality, tandem-trunks-1h, tandem-channels, tandem-nodes-seen,
+                   tandem-partners, tandem-trends, tandem-audio, tandem-credit, tandem-nodes, tandem-calls]
 
 tests:
   - name: nobody calls any more and half of the phones are gone; another night it only grows late

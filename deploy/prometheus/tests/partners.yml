@@ -3,7 +3,8 @@
 # has a full hour of history, and the others have twenty minutes.
 rule_files: [../rules/recording.yml, ../rules/alerts.yml]
 evaluation_interval: 10s
-group_eval_order: [tandem-trunks-1m, tandem-trunks-5m, tandem-quality, tandem-trunks-1h, tandem-channels, tandem-nodes-seen, tandem-partners, tandem-trends, tandem-audio, tandem-credit, tandem-nodes, tandem-calls]
+group_eval_order: [tandem-trunks-1m, tandem-trunks-5m, tandem-quality, tandem-trunks-1h, tandem-channels, tandem-nodes-seen,
+                   tandem-partners, tandem-trends, tandem-audio, tandem-credit, tandem-nodes, tandem-calls]
 
 tests:
   - name: a partner answers 503 for a minute, and the right alert is there within that minute
