@@ -162,7 +162,7 @@ pub enum Command {
     #[command(subcommand)]
     Import(client::imports::Import),
     /// Search and export call detail records (CDRs).
-    Cdr(client::cdr::Arguments),
+    Cdr(Box<client::cdr::Arguments>),
     /// Report traffic, spend, profit or trunk availability.
     Report(client::report::Arguments),
     /// Compare a customer's or a carrier's CDR file with ours.

@@ -400,81 +400,57 @@ impl Node {
 
     fn perform_one(&mut self, now: Now, net: &mut Net, effect: Effect, ended: &mut bool) -> Option<Input> {
         match effect {
-            Effect::Send { bytes, to, mark, outline } => self.transmit(now, net, (bytes, outline), to, mark),
+            Effect::Send { bytes, to, mark, outline } => return self.transmit(now, net, (bytes, outline), to, mark),
             Effect::AcquireIngress { .. } => {
                 self.books.admitted += i64::from(self.policy.admit.is_none());
-                Some(Input::Admitted(self.policy.admit.map_or(Ok(()), Err)))
+                return Some(Input::Admitted(self.policy.admit.map_or(Ok(()), Err)));
             }
             Effect::AcquireEgress { attempt, target, urge, wants, .. } => {
-                let has_credit = |wants: &Reservation| self.credit(wants).is_none_or(|credit| wants.least <= credit);
-                let is_paid = wants.iter().all(has_credit);
+                let is_paid = wants.iter().all(|wants| self.credit(wants).is_none_or(|credit| wants.least <= credit));
                 let result = if is_paid { self.seize(&target, urge) } else { Err(Refused::Credit) };
                 self.books.seized += i64::from(result.is_ok() && is_counted(&target));
-                Some(Input::Seized { attempt, result })
+                return Some(Input::Seized { attempt, result });
             }
             Effect::Reserve { attempt, wants } => {
-                Some(Input::Reserved { attempt, total: self.reserve(&wants), account: wants.account })
+                return Some(Input::Reserved { attempt, total: self.reserve(&wants), account: wants.account });
             }
-            Effect::AwaitReconnect(absent) => self.returned(absent.mark),
-            Effect::ReleaseIngress { .. } => {
-                self.books.admitted -= 1;
-                None
-            }
-            Effect::ReleaseEgress { target } => {
-                self.books.seized -= i64::from(is_counted(&target));
-                None
-            }
-            Effect::Outcome { trunk, outcome, .. } => {
-                self.outcomes.push((trunk.to_string(), outcome));
-                None
-            }
-            Effect::Anchor { .. } if self.policy.no_ports => Some(Input::Anchored(None)),
+            Effect::AwaitReconnect(absent) => return self.returned(absent.mark),
+            Effect::ReleaseIngress { .. } => self.books.admitted -= 1,
+            Effect::ReleaseEgress { target } => self.books.seized -= i64::from(is_counted(&target)),
+            Effect::Outcome { trunk, outcome, .. } => self.outcomes.push((trunk.to_string(), outcome)),
+            Effect::Anchor { .. } if self.policy.no_ports => return Some(Input::Anchored(None)),
             Effect::Anchor { ports } => {
                 self.books.anchored += i64::from(ports.iter().flatten().all(|port| port.held.is_none()));
-                Some(Input::Anchored(Some(self.anchor(&ports))))
+                return Some(Input::Anchored(Some(self.anchor(&ports))));
             }
-            Effect::UpdateMedia(steer) => {
-                self.steer(*steer);
-                None
-            }
-            Effect::Engine(request) => {
-                self.engine.push(*request);
-                None
-            }
+            Effect::UpdateMedia(steer) => self.steer(*steer),
+            Effect::Engine(request) => self.engine.push(*request),
             Effect::FreeMedia => {
                 self.books.anchored -= 1;
-                Some(Input::MediaFreed(Box::default()))
+                return Some(Input::MediaFreed(Box::default()));
             }
-            Effect::Record(record) => {
-                self.record(record);
-                None
-            }
-            Effect::Event(event) => {
-                self.count(event);
-                None
-            }
-            Effect::Watch { .. } => None,
-            Effect::Delivered(delivery) => {
-                self.policy.deliveries.push(delivery);
-                None
-            }
+            Effect::Record(record) => self.record(record),
+            Effect::Event(event) => self.count(event),
+            Effect::Delivered(delivery) => self.policy.deliveries.push(delivery),
             Effect::CheckDelivery(claim) => {
-                Some(Input::DeliveryChecked(self.policy.deliveries.contains(&claim).then_some(claim.caller)))
+                return Some(Input::DeliveryChecked(self.policy.deliveries.contains(&claim).then_some(claim.caller)));
             }
             Effect::Inquire { id, inquiry } => {
                 self.policy.inquiries.push(*inquiry);
-                self.policy.replies.pop_front().flatten().map(|reply| Input::Replied { id, reply: reply.into() })
+                return self
+                    .policy
+                    .replies
+                    .pop_front()
+                    .flatten()
+                    .map(|reply| Input::Replied { id, reply: reply.into() });
             }
             Effect::ExpectCallback { number, period } => {
                 self.settings.callbacks.expect(now.mono, [(number, period)]);
-                None
             }
-            Effect::Checkpoint(_) | Effect::Note(_) => None,
-            Effect::Ended => {
-                *ended = true;
-                None
-            }
+            Effect::Watch { .. } | Effect::Checkpoint(_) | Effect::Note(_) => {}
+            Effect::Ended => *ended = true,
         }
+        None
     }
 
     fn transmit(

@@ -2,6 +2,7 @@
 
 use crate::core::Core;
 use crate::core::attempt::{Route, Try};
+use crate::core::caller::Caller;
 use crate::core::leg::Leg;
 use crate::core::transactions::Purpose;
 use crate::effect::MediaSide;
@@ -121,26 +122,6 @@ fn snapshot(core: &Core, state: &State, moving: Option<&Moving>, now: Now) -> Op
             Progress::Established(Box::new(held(core, state.call(), Some(transfer), now)?))
         }
     };
-    let findings = caller.findings.clone();
-    let (is_user, name) = match &caller.source {
-        Source::Trunk(trunk) => (false, trunk.name.clone()),
-        Source::User(user) => (true, user.name.clone()),
-    };
-    let caller = CallerPart {
-        is_user,
-        name,
-        flow: caller.flow,
-        pinned: caller.roams,
-        started: caller.started,
-        caller_in: caller.caller_in.clone(),
-        called_in: caller.called_in.clone(),
-        lrn: caller.lrn.clone(),
-        call_id: caller.call_id.clone(),
-        tag: caller.tag.clone(),
-        has_channel: core.resources.admitted_trunk().is_some(),
-        hidden: caller.hidden,
-        emergency: caller.emergency,
-    };
     let security = core.media.security.clone().filter(|_| matches!(progress, Progress::Established(_)));
     let (deals, reserved) = (deals(&progress), reserved(&progress));
     let attempt_payers = if let Progress::Setup(setup) = &progress { setup.payers() } else { Vec::new() };
@@ -156,7 +137,7 @@ fn snapshot(core: &Core, state: &State, moving: Option<&Moving>, now: Now) -> Op
         last_number: core.last_number(),
         takeovers: core.takeovers,
         attempts: core.attempts,
-        caller,
+        caller: caller_part(core, caller),
         invites: invites(core),
         progress,
         signatures: core.route.as_ref().map_or_else(Vec::new, |route| route.signatures.clone()),
@@ -172,12 +153,34 @@ fn snapshot(core: &Core, state: &State, moving: Option<&Moving>, now: Now) -> Op
             destination,
             other_destination,
             callee_user,
-            received_stir: core.caller.as_ref().and_then(|caller| caller.stir.clone()),
+            received_stir: caller.stir.clone(),
             signed,
             other_signed,
-            findings,
+            findings: caller.findings.clone(),
         },
     })
+}
+
+fn caller_part(core: &Core, caller: &Caller) -> CallerPart {
+    let (is_user, name) = match &caller.source {
+        Source::Trunk(trunk) => (false, trunk.name.clone()),
+        Source::User(user) => (true, user.name.clone()),
+    };
+    CallerPart {
+        is_user,
+        name,
+        flow: caller.flow,
+        pinned: caller.roams,
+        started: caller.started,
+        caller_in: caller.caller_in.clone(),
+        called_in: caller.called_in.clone(),
+        lrn: caller.lrn.clone(),
+        call_id: caller.call_id.clone(),
+        tag: caller.tag.clone(),
+        has_channel: core.resources.admitted_trunk().is_some(),
+        hidden: caller.hidden,
+        emergency: caller.emergency,
+    }
 }
 
 fn deals(progress: &Progress) -> Vec<Option<Arc<Deal>>> {

@@ -42,6 +42,7 @@ async fn node(folder: &std::path::Path) -> (Node, SocketAddr) {
         file_every: crate::cdr::FILE_EVERY,
         hep: None,
         otlp: None,
+        stir: crate::StirOptions::default(),
         surroundings: crate::Surroundings::default(),
     };
     let node = Node::start(options).await.expect("starts");
