@@ -29,15 +29,16 @@ pub fn authorization(request: &Request) -> Option<String> {
 /// Reads a response.
 ///
 /// # Errors
-/// Fails for an unexpected status, and for a body that has none of the lookup's results or an invalid one.
+/// Fails for an unexpected status, and for a body that has none of the lookup's results or an invalid one. An invalid
+/// name counts as none, and a block holds whatever else is invalid.
 pub fn answer(request: &Request, status: u16, body: &[u8]) -> Result<Answer, Failure> {
     match status {
         200 => {}
-        204 | 404 => return Ok(Answer::default()),
+        204 | 404 => return Ok(Answer::no_data()),
         _ => return Err(Failure::Status(status)),
     }
     let (lookup, mut answer) = (&request.lookup, Answer::default());
-    let text = std::str::from_utf8(body).map_err(|_| Failure::Invalid)?.trim();
+    let text = std::str::from_utf8(body).map_err(|_| Failure::Invalid)?.trim_start_matches('\u{feff}').trim();
     if let [result] = lookup.provides[..]
         && !text.starts_with(['{', '['])
     {
@@ -45,17 +46,18 @@ pub fn answer(request: &Request, status: u16, body: &[u8]) -> Result<Answer, Fai
         return read(request, result, &value, &mut answer).map(|()| answer);
     }
     let document: Value = serde_json::from_str(text).map_err(|_| Failure::Invalid)?;
-    let mut has_any = false;
+    let (mut has_any, mut is_invalid) = (false, false);
     for result in &lookup.provides {
         let pointer = lookup.fields.iter().find(|(of, _)| of == result);
         let pointer = pointer.map_or_else(|| format!("/{result}"), |(_, pointer)| pointer.to_string());
         if let Some(value) = document.pointer(&pointer) {
-            has_any = true;
-            read(request, *result, value, &mut answer)?;
+            let is_read = read(request, *result, value, &mut answer).is_ok();
+            has_any |= is_read;
+            is_invalid |= !is_read && *result != LookupResult::Name;
         }
     }
     // Some servers report errors, such as a used-up account, with 200.
-    if has_any { Ok(answer) } else { Err(Failure::Invalid) }
+    if answer.is_blocked || (has_any && !is_invalid) { Ok(answer) } else { Err(Failure::Invalid) }
 }
 
 fn read(request: &Request, result: LookupResult, value: &Value, answer: &mut Answer) -> Result<(), Failure> {

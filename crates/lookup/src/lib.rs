@@ -50,12 +50,22 @@ impl Request {
 pub struct Answer {
     /// The routing number of the called number, if it is ported.
     pub lrn: Option<E164>,
+    /// The server does not say whether the number is ported, so the call must not get `npdi` (RFC 4694).
+    pub is_portability_unknown: bool,
     /// The caller's name, without control characters.
     pub name: Option<String>,
     /// Whether the call is to be rejected.
     pub is_blocked: bool,
     /// The targets to try, in order: trunk names, or the addresses of their gateways.
     pub route: Vec<String>,
+}
+
+impl Answer {
+    /// The answer of a server that has no entry for the number.
+    #[must_use]
+    pub fn no_data() -> Self {
+        Self { is_portability_unknown: true, ..Self::default() }
+    }
 }
 
 /// Why a lookup has no answer.

@@ -18,14 +18,14 @@ pub fn domain(number: E164, zone: &str) -> String {
     digits.chars().rev().flat_map(|digit| [digit, '.']).chain(zone.chars()).collect()
 }
 
-/// Reads the terminal records of the services `sip` (RFC 3764) and `pstn` (RFC 4769). All others are ignored.
+/// Reads the terminal records of the services `sip` (RFC 3764), `voice:sip` and `pstn` (RFC 4769), and no others.
 ///
 /// # Errors
 /// [`Failure::Invalid`] if there are such records but none yields a URI, or if the routing number is invalid.
 pub fn answer(request: &Request, records: &[Naptr]) -> Result<Answer, Failure> {
     let is_for_calls = |service: &str| {
-        let mut services = service.split('+').filter_map(|service| service.split(':').next());
-        services.any(|service| service.eq_ignore_ascii_case("sip") || service.eq_ignore_ascii_case("pstn"))
+        let service = service.to_ascii_lowercase();
+        service.split('+').any(|one| one == "voice:sip" || matches!(one.split(':').next(), Some("sip" | "pstn")))
     };
     let mut records: Vec<&Naptr> = records
         .iter()
@@ -39,10 +39,12 @@ pub fn answer(request: &Request, records: &[Naptr]) -> Result<Answer, Failure> {
     if uris.is_empty() && !records.is_empty() {
         return Err(Failure::Invalid);
     }
-    let mut answer = Answer::default();
+    let mut answer = Answer::no_data();
     for uri in &uris {
         if request.lookup.provides(LookupResult::Lrn) && answer.lrn.is_none() {
-            answer.lrn = Portability::of_uri(request.called, uri)?.lrn;
+            let portability = Portability::of_uri(request.called, uri)?;
+            answer.lrn = portability.lrn;
+            answer.is_portability_unknown &= !portability.is_dipped;
         }
         if request.lookup.provides(LookupResult::Route) && uri.scheme != Scheme::Tel {
             answer.route.push(target(uri));

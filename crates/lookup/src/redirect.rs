@@ -15,7 +15,7 @@ use sip::{Message, Name};
 pub fn answer(request: &Request, response: &Message) -> Result<Answer, Failure> {
     match response.code().unwrap_or_default() {
         300..=302 => redirection(request, response),
-        404 | 604 => Ok(Answer::default()),
+        404 | 604 => Ok(Answer::no_data()),
         // Declined, unwanted (RFC 8197) and rejected (RFC 8688). A 403 may mean that our account is closed.
         603 | 607 | 608 if request.lookup.provides(LookupResult::Block) => {
             Ok(Answer { is_blocked: true, ..Answer::default() })
@@ -25,10 +25,9 @@ pub fn answer(request: &Request, response: &Message) -> Result<Answer, Failure> 
 }
 
 fn redirection(request: &Request, response: &Message) -> Result<Answer, Failure> {
-    let mut contacts: Vec<_> = response.values(Name::Contact).filter_map(NameAddr::parse).collect();
-    let q = |contact: &NameAddr<'_>| contact.params.get("q").and_then(|q| q.parse().ok()).unwrap_or(1.0_f32);
-    contacts.sort_by(|a, b| q(b).total_cmp(&q(a)));
-    let uris: Vec<Uri<'_>> = contacts.iter().filter_map(NameAddr::parsed_uri).collect();
+    let mut contacts: Vec<&str> = response.values(Name::Contact).collect();
+    contacts.sort_by(|a, b| preference(b).total_cmp(&preference(a)));
+    let uris: Vec<Uri<'_>> = contacts.into_iter().filter_map(contact_uri).collect();
     let (lookup, mut answer) = (&request.lookup, Answer::default());
     if lookup.provides(LookupResult::Lrn) {
         let first = uris.first().ok_or(Failure::Invalid)?;
@@ -46,9 +45,23 @@ fn redirection(request: &Request, response: &Message) -> Result<Answer, Failure>
         answer.route = uris.iter().take(MOST_TARGETS).map(target).collect();
     }
     if lookup.provides(LookupResult::Name) {
-        answer.name = asserted_name(response, |_| true)?;
+        let name = asserted_name(response, |_| true);
+        // An invalid name must not cost the other results.
+        answer.name = if lookup.provides.len() > 1 { name.unwrap_or_default() } else { name? };
     }
     Ok(answer)
+}
+
+/// The `q` of a Contact value.
+fn preference(contact: &str) -> f32 {
+    NameAddr::parse(contact).and_then(|contact| contact.params.get("q")).and_then(|q| q.parse().ok()).unwrap_or(1.0)
+}
+
+/// The URI of a Contact value. Some servers omit the brackets that a URI with parameters needs (RFC 3261 §20.10), so a
+/// value without them is read as one URI.
+fn contact_uri(contact: &str) -> Option<Uri<'_>> {
+    let bare = if contact.contains('<') { None } else { Uri::parse(contact.trim()) };
+    bare.or_else(|| NameAddr::parse(contact)?.parsed_uri())
 }
 
 /// The first display name in the P-Asserted-Identity of a response whose URI `fits`.

@@ -46,6 +46,15 @@ fn sip_lrn_is_read_in_the_forms_that_servers_use() {
 }
 
 #[test]
+fn sip_lrn_survives_missing_brackets_and_an_invalid_name() {
+    for contact in ["sip:2025550122;rn=6502530000;npdi=yes@h", "sip:2025550122@h;rn=6502530000;q=0.5"] {
+        let headers = format!("Contact: {contact}\r\nP-Asserted-Identity: \"{}\" <sip:1@h>\r\n", "A".repeat(300));
+        assert_eq!(redirected("provides = ['lrn', 'name']", 302, &headers), Ok(ported()), "{contact}");
+    }
+    assert_eq!(redirected("provides = 'lrn'", 404, ""), Ok(Answer::no_data()));
+}
+
+#[test]
 fn sip_answer_has_only_the_results_that_the_server_is_trusted_with() {
     let headers = "Contact: <sip:1;rn=6502530000@b:5070>;q=0.5, <sip:1;rn=6502530000;tgrp=a@h>\r\n\
                    P-Asserted-Identity: \"JANE DOE\" <sip:1@h>\r\n";
@@ -75,7 +84,7 @@ fn http_answer_is_json_or_a_single_value() {
     }
     assert_eq!(read("provides = 'lrn'\nlrn_field = '/data/0'", 200, r#"{"data": [16502530000]}"#), Ok(ported()));
     assert_eq!(read("provides = 'lrn'", 200, r#"{"lrn": null}"#), Ok(Answer::default()));
-    assert_eq!(read("provides = 'lrn'", 404, "no such number"), Ok(Answer::default()));
+    assert_eq!(read("provides = 'lrn'", 404, "no such number"), Ok(Answer::no_data()));
     assert_eq!(read("provides = 'lrn'", 302, LRN), Err(Failure::Status(302)));
     for (provides, body) in [
         ("lrn", r#"{"error": "no credit"}"#),
@@ -85,6 +94,17 @@ fn http_answer_is_json_or_a_single_value() {
     ] {
         assert_eq!(read(&format!("provides = '{provides}'"), 200, body), Err(Failure::Invalid), "{body}");
     }
+}
+
+#[test]
+fn http_block_survives_any_invalid_field_and_an_lrn_survives_an_invalid_name() {
+    let request = request("url = 'http://h/{called}'\nprovides = ['lrn', 'name', 'block']");
+    let read = |body: &str| http::answer(&request, 200, body.as_bytes());
+    for body in [r#"{"block": true, "lrn": "N/A"}"#, r#"{"block": true, "name": 0}"#, "\u{feff}{\"block\": true}"] {
+        assert!(read(body).is_ok_and(|answer| answer.is_blocked), "{body}");
+    }
+    assert_eq!(read(r#"{"lrn": "6502530000", "name": 0}"#), Ok(ported()));
+    assert_eq!(read(r#"{"block": false, "lrn": "N/A"}"#), Err(Failure::Invalid));
 }
 
 #[test]
@@ -100,14 +120,14 @@ fn enum_records_are_ordered_and_substituted() {
         replacement: String::new(),
     };
     let records = [
-        record(30, "E2U+sip", r"!^\+(.*)$!sip:\1@second.example!"),
+        record(30, "E2U+voice:sip", r"!^\+(.*)$!sip:\1@second.example!"),
         record(20, "E2U+sip", r"|^\+1(...).*$|sip:x@npa\1.example|"),
         record(10, "E2U+pstn:tel", r"!^(.*)$!tel:\1;npdi;rn=+16502530000!"),
         record(5, "E2U+email:mailto", "!^.*$!mailto:a@b!"),
     ];
     let route = vec!["npa202.example".into(), "second.example".into()];
     assert_eq!(naptr::answer(&request, &records), Ok(Answer { route, ..ported() }));
-    assert_eq!(naptr::answer(&request, &records[3..]), Ok(Answer::default()));
+    assert_eq!(naptr::answer(&request, &records[3..]), Ok(Answer::no_data()));
     for regexp in ["", "!(!x!", r"!^.*$!sip:\7@h!", "!((a{999}){999}){999}!x!"] {
         assert_eq!(naptr::answer(&request, &[record(1, "E2U+sip", regexp)]), Err(Failure::Invalid), "{regexp}");
     }

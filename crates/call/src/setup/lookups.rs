@@ -81,7 +81,7 @@ pub(crate) fn conclude(core: &mut Core, env: &Env<'_>, request: &Request, outcom
         Ok(answer) if answer.is_blocked => Err(BLOCKED),
         Ok(answer) => {
             let lacks_lrn = env.view.number(request.called).is_none() && env.view.lrn(request.called).is_none();
-            if row.provides(LookupResult::Lrn) && lacks_lrn && !findings.is_dipped {
+            if row.provides(LookupResult::Lrn) && lacks_lrn && !findings.is_dipped && !answer.is_portability_unknown {
                 findings.set_lrn(answer.lrn);
             }
             if findings.route.is_empty() {

@@ -108,6 +108,15 @@ fn lrn_without_a_route_is_ignored_and_one_that_the_deck_blocks_is_rejected() {
 }
 
 #[test]
+fn number_without_an_entry_gets_no_npdi_and_the_backup_is_queried() {
+    let no_data = || Some(Outcome::Answered(Answer::no_data()));
+    let alone = call(world(&lookup("l", "provides = 'lrn'"), [no_data()]), DIALLED);
+    assert!(invite(&alone, ALPHA).uri().starts_with(&format!("sip:{DIALLED}@")));
+    let both = lookup("a", "provides = 'lrn'") + &lookup("b", "provides = 'lrn'");
+    assert_ported(&call(world(&both, [no_data(), ported(LRN)]), DIALLED), DIALLED);
+}
+
+#[test]
 fn failed_lookup_continues_rejects_or_falls_back_to_the_next() {
     let continued = call(world(&lookup("l", "provides = 'lrn'"), [None]), DIALLED);
     assert!(invite(&continued, ALPHA).uri().starts_with(&format!("sip:{DIALLED}@")));
