@@ -7,6 +7,10 @@ use sip::param::Params;
 
 /// The header that refers to a location.
 pub(crate) const GEOLOCATION: &str = "Geolocation";
+/// The header that allows routing by the location.
+const ROUTING: &str = "Geolocation-Routing";
+/// The headers that go with a location.
+pub(crate) const HEADERS: [&str; 2] = [GEOLOCATION, ROUTING];
 
 /// An INVITE's body with a location in it.
 pub(crate) struct Attached {
@@ -19,7 +23,7 @@ impl Attached {
     /// Adds the headers that refer to the location and allow routing by it (RFC 6442 §4.1, §4.2).
     pub(crate) fn add_headers(&self, builder: &mut Builder) {
         builder.add_as(GEOLOCATION, format_args!("<cid:{}>", self.content_id));
-        builder.add_as("Geolocation-Routing", "yes");
+        builder.add_as(ROUTING, "yes");
     }
 }
 

@@ -43,6 +43,8 @@ pub(crate) struct TopologyHiding<'a> {
     is_emergency: bool,
     /// The value to send in place of the message's Refer-To header.
     refer_to: Option<String>,
+    /// Further headers that are not forwarded.
+    omitted: &'static [&'static str],
 }
 
 impl<'a> TopologyHiding<'a> {
@@ -74,6 +76,7 @@ impl<'a> TopologyHiding<'a> {
             is_signed,
             is_emergency: caller.emergency,
             refer_to: None,
+            omitted: &[],
         }
     }
 
@@ -111,6 +114,7 @@ impl<'a> TopologyHiding<'a> {
             is_signed: trusted || !hidden,
             is_emergency: caller.is_some_and(|caller| caller.emergency),
             refer_to: None,
+            omitted: &[],
         }
     }
 
@@ -119,10 +123,18 @@ impl<'a> TopologyHiding<'a> {
         Self { refer_to, ..self }
     }
 
+    /// Leaves out the headers with these names.
+    pub(crate) fn without(self, omitted: &'static [&'static str]) -> Self {
+        Self { omitted, ..self }
+    }
+
     /// Copies the forwardable headers, except the sender's identity.
     pub(crate) fn copy(&self, builder: &mut Builder, message: &Message) {
         for field in message.fields() {
             let (name, value) = (message.field_name(field), message.field_value(field));
+            if self.omitted.iter().any(|omitted| name.eq_ignore_ascii_case(omitted.as_bytes())) {
+                continue;
+            }
             if let Some(target) = self.refer_to.as_ref().filter(|_| field.name == Name::ReferTo) {
                 builder.add(Name::ReferTo, target);
                 continue;

@@ -70,16 +70,23 @@ pub(crate) fn present_callback(caller: &mut Caller) {
 /// bytes.
 pub(crate) fn attach(env: &Env<'_>, caller: &Caller, attempt: &Try, content: (&str, &[u8])) -> Option<Attached> {
     let findings = caller.findings.as_ref().filter(|findings| !findings.civic.is_empty())?;
-    let trunk = attempt.plan.target.trunk()?;
-    let is_accepted = !findings.without_location.iter().any(|name| **name == *trunk.name);
+    let is_accepted = attempt.plan.target.trunk().is_some() && !omits_location(caller, attempt);
     is_accepted.then(|| pidf::attach(&findings.civic, &attempt.call_id, env.now.wall, content))
 }
 
-/// Whether an attempt is to be repeated without the location that we added, because its trunk rejects it: with 415 for
+/// Whether an attempt's trunk has rejected the call's location, and now gets only the SDP.
+pub(crate) fn omits_location(caller: &Caller, attempt: &Try) -> bool {
+    let (Some(findings), Some(trunk)) = (&caller.findings, attempt.plan.target.trunk()) else { return false };
+    findings.without_location.iter().any(|name| **name == *trunk.name)
+}
+
+/// Whether an attempt is to be repeated without the location, because its trunk rejects it: with 415 for
 /// the multipart body, 424 for the location (RFC 6442 §4.3), or 400, 413, 488 or 513 for want of better. Reaching the
 /// emergency service matters more than the address.
 pub(crate) fn drops_location(caller: &mut Caller, attempt: &Try, failure: Failure) -> bool {
-    let Some(findings) = caller.findings.as_mut().filter(|findings| !findings.civic.is_empty()) else { return false };
+    let located =
+        caller.findings.as_mut().filter(|findings| !findings.civic.is_empty() || findings.address == SUPPLIED);
+    let Some(findings) = located else { return false };
     let Some(trunk) = attempt.plan.target.trunk().map(|trunk| trunk.name.to_string()) else { return false };
     let is_new =
         matches!(failure.code(), 400 | 413 | 415 | 424 | 488 | 513) && !findings.without_location.contains(&trunk);

@@ -10,6 +10,7 @@ use crate::core::attempt::{Try, trunk_of};
 use crate::core::peer;
 use crate::effect::{Effect, MediaSide, Point};
 use crate::message::body;
+use crate::message::topology_hiding::TopologyHiding;
 use crate::setup::reliability::{self, OPTION, Reliability};
 use crate::setup::{early_media, fork};
 use bytes::Bytes;
@@ -68,7 +69,9 @@ pub(crate) fn relay(core: &mut Core, env: &Env<'_>, attempt: &Try, own: &mut Rel
     if is_own || is_passed {
         reply.add(Name::Require, OPTION);
     }
-    core.pass_headers(env, &mut reply, message, MediaSide::A);
+    // The header would make the caller wait for early media instead of playing a ringing tone (RFC 5009).
+    let omitted: &[&str] = if suppresses { &["P-Early-Media"] } else { &[] };
+    TopologyHiding::new(core, env, message, MediaSide::A).without(omitted).copy_all(&mut reply, message);
     Core::sign(env, &mut reply, Name::Server);
     let bytes = body::finish(reply, message, sdp.as_ref());
     if path.is_some() || sdp.is_some() {

@@ -15,8 +15,8 @@ use crate::identity::numbers;
 use crate::identity::source::Source;
 use crate::input::Hop;
 use crate::media::{Codecs, Services, Way, codecs_of, is_keyed, is_shaken};
-use crate::message::body;
 use crate::message::topology_hiding::{TopologyHiding, home, is_trusted, keeps_signature};
+use crate::message::{body, pidf};
 use crate::note::Note;
 use crate::setup::{emergency, gate, lookups, portability, redirect, reliability, shaken};
 use bytes::Bytes;
@@ -154,7 +154,8 @@ pub(crate) fn invite(core: &mut Core, env: &Env<'_>, attempt: &mut Try) -> Resul
         core.unfit = Some(unfit);
         return Err(Failure::Unfit);
     }
-    if !invite.has_sdp() && peer::needs_offer(trunk_of(&attempt.plan.target)) {
+    let is_emergency = core.caller.as_ref().is_some_and(|caller| caller.emergency);
+    if !is_emergency && !invite.has_sdp() && peer::needs_offer(trunk_of(&attempt.plan.target)) {
         core.unfit = Some(Unfit::LateOffer);
         return Err(Failure::Unfit);
     }
@@ -166,7 +167,12 @@ pub(crate) fn invite(core: &mut Core, env: &Env<'_>, attempt: &mut Try) -> Resul
         core.unfit = Some(Unfit::Said(error));
         failure_of(&error)
     })?;
-    let (content_type, body) = body::dress(&invite, offer.as_deref());
+    let (content_type, body) = if core.caller.as_ref().is_some_and(|caller| emergency::omits_location(caller, attempt))
+    {
+        ("application/sdp", Cow::Borrowed(offer.as_deref().unwrap_or_default()))
+    } else {
+        body::dress(&invite, offer.as_deref())
+    };
     let content = Content { side: MediaSide::B, forwards, content_type, body: &body };
     if core.caller.as_ref().is_some_and(|caller| peer::suppresses_early_media(caller, trunk_of(&attempt.plan.target))) {
         core.media.block_early_media();
@@ -205,8 +211,9 @@ pub(crate) fn forward(
     } else if caller.stir.is_some() && keeps_signature(env, &caller, invite, &callee) {
         said.signature = Carried::Callers;
     }
+    let omitted: &[&str] = if emergency::omits_location(&caller, attempt) { &pidf::HEADERS } else { &[] };
     let sent = send(core, env, &caller, &said, attempt, content, |builder, host| {
-        TopologyHiding::of_setup(env, &caller, invite, host, &callee).copy(builder, invite);
+        TopologyHiding::of_setup(env, &caller, invite, host, &callee).without(omitted).copy(builder, invite);
         location.iter().for_each(|location| location.add_headers(builder));
         signatures.iter().for_each(|identity| builder.add(Name::Identity, identity));
     });

@@ -172,6 +172,24 @@ fn carrier_that_rejects_the_location_is_called_once_more_without_it() {
 }
 
 #[test]
+fn carrier_that_rejects_the_location_of_the_pbx_is_called_once_more_without_it() {
+    let mut world = world("", Script::default());
+    world.agents[CARRIER].script = Script::refuses(415);
+    let headers = vec![("Geolocation", "<cid:7@pbx.example>".to_owned())];
+    dial(&mut world, PBX, Script { multipart: true, headers, ..from(DESK) }, "911");
+    assert_eq!((world.node.rows.len(), sent(&world).get(Name::ContentType)), (2, Some("application/sdp")));
+    assert_eq!(sent(&world).get_other("Geolocation"), None);
+}
+
+#[test]
+fn call_without_sdp_is_sent_even_to_a_trunk_that_needs_an_offer() {
+    let mut world = world("", Script::default());
+    let tables = TABLES.replace("ACME", "").replace(r#"name = "e911","#, r#"name = "e911", late_offer = "never","#);
+    world.node.view = view(&tables);
+    assert_eq!(dial(&mut world, PBX, Script { sdp: false, ..from(DESK) }, "911"), 200);
+}
+
+#[test]
 fn callback_passes_suspension_blocks_and_limits_for_an_hour() {
     let mut world = world("suspended = true,", Script::default());
     assert_eq!(dial(&mut world, PBX, from(DESK), "933"), 200);

@@ -106,12 +106,14 @@ fn calls_with_prack_per_leg_end_cleanly_on_a_bad_network() {
 
 #[test]
 fn suppressed_early_media_becomes_ringing() {
-    let callee = Script { quiet_answer: true, ..early(false) };
+    let headers = vec![("P-Early-Media", "sendrecv".to_owned())];
+    let callee = Script { quiet_answer: true, headers, ..early(false) };
     let mut world = World::new(1, Faults::default(), with_100rel("Supported"), vec![callee]);
     world.node.view = view(&PARTNERS.replace("timeout_seconds = 4", "early_media = \"suppress\""));
     let mut world = dial(world, Duration::from_millis(250));
     let seen = &world.agents[CALLER].seen;
     assert!(seen.provisionals.ends_with(&[180]) && seen.sdp.is_none(), "{}", world.trace());
+    assert!(seen.last.as_ref().is_some_and(|ringing| ringing.get_other("P-Early-Media").is_none()));
     assert!(!world.node.offers.is_empty() && world.node.offers.iter().all(|update| !update.receives));
     assert!(world.node.steers.is_empty());
     world.run_for(SECOND);
