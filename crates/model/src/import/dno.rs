@@ -85,6 +85,8 @@ impl Form for DnoForm {
 
     const ROW_BYTES: usize = 200;
 
+    const LISTS_NUMBERS: bool = true;
+
     fn check(&mut self, layout: &Layout, mistakes: &mut Mistakes) {
         reject_switches(layout, mistakes);
     }

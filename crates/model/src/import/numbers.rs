@@ -186,6 +186,8 @@ impl Form for NumberForm {
 
     const ROW_BYTES: usize = 1_000;
 
+    const LISTS_NUMBERS: bool = true;
+
     fn given(&self) -> Vec<usize> {
         self.to.iter().map(|_| TO).collect()
     }

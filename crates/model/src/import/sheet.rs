@@ -33,6 +33,10 @@ pub(super) trait Form {
     /// Whether every row has digits in a required field, so that a line without any is a heading or a note.
     const HAS_DIGITS: bool = true;
 
+    /// Whether the first of `COLUMNS` holds phone numbers. A number with a remark is then a bad row and not a note,
+    /// because skipping it would delete the number when the file replaces the table.
+    const LISTS_NUMBERS: bool = false;
+
     /// Whether a line is a row although its required fields have no digits.
     fn is_row(_cells: &Cells<'_>) -> bool {
         false

@@ -1,7 +1,7 @@
 //! Files of served numbers, ported numbers and lines.
 
 use crate::tables_of;
-use model::import::{List, NumberList, NumberOptions, Numbers, Ported, PortedList, UserOptions, Users};
+use model::import::{Dno, List, NumberList, NumberOptions, Numbers, Ported, PortedList, UserOptions, Users};
 use model::{REALM, Row, Tables};
 use secret::{Algorithm, Ha1};
 use std::path::Path;
@@ -119,6 +119,23 @@ fn what_holds_for_a_whole_file_may_be_said_beside_it() {
     reader.feed(b"number\n+442079460103\n");
     let said = reader.finish().expect_err("where to?");
     assert!(said[0].to_string().contains("--column \"HEADER=to\", or give --to for all rows"), "{said:?}");
+}
+
+#[test]
+fn number_with_a_remark_is_an_error_and_not_a_note() {
+    let fails = |line: &str| {
+        let text = format!("number\n2025550101\n{line}\n2025550103\n");
+        let mut dno = Dno::new(Path::new("d.csv"), true, "US".parse().ok());
+        dno.feed(text.as_bytes());
+        let options =
+            NumberOptions { to: "user:alice".parse().ok(), country: "US".parse().ok(), ..NumberOptions::default() };
+        let mut numbers = Numbers::new(Path::new("n.csv"), options);
+        numbers.feed(text.as_bytes());
+        [dno.finish().is_err(), numbers.finish().is_err()]
+    };
+    assert_eq!(fails("202-555-0102 x12"), [true, true]);
+    assert_eq!(fails("202-555-0102 (IRS)"), [true, true]);
+    assert_eq!(fails("Added on 2026-01-15 10:30"), [false, false]);
 }
 
 #[test]

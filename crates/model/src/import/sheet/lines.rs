@@ -97,6 +97,17 @@ fn is_total<F: Form>(cells: &Cells<'_>) -> bool {
     (key.is_empty() || texts.next().is_none()) && is_label()
 }
 
+/// Whether text has at least seven digits outside dates and times, as `202-555-0101 (IRS)` has.
+fn has_phone_number(text: &str) -> bool {
+    let is_time = |word: &str| {
+        let runs = word.split(|sign: char| !sign.is_ascii_digit()).map(str::len);
+        let lengths: Vec<usize> = runs.filter(|length| *length > 0).collect();
+        matches!(lengths.as_slice(), [4, 2, 2, ..] | [1 | 2, 1 | 2, 4])
+            || word.contains(':') && lengths.iter().all(|length| *length <= 2)
+    };
+    text.split_whitespace().filter(|word| !is_time(word)).flat_map(str::bytes).filter(u8::is_ascii_digit).count() >= 7
+}
+
 /// Whether a line is a heading or a note.
 fn is_note<F: Form>(cells: &Cells<'_>) -> bool {
     let mut written = cells.record.written();
@@ -104,7 +115,7 @@ fn is_note<F: Form>(cells: &Cells<'_>) -> bool {
         && only.chars().any(char::is_alphabetic)
         && only.chars().any(char::is_whitespace)
     {
-        return true;
+        return !(F::LISTS_NUMBERS && has_phone_number(cells.text(0)));
     }
     let mut needed = (0..F::COLUMNS.len()).filter(|at| F::COLUMNS[*at].needed).map(|at| cells.text(at));
     F::HAS_DIGITS
