@@ -55,6 +55,12 @@ impl<'a> Passports<'a> {
         self.all.iter().find(|passport| passport.claims.div.is_none())
     }
 
+    /// The first SHAKEN PASSporT whose `orig` is `caller`, an E.164 number without `+`.
+    #[must_use]
+    pub fn shaken_for(&self, caller: &str) -> Option<&Passport<'a>> {
+        self.all.iter().find(|passport| passport.claims.div.is_none() && passport.claims.orig.tn == caller)
+    }
+
     /// The number that the PASSporTs lead to, unless they lead to `called`. It is the `div` of a further diversion.
     #[must_use]
     pub fn diverted_from(&self, called: &str) -> Option<&str> {

@@ -296,9 +296,15 @@ pub(crate) fn is_trusted(party: &Source) -> bool {
 }
 
 /// Whether the caller's Identity headers go to `callee`: the number that they sign is presented, and not withheld from it.
+/// If we sign for `callee`, a signature for another caller gives way to ours, since a verifier may read only the first.
 pub(crate) fn keeps_signature(env: &Env<'_>, caller: &Caller, invite: &Message, callee: &Source) -> bool {
-    let presented = numbers::presented(env, &caller.source, invite);
-    presented.is_some() && presented == caller.identity.asserted && (is_trusted(callee) || !caller.hidden)
+    let Some(presented) = numbers::presented(env, &caller.source, invite) else { return false };
+    let is_for_another = || {
+        let passports = stir::Passports::parse(invite.lines(Name::Identity));
+        passports.shaken().is_some() && passports.shaken_for(presented.trim_start_matches('+')).is_none()
+    };
+    let is_replaced = callee.trunk().is_some_and(|trunk| trunk.stir().sign.is_some()) && is_for_another();
+    !is_replaced && caller.identity.asserted.as_ref() == Some(&presented) && (is_trusted(callee) || !caller.hidden)
 }
 
 /// The host name that we put in From and similar headers sent to a party. It is the `domain` configured for the party's

@@ -32,12 +32,15 @@ fn digits(number: &str) -> &str {
     number.strip_prefix('+').unwrap_or(number)
 }
 
-/// What an INVITE claims: its SHAKEN PASSporT and, from a trusted peer whose calls we do not verify, its `verstat`.
-pub(crate) fn claims(source: &Source, invite: &Message) -> Option<Box<StirRecord>> {
+/// What an INVITE claims: the SHAKEN PASSporT for its caller and, from a trusted peer whose calls we do not verify, its
+/// `verstat`.
+pub(crate) fn claims(env: &Env<'_>, source: &Source, invite: &Message) -> Option<Box<StirRecord>> {
     let is_believed = policy(source).verify == Verification::Off && source.trunk().is_some_and(|it| it.is_trusted());
     let verstat = if is_believed { verstat_in(invite).unwrap_or_default() } else { String::new() };
     let mut record = StirRecord { verstat, ..StirRecord::default() };
-    if let Some(shaken) = Passports::parse(invite.lines(Name::Identity)).shaken() {
+    let passports = Passports::parse(invite.lines(Name::Identity));
+    let from = passports.shaken().and_then(|_| numbers::presented(env, source, invite));
+    if let Some(shaken) = from.and_then(|from| passports.shaken_for(digits(&from))) {
         (record.attestation, record.origid, record.x5u) =
             (shaken.attestation().into(), shaken.origid().into(), shaken.x5u().into());
     }

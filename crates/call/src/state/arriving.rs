@@ -104,7 +104,7 @@ pub(crate) fn adopt(
         caller = Caller::of_invite(env, caller.source, server, invite, flow, caller.tag);
         core.invite = Some(Arc::clone(invite));
     }
-    caller.stir = core.invite.as_ref().and_then(|invite| shaken::claims(&caller.source, invite));
+    caller.stir = core.invite.as_ref().and_then(|invite| shaken::claims(env, &caller.source, invite));
     trunk_rules::note_received_numbers(core, env.view, &caller);
     core.caller = Some(Box::new(caller));
     Ok(rewritten?.unwrap_or_else(|| Arc::clone(invite)))

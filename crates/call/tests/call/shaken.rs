@@ -1,6 +1,7 @@
 //! STIR/SHAKEN in calls: privacy, the trust in a peer's `verstat`, and takeovers.
 
 use call::record::StirRecord;
+use clock::Wall;
 use sip::{Message, Name};
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,18 +11,22 @@ use testkit::{Faults, Script, World};
 const SECOND: Duration = Duration::from_secs(1);
 const VERIFIED: (&str, &str) = ("P-Asserted-Identity", "<sip:+442071239999;verstat=TN-Validation-Passed@a;user=phone>");
 
+fn key() -> stir::Key {
+    let (mut params, pair) = (rcgen::CertificateParams::default(), rcgen::KeyPair::generate().expect("a key"));
+    let list = b"\x30\x08\xa0\x06\x16\x041234".to_vec();
+    params.custom_extensions.push(rcgen::CustomExtension::from_oid_content(&[1, 3, 6, 1, 5, 5, 7, 1, 26], list));
+    let certificate = params.self_signed(&pair).expect("signed").pem();
+    let key = stir::Key::from_pem(pair.serialize_pem().as_bytes(), certificate.as_bytes(), "https://cr.example/1");
+    key.expect("a usable key")
+}
+
 /// A call with these headers to a trunk that signs. `changes` are replacements in the tables.
 fn calling(changes: &[(&str, &str)], headers: &[(&'static str, &str)]) -> World {
     let headers = headers.iter().map(|(name, value)| (*name, (*value).to_owned())).collect();
     let mut world = World::new(5, Faults::default(), Script { headers, ..Script::default() }, vec![Script::default()]);
     let tables = PARTNERS.replace("name = \"egress\"\n", "name = \"egress\"\nstir = { sign = 'k' }\n");
     world.node.view = view(&changes.iter().fold(tables, |tables, (from, to)| tables.replace(from, to)));
-    let (mut params, pair) = (rcgen::CertificateParams::default(), rcgen::KeyPair::generate().unwrap());
-    let list = b"\x30\x08\xa0\x06\x16\x041234".to_vec();
-    params.custom_extensions.push(rcgen::CustomExtension::from_oid_content(&[1, 3, 6, 1, 5, 5, 7, 1, 26], list));
-    let certificate = params.self_signed(&pair).unwrap().pem();
-    let key = stir::Key::from_pem(pair.serialize_pem().as_bytes(), certificate.as_bytes(), "https://cr.example/1");
-    world.node.settings.stir.configure([("k".into(), Arc::new(key.unwrap()))].into(), stir::Trust::default());
+    world.node.settings.stir.configure([("k".into(), Arc::new(key()))].into(), stir::Trust::default());
     world.call("442071230000");
     world
 }
@@ -83,6 +88,26 @@ fn signature_and_verstat_reach_the_cdr_after_a_takeover() {
         assert_eq!(row.takeovers, 1);
         assert_eq!(row.extension.stir.as_deref(), Some(&StirRecord { attestation, origid, x5u, verstat }));
     }
+}
+
+#[test]
+fn signature_for_another_caller_neither_stops_ours_nor_reaches_the_cdr() {
+    // The attestations in the outgoing INVITE and in the CDR.
+    let levels = |changes: &[(&str, &str)], signed_caller: &str| {
+        let identity = key().shaken(signed_caller, "442071230000", Wall(0), "A", "theirs");
+        let mut world = calling(changes, &[VERIFIED, ("Identity", identity.as_str())]);
+        world.run_for(SECOND * 10);
+        let outgoing = invite(&world);
+        assert_eq!(outgoing.lines(Name::Identity).count(), 1);
+        world.act(0, testkit::Agent::hang_up);
+        world.run_for(SECOND * 120);
+        let row = world.node.rows.iter().find(|row| row.is_final).expect("closed");
+        let recorded = row.extension.stir.as_deref().expect("it has a verstat").attestation.clone();
+        [claims(&outgoing).expect("signed").0, recorded]
+    };
+    assert_eq!(levels(&[], "442071239999"), ["A", "A"]);
+    assert_eq!(levels(&[], "12025550111"), ["B", "B"]);
+    assert_eq!(levels(&[("sign = 'k'", "verstat = false")], "12025550111"), ["A", ""]);
 }
 
 #[test]
