@@ -2,7 +2,7 @@
 
 use crate::failure::Unusable;
 use crate::passport::{Claims, Header, Number, Numbers, encode};
-use crate::trust::has_provider_code;
+use crate::trust::{expiry, has_provider_code};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use clock::Wall;
@@ -19,6 +19,7 @@ use x509_parser::parse_x509_certificate;
 pub struct Key {
     pair: EcdsaKeyPair,
     url: Box<str>,
+    expires: Wall,
 }
 
 impl Key {
@@ -42,7 +43,13 @@ impl Key {
             EcdsaKeyPair::from_pkcs8(algorithm, key.secret_der(), &random)
         };
         let pair = pair.ok().filter(|pair| pair.public_key().as_ref() == public).ok_or(Unusable::Key)?;
-        Ok(Self { pair, url: url.into() })
+        Ok(Self { pair, url: url.into(), expires: expiry(&certificate) })
+    }
+
+    /// When the key's certificate expires. Verifiers reject its signatures from then on.
+    #[must_use]
+    pub const fn expires(&self) -> Wall {
+        self.expires
     }
 
     /// The URL of the key's certificate.

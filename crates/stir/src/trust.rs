@@ -93,8 +93,7 @@ impl Trust {
             if self.revoked.contains(&(certificate.issuer().as_raw().to_vec(), certificate.raw_serial().to_vec())) {
                 return Err(Failure::Untrusted("signer's certificate is revoked"));
             }
-            let seconds = u64::try_from(certificate.validity().not_after.timestamp()).unwrap_or(0);
-            expires = expires.min(Wall(seconds.saturating_mul(1000)));
+            expires = expires.min(expiry(&certificate));
         }
         let (_, own) = parse_x509_certificate(own).map_err(|_| MALFORMED)?;
         if !has_provider_code(&own) {
@@ -117,6 +116,12 @@ fn refusal(error: webpki::Error) -> Failure {
         webpki::Error::CertNotValidYet { .. } => Failure::Untrusted("signer's certificate is not valid yet"),
         _ => Failure::Untrusted("signer's certificate is invalid"),
     }
+}
+
+/// The end of a certificate's validity.
+pub(crate) fn expiry(certificate: &X509Certificate<'_>) -> Wall {
+    let seconds = u64::try_from(certificate.validity().not_after.timestamp()).unwrap_or(0);
+    Wall(seconds.saturating_mul(1000))
 }
 
 /// Whether the TNAuthList begins with a service provider code, which entitles its holder to sign for any number. A

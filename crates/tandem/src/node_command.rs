@@ -73,6 +73,7 @@ pub(crate) fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
 fn warnings(path: &Path, config: &Config) -> Vec<String> {
     let mut all: Vec<String> = config.not_yet().iter().map(|line| format!("{}: {line}", path.display())).collect();
     all.extend(config.doubts(path).iter().map(ToString::to_string));
+    all.extend(config.stir.warnings());
     // Only one local address can be used behind one public address; see [`relay::Options::advertise`].
     let unused = media(config).unused().iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
     if !unused.is_empty() {

@@ -131,7 +131,12 @@ impl Renewal {
         let (stir, service) = (config.stir.clone(), Arc::clone(&options.stir.service));
         let own = stir.keys.iter().flat_map(|key| [key.cert.clone(), key.key.clone()]).collect();
         let trusted = stir.ca.iter().chain(&stir.crl).cloned().collect();
-        certificates.push(Certificates::new(own, trusted, move || Ok(stir.load(&service)?)));
+        certificates.push(Certificates::new(own, trusted, move || {
+            for warning in stir.load(&service)? {
+                tracing::warn!("{warning}");
+            }
+            Ok(())
+        }));
         certificates.iter().for_each(|one| one.tell(&machine));
         let table = config::read(path)?.parse().unwrap_or_default();
         let drain_seconds = Arc::new(AtomicU32::new(config.node.drain_seconds));

@@ -30,25 +30,26 @@ fn named(name: &str, serial: u8, is_ca: bool) -> CertificateParams {
 
 impl Authority {
     pub(crate) fn new(name: &str) -> Self {
-        let key = || KeyPair::generate().unwrap();
-        let root = CertifiedIssuer::self_signed(named(name, 1, true), key()).unwrap();
+        let key = || KeyPair::generate().expect("a key");
+        let root = CertifiedIssuer::self_signed(named(name, 1, true), key()).expect("signed");
         let intermediate = CertifiedIssuer::signed_by(named(&format!("{name} intermediate"), 2, true), key(), &root);
-        Self { root: root.pem(), intermediate: intermediate.unwrap() }
+        Self { root: root.pem(), intermediate: intermediate.expect("signed") }
     }
 
     /// A key, and its certificate followed by the intermediate's.
     pub(crate) fn issue(&self, serial: u8, tn_auth_list: Option<&[u8]>, expiry_year: i32) -> (String, String) {
-        let (mut params, key) = (named("SHAKEN 1234", serial, false), KeyPair::generate().unwrap());
+        let (mut params, key) = (named("SHAKEN 1234", serial, false), KeyPair::generate().expect("a key"));
         params.not_after = date_time_ymd(expiry_year, 1, 1);
         let extension = |list: &[u8]| CustomExtension::from_oid_content(&[1, 3, 6, 1, 5, 5, 7, 1, 26], list.to_vec());
         params.custom_extensions.extend(tn_auth_list.map(extension));
-        (key.serialize_pem(), params.signed_by(&key, &self.intermediate).unwrap().pem() + &self.intermediate.pem())
+        let certificate = params.signed_by(&key, &self.intermediate).expect("signed");
+        (key.serialize_pem(), certificate.pem() + &self.intermediate.pem())
     }
 
     pub(crate) fn trust(&self, crl: Option<&[u8]>) -> Trust {
-        let mut trust = Trust::from_pem(self.root.as_bytes()).unwrap();
+        let mut trust = Trust::from_pem(self.root.as_bytes()).expect("a CA");
         if let Some(crl) = crl {
-            trust.revoke(crl).unwrap();
+            trust.revoke(crl).expect("a CRL");
         }
         trust
     }
@@ -65,7 +66,7 @@ impl Authority {
 pub(crate) fn indirect_crl((issuer, serial): (&str, u8)) -> Vec<u8> {
     let der = |tag: u8, parts: &[&[u8]]| {
         let body = parts.concat();
-        let length = u8::try_from(body.len()).unwrap();
+        let length = u8::try_from(body.len()).expect("a short body");
         [&[tag][..], if length < 128 { &[] } else { &[0x81] }, &[length], &body].concat()
     };
     let sequence = |parts: &[&[u8]]| der(0x30, parts);

@@ -24,7 +24,7 @@ fn trusting() -> (Service, Key, Authority) {
     let (key, pem) = authority.issue(7, Some(SPC), 2040);
     let service = authority.service(None);
     assert_eq!(service.store(&URL.into(), Some(pem.as_bytes()), NOW), Ok(()));
-    (service, Key::from_pem(key.as_bytes(), pem.as_bytes(), URL).unwrap(), authority)
+    (service, Key::from_pem(key.as_bytes(), pem.as_bytes(), URL).expect("a usable key"), authority)
 }
 
 fn verify(service: &Service, identities: &[&str], call: &Call<'_>) -> Result<(), Failure> {
@@ -132,6 +132,12 @@ fn unusable_files_are_named() {
     assert_eq!(fault(&key, &key), Some(Unusable::Certificate));
     assert_eq!(Trust::from_pem(key.as_bytes()).err(), Some(Unusable::Certificate));
     assert_eq!(Trust::default().revoke(pem.as_bytes()), Err(Unusable::Crl));
+}
+
+#[test]
+fn key_expires_with_its_certificate() {
+    // The start of 2040.
+    assert_eq!(trusting().1.expires(), Wall(2_208_988_800_000));
 }
 
 #[test]

@@ -6,6 +6,7 @@ use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use stir::{Key, Service, Trust, Unusable};
 
 /// The `[stir]` section.
@@ -50,13 +51,22 @@ impl Stir {
         Ok(())
     }
 
-    /// Reads all files into `service`, which stays unchanged if one is unusable.
-    pub(crate) fn load(&self, service: &Service) -> Result<(), Unfit> {
-        let mut keys = BTreeMap::new();
+    /// Reads all files into `service`, which stays unchanged if one is unusable. Returns a warning for each expired
+    /// certificate. That is no error, because the node must still start and carry calls.
+    pub(crate) fn load(&self, service: &Service) -> Result<Vec<String>, Unfit> {
+        let (mut keys, mut warnings) = (BTreeMap::new(), Vec::new());
         for SigningKey { name, cert, key, url } in &self.keys {
             let (cert, key) = (named("keys", cert), named("keys", key));
             let blame = |fault: Unusable| (if fault == Unusable::Key { key } else { cert }).unfit(fault.to_string());
-            keys.insert(name.clone(), Arc::new(Key::from_pem(&key.read()?, &cert.read()?, url).map_err(blame)?));
+            let signer = Key::from_pem(&key.read()?, &cert.read()?, url).map_err(blame)?;
+            if UNIX_EPOCH + Duration::from_millis(signer.expires().0) < SystemTime::now() {
+                let mend = "verifiers reject the calls that it signs; renew it";
+                warnings.push(format!(
+                    "{}: the certificate of [stir] key `{name}` has expired, so {mend}",
+                    cert.path.display()
+                ));
+            }
+            keys.insert(name.clone(), Arc::new(signer));
         }
         let mut trust = Trust::default();
         if let Some(file) = self.ca.as_deref().map(|path| named("ca", path)) {
@@ -66,7 +76,12 @@ impl Stir {
             trust.revoke(&file.read()?).map_err(|fault| file.unfit(fault.to_string()))?;
         }
         service.configure(keys, trust);
-        Ok(())
+        Ok(warnings)
+    }
+
+    /// The warnings of [`load`](Self::load); none if a file is unusable.
+    pub(crate) fn warnings(&self) -> Vec<String> {
+        self.load(&Service::default()).unwrap_or_default()
     }
 
     /// Converts the section to the switch's options, reading its files.
@@ -82,4 +97,29 @@ impl Stir {
 
 const fn named<'p>(key: &'static str, path: &'p Path) -> Named<'p> {
     Named { section: "stir", key, path }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{SigningKey, Stir};
+
+    #[test]
+    fn expired_certificate_is_loaded_with_a_warning() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let warnings = |expiry_year: i32| {
+            let (mut params, pair) = (rcgen::CertificateParams::default(), rcgen::KeyPair::generate().expect("a key"));
+            params.not_after = rcgen::date_time_ymd(expiry_year, 1, 1);
+            let list = b"\x30\x08\xa0\x06\x16\x041234".to_vec();
+            params
+                .custom_extensions
+                .push(rcgen::CustomExtension::from_oid_content(&[1, 3, 6, 1, 5, 5, 7, 1, 26], list));
+            let (cert, key) = (folder.path().join("stir.pem"), folder.path().join("stir.key"));
+            std::fs::write(&cert, params.self_signed(&pair).expect("signed").pem()).expect("written");
+            std::fs::write(&key, pair.serialize_pem()).expect("written");
+            let keys = vec![SigningKey { name: "main".into(), cert, key, url: "https://cr.example/1".into() }];
+            Stir { keys, ..Stir::default() }.warnings().concat()
+        };
+        assert!(warnings(2020).contains("stir.pem: the certificate of [stir] key `main` has expired"));
+        assert_eq!(warnings(2200), "");
+    }
 }
