@@ -49,8 +49,9 @@ fn what_was_confirmed_outlives_a_disk_that_has_forgotten_it() {
     node.wait_cdrs(2);
 
     disk.refuse();
-    assert!(!change(&lab, &node, "during"), "nobody is told that it was made");
+    // Before the failed change, which ends the node's lease: a REGISTER that arrives at that moment is dropped.
     assert_eq!(phones.register(&sip, names[1], "secret"), 200);
+    assert!(!change(&lab, &node, "during"), "nobody is told that it was made");
     hang_up(during);
     wait_until("it takes no calls", WAIT, || !node.is_ready());
     wait_until("it has seen that no registration can be written", WAIT, || {

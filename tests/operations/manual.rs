@@ -113,7 +113,7 @@ fn built_clone(lab: &Lab) -> PathBuf {
 
 /// Ends the demo that is typed once it has a cluster. `ps` may be missing; `/proc` is that of this world alone.
 /// Before that the compiler has the same word for a moment, and so has what the demo starts.
-const ENDED: &str = "until grep -q 'one cluster' /tmp/demo.log; do sleep 0.1; [ -n \"$(jobs -r)\" ] || break; done
+const ENDED: &str = "until grep -qs 'one cluster' /tmp/demo.log; do sleep 0.1; [ -n \"$(jobs -r)\" ] || break; done
     demo=$(grep -lzx 'dem[o]' /proc/[0-9]*/cmdline 2>/dev/null | tr -dc '0-9\\n' | sort -n | head -n 1)
     kill -TERM $demo
     for _ in $(seq 600); do [ -n \"$(jobs -r)\" ] || break; sleep 0.1; done
