@@ -51,7 +51,7 @@ fn what_was_confirmed_outlives_a_disk_that_has_forgotten_it() {
     disk.refuse();
     // Before the failed change, which ends the node's lease: a REGISTER that arrives at that moment is dropped.
     assert_eq!(phones.register(&sip, names[1], "secret"), 200);
-    assert!(!change(&lab, &node, "during"), "nobody is told that it was made");
+    assert!(!change(&lab, &node, "during"), "the change is not confirmed");
     hang_up(during);
     wait_until("it takes no calls", WAIT, || !node.is_ready());
     wait_until("it has seen that no registration can be written", WAIT, || {

@@ -74,7 +74,7 @@ impl Sample<'_> {
             if let Effect::Send { bytes, .. } = effect {
                 let text = String::from_utf8_lossy(&bytes);
                 let lines = text.lines().take_while(|line| !line.starts_with("Content-Length:"));
-                // A real signature would let whoever may read routes place a call with any caller ID.
+                // A real signature would let a token with read access place a call with any caller ID.
                 let masked = |line| if str::starts_with(line, "Identity:") { "Identity: (not shown)" } else { line };
                 preview.invite = lines.map(masked).map(str::to_owned).collect();
             } else if let Effect::Note(note @ Note::Rule { .. }) = effect {
