@@ -17,6 +17,7 @@ mod plan;
 mod reception;
 mod resample;
 mod sender;
+mod tap;
 mod tones;
 mod transcoder;
 
@@ -25,10 +26,12 @@ pub use clip::{Clip, Playback};
 pub use codec::{Codec, Encoding};
 pub use digits::Digit;
 pub use plan::{Content, DigitMethod, EventFormat, Format, Leg, Plan};
+pub use tap::{FRAME_SAMPLES, Frame, from_ulaw, to_ulaw};
 
 use clock::{Instant, Now};
 use path::Path;
 use reception::Reception;
+use tap::Tap;
 
 /// An RTP packet received from a party.
 #[derive(Clone, Copy, Debug)]
@@ -73,6 +76,7 @@ pub struct Engine {
     paths: [Path; 2],
     /// A moment on both clocks, from which the wall time in RTCP is derived.
     origin: Now,
+    tap: Option<Box<Tap>>,
 }
 
 impl Engine {
@@ -80,7 +84,7 @@ impl Engine {
     #[must_use]
     pub fn new(now: Now, seed: u64, plan: Plan) -> Self {
         let paths = [0, 1].map(|to| Path::new(now.mono, splitmix::mix(seed) ^ to as u64, &plan, to));
-        Self { plan, receptions: Default::default(), paths, origin: now }
+        Self { plan, receptions: Default::default(), paths, origin: now, tap: None }
     }
 
     /// The current plan.
@@ -92,6 +96,7 @@ impl Engine {
     /// Applies a new plan. The streams to the parties continue.
     pub fn set_plan(&mut self, plan: Plan) {
         if plan != self.plan {
+            self.tap.iter_mut().filter(|_| self.plan.is_paused).for_each(|tap| tap.resume());
             self.paths.iter_mut().enumerate().for_each(|(to, path)| path.set_plan(&plan, to));
             self.plan = plan;
         }
@@ -107,6 +112,9 @@ impl Engine {
     ) {
         let format = self.plan.legs[from].format(packet.payload_type);
         let order = self.receptions[from].record(now, packet, format);
+        if let Some(tap) = self.tap.as_mut().filter(|_| !self.paths[1 - from].is_playing()) {
+            tap.hear(now, from, packet, &self.plan.legs[from]);
+        }
         self.paths[1 - from].handle_packet(now, packet, format, order, &mut |output| out(1 - from, output));
     }
 
@@ -136,15 +144,31 @@ impl Engine {
     pub fn handle_timeout(&mut self, now: Instant, mut out: impl FnMut(usize, Output<'_>)) {
         let wall = self.origin.after(now.since(self.origin.mono)).wall;
         for (to, (path, reception)) in self.paths.iter_mut().zip(&mut self.receptions).enumerate() {
-            let sink = &mut |output: Output<'_>| out(to, output);
+            let mut tap = self.tap.as_mut().filter(|_| path.is_playing());
+            let sink = &mut |output: Output<'_>| {
+                tap.iter_mut().for_each(|tap| tap.hear_played(now, to, output, &self.plan.legs[to]));
+                out(to, output);
+            };
             path.handle_timeout(now, sink);
             path.sender.report_if_due(now, wall, reception, sink);
         }
     }
 
-    /// When [`Self::handle_timeout`] is due.
+    /// Starts or stops decoding both legs for [`Self::poll_frame`].
+    pub fn set_tapped(&mut self, now: Instant, is_tapped: bool) {
+        let origin = self.origin.after(now.since(self.origin.mono));
+        self.tap = is_tapped.then(|| self.tap.take().unwrap_or_else(|| Box::new(Tap::new(origin))));
+    }
+
+    /// The tap's next frame, if it is due.
+    pub fn poll_frame(&mut self, now: Instant) -> Option<Frame> {
+        self.tap.as_mut()?.poll_frame(now, self.plan.is_paused)
+    }
+
+    /// When [`Self::handle_timeout`] or [`Self::poll_frame`] is due.
     #[must_use]
     pub fn poll_timeout(&self) -> Instant {
-        self.paths[0].poll_timeout().min(self.paths[1].poll_timeout())
+        let due = self.paths[0].poll_timeout().min(self.paths[1].poll_timeout());
+        self.tap.as_ref().map_or(due, |tap| due.min(tap.poll_timeout()))
     }
 }

@@ -148,6 +148,11 @@ impl Path {
         timers.into_iter().flatten().fold(self.sender.report_due, Instant::min)
     }
 
+    /// Whether Tandem's own audio replaces the other party's.
+    pub(crate) fn is_playing(&self) -> bool {
+        self.player.is_some()
+    }
+
     /// Whether a digit replaces the audio. The pause after a tone must be silent, but not that after an event.
     fn is_dialling(&self) -> bool {
         if self.method == DigitMethod::Tones { self.digits.is_sending() } else { self.digits.is_pressed() }

@@ -9,6 +9,8 @@ pub struct Plan {
     pub stream: u8,
     /// The caller's leg and the callee's.
     pub legs: [Leg; 2],
+    /// Whether recording is paused: see [`crate::Frame::is_paused`].
+    pub is_paused: bool,
 }
 
 /// What was negotiated with one party.

@@ -37,6 +37,8 @@ pub(crate) struct Transcoder {
     expected: Option<u32>,
     /// Audio is missing since the last decoded packet.
     has_loss: bool,
+    /// The samples that were concealed before the last decoded packet.
+    concealed: usize,
     samples: Vec<i16>,
 }
 
@@ -54,6 +56,7 @@ impl Transcoder {
             detector: detects_tones.then(|| Detector::new(rate)),
             expected: None,
             has_loss: false,
+            concealed: 0,
             samples: vec![0; MAX_SAMPLES + LONGEST_LOSS_MS * rate as usize / 1000],
         })
     }
@@ -84,7 +87,7 @@ impl Transcoder {
         self.has_loss = true;
         let count = self.decoder.decode(packet.payload, &mut rest[..MAX_SAMPLES])?;
         let audio = &mut rest[..count];
-        self.has_loss = false;
+        (self.has_loss, self.concealed) = (false, concealed);
         self.expected = Some(packet.timestamp.wrapping_add((count as u64 * clock_hz / rate) as u32));
         // The detector sees only received audio, so that a loss does not split a digit in two.
         let has_tone = self.detector.as_mut().is_some_and(|detector| {
@@ -99,6 +102,11 @@ impl Transcoder {
         }
         self.concealer.receive(audio);
         Some((gap, &self.samples[..concealed + count]))
+    }
+
+    /// How much of the last decoded audio is concealment.
+    pub(crate) const fn concealed_ms(&self) -> usize {
+        self.concealed * 1000 / self.rate as usize
     }
 
     fn conceal(&mut self, next: &[u8], missing: usize) {

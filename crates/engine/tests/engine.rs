@@ -55,7 +55,8 @@ struct Call {
 
 impl Call {
     fn new(from: Leg, to: Leg) -> Self {
-        let engine = Engine::new(Now { mono: at(0), wall: Wall(0) }, 7, Plan { stream: 0, legs: [from, to] });
+        let engine =
+            Engine::new(Now { mono: at(0), wall: Wall(0) }, 7, Plan { stream: 0, is_paused: false, legs: [from, to] });
         Self { engine, ms: 0, rtp: Vec::new(), rtcp: Vec::new(), infos: String::new(), undecodable: 0 }
     }
 
@@ -227,7 +228,7 @@ fn stream_continues_when_the_source_or_the_plan_changes() {
         .iter_mut()
         .for_each(|packet| (packet.ssrc, packet.timestamp) = (2, packet.timestamp.wrapping_add(0x5000_0000)));
     call.receive(&input[..20]);
-    call.engine.set_plan(Plan { stream: 0, legs: [forwarding(EVENTS), forwarding(EVENTS)] });
+    call.engine.set_plan(Plan { stream: 0, is_paused: false, legs: [forwarding(EVENTS), forwarding(EVENTS)] });
     call.receive(&input[20..]);
     call.assert_one_stream();
     assert_eq!(call.rtp[29].timestamp - call.rtp[0].timestamp, 29 * 160);

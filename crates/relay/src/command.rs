@@ -3,7 +3,7 @@
 use crate::event::{Events, Tap};
 use crate::slots::{Endpoint, Endpoints, Slot};
 use crate::sys::Wakeup;
-use crate::{EngineCommand, Error, SessionId, Side, Update};
+use crate::{EngineCommand, Error, Listener, Purpose, SessionId, Side, Update};
 use parking_lot::Mutex;
 use smallvec::SmallVec;
 use std::collections::VecDeque;
@@ -46,6 +46,7 @@ pub(crate) enum Command {
     Locate(SessionId, Box<Found>),
     Watch(SessionId),
     Engine(SessionId, Box<EngineCommand>),
+    Listen(SessionId, Box<(Purpose, Option<Listener>)>),
     /// A running session that moves to an engine worker.
     Adopt(Box<Slot>),
     Release(SessionId),
@@ -57,7 +58,17 @@ impl Command {
         match self {
             Self::Open(_) | Self::Adopt(_) => None,
             Self::Change(id, _) | Self::Update(id, _) | Self::Locate(id, _) | Self::Engine(id, _) => Some(*id),
-            Self::Watch(id) | Self::Release(id) => Some(*id),
+            Self::Listen(id, _) | Self::Watch(id) | Self::Release(id) => Some(*id),
+        }
+    }
+
+    /// Whether the command is queued even under overload: there are few per session, and losing one would leak the
+    /// session, lose its recording or record during a pause.
+    fn is_essential(&self) -> bool {
+        match self {
+            Self::Release(_) | Self::Adopt(_) | Self::Listen(..) => true,
+            Self::Engine(_, command) => matches!(&**command, EngineCommand::Configure(Some(plan)) if plan.is_paused),
+            Self::Open(_) | Self::Change(..) | Self::Update(..) | Self::Locate(..) | Self::Watch(_) => false,
         }
     }
 }
@@ -82,12 +93,10 @@ impl Queue {
         })
     }
 
-    /// Queues a command, or returns it if the queue is full. A command that releases or moves a session is always
-    /// accepted, since there is at most one per session.
+    /// Queues a command, or returns it if the queue is full and the command is not essential.
     pub(crate) fn push(&self, command: Command) -> Result<(), Command> {
         let mut waiting = self.waiting.lock();
-        let may_refuse = !matches!(command, Command::Release(_) | Command::Adopt(_));
-        if may_refuse && waiting.len() >= self.limit {
+        if waiting.len() >= self.limit && !command.is_essential() {
             self.refused.fetch_add(1, Ordering::Relaxed);
             return Err(command);
         }

@@ -10,7 +10,7 @@ use crate::session::MAX_STREAMS;
 use crate::slots::{Endpoint, Endpoints};
 use crate::socket::open_pair;
 use crate::sys::reserve_descriptors;
-use crate::{EngineCommand, Error, Options, Port, Remote, SessionId, Side, Update, strays};
+use crate::{EngineCommand, Error, Listener, Options, Port, Purpose, Remote, SessionId, Side, Update, strays};
 use dtls::Identity;
 use engine::Budget;
 use parking_lot::Mutex;
@@ -219,6 +219,14 @@ impl Handle {
     pub fn command_engine(&self, id: SessionId, command: EngineCommand) {
         if let Some(shard) = self.shared.shards.get(id.shard()) {
             let _ = shard.queue.push(Command::Engine(id, Box::new(command)));
+        }
+    }
+
+    /// Sets or removes a listener to a session's audio. It receives frames while the session has an engine, and is
+    /// dropped with the session.
+    pub fn listen(&self, id: SessionId, purpose: Purpose, listener: Option<Listener>) {
+        if let Some(shard) = self.shared.shards.get(id.shard()) {
+            let _ = shard.queue.push(Command::Listen(id, Box::new((purpose, listener))));
         }
     }
 

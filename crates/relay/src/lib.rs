@@ -16,6 +16,7 @@ mod error;
 mod event;
 mod handle;
 mod interfaces;
+mod listeners;
 mod media;
 mod null_relay;
 mod options;
@@ -36,6 +37,7 @@ pub use error::Error;
 pub use event::{Event, Events, Rtcp, SideStats, Stats, Tap};
 pub use handle::{Allocation, Handle, Ports};
 pub use interfaces::Network;
+pub use listeners::{Listener, Purpose};
 pub use media::{
     Component, EngineCommand, Payload, PayloadKind, Port, Protection, Protocol, Remote, SessionId, Side, Stage, Update,
 };

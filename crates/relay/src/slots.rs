@@ -1,6 +1,7 @@
 //! One worker's sessions, indexed by their sockets' epoll tokens.
 
 use crate::event::{Events, Tap};
+use crate::listeners::Listeners;
 use crate::port_pool::Pair;
 use crate::session::Session;
 use crate::socket::MediaSocket;
@@ -45,6 +46,8 @@ pub(crate) struct Slot {
     pub(crate) due: Option<Instant>,
     /// The media engine, if the call uses a media service.
     pub(crate) service: Option<Box<Service>>,
+    /// The receivers of the engine's tap. They outlive an engine that is stopped, as during a fax.
+    pub(crate) listeners: Option<Box<Listeners>>,
 }
 
 /// An epoll token that identifies one socket by slot, stream, side and component.

@@ -123,7 +123,7 @@ impl Worker {
                     self.handle.shared.give_back(change.endpoints.into_iter().flatten().flatten());
                 }
                 Command::Adopt(slot) => end(slot.endpoints, slot.events, Stats { failed, ..slot.session.stats() }),
-                Command::Update(..) | Command::Locate(..) | Command::Engine(..) => {}
+                Command::Update(..) | Command::Locate(..) | Command::Engine(..) | Command::Listen(..) => {}
                 Command::Watch(_) | Command::Release(_) => {}
             }
         }
@@ -165,6 +165,7 @@ impl Worker {
                 Command::Locate(id, found) => self.locate(now, id, &found),
                 Command::Watch(id) => self.listen(now, id),
                 Command::Engine(id, command) => self.command_engine(now, id, *command),
+                Command::Listen(id, listener) => self.set_listener(now, id, *listener),
                 Command::Adopt(slot) => self.adopt(now, slot),
                 Command::Release(id) => self.close(now, id),
             }
@@ -181,7 +182,17 @@ impl Worker {
         session.latch_from(self.handle.shared.options.latch_from.clone());
         session.expect(hosts);
         let ready = smallvec![[[0; 2]; 2]; endpoints.len()];
-        self.insert(Box::new(Slot { id, session, endpoints, events, tap, ready, due: None, service: None }));
+        self.insert(Box::new(Slot {
+            id,
+            session,
+            endpoints,
+            events,
+            tap,
+            ready,
+            due: None,
+            service: None,
+            listeners: None,
+        }));
     }
 
     fn watch(&mut self, index: u32) -> io::Result<()> {

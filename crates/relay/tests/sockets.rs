@@ -363,7 +363,7 @@ fn session_moves_to_an_engine_worker_and_keeps_its_ports_and_commands() {
     };
     let relay = Relay::start(options(53, 30000..=30099)).expect("started");
     let (call, handle) = (call(&relay), relay.handle());
-    let plan = Plan { stream: 0, legs: [leg(Codec::Pcmu, 0), leg(Codec::Pcma, 8)] };
+    let plan = Plan { stream: 0, is_paused: false, legs: [leg(Codec::Pcmu, 0), leg(Codec::Pcma, 8)] };
     handle.command_engine(call.id, relay::EngineCommand::Configure(Some(plan)));
     until("the engine counts against the budget", || handle.budget().utilisation() > 0.0);
     let (heard, source) = call.say(Side::A, &rtp(1, &[0xff; 160]));

@@ -134,8 +134,9 @@ impl Media {
         };
         let held = [MediaSide::A, MediaSide::B].into_iter().find(hears_music);
         let plays = held.is_some() || services.has_local_party() || services.player.is_warning();
-        let needs_engine = plays || differ || converts || has_info || (has_two_clocks && services.recodes());
-        let plan = Plan { stream: u8::try_from(stream).ok()?, legs: [leg(0), leg(1)] };
+        let needs_engine =
+            plays || services.is_tapped() || differ || converts || has_info || (has_two_clocks && services.recodes());
+        let plan = Plan { stream: u8::try_from(stream).ok()?, legs: [leg(0), leg(1)], is_paused: services.is_paused };
         Some(Audio { plan, transcoded, held, needs_engine })
     }
 

@@ -96,6 +96,10 @@ pub(crate) struct Services {
     /// The digits that wait to be sent in INFO, each with its receiver. They are not replicated.
     pub(crate) outgoing_digits: VecDeque<(MediaSide, Digit)>,
     pub(super) player: Player,
+    /// The call is recorded to Tandem's own storage.
+    pub(super) records: bool,
+    /// Recording is paused.
+    pub(super) is_paused: bool,
 }
 
 impl Services {
@@ -127,8 +131,18 @@ impl Services {
         self.profiles.iter().any(|profile| profile.announcement.is_some())
     }
 
+    /// Whether the call is recorded, here or by an external recorder.
+    pub(super) fn is_recorded(&self) -> bool {
+        self.records
+    }
+
+    /// Whether anything listens to the engine's tap.
+    pub(super) fn is_tapped(&self) -> bool {
+        self.is_recorded()
+    }
+
     fn needs_clear_audio(&self) -> bool {
-        self.recodes() || self.profiles.iter().any(Profile::plays)
+        self.recodes() || self.is_tapped() || self.profiles.iter().any(Profile::plays)
     }
 
     pub(super) fn profile(&self, side: MediaSide) -> &Profile {

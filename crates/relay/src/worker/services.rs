@@ -9,7 +9,7 @@ use crate::command::Command;
 use crate::counters::Tally;
 use crate::session::{Route, Session};
 use crate::slots::{Endpoints, Service, Slot, Token};
-use crate::{EngineCommand, Event, Events, Reason, SessionId, Side, Stats};
+use crate::{EngineCommand, Event, Events, Listener, Purpose, Reason, SessionId, Side, Stats};
 use clock::{Instant, Now};
 use engine::{Engine, Output, Plan};
 use std::cmp::Reverse;
@@ -122,6 +122,21 @@ impl Worker {
         self.report_load(load);
     }
 
+    pub(super) fn set_listener(
+        &mut self,
+        now: Instant,
+        id: SessionId,
+        (purpose, listener): (Purpose, Option<Listener>),
+    ) {
+        let Some(slot) = self.slots.by_id(id) else { return };
+        slot.listeners.get_or_insert_default().set(purpose, listener);
+        slot.listeners.take_if(|listeners| listeners.is_empty());
+        if let Some(service) = &mut slot.service {
+            service.engine.set_tapped(now, slot.listeners.is_some());
+        }
+        self.timers.arm(slot);
+    }
+
     /// Runs the engines whose deadline has passed.
     pub(super) fn handle_timers(&mut self, now: Instant) {
         while self.timers.first().is_some_and(|due| due <= now) {
@@ -129,6 +144,7 @@ impl Worker {
             let Some(slot) = self.slots.by_id(id) else { continue };
             if slot.service.as_mut().and_then(|service| service.armed.take_if(|armed| *armed == due)).is_some() {
                 slot.drive(&mut self.tally, |engine, out| engine.handle_timeout(now, out));
+                slot.deliver_frames(now);
                 self.timers.arm(slot);
             }
         }
@@ -156,7 +172,13 @@ impl Slot {
                 engine.note_relayed_event(at, side.index(), code, timestamp);
             }
         }
+        engine.set_tapped(now, self.listeners.is_some());
         self.service = Some(Box::new(Service { engine, armed: None, packet: Vec::new() }));
+    }
+
+    fn deliver_frames(&mut self, now: Instant) {
+        let Self { service: Some(service), listeners: Some(listeners), .. } = self else { return };
+        std::iter::from_fn(|| service.engine.poll_frame(now)).for_each(|frame| listeners.deliver(&frame));
     }
 
     /// Gives an accepted packet to the engine. Returns `false` if it belongs to another stream and must be forwarded.
