@@ -203,6 +203,7 @@ const ADDITIONS: &[Addition] = &[
         since: 12,
         is_used: |row| matches!(row, Row::Webhook(row) if row.events.contains(&crate::EventType::CallEmergency)),
     },
+    Addition { column: "stream", since: 13, is_used: |row| matches!(row, Row::Stream(_)) },
 ];
 
 /// The conditions of a rate; none for other rows.
@@ -234,6 +235,7 @@ fn has_numbering(row: &Row) -> bool {
         | Row::Ported(_)
         | Row::Dno(_)
         | Row::Lookup(_)
+        | Row::Stream(_)
         | Row::Screen(_)
         | Row::Exchange(_)
         | Row::Webhook(_) => false,
@@ -293,6 +295,7 @@ fn wants_encryption(row: &Row) -> bool {
         | Row::Ported(_)
         | Row::Dno(_)
         | Row::Lookup(_)
+        | Row::Stream(_)
         | Row::Screen(_)
         | Row::Exchange(_)
         | Row::Webhook(_) => false,
@@ -310,6 +313,7 @@ fn wants_digest(row: &Row) -> bool {
         | Row::Ported(_)
         | Row::Dno(_)
         | Row::Lookup(_)
+        | Row::Stream(_)
         | Row::Screen(_)
         | Row::Exchange(_)
         | Row::Webhook(_) => None,

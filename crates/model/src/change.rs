@@ -101,6 +101,9 @@ impl Tables {
         if declares(Kind::Screen) {
             keys.extend(self.screens().keys().cloned().map(RowKey::Screen));
         }
+        if declares(Kind::Stream) {
+            keys.extend(self.streams().keys().cloned().map(RowKey::Stream));
+        }
         if declares(Kind::Webhook) {
             keys.extend(self.webhooks().keys().cloned().map(RowKey::Webhook));
         }

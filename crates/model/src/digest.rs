@@ -22,7 +22,9 @@ impl Row {
             }
             Self::Account(_) | Self::Deck(_) | Self::Plan(_) | Self::Route(_) => mix.bytes(&self.written()),
             Self::Trunk(_) | Self::Number(_) | Self::User(_) | Self::Screen(_) => mix.bytes(&self.written()),
-            Self::Exchange(_) | Self::Webhook(_) | Self::Schedule(_) | Self::Lookup(_) => mix.bytes(&self.written()),
+            Self::Exchange(_) | Self::Webhook(_) | Self::Schedule(_) | Self::Lookup(_) | Self::Stream(_) => {
+                mix.bytes(&self.written())
+            }
             Self::Zone(_) | Self::State(_) | Self::Band(_) | Self::Announcement(_) => mix.bytes(&self.written()),
         }
         mix.0
@@ -63,6 +65,7 @@ impl Row {
             | Self::Ported(_)
             | Self::Dno(_)
             | Self::Lookup(_)
+            | Self::Stream(_)
             | Self::Screen(_)
             | Self::Schedule(_) => {
                 return Cow::Borrowed(self);

@@ -25,6 +25,7 @@ mod secrets;
 mod shapes;
 mod source;
 mod stir;
+mod stream;
 mod suggestions;
 mod syntax_hints;
 mod trunk;
@@ -183,7 +184,7 @@ impl Document {
                     source.report(key.span(), what, "remove it; nodes are configured in their node.toml".into());
                 }
                 "account" | "deck" | "plan" | "trunk" | "number" | "user" | "ported" | "screen" | "exchange"
-                | "webhook" | "zone" | "state" | "band" | "announcement" | "schedule" | "dno" | "lookup" => {
+                | "webhook" | "zone" | "state" | "band" | "announcement" | "schedule" | "dno" | "lookup" | "stream" => {
                     self.read_rows(source, name, value);
                 }
                 _ => match WITHIN.iter().find(|(within, _)| *within == name) {
@@ -252,6 +253,7 @@ impl Document {
             Kind::Screen => self.add(source, accounts::screen(&mut fields), fields),
             Kind::Exchange => self.add(source, routes::exchange(&mut fields), fields),
             Kind::Webhook => self.add(source, webhook::webhook(&mut fields), fields),
+            Kind::Stream => self.add(source, stream::stream(&mut fields), fields),
             Kind::Zone => self.add(source, zones::zone(&mut fields), fields),
             Kind::State => self.add(source, zones::state(&mut fields), fields),
             Kind::Announcement => self.add(source, announcement::announcement(&mut fields), fields),
@@ -307,7 +309,7 @@ const WITHIN: [(&str, &str); 7] = [
     ("emergency", "[[screen.emergency]]"),
 ];
 
-const DOCUMENT_KEYS: [&str; 17] = [
+const DOCUMENT_KEYS: [&str; 18] = [
     "account",
     "trunk",
     "plan",
@@ -319,6 +321,7 @@ const DOCUMENT_KEYS: [&str; 17] = [
     "dno",
     "screen",
     "webhook",
+    "stream",
     "zone",
     "state",
     "band",

@@ -36,6 +36,7 @@ fn write_row(text: &mut String, row: &Row) {
         | Kind::Ported
         | Kind::Dno
         | Kind::Lookup
+        | Kind::Stream
         | Kind::Screen
         | Kind::Exchange
         | Kind::Webhook) => kind.as_str(),
@@ -173,6 +174,7 @@ pub(crate) fn sections(row: &Row) -> Vec<Section> {
         }
         Row::Dno(number) => section.text("number", number),
         Row::Exchange(row) => exchange(&mut section, row),
+        Row::Stream(row) => stream(&mut section, row),
         Row::Webhook(row) => webhook(&mut section, row),
         Row::Lookup(row) => lookup(&mut section, row),
         Row::Schedule(row) => schedule(&mut section, row),
@@ -452,6 +454,17 @@ fn webhook(to: &mut Section, row: &Webhook) {
     }
     to.list("events", &row.events);
     to.optional("account", row.account.as_ref());
+}
+
+fn stream(to: &mut Section, row: &crate::Stream) {
+    to.text("name", &row.name);
+    to.text("url", &row.url);
+    if let Some(password) = &row.password {
+        to.secret("password", quote(password), MASK.into());
+    }
+    to.list("parameters", &row.parameters.iter().map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>());
+    to.unless("reconnect_seconds", row.reconnect_seconds, crate::Stream::RECONNECT_SECONDS);
+    to.optional("on_disconnect", row.on_disconnect.as_ref());
 }
 
 fn location(row: &crate::Location) -> Section {

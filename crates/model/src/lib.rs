@@ -41,6 +41,7 @@ pub use error::{Error, Place};
 pub use notation::Notation;
 pub use qualifier::{CallClass, Conditions, Jurisdiction, Qualifier};
 pub use row::{Kind, Row, RowKey};
+pub use rows::Stream;
 pub use rows::{
     Account, BadExtension, Billing, ByReason, CallerPolicy, Cidr, Currency, Deck, Destination, Dials, Dtmf, Egress,
     Emergency, EventType, Exchange, Extension, Format, Gateway, Identity, ImportProfile, Ingress, MAX_CHAIN, Media,

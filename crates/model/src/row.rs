@@ -4,7 +4,7 @@ use crate::digits::{E164, Prefix};
 use crate::qualifier::Qualifier;
 use crate::rows::{
     Account, Announcement, Band, Currency, Deck, Exchange, Lookup, Name, Number, PlanHead, Ported, Price, Rate, Route,
-    Schedule, Screen, Trunk, User, Webhook, Zone, words,
+    Schedule, Screen, Stream, Trunk, User, Webhook, Zone, words,
 };
 use clock::Wall;
 use serde::{Deserialize, Serialize};
@@ -52,6 +52,8 @@ words! {
         Dno = "dno",
         /// `[[lookup]]`.
         Lookup = "lookup",
+        /// `[[stream]]`.
+        Stream = "stream",
     }
 }
 
@@ -110,6 +112,8 @@ pub enum Row {
     Dno(E164),
     /// An external lookup.
     Lookup(Arc<Lookup>),
+    /// A WebSocket service that takes calls.
+    Stream(Arc<Stream>),
 }
 
 impl Row {
@@ -164,6 +168,7 @@ impl Row {
             Self::Dno(number) => RowKey::Dno(*number),
             Self::Screen(row) => RowKey::Screen(row.name.clone()),
             Self::Exchange(row) => RowKey::Exchange { from: row.from, to: row.to, since: row.since },
+            Self::Stream(row) => RowKey::Stream(row.name.clone()),
             Self::Webhook(row) => RowKey::Webhook(row.name.clone()),
             Self::Zone(row) => RowKey::Zone(row.name.clone()),
             Self::State(row) => RowKey::State(row.name.clone()),
@@ -243,6 +248,8 @@ pub enum RowKey {
     Dno(E164),
     /// A lookup, by name.
     Lookup(Name),
+    /// A stream, by name.
+    Stream(Name),
 }
 
 impl Price {
@@ -270,6 +277,7 @@ impl RowKey {
             Self::Dno(_) => Kind::Dno,
             Self::Screen(_) => Kind::Screen,
             Self::Exchange { .. } => Kind::Exchange,
+            Self::Stream(_) => Kind::Stream,
             Self::Webhook(_) => Kind::Webhook,
             Self::Zone(_) => Kind::Zone,
             Self::State(_) => Kind::State,
@@ -287,7 +295,9 @@ impl RowKey {
         bytes.push(tag(self.kind()));
         match self {
             Self::Account(name) | Self::Deck(name) | Self::Plan(name) => bytes.extend_from_slice(name.as_bytes()),
-            Self::Trunk(name) | Self::User(name) | Self::Screen(name) => bytes.extend_from_slice(name.as_bytes()),
+            Self::Trunk(name) | Self::User(name) | Self::Screen(name) | Self::Stream(name) => {
+                bytes.extend_from_slice(name.as_bytes())
+            }
             Self::Webhook(name) | Self::Announcement(name) | Self::Schedule(name) | Self::Lookup(name) => {
                 bytes.extend_from_slice(name.as_bytes())
             }
@@ -331,6 +341,7 @@ impl RowKey {
             Kind::Trunk => Self::Trunk(name()?),
             Kind::User => Self::User(name()?),
             Kind::Screen => Self::Screen(name()?),
+            Kind::Stream => Self::Stream(name()?),
             Kind::Webhook => Self::Webhook(name()?),
             Kind::Zone => Self::Zone(name()?),
             Kind::State => Self::State(name()?),
@@ -384,6 +395,7 @@ const KINDS: [Kind; Kind::WORDS.len()] = [
     Kind::Announcement,
     Kind::Schedule,
     Kind::Lookup,
+    Kind::Stream,
 ];
 
 /// The first byte of a key. It is stored on disk, so a letter must never change its meaning.
@@ -401,6 +413,7 @@ pub(crate) const fn tag(kind: Kind) -> u8 {
         Kind::Dno => b'Q',
         Kind::Screen => b'S',
         Kind::Exchange => b'X',
+        Kind::Stream => b'V',
         Kind::Webhook => b'W',
         Kind::Zone => b'Z',
         Kind::State => b'J',
@@ -442,7 +455,7 @@ impl fmt::Display for RowKey {
             Self::Account(name) | Self::Deck(name) | Self::Plan(name) | Self::Schedule(name) => f.write_str(name),
             Self::Trunk(name) | Self::User(name) | Self::Screen(name) | Self::Webhook(name) => f.write_str(name),
             Self::Zone(name) | Self::State(name) | Self::Band(name) | Self::Announcement(name) => f.write_str(name),
-            Self::Lookup(name) => f.write_str(name),
+            Self::Lookup(name) | Self::Stream(name) => f.write_str(name),
             Self::Number(number) | Self::Ported(number) | Self::Dno(number) => write!(f, "{number}"),
             Self::Rate { deck, prefix, from, qualifier } => {
                 write!(f, "{deck} {prefix:?}")?;

@@ -20,6 +20,7 @@ mod rounding;
 mod schedule;
 mod screen;
 mod stir;
+mod stream;
 mod trunk;
 mod user;
 mod webhook;
@@ -44,6 +45,7 @@ pub use rounding::{Round, Rounding};
 pub use schedule::{RowAction, Schedule, ScheduledChange};
 pub use screen::{Emergency, Redress, Screen};
 pub use stir::{Attestation, Stir, Verification};
+pub use stream::Stream;
 pub(crate) use trunk::split_host_port;
 pub use trunk::{
     CallerPolicy, Cidr, Dtmf, Egress, Gateway, Ingress, Media, Redirect, Referral, Registration, Srtp, Transport,

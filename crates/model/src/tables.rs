@@ -22,8 +22,8 @@ use crate::digits::E164;
 use crate::error::Error;
 use crate::row::{Row, RowKey};
 use crate::rows::{
-    Account, Announcement, Band, Currency, Exchange, Lookup, Name, Number, Ported, Price, Schedule, Screen, Trunk,
-    User, Webhook, Zone,
+    Account, Announcement, Band, Currency, Exchange, Lookup, Name, Number, Ported, Price, Schedule, Screen, Stream,
+    Trunk, User, Webhook, Zone,
 };
 use clock::Wall;
 use rust_decimal::Decimal;
@@ -48,6 +48,7 @@ pub struct Tables {
     dno: Arc<DnoRows>,
     screens: Arc<BTreeMap<Name, Arc<Screen>>>,
     exchanges: Arc<BTreeMap<ExchangeKey, Exchange>>,
+    streams: Arc<BTreeMap<Name, Arc<Stream>>>,
     webhooks: Arc<BTreeMap<Name, Arc<Webhook>>>,
     zones: Arc<BTreeMap<Name, Arc<Zone>>>,
     states: Arc<BTreeMap<Name, Arc<Zone>>>,
@@ -110,6 +111,12 @@ impl Tables {
     #[must_use]
     pub fn screens(&self) -> &BTreeMap<Name, Arc<Screen>> {
         &self.screens
+    }
+
+    /// The streams by name.
+    #[must_use]
+    pub fn streams(&self) -> &BTreeMap<Name, Arc<Stream>> {
+        &self.streams
     }
 
     /// The webhooks by name.
@@ -204,6 +211,7 @@ impl Tables {
             RowKey::Ported(number) => self.ported.get(*number).map(|lrn| Row::Ported(Ported { number: *number, lrn })),
             RowKey::Dno(number) => self.dno.contains(*number).then_some(Row::Dno(*number)),
             RowKey::Screen(name) => self.screens.get(name).cloned().map(Row::Screen),
+            RowKey::Stream(name) => self.streams.get(name).cloned().map(Row::Stream),
             RowKey::Webhook(name) => self.webhooks.get(name).cloned().map(Row::Webhook),
             RowKey::Zone(name) => self.zones.get(name).cloned().map(Row::Zone),
             RowKey::State(name) => self.states.get(name).cloned().map(Row::State),
@@ -239,6 +247,7 @@ impl Tables {
             .chain(self.announcements.values().cloned().map(Row::Announcement))
             .chain(self.schedules.values().cloned().map(Row::Schedule))
             .chain(self.lookups.values().cloned().map(Row::Lookup))
+            .chain(self.streams.values().cloned().map(Row::Stream))
     }
 
     /// A copy without the tables that may be large.
@@ -315,6 +324,7 @@ impl Tables {
             Row::Ported(row) => Arc::make_mut(&mut self.ported).put(row),
             Row::Dno(number) => Arc::make_mut(&mut self.dno).put(number),
             Row::Screen(row) => drop(Arc::make_mut(&mut self.screens).insert(row.name.clone(), row)),
+            Row::Stream(row) => drop(Arc::make_mut(&mut self.streams).insert(row.name.clone(), row)),
             Row::Webhook(row) => drop(Arc::make_mut(&mut self.webhooks).insert(row.name.clone(), row)),
             Row::Zone(row) => drop(Arc::make_mut(&mut self.zones).insert(row.name.clone(), row)),
             Row::State(row) => drop(Arc::make_mut(&mut self.states).insert(row.name.clone(), row)),
@@ -382,6 +392,7 @@ impl Tables {
             RowKey::Ported(number) => Arc::make_mut(&mut self.ported).delete(*number),
             RowKey::Dno(number) => Arc::make_mut(&mut self.dno).delete(*number),
             RowKey::Screen(name) => drop(Arc::make_mut(&mut self.screens).remove(name)),
+            RowKey::Stream(name) => drop(Arc::make_mut(&mut self.streams).remove(name)),
             RowKey::Webhook(name) => drop(Arc::make_mut(&mut self.webhooks).remove(name)),
             RowKey::Zone(name) => drop(Arc::make_mut(&mut self.zones).remove(name)),
             RowKey::State(name) => drop(Arc::make_mut(&mut self.states).remove(name)),

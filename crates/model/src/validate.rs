@@ -62,6 +62,7 @@ impl Tables {
         rules.user_rows().for_each(|row| rules.user(row));
         self.screens().values().for_each(|row| rules.screen(row));
         rules.webhooks();
+        rules.streams();
         rules.schedules();
         rules.lookups();
         rules.announcements();
@@ -169,6 +170,7 @@ impl Rules<'_> {
             Kind::Trunk => tables.trunks().contains_key(name),
             Kind::User => tables.users().contains_key(name),
             Kind::Screen => tables.screens().contains_key(name),
+            Kind::Stream => tables.streams().contains_key(name),
             Kind::Webhook => tables.webhooks().contains_key(name),
             Kind::Zone => tables.zones().contains_key(name),
             Kind::State => tables.states().contains_key(name),
@@ -198,6 +200,7 @@ impl Rules<'_> {
             Kind::Trunk => Box::new(tables.trunks().keys()),
             Kind::User => Box::new(tables.users().keys()),
             Kind::Screen => Box::new(tables.screens().keys()),
+            Kind::Stream => Box::new(tables.streams().keys()),
             Kind::Webhook => Box::new(tables.webhooks().keys()),
             Kind::Zone => Box::new(tables.zones().keys()),
             Kind::State => Box::new(tables.states().keys()),
@@ -245,6 +248,14 @@ impl Rules<'_> {
         self.refer(&key, "account", Kind::Account, row.account.as_ref());
         self.user_domain(&key, row);
         self.refer(&key, "plan", Kind::Plan, row.plan.as_ref());
+    }
+
+    fn streams(&mut self) {
+        for row in self.tables.streams().values() {
+            if let Some(to) = &row.on_disconnect {
+                self.destination(&RowKey::Stream(row.name.clone()), "on_disconnect", to);
+            }
+        }
     }
 
     fn webhooks(&mut self) {

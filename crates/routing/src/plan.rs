@@ -172,6 +172,12 @@ impl Target {
         }
     }
 
+    /// The name of the stream, if the target is one.
+    #[must_use]
+    pub fn stream(&self) -> Option<&str> {
+        self.trunk()?.stream()
+    }
+
     /// The name of the announcement, if the target is one.
     #[must_use]
     pub fn announcement(&self) -> Option<&str> {
@@ -193,6 +199,7 @@ impl fmt::Display for Target {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Trunk(trunk) if let Some(name) = trunk.announcement() => write!(f, "announcement {name}"),
+            Self::Trunk(trunk) if let Some(name) = trunk.stream() => write!(f, "stream {name}"),
             Self::Trunk(trunk) => write!(f, "trunk {}", trunk.name),
             Self::Registered(trunk) => write!(f, "registered {}", trunk.name),
             Self::User(user) => write!(f, "user {}", user.name),

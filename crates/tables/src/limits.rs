@@ -106,6 +106,7 @@ fn values(row: &Row) -> usize {
             row.codecs.len() + ingress + egress
         }
         Row::Route(row) => row.trunks.len(),
+        Row::Stream(row) => row.parameters.len(),
         Row::Webhook(row) => row.events.len(),
         Row::Zone(row) | Row::State(row) => row.prefixes.len(),
         Row::Schedule(row) => row.changes.len(),

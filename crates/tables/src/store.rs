@@ -129,6 +129,7 @@ fn delete_row(batch: &mut Batch, key: &RowKey) {
         | RowKey::Screen(_)
         | RowKey::Exchange { .. }
         | RowKey::Lookup(_)
+        | RowKey::Stream(_)
         | RowKey::Webhook(_) => return,
         RowKey::Zone(_) | RowKey::State(_) | RowKey::Band(_) | RowKey::Announcement(_) | RowKey::Schedule(_) => return,
     };

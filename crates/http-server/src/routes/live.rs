@@ -80,7 +80,7 @@ fn account_of<'v>(view: &'v View, destination: &Destination) -> Option<&'v str> 
     match destination {
         Destination::User(name) => view.user(name)?.account.as_deref(),
         Destination::Trunk(name) => view.trunk(name)?.account.as_deref(),
-        Destination::Number(_) | Destination::Plan(_) | Destination::Announcement(_) => None,
+        Destination::Number(_) | Destination::Plan(_) | Destination::Announcement(_) | Destination::Stream(_) => None,
     }
 }
 
@@ -146,7 +146,7 @@ fn registering(rows: &NumberRows, trunks: &States) -> Vec<Destination> {
     let registers = |to: &&Destination| match to {
         Destination::User(_) => true,
         Destination::Trunk(name) => trunks.get(&**name).is_none_or(|state| state.is_empty()),
-        Destination::Number(_) | Destination::Plan(_) | Destination::Announcement(_) => false,
+        Destination::Number(_) | Destination::Plan(_) | Destination::Announcement(_) | Destination::Stream(_) => false,
     };
     let found: HashSet<&Destination> = rows.iter().map(|row| &row.to).filter(registers).collect();
     found.into_iter().cloned().collect()
@@ -177,7 +177,7 @@ fn numbers_of(
             Some(state) if !state.is_empty() => Some(*state),
             Some(_) | None => Some(registration(to)),
         },
-        Destination::Number(_) | Destination::Plan(_) | Destination::Announcement(_) => None,
+        Destination::Number(_) | Destination::Plan(_) | Destination::Announcement(_) | Destination::Stream(_) => None,
     };
     let shown = |to: &Destination| if is_visible(to) { to.to_string() } else { "other".to_owned() };
     let diversion = |row: &model::Number| {

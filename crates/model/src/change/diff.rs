@@ -75,6 +75,7 @@ impl Tables {
         });
         walk(self.schedules(), after.schedules(), |was, new| step(take, was, new, Row::Schedule, RowKey::Schedule));
         walk(self.lookups(), after.lookups(), |was, new| step(take, was, new, Row::Lookup, RowKey::Lookup));
+        walk(self.streams(), after.streams(), |was, new| step(take, was, new, Row::Stream, RowKey::Stream));
         walk(self.bands(), after.bands(), |was, new| step(take, was, new, Row::Band, RowKey::Band));
         walk(self.exchange_rows(), after.exchange_rows(), |was, new| {
             take(match new {

@@ -45,6 +45,7 @@ impl Change {
             | RowKey::Ported(_)
             | RowKey::Dno(_)
             | RowKey::Lookup(_)
+            | RowKey::Stream(_)
             | RowKey::Screen(_) => {
                 format!("- {key}")
             }

@@ -23,11 +23,13 @@ pub enum Destination {
     Plan(Name),
     /// To an announcement, which answers the call and ends it when it is over.
     Announcement(Name),
+    /// To a WebSocket service, which exchanges audio with the caller.
+    Stream(Name),
 }
 
 /// The text is not a valid destination.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("a destination is `trunk:NAME`, `user:NAME`, `number:+…`, `plan:NAME` or `announcement:NAME`")]
+#[error("a destination is `trunk:NAME`, `user:NAME`, `number:+…`, `plan:NAME`, `announcement:NAME` or `stream:NAME`")]
 pub struct BadDestination;
 
 impl FromStr for Destination {
@@ -40,6 +42,7 @@ impl FromStr for Destination {
             Some(("user", name)) => Ok(Self::User(name.into())),
             Some(("plan", name)) => Ok(Self::Plan(name.into())),
             Some(("announcement", name)) => Ok(Self::Announcement(name.into())),
+            Some(("stream", name)) => Ok(Self::Stream(name.into())),
             Some(("number", number)) => number.parse().map(Self::Number).map_err(|_| BadDestination),
             Some(_) => Err(BadDestination),
         }
@@ -53,6 +56,7 @@ impl fmt::Display for Destination {
             Self::User(name) => write!(f, "user:{name}"),
             Self::Number(number) => write!(f, "number:{number}"),
             Self::Announcement(name) => write!(f, "announcement:{name}"),
+            Self::Stream(name) => write!(f, "stream:{name}"),
             Self::Plan(name) => write!(f, "plan:{name}"),
         }
     }

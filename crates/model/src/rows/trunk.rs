@@ -235,6 +235,21 @@ impl Trunk {
         Self { account, session_expires: 0, ..Self::named(&[Self::ANNOUNCEMENT, name].concat()) }
     }
 
+    /// The prefix of the stand-in trunks of streams.
+    pub const STREAM: &str = "stream:";
+
+    /// Like [`Self::of_announcement`], for a stream.
+    #[must_use]
+    pub fn of_stream(name: &str, account: Option<Name>) -> Self {
+        Self { account, session_expires: 0, ..Self::named(&[Self::STREAM, name].concat()) }
+    }
+
+    /// The name of the stream, if this is its stand-in trunk.
+    #[must_use]
+    pub fn stream(&self) -> Option<&str> {
+        self.name.strip_prefix(Self::STREAM)
+    }
+
     /// The name of the announcement, if this is its stand-in trunk.
     #[must_use]
     pub fn announcement(&self) -> Option<&str> {

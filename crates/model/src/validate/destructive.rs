@@ -83,6 +83,7 @@ impl Tables {
                 (Kind::Dno, tables.dno().len()),
                 (Kind::Screen, tables.screens().len()),
                 (Kind::Webhook, tables.webhooks().len()),
+                (Kind::Stream, tables.streams().len()),
                 (Kind::Zone, tables.zones().len()),
                 (Kind::State, tables.states().len()),
                 (Kind::Announcement, tables.announcements().len()),

@@ -21,6 +21,7 @@ impl Rules<'_> {
             Destination::User(user) => self.refer(key, field, Kind::User, Some(user)),
             Destination::Plan(plan) => self.refer(key, field, Kind::Plan, Some(plan)),
             Destination::Announcement(name) => self.refer(key, field, Kind::Announcement, Some(name)),
+            Destination::Stream(name) => self.refer(key, field, Kind::Stream, Some(name)),
             // A number that is not one of our DIDs is routed by a plan.
             Destination::Number(_) => {}
         }

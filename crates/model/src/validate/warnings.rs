@@ -66,7 +66,7 @@ impl Tables {
                     doubts.number(row);
                 }
                 Row::Exchange(row) => doubts.exchange(row),
-                Row::Number(_) | Row::Ported(_) | Row::Dno(_) | Row::Lookup(_) | Row::Webhook(_) => {}
+                Row::Number(_) | Row::Ported(_) | Row::Dno(_) | Row::Lookup(_) | Row::Webhook(_) | Row::Stream(_) => {}
                 Row::Zone(_) | Row::State(_) | Row::Band(_) | Row::Announcement(_) | Row::Schedule(_) => {}
             }
         }
@@ -273,7 +273,10 @@ impl Doubts<'_> {
         let lacks_address = match &row.to {
             crate::Destination::User(name) => after.users().get(name).is_some_and(|user| user.location.is_none()),
             crate::Destination::Trunk(_) => true,
-            crate::Destination::Number(_) | crate::Destination::Plan(_) | crate::Destination::Announcement(_) => false,
+            crate::Destination::Number(_)
+            | crate::Destination::Plan(_)
+            | crate::Destination::Announcement(_)
+            | crate::Destination::Stream(_) => false,
         };
         if row.location.is_none() && lacks_address && after.screens().values().any(|row| !row.emergency.is_empty()) {
             self.doubt("location", &key, "number", || {

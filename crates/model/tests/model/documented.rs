@@ -61,6 +61,7 @@ const SECTIONS: &[(&str, &str)] = &[
         "Location",
         "[[user]]\nname = 'a'\nha1 = 'HASH'\n[user.location]\ncountry = 'GB'\ncity = 'c'\nstreet = 's'\nhouse_number = '1'\nKEY",
     ),
+    ("`[[stream]]`", "[[stream]]\nname = 'a'\nurl = 'wss://h'\nKEY"),
     ("`[[webhook]]`", "[[webhook]]\nname = 'a'\nurl = 'https://h'\nKEY"),
     (
         "`[[schedule]]`",

@@ -54,7 +54,11 @@ fn follow(
     for (branch, destination) in branches(view, row) {
         let next = match destination {
             Destination::Number(number) => view.number(*number),
-            Destination::Trunk(_) | Destination::User(_) | Destination::Plan(_) | Destination::Announcement(_) => None,
+            Destination::Trunk(_)
+            | Destination::User(_)
+            | Destination::Plan(_)
+            | Destination::Announcement(_)
+            | Destination::Stream(_) => None,
         };
         let leads = match next {
             Some(next) => left > 0 && follow(view, next, attempt, found, left - 1, numbers),
@@ -86,6 +90,7 @@ fn is_end(row: &Number, destination: &Destination, attempt: &Attempt) -> bool {
             Destination::User(name) => {
                 calls(row.number) && matches!(&attempt.target, super::Target::User(user) if user.name == *name)
             }
+            Destination::Stream(name) => calls(row.number) && attempt.target.stream() == Some(name),
             Destination::Announcement(name) => calls(row.number) && attempt.target.announcement() == Some(name),
             Destination::Plan(name) => calls(row.number) && attempt.plan.as_ref() == Some(name),
             Destination::Number(number) => calls(*number),

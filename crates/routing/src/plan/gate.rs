@@ -91,7 +91,7 @@ pub(super) fn owner<'v>(view: &'v View, row: &'v Number) -> Option<&'v Name> {
     row.account.as_ref().or_else(|| match &row.to {
         Destination::Trunk(name) => view.trunk(name)?.account.as_ref(),
         Destination::User(name) => view.user(name)?.account.as_ref(),
-        Destination::Number(_) | Destination::Plan(_) | Destination::Announcement(_) => None,
+        Destination::Number(_) | Destination::Plan(_) | Destination::Announcement(_) | Destination::Stream(_) => None,
     })
 }
 

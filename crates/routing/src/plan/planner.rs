@@ -258,7 +258,9 @@ impl<'a> Planner<'a> {
         let of_trunk = || match &row.to {
             Destination::Trunk(name) => self.view.trunk(name)?.ingress.as_ref()?.plan.as_deref(),
             Destination::User(name) => self.view.user(name)?.plan.as_deref(),
-            Destination::Number(_) | Destination::Plan(_) | Destination::Announcement(_) => None,
+            Destination::Number(_) | Destination::Plan(_) | Destination::Announcement(_) | Destination::Stream(_) => {
+                None
+            }
         };
         self.plan_of_account(row.account.as_ref()).or_else(of_trunk).or_else(|| self.plan_of_origin())
     }
@@ -325,6 +327,11 @@ impl<'a> Planner<'a> {
             Destination::User(user) => self.push_user(user, &text(row.number), led),
             Destination::Announcement(name) => {
                 let trunk = Trunk::of_announcement(name, gate::owner(self.view, row).cloned());
+                self.push(Target::Trunk(trunk.into()), &text(row.number), None, Prefix::EMPTY, led);
+                Ok(())
+            }
+            Destination::Stream(name) => {
+                let trunk = Trunk::of_stream(name, gate::owner(self.view, row).cloned());
                 self.push(Target::Trunk(trunk.into()), &text(row.number), None, Prefix::EMPTY, led);
                 Ok(())
             }

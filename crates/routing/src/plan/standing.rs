@@ -96,7 +96,11 @@ fn ways(view: &View, row: &Number, attempt: &Attempt, way: &mut Way, found: &mut
         way.push((row.number, branch));
         let next = match destination {
             Destination::Number(number) => view.number(*number),
-            Destination::Trunk(_) | Destination::User(_) | Destination::Plan(_) | Destination::Announcement(_) => None,
+            Destination::Trunk(_)
+            | Destination::User(_)
+            | Destination::Plan(_)
+            | Destination::Announcement(_)
+            | Destination::Stream(_) => None,
         };
         match next {
             Some(next) if way.len() < MAX_CHAIN && way.iter().all(|(number, _)| *number != next.number) => {
@@ -118,6 +122,7 @@ fn leads_to(row: &Number, destination: &Destination, attempt: &Attempt) -> bool 
             attempt.plan.is_none() && attempt.target.trunk().is_some_and(|trunk| trunk.name == *name)
         }
         Destination::User(name) => matches!(&attempt.target, super::Target::User(user) if user.name == *name),
+        Destination::Stream(name) => attempt.target.stream() == Some(name),
         Destination::Announcement(name) => attempt.target.announcement() == Some(name),
         Destination::Plan(name) => *attempt.called == *row.number.to_string() && attempt.plan.as_ref() == Some(name),
         Destination::Number(number) => *attempt.called == *number.to_string(),

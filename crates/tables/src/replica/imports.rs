@@ -90,6 +90,7 @@ pub(crate) fn heads(engine: &Engine, import: RequestId, pieces: u32) -> Result<C
             | Head::Ported(_)
             | Head::Dno(_)
             | Head::Lookup(_)
+            | Head::Stream(_)
             | Head::Screen(_)
             | Head::Exchange(_)
             | Head::Webhook(_) => None,
@@ -169,6 +170,7 @@ enum Head {
     Schedule(IgnoredAny),
     Dno(IgnoredAny),
     Lookup(IgnoredAny),
+    Stream(IgnoredAny),
 }
 
 fn key(import: RequestId, piece: u32) -> Vec<u8> {

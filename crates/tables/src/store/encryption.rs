@@ -16,11 +16,12 @@ const KEY_ID: &[u8] = b"encryption";
 /// The column families that hold secrets.
 const FAMILIES: [Family; 5] = [Family::Rows, Family::Changes, Family::Log, Family::Staged, Family::Cluster];
 /// The JSON tags of the rows for which [`has_secrets`] is true.
-const SECRET_TAGS: [&[u8]; 4] = [b"\"Account\":", b"\"Trunk\":", b"\"User\":", b"\"Webhook\":"];
+const SECRET_TAGS: [&[u8]; 6] =
+    [b"\"Account\":", b"\"Trunk\":", b"\"User\":", b"\"Webhook\":", b"\"Lookup\":", b"\"Stream\":"];
 
 /// Whether the rows of a table may hold passwords, their hashes, signing keys or URLs with credentials.
 pub(crate) const fn has_secrets(kind: Kind) -> bool {
-    matches!(kind, Kind::Account | Kind::Trunk | Kind::User | Kind::Webhook | Kind::Lookup)
+    matches!(kind, Kind::Account | Kind::Trunk | Kind::User | Kind::Webhook | Kind::Lookup | Kind::Stream)
 }
 
 /// Whether a value must be encrypted. Rates and ported numbers are left as they are, so that they still compress.

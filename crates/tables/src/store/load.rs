@@ -60,6 +60,7 @@ pub(crate) fn count(tables: &Tables) -> u64 {
         tables.dno().len(),
         tables.screens().len(),
         tables.webhooks().len(),
+        tables.streams().len(),
         tables.zones().len(),
         tables.states().len(),
         tables.bands().len(),

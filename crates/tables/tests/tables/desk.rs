@@ -121,6 +121,10 @@ to = "EUR"
 rate = "0.9213"
 since = "2026-01-01T00:00:00Z"
 
+[[stream]]
+name = "agent"
+url = "wss://agent.example/calls"
+
 [[webhook]]
 name = "portal"
 url = "https://portal.example/events"
