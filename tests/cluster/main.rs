@@ -29,6 +29,7 @@ mod invoices;
 mod ladder;
 mod limits;
 mod lookups;
+mod media_services;
 mod newer;
 mod nights;
 mod overload;

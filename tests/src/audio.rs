@@ -3,12 +3,18 @@
 //! Audio received over G.711 is exactly the sent audio after one encode and one decode. The reference is therefore
 //! companded here, and every sample must be equal: an approximate match proves nothing.
 
+mod g711;
+mod tones;
+
+pub use g711::G711;
+pub use tones::{key_frequencies, tone, tone_digits, tone_sample, tone_share};
+
 use std::path::Path;
 
 /// Samples per second.
 pub const RATE: usize = 8_000;
 /// Samples in the usual packet of 20 ms.
-const FRAME: usize = 160;
+pub const FRAME: usize = 160;
 /// How far a jitter buffer may shift what follows: it drops or repeats whole frames when the machine stutters.
 const SHIFT: usize = 10 * FRAME;
 

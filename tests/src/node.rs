@@ -57,6 +57,12 @@ impl<'lab> Node<'lab> {
         Self::start_from(lab, tables, &format!("{config}\n{more}"))
     }
 
+    /// [`Node::start`], with further lines in its `[media]`.
+    #[track_caller]
+    pub fn start_with_media(lab: &'lab Lab, tables: &Tables, media: &str) -> Self {
+        Self::start_from(lab, tables, &config(lab, 60).replacen("[media]\n", &format!("[media]\n{media}\n"), 1))
+    }
+
     /// Starts a node on whatever the lab's data directory holds, and applies no tables. CDRs of any age are kept.
     #[track_caller]
     pub fn start_on_existing_data(lab: &'lab Lab) -> Self {
