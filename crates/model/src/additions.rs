@@ -191,6 +191,8 @@ const ADDITIONS: &[Addition] = &[
     },
     Addition { column: "lookup", since: 12, is_used: |row| matches!(row, Row::Lookup(_)) },
     Addition { column: "trust_rn", since: 12, is_used: |row| matches!(row, Row::Trunk(row) if row.trust_rn.is_some()) },
+    Addition { column: "record", since: 13, is_used: |row| records(row, |recording| recording.record) },
+    Addition { column: "siprec", since: 13, is_used: |row| records(row, |recording| recording.siprec.is_some()) },
     Addition { column: "location", since: 12, is_used: has_location },
     Addition { column: "test", since: 12, is_used: |row| has_emergency(row, |entry| entry.test) },
     Addition {
@@ -271,6 +273,12 @@ fn uses_announcement(row: &Row) -> bool {
 /// Whether a screen has an emergency number that `fits`.
 fn has_emergency(row: &Row, fits: fn(&crate::Emergency) -> bool) -> bool {
     matches!(row, Row::Screen(screen) if screen.emergency.iter().any(fits))
+}
+
+fn records(row: &Row, fits: fn(&crate::Recording) -> bool) -> bool {
+    matches!(row, Row::Trunk(trunk) if trunk.recording.as_deref().is_some_and(fits))
+        || matches!(row, Row::User(user) if user.recording.as_deref().is_some_and(fits))
+        || matches!(row, Row::Number(number) if number.recording.as_deref().is_some_and(fits))
 }
 
 fn has_location(row: &Row) -> bool {

@@ -18,6 +18,7 @@ mod numbering;
 mod pieces;
 mod portable;
 mod preview;
+mod recording;
 mod routes;
 mod rules;
 mod schedule;

@@ -412,6 +412,7 @@ fn number(to: &mut Section, row: &Number) {
     }
     to.unless("ring_seconds", row.ring_seconds.unwrap_or(0), 0);
     to.optional("emergency_address", row.emergency_address.as_ref());
+    recording(to, row.recording.as_deref());
 }
 
 fn user(to: &mut Section, row: &User) {
@@ -425,6 +426,15 @@ fn user(to: &mut Section, row: &User) {
     to.optional("extension", row.extension.as_ref());
     to.unless("channels", row.channels, User::CHANNELS);
     to.optional("srtp", Some(row.srtp).filter(|srtp| *srtp != Srtp::Off));
+    recording(to, row.recording.as_deref());
+}
+
+fn recording(to: &mut Section, row: Option<&crate::Recording>) {
+    let Some(row) = row else { return };
+    to.unless("record", row.record, false);
+    to.optional("siprec", row.siprec.as_ref());
+    to.unless("record_required", row.record_required, false);
+    to.optional("record_notice", row.record_notice.as_ref());
 }
 
 fn screen(to: &mut Section, row: &Screen) {

@@ -48,7 +48,7 @@ pub use rows::{
     Name, Number, Numbering, Order, PlanHead, Ported, Price, Rate, Redirect, Referral, Registration, RequestUri, Route,
     RouteTrunk, Screen, Short, Srtp, Transport, Trunk, User, Webhook, WebhookSecret, WithoutLeader, WithoutLedger,
 };
-pub use rows::{Announcement, Announcements};
+pub use rows::{Announcement, Announcements, Recording};
 pub use rows::{Attestation, Redress, Stir, Verification};
 pub use rows::{Band, Round, Rounding, Zone};
 pub use rows::{Bundle, Coverage, Fee, FeeUnit, Invoicing};

@@ -16,6 +16,7 @@ mod lookup;
 mod number;
 mod numbering;
 mod plan;
+mod recording;
 mod rounding;
 mod schedule;
 mod screen;
@@ -41,6 +42,7 @@ pub use lookup::{Lookup, LookupCalls, LookupFallback, LookupResult, LookupServer
 pub use number::{ByReason, Destination, MAX_CHAIN, Number, Ported};
 pub use numbering::{BadExtension, Dials, Extension, Format, Identity, Numbering, RequestUri, Short};
 pub use plan::{Order, PlanHead, Route, RouteTrunk};
+pub use recording::Recording;
 pub use rounding::{Round, Rounding};
 pub use schedule::{RowAction, Schedule, ScheduledChange};
 pub use screen::{Emergency, Redress, Screen};

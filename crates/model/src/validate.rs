@@ -247,6 +247,7 @@ impl Rules<'_> {
         let key = RowKey::User(row.name.clone());
         self.refer(&key, "account", Kind::Account, row.account.as_ref());
         self.user_domain(&key, row);
+        self.recording(&key, row.recording.as_deref());
         self.refer(&key, "plan", Kind::Plan, row.plan.as_ref());
     }
 
@@ -255,6 +256,17 @@ impl Rules<'_> {
             if let Some(to) = &row.on_disconnect {
                 self.destination(&RowKey::Stream(row.name.clone()), "on_disconnect", to);
             }
+        }
+    }
+
+    fn recording(&mut self, key: &RowKey, recording: Option<&crate::Recording>) {
+        let Some(recording) = recording else { return };
+        self.refer(key, "record_notice", Kind::Announcement, recording.record_notice.as_ref());
+        self.refer(key, "siprec", Kind::Trunk, recording.siprec.as_ref());
+        let recorder = recording.siprec.as_ref().and_then(|name| self.tables.trunks().get(name));
+        if let Some(trunk) = recorder.filter(|trunk| !trunk.has_gateways()) {
+            let what = format!("`siprec` names trunk `{}`, which has no gateway", trunk.name);
+            self.fault(key.clone(), "siprec", what, "list the recorder's addresses in its [trunk.egress] `gateways`");
         }
     }
 

@@ -3,6 +3,7 @@
 use super::fields::Fields;
 use super::location::location;
 use super::numbering::numbering;
+use super::recording::recording;
 use super::value::{
     Problem, Read, Value, currency, destination, e164, flag, list, money, name, parsed, prefix, price, set, text,
     whole, word, words,
@@ -161,6 +162,7 @@ pub(super) fn user(fields: &mut Fields<'_, '_>) -> Option<Row> {
         srtp: fields.get("srtp", |value| word(value, Srtp::of_word, Srtp::WORDS)).unwrap_or_default(),
         extension: fields.get("extension", extension),
         location: location(fields),
+        recording: recording(fields),
         numbering: numbering(fields),
         channels: fields.get("channels", |value| whole(value, 0..=u32::MAX)).unwrap_or(User::CHANNELS),
         name: name?,
@@ -239,6 +241,7 @@ pub(super) fn number(fields: &mut Fields<'_, '_>) -> Option<Row> {
         emergency_address: fields.get("emergency_address", |value| words(value).map(|text| text.to_string())),
         by_reason: by_reason(fields),
         location: location(fields),
+        recording: recording(fields),
         number: number?,
         to: to?,
     };

@@ -37,6 +37,7 @@ pub(super) fn trunk(fields: &mut Fields<'_, '_>) -> Option<Row> {
         codecs: fields.get("codecs", codecs).unwrap_or_default(),
         transcode: fields.get("transcode", flag).unwrap_or_default(),
         dtmf: fields.get("dtmf", |value| word(value, Dtmf::of_word, Dtmf::WORDS)),
+        recording: super::recording::recording(fields),
         session_expires: fields.get("session_expires", session_expires).unwrap_or(Trunk::SESSION_EXPIRES),
         redirect: fields.get("redirect", |value| word(value, Redirect::of_word, Redirect::WORDS)).unwrap_or_default(),
         refer: fields.get("refer", |value| word(value, Referral::of_word, Referral::WORDS)).unwrap_or_default(),

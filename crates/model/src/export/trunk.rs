@@ -18,6 +18,7 @@ pub(super) fn write(to: &mut Section, row: &Trunk) {
     to.list("codecs", &row.codecs);
     to.unless("transcode", row.transcode, false);
     to.optional("dtmf", row.dtmf);
+    super::recording(to, row.recording.as_deref());
     to.unless("session_expires", row.session_expires, Trunk::SESSION_EXPIRES);
     to.text("redirect", row.redirect);
     to.text("refer", row.refer);

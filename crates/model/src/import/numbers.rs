@@ -108,6 +108,7 @@ impl List for NumberList {
             let row = Arc::make_mut(row);
             row.external_id.clone_from(&was.external_id);
             row.location.clone_from(&was.location);
+            row.recording.clone_from(&was.recording);
             for column in &self.silent {
                 match *column {
                     ACCOUNT => row.account.clone_from(&was.account),
@@ -260,6 +261,7 @@ impl NumberForm {
             ring_seconds: ring_seconds?,
             emergency_address: emergency_address?,
             location: None,
+            recording: None,
             by_reason: (by_reason != ByReason::default()).then(|| by_reason.into()),
         })
     }

@@ -108,11 +108,12 @@ impl List for UserList {
                 user.realm.clone_from(&was.realm);
             }
             user.external_id.clone_from(&was.external_id);
-            // The digest algorithm, numbering, location and SRTP settings have no columns, so they are kept.
+            // The digest algorithm, numbering, location, recording and SRTP settings have no columns, so they are kept.
             user.digest = was.digest;
             user.numbering.clone_from(&was.numbering);
             user.srtp = was.srtp;
             user.location.clone_from(&was.location);
+            user.recording.clone_from(&was.recording);
             for column in &self.silent {
                 match *column {
                     ACCOUNT => user.account.clone_from(&was.account),
@@ -237,6 +238,7 @@ impl UserForm {
         let ha1 = Ha1::of_password(login, domain.unwrap_or(REALM), password.as_deref().unwrap_or_default());
         let user = User {
             location: None,
+            recording: None,
             external_id: None,
             realm: domain.map(Name::from),
             name: user,

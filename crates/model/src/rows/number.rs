@@ -89,6 +89,9 @@ pub struct Number {
     /// The address that is sent with emergency calls from this number.
     #[serde(default)]
     pub location: Option<Arc<Location>>,
+    /// How calls to this DID are recorded.
+    #[serde(default)]
+    pub recording: Option<Box<super::Recording>>,
 }
 
 impl Number {

@@ -139,6 +139,9 @@ pub struct Trunk {
     /// The peer's DTMF method, to and from which digits are converted. With `None` they pass unchanged.
     #[serde(default)]
     pub dtmf: Option<Dtmf>,
+    /// How the trunk's calls are recorded.
+    #[serde(default)]
+    pub recording: Option<Box<super::Recording>>,
     /// Session interval to request, in seconds (RFC 4028). At least 90, or 0 to request none.
     pub session_expires: u32,
     /// How 3xx responses from the trunk are handled.
@@ -208,6 +211,7 @@ impl Trunk {
             codecs: Vec::new(),
             transcode: false,
             dtmf: None,
+            recording: None,
             session_expires: Self::SESSION_EXPIRES,
             redirect: Redirect::default(),
             refer: Referral::default(),
@@ -283,10 +287,14 @@ impl Trunk {
         self.disabled || self.disabled_until.is_some_and(|until| at < until)
     }
 
+    pub(crate) fn has_gateways(&self) -> bool {
+        self.egress.as_ref().is_some_and(|egress| !egress.gateways.is_empty())
+    }
+
     /// Whether the trunk's calls may need the media engine, which rules out media bypass.
     #[must_use]
     pub const fn has_media_services(&self) -> bool {
-        self.transcode || self.dtmf.is_some()
+        self.transcode || self.dtmf.is_some() || self.recording.is_some()
     }
 
     /// The trunk's STIR/SHAKEN policy.

@@ -44,6 +44,9 @@ pub struct User {
     /// The address that is sent with the user's emergency calls, instead of that of its caller ID.
     #[serde(default)]
     pub location: Option<Arc<Location>>,
+    /// How the user's calls are recorded.
+    #[serde(default)]
+    pub recording: Option<Box<super::Recording>>,
 }
 
 impl User {

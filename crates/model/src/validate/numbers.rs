@@ -12,6 +12,7 @@ impl Rules<'_> {
             self.refer(&key, "account", Kind::Account, row.account.as_ref());
             row.destinations().for_each(|(field, to)| self.destination(&key, field, to));
             self.chain(&key, row);
+            self.recording(&key, row.recording.as_deref());
         }
     }
 

@@ -13,6 +13,7 @@ impl Rules<'_> {
         for trunk in self.trunk_rows() {
             let key = RowKey::Trunk(trunk.name.clone());
             self.refer(&key, "account", Kind::Account, trunk.account.as_ref());
+            self.recording(&key, trunk.recording.as_deref());
             let deck = trunk.egress.as_ref().and_then(|egress| egress.buy_deck.as_ref());
             self.refer(&key, "buy_deck", Kind::Deck, deck);
             let Some(ingress) = &trunk.ingress else { continue };

@@ -300,6 +300,7 @@ fn row() -> impl Strategy<Value = Row> {
                 ring_seconds,
                 emergency_address,
                 location: None,
+                recording: None,
             }
             .into(),
         )
@@ -310,6 +311,7 @@ fn row() -> impl Strategy<Value = Row> {
         let (digest, channels, srtp) = (Default::default(), 3, model::Srtp::Optional);
         let row = User {
             location: None,
+            recording: None,
             name,
             external_id: None,
             realm: None,
