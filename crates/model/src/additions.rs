@@ -206,6 +206,8 @@ const ADDITIONS: &[Addition] = &[
         is_used: |row| matches!(row, Row::Webhook(row) if row.events.contains(&crate::EventType::CallEmergency)),
     },
     Addition { column: "stream", since: 13, is_used: |row| matches!(row, Row::Stream(_)) },
+    Addition { column: "group", since: 13, is_used: |row| matches!(row, Row::Group(_)) },
+    Addition { column: "menu", since: 13, is_used: |row| matches!(row, Row::Menu(_)) },
 ];
 
 /// The conditions of a rate; none for other rows.
@@ -238,6 +240,8 @@ fn has_numbering(row: &Row) -> bool {
         | Row::Dno(_)
         | Row::Lookup(_)
         | Row::Stream(_)
+        | Row::Group(_)
+        | Row::Menu(_)
         | Row::Screen(_)
         | Row::Exchange(_)
         | Row::Webhook(_) => false,
@@ -304,6 +308,8 @@ fn wants_encryption(row: &Row) -> bool {
         | Row::Dno(_)
         | Row::Lookup(_)
         | Row::Stream(_)
+        | Row::Group(_)
+        | Row::Menu(_)
         | Row::Screen(_)
         | Row::Exchange(_)
         | Row::Webhook(_) => false,
@@ -322,6 +328,8 @@ fn wants_digest(row: &Row) -> bool {
         | Row::Dno(_)
         | Row::Lookup(_)
         | Row::Stream(_)
+        | Row::Group(_)
+        | Row::Menu(_)
         | Row::Screen(_)
         | Row::Exchange(_)
         | Row::Webhook(_) => None,

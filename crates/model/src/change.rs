@@ -104,6 +104,12 @@ impl Tables {
         if declares(Kind::Stream) {
             keys.extend(self.streams().keys().cloned().map(RowKey::Stream));
         }
+        if declares(Kind::Group) {
+            keys.extend(self.groups().keys().cloned().map(RowKey::Group));
+        }
+        if declares(Kind::Menu) {
+            keys.extend(self.menus().keys().cloned().map(RowKey::Menu));
+        }
         if declares(Kind::Webhook) {
             keys.extend(self.webhooks().keys().cloned().map(RowKey::Webhook));
         }

@@ -25,6 +25,7 @@ impl Row {
             Self::Exchange(_) | Self::Webhook(_) | Self::Schedule(_) | Self::Lookup(_) | Self::Stream(_) => {
                 mix.bytes(&self.written())
             }
+            Self::Group(_) | Self::Menu(_) => mix.bytes(&self.written()),
             Self::Zone(_) | Self::State(_) | Self::Band(_) | Self::Announcement(_) => mix.bytes(&self.written()),
         }
         mix.0
@@ -66,6 +67,8 @@ impl Row {
             | Self::Dno(_)
             | Self::Lookup(_)
             | Self::Stream(_)
+            | Self::Group(_)
+            | Self::Menu(_)
             | Self::Screen(_)
             | Self::Schedule(_) => {
                 return Cow::Borrowed(self);

@@ -14,6 +14,7 @@ mod invoicing;
 pub(crate) mod json;
 mod location;
 mod lookup;
+mod menu;
 mod numbering;
 mod pieces;
 mod portable;
@@ -184,10 +185,7 @@ impl Document {
                     let what = format!("`{name}` is managed by the cluster and cannot be applied");
                     source.report(key.span(), what, "remove it; nodes are configured in their node.toml".into());
                 }
-                "account" | "deck" | "plan" | "trunk" | "number" | "user" | "ported" | "screen" | "exchange"
-                | "webhook" | "zone" | "state" | "band" | "announcement" | "schedule" | "dno" | "lookup" | "stream" => {
-                    self.read_rows(source, name, value);
-                }
+                _ if DOCUMENT_KEYS.contains(&name) => self.read_rows(source, name, value),
                 _ => match WITHIN.iter().find(|(within, _)| *within == name) {
                     Some((_, heading)) => {
                         let what = format!("`{name}` is outside any table");
@@ -255,6 +253,8 @@ impl Document {
             Kind::Exchange => self.add(source, routes::exchange(&mut fields), fields),
             Kind::Webhook => self.add(source, webhook::webhook(&mut fields), fields),
             Kind::Stream => self.add(source, stream::stream(&mut fields), fields),
+            Kind::Group => self.add(source, menu::group(&mut fields), fields),
+            Kind::Menu => self.add(source, menu::menu(&mut fields), fields),
             Kind::Zone => self.add(source, zones::zone(&mut fields), fields),
             Kind::State => self.add(source, zones::state(&mut fields), fields),
             Kind::Announcement => self.add(source, announcement::announcement(&mut fields), fields),
@@ -310,7 +310,7 @@ const WITHIN: [(&str, &str); 7] = [
     ("emergency", "[[screen.emergency]]"),
 ];
 
-const DOCUMENT_KEYS: [&str; 18] = [
+const DOCUMENT_KEYS: [&str; 20] = [
     "account",
     "trunk",
     "plan",
@@ -323,6 +323,8 @@ const DOCUMENT_KEYS: [&str; 18] = [
     "screen",
     "webhook",
     "stream",
+    "group",
+    "menu",
     "zone",
     "state",
     "band",

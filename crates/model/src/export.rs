@@ -1,5 +1,6 @@
 //! Exports the tables as TOML, in a stable order. Default values are omitted.
 
+mod menu;
 mod rules;
 mod trunk;
 
@@ -37,6 +38,8 @@ fn write_row(text: &mut String, row: &Row) {
         | Kind::Dno
         | Kind::Lookup
         | Kind::Stream
+        | Kind::Group
+        | Kind::Menu
         | Kind::Screen
         | Kind::Exchange
         | Kind::Webhook) => kind.as_str(),
@@ -175,6 +178,8 @@ pub(crate) fn sections(row: &Row) -> Vec<Section> {
         Row::Dno(number) => section.text("number", number),
         Row::Exchange(row) => exchange(&mut section, row),
         Row::Stream(row) => stream(&mut section, row),
+        Row::Group(row) => menu::group(&mut section, row),
+        Row::Menu(row) => menu::menu(&mut section, row),
         Row::Webhook(row) => webhook(&mut section, row),
         Row::Lookup(row) => lookup(&mut section, row),
         Row::Schedule(row) => schedule(&mut section, row),

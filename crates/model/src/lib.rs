@@ -55,6 +55,7 @@ pub use rows::{Bundle, Coverage, Fee, FeeUnit, Invoicing};
 pub use rows::{CivicPart, Location, Lookup, LookupCalls, LookupFallback, LookupResult, LookupServer};
 pub use rows::{Detector, Fraud, FraudAction, FraudLimit, FraudPeriod};
 pub use rows::{EarlyMedia, Hold, LateOffer, Login, Prack};
+pub use rows::{Group, Menu, MenuOption, OpeningHours, Ring};
 pub use rows::{RowAction, Schedule, ScheduledChange};
 pub use tables::Tables;
 

@@ -3,8 +3,8 @@
 use crate::digits::{E164, Prefix};
 use crate::qualifier::Qualifier;
 use crate::rows::{
-    Account, Announcement, Band, Currency, Deck, Exchange, Lookup, Name, Number, PlanHead, Ported, Price, Rate, Route,
-    Schedule, Screen, Stream, Trunk, User, Webhook, Zone, words,
+    Account, Announcement, Band, Currency, Deck, Exchange, Group, Lookup, Menu, Name, Number, PlanHead, Ported, Price,
+    Rate, Route, Schedule, Screen, Stream, Trunk, User, Webhook, Zone, words,
 };
 use clock::Wall;
 use serde::{Deserialize, Serialize};
@@ -54,6 +54,10 @@ words! {
         Lookup = "lookup",
         /// `[[stream]]`.
         Stream = "stream",
+        /// `[[group]]`.
+        Group = "group",
+        /// `[[menu]]`.
+        Menu = "menu",
     }
 }
 
@@ -114,6 +118,10 @@ pub enum Row {
     Lookup(Arc<Lookup>),
     /// A WebSocket service that takes calls.
     Stream(Arc<Stream>),
+    /// A ring group.
+    Group(Arc<Group>),
+    /// A voice menu.
+    Menu(Arc<Menu>),
 }
 
 impl Row {
@@ -127,6 +135,8 @@ impl Row {
             Self::Number(row) => row.account.as_ref(),
             Self::User(row) => row.account.as_ref(),
             Self::Webhook(row) => row.account.as_ref(),
+            Self::Group(row) => row.account.as_ref(),
+            Self::Menu(row) => row.account.as_ref(),
             _ => None,
         }
     }
@@ -169,6 +179,8 @@ impl Row {
             Self::Screen(row) => RowKey::Screen(row.name.clone()),
             Self::Exchange(row) => RowKey::Exchange { from: row.from, to: row.to, since: row.since },
             Self::Stream(row) => RowKey::Stream(row.name.clone()),
+            Self::Group(row) => RowKey::Group(row.name.clone()),
+            Self::Menu(row) => RowKey::Menu(row.name.clone()),
             Self::Webhook(row) => RowKey::Webhook(row.name.clone()),
             Self::Zone(row) => RowKey::Zone(row.name.clone()),
             Self::State(row) => RowKey::State(row.name.clone()),
@@ -250,6 +262,10 @@ pub enum RowKey {
     Lookup(Name),
     /// A stream, by name.
     Stream(Name),
+    /// A ring group, by name.
+    Group(Name),
+    /// A menu, by name.
+    Menu(Name),
 }
 
 impl Price {
@@ -278,6 +294,8 @@ impl RowKey {
             Self::Screen(_) => Kind::Screen,
             Self::Exchange { .. } => Kind::Exchange,
             Self::Stream(_) => Kind::Stream,
+            Self::Group(_) => Kind::Group,
+            Self::Menu(_) => Kind::Menu,
             Self::Webhook(_) => Kind::Webhook,
             Self::Zone(_) => Kind::Zone,
             Self::State(_) => Kind::State,
@@ -301,6 +319,7 @@ impl RowKey {
             Self::Webhook(name) | Self::Announcement(name) | Self::Schedule(name) | Self::Lookup(name) => {
                 bytes.extend_from_slice(name.as_bytes())
             }
+            Self::Group(name) | Self::Menu(name) => bytes.extend_from_slice(name.as_bytes()),
             Self::Zone(name) | Self::State(name) | Self::Band(name) => bytes.extend_from_slice(name.as_bytes()),
             Self::Number(number) | Self::Ported(number) | Self::Dno(number) => {
                 bytes.extend_from_slice(&number.digits().word().to_be_bytes());
@@ -342,6 +361,8 @@ impl RowKey {
             Kind::User => Self::User(name()?),
             Kind::Screen => Self::Screen(name()?),
             Kind::Stream => Self::Stream(name()?),
+            Kind::Group => Self::Group(name()?),
+            Kind::Menu => Self::Menu(name()?),
             Kind::Webhook => Self::Webhook(name()?),
             Kind::Zone => Self::Zone(name()?),
             Kind::State => Self::State(name()?),
@@ -396,6 +417,8 @@ const KINDS: [Kind; Kind::WORDS.len()] = [
     Kind::Schedule,
     Kind::Lookup,
     Kind::Stream,
+    Kind::Group,
+    Kind::Menu,
 ];
 
 /// The first byte of a key. It is stored on disk, so a letter must never change its meaning.
@@ -414,6 +437,8 @@ pub(crate) const fn tag(kind: Kind) -> u8 {
         Kind::Screen => b'S',
         Kind::Exchange => b'X',
         Kind::Stream => b'V',
+        Kind::Group => b'G',
+        Kind::Menu => b'I',
         Kind::Webhook => b'W',
         Kind::Zone => b'Z',
         Kind::State => b'J',
@@ -455,7 +480,7 @@ impl fmt::Display for RowKey {
             Self::Account(name) | Self::Deck(name) | Self::Plan(name) | Self::Schedule(name) => f.write_str(name),
             Self::Trunk(name) | Self::User(name) | Self::Screen(name) | Self::Webhook(name) => f.write_str(name),
             Self::Zone(name) | Self::State(name) | Self::Band(name) | Self::Announcement(name) => f.write_str(name),
-            Self::Lookup(name) | Self::Stream(name) => f.write_str(name),
+            Self::Lookup(name) | Self::Stream(name) | Self::Group(name) | Self::Menu(name) => f.write_str(name),
             Self::Number(number) | Self::Ported(number) | Self::Dno(number) => write!(f, "{number}"),
             Self::Rate { deck, prefix, from, qualifier } => {
                 write!(f, "{deck} {prefix:?}")?;

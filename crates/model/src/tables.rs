@@ -22,8 +22,8 @@ use crate::digits::E164;
 use crate::error::Error;
 use crate::row::{Row, RowKey};
 use crate::rows::{
-    Account, Announcement, Band, Currency, Exchange, Lookup, Name, Number, Ported, Price, Schedule, Screen, Stream,
-    Trunk, User, Webhook, Zone,
+    Account, Announcement, Band, Currency, Exchange, Group, Lookup, Menu, Name, Number, Ported, Price, Schedule,
+    Screen, Stream, Trunk, User, Webhook, Zone,
 };
 use clock::Wall;
 use rust_decimal::Decimal;
@@ -49,6 +49,8 @@ pub struct Tables {
     screens: Arc<BTreeMap<Name, Arc<Screen>>>,
     exchanges: Arc<BTreeMap<ExchangeKey, Exchange>>,
     streams: Arc<BTreeMap<Name, Arc<Stream>>>,
+    groups: Arc<BTreeMap<Name, Arc<Group>>>,
+    menus: Arc<BTreeMap<Name, Arc<Menu>>>,
     webhooks: Arc<BTreeMap<Name, Arc<Webhook>>>,
     zones: Arc<BTreeMap<Name, Arc<Zone>>>,
     states: Arc<BTreeMap<Name, Arc<Zone>>>,
@@ -117,6 +119,18 @@ impl Tables {
     #[must_use]
     pub fn streams(&self) -> &BTreeMap<Name, Arc<Stream>> {
         &self.streams
+    }
+
+    /// The ring groups by name.
+    #[must_use]
+    pub fn groups(&self) -> &BTreeMap<Name, Arc<Group>> {
+        &self.groups
+    }
+
+    /// The menus by name.
+    #[must_use]
+    pub fn menus(&self) -> &BTreeMap<Name, Arc<Menu>> {
+        &self.menus
     }
 
     /// The webhooks by name.
@@ -212,6 +226,8 @@ impl Tables {
             RowKey::Dno(number) => self.dno.contains(*number).then_some(Row::Dno(*number)),
             RowKey::Screen(name) => self.screens.get(name).cloned().map(Row::Screen),
             RowKey::Stream(name) => self.streams.get(name).cloned().map(Row::Stream),
+            RowKey::Group(name) => self.groups.get(name).cloned().map(Row::Group),
+            RowKey::Menu(name) => self.menus.get(name).cloned().map(Row::Menu),
             RowKey::Webhook(name) => self.webhooks.get(name).cloned().map(Row::Webhook),
             RowKey::Zone(name) => self.zones.get(name).cloned().map(Row::Zone),
             RowKey::State(name) => self.states.get(name).cloned().map(Row::State),
@@ -248,6 +264,8 @@ impl Tables {
             .chain(self.schedules.values().cloned().map(Row::Schedule))
             .chain(self.lookups.values().cloned().map(Row::Lookup))
             .chain(self.streams.values().cloned().map(Row::Stream))
+            .chain(self.groups.values().cloned().map(Row::Group))
+            .chain(self.menus.values().cloned().map(Row::Menu))
     }
 
     /// A copy without the tables that may be large.
@@ -325,6 +343,8 @@ impl Tables {
             Row::Dno(number) => Arc::make_mut(&mut self.dno).put(number),
             Row::Screen(row) => drop(Arc::make_mut(&mut self.screens).insert(row.name.clone(), row)),
             Row::Stream(row) => drop(Arc::make_mut(&mut self.streams).insert(row.name.clone(), row)),
+            Row::Group(row) => drop(Arc::make_mut(&mut self.groups).insert(row.name.clone(), row)),
+            Row::Menu(row) => drop(Arc::make_mut(&mut self.menus).insert(row.name.clone(), row)),
             Row::Webhook(row) => drop(Arc::make_mut(&mut self.webhooks).insert(row.name.clone(), row)),
             Row::Zone(row) => drop(Arc::make_mut(&mut self.zones).insert(row.name.clone(), row)),
             Row::State(row) => drop(Arc::make_mut(&mut self.states).insert(row.name.clone(), row)),
@@ -393,6 +413,8 @@ impl Tables {
             RowKey::Dno(number) => Arc::make_mut(&mut self.dno).delete(*number),
             RowKey::Screen(name) => drop(Arc::make_mut(&mut self.screens).remove(name)),
             RowKey::Stream(name) => drop(Arc::make_mut(&mut self.streams).remove(name)),
+            RowKey::Group(name) => drop(Arc::make_mut(&mut self.groups).remove(name)),
+            RowKey::Menu(name) => drop(Arc::make_mut(&mut self.menus).remove(name)),
             RowKey::Webhook(name) => drop(Arc::make_mut(&mut self.webhooks).remove(name)),
             RowKey::Zone(name) => drop(Arc::make_mut(&mut self.zones).remove(name)),
             RowKey::State(name) => drop(Arc::make_mut(&mut self.states).remove(name)),

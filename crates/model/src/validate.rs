@@ -6,6 +6,7 @@ mod decks;
 mod destructive;
 mod domains;
 mod focus;
+mod menus;
 mod numbering;
 mod numbers;
 mod routes;
@@ -63,6 +64,7 @@ impl Tables {
         self.screens().values().for_each(|row| rules.screen(row));
         rules.webhooks();
         rules.streams();
+        rules.groups_and_menus();
         rules.schedules();
         rules.lookups();
         rules.announcements();
@@ -171,6 +173,8 @@ impl Rules<'_> {
             Kind::User => tables.users().contains_key(name),
             Kind::Screen => tables.screens().contains_key(name),
             Kind::Stream => tables.streams().contains_key(name),
+            Kind::Group => tables.groups().contains_key(name),
+            Kind::Menu => tables.menus().contains_key(name),
             Kind::Webhook => tables.webhooks().contains_key(name),
             Kind::Zone => tables.zones().contains_key(name),
             Kind::State => tables.states().contains_key(name),
@@ -201,6 +205,8 @@ impl Rules<'_> {
             Kind::User => Box::new(tables.users().keys()),
             Kind::Screen => Box::new(tables.screens().keys()),
             Kind::Stream => Box::new(tables.streams().keys()),
+            Kind::Group => Box::new(tables.groups().keys()),
+            Kind::Menu => Box::new(tables.menus().keys()),
             Kind::Webhook => Box::new(tables.webhooks().keys()),
             Kind::Zone => Box::new(tables.zones().keys()),
             Kind::State => Box::new(tables.states().keys()),

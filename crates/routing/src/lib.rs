@@ -13,6 +13,8 @@ pub mod view;
 
 pub use caller_id::CallerId;
 pub use exhausted::ExhaustedVendors;
-pub use plan::{Attempt, BillTo, Candidate, Forwarder, Hints, Missed, Origin, Plan, Query, Refusal, Target};
+pub use plan::{
+    Answered, Attempt, BillTo, Candidate, Forwarder, Hints, Member, Missed, Origin, Plan, Query, Refusal, Target,
+};
 pub use quality::Quality;
 pub use view::{Sale, Touched, View};

@@ -15,7 +15,7 @@ pub use advice::advice;
 pub use forwarders::Forwarder;
 pub(crate) use forwarders::forwarders;
 pub use gate::is_well_known_emergency;
-pub(crate) use planner::plan;
+pub(crate) use planner::{onward, plan};
 pub use replay::{Made, Tried, replay};
 pub use repriced::repriced;
 pub use standing::Missed;
@@ -26,7 +26,7 @@ use crate::quality::Quality;
 use crate::view::Sale;
 use clock::Wall;
 use model::digits::{E164, Prefix};
-use model::{Destination, Name, Number, Numbering, Ported, Trunk, User};
+use model::{Destination, Name, Number, Numbering, Ported, Ring, Trunk, User};
 use rating::Role;
 use smallvec::SmallVec;
 use std::fmt;
@@ -172,6 +172,18 @@ impl Target {
         }
     }
 
+    /// Whether the switch answers the call itself.
+    #[must_use]
+    pub fn is_local_party(&self) -> bool {
+        self.trunk().is_some_and(|trunk| trunk.is_local_party())
+    }
+
+    /// The name of the menu, if the target is one.
+    #[must_use]
+    pub fn menu(&self) -> Option<&str> {
+        self.trunk()?.menu()
+    }
+
     /// The name of the stream, if the target is one.
     #[must_use]
     pub fn stream(&self) -> Option<&str> {
@@ -200,6 +212,7 @@ impl fmt::Display for Target {
         match self {
             Self::Trunk(trunk) if let Some(name) = trunk.announcement() => write!(f, "announcement {name}"),
             Self::Trunk(trunk) if let Some(name) = trunk.stream() => write!(f, "stream {name}"),
+            Self::Trunk(trunk) if let Some(name) = trunk.menu() => write!(f, "menu {name}"),
             Self::Trunk(trunk) => write!(f, "trunk {}", trunk.name),
             Self::Registered(trunk) => write!(f, "registered {}", trunk.name),
             Self::User(user) => write!(f, "user {}", user.name),
@@ -229,6 +242,28 @@ pub struct Attempt {
     pub caller: CallerId,
     /// [`Hints::ported`], by which that number is rated.
     pub ported: Option<Ported>,
+    /// The member of a ring group that this attempt calls.
+    pub member: Option<Arc<Member>>,
+}
+
+/// One member of a ring group. Its attempts are consecutive, and are alternatives to each other.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Member {
+    /// The name of the group.
+    pub group: Name,
+    /// The member's position in the group, from 0.
+    pub index: u32,
+    /// How the group calls its members.
+    pub ring: Ring,
+}
+
+/// The leg to a menu or stream that has answered a call, from which the call can continue to another destination.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Answered {
+    /// The DID that led there. Its owner pays for the onward leg.
+    pub number: E164,
+    /// The accounts that pay for the answered leg. They keep paying for the onward leg.
+    pub payer: BillTo,
 }
 
 /// The account that pays for a leg, and the number that it asked for.
@@ -255,6 +290,19 @@ impl BillTo {
 }
 
 impl Attempt {
+    /// The name of the ring group, if this attempt rings at the same time as those of the group's other members.
+    #[must_use]
+    pub fn parallel_group(&self) -> Option<&Name> {
+        self.member.as_deref().filter(|member| member.ring == Ring::All).map(|member| &member.group)
+    }
+
+    /// What is needed to continue the call after this attempt has answered it. `originator` is the account that placed
+    /// the call, or empty. `None` unless a DID led here.
+    #[must_use]
+    pub fn answered(&self, originator: &str) -> Option<Answered> {
+        Some(Answered { number: self.forwarded_by.as_ref()?.number, payer: self.payer(originator) })
+    }
+
     /// The account that pays for this leg, with the number that it is billed for. `originator` is the account that
     /// placed the call, or empty.
     pub(crate) fn payer(&self, originator: &str) -> BillTo {
@@ -340,7 +388,7 @@ pub enum Refusal {
         /// A screen says where to object, so the response is 603 (ATIS-1000099).
         has_redress: bool,
     },
-    /// DIDs forward in a loop, or in a chain longer than eight.
+    /// DIDs, groups or menus forward in a loop, or in a chain longer than eight.
     #[error("numbers forward in a circle")]
     Loop,
     /// The caller's account is suspended.

@@ -381,6 +381,21 @@ impl View {
         .0
     }
 
+    /// Routes the leg to `to` that replaces an `answered` menu or stream, as if its DID had forwarded the call there.
+    /// `query.origin` placed the call.
+    ///
+    /// # Errors
+    /// As [`View::plan`].
+    pub fn plan_onward(
+        &self,
+        caller: CallerId,
+        query: &Query<'_>,
+        answered: &crate::plan::Answered,
+        to: &model::Destination,
+    ) -> Result<Plan, Refusal> {
+        crate::plan::onward(self, query, caller, answered, to)
+    }
+
     /// Plans a call and explains the decision on every trunk considered, even if the call is refused.
     pub fn explain(&self, query: &Query<'_>) -> (Result<Plan, Refusal>, Vec<crate::Candidate>) {
         self.explain_from(CallerId::presented(query.caller), query)

@@ -107,6 +107,8 @@ fn values(row: &Row) -> usize {
         }
         Row::Route(row) => row.trunks.len(),
         Row::Stream(row) => row.parameters.len(),
+        Row::Group(row) => row.members.len(),
+        Row::Menu(row) => row.options.len(),
         Row::Webhook(row) => row.events.len(),
         Row::Zone(row) | Row::State(row) => row.prefixes.len(),
         Row::Schedule(row) => row.changes.len(),

@@ -130,6 +130,8 @@ fn delete_row(batch: &mut Batch, key: &RowKey) {
         | RowKey::Exchange { .. }
         | RowKey::Lookup(_)
         | RowKey::Stream(_)
+        | RowKey::Group(_)
+        | RowKey::Menu(_)
         | RowKey::Webhook(_) => return,
         RowKey::Zone(_) | RowKey::State(_) | RowKey::Band(_) | RowKey::Announcement(_) | RowKey::Schedule(_) => return,
     };

@@ -179,5 +179,6 @@ fn restore_attempt(env: &Env<'_>, part: &AttemptPart, (caller, ported): (CallerI
         forwarded_by,
         caller,
         ported,
+        member: None,
     }
 }

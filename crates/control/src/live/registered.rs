@@ -87,9 +87,12 @@ impl Control {
         match of {
             Destination::User(name) => view.user(name).map(|user| user_aor(user)),
             Destination::Trunk(name) => view.trunk(name).map(|trunk| trunk_aor(trunk)),
-            Destination::Number(_) | Destination::Plan(_) | Destination::Announcement(_) | Destination::Stream(_) => {
-                None
-            }
+            Destination::Number(_)
+            | Destination::Plan(_)
+            | Destination::Announcement(_)
+            | Destination::Stream(_)
+            | Destination::Group(_)
+            | Destination::Menu(_) => None,
         }
     }
 

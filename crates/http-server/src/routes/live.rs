@@ -75,13 +75,9 @@ async fn unregister(
     if found { Ok(StatusCode::NO_CONTENT) } else { Err(Problem::new(404, format!("`{name}` is not registered"))) }
 }
 
-/// The account of a destination that is a SIP user or a trunk.
+/// The account of a destination, if it belongs to one.
 fn account_of<'v>(view: &'v View, destination: &Destination) -> Option<&'v str> {
-    match destination {
-        Destination::User(name) => view.user(name)?.account.as_deref(),
-        Destination::Trunk(name) => view.trunk(name)?.account.as_deref(),
-        Destination::Number(_) | Destination::Plan(_) | Destination::Announcement(_) | Destination::Stream(_) => None,
-    }
+    view.tables().owner_of(destination).map(|account| &**account)
 }
 
 async fn nodes(State(state): State<AppState>) -> Answered<Nodes> {
@@ -146,7 +142,12 @@ fn registering(rows: &NumberRows, trunks: &States) -> Vec<Destination> {
     let registers = |to: &&Destination| match to {
         Destination::User(_) => true,
         Destination::Trunk(name) => trunks.get(&**name).is_none_or(|state| state.is_empty()),
-        Destination::Number(_) | Destination::Plan(_) | Destination::Announcement(_) | Destination::Stream(_) => false,
+        Destination::Number(_)
+        | Destination::Plan(_)
+        | Destination::Announcement(_)
+        | Destination::Stream(_)
+        | Destination::Group(_)
+        | Destination::Menu(_) => false,
     };
     let found: HashSet<&Destination> = rows.iter().map(|row| &row.to).filter(registers).collect();
     found.into_iter().cloned().collect()
@@ -177,7 +178,12 @@ fn numbers_of(
             Some(state) if !state.is_empty() => Some(*state),
             Some(_) | None => Some(registration(to)),
         },
-        Destination::Number(_) | Destination::Plan(_) | Destination::Announcement(_) | Destination::Stream(_) => None,
+        Destination::Number(_)
+        | Destination::Plan(_)
+        | Destination::Announcement(_)
+        | Destination::Stream(_)
+        | Destination::Group(_)
+        | Destination::Menu(_) => None,
     };
     let shown = |to: &Destination| if is_visible(to) { to.to_string() } else { "other".to_owned() };
     let diversion = |row: &model::Number| {

@@ -76,6 +76,8 @@ impl Tables {
         walk(self.schedules(), after.schedules(), |was, new| step(take, was, new, Row::Schedule, RowKey::Schedule));
         walk(self.lookups(), after.lookups(), |was, new| step(take, was, new, Row::Lookup, RowKey::Lookup));
         walk(self.streams(), after.streams(), |was, new| step(take, was, new, Row::Stream, RowKey::Stream));
+        walk(self.groups(), after.groups(), |was, new| step(take, was, new, Row::Group, RowKey::Group));
+        walk(self.menus(), after.menus(), |was, new| step(take, was, new, Row::Menu, RowKey::Menu));
         walk(self.bands(), after.bands(), |was, new| step(take, was, new, Row::Band, RowKey::Band));
         walk(self.exchange_rows(), after.exchange_rows(), |was, new| {
             take(match new {

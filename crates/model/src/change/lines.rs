@@ -46,6 +46,8 @@ impl Change {
             | RowKey::Dno(_)
             | RowKey::Lookup(_)
             | RowKey::Stream(_)
+            | RowKey::Group(_)
+            | RowKey::Menu(_)
             | RowKey::Screen(_) => {
                 format!("- {key}")
             }

@@ -192,7 +192,7 @@ impl Edits {
     fn created(&self, tables: &Tables, kind: Kind, parent: Option<&Name>, row: &Value) -> Refused<Vec<Row>> {
         let mut row = checked(kind, row)?.clone();
         if let Some(account) = self.audience.account()
-            && matches!(kind, Kind::Trunk | Kind::User | Kind::Number | Kind::Webhook)
+            && matches!(kind, Kind::Trunk | Kind::User | Kind::Number | Kind::Webhook | Kind::Group | Kind::Menu)
             && row["account"].is_null()
         {
             row["account"] = account.to_string().into();

@@ -3,7 +3,7 @@
 use super::{Code, Refusal};
 use crate::digits::E164;
 use crate::row::{Kind, Row, RowKey};
-use crate::rows::{Cidr, Destination, Name, Number, Trunk};
+use crate::rows::{Cidr, Destination, Name, Trunk};
 use crate::tables::{Tables, Term};
 use crate::validate::MAX_FAULTS;
 use serde::{Deserialize, Serialize};
@@ -73,7 +73,7 @@ impl Audience {
         match (row, row.account()) {
             (Row::Deck(deck), _) => pays_by(&deck.name),
             (Row::Rate(rate), _) => pays_by(&rate.deck),
-            (Row::Webhook(_), _) if self.is_customer() => false,
+            (Row::Webhook(_) | Row::Group(_) | Row::Menu(_), _) if self.is_customer() => false,
             (_, owner) => owner == Some(account),
         }
     }
@@ -236,13 +236,18 @@ impl Tables {
         owners.any(|owner| owner != deck && (self.decks().contains_key(owner) || self.trunks().contains_key(owner)))
     }
 
-    /// The account of the user or trunk that a destination names.
-    fn owner_of(&self, to: &Destination) -> Option<&Name> {
-        if let Destination::User(name) = to {
-            return self.users().get(name)?.account.as_ref();
+    /// The account of the user, trunk, group or menu that a destination names.
+    #[must_use]
+    pub fn owner_of(&self, to: &Destination) -> Option<&Name> {
+        match to {
+            Destination::User(name) => self.users().get(name)?.account.as_ref(),
+            Destination::Trunk(name) => self.trunks().get(name)?.account.as_ref(),
+            Destination::Group(name) => self.groups().get(name)?.account.as_ref(),
+            Destination::Menu(name) => self.menus().get(name)?.account.as_ref(),
+            Destination::Number(_) | Destination::Plan(_) | Destination::Announcement(_) | Destination::Stream(_) => {
+                None
+            }
         }
-        let Destination::Trunk(name) = to else { return None };
-        self.trunks().get(name)?.account.as_ref()
     }
 }
 
@@ -253,6 +258,17 @@ fn caller(row: &Row) -> Option<(&'static str, E164)> {
     }
     let Row::Trunk(trunk) = row else { return None };
     Some(("ingress.default_caller", trunk.ingress.as_ref()?.default_caller?))
+}
+
+/// The destinations to which a row sends calls, with their fields.
+#[allow(clippy::wildcard_enum_match_arm, reason = "only these rows belong to an account and receive calls")]
+fn destinations(row: &Row) -> Vec<(&'static str, &Destination)> {
+    match row {
+        Row::Number(row) => row.destinations().collect(),
+        Row::Group(row) => row.destinations().collect(),
+        Row::Menu(row) => row.destinations().collect(),
+        _ => Vec::new(),
+    }
 }
 
 struct Check<'t> {
@@ -282,16 +298,20 @@ impl Check<'_> {
         if has_new_owner || was.as_ref().and_then(caller) != caller(row) {
             self.caller(row);
         }
+        let kept = was.as_ref().filter(|_| !has_new_owner).map(destinations).unwrap_or_default();
+        self.destinations(row, |to| kept.iter().all(|(_, old)| *old != to));
         if let Row::Number(number) = row {
-            let kept = self.before.numbers().get(&number.number).filter(|_| !has_new_owner);
-            self.destinations(number, |to| kept.is_none_or(|kept| kept.destinations().all(|(_, old)| old != to)));
             if has_new_owner {
                 let term = Term::Caller(number.number);
                 after.users().find(term).for_each(|user| self.caller(&Row::User(user.clone())));
                 after.trunks().find(term).for_each(|trunk| self.caller(&Row::Trunk(trunk.clone())));
             }
         } else if has_new_owner && let Ok(here) = format!("{}:{}", key.kind(), key.id()).parse::<Destination>() {
-            after.numbers().find(Term::LeadsTo(&here)).for_each(|number| self.destinations(number, |to| *to == here));
+            let numbers = after.numbers().find(Term::LeadsTo(&here)).cloned().map(Row::Number);
+            let (groups, menus) = (after.groups().values(), after.menus().values());
+            let groups = groups.filter(|row| row.destinations().any(|(_, to)| *to == here)).cloned().map(Row::Group);
+            let menus = menus.filter(|row| row.destinations().any(|(_, to)| *to == here)).cloned().map(Row::Menu);
+            numbers.chain(groups).chain(menus).for_each(|row| self.destinations(&row, |to| *to == here));
         }
     }
 
@@ -309,13 +329,13 @@ impl Check<'_> {
         self.foreign(&row.key(), field, what);
     }
 
-    fn destinations(&mut self, number: &Number, is_new: impl Fn(&Destination) -> bool) {
-        let Some(account) = &number.account else { return };
-        for (field, to) in number.destinations().filter(|(_, to)| is_new(to)) {
+    fn destinations(&mut self, row: &Row, is_new: impl Fn(&Destination) -> bool) {
+        let Some(account) = row.account() else { return };
+        for (field, to) in destinations(row).into_iter().filter(|(_, to)| is_new(to)) {
             if let Some(owner) = self.after.owner_of(to).filter(|owner| *owner != account) {
-                let what =
-                    format!("{} of account `{account}` would lead to `{to}` of account `{owner}`", number.number);
-                self.foreign(&RowKey::Number(number.number), field, what);
+                let key = row.key();
+                let what = format!("{} of account `{account}` would lead to `{to}` of account `{owner}`", key.id());
+                self.foreign(&key, field, what);
             }
         }
     }

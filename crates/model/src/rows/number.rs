@@ -25,11 +25,18 @@ pub enum Destination {
     Announcement(Name),
     /// To a WebSocket service, which exchanges audio with the caller.
     Stream(Name),
+    /// To the members of a ring group.
+    Group(Name),
+    /// To a voice menu.
+    Menu(Name),
 }
 
 /// The text is not a valid destination.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("a destination is `trunk:NAME`, `user:NAME`, `number:+…`, `plan:NAME`, `announcement:NAME` or `stream:NAME`")]
+#[error(
+    "a destination is `trunk:NAME`, `user:NAME`, `number:+…`, `plan:NAME`, `group:NAME`, `menu:NAME`, \
+     `announcement:NAME` or `stream:NAME`"
+)]
 pub struct BadDestination;
 
 impl FromStr for Destination {
@@ -43,6 +50,8 @@ impl FromStr for Destination {
             Some(("plan", name)) => Ok(Self::Plan(name.into())),
             Some(("announcement", name)) => Ok(Self::Announcement(name.into())),
             Some(("stream", name)) => Ok(Self::Stream(name.into())),
+            Some(("group", name)) => Ok(Self::Group(name.into())),
+            Some(("menu", name)) => Ok(Self::Menu(name.into())),
             Some(("number", number)) => number.parse().map(Self::Number).map_err(|_| BadDestination),
             Some(_) => Err(BadDestination),
         }
@@ -57,6 +66,8 @@ impl fmt::Display for Destination {
             Self::Number(number) => write!(f, "number:{number}"),
             Self::Announcement(name) => write!(f, "announcement:{name}"),
             Self::Stream(name) => write!(f, "stream:{name}"),
+            Self::Group(name) => write!(f, "group:{name}"),
+            Self::Menu(name) => write!(f, "menu:{name}"),
             Self::Plan(name) => write!(f, "plan:{name}"),
         }
     }

@@ -254,6 +254,33 @@ impl Trunk {
         self.name.strip_prefix(Self::STREAM)
     }
 
+    /// The prefix of the stand-in trunks of menus.
+    pub const MENU: &str = "menu:";
+
+    /// Like [`Self::of_announcement`], for a menu.
+    #[must_use]
+    pub fn of_menu(name: &str, account: Option<Name>) -> Self {
+        Self { account, session_expires: 0, ..Self::named(&[Self::MENU, name].concat()) }
+    }
+
+    /// The name of the menu, if this is its stand-in trunk.
+    #[must_use]
+    pub fn menu(&self) -> Option<&str> {
+        self.name.strip_prefix(Self::MENU)
+    }
+
+    /// Whether this is a stand-in trunk whose calls the switch answers itself.
+    #[must_use]
+    pub fn is_local_party(&self) -> bool {
+        Self::names_local_party(&self.name)
+    }
+
+    /// [`Self::is_local_party`] for a trunk's name, as in a CDR.
+    #[must_use]
+    pub fn names_local_party(name: &str) -> bool {
+        [Self::ANNOUNCEMENT, Self::MENU, Self::STREAM].iter().any(|prefix| name.starts_with(prefix))
+    }
+
     /// The name of the announcement, if this is its stand-in trunk.
     #[must_use]
     pub fn announcement(&self) -> Option<&str> {

@@ -84,6 +84,8 @@ impl Tables {
                 (Kind::Screen, tables.screens().len()),
                 (Kind::Webhook, tables.webhooks().len()),
                 (Kind::Stream, tables.streams().len()),
+                (Kind::Group, tables.groups().len()),
+                (Kind::Menu, tables.menus().len()),
                 (Kind::Zone, tables.zones().len()),
                 (Kind::State, tables.states().len()),
                 (Kind::Announcement, tables.announcements().len()),

@@ -23,6 +23,8 @@ impl Rules<'_> {
             Destination::Plan(plan) => self.refer(key, field, Kind::Plan, Some(plan)),
             Destination::Announcement(name) => self.refer(key, field, Kind::Announcement, Some(name)),
             Destination::Stream(name) => self.refer(key, field, Kind::Stream, Some(name)),
+            Destination::Group(name) => self.refer(key, field, Kind::Group, Some(name)),
+            Destination::Menu(name) => self.refer(key, field, Kind::Menu, Some(name)),
             // A number that is not one of our DIDs is routed by a plan.
             Destination::Number(_) => {}
         }

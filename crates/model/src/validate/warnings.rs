@@ -66,7 +66,8 @@ impl Tables {
                     doubts.number(row);
                 }
                 Row::Exchange(row) => doubts.exchange(row),
-                Row::Number(_) | Row::Ported(_) | Row::Dno(_) | Row::Lookup(_) | Row::Webhook(_) | Row::Stream(_) => {}
+                Row::Number(_) | Row::Ported(_) | Row::Dno(_) | Row::Lookup(_) | Row::Webhook(_) => {}
+                Row::Stream(_) | Row::Group(_) | Row::Menu(_) => {}
                 Row::Zone(_) | Row::State(_) | Row::Band(_) | Row::Announcement(_) | Row::Schedule(_) => {}
             }
         }
@@ -276,7 +277,9 @@ impl Doubts<'_> {
             crate::Destination::Number(_)
             | crate::Destination::Plan(_)
             | crate::Destination::Announcement(_)
-            | crate::Destination::Stream(_) => false,
+            | crate::Destination::Stream(_)
+            | crate::Destination::Group(_)
+            | crate::Destination::Menu(_) => false,
         };
         if row.location.is_none() && lacks_address && after.screens().values().any(|row| !row.emergency.is_empty()) {
             self.doubt("location", &key, "number", || {

@@ -61,6 +61,9 @@ const SECTIONS: &[(&str, &str)] = &[
         "Location",
         "[[user]]\nname = 'a'\nha1 = 'HASH'\n[user.location]\ncountry = 'GB'\ncity = 'c'\nstreet = 's'\nhouse_number = '1'\nKEY",
     ),
+    ("`[[group]]`", "[[group]]\nname = 'a'\nmembers = 'user:u'\nKEY"),
+    ("`[[menu]]`", "[[menu]]\nname = 'a'\nprompt = 'p'\nKEY"),
+    ("`[[menu.options]]`", "[[menu]]\nname = 'a'\nprompt = 'p'\n[[menu.options]]\ndigits = '1'\nto = 'user:u'\nKEY"),
     ("`[[stream]]`", "[[stream]]\nname = 'a'\nurl = 'wss://h'\nKEY"),
     ("`[[webhook]]`", "[[webhook]]\nname = 'a'\nurl = 'https://h'\nKEY"),
     (

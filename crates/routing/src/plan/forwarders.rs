@@ -3,7 +3,7 @@
 //! This is derived from the tables and the attempt, so the call stores nothing for it. A DID that routes to its own SIP
 //! user or trunk does not count as forwarding.
 
-use super::standing::{Branch, Missed, branches};
+use super::standing::{self, Branch, Missed, branches};
 use super::{Attempt, MAX_NUMBERS};
 use crate::view::View;
 use model::MAX_CHAIN;
@@ -52,21 +52,15 @@ fn follow(
     let Some(rest) = numbers.checked_sub(1) else { return false };
     *numbers = rest;
     for (branch, destination) in branches(view, row) {
-        let next = match destination {
-            Destination::Number(number) => view.number(*number),
-            Destination::Trunk(_)
-            | Destination::User(_)
-            | Destination::Plan(_)
-            | Destination::Announcement(_)
-            | Destination::Stream(_) => None,
-        };
+        let next = if let Destination::Number(number) = destination { view.number(*number) } else { None };
         let leads = match next {
             Some(next) => left > 0 && follow(view, next, attempt, found, left - 1, numbers),
-            None => is_end(row, destination, attempt),
+            None => is_end(view, row, destination, attempt),
         };
         if leads {
             let on_failure = branch != Branch::To;
-            if on_failure || matches!(destination, Destination::Number(_)) {
+            let leaves = next.is_none() && *attempt.called != *row.number.to_string();
+            if on_failure || leaves || matches!(destination, Destination::Number(_)) {
                 let missed = if let Branch::When(missed) = branch { Some(missed) } else { None };
                 found.push(Forwarder { number: row.number, on_failure, missed });
             }
@@ -77,7 +71,7 @@ fn follow(
 }
 
 /// Whether an attempt results from this destination of a DID.
-fn is_end(row: &Number, destination: &Destination, attempt: &Attempt) -> bool {
+fn is_end(view: &View, row: &Number, destination: &Destination, attempt: &Attempt) -> bool {
     let is_led = attempt.forwarded_by.as_ref().is_some_and(|by| by.number == row.number);
     let calls = |number: E164| *attempt.called == *number.to_string();
     is_led
@@ -94,5 +88,8 @@ fn is_end(row: &Number, destination: &Destination, attempt: &Attempt) -> bool {
             Destination::Announcement(name) => calls(row.number) && attempt.target.announcement() == Some(name),
             Destination::Plan(name) => calls(row.number) && attempt.plan.as_ref() == Some(name),
             Destination::Number(number) => calls(*number),
+            // A menu's choice is not known here, so it is taken to lead anywhere.
+            Destination::Menu(_) => true,
+            Destination::Group(_) => standing::reaches(view, row, destination, attempt),
         }
 }

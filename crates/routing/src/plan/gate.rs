@@ -85,14 +85,9 @@ pub(super) fn is_internal(payer: &str, callee: Origin<'_>) -> bool {
     !is_paid && callee.account().is_some_and(|account| **account == *payer)
 }
 
-/// The account that pays when a DID forwards a call: the DID's own account, or else that of the user or trunk to which
-/// the DID routes.
+/// The account that pays when a DID forwards a call: the DID's own account, or else that of its destination.
 pub(super) fn owner<'v>(view: &'v View, row: &'v Number) -> Option<&'v Name> {
-    row.account.as_ref().or_else(|| match &row.to {
-        Destination::Trunk(name) => view.trunk(name)?.account.as_ref(),
-        Destination::User(name) => view.user(name)?.account.as_ref(),
-        Destination::Number(_) | Destination::Plan(_) | Destination::Announcement(_) | Destination::Stream(_) => None,
-    })
+    row.account.as_ref().or_else(|| view.tables().owner_of(&row.to))
 }
 
 /// The destination to which the owner of a DID diverts it. The number that calls are diverted to keeps its own.

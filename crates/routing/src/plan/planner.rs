@@ -1,11 +1,14 @@
 //! The routing steps before a plan: emergency numbers, blocklists, DIDs and ported numbers.
 
+mod groups;
 mod routes;
 mod service;
 
 use super::gate;
 use super::standing::{Branch, branches};
-use super::{Attempt, BillTo, Candidate, Hints, MAX_NUMBERS, Missed, Origin, Plan, Query, Refusal, Target};
+use super::{
+    Answered, Attempt, BillTo, Candidate, Hints, MAX_NUMBERS, Member, Missed, Origin, Plan, Query, Refusal, Target,
+};
 use crate::CallerId;
 use crate::called::Called;
 use crate::view::{Colleague, View};
@@ -16,7 +19,7 @@ use rating::Role;
 use smallvec::SmallVec;
 use std::sync::Arc;
 
-/// Maximum attempts per call, regardless of its DIDs and plans.
+/// Maximum attempts per call, regardless of its DIDs and plans. The members of ring groups have their own limit.
 const MAX_ATTEMPTS: usize = 32;
 /// Default ring time in seconds for a DID that forwards on no answer.
 const RING_SECONDS: u32 = 30;
@@ -30,25 +33,7 @@ pub(crate) fn plan(
     hints: Hints<'_>,
     redirected: Option<(&Attempt, &str)>,
 ) -> (Result<Plan, Refusal>, Vec<Candidate>) {
-    let country = view.notation(query.origin).country;
-    let (plan, chain, rows, requests, inbound, skipped) = Default::default();
-    let is_redirect = redirected.is_some();
-    let mut planner = Planner {
-        view,
-        query,
-        caller,
-        hints,
-        is_calling_back: false,
-        country,
-        plan,
-        chain,
-        numbers: 0,
-        rows,
-        requests,
-        inbound,
-        is_redirect,
-        skipped,
-    };
+    let mut planner = Planner { hints, is_redirect: redirected.is_some(), ..Planner::new(view, query, caller) };
     let dialled: Arc<str> = query.called.into();
     let deck = query.origin.trunk().and_then(Trunk::sell_deck).cloned();
     match redirected {
@@ -70,11 +55,24 @@ pub(crate) fn plan(
             }
         }
     }
-    match planner.run(&dialled) {
-        Ok(()) if !planner.plan.attempts.is_empty() => (Ok(planner.plan), Vec::new()),
-        Ok(()) | Err(Refusal::NoRoute) => (Err(planner.skipped.unwrap_or(Refusal::NoRoute)), planner.plan.candidates),
-        Err(refusal) => (Err(refusal), planner.plan.candidates),
-    }
+    let outcome = planner.run(&dialled);
+    planner.finish(outcome)
+}
+
+/// Routes the leg to `to` that replaces an `answered` menu or stream.
+pub(crate) fn onward(
+    view: &View,
+    query: &Query<'_>,
+    caller: CallerId,
+    answered: &Answered,
+    to: &Destination,
+) -> Result<Plan, Refusal> {
+    let row = view.number(answered.number).ok_or(Refusal::UnknownNumber)?;
+    let mut planner = Planner { is_redirect: true, ..Planner::new(view, query, caller) };
+    planner.requests.push(answered.payer.clone());
+    let led = Led { by: Some(row), ..Led::default() };
+    let outcome = planner.check_owner(row).and_then(|()| planner.lead_to(row, to, led));
+    planner.finish(outcome).0
 }
 
 /// The context that a forwarding DID adds to an attempt.
@@ -83,6 +81,8 @@ struct Led<'p> {
     by: Option<&'p Arc<Number>>,
     /// The forwarding condition, for explanations.
     when: &'static str,
+    /// The group or menu that the call passed last, and its role there, for explanations.
+    via: &'p str,
     ring_seconds: Option<u32>,
 }
 
@@ -110,9 +110,45 @@ struct Planner<'a> {
     is_redirect: bool,
     /// Why a target that is out of service was skipped. It is the refusal if no other target remains.
     skipped: Option<Refusal>,
+    /// The member of a ring group that is being planned.
+    member: Option<Arc<Member>>,
+    /// The most attempts that the plan may have at this point.
+    room: usize,
+    /// The ring groups that have been planned.
+    groups: Vec<&'a Name>,
 }
 
 impl<'a> Planner<'a> {
+    fn new(view: &'a View, query: &'a Query<'a>, caller: CallerId) -> Self {
+        Self {
+            view,
+            query,
+            caller,
+            hints: Hints::default(),
+            is_calling_back: false,
+            country: view.notation(query.origin).country,
+            plan: Plan::default(),
+            chain: SmallVec::new(),
+            numbers: 0,
+            rows: SmallVec::new(),
+            requests: SmallVec::new(),
+            inbound: Vec::new(),
+            is_redirect: false,
+            skipped: None,
+            member: None,
+            room: MAX_ATTEMPTS,
+            groups: Vec::new(),
+        }
+    }
+
+    fn finish(self, outcome: Result<(), Refusal>) -> (Result<Plan, Refusal>, Vec<Candidate>) {
+        match outcome {
+            Ok(()) if !self.plan.attempts.is_empty() => (Ok(self.plan), Vec::new()),
+            Ok(()) | Err(Refusal::NoRoute) => (Err(self.skipped.unwrap_or(Refusal::NoRoute)), self.plan.candidates),
+            Err(refusal) => (Err(refusal), self.plan.candidates),
+        }
+    }
+
     fn run(&mut self, dialled: &Arc<str>) -> Result<(), Refusal> {
         let view = self.view;
         if let Some(trunk) = self.query.origin.trunk().and_then(Trunk::tested) {
@@ -258,6 +294,7 @@ impl<'a> Planner<'a> {
         let of_trunk = || match &row.to {
             Destination::Trunk(name) => self.view.trunk(name)?.ingress.as_ref()?.plan.as_deref(),
             Destination::User(name) => self.view.user(name)?.plan.as_deref(),
+            Destination::Group(_) | Destination::Menu(_) => self.plan_of_account(gate::owner(self.view, row)),
             Destination::Number(_) | Destination::Plan(_) | Destination::Announcement(_) | Destination::Stream(_) => {
                 None
             }
@@ -289,22 +326,30 @@ impl<'a> Planner<'a> {
         let charged = self.inbound.len();
         let ingress = self.query.origin.trunk().filter(|_| self.chain.is_empty() && !self.is_redirect);
         let inbound = gate::inbound_charges(self.view, ingress, &self.requester().account, row);
-        self.inbound.extend(inbound.into_iter().flatten());
+        // A menu may lead back to a DID that is charged already.
+        let payer = &self.requests[0];
+        let is_new = |new: &BillTo| payer.chain().all(|old| (old.role, &old.number) != (new.role, &new.number));
+        self.inbound.extend(inbound.into_iter().flatten().filter(is_new));
         self.chain.push(row.number);
+        if self.member.is_none() {
+            self.plan.number.get_or_insert_with(|| row.clone());
+        }
         let leads_on = row.by_reason.as_ref().is_some_and(|by| by.no_answer.is_some());
         let rings = row.ring_seconds.or(ring_seconds).or_else(|| leads_on.then_some(RING_SECONDS));
-        let rings = if self.is_diverted(row) { ring_seconds } else { rings };
+        let rings = if self.is_diverted(row) || self.member.is_some() { ring_seconds } else { rings };
         let mut first = Err(Refusal::NoRoute);
         let mut leads = false;
         for (branch, destination) in branches(self.view, row) {
             // A destination that was not called cannot be busy or unanswered.
             let may_follow =
                 first.is_ok() || matches!(branch, Branch::To | Branch::Failure | Branch::When(Missed::Unreachable));
-            if !may_follow {
+            // A member's own forwarding, for example to voicemail, would take the call from the other members.
+            if !may_follow || (self.member.is_some() && branch != Branch::To) {
                 continue;
             }
             let rings = if branch == Branch::To { rings } else { None };
-            let led = self.lead_to(row, destination, Led { by: Some(row), when: when(branch), ring_seconds: rings });
+            let led = Led { by: Some(row), when: when(branch), via: "", ring_seconds: rings };
+            let led = self.lead_to(row, destination, led);
             leads |= led.is_ok();
             if branch == Branch::To {
                 first = led;
@@ -315,9 +360,18 @@ impl<'a> Planner<'a> {
         if leads { Ok(()) } else { first }
     }
 
-    fn lead_to(&mut self, row: &'a Arc<Number>, destination: &'a Destination, led: Led<'a>) -> Result<(), Refusal> {
+    fn lead_to(&mut self, row: &'a Arc<Number>, destination: &Destination, led: Led<'_>) -> Result<(), Refusal> {
         let text = |number: E164| -> Arc<str> { number.to_string().into() };
         match destination {
+            Destination::Group(_) | Destination::Menu(_) | Destination::Announcement(_) | Destination::Stream(_)
+                if self.member.is_some() =>
+            {
+                let why = || "it cannot be a member of a group".to_owned();
+                self.note(false, || (destination.to_string(), by_words(None, Prefix::EMPTY, led), why()));
+                Err(Refusal::NoRoute)
+            }
+            Destination::Group(name) => self.through_group(row, name, led),
+            Destination::Menu(name) => self.enter_menu(row, name, led),
             Destination::Trunk(trunk) => {
                 let trunk = self.view.trunk(trunk).ok_or(Refusal::NoRoute)?;
                 self.check_trunk(trunk, None, Prefix::EMPTY, led)?;
@@ -440,11 +494,12 @@ impl<'a> Planner<'a> {
         // Compare row addresses first, because attempts are large and each is checked against all earlier ones.
         let row = target.row();
         let is_same = |(attempt, known): (&Attempt, &usize)| {
-            *known == row && attempt.target.is(&target) && attempt.called == *called
+            *known == row && attempt.target.is(&target) && attempt.called == *called && attempt.member == self.member
         };
         let again = attempts.iter().zip(&self.rows).any(is_same);
         let why_not = match attempts.len() {
-            MAX_ATTEMPTS => Some("a call has at most 32 attempts"),
+            count if count == self.room && self.member.is_some() => Some("a member has at most 4 attempts"),
+            count if count == self.room => Some("a call has at most 32 attempts"),
             _ if again => Some("it is already earlier in the route"),
             _ => None,
         };
@@ -476,13 +531,14 @@ impl<'a> Planner<'a> {
                 bill_to,
                 caller: self.caller,
                 ported: self.hints.ported,
+                member: self.member.clone(),
             });
         }
     }
 
     /// Whether further candidates can be skipped; a route may have many more trunks than a call has attempts.
     fn is_full(&self) -> bool {
-        self.plan.attempts.len() == MAX_ATTEMPTS && !self.query.explain
+        self.plan.attempts.len() == self.room && !self.query.explain
     }
 
     /// Records the decision on a candidate, if an explanation was requested.
@@ -508,8 +564,10 @@ const fn when(branch: Branch) -> &'static str {
 fn by_words(plan: Option<&Name>, prefix: Prefix, led: Led<'_>) -> String {
     match (plan, led.by) {
         (Some(plan), None) => format!("plan {plan} prefix {prefix:?}"),
-        (Some(plan), Some(number)) => format!("number {}{} plan {plan} prefix {prefix:?}", number.number, led.when),
-        (None, Some(number)) => format!("number {}{}", number.number, led.when),
+        (Some(plan), Some(number)) => {
+            format!("number {}{}{} plan {plan} prefix {prefix:?}", number.number, led.when, led.via)
+        }
+        (None, Some(number)) => format!("number {}{}{}", number.number, led.when, led.via),
         (None, None) => String::new(),
     }
 }

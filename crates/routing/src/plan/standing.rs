@@ -1,4 +1,5 @@
-//! Decides whether an attempt is the fallback for one that failed. A DID may forward on busy, no answer or unreachable.
+//! Decides whether an attempt is the fallback for one that failed. A DID may forward on busy, no answer or unreachable, and
+//! a ring group goes on after any failure.
 //!
 //! As in [`super::forwarders`], this is derived from the tables and the attempts, so the call stores nothing for it.
 
@@ -59,11 +60,20 @@ pub(crate) fn stands_in(
     next: &Attempt,
     why: Option<Missed>,
 ) -> Option<bool> {
+    if let (Some(member), Some(row)) = (&failed.member, &failed.forwarded_by) {
+        if let Some(next) = next.member.as_ref().filter(|next| next.group == member.group) {
+            return (next.index != member.index).then_some(true);
+        }
+        let fallback = view.tables().groups().get(&member.group).and_then(|group| group.on_failure.as_ref());
+        if fallback.is_some_and(|to| reaches(view, row, to, next)) {
+            return Some(true);
+        }
+    }
     let first = E164::dialled(dialled).and_then(|number| view.number(number)).or(failed.forwarded_by.as_ref())?;
     let [from, to] = [failed, next].map(|attempt| {
-        let mut found = Vec::new();
-        ways(view, first, attempt, &mut Way::new(), &mut found, &mut { MAX_NUMBERS });
-        found
+        let mut search = Search::new(view, attempt);
+        search.through_number(first);
+        search.found
     });
     let pairs = from.iter().flat_map(|from| to.iter().map(move |to| (from, to)));
     let parted = pairs.filter_map(|(from, to)| from.iter().zip(to).find(|(from, to)| from != to));
@@ -84,47 +94,83 @@ fn fits(view: &View, number: E164, from: Branch, to: Branch, why: Option<Missed>
     }
 }
 
-/// Finds the paths from a DID to an attempt. `numbers` is the remaining budget of DIDs to examine, the same as in
-/// planning.
-fn ways(view: &View, row: &Number, attempt: &Attempt, way: &mut Way, found: &mut Vec<Way>, numbers: &mut u32) {
-    let Some(rest) = numbers.checked_sub(1) else { return };
-    *numbers = rest;
-    for (branch, destination) in branches(view, row) {
-        if found.len() == MOST_WAYS {
-            return;
-        }
-        way.push((row.number, branch));
-        let next = match destination {
-            Destination::Number(number) => view.number(*number),
-            Destination::Trunk(_)
-            | Destination::User(_)
-            | Destination::Plan(_)
-            | Destination::Announcement(_)
-            | Destination::Stream(_) => None,
-        };
-        match next {
-            Some(next) if way.len() < MAX_CHAIN && way.iter().all(|(number, _)| *number != next.number) => {
-                ways(view, next, attempt, way, found, numbers);
-            }
-            Some(_) => {}
-            None if leads_to(row, destination, attempt) => found.push(way.clone()),
-            None => {}
-        }
-        way.pop();
-    }
+/// Whether an attempt results from a destination that the DID `row` leads to.
+pub(super) fn reaches(view: &View, row: &Number, destination: &Destination, attempt: &Attempt) -> bool {
+    let mut search = Search::new(view, attempt);
+    search.follow(row, destination);
+    !search.found.is_empty()
 }
 
-/// Whether an attempt results from this destination of a DID. The same attempt may have been planned for another DID
-/// first.
-fn leads_to(row: &Number, destination: &Destination, attempt: &Attempt) -> bool {
-    match destination {
-        Destination::Trunk(name) => {
-            attempt.plan.is_none() && attempt.target.trunk().is_some_and(|trunk| trunk.name == *name)
+/// A search for the paths to an attempt.
+struct Search<'s> {
+    view: &'s View,
+    attempt: &'s Attempt,
+    way: Way,
+    found: Vec<Way>,
+    /// The remaining budget of DIDs, groups and menus to examine, the same as in planning.
+    left: u32,
+}
+
+impl<'s> Search<'s> {
+    fn new(view: &'s View, attempt: &'s Attempt) -> Self {
+        Self { view, attempt, way: Way::new(), found: Vec::new(), left: MAX_NUMBERS }
+    }
+
+    /// Takes one step from the budget, and returns whether there was one.
+    fn step(&mut self) -> bool {
+        let has_step = self.left > 0;
+        self.left = self.left.saturating_sub(1);
+        has_step
+    }
+
+    fn through_number(&mut self, row: &Number) {
+        if self.way.len() == MAX_CHAIN || self.way.iter().any(|(number, _)| *number == row.number) || !self.step() {
+            return;
         }
-        Destination::User(name) => matches!(&attempt.target, super::Target::User(user) if user.name == *name),
-        Destination::Stream(name) => attempt.target.stream() == Some(name),
-        Destination::Announcement(name) => attempt.target.announcement() == Some(name),
-        Destination::Plan(name) => *attempt.called == *row.number.to_string() && attempt.plan.as_ref() == Some(name),
-        Destination::Number(number) => *attempt.called == *number.to_string(),
+        for (branch, destination) in branches(self.view, row) {
+            self.way.push((row.number, branch));
+            self.follow(row, destination);
+            self.way.pop();
+        }
+    }
+
+    /// Follows one destination. The same attempt may have been planned for another DID first.
+    fn follow(&mut self, row: &Number, destination: &Destination) {
+        let (view, attempt) = (self.view, self.attempt);
+        let is_end = match destination {
+            Destination::Number(number) if let Some(next) = view.number(*number) => return self.through_number(next),
+            Destination::Group(name) if attempt.member.as_ref().is_some_and(|member| member.group == *name) => true,
+            Destination::Group(name) => {
+                let Some(group) = view.tables().groups().get(name) else { return };
+                let on_closed = group.opening.as_ref().map(|opening| &opening.on_closed);
+                return self.fall_back(row, group.on_failure.iter().chain(on_closed));
+            }
+            Destination::Menu(name) if attempt.target.menu() == Some(name) => true,
+            Destination::Menu(name) => {
+                let opening = view.tables().menus().get(name).and_then(|menu| menu.opening.as_ref());
+                return self.fall_back(row, opening.map(|opening| &opening.on_closed).into_iter());
+            }
+            _ if attempt.member.is_some() => false,
+            Destination::Trunk(name) => {
+                attempt.plan.is_none() && attempt.target.trunk().is_some_and(|trunk| trunk.name == *name)
+            }
+            Destination::User(name) => matches!(&attempt.target, super::Target::User(user) if user.name == *name),
+            Destination::Stream(name) => attempt.target.stream() == Some(name),
+            Destination::Announcement(name) => attempt.target.announcement() == Some(name),
+            Destination::Plan(name) => {
+                *attempt.called == *row.number.to_string() && attempt.plan.as_ref() == Some(name)
+            }
+            Destination::Number(number) => *attempt.called == *number.to_string(),
+        };
+        if is_end && self.found.len() < MOST_WAYS {
+            self.found.push(self.way.clone());
+        }
+    }
+
+    /// Follows the fallbacks of a group or menu.
+    fn fall_back(&mut self, row: &Number, fallbacks: impl Iterator<Item = &'s Destination>) {
+        if self.step() {
+            fallbacks.for_each(|to| self.follow(row, to));
+        }
     }
 }

@@ -91,6 +91,8 @@ pub(crate) fn heads(engine: &Engine, import: RequestId, pieces: u32) -> Result<C
             | Head::Dno(_)
             | Head::Lookup(_)
             | Head::Stream(_)
+            | Head::Group(_)
+            | Head::Menu(_)
             | Head::Screen(_)
             | Head::Exchange(_)
             | Head::Webhook(_) => None,
@@ -171,6 +173,8 @@ enum Head {
     Dno(IgnoredAny),
     Lookup(IgnoredAny),
     Stream(IgnoredAny),
+    Group(IgnoredAny),
+    Menu(IgnoredAny),
 }
 
 fn key(import: RequestId, piece: u32) -> Vec<u8> {

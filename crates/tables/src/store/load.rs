@@ -61,6 +61,8 @@ pub(crate) fn count(tables: &Tables) -> u64 {
         tables.screens().len(),
         tables.webhooks().len(),
         tables.streams().len(),
+        tables.groups().len(),
+        tables.menus().len(),
         tables.zones().len(),
         tables.states().len(),
         tables.bands().len(),

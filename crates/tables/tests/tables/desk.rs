@@ -121,6 +121,15 @@ to = "EUR"
 rate = "0.9213"
 since = "2026-01-01T00:00:00Z"
 
+[[group]]
+name = "sales"
+members = ["number:+447700900111"]
+
+[[menu]]
+name = "main"
+prompt = "hold-music"
+options = [{ digits = "42", to = "group:sales" }]
+
 [[stream]]
 name = "agent"
 url = "wss://agent.example/calls"

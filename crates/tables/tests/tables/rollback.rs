@@ -21,6 +21,8 @@ fn altered(row: &Row) -> Option<Row> {
         Kind::Dno => return None,
         Kind::Screen => json.replace("4487", "4488"),
         Kind::Exchange => json.replace("0.9213", "0.9214"),
+        Kind::Group => json.replace("900111", "900112"),
+        Kind::Menu => json.replace("42", "43"),
         Kind::Stream => json.replace("agent.example", "other.example"),
         Kind::Webhook => json.replace("portal.example", "other.example"),
         Kind::Zone => json.replace("\"33\"", "\"34\""),
