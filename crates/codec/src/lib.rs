@@ -72,6 +72,9 @@ pub const NAMES: [&str; 65] = [
 /// The codecs that the media engine can decode and encode.
 pub const CONVERTIBLE: [&str; 4] = ["PCMA", "PCMU", "G722", "opus"];
 
+/// The codecs that it converts only for a trunk that enables them, because their use may need a licence.
+pub const LICENSED: [&str; 3] = ["G729", "AMR", "AMR-WB"];
+
 /// The codec list entry that excludes DTMF events (RFC 4733), which are otherwise always allowed.
 pub const NO_DIGITS: &str = "no-telephone-event";
 

@@ -1,6 +1,7 @@
 //! The codecs that the engine can decode and encode.
 
-use crate::opus;
+use crate::amr::{self, AmrFormat, Band};
+use crate::{g729, opus};
 use audio_codec::g722::{G722Decoder, G722Encoder};
 use audio_codec::pcma::{PcmaDecoder, PcmaEncoder};
 use audio_codec::pcmu::{PcmuDecoder, PcmuEncoder};
@@ -27,16 +28,59 @@ pub enum Codec {
     G722,
     /// Opus (RFC 7587), through the system's libopus.
     Opus,
+    /// G.729 Annex A, through the system's bcg729.
+    G729,
+    /// AMR or AMR-WB (RFC 4867), through the system's opencore-amr and vo-amrwbenc.
+    Amr(AmrFormat),
+}
+
+/// The value of a parameter in an `a=fmtp` line.
+fn parameter<'f>(fmtp: Option<&'f str>, name: &str) -> Option<&'f str> {
+    let mut pairs = fmtp?.split(';').filter_map(|pair| pair.split_once('='));
+    pairs.find(|(key, _)| key.trim().eq_ignore_ascii_case(name)).map(|(_, value)| value.trim())
 }
 
 impl Codec {
-    /// All codecs, cheapest first.
-    pub const ALL: [Self; 4] = [Self::Pcma, Self::Pcmu, Self::G722, Self::Opus];
+    /// The codecs that any call may use, cheapest first.
+    pub const STANDARD: [Self; 4] = [Self::Pcma, Self::Pcmu, Self::G722, Self::Opus];
+    /// The codecs that a trunk has to enable, because their use may need a licence.
+    pub const LICENSED: [Self; 5] = [
+        Self::Amr(AmrFormat { band: Band::Wide, is_octet_aligned: false }),
+        Self::Amr(AmrFormat { band: Band::Wide, is_octet_aligned: true }),
+        Self::Amr(AmrFormat { band: Band::Narrow, is_octet_aligned: false }),
+        Self::Amr(AmrFormat { band: Band::Narrow, is_octet_aligned: true }),
+        Self::G729,
+    ];
 
-    /// The codec with this SDP encoding name, in any case.
+    /// The codec with this SDP encoding name, in any case, and these format parameters. `None` also for AMR with CRCs,
+    /// robust sorting or interleaving.
     #[must_use]
-    pub fn named(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|codec| codec.name().eq_ignore_ascii_case(name))
+    pub fn described(name: &str, fmtp: Option<&str>) -> Option<Self> {
+        let codec =
+            Self::STANDARD.into_iter().chain(Self::LICENSED).find(|codec| codec.name().eq_ignore_ascii_case(name))?;
+        let Self::Amr(format) = codec else { return Some(codec) };
+        let is_set = |name: &str| parameter(fmtp, name).is_some_and(|value| value != "0");
+        let is_plain = !["crc", "robust-sorting", "interleaving"].into_iter().any(is_set);
+        is_plain.then(|| Self::Amr(AmrFormat { is_octet_aligned: is_set("octet-align"), ..format }))
+    }
+
+    /// The format parameters with which the engine offers the codec.
+    #[must_use]
+    pub const fn fmtp(self) -> Option<&'static str> {
+        match self {
+            Self::Opus => Some("useinbandfec=1"),
+            Self::G729 => Some("annexb=no"),
+            Self::Amr(AmrFormat { is_octet_aligned: true, .. }) => Some("octet-align=1"),
+            Self::Pcma | Self::Pcmu | Self::G722 | Self::Amr(_) => None,
+        }
+    }
+
+    /// The highest bit rate that a party with these format parameters accepts: its `maxaveragebitrate` for Opus
+    /// (RFC 7587 §6.1), and that of the highest mode in its `mode-set` for AMR (RFC 4867 §8.1).
+    #[must_use]
+    pub fn max_bitrate(self, fmtp: Option<&str>) -> Option<u32> {
+        let Self::Amr(format) = self else { return parameter(fmtp, "maxaveragebitrate")?.parse().ok() };
+        parameter(fmtp, "mode-set")?.split(',').filter_map(|mode| format.band.bitrate(mode.trim().parse().ok()?)).max()
     }
 
     /// The SDP encoding name.
@@ -47,6 +91,9 @@ impl Codec {
             Self::Pcmu => "PCMU",
             Self::G722 => "G722",
             Self::Opus => "opus",
+            Self::G729 => "G729",
+            Self::Amr(AmrFormat { band: Band::Narrow, .. }) => "AMR",
+            Self::Amr(AmrFormat { band: Band::Wide, .. }) => "AMR-WB",
         }
     }
 
@@ -54,7 +101,8 @@ impl Codec {
     #[must_use]
     pub const fn clock_hz(self) -> u32 {
         match self {
-            Self::Pcma | Self::Pcmu | Self::G722 => 8000,
+            Self::Pcma | Self::Pcmu | Self::G722 | Self::G729 => 8000,
+            Self::Amr(_) => self.sample_rate(NARROWBAND),
             Self::Opus => 48_000,
         }
     }
@@ -66,21 +114,27 @@ impl Codec {
             Self::Pcma => Some(8),
             Self::Pcmu => Some(0),
             Self::G722 => Some(9),
-            Self::Opus => None,
+            Self::G729 => Some(18),
+            Self::Opus | Self::Amr(_) => None,
         }
     }
 
-    /// Whether this process can use the codec. The first call for Opus loads libopus.
+    /// Whether this process can use the codec. The first call loads its library, if it has one.
     #[must_use]
     pub fn is_available(self) -> bool {
-        self != Self::Opus || opus::is_available()
+        match self {
+            Self::Pcma | Self::Pcmu | Self::G722 => true,
+            Self::Opus => opus::is_available(),
+            Self::G729 => g729::is_available(),
+            Self::Amr(format) => format.band.is_available(),
+        }
     }
 
     /// The sample rate in hertz. Opus works at any rate, so it uses `preferred`, which saves resampling.
     pub(crate) const fn sample_rate(self, preferred: u32) -> u32 {
         match self {
-            Self::Pcma | Self::Pcmu => NARROWBAND,
-            Self::G722 => WIDEBAND,
+            Self::Pcma | Self::Pcmu | Self::G729 | Self::Amr(AmrFormat { band: Band::Narrow, .. }) => NARROWBAND,
+            Self::G722 | Self::Amr(AmrFormat { band: Band::Wide, .. }) => WIDEBAND,
             Self::Opus => preferred,
         }
     }
@@ -95,7 +149,7 @@ pub struct Encoding {
     pub number: u8,
     /// The requested audio per packet in milliseconds. The nearest length that the codec supports is used.
     pub ptime_ms: u16,
-    /// The party's `maxaveragebitrate` for Opus, in bits per second (RFC 7587 §6.1).
+    /// The party's [`Codec::max_bitrate`], in bits per second.
     pub max_bitrate: Option<u32>,
 }
 
@@ -107,7 +161,8 @@ impl Encoding {
             (Codec::Opus, 30) => 20,
             (Codec::Opus, 50) => 40,
             (Codec::Opus, ms) => ms.min(60),
-            (Codec::Pcma | Codec::Pcmu | Codec::G722, ms) => ms,
+            (Codec::Amr(_), ms) => (ms / 20).max(1) * 20,
+            (Codec::Pcma | Codec::Pcmu | Codec::G722 | Codec::G729, ms) => ms,
         }
     }
 }
@@ -116,6 +171,8 @@ impl Encoding {
 pub(crate) enum Decoder {
     Waveform(Box<dyn audio_codec::Decoder>),
     Opus(opus::Decoder),
+    G729(g729::Decoder),
+    Amr(amr::Decoder),
 }
 
 impl Decoder {
@@ -125,6 +182,8 @@ impl Decoder {
             Codec::Pcma => Self::Waveform(Box::new(PcmaDecoder::new())),
             Codec::Pcmu => Self::Waveform(Box::new(PcmuDecoder::new())),
             Codec::G722 => Self::Waveform(Box::new(G722Decoder::new())),
+            Codec::G729 => Self::G729(g729::Decoder::new()?),
+            Codec::Amr(format) => Self::Amr(amr::Decoder::new(format)?),
             Codec::Opus => Self::Opus(opus::Decoder::new(rate)?),
         })
     }
@@ -134,6 +193,8 @@ impl Decoder {
         match self {
             Self::Waveform(decoder) => decoder.decode_into(payload, samples).ok(),
             Self::Opus(decoder) => decoder.decode(payload, samples),
+            Self::G729(decoder) => decoder.decode(payload, samples),
+            Self::Amr(decoder) => decoder.decode(payload, samples),
         }
     }
 }
@@ -142,6 +203,8 @@ impl Decoder {
 pub(crate) enum Encoder {
     Waveform(Box<dyn audio_codec::Encoder>),
     Opus(opus::Encoder),
+    G729(g729::Encoder),
+    Amr(amr::Encoder),
 }
 
 impl Encoder {
@@ -151,6 +214,8 @@ impl Encoder {
             Codec::Pcma => Self::Waveform(Box::new(PcmaEncoder::new())),
             Codec::Pcmu => Self::Waveform(Box::new(PcmuEncoder::new())),
             Codec::G722 => Self::Waveform(Box::new(G722Encoder::new())),
+            Codec::G729 => Self::G729(g729::Encoder::new()?),
+            Codec::Amr(format) => Self::Amr(amr::Encoder::new(format, encoding.max_bitrate)?),
             Codec::Opus => Self::Opus(opus::Encoder::new(rate, encoding.max_bitrate)?),
         })
     }
@@ -160,6 +225,8 @@ impl Encoder {
         let length = match self {
             Self::Waveform(encoder) => encoder.encode_into(samples, buffer).ok(),
             Self::Opus(encoder) => encoder.encode(samples, buffer),
+            Self::G729(encoder) => encoder.encode(samples, buffer),
+            Self::Amr(encoder) => encoder.encode(samples, buffer),
         };
         buffer.get(..length?)
     }

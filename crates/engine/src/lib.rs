@@ -5,11 +5,14 @@
 //! SSRC or a jump in sequence numbers. None of its state is replicated: after a takeover a new engine starts new
 //! streams from the same [`Plan`].
 
+mod amr;
 mod budget;
 mod clip;
 mod codec;
 mod conceal;
 mod digits;
+mod g729;
+mod native;
 mod opus;
 mod packetizer;
 mod path;
@@ -21,6 +24,7 @@ mod tap;
 mod tones;
 mod transcoder;
 
+pub use amr::{AmrFormat, Band};
 pub use budget::Budget;
 pub use clip::{Clip, Playback};
 pub use codec::{Codec, Encoding};
@@ -114,6 +118,9 @@ impl Engine {
         let order = self.receptions[from].record(now, packet, format);
         if let Some(tap) = self.tap.as_mut().filter(|_| !self.paths[1 - from].is_playing()) {
             tap.hear(now, from, packet, &self.plan.legs[from]);
+        }
+        if let Some(Format { content: Content::Audio(Codec::Amr(_)), .. }) = format {
+            self.paths[from].follow_mode_request(packet.payload);
         }
         self.paths[1 - from].handle_packet(now, packet, format, order, &mut |output| out(1 - from, output));
     }

@@ -4,9 +4,10 @@
 
 #![allow(unsafe_code, reason = "calls into a C library")]
 
+use crate::native::{Destroy, Raw, State};
 use libloading::Library;
-use std::ffi::{c_int, c_void};
-use std::ptr::{self, NonNull};
+use std::ffi::c_int;
+use std::ptr;
 use std::sync::LazyLock;
 
 // From opus_defines.h.
@@ -23,17 +24,15 @@ const BITRATE: u32 = 32_000;
 /// The packet loss for which the encoder adds forward error correction.
 const EXPECTED_LOSS_PERCENT: c_int = 5;
 
-type State = *mut c_void;
-
 /// The functions of opus.h that the engine uses.
 struct Api {
-    encoder_create: unsafe extern "C" fn(i32, c_int, c_int, *mut c_int) -> State,
-    encoder_ctl: unsafe extern "C" fn(State, c_int, ...) -> c_int,
-    encode: unsafe extern "C" fn(State, *const i16, c_int, *mut u8, i32) -> i32,
-    encoder_destroy: unsafe extern "C" fn(State),
-    decoder_create: unsafe extern "C" fn(i32, c_int, *mut c_int) -> State,
-    decode: unsafe extern "C" fn(State, *const u8, i32, *mut i16, c_int, c_int) -> c_int,
-    decoder_destroy: unsafe extern "C" fn(State),
+    encoder_create: unsafe extern "C" fn(i32, c_int, c_int, *mut c_int) -> Raw,
+    encoder_ctl: unsafe extern "C" fn(Raw, c_int, ...) -> c_int,
+    encode: unsafe extern "C" fn(Raw, *const i16, c_int, *mut u8, i32) -> i32,
+    encoder_destroy: Destroy,
+    decoder_create: unsafe extern "C" fn(i32, c_int, *mut c_int) -> Raw,
+    decode: unsafe extern "C" fn(Raw, *const u8, i32, *mut i16, c_int, c_int) -> c_int,
+    decoder_destroy: Destroy,
     /// Keeps the functions valid.
     _library: Library,
 }
@@ -64,18 +63,19 @@ pub(crate) fn is_available() -> bool {
 /// A mono encoder.
 pub(crate) struct Encoder {
     api: &'static Api,
-    state: NonNull<c_void>,
+    state: State,
 }
-
-// SAFETY: the state is plain memory that only this value refers to.
-unsafe impl Send for Encoder {}
 
 impl Encoder {
     pub(crate) fn new(rate: u32, max_bitrate: Option<u32>) -> Option<Self> {
         let api = API.as_ref()?;
         // SAFETY: the error pointer may be null, and invalid arguments return null.
-        let state = unsafe { (api.encoder_create)(rate.cast_signed(), 1, APPLICATION_VOIP, ptr::null_mut()) };
-        let state = NonNull::new(state)?;
+        let mut state = unsafe {
+            State::new(
+                (api.encoder_create)(rate.cast_signed(), 1, APPLICATION_VOIP, ptr::null_mut()),
+                api.encoder_destroy,
+            )
+        }?;
         let bitrate = max_bitrate.unwrap_or(BITRATE).clamp(6_000, BITRATE).cast_signed();
         for (request, value) in [
             (SET_BITRATE, bitrate),
@@ -84,7 +84,7 @@ impl Encoder {
             (SET_PACKET_LOSS_PERC, EXPECTED_LOSS_PERCENT),
         ] {
             // SAFETY: each of these requests takes one integer.
-            unsafe { (api.encoder_ctl)(state.as_ptr(), request, value) };
+            unsafe { (api.encoder_ctl)(state.raw(), request, value) };
         }
         Some(Self { api, state })
     }
@@ -93,33 +93,24 @@ impl Encoder {
         let (count, room) = (c_int::try_from(samples.len()).ok()?, i32::try_from(payload.len()).ok()?);
         // SAFETY: both buffers are passed with their lengths.
         let length =
-            unsafe { (self.api.encode)(self.state.as_ptr(), samples.as_ptr(), count, payload.as_mut_ptr(), room) };
+            unsafe { (self.api.encode)(self.state.raw(), samples.as_ptr(), count, payload.as_mut_ptr(), room) };
         usize::try_from(length).ok()
-    }
-}
-
-impl Drop for Encoder {
-    fn drop(&mut self) {
-        // SAFETY: the state came from `opus_encoder_create` and is not used again.
-        unsafe { (self.api.encoder_destroy)(self.state.as_ptr()) };
     }
 }
 
 /// A decoder that mixes stereo down to mono.
 pub(crate) struct Decoder {
     api: &'static Api,
-    state: NonNull<c_void>,
+    state: State,
 }
-
-// SAFETY: the state is plain memory that only this value refers to.
-unsafe impl Send for Decoder {}
 
 impl Decoder {
     pub(crate) fn new(rate: u32) -> Option<Self> {
         let api = API.as_ref()?;
         // SAFETY: the error pointer may be null, and invalid arguments return null.
-        let state = unsafe { (api.decoder_create)(rate.cast_signed(), 1, ptr::null_mut()) };
-        Some(Self { api, state: NonNull::new(state)? })
+        let state =
+            unsafe { State::new((api.decoder_create)(rate.cast_signed(), 1, ptr::null_mut()), api.decoder_destroy) }?;
+        Some(Self { api, state })
     }
 
     pub(crate) fn decode(&mut self, payload: &[u8], samples: &mut [i16]) -> Option<usize> {
@@ -135,16 +126,9 @@ impl Decoder {
 
     fn run(&mut self, payload: &[u8], samples: &mut [i16], recovers: bool) -> Option<usize> {
         let (length, room) = (i32::try_from(payload.len()).ok()?, c_int::try_from(samples.len()).ok()?);
-        let (state, fec) = (self.state.as_ptr(), c_int::from(recovers));
+        let (state, fec) = (self.state.raw(), c_int::from(recovers));
         // SAFETY: both buffers are passed with their lengths, and the decoder has one channel.
         let count = unsafe { (self.api.decode)(state, payload.as_ptr(), length, samples.as_mut_ptr(), room, fec) };
         usize::try_from(count).ok()
-    }
-}
-
-impl Drop for Decoder {
-    fn drop(&mut self) {
-        // SAFETY: the state came from `opus_decoder_create` and is not used again.
-        unsafe { (self.api.decoder_destroy)(self.state.as_ptr()) };
     }
 }

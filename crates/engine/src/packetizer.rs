@@ -12,7 +12,7 @@ pub(crate) struct Packetizer {
     /// The encoder's sample rate in hertz.
     pub(crate) rate: u32,
     /// Created on first use: most calls that only convert digits never need it.
-    encoder: Option<Encoder>,
+    pub(crate) encoder: Option<Encoder>,
     resampler: Resampler,
     pending: Vec<i16>,
     /// The timestamp of the first pending sample.

@@ -3,7 +3,7 @@
 //! One source feeds the stream at a time. Digits take precedence over a clip, and a clip over the other party's audio.
 
 use crate::clip::{Playback, Player};
-use crate::codec::{NARROWBAND, WIDEBAND};
+use crate::codec::{Encoder, NARROWBAND, WIDEBAND};
 use crate::digits::{Digits, Phase, Source, Step};
 use crate::packetizer::Packetizer;
 use crate::reception::Order;
@@ -112,6 +112,13 @@ impl Path {
             (_, Some(number)) => self.forward(now, packet, (number, format.clock_hz), order, out),
             (Content::Auxiliary, None) => self.skip_sequence(order),
             (Content::Audio(_) | Content::Opaque, None) => out(Output::Undecodable),
+        }
+    }
+
+    /// Applies the request in an AMR payload that this path's receiver has sent.
+    pub(crate) fn follow_mode_request(&mut self, payload: &[u8]) {
+        if let Some(Packetizer { encoder: Some(Encoder::Amr(encoder)), .. }) = &mut self.packetizer {
+            encoder.follow_request(payload);
         }
     }
 

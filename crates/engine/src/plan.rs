@@ -78,7 +78,7 @@ impl Leg {
     /// early media before its answer is applied.
     pub(crate) fn format(&self, number: u8) -> Option<Format> {
         self.formats.iter().find(|format| format.number == number).copied().or_else(|| {
-            let codec = Codec::ALL.into_iter().find(|codec| codec.static_number() == Some(number))?;
+            let codec = Codec::STANDARD.into_iter().find(|codec| codec.static_number() == Some(number))?;
             Some(Format { number, clock_hz: codec.clock_hz(), content: Content::Audio(codec), forward_as: None })
         })
     }
@@ -98,7 +98,8 @@ impl Plan {
         let coding = |leg: &Leg| match (leg.formats.first(), leg.encoding.map(|encoding| encoding.codec)) {
             (Some(Format { forward_as: Some(_), .. }), _) | (_, None | Some(Codec::Pcma | Codec::Pcmu)) => 0,
             (_, Some(Codec::G722)) => 2_000,
-            (_, Some(Codec::Opus)) => 10_000,
+            (_, Some(Codec::G729)) => 5_000,
+            (_, Some(Codec::Opus | Codec::Amr(_))) => 10_000,
         };
         FORWARDING + self.legs.iter().map(coding).sum::<u32>()
     }

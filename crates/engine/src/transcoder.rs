@@ -113,6 +113,8 @@ impl Transcoder {
         let gap = &mut self.samples[..missing];
         let is_recovered = match &mut self.decoder {
             Decoder::Opus(decoder) => decoder.recover(next, gap) == Some(missing),
+            Decoder::G729(decoder) => decoder.conceal(gap) == missing,
+            Decoder::Amr(decoder) => decoder.conceal(gap) == missing,
             Decoder::Waveform(_) => false,
         };
         if !is_recovered {

@@ -184,7 +184,7 @@ fn dialled(keys: &str, method: DigitMethod) -> Vec<Sent> {
 fn audio_survives_each_codec_and_packet_time() {
     assert!(Codec::Opus.is_available(), "install libopus0");
     let input = packets(&waves(&[440.0], 8000.0, 1200));
-    for (codec, ptime) in Codec::ALL.into_iter().flat_map(|codec| [10, 20, 40, 60].map(|ptime| (codec, ptime))) {
+    for (codec, ptime) in Codec::STANDARD.into_iter().flat_map(|codec| [10, 20, 40, 60].map(|ptime| (codec, ptime))) {
         let there = convert(leg(Codec::Pcmu, 20, EVENTS), leg(codec, ptime, EVENTS), &input);
         there.assert_one_stream();
         assert_eq!(there.rtp.len(), 1200 / usize::from(ptime), "{codec:?} {ptime}");
@@ -199,7 +199,7 @@ fn audio_survives_each_codec_and_packet_time() {
 
 #[test]
 fn lost_packets_are_concealed() {
-    for codec in Codec::ALL {
+    for codec in Codec::STANDARD {
         let input = packets(&waves(&[150.0, 450.0], 5000.0, 1000));
         let mut coded = convert(leg(Codec::Pcmu, 20, EVENTS), leg(codec, 20, EVENTS), &input).rtp;
         coded.remove(30);
@@ -278,7 +278,7 @@ fn digits_arrive_once_by_every_pair_of_methods() {
     let call = convert(from_tones(), forwarding(EVENTS), &as_tones);
     call.assert_one_stream();
     assert_eq!(events(&call.rtp), KEYS);
-    for codec in Codec::ALL {
+    for codec in Codec::STANDARD {
         let coded = convert(forwarding(EVENTS), leg(codec, 20, DigitMethod::Tones), &as_events).rtp;
         let from = Leg { detects_tones: true, ..leg(codec, 20, DigitMethod::Tones) };
         assert_eq!(convert(from, leg(Codec::Pcmu, 20, DigitMethod::Info), &coded).infos, KEYS, "{codec:?}");
@@ -351,7 +351,7 @@ fn clip_replaces_the_audio_until_it_ends() {
 #[test]
 fn clip_resumes_at_its_offset_and_repeats() {
     let samples = [waves(&[500.0], 8000.0, 400), waves(&[1000.0], 8000.0, 400)].concat();
-    for codec in Codec::ALL {
+    for codec in Codec::STANDARD {
         let clip = Arc::new(Clip::new(ulaw(&samples).into(), false));
         let mut call = Call::new(Leg::default(), leg(codec, 20, EVENTS));
         call.engine.play(at(0), 1, Some(Playback { clip, offset: Duration::from_millis(400), repeats: true }));
@@ -372,4 +372,44 @@ fn rtcp_reports_the_sent_stream_and_continues_in_silence() {
         (receiver.len(), &receiver[..4], &receiver[8..12]),
         (28, &[0x80, 201, 0, 1][..], &[0x81, 202, 0, 4][..])
     );
+}
+
+#[test]
+fn licensed_codecs_carry_audio_conceal_a_loss_and_survive_random_payloads() {
+    let (pcmu, mut seed) = (|| leg(Codec::Pcmu, 20, EVENTS), 1);
+    for (codec, ptime) in Codec::LICENSED.into_iter().flat_map(|codec| [(codec, 20), (codec, 60)]) {
+        let coded = || leg(codec, ptime, EVENTS);
+        let mut sent = convert(pcmu(), coded(), &packets(&waves(&[400.0], 8000.0, 1200))).rtp;
+        assert_eq!(sent.len(), 1200 / usize::from(ptime), "{codec:?}");
+        sent.remove(sent.len() / 2);
+        let heard = audio(&convert(coded(), pcmu(), &sent).rtp);
+        assert_eq!(heard.len(), 9600, "{codec:?}");
+        assert!(level(&heard[1600..4000], 400.0) > 5000.0, "{codec:?}");
+        assert!(level(&heard[4800..4960], 400.0) > 2000.0, "{codec:?} did not conceal the loss");
+
+        // Every other packet keeps its header, so that the noise reaches the decoder.
+        for (index, packet) in sent.iter_mut().enumerate() {
+            packet.payload[index % 2 * 4..].fill_with(|| splitmix::next(&mut seed) as u8);
+            packet.payload.extend((index % 5 == 0).then_some(0));
+        }
+        let noise = convert(coded(), pcmu(), &sent);
+        assert!(noise.undecodable > 0 && !noise.rtp.is_empty(), "{codec:?}");
+    }
+}
+
+#[test]
+fn amr_mode_follows_the_mode_set_and_the_receivers_requests() {
+    let codec = Codec::described("AMR", Some("octet-align=1")).expect("supported");
+    let mut to = leg(codec, 20, EVENTS);
+    to.encoding.as_mut().expect("set").max_bitrate = codec.max_bitrate(Some("mode-set=0,2,4"));
+    let mut call = Call::new(leg(Codec::Pcmu, 20, EVENTS), to);
+    for (packet, request) in packets(&waves(&[400.0], 8000.0, 80)).into_iter().zip([2_u8, 7, 15, 15]) {
+        let (sequence, timestamp) = (packet.sequence, packet.timestamp);
+        call.receive(&[packet]);
+        let payload = &[request << 4, 0x7c];
+        let packet = Packet { payload_type: 111, marker: false, sequence, timestamp, ssrc: 2, payload };
+        call.with(|engine, now, out| engine.handle_packet(now, 1, &packet, out));
+    }
+    assert_eq!(call.rtp.iter().map(|packet| packet.payload[1] >> 3).collect::<Vec<_>>(), [4, 2, 4, 4]);
+    assert_eq!(Codec::described("AMR", Some("octet-align=1; crc=1")), None);
 }

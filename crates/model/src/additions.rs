@@ -123,6 +123,11 @@ const ADDITIONS: &[Addition] = &[
         is_used: |row| matches!(row, Row::Account(account) if account.announcements.is_some()),
     },
     Addition { column: "transcode", since: 10, is_used: |row| matches!(row, Row::Trunk(trunk) if trunk.transcode) },
+    Addition {
+        column: "licensed_codecs",
+        since: 13,
+        is_used: |row| of_trunk(row, |trunk| !trunk.licensed_codecs.is_empty()),
+    },
     Addition { column: "dtmf", since: 10, is_used: |row| matches!(row, Row::Trunk(trunk) if trunk.dtmf.is_some()) },
     Addition { column: "srtp", since: 6, is_used: wants_encryption },
     Addition {

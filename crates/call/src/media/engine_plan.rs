@@ -4,9 +4,9 @@
 
 use crate::effect::{Effect, EngineRequest, MediaSide, Payload as RelayPayload};
 use crate::media::recoding::{USUAL_PTIME, is_live_audio, lists};
-use crate::media::services::{Profile, Services, convertible, is_event};
+use crate::media::services::{Profile, Services, is_event, same_format};
 use crate::media::{Media, handshake, steering};
-use engine::{Codec, Content, Digit, DigitMethod, Encoding, EventFormat, Format, Leg, Plan};
+use engine::{Content, Digit, DigitMethod, Encoding, EventFormat, Format, Leg, Plan};
 use model::Dtmf;
 use sip::sdp::{Media as Stream, Payload, Protocol, Session};
 use smallvec::SmallVec;
@@ -58,18 +58,18 @@ impl<'a> Negotiation<'a> {
     }
 
     /// What the party may send. It should use our payload types (RFC 3264 §5.1), but some peers use their own.
-    fn formats(&self, other: &Self) -> Vec<Format> {
-        let preferred = self.told.payloads().filter(|payload| payload.same_codec(self.codec()));
+    fn formats(&self, other: &Self, profile: &Profile) -> Vec<Format> {
+        let preferred = self.told.payloads().filter(|payload| same_format(payload, self.codec()));
         let mut formats: Vec<Format> = Vec::new();
         for payload in preferred.chain(self.told.payloads()).chain(self.said.payloads()) {
-            let content = match Codec::named(payload.name).filter(|codec| codec.clock_hz() == payload.clock) {
+            let content = match profile.convertible(&payload) {
                 Some(codec) => Content::Audio(codec),
                 None if is_event(&payload) => Content::Events,
                 None if payload.is_auxiliary() => Content::Auxiliary,
                 None => Content::Opaque,
             };
             let same =
-                || other.accepted.iter().filter(|theirs| theirs.same_codec(&payload)).map(|theirs| theirs.number);
+                || other.accepted.iter().filter(|theirs| same_format(theirs, &payload)).map(|theirs| theirs.number);
             let forward_as = same().min_by_key(|number| *number != payload.number);
             if formats.iter().all(|known| known.number != payload.number) {
                 formats.push(Format { number: payload.number, clock_hz: payload.clock, content, forward_as });
@@ -78,13 +78,12 @@ impl<'a> Negotiation<'a> {
         formats
     }
 
-    fn encoding(&self) -> Option<Encoding> {
-        let (payload, codec) = self.accepted.iter().find_map(|payload| Some((payload, convertible(payload)?)))?;
+    fn encoding(&self, profile: &Profile) -> Option<Encoding> {
+        let (payload, codec) =
+            self.accepted.iter().find_map(|payload| Some((payload, profile.convertible(payload)?)))?;
         let requested = self.said.ptime().filter(|ms| *ms > 0).unwrap_or(USUAL_PTIME);
         let ptime_ms = requested.min(self.said.maxptime().filter(|ms| *ms > 0).unwrap_or(u16::MAX));
-        let mut parameters = payload.fmtp.unwrap_or_default().split(';');
-        let max_bitrate = parameters.find_map(|pair| pair.trim().strip_prefix("maxaveragebitrate=")?.parse().ok());
-        Some(Encoding { codec, number: payload.number, ptime_ms, max_bitrate })
+        Some(Encoding { codec, number: payload.number, ptime_ms, max_bitrate: codec.max_bitrate(payload.fmtp) })
     }
 
     /// The configured method or, failing that, the best that the party supports.
@@ -117,8 +116,8 @@ impl Media {
         let digits = [0, 1].map(|index| legs[index].digits(&services.profiles[index]));
         let converts = services.converts_digits() && discriminant(&digits[0]) != discriminant(&digits[1]);
         let leg = |index: usize| Leg {
-            formats: legs[index].formats(&legs[1 - index]),
-            encoding: legs[index].encoding(),
+            formats: legs[index].formats(&legs[1 - index], &services.profiles[index]),
+            encoding: legs[index].encoding(&services.profiles[index]),
             digits: digits[index],
             detects_tones: converts && digits[index] == DigitMethod::Tones,
         };
@@ -130,7 +129,7 @@ impl Media {
         let hears_music = |to: &MediaSide| {
             let (listener, holder) = (&legs[to.index()], &legs[to.other().index()]);
             let is_held = listener.said.direction().receives() && !holder.said.direction().receives();
-            is_held && services.profile(to.other()).hold.is_some() && listener.encoding().is_some()
+            is_held && services.profile(to.other()).hold.is_some() && listener.encoding(services.profile(*to)).is_some()
         };
         let held = [MediaSide::A, MediaSide::B].into_iter().find(hears_music);
         let plays = held.is_some() || services.has_local_party() || services.player.is_warning();

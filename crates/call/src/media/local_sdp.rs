@@ -31,7 +31,7 @@ pub(crate) fn answer(offer: &Session) -> Option<Bytes> {
 
 /// Offers all codecs that the engine supports.
 pub(crate) fn offer() -> Bytes {
-    let codecs = Codec::ALL.into_iter().filter(|codec| codec.is_available()).map(payload_of);
+    let codecs = Codec::STANDARD.into_iter().filter(|codec| codec.is_available()).map(payload_of);
     let mut body = SESSION.to_owned();
     write_audio(&mut body, "RTP/AVP", &codecs.chain([events_at(8000)]).collect::<Vec<_>>(), Direction::SendRecv);
     body.into()

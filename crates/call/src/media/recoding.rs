@@ -4,7 +4,7 @@
 //! shared codecs if there are any. The call is therefore transcoded only if it has to be.
 
 use crate::effect::MediaSide;
-use crate::media::services::{Services, convertible, is_event};
+use crate::media::services::{Services, codec_of, is_event, same_format};
 use crate::media::{Codecs, handshake};
 use engine::Codec;
 use model::Dtmf;
@@ -31,7 +31,7 @@ impl History {
     /// The codec in use on a stream.
     fn codec(&self, stream: usize) -> Option<Codec> {
         let [told, said] = self.formats(stream);
-        said.iter().find(|payload| !payload.is_auxiliary() && lists(&told, payload)).and_then(convertible)
+        said.iter().find(|payload| !payload.is_auxiliary() && lists(&told, payload)).and_then(codec_of)
     }
 
     /// The `source` SDP with the formats that the party was last sent. With `narrow`, only those that it accepted.
@@ -47,7 +47,7 @@ impl History {
 }
 
 pub(super) fn lists(payloads: &[Payload<'_>], payload: &Payload<'_>) -> bool {
-    payloads.iter().any(|listed| listed.same_codec(payload))
+    payloads.iter().any(|listed| same_format(listed, payload))
 }
 
 fn has_codec(payloads: &[Payload<'_>]) -> bool {
@@ -66,13 +66,12 @@ pub(super) fn is_live_audio(stream: &Stream<'_>) -> bool {
 
 /// Our description of a codec.
 pub(super) fn payload_of(codec: Codec) -> Payload<'static> {
-    let (channels, fmtp) = if codec == Codec::Opus { (2, Some("useinbandfec=1")) } else { (1, None) };
     Payload {
         number: codec.static_number().unwrap_or(111),
         name: codec.name(),
         clock: codec.clock_hz(),
-        channels,
-        fmtp,
+        channels: if codec == Codec::Opus { 2 } else { 1 },
+        fmtp: codec.fmtp(),
     }
 }
 
@@ -107,20 +106,22 @@ impl Services {
         codecs: &Codecs,
         current: Option<Codec>,
     ) -> Vec<Payload<'a>> {
-        let receiver = self.profile(to);
-        let usable = source.payloads().filter(|payload| self.profile(to.other()).allows(payload));
+        let (receiver, sender) = (self.profile(to), self.profile(to.other()));
+        let usable = source.payloads().filter(|payload| sender.allows(payload));
         let (mut events, mut payloads): (Vec<_>, Vec<_>) = usable.partition(is_event);
-        let can_transcode = self.transcodes && payloads.iter().any(|payload| convertible(payload).is_some());
+        let can_transcode = self.transcodes && payloads.iter().any(|payload| sender.convertible(payload).is_some());
         let rank = |codecs: &Codecs, name: &str| match codecs {
             Some(codecs) => codecs.iter().position(|codec| codec.eq_ignore_ascii_case(name)),
             None => Some(0),
         };
         payloads.retain(|payload| receiver.allows(payload) && rank(codecs, payload.name).is_some());
         payloads.sort_by_key(|payload| rank(codecs, payload.name));
-        let mut added = Vec::from_iter(Codec::ALL.into_iter().filter(|_| can_transcode).map(payload_of));
-        added
-            .retain(|payload| convertible(payload).is_some() && receiver.allows(payload) && !lists(&payloads, payload));
-        added.sort_by_key(|payload| (convertible(payload) != current, rank(&receiver.codecs, payload.name)));
+        let known = Codec::STANDARD.into_iter().chain(Codec::LICENSED);
+        let mut added = Vec::from_iter(known.filter(|_| can_transcode).map(payload_of));
+        added.retain(|payload| {
+            receiver.convertible(payload).is_some() && receiver.allows(payload) && !lists(&payloads, payload)
+        });
+        added.sort_by_key(|payload| (codec_of(payload) != current, rank(&receiver.codecs, payload.name)));
         let wants_events = self.wants_events(to, !events.is_empty());
         // Events need the clock rate of their codec (RFC 4733 §2.1). The source's own pairs are left as they are.
         let unpaired = if events.is_empty() { 0 } else { payloads.len() };
@@ -164,18 +165,24 @@ impl Services {
         };
         let ((offered_events, offered), (their_events, theirs)) = (allowed(to, offer), allowed(to.other(), answer));
         let renumbered = |payload: &Payload<'a>| {
-            let same = || offered.iter().filter(|offered| offered.same_codec(payload));
+            let same = || offered.iter().filter(|offered| same_format(offered, payload));
             let number = same().find(|offered| offered.number == payload.number).or_else(|| same().next())?.number;
             Some(Payload { number, ..*payload })
         };
         let mut recoding = Recoding { payloads: theirs.iter().filter_map(renumbered).collect(), ptime: None };
         let preferred = theirs.iter().find(|payload| !payload.is_auxiliary())?;
+        let (receiver, sender) = (self.profile(to), self.profile(to.other()));
         let is_shared =
-            lists(&offered, preferred) || recoding.payloads.iter().any(|shared| convertible(shared).is_some());
-        let own = offered.iter().filter_map(convertible).min_by_key(|codec| Some(*codec) != current);
-        if let Some(own) = own.filter(|_| !is_shared && self.transcodes && convertible(preferred).is_some()) {
-            let ptime = Some(offer.ptime().unwrap_or(USUAL_PTIME));
-            recoding = Recoding { payloads: renumbered(&payload_of(own)).into_iter().collect(), ptime };
+            lists(&offered, preferred) || recoding.payloads.iter().any(|shared| sender.convertible(shared).is_some());
+        let own = offered.iter().filter_map(|payload| Some((*payload, receiver.convertible(payload)?)));
+        let own = own.min_by_key(|(_, codec)| Some(*codec) != current);
+        if let Some((payload, codec)) =
+            own.filter(|_| !is_shared && self.transcodes && sender.convertible(preferred).is_some())
+        {
+            // An answer repeats the framing and the modes of AMR (RFC 4867 §8.3.1).
+            let fmtp = if let Codec::Amr(_) = codec { payload.fmtp } else { codec.fmtp() };
+            let payloads = vec![Payload { number: payload.number, fmtp, ..payload_of(codec) }];
+            recoding = Recoding { payloads, ptime: Some(offer.ptime().unwrap_or(USUAL_PTIME)) };
         }
         let clock = recoding.payloads.iter().find(|payload| !payload.is_auxiliary())?.clock;
         // Events in the same format on both legs can be relayed without the engine.
@@ -190,10 +197,10 @@ impl Services {
 fn numbered<'a>(wanted: Vec<Payload<'a>>, known: &[Payload<'_>]) -> Vec<Payload<'a>> {
     let mut payloads: Vec<Payload<'a>> = Vec::with_capacity(wanted.len());
     for payload in wanted {
-        let same = || known.iter().filter(|known| known.same_codec(&payload)).map(|known| known.number);
+        let same = || known.iter().filter(|known| same_format(known, &payload)).map(|known| known.number);
         let candidates = same().filter(|number| *number == payload.number).chain(same()).chain([payload.number]);
         let is_free = |number: &u8| {
-            let means_another = |known: &Payload<'_>| known.number == *number && !known.same_codec(&payload);
+            let means_another = |known: &Payload<'_>| known.number == *number && !same_format(known, &payload);
             !known.iter().any(means_another) && payloads.iter().all(|taken| taken.number != *number)
         };
         if let Some(number) = candidates.chain(96..=127).find(is_free) {

@@ -24,6 +24,8 @@ pub(crate) fn codecs_of(trunk: Option<&Trunk>) -> Codecs {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Profile {
     pub(super) codecs: Codecs,
+    /// The codecs of [`Codec::LICENSED`] that the party's trunk enables.
+    pub(super) licensed: Vec<String>,
     pub(super) dtmf: Option<Dtmf>,
     /// The party has sent a digit in INFO that was converted.
     pub(super) sends_info: bool,
@@ -46,6 +48,7 @@ impl Profile {
         let (trunk, account) = (party.trunk(), announcements(env, party).filter(|_| !is_emergency));
         Self {
             codecs: codecs_of(trunk.filter(|_| !is_emergency)),
+            licensed: trunk.map(|trunk| trunk.licensed_codecs.clone()).unwrap_or_default(),
             dtmf: trunk.and_then(|trunk| trunk.dtmf),
             sends_info: false,
             announcement: trunk.and_then(Trunk::announcement).map(Name::from),
@@ -65,6 +68,13 @@ impl Profile {
         [&self.announcement, &self.hold, &self.low_balance, &self.ringback].iter().any(|name| name.is_some())
     }
 
+    /// The codec of a format, if this node can and may decode and encode it for the party.
+    pub(super) fn convertible(&self, payload: &Payload<'_>) -> Option<Codec> {
+        let is_enabled = |codec: &Codec| self.licensed.iter().any(|name| name == codec.name());
+        // The check for a library loads it, so it comes last.
+        convertible(payload).or_else(|| codec_of(payload).filter(|codec| is_enabled(codec) && codec.is_available()))
+    }
+
     /// Whether the party's codec list allows a format.
     pub(super) fn allows(&self, payload: &Payload<'_>) -> bool {
         let lists = |codecs: &[Arc<str>], name: &str| codecs.iter().any(|codec| codec.eq_ignore_ascii_case(name));
@@ -80,9 +90,19 @@ pub(super) fn is_event(payload: &Payload<'_>) -> bool {
     payload.name.eq_ignore_ascii_case("telephone-event")
 }
 
-/// The codec of a format, if this node can decode and encode it.
+/// The codec of a format, if the engine knows it.
+pub(super) fn codec_of(payload: &Payload<'_>) -> Option<Codec> {
+    Codec::described(payload.name, payload.fmtp).filter(|codec| codec.clock_hz() == payload.clock)
+}
+
+/// The codec of a format, if this node can decode and encode it for any party.
 pub(super) fn convertible(payload: &Payload<'_>) -> Option<Codec> {
-    Codec::named(payload.name).filter(|codec| codec.clock_hz() == payload.clock && codec.is_available())
+    codec_of(payload).filter(|codec| Codec::STANDARD.contains(codec) && codec.is_available())
+}
+
+/// Whether a packet in one format is also valid in the other. The two framings of AMR are not (RFC 4867 §8.3.1).
+pub(super) fn same_format(one: &Payload<'_>, other: &Payload<'_>) -> bool {
+    one.same_codec(other) && codec_of(one) == codec_of(other)
 }
 
 /// The media services of a call. Most calls have none.
@@ -164,6 +184,7 @@ impl Services {
         let text = |name: &Option<Name>| name.as_deref().map(str::to_owned);
         let stored = |profile: &Profile| StoredProfile {
             codecs: profile.codecs.iter().flat_map(|codecs| codecs.iter().map(ToString::to_string)).collect(),
+            licensed: profile.licensed.clone(),
             dtmf: profile.dtmf.map(|dtmf| dtmf.as_str().to_owned()),
             sends_info: profile.sends_info,
             announcement: text(&profile.announcement),
@@ -184,6 +205,7 @@ impl Services {
         let restored = |stored: &StoredProfile| Profile {
             codecs: (!stored.codecs.is_empty())
                 .then(|| stored.codecs.iter().map(|name| name.as_str().into()).collect()),
+            licensed: stored.licensed.clone(),
             dtmf: stored.dtmf.as_deref().and_then(Dtmf::of_word),
             sends_info: stored.sends_info,
             announcement: name(&stored.announcement),
@@ -230,6 +252,8 @@ pub(crate) struct StoredProfile {
     hold: Option<String>,
     #[prost(string, optional, tag = "6")]
     low_balance: Option<String>,
+    #[prost(string, repeated, tag = "250")]
+    licensed: Vec<String>,
 }
 
 /// Replaces a call's services. A call that had any keeps its playback and at least an empty set, so that its engine is

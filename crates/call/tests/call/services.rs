@@ -95,6 +95,32 @@ fn legs_without_a_common_codec_are_transcoded() {
 }
 
 #[test]
+fn licensed_codecs_are_converted_only_for_a_trunk_that_enables_them_and_survive_a_takeover() {
+    assert!(!call(world(["", TO_PCMU, ""], ["18", "0", "8"].map(speaking))).agents[0].is_talking());
+    let mut world = talking(["licensed_codecs = ['G.729']", "transcode = true", ""], ["18", "0", "8"]);
+    assert_eq!(codecs(&world), Some([Codec::G729, Codec::Pcmu]));
+    world.node.engine.clear();
+    world.fail_over(SECOND);
+    world.run_for(SECOND * 3);
+    assert_eq!(codecs(&world), Some([Codec::G729, Codec::Pcmu]), "{}", world.trace());
+    assert_eq!(told(&talking(["", "transcode = true", ""], ["8"; 3]), 1), "PCMA/8 PCMU/8 G722/8 opus/48");
+}
+
+#[test]
+fn the_two_framings_of_amr_are_different_formats() {
+    let amr = "licensed_codecs = ['AMR']\ncodecs = ['AMR']\ntranscode = true";
+    let aligned = "a=rtpmap:97 AMR/8000\r\na=fmtp:97 octet-align=1; mode-set=0,2\r\n";
+    let caller = Script { more_sdp: aligned, ..speaking("97") };
+    let callee = Script { more_sdp: "a=rtpmap:111 AMR/8000\r\n", ..speaking("111") };
+    let world = call(world([amr, amr, ""], [caller, callee, speaking("8")]));
+    let encodings = plan(&world).expect("the framings differ").legs.map(|leg| leg.encoding.expect("an encoding"));
+    let framing = |is_octet_aligned| Codec::Amr(engine::AmrFormat { band: engine::Band::Narrow, is_octet_aligned });
+    assert_eq!(encodings.map(|it| (it.codec, it.max_bitrate)), [(framing(true), Some(5900)), (framing(false), None)]);
+    let answer = world.agents[0].seen.sdp.clone().expect("SDP");
+    assert!(String::from_utf8_lossy(&answer).contains("a=fmtp:97 octet-align=1; mode-set=0,2"), "{}", world.trace());
+}
+
+#[test]
 fn shared_codec_is_offered_first_and_relayed() {
     let world = talking(["", "codecs = ['G722', 'PCMU']\ntranscode = true", ""], ["8 0 101", "0 9 101", "8"]);
     assert_eq!(told(&world, 1), "PCMU/8 G722/8 telephone-event/8");

@@ -36,6 +36,7 @@ pub(super) fn trunk(fields: &mut Fields<'_, '_>) -> Option<Row> {
         srtp: fields.get("srtp", |value| word(value, Srtp::of_word, Srtp::WORDS)).unwrap_or_default(),
         codecs: fields.get("codecs", codecs).unwrap_or_default(),
         transcode: fields.get("transcode", flag).unwrap_or_default(),
+        licensed_codecs: fields.get("licensed_codecs", |value| list(value, licensed_codec)).unwrap_or_default(),
         dtmf: fields.get("dtmf", |value| word(value, Dtmf::of_word, Dtmf::WORDS)),
         recording: super::recording::recording(fields),
         session_expires: fields.get("session_expires", session_expires).unwrap_or(Trunk::SESSION_EXPIRES),
@@ -59,9 +60,10 @@ pub(super) fn trunk(fields: &mut Fields<'_, '_>) -> Option<Row> {
     if row.codecs.iter().all(|codec| codec == NO_DIGITS) && !row.codecs.is_empty() {
         fields.wrong("codecs", "the list allows no audio codec", "list the allowed codecs, such as \"PCMA\"");
     }
-    let is_convertible = |codec: &String| codec::CONVERTIBLE.contains(&codec.as_str());
+    let is_convertible =
+        |codec: &String| codec::CONVERTIBLE.contains(&codec.as_str()) || row.licensed_codecs.contains(codec);
     if !row.codecs.is_empty() && !row.codecs.iter().any(is_convertible) {
-        let mend = format!("add one of {} to `codecs`", codec::CONVERTIBLE.join(", "));
+        let mend = format!("add one of {} to `codecs`, or set `licensed_codecs`", codec::CONVERTIBLE.join(", "));
         if row.transcode {
             fields.wrong("transcode", "none of the trunk's codecs can be transcoded", &mend);
         } else if row.dtmf == Some(Dtmf::Inband) {
@@ -111,6 +113,19 @@ fn codecs(value: &Value<'_>) -> Read<Vec<String>> {
     let mut seen = FxHashSet::default();
     codecs.retain(|codec| seen.insert(codec.clone()));
     Ok(codecs)
+}
+
+fn licensed_codec(value: &Value<'_>) -> Read<String> {
+    let text = text(value)?;
+    codec_name(text).filter(|name| codec::LICENSED.contains(name)).map(str::to_owned).ok_or_else(|| Problem {
+        span: value.span(),
+        what: format!("{text:?} is not a codec that can be enabled"),
+        mend: format!(
+            "write one of {}; {} are always enabled",
+            codec::LICENSED.join(", "),
+            codec::CONVERTIBLE.join(", ")
+        ),
+    })
 }
 
 /// Reads a codec by any common alias and returns its SDP name (RFC 8866 §6.6). An unknown name is accepted as written,

@@ -17,6 +17,7 @@ pub(super) fn write(to: &mut Section, row: &Trunk) {
     to.text("srtp", row.srtp);
     to.list("codecs", &row.codecs);
     to.unless("transcode", row.transcode, false);
+    to.list("licensed_codecs", &row.licensed_codecs);
     to.optional("dtmf", row.dtmf);
     super::recording(to, row.recording.as_deref());
     to.unless("session_expires", row.session_expires, Trunk::SESSION_EXPIRES);

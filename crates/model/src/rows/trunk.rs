@@ -136,6 +136,9 @@ pub struct Trunk {
     /// Whether the trunk's calls are transcoded if their legs share no codec.
     #[serde(default)]
     pub transcode: bool,
+    /// The codecs of [`codec::LICENSED`] that may be decoded and encoded on the trunk's legs.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub licensed_codecs: Vec<String>,
     /// The peer's DTMF method, to and from which digits are converted. With `None` they pass unchanged.
     #[serde(default)]
     pub dtmf: Option<Dtmf>,
@@ -210,6 +213,7 @@ impl Trunk {
             srtp: Srtp::default(),
             codecs: Vec::new(),
             transcode: false,
+            licensed_codecs: Vec::new(),
             dtmf: None,
             recording: None,
             session_expires: Self::SESSION_EXPIRES,
