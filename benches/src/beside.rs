@@ -4,9 +4,59 @@
 use anyhow::Result;
 use load::{Progress, Report};
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::thread;
 
-use crate::signalling::{Switch, ends};
+use crate::Options;
+use crate::figure::{Figure, Limit, Spread};
+use crate::node::Node;
+use crate::signalling::{Switch, WARM, ends};
+
+/// Calls per second through each node of a comparison.
+const RATE: f64 = 1000.0;
+/// Seconds of calls that make one sample.
+const SAMPLE: u64 = 16;
+
+/// Compares the CPU time per call of two nodes on one core, in one order and in the other. Each has a name and an
+/// executable, and `tables` gives the tables for its caller, callee and index.
+pub(crate) fn compare(
+    options: &Options,
+    what: &str,
+    nodes: [(&'static str, PathBuf); 2],
+    tables: impl Fn((SocketAddr, SocketAddr), usize) -> String,
+    limit: f64,
+) -> Result<Figure> {
+    let mut samples = [Vec::new(), Vec::new()];
+    for order in [[0, 1], [1, 0]] {
+        let folder = tempfile::tempdir()?;
+        let mut switches = Vec::new();
+        for (which, number) in order.into_iter().zip(0..) {
+            let node = Node::beside(nodes[which].1.clone(), folder.path(), options.core, number + 1)?;
+            let process = node.start()?;
+            node.apply(&tables(ends_of(number.into()), which))?;
+            switches.push(Switch { name: nodes[which].0, process, address: node.sip() });
+        }
+        costs(&switches, RATE, WARM)?;
+        for _ in 0..options.repeat.max(1) {
+            let (costs, clean) = costs(&switches, RATE, SAMPLE)?;
+            let costs = order.map(|place| costs[place]);
+            eprintln!(
+                "  at {RATE:.0}/s each: {:.1} µs a call, {} {:.1}, clean: {clean}",
+                costs[0], nodes[1].0, costs[1]
+            );
+            samples.iter_mut().zip(costs).for_each(|(samples, cost)| samples.push(cost));
+        }
+    }
+    Ok(Figure {
+        name: format!("CPU a call {what} (2 × {RATE:.0}/s)"),
+        unit: "µs",
+        ours: Spread::of(&samples[0]),
+        peer: Spread::of(&samples[1]),
+        peer_name: nodes[1].0,
+        pairs: Spread::of_pairs(&samples[0], &samples[1]),
+        limit: Limit::Ratio(limit),
+    })
+}
 
 /// The caller and callee addresses for one of several switches.
 pub(crate) fn ends_of(number: u16) -> (SocketAddr, SocketAddr) {

@@ -17,7 +17,9 @@ mod process;
 mod protection;
 mod routing;
 mod rtpengine;
+mod services;
 mod signalling;
+mod talk;
 mod tls;
 
 use anyhow::{Context, Result};
@@ -32,6 +34,10 @@ enum What {
     Signalling,
     /// CPU a relayed packet.
     Media,
+    /// CPU and delay of transcoding, and CPU of announcements.
+    Services,
+    /// CPU of a call without services, against the executable in `--before`.
+    Regression,
     /// Calls over TLS, and new connections during calls.
     Tls,
     /// The cost of replicating a call to another site.
@@ -59,6 +65,9 @@ struct Options {
     /// The binary under test. Defaults to `target/release/tandem`, or the one next to this program.
     #[arg(long)]
     tandem: Option<PathBuf>,
+    /// An earlier build with the same profile, to compare with.
+    #[arg(long, required_if_eq("what", "regression"))]
+    before: Option<PathBuf>,
     /// Seconds of each measurement.
     #[arg(long, default_value_t = 10)]
     seconds: u64,
@@ -104,6 +113,12 @@ fn main() -> Result<ExitCode> {
     }
     if wanted(What::Media) {
         figures.extend(media::measure(&options)?);
+    }
+    if wanted(What::Services) {
+        figures.extend(services::measure(&options)?);
+    }
+    if wanted(What::Regression) {
+        figures.extend(services::measure_without(&options)?);
     }
     if wanted(What::Tls) {
         figures.extend(tls::measure(&options)?);

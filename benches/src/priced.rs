@@ -7,60 +7,21 @@ use std::net::SocketAddr;
 
 use crate::Options;
 use crate::beside;
-use crate::figure::{Figure, Limit, Spread};
-use crate::node::Node;
-use crate::signalling::{Switch, WARM};
+use crate::figure::Figure;
 
 /// A call with prices and credit may cost so many times what it costs without.
 const LIMIT: f64 = 1.1;
-/// Calls per second through each node.
-const RATE: f64 = 1000.0;
-/// Seconds of calls that make one sample.
-const SAMPLE: u64 = 16;
-/// The nodes.
-const NODES: [&str; 2] = ["priced", "without prices"];
 /// Codes of each price list: 44000, 44001 and so on.
 const CODES: u32 = 1_000;
 
-/// Two nodes on one core, called at the same time ([`beside`]), in one order and in the other.
+/// Compares the two nodes.
 pub(crate) fn measure(options: &Options) -> Result<Vec<Figure>> {
     let Some(binary) = options.binary() else {
         eprintln!("priced: skipped, no tandem binary");
         return Ok(Vec::new());
     };
-    let mut samples = [const { Vec::new() }; NODES.len()];
-    for turned in [false, true] {
-        let folder = tempfile::tempdir()?;
-        let mut switches = Vec::new();
-        for (place, number) in (0..NODES.len()).zip(0..) {
-            let which = if turned { NODES.len() - 1 - place } else { place };
-            let node = Node::beside(binary.clone(), folder.path(), options.core, number + 1)?;
-            let process = node.start()?;
-            node.apply(&tables(beside::ends_of(number.into()), which == 0))?;
-            switches.push(Switch { name: NODES[which], process, address: node.sip() });
-        }
-        beside::costs(&switches, RATE, WARM)?;
-        for _ in 0..options.repeat.max(1) {
-            let (mut costs, clean) = beside::costs(&switches, RATE, SAMPLE)?;
-            if turned {
-                costs.reverse();
-            }
-            eprintln!(
-                "  at {RATE:.0}/s each: {:.1} µs a call, without prices {:.1}, clean: {clean}",
-                costs[0], costs[1]
-            );
-            samples.iter_mut().zip(costs).for_each(|(samples, cost)| samples.push(cost));
-        }
-    }
-    Ok(vec![Figure {
-        name: format!("CPU a call with prices and credit (2 × {RATE:.0}/s)"),
-        unit: "µs",
-        ours: Spread::of(&samples[0]),
-        peer: Spread::of(&samples[1]),
-        peer_name: NODES[1],
-        pairs: Spread::of_pairs(&samples[0], &samples[1]),
-        limit: Limit::Ratio(LIMIT),
-    }])
+    let nodes = [("priced", binary.clone()), ("without prices", binary)];
+    Ok(vec![beside::compare(options, "with prices and credit", nodes, |ends, which| tables(ends, which == 0), LIMIT)?])
 }
 
 /// A customer and two carriers. With prices the customer pays in advance, and its calls go to the cheaper of them.

@@ -72,8 +72,18 @@ impl Process {
 
     /// User and system time so far, in microseconds, of the process and all its descendants.
     pub(crate) fn cpu_us(&self) -> f64 {
-        let ticks: u64 = self.family().iter().filter_map(|&id| cpu_ticks(id)).sum();
-        ticks as f64 * 1e6 / TICKS_A_SECOND
+        self.cpu_meter()()
+    }
+
+    /// Like [`Self::cpu_us`] for the present descendants, but quick enough to call between two packets.
+    pub(crate) fn cpu_meter(&self) -> impl Fn() -> f64 {
+        let family = self.family();
+        move || family.iter().filter_map(|&id| cpu_ticks(id)).sum::<u64>() as f64 * 1e6 / TICKS_A_SECOND
+    }
+
+    /// Ends it without waiting for its calls.
+    pub(crate) fn kill(self) {
+        self.signal("-KILL");
     }
 
     /// The proportional set size of all its processes, in KB.

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use crate::kamailio::taken;
 use crate::process::{Process, installed};
+use crate::talk;
 
 /// Where it relays.
 pub(crate) const HOST: &str = "127.77.3.1";
@@ -70,6 +71,21 @@ impl Control {
         let mut words = crypto.split_whitespace().skip(1);
         let (suite, key) = (words.next().unwrap_or_default(), words.next().unwrap_or_default());
         Ok(([to_caller, to_callee], Keys::from_sdes(suite.parse()?, key)?))
+    }
+
+    /// Makes a session between a caller with PCMA and a callee with `codec`; returns where the caller is to send.
+    pub(crate) fn transcode(
+        &mut self,
+        call: u64,
+        [caller, callee]: [SocketAddr; 2],
+        codec: &str,
+    ) -> Result<SocketAddr> {
+        let (id, flag) = (pair("call-id", &name(call)) + &pair("from-tag", "a"), format!("codec-transcode-{codec}"));
+        let (command, sdp) = (pair("command", "offer"), pair("sdp", &talk::sdp(caller, "8 PCMA/8000")));
+        let offer = self.ask(&format!("d{id}{command}{sdp}5:flagsl{}:{flag}ee", flag.len()))?;
+        let (command, sdp) =
+            (pair("command", "answer"), pair("sdp", &talk::sdp(callee, talk::offered(&offer, codec)?)));
+        talk::media_address(&self.ask(&format!("d{id}{command}{sdp}{}e", pair("to-tag", "b")))?)
     }
 
     /// Ends a session.

@@ -1,0 +1,112 @@
+//! Measures the CPU time and delay of transcoding, compared with rtpengine in the same run, and the CPU time of
+//! announcements.
+
+use anyhow::Result;
+use std::path::{Path, PathBuf};
+
+use crate::figure::{Figure, Limit, Spread};
+use crate::node::Node;
+use crate::signalling::ends;
+use crate::talk::{Parties, Talked, speech};
+use crate::{Options, beside, node, rtpengine};
+
+/// The callee's codec, the number of calls, and the most that a call may cost relative to rtpengine. The calls keep
+/// either switch well below one core.
+const CODECS: [(&str, usize, f64); 3] = [("PCMU", 100, 0.6), ("G722", 50, 0.6), ("opus", 16, 0.8)];
+/// The most delay that transcoding may add in one direction.
+const DELAY_LIMIT_MS: f64 = 20.0;
+/// The announcements that one core must be able to play at the same time.
+const ANNOUNCEMENTS: usize = 1000;
+/// The most that a call without services may cost, relative to an earlier build.
+const PLAIN_LIMIT: f64 = 1.01;
+const NUMBER: &str = "+442071239999";
+
+/// Measures each codec, and then announcements.
+pub(crate) fn measure(options: &Options) -> Result<Vec<Figure>> {
+    let Some(binary) = options.binary() else { return Ok(Vec::new()) };
+    let mut figures = Vec::new();
+    for (codec, calls, limit) in CODECS {
+        let (mut ours, mut peers) = (Vec::new(), Vec::new());
+        for _ in 0..options.repeat {
+            ours.push(through_node(options, binary.clone(), codec, calls)?);
+            peers.extend(through_rtpengine(options, codec, calls)?);
+        }
+        let figure = |name, unit, value: fn(&Talked) -> f64, limit| {
+            let [ours, peer] = [&ours, &peers].map(|samples| Spread::of(&Vec::from_iter(samples.iter().map(value))));
+            Figure { name, unit, ours, peer, peer_name: "rtpengine", pairs: None, limit }
+        };
+        figures.extend([
+            figure(format!("CPU per 20 ms of a call, PCMA to {codec}"), "µs", |it| it.cpu_us, Limit::Ratio(limit)),
+            figure(format!("added delay, PCMA to {codec}"), "ms", Talked::delay_ms, Limit::AtMost(DELAY_LIMIT_MS)),
+        ]);
+    }
+    let samples = (0..options.repeat).map(|_| announcements(options, binary.clone())).collect::<Result<Vec<_>>>()?;
+    figures.push(Figure {
+        name: format!("CPU of {ANNOUNCEMENTS} announcements"),
+        unit: "% of a core",
+        ours: Spread::of(&samples),
+        peer: None,
+        peer_name: "",
+        pairs: None,
+        limit: Limit::AtMost(100.0),
+    });
+    Ok(figures)
+}
+
+/// Compares the setup and release of a relayed call that uses no service with an earlier build, if one is named.
+pub(crate) fn measure_without(options: &Options) -> Result<Option<Figure>> {
+    let Some((binary, before)) = options.binary().zip(options.before.clone()) else { return Ok(None) };
+    let tables = |(caller, callee), _| node::tables("relay", caller, callee);
+    beside::compare(options, "without services", [("now", binary), ("before", before)], tables, PLAIN_LIMIT).map(Some)
+}
+
+/// Starts a node with these tables, and talks in its calls.
+fn talk(options: &Options, binary: PathBuf, tables: &str, codec: Option<&str>, calls: usize) -> Result<Talked> {
+    let (folder, parties) = (tempfile::tempdir()?, Parties::bind()?);
+    let node = Node::new(binary, folder.path(), options.core)?;
+    let process = node.start()?;
+    node.apply(tables)?;
+    let targets = (0..calls).map(|call| parties.call(node.sip(), call, NUMBER, codec)).collect::<Result<Vec<_>>>()?;
+    let talked = parties.talk(&process, &targets, options.seconds);
+    process.kill();
+    talked
+}
+
+fn through_node(options: &Options, binary: PathBuf, codec: &str, calls: usize) -> Result<Talked> {
+    let transcodes = format!("name = \"out\"\ncodecs = [\"{codec}\"]\ntranscode = true\n");
+    let tables = node::tables("relay", ends().0, ends().1).replacen("name = \"out\"\n", &transcodes, 1);
+    talk(options, binary, &tables, Some(codec), calls)
+}
+
+/// `None` where rtpengine is not installed.
+fn through_rtpengine(options: &Options, codec: &str, calls: usize) -> Result<Option<Talked>> {
+    let (folder, parties) = (tempfile::tempdir()?, Parties::bind()?);
+    let Some((process, mut control)) = rtpengine::start(options.core, folder.path())? else { return Ok(None) };
+    let media = parties.media()?;
+    let targets = (0..calls as u64).map(|call| control.transcode(call, media, codec)).collect::<Result<Vec<_>>>()?;
+    let talked = parties.talk(&process, &targets, options.seconds);
+    process.kill();
+    talked.map(Some)
+}
+
+/// The percentage of a core that the announcements use, while their callers also send audio.
+fn announcements(options: &Options, binary: PathBuf) -> Result<f64> {
+    let file = tempfile::NamedTempFile::new()?;
+    write_speech(file.path(), options.seconds as usize + 30)?;
+    let tables = format!(
+        "{}[[announcement]]\nname = \"speech\"\nfile = {:?}\n\
+         [[number]]\nnumber = \"{NUMBER}\"\naccount = \"bench\"\nto = \"announcement:speech\"\n",
+        node::tables("relay", ends().0, ends().1),
+        file.path()
+    );
+    Ok(talk(options, binary, &tables, None, ANNOUNCEMENTS)?.cpu_us * ANNOUNCEMENTS as f64 / 20_000.0 * 100.0)
+}
+
+/// Writes a WAV file of 16-bit mono samples at 8 kHz.
+fn write_speech(path: &Path, seconds: usize) -> Result<()> {
+    let data: Vec<u8> = speech().into_iter().cycle().take(seconds * 8000).flat_map(i16::to_le_bytes).collect();
+    let words = |words: &[u32]| Vec::from_iter(words.iter().flat_map(|word| word.to_le_bytes()));
+    let (length, format) = (data.len() as u32, words(&[16, 0x1_0001, 8000, 16_000, 0x10_0002]));
+    let parts: [&[u8]; 7] = [b"RIFF", &words(&[36 + length]), b"WAVEfmt ", &format, b"data", &words(&[length]), &data];
+    Ok(std::fs::write(path, parts.concat())?)
+}

@@ -1,0 +1,197 @@
+//! Calls with real speech for the benchmarks of media services. The cost of a codec depends on the signal.
+//!
+//! The callers send PCMA. The callees return each packet as it is, so they support any codec. Each side has one socket
+//! for all its calls, which the switch's port tells apart.
+
+use anyhow::{Context, Result, bail};
+use audio_codec::pcma::{PcmaDecoder, PcmaEncoder};
+use audio_codec::pcmu::PcmuDecoder;
+use audio_codec::{Decoder as _, Encoder as _};
+use std::fmt::Write as _;
+use std::net::{SocketAddr, UdpSocket};
+use std::time::{Duration, Instant};
+
+use crate::process::Process;
+use crate::signalling::ends;
+
+const PTIME: Duration = Duration::from_millis(20);
+const FRAME: usize = 160;
+/// The time before the measurement starts.
+const SETTLE: Duration = Duration::from_secs(1);
+
+/// The built-in prompts, at 8 kHz.
+pub(crate) fn speech() -> Vec<i16> {
+    let prompts = ["unknown-number", "no-credit", "not-allowed", "low-balance"].into_iter().filter_map(sound::built_in);
+    let ulaw: Vec<u8> = prompts.flat_map(|prompt| prompt.ulaw().to_vec()).collect();
+    let mut samples = vec![0; ulaw.len()];
+    PcmuDecoder::new().decode_into(&ulaw, &mut samples).expect("one sample per byte");
+    samples
+}
+
+/// The SDP of a party that receives at `address`. `format` is a payload type and its encoding, as in `a=rtpmap`.
+pub(crate) fn sdp(address: SocketAddr, format: &str) -> String {
+    let (ip, port, number) = (address.ip(), address.port(), format.split(' ').next().unwrap_or_default());
+    format!(
+        "v=0\r\no=- 1 1 IN IP4 {ip}\r\ns=-\r\nc=IN IP4 {ip}\r\nt=0 0\r\nm=audio {port} RTP/AVP {number}\r\n\
+         a=rtpmap:{format}\r\n"
+    )
+}
+
+/// The `a=rtpmap` value of a codec in an offer.
+pub(crate) fn offered<'s>(offer: &'s str, codec: &str) -> Result<&'s str> {
+    let mut formats = offer.lines().filter_map(|line| line.strip_prefix("a=rtpmap:"));
+    formats.find(|format| format.contains(&format!(" {codec}/"))).with_context(|| format!("no {codec} in {offer}"))
+}
+
+/// Where the sender of some SDP receives RTP.
+pub(crate) fn media_address(sdp: &str) -> Result<SocketAddr> {
+    let after = |prefix| sdp.lines().find_map(|line| line.strip_prefix(prefix)?.split(' ').next());
+    let (ip, port) = after("c=IN IP4 ").zip(after("m=audio ")).with_context(|| format!("no audio in {sdp}"))?;
+    Ok(SocketAddr::new(ip.parse()?, port.parse()?))
+}
+
+/// The result of talking for a while.
+pub(crate) struct Talked {
+    /// The switch's CPU time per 20 ms of one call, in microseconds.
+    pub(crate) cpu_us: f64,
+    /// What the first caller sent and received, packet by packet.
+    sent: Vec<Instant>,
+    received: Vec<(Instant, Vec<u8>)>,
+}
+
+impl Talked {
+    /// The delay of the speech in one direction in milliseconds: half of the median round trip, with the look-ahead of
+    /// codecs and filters.
+    pub(crate) fn delay_ms(&self) -> f64 {
+        let alaw: Vec<u8> = self.received.iter().flat_map(|(_, payload)| payload.iter().copied()).collect();
+        let (spoken, mut heard) = (speech(), vec![0; alaw.len()]);
+        PcmaDecoder::new().decode_into(&alaw, &mut heard).expect("one sample per byte");
+        let similarity = |lag: &usize| {
+            let products = spoken.iter().zip(heard.iter().skip(*lag)).map(|(a, b)| i64::from(*a) * i64::from(*b));
+            products.sum::<i64>().abs()
+        };
+        let lag = (0..5 * FRAME).max_by_key(similarity).unwrap_or(0);
+        let mut trips: Vec<_> = self.sent.iter().zip(&self.received).map(|(sent, (at, _))| *at - *sent).collect();
+        trips.sort_unstable();
+        f64::midpoint(trips.get(trips.len() / 2).map_or(f64::NAN, Duration::as_secs_f64) * 1e3, lag as f64 / 8.0)
+    }
+}
+
+/// The callers and the callees.
+pub(crate) struct Parties {
+    sip: [UdpSocket; 2],
+    rtp: [UdpSocket; 2],
+}
+
+impl Parties {
+    pub(crate) fn bind() -> Result<Self> {
+        let sip = |address| -> Result<UdpSocket> {
+            let socket = UdpSocket::bind(address)?;
+            socket.set_read_timeout(Some(Duration::from_secs(3)))?;
+            Ok(socket)
+        };
+        let rtp = |address: SocketAddr| -> Result<UdpSocket> {
+            let socket = UdpSocket::bind((address.ip(), 4000))?;
+            socket2::SockRef::from(&socket).set_recv_buffer_size(8 << 20)?;
+            socket.set_nonblocking(true)?;
+            Ok(socket)
+        };
+        let (caller, callee) = ends();
+        Ok(Self { sip: [sip(caller)?, sip(callee)?], rtp: [rtp(caller)?, rtp(callee)?] })
+    }
+
+    /// Where the callers and the callees receive RTP.
+    pub(crate) fn media(&self) -> Result<[SocketAddr; 2]> {
+        Ok([self.rtp[0].local_addr()?, self.rtp[1].local_addr()?])
+    }
+
+    /// Places a call at a node, and returns where the caller sends its RTP. The callee answers with `codec`; without
+    /// one, the node answers itself.
+    pub(crate) fn call(&self, node: SocketAddr, call: usize, number: &str, codec: Option<&str>) -> Result<SocketAddr> {
+        let ((caller, callee), media) = (ends(), self.media()?);
+        let request = |method: &str, uri: &str, to: &str, body: &str| {
+            let head = format!(
+                "{method} {uri} SIP/2.0\r\nVia: SIP/2.0/UDP {caller};branch=z9hG4bK{method}{call}\r\n\
+                 Max-Forwards: 70\r\nFrom: <sip:+442071230000@{caller}>;tag=a\r\nTo: {to}\r\nCall-ID: talk-{call}\r\n\
+                 CSeq: 1 {method}\r\n"
+            );
+            self.sip[0].send_to(finish(&head, caller, body).as_bytes(), node)
+        };
+        let uri = format!("sip:{number}@{node}");
+        request("INVITE", &uri, &format!("<{uri}>"), &sdp(media[0], "8 PCMA/8000"))?;
+        if let Some(codec) = codec {
+            let (invite, mut head) = (receive(&self.sip[1], "INVITE ")?, "SIP/2.0 200 OK\r\n".to_owned());
+            for (name, tag) in [("Via", ""), ("From", ""), ("To", ";tag=b"), ("Call-ID", ""), ("CSeq", "")] {
+                write!(head, "{name}: {}{tag}\r\n", header(&invite, name))?;
+            }
+            self.sip[1].send_to(finish(&head, callee, &sdp(media[1], offered(&invite, codec)?)).as_bytes(), node)?;
+        }
+        let answer = receive(&self.sip[0], "SIP/2.0 200")?;
+        request("ACK", header(&answer, "Contact").split(['<', '>']).nth(1).unwrap_or(&uri), header(&answer, "To"), "")?;
+        media_address(&answer)
+    }
+
+    /// Sends speech to each of `targets`, evenly spread over the packet time, and measures the switch for `seconds`.
+    ///
+    /// # Errors
+    /// The callers received less than 98 % of the audio.
+    pub(crate) fn talk(&self, switch: &Process, targets: &[SocketAddr], seconds: u64) -> Result<Talked> {
+        let samples = speech();
+        let mut alaw = vec![0; samples.len()];
+        PcmaEncoder::new().encode_into(&samples, &mut alaw).expect("one byte per sample");
+        let frames = alaw.as_chunks::<FRAME>().0;
+        let mut talked = Talked { cpu_us: 0.0, sent: Vec::new(), received: Vec::new() };
+        let (mut buffer, mut next, mut heard) = ([0; 2048], 0, 0);
+        let (cpu, interval) = (switch.cpu_meter(), PTIME / targets.len() as u32);
+        let (start, mut before) = (Instant::now(), None);
+        while start.elapsed() < SETTLE + Duration::from_secs(seconds) {
+            if before.is_none() && start.elapsed() >= SETTLE {
+                before = Some((cpu(), next, heard));
+            }
+            while interval * next as u32 <= start.elapsed() {
+                let (call, index) = (next % targets.len(), next / targets.len());
+                let (sequence, timestamp) = ((index as u16).to_be_bytes(), ((index * FRAME) as u32).to_be_bytes());
+                let (ssrc, frame) = ((call as u32 + 1).to_be_bytes(), &frames[(index + 37 * call) % frames.len()]);
+                talked.sent.extend((call == 0).then(Instant::now));
+                self.rtp[0].send_to(&[&[0x80, 8][..], &sequence, &timestamp, &ssrc, frame].concat(), targets[call])?;
+                next += 1;
+            }
+            while let Ok((length, from)) = self.rtp[1].recv_from(&mut buffer) {
+                // With the same SSRC, the switch would see a loop.
+                buffer[8] ^= 0x40;
+                self.rtp[1].send_to(&buffer[..length], from)?;
+            }
+            while let Ok((length, from)) = self.rtp[0].recv_from(&mut buffer) {
+                let payload = buffer.get(12..length).unwrap_or_default();
+                talked.received.extend((from == targets[0]).then(|| (Instant::now(), payload.to_vec())));
+                heard += payload.len();
+            }
+            std::thread::sleep(Duration::from_micros(50));
+        }
+        let (cpu_before, sent_before, heard_before) = before.context("the generator stalled")?;
+        let (sent, heard) = (next - sent_before, (heard - heard_before) / FRAME);
+        if heard * 100 < sent * 98 {
+            bail!("the callers sent {sent} packets and received {heard}");
+        }
+        Ok(Talked { cpu_us: (cpu() - cpu_before) / sent as f64, ..talked })
+    }
+}
+
+fn finish(head: &str, own: SocketAddr, sdp: &str) -> String {
+    let kind = if sdp.is_empty() { "" } else { "Content-Type: application/sdp\r\n" };
+    format!("{head}Contact: <sip:{own}>\r\n{kind}Content-Length: {}\r\n\r\n{sdp}", sdp.len())
+}
+
+fn header<'m>(message: &'m str, name: &str) -> &'m str {
+    message.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": ")).unwrap_or_default()
+}
+
+/// The next message that begins with `start`.
+fn receive(socket: &UdpSocket, start: &str) -> Result<String> {
+    let (mut buffer, mut message) = ([0; 4096], String::new());
+    while !message.starts_with(start) {
+        let length = socket.recv(&mut buffer).with_context(|| format!("no {start} arrived after: {message}"))?;
+        message = String::from_utf8_lossy(&buffer[..length]).into_owned();
+    }
+    Ok(message)
+}
