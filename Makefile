@@ -6,7 +6,7 @@ ENV := . scripts/build-env
 TEST_ENV := . scripts/test-env
 ARGS ?=
 
-.PHONY: help console fuzz run test test-long api network sinks incidents sim check deny oldest fix bench load week cluster figures failover upgrade release dist deploy-check deb
+.PHONY: help console fuzz run test test-long api network sinks incidents sim check deny oldest fix bench speech load week cluster figures failover upgrade release dist deploy-check deb
 
 help:
 	@echo 'make run           build and start the demo: a three-site cluster with calls and real audio'
@@ -24,6 +24,7 @@ help:
 	@echo 'make release       build an optimised executable, in a quarter of the time of make dist'
 	@echo 'make dist          build the shipped executable with full LTO; BOLT=1 adds profile-guided layout'
 	@echo 'make bench         compare capacity with Kamailio and rtpengine'
+	@echo 'make speech        score speech through each codec pair between real user agents, with PESQ'
 	@echo 'make sinks         test the ClickHouse and Kafka sinks, and a database outage of minutes'
 	@echo 'make incidents     replay a night of incidents against Prometheus, and print what was reported and how soon'
 	@echo 'make cluster       run the long cluster tests: 100 rounds at a trunk limit, rolling restarts'
@@ -102,6 +103,11 @@ bench:
 	@scripts/install build dist bench
 	@$(ENV); scripts/dist "$$CARGO_TARGET_DIR/laid-out/tandem" && \
 	cargo run --release -p benches -- all --tandem "$$CARGO_TARGET_DIR/laid-out/tandem" $(ARGS)
+
+speech: release
+	@scripts/install test bench speech
+	@$(ENV); unshare --map-root-user --net "$$TANDEM_VENV/bin/python" -B benches/speech/score.py \
+	"$$CARGO_TARGET_DIR/release/tandem" $(ARGS)
 
 load: release
 	@scripts/install test
