@@ -99,6 +99,7 @@ const FLOORS: &[(&str, u32)] = &[
     ("mesh", 2),
     ("supervise", 2),
     ("records", 2),
+    ("recordings", 2),
     ("events", 2),
     ("sinks", 2),
     ("history", 2),

@@ -23,6 +23,7 @@ pub mod pcap;
 mod principal;
 mod problem;
 mod reconciliation;
+mod recordings;
 mod rejections;
 mod reports;
 mod rows;
@@ -61,6 +62,7 @@ pub use operations::{Disabling, Diversion, Hangup, HungUp, Intervention, Operati
 pub use principal::{Author, Principal, Role, Scope, UNNAMED_TOKEN};
 pub use problem::Problem;
 pub use reconciliation::{ReconcileQuery, Reconciliation, ReconciliationDifference, ReconciliationFinding};
+pub use recordings::{Recording, RecordingChange, RecordingGap};
 pub use rejections::{RejectedSource, Rejections};
 pub use reports::{Report, ReportQuery, ReportRow};
 pub use rows::{CHANGES_MAX, Changed, ChangedRow, Changes, Entries, RowAction, RowChange};

@@ -13,6 +13,8 @@ pub enum Scope {
     Read,
     /// Read CDRs, balances and payments.
     Records,
+    /// Listen to call recordings.
+    Recordings,
     /// Change the tables.
     Tables,
     /// Export, back up and restore the tables, including their secrets, and erase numbers from the CDR history.
@@ -34,6 +36,7 @@ impl Scope {
     pub const ALL: &[Self] = &[
         Self::Read,
         Self::Records,
+        Self::Recordings,
         Self::Tables,
         Self::Secrets,
         Self::Calls,
@@ -49,6 +52,7 @@ impl Scope {
         match self {
             Self::Read => "read",
             Self::Records => "records",
+            Self::Recordings => "recordings",
             Self::Tables => "tables",
             Self::Secrets => "secrets",
             Self::Calls => "calls",
@@ -66,7 +70,7 @@ impl Scope {
 pub enum Role {
     /// Reads live state, CDRs, balances and metrics, and changes nothing.
     Viewer,
-    /// Like a viewer, and also changes the tables, ends calls and manages nodes.
+    /// Like a viewer, and also changes the tables, ends calls, listens to recordings and manages nodes.
     Operator,
     /// Like a viewer, and also changes the tables and posts payments.
     Commercial,
@@ -101,13 +105,13 @@ impl Role {
     /// What the role permits.
     #[must_use]
     pub const fn scopes(self) -> &'static [Scope] {
-        use Scope::{Accounts, Calls, Cluster, Metrics, Read, Records, Tables};
+        use Scope::{Accounts, Calls, Cluster, Metrics, Read, Recordings, Records, Tables};
         match self {
             Self::Viewer => &[Read, Records, Metrics],
-            Self::Operator => &[Read, Records, Metrics, Tables, Calls, Cluster],
+            Self::Operator => &[Read, Records, Recordings, Metrics, Tables, Calls, Cluster],
             Self::Commercial => &[Read, Records, Metrics, Tables, Accounts],
             Self::Admin => Scope::ALL,
-            Self::Customer => &[Read, Records, Calls],
+            Self::Customer => &[Read, Records, Recordings, Calls],
         }
     }
 }

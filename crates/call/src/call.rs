@@ -10,6 +10,7 @@ use crate::error::Error;
 use crate::id::CallId;
 use crate::input::Input;
 use crate::local_party;
+use crate::media::NOT_RECORDED;
 use crate::receive;
 use crate::record::{EndedBy, NO_CREDIT, UNREADABLE};
 use crate::records::answered::{Connected, answered_legs};
@@ -120,6 +121,10 @@ impl Call {
                 digits::queue(core, to, digit);
                 None
             }
+            Input::PauseRecording(is_paused) => self.pause_recording(is_paused),
+            Input::RecordingLost => {
+                core.media.is_recording_required().then_some(Event::Hangup { reason: NOT_RECORDED })
+            }
             Input::Unreachable { mark, tls } => {
                 receive::unreachable(core, &env, mark, tls);
                 None
@@ -147,6 +152,13 @@ impl Call {
                 core.media.warn_of_low_balance(&mut core.out, env, payer);
             }
         }
+    }
+
+    fn pause_recording(&mut self, is_paused: bool) -> Option<Event> {
+        if self.state.connected().is_some() {
+            self.core.media.pause_recording(&mut self.core.out, is_paused);
+        }
+        None
     }
 
     fn on_delivery_checked(&mut self, original: Option<model::E164>) -> Option<Event> {
@@ -296,6 +308,9 @@ impl Call {
         core.events.pop_front().or_else(|| core.let_on()).or_else(|| {
             digits::send_next(core, env);
             local_party::respond(core, env).or_else(|| {
+                if core.media.update_recording(&mut core.out, env, is_connected) {
+                    return Some(Event::Hangup { reason: NOT_RECORDED });
+                }
                 let is_over = core.media.update_playback(&mut core.out, env, is_connected);
                 is_over.then_some(Event::Hangup { reason: "announcement ended" })
             })
@@ -322,6 +337,7 @@ impl Call {
             .chain(own)
             .chain(pays)
             .chain(self.core.media.playback_timeout())
+            .chain(self.core.media.recording_timeout())
             .min()
     }
 

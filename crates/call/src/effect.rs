@@ -118,6 +118,11 @@ pub enum Effect {
     UpdateMedia(Box<MediaUpdate>),
     /// Configure or use the media engine of the relay session. Digits for INFO come as [`crate::Input::MediaDigit`].
     Engine(Box<EngineRequest>),
+    /// Store the audio of the relay session until it is freed. May be answered by [`crate::Input::RecordingLost`].
+    StartRecording {
+        /// The accounts that may listen to the recording.
+        accounts: Vec<String>,
+    },
     /// Release the relay's ports. Answered by [`crate::Input::MediaFreed`].
     FreeMedia,
     /// Write a CDR. [`Record::Open`] must be able to survive a process crash before the next effect is executed.

@@ -115,6 +115,10 @@ pub enum Input {
         /// The digit.
         digit: engine::Digit,
     },
+    /// Pauses (`true`) or resumes the call's recording, including that by an external recorder.
+    PauseRecording(bool),
+    /// A part of the recording could not be stored.
+    RecordingLost,
     /// A message could not be handed to the network (ICMP, connection refused or broken).
     Unreachable {
         /// The ID (`mark`) that the message had in its [`crate::Effect::Send`].

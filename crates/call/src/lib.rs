@@ -53,6 +53,7 @@ pub use identity::authentication::is_partner;
 pub use identity::rejected::record_wrong_credentials;
 pub use input::Input;
 pub use lines::{Engaged, Lines};
+pub use media::RecordingState;
 pub use note::Note;
 pub use settings::{KeySecret, Settings, UnknownSource};
 pub use summary::Summary;

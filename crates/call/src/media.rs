@@ -16,6 +16,7 @@ mod moving;
 mod playback;
 mod player;
 mod recoding;
+mod recording;
 mod room;
 mod services;
 mod steering;
@@ -23,6 +24,8 @@ mod steering;
 pub(crate) use key_maker::KeyMaker;
 pub(crate) use keying::{Security, Way, is_certified, is_keyed, is_shaken};
 pub(crate) use player::MARGIN;
+pub use recording::RecordingState;
+pub(crate) use recording::{NOT_RECORDED, Recording};
 pub(crate) use room::place;
 pub(crate) use services::{Profile, Services, StoredServices, codecs_of};
 
@@ -234,6 +237,7 @@ impl Media {
         if let (Some(next), Some(former)) = (&mut next.security, &self.security) {
             next.inherit(former, handover.side.other());
         }
+        next.repeat_notice(handover.side);
         next.remote[index] = None;
         next.offer = Some(Offer::new(handover.side.other(), Arc::new(handover.offered), None));
         next.answer(out, handover.side, answer, true, true)?;

@@ -59,6 +59,8 @@ pub struct Summary {
     pub payers: Vec<Arc<str>>,
     /// Whether it is an emergency call or may be its callback.
     pub emergency: bool,
+    /// The recording, once it has started.
+    pub recording: Option<crate::RecordingState>,
 }
 
 impl Call {
@@ -91,6 +93,7 @@ impl Call {
             attempts: core.attempts,
             destination: None,
             payers: Vec::new(),
+            recording: core.media.recording_state(),
             emergency: caller.is_some_and(|caller| {
                 caller.emergency || caller.is_callback() || is_well_known_emergency(&caller.called_in)
             }),

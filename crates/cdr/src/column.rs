@@ -116,6 +116,7 @@ columns! {
     CallerName "caller_name" Text,
     Emergency "emergency" Text,
     EmergencyLocation "emergency_location" Text,
+    Recording "recording" Text,
 }
 
 impl Column {

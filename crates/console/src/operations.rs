@@ -7,6 +7,7 @@ mod fraud;
 mod outage;
 mod overview;
 mod quality;
+mod recording;
 mod route;
 mod snapshots;
 mod status;
@@ -30,6 +31,7 @@ pub(crate) fn pages() -> Vec<Page> {
         Page::get("/calls", calls::search).scope(Scope::Records).menu(Menu::Monitor, "Calls", icon::PHONE),
         Page::get("/calls/{id}", call::page).scope(Scope::Records),
         Page::get("/calls/{id}/pcap", call::pcap).scope(Scope::Records),
+        Page::get("/calls/{id}/recording", recording::audio).scope(Scope::Recordings),
         Page::post("/calls/{id}/hangup", call::hangup).scope(Scope::Calls),
         Page::get("/live", calls::live).menu(Menu::Monitor, "Live calls", icon::PULSE),
         Page::get("/trunks", trunks::list).scope(Scope::Records).menu(Menu::Monitor, "Trunks", icon::TRUNK),

@@ -25,6 +25,7 @@ pub mod payments;
 mod plane;
 mod rates;
 pub mod reconciliation;
+pub mod recordings;
 pub mod reports;
 pub mod rows;
 pub mod sample;

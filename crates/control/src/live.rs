@@ -13,6 +13,7 @@ mod merge;
 mod peers;
 mod queries;
 mod question;
+mod recordings;
 mod records;
 mod registered;
 mod rejections;
@@ -294,6 +295,19 @@ impl ControlPlane for Control {
                 None => self.not_found(&id, self.numbered(others.missing)).map(|()| None),
             }
         })
+    }
+
+    fn recording(&self, id: String) -> Answer<'_, Option<crate::recordings::Recording>> {
+        Box::pin(async move { self.locate_recording(&id).await })
+    }
+
+    fn pause_recording(
+        &self,
+        id: String,
+        paused: bool,
+        account: Option<String>,
+    ) -> Answer<'_, Option<switch::PauseOutcome>> {
+        Box::pin(self.pause_anywhere(id, paused, account))
     }
 
     fn hangup(&self, id: String) -> Answer<'_, bool> {

@@ -43,6 +43,22 @@ pub trait ControlPlane: Send + Sync + 'static {
     /// Ends a call on whichever node has it; `false` if there is none with this ID. Otherwise as [`ControlPlane::call`].
     fn hangup(&self, id: String) -> Answer<'_, bool>;
 
+    /// The recording of a live or ended call. Otherwise as [`ControlPlane::call`].
+    fn recording(&self, _id: String) -> Answer<'_, Option<crate::recordings::Recording>> {
+        Box::pin(async { Ok(None) })
+    }
+
+    /// Pauses or resumes a live call's recording, which must be that of `account` if there is one. Otherwise as
+    /// [`ControlPlane::call`].
+    fn pause_recording(
+        &self,
+        _id: String,
+        _paused: bool,
+        _account: Option<String>,
+    ) -> Answer<'_, Option<switch::PauseOutcome>> {
+        Box::pin(async { Ok(None) })
+    }
+
     /// Calls a number from this node through one trunk, even a disabled one, and reports the result when the call is
     /// over.
     fn test_call(&self, _trunk: String, _asked: api::TestCall) -> Answer<'_, api::TestCallReport> {

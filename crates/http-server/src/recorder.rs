@@ -29,6 +29,8 @@ pub(crate) const COUNTERS: &[(&str, &str)] = &[
     ("tandem_checkpoints_late_total", "Calls that proceeded before the standby node acknowledged their checkpoint"),
     ("tandem_checkpoint_batches_lost_total", "Checkpoint batches that a standby node did not acknowledge"),
     ("tandem_history_failures_total", "Failures to load, copy or expire CDRs in the embedded history"),
+    ("tandem_recording_failures_total", "Failures to store or expire recordings, by storage"),
+    ("tandem_recording_lost_seconds_total", "Seconds of recorded audio that could not be stored anywhere"),
     ("tandem_cdr_sink_rows_total", "CDR rows that a sink has accepted"),
     ("tandem_cdr_sink_rejected_total", "CDR rows that a sink rejected and that were set aside"),
     ("tandem_cdr_sink_failures_total", "Failed attempts to write a batch to a sink"),

@@ -16,6 +16,7 @@ mod logins;
 mod operations;
 mod paging;
 mod parameters;
+mod recordings;
 mod reference;
 mod rejections;
 mod reports;
@@ -64,6 +65,7 @@ type Route = crate::route::Route<AppState>;
 pub(crate) fn routes() -> Vec<crate::route::Route<AppState>> {
     let mut routes = health::routes();
     routes.extend(calls::routes());
+    routes.extend(recordings::routes());
     routes.extend(live::routes());
     routes.extend(operations::routes());
     routes.extend(bans::routes());

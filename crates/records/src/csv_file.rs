@@ -189,6 +189,7 @@ impl Line {
         self.text(findings.map_or("", |findings| &findings.caller_name));
         self.text(findings.map_or("", |findings| findings.emergency().name()));
         self.text(findings.map_or("", |findings| &findings.address));
+        self.some(row.extension.is_recorded.then(|| format!("/api/v1/calls/{}/recording/audio", row.call)));
         &self.columns
     }
 

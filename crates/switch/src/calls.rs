@@ -12,6 +12,7 @@ pub mod directory;
 mod lingering;
 pub mod message;
 pub mod place;
+pub(crate) mod recording;
 mod redirect;
 mod shard;
 pub mod slot;

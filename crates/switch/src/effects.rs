@@ -193,6 +193,9 @@ impl CallEffects {
             }
             Effect::UpdateMedia(steer) => self.done(|| self.media.steer(slot, &steer)),
             Effect::Engine(request) => self.done(|| self.media.command_engine(slot, *request)),
+            Effect::StartRecording { accounts } => {
+                self.done(|| me(slot, actor).map_or((), |me| self.media.record(id, me, accounts)))
+            }
             Effect::FreeMedia => match self.media.free(slot) {
                 // The result follows when the worker has closed the session.
                 true => Performed::Done,

@@ -37,6 +37,7 @@ mod takeover;
 pub mod trunks;
 mod uplink;
 
+pub use calls::recording::PauseOutcome;
 pub use error::Error;
 pub use node::{Node, Options, Shelves, Surroundings};
 pub use parts::Parts;

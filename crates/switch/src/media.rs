@@ -34,6 +34,7 @@ pub(crate) struct Media {
     /// Whether SRTP keys may be sent over unencrypted signalling.
     pub(crate) clear_keys: bool,
     pub(crate) clips: Arc<Clips>,
+    pub(crate) recordings: Arc<tokio::sync::SetOnce<Arc<recordings::Store>>>,
 }
 
 /// The engine's clip of each sound that has been played, so that all calls share its encoded frames.

@@ -263,6 +263,8 @@ async fn serve(file: &Path, config: &Config, http: http_server::Options) -> anyh
         }
     };
     let control = Arc::new(Control::new(&node, machine, config.records.history_options(&config.node.data_dir))?);
+    let recordings = control.start_recordings(&config.recording, &config.node.data_dir);
+    let recordings = recordings.map_err(|(key, what)| anyhow::anyhow!("{key}: {what}"))?;
     let history = control.start_history(config.records.file_every())?;
     let sinks = start_sinks(config, &node, &control)?;
     tokio::spawn(Arc::clone(&control).run_events());
@@ -283,6 +285,7 @@ async fn serve(file: &Path, config: &Config, http: http_server::Options) -> anyh
     tokio::task::spawn_blocking(move || drop(history)).await?;
     node.stop(PATIENCE).await;
     tokio::task::spawn_blocking(move || drop((traces, sinks))).await?;
+    recordings.abort();
     publishing.abort();
     accounts.abort();
     fraud.abort();

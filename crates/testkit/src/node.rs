@@ -140,6 +140,8 @@ pub struct Node {
     pub offers: Vec<MediaUpdate>,
     /// Requests to the media engine, in order.
     pub engine: Vec<call::effect::EngineRequest>,
+    /// The accounts of each recording that was started.
+    pub recordings: Vec<Vec<String>>,
     /// Gateway outcomes.
     pub outcomes: Vec<(String, Outcome)>,
     /// Metric events.
@@ -219,6 +221,7 @@ impl Node {
             steers: Vec::new(),
             offers: Vec::new(),
             engine: Vec::new(),
+            recordings: Vec::new(),
             outcomes: Vec::new(),
             events: Vec::new(),
             made: 0,
@@ -447,6 +450,7 @@ impl Node {
             Effect::ExpectCallback { number, period } => {
                 self.settings.callbacks.expect(now.mono, [(number, period)]);
             }
+            Effect::StartRecording { accounts } => self.recordings.push(accounts),
             Effect::Watch { .. } | Effect::Checkpoint(_) | Effect::Note(_) => {}
             Effect::Ended => *ended = true,
         }

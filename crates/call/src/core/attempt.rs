@@ -109,6 +109,8 @@ pub(crate) struct Try {
     pub(crate) urge: AttemptFlags,
     /// The attempt has been counted in the metrics.
     pub(crate) is_counted: bool,
+    /// The call is to be recorded, so its media cannot bypass the relay.
+    pub(crate) is_recorded: bool,
     pub(crate) caller_out: Arc<str>,
     pub(crate) called_out: Arc<str>,
     /// Parameters of the called number in the Request-URI, each with its `;`.
@@ -181,6 +183,7 @@ impl Try {
             rang: false,
             urge: AttemptFlags::default(),
             is_counted: false,
+            is_recorded: false,
             caller_out: Arc::default(),
             called_out: Arc::default(),
             ported: Arc::default(),

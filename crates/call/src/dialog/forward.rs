@@ -131,6 +131,7 @@ fn describe(
     if message.to_tag().is_none() {
         // The party that replaces another does not inherit its codec list and DTMF method.
         core.media.set_profile(side, Profile::default);
+        core.media.repeat_notice(side);
     }
     // The PRACK of a reliable offer carries its answer (RFC 3262 §5). Any other SDP is an offer.
     if message.method() == Method::Prack && core.media.open_offer() == Some(side.other()) {

@@ -25,6 +25,14 @@ pub(super) struct Audio {
 }
 
 impl Audio {
+    /// Whether a party prefers a codec that the engine cannot decode.
+    pub(super) fn is_opaque(&self) -> bool {
+        self.plan.legs.iter().filter_map(|leg| leg.formats.first()).any(|format| match format.content {
+            Content::Audio(codec) => !codec.is_available(),
+            Content::Events | Content::Auxiliary | Content::Opaque => true,
+        })
+    }
+
     /// The payload types of a side, for the relay's statistics and renumbering.
     pub(super) fn payloads(&self, side: MediaSide) -> SmallVec<[RelayPayload; 8]> {
         let payload = |format: &Format| RelayPayload {
@@ -135,7 +143,8 @@ impl Media {
         let plays = held.is_some() || services.has_local_party() || services.player.is_warning();
         let needs_engine =
             plays || services.is_tapped() || differ || converts || has_info || (has_two_clocks && services.recodes());
-        let plan = Plan { stream: u8::try_from(stream).ok()?, legs: [leg(0), leg(1)], is_paused: services.is_paused };
+        let is_paused = services.recording.as_ref().is_some_and(|recording| recording.is_paused());
+        let plan = Plan { stream: u8::try_from(stream).ok()?, legs: [leg(0), leg(1)], is_paused };
         Some(Audio { plan, transcoded, held, needs_engine })
     }
 

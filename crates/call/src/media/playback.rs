@@ -35,7 +35,8 @@ impl Media {
         if ended.as_ref().is_some_and(|ended| ended.cue == Cue::Destination) {
             return true;
         }
-        let wanted = services.wanted().filter(|_| is_connected);
+        let awaits_notice = services.recording.as_ref().is_some_and(|recording| recording.awaits_notice());
+        let wanted = services.wanted().filter(|_| is_connected && !awaits_notice);
         let occasion = wanted.map(|(occasion, _)| occasion);
         let is_new = occasion != services.player.playing.as_ref().map(|playing| (playing.to, playing.cue));
         // An announcement that was deleted during the call is over at once.
@@ -63,7 +64,7 @@ impl Media {
         if player.has_audio && !playing.is_sent { Some(playing.started) } else { playing.ends() }
     }
 
-    fn reconfigure_engine(&self, out: &mut VecDeque<Effect>) {
+    pub(super) fn reconfigure_engine(&self, out: &mut VecDeque<Effect>) {
         Self::configure_engine(
             out,
             self.services.as_deref().and_then(|services| self.current_audio(services)).as_ref(),

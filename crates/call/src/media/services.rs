@@ -4,6 +4,7 @@
 use crate::context::{Env, past};
 use crate::effect::MediaSide;
 use crate::media::player::Player;
+use crate::media::recording::{Recording, StoredRecording};
 use crate::media::{Codecs, Handover, Media};
 use clock::Instant;
 use engine::{Codec, Digit};
@@ -116,10 +117,7 @@ pub(crate) struct Services {
     /// The digits that wait to be sent in INFO, each with its receiver. They are not replicated.
     pub(crate) outgoing_digits: VecDeque<(MediaSide, Digit)>,
     pub(super) player: Player,
-    /// The call is recorded to Tandem's own storage.
-    pub(super) records: bool,
-    /// Recording is paused.
-    pub(super) is_paused: bool,
+    pub(super) recording: Option<Box<Recording>>,
 }
 
 impl Services {
@@ -153,7 +151,7 @@ impl Services {
 
     /// Whether the call is recorded, here or by an external recorder.
     pub(super) fn is_recorded(&self) -> bool {
-        self.records
+        self.recording.is_some()
     }
 
     /// Whether anything listens to the engine's tap.
@@ -196,6 +194,7 @@ impl Services {
             transcodes: self.transcodes,
             played_ms: self.player.position(now).map(|played| played.as_millis() as u64),
             has_warned: self.player.has_warned,
+            recording: self.recording.as_ref().map(|recording| recording.stored.clone()),
         }
     }
 
@@ -217,6 +216,7 @@ impl Services {
         services.transcodes = stored.transcodes;
         services.player.resumed = stored.played_ms.map(|ms| past(now, Duration::from_millis(ms) + age));
         services.player.has_warned = stored.has_warned;
+        services.recording = stored.recording.clone().map(|stored| Box::new(stored.into()));
         services
     }
 }
@@ -234,6 +234,8 @@ pub(crate) struct StoredServices {
     played_ms: Option<u64>,
     #[prost(bool, tag = "4")]
     has_warned: bool,
+    #[prost(message, optional, tag = "228")]
+    recording: Option<StoredRecording>,
 }
 
 /// A [`Profile`] in a checkpoint.
@@ -260,7 +262,11 @@ pub(crate) struct StoredProfile {
 /// still switched off.
 pub(super) fn replace(services: &mut Option<Box<Services>>, new: Option<Services>) {
     *services = match services.take() {
-        Some(old) => Some(Box::new(Services { player: old.player, ..new.unwrap_or_default() })),
+        Some(old) => {
+            let mut new = new.unwrap_or_default();
+            let recording = Recording::continued(old.recording, new.recording.take());
+            Some(Box::new(Services { player: old.player, recording, ..new }))
+        }
         None => new.map(Box::new),
     };
 }

@@ -21,6 +21,9 @@ impl Media {
         let served = self.services.as_deref().and_then(|services| self.audio(services, said));
         if let Some(services) = &mut self.services {
             services.player.follow(out, served.is_some(), served.as_ref().and_then(|audio| audio.held));
+            if let Some(recording) = &mut services.recording {
+                recording.is_opaque = served.as_ref().is_some_and(|audio| audio.is_opaque());
+            }
             Self::configure_engine(out, served.as_ref());
         }
         let codec =

@@ -40,6 +40,9 @@ pub struct Extension {
     /// The STIR/SHAKEN signature and its verification.
     #[prost(message, optional, boxed, tag = "200")]
     pub stir: Option<Box<super::StirRecord>>,
+    /// Tandem has recorded the call.
+    #[prost(bool, tag = "228")]
+    pub is_recorded: bool,
 }
 
 impl Extension {

@@ -326,6 +326,7 @@ pub(crate) fn row(
             egress_user,
             findings,
             stir: stir(caller, callee),
+            is_recorded: callee.answered.is_some() && core.media.is_stored(),
             headers,
             unrated_sell_destination,
             unrated_buy_destination,

@@ -14,7 +14,7 @@ use crate::identity::asserted::{Carried, Said, assert_identity, escaped, host_of
 use crate::identity::numbers;
 use crate::identity::source::Source;
 use crate::input::Hop;
-use crate::media::{Codecs, Services, Way, codecs_of, is_keyed, is_shaken};
+use crate::media::{Codecs, Recording, Services, Way, codecs_of, is_keyed, is_shaken};
 use crate::message::topology_hiding::{TopologyHiding, home, is_trusted, keeps_signature};
 use crate::message::{body, pidf};
 use crate::note::Note;
@@ -36,10 +36,12 @@ use trunk::{Failure, translate};
 pub(crate) fn prepare(core: &mut Core, env: &Env<'_>, attempt: &mut Try) {
     let Some(caller) = core.caller.take() else { return };
     core.codecs_to = prepare_for(core, env, &caller, MediaSide::B, attempt);
+    let recording = Recording::of(env, Some(numbers::origin(&caller.source)), &caller, attempt);
     attempt.srtp = srtp_between(caller.source.trunk(), attempt, caller.emergency);
     let parties = [numbers::origin(&caller.source), attempt.plan.target.as_origin()];
     let is_relayed = is_relayed(caller.source.trunk(), attempt);
-    core.media.set_services(Services::between(env, parties.map(Some), caller.emergency).filter(|_| is_relayed));
+    let services = Services::between(env, parties.map(Some), caller.emergency).filter(|_| is_relayed);
+    core.media.set_services(Services::recorded(services, recording));
     let mut wish = wish_of(&caller.source, caller.emergency);
     let has_sdes = |offer: Arc<Session>| is_keyed(&offer) && !is_shaken(&offer);
     if core.media.needs_clear_audio() && core.callers_offer().ok().flatten().is_some_and(has_sdes) {
@@ -453,5 +455,5 @@ pub(crate) fn is_relayed(other: Option<&Arc<Trunk>>, attempt: &Try) -> bool {
             trunk.media == model::Media::Bypass && trunk.srtp != Srtp::Required && !trunk.has_media_services()
         })
     };
-    !(bypasses(other) && bypasses(trunk_of(&attempt.plan.target)))
+    attempt.is_recorded || !(bypasses(other) && bypasses(trunk_of(&attempt.plan.target)))
 }

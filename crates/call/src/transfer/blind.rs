@@ -17,7 +17,7 @@ use crate::identity::asserted::{Retold, Said, at_host};
 use crate::identity::numbers;
 use crate::identity::source::Source;
 use crate::input::Hop;
-use crate::media::{Codecs, Handover, Services, codecs_of};
+use crate::media::{Codecs, Handover, Recording, Services, codecs_of};
 use crate::record::{EndedBy, Record};
 use crate::records::answered::Connected;
 use crate::records::charging::{self, Callee, Ending, Payer};
@@ -86,9 +86,11 @@ impl Transfer {
             self.handover.renew(handover);
         }
         let stays = core.party(self.by.other());
+        let recording = Recording::of(env, stays.as_ref().map(numbers::origin), &self.payer, attempt);
         let mut parties = [stays.as_ref().map(numbers::origin); 2];
         parties[self.by.index()] = Some(attempt.plan.target.as_origin());
-        self.handover.set_services(Services::between(env, parties, self.payer.emergency));
+        self.handover
+            .set_services(Services::recorded(Services::between(env, parties, self.payer.emergency), recording));
         let stays = stays.as_ref().and_then(Source::trunk);
         attempt.srtp = write_invite::srtp_between(stays, attempt, self.payer.emergency);
         let has_keys = attempt.srtp != Srtp::Off || core.media.is_secured() || attempt.hops.iter().any(Hop::is_web);

@@ -2,6 +2,7 @@
 //!
 //! The SIP trace and the CDRs are kept for different times and on different nodes, so the page shows whichever it gets.
 
+use super::recording;
 use super::snapshots;
 use super::summary;
 use super::words::{DASH, account_url, call_url, counted, figure, trunk_link};
@@ -79,6 +80,13 @@ pub(super) async fn page(cx: Cx) -> Reply {
     let (tone, line) =
         live.map_or_else(|| summary::of_ended(earlier, &last), |call| (Tone::Info, summary::of_live(call)));
     let steps = call.map_or(&[][..], |call| &call.ladder);
+    // The page no longer refreshes once it has the final CDR, so the player is not interrupted.
+    let is_recorded = last.is_final() && !last.get(Column::Recording).is_empty();
+    let player = if is_recorded {
+        recording::card(&cx, id).await
+    } else {
+        html! {}
+    };
     let body = html! {
         div.verdict { (ui::notice(tone, line)) }
         div.split {
@@ -88,6 +96,7 @@ pub(super) async fn page(cx: Cx) -> Reply {
             }
             div.stack {
                 (ui::card("Call", facts(&cx, earlier.first().unwrap_or(&last), &last)))
+                (player)
                 (ui::card("Price", recorded.as_ref().map_or_else(ui::problem, |_| price(&last))))
                 (ui::card("Audio", audio(call.map_or(&[], |call| &call.media), &last)))
             }

@@ -5,6 +5,7 @@
 use super::aors::account_of;
 use super::explain::{self, Teller};
 use super::question::{AORS, Answer, PAGE_BYTES, Page, Question, Recorded, Records};
+use super::recordings::or_refusal;
 use api::show_time;
 use call::CallId;
 use futures_util::future::join_all;
@@ -93,6 +94,17 @@ impl Local {
                 let history = self.history.clone();
                 Answer::History { reply: blocking(move || history.answer(&request)).await }
             }
+            Question::RecordingNames { call, after } => or_refusal(self.recording_names(call, after).await),
+            Question::ReadRecording { call, name } => or_refusal(self.read_recording(call, &name).await),
+            Question::StoreRecording { call, name, content } => {
+                or_refusal(self.store_recording(call, &name, &content).await)
+            }
+            Question::PauseRecording { call, paused, account } => match parse(&call) {
+                Some(id) => {
+                    Answer::PauseRecording { outcome: self.parts.calls.pause_recording(id, paused, account).await }
+                }
+                None => Answer::PauseRecording { outcome: None },
+            },
             Question::Leave => Answer::Leave { ready: self.parts.cdr.hand_over().await },
             Question::Trunks { after } => Answer::Trunks(self.trunks(after.as_deref())),
             Question::Registrations { account, after, limit } => {
@@ -300,6 +312,7 @@ impl Local {
             destination: summary.destination.map(|number| number.to_string()),
             payers: summary.payers.iter().filter(|name| !name.is_empty()).map(ToString::to_string).collect(),
             emergency: summary.emergency,
+            recording: summary.recording.as_ref().map(|state| if state.is_paused { "paused" } else { "on" }.to_owned()),
             node: self.name.clone(),
             site: self.site.clone(),
             ..api::Call::default()

@@ -31,6 +31,9 @@ pub(super) const HISTORY: u32 = 10;
 /// The first inter-node protocol version with [`Question::Rejections`].
 pub(super) const REJECTIONS: u32 = 11;
 
+/// The first inter-node protocol version with the queries about recordings.
+pub(super) const RECORDINGS: u32 = 13;
+
 /// A query to another node about its live state.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(tag = "ask", rename_all = "snake_case")]
@@ -126,6 +129,39 @@ pub(super) enum Question {
     History {
         /// The request, in the history's own format.
         request: String,
+    },
+    /// The objects of a recording on the node's disk, ordered by name. Requires protocol [`RECORDINGS`].
+    RecordingNames {
+        /// The call ID.
+        call: String,
+        /// Only names that sort after this one.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        after: Option<String>,
+    },
+    /// One object of a recording.
+    ReadRecording {
+        /// The call ID.
+        call: String,
+        /// The object's name.
+        name: String,
+    },
+    /// Store a copy of an object of a recording.
+    StoreRecording {
+        /// The call ID.
+        call: String,
+        /// The object's name.
+        name: String,
+        /// Its content in Base64.
+        content: String,
+    },
+    /// Pause or resume a call's recording. Requires protocol [`RECORDINGS`].
+    PauseRecording {
+        /// The call ID.
+        call: String,
+        /// `false` resumes it.
+        paused: bool,
+        /// Only if it is this account's recording.
+        account: Option<String>,
     },
     /// The node is about to be removed and must hand over its CDRs.
     Leave,
@@ -234,6 +270,20 @@ pub(super) enum Answer {
     History {
         /// The reply, in the history's own format.
         reply: String,
+    },
+    /// The reply to [`Question::RecordingNames`].
+    RecordingNames(Page<String>),
+    /// The reply to [`Question::ReadRecording`].
+    ReadRecording {
+        /// The object's content in Base64.
+        content: String,
+    },
+    /// The reply to [`Question::StoreRecording`].
+    StoreRecording,
+    /// The reply to [`Question::PauseRecording`].
+    PauseRecording {
+        /// The result, if the node has the call.
+        outcome: Option<switch::PauseOutcome>,
     },
     /// The reply to [`Question::Leave`].
     Leave {

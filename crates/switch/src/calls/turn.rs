@@ -493,6 +493,7 @@ impl Turn<'_> {
                 | Effect::Anchor { .. }
                 | Effect::UpdateMedia(_)
                 | Effect::Engine(_)
+                | Effect::StartRecording { .. }
                 | Effect::FreeMedia
                 | Effect::Record(_)
                 | Effect::Event(_)

@@ -158,6 +158,16 @@ impl Replica {
         self.hold.take_if(|(awaited, _)| *awaited <= number).is_some()
     }
 
+    /// The number of the latest checkpoint.
+    pub(crate) const fn number(&self) -> u32 {
+        self.number
+    }
+
+    /// Whether the latest checkpoint is newer than `number`, and every standby has acknowledged it.
+    pub(crate) fn is_kept_after(&self, number: u32) -> bool {
+        self.number > number && self.kept == self.number && self.second.is_none_or(|(_, kept)| kept == self.number)
+    }
+
     /// Records that node `by` has lost its replica.
     pub(super) fn lost(&mut self, by: NodeId) {
         match self.second.as_mut().filter(|(node, _)| *node == by) {

@@ -34,8 +34,8 @@ pub(crate) struct Token {
     pub name: Option<String>,
     /// The secret.
     pub token: String,
-    /// The token's permissions: `read`, `records`, `tables`, `secrets`, `calls`, `metrics`, `cluster`, `accounts`,
-    /// `tokens` or `admin`.
+    /// The token's permissions: `read`, `records`, `recordings`, `tables`, `secrets`, `calls`, `metrics`, `cluster`,
+    /// `accounts`, `tokens` or `admin`.
     pub scopes: Vec<String>,
 }
 

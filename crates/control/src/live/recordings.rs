@@ -1,0 +1,165 @@
+//! Recordings across the cluster: copies on a second node, and reading a recording from wherever its objects are.
+
+use super::Control;
+use super::local::{Local, parse};
+use super::peers::{Heard, Peers};
+use super::question::{Answer, PAGE_BYTES, Page, Question};
+use crate::recordings::Recording;
+use ::recordings::{Config, Name, Object, Store, Timeline};
+use api::Problem;
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use bytes::Bytes;
+use placement::{Liveness, Member, NodeId};
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use switch::{Parts, PauseOutcome};
+
+/// How many nodes are asked in turn to store a copy.
+const COPY_ATTEMPTS: usize = 2;
+/// The most objects of a recording that are listed from one node: three days of audio.
+const OBJECTS: usize = 100_000;
+
+impl Control {
+    /// Sets up this node's storage of recordings. The returned task uploads and expires them.
+    ///
+    /// # Errors
+    /// The invalid key of `[recording]`, and what is wrong with it.
+    pub fn start_recordings(
+        &self,
+        config: &Config,
+        data_dir: &Path,
+    ) -> Result<tokio::task::JoinHandle<()>, (&'static str, String)> {
+        let (parts, site) = (Arc::downgrade(&self.parts), self.local.site.clone());
+        let copier: ::recordings::Copier = Box::new(move |object| {
+            let (parts, site) = (parts.upgrade(), site.clone());
+            Box::pin(async move { copy(parts?, &site, object).await })
+        });
+        let store = Store::new(config, data_dir, copier)?;
+        self.parts.calls.record_to(Arc::clone(&store));
+        Ok(tokio::spawn(store.maintain()))
+    }
+
+    /// Lists a call's objects on all nodes and in the bucket.
+    pub(super) async fn locate_recording(&self, call: &str) -> Result<Option<Recording>, Problem> {
+        let (Some(id), Some(store)) = (parse(call), self.parts.calls.recordings()) else { return Ok(None) };
+        let call = id.to_string();
+        let question = |after, _| Question::RecordingNames { call: call.clone(), after };
+        let read = |told| if let Answer::RecordingNames(page) = told { Some(page) } else { None };
+        // The disks first, because objects move from there to the bucket.
+        let Heard { told, missing } = self.gather(OBJECTS, question, read).await?;
+        let in_bucket = store.names_in_bucket(call.clone()).await.map_err(|error| {
+            Problem::new(503, format!("the bucket of recordings cannot be read: {error}")).mend("check [recording.s3]")
+        })?;
+        let mut holders: BTreeMap<Name, Vec<NodeId>> = in_bucket.into_iter().map(|name| (name, Vec::new())).collect();
+        for (node, page) in told {
+            page.rows
+                .iter()
+                .filter_map(|name| Name::parse(name))
+                .for_each(|it| holders.entry(it).or_default().push(node));
+        }
+        let Some(timeline) = Timeline::new(holders.keys().cloned()) else {
+            return self.not_found(&call, self.numbered(missing)).map(|()| None);
+        };
+        let (parts, store) = (Arc::clone(&self.parts), Arc::clone(store));
+        let fetch = Box::new(move |name: Name| {
+            let nodes = holders.get(&name).cloned().unwrap_or_default();
+            Box::pin(fetch(Arc::clone(&parts), Arc::clone(&store), nodes, id.to_string(), name)) as _
+        });
+        Ok(Some(Recording { call, timeline, missing, fetch }))
+    }
+
+    /// Pauses or resumes a recording on whichever node has the call.
+    pub(super) async fn pause_anywhere(
+        &self,
+        call: String,
+        paused: bool,
+        account: Option<String>,
+    ) -> Result<Option<PauseOutcome>, Problem> {
+        let question = Question::PauseRecording { call: call.clone(), paused, account };
+        let read = |told| if let Answer::PauseRecording { outcome } = told { Some(outcome) } else { None };
+        if let Some(outcome) = read(self.local.answer(question.clone()).await).flatten() {
+            return Ok(Some(outcome));
+        }
+        match self.peers.find(&question, read).await {
+            Ok(outcome) => Ok(Some(outcome)),
+            Err(silent) => self.not_found(&call, silent).map(|()| None),
+        }
+    }
+}
+
+/// Stores an object on another node, in another site if possible. All objects of a call prefer the same node.
+async fn copy(parts: Arc<Parts>, site: &str, Object { call, name, content }: Object) -> Option<bool> {
+    let replicated = parts.cluster.replicated();
+    let others = replicated.members().values().filter(|member| member.id != parts.cluster.me() && !member.witness);
+    let mut others: Vec<Member> = others.cloned().collect();
+    let first = parse(&call)?.call.checked_rem(others.len() as u64)?;
+    others.rotate_left(first as usize);
+    others.sort_by_key(|member| (member.liveness == Liveness::Fenced, *member.site == *site));
+    let question = Question::StoreRecording { call, name: name.to_string(), content: BASE64_STANDARD.encode(content) };
+    let peers = Peers::new(parts);
+    for member in others.iter().take(COPY_ATTEMPTS) {
+        if peers.one(member, &question, |told| (told == Answer::StoreRecording).then_some(())).await.is_ok() {
+            return Some(true);
+        }
+    }
+    Some(false)
+}
+
+/// Reads an object from one of the nodes that have listed it, or else from the bucket.
+async fn fetch(
+    parts: Arc<Parts>,
+    store: Arc<Store>,
+    nodes: Vec<NodeId>,
+    call: String,
+    name: Name,
+) -> io::Result<Bytes> {
+    let question = Question::ReadRecording { call: call.clone(), name: name.to_string() };
+    let read =
+        |told| if let Answer::ReadRecording { content } = told { BASE64_STANDARD.decode(content).ok() } else { None };
+    for node in nodes {
+        let member = parts.cluster.replicated().member(node).cloned().filter(|_| node != parts.cluster.me());
+        let content = match member {
+            Some(member) => Peers::new(Arc::clone(&parts)).one(&member, &question, read).await.ok().map(Bytes::from),
+            None => store.get_here(call.clone(), name.clone()).await.ok(),
+        };
+        if let Some(content) = content {
+            return Ok(content);
+        }
+    }
+    let result = store.get_from_bucket(call.clone(), name.clone()).await;
+    result.inspect_err(
+        |error| tracing::warn!(call, %name, %error, "recording: failed to read audio; ending the download"),
+    )
+}
+
+impl Local {
+    fn store(&self) -> io::Result<&Arc<Store>> {
+        self.parts.calls.recordings().ok_or_else(|| io::Error::other("it is starting"))
+    }
+
+    pub(super) async fn recording_names(&self, call: String, after: Option<String>) -> io::Result<Answer> {
+        let mut names: Vec<String> = self.store()?.names_here(call).await?.iter().map(Name::to_string).collect();
+        names.retain(|name| after.as_ref().is_none_or(|after| name > after));
+        names.sort();
+        Ok(Answer::RecordingNames(Page::fill(names.into_iter().map(|it| (it.clone(), it)), OBJECTS, PAGE_BYTES, false)))
+    }
+
+    pub(super) async fn read_recording(&self, call: String, name: &str) -> io::Result<Answer> {
+        let content = self.store()?.get_here(call, Name::parse(name).ok_or(io::ErrorKind::InvalidInput)?).await?;
+        Ok(Answer::ReadRecording { content: BASE64_STANDARD.encode(content) })
+    }
+
+    pub(super) async fn store_recording(&self, call: String, name: &str, content: &str) -> io::Result<Answer> {
+        let name = Name::parse(name).ok_or(io::ErrorKind::InvalidInput)?;
+        let content = BASE64_STANDARD.decode(content).map_err(io::Error::other)?.into();
+        self.store()?.put_here(Object { call, name, content }).await.map(|()| Answer::StoreRecording)
+    }
+}
+
+/// The reply to a query about recordings.
+pub(super) fn or_refusal(result: io::Result<Answer>) -> Answer {
+    result.unwrap_or_else(|error| Answer::refused(&format!("cannot access its recordings: {error}")))
+}

@@ -1,0 +1,155 @@
+//! Access to call recordings for the API and the console: who may listen, the audit log and the download.
+
+use crate::ControlPlane;
+use crate::logins::Auditor;
+use ::recordings::{GapReason, Name, Timeline};
+use api::{Principal, Problem};
+use axum::body::Body;
+use axum::http::{HeaderMap, StatusCode, header};
+use axum::response::{IntoResponse as _, Response};
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::io;
+use std::ops::Range;
+use std::time::Duration;
+use switch::PauseOutcome;
+use tokio::time::{Instant, timeout};
+
+/// The media type of a recording.
+pub const WAV: &str = "audio/wav";
+/// A player requests a recording in many ranges, which are one entry of the audit log within this time.
+const ONE_ACCESS: Duration = Duration::from_secs(600);
+/// How long a request waits for its entry in the audit log, which takes longer only without a quorum.
+const AUDIT_WAIT: Duration = Duration::from_secs(1);
+
+/// The recent downloads from this node, by client, address and call.
+static AUDITED: Mutex<BTreeMap<String, Instant>> = Mutex::new(BTreeMap::new());
+
+/// A recording whose objects have been located.
+pub struct Recording {
+    pub(crate) call: String,
+    pub(crate) timeline: Timeline,
+    pub(crate) missing: Vec<api::Missing>,
+    pub(crate) fetch: Box<dyn Fn(Name) -> BoxFuture<'static, io::Result<Bytes>> + Send + Sync>,
+}
+
+/// Finds the recording of a call. The caller checks the scope.
+///
+/// # Errors
+/// 404 if there is none or it is not the principal's account's, and 503 if its storage cannot be reached.
+pub async fn find(plane: &dyn ControlPlane, by: &Principal, call: &str) -> Result<Recording, Problem> {
+    let is_visible = |found: &Recording| by.account.as_ref().is_none_or(|own| found.timeline.accounts.contains(own));
+    plane.recording(call.to_owned()).await?.filter(is_visible).ok_or_else(|| {
+        Problem::new(404, format!("there is no recording of call `{call}`"))
+            .mend("only answered calls with `record = true` are recorded, and kept for [recording] keep_days")
+    })
+}
+
+/// Pauses or resumes the recording of a live call. The caller checks the scope, and that the call is visible.
+///
+/// # Errors
+/// 404 if there is no such call, 409 if it is not being recorded, and 503 if the change is not replicated.
+pub async fn pause(
+    plane: &dyn ControlPlane,
+    (by, auditor): (&Principal, Auditor),
+    call: &str,
+    is_paused: bool,
+) -> Result<(), Problem> {
+    let result = match plane.pause_recording(call.to_owned(), is_paused, by.account.clone()).await? {
+        None => {
+            let what = format!("there is no live call `{call}`");
+            return Err(Problem::new(404, what).mend("`tandem calls` lists the live calls"));
+        }
+        Some(PauseOutcome::NotRecorded) => {
+            let what = format!("call `{call}` is not being recorded");
+            return Err(
+                Problem::new(409, what).mend("recording starts when a call with `record` or `siprec` is answered")
+            );
+        }
+        Some(PauseOutcome::NotReplicated) => {
+            Err(Problem::new(503, "the change is not replicated, so a takeover could undo it")
+                .mend("repeat the request"))
+        }
+        Some(PauseOutcome::Done) => Ok(()),
+    };
+    audit(auditor, format!("{} the recording of call {call}", if is_paused { "Paused" } else { "Resumed" })).await;
+    result
+}
+
+async fn audit(auditor: Auditor, action: String) {
+    // The task continues after the timeout, and if the client disconnects.
+    let _ = timeout(AUDIT_WAIT, tokio::spawn(async move { auditor.record(&action).await })).await;
+}
+
+impl Recording {
+    /// The recording's length and gaps.
+    #[must_use]
+    pub fn describe(&self) -> api::Recording {
+        let gap = |gap: &::recordings::Gap| api::RecordingGap {
+            offset_ms: gap.span.start,
+            duration_ms: gap.span.end - gap.span.start,
+            reason: match gap.reason {
+                GapReason::Paused => "paused",
+                GapReason::Takeover => "takeover",
+                GapReason::Missing => "missing",
+            }
+            .to_owned(),
+        };
+        api::Recording {
+            call_id: self.call.clone(),
+            started: api::show_time(self.timeline.started),
+            duration_ms: self.timeline.duration_ms,
+            gaps: self.timeline.gaps.iter().map(gap).collect(),
+            missing: self.missing.clone(),
+        }
+    }
+
+    /// Records the access in the audit log, and responds with the WAV file or the requested range of it.
+    pub async fn download(self, auditor: Auditor, request: &HeaderMap, media_type: &'static str) -> Response {
+        let Self { call, timeline, fetch, .. } = self;
+        let size = timeline.wav_bytes();
+        let range = request.get(header::RANGE).and_then(|range| byte_range(range.to_str().ok()?, size));
+        if range.as_ref().is_some_and(Range::is_empty) {
+            return (StatusCode::RANGE_NOT_SATISFIABLE, [(header::CONTENT_RANGE, format!("bytes */{size}"))])
+                .into_response();
+        }
+        if is_new_access(format!("{} {:?} {call}", auditor.by, auditor.address)) || range.is_none() {
+            audit(auditor, format!("Accessed the recording of call {call}")).await;
+        }
+        let status = if range.is_some() { StatusCode::PARTIAL_CONTENT } else { StatusCode::OK };
+        let part = range.as_ref().map(|Range { start, end }| format!("bytes {start}-{}/{size}", end - 1));
+        let bytes = range.unwrap_or(0..size);
+        let headers = [
+            (header::CONTENT_TYPE, media_type.to_owned()),
+            (header::CONTENT_LENGTH, (bytes.end - bytes.start).to_string()),
+            (header::CONTENT_DISPOSITION, format!("attachment; filename=\"{call}.wav\"")),
+            (header::ACCEPT_RANGES, "bytes".to_owned()),
+            (header::CACHE_CONTROL, "no-store".to_owned()),
+        ];
+        let body = Body::from_stream(timeline.wav(bytes, fetch));
+        (status, headers, part.map(|part| [(header::CONTENT_RANGE, part)]), body).into_response()
+    }
+}
+
+fn is_new_access(key: String) -> bool {
+    let (now, mut audited) = (Instant::now(), AUDITED.lock());
+    audited.retain(|_, at| now - *at < ONE_ACCESS);
+    let is_new = !audited.contains_key(&key);
+    audited.entry(key).or_insert(now);
+    is_new
+}
+
+/// The bytes that a `Range` header asks for (RFC 9110 §14.1.2): empty if they lie beyond the file, and `None` if the
+/// header is to be ignored because it is invalid or has several ranges.
+fn byte_range(header: &str, size: u64) -> Option<Range<u64>> {
+    match header.strip_prefix("bytes=")?.split_once('-')? {
+        ("", suffix) => Some(size.saturating_sub(suffix.parse().ok()?)..size),
+        (first, "") => Some(first.parse().ok()?..size),
+        (first, last) => {
+            let (first, last): (u64, u64) = (first.parse().ok()?, last.parse().ok()?);
+            (first <= last).then(|| first..last.saturating_add(1).min(size))
+        }
+    }
+}

@@ -1,0 +1,68 @@
+//! Routes for call recordings.
+
+use super::{AppState, Route};
+use crate::request::{Body, negotiate};
+use crate::route::{Content, FILE};
+use api::{Principal, Problem, Recording, RecordingChange, Scope};
+use axum::Json;
+use axum::extract::{Path, State};
+use axum::http::{HeaderMap, Method, StatusCode};
+use axum::response::Response;
+use control::logins::Auditor;
+use control::recordings::{self, WAV};
+use control::visible;
+
+const RECORDING: &str = "/api/v1/calls/{id}/recording";
+
+pub(super) fn routes() -> Vec<Route> {
+    let audio = Route::new(Method::GET, format!("{RECORDING}/audio"), "A call's recording as a stereo WAV file", audio)
+        .scope(Scope::Recordings)
+        .for_accounts()
+        .header(("Range", "One range of bytes, such as `bytes=0-65535`"))
+        .response_as(Content::binary(WAV))
+        .response_as(Content::binary(FILE));
+    let change = Route::new(Method::PATCH, RECORDING, "Pauses or resumes the recording of an active call", change)
+        .scope(Scope::Calls)
+        .for_accounts()
+        .body::<RecordingChange>();
+    vec![
+        Route::new(Method::GET, RECORDING, "The length and the gaps of a call's recording", describe)
+            .scope(Scope::Recordings)
+            .for_accounts()
+            .response::<Recording>(),
+        Route { statuses: vec![StatusCode::OK, StatusCode::PARTIAL_CONTENT], ..audio },
+        Route { statuses: vec![StatusCode::NO_CONTENT], ..change },
+    ]
+}
+
+async fn describe(
+    State(state): State<AppState>,
+    principal: Principal,
+    Path(id): Path<String>,
+) -> Result<Json<Recording>, Problem> {
+    Ok(Json(recordings::find(&*state.control, &principal, &id).await?.describe()))
+}
+
+async fn audio(
+    State(state): State<AppState>,
+    principal: Principal,
+    auditor: Auditor,
+    headers: HeaderMap,
+    Path(id): Path<String>,
+) -> Result<Response, Problem> {
+    let recording = recordings::find(&*state.control, &principal, &id).await?;
+    Ok(recording.download(auditor, &headers, negotiate(&headers, WAV, FILE)).await)
+}
+
+async fn change(
+    State(state): State<AppState>,
+    principal: Principal,
+    auditor: Auditor,
+    Path(id): Path<String>,
+    Body(change): Body<RecordingChange>,
+) -> Result<StatusCode, Problem> {
+    if principal.account.is_some() {
+        visible::call(&*state.control, &state.tables.view(), &principal, &id, false).await?;
+    }
+    recordings::pause(&*state.control, (&principal, auditor), &id, change.paused).await.map(|()| StatusCode::NO_CONTENT)
+}

@@ -1,0 +1,64 @@
+//! `[recording]` of node.toml.
+
+use crate::bucket::Bucket;
+use serde::Deserialize;
+use std::fmt;
+use std::path::PathBuf;
+
+/// Where a node stores recordings, and for how long.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct Config {
+    /// The directory; `recordings` in the data directory by default.
+    pub directory: Option<PathBuf>,
+    /// Days after which a recording is deleted; 0 for never.
+    pub keep_days: u32,
+    /// The megabytes of the directory's file system that recordings leave free.
+    pub reserve_mb: u32,
+    /// The bucket. With one, the directory holds only what has not been uploaded yet.
+    pub s3: Option<S3Config>,
+}
+
+impl Default for Config {
+    fn default() -> Self {
+        Self { directory: None, keep_days: 90, reserve_mb: 1024, s3: None }
+    }
+}
+
+impl Config {
+    /// Checks the settings without connecting.
+    ///
+    /// # Errors
+    /// The key of node.toml, and what is wrong with it.
+    pub fn check(&self) -> Result<(), (&'static str, String)> {
+        self.s3.as_ref().map(Bucket::new).transpose().map(drop)
+    }
+}
+
+/// An S3-compatible bucket.
+#[derive(Clone, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct S3Config {
+    /// `https://HOST/BUCKET`, optionally followed by a key prefix.
+    pub url: String,
+    /// The region for which requests are signed.
+    #[serde(default = "default_region")]
+    pub region: String,
+    /// The access key ID.
+    pub access_key: String,
+    /// The secret access key.
+    pub secret_key: String,
+    /// A PEM file with the CAs of the server's certificate, instead of the system's.
+    pub ca: Option<PathBuf>,
+}
+
+fn default_region() -> String {
+    "us-east-1".to_owned()
+}
+
+/// Omits the credentials, and the URL because it might hold some by mistake.
+impl fmt::Debug for S3Config {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("S3Config").field("region", &self.region).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,20 @@
+//! The storage of call recordings.
+//!
+//! A recording is a set of small immutable objects, whose names say where they belong on the call's timeline. No file
+//! stays open and there is no index, so a node that dies loses only the audio in its memory, any node can continue the
+//! recording, and the union of the objects on all nodes and in the bucket is the recording.
+
+mod bucket;
+mod config;
+mod directory;
+mod object;
+mod recorder;
+mod signature;
+mod store;
+mod timeline;
+
+pub use config::{Config, S3Config};
+pub use object::{Name, Object};
+pub use recorder::{Recorder, SEGMENT_MS};
+pub use store::{Copier, Store};
+pub use timeline::{Gap, GapReason, Timeline};

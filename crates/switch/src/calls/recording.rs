@@ -1,0 +1,77 @@
+//! Connects a call to the storage of recordings, and pauses its recording.
+
+use super::message::CallMessage;
+use super::place::CallRef;
+use super::voice::Voice;
+use super::{Calls, ask};
+use crate::media::Media;
+use ::call::{CallId, Input};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{sleep, timeout};
+
+/// The longest wait for the standby node, which is shorter than the timeout of a query from another node.
+const PATIENCE: Duration = Duration::from_millis(700);
+const POLL: Duration = Duration::from_millis(5);
+
+/// The result of a request to pause or resume a recording.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum PauseOutcome {
+    /// The change is in effect, and survives a takeover.
+    Done,
+    /// The call is not being recorded, or not for that account.
+    NotRecorded,
+    /// The change may be lost in a takeover.
+    NotReplicated,
+}
+
+impl Media {
+    /// Records a call's relay session.
+    pub(crate) fn record(&self, id: CallId, me: CallRef, accounts: Vec<String>) {
+        let (Some(session), media) = (me.slot.media(), self.clone()) else { return };
+        let on_loss = Arc::new(move || _ = me.tell(CallMessage::Input(Box::new(Input::RecordingLost))));
+        tokio::spawn(async move {
+            // A node may take a call a moment before its storage is set up.
+            let mut recorder = Arc::clone(media.recordings.wait().await).recorder(id.to_string(), accounts, on_loss);
+            media.relay.listen(session, relay::Purpose::Recording, Some(Box::new(move |frame| recorder.hear(frame))));
+        });
+    }
+}
+
+impl Calls {
+    /// Sets the storage of recordings. Only the first call has an effect.
+    pub fn record_to(&self, store: Arc<recordings::Store>) {
+        let _ = self.effects.media.recordings.set(store);
+    }
+
+    /// The storage of recordings, once it is set.
+    #[must_use]
+    pub fn recordings(&self) -> Option<&Arc<recordings::Store>> {
+        self.effects.media.recordings.get()
+    }
+
+    /// Pauses or resumes a call's recording, and waits until its standby nodes know. With an `account`, the recording
+    /// must be that account's. Returns `None` if the call is not on this node.
+    pub async fn pause_recording(&self, id: CallId, is_paused: bool, account: Option<String>) -> Option<PauseOutcome> {
+        let call = self.directory.find(id)?.actor().filter(|call| !call.slot.has_left())?.clone();
+        let summary = ask(&call).await.filter(|summary| summary.state != "clearing")?;
+        if summary.recording.is_none_or(|state| account.is_some_and(|account| !state.accounts.contains(&account))) {
+            return Some(PauseOutcome::NotRecorded);
+        }
+        let before = call.slot.replica(|replica| replica.number());
+        call.tell(CallMessage::Input(Box::new(Input::PauseRecording(is_paused))));
+        // The reply follows the turn that has handled the request.
+        ask(&call).await?;
+        let replicated = async {
+            while self.replication.has_backup(id) && !call.slot.replica(|replica| replica.is_kept_after(before)) {
+                sleep(POLL).await;
+            }
+        };
+        // A call that is moving has already been packed for its next node, and that of a fenced node may be elsewhere.
+        let now = supervise::now().mono;
+        let is_safe =
+            Voice::of(self, &call.slot, now, now) == Voice::Free && timeout(PATIENCE, replicated).await.is_ok();
+        Some(if is_safe { PauseOutcome::Done } else { PauseOutcome::NotReplicated })
+    }
+}
