@@ -681,6 +681,22 @@ groups:
             A CDR was lost, or is being held in memory after a disk error. Check for a full or failing disk. The node
             accepts no calls while it cannot store CDRs.
           runbook_url: "{{ $externalURL }}/consoles/alerts.html#cdrfailed"
+      - alert: RecordingStorageFailing
+        expr: sum by (node, site, storage) (increase(tandem_recording_failures_total[5m])) > 0
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.node }} in {{ $labels.site }} cannot store recordings ({{ $labels.storage }})"
+          description: >-
+            No audio is lost while another storage works. The node's log gives the reason.
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#recordingstoragefailing"
+      - alert: RecordingLost
+        expr: sum by (node, site) (increase(tandem_recording_lost_seconds_total[5m])) > 0
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.node }} in {{ $labels.site }} is losing recorded audio"
+          description: >-
+            No storage accepts recordings. They have gaps, and calls whose recording is required are being ended.
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#recordinglost"
       - alert: CdrSinkBehind
         expr: tandem_cdr_sink_lag_seconds > 600
         for: 1m

@@ -176,3 +176,19 @@ tests:
         exp_samples:
           - labels: ALERTS{alertname="MediaGapLong",alertstate="firing",severity="ticket",site="lon"}
             value: 1
+  - name: a bucket fails, and later the disk is full too
+    interval: 1m
+    input_series:
+      - {series: 'up{job="tandem",node="fra-1",site="fra"}', values: 1x30}
+      - {series: 'tandem_raft_leader{node="fra-1",site="fra"}', values: 1x30}
+      - {series: 'tandem_recording_failures_total{node="fra-1",site="fra",storage="bucket"}', values: 0x10 12+12x20}
+      - {series: 'tandem_recording_lost_seconds_total{node="fra-1",site="fra"}', values: 0x17 60+60x13}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 10m, exp_samples: []}
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 20m
+        exp_samples:
+          - labels: ALERTS{alertname="RecordingStorageFailing",alertstate="firing",node="fra-1",severity="ticket",site="fra",storage="bucket"}
+            value: 1
+          - labels: ALERTS{alertname="RecordingLost",alertstate="firing",node="fra-1",severity="page",site="fra"}
+            value: 1
