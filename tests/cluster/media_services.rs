@@ -23,7 +23,7 @@ fn tone_of(host: u8) -> u32 {
 
 /// The number that is routed to the party at a host.
 fn number_of(host: u8) -> String {
-    format!("44{host}123456")
+    format!("44{host}12345678")
 }
 
 fn party(lab: &Lab, host: u8, codec: G711) -> Handset {
