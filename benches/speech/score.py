@@ -7,6 +7,7 @@ both. It exits with 1 if a call fails, uses other codecs than intended, or score
 import argparse
 import csv
 import itertools
+import re
 import socket
 import subprocess
 import sys
@@ -168,7 +169,7 @@ def name(call: Call) -> str:
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("tandem", type=Path, help="the executable")
-    parser.add_argument("--only", default="", help="only the calls whose name contains this text, such as 'opus'")
+    parser.add_argument("--only", default="", help="only the calls whose name matches this pattern, such as 'opus'")
     parser.add_argument("--loss", type=int, choices=MINIMUM, action="append", help="percent; the default is both")
     parser.add_argument("--parallel", type=int, default=6, help="simultaneous calls")
     parser.add_argument("--keep", type=Path, help="a new directory for the recordings and logs")
@@ -177,7 +178,7 @@ def main() -> int:
         sys.exit("this script changes the firewall: run it with `unshare --map-root-user --net`")
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
     speech, is_good = reference(), True
-    calls = [call for call in CALLS if options.only in name(call)]
+    calls = [call for call in CALLS if re.search(options.only, name(call))]
     print(f"{'caller - callee':36} loss  at callee  at caller")
     with tempfile.TemporaryDirectory(prefix="tandem-speech-") as temporary:
         for loss, first in itertools.product(options.loss or MINIMUM, range(0, len(calls), options.parallel)):
