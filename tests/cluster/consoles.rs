@@ -14,7 +14,7 @@ use ureq::http::Response;
 const PASSWORD: &str = "twelve and more";
 
 /// A signed-in user.
-struct Session {
+pub(crate) struct Session {
     client: ureq::Agent,
     url: String,
     cookie: String,
@@ -22,7 +22,7 @@ struct Session {
 
 impl Session {
     /// Creates a login with these arguments of `tandem logins create`, and accepts its invitation.
-    fn of_new_login(node: &Node<'_>, arguments: &[&str]) -> Self {
+    pub(crate) fn of_new_login(node: &Node<'_>, arguments: &[&str]) -> Self {
         let (status, output) = node.cli(&[&["logins", "create"], arguments].concat());
         assert_eq!(status, Some(0), "{output}");
         let link = output.lines().next().expect("a link");
@@ -39,7 +39,7 @@ impl Session {
         Some(Self { client, url: node.url(), cookie: cookie.to_owned() })
     }
 
-    fn get(&self, path: &str) -> Response<String> {
+    pub(crate) fn get(&self, path: &str) -> Response<String> {
         let response = self.client.get(format!("{}{path}", self.url)).header("cookie", &self.cookie).call();
         response.expect("the node responds").map(|mut body| body.read_to_string().expect("text"))
     }

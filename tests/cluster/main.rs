@@ -36,6 +36,7 @@ mod overload;
 mod phones;
 mod portal;
 mod raw;
+mod recording;
 mod records;
 mod rejections;
 mod reports;

@@ -10,28 +10,28 @@ use tests::process::{report, wait_until};
 use tests::tables::{PORT, Tables};
 use tests::{Cluster, Handset, Lab, Node};
 
-const WAIT: Duration = Duration::from_secs(15);
+pub(crate) const WAIT: Duration = Duration::from_secs(15);
 /// The DID whose destination is the announcement `scale`.
 const MESSAGE: &str = "442071239999";
 /// The longest silence that a takeover may cause, with room for a busy machine.
 const LONGEST_GAP: Duration = Duration::from_secs(10);
 
 /// The tone of the party at a host.
-fn tone_of(host: u8) -> u32 {
+pub(crate) fn tone_of(host: u8) -> u32 {
     u32::from(host) * 50
 }
 
 /// The number that is routed to the party at a host.
-fn number_of(host: u8) -> String {
+pub(crate) fn number_of(host: u8) -> String {
     format!("44{host}12345678")
 }
 
-fn party(lab: &Lab, host: u8, codec: G711) -> Handset {
+pub(crate) fn party(lab: &Lab, host: u8, codec: G711) -> Handset {
     Handset::bind(lab, host, PORT, Options::new(codec, tone_of(host)))
 }
 
 /// One account with these lines, and a trunk in both directions for each host, with its own lines.
-fn tables(lab: &Lab, account: &str, trunks: &[(u8, &str)]) -> Tables {
+pub(crate) fn tables(lab: &Lab, account: &str, trunks: &[(u8, &str)]) -> Tables {
     let tables = Tables::default().account("acme", "retail").with(account).with("[[plan]]\nname = \"retail\"");
     let tables = trunks.iter().fold(tables, |tables, (host, _)| {
         tables.with(&format!("[[plan.route]]\nprefix = \"44{host}\"\ntrunks = [\"t{host}\"]"))
@@ -69,7 +69,7 @@ fn steps_in(samples: &[i16]) -> Vec<usize> {
 }
 
 #[track_caller]
-fn hear_each_other([(one, one_host), (other, other_host)]: [(&Handset, u8); 2]) {
+pub(crate) fn hear_each_other([(one, one_host), (other, other_host)]: [(&Handset, u8); 2]) {
     one.wait_tone(tone_of(other_host));
     other.wait_tone(tone_of(one_host));
 }

@@ -48,6 +48,8 @@ pub struct Cdr {
     pub destination: String,
     #[serde(default)]
     pub headers: String,
+    #[serde(default)]
+    pub recording: String,
 }
 
 impl Cdr {

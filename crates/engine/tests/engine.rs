@@ -413,3 +413,68 @@ fn amr_mode_follows_the_mode_set_and_the_receivers_requests() {
     assert_eq!(call.rtp.iter().map(|packet| packet.payload[1] >> 3).collect::<Vec<_>>(), [4, 2, 4, 4]);
     assert_eq!(Codec::described("AMR", Some("octet-align=1; crc=1")), None);
 }
+
+/// The frames of the tap while party 0 sends `packets`. `act` runs before each millisecond.
+fn tapped(packets: &[Sent], until_ms: u64, mut act: impl FnMut(&mut Engine, u64)) -> Vec<engine::Frame> {
+    let (mut call, mut frames) = (Call::new(forwarding(EVENTS), forwarding(EVENTS)), Vec::new());
+    call.engine.set_tapped(at(0), true);
+    for ms in 0..until_ms {
+        act(&mut call.engine, ms);
+        for Sent { payload_type, marker, sequence, timestamp, ssrc, payload, .. } in
+            packets.iter().filter(|sent| sent.ms == ms).cloned()
+        {
+            let packet = Packet { payload_type, marker, sequence, timestamp, ssrc, payload: &payload };
+            call.engine.handle_packet(at(ms), 0, &packet, |_, _| {});
+        }
+        call.engine.handle_timeout(at(ms), |_, _| {});
+        frames.extend(call.engine.poll_frame(at(ms)));
+    }
+    frames
+}
+
+fn channel(frames: &[engine::Frame], leg: usize) -> Vec<i16> {
+    frames.iter().flat_map(|frame| frame.samples[leg]).collect()
+}
+
+#[test]
+fn tap_places_streams_by_the_clock_and_absorbs_jitter_and_loss() {
+    let tone = waves(&[440.0], 8000.0, 1000);
+    let mut sent = packets(&tone);
+    sent.iter_mut().skip(1).step_by(2).for_each(|packet| packet.ms += 19);
+    // A new stream after a second of hold, with unrelated numbers and a lost packet.
+    let later = |packet: Sent| Sent { ms: packet.ms + 2000, ssrc: 2, timestamp: packet.timestamp ^ 1 << 30, ..packet };
+    sent.extend(packets(&tone).into_iter().filter(|packet| packet.ms != 200).map(later));
+    let frames = tapped(&sent, 3041, |_, _| {});
+    assert!(frames.iter().zip(0..).all(|(frame, index)| frame.at == Wall(index * 20)));
+    let (heard, expected) = (channel(&frames, 0), linear(&ulaw(&tone)));
+    assert!(heard[..8000] == expected && heard[8000..16_000] == [0; 8000]);
+    assert!(heard[16_000..17_600] == expected[..1600] && heard[18_000..] == expected[2000..]);
+    assert!(level(&heard[17_600..17_760], 440.0) > 6000.0, "the loss is concealed");
+    assert!(channel(&frames, 1).iter().all(|sample| *sample == 0));
+}
+
+#[test]
+fn tap_marks_all_audio_that_arrived_during_a_pause() {
+    let mut sent = packets(&waves(&[440.0], 8000.0, 1500));
+    // A burst just before the pause ends, which is played out after it.
+    sent.iter_mut().filter(|packet| (980..1200).contains(&packet.ms)).for_each(|packet| packet.ms = 980);
+    let frames = tapped(&sent, 1500, |engine, ms| {
+        engine.set_plan(Plan { is_paused: (500..1000).contains(&ms), ..engine.plan().clone() });
+    });
+    let paused: Vec<_> = frames.iter().filter(|frame| frame.is_paused).map(|frame| frame.at.0).collect();
+    assert_eq!(paused, Vec::from_iter((440..1200).step_by(20)));
+}
+
+#[test]
+fn tap_has_what_is_played_instead_of_the_other_party() {
+    let clip = Arc::new(Clip::new(ulaw(&waves(&[1000.0], 8000.0, 500)).into(), false));
+    let frames = tapped(&packets(&waves(&[440.0], 8000.0, 1500)), 1500, |engine, ms| {
+        if ms == 400 {
+            engine.play(at(ms), 1, Some(Playback { clip: Arc::clone(&clip), offset: Duration::ZERO, repeats: false }));
+        }
+    });
+    let heard = channel(&frames, 0);
+    for (from_ms, hz) in [(100, 440.0), (550, 1000.0), (1100, 440.0)] {
+        assert!(level(&heard[from_ms * 8..][..1600], hz) > 7000.0, "{hz} Hz at {from_ms} ms");
+    }
+}

@@ -250,3 +250,56 @@ fn info_digits_go_through_the_engine_in_both_directions() {
     assert_eq!(bodies, ["1", "1", "*"].map(|key| format!("Signal={key}\r\nDuration=80\r\n")));
     end(world);
 }
+
+fn pause(world: &mut World, is_paused: bool) {
+    world.node.input(world.now, &mut world.net, 0, Input::PauseRecording(is_paused));
+}
+
+#[test]
+fn paused_recording_stays_paused_through_transfer_and_takeover() {
+    let mut world = talking(["", "record = true\nrecord_notice = 'low-balance'", ""], ["8"; 3]);
+    let notified = |world: &World| -> Vec<MediaSide> {
+        let listener =
+            |request: &EngineRequest| if let EngineRequest::Play { to, .. } = request { Some(*to) } else { None };
+        world.node.engine.iter().filter_map(listener).collect()
+    };
+    world.run_for(SECOND * 4);
+    pause(&mut world, true);
+    world.act(1, |agent, now| agent.refer(now, "<sip:+4930123456@example.com>"));
+    world.run_for(SECOND * 6);
+    assert!(world.agents[2].is_talking() && plan(&world).is_some_and(|plan| plan.is_paused), "{}", world.trace());
+    assert_eq!((notified(&world), world.node.recordings.len()), (vec![MediaSide::A, MediaSide::B, MediaSide::B], 1));
+
+    world.node.engine.clear();
+    world.fail_over(SECOND);
+    world.run_for(SECOND * 3);
+    let is_paused = |request: &EngineRequest| matches!(request, EngineRequest::Configure(Some(plan)) if plan.is_paused);
+    assert!(!world.node.engine.is_empty() && world.node.engine.iter().all(is_paused), "{:?}", world.node.engine);
+    assert_eq!(world.node.recordings.len(), 2);
+    pause(&mut world, false);
+    assert!(plan(&world).is_some_and(|plan| !plan.is_paused));
+    assert!(end(world).node.rows.iter().all(|row| row.extension.is_recorded));
+}
+
+#[test]
+fn recorded_did_rules_out_bypass_and_an_unanswered_attempt_does_not_count() {
+    let toml = "[[trunk]]\nname = 't1'\nmedia = 'bypass'\ningress = { from = ['192.0.2.1'] }\n\
+                [[trunk]]\nname = 't2'\nmedia = 'bypass'\negress = { gateways = ['192.0.2.2:5060'] }\n\
+                [[number]]\nnumber = '+442071230000'\nto = 'trunk:t2'\nrecord = true";
+    let mut direct = world([""; 3], ["8"; 3].map(speaking));
+    direct.node.view = view(toml);
+    let direct = call(direct);
+    assert!(plan(&direct).is_some() && direct.node.recordings.len() == 1, "{}", direct.trace());
+
+    let rerouted = call(world(["", "record = true", ""], [speaking("8"), Script::refuses(503), speaking("8")]));
+    assert!(rerouted.agents[2].is_talking() && plan(&rerouted).is_none() && rerouted.node.recordings.is_empty());
+}
+
+#[test]
+fn codec_that_cannot_be_decoded_ends_only_a_call_whose_recording_is_required() {
+    talking(["record = true", "", ""], ["3"; 3]);
+    let mut world = call(world(["record = true\nrecord_required = true", "", ""], ["3"; 3].map(speaking)));
+    world.run_for(SECOND * 120);
+    world.assert_settled();
+    assert_eq!(Vec::from_iter(world.node.rows.iter().map(|row| &*row.reason)), ["recording failed"]);
+}
