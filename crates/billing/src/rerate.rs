@@ -232,8 +232,10 @@ impl Billing<'_> {
             (None, Some(_) | None) => {}
         }
         // Where the CDR allows two readings, the one that explains the old amount is right: the recorded class may be
-        // the carrier's, and an inbound charge that continues after a transfer has no connection fee.
-        let may_continue = charge.is(Role::Called) && row.integer(Column::Attempt).is_some_and(|attempt| attempt > 1);
+        // the carrier's, and a charge that continues after a transfer or a menu has no connection fee.
+        let is_to_did = charge.is(Role::Caller) && row.get(Column::Direction) != "outbound";
+        let may_continue =
+            (charge.is(Role::Called) || is_to_did) && row.integer(Column::Attempt).is_some_and(|attempt| attempt > 1);
         let likely = tariff(&recorded)?;
         let others = [tariff(&by_number).filter(|_| !caller.is_empty()), may_continue.then(|| likely.continued())];
         Some(others.into_iter().flatten().map(amount).find(|new| *new == old).unwrap_or_else(|| amount(likely)))

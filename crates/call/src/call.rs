@@ -11,6 +11,7 @@ use crate::id::CallId;
 use crate::input::Input;
 use crate::local_party;
 use crate::media::NOT_RECORDED;
+use crate::menu;
 use crate::receive;
 use crate::record::{EndedBy, NO_CREDIT, UNREADABLE};
 use crate::records::answered::{Connected, answered_legs};
@@ -118,7 +119,9 @@ impl Call {
                 None
             }
             Input::MediaDigit { to, digit } => {
-                digits::queue(core, to, digit);
+                if !menu::on_digit(core, &env, to, digit) {
+                    digits::queue(core, to, digit);
+                }
                 None
             }
             Input::PauseRecording(is_paused) => self.pause_recording(is_paused),
@@ -305,7 +308,7 @@ impl Call {
     /// The next event that the call has raised itself.
     fn next_event(&mut self, env: &Env<'_>) -> Option<Event> {
         let (core, is_connected) = (&mut self.core, self.state.connected().is_some());
-        core.events.pop_front().or_else(|| core.let_on()).or_else(|| {
+        let event = core.events.pop_front().or_else(|| core.let_on()).or_else(|| {
             digits::send_next(core, env);
             local_party::respond(core, env).or_else(|| {
                 if core.media.update_recording(&mut core.out, env, is_connected) {
@@ -314,7 +317,8 @@ impl Call {
                 let is_over = core.media.update_playback(&mut core.out, env, is_connected);
                 is_over.then_some(Event::Hangup { reason: "announcement ended" })
             })
-        })
+        });
+        event.or_else(|| self.go_onward(env))
     }
 
     /// When [`Self::handle_timeout`] is due.
@@ -336,6 +340,7 @@ impl Call {
             .chain(undone)
             .chain(own)
             .chain(pays)
+            .chain(self.onward_timeout())
             .chain(self.core.media.playback_timeout())
             .chain(self.core.media.recording_timeout())
             .min()
@@ -394,6 +399,7 @@ impl Call {
         match self.state {
             State::Arriving | State::PagerMessage(_) | State::Admitting(_) | State::Seizing(_) => false,
             State::Inquiring(_) | State::Anchoring(_) | State::Trying(_) | State::Announcing(_) => false,
+            State::Ringing(_) => false,
             State::Answering(_) | State::Connected(_) | State::Transferring(_) => true,
             State::Clearing(_) | State::Over => true,
         }

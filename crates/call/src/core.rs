@@ -32,6 +32,7 @@ use crate::identity::source::Source;
 use crate::media::{Codecs, Media};
 use crate::note::Note;
 use crate::record::RecordedHeader;
+use crate::transfer::onward::Onward;
 use bytes::Bytes;
 use model::Trunk;
 use sip::sdp::Session;
@@ -105,6 +106,8 @@ pub(crate) struct Core {
     pub(crate) reinvite: Option<TransferReinvite>,
     /// The attended transfer in progress, which asks another call for one of its parties.
     pub(crate) attended: Option<Box<AttendedTransfer>>,
+    /// What is needed to send the call onward, while one party is a menu or a stream.
+    pub(crate) onward: Option<Box<Onward>>,
     /// The leg that was replaced while processing the current input, and its side.
     pub(crate) replaced: Option<(MediaSide, Box<Leg>)>,
     /// An event with an SDP offer, deferred until the relay ports for that offer are allocated.
@@ -154,6 +157,7 @@ impl Core {
             transferor: None,
             reinvite: None,
             attended: None,
+            onward: None,
             replaced: None,
             delayed: None,
             held: None,
@@ -314,6 +318,7 @@ impl Core {
         self.forget_invite();
         self.route = None;
         self.held = None;
+        self.onward = None;
         self.codecs_to = [None, None];
         self.media = Media::new([0, 0]);
     }

@@ -26,7 +26,7 @@ impl Call {
             Source::User(user) => Target::User(user.clone()),
         });
         let callees = self.core.resources.seized_targets().iter().map(|(_, target)| target.clone());
-        caller.into_iter().chain(callees.filter(|target| target.announcement().is_none())).collect()
+        caller.into_iter().chain(callees.filter(|target| !target.is_local_party())).collect()
     }
 
     /// The credit reserved for each leg: attempt number, paying account and amount.

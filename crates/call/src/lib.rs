@@ -31,6 +31,7 @@ mod inspect;
 mod lines;
 mod local_party;
 mod media;
+mod menu;
 mod message;
 mod receive;
 mod records;

@@ -30,10 +30,11 @@ impl Call {
     pub fn lines(&self) -> Lines {
         match &self.state {
             State::Arriving | State::PagerMessage(_) | State::Clearing(_) | State::Over => Lines::new(),
-            State::Admitting(_) | State::Inquiring(_) | State::Announcing(_) => self.calling(None),
-            State::Seizing(state) => self.calling(Some(&state.attempt)),
-            State::Anchoring(state) => self.calling(Some(&state.attempt)),
-            State::Trying(state) => self.calling(Some(state.attempt())),
+            State::Admitting(_) | State::Inquiring(_) | State::Announcing(_) => self.calling(None.into_iter()),
+            State::Seizing(state) => self.calling([&state.attempt].into_iter()),
+            State::Anchoring(state) => self.calling([&state.attempt].into_iter()),
+            State::Trying(state) => self.calling([state.attempt()].into_iter()),
+            State::Ringing(state) => self.calling(state.attempts()),
             State::Answering(_) | State::Connected(_) | State::Transferring(_) => {
                 let parties = [MediaSide::A, MediaSide::B].map(|side| self.core.party(side));
                 parties.into_iter().flatten().filter_map(|party| Some((line(&party)?, Engaged::Talks))).collect()
@@ -41,12 +42,12 @@ impl Call {
         }
     }
 
-    /// The BLF states of a call that is not answered yet: the caller if it is a SIP user, and the SIP user that
-    /// `attempt` is ringing, if any.
-    fn calling(&self, attempt: Option<&Try>) -> Lines {
+    /// The BLF states of a call that is not answered yet: the caller if it is a SIP user, and the SIP users that
+    /// the `attempts` are ringing.
+    fn calling<'t>(&self, attempts: impl Iterator<Item = &'t Try>) -> Lines {
         let caller = self.core.caller.as_ref().and_then(|caller| line(&caller.source));
         let rings =
-            attempt.filter(|attempt| attempt.ringing.is_some()).and_then(|attempt| match &attempt.plan.target {
+            attempts.filter(|attempt| attempt.ringing.is_some()).filter_map(|attempt| match &attempt.plan.target {
                 Target::User(user) => Some(user.name.clone()),
                 Target::Trunk(_) | Target::Registered(_) => None,
             });

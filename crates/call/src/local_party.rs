@@ -1,4 +1,4 @@
-//! The local party: a stateless user agent that answers the leg to an announcement.
+//! The local party: a stateless user agent that answers the leg to an announcement or a menu.
 //!
 //! That leg is a real dialog whose messages never leave the call. Routing, CDRs, re-INVITEs, transfers and takeover
 //! therefore treat an announcement like any other callee.

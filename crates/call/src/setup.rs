@@ -3,6 +3,7 @@
 
 pub(crate) mod attempts;
 pub(crate) mod blocking;
+pub(crate) mod dialling;
 pub(crate) mod early_media;
 pub(crate) mod emergency;
 pub(crate) mod final_response;

@@ -10,6 +10,7 @@ mod clearing;
 mod connected;
 mod inquiring;
 mod pager_message;
+mod ringing;
 mod seizing;
 mod transferring;
 mod trying;
@@ -21,6 +22,7 @@ pub(crate) use answering::Answering;
 pub(crate) use clearing::Clearing;
 pub(crate) use inquiring::Inquiring;
 pub(crate) use pager_message::PagerMessage;
+pub(crate) use ringing::Ringing;
 pub(crate) use seizing::Seizing;
 pub(crate) use transferring::Transferring;
 pub(crate) use trying::Trying;
@@ -49,6 +51,8 @@ pub(crate) enum State {
     Anchoring(Box<Anchoring>),
     /// An INVITE to the callee is outstanding.
     Trying(Box<Trying>),
+    /// The members of a ring-all group are being called.
+    Ringing(Box<Ringing>),
     /// The caller hears why its call is about to be rejected.
     Announcing(Box<Announcing>),
     /// The 200 was sent to the caller and is waiting for its ACK.
@@ -74,6 +78,7 @@ impl State {
             Self::Seizing(state) => state.on_event(core, env, event),
             Self::Anchoring(state) => state.on_event(core, env, event),
             Self::Trying(state) => state.on_event(core, env, event),
+            Self::Ringing(state) => state.on_event(core, env, event),
             Self::Announcing(state) => state.on_event(core, env, event),
             Self::Answering(state) => state.on_event(core, env, event),
             Self::Connected(state) => state.on_event(core, env, event),
@@ -103,6 +108,7 @@ impl State {
             | Self::Seizing(_)
             | Self::Anchoring(_)
             | Self::Trying(_)
+            | Self::Ringing(_)
             | Self::Answering(_)
             | Self::Clearing(_)
             | Self::Over => None,
@@ -128,6 +134,7 @@ impl State {
             | Self::Seizing(_)
             | Self::Anchoring(_)
             | Self::Trying(_)
+            | Self::Ringing(_)
             | Self::Clearing(_)
             | Self::Over => None,
         }
@@ -144,6 +151,7 @@ impl State {
             Self::Seizing(state) => Some(state.until),
             Self::Anchoring(state) => Some(state.until),
             Self::Trying(state) => state.poll_timeout(),
+            Self::Ringing(state) => state.poll_timeout(),
             Self::Answering(state) => state.poll_timeout(core),
             Self::Connected(state) => state.poll_timeout(core),
             Self::Transferring(state) => state.poll_timeout(core),

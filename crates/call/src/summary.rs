@@ -107,6 +107,11 @@ impl Call {
             State::Seizing(state) => summary.attempted(&state.attempt),
             State::Anchoring(state) => summary.attempted(&state.attempt),
             State::Trying(state) => summary.attempted(state.attempt()),
+            State::Ringing(state) => {
+                if let Some(attempt) = state.attempts().min_by_key(|attempt| attempt.ringing.is_none()) {
+                    summary.attempted(attempt);
+                }
+            }
             State::Answering(state) => summary.established("answered", &state.call.callee, now),
             State::Connected(state) => summary.established("connected", &state.callee, now),
             State::Transferring(state) => summary.established("connected", &state.call().callee, now),

@@ -1,7 +1,9 @@
-//! Call transfer (RFC 3515, RFC 5589): to a number (`blind`), or to the party of another call (`attended`).
+//! Call transfer (RFC 3515, RFC 5589): to a number (`blind`), to the party of another call (`attended`), or by the
+//! switch itself after a menu (`onward`).
 
 pub(crate) mod attended;
 pub(crate) mod blind;
+pub(crate) mod onward;
 pub(crate) mod passing;
 pub(crate) mod refer;
 pub(crate) mod reinvite;

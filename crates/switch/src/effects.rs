@@ -344,8 +344,8 @@ impl CallEffects {
     fn seize(self: &Arc<Self>, me: &CallRef, now: Now, purpose: Purpose) -> Performed {
         let trunk = match purpose.leg() {
             Target::User(_) => return self.seized(me, now, purpose),
-            // An announcement takes no channel.
-            Target::Trunk(trunk) if trunk.announcement().is_some() => return self.admitted(me, now, purpose),
+            // A local party takes no channel.
+            Target::Trunk(trunk) if trunk.is_local_party() => return self.admitted(me, now, purpose),
             Target::Trunk(trunk) if purpose.has_others() && self.trunks.is_down(trunk, now.mono) => {
                 return Performed::Answer(purpose.refusal().input(Refused::Down));
             }
@@ -405,7 +405,7 @@ impl CallEffects {
         let trunk = match &target {
             Target::User(user) => return self.at_contacts(me, attempt, target.clone(), user_aor(user)),
             Target::Registered(trunk) => return self.at_contacts(me, attempt, target.clone(), trunk_aor(trunk)),
-            Target::Trunk(trunk) if trunk.announcement().is_some() => {
+            Target::Trunk(trunk) if trunk.is_local_party() => {
                 return Performed::Answer(Input::Seized { attempt, result: Ok([Hop::to_announcement()].into()) });
             }
             Target::Trunk(trunk) => Arc::clone(trunk),

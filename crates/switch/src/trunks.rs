@@ -344,7 +344,7 @@ impl Trunks {
         }
         match self.known(name) {
             Some(gate) => gate.figures.count(event),
-            None if name.starts_with(Trunk::ANNOUNCEMENT) || name.starts_with(Trunk::TEST) => {}
+            None if Trunk::names_local_party(name) || name.starts_with(Trunk::TEST) => {}
             // Phones have no trunk; their calls are counted together.
             None => Figures::of_phones().count(event),
         }

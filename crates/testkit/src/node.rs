@@ -582,7 +582,7 @@ impl Node {
 
     fn seize(&self, target: &Target, urge: AttemptFlags) -> Result<SmallVec<[Hop; 1]>, Refused> {
         let trunk = match target {
-            Target::Trunk(trunk) if trunk.announcement().is_some() => return Ok([Hop::to_announcement()].into()),
+            Target::Trunk(trunk) if trunk.is_local_party() => return Ok([Hop::to_announcement()].into()),
             Target::Trunk(trunk) => trunk,
             Target::Registered(_) | Target::User(_) => return self.registered(),
         };
@@ -614,7 +614,7 @@ impl Node {
 
 /// The test kit counts no channels for SIP users.
 fn is_counted(target: &Target) -> bool {
-    target.trunk().is_some_and(|trunk| trunk.announcement().is_none())
+    target.trunk().is_some_and(|trunk| !trunk.is_local_party())
 }
 
 /// The key that identifies an initial INVITE.

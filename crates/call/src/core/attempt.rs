@@ -30,7 +30,7 @@ const URGENT: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(6)];
 #[derive(Clone, Debug)]
 pub(crate) struct Route {
     pub(crate) attempts: VecDeque<Attempt>,
-    /// How many attempts at the end of the list were deferred because their trunks were unavailable. They run after all
+    /// How many of the last alternatives in the list were deferred because their trunks were unavailable. They run after all
     /// others have failed, and are not deferred again.
     pub(crate) put_off: usize,
     /// The number of attempts started.
@@ -74,19 +74,26 @@ impl Route {
         }
     }
 
-    /// Defers an attempt until after all others.
+    /// How many of the next attempts may go before `attempt` if its trunk is unavailable. A member of a ring group keeps
+    /// its turn.
+    fn alternatives(&self, attempt: &Attempt) -> usize {
+        self.attempts.iter().take_while(|next| attempt.member.is_none() || next.member == attempt.member).count()
+    }
+
+    /// Defers an attempt until after its alternatives.
     pub(crate) fn put_off(&mut self, attempt: Attempt) {
-        self.attempts.push_back(attempt);
+        self.attempts.insert(self.alternatives(&attempt), attempt);
         self.put_off += 1;
     }
 
     /// Removes and returns the next attempt. The flag says whether it may be deferred if its trunk is unavailable,
     /// which requires that it was not deferred before and that other attempts remain.
     pub(crate) fn next(&mut self) -> Option<(Attempt, bool)> {
-        let is_spared = self.attempts.len() > self.put_off;
         let next = self.attempts.pop_front()?;
-        self.put_off = self.put_off.min(self.attempts.len());
-        Some((next, is_spared && !self.attempts.is_empty()))
+        let others = self.alternatives(&next);
+        let is_spared = others >= self.put_off;
+        self.put_off = self.put_off.min(others);
+        Some((next, is_spared && others > 0))
     }
 }
 

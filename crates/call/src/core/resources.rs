@@ -163,7 +163,7 @@ impl Resources {
     /// The trunks on which channels are held, one entry per channel.
     pub(crate) fn channels(&self) -> impl Iterator<Item = &Arc<Trunk>> {
         let seized = self.seized.iter().filter_map(|(_, target)| target.trunk());
-        let seized = seized.filter(|trunk| trunk.announcement().is_none());
+        let seized = seized.filter(|trunk| !trunk.is_local_party());
         self.admitted_trunk().into_iter().chain(seized)
     }
 

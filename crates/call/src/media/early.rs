@@ -30,6 +30,11 @@ impl Media {
         self.early.iter_mut().for_each(|steer| steer.receives = false);
     }
 
+    /// Leaves the relay as it is for the offer just made, because several parties are called and none may be heard.
+    pub(crate) fn omit_early_media(&mut self) {
+        self.early = Vec::new();
+    }
+
     /// The relay updates for an offer; none if the media bypasses the relay. Early media that may be encrypted is
     /// blocked, because its keys come with the answer, but the previous party still stops receiving media.
     fn offering(&self, from: MediaSide, offer: &Session, to_new: bool) -> Vec<MediaUpdate> {

@@ -7,7 +7,7 @@ use crate::media::services::{Profile, Services};
 use crate::media::{Codecs, Media, Way, local_sdp};
 use bytes::Bytes;
 use clock::Instant;
-use model::Srtp;
+use model::{Name, Srtp};
 use sip::sdp::{Direction, Session, sending};
 use sound::Sound;
 use std::collections::VecDeque;
@@ -32,8 +32,12 @@ impl Media {
         let Some(services) = self.services.as_deref_mut() else { return false };
         let now = env.now.mono;
         let ended = services.player.playing.take_if(|playing| playing.ends().is_some_and(|end| end <= now));
-        if ended.as_ref().is_some_and(|ended| ended.cue == Cue::Destination) {
-            return true;
+        if let Some(ended) = ended.as_ref().filter(|ended| ended.cue == Cue::Destination) {
+            let speaker = &mut services.profiles[ended.to.other().index()];
+            if !speaker.is_menu {
+                return true;
+            }
+            speaker.announcement = None;
         }
         let awaits_notice = services.recording.as_ref().is_some_and(|recording| recording.awaits_notice());
         let wanted = services.wanted().filter(|_| is_connected && !awaits_notice);
@@ -47,7 +51,8 @@ impl Media {
         player.stop_if(out, |playing| new.is_some() || (is_new && matches!(playing.cue, Cue::Destination | Cue::Hold)));
         if let Some((occasion, sound)) = new {
             let started = player.resumed.take().unwrap_or(now + MARGIN);
-            player.start(occasion, sound, occasion.1 == Cue::Hold, started);
+            let repeats = occasion.1 == Cue::Hold || services.profiles[occasion.0.other().index()].repeats;
+            player.start(occasion, sound, repeats, started);
             out.push_back(Effect::Checkpoint(Point::C4));
         }
         player.send_if_due(out, now);
@@ -55,6 +60,26 @@ impl Media {
             self.reconfigure_engine(out);
         }
         false
+    }
+
+    /// Has the local party on side `from` play the announcement `prompt` from its start, or fall silent.
+    pub(crate) fn set_prompt(
+        &mut self,
+        out: &mut VecDeque<Effect>,
+        from: MediaSide,
+        prompt: Option<Name>,
+        repeats: bool,
+    ) {
+        let Some(services) = self.services.as_deref_mut() else { return };
+        let speaker = &mut services.profiles[from.index()];
+        (speaker.announcement, speaker.repeats) = (prompt, repeats);
+        services.player.resumed = None;
+        services.player.stop_if(out, |playing| playing.cue == Cue::Destination);
+    }
+
+    /// Whether the local party on side `from` has a prompt that is not over.
+    pub(crate) fn has_prompt(&self, from: MediaSide) -> bool {
+        self.services.as_ref().is_some_and(|services| services.profile(from).announcement.is_some())
     }
 
     /// When [`Self::update_playback`] is due.

@@ -17,7 +17,7 @@ pub(crate) const MARGIN: Duration = Duration::from_millis(300);
 pub(super) enum Cue {
     /// The call is not answered: ringback, or the reason for its rejection.
     Early,
-    /// The announcement is the callee. The call ends with it.
+    /// The announcement is the callee, and the call ends with it, or it is a menu's prompt.
     Destination,
     Hold,
     Warning,
@@ -38,7 +38,8 @@ pub(super) struct Playing {
 impl Playing {
     /// When the call must act on the end of the sound.
     pub(super) fn ends(&self) -> Option<Instant> {
-        matches!(self.cue, Cue::Destination | Cue::Warning).then(|| self.started + self.sound.duration() + MARGIN)
+        (matches!(self.cue, Cue::Destination | Cue::Warning) && !self.repeats)
+            .then(|| self.started + self.sound.duration() + MARGIN)
     }
 }
 

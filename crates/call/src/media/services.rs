@@ -30,8 +30,12 @@ pub(crate) struct Profile {
     pub(super) dtmf: Option<Dtmf>,
     /// The party has sent a digit in INFO that was converted.
     pub(super) sends_info: bool,
-    /// The announcement, if the party is one.
+    /// The announcement, if the party is one, or the prompt that it is playing.
     pub(super) announcement: Option<Name>,
+    /// `announcement` is repeated until it is replaced.
+    pub(super) repeats: bool,
+    /// The party is a menu, which stays when its prompt is over.
+    pub(super) is_menu: bool,
     /// The announcements of the party's account: see [`Announcements`].
     pub(super) hold: Option<Name>,
     pub(super) low_balance: Option<Name>,
@@ -47,10 +51,14 @@ impl Profile {
     /// The settings of a party. Codec lists do not restrict emergency calls, and nothing is played into them.
     pub(crate) fn of(env: &Env<'_>, party: Origin<'_>, is_emergency: bool) -> Self {
         let (trunk, account) = (party.trunk(), announcements(env, party).filter(|_| !is_emergency));
+        let is_menu = trunk.is_some_and(|trunk| trunk.menu().is_some());
         Self {
             codecs: codecs_of(trunk.filter(|_| !is_emergency)),
             licensed: trunk.map(|trunk| trunk.licensed_codecs.clone()).unwrap_or_default(),
-            dtmf: trunk.and_then(|trunk| trunk.dtmf),
+            // The engine hands the call those digits that it would send in INFO.
+            dtmf: trunk.and_then(|trunk| trunk.dtmf).or(is_menu.then_some(Dtmf::Info)),
+            is_menu,
+            repeats: false,
             sends_info: false,
             announcement: trunk.and_then(Trunk::announcement).map(Name::from),
             hold: account.and_then(|account| account.hold.clone()),
@@ -66,7 +74,8 @@ impl Profile {
 
     /// Whether anything may be played because of this party.
     fn plays(&self) -> bool {
-        [&self.announcement, &self.hold, &self.low_balance, &self.ringback].iter().any(|name| name.is_some())
+        self.is_menu
+            || [&self.announcement, &self.hold, &self.low_balance, &self.ringback].iter().any(|name| name.is_some())
     }
 
     /// The codec of a format, if this node can and may decode and encode it for the party.
@@ -129,7 +138,7 @@ impl Services {
                 account.hold.is_some() || account.low_balance.is_some() || account.ringback.is_some()
             })
         };
-        let is_configured = |trunk: &Trunk| trunk.has_media_services() || trunk.announcement().is_some();
+        let is_configured = |trunk: &Trunk| trunk.has_media_services() || trunk.is_local_party();
         (trunks().any(is_configured) || parties.iter().flatten().any(plays)).then(|| {
             let wants = trunks().any(|trunk| trunk.transcode);
             let lacks_budget = wants && !is_emergency && env.settings.engine_budget.is_spent();
@@ -144,9 +153,9 @@ impl Services {
         Self { profiles, ..Self::default() }
     }
 
-    /// Whether one party is an announcement.
+    /// Whether the switch itself is one of the parties.
     pub(super) fn has_local_party(&self) -> bool {
-        self.profiles.iter().any(|profile| profile.announcement.is_some())
+        self.profiles.iter().any(|profile| profile.is_menu || profile.announcement.is_some())
     }
 
     /// Whether the call is recorded, here or by an external recorder.
@@ -186,6 +195,8 @@ impl Services {
             dtmf: profile.dtmf.map(|dtmf| dtmf.as_str().to_owned()),
             sends_info: profile.sends_info,
             announcement: text(&profile.announcement),
+            repeats: profile.repeats,
+            is_menu: profile.is_menu,
             hold: text(&profile.hold),
             low_balance: text(&profile.low_balance),
         };
@@ -208,6 +219,8 @@ impl Services {
             dtmf: stored.dtmf.as_deref().and_then(Dtmf::of_word),
             sends_info: stored.sends_info,
             announcement: name(&stored.announcement),
+            repeats: stored.repeats,
+            is_menu: stored.is_menu,
             hold: name(&stored.hold),
             low_balance: name(&stored.low_balance),
             ringback: None,
@@ -256,6 +269,10 @@ pub(crate) struct StoredProfile {
     low_balance: Option<String>,
     #[prost(string, repeated, tag = "250")]
     licensed: Vec<String>,
+    #[prost(bool, tag = "220")]
+    repeats: bool,
+    #[prost(bool, tag = "221")]
+    is_menu: bool,
 }
 
 /// Replaces a call's services. A call that had any keeps its playback and at least an empty set, so that its engine is
@@ -277,6 +294,13 @@ impl Media {
         replace(&mut self.services, services);
     }
 
+    /// Returns to an earlier copy of this state. What is playing continues.
+    pub(crate) fn resume(&mut self, mut earlier: Self) {
+        let (mut services, wanted) = (self.services.take(), earlier.services.take());
+        replace(&mut services, wanted.map(|wanted| *wanted));
+        *self = Self { services, ..earlier };
+    }
+
     /// Sets one party's settings, when the party is replaced.
     pub(crate) fn set_profile(&mut self, side: MediaSide, profile: impl FnOnce() -> Profile) {
         if let Some(services) = &mut self.services {
@@ -294,7 +318,7 @@ impl Media {
         self.services.as_deref().is_some_and(Services::needs_clear_audio)
     }
 
-    /// Whether one party is an announcement.
+    /// Whether the switch itself is one of the parties.
     pub(crate) fn has_local_party(&self) -> bool {
         self.services.as_deref().is_some_and(Services::has_local_party)
     }

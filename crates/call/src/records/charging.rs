@@ -10,7 +10,7 @@ use crate::record::{CallDirection, Destination, EndedBy, Record, Row, StirRecord
 use crate::records::meter::Meters;
 use clock::{Instant, Wall};
 use model::{Breakout, MAX_CHAIN};
-use rating::{Charge, Deal, Role};
+use rating::{Charge, Deal, Role, Tariff};
 use routing::{BillTo, Sale};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -142,11 +142,21 @@ impl Callee {
     }
 
     /// Records the answer. Without earlier ringing, the PDD is the time until the answer. `replaced` is the leg
-    /// that this one replaces in a transfer.
-    pub(crate) fn answer(&mut self, core: &mut Core, env: &Env<'_>, attempt: &Try, replaced: Option<&Self>) {
+    /// that this one replaces in a transfer. If that was a menu, `charged` lists the accounts that paid for it.
+    pub(crate) fn answer(
+        &mut self,
+        core: &mut Core,
+        env: &Env<'_>,
+        attempt: &Try,
+        replaced: Option<&Self>,
+        charged: Option<&BillTo>,
+    ) {
         self.answered = Some(env.now.wall);
         self.answered_mono = Some(env.now.mono);
         self.deal = self.deal_of(core, env, attempt);
+        if let Some(charged) = charged {
+            self.continue_charges(attempt, charged);
+        }
         if self.payer.is_some() {
             self.continue_inbound_charges(replaced.and_then(|replaced| replaced.deal.as_deref()));
         }
@@ -155,6 +165,21 @@ impl Callee {
             let delay = env.now.mono.since(attempt.since);
             self.pdd_ms = Some(u64::try_from(delay.as_millis()).unwrap_or(u64::MAX));
             core.out.push_back(Effect::Event(Count::Rang { trunk: attempt.metric(), delay }));
+        }
+    }
+
+    /// For the accounts that were `charged` for the menu this is still the same call, so they pay no second connect fee
+    /// or initial increment.
+    fn continue_charges(&mut self, attempt: &Try, charged: &BillTo) {
+        let Some(deal) = self.deal.as_mut().map(Arc::make_mut) else { return };
+        let continues = |role: Role, account: &str, number: &str| {
+            charged.chain().any(|old| old.role == role && *old.account == *account && *old.number == *number)
+        };
+        if attempt.plan.bill_to.as_ref().is_some_and(|payer| continues(payer.role, &payer.account, &payer.number)) {
+            deal.sold = deal.sold.map(Tariff::continued);
+        }
+        for charge in deal.other_charges.iter_mut().filter(|new| continues(new.role, &new.account, &new.number)) {
+            charge.tariff = charge.tariff.continued();
         }
     }
 

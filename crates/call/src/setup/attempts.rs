@@ -2,7 +2,7 @@
 
 use crate::context::Env;
 use crate::core::Core;
-use crate::core::attempt::Try;
+use crate::core::attempt::{Route, Try};
 use crate::core::caller::Caller;
 use crate::effect::AttemptFlags;
 use crate::note::Note;
@@ -17,10 +17,10 @@ impl Core {
     /// the caller pays.
     pub(crate) fn begin_attempt(&mut self, env: &Env<'_>, payer: Option<&Caller>) -> Option<Try> {
         let is_emergency = self.caller.as_ref().is_some_and(|caller| caller.emergency);
-        let route = self.route.as_mut()?;
-        if route.made >= env.settings.max_attempts && !is_emergency {
+        if !self.has_attempt_left(env) {
             return None;
         }
+        let route = self.route.as_mut()?;
         let (plan, has_others) = route.next()?;
         let is_callback = payer.or(self.caller.as_deref()).is_some_and(|caller| caller.is_callback_to(&plan));
         let urge = AttemptFlags { has_others, is_emergency, is_callback };
@@ -41,6 +41,13 @@ impl Core {
         let wants = paying::wanted(self, env, payer, &plan);
         self.resources.seize(&mut self.out, number, plan.target.clone(), (seed, urge, wants));
         Some(Try { urge, ..Try::new(number, plan, env.now, since) })
+    }
+
+    /// Whether [`Self::begin_attempt`] would begin one.
+    pub(crate) fn has_attempt_left(&self, env: &Env<'_>) -> bool {
+        let is_emergency = self.caller.as_ref().is_some_and(|caller| caller.emergency);
+        let may_go_on = |route: &Route| is_emergency || route.made < env.settings.max_attempts;
+        self.route.as_deref().is_some_and(|route| !route.attempts.is_empty() && may_go_on(route))
     }
 
     /// Computes the `AttemptFlags` of the current attempt: whether other attempts remain, and whether this is an
@@ -105,6 +112,10 @@ impl Core {
         if let Some(at) = next {
             route.attempts.drain(..at);
             route.put_off = route.put_off.min(route.attempts.len());
+            // The limit on attempts applies to each member of a ring group, or the last ones would never ring.
+            if route.attempts.front().is_some_and(|next| next.member != attempt.plan.member) {
+                (route.made, route.put_off) = (0, 0);
+            }
         }
         next.is_some()
     }

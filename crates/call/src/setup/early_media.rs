@@ -12,6 +12,20 @@ pub(crate) fn is_possible(core: &mut Core) -> bool {
         && core.caller.as_ref().is_some_and(|caller| !caller.required.contains(&"100rel"))
 }
 
+/// Sends the caller a 180 of our own, without SDP.
+pub(crate) fn send_ringing(core: &mut Core, env: &Env<'_>) {
+    let Some(caller) = &core.caller else { return };
+    let (server, flow, tag) = (caller.server, caller.flow, caller.tag.clone());
+    let Some(mut reply) = core.reply(server, 180, &tag) else { return };
+    if let Some(invite) = &core.invite {
+        reply.copy_ref(invite, &[Name::RecordRoute]);
+    }
+    reply.add(Name::Contact, core.contact(env, &flow, MediaSide::A));
+    reply.add(Name::Allow, core.allow(MediaSide::A));
+    Core::sign(env, &mut reply, Name::Server);
+    core.respond(env, server, 180, reply.finish());
+}
+
 /// Starts the caller's ringback, if its account has one and it hears no early media yet.
 pub(crate) fn ring(core: &mut Core, env: &Env<'_>) {
     if let Some(sound) = core.media.ringback().and_then(|name| env.view.tables().sound(name))

@@ -26,7 +26,7 @@ use std::time::Duration;
 use trunk::Failure;
 
 /// The CANCEL reason that keeps a SIP user's other phones from logging a missed call (RFC 3326).
-const ELSEWHERE: &str = "SIP;cause=200;text=\"Call completed elsewhere\"";
+pub(crate) const ELSEWHERE: &str = "SIP;cause=200;text=\"Call completed elsewhere\"";
 
 /// The outstanding INVITEs of one attempt, with the hops not tried yet and the ringing timeouts.
 #[derive(Clone, Debug)]

@@ -195,6 +195,7 @@ fn plan(env: &Env<'_>, originator: &Source, dialled: &str, seed: u64, by: &Attem
     let led = |next: Attempt| Attempt {
         forwarded_by: next.forwarded_by.or_else(|| forwarder.clone()),
         ring_seconds: next.ring_seconds.or(by.ring_seconds),
+        member: next.member.or_else(|| by.member.clone()),
         ..next
     };
     Ok(plan.attempts.into_iter().map(led).collect())

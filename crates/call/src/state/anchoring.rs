@@ -70,10 +70,16 @@ impl Anchoring {
 
 /// The ports that an attempt needs; none if the media bypasses the relay.
 fn wanted(core: &mut Core, attempt: &Try) -> Wanted {
-    let (Some(caller), Some(hop)) = (&core.caller, attempt.hops.front()) else { return Wanted::new() };
+    let Some(caller) = &core.caller else { return Wanted::new() };
     if !core.resources.is_anchored() && !write_invite::is_relayed(caller.source.trunk(), attempt) {
         return Wanted::new();
     }
+    relay_ports(core, attempt)
+}
+
+/// The ports for relaying the media of an attempt.
+pub(super) fn relay_ports(core: &mut Core, attempt: &Try) -> Wanted {
+    let (Some(caller), Some(hop)) = (&core.caller, attempt.hops.front()) else { return Wanted::new() };
     let heard = caller.flow.remote.ip();
     // An unparsable offer is rejected later, when it would be forwarded. A late offer will have at least one stream.
     let offer = core.callers_offer().ok().flatten();

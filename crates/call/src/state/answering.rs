@@ -16,6 +16,7 @@ use crate::rejection::SetupResult;
 use crate::setup::final_response;
 use crate::setup::still_waits::Doubt;
 use crate::state::{Anchoring, Clearing, Seizing, State};
+use crate::transfer::onward::{self, Origin};
 use bytes::Bytes;
 use clock::Instant;
 use sip::Message;
@@ -54,6 +55,10 @@ impl Answering {
         };
         core.route = None;
         let call = open(core, env, &attempt);
+        if let Some(caller) = core.caller.as_ref().filter(|_| attempt.plan.target.is_local_party()) {
+            let origin = Origin::of(env, caller, core.invite.as_deref());
+            onward::begin(core, env, MediaSide::B, &attempt, origin);
+        }
         // Send the ACK only after the checkpoint. If this node fails, a callee without an ACK hangs up by itself,
         // whereas an acknowledged one waits for a BYE.
         if late.is_none() {
@@ -173,7 +178,7 @@ fn unusable(core: &mut Core, env: &Env<'_>, mut attempt: Try, message: &Message,
 /// Opens the CDR, before the 200 is sent to the caller.
 fn open(core: &mut Core, env: &Env<'_>, attempt: &Try) -> Box<Connected> {
     let mut callee = Callee::of(attempt);
-    callee.answer(core, env, attempt, None);
+    callee.answer(core, env, attempt, None, None);
     let mut limit = env.settings.max_call;
     if let Some(caller) = &core.caller {
         let ending = Ending::new(200, 16, EndedBy::Switch, "");

@@ -237,7 +237,7 @@ impl Clearing {
     /// The legs of the ended call, with their metrics labels, while its media statistics are awaited.
     pub(crate) fn legs(&self) -> Option<[(MediaSide, Arc<str>, Direction); 2]> {
         // The switch itself sends no audio through the relay.
-        let row = self.row.as_ref().filter(|row| !row.egress_trunk.starts_with(Trunk::ANNOUNCEMENT))?;
+        let row = self.row.as_ref().filter(|row| !Trunk::names_local_party(&row.egress_trunk))?;
         let (ingress, egress) = (row.ingress_trunk.clone(), row.egress_trunk.clone());
         Some([(MediaSide::A, ingress, Direction::Ingress), (MediaSide::B, egress, Direction::Egress)])
     }

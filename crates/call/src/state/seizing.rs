@@ -11,7 +11,7 @@ use crate::record::EndedBy;
 use crate::records::charging::Ending;
 use crate::records::paying;
 use crate::setup::{blocking, emergency, gate};
-use crate::state::{Anchoring, Announcing, Clearing, State};
+use crate::state::{Anchoring, Announcing, Clearing, Ringing, State};
 use clock::Instant;
 use routing::Target;
 use std::sync::Arc;
@@ -62,7 +62,10 @@ impl Seizing {
     }
 
     /// Begins the next attempt, if one is left.
-    pub(super) fn next(core: &mut Core, env: &Env<'_>) -> Option<State> {
+    pub(crate) fn next(core: &mut Core, env: &Env<'_>) -> Option<State> {
+        if let Some(state) = Ringing::enter(core, env) {
+            return Some(state);
+        }
         let attempt = core.begin_attempt(env, None)?;
         let until = env.now.mono + env.settings.max_wait;
         Some(State::Seizing(Box::new(Self { until, attempt })))
@@ -117,7 +120,8 @@ impl Seizing {
         Self::after(core, env, attempt, failure, None, ending)
     }
 
-    fn after(
+    /// Fails over after a failed attempt, or ends the call. `message` is the response to forward, if any.
+    pub(super) fn after(
         core: &mut Core,
         env: &Env<'_>,
         attempt: &Try,
@@ -125,7 +129,7 @@ impl Seizing {
         message: Option<&sip::Message>,
         ending: Ending,
     ) -> State {
-        if message.is_some_and(blocking::is_blocked) && !attempt.urge.is_emergency {
+        if message.is_some_and(blocking::is_blocked) && !attempt.urge.is_emergency && attempt.plan.member.is_none() {
             return Clearing::failed(core, env, attempt, failure, message, ending);
         }
         let dialled = core.caller.as_ref().map_or_else(Box::default, |caller| caller.called.clone());

@@ -1,24 +1,23 @@
 //! A transfer in an answered call (RFC 3515, RFC 5589). The call continues while a new leg is called to replace the
-//! transferor. Events for the call are handled as in the connected state.
+//! transferor, which may also be a menu. Events for the call are handled as in the connected state.
 
 use crate::context::Env;
 use crate::core::Core;
-use crate::core::attempt::{Route, Try, failure_of, reason_of};
+use crate::core::attempt::{Route, Try};
 use crate::core::event::Event;
 use crate::dialog::bye::Why;
 use crate::effect::MediaSide;
-use crate::input::Hop;
 use crate::record::EndedBy;
 use crate::records::answered::Connected;
 use crate::records::charging::Ending;
+use crate::setup::dialling::{self, Dialler, Dialling, Failed, Progress};
 use crate::setup::gate;
-use crate::setup::outgoing_invite::{OutgoingInvite, Step};
 use crate::state::State;
 use crate::transfer::blind::Transfer;
+use crate::transfer::onward;
 use crate::transfer::refer::{self, Refused};
 use clock::Instant;
 use sip::{Message, Method};
-use smallvec::SmallVec;
 use std::sync::Arc;
 use trunk::Failure;
 
@@ -27,27 +26,7 @@ use trunk::Failure;
 pub(crate) struct Transferring {
     call: Box<Connected>,
     transfer: Transfer,
-    stage: Stage,
-}
-
-/// The setup stage of the new leg.
-#[derive(Clone, Debug)]
-enum Stage {
-    /// The new leg is waiting for an egress channel.
-    Seizing { attempt: Box<Try>, until: Instant },
-    /// Waiting for relay ports.
-    Anchoring { attempt: Box<Try>, until: Instant },
-    /// The INVITE is outstanding.
-    Trying(Box<OutgoingInvite>),
-}
-
-impl Stage {
-    fn attempt(&self) -> &Try {
-        match self {
-            Self::Seizing { attempt, .. } | Self::Anchoring { attempt, .. } => attempt,
-            Self::Trying(outgoing) => outgoing.attempt(),
-        }
-    }
+    dialling: Dialling<Transfer>,
 }
 
 impl Transferring {
@@ -61,16 +40,23 @@ impl Transferring {
         message: &Arc<Message>,
     ) -> State {
         match accept(core, env, server, by, message) {
-            Ok((transfer, attempt)) => {
-                let until = env.now.mono + env.settings.max_wait;
-                let stage = Stage::Seizing { attempt: Box::new(attempt), until };
-                State::Transferring(Box::new(Self { call, transfer, stage }))
-            }
+            Ok((transfer, dialling)) => State::Transferring(Box::new(Self { call, transfer, dialling })),
             Err(refused) => {
                 refer::refuse(core, env, server, refused);
                 State::Connected(call)
             }
         }
+    }
+
+    /// Calls the destination to which the local party sends the call.
+    pub(crate) fn begin_onward(call: Box<Connected>, core: &mut Core, env: &Env<'_>) -> State {
+        let begun = onward::plan(core, env, &call)
+            .and_then(|transfer| Some((Dialling::begin(core, env, &transfer)?, transfer)));
+        let Some((dialling, transfer)) = begun else {
+            onward::on_failure(core, env);
+            return State::Connected(call);
+        };
+        State::Transferring(Box::new(Self { call, transfer, dialling }))
     }
 
     pub(crate) const fn call(&self) -> &Connected {
@@ -86,69 +72,46 @@ impl Transferring {
     }
 
     pub(super) fn poll_timeout(&self, core: &Core) -> Option<Instant> {
-        let own = match &self.stage {
-            Stage::Seizing { until, .. } | Stage::Anchoring { until, .. } => *until,
-            Stage::Trying(outgoing) => outgoing.poll_timeout(),
-        };
-        self.call.poll_timeout(core).into_iter().chain([own]).min()
+        self.call.poll_timeout(core).into_iter().chain(self.dialling.poll_timeout()).min()
     }
 
     #[allow(clippy::wildcard_enum_match_arm, reason = "whatever else happens, happens as in a connected call")]
-    pub(super) fn on_event(mut self, core: &mut Core, env: &Env<'_>, event: Event) -> State {
-        match (event, &mut self.stage) {
-            (Event::Seized { attempt: number, result }, Stage::Seizing { attempt, .. }) if number == attempt.number => {
-                match result {
-                    Ok(hops) => self.seized(core, env, hops),
-                    Err(crate::input::Refused::Down) => self.put_off(core, env),
-                    Err(refused) => self.failed(core, env, failure_of(refused), reason_of(refused)),
-                }
-            }
-            (Event::Anchored(ports), Stage::Anchoring { .. }) => match ports {
-                Some(ports) => {
-                    self.transfer.handover.anchor(ports);
-                    self.send(core, env)
-                }
-                None => self.failed(core, env, Failure::Capacity, "no media port free"),
+    pub(super) fn on_event(self, core: &mut Core, env: &Env<'_>, event: Event) -> State {
+        match event {
+            event if self.dialling.awaits(&event) => self.dial(core, env, &event),
+            Event::Request { server, side, path, message } => self.on_request(core, env, server, side, path, message),
+            Event::Alarm => match self.dial(core, env, &Event::Alarm) {
+                // The call's limits and session refreshes keep running during a transfer.
+                State::Transferring(state) => state.pass(core, env, Event::Alarm),
+                state => state,
             },
-            (Event::Response { about, message }, Stage::Trying(outgoing)) if outgoing.awaits(about.client) => {
-                let step = outgoing.on_response(core, env, about.client, &message);
-                self.follow(core, env, step, Some(&message))
-            }
-            (Event::Lost { about, loss }, Stage::Trying(outgoing)) if outgoing.awaits(about.client) => {
-                let step = outgoing.on_lost(core, env, about.client, loss);
-                self.follow(core, env, step, None)
-            }
-            (Event::Request { server, side, path, message }, _) => {
-                self.on_request(core, env, server, side, path, message)
-            }
-            (Event::Alarm, _) => self.on_alarm(core, env),
-            (Event::MediaSilent { .. }, _) if self.call.has_just_begun(env) => State::Transferring(Box::new(self)),
-            (event @ (Event::Hangup { .. } | Event::MediaSilent { .. }), _) => self.end_with(core, env, event),
-            (other, _) => self.pass(core, env, other),
+            Event::MediaSilent { .. } if self.call.has_just_begun(env) => State::Transferring(Box::new(self)),
+            event @ (Event::Hangup { .. } | Event::MediaSilent { .. }) => self.end_with(core, env, event),
+            other => self.pass(core, env, other),
         }
     }
 
     /// Passes an event to the established call during a transfer. If that ends the call, the leg to the transfer target
     /// ends too.
     fn pass(self, core: &mut Core, env: &Env<'_>, event: Event) -> State {
-        let Self { call, transfer, stage } = self;
+        let Self { call, transfer, dialling } = self;
         let before = core.out.len();
         let state = call.on_event(core, env, event);
         if let State::Connected(call) = state {
-            return State::Transferring(Box::new(Self { call, transfer, stage }));
+            return State::Transferring(Box::new(Self { call, transfer, dialling }));
         }
         // Write the new leg's CDR row before the final one, without reordering the SIP messages.
         let end = core.out.split_off(before);
-        close(core, env, &transfer, &stage);
+        dialling.close(core, env, &cancelled());
         core.out.extend(end);
-        give_up(core, env, &transfer, &stage);
+        give_up(core, env, &transfer, &dialling);
         state
     }
 
     /// Ends the call with this event. The new leg ends first, so that the transferor is notified before the BYE.
     fn end_with(self, core: &mut Core, env: &Env<'_>, event: Event) -> State {
-        close(core, env, &self.transfer, &self.stage);
-        give_up(core, env, &self.transfer, &self.stage);
+        self.dialling.close(core, env, &cancelled());
+        give_up(core, env, &self.transfer, &self.dialling);
         self.call.on_event(core, env, event)
     }
 
@@ -177,134 +140,51 @@ impl Transferring {
         core.refuse(env, server, code);
         if method == Method::Bye && gone.is_none() {
             core.left(env, side);
-            self.transfer.await_keys(core);
+            self.dialling.diallers().for_each(|transfer| transfer.await_keys(core));
             self.call.left = Some((side, env.now));
         }
         State::Transferring(Box::new(self))
     }
 
-    fn on_alarm(mut self, core: &mut Core, env: &Env<'_>) -> State {
-        let state = match &mut self.stage {
-            Stage::Seizing { attempt, until } if env.now.mono >= *until => {
-                core.resources.forget_seizing(attempt.number);
-                self.failed(core, env, Failure::Transport, "trunk did not answer")
-            }
-            Stage::Anchoring { until, .. } if env.now.mono >= *until => {
-                self.failed(core, env, Failure::Capacity, "relay did not answer")
-            }
-            Stage::Seizing { .. } | Stage::Anchoring { .. } => State::Transferring(Box::new(self)),
-            Stage::Trying(outgoing) => {
-                let step = outgoing.on_alarm(core, env);
-                self.follow(core, env, step, None)
-            }
-        };
-        // The call's limits and session refreshes keep running during a transfer.
-        if let State::Transferring(state) = state { state.pass(core, env, Event::Alarm) } else { state }
-    }
-
-    fn seized(mut self, core: &mut Core, env: &Env<'_>, hops: SmallVec<[Hop; 1]>) -> State {
-        let mut attempt = self.stage.attempt().clone();
-        attempt.set_hops(hops);
-        let needs_ports = self.transfer.prepare(core, env, &mut attempt);
-        let until = env.now.mono + env.settings.max_wait;
-        self.stage = Stage::Anchoring { attempt: Box::new(attempt), until };
-        if !needs_ports {
-            return self.send(core, env);
+    /// Handles an event for the new leg.
+    fn dial(mut self, core: &mut Core, env: &Env<'_>, event: &Event) -> State {
+        if let Event::Anchored(Some(ports)) = event {
+            self.transfer.anchor(core, ports.clone());
         }
-        let ports = self.transfer.ports(core, self.stage.attempt());
-        core.resources.anchor(&mut core.out, ports);
-        State::Transferring(Box::new(self))
-    }
-
-    /// Sends the attempt's INVITE to its first hop.
-    fn send(mut self, core: &mut Core, env: &Env<'_>) -> State {
-        let mut attempt = self.stage.attempt().clone();
-        let sent = self.transfer.invite(core, env, &mut attempt);
-        if let Err(failure) = sent {
-            return self.failed(core, env, failure, failure.reject().reason);
-        }
-        let transfer = &mut self.transfer;
-        let outgoing = OutgoingInvite::new(core, env, attempt, |core, attempt| transfer.invite(core, env, attempt));
-        self.stage = Stage::Trying(Box::new(outgoing));
-        State::Transferring(Box::new(self))
-    }
-
-    /// Sends another INVITE for the same attempt.
-    fn again(mut self, core: &mut Core, env: &Env<'_>) -> State {
-        let Stage::Trying(outgoing) = &mut self.stage else { return State::Transferring(Box::new(self)) };
-        let transfer = &mut self.transfer;
-        match outgoing.again(core, env, |core, attempt| transfer.invite(core, env, attempt)) {
-            Ok(()) => State::Transferring(Box::new(self)),
-            Err(failure) => {
-                outgoing.give_up(core, env, None);
-                self.failed(core, env, failure, failure.reject().reason)
+        match (self.dialling.on_event(core, env, event), event) {
+            (Progress::Answered(winner, attempt), Event::Response { message, .. }) => {
+                self.answered(core, env, winner, *attempt, message)
             }
-        }
-    }
-
-    fn follow(mut self, core: &mut Core, env: &Env<'_>, step: Step, message: Option<&Message>) -> State {
-        let code = message.and_then(Message::code).unwrap_or(0);
-        match (step, message) {
-            (Step::Rings, Some(_)) => {
-                if let Stage::Trying(outgoing) = &mut self.stage
-                    && matches!(code, 180 | 183)
-                {
-                    outgoing.rings(env.now);
-                }
+            (Progress::Failed(failed), _) => self.failed(core, env, &failed),
+            (Progress::Rings(code), _) => {
                 self.transfer.progress(core, env, code);
                 State::Transferring(Box::new(self))
             }
-            (Step::Answered, Some(message)) => self.answered(core, env, message),
-            (Step::Wait | Step::Rings | Step::Answered, _) => State::Transferring(Box::new(self)),
-            (Step::Again, _) => self.again(core, env),
-            (Step::Redirected, _) => self.over(core, env, Failure::Response { code, q850: None }, "redirected", true),
-            (Step::Refused(failure), _) => self.failed(core, env, failure, ""),
-            (Step::Failed(failure, reason), _) => self.failed(core, env, failure, reason),
+            (Progress::Pending | Progress::Answered(..), _) => State::Transferring(Box::new(self)),
         }
     }
 
-    fn answered(self, core: &mut Core, env: &Env<'_>, message: &Message) -> State {
-        let attempt = self.stage.attempt().clone();
-        match self.transfer.join(core, env, self.call, &attempt, message) {
+    fn answered(self, core: &mut Core, env: &Env<'_>, mut winner: Transfer, attempt: Try, message: &Message) -> State {
+        winner.subscription = self.transfer.subscription;
+        match winner.join(core, env, self.call, &attempt, message) {
             Ok(call) => State::Connected(call),
-            Err(back) => {
-                let (transfer, call) = *back;
+            Err(call) => {
+                core.resources.surrender(&mut core.out, attempt.number);
                 let failure = Failure::Response { code: 488, q850: Some(88) };
-                Self { call, transfer, stage: self.stage }.failed(core, env, failure, "answer cannot be used")
+                let failed = Failed { attempt, ending: dialling::ending(failure, "answer cannot be used"), failure };
+                Self { call, ..self }.failed(core, env, &failed)
             }
         }
     }
 
-    /// Defers an attempt whose carrier is known to be down.
-    fn put_off(mut self, core: &mut Core, env: &Env<'_>) -> State {
-        core.put_off(self.stage.attempt());
-        let Some(next) = core.begin_attempt(env, Some(self.transfer.payer())) else { return self.end(core, env, 503) };
-        let until = env.now.mono + env.settings.max_wait;
-        self.stage = Stage::Seizing { attempt: Box::new(next), until };
-        State::Transferring(Box::new(self))
-    }
-
-    /// Handles a failed attempt: fails over, or ends the transfer.
-    fn failed(mut self, core: &mut Core, env: &Env<'_>, failure: Failure, reason: &str) -> State {
-        let dialled = self.transfer.payer().called.clone();
-        let goes_on = core.reroute(env, &dialled, self.stage.attempt(), failure);
-        self.over(core, env, failure, reason, goes_on)
-    }
-
-    /// Closes the attempt's CDR row and starts the next attempt, if one remains and `goes_on` allows it.
-    fn over(mut self, core: &mut Core, env: &Env<'_>, failure: Failure, reason: &str, goes_on: bool) -> State {
-        let attempt = self.stage.attempt().clone();
-        core.resources.surrender(&mut core.out, attempt.number);
-        let by = if reason.is_empty() { EndedBy::Callee } else { EndedBy::Switch };
-        let ending = Ending::new(failure.code(), u16::from(failure.q850()), by, reason);
-        self.transfer.close_attempt(core, env, &attempt, &ending);
-        if goes_on && let Some(next) = core.begin_attempt(env, Some(self.transfer.payer())) {
-            let until = env.now.mono + env.settings.max_wait;
-            self.stage = Stage::Seizing { attempt: Box::new(next), until };
-            return State::Transferring(Box::new(self));
+    /// Closes the failed attempt's CDR row, and calls what is left of the route or ends the transfer.
+    fn failed(self, core: &mut Core, env: &Env<'_>, Failed { attempt, ending, failure }: &Failed) -> State {
+        let goes_on = core.reroute(env, &self.transfer.payer.called, attempt, *failure);
+        self.transfer.close_attempt(core, env, attempt, ending);
+        if goes_on && let Some(dialling) = Dialling::begin(core, env, &self.transfer) {
+            return State::Transferring(Box::new(Self { dialling, ..self }));
         }
-        let code = if reason == "redirected" { 482 } else { failure.reject().code };
-        self.end(core, env, code)
+        self.end(core, env, failure.reject().code)
     }
 
     /// Ends a failed transfer and notifies the transferor. The call continues unchanged unless the transferor has hung
@@ -314,6 +194,9 @@ impl Transferring {
         core.free_spare_ports();
         if let Some(subscription) = self.transfer.subscription {
             subscription.finish(core, env, code);
+        }
+        if self.transfer.is_onward() {
+            onward::on_failure(core, env);
         }
         match self.call.left {
             Some((side, _)) => {
@@ -325,19 +208,14 @@ impl Transferring {
     }
 }
 
-/// Closes the CDR row of the attempt to the transfer target as cancelled.
-fn close(core: &mut Core, env: &Env<'_>, transfer: &Transfer, stage: &Stage) {
-    transfer.close_attempt(core, env, stage.attempt(), &Ending::new(487, 16, EndedBy::Caller, "cancelled"));
+/// The end of the attempts to the transfer target if the call ends first.
+fn cancelled() -> Ending {
+    Ending::new(487, 16, EndedBy::Caller, "cancelled")
 }
 
 /// Abandons the new leg because the call has ended.
-fn give_up(core: &mut Core, env: &Env<'_>, transfer: &Transfer, stage: &Stage) {
-    let attempt = stage.attempt();
-    match stage {
-        Stage::Seizing { .. } => core.resources.forget_seizing(attempt.number),
-        Stage::Anchoring { .. } => {}
-        Stage::Trying(outgoing) => outgoing.give_up(core, env, None),
-    }
+fn give_up(core: &mut Core, env: &Env<'_>, transfer: &Transfer, dialling: &Dialling<Transfer>) {
+    dialling.give_up(core, env, None);
     if let Some(subscription) = transfer.subscription {
         subscription.finish(core, env, 487);
     }
@@ -350,23 +228,23 @@ fn accept(
     server: u32,
     by: MediaSide,
     message: &Message,
-) -> Result<(Transfer, Try), Refused> {
+) -> Result<(Transfer, Dialling<Transfer>), Refused> {
     let asked = refer::read(message)?;
     if refer::is_busy(core) {
         return Err(Refused::Code(491));
     }
     let mut transfer = Transfer::new(core, env, by, &asked, message).map_err(Refused::Code)?;
     plan(core, env, &mut transfer)?;
-    let attempt = core.begin_attempt(env, Some(transfer.payer())).ok_or(Refused::Code(404))?;
+    let dialling = Dialling::begin(core, env, &transfer).ok_or(Refused::Code(404))?;
     refer::accept(core, env, server, by, &asked);
     transfer.progress(core, env, 100);
-    Ok((transfer, attempt))
+    Ok((transfer, dialling))
 }
 
 /// Routes the new leg as a call by the transferor, so that it can transfer only to numbers that it may call.
 fn plan(core: &mut Core, env: &Env<'_>, transfer: &mut Transfer) -> Result<(), Refused> {
     let seed = core.chance.next();
-    let payer = transfer.payer();
+    let payer = &mut *transfer.payer;
     let plan = gate::plan(env, payer, seed).map_err(|refusal| Refused::Code(refusal.sip_code()))?;
     payer.lrn = plan.lrn.map_or_else(Arc::default, |lrn| lrn.to_string().into());
     payer.emergency = plan.emergency;

@@ -171,10 +171,7 @@ impl Trying {
         response: Option<(About, &Message)>,
     ) -> State {
         if let (Step::Rings | Step::Answered, Some((about, _))) = (step, response) {
-            // With parallel forks, check each phone's answer against its own offer.
-            core.media.wish(MediaSide::B, self.attempt().wish());
-            core.media.reach(MediaSide::B, self.attempt().way(env));
-            core.recall_offer(about.client);
+            match_offer(core, env, self.attempt(), about.client);
         }
         match (step, response) {
             (Step::Rings, Some((_, message))) => {
@@ -186,7 +183,9 @@ impl Trying {
                 provisional::relay(core, env, self.outgoing.attempt(), &mut self.reliability, message);
                 State::Trying(self)
             }
-            (Step::Answered, Some((about, message))) => self.on_answer(core, env, about, message),
+            (Step::Answered, Some((about, message))) => {
+                answered(core, env, self.outgoing.into_attempt(), about.client, message)
+            }
             (Step::Wait | Step::Rings | Step::Answered, _) => State::Trying(self),
             (Step::Again, _) => self.again(core, env),
             (Step::Redirected, response) => {
@@ -199,26 +198,6 @@ impl Trying {
             },
             (Step::Failed(failure, reason), _) => Seizing::after_failure(core, env, self.attempt(), failure, reason),
         }
-    }
-
-    fn on_answer(self: Box<Self>, core: &mut Core, env: &Env<'_>, about: About, message: &Message) -> State {
-        let attempt = self.outgoing.into_attempt();
-        let mut heard = None;
-        if let Some(client) = core.tx.client(about.client) {
-            client.won = Some(message.to_tag().unwrap_or("").into());
-            heard = Some(client.to);
-        }
-        let Some(path) = fork::path_of(core, env, &attempt, message) else {
-            // Without a dialog we can neither send an ACK nor continue the call.
-            let failure = Failure::Response { code: 502, q850: Some(111) };
-            core.resources.surrender(&mut core.out, attempt.number);
-            return Seizing::after_failure(core, env, &attempt, failure, "answer forms no dialog");
-        };
-        fork::reveal(core, path);
-        if let Some(heard) = heard {
-            core.paths[path].leg_mut(MediaSide::B).confirm(message, &heard, env.locals);
-        }
-        Answering::enter(core, env, attempt, path, message)
     }
 
     /// Sends another INVITE for the same attempt.
@@ -291,4 +270,31 @@ impl Trying {
             MediaSide::B => State::Trying(self),
         }
     }
+}
+
+/// With parallel forks, checks each phone's answer against its own offer, which is in the INVITE of transaction `client`.
+pub(super) fn match_offer(core: &mut Core, env: &Env<'_>, attempt: &Try, client: u32) {
+    core.media.wish(MediaSide::B, attempt.wish());
+    core.media.reach(MediaSide::B, attempt.way(env));
+    core.recall_offer(client);
+}
+
+/// Handles the 2xx to the INVITE of transaction `client`.
+pub(super) fn answered(core: &mut Core, env: &Env<'_>, attempt: Try, client: u32, message: &Message) -> State {
+    let mut heard = None;
+    if let Some(entry) = core.tx.client(client) {
+        entry.won = Some(message.to_tag().unwrap_or("").into());
+        heard = Some(entry.to);
+    }
+    let Some(path) = fork::path_of(core, env, &attempt, message) else {
+        // Without a dialog we can neither send an ACK nor continue the call.
+        let failure = Failure::Response { code: 502, q850: Some(111) };
+        core.resources.surrender(&mut core.out, attempt.number);
+        return Seizing::after_failure(core, env, &attempt, failure, "answer forms no dialog");
+    };
+    fork::reveal(core, path);
+    if let Some(heard) = heard {
+        core.paths[path].leg_mut(MediaSide::B).confirm(message, &heard, env.locals);
+    }
+    Answering::enter(core, env, attempt, path, message)
 }

@@ -108,6 +108,7 @@ fn snapshot(core: &Core, state: &State, moving: Option<&Moving>, now: Now) -> Op
         | State::Seizing(_)
         | State::Anchoring(_)
         | State::Trying(_)
+        | State::Ringing(_)
         | State::Announcing(_) => Progress::Setup(Box::new(setup(core, state, now)?)),
         State::Answering(state) => {
             let held = held(core, &state.call, None, now)?;
@@ -124,7 +125,8 @@ fn snapshot(core: &Core, state: &State, moving: Option<&Moving>, now: Now) -> Op
     };
     let security = core.media.security.clone().filter(|_| matches!(progress, Progress::Established(_)));
     let (deals, reserved) = (deals(&progress), reserved(&progress));
-    let attempt_payers = if let Progress::Setup(setup) = &progress { setup.payers() } else { Vec::new() };
+    let setup = if let Progress::Setup(setup) = &progress { Some(setup) } else { None };
+    let (attempt_payers, attempt_members) = setup.map(|setup| (setup.payers(), setup.members())).unwrap_or_default();
     let leg_charges = leg_charges(&progress);
     let (destination, other_destination) = destinations(&progress);
     let callee_user = callee_user(&progress);
@@ -149,6 +151,9 @@ fn snapshot(core: &Core, state: &State, moving: Option<&Moving>, now: Now) -> Op
             recorded: core.recorded.clone(),
             services,
             attempt_payers,
+            attempt_members,
+            is_group_ringing: matches!(state, State::Ringing(_)),
+            onward: core.onward.as_ref().map(|onward| Box::new(onward.stored())),
             leg_charges,
             destination,
             other_destination,
@@ -327,6 +332,7 @@ pub(super) fn setup(core: &Core, state: &State, now: Now) -> Option<Setup> {
         | State::PagerMessage(_)
         | State::Admitting(_)
         | State::Inquiring(_)
+        | State::Ringing(_)
         | State::Announcing(_)
         | State::Answering(_)
         | State::Connected(_)
@@ -334,6 +340,7 @@ pub(super) fn setup(core: &Core, state: &State, now: Now) -> Option<Setup> {
         | State::Clearing(_)
         | State::Over => None,
     };
+    let ringing = if let State::Ringing(state) = state { &state.planned[..] } else { &[] };
     let reliable = core.caller.as_ref().is_some_and(|caller| caller.options.contains(&"100rel"));
     let former = core.caller.iter().flat_map(|caller| caller.told.iter().cloned());
     let paths = core.paths.iter().map(|path| Box::from(path.leg(MediaSide::A).dialog.local_tag()));
@@ -342,16 +349,18 @@ pub(super) fn setup(core: &Core, state: &State, now: Now) -> Option<Setup> {
         anchored: core.resources.is_anchored(),
         targets: core.resources.seized_targets().iter().map(|(number, to)| (*number, target_part(to))).collect(),
         attempt: attempt.map(|attempt| try_part(attempt, state.rest(), now)),
-        route: core.route.as_deref().map_or_else(RoutePart::default, route_part),
+        route: core.route.as_deref().map_or_else(RoutePart::default, |route| route_part(ringing, route)),
         told: former.chain(paths).collect(),
         bound: core.paths.iter().any(|path| path.early.is_some() || reliable),
         early: core.paths.iter().map(|path| leg_part(path.leg(MediaSide::B), now)).collect(),
         signatures: Vec::new(),
+        is_group_ringing: false,
     })
 }
 
-fn route_part(route: &Route) -> RoutePart {
-    let attempts = route.attempts.iter().map(attempt_part).collect();
+/// The route, with the attempts of a `ringing` group put back at its front.
+fn route_part(ringing: &[Attempt], route: &Route) -> RoutePart {
+    let attempts = ringing.iter().chain(&route.attempts).map(attempt_part).collect();
     RoutePart { attempts, made: route.made, redirects: route.redirects }
 }
 
@@ -375,5 +384,6 @@ fn attempt_part(attempt: &Attempt) -> AttemptPart {
         ring_seconds: attempt.ring_seconds,
         forwarded_by: attempt.forwarded_by.as_ref().map(|number| number.number),
         bill_to: attempt.bill_to.clone(),
+        member: attempt.member.clone(),
     }
 }

@@ -2,6 +2,10 @@
 
 use crate::media::StoredServices;
 use crate::record::{DealTerms, Destination, RecordedHeader, StirRecord, StoredCharge};
+use crate::transfer::onward::StoredOnward;
+use rating::Role;
+use routing::BillTo;
+use std::sync::Arc;
 
 /// The checkpoint fields added after the fixed field order of checkpoints was frozen.
 ///
@@ -40,6 +44,15 @@ pub(crate) struct Extension {
     /// The headers that trunk rules have copied for the CDR.
     #[prost(message, repeated, tag = "190")]
     pub(crate) recorded: Vec<RecordedHeader>,
+    /// The position in a menu, and what is needed to send the call onward.
+    #[prost(message, optional, boxed, tag = "220")]
+    pub(crate) onward: Option<Box<StoredOnward>>,
+    /// The attempts of an unanswered call that are for members of ring groups.
+    #[prost(message, repeated, tag = "221")]
+    pub(crate) attempt_members: Vec<AttemptMember>,
+    /// The first attempts of the unanswered call's route, those of a ring-all group, were being called.
+    #[prost(bool, tag = "222")]
+    pub(crate) is_group_ringing: bool,
     /// The results of lookups, and the details of an emergency call.
     #[prost(message, optional, boxed, tag = "210")]
     pub(crate) findings: Option<Box<crate::record::Findings>>,
@@ -88,4 +101,45 @@ pub(crate) struct AttemptPayer {
     pub(crate) role: String,
     #[prost(string, optional, tag = "6")]
     pub(crate) deck: Option<String>,
+}
+
+impl AttemptPayer {
+    /// The stored form of one payer of the attempt with this index.
+    pub(crate) fn of(index: u32, payer: &BillTo) -> Self {
+        Self {
+            index,
+            account: payer.account.to_string(),
+            number: payer.number.to_string(),
+            is_caller: payer.role == Role::Caller,
+            role: payer.role.name().to_owned(),
+            deck: payer.deck.as_deref().map(str::to_owned),
+        }
+    }
+
+    /// The payers of the attempt with this index; the reverse of [`Self::of`].
+    pub(crate) fn chain(payers: &[Self], index: u32) -> Option<Arc<BillTo>> {
+        let earliest_first = payers.iter().rev().filter(|payer| payer.index == index);
+        earliest_first.fold(None, |previous, payer| {
+            let (account, number) = (payer.account.as_str().into(), payer.number.as_str().into());
+            let of_older_release = if payer.is_caller { Role::Caller } else { Role::Forwarder };
+            let role = Role::named(&payer.role).unwrap_or(of_older_release);
+            Some(Arc::new(BillTo { account, number, role, deck: payer.deck.as_deref().map(Arc::from), previous }))
+        })
+    }
+}
+
+/// The member of a ring group that an attempt calls: the stored form of a [`routing::Member`].
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct AttemptMember {
+    /// The index of the attempt, as in [`AttemptPayer`].
+    #[prost(uint32, tag = "1")]
+    pub(crate) index: u32,
+    #[prost(string, tag = "2")]
+    pub(crate) group: String,
+    /// The member's position in the group.
+    #[prost(uint32, tag = "3")]
+    pub(crate) position: u32,
+    /// The keyword of the group's [`model::Ring`].
+    #[prost(string, tag = "4")]
+    pub(crate) ring: String,
 }

@@ -14,13 +14,13 @@ use crate::media::{Media, Security};
 use crate::record::DealTerms;
 use crate::records::charging::Callee;
 use crate::tail::{Tail, write_block};
-use crate::takeover::extension::{AttemptPayer, Extension};
+use crate::takeover::extension::{AttemptMember, AttemptPayer, Extension};
 use bytes::Bytes;
 use clock::Wall;
 use credit::Money;
-use model::{E164, Prefix};
-use rating::{Deal, Role};
-use routing::BillTo;
+use model::{E164, Prefix, Ring};
+use rating::Deal;
+use routing::{BillTo, Member};
 use serde::{Deserialize, Serialize};
 use sip::Flow;
 use sip::dialog::Dialog;
@@ -209,6 +209,9 @@ pub(crate) struct Setup {
     /// Identity headers from signing services. Stored separately, at the end of the checkpoint.
     #[serde(skip)]
     pub(crate) signatures: Vec<Signature>,
+    /// The ring-all group at the front of `route` was being called. Stored in the extension block.
+    #[serde(skip)]
+    pub(crate) is_group_ringing: bool,
 }
 
 impl Setup {
@@ -225,14 +228,9 @@ impl Setup {
         let attempts = self.attempt.iter().map(|attempt| &attempt.plan).chain(&self.route.attempts);
         let mut payers = Vec::new();
         for (index, attempt) in (0..).zip(attempts) {
-            payers.extend(attempt.bill_to.iter().flat_map(|latest| latest.chain()).map(|payer| AttemptPayer {
-                index,
-                account: payer.account.to_string(),
-                number: payer.number.to_string(),
-                is_caller: payer.role == Role::Caller,
-                role: payer.role.name().to_owned(),
-                deck: payer.deck.as_deref().map(str::to_owned),
-            }));
+            payers.extend(
+                attempt.bill_to.iter().flat_map(|latest| latest.chain()).map(|payer| AttemptPayer::of(index, payer)),
+            );
         }
         payers
     }
@@ -241,12 +239,27 @@ impl Setup {
     pub(crate) fn set_payers(&mut self, payers: &[AttemptPayer]) {
         let attempts = self.attempt.iter_mut().map(|attempt| &mut attempt.plan).chain(&mut self.route.attempts);
         for (index, attempt) in (0..).zip(attempts) {
-            let earliest_first = payers.iter().rev().filter(|payer| payer.index == index);
-            attempt.bill_to = earliest_first.fold(None, |previous, payer| {
-                let (account, number) = (payer.account.as_str().into(), payer.number.as_str().into());
-                let of_older_release = if payer.is_caller { Role::Caller } else { Role::Forwarder };
-                let role = Role::named(&payer.role).unwrap_or(of_older_release);
-                Some(Arc::new(BillTo { account, number, role, deck: payer.deck.as_deref().map(Arc::from), previous }))
+            attempt.bill_to = AttemptPayer::chain(payers, index);
+        }
+    }
+
+    /// Lists the attempts that are for members of ring groups, for the checkpoint's extension block.
+    pub(crate) fn members(&self) -> Vec<AttemptMember> {
+        let attempts = self.attempt.iter().map(|attempt| &attempt.plan).chain(&self.route.attempts);
+        let stored = |(index, attempt): (u32, &AttemptPart)| {
+            let Member { group, index: position, ring } = attempt.member.as_deref()?;
+            Some(AttemptMember { index, group: group.to_string(), position: *position, ring: ring.to_string() })
+        };
+        (0..).zip(attempts).filter_map(stored).collect()
+    }
+
+    /// The reverse of [`Self::members`].
+    pub(crate) fn set_members(&mut self, members: &[AttemptMember]) {
+        let attempts = self.attempt.iter_mut().map(|attempt| &mut attempt.plan).chain(&mut self.route.attempts);
+        for (index, attempt) in (0..).zip(attempts) {
+            attempt.member = members.iter().find(|member| member.index == index).map(|member| {
+                let ring = Ring::of_word(&member.ring).unwrap_or_default();
+                Arc::new(Member { group: member.group.as_str().into(), index: member.position, ring })
             });
         }
     }
@@ -288,4 +301,7 @@ pub(crate) struct AttemptPart {
     /// The paying account and billed number. Stored in the extension block.
     #[serde(skip)]
     pub(crate) bill_to: Option<Arc<BillTo>>,
+    /// The member of a ring group. Stored in the extension block.
+    #[serde(skip)]
+    pub(crate) member: Option<Arc<Member>>,
 }

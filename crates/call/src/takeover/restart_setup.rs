@@ -8,7 +8,7 @@ use crate::core::leg::Leg;
 use crate::core::transactions::Client;
 use crate::core::{Core, response_flow};
 use crate::effect::{Effect, MediaSide, Point};
-use crate::setup::{emergency, lookups};
+use crate::setup::{early_media, emergency, lookups};
 use crate::state::{Admitting, Inquiring, Seizing, State};
 use crate::takeover::format::{AttemptPart, Out, Setup, TryPart};
 use crate::takeover::restore::{restore_leg, restore_target};
@@ -31,7 +31,8 @@ pub(crate) fn begin(core: &mut Core, env: &Env<'_>, state: Admitting, undone: Op
     adopt_caller(core, env, &setup);
     repeat_provisional(core, env, &setup);
     let current = setup.attempt().unwrap_or(0);
-    surrender_spare(core, &undone.invites, Some(current));
+    // The members of a group are called again at once, and need their channels for that.
+    surrender_spare(core, if setup.is_group_ringing { &[] } else { &undone.invites }, Some(current));
     for out in undone.invites {
         // The current attempt keeps its channel.
         let attempt = if out.attempt == current { 0 } else { out.attempt };
@@ -43,15 +44,14 @@ pub(crate) fn begin(core: &mut Core, env: &Env<'_>, state: Admitting, undone: Op
     let caller = (core.caller_id(), core.caller.as_deref().and_then(Caller::ported));
     let attempts: Vec<_> = setup.route.attempts.iter().map(|part| restore_attempt(env, part, caller)).collect();
     let (made, redirects, signatures) = (setup.route.made, setup.route.redirects, setup.signatures);
+    if setup.attempt.is_none() && !setup.is_group_ringing {
+        return admit(core, env, state);
+    }
+    let since = state.since();
+    core.route = Some(Box::new(Route { made, redirects, signatures, ..Route::new(attempts, since) }));
     match setup.attempt {
-        Some(part) => {
-            let since = state.since();
-            let mut route = Route::new(attempts, since);
-            (route.made, route.redirects, route.signatures) = (made, redirects, signatures);
-            core.route = Some(Box::new(route));
-            Seizing::resume(core, env, restore_try(env, part, caller, since))
-        }
-        None => admit(core, env, state),
+        Some(part) => Seizing::resume(core, env, restore_try(env, part, caller, since)),
+        None => Seizing::next(core, env).unwrap_or_else(|| admit(core, env, state)),
     }
 }
 
@@ -114,7 +114,7 @@ fn way_back(env: &Env<'_>, flow: Flow, invite: &Message) -> Flow {
 /// only 100 until the next callee responds.
 fn repeat_provisional(core: &mut Core, env: &Env<'_>, setup: &Setup) {
     let Some(caller) = &core.caller else { return };
-    let (server, flow, tag) = (caller.server, caller.flow, caller.tag.clone());
+    let server = caller.server;
     let rang = setup.attempt.as_ref().is_some_and(|attempt| attempt.ringing.is_some());
     if !rang || caller.required.contains(&"100rel") {
         if let Some(reply) = core.reply(server, 100, "") {
@@ -122,14 +122,7 @@ fn repeat_provisional(core: &mut Core, env: &Env<'_>, setup: &Setup) {
         }
         return;
     }
-    let Some(mut reply) = core.reply(server, 180, &tag) else { return };
-    if let Some(invite) = &core.invite {
-        reply.copy_ref(invite, &[Name::RecordRoute]);
-    }
-    reply.add(Name::Contact, core.contact(env, &flow, MediaSide::A));
-    reply.add(Name::Allow, core.allow(MediaSide::A));
-    Core::sign(env, &mut reply, Name::Server);
-    core.respond(env, server, 180, reply.finish());
+    early_media::send_ringing(core, env);
 }
 
 /// Sends BYE in an early dialog in addition to the CANCEL, in case the callee has answered and its 2xx went to the
@@ -179,6 +172,6 @@ fn restore_attempt(env: &Env<'_>, part: &AttemptPart, (caller, ported): (CallerI
         forwarded_by,
         caller,
         ported,
-        member: None,
+        member: part.member.clone(),
     }
 }

@@ -17,6 +17,7 @@ use crate::state::{Admitting, State};
 use crate::takeover::extension::LegCharges;
 use crate::takeover::format::{CallerPart, Established, LegPart, Progress, Snapshot, TargetPart};
 use crate::takeover::undo::Undone;
+use crate::transfer::onward::Onward;
 use clock::Instant;
 use credit::Money;
 use model::{CallerPolicy, Ingress, Trunk};
@@ -64,6 +65,8 @@ pub(crate) fn restore(snapshot: Snapshot, age: Duration, env: &Env<'_>) -> Parts
             }
             setup.signatures = snapshot.signatures;
             setup.set_payers(&snapshot.extension.attempt_payers);
+            setup.set_members(&snapshot.extension.attempt_members);
+            setup.is_group_ringing = snapshot.extension.is_group_ringing;
             undone.setup = Some(setup);
             // Use the wall clock, which is comparable across nodes.
             let waited = Duration::from_millis(env.now.wall.0.saturating_sub(caller.started.0));
@@ -95,6 +98,7 @@ pub(crate) fn restore(snapshot: Snapshot, age: Duration, env: &Env<'_>) -> Parts
             State::Connected(Box::new(call))
         }
     };
+    core.onward = snapshot.extension.onward.and_then(|stored| Onward::restored(*stored, env)).map(Box::new);
     core.caller = Some(Box::new(caller));
     core.codecs_to = codecs_between(&core);
     let undone = Some(Box::new(undone)).filter(|undone| !undone.is_empty());
@@ -159,11 +163,16 @@ fn codecs_between(core: &Core) -> [Codecs; 2] {
     [write_invite::common(&a, &b), write_invite::common(&b, &a)]
 }
 
-fn restore_caller(part: CallerPart, env: &Env<'_>) -> Caller {
-    let source = match env.view.user(&part.name).filter(|_| part.is_user) {
+/// The SIP user or trunk with this name.
+pub(crate) fn restore_source(env: &Env<'_>, name: &Arc<str>, is_user: bool) -> Source {
+    match env.view.user(name).filter(|_| is_user) {
         Some(user) => Source::User(user.clone()),
-        None => Source::Trunk(trunk_named(env, &part.name)),
-    };
+        None => Source::Trunk(trunk_named(env, name)),
+    }
+}
+
+fn restore_caller(part: CallerPart, env: &Env<'_>) -> Caller {
+    let source = restore_source(env, &part.name, part.is_user);
     Caller {
         codecs: codecs_of(source.trunk().map(|trunk| &**trunk)),
         source,

@@ -17,12 +17,14 @@ use crate::identity::asserted::{Retold, Said, at_host};
 use crate::identity::numbers;
 use crate::identity::source::Source;
 use crate::input::Hop;
-use crate::media::{Codecs, Handover, Recording, Services, codecs_of};
+use crate::media::{Codecs, Handover, Ports, Recording, Services, codecs_of};
 use crate::record::{EndedBy, Record};
 use crate::records::answered::Connected;
 use crate::records::charging::{self, Callee, Ending, Payer};
+use crate::setup::dialling::Dialler;
 use crate::setup::gate;
 use crate::setup::write_invite::{self, Content};
+use crate::transfer::onward::{self, Continued, Origin};
 use crate::transfer::refer::Asked;
 use crate::transfer::reinvite;
 use model::Srtp;
@@ -41,7 +43,9 @@ pub(crate) struct Transfer {
     /// The transferor's side, which will be replaced.
     pub(crate) by: MediaSide,
     /// The transferor as the caller of the new leg, which uses its routing plan, identity and account.
-    payer: Box<Caller>,
+    pub(crate) payer: Box<Caller>,
+    /// Set if a local party sends the call onward. `payer` is then the party that had called it.
+    continued: Option<Box<Continued>>,
     pub(crate) subscription: Option<Subscription>,
     referred_by: Option<Box<str>>,
     pub(crate) handover: Handover,
@@ -66,6 +70,7 @@ impl Transfer {
         Ok(Self {
             by,
             payer: Box::new(payer),
+            continued: None,
             subscription,
             referred_by: asked.referred_by.clone(),
             handover,
@@ -73,69 +78,36 @@ impl Transfer {
         })
     }
 
-    /// The transferor, whose permissions and account apply to the leg to the transfer target.
-    pub(crate) const fn payer(&mut self) -> &mut Caller {
-        &mut self.payer
+    /// Creates the transfer that replaces the local party on side `by`; `None` if the other party has sent no SDP.
+    pub(super) fn onward(core: &mut Core, by: MediaSide, payer: Caller, continued: Continued) -> Option<Self> {
+        let seed = core.chance.next();
+        Some(Self {
+            by,
+            payer: Box::new(payer),
+            continued: Some(Box::new(continued)),
+            subscription: None,
+            referred_by: None,
+            handover: core.media.hand_over(by, seed)?,
+            codecs: [None, None],
+        })
     }
 
-    /// Prepares an attempt whose hops are known. Returns whether it needs relay ports that the call does not have.
-    pub(crate) fn prepare(&mut self, core: &mut Core, env: &Env<'_>, attempt: &mut Try) -> bool {
-        self.codecs = write_invite::prepare_for(core, env, &self.payer, self.by, attempt);
-        let seed = core.chance.next();
-        if let Some(handover) = core.media.hand_over(self.by, seed) {
-            self.handover.renew(handover);
-        }
-        let stays = core.party(self.by.other());
-        let recording = Recording::of(env, stays.as_ref().map(numbers::origin), &self.payer, attempt);
-        let mut parties = [stays.as_ref().map(numbers::origin); 2];
-        parties[self.by.index()] = Some(attempt.plan.target.as_origin());
-        self.handover
-            .set_services(Services::recorded(Services::between(env, parties, self.payer.emergency), recording));
-        let stays = stays.as_ref().and_then(Source::trunk);
-        attempt.srtp = write_invite::srtp_between(stays, attempt, self.payer.emergency);
-        let has_keys = attempt.srtp != Srtp::Off || core.media.is_secured() || attempt.hops.iter().any(Hop::is_web);
-        let wants_keys = has_keys || self.handover.needs_clear_audio();
-        let maker = if wants_keys { core.key_maker(env) } else { None };
-        self.handover.secure(attempt.srtp, maker);
-        write_invite::is_relayed(stays, attempt) && !core.resources.is_anchored()
+    /// Whether a local party sends the call onward, rather than a party that sent REFER.
+    pub(crate) const fn is_onward(&self) -> bool {
+        self.continued.is_some()
+    }
+
+    /// The ingress fields of the new leg's CDR rows; `None` for those of the caller.
+    fn cdr_payer(&self) -> Option<Payer> {
+        self.continued.as_ref().map_or_else(|| Some(Payer::of(&self.payer)), |continued| continued.payer.clone())
     }
 
     /// The ports that the call needs once the new party has joined it.
-    pub(crate) fn ports(&self, core: &Core, attempt: &Try) -> Wanted {
+    fn ports(&self, core: &Core, attempt: &Try) -> Wanted {
         let stays = core.paths.first().map(|path| path.leg(self.by.other()).flow.remote.ip());
         let Some((stays, hop)) = stays.zip(attempt.hops.front()) else { return Wanted::new() };
         let comes = hop.media_peer(stays);
         self.handover.wanted(if self.by == MediaSide::A { [comes, stays] } else { [stays, comes] })
-    }
-
-    /// Sends the INVITE of an attempt.
-    pub(crate) fn invite(&mut self, core: &mut Core, env: &Env<'_>, attempt: &mut Try) -> Result<(), Failure> {
-        self.handover.wish(attempt.wish(), attempt.way(env));
-        if attempt.unfit(env, self.handover.is_secured()).is_some() {
-            return Err(Failure::Unfit);
-        }
-        let codecs = &self.codecs[self.by.index()];
-        let offer = self.handover.offer(codecs).map_err(|error| write_invite::failure_of(&error))?;
-        if core.paths.first().is_some_and(|path| path.leg(self.by).gone) {
-            core.media.make_way(self.by);
-            self.await_keys(core);
-        }
-        core.out.push_back(Effect::Checkpoint(Point::C0));
-        let content = Content {
-            side: self.by,
-            forwards: env.settings.max_forwards,
-            content_type: "application/sdp",
-            body: &offer,
-        };
-        let target = attempt.plan.target.clone();
-        write_invite::send(core, env, &self.payer, &Said::default(), attempt, &content, |builder, host| {
-            let referred_by = self.referred_by.as_deref().and_then(NameAddr::parse);
-            let from = numbers::notation(env, &self.payer.source);
-            let retold = Retold { host, from, to: env.view.notation(target.as_origin()) };
-            if let Some(referred_by) = referred_by.and_then(|by| at_host(&by, &retold)) {
-                builder.add(Name::ReferredBy, referred_by);
-            }
-        })
     }
 
     /// After the transferor has hung up, blocks the new party's early media if it may be encrypted.
@@ -143,15 +115,6 @@ impl Transfer {
         if !self.handover.is_plain() {
             core.media.block_early_media();
         }
-    }
-
-    /// Closes the CDR row of a failed attempt and counts it in the metrics.
-    pub(crate) fn close_attempt(&self, core: &mut Core, env: &Env<'_>, attempt: &Try, ending: &Ending) {
-        let callee = Callee::paid_by(attempt, Some(Payer::of(&self.payer))).unanswered(core, env, Some(attempt));
-        core.count_failed_attempt(attempt, ending.code);
-        // Checkpoint first, so that this row's attempt number is never reused.
-        core.out.push_back(Effect::Checkpoint(Point::C4));
-        core.close_row(env, &callee, ending);
     }
 
     /// Notifies the transferor of a provisional response.
@@ -170,7 +133,7 @@ impl Transfer {
         call: Box<Connected>,
         attempt: &Try,
         message: &Message,
-    ) -> Result<Box<Connected>, Box<(Self, Box<Connected>)>> {
+    ) -> Result<Box<Connected>, Box<Connected>> {
         let mut handover = self.handover.clone();
         // With parallel forks, check this phone's answer against its own offer.
         handover.wish(attempt.wish(), attempt.way(env));
@@ -182,11 +145,16 @@ impl Transfer {
             .and_then(|(leg, body)| core.media.adopt(&mut core.out, handover, &body).ok().map(|()| leg));
         let Some(leg) = accepted else {
             abandoned_invite::end_fork(core, env, attempt.client, message);
-            return Err(Box::new((self, call)));
+            return Err(call);
         };
         core.codecs_to = self.codecs.clone();
         let old = core.take_place(env, self.by, leg, attempt.client, self.subscription);
         let call = self.records(core, env, call, &old, attempt);
+        if self.is_onward() || attempt.plan.target.is_local_party() {
+            let origin =
+                self.continued.map_or_else(|| Origin::of(env, &self.payer, None), |continued| continued.origin);
+            onward::begin(core, env, self.by, attempt, origin);
+        }
         core.reinvite = Some(TransferReinvite::new(self.by.other(), env.now.mono));
         reinvite::on_alarm(core, env);
         Ok(call)
@@ -202,8 +170,9 @@ impl Transfer {
         old: &Leg,
         attempt: &Try,
     ) -> Box<Connected> {
-        let mut callee = Callee::paid_by(attempt, Some(Payer::of(&self.payer)));
-        callee.answer(core, env, attempt, call.callee_of(self.by));
+        let mut callee = Callee::paid_by(attempt, self.cdr_payer());
+        let charged = self.continued.as_ref().map(|continued| &continued.charged);
+        callee.answer(core, env, attempt, call.callee_of(self.by), charged);
         let then = call.end_of(self.by, env);
         core.count_end(&then, old, self.by, &call);
         let (until, answered) = (call.until, call.answered);
@@ -225,6 +194,77 @@ impl Transfer {
         let until = limits
             .fold(until, |until, seconds| until.min(env.now.mono + std::time::Duration::from_secs(u64::from(seconds))));
         Box::new(Connected { callee, side: self.by, other: stays, until, answered, left: None, over_since: None })
+    }
+}
+
+impl Dialler for Transfer {
+    fn payer(&self) -> Option<&Caller> {
+        Some(&self.payer)
+    }
+
+    fn prepare(&mut self, core: &mut Core, env: &Env<'_>, attempt: &mut Try) -> Option<Wanted> {
+        self.codecs = write_invite::prepare_for(core, env, &self.payer, self.by, attempt);
+        let seed = core.chance.next();
+        if let Some(handover) = core.media.hand_over(self.by, seed) {
+            self.handover.renew(handover);
+        }
+        let stays = core.party(self.by.other());
+        let recording = Recording::of(env, stays.as_ref().map(numbers::origin), &self.payer, attempt);
+        let mut parties = [stays.as_ref().map(numbers::origin); 2];
+        parties[self.by.index()] = Some(attempt.plan.target.as_origin());
+        self.handover
+            .set_services(Services::recorded(Services::between(env, parties, self.payer.emergency), recording));
+        let stays = stays.as_ref().and_then(Source::trunk);
+        attempt.srtp = write_invite::srtp_between(stays, attempt, self.payer.emergency);
+        let has_keys = attempt.srtp != Srtp::Off || core.media.is_secured() || attempt.hops.iter().any(Hop::is_web);
+        let wants_keys = has_keys || self.handover.needs_clear_audio();
+        let maker = if wants_keys { core.key_maker(env) } else { None };
+        self.handover.secure(attempt.srtp, maker);
+        (write_invite::is_relayed(stays, attempt) && !core.resources.is_anchored()).then(|| self.ports(core, attempt))
+    }
+
+    fn anchor(&mut self, _: &mut Core, ports: Ports) {
+        self.handover.anchor(ports);
+    }
+
+    fn invite(&mut self, core: &mut Core, env: &Env<'_>, attempt: &mut Try) -> Result<(), Failure> {
+        self.handover.wish(attempt.wish(), attempt.way(env));
+        if attempt.unfit(env, self.handover.is_secured()).is_some() {
+            return Err(Failure::Unfit);
+        }
+        let codecs = &self.codecs[self.by.index()];
+        let offer = self.handover.offer(codecs).map_err(|error| write_invite::failure_of(&error))?;
+        if core.paths.first().is_some_and(|path| path.leg(self.by).gone) {
+            core.media.make_way(self.by);
+            self.await_keys(core);
+        }
+        core.out.push_back(Effect::Checkpoint(Point::C0));
+        let call = self.continued.as_ref().map(|continued| &continued.origin);
+        let name = call.map_or("", |call| &call.name);
+        let said = Said { from: name, asserted: if self.payer.hidden { "" } else { name }, ..Said::default() };
+        let content = Content {
+            side: self.by,
+            forwards: call.map_or(env.settings.max_forwards, |call| call.forwards),
+            content_type: "application/sdp",
+            body: &offer,
+        };
+        let target = attempt.plan.target.clone();
+        write_invite::send(core, env, &self.payer, &said, attempt, &content, |builder, host| {
+            let referred_by = self.referred_by.as_deref().and_then(NameAddr::parse);
+            let from = numbers::notation(env, &self.payer.source);
+            let retold = Retold { host, from, to: env.view.notation(target.as_origin()) };
+            if let Some(referred_by) = referred_by.and_then(|by| at_host(&by, &retold)) {
+                builder.add(Name::ReferredBy, referred_by);
+            }
+        })
+    }
+
+    fn close_attempt(&self, core: &mut Core, env: &Env<'_>, attempt: &Try, ending: &Ending) {
+        let callee = Callee::paid_by(attempt, self.cdr_payer()).unanswered(core, env, Some(attempt));
+        core.count_failed_attempt(attempt, ending.code);
+        // Checkpoint first, so that this row's attempt number is never reused.
+        core.out.push_back(Effect::Checkpoint(Point::C4));
+        core.close_row(env, &callee, ending);
     }
 }
 
