@@ -30,6 +30,7 @@ mod ladder;
 mod limits;
 mod lookups;
 mod media_services;
+mod menus;
 mod newer;
 mod nights;
 mod overload;

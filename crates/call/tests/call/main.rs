@@ -25,6 +25,7 @@ mod identity;
 mod inbound;
 mod lookups;
 mod memory;
+mod menus;
 mod offers;
 mod own;
 mod partners;

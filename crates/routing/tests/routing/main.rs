@@ -3,6 +3,7 @@
 mod index;
 mod interventions;
 mod memory;
+mod menus;
 mod money;
 mod month;
 mod numbering;
