@@ -6,7 +6,7 @@ ENV := . scripts/build-env
 TEST_ENV := . scripts/test-env
 ARGS ?=
 
-.PHONY: help console fuzz run test test-long api network sinks incidents sim check deny oldest fix bench speech load week cluster figures failover upgrade release dist deploy-check deb
+.PHONY: help console fuzz run test test-long api network sinks siprec incidents sim check deny oldest fix bench speech load week cluster figures failover upgrade release dist deploy-check deb
 
 help:
 	@echo 'make run           build and start the demo: a three-site cluster with calls and real audio'
@@ -26,6 +26,7 @@ help:
 	@echo 'make bench         compare capacity with Kamailio and rtpengine'
 	@echo 'make speech        score speech through each codec pair between real user agents, with PESQ'
 	@echo 'make sinks         test the ClickHouse and Kafka sinks, and a database outage of minutes'
+	@echo 'make siprec        record a call with Kamailio and rtpengine while its site is killed'
 	@echo 'make incidents     replay a night of incidents against Prometheus, and print what was reported and how soon'
 	@echo 'make cluster       run the long cluster tests: 100 rounds at a trunk limit, rolling restarts'
 	@echo 'make week          keep pjsua2, baresip and Linphone calls on hold for ten minutes'
@@ -57,7 +58,7 @@ test:
 	@scripts/test $(ARGS)
 
 # One suite at a time, even under `make -j`, because several of them measure. A failed suite does not stop the others.
-LONG_SUITES = api console network sinks incidents cluster week load figures failover $(if $(BEFORE),upgrade) sim
+LONG_SUITES = api console network sinks siprec incidents cluster week load figures failover $(if $(BEFORE),upgrade) sim
 test-long:
 	@failed=; for suite in $(LONG_SUITES); do $(MAKE) --no-print-directory $$suite ARGS= || failed="$$failed $$suite"; done; \
 	test -n "$(BEFORE)" || echo 'NOT RUN: make upgrade needs BEFORE=FILE, the executable of an earlier release'; \
@@ -131,6 +132,12 @@ upgrade:
 week:
 	@scripts/install build test week
 	@$(TEST_ENV); cargo test --workspace --test peers -- --ignored --nocapture week:: $(ARGS)
+
+# Uses the benchmarks' peers, Kamailio and rtpengine, as a SIPREC recorder.
+siprec:
+	@scripts/install build test bench
+	@$(TEST_ENV); export TANDEM_BIN="$$CARGO_TARGET_DIR/debug/tandem"; \
+	cargo test --workspace --test start --test peers -- --ignored --nocapture siprec:: $(ARGS)
 
 # The cluster tests that are too long for `make test`. `--test start` builds the executable.
 cluster:

@@ -44,6 +44,7 @@ mod reports;
 mod rows;
 mod runbooks;
 mod secrets;
+mod siprec;
 mod sites;
 mod strangers;
 mod tables;

@@ -25,6 +25,7 @@ mod operator;
 mod phones;
 mod registered;
 mod releases;
+mod siprec;
 mod stir;
 mod strangers;
 mod streams;

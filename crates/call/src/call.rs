@@ -16,6 +16,7 @@ use crate::receive;
 use crate::record::{EndedBy, NO_CREDIT, UNREADABLE};
 use crate::records::answered::{Connected, answered_legs};
 use crate::records::charging::Ending;
+use crate::siprec;
 use crate::state::{Clearing, State};
 use crate::takeover::checkpoint::{self, Checkpoint};
 use crate::takeover::format::Snapshot;
@@ -128,6 +129,10 @@ impl Call {
             Input::RecordingLost => {
                 core.media.is_recording_required().then_some(Event::Hangup { reason: NOT_RECORDED })
             }
+            Input::Siprec(reply) => {
+                siprec::on_reply(core, &env, *reply);
+                None
+            }
             Input::Unreachable { mark, tls } => {
                 receive::unreachable(core, &env, mark, tls);
                 None
@@ -217,6 +222,7 @@ impl Call {
         let env = Env::new(cx, now);
         self.core.takeovers += 1;
         self.core.diverge(&env);
+        siprec::take_over(&mut self.core, &env);
         self.core.media.pause_playback(now.mono, silent_for);
         let former = self.core.caller.as_ref().map(|caller| caller.flow);
         self.core.has_same_address = former.is_some_and(|flow| {
@@ -242,6 +248,8 @@ impl Call {
     /// end both legs are among the next effects.
     pub fn give_up(&mut self, cx: &Context<'_>, now: Now) {
         self.core.tx.answers.clear();
+        // The other node continues or ends the recording session.
+        self.core.siprec = None;
         self.handle_input(cx, now, Input::Hangup { reason: "ended elsewhere" });
     }
 
@@ -308,6 +316,9 @@ impl Call {
     /// The next event that the call has raised itself.
     fn next_event(&mut self, env: &Env<'_>) -> Option<Event> {
         let (core, is_connected) = (&mut self.core, self.state.connected().is_some());
+        if core.events.is_empty() && self.state.answered().is_some() {
+            siprec::update(core, env);
+        }
         let event = core.events.pop_front().or_else(|| core.let_on()).or_else(|| {
             digits::send_next(core, env);
             local_party::respond(core, env).or_else(|| {
@@ -341,6 +352,7 @@ impl Call {
             .chain(own)
             .chain(pays)
             .chain(self.onward_timeout())
+            .chain(self.state.answered().and_then(|_| siprec::poll_timeout(&self.core)))
             .chain(self.core.media.playback_timeout())
             .chain(self.core.media.recording_timeout())
             .min()

@@ -108,6 +108,8 @@ pub(crate) struct Core {
     pub(crate) attended: Option<Box<AttendedTransfer>>,
     /// What is needed to send the call onward, while one party is a menu or a stream.
     pub(crate) onward: Option<Box<Onward>>,
+    /// The session with an external recorder.
+    pub(crate) siprec: Option<Box<crate::siprec::Session>>,
     /// The leg that was replaced while processing the current input, and its side.
     pub(crate) replaced: Option<(MediaSide, Box<Leg>)>,
     /// An event with an SDP offer, deferred until the relay ports for that offer are allocated.
@@ -158,6 +160,7 @@ impl Core {
             reinvite: None,
             attended: None,
             onward: None,
+            siprec: None,
             replaced: None,
             delayed: None,
             held: None,

@@ -123,6 +123,8 @@ pub enum Effect {
         /// The accounts that may listen to the recording.
         accounts: Vec<String>,
     },
+    /// Act for the session with an external recorder. May be answered by [`crate::Input::Siprec`].
+    Siprec(Box<crate::siprec::Request>),
     /// Release the relay's ports. Answered by [`crate::Input::MediaFreed`].
     FreeMedia,
     /// Write a CDR. [`Record::Open`] must be able to survive a process crash before the next effect is executed.

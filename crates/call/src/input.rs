@@ -119,6 +119,8 @@ pub enum Input {
     PauseRecording(bool),
     /// A part of the recording could not be stored.
     RecordingLost,
+    /// Answers [`crate::Effect::Siprec`].
+    Siprec(Box<crate::siprec::Reply>),
     /// A message could not be handed to the network (ICMP, connection refused or broken).
     Unreachable {
         /// The ID (`mark`) that the message had in its [`crate::Effect::Send`].

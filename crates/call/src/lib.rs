@@ -17,6 +17,7 @@ pub mod note;
 pub mod preview;
 pub mod record;
 pub mod rejection;
+pub mod siprec;
 pub mod tail;
 
 mod call;

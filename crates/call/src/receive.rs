@@ -6,6 +6,7 @@ use crate::core::event::{Event, Loss};
 use crate::core::transactions::{Due, Purpose};
 use crate::dialog::{abandoned_invite, challenge, replaces};
 use crate::effect::MediaSide;
+use crate::siprec;
 use sip::transaction::Action;
 use sip::{Builder, Flow, Message, Method, Name};
 use std::sync::Arc;
@@ -48,6 +49,10 @@ fn response(core: &mut Core, env: &Env<'_>, message: Message, flow: &Flow) -> Op
     }
     if about.purpose == Purpose::Abandoned {
         abandoned_invite::on_response(core, env, about, &message);
+        return None;
+    }
+    if about.purpose == Purpose::Siprec {
+        siprec::on_response(core, env, id, &message);
         return None;
     }
     Some(Event::Response { about, message: Box::new(message) })
@@ -97,6 +102,10 @@ fn request(core: &mut Core, env: &Env<'_>, message: Message, flow: &Flow) -> Opt
     let limit = if method == Method::Bye { 2 * MAX_TRANSACTIONS } else { MAX_TRANSACTIONS };
     if method != Method::Ack && core.tx.servers.len() + core.tx.clients.len() >= limit {
         core.out.push_back(crate::Effect::Event(crate::effect::Event::TooManyTransactions));
+        return None;
+    }
+    if method != Method::Cancel && siprec::is_meant(core, &message) {
+        siprec::on_request(core, env, &Arc::new(message), flow);
         return None;
     }
     match method {
@@ -231,6 +240,8 @@ fn lost(core: &mut Core, env: &Env<'_>, client: u32, loss: Loss) {
     let about = client.about();
     if about.purpose == Purpose::Abandoned {
         abandoned_invite::on_lost(core, env, about);
+    } else if about.purpose == Purpose::Siprec {
+        siprec::on_lost(core, env, about.client, loss);
     } else {
         core.events.push_back(Event::Lost { about, loss });
     }

@@ -11,6 +11,7 @@ mod clip;
 mod codec;
 mod conceal;
 mod digits;
+mod fork;
 mod g729;
 mod native;
 mod opus;
@@ -29,6 +30,7 @@ pub use budget::Budget;
 pub use clip::{Clip, Playback};
 pub use codec::{Codec, Encoding};
 pub use digits::Digit;
+pub use fork::Fork;
 pub use plan::{Content, DigitMethod, EventFormat, Format, Leg, Plan};
 pub use tap::{FRAME_SAMPLES, Frame, from_ulaw, to_ulaw};
 

@@ -3,6 +3,7 @@
 use crate::command::{Change, Changes, Command, Found, Opening, Queue};
 use crate::counters::{Counters, Gauges};
 use crate::event::{Event, Events, Tap};
+use crate::fork::Forks;
 use crate::interfaces::Faces;
 use crate::null_relay::{Pairs, Still, StillSession};
 use crate::port_pool::{Pair, PortPool};
@@ -57,6 +58,7 @@ pub(crate) struct Shared {
     pub(crate) pool: Mutex<PortPool>,
     /// The relay workers, followed by the engine workers.
     pub(crate) shards: Vec<ShardState>,
+    pub(crate) forks: Forks,
     sequence: AtomicU64,
     exhausted: AtomicU64,
     /// The null relay, which forwards nothing and replaces the worker threads in simulations.
@@ -99,10 +101,10 @@ impl Handle {
                 pool.put_last(&strays);
             }
         }
-        let pool = Mutex::new(pool);
+        let (pool, forks) = (Mutex::new(pool), Forks::default());
         let (sequence, exhausted) = (AtomicU64::new(0), AtomicU64::new(0));
         let still = options.still.then(Still::default);
-        Ok(Self { shared: Arc::new(Shared { options, faces, pool, shards, sequence, exhausted, still }) })
+        Ok(Self { shared: Arc::new(Shared { options, faces, pool, shards, forks, sequence, exhausted, still }) })
     }
 
     /// Allocates ports for a session of `streams` streams whose parties' addresses are not known. Otherwise the same as
@@ -307,6 +309,15 @@ impl Handle {
         let give_back = |pairs: Taken<Pair>| self.shared.put_back(pairs.into_iter().flatten().flatten());
         let (pairs, local) = self.fill(ports, take, give_back)?;
         Ok((pairs.into_iter().flatten().flatten().collect(), local))
+    }
+
+    /// Binds two port pairs that `peer` can reach, and returns them with their RTP addresses. A null relay has none.
+    pub(crate) fn bind_two(&self, peer: IpAddr) -> Result<(impl Iterator<Item = Endpoint>, [SocketAddr; 2]), Error> {
+        if self.shared.still.is_some() {
+            return Err(Error::PortsExhausted);
+        }
+        let (endpoints, local) = self.bind(&[[Port { peer, held: None }; 2]])?;
+        Ok((endpoints.into_iter().flatten().flatten(), local[0]))
     }
 
     fn bind(&self, ports: &[[Port; 2]]) -> Result<(Changes, Ports), Error> {

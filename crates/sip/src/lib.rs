@@ -24,6 +24,7 @@ mod outline;
 pub mod param;
 pub mod peek;
 pub mod realm;
+pub mod recording;
 pub mod sdp;
 mod sent;
 pub mod session_timer;

@@ -196,6 +196,7 @@ impl CallEffects {
             Effect::StartRecording { accounts } => {
                 self.done(|| me(slot, actor).map_or((), |me| self.media.record(id, me, accounts)))
             }
+            Effect::Siprec(request) => self.siprec(me(slot, actor), now, *request),
             Effect::FreeMedia => match self.media.free(slot) {
                 // The result follows when the worker has closed the session.
                 true => Performed::Done,

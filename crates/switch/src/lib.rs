@@ -33,6 +33,7 @@ pub mod registrations;
 mod replication;
 mod repositories;
 mod shutdown;
+mod siprec;
 mod takeover;
 pub mod trunks;
 mod uplink;

@@ -2,6 +2,7 @@
 //! tracks resources.
 
 mod failover;
+mod siprec;
 
 use crate::net::Net;
 use crate::wire::Wire;
@@ -142,6 +143,8 @@ pub struct Node {
     pub engine: Vec<call::effect::EngineRequest>,
     /// The accounts of each recording that was started.
     pub recordings: Vec<Vec<String>>,
+    /// Requests of recording sessions, in order.
+    pub siprec: Vec<call::siprec::Request>,
     /// Gateway outcomes.
     pub outcomes: Vec<(String, Outcome)>,
     /// Metric events.
@@ -222,6 +225,7 @@ impl Node {
             offers: Vec::new(),
             engine: Vec::new(),
             recordings: Vec::new(),
+            siprec: Vec::new(),
             outcomes: Vec::new(),
             events: Vec::new(),
             made: 0,
@@ -428,6 +432,7 @@ impl Node {
             }
             Effect::UpdateMedia(steer) => self.steer(*steer),
             Effect::Engine(request) => self.engine.push(*request),
+            Effect::Siprec(request) => return self.serve_recording_session(*request),
             Effect::FreeMedia => {
                 self.books.anchored -= 1;
                 return Some(Input::MediaFreed(Box::default()));

@@ -507,6 +507,15 @@ groups:
           description: >-
             Entries that did not fit were dropped. The runbook explains what each queue holds and the impact.
           runbook_url: "{{ $externalURL }}/consoles/alerts.html#queuefull"
+      - alert: RecorderFailing
+        expr: sum by (node, site) (increase(tandem_siprec_sessions_total{result!="started"}[5m])) > 0
+        labels: {severity: page}
+        annotations:
+          summary: "SIPREC sessions from {{ $labels.node }} in {{ $labels.site }} are failing"
+          description: >-
+            Calls may go unrecorded, or are ended if their recording is required. The node's log names the recorder and
+            the reason.
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#recorderfailing"
       - alert: MediaPortsLow
         expr: |
           tandem_relay_free_port_pairs < 100

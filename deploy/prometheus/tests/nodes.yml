@@ -304,6 +304,19 @@ tests:
           - labels: ALERTS{alertname="QueueFull",alertstate="firing",node="fra-1",queue="udp_send",severity="ticket",site="fra"}
             value: 1
 
+  - name: a recorder that fails once, and one that works
+    interval: 10s
+    input_series:
+      - {series: 'tandem_siprec_sessions_total{node="fra-1",site="fra",result="timeout"}', values: 0x6 1x60}
+      - {series: 'tandem_siprec_sessions_total{node="lon-1",site="lon",result="started"}', values: 0+1x66}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 2m
+        exp_samples:
+          - labels: ALERTS{alertname="RecorderFailing",alertstate="firing",node="fra-1",severity="page",site="fra"}
+            value: 1
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 8m, exp_samples: []}
+
   - name: media ports, nearly out, refused, and enough
     interval: 10s
     input_series:

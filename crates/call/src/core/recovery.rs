@@ -240,6 +240,7 @@ const fn absence(purpose: Purpose) -> Option<Duration> {
         | Purpose::Bridge { .. }
         | Purpose::Notify
         | Purpose::Digit
+        | Purpose::Siprec
         | Purpose::Page
         | Purpose::StillWaits
         | Purpose::AfterTransfer(_) => None,

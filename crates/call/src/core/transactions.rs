@@ -143,6 +143,8 @@ pub(crate) enum Purpose {
     Notify,
     /// An INFO with a digit from the media engine.
     Digit,
+    /// A request to an external recorder. The call's states never see its result.
+    Siprec,
     /// An out-of-dialog MESSAGE.
     Page,
     /// A request that checks whether the caller is still waiting for the call to be answered.

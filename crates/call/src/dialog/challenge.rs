@@ -54,7 +54,8 @@ const fn is_renewed(name: Name) -> bool {
 /// The next CSeq number in the request's dialog (RFC 3261 §22.2).
 fn next_seq(core: &mut Core, former: &Message, is_farewell: bool) -> u32 {
     let transferor = core.transferor.as_mut().map(|transferor| &mut transferor.leg);
-    let legs = core.paths.iter_mut().flat_map(|path| &mut path.legs).chain(transferor);
+    let recorder = core.siprec.as_mut().and_then(|session| session.leg.as_mut());
+    let legs = core.paths.iter_mut().flat_map(|path| &mut path.legs).chain(transferor).chain(recorder);
     let Some(dialog) = legs.map(|leg| &mut leg.dialog).find(|dialog| dialog.has_sent(former)) else {
         // The dialog was discarded, so this request was its last.
         return former.cseq().map_or(1, |cseq| cseq.number.saturating_add(1));

@@ -10,9 +10,9 @@ use sip::{Message, Method, Name};
 /// Detects glare: returns 491 or 500 if the request's offer would collide with a pending one, or `None` if it may
 /// proceed (RFC 3261 §14.2, RFC 3311 §5.2).
 pub(crate) fn glare(core: &Core, side: MediaSide, path: usize, message: &Message) -> Option<u16> {
-    // The INVITE of a transfer belongs to another dialog.
+    // The INVITE of a transfer or to a recorder belongs to another dialog.
     let invite_pending = core.tx.clients.iter().any(|client| {
-        let apart = matches!(client.purpose, Purpose::Abandoned | Purpose::Setup);
+        let apart = matches!(client.purpose, Purpose::Abandoned | Purpose::Setup | Purpose::Siprec);
         client.method == Method::Invite && !apart && client.is_needed()
     });
     let late_pending = core.tx.answers.iter().any(|answer| !answer.machine.is_over() && answer.late.is_some());

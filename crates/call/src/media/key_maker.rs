@@ -50,7 +50,7 @@ impl KeyMaker {
     }
 
     /// Generates the next SRTP master key and salt for this suite.
-    pub(super) fn draw(&mut self, suite: Suite) -> Keys {
+    pub(crate) fn draw(&mut self, suite: Suite) -> Keys {
         let mut material = [0; LONGEST];
         let length = suite.key_len() + suite.salt_len();
         self.fill(&mut material[..length]);

@@ -171,6 +171,7 @@ impl Clearing {
 
     fn enter(core: &mut Core, env: &Env<'_>, row: Option<Box<Row>>, bye_waits: Option<Why>) -> State {
         core.refuse_open(env);
+        crate::siprec::end(core, env);
         core.resources.release_channels(&mut core.out);
         let freeing = core.resources.free_media(&mut core.out);
         core.shed();

@@ -71,6 +71,7 @@ impl Connected {
                     Purpose::Notify => transferor::end(core, env),
                     Purpose::AfterTakeover(_) => core.meet_stray(env, about.client, &message),
                     Purpose::Abandoned | Purpose::Farewell | Purpose::Digit | Purpose::Page | Purpose::StillWaits => {}
+                    Purpose::Siprec => {}
                 }
                 State::Connected(self)
             }
@@ -121,6 +122,7 @@ impl Connected {
             Purpose::Abandoned
             | Purpose::Farewell
             | Purpose::Digit
+            | Purpose::Siprec
             | Purpose::Page
             | Purpose::StillWaits
             | Purpose::AfterTakeover(_) => State::Connected(self),

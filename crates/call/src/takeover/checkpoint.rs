@@ -13,6 +13,7 @@ use crate::record::{DealTerms, Destination, StirRecord, StoredCharge};
 use crate::records::answered::Connected;
 use crate::records::charging::Callee;
 use crate::records::meter::Meter;
+use crate::siprec::StoredSiprec;
 use crate::state::State;
 use crate::takeover::extension::{Extension, LegCharges, ReservedCredit};
 use crate::takeover::format::{
@@ -162,6 +163,7 @@ fn snapshot(core: &Core, state: &State, moving: Option<&Moving>, now: Now) -> Op
             signed,
             other_signed,
             findings: caller.findings.clone(),
+            siprec: core.siprec.as_ref().map(|session| Box::new(StoredSiprec::of(session, now))),
         },
     })
 }
@@ -251,6 +253,7 @@ fn invites(core: &Core) -> Vec<Out> {
             | Purpose::Refresh(_)
             | Purpose::Notify
             | Purpose::Digit
+            | Purpose::Siprec
             | Purpose::Page
             | Purpose::StillWaits
             | Purpose::AfterTransfer(_)
@@ -289,7 +292,7 @@ fn target_part(target: &Target) -> TargetPart {
     }
 }
 
-fn leg_part(leg: &Leg, now: Now) -> LegPart {
+pub(crate) fn leg_part(leg: &Leg, now: Now) -> LegPart {
     LegPart {
         dialog: leg.dialog.clone(),
         flow: leg.flow,

@@ -53,6 +53,9 @@ pub(crate) struct Extension {
     /// The first attempts of the unanswered call's route, those of a ring-all group, were being called.
     #[prost(bool, tag = "222")]
     pub(crate) is_group_ringing: bool,
+    /// The session with an external recorder.
+    #[prost(message, optional, boxed, tag = "236")]
+    pub(crate) siprec: Option<Box<crate::siprec::StoredSiprec>>,
     /// The results of lookups, and the details of an emergency call.
     #[prost(message, optional, boxed, tag = "210")]
     pub(crate) findings: Option<Box<crate::record::Findings>>,

@@ -80,7 +80,7 @@ pub(crate) fn on_alarm(core: &mut Core, env: &Env<'_>) {
 /// Whether an offer is open or an INVITE with this leg is pending.
 fn is_busy(core: &Core, side: MediaSide) -> bool {
     let sent = core.tx.clients.iter().any(|client| {
-        let apart = matches!(client.purpose, Purpose::Abandoned | Purpose::Setup);
+        let apart = matches!(client.purpose, Purpose::Abandoned | Purpose::Setup | Purpose::Siprec);
         client.method == Method::Invite && client.side == side && !apart && client.is_needed()
     });
     let came = core.tx.servers.iter().any(|server| server.method == Method::Invite && server.is_open());

@@ -38,6 +38,7 @@ mod services;
 mod session;
 mod setup;
 mod shaken;
+mod siprec;
 mod streams;
 mod takeover;
 mod targets;

@@ -406,6 +406,10 @@ impl Turn<'_> {
             Move::Left => {
                 self.memory.carries_until = now.mono + FOLLOW;
                 self.slot.set_stage(Stage::Left);
+                // A recorder must not get this node's streams besides those of the new owner.
+                if let Some(session) = self.slot.media() {
+                    self.here.effects.media.relay.close_fork(session);
+                }
                 self.here.effects.records.abandon(self.id);
                 let owner = self.here.cluster.replicated().shard(self.id.shard).owner;
                 self.here.effects.traces.went(&mut self.memory.trace, now, owner);
@@ -494,6 +498,7 @@ impl Turn<'_> {
                 | Effect::UpdateMedia(_)
                 | Effect::Engine(_)
                 | Effect::StartRecording { .. }
+                | Effect::Siprec(_)
                 | Effect::FreeMedia
                 | Effect::Record(_)
                 | Effect::Event(_)

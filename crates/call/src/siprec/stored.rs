@@ -1,0 +1,60 @@
+//! A recording session in a checkpoint, and its move to the node that takes the call over.
+
+use super::participants::Participants;
+use super::streams::Origin;
+use super::{Session, with_session};
+use crate::context::Env;
+use crate::core::Core;
+use crate::takeover::checkpoint::leg_part;
+use crate::takeover::restore::restore_leg;
+use clock::Now;
+use sip::dialog::TAKEOVER_GAP;
+use std::time::Duration;
+
+/// The replicated part of a [`Session`]. Ports and keys belong to one node, which sends its own in a re-INVITE.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct StoredSiprec {
+    /// The name of the recorder's trunk.
+    #[prost(string, tag = "1")]
+    recorder: String,
+    #[prost(message, required, tag = "2")]
+    participants: Participants,
+    /// The established dialog, encoded like the call's own legs.
+    #[prost(bytes = "vec", optional, tag = "3")]
+    leg: Option<Vec<u8>>,
+    #[prost(uint32, tag = "4")]
+    sdp_id: u32,
+    #[prost(uint32, tag = "5")]
+    sdp_version: u32,
+}
+
+impl StoredSiprec {
+    pub(crate) fn of(session: &Session, now: Now) -> Self {
+        Self {
+            recorder: session.trunk.name.to_string(),
+            participants: session.participants.clone(),
+            leg: session.leg.as_ref().and_then(|leg| postcard::to_allocvec(&leg_part(leg, now)).ok()),
+            sdp_id: session.origin.id,
+            sdp_version: session.origin.version,
+        }
+    }
+
+    pub(crate) fn restore(self, env: &Env<'_>) -> Session {
+        let part = self.leg.and_then(|bytes| postcard::from_bytes(&bytes).ok());
+        Session {
+            leg: part.map(|part| restore_leg(part, Duration::ZERO, env.now.mono)),
+            origin: Origin { id: self.sdp_id, version: self.sdp_version },
+            ..Session::new(env, &self.recorder, self.participants)
+        }
+    }
+}
+
+/// Skips the numbers that the call's previous node may have used in the session, and sends its requests from this node.
+pub(crate) fn take_over(core: &mut Core, env: &Env<'_>) {
+    with_session(core, |session, core| {
+        session.origin.version = session.origin.version.saturating_add(TAKEOVER_GAP + core.spare());
+        if let Some(leg) = &mut session.leg {
+            leg.take_over(&env.locals.for_trunk(Some(&session.trunk)), core.spare(), false);
+        }
+    });
+}

@@ -1,0 +1,223 @@
+//! The recording session with an external recorder (SIPREC).
+
+use call::siprec::{Failure, Request, Target};
+use sip::multipart::Multipart;
+use sip::{Message, Method, Name};
+use std::time::Duration;
+use testkit::tables::view;
+use testkit::{Agent, Faults, Script, World};
+
+const SECOND: Duration = Duration::from_secs(1);
+/// The agents after the caller: the callee, the recorder's two gateways, and a transfer target.
+const CALLEE: usize = 1;
+const RECORDER: usize = 2;
+const SPARE: usize = 3;
+
+const TABLES: &str = r#"
+[[account]]
+name = "acme"
+currency = "EUR"
+
+[[trunk]]
+name = "ingress"
+account = "acme"
+siprec = "recorder"
+record_required = REQUIRED
+ingress = { from = ["192.0.2.1"], plan = "retail", caller_policy = "pass" }
+
+[[trunk]]
+name = "egress"
+account = "acme"
+refer = "follow"
+ingress = { from = ["192.0.2.2"], plan = "retail", caller_policy = "pass" }
+egress = { gateways = ["192.0.2.2:5060"] }
+
+[[trunk]]
+name = "recorder"
+OPTIONS
+egress = { gateways = ["192.0.2.3:5060", "192.0.2.4:5060"], username = "tandem", password = "open sesame" }
+
+[[trunk]]
+name = "target"
+egress = { gateways = ["192.0.2.5:5060"] }
+
+[[plan]]
+name = "retail"
+route = [{ prefix = "44", trunks = ["egress"] }, { prefix = "49", trunks = ["target"] }]
+"#;
+
+const STREAMS: &str = "m=audio 6000 RTP/AVP 8\r\na=recvonly\r\nm=audio 6002 RTP/AVP 0\r\na=recvonly\r\n";
+
+fn recorder() -> Script {
+    Script { rings: Vec::new(), media: Some(STREAMS), ..Script::default() }
+}
+
+fn calling_with(caller: Script, gateways: [Script; 2], is_required: bool, options: &str) -> World {
+    let others = [Script::default()].into_iter().chain(gateways).chain([Script::default()]);
+    let mut world = World::new(3, Faults::default(), caller, others.collect());
+    world.node.view = view(&TABLES.replace("REQUIRED", &is_required.to_string()).replace("OPTIONS", options));
+    world.call("442071230000");
+    world.run_for(SECOND * 2);
+    world
+}
+
+fn calling(gateways: [Script; 2]) -> World {
+    calling_with(Script::default(), gateways, false, "")
+}
+
+fn reports(world: &World) -> Vec<Option<Failure>> {
+    let report = |request: &Request| if let Request::Report { failure, .. } = request { Some(*failure) } else { None };
+    world.node.siprec.iter().filter_map(report).collect()
+}
+
+/// Where the streams were last directed.
+fn targets(world: &World) -> [Option<Target>; 2] {
+    let aim = |request: &Request| if let Request::Aim { targets, .. } = request { Some(*targets) } else { None };
+    world.node.siprec.iter().rev().find_map(aim).unwrap_or_default()
+}
+
+fn ports(world: &World) -> [Option<u16>; 2] {
+    targets(world).map(|target| Some(target?.rtp.port()))
+}
+
+/// The SDP and the metadata of the last INVITE that an agent has received.
+fn offered(agent: &Agent) -> [String; 2] {
+    let again = agent.seen.within.iter().rev().find(|request| request.method() == Method::Invite);
+    let invite: &Message = again.or(agent.seen.invite.as_ref()).expect("an INVITE");
+    assert!(invite.lists(Name::Require, "siprec"));
+    assert!(invite.get(Name::Contact).is_some_and(|contact| contact.ends_with(";+sip.src")));
+    let parts = Multipart::parse(invite.get(Name::ContentType).expect("a type"), invite.body()).expect("multipart");
+    assert_eq!([parts.content_type(0), parts.content_type(1)], ["application/sdp", "application/rs-metadata+xml"]);
+    [0, 1].map(|part| String::from_utf8_lossy(&parts.content(part)).into_owned())
+}
+
+fn assert_parties_talk(world: &World) {
+    assert!(world.agents[..=CALLEE].iter().all(Agent::is_talking), "{}", world.trace());
+}
+
+fn finish(mut world: World) {
+    world.act(0, Agent::hang_up);
+    world.run_for(SECOND * 200);
+    world.assert_settled();
+    assert!(!world.agents.iter().any(Agent::is_talking), "a dialog was left open\n{}", world.trace());
+}
+
+#[test]
+fn each_leg_is_offered_as_a_labelled_stream_and_names_are_escaped() {
+    let caller = Script { display_name: "</name> & Co", ..Script::default() };
+    let world = calling_with(caller, [Script { guards: true, ..recorder() }, recorder()], false, "");
+    let [sdp, metadata] = offered(&world.agents[RECORDER]);
+    assert!(
+        sdp.contains("a=sendonly\r\na=label:1\r\nm=audio") && sdp.ends_with("a=sendonly\r\na=label:2\r\n"),
+        "{sdp}"
+    );
+    assert!(metadata.contains("<name>&lt;/name&gt; &amp; Co</name>"), "{metadata}");
+    assert!(metadata.contains("aor=\"sip:+442071230000@192.0.2.2"), "{metadata}");
+    let formats = targets(&world).map(|target| target.map(|target| (target.rtp.to_string(), target.encoding.number)));
+    assert_eq!(formats, [Some(("192.0.2.3:6000".into(), 8)), Some(("192.0.2.3:6002".into(), 0))]);
+    assert_eq!(reports(&world), [None]);
+    finish(world);
+}
+
+#[test]
+fn transfer_updates_the_participants_and_keeps_the_streams() {
+    let mut world = calling([recorder(), recorder()]);
+    world.act(CALLEE, |callee, now| callee.refer(now, "<sip:+4930123456@192.0.2.100>"));
+    world.run_for(SECOND * 3);
+    let [sdp, metadata] = offered(&world.agents[RECORDER]);
+    assert!(sdp.contains("m=audio 30000") && metadata.contains("4930123456@192.0.2.5"), "{}", world.trace());
+    let count = |element: &str| metadata.matches(element).count();
+    assert_eq!([count("<participant "), count("<disassociate-time>"), count("<send>")], [3, 1, 2], "{metadata}");
+    assert_eq!(reports(&world), [None]);
+    finish(world);
+}
+
+#[test]
+fn takeover_moves_the_streams_within_the_dialog() {
+    let mut world = calling([recorder(), recorder()]);
+    let [_, before] = offered(&world.agents[RECORDER]);
+    for node in ["192.0.2.101", "192.0.2.102"] {
+        world.fail_over(SECOND);
+        world.run_for(SECOND * 50);
+        let [sdp, metadata] = offered(&world.agents[RECORDER]);
+        assert!(sdp.contains(&format!("c=IN IP4 {node}")), "{}", world.trace());
+        assert_eq!(metadata, before);
+    }
+    assert_eq!(reports(&world), [None]);
+    finish(world);
+}
+
+#[test]
+fn recorder_that_has_lost_the_session_gets_a_new_one_with_the_same_metadata() {
+    let mut world = calling_with(Script::default(), [recorder(), recorder()], true, "");
+    let [_, before] = offered(&world.agents[RECORDER]);
+    world.agents[RECORDER].forget();
+    world.run_for(SECOND * 45);
+    world.act(RECORDER, Agent::hang_up);
+    world.run_for(SECOND * 2);
+    assert_eq!(reports(&world), [None, Some(Failure::Rejected(481)), None, Some(Failure::Ended), None]);
+    assert_eq!(offered(&world.agents[RECORDER])[1], before);
+    assert_parties_talk(&world);
+    finish(world);
+}
+
+#[test]
+fn failed_recorder_is_retried_without_disturbing_the_call() {
+    let mut world = calling([Script::deaf(), Script::refuses(486)]);
+    // The INVITE to the silent gateway is pending, which must not count as glare.
+    let hold = world.caller().describe("sendonly");
+    world.act(0, |caller, now| caller.request(now, "INVITE", "application/sdp", &hold));
+    world.run_for(SECOND * 3);
+    assert_eq!(world.agents[0].seen.finals, [200, 200]);
+    assert_eq!(reports(&world), [Some(Failure::Timeout), Some(Failure::Rejected(486))]);
+    world.run_for(SECOND * 600);
+    assert!(reports(&world).len() < 50, "the attempts slow down");
+    world.agents[SPARE].script = recorder();
+    world.run_for(SECOND * 40);
+    assert_eq!((reports(&world).pop(), ports(&world)), (Some(None), [Some(6000), Some(6002)]));
+    assert_parties_talk(&world);
+    finish(world);
+}
+
+#[test]
+fn required_recording_ends_the_call_only_if_all_gateways_fail() {
+    assert_parties_talk(&calling_with(Script::default(), [Script::refuses(503), recorder()], true, ""));
+    let mut world = calling_with(Script::default(), [Script::refuses(503), Script::refuses(403)], true, "");
+    world.run_for(SECOND * 60);
+    world.assert_settled();
+    assert_eq!(&*world.node.rows[0].reason, "recording failed");
+}
+
+#[test]
+fn recorder_can_pause_and_move_the_streams_and_bad_offers_are_rejected() {
+    let mut world = calling([recorder(), recorder()]);
+    let mut offer = |media: &'static str| {
+        world.agents[RECORDER].script.media = Some(media);
+        let sdp = world.agents[RECORDER].describe("");
+        world.act(RECORDER, |recorder, now| recorder.request(now, "INVITE", "application/sdp", &sdp));
+        world.run_for(SECOND);
+        (world.agents[RECORDER].seen.finals.pop(), ports(&world))
+    };
+    let moved = [None, Some(7002)];
+    assert_eq!(offer("m=audio 6000 RTP/AVP 8\r\na=inactive\r\nm=audio 7002 RTP/AVP 8\r\n"), (Some(200), moved));
+    assert_eq!(offer("m=audio 6000 RTP/AVP 18\r\nm=audio 0 RTP/AVP 8\r\n"), (Some(488), moved));
+    assert!(world.agents[..=CALLEE].iter().all(|party| party.seen.within.is_empty()), "nothing reaches the parties");
+    finish(world);
+}
+
+#[test]
+fn required_srtp_never_falls_back_to_plain_rtp() {
+    const KEYED: &str = "m=audio 6000 RTP/SAVP 8\r\n\
+        a=crypto:1 AES_CM_128_HMAC_SHA1_80 inline:WVNfX19zZW1jdGwgKCkgewkyMjA7fQp9CnVubGVz\r\nm=audio 0 RTP/SAVP 8\r\n";
+    let gateways = [recorder(), Script { media: Some(KEYED), ..recorder() }];
+    let world = calling_with(Script::default(), gateways, false, "srtp = \"required\"");
+    assert_eq!(reports(&world), [Some(Failure::Media), None]);
+    assert_eq!(targets(&world).map(|target| Some(target?.is_encrypted)), [Some(true), None]);
+    finish(world);
+}
+
+#[test]
+fn call_that_ends_before_the_recorder_answers_leaves_no_session() {
+    let slow = Script { slow: Some(SECOND * 2), ..recorder() };
+    finish(calling([slow, recorder()]));
+}

@@ -1,0 +1,126 @@
+//! Sends a session's tapped audio to an external recorder: one RTP stream per leg, each from a port pair of its own.
+//!
+//! The streams are a listener of the session, so they run on its engine worker and end with it. Their sockets are never
+//! read.
+
+use crate::handle::Handle;
+use crate::slots::Endpoint;
+use crate::{Error, Purpose, SessionId};
+use engine::{Encoding, Frame, Output};
+use parking_lot::Mutex;
+use rustc_hash::FxHashMap;
+use srtp::{Keys, Sealer};
+use std::hash::{BuildHasher, RandomState};
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+
+/// The destination and format of one forked stream.
+#[derive(Clone, Copy, Debug)]
+pub struct ForkTarget {
+    /// The RTP destination and the RTCP destination.
+    pub addresses: [SocketAddr; 2],
+    /// The codec and its payload type.
+    pub encoding: Encoding,
+    /// Whether the packets are protected with the stream's keys. Without keys, nothing is sent then.
+    pub is_encrypted: bool,
+}
+
+/// The targets of both streams, which the call sets and the engine worker reads.
+type Targets = Arc<Mutex<[Option<ForkTarget>; 2]>>;
+
+/// The targets of every session that has forked streams.
+#[derive(Default)]
+pub(crate) struct Forks(Mutex<FxHashMap<SessionId, Targets>>);
+
+struct Stream {
+    endpoint: Endpoint,
+    fork: engine::Fork,
+    sealer: Option<Sealer>,
+}
+
+/// The listener's state. Dropping it frees the ports.
+struct Forked {
+    handle: Handle,
+    id: SessionId,
+    streams: Vec<Stream>,
+    targets: Targets,
+    packet: Vec<u8>,
+}
+
+impl Handle {
+    /// Allocates ports for streams to a recorder at `peer`, instead of any that the session has. Returns the RTP address
+    /// of the streams of legs A and B, for use in SDP. They are silent until [`Self::aim_fork`].
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::allocate_for`].
+    pub fn open_fork(&self, id: SessionId, peer: IpAddr, keys: Option<&[Keys; 2]>) -> Result<[SocketAddr; 2], Error> {
+        let (endpoints, local) = self.bind_two(peer)?;
+        let stream = |(leg, endpoint): (usize, Endpoint)| Stream {
+            endpoint,
+            fork: engine::Fork::new(leg, RandomState::new().hash_one((id, leg))),
+            sealer: keys.map(|keys| Sealer::new(&keys[leg])),
+        };
+        let (streams, targets) = (endpoints.enumerate().map(stream).collect(), Targets::default());
+        self.shared.forks.0.lock().insert(id, Arc::clone(&targets));
+        let mut forked = Forked { handle: self.clone(), id, streams, targets, packet: Vec::new() };
+        self.listen(id, Purpose::Siprec, Some(Box::new(move |frame| forked.send(frame))));
+        Ok(local)
+    }
+
+    /// Sets where the audio of legs A and B is sent; `None` stops a stream.
+    pub fn aim_fork(&self, id: SessionId, targets: [Option<ForkTarget>; 2]) {
+        if let Some(known) = self.shared.forks.0.lock().get(&id) {
+            *known.lock() = targets;
+        }
+    }
+
+    /// Ends a session's forked streams and frees their ports.
+    pub fn close_fork(&self, id: SessionId) {
+        self.listen(id, Purpose::Siprec, None);
+    }
+}
+
+impl Forked {
+    fn send(&mut self, frame: &Frame) {
+        let targets = *self.targets.lock();
+        for (Stream { endpoint, fork, sealer }, target) in self.streams.iter_mut().zip(targets) {
+            let Some(target) = target else { continue };
+            fork.send(frame, target.encoding, |output| {
+                let (is_rtcp, packet) = match output {
+                    Output::Rtp(packet) => (false, packet),
+                    Output::Rtcp(packet) => (true, packet),
+                    Output::Digit(_) | Output::Undecodable => return,
+                };
+                let packet = match target.is_encrypted {
+                    true => sealer.as_mut().and_then(|sealer| seal(sealer, is_rtcp, packet, &mut self.packet)),
+                    false => Some(packet),
+                };
+                if let Some(packet) = packet {
+                    // A recorder that is gone is detected by SIP.
+                    let component = usize::from(is_rtcp);
+                    let _ = endpoint.sockets[component].send_to(packet, target.addresses[component]);
+                }
+            });
+        }
+    }
+}
+
+fn seal<'b>(sealer: &mut Sealer, is_rtcp: bool, packet: &[u8], buffer: &'b mut Vec<u8>) -> Option<&'b [u8]> {
+    packet.clone_into(buffer);
+    buffer.resize(packet.len() + srtp::TRAILER, 0);
+    let length = if is_rtcp { sealer.seal_rtcp(buffer, packet.len()) } else { sealer.seal_rtp(buffer, packet.len()) };
+    buffer.get(..length.ok()?)
+}
+
+impl Drop for Forked {
+    fn drop(&mut self) {
+        let shared = &self.handle.shared;
+        shared.give_back(self.streams.drain(..).map(|stream| stream.endpoint));
+        let mut forks = shared.forks.0.lock();
+        // The session may have newer streams already.
+        if forks.get(&self.id).is_some_and(|targets| Arc::ptr_eq(targets, &self.targets)) {
+            forks.remove(&self.id);
+        }
+    }
+}
