@@ -12,7 +12,7 @@ use std::time::Duration;
 /// The most encodings of one clip that are kept. Calls with yet another codec or packet time encode it themselves.
 const MAX_ENCODINGS: usize = 8;
 /// A player that is further behind than this skips ahead instead of sending a burst.
-const MAX_LAG: Duration = Duration::from_millis(200);
+pub(crate) const MAX_LAG: Duration = Duration::from_millis(200);
 
 /// Mono audio that can be played to a party.
 pub struct Clip {

@@ -18,6 +18,7 @@ mod opus;
 mod packetizer;
 mod path;
 mod plan;
+mod playout;
 mod reception;
 mod resample;
 mod sender;
@@ -32,11 +33,13 @@ pub use codec::{Codec, Encoding};
 pub use digits::Digit;
 pub use fork::Fork;
 pub use plan::{Content, DigitMethod, EventFormat, Format, Leg, Plan};
+pub use playout::Playout;
 pub use tap::{FRAME_SAMPLES, Frame, from_ulaw, to_ulaw};
 
 use clock::{Instant, Now};
 use path::Path;
 use reception::Reception;
+use std::sync::Arc;
 use tap::Tap;
 
 /// An RTP packet received from a party.
@@ -147,6 +150,12 @@ impl Engine {
     /// when it is due.
     pub fn play(&mut self, now: Instant, to: usize, playback: Option<Playback>) {
         self.paths[to].play(now, playback);
+    }
+
+    /// Like [`Self::play`], for live audio. The party gets a frame every 20 ms, which is silent if `playout` is empty.
+    /// A clip interrupts it.
+    pub fn play_live(&mut self, now: Instant, to: usize, playout: Option<Arc<Playout>>) {
+        self.paths[to].play_live(now, playout);
     }
 
     /// Sends the packets that are due.

@@ -1,8 +1,9 @@
 //! Everything that is sent to one party: the other party's audio, forwarded or transcoded, its digits, and clips.
 //!
-//! One source feeds the stream at a time. Digits take precedence over a clip, and a clip over the other party's audio.
+//! One source feeds the stream at a time. In order of precedence they are digits, a clip, live audio and the other
+//! party's audio.
 
-use crate::clip::{Playback, Player};
+use crate::clip::{MAX_LAG, Playback, Player};
 use crate::codec::{Encoder, NARROWBAND, WIDEBAND};
 use crate::digits::{Digits, Phase, Source, Step};
 use crate::packetizer::Packetizer;
@@ -10,8 +11,10 @@ use crate::reception::Order;
 use crate::sender::{Header, Position, Sender};
 use crate::tones::{self, Detected};
 use crate::transcoder::{Gap, Transcoder};
-use crate::{Codec, Content, Digit, DigitMethod, EventFormat, Format, Output, Packet, Plan, Sink};
+use crate::{Codec, Content, Digit, DigitMethod, EventFormat, Format, Output, Packet, Plan, Playout, Sink};
 use clock::Instant;
+use std::sync::Arc;
+use std::time::Duration;
 
 /// The interval between the packets of an RFC 4733 event, and the assumed length of a forwarded packet.
 const USUAL_PTIME_MS: u32 = 20;
@@ -33,6 +36,7 @@ enum Feed {
     Event(u32),
     Tones,
     Clip,
+    Live,
 }
 
 /// The processing towards one party.
@@ -48,6 +52,8 @@ pub(crate) struct Path {
     transcoder: Option<Transcoder>,
     digits: Digits,
     player: Option<Player>,
+    /// Live audio, and when its next frame is due.
+    live: Option<(Arc<Playout>, Instant)>,
 }
 
 impl Path {
@@ -62,6 +68,7 @@ impl Path {
             transcoder: None,
             digits: Digits::default(),
             player: None,
+            live: None,
         };
         path.set_plan(plan, to);
         path.sender.position.clock_hz = path.clock_hz;
@@ -148,16 +155,25 @@ impl Path {
                 self.player = None;
             }
         }
+        self.send_live_frames(now, out);
     }
 
     pub(crate) fn poll_timeout(&self) -> Instant {
-        let timers = [self.digits.poll_timeout(), self.player.as_ref().map(|player| player.due)];
+        let live = self.live.as_ref().map(|(_, due)| *due);
+        let timers = [self.digits.poll_timeout(), self.player.as_ref().map(|player| player.due), live];
         timers.into_iter().flatten().fold(self.sender.report_due, Instant::min)
+    }
+
+    pub(crate) fn play_live(&mut self, now: Instant, playout: Option<Arc<Playout>>) {
+        self.live = playout.map(|playout| (playout, now));
+        if self.feed == Feed::Live {
+            self.feed = Feed::Idle;
+        }
     }
 
     /// Whether Tandem's own audio replaces the other party's.
     pub(crate) fn is_playing(&self) -> bool {
-        self.player.is_some()
+        self.player.is_some() || self.live.is_some()
     }
 
     /// Whether a digit replaces the audio. The pause after a tone must be silent, but not that after an event.
@@ -174,12 +190,12 @@ impl Path {
 
     fn forward(&mut self, now: Instant, packet: &Packet<'_>, format: (u8, u32), order: Order, out: &mut Sink<'_>) {
         let (payload_type, clock_hz) = format;
-        if self.is_dialling() || self.player.is_some() {
+        if self.is_dialling() || self.is_playing() {
             return self.skip_sequence(order);
         }
         let (timestamp, sequence, is_new) = match self.feed {
             Feed::Forwarded { timestamp, sequence } => (timestamp, sequence, false),
-            Feed::Idle | Feed::Transcoded | Feed::Event(_) | Feed::Tones | Feed::Clip => {
+            Feed::Idle | Feed::Transcoded | Feed::Event(_) | Feed::Tones | Feed::Clip | Feed::Live => {
                 (self.sender.resume_at(now).wrapping_sub(packet.timestamp), None, true)
             }
         };
@@ -205,7 +221,7 @@ impl Path {
     }
 
     fn transcode(&mut self, now: Instant, packet: &Packet<'_>, codec: Codec, out: &mut Sink<'_>) {
-        let was_dialling = self.is_dialling();
+        let is_replaced = self.is_dialling() || self.is_playing();
         let Some(packetizer) = &mut self.packetizer else { return };
         if self.transcoder.as_ref().is_none_or(|transcoder| transcoder.codec != codec) {
             self.transcoder = Transcoder::new(codec, packetizer.rate, self.detects_tones);
@@ -218,7 +234,7 @@ impl Path {
             Detected::End => digits.end(Source::Tones),
         };
         let Some((gap, samples)) = transcoder.decode(packet, found) else { return out(Output::Undecodable) };
-        if !was_dialling && self.player.is_none() {
+        if !is_replaced {
             match gap {
                 Gap::Pause(0) if self.feed == Feed::Transcoded => {}
                 Gap::Pause(pause) if self.feed == Feed::Transcoded => {
@@ -265,9 +281,13 @@ impl Path {
         };
         let timestamp = match self.feed {
             Feed::Event(timestamp) if step.offset_ms > 0 => timestamp,
-            Feed::Event(_) | Feed::Idle | Feed::Forwarded { .. } | Feed::Transcoded | Feed::Tones | Feed::Clip => {
-                self.sender.resume_at(now)
-            }
+            Feed::Event(_)
+            | Feed::Idle
+            | Feed::Forwarded { .. }
+            | Feed::Transcoded
+            | Feed::Tones
+            | Feed::Clip
+            | Feed::Live => self.sender.resume_at(now),
         };
         self.feed = Feed::Event(timestamp);
         let ticks = |ms: u32, clock_hz: u32| u64::from(ms) * u64::from(clock_hz) / 1000;
@@ -292,6 +312,22 @@ impl Path {
             tones::generate(step.code, rate, (step.offset_ms * rate / 1000) as usize, &mut samples);
         }
         packetizer.push(now, rate, &samples, &mut self.sender, out);
+    }
+
+    fn send_live_frames(&mut self, now: Instant, out: &mut Sink<'_>) {
+        let is_interrupted = self.is_dialling() || self.player.is_some();
+        let Some((playout, due)) = &mut self.live else { return };
+        if now.since(*due) > MAX_LAG {
+            (*due, self.feed) = (now, Feed::Idle);
+        }
+        while *due <= now {
+            *due = *due + Duration::from_millis(USUAL_PTIME_MS.into());
+            let Some(packetizer) = self.packetizer.as_mut().filter(|_| !is_interrupted) else { continue };
+            if std::mem::replace(&mut self.feed, Feed::Live) != Feed::Live {
+                packetizer.restart(self.sender.resume_at(now));
+            }
+            packetizer.push(now, NARROWBAND, &crate::from_ulaw(&playout.next_frame()), &mut self.sender, out);
+        }
     }
 
     /// Sends the clip's next frame. Returns `None` if the playback is over.

@@ -63,11 +63,14 @@ impl Command {
     }
 
     /// Whether the command is queued even under overload: there are few per session, and losing one would leak the
-    /// session, lose its recording or record during a pause.
+    /// session, lose its recording or live audio, or record during a pause.
     fn is_essential(&self) -> bool {
         match self {
             Self::Release(_) | Self::Adopt(_) | Self::Listen(..) => true,
-            Self::Engine(_, command) => matches!(&**command, EngineCommand::Configure(Some(plan)) if plan.is_paused),
+            Self::Engine(_, command) => {
+                matches!(&**command, EngineCommand::Configure(Some(plan)) if plan.is_paused)
+                    || matches!(**command, EngineCommand::PlayLive { .. })
+            }
             Self::Open(_) | Self::Change(..) | Self::Update(..) | Self::Locate(..) | Self::Watch(_) => false,
         }
     }

@@ -246,4 +246,11 @@ pub enum EngineCommand {
         /// What to play; `None` stops the playback.
         playback: Option<engine::Playback>,
     },
+    /// Plays live audio to a side instead of the other side's audio.
+    PlayLive {
+        /// The side that hears it.
+        to: Side,
+        /// Where the audio arrives; `None` stops the playback.
+        playout: Option<std::sync::Arc<engine::Playout>>,
+    },
 }

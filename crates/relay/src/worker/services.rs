@@ -114,6 +114,9 @@ impl Worker {
             EngineCommand::Info { from, digit } => {
                 slot.drive(&mut self.tally, |engine, out| engine.handle_info(now, from.index(), digit, out));
             }
+            EngineCommand::PlayLive { to, playout } => {
+                slot.drive(&mut self.tally, |engine, _| engine.play_live(now, to.index(), playout));
+            }
             EngineCommand::Play { to, playback } => {
                 slot.drive(&mut self.tally, |engine, _| engine.play(now, to.index(), playback));
             }
