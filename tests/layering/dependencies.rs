@@ -102,6 +102,7 @@ const FLOORS: &[(&str, u32)] = &[
     ("recordings", 2),
     ("events", 2),
     ("sinks", 2),
+    ("streaming", 2),
     ("history", 2),
     ("transport", 2),
     ("trace", 2),

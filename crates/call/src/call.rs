@@ -10,7 +10,7 @@ use crate::error::Error;
 use crate::id::CallId;
 use crate::input::Input;
 use crate::local_party;
-use crate::media::NOT_RECORDED;
+use crate::media::{NOT_RECORDED, streaming};
 use crate::menu;
 use crate::receive;
 use crate::record::{EndedBy, NO_CREDIT, UNREADABLE};
@@ -133,6 +133,7 @@ impl Call {
                 siprec::on_reply(core, &env, *reply);
                 None
             }
+            Input::Stream { attempt, end } => streaming::on_end(core, &env, attempt, end),
             Input::Unreachable { mark, tls } => {
                 receive::unreachable(core, &env, mark, tls);
                 None
@@ -315,7 +316,8 @@ impl Call {
 
     /// The next event that the call has raised itself.
     fn next_event(&mut self, env: &Env<'_>) -> Option<Event> {
-        let (core, is_connected) = (&mut self.core, self.state.connected().is_some());
+        let (core, call) = (&mut self.core, self.state.connected());
+        let is_connected = call.is_some();
         if core.events.is_empty() && self.state.answered().is_some() {
             siprec::update(core, env);
         }
@@ -325,6 +327,7 @@ impl Call {
                 if core.media.update_recording(&mut core.out, env, is_connected) {
                     return Some(Event::Hangup { reason: NOT_RECORDED });
                 }
+                streaming::update(core, call);
                 let is_over = core.media.update_playback(&mut core.out, env, is_connected);
                 is_over.then_some(Event::Hangup { reason: "announcement ended" })
             })

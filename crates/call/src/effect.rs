@@ -125,6 +125,8 @@ pub enum Effect {
     },
     /// Act for the session with an external recorder. May be answered by [`crate::Input::Siprec`].
     Siprec(Box<crate::siprec::Request>),
+    /// Exchange the call's audio with a WebSocket service. [`crate::Input::Stream`] reports when that cannot continue.
+    Stream(Box<StreamRequest>),
     /// Release the relay's ports. Answered by [`crate::Input::MediaFreed`].
     FreeMedia,
     /// Write a CDR. [`Record::Open`] must be able to survive a process crash before the next effect is executed.
@@ -158,6 +160,34 @@ pub enum EngineRequest {
         /// What to play; `None` stops the playback.
         playback: Option<Playback>,
     },
+}
+
+/// A request about a call's stream. A call has at most one at a time.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum StreamRequest {
+    /// Start the stream, on the attempt's connection or on a new one.
+    Start(StreamStart),
+    /// Send the service a DTMF key.
+    Digit(char),
+    /// End the stream.
+    Stop,
+}
+
+/// The stream to start, and what its service is told about the call.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct StreamStart {
+    /// The name of the stream's row.
+    pub name: Arc<str>,
+    /// The number of the attempt that led to the stream.
+    pub attempt: u32,
+    /// The side that talks to the service.
+    pub party: MediaSide,
+    /// The account of the called number; empty if it has none.
+    pub account: Arc<str>,
+    /// The caller ID, or `anonymous`.
+    pub caller: Arc<str>,
+    /// The called number.
+    pub called: Arc<str>,
 }
 
 /// A sound to play.

@@ -121,6 +121,13 @@ pub enum Input {
     RecordingLost,
     /// Answers [`crate::Effect::Siprec`].
     Siprec(Box<crate::siprec::Reply>),
+    /// The service of a stream ([`crate::Effect::Stream`]) no longer takes part in the call.
+    Stream {
+        /// The number of the attempt that led to the stream.
+        attempt: u32,
+        /// The reason.
+        end: StreamEnd,
+    },
     /// A message could not be handed to the network (ICMP, connection refused or broken).
     Unreachable {
         /// The ID (`mark`) that the message had in its [`crate::Effect::Send`].
@@ -140,6 +147,17 @@ pub enum Input {
         /// The reason for the CDR, such as `operator` or `shutdown`.
         reason: &'static str,
     },
+}
+
+/// Why a stream does not continue.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum StreamEnd {
+    /// The service has closed the connection normally.
+    Finished,
+    /// The service has been unreachable for `reconnect_seconds`. This is the stream's `on_disconnect`.
+    Unreachable(model::Destination),
+    /// The stream is no longer in the tables.
+    Deleted,
 }
 
 /// Why a channel request was refused.
@@ -165,6 +183,8 @@ pub enum Refused {
     Credit,
     /// The paying account's credit is currently unknown on this node.
     NoBooks,
+    /// The stream's service accepts no connection.
+    NoService,
 }
 
 /// One next hop to which an attempt can be sent.

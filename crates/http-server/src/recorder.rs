@@ -97,6 +97,8 @@ pub(crate) const COUNTERS: &[(&str, &str)] = &[
 pub(crate) const GAUGES: &[(&str, &str)] = &[
     ("tandem_media_engine_budget_ratio", "CPU use of the media engine, as a fraction of its budget"),
     ("tandem_media_engine_sessions", "Media sessions on the media engine's threads"),
+    ("tandem_stream_connections_total", "Connections to the services of streams: opened, failed or lost"),
+    ("tandem_stream_dropped_total", "Dropped messages of streams: invalid, overflow or unsent"),
     ("tandem_relay_free_port_pairs", "Free RTP/RTCP port pairs"),
     ("tandem_relay_sessions", "Media sessions on the relay"),
     ("tandem_registrations", "Registered addresses of record owned by this node"),

@@ -5,7 +5,7 @@ use protection::destinations::Destinations;
 use relay::{Remote, Update};
 use routing::View;
 use sip::Flow;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 /// The rules that decide to which addresses this node may send SIP and media.
@@ -39,6 +39,12 @@ impl Guard {
             || self.sip.permits(flow.remote, Some(flow.remote.ip()))
                 && view().trunks().any(|trunk| names(trunk, flow.remote));
         counted(is_permitted, "sip")
+    }
+
+    /// Whether the service of a stream may be contacted at `to`. A loopback address requires that the URL
+    /// `names_this_machine`, because a DNS answer is not the operator's decision. A refusal is counted.
+    pub(crate) fn permits_service(&self, to: SocketAddr, names_this_machine: bool) -> bool {
+        counted(self.media.permits(to, names_this_machine.then_some(Ipv4Addr::LOCALHOST.into())), "stream")
     }
 
     /// Whether RTP may be sent to this port and RTCP to the next, for a party whose SIP comes from `host`. A refusal is

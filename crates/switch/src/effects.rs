@@ -48,6 +48,7 @@ pub(crate) struct CallEffects {
     pub(crate) fraud: Arc<FraudFeed>,
     pub(crate) deliveries: Deliveries,
     pub(crate) lookups: crate::lookups::Lookups,
+    pub(crate) streams: Arc<crate::streams::Streams>,
     pub(crate) repositories: Arc<crate::repositories::Repositories>,
     pub(crate) callbacks: crate::cluster::callbacks::SharedCallbacks,
     /// The SIP traces.
@@ -197,6 +198,7 @@ impl CallEffects {
                 self.done(|| me(slot, actor).map_or((), |me| self.media.record(id, me, accounts)))
             }
             Effect::Siprec(request) => self.siprec(me(slot, actor), now, *request),
+            Effect::Stream(request) => self.done(|| self.streams.perform(id, me(slot, actor), *request)),
             Effect::FreeMedia => match self.media.free(slot) {
                 // The result follows when the worker has closed the session.
                 true => Performed::Done,
@@ -406,6 +408,7 @@ impl CallEffects {
         let trunk = match &target {
             Target::User(user) => return self.at_contacts(me, attempt, target.clone(), user_aor(user)),
             Target::Registered(trunk) => return self.at_contacts(me, attempt, target.clone(), trunk_aor(trunk)),
+            Target::Trunk(trunk) if let Some(name) = trunk.stream() => return self.at_stream(me, attempt, name.into()),
             Target::Trunk(trunk) if trunk.is_local_party() => {
                 return Performed::Answer(Input::Seized { attempt, result: Ok([Hop::to_announcement()].into()) });
             }
@@ -439,6 +442,17 @@ impl CallEffects {
         tokio::spawn(async move {
             let hops = registrations::find(&effects.registrar, &aor).await;
             effects.answer(&me, attempt, &target, hops, Refused::NotRegistered);
+        });
+        Performed::Done
+    }
+
+    /// Connects an attempt to the service of a stream. The call answers the leg itself once that has succeeded.
+    fn at_stream(&self, me: &CallRef, attempt: u32, name: model::Name) -> Performed {
+        let (streams, me) = (Arc::clone(&self.streams), me.clone());
+        tokio::spawn(async move {
+            let is_connected = streams.connect(&me, attempt, &name).await;
+            let result = is_connected.then(|| [Hop::to_announcement()].into()).ok_or(Refused::NoService);
+            me.tell(CallMessage::Input(Box::new(Input::Seized { attempt, result })));
         });
         Performed::Done
     }

@@ -34,6 +34,7 @@ mod replication;
 mod repositories;
 mod shutdown;
 mod siprec;
+mod streams;
 mod takeover;
 pub mod trunks;
 mod uplink;

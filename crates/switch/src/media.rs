@@ -202,7 +202,7 @@ fn media_side(side: Side) -> MediaSide {
 }
 
 /// Converts a call's side to the relay's type.
-const fn side(side: MediaSide) -> Side {
+pub(crate) const fn side(side: MediaSide) -> Side {
     match side {
         MediaSide::A => Side::A,
         MediaSide::B => Side::B,

@@ -401,20 +401,16 @@ fn assemble(
     let collectors = (options.hep.clone().map(hep::Queue::new), options.otlp.clone().map(otlp::Queue::new));
     let traces = Arc::new(Traces::new(options.ladder, collectors.0, collectors.1));
     let feed = Arc::clone(&contacts.feed);
+    let (clear_keys, clips, recordings) = (options.clear_keys, Arc::default(), Arc::default());
+    let media = Media { relay: relay.clone(), resolver: resolver.clone(), guard, clear_keys, clips, recordings };
     let effects = CallEffects {
         lookups: crate::lookups::Lookups::new(tables.clone(), Arc::clone(&clients), resolver.clone()),
         callbacks: crate::cluster::callbacks::SharedCallbacks::default(),
         outlet: Arc::clone(&outlet),
         trunks: Arc::clone(&trunks),
         registrar: Arc::clone(&registrar),
-        media: Media {
-            relay: relay.clone(),
-            resolver,
-            guard,
-            clear_keys: options.clear_keys,
-            clips: Arc::default(),
-            recordings: Arc::default(),
-        },
+        streams: crate::streams::Streams::new(tables.clone(), &media),
+        media,
         credit: Arc::clone(&credit),
         records: cdr.clone(),
         feed: Arc::clone(&feed),

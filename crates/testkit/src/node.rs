@@ -145,6 +145,8 @@ pub struct Node {
     pub recordings: Vec<Vec<String>>,
     /// Requests of recording sessions, in order.
     pub siprec: Vec<call::siprec::Request>,
+    /// Requests about the call's stream, in order.
+    pub streams: Vec<call::effect::StreamRequest>,
     /// Gateway outcomes.
     pub outcomes: Vec<(String, Outcome)>,
     /// Metric events.
@@ -226,6 +228,7 @@ impl Node {
             engine: Vec::new(),
             recordings: Vec::new(),
             siprec: Vec::new(),
+            streams: Vec::new(),
             outcomes: Vec::new(),
             events: Vec::new(),
             made: 0,
@@ -431,6 +434,7 @@ impl Node {
                 return Some(Input::Anchored(Some(self.anchor(&ports))));
             }
             Effect::UpdateMedia(steer) => self.steer(*steer),
+            Effect::Stream(request) => self.streams.push(*request),
             Effect::Engine(request) => self.engine.push(*request),
             Effect::Siprec(request) => return self.serve_recording_session(*request),
             Effect::FreeMedia => {

@@ -294,7 +294,9 @@ pub(crate) const fn failure_of(refused: Refused) -> Failure {
         Refused::Credit => Failure::Response { code: 402, q850: Some(21) },
         Refused::NoBooks => Failure::Capacity,
         Refused::NotRegistered => Failure::Absent,
-        Refused::Unresolvable | Refused::Unanswered | Refused::Gone | Refused::Down => Failure::Transport,
+        Refused::Unresolvable | Refused::Unanswered | Refused::Gone | Refused::Down | Refused::NoService => {
+            Failure::Transport
+        }
     }
 }
 
@@ -309,6 +311,7 @@ pub(crate) const fn reason_of(refused: Refused) -> &'static str {
         Refused::Unresolvable => "the carrier's name does not resolve",
         Refused::Unanswered => "no name server answers",
         Refused::Down => Failure::Transport.reject().reason,
+        Refused::NoService => "stream unreachable",
         Refused::Gone => "trunk or user is gone",
     }
 }

@@ -54,6 +54,8 @@ pub(super) struct Player {
     /// When the playback that a checkpoint contained began.
     pub(super) resumed: Option<Instant>,
     pub(super) has_warned: bool,
+    /// The side and the attempt number of the leg whose stream is running on this node.
+    pub(super) stream: Option<(MediaSide, u32)>,
 }
 
 impl Player {

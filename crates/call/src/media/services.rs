@@ -36,6 +36,8 @@ pub(crate) struct Profile {
     pub(super) repeats: bool,
     /// The party is a menu, which stays when its prompt is over.
     pub(super) is_menu: bool,
+    /// The party is a stream.
+    is_stream: bool,
     /// The announcements of the party's account: see [`Announcements`].
     pub(super) hold: Option<Name>,
     pub(super) low_balance: Option<Name>,
@@ -52,12 +54,14 @@ impl Profile {
     pub(crate) fn of(env: &Env<'_>, party: Origin<'_>, is_emergency: bool) -> Self {
         let (trunk, account) = (party.trunk(), announcements(env, party).filter(|_| !is_emergency));
         let is_menu = trunk.is_some_and(|trunk| trunk.menu().is_some());
+        let is_stream = trunk.is_some_and(|trunk| trunk.stream().is_some());
         Self {
             codecs: codecs_of(trunk.filter(|_| !is_emergency)),
             licensed: trunk.map(|trunk| trunk.licensed_codecs.clone()).unwrap_or_default(),
             // The engine hands the call those digits that it would send in INFO.
-            dtmf: trunk.and_then(|trunk| trunk.dtmf).or(is_menu.then_some(Dtmf::Info)),
+            dtmf: trunk.and_then(|trunk| trunk.dtmf).or((is_menu || is_stream).then_some(Dtmf::Info)),
             is_menu,
+            is_stream,
             repeats: false,
             sends_info: false,
             announcement: trunk.and_then(Trunk::announcement).map(Name::from),
@@ -70,6 +74,11 @@ impl Profile {
     /// The settings of the local party, when it stands in for a callee that has not answered.
     pub(crate) fn local() -> Self {
         Self { announcement: Some(Name::default()), ..Self::default() }
+    }
+
+    /// Whether the local party answers for this party.
+    pub(super) const fn is_local(&self) -> bool {
+        self.announcement.is_some() || self.is_menu || self.is_stream
     }
 
     /// Whether anything may be played because of this party.
@@ -155,7 +164,7 @@ impl Services {
 
     /// Whether the switch itself is one of the parties.
     pub(super) fn has_local_party(&self) -> bool {
-        self.profiles.iter().any(|profile| profile.is_menu || profile.announcement.is_some())
+        self.profiles.iter().any(Profile::is_local)
     }
 
     /// Whether the call is recorded, here or by an external recorder.
@@ -197,6 +206,7 @@ impl Services {
             announcement: text(&profile.announcement),
             repeats: profile.repeats,
             is_menu: profile.is_menu,
+            is_stream: profile.is_stream,
             hold: text(&profile.hold),
             low_balance: text(&profile.low_balance),
         };
@@ -221,6 +231,7 @@ impl Services {
             announcement: name(&stored.announcement),
             repeats: stored.repeats,
             is_menu: stored.is_menu,
+            is_stream: stored.is_stream,
             hold: name(&stored.hold),
             low_balance: name(&stored.low_balance),
             ringback: None,
@@ -273,6 +284,8 @@ pub(crate) struct StoredProfile {
     repeats: bool,
     #[prost(bool, tag = "221")]
     is_menu: bool,
+    #[prost(bool, tag = "244")]
+    is_stream: bool,
 }
 
 /// Replaces a call's services. A call that had any keeps its playback and at least an empty set, so that its engine is

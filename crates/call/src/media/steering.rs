@@ -68,7 +68,7 @@ impl Media {
 
     /// Removes the local party's placeholder address from a relay update.
     pub(super) fn addressed(&self, steer: MediaUpdate) -> MediaUpdate {
-        match self.services.as_ref().and_then(|services| services.profile(steer.side).announcement.as_ref()) {
+        match self.services.as_ref().filter(|services| services.profile(steer.side).is_local()) {
             Some(_) => MediaUpdate { remote: None, rtcp: None, ..steer },
             None => steer,
         }

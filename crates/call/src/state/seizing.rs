@@ -38,7 +38,9 @@ impl Seizing {
                 Refused::Rate => (42, "over the rate"),
                 Refused::NoLeader => (41, "the trunk's limits cannot be asked"),
                 Refused::Channels | Refused::NotRegistered | Refused::Gone => (34, "no channel free"),
-                Refused::Unresolvable | Refused::Unanswered | Refused::Down => (34, "no channel free"),
+                Refused::Unresolvable | Refused::Unanswered | Refused::Down | Refused::NoService => {
+                    (34, "no channel free")
+                }
                 // Credit is requested per attempt, not at admission.
                 Refused::Credit | Refused::NoBooks => (34, "no channel free"),
             };

@@ -499,6 +499,7 @@ impl Turn<'_> {
                 | Effect::Engine(_)
                 | Effect::StartRecording { .. }
                 | Effect::Siprec(_)
+                | Effect::Stream(_)
                 | Effect::FreeMedia
                 | Effect::Record(_)
                 | Effect::Event(_)
