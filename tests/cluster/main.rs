@@ -47,6 +47,7 @@ mod secrets;
 mod siprec;
 mod sites;
 mod strangers;
+mod streams;
 mod tables;
 mod traces;
 mod uplink;

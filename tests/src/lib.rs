@@ -26,6 +26,7 @@ pub mod sipp;
 pub mod tables;
 pub mod telephone;
 pub mod traces;
+pub mod voice_service;
 pub mod volume;
 pub mod wall_clock;
 

@@ -13,6 +13,7 @@ mod pieces;
 mod rate_sheets;
 mod resources;
 mod schedules;
+mod streams;
 mod validation;
 mod webhooks;
 mod workbooks;
