@@ -734,6 +734,23 @@ groups:
           description: >-
             The rows and the reasons are in data_dir/cdr-rejected on that node. They are not sent again.
           runbook_url: "{{ $externalURL }}/consoles/alerts.html#cdrsinkrejects"
+      - alert: StreamFailing
+        # A series begins with its first failure, which `increase` does not see.
+        expr: >-
+          sum by (stream) (
+            increase(tandem_stream_connections_total{result!="opened"}[10m]) > 0
+            or (
+              tandem_stream_connections_total{result!="opened"}
+              unless tandem_stream_connections_total{result!="opened"} offset 10m
+            )
+          )
+        labels: {severity: ticket}
+        annotations:
+          summary: "Calls cannot reach the service of stream {{ $labels.stream }}, or lose it"
+          description: >-
+            New calls go to their fallback, and established ones hear silence while they reconnect. The nodes' logs
+            have the reason in lines that begin with `stream:`.
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#streamfailing"
       - alert: WebhookBehind
         expr: max by (webhook) (tandem_webhook_lag_seconds) > 600
         for: 1m
