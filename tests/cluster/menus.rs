@@ -88,7 +88,6 @@ fn digits_of_each_method_lead_through_a_submenu_to_a_ring_group() {
     let lab = Lab::shared();
     let node = Node::start(&lab, &tables(&lab));
     let members = members(&lab);
-    // The second caller sends each digit by two methods at once.
     let methods: [&[Dtmf]; 3] = [&[Dtmf::Events], &[Dtmf::Info], &[Dtmf::Tones]];
     for ((host, methods), calls) in (10..).zip(methods).zip(1..) {
         let options =
@@ -96,6 +95,7 @@ fn digits_of_each_method_lead_through_a_submenu_to_a_ring_group() {
         let caller = Handset::bind(&lab, host, PORT, options);
         assert_eq!(caller.call(&node.sip(), MENU), 200, "{}", node.log());
         caller.wait_tone(MAIN_HZ);
+        // A digit that is sent by two methods at once must count once.
         caller.press("1", if host == 11 { &[Dtmf::Events, Dtmf::Info] } else { methods });
         caller.wait_tone(SUB_HZ);
         caller.press("42", methods);

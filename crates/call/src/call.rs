@@ -17,13 +17,14 @@ use crate::record::{EndedBy, NO_CREDIT, UNREADABLE};
 use crate::records::answered::{Connected, answered_legs};
 use crate::records::charging::Ending;
 use crate::siprec;
-use crate::state::{Clearing, State};
+use crate::state::{Clearing, State, Transferring};
 use crate::takeover::checkpoint::{self, Checkpoint};
 use crate::takeover::format::Snapshot;
 use crate::takeover::moving::Moving;
 use crate::takeover::restore::{Parts, restore};
 use crate::takeover::undo::{Restored, Undone};
 use crate::takeover::{ago, restart_setup};
+use crate::transfer::refer;
 use clock::{Instant, Now};
 use smallvec::SmallVec;
 use std::time::Duration;
@@ -119,12 +120,7 @@ impl Call {
                 }
                 None
             }
-            Input::MediaDigit { to, digit } => {
-                if !menu::on_digit(core, &env, to, digit) {
-                    digits::queue(core, to, digit);
-                }
-                None
-            }
+            Input::MediaDigit { to, digit } => self.on_digit(&env, to, digit),
             Input::PauseRecording(is_paused) => self.pause_recording(is_paused),
             Input::RecordingLost => {
                 core.media.is_recording_required().then_some(Event::Hangup { reason: NOT_RECORDED })
@@ -145,6 +141,13 @@ impl Call {
             Input::Hangup { reason } => Some(Event::Hangup { reason }),
         };
         self.run(&env, event);
+    }
+
+    fn on_digit(&mut self, env: &Env<'_>, to: MediaSide, digit: engine::Digit) -> Option<Event> {
+        if !menu::on_digit(&mut self.core, env, to, digit) {
+            digits::queue(&mut self.core, to, digit);
+        }
+        None
     }
 
     fn on_reserved(&mut self, env: &Env<'_>, attempt: u32, account: &str, total: credit::Money) {
@@ -333,6 +336,38 @@ impl Call {
             })
         });
         event.or_else(|| self.go_onward(env))
+    }
+
+    /// Whether the local party could be replaced now.
+    fn may_go_onward(&self) -> bool {
+        matches!(&self.state, State::Connected(call) if call.left.is_none())
+            && self.moving.is_none()
+            && !refer::is_busy(&self.core)
+    }
+
+    /// Calls the chosen destination, or lets the menu take its next step. Returns an event if anything has changed.
+    fn go_onward(&mut self, env: &Env<'_>) -> Option<Event> {
+        let onward = self.core.onward.as_deref()?;
+        if self.core.paths.first().is_none_or(|path| path.leg(onward.side).attempt != onward.attempt) {
+            self.core.onward = None;
+            return None;
+        }
+        if !self.may_go_onward() {
+            return None;
+        }
+        if !onward.is_under_way() {
+            return menu::advance(&mut self.core, env).then_some(Event::Alarm);
+        }
+        if let State::Connected(call) = std::mem::replace(&mut self.state, State::Over) {
+            self.state = Transferring::begin_onward(call, &mut self.core, env);
+        }
+        Some(Event::Alarm)
+    }
+
+    /// When [`Self::go_onward`] is due.
+    fn onward_timeout(&self) -> Option<Instant> {
+        let onward = self.core.onward.as_deref().filter(|_| self.may_go_onward())?;
+        if onward.is_under_way() { Some(Instant::ORIGIN) } else { onward.menu.as_ref()?.poll_timeout() }
     }
 
     /// When [`Self::handle_timeout`] is due.

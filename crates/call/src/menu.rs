@@ -6,8 +6,8 @@
 use crate::context::Env;
 use crate::core::Core;
 use crate::core::event::Event;
+use crate::core::onward::{Onward, Phase, Position};
 use crate::effect::{Effect, MediaSide, Point};
-use crate::transfer::onward::Onward;
 use clock::Instant;
 use engine::Digit;
 use model::{Destination, Menu, Name};
@@ -19,61 +19,10 @@ const MAX_MENUS: u32 = 32;
 /// The CDR reason of a call that ends in a menu.
 const NO_CHOICE: &str = "no menu option chosen";
 
-/// Where a caller is in a menu.
-#[derive(Clone, Debug)]
-pub(crate) struct Position {
-    menu: Name,
-    phase: Phase,
-    /// The digits of the current try.
-    digits: String,
-    /// How many tries have ended in a timeout or wrong digits.
-    mistakes: u32,
-    /// When the wait for a digit ends. It is not replicated: a caller gets the full time again after a takeover.
-    until: Option<Instant>,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, Debug, prost::Enumeration)]
-#[repr(i32)]
-enum Phase {
-    /// `prompt` is playing.
-    Prompt = 0,
-    /// `invalid_prompt` is playing.
-    InvalidPrompt = 1,
-    /// Waiting for a digit.
-    Waiting = 2,
-    /// An option's destination is being called.
-    Chosen = 3,
-    /// `on_failure` is being called, or the call is ending.
-    Failed = 4,
-}
-
-/// A [`Position`] in a checkpoint.
-#[derive(Clone, PartialEq, prost::Message)]
-pub(crate) struct StoredPosition {
-    #[prost(string, tag = "1")]
-    menu: String,
-    #[prost(enumeration = "Phase", tag = "2")]
-    phase: i32,
-    #[prost(string, tag = "3")]
-    digits: String,
-    #[prost(uint32, tag = "4")]
-    mistakes: u32,
-}
-
 impl Position {
     /// When [`advance`] is due.
     pub(crate) fn poll_timeout(&self) -> Option<Instant> {
         (self.phase == Phase::Waiting).then(|| self.until.unwrap_or(Instant::ORIGIN))
-    }
-
-    pub(crate) fn stored(&self) -> StoredPosition {
-        let Self { menu, phase, digits, mistakes, .. } = self;
-        StoredPosition { menu: menu.to_string(), phase: (*phase).into(), digits: digits.clone(), mistakes: *mistakes }
-    }
-
-    pub(crate) fn restored(stored: StoredPosition) -> Self {
-        let phase = Phase::try_from(stored.phase).unwrap_or(Phase::Waiting);
-        Self { menu: stored.menu.into(), phase, digits: stored.digits, mistakes: stored.mistakes, until: None }
     }
 }
 

@@ -50,9 +50,10 @@ impl Transferring {
 
     /// Calls the destination to which the local party sends the call.
     pub(crate) fn begin_onward(call: Box<Connected>, core: &mut Core, env: &Env<'_>) -> State {
-        let begun = onward::plan(core, env, &call)
+        let begun = Transfer::onward(core, env, &call)
             .and_then(|transfer| Some((Dialling::begin(core, env, &transfer)?, transfer)));
         let Some((dialling, transfer)) = begun else {
+            core.route = None;
             onward::on_failure(core, env);
             return State::Connected(call);
         };

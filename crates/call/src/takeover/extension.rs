@@ -1,8 +1,10 @@
 //! The extension block of a call checkpoint ([`crate::tail`]).
 
+mod onward;
+
 use crate::media::StoredServices;
 use crate::record::{DealTerms, Destination, RecordedHeader, StirRecord, StoredCharge};
-use crate::transfer::onward::StoredOnward;
+use onward::StoredOnward;
 use rating::Role;
 use routing::BillTo;
 use std::sync::Arc;

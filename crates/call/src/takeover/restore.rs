@@ -4,6 +4,7 @@ use crate::context::{Env, past};
 use crate::core::Core;
 use crate::core::caller::Caller;
 use crate::core::leg::{Leg, Path};
+use crate::core::onward::Onward;
 use crate::core::pending::{TransferReinvite, Transferor};
 use crate::core::resources::Resources;
 use crate::effect::MediaSide;
@@ -17,7 +18,6 @@ use crate::state::{Admitting, State};
 use crate::takeover::extension::LegCharges;
 use crate::takeover::format::{CallerPart, Established, LegPart, Progress, Snapshot, TargetPart};
 use crate::takeover::undo::Undone;
-use crate::transfer::onward::Onward;
 use clock::Instant;
 use credit::Money;
 use model::{CallerPolicy, Ingress, Trunk};
@@ -99,7 +99,10 @@ pub(crate) fn restore(snapshot: Snapshot, age: Duration, env: &Env<'_>) -> Parts
             State::Connected(Box::new(call))
         }
     };
-    core.onward = snapshot.extension.onward.and_then(|stored| Onward::restored(*stored, env)).map(Box::new);
+    let onward = snapshot.extension.onward;
+    core.onward = onward
+        .and_then(|stored| Onward::restored(*stored, |name, is_user| restore_source(env, name, is_user)))
+        .map(Box::new);
     core.caller = Some(Box::new(caller));
     core.codecs_to = codecs_between(&core);
     let undone = Some(Box::new(undone)).filter(|undone| !undone.is_empty());
@@ -165,7 +168,7 @@ fn codecs_between(core: &Core) -> [Codecs; 2] {
 }
 
 /// The SIP user or trunk with this name.
-pub(crate) fn restore_source(env: &Env<'_>, name: &Arc<str>, is_user: bool) -> Source {
+fn restore_source(env: &Env<'_>, name: &Arc<str>, is_user: bool) -> Source {
     match env.view.user(name).filter(|_| is_user) {
         Some(user) => Source::User(user.clone()),
         None => Source::Trunk(trunk_named(env, name)),

@@ -9,6 +9,7 @@ use crate::core::Core;
 use crate::core::attempt::{Try, trunk_of};
 use crate::core::caller::Caller;
 use crate::core::leg::Leg;
+use crate::core::onward::Origin;
 use crate::core::pending::{Subscription, TransferReinvite, Transferor};
 use crate::dialog::bye::Why;
 use crate::dialog::{abandoned_invite, ack};
@@ -24,7 +25,7 @@ use crate::records::charging::{self, Callee, Ending, Payer};
 use crate::setup::dialling::Dialler;
 use crate::setup::gate;
 use crate::setup::write_invite::{self, Content};
-use crate::transfer::onward::{self, Continued, Origin};
+use crate::transfer::onward::{self, Continued};
 use crate::transfer::refer::Asked;
 use crate::transfer::reinvite;
 use model::Srtp;
@@ -78,8 +79,9 @@ impl Transfer {
         })
     }
 
-    /// Creates the transfer that replaces the local party on side `by`; `None` if the other party has sent no SDP.
-    pub(super) fn onward(core: &mut Core, by: MediaSide, payer: Caller, continued: Continued) -> Option<Self> {
+    /// Routes and creates the transfer that replaces a local party; `None` if its destination cannot be called.
+    pub(crate) fn onward(core: &mut Core, env: &Env<'_>, call: &Connected) -> Option<Self> {
+        let (by, payer, continued) = onward::plan(core, env, call)?;
         let seed = core.chance.next();
         Some(Self {
             by,

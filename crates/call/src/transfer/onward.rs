@@ -3,65 +3,22 @@
 //! The local party is replaced as in a blind transfer. The new leg is routed and charged as if the DID that led to the
 //! local party had forwarded the call.
 
-mod stored;
-
-pub(crate) use stored::StoredOnward;
-
-use crate::call::Call;
 use crate::context::Env;
 use crate::core::Core;
 use crate::core::attempt::{Route, Try};
 use crate::core::caller::Caller;
-use crate::core::event::Event;
-use crate::effect::{Effect, MediaSide, Point};
+use crate::core::onward::{Onward, Origin};
+use crate::effect::MediaSide;
 use crate::identity::asserted::Said;
 use crate::identity::numbers;
 use crate::identity::source::Source;
 use crate::media::codecs_of;
-use crate::menu::{self, Position};
+use crate::menu;
 use crate::records::answered::Connected;
 use crate::records::charging::Payer;
 use crate::setup::{gate, lookups};
-use crate::state::{State, Transferring};
-use crate::transfer::blind::Transfer;
-use crate::transfer::refer;
-use clock::Instant;
-use model::{Destination, Name};
-use routing::{Answered, BillTo};
+use routing::BillTo;
 use sip::Message;
-use trunk::Identity;
-
-/// The built-in announcement that the caller hears while the destination rings, unless the DID's account has its own.
-const RINGBACK: &str = "ringback";
-
-/// What a call with a local party needs in order to go onward.
-#[derive(Clone, Debug)]
-pub(crate) struct Onward {
-    /// The local party's side.
-    pub(crate) side: MediaSide,
-    /// The number of the attempt that the local party answered.
-    attempt: u32,
-    pub(crate) origin: Origin,
-    answered: Answered,
-    /// The destination, from its choice until it answers or fails. A restored call dials it again.
-    next: Option<Destination>,
-    /// The caller's position, if the local party is a menu.
-    pub(crate) menu: Option<Position>,
-}
-
-/// The party that called the local party: the caller, or a transferor.
-#[derive(Clone, Debug)]
-pub(crate) struct Origin {
-    source: Source,
-    identity: Identity,
-    is_hidden: bool,
-    /// The display name, as written in From.
-    pub(super) name: Box<str>,
-    /// The Max-Forwards of onward legs.
-    pub(super) forwards: u8,
-    /// How many menus the call has entered.
-    pub(crate) menus: u32,
-}
 
 /// What an onward leg takes over from the leg to the local party.
 #[derive(Clone, Debug)]
@@ -89,24 +46,6 @@ impl Origin {
     }
 }
 
-impl Onward {
-    /// Whether a destination has been chosen.
-    pub(crate) const fn is_under_way(&self) -> bool {
-        self.next.is_some()
-    }
-
-    /// Chooses the destination. It is called once the call is ready for a transfer.
-    pub(crate) fn send(&mut self, core: &mut Core, env: &Env<'_>, to: Destination) {
-        let tables = env.view.tables();
-        let owner =
-            env.view.number(self.answered.number).and_then(|did| did.account.as_ref().or(tables.owner_of(&did.to)));
-        let own = owner.and_then(|owner| env.view.account(owner)?.announcements.as_ref()?.ringback.clone());
-        core.media.set_prompt(&mut core.out, self.side, Some(own.unwrap_or_else(|| Name::from(RINGBACK))), true);
-        self.next = Some(to);
-        core.out.push_back(Effect::Checkpoint(Point::C4));
-    }
-}
-
 /// Records that `attempt` has been answered on `side`, and starts its menu if it is one.
 pub(crate) fn begin(core: &mut Core, env: &Env<'_>, side: MediaSide, attempt: &Try, origin: Origin) {
     core.onward = None;
@@ -123,8 +62,9 @@ pub(crate) fn begin(core: &mut Core, env: &Env<'_>, side: MediaSide, attempt: &T
     core.onward = Some(onward);
 }
 
-/// Routes the leg to the chosen destination, and returns its transfer; `None` if it cannot be called.
-pub(crate) fn plan(core: &mut Core, env: &Env<'_>, call: &Connected) -> Option<Transfer> {
+/// Routes the leg to the chosen destination, and returns the local party's side and the leg's caller; `None` if the
+/// destination cannot be called.
+pub(super) fn plan(core: &mut Core, env: &Env<'_>, call: &Connected) -> Option<(MediaSide, Caller, Continued)> {
     let seed = core.chance.next();
     let Onward { side, origin, answered, next, .. } = core.onward.as_deref()?;
     let did = answered.number.to_string();
@@ -148,9 +88,8 @@ pub(crate) fn plan(core: &mut Core, env: &Env<'_>, call: &Connected) -> Option<T
         charged: answered.payer.clone(),
     };
     let (side, transferor) = (*side, Some(origin.source.clone()));
-    let transfer = Transfer::onward(core, side, payer, continued)?;
     core.route = Some(Box::new(Route { transferor, ..Route::new(plan.attempts, env.now.mono) }));
-    Some(transfer)
+    Some((side, payer, continued))
 }
 
 /// Handles a destination that cannot be called or has not answered.
@@ -159,38 +98,4 @@ pub(crate) fn on_failure(core: &mut Core, env: &Env<'_>) {
     onward.next = None;
     menu::fall_back(core, env, &mut onward, "onward leg failed");
     core.onward = Some(onward);
-}
-
-impl Call {
-    /// Whether the local party could be replaced now.
-    fn may_go_onward(&self) -> bool {
-        matches!(&self.state, State::Connected(call) if call.left.is_none())
-            && self.moving.is_none()
-            && !refer::is_busy(&self.core)
-    }
-
-    /// Calls the chosen destination, or lets the menu take its next step. Returns an event if anything has changed.
-    pub(crate) fn go_onward(&mut self, env: &Env<'_>) -> Option<Event> {
-        let onward = self.core.onward.as_deref()?;
-        if self.core.paths.first().is_none_or(|path| path.leg(onward.side).attempt != onward.attempt) {
-            self.core.onward = None;
-            return None;
-        }
-        if !self.may_go_onward() {
-            return None;
-        }
-        if !onward.is_under_way() {
-            return menu::advance(&mut self.core, env).then_some(Event::Alarm);
-        }
-        if let State::Connected(call) = std::mem::replace(&mut self.state, State::Over) {
-            self.state = Transferring::begin_onward(call, &mut self.core, env);
-        }
-        Some(Event::Alarm)
-    }
-
-    /// When [`Self::go_onward`] is due.
-    pub(crate) fn onward_timeout(&self) -> Option<Instant> {
-        let onward = self.core.onward.as_deref().filter(|_| self.may_go_onward())?;
-        if onward.is_under_way() { Some(Instant::ORIGIN) } else { onward.menu.as_ref()?.poll_timeout() }
-    }
 }

@@ -160,7 +160,11 @@ fn all_members_ring_and_the_first_to_answer_gets_the_call() {
     talks_to(&mut world, TWO);
     let elsewhere = "answered elsewhere";
     assert_eq!(rows(&world), [("one", 487, elsewhere), ("two", 200, "bye"), ("alpha", 487, elsewhere)]);
-    assert_eq!(&*world.node.rows.last().expect("a row").codec, "PCMU", "each member has its own codec list");
+    let offers_pcma = |agent: usize| {
+        let invite = world.agents[agent].seen.invite.as_ref().expect("called");
+        String::from_utf8_lossy(&invite.body()).contains("RTP/AVP 8 ")
+    };
+    assert_eq!([ONE, TWO, ALPHA].map(offers_pcma), [true, false, true], "each member has its own codec list");
 }
 
 #[test]

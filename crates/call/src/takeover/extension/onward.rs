@@ -1,13 +1,10 @@
 //! [`Onward`] in a checkpoint.
 
-use super::{Onward, Origin};
-use crate::context::Env;
+use super::AttemptPayer;
+use crate::core::onward::{Onward, Origin, Phase, Position};
 use crate::effect::MediaSide;
 use crate::identity::source::Source;
-use crate::menu::{Position, StoredPosition};
-use crate::takeover::extension::AttemptPayer;
-use crate::takeover::restore::restore_source;
-use model::E164;
+use model::{E164, Name};
 use routing::{Answered, BillTo};
 use trunk::Identity;
 use trunk::caller::Names;
@@ -64,6 +61,31 @@ struct StoredOrigin {
     menus: u32,
 }
 
+/// A [`Position`] in a checkpoint.
+#[derive(Clone, PartialEq, prost::Message)]
+struct StoredPosition {
+    #[prost(string, tag = "1")]
+    menu: String,
+    #[prost(enumeration = "Phase", tag = "2")]
+    phase: i32,
+    #[prost(string, tag = "3")]
+    digits: String,
+    #[prost(uint32, tag = "4")]
+    mistakes: u32,
+}
+
+impl Position {
+    fn stored(&self) -> StoredPosition {
+        let Self { menu, phase, digits, mistakes, .. } = self;
+        StoredPosition { menu: menu.to_string(), phase: (*phase).into(), digits: digits.clone(), mistakes: *mistakes }
+    }
+
+    fn restored(stored: StoredPosition) -> Self {
+        let phase = Phase::try_from(stored.phase).unwrap_or(Phase::Waiting);
+        Self { menu: stored.menu.into(), phase, digits: stored.digits, mistakes: stored.mistakes, until: None }
+    }
+}
+
 impl Onward {
     /// Converts the state to its form in a checkpoint.
     pub(crate) fn stored(&self) -> StoredOnward {
@@ -92,8 +114,9 @@ impl Onward {
         }
     }
 
-    /// The reverse of [`Self::stored`]; `None` if the checkpoint is incomplete.
-    pub(crate) fn restored(stored: StoredOnward, env: &Env<'_>) -> Option<Self> {
+    /// The reverse of [`Self::stored`]; `None` if the checkpoint is incomplete. `find` looks up a trunk or, if its
+    /// second argument is set, a SIP user.
+    pub(crate) fn restored(stored: StoredOnward, find: impl FnOnce(&Name, bool) -> Source) -> Option<Self> {
         let StoredOrigin { source, is_user, from, asserted, extension, privacy, is_hidden, name, .. } = stored.origin;
         let names = match stored.origin.shows_all_names {
             None => Names::None,
@@ -101,7 +124,7 @@ impl Onward {
             Some(true) => Names::All,
         };
         let origin = Origin {
-            source: restore_source(env, &source.into(), is_user),
+            source: find(&source.into(), is_user),
             identity: Identity { from, asserted, privacy, names, extension: extension.map(Box::from) },
             is_hidden,
             name: name.into(),
