@@ -2,9 +2,12 @@
 
 import json
 import os
+import socket
 import subprocess
 import threading
+import time
 import wave
+from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
@@ -23,6 +26,19 @@ SAMPLE_RATES = {"PCMA": 8000, "PCMU": 8000, "G722": 16000, "opus": 48000, "AMR":
 LEAD_SECONDS, TAIL_SECONDS = 2, 30
 PJSUA = Path(os.environ.get("TANDEM_VENV", Path.home() / ".cache/tandem-venv")) / "bin/pjsua-dtls"
 NODE_MODULES = Path(os.environ.get("TANDEM_WEB", Path.home() / ".cache/tandem-web")) / "node_modules"
+
+
+def holds_within(seconds: float, condition: Callable[[], bool]) -> bool:
+    deadline = time.monotonic() + seconds
+    while not condition():
+        if time.monotonic() > deadline:
+            return False
+        time.sleep(0.5)
+    return True
+
+
+def is_bound(address: str, port: int) -> bool:
+    return f" {socket.inet_aton(address)[::-1].hex().upper()}:{port:04X} " in Path("/proc/net/udp").read_text()
 
 
 def resampled(samples: Samples, rate: int, target: int) -> Samples:
@@ -127,6 +143,7 @@ class Rtpengine(Baresip):
             onreply_route {{ rtpengine_manage(); }}
         """)
         self.run("rtpengine", "--config-file=none", "-fE", "--table=-1", "-i", self.address, "-n", control)
+        holds_within(10, lambda: is_bound(self.address, 2223))
         self.run("kamailio", "-DD", "-E", "-f", self.folder / "kamailio.cfg", "-Y", self.folder)
         self.launch(speech, target, "PCMA", 5070)
 

@@ -8,18 +8,30 @@ import argparse
 import csv
 import itertools
 import re
-import socket
 import subprocess
 import sys
 import tempfile
 import time
 import urllib.request
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 import numpy as np
-from peers import LEAD_SECONDS, NODE, RATE, SAMPLE_RATES, Baresip, Chromium, Peer, Pjsua, Rtpengine, Samples
+from peers import (
+    LEAD_SECONDS,
+    NODE,
+    RATE,
+    SAMPLE_RATES,
+    Baresip,
+    Chromium,
+    Peer,
+    Pjsua,
+    Rtpengine,
+    Samples,
+    holds_within,
+    is_bound,
+)
 from pesq import PesqError, pesq
 
 End = tuple[type[Peer], str]
@@ -59,15 +71,6 @@ def score(speech: Samples, heard: Samples) -> float:
     start = max(loud[0] - np.flatnonzero(np.abs(speech) > 1000)[0] - RATE // 2, 0)
     padded = np.pad(speech, RATE // 2)
     return max(pesq(RATE, padded, heard[start : start + len(padded)], "nb", PesqError.RETURN_VALUES), 0)
-
-
-def holds_within(seconds: float, condition: Callable[[], bool]) -> bool:
-    deadline = time.monotonic() + seconds
-    while not condition():
-        if time.monotonic() > deadline:
-            return False
-        time.sleep(0.5)
-    return True
 
 
 def is_ready() -> bool:
@@ -142,7 +145,7 @@ def talk(tandem: Path, folder: Path, calls: list[Call], speech: Samples) -> list
             callee.start(speech, None)
             stack.callback(callee.stop)
         for caller, callee in pairs:
-            holds_within(10, lambda callee=callee: is_listening(callee.address))
+            holds_within(10, lambda callee=callee: is_bound(callee.address, 5060))
             caller.start(speech, f"sip:{callee.number}@{NODE}")
             stack.callback(caller.stop)
         length = len(speech) + (LEAD_SECONDS + 2) * RATE
@@ -156,10 +159,6 @@ def talk(tandem: Path, folder: Path, calls: list[Call], speech: Samples) -> list
         else (0, 0)
         for index, (a, b) in enumerate(pairs)
     ]
-
-
-def is_listening(address: str) -> bool:
-    return f" {socket.inet_aton(address)[::-1].hex().upper()}:{5060:04X} " in Path("/proc/net/udp").read_text()
 
 
 def name(call: Call) -> str:

@@ -74,6 +74,15 @@ pub(crate) fn hear_each_other([(one, one_host), (other, other_host)]: [(&Handset
     other.wait_tone(tone_of(one_host));
 }
 
+/// Some phones discard a new stream until its sequence numbers have passed those of the previous one.
+#[track_caller]
+fn assert_numbering_continues(party: &Handset) {
+    for pair in party.packets().windows(2).filter(|pair| pair[0].ssrc != pair[1].ssrc) {
+        let (before, after) = (pair[0].sequence, pair[1].sequence);
+        assert!((-50..1000).contains(&after.wrapping_sub(before).cast_signed()), "{after} follows {before}");
+    }
+}
+
 #[test]
 fn a_transcoded_srtp_call_keeps_its_audio_through_hold_codec_changes_and_transfer() {
     let lab = Lab::shared();
@@ -99,6 +108,8 @@ fn a_transcoded_srtp_call_keeps_its_audio_through_hold_codec_changes_and_transfe
         assert_eq!(callee.change_codec(codec), 200);
         hear_each_other(both);
     }
+
+    assert_numbering_continues(&caller);
 
     assert_eq!(callee.transfer(&number_of(21)), 202);
     hear_each_other([(&caller, 10), (&target, 21)]);
@@ -211,7 +222,8 @@ fn a_transcoded_call_and_an_announcement_continue_when_their_node_is_killed() {
     assert!(gaps.iter().all(|gap| *gap < LONGEST_GAP), "{gaps:?}");
     assert!(steps.is_sorted() && steps.len() > before.len(), "the announcement started again: {steps:?}");
 
-    // The SRTP keys may be the same, so the new node must not continue the old stream's numbering (RFC 3711 §9.1).
+    [&caller, &callee, &listener].into_iter().for_each(assert_numbering_continues);
+    // The SRTP keys may be the same, so the new node must not use the same SSRC (RFC 3711 §9.1).
     let packets = caller.packets();
     assert_ne!(packets[0].ssrc, packets[packets.len() - 1].ssrc);
     caller.press("42", &[Dtmf::Events]);

@@ -146,6 +146,12 @@ impl Engine {
         self.paths[1 - from].note_relayed_event(at, code, timestamp);
     }
 
+    /// Records the last sequence number of party `from` that was relayed before this engine existed. The stream to the
+    /// other party continues after it.
+    pub const fn note_relayed_sequence(&mut self, from: usize, sequence: u16) {
+        self.paths[1 - from].sender.start_at(sequence.wrapping_add(1));
+    }
+
     /// Plays a clip to party `to` instead of the other party's audio, or stops playing. Call [`Self::handle_timeout`]
     /// when it is due.
     pub fn play(&mut self, now: Instant, to: usize, playback: Option<Playback>) {

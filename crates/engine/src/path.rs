@@ -96,6 +96,7 @@ impl Path {
         out: &mut Sink<'_>,
     ) {
         if order == Order::First {
+            self.sender.start_at(packet.sequence);
             self.digits.restart_stream();
             if let Feed::Forwarded { .. } = self.feed {
                 self.feed = Feed::Idle;
@@ -141,6 +142,9 @@ impl Path {
     }
 
     pub(crate) fn play(&mut self, now: Instant, playback: Option<Playback>) {
+        if let Some((playback, packetizer)) = playback.as_ref().zip(self.packetizer.as_ref()) {
+            self.sender.start_at((playback.offset.as_millis() / u128::from(packetizer.encoding.frame_ms())) as u16);
+        }
         self.player = playback.map(|playback| Player::new(now, playback));
         if self.feed == Feed::Clip {
             self.feed = Feed::Idle;

@@ -8,6 +8,8 @@ use std::time::Duration;
 /// The time until the first RTCP report, and between later ones (RFC 3550 §6.2).
 const FIRST_REPORT: Duration = Duration::from_millis(2500);
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
+/// An SRTP receiver that misses the first packets must not miss a roll-over (RFC 4568 §6.4), so no stream starts later.
+const LAST_START: u16 = u16::MAX - 500;
 /// The seconds from 1900, where NTP time begins, to 1970.
 const NTP_TO_UNIX: u64 = 2_208_988_800;
 
@@ -33,6 +35,8 @@ pub(crate) struct Sender {
     ssrc: u32,
     /// The sequence number after the highest one sent.
     pub(crate) sequence: u16,
+    /// Whether [`Self::start_at`] has chosen the first sequence number.
+    has_start: bool,
     /// The last 64 sequence numbers that were skipped and may still be used, as bits; the lowest is the latest number.
     gaps: u64,
     pub(crate) position: Position,
@@ -48,8 +52,8 @@ impl Sender {
         let mut random = || splitmix::next(&mut seed) as u32;
         Self {
             ssrc: random(),
-            // Below 2^15, so that an SRTP receiver that misses the first packets misses no roll-over (RFC 4568 §6.4).
             sequence: random() as u16 >> 1,
+            has_start: false,
             gaps: 0,
             position: Position { at: now, timestamp: random() >> 1, length_ms: 0, clock_hz: 8000 },
             packets: 0,
@@ -57,6 +61,16 @@ impl Sender {
             has_sent_since_report: false,
             report_due: now + FIRST_REPORT,
             packet: Vec::new(),
+        }
+    }
+
+    /// Chooses the first sequence number, unless it has been chosen or used.
+    ///
+    /// Some jitter buffers, such as that of baresip 1.0, discard a new SSRC's packets for as long as their numbers are
+    /// lower than the previous one's. A stream therefore starts about where the relay or the previous node stopped.
+    pub(crate) const fn start_at(&mut self, sequence: u16) {
+        if !std::mem::replace(&mut self.has_start, true) && self.packets == 0 {
+            self.sequence = if sequence > LAST_START { 0 } else { sequence };
         }
     }
 

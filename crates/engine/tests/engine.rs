@@ -241,7 +241,7 @@ fn forwarded_packets_keep_their_order_and_no_number_is_used_twice() {
     input.swap(2, 3);
     input.push(input[3].clone());
     let sent = convert(forwarding(EVENTS), forwarding(EVENTS), &input).rtp;
-    let numbers: Vec<u16> = sent.iter().map(|packet| packet.sequence - sent[0].sequence).collect();
+    let numbers: Vec<u16> = sent.iter().map(|packet| packet.sequence.wrapping_sub(sent[0].sequence)).collect();
     assert_eq!(numbers, [0, 1, 3, 2, 4, 5]);
 }
 

@@ -306,6 +306,11 @@ impl Session {
         self.streams.get(usize::from(stream))?.last_event(side)
     }
 
+    /// The highest sequence number of the side's current RTP stream.
+    pub(crate) fn last_sequence(&self, side: Side, stream: u8) -> Option<u16> {
+        self.streams.get(usize::from(stream))?.last_sequence(side)
+    }
+
     /// Records that a packet from `source` could not be decrypted with the side's keys.
     pub fn handle_foreign(&mut self, side: Side, stream: u8, source: SocketAddr) {
         if let Some(stream) = self.streams.get_mut(usize::from(stream)) {

@@ -143,6 +143,10 @@ impl Reception {
         self.source.map(|source| source.ssrc)
     }
 
+    pub(super) fn highest(&self) -> Option<u16> {
+        self.source.map(|source| source.highest)
+    }
+
     pub(super) const fn ssrc_changes(&self) -> u32 {
         self.ssrc_changes
     }

@@ -255,6 +255,10 @@ impl Stream {
         self.parties[side.index()].digits.last()
     }
 
+    pub(super) fn last_sequence(&self, side: Side) -> Option<u16> {
+        self.parties[side.index()].reception.highest()
+    }
+
     /// The given side's state and the opposite side's.
     fn of(&mut self, side: Side) -> (&mut Party, &mut Party) {
         let [a, b] = &mut self.parties;

@@ -171,6 +171,9 @@ impl Slot {
         let stream = plan.stream;
         let mut engine = Engine::new(Now { mono: now, wall: calendar() }, RandomState::new().hash_one(self.id), plan);
         for side in Side::BOTH {
+            if let Some(sequence) = self.session.last_sequence(side, stream) {
+                engine.note_relayed_sequence(side.index(), sequence);
+            }
             if let Some((at, code, timestamp)) = self.session.last_event(side, stream) {
                 engine.note_relayed_event(at, side.index(), code, timestamp);
             }
