@@ -30,7 +30,7 @@ pub(crate) struct Route {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Direct {
     pub(crate) node: NodeId,
-    /// The peer's heartbeats arrive, and the streams to it are open.
+    /// Heartbeats arrive in both directions, and the streams to the peer are open.
     pub(crate) is_usable: bool,
     /// The time since the peer's last heartbeat.
     pub(crate) silent: Duration,
@@ -50,6 +50,12 @@ impl Router {
     /// Records the reachable members that a peer's heartbeat lists.
     pub(crate) fn heard(&mut self, from: NodeId, reaches: Vec<NodeId>) {
         self.reaches.insert(from, reaches);
+    }
+
+    /// Whether `peer` hears this node, `me`, according to its last heartbeat. A link can fail in one direction only, and
+    /// the sender learns of that in no other way.
+    pub(crate) fn hears(&self, peer: NodeId, me: NodeId) -> bool {
+        self.reaches.get(&peer).is_none_or(|nodes| nodes.contains(&me))
     }
 
     /// Computes the next routes from the `current` ones and the state of all direct links. A detour is kept for as long
@@ -118,6 +124,14 @@ mod tests {
         assert_eq!(node.route_to_2(1700, &[3]), (Some(3), 2));
         assert_eq!(node.route_to_2(1800, &[3, 4]), (Some(3), 2), "a working detour is kept");
         assert_eq!(node.route_to_2(1900, &[2, 3, 4]), (None, 3));
+    }
+
+    #[test]
+    fn a_peer_hears_this_node_unless_its_heartbeat_leaves_it_out() {
+        let mut router = Router::default();
+        router.heard(2, vec![3]);
+        router.heard(3, vec![1, 2]);
+        assert_eq!([2, 3, 4].map(|peer| router.hears(peer, 1)), [false, true, true]);
     }
 
     #[test]

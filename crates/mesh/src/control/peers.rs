@@ -44,10 +44,10 @@ impl Control {
     }
 
     fn update_routes(&mut self, now: Instant, figures: &BTreeMap<NodeId, Figures>) {
-        let cluster = self.core.tables.cluster();
+        let (cluster, me) = (self.core.tables.cluster(), self.me);
         let direct = |(&node, figures): (&NodeId, &Figures)| Direct {
             node,
-            is_usable: figures.state == State::Up && self.protocol_with(node) > 0,
+            is_usable: figures.state == State::Up && self.protocol_with(node) > 0 && self.router.hears(node, me),
             silent: figures.silent,
             is_witness: cluster.member(node).is_some_and(|member| member.witness),
         };
