@@ -229,9 +229,11 @@ impl Call {
         siprec::take_over(&mut self.core, &env);
         self.core.media.pause_playback(now.mono, silent_for);
         let former = self.core.caller.as_ref().map(|caller| caller.flow);
-        self.core.has_same_address = former.is_some_and(|flow| {
+        let had_this_address = former.is_some_and(|flow| {
             env.locals.pick(flow.transport, flow.remote).is_some_and(|local| local.bound == flow.local)
         });
+        // A checkpoint has the address of the last node only, and the call may be returning to an earlier one.
+        self.core.has_same_address = had_this_address || self.core.takeovers > 1;
         let undone = self.undone.take();
         if let Some(call) = self.state.answered_mut() {
             call.pay_here(now.mono);

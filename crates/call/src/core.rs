@@ -127,8 +127,8 @@ pub(crate) struct Core {
     pub(crate) is_ended_by_party: bool,
     /// The call's previous node may already have sent the caller a 2xx, so the caller needs a re-INVITE from this node.
     pub(crate) must_move_caller: bool,
-    /// After a takeover: this node has the same SIP address as the call's previous node, so an ACK does not show which
-    /// node's 2xx the caller received.
+    /// After a takeover: one of the call's previous nodes may have had this node's SIP address, so an ACK does not show
+    /// which node's 2xx the caller received.
     pub(crate) has_same_address: bool,
 }
 

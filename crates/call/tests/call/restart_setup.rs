@@ -375,10 +375,27 @@ fn a_caller_whose_ack_went_to_the_former_node_is_asked() {
 
 #[test]
 fn a_caller_that_acknowledges_the_former_200_once_more_is_asked() {
+    repeated_ack_causes_a_reinvite(|world| world.fail_over(SECOND));
+}
+
+#[test]
+fn a_repeated_ack_confirms_nothing_when_the_call_returns_to_its_first_node() {
+    repeated_ack_causes_a_reinvite(|world| {
+        let first = world.node.address;
+        world.net.set_faults(Faults { loss: 1_000, ..Faults::default() });
+        // The second node's checkpoint still shows no ACK.
+        world.fail_over(SECOND);
+        world.net.set_faults(Faults::default());
+        world.node.fail_over(world.now, &mut world.net, first, SECOND, false);
+        world.agents.iter_mut().for_each(|agent| agent.peer = first);
+    });
+}
+
+fn repeated_ack_causes_a_reinvite(fail_over: impl FnOnce(&mut World)) {
     let mut world = calling(Script::default(), vec![Script::default(), Script::default()]);
     world.run_for(Duration::from_millis(304));
     let former = world.agents[ALICE].seen.answer.clone().unwrap_or_else(|| panic!("{}", world.trace()));
-    world.fail_over(SECOND);
+    fail_over(&mut world);
     world.run_for(Duration::from_millis(2));
     // A third node brings it: it is sent to where the former one was.
     let head = |name| former.get(name).unwrap_or_else(|| panic!("{}", world.trace())).to_owned();
@@ -391,7 +408,7 @@ fn a_caller_that_acknowledges_the_former_200_once_more_is_asked() {
         head(Name::CallId),
     );
     let at = |host: &str| format!("{host}:5060").parse().expect("an address");
-    world.net.send(world.now.mono, at("192.0.2.1"), at(HEIR), ack.into());
+    world.net.send(world.now.mono, at("192.0.2.1"), world.node.address, ack.into());
     world.run_for(Duration::from_millis(100));
     let within = &world.agents[ALICE].seen.within;
     assert!(within.iter().any(|message| message.method() == Method::Invite), "{}", world.trace());
