@@ -163,7 +163,7 @@ impl Clearing {
     }
 
     /// Stores the end time of an answered call early, before it is certain that this node may close its CDR. Used when
-    /// a party's BYE is about to be answered, or credit has run out.
+    /// a party's BYE is about to be answered, and when Tandem ends the call itself.
     pub(crate) fn note_end(core: &mut Core, env: &Env<'_>, call: &Connected, from: Option<MediaSide>, ending: &Ending) {
         let rows = last_rows(core, env, call, from, ending);
         core.out.extend(rows.into_iter().flatten().map(|row| Effect::Record(Record::End(row))));

@@ -320,6 +320,8 @@ impl Connected {
     /// Ends the call from the switch. Both legs get a BYE, because a party that seems gone may still be there.
     pub(crate) fn end(self: Box<Self>, core: &mut Core, env: &Env<'_>, q850: u16, reason: &str) -> State {
         let ending = Ending::new(200, q850, EndedBy::Switch, reason);
+        // A node without a lease holds back the BYEs and all later effects, and may drop the call without them.
+        Clearing::note_end(core, env, &self, None, &ending);
         Clearing::release(core, env, &self, None, &ending, Why::cause(q850))
     }
 

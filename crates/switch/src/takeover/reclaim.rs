@@ -197,12 +197,18 @@ impl Reclaim {
         }
         let mut in_doubt = here.directory.some(usize::MAX);
         in_doubt.retain(|(_, call)| call.slot.is_in_doubt(life.incarnation));
+        let replicated = here.cluster.replicated();
+        let waits_for_failed_node =
+            replicated.members().values().any(|it| fenced_life(it).is_some() && !self.was_down_throughout(it));
         for page in in_doubt.chunks(PAGE) {
             let calls: Vec<_> = page.iter().map(|(id, call)| (*id, version(&call.slot).0)).collect();
             for ((_, call), fate) in
                 page.iter().zip(fates(here, life, &calls, &|member| self.was_down_throughout(member)).await)
             {
                 let step = match fate {
+                    // That node may never answer. An ended call must not hold its channels and ports until then, and
+                    // its CDR can wait without it.
+                    Fate::Undecided if waits_for_failed_node && call.slot.has_ended() => Move::GiveUp,
                     Fate::Undecided => continue,
                     Fate::Unclaimed => Move::Resume { life: life.incarnation },
                     Fate::Connected(_) | Fate::Unsettled | Fate::Taken | Fate::Over => Move::GiveUp,
