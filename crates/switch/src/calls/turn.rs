@@ -5,6 +5,8 @@
 //! passed to the call's actor, which then fails, so supervision works as usual. Log lines within a turn carry the
 //! call's ID ([`super::span`]).
 
+mod storing;
+
 use super::Calls;
 use super::between;
 use super::crash::CrashState;
@@ -19,7 +21,7 @@ use crate::effects::{Performed, Waited};
 use crate::feed::Report;
 use crate::takeover::reclaim::Farewell;
 use ::call::effect::{Event, MediaSide, Point};
-use ::call::record::{Record, Row};
+use ::call::record::Record;
 use ::call::{Call, CallId, Effect, Input};
 use bytes::Bytes;
 use clock::{Instant, Now};
@@ -192,8 +194,8 @@ impl Turn<'_> {
             Voice::Mute if matches!(message, CallMessage::Sip { .. } | CallMessage::Alarm) => {
                 return self.arm(Some(now.mono + LOOK));
             }
-            // Timers are suspended while an effect is held back.
-            Voice::Curbed if self.memory.stash.is_some() && matches!(message, CallMessage::Alarm) => {
+            // Timers are suspended while an effect waits for the lease.
+            Voice::Curbed if self.waits_for_lease() && matches!(message, CallMessage::Alarm) => {
                 return self.arm(Some(now.mono + LOOK));
             }
             Voice::Mute | Voice::Curbed | Voice::Free => {}
@@ -436,6 +438,10 @@ impl Turn<'_> {
         self.slot.is_in_doubt(self.here.cluster.incarnation())
     }
 
+    fn waits_for_lease(&self) -> bool {
+        self.memory.stash.is_some() && self.slot.held_until().is_none()
+    }
+
     fn arm(&self, deadline: Option<Instant>) {
         if let Some(at) = self.slot.wants(deadline) {
             self.here.alarms.arm(at, self.id);
@@ -450,10 +456,12 @@ impl Turn<'_> {
                 self.close_row(now, Box::new(row));
             }
         }
+        let mut trying = None;
         while voice != Voice::Mute && self.slot.held_until().is_none() {
             let stashed = self.memory.stash.take();
             let is_new = stashed.is_none();
             let Some(effect) = stashed.map(|effect| *effect).or_else(|| self.call.poll_effect()) else { break };
+            let Some(effect) = self.postpone_trying(now, &mut trying, effect) else { continue };
             // Once a party has hung up here, the call is over on every node.
             let asked = self.asked && is_new || self.call.is_ended_by_party();
             let outlives_rows = matches!(effect, Effect::Ended) && !self.memory.held_rows.is_empty();
@@ -509,12 +517,39 @@ impl Turn<'_> {
                 },
             }
         }
-        if !self.over {
-            let waits = voice == Voice::Mute || self.memory.stash.is_some();
-            let look = (waits || !self.memory.held_rows.is_empty()).then(|| now.mono + LOOK);
-            let own = self.call.poll_timeout().filter(|_| !waits);
-            self.arm(own.into_iter().chain(look).chain(self.slot.held_until()).min());
+        match trying {
+            Some(trying) if self.slot.held_until().is_some() => self.memory.stash = Some(Box::new(trying)),
+            Some(trying) => drop(self.perform(now, trying)),
+            None => {}
         }
+        if !self.over {
+            self.arm_next(now, voice);
+        }
+    }
+
+    /// Moves the 100 Trying of a call that has no checkpoint yet into `trying`, and returns any other effect. The 100
+    /// stops the caller's retransmissions (RFC 3261 §17.1.1.2), so it waits for the standby if the first checkpoint
+    /// follows at once. It still precedes all other messages.
+    fn postpone_trying(&mut self, now: Now, trying: &mut Option<Effect>, effect: Effect) -> Option<Effect> {
+        let Effect::Send { outline, to, .. } = &effect else { return Some(effect) };
+        if let Some(trying) = trying.take() {
+            self.perform(now, trying);
+        } else if outline.code == Some(100)
+            && !to.is_between_calls()
+            && self.slot.replicated_in().is_none()
+            && self.here.replication.has_backup(self.id)
+        {
+            *trying = Some(effect);
+            return None;
+        }
+        Some(effect)
+    }
+
+    fn arm_next(&self, now: Now, voice: Voice) {
+        let waits = voice == Voice::Mute || self.waits_for_lease();
+        let look = (waits || !self.memory.held_rows.is_empty()).then(|| now.mono + LOOK);
+        let own = self.call.poll_timeout().filter(|_| !waits);
+        self.arm(own.into_iter().chain(look).chain(self.slot.held_until()).min());
     }
 
     fn perform(&mut self, now: Now, effect: Effect) -> Performed {
@@ -523,79 +558,5 @@ impl Turn<'_> {
             self.here.effects.feed.report(|| row().map(Box::new).map(Report::Offered));
         }
         self.here.effects.perform(self.id, (self.slot, &mut self.memory.trace), self.actor, now, effect)
-    }
-
-    /// Stores a finished CDR row. The final row of a replicated call is not finalised until no standby can take the
-    /// call over.
-    fn close_row(&mut self, now: Now, row: Box<Row>) {
-        let (replicated_in, record) = (self.slot.replicated_in().filter(|_| row.is_final), Record::Close(row));
-        let Some(incarnation) = replicated_in else { return drop(self.perform(now, Effect::Record(record))) };
-        self.here.effects.account((self.slot, &mut self.memory.trace), now, &record);
-        if let Record::Close(row) = record {
-            self.here.replication.releases.close(self.here, incarnation, row);
-        }
-    }
-
-    /// Whether a node that takes the call over would write a CDR row with the same `id`. That does not apply to a leg
-    /// replaced by a transfer: the parties were on this node then, and later checkpoints no longer have the leg.
-    fn may_be_written_twice(&self, row: &Row) -> bool {
-        row.answered.is_none() || self.call.has_ended()
-    }
-
-    /// Stores a finished CDR row until it is known which node writes it. If a party has ended the call, the other nodes
-    /// are notified at once, because this node may fail before that is decided.
-    fn hold_row(&mut self, row: Row) {
-        if let Err(error) = self.here.effects.records.hold(&row) {
-            tracing::error!(%error, "call: failed to store the call's end time");
-        }
-        if row.is_final && self.call.is_ended_by_party() {
-            self.here.takeover.say_over(self.here, self.id, false);
-        }
-        self.memory.held_rows.push(row);
-    }
-
-    /// Whether a standalone node must take a snapshot of the call at this checkpoint. It uses snapshots only to end a
-    /// call after a panic. None is needed if the call is idle after this input, or if it is ringing and an earlier
-    /// snapshot exists.
-    fn needs_state(&self, point: Point) -> bool {
-        match point {
-            Point::C0 | Point::C2 => true,
-            Point::C1 => !self.slot.is_restorable(),
-            Point::C3 | Point::C4 | Point::C6 => false,
-        }
-    }
-
-    /// Checkpoints the call: stores its state for cleaning up after a panic, and sends that state to the standby node.
-    fn checkpoint(&mut self, now: Now, point: Point) {
-        let replication = &self.here.replication;
-        let has_backup = replication.has_backup(self.id) && !self.is_in_doubt();
-        // In a cluster, a standby may be assigned later and is then sent this state as the latest.
-        let is_alone = !has_backup && self.here.cluster.parts() == 1;
-        if is_alone && !self.call.has_ended() && !self.needs_state(point) {
-            self.whole = (!point.is_passing()).then_some(now.mono);
-            return replication.note(self.slot, point, now);
-        }
-        let Some(state) = self.call.snapshot(now) else {
-            self.whole = None;
-            self.slot.set_crash(CrashState::Nothing);
-            return replication.release(self.here, self.id, self.slot);
-        };
-        if !has_backup {
-            self.whole = (!point.is_passing()).then_some(now.mono);
-            self.slot.set_crash(CrashState::Snapshot(Box::new(state), now.mono));
-            return replication.note(self.slot, point, now);
-        }
-        self.whole = None;
-        // An ACK is replicated without its state. Any other state is sent before it is replaced, so serialise it now
-        // while it is in the CPU cache.
-        let bytes = if self.actor.is_some() && point == Point::C3 {
-            self.slot.set_crash(CrashState::Snapshot(Box::new(state), now.mono));
-            None
-        } else {
-            let bytes = Bytes::from(state.encode());
-            self.slot.set_crash(CrashState::Checkpoint(bytes.clone(), now.mono));
-            Some(bytes)
-        };
-        replication.write(self.here, self.id, (self.slot, self.me()), (bytes, point), now);
     }
 }
