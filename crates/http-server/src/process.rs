@@ -16,12 +16,11 @@ pub(crate) fn render(text: &mut String) {
     let kilobytes = |name: &str| number_after(&status, name).map(|kb| kb * 1024.0);
     let cpu = field(14).zip(field(15)).map(|(user, system)| (user + system) / TICKS);
     let started = field(22).zip(boot_time()).map(|(ticks, boot)| boot + ticks / TICKS);
-    let files = fs::read_dir("/proc/self/fd").ok().map(|entries| entries.count() as f64);
     put(text, "process_cpu_seconds_total", "counter", "User and system CPU time", cpu);
     put(text, "process_resident_memory_bytes", "gauge", "Resident memory size", kilobytes("VmRSS:"));
     put(text, "process_virtual_memory_bytes", "gauge", "Virtual memory size", kilobytes("VmSize:"));
     put(text, "process_threads", "gauge", "Threads", number_after(&status, "Threads:"));
-    put(text, "process_open_fds", "gauge", "Open files and sockets", files);
+    put(text, "process_open_fds", "gauge", "Open files and sockets", open_files().map(|count| count as f64));
     put(text, "process_max_fds", "gauge", "Limit of open files and sockets", max_files());
     put(text, "process_start_time_seconds", "gauge", "Process start time in Unix time", started);
 }
@@ -38,6 +37,14 @@ fn number_after(text: &str, name: &str) -> Option<f64> {
 
 fn boot_time() -> Option<f64> {
     number_after(&fs::read_to_string("/proc/stat").ok()?, "btime")
+}
+
+/// Since Linux 6.2, the size of the directory is the count. Listing it takes long, because each call has four sockets.
+fn open_files() -> Option<u64> {
+    match fs::metadata("/proc/self/fd").ok()?.len() {
+        0 => fs::read_dir("/proc/self/fd").ok().map(|entries| entries.count() as u64),
+        count => Some(count),
+    }
 }
 
 fn max_files() -> Option<f64> {
