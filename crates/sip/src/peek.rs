@@ -38,9 +38,15 @@ const ALL: [Wanted; 6] = [VIA, FROM, TO, CALL_ID, CSEQ, REPLACES];
 
 impl Wanted {
     /// The value of a header line, if the line is the header being searched for.
+    #[inline]
     fn value(self, line: &[u8]) -> Option<&[u8]> {
-        let Self(name, compact, _) = self;
+        // The first letter rules out most lines.
         let first = line.first()? | 0x20;
+        if first == self.0[0] || first == self.1 { self.value_after(first, line) } else { None }
+    }
+
+    fn value_after(self, first: u8, line: &[u8]) -> Option<&[u8]> {
+        let Self(name, compact, _) = self;
         let rest = match line.split_at_checked(name.len()) {
             Some((head, rest)) if first == name[0] && head.eq_ignore_ascii_case(name) => rest,
             _ if first == compact => &line[1..],

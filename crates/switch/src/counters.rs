@@ -81,7 +81,12 @@ impl Messages {
 
 /// Counts a rejected message.
 pub(crate) fn reject(reason: &'static str) {
-    metrics::counter!("tandem_sip_rejected_total", "reason" => reason).increment(1);
+    rejections(reason).increment(1);
+}
+
+/// The counter behind [`reject`], for code that must not look it up each time.
+pub(crate) fn rejections(reason: &'static str) -> metrics::Counter {
+    metrics::counter!("tandem_sip_rejected_total", "reason" => reason)
 }
 
 /// The searcher for the CSeq header. It is built once, because building it costs as much as a search.

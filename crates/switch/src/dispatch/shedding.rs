@@ -4,6 +4,7 @@ use super::{Arrival, Dispatcher};
 use crate::calls::directory::InviteKey;
 use crate::counters;
 use memchr::memmem::Finder;
+use metrics::Counter;
 use protection::overload::{Decision, Request, Source};
 use routing::View;
 use sip::peek::{Peek, Rejection};
@@ -23,6 +24,8 @@ const REGISTRATION_RETRY_S: u32 = 10;
 const EMERGENCY_DIGITS: usize = 7;
 
 static CREDENTIALS: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(b"Authorization:"));
+static REJECTED_CALLS: LazyLock<Counter> = LazyLock::new(|| counters::rejections("overload"));
+static REJECTED_REGISTRATIONS: LazyLock<Counter> = LazyLock::new(|| counters::rejections("overload_registration"));
 
 impl Dispatcher {
     /// Responds 503 if overload control rejects this out-of-dialog request, and returns whether it did.
@@ -44,7 +47,7 @@ impl Dispatcher {
         if let Some((response, flow)) = peek.reject(arrival.flow, rejection) {
             self.calls.effects.outlet.send(response, &flow);
         }
-        counters::reject(if is_call { "overload" } else { "overload_registration" });
+        if is_call { &REJECTED_CALLS } else { &REJECTED_REGISTRATIONS }.increment(1);
         true
     }
 
@@ -66,6 +69,12 @@ impl Dispatcher {
 /// Whether a Request-URI may be an emergency call, without the caller's dialling rules. `tech_prefix` is the length of
 /// the caller's tech prefix, if the caller is known. Returns `true` if in doubt.
 fn may_be_emergency(view: &View, uri: &[u8], tech_prefix: Option<usize>) -> bool {
+    // Most calls are decided by their first digits, without parsing the URI.
+    let user = uri.strip_prefix(b"sip:").map(|rest| rest.strip_prefix(b"+").unwrap_or(rest)).unwrap_or_default();
+    let leading = user.iter().take_while(|byte| byte.is_ascii_digit()).count();
+    if tech_prefix.is_some_and(|length| leading > length + EMERGENCY_DIGITS) {
+        return false;
+    }
     let Some(uri) = std::str::from_utf8(uri).ok().and_then(Uri::parse) else { return false };
     if uri.is_emergency() {
         return true;
