@@ -6,6 +6,9 @@ use std::net::{IpAddr, SocketAddr};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+/// A datagram's length in bytes, its source, and its destination address if the socket has several.
+pub type Received = (usize, SocketAddr, Option<IpAddr>);
+
 /// A factory for UDP sockets.
 pub trait Net: Debug + Send + Sync + 'static {
     /// Binds `sockets` sockets to one address. Incoming datagrams are spread across them.
@@ -52,8 +55,17 @@ pub trait Datagrams: Send + Sync + 'static {
     ///
     /// # Errors
     /// As [`Datagrams::try_receive`].
-    fn try_receive_at(&self, buffer: &mut [u8]) -> io::Result<(usize, SocketAddr, Option<IpAddr>)> {
+    fn try_receive_at(&self, buffer: &mut [u8]) -> io::Result<Received> {
         self.try_receive(buffer).map(|(length, from)| (length, from, None))
+    }
+
+    /// Receives at least one datagram, and at most one per buffer. Appends their details to `received`, in order.
+    ///
+    /// # Errors
+    /// As [`Datagrams::try_receive`].
+    fn try_receive_many(&self, buffers: &mut [Vec<u8>], received: &mut Vec<Received>) -> io::Result<()> {
+        received.push(self.try_receive_at(&mut buffers[0])?);
+        Ok(())
     }
 
     /// Sends a datagram without blocking.

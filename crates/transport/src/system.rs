@@ -1,14 +1,16 @@
 //! OS sockets for SIP over UDP.
 
-use crate::net::{Datagrams, Net};
+use crate::net::{Datagrams, Net, Received};
 use crate::wildcard::Anywhere;
 use crate::{backlog, socket};
+use nix::sys::socket::{MsgFlags, MultiHeaders, SockaddrStorage, recvmmsg};
 use socket2::SockRef;
-use std::io;
+use std::io::{self, IoSliceMut};
 use std::net::{Ipv6Addr, SocketAddr};
-use std::os::fd::AsFd;
+use std::os::fd::{AsFd, AsRawFd};
 use std::task::{Context, Poll};
 use std::time::Duration;
+use tokio::io::Interest;
 use tokio::net::UdpSocket;
 
 /// The [`Net`] implementation that uses OS sockets.
@@ -59,9 +61,29 @@ impl Datagrams for UdpSocket {
         self.try_recv_from(buffer)
     }
 
+    fn try_receive_many(&self, buffers: &mut [Vec<u8>], received: &mut Vec<Received>) -> io::Result<()> {
+        if let [only] = buffers {
+            received.push(self.try_receive_at(only)?);
+            return Ok(());
+        }
+        let mut headers = MultiHeaders::<SockaddrStorage>::preallocate(buffers.len(), None);
+        let mut slices: Vec<_> = buffers.iter_mut().map(|buffer| [IoSliceMut::new(buffer)]).collect();
+        self.try_io(Interest::READABLE, || {
+            for message in recvmmsg(self.as_raw_fd(), &mut headers, &mut slices, MsgFlags::empty(), None)? {
+                let source = message.address.as_ref().and_then(internet_address);
+                received.push((message.bytes, source.ok_or(io::ErrorKind::InvalidData)?, None));
+            }
+            Ok(())
+        })
+    }
+
     fn try_send(&self, bytes: &[u8], to: SocketAddr) -> io::Result<usize> {
         self.try_send_to(bytes, to)
     }
+}
+
+fn internet_address(address: &SockaddrStorage) -> Option<SocketAddr> {
+    address.as_sockaddr_in().map(|v4| (*v4).into()).or_else(|| address.as_sockaddr_in6().map(|v6| (*v6).into()))
 }
 
 /// A connected UDP socket, on which the OS reports an unreachable peer.
@@ -107,6 +129,21 @@ fn open(address: SocketAddr, shared: bool) -> io::Result<Box<dyn Datagrams>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_batch_keeps_the_order_and_source_of_its_datagrams() {
+        for host in ["127.0.0.1:0", "[::1]:0"] {
+            let (socket, peer) = (UdpSocket::bind(host).await.unwrap(), std::net::UdpSocket::bind(host).unwrap());
+            for text in ["a", "bb", "ccc"] {
+                peer.send_to(text.as_bytes(), socket.local_addr().unwrap()).unwrap();
+            }
+            socket.readable().await.unwrap();
+            let (mut buffers, mut received) = (vec![vec![0; 4]; 2], Vec::new());
+            socket.try_receive_many(&mut buffers, &mut received).unwrap();
+            assert_eq!(received, [1, 2].map(|length| (length, peer.local_addr().unwrap(), None)));
+            assert_eq!(buffers, [b"a\0\0\0", b"bb\0\0"]);
+        }
+    }
 
     #[test]
     fn only_addresses_of_this_machine_are_assigned() {

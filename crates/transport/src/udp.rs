@@ -10,6 +10,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use supervise::Task;
 
+/// The size of a receive buffer in bytes, which holds any datagram.
+const LONGEST: usize = 65_536;
 /// Messages read before the loop yields.
 const BURST: usize = 64;
 /// Consecutive messages that the loop processes inline. Further ones are queued for other workers, since a single
@@ -106,33 +108,31 @@ impl Actor for Udp {
 }
 
 async fn read(socket: &dyn Datagrams, local: SocketAddr, inbox: &dyn Inbox, helped: bool) -> io::Error {
-    let mut buffer = vec![0_u8; 65_536];
+    let (mut buffers, mut received) = (vec![vec![0_u8; LONGEST]], Vec::new());
     let mut waited = Duration::ZERO;
     loop {
         if let Err(error) = readable(socket).await {
             return error;
         }
-        let mut is_empty = false;
-        let burst = if waited < BACKLOG { BURST } else { SHORT_BURST };
-        for nth in 0..burst {
-            match socket.try_receive_at(&mut buffer) {
-                Ok((length, remote, at)) => {
-                    if nth % MEASURE == 0 && (nth > 0 || !waited.is_zero()) {
-                        waited = socket.queue_delay();
-                    }
-                    let local = at.map_or(local, |ip| SocketAddr::new(ip, local.port()));
-                    let flow = Flow::new(Transport::Udp, local, remote);
-                    let is_shared = helped && (nth >= ALONE || waited >= BACKLOG);
-                    let handling = if is_shared { Handling::Queued } else { Handling::Inline };
-                    inbox.receive(&buffer[..length], flow, handling, waited);
-                }
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    (is_empty, waited) = (true, Duration::ZERO);
-                    break;
-                }
+        // With a backlog, one system call reads the whole burst.
+        let (burst, batch) = if waited < BACKLOG { (BURST, 1) } else { (SHORT_BURST, SHORT_BURST) };
+        buffers.resize_with(buffers.len().max(batch), || vec![0; LONGEST]);
+        let (mut nth, mut is_empty) = (0, false);
+        while nth < burst && !is_empty {
+            match socket.try_receive_many(&mut buffers[..batch], &mut received) {
+                Ok(()) if nth % MEASURE == 0 && (nth > 0 || !waited.is_zero()) => waited = socket.queue_delay(),
+                Ok(()) => {}
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => (is_empty, waited) = (true, Duration::ZERO),
                 // An ICMP error of an earlier datagram: the socket itself is fine.
-                Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {}
+                Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => nth += 1,
                 Err(error) => return error,
+            }
+            for ((length, remote, at), buffer) in received.drain(..).zip(&buffers) {
+                let local = at.map_or(local, |ip| SocketAddr::new(ip, local.port()));
+                let is_shared = helped && (nth >= ALONE || waited >= BACKLOG);
+                let handling = if is_shared { Handling::Queued } else { Handling::Inline };
+                inbox.receive(&buffer[..length], Flow::new(Transport::Udp, local, remote), handling, waited);
+                nth += 1;
             }
         }
         // Waiting on an empty socket yields anyway. Yielding first would cost the runtime an extra poll of all sockets.
