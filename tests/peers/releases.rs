@@ -68,6 +68,11 @@ fn data_format_6_opens_whole() {
 }
 
 #[test]
+fn data_format_7_opens_whole() {
+    opens_whole("d64d6fee");
+}
+
+#[test]
 fn a_login_of_data_format_6_is_kept() {
     let lab = Lab::shared();
     unpack(&lab, "64091f4f");
