@@ -7,6 +7,7 @@ use crate::tables::{PARTNERS, view};
 use clock::{Instant, Now, Wall};
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
+use std::sync::LazyLock;
 use std::time::Duration;
 
 /// A caller, callees and the switch.
@@ -31,6 +32,8 @@ impl World {
     /// A caller at 192.0.2.1 and callees from 192.0.2.2 on, over the tables of [`PARTNERS`].
     #[must_use]
     pub fn new(seed: u64, faults: Faults, caller: Script, callees: Vec<Script>) -> Self {
+        // Parsing the tables takes longer than most calls.
+        static TABLES: LazyLock<routing::View> = LazyLock::new(|| view(PARTNERS));
         let switch = at(100);
         let scripts = std::iter::once(caller).chain(callees);
         let agents = (1..).zip(scripts).map(|(last, script)| Agent::new(at(last), switch, script)).collect();
@@ -38,7 +41,7 @@ impl World {
         Self {
             now,
             net: Net::new(seed, faults),
-            node: Node::new(view(PARTNERS), switch, seed),
+            node: Node::new(TABLES.clone(), switch, seed),
             agents,
             undelivered: Vec::new(),
         }

@@ -1,15 +1,18 @@
 //! Input sequences into a call, and the checkpoints that nodes send each other.
 
 use call::{Call, Context};
+use std::sync::LazyLock;
 use std::time::Duration;
 use testkit::{Agent, Faults, Script, World};
 
 /// The most steps of one input.
 const STEPS: usize = 48;
 
+static TABLES: LazyLock<routing::View> = LazyLock::new(testkit::tables::transfers);
+
 fn calling() -> World {
     let mut world = World::new(1, Faults::default(), Script::default(), vec![Script::default(), Script::default()]);
-    world.node.view = testkit::tables::transfers();
+    world.node.view = TABLES.clone();
     world.call("442071230000");
     world
 }
