@@ -40,6 +40,6 @@ pub use imports::{Import, ImportOf, Imports, Progress, Running, Upload};
 pub use live::{Control, TraceWriter, publish};
 pub use machine::Machine;
 pub use memory::{address_space, upload_memory};
-pub use plane::{Answer, ControlPlane, RunningCosts};
+pub use plane::{Answer, ControlPlane, Recording, RunningCosts};
 pub use sample::Sample;
 pub use simulate::Past;

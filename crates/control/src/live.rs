@@ -13,6 +13,7 @@ mod merge;
 mod peers;
 mod queries;
 mod question;
+mod recording_disk;
 mod recordings;
 mod records;
 mod registered;
@@ -297,7 +298,7 @@ impl ControlPlane for Control {
         })
     }
 
-    fn recording(&self, id: String) -> Answer<'_, Option<crate::recordings::Recording>> {
+    fn recording(&self, id: String) -> Answer<'_, Option<crate::Recording>> {
         Box::pin(async move { self.locate_recording(&id).await })
     }
 

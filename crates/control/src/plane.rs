@@ -21,6 +21,17 @@ pub struct RunningCosts {
     pub missing: Vec<api::Missing>,
 }
 
+/// A call's recording, whose objects have been located.
+pub struct Recording {
+    pub(crate) call: String,
+    pub(crate) timeline: recordings::Timeline,
+    pub(crate) missing: Vec<api::Missing>,
+    pub(crate) fetch: Box<dyn Fn(recordings::Name) -> Fetched + Send + Sync>,
+}
+
+/// The content of one object of a recording.
+type Fetched = futures_util::future::BoxFuture<'static, std::io::Result<bytes::Bytes>>;
+
 /// The cluster's live state, as queried from one node. Results list the nodes that did not respond.
 pub trait ControlPlane: Send + Sync + 'static {
     /// Checks whether the node accepts calls.
@@ -44,7 +55,7 @@ pub trait ControlPlane: Send + Sync + 'static {
     fn hangup(&self, id: String) -> Answer<'_, bool>;
 
     /// The recording of a live or ended call. Otherwise as [`ControlPlane::call`].
-    fn recording(&self, _id: String) -> Answer<'_, Option<crate::recordings::Recording>> {
+    fn recording(&self, _id: String) -> Answer<'_, Option<Recording>> {
         Box::pin(async { Ok(None) })
     }
 

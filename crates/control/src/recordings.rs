@@ -1,17 +1,14 @@
 //! Access to call recordings for the API and the console: who may listen, the audit log and the download.
 
-use crate::ControlPlane;
 use crate::logins::Auditor;
-use ::recordings::{GapReason, Name, Timeline};
+use crate::{ControlPlane, Recording};
+use ::recordings::GapReason;
 use api::{Principal, Problem};
 use axum::body::Body;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
-use bytes::Bytes;
-use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::io;
 use std::ops::Range;
 use std::time::Duration;
 use switch::PauseOutcome;
@@ -26,14 +23,6 @@ const AUDIT_WAIT: Duration = Duration::from_secs(1);
 
 /// The recent downloads from this node, by client, address and call.
 static AUDITED: Mutex<BTreeMap<String, Instant>> = Mutex::new(BTreeMap::new());
-
-/// A recording whose objects have been located.
-pub struct Recording {
-    pub(crate) call: String,
-    pub(crate) timeline: Timeline,
-    pub(crate) missing: Vec<api::Missing>,
-    pub(crate) fetch: Box<dyn Fn(Name) -> BoxFuture<'static, io::Result<Bytes>> + Send + Sync>,
-}
 
 /// Finds the recording of a call. The caller checks the scope.
 ///

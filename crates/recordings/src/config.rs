@@ -1,6 +1,5 @@
 //! `[recording]` of node.toml.
 
-use crate::bucket::Bucket;
 use serde::Deserialize;
 use std::fmt;
 use std::path::PathBuf;
@@ -22,16 +21,6 @@ pub struct Config {
 impl Default for Config {
     fn default() -> Self {
         Self { directory: None, keep_days: 90, reserve_mb: 1024, s3: None }
-    }
-}
-
-impl Config {
-    /// Checks the settings without connecting.
-    ///
-    /// # Errors
-    /// The key of node.toml, and what is wrong with it.
-    pub fn check(&self) -> Result<(), (&'static str, String)> {
-        self.s3.as_ref().map(Bucket::new).transpose().map(drop)
     }
 }
 

@@ -43,6 +43,16 @@ pub struct Store {
     warned: AtomicU64,
 }
 
+impl Config {
+    /// Checks the settings without connecting.
+    ///
+    /// # Errors
+    /// The key of node.toml, and what is wrong with it.
+    pub fn check(&self) -> Result<(), (&'static str, String)> {
+        self.s3.as_ref().map(Bucket::new).transpose().map(drop)
+    }
+}
+
 impl Store {
     /// Creates the store. It touches neither the disk nor the bucket.
     ///

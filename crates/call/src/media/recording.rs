@@ -4,15 +4,12 @@
 //! replaces a party.
 
 use crate::context::Env;
-use crate::core::attempt::Try;
-use crate::core::caller::Caller;
 use crate::effect::{Effect, EngineRequest, MediaSide, Playback, Point};
 use crate::media::Media;
 use crate::media::player::MARGIN;
-use crate::media::services::Services;
 use clock::Instant;
 use model::{E164, Name};
-use routing::Origin;
+use routing::{Attempt, Origin};
 use std::collections::VecDeque;
 use std::time::Duration;
 
@@ -72,29 +69,32 @@ pub struct RecordingState {
 }
 
 impl Recording {
-    /// The recording that an attempt's DIDs, its target and the `other` party ask for. Sets [`Try::is_recorded`].
-    pub(crate) fn of(env: &Env<'_>, other: Option<Origin<'_>>, caller: &Caller, attempt: &mut Try) -> Option<Self> {
-        let of_parties = other.into_iter().chain([attempt.plan.target.as_origin()]).map(|party| match party {
+    /// The recording that an attempt's DIDs, its target and the `other` party ask for.
+    pub(crate) fn of(
+        env: &Env<'_>,
+        other: Option<Origin<'_>>,
+        dialled: &str,
+        attempt: &Attempt,
+        is_emergency: bool,
+    ) -> Option<Self> {
+        let of_parties = other.into_iter().chain([attempt.target.as_origin()]).map(|party| match party {
             Origin::Trunk(trunk) => (&trunk.recording, &trunk.account),
             Origin::User(user) => (&user.recording, &user.account),
         });
-        let dialled = E164::dialled(&caller.called).and_then(|number| env.view.number(number));
-        let of_numbers =
-            dialled.into_iter().chain(&attempt.plan.forwarded_by).map(|row| (&row.recording, &row.account));
+        let dialled = E164::dialled(dialled).and_then(|number| env.view.number(number));
+        let of_numbers = dialled.into_iter().chain(&attempt.forwarded_by).map(|row| (&row.recording, &row.account));
         let rows = of_numbers.chain(of_parties).filter_map(|(row, account)| Some((row.as_deref()?, account)));
         let text = |name: &Option<Name>| name.as_deref().map(str::to_owned);
         let settings = rows.map(|(row, account)| StoredRecording {
             is_stored: row.record,
             recorder: text(&row.siprec),
             // An emergency call is never ended or interrupted for its recording.
-            is_required: row.record_required && !caller.emergency,
-            notice: text(&row.record_notice).filter(|_| !caller.emergency),
+            is_required: row.record_required && !is_emergency,
+            notice: text(&row.record_notice).filter(|_| !is_emergency),
             accounts: text(account).into_iter().collect(),
             ..StoredRecording::default()
         });
-        let recording = settings.reduce(StoredRecording::joined).map(Self::from);
-        attempt.is_recorded = recording.is_some();
-        recording
+        settings.reduce(StoredRecording::joined).map(Self::from)
     }
 
     /// The recording after a call's services are replaced.
@@ -160,20 +160,6 @@ impl StoredRecording {
     }
 }
 
-impl Services {
-    /// Adds a recording to the services of an attempt.
-    pub(crate) fn recorded(services: Option<Self>, recording: Option<Recording>) -> Option<Self> {
-        match recording {
-            Some(recording) => {
-                let mut services = services.unwrap_or_default();
-                services.recording = Some(Box::new(recording));
-                Some(services)
-            }
-            None => services,
-        }
-    }
-}
-
 impl Media {
     fn recording(&self) -> Option<&StoredRecording> {
         Some(&self.services.as_ref()?.recording.as_ref()?.stored)
@@ -181,6 +167,11 @@ impl Media {
 
     fn recording_mut(&mut self) -> Option<&mut Recording> {
         self.services.as_mut()?.recording.as_deref_mut()
+    }
+
+    /// Whether the call is to be recorded, here or by an external recorder.
+    pub(crate) fn has_recording(&self) -> bool {
+        self.recording().is_some()
     }
 
     /// Whether Tandem stores the call's audio once it is answered.
@@ -210,10 +201,9 @@ impl Media {
     /// Starts the recording and the notice of an answered call. Returns `true` if the call must end, because its
     /// required recording cannot be decoded.
     pub(crate) fn update_recording(&mut self, out: &mut VecDeque<Effect>, env: &Env<'_>, is_connected: bool) -> bool {
-        let Some(Services { recording: Some(recording), player, .. }) = self.services.as_deref_mut() else {
-            return false;
-        };
-        if !is_connected || !player.has_audio {
+        let Some(services) = self.services.as_deref_mut() else { return false };
+        let Some(recording) = &mut services.recording else { return false };
+        if !is_connected || !services.player.has_audio {
             recording.notice = None;
             return false;
         }

@@ -157,6 +157,14 @@ impl Services {
         })
     }
 
+    /// Adds a recording to the services of an attempt.
+    pub(crate) fn recorded(services: Option<Self>, recording: Option<Recording>) -> Option<Self> {
+        match recording {
+            Some(recording) => Some(Self { recording: Some(Box::new(recording)), ..services.unwrap_or_default() }),
+            None => services,
+        }
+    }
+
     /// The services of parties with these settings, without transcoding.
     pub(crate) fn of(profiles: [Profile; 2]) -> Self {
         Self { profiles, ..Self::default() }

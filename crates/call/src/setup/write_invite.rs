@@ -36,7 +36,9 @@ use trunk::{Failure, translate};
 pub(crate) fn prepare(core: &mut Core, env: &Env<'_>, attempt: &mut Try) {
     let Some(caller) = core.caller.take() else { return };
     core.codecs_to = prepare_for(core, env, &caller, MediaSide::B, attempt);
-    let recording = Recording::of(env, Some(numbers::origin(&caller.source)), &caller, attempt);
+    let recording =
+        Recording::of(env, Some(numbers::origin(&caller.source)), &caller.called, &attempt.plan, caller.emergency);
+    attempt.is_recorded = recording.is_some();
     attempt.srtp = srtp_between(caller.source.trunk(), attempt, caller.emergency);
     let parties = [numbers::origin(&caller.source), attempt.plan.target.as_origin()];
     let is_relayed = is_relayed(caller.source.trunk(), attempt);

@@ -211,7 +211,14 @@ impl Dialler for Transfer {
             self.handover.renew(handover);
         }
         let stays = core.party(self.by.other());
-        let recording = Recording::of(env, stays.as_ref().map(numbers::origin), &self.payer, attempt);
+        let recording = Recording::of(
+            env,
+            stays.as_ref().map(numbers::origin),
+            &self.payer.called,
+            &attempt.plan,
+            self.payer.emergency,
+        );
+        attempt.is_recorded = recording.is_some();
         let mut parties = [stays.as_ref().map(numbers::origin); 2];
         parties[self.by.index()] = Some(attempt.plan.target.as_origin());
         self.handover

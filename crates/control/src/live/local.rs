@@ -5,7 +5,7 @@
 use super::aors::account_of;
 use super::explain::{self, Teller};
 use super::question::{AORS, Answer, PAGE_BYTES, Page, Question, Recorded, Records};
-use super::recordings::or_refusal;
+use super::recording_disk;
 use api::show_time;
 use call::CallId;
 use futures_util::future::join_all;
@@ -94,10 +94,10 @@ impl Local {
                 let history = self.history.clone();
                 Answer::History { reply: blocking(move || history.answer(&request)).await }
             }
-            Question::RecordingNames { call, after } => or_refusal(self.recording_names(call, after).await),
-            Question::ReadRecording { call, name } => or_refusal(self.read_recording(call, &name).await),
+            Question::RecordingNames { call, after } => recording_disk::names(&self.parts, call, after).await,
+            Question::ReadRecording { call, name } => recording_disk::read(&self.parts, call, &name).await,
             Question::StoreRecording { call, name, content } => {
-                or_refusal(self.store_recording(call, &name, &content).await)
+                recording_disk::write(&self.parts, call, &name, &content).await
             }
             Question::PauseRecording { call, paused, account } => match parse(&call) {
                 Some(id) => {

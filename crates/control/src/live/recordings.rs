@@ -1,10 +1,10 @@
 //! Recordings across the cluster: copies on a second node, and reading a recording from wherever its objects are.
 
 use super::Control;
-use super::local::{Local, parse};
+use super::local::parse;
 use super::peers::{Heard, Peers};
-use super::question::{Answer, PAGE_BYTES, Page, Question};
-use crate::recordings::Recording;
+use super::question::{Answer, Question};
+use crate::Recording;
 use ::recordings::{Config, Name, Object, Store, Timeline};
 use api::Problem;
 use base64::Engine as _;
@@ -133,33 +133,4 @@ async fn fetch(
     result.inspect_err(
         |error| tracing::warn!(call, %name, %error, "recording: failed to read audio; ending the download"),
     )
-}
-
-impl Local {
-    fn store(&self) -> io::Result<&Arc<Store>> {
-        self.parts.calls.recordings().ok_or_else(|| io::Error::other("it is starting"))
-    }
-
-    pub(super) async fn recording_names(&self, call: String, after: Option<String>) -> io::Result<Answer> {
-        let mut names: Vec<String> = self.store()?.names_here(call).await?.iter().map(Name::to_string).collect();
-        names.retain(|name| after.as_ref().is_none_or(|after| name > after));
-        names.sort();
-        Ok(Answer::RecordingNames(Page::fill(names.into_iter().map(|it| (it.clone(), it)), OBJECTS, PAGE_BYTES, false)))
-    }
-
-    pub(super) async fn read_recording(&self, call: String, name: &str) -> io::Result<Answer> {
-        let content = self.store()?.get_here(call, Name::parse(name).ok_or(io::ErrorKind::InvalidInput)?).await?;
-        Ok(Answer::ReadRecording { content: BASE64_STANDARD.encode(content) })
-    }
-
-    pub(super) async fn store_recording(&self, call: String, name: &str, content: &str) -> io::Result<Answer> {
-        let name = Name::parse(name).ok_or(io::ErrorKind::InvalidInput)?;
-        let content = BASE64_STANDARD.decode(content).map_err(io::Error::other)?.into();
-        self.store()?.put_here(Object { call, name, content }).await.map(|()| Answer::StoreRecording)
-    }
-}
-
-/// The reply to a query about recordings.
-pub(super) fn or_refusal(result: io::Result<Answer>) -> Answer {
-    result.unwrap_or_else(|error| Answer::refused(&format!("cannot access its recordings: {error}")))
 }
