@@ -109,10 +109,10 @@ fn each_role_reaches_exactly_the_routes_of_its_scopes() {
     let operations = operations(&server);
     for (role, scopes) in [
         (Role::Viewer, "read records metrics"),
-        (Role::Operator, "read records metrics tables calls cluster"),
+        (Role::Operator, "read records recordings metrics tables calls cluster"),
         (Role::Commercial, "read records metrics tables accounts"),
-        (Role::Admin, "read records metrics tables calls cluster accounts secrets tokens"),
-        (Role::Customer, "read records calls"),
+        (Role::Admin, "read records recordings metrics tables calls cluster accounts secrets tokens"),
+        (Role::Customer, "read records recordings calls"),
     ] {
         // The account of the token, and the one in the header.
         let limits = [(None, None), (Some("acme"), None), (None, Some("acme"))];
