@@ -1,0 +1,48 @@
+//! Answers queries about the recordings on this node's disk.
+
+use super::question::{Answer, PAGE_BYTES, Page};
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use recordings::{Name, Object, Store};
+use std::io;
+use std::sync::Arc;
+use switch::Parts;
+
+pub(super) async fn names(parts: &Parts, call: String, after: Option<String>) -> Answer {
+    or_refusal(async {
+        let mut names: Vec<String> = store(parts)?.names_here(call).await?.iter().map(Name::to_string).collect();
+        names.retain(|name| after.as_ref().is_none_or(|after| name > after));
+        names.sort();
+        let rows = names.into_iter().map(|name| (name.clone(), name));
+        Ok(Answer::RecordingNames(Page::fill(rows, usize::MAX, PAGE_BYTES, false)))
+    })
+    .await
+}
+
+pub(super) async fn read(parts: &Parts, call: String, name: &str) -> Answer {
+    or_refusal(async {
+        let content = store(parts)?.get_here(call, parse(name)?).await?;
+        Ok(Answer::ReadRecording { content: BASE64_STANDARD.encode(content) })
+    })
+    .await
+}
+
+pub(super) async fn write(parts: &Parts, call: String, name: &str, content: &str) -> Answer {
+    or_refusal(async {
+        let content = BASE64_STANDARD.decode(content).map_err(io::Error::other)?.into();
+        store(parts)?.put_here(Object { call, name: parse(name)?, content }).await.map(|()| Answer::StoreRecording)
+    })
+    .await
+}
+
+fn store(parts: &Parts) -> io::Result<&Arc<Store>> {
+    parts.calls.recordings().ok_or_else(|| io::Error::other("it is starting"))
+}
+
+fn parse(name: &str) -> io::Result<Name> {
+    Name::parse(name).ok_or_else(|| io::ErrorKind::InvalidInput.into())
+}
+
+async fn or_refusal(answer: impl Future<Output = io::Result<Answer>>) -> Answer {
+    answer.await.unwrap_or_else(|error| Answer::refused(&format!("cannot access its recordings: {error}")))
+}
