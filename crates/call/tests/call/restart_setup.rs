@@ -386,8 +386,10 @@ fn a_repeated_ack_confirms_nothing_when_the_call_returns_to_its_first_node() {
         // The second node's checkpoint still shows no ACK.
         world.fail_over(SECOND);
         world.net.set_faults(Faults::default());
-        world.node.fail_over(world.now, &mut world.net, first, SECOND, false);
-        world.agents.iter_mut().for_each(|agent| agent.peer = first);
+        // Each takeover moves to the next address.
+        world.node.address = "192.0.2.99:5060".parse().expect("an address");
+        world.fail_over(SECOND);
+        assert_eq!(world.node.address, first);
     });
 }
 
