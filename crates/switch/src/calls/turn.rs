@@ -194,8 +194,8 @@ impl Turn<'_> {
             Voice::Mute if matches!(message, CallMessage::Sip { .. } | CallMessage::Alarm) => {
                 return self.arm(Some(now.mono + LOOK));
             }
-            // Timers are suspended while an effect waits for the lease.
-            Voice::Curbed if self.waits_for_lease() && matches!(message, CallMessage::Alarm) => {
+            // Timers are suspended while an effect is held back.
+            Voice::Curbed if self.memory.stash.is_some() && matches!(message, CallMessage::Alarm) => {
                 return self.arm(Some(now.mono + LOOK));
             }
             Voice::Mute | Voice::Curbed | Voice::Free => {}
@@ -438,10 +438,6 @@ impl Turn<'_> {
         self.slot.is_in_doubt(self.here.cluster.incarnation())
     }
 
-    fn waits_for_lease(&self) -> bool {
-        self.memory.stash.is_some() && self.slot.held_until().is_none()
-    }
-
     fn arm(&self, deadline: Option<Instant>) {
         if let Some(at) = self.slot.wants(deadline) {
             self.here.alarms.arm(at, self.id);
@@ -456,12 +452,10 @@ impl Turn<'_> {
                 self.close_row(now, Box::new(row));
             }
         }
-        let mut trying = None;
         while voice != Voice::Mute && self.slot.held_until().is_none() {
             let stashed = self.memory.stash.take();
             let is_new = stashed.is_none();
             let Some(effect) = stashed.map(|effect| *effect).or_else(|| self.call.poll_effect()) else { break };
-            let Some(effect) = self.postpone_trying(now, &mut trying, effect) else { continue };
             // Once a party has hung up here, the call is over on every node.
             let asked = self.asked && is_new || self.call.is_ended_by_party();
             let outlives_rows = matches!(effect, Effect::Ended) && !self.memory.held_rows.is_empty();
@@ -517,36 +511,13 @@ impl Turn<'_> {
                 },
             }
         }
-        match trying {
-            Some(trying) if self.slot.held_until().is_some() => self.memory.stash = Some(Box::new(trying)),
-            Some(trying) => drop(self.perform(now, trying)),
-            None => {}
-        }
         if !self.over {
             self.arm_next(now, voice);
         }
     }
 
-    /// Moves the 100 Trying of a call that has no checkpoint yet into `trying`, and returns any other effect. The 100
-    /// stops the caller's retransmissions (RFC 3261 §17.1.1.2), so it waits for the standby if the first checkpoint
-    /// follows at once. It still precedes all other messages.
-    fn postpone_trying(&mut self, now: Now, trying: &mut Option<Effect>, effect: Effect) -> Option<Effect> {
-        let Effect::Send { outline, to, .. } = &effect else { return Some(effect) };
-        if let Some(trying) = trying.take() {
-            self.perform(now, trying);
-        } else if outline.code == Some(100)
-            && !to.is_between_calls()
-            && self.slot.replicated_in().is_none()
-            && self.here.replication.has_backup(self.id)
-        {
-            *trying = Some(effect);
-            return None;
-        }
-        Some(effect)
-    }
-
     fn arm_next(&self, now: Now, voice: Voice) {
-        let waits = voice == Voice::Mute || self.waits_for_lease();
+        let waits = voice == Voice::Mute || self.memory.stash.is_some();
         let look = (waits || !self.memory.held_rows.is_empty()).then(|| now.mono + LOOK);
         let own = self.call.poll_timeout().filter(|_| !waits);
         self.arm(own.into_iter().chain(look).chain(self.slot.held_until()).min());
