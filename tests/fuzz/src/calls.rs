@@ -7,6 +7,8 @@ use testkit::{Agent, Faults, Script, World};
 
 /// The most steps of one input.
 const STEPS: usize = 48;
+/// The action that ends a call.
+const HANG_UP: u8 = 7;
 
 static TABLES: LazyLock<routing::View> = LazyLock::new(testkit::tables::transfers);
 
@@ -32,6 +34,9 @@ pub fn call(data: &[u8]) -> bool {
             _ => world.act(usize::from(value % 3), |agent, now| act(agent, now, action, value / 3)),
         }
     }
+    // Hang up, because hours of session refreshes until the duration limit would take most of the time.
+    world.run_for(Duration::from_secs(60));
+    (0..world.agents.len()).for_each(|party| world.act(party, |agent, now| act(agent, now, HANG_UP, 0)));
     world.run_for(Duration::from_secs(6 * 3_600));
     let node = &world.node;
     assert!(node.ended == node.made && node.books.is_balanced(), "{:?}\n{}", node.books, world.trace());
