@@ -96,7 +96,7 @@ fn legs_without_a_common_codec_are_transcoded() {
 
 #[test]
 fn licensed_codecs_are_converted_only_for_a_trunk_that_enables_them_and_survive_a_takeover() {
-    assert!(!call(world(["", TO_PCMU, ""], ["18", "0", "8"].map(speaking))).agents[0].is_talking());
+    assert!(!call(world(["", TO_PCMU, TO_PCMU], ["18", "0", "0"].map(speaking))).agents[0].is_talking());
     let mut world = talking(["licensed_codecs = ['G.729']", "transcode = true", ""], ["18", "0", "8"]);
     assert_eq!(codecs(&world), Some([Codec::G729, Codec::Pcmu]));
     world.node.engine.clear();
