@@ -39,23 +39,29 @@ impl Resampler {
             self.input.resize(window - step, 0.0);
         }
         self.input.extend(samples.iter().copied().map(f32::from));
-        let mut used = 0;
-        for input in self.input.windows(window).step_by(step) {
-            match step {
-                1 => output.extend(phases.iter().map(|phase| dot(phase, input) as i16)),
-                _ => output.push(dot(filter, input) as i16),
+        let (start, steps) = (output.len(), (self.input.len() + step - window) / step);
+        if step == 1 {
+            output.resize(start + 2 * steps, 0);
+            for (pair, input) in output[start..].chunks_exact_mut(2).zip(self.input.windows(TAPS / 2)) {
+                pair.copy_from_slice(&[dot(&phases[0], input) as i16, dot(&phases[1], input) as i16]);
             }
-            used += step;
+        } else {
+            output.extend((0..steps).map(|index| dot(filter, &self.input[2 * index..][..TAPS]) as i16));
         }
-        self.input.drain(..used);
+        self.input.drain(..steps * step);
     }
 }
 
-/// The dot product of two slices whose length is a multiple of 8. The separate sums let the compiler use SIMD.
+/// The dot product of two slices whose length is a multiple of 8. The separate sums let the compiler use SIMD,
+/// and inlining lets it unroll the filters.
+#[inline(always)]
 pub(crate) fn dot(one: &[f32], other: &[f32]) -> f32 {
-    let mut sums = [0.0; 8];
-    for (one, other) in one.as_chunks::<8>().0.iter().zip(other.as_chunks::<8>().0) {
-        sums = std::array::from_fn(|lane| sums[lane] + one[lane] * other[lane]);
+    let (mut sums, other) = ([0.0; 8], &other[..one.len()]);
+    for block in 0..one.len() / 8 {
+        for (lane, sum) in sums.iter_mut().enumerate() {
+            *sum += one[8 * block + lane] * other[8 * block + lane];
+        }
     }
-    sums.iter().sum()
+    let [a, b, c, d, e, f, g, h] = sums;
+    ((a + e) + (c + g)) + ((b + f) + (d + h))
 }
