@@ -102,7 +102,7 @@ fn digits_of_each_method_lead_through_a_submenu_to_a_ring_group() {
         caller.wait_tone(RINGBACK_HZ);
         second_member_answers((&caller, host), &members, calls);
     }
-    let cdrs = node.wait_cdrs(9);
+    let cdrs = node.wait_cdrs(3);
     let count =
         |trunk: &str, reason: &str| cdrs.iter().filter(|cdr| cdr.egress_trunk == trunk && cdr.reason == reason).count();
     assert_eq!([count("menu:main", "transferred"), count("t20", "answered elsewhere"), count("t21", "bye")], [3; 3]);

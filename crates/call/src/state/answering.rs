@@ -92,10 +92,12 @@ impl Answering {
                 core.must_move_caller =
                     self.doubt.is_some() && late.is_none() && !ack::is_for_this_node(core, env, &message);
                 // A full checkpoint is needed if more changed than the ACK: a deferred request proceeds now, the
-                // caller is re-invited, the recording starts, or an earlier attempt's channel was released meanwhile.
+                // caller is re-invited, the recording or a prompt starts, or an earlier attempt's channel was released
+                // meanwhile.
                 let has_changed = core.held.is_some()
                     || core.must_move_caller
                     || core.media.has_recording()
+                    || core.media.has_local_party()
                     || core.resources.seized_targets().len() != self.channels;
                 let mut point = if has_changed { Point::C4 } else { Point::C3 };
                 if let Some(client) = late {
