@@ -44,6 +44,7 @@ const OPEN: &[(&str, &[&str], &str)] = &[
             "pools",
             "registrations",
             "replication",
+            "streams",
             "takeover",
             "trunks",
         ],

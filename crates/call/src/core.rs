@@ -324,6 +324,7 @@ impl Core {
         self.held = None;
         self.onward = None;
         self.codecs_to = [None, None];
+        self.media.set_stream(&mut self.out, None);
         self.media = Media::new([0, 0]);
     }
 

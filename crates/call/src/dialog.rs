@@ -13,3 +13,4 @@ pub(crate) mod local;
 pub(crate) mod ports;
 pub(crate) mod replaces;
 pub(crate) mod session_timers;
+pub(crate) mod streaming;

@@ -20,7 +20,6 @@ mod recording;
 mod room;
 mod services;
 mod steering;
-pub(crate) mod streaming;
 
 pub(crate) use key_maker::KeyMaker;
 pub(crate) use keying::{Security, Way, is_certified, is_keyed, is_shaken};

@@ -54,7 +54,7 @@ fn digit_in(request: &Message) -> Option<Digit> {
 
 /// Queues a digit from the media engine for the party on `to`.
 pub(crate) fn queue(core: &mut Core, to: MediaSide, digit: Digit) {
-    if crate::media::streaming::send_digit(core, to, digit) {
+    if super::streaming::send_digit(core, to, digit) {
         return;
     }
     if let Some(services) = core.media.services.as_mut().filter(|services| services.outgoing_digits.len() < MAX_WAITING)

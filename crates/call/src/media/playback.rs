@@ -1,7 +1,7 @@
 //! What the media engine plays to a party: announcements, ringback, music on hold and the low-balance warning.
 
 use crate::context::Env;
-use crate::effect::{Effect, MediaSide, Point};
+use crate::effect::{Effect, MediaSide, Point, StreamRequest};
 use crate::media::player::{Cue, MARGIN};
 use crate::media::services::{Profile, Services};
 use crate::media::{Codecs, Media, Way, local_sdp};
@@ -80,6 +80,22 @@ impl Media {
     /// Whether the local party on side `from` has a prompt that is not over.
     pub(crate) fn has_prompt(&self, from: MediaSide) -> bool {
         self.services.as_ref().is_some_and(|services| services.profile(from).announcement.is_some())
+    }
+
+    /// The side and the attempt number of the leg whose stream is running.
+    pub(crate) fn stream(&self) -> Option<(MediaSide, u32)> {
+        self.services.as_ref()?.player.stream
+    }
+
+    /// Sets the leg whose stream should be running, and stops any other. Returns `true` if it must be started now.
+    pub(crate) fn set_stream(&mut self, out: &mut VecDeque<Effect>, leg: Option<(MediaSide, u32)>) -> bool {
+        let Some(services) = self.services.as_deref_mut() else { return false };
+        let leg = leg.filter(|_| services.player.has_audio);
+        let previous = std::mem::replace(&mut services.player.stream, leg);
+        if previous.is_some() && previous != leg {
+            out.push_back(Effect::Stream(Box::new(StreamRequest::Stop)));
+        }
+        leg.is_some() && previous != leg
     }
 
     /// When [`Self::update_playback`] is due.

@@ -14,23 +14,17 @@ use model::Trunk;
 
 /// Starts or stops the stream as the state of the call requires. `call` is `None` unless the call is established.
 pub(crate) fn update(core: &mut Core, call: Option<&Connected>) {
-    let Some(services) = core.media.services.as_deref_mut() else { return };
+    if core.media.services.is_none() {
+        return;
+    }
     let call = call.filter(|_| !core.onward.as_ref().is_some_and(|onward| onward.is_under_way()));
     let of_side = |side: MediaSide| {
         let callee = call?.callee_of(side)?;
         Some((side, callee, callee.trunk.strip_prefix(Trunk::STREAM)?))
     };
-    let player = &mut services.player;
-    let wanted = of_side(MediaSide::B).or_else(|| of_side(MediaSide::A)).filter(|_| player.has_audio);
-    let leg = wanted.map(|(side, callee, _)| (side, callee.attempt));
-    let previous = std::mem::replace(&mut player.stream, leg);
-    if previous == leg {
-        return;
-    }
-    if previous.is_some() {
-        core.out.push_back(Effect::Stream(Box::new(StreamRequest::Stop)));
-    }
-    if let Some((side, callee, name)) = wanted {
+    let wanted = of_side(MediaSide::B).or_else(|| of_side(MediaSide::A));
+    let is_new = core.media.set_stream(&mut core.out, wanted.map(|(side, callee, _)| (side, callee.attempt)));
+    if let Some((side, callee, name)) = wanted.filter(|_| is_new) {
         let is_withheld = core.caller.as_ref().is_none_or(|caller| caller.hidden);
         core.out.push_back(Effect::Stream(Box::new(StreamRequest::Start(StreamStart {
             name: name.into(),
@@ -45,7 +39,7 @@ pub(crate) fn update(core: &mut Core, call: Option<&Connected>) {
 
 /// Handles the end of the stream of `attempt`, unless the call has stopped that stream itself.
 pub(crate) fn on_end(core: &mut Core, env: &Env<'_>, attempt: u32, end: StreamEnd) -> Option<Event> {
-    leg(core).filter(|(_, running)| *running == attempt)?;
+    core.media.stream().filter(|(_, running)| *running == attempt)?;
     let reason = match end {
         StreamEnd::Finished => "stream ended",
         StreamEnd::Deleted => "stream deleted",
@@ -59,14 +53,9 @@ pub(crate) fn on_end(core: &mut Core, env: &Env<'_>, attempt: u32, end: StreamEn
     Some(Event::Hangup { reason })
 }
 
-/// The side and the attempt number of the running stream's leg.
-fn leg(core: &Core) -> Option<(MediaSide, u32)> {
-    core.media.services.as_ref()?.player.stream
-}
-
 /// Passes a digit for the party on `to` to its stream. Returns `false` if that party is not a stream.
 pub(crate) fn send_digit(core: &mut Core, to: MediaSide, digit: Digit) -> bool {
-    let key = digit.key().filter(|_| leg(core).is_some_and(|(side, _)| side == to));
+    let key = digit.key().filter(|_| core.media.stream().is_some_and(|(side, _)| side == to));
     core.out.extend(key.map(|key| Effect::Stream(Box::new(StreamRequest::Digit(key)))));
     key.is_some()
 }
