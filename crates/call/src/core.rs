@@ -13,6 +13,7 @@ pub(crate) mod peer;
 pub(crate) mod pending;
 pub(crate) mod recovery;
 pub(crate) mod resources;
+pub(crate) mod siprec;
 pub(crate) mod transactions;
 pub(crate) mod trunk_rules;
 
@@ -110,7 +111,7 @@ pub(crate) struct Core {
     /// What is needed to send the call onward, while one party is a menu or a stream.
     pub(crate) onward: Option<Box<Onward>>,
     /// The session with an external recorder.
-    pub(crate) siprec: Option<Box<crate::siprec::Session>>,
+    pub(crate) siprec: Option<Box<siprec::Session>>,
     /// The leg that was replaced while processing the current input, and its side.
     pub(crate) replaced: Option<(MediaSide, Box<Leg>)>,
     /// An event with an SDP offer, deferred until the relay ports for that offer are allocated.

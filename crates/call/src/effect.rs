@@ -1,5 +1,7 @@
 //! All effects that a call can ask its driver to execute, in order.
 
+pub mod siprec;
+
 use crate::note::Note;
 use crate::record::Record;
 use crate::rejection::SetupResult;
@@ -124,7 +126,7 @@ pub enum Effect {
         accounts: Vec<String>,
     },
     /// Act for the session with an external recorder. May be answered by [`crate::Input::Siprec`].
-    Siprec(Box<crate::siprec::Request>),
+    Siprec(Box<siprec::Request>),
     /// Exchange the call's audio with a WebSocket service. [`crate::Input::Stream`] reports when that cannot continue.
     Stream(Box<StreamRequest>),
     /// Release the relay's ports. Answered by [`crate::Input::MediaFreed`].

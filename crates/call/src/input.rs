@@ -120,7 +120,7 @@ pub enum Input {
     /// A part of the recording could not be stored.
     RecordingLost,
     /// Answers [`crate::Effect::Siprec`].
-    Siprec(Box<crate::siprec::Reply>),
+    Siprec(Box<SiprecReply>),
     /// The service of a stream ([`crate::Effect::Stream`]) no longer takes part in the call.
     Stream {
         /// The number of the attempt that led to the stream.
@@ -158,6 +158,17 @@ pub enum StreamEnd {
     Unreachable(model::Destination),
     /// The stream is no longer in the tables.
     Deleted,
+}
+
+/// The driver's answer to a [`crate::Effect::Siprec`].
+#[derive(Clone, Debug)]
+pub enum SiprecReply {
+    /// The recorder's next hops, best first; empty if none is known to work.
+    Located(Vec<Hop>),
+    /// The RTP address of each stream for our SDP; `None` if no ports were free.
+    Opened(Option<[SocketAddr; 2]>),
+    /// The destination rules do not allow media to an address in the recorder's SDP.
+    Forbidden,
 }
 
 /// Why a channel request was refused.

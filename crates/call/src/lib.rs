@@ -17,7 +17,6 @@ pub mod note;
 pub mod preview;
 pub mod record;
 pub mod rejection;
-pub mod siprec;
 pub mod tail;
 
 mod call;
@@ -38,6 +37,7 @@ mod receive;
 mod records;
 mod settings;
 mod setup;
+mod siprec;
 mod state;
 mod summary;
 mod takeover;

@@ -15,147 +15,23 @@ pub(crate) use stored::{StoredSiprec, take_over};
 use crate::context::Env;
 use crate::core::Core;
 use crate::core::event::{Event, Loss};
-use crate::core::leg::Leg;
+use crate::core::siprec::{Answer, Awaited, Origin, Participants, Session, Streams};
+use crate::effect::siprec::{Failure, Request};
 use crate::effect::{Effect, Point};
-use crate::input::Hop;
+use crate::input::SiprecReply as Reply;
 use crate::media::NOT_RECORDED;
 use clock::Instant;
-use model::{Name, Trunk};
-use participants::Participants;
+use model::Trunk;
 use sip::{Flow, Message};
-use srtp::Keys;
 use std::collections::VecDeque;
-use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
-use streams::{Accepted, Origin, Streams};
+use streams::Accepted;
 
 /// The interval of the OPTIONS requests that check an established session. RTP does not show that a recorder has died.
 const PROBE_INTERVAL: Duration = Duration::from_secs(20);
 /// The longest pause between attempts to reach a recorder.
 const LONGEST_PAUSE: Duration = Duration::from_secs(30);
-
-/// What a recording session asks of the driver.
-#[derive(Clone, Debug)]
-pub enum Request {
-    /// Resolve the recorder's gateways. Answered by [`Reply::Located`].
-    Locate {
-        /// The recorder's trunk.
-        trunk: Arc<Trunk>,
-        /// The seed for the weighted shuffle of its gateways.
-        seed: u64,
-    },
-    /// Allocate ports for both streams, instead of any earlier ones. Answered by [`Reply::Opened`]. The ports are
-    /// released with the call's own at the latest.
-    Open {
-        /// The recorder's address, which selects the local one.
-        peer: IpAddr,
-        /// The SRTP keys that are offered for each stream.
-        keys: Option<[Keys; 2]>,
-    },
-    /// Set the destinations of the streams. May be answered by [`Reply::Forbidden`].
-    Aim {
-        /// The recorder's SIP address.
-        host: IpAddr,
-        /// Where the audio of legs A and B goes; `None` stops a stream.
-        targets: [Option<Target>; 2],
-    },
-    /// Stop both streams and release their ports.
-    Close,
-    /// Count and log that a session has started or failed.
-    Report {
-        /// The name of the recorder's trunk.
-        recorder: Name,
-        /// Why the session failed; `None` if it has started.
-        failure: Option<Failure>,
-    },
-}
-
-/// The driver's answer to a [`Request`].
-#[derive(Clone, Debug)]
-pub enum Reply {
-    /// The recorder's next hops, best first; empty if none is known to work.
-    Located(Vec<Hop>),
-    /// The RTP address of each stream for our SDP; `None` if no ports were free.
-    Opened(Option<[SocketAddr; 2]>),
-    /// The destination rules do not allow media to an address in the recorder's SDP.
-    Forbidden,
-}
-
-/// The destination and format of one stream.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Target {
-    /// The RTP destination.
-    pub rtp: SocketAddr,
-    /// The RTCP destination.
-    pub rtcp: SocketAddr,
-    /// The codec and its payload type.
-    pub encoding: engine::Encoding,
-    /// Whether the packets are protected with the offered keys.
-    pub is_encrypted: bool,
-}
-
-/// Why a recording session could not be established, or has ended before its call.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Failure {
-    /// The recorder has no gateway that could be sent the request.
-    Unreachable,
-    /// The recorder did not respond in time.
-    Timeout,
-    /// The recorder responded with this status.
-    Rejected(u16),
-    /// The streams cannot be sent: no ports, no common codec, no encryption, or a forbidden address.
-    Media,
-    /// The recorder sent BYE.
-    Ended,
-}
-
-impl Failure {
-    /// The `result` label in metrics.
-    #[must_use]
-    pub const fn label(self) -> &'static str {
-        match self {
-            Self::Unreachable => "unreachable",
-            Self::Timeout => "timeout",
-            Self::Rejected(_) => "rejected",
-            Self::Media => "media",
-            Self::Ended => "ended",
-        }
-    }
-}
-
-/// What a session is waiting for before it can take its next step.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Awaited {
-    /// The time in [`Session::due`].
-    Time,
-    Hops,
-    Ports,
-    /// The final response to the request of this client transaction, until [`Session::due`].
-    Response(u32),
-}
-
-/// The recording session of an answered call, including the attempts to establish it.
-#[derive(Clone, Debug)]
-pub(crate) struct Session {
-    trunk: Arc<Trunk>,
-    participants: Participants,
-    /// The hops of the current attempt that have not failed yet.
-    hops: VecDeque<Hop>,
-    /// The established dialog.
-    pub(crate) leg: Option<Leg>,
-    origin: Origin,
-    streams: Option<Streams>,
-    awaited: Awaited,
-    due: Instant,
-    is_paused: bool,
-    /// The recorder has not been sent the current ports, direction or participants.
-    is_outdated: bool,
-    /// The failures since the recorder last answered a probe.
-    failures: u32,
-    /// Our 2xx to the recorder's re-INVITE, until its ACK.
-    answer: Option<server::Answer>,
-}
 
 /// Runs `act` on the call's session, if it has one.
 fn with_session(core: &mut Core, act: impl FnOnce(&mut Session, &mut Core)) {
@@ -182,7 +58,7 @@ pub(crate) fn poll_timeout(core: &Core) -> Option<Instant> {
         Awaited::Response(_) => true,
         Awaited::Hops | Awaited::Ports => false,
     };
-    let answer = session.answer.as_ref().and_then(server::Answer::poll_timeout);
+    let answer = session.answer.as_ref().and_then(Answer::poll_timeout);
     is_timed.then_some(session.due).into_iter().chain(answer).min()
 }
 

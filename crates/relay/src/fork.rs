@@ -3,34 +3,14 @@
 //! The streams are a listener of the session, so they run on its engine worker and end with it. Their sockets are never
 //! read.
 
-use crate::handle::Handle;
+use crate::handle::{ForkTargets, Handle};
 use crate::slots::Endpoint;
-use crate::{Error, Purpose, SessionId};
-use engine::{Encoding, Frame, Output};
-use parking_lot::Mutex;
-use rustc_hash::FxHashMap;
+use crate::{Error, ForkTarget, Purpose, SessionId};
+use engine::{Frame, Output};
 use srtp::{Keys, Sealer};
 use std::hash::{BuildHasher, RandomState};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-
-/// The destination and format of one forked stream.
-#[derive(Clone, Copy, Debug)]
-pub struct ForkTarget {
-    /// The RTP destination and the RTCP destination.
-    pub addresses: [SocketAddr; 2],
-    /// The codec and its payload type.
-    pub encoding: Encoding,
-    /// Whether the packets are protected with the stream's keys. Without keys, nothing is sent then.
-    pub is_encrypted: bool,
-}
-
-/// The targets of both streams, which the call sets and the engine worker reads.
-type Targets = Arc<Mutex<[Option<ForkTarget>; 2]>>;
-
-/// The targets of every session that has forked streams.
-#[derive(Default)]
-pub(crate) struct Forks(Mutex<FxHashMap<SessionId, Targets>>);
 
 struct Stream {
     endpoint: Endpoint,
@@ -43,7 +23,7 @@ struct Forked {
     handle: Handle,
     id: SessionId,
     streams: Vec<Stream>,
-    targets: Targets,
+    targets: ForkTargets,
     packet: Vec<u8>,
 }
 
@@ -61,8 +41,8 @@ impl Handle {
             fork: engine::Fork::new(leg, RandomState::new().hash_one((id, leg))),
             sealer: keys.map(|keys| Sealer::new(&keys[leg])),
         };
-        let (streams, targets) = (endpoints.enumerate().map(stream).collect(), Targets::default());
-        self.shared.forks.0.lock().insert(id, Arc::clone(&targets));
+        let (streams, targets) = (endpoints.enumerate().map(stream).collect(), ForkTargets::default());
+        self.shared.forks.lock().insert(id, Arc::clone(&targets));
         let mut forked = Forked { handle: self.clone(), id, streams, targets, packet: Vec::new() };
         self.listen(id, Purpose::Siprec, Some(Box::new(move |frame| forked.send(frame))));
         Ok(local)
@@ -70,7 +50,7 @@ impl Handle {
 
     /// Sets where the audio of legs A and B is sent; `None` stops a stream.
     pub fn aim_fork(&self, id: SessionId, targets: [Option<ForkTarget>; 2]) {
-        if let Some(known) = self.shared.forks.0.lock().get(&id) {
+        if let Some(known) = self.shared.forks.lock().get(&id) {
             *known.lock() = targets;
         }
     }
@@ -117,7 +97,7 @@ impl Drop for Forked {
     fn drop(&mut self) {
         let shared = &self.handle.shared;
         shared.give_back(self.streams.drain(..).map(|stream| stream.endpoint));
-        let mut forks = shared.forks.0.lock();
+        let mut forks = shared.forks.lock();
         // The session may have newer streams already.
         if forks.get(&self.id).is_some_and(|targets| Arc::ptr_eq(targets, &self.targets)) {
             forks.remove(&self.id);

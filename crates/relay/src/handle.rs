@@ -3,7 +3,6 @@
 use crate::command::{Change, Changes, Command, Found, Opening, Queue};
 use crate::counters::{Counters, Gauges};
 use crate::event::{Event, Events, Tap};
-use crate::fork::Forks;
 use crate::interfaces::Faces;
 use crate::null_relay::{Pairs, Still, StillSession};
 use crate::port_pool::{Pair, PortPool};
@@ -11,7 +10,9 @@ use crate::session::MAX_STREAMS;
 use crate::slots::{Endpoint, Endpoints};
 use crate::socket::open_pair;
 use crate::sys::reserve_descriptors;
-use crate::{EngineCommand, Error, Listener, Options, Port, Purpose, Remote, SessionId, Side, Update, strays};
+use crate::{
+    EngineCommand, Error, ForkTarget, Listener, Options, Port, Purpose, Remote, SessionId, Side, Update, strays,
+};
 use dtls::Identity;
 use engine::Budget;
 use parking_lot::Mutex;
@@ -41,6 +42,9 @@ pub type Ports = SmallVec<[[SocketAddr; 2]; 1]>;
 /// The newly allocated port pair or sockets for each side of each stream; `None` where the existing ones are kept.
 type Taken<T> = SmallVec<[[Option<T>; 2]; 1]>;
 
+/// The targets of a session's forked streams, which the call sets and the engine worker reads.
+pub(crate) type ForkTargets = Arc<Mutex<[Option<ForkTarget>; 2]>>;
+
 /// State shared between one worker and the handle.
 pub(crate) struct ShardState {
     pub(crate) queue: Queue,
@@ -58,7 +62,8 @@ pub(crate) struct Shared {
     pub(crate) pool: Mutex<PortPool>,
     /// The relay workers, followed by the engine workers.
     pub(crate) shards: Vec<ShardState>,
-    pub(crate) forks: Forks,
+    /// The sessions that have streams to an external recorder.
+    pub(crate) forks: Mutex<FxHashMap<SessionId, ForkTargets>>,
     sequence: AtomicU64,
     exhausted: AtomicU64,
     /// The null relay, which forwards nothing and replaces the worker threads in simulations.
@@ -101,7 +106,7 @@ impl Handle {
                 pool.put_last(&strays);
             }
         }
-        let (pool, forks) = (Mutex::new(pool), Forks::default());
+        let (pool, forks) = (Mutex::new(pool), Mutex::default());
         let (sequence, exhausted) = (AtomicU64::new(0), AtomicU64::new(0));
         let still = options.still.then(Still::default);
         Ok(Self { shared: Arc::new(Shared { options, faces, pool, shards, forks, sequence, exhausted, still }) })

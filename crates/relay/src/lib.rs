@@ -36,12 +36,12 @@ mod worker;
 pub use counters::Gauges;
 pub use error::Error;
 pub use event::{Event, Events, Rtcp, SideStats, Stats, Tap};
-pub use fork::ForkTarget;
 pub use handle::{Allocation, Handle, Ports};
 pub use interfaces::Network;
 pub use listeners::{Listener, Purpose};
 pub use media::{
-    Component, EngineCommand, Payload, PayloadKind, Port, Protection, Protocol, Remote, SessionId, Side, Stage, Update,
+    Component, EngineCommand, ForkTarget, Payload, PayloadKind, Port, Protection, Protocol, Remote, SessionId, Side,
+    Stage, Update,
 };
 pub use null_relay::StillSession;
 pub use options::{Options, monotonic};

@@ -227,6 +227,17 @@ impl Update {
     }
 }
 
+/// The destination and format of one forked stream.
+#[derive(Clone, Copy, Debug)]
+pub struct ForkTarget {
+    /// The RTP destination and the RTCP destination.
+    pub addresses: [SocketAddr; 2],
+    /// The codec and its payload type.
+    pub encoding: engine::Encoding,
+    /// Whether the packets are protected with the stream's keys. Without keys, nothing is sent then.
+    pub is_encrypted: bool,
+}
+
 /// A request to a session's media engine.
 #[derive(Clone, Debug)]
 pub enum EngineCommand {

@@ -144,7 +144,7 @@ pub struct Node {
     /// The accounts of each recording that was started.
     pub recordings: Vec<Vec<String>>,
     /// Requests of recording sessions, in order.
-    pub siprec: Vec<call::siprec::Request>,
+    pub siprec: Vec<call::effect::siprec::Request>,
     /// Requests about the call's stream, in order.
     pub streams: Vec<call::effect::StreamRequest>,
     /// Gateway outcomes.

@@ -1,14 +1,15 @@
 //! Our requests to the recorder, and their responses.
 
-use super::streams::Origin;
-use super::{Awaited, Failure, PROBE_INTERVAL, Request, Session, ask};
+use super::{PROBE_INTERVAL, ask};
 use crate::context::Env;
 use crate::core::Core;
 use crate::core::credentials::Credentials;
 use crate::core::event::Loss;
 use crate::core::leg::Leg;
+use crate::core::siprec::{Awaited, Origin, Session};
 use crate::core::transactions::{Acked, Client, Purpose};
 use crate::dialog::abandoned_invite;
+use crate::effect::siprec::{Failure, Request};
 use crate::effect::{Effect, MediaSide, Outcome, Point};
 use crate::message::topology_hiding::home;
 use bytes::Bytes;

@@ -5,6 +5,7 @@
 
 use crate::core::Core;
 use crate::core::leg::Leg;
+use crate::core::siprec::{Participant, Participants};
 use crate::id::CallId;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -15,34 +16,6 @@ use sip::recording::{self, Metadata};
 
 /// The URI of a party whose identity is withheld (RFC 3323 §4.1.1.3).
 const ANONYMOUS: &str = "sip:anonymous@anonymous.invalid";
-
-/// The parties of a call. It is stored in checkpoints as it is.
-#[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct Participants {
-    /// When the recording began, in milliseconds since the Unix epoch.
-    #[prost(uint64, tag = "1")]
-    started_ms: u64,
-    /// The present party of each side, and at most one that it has replaced.
-    #[prost(message, repeated, tag = "2")]
-    all: Vec<Participant>,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-struct Participant {
-    /// Our tag in the party's dialog.
-    #[prost(string, tag = "1")]
-    tag: String,
-    #[prost(uint32, tag = "2")]
-    side: u32,
-    #[prost(string, tag = "3")]
-    aor: String,
-    #[prost(string, tag = "4")]
-    name: String,
-    #[prost(uint64, tag = "5")]
-    joined_ms: u64,
-    #[prost(uint64, optional, tag = "6")]
-    left_ms: Option<u64>,
-}
 
 impl Participants {
     /// Notes the parties that have joined the call, and returns whether there are any. A withheld caller is named only

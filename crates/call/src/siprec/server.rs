@@ -1,23 +1,15 @@
 //! The recorder's requests: BYE, a new offer that moves or pauses the streams, and a request for the metadata.
 
 use super::client::ALLOW;
-use super::{Awaited, Failure, Session};
 use crate::context::Env;
 use crate::core::Core;
+use crate::core::siprec::{Answer, Awaited, Session};
 use crate::effect::MediaSide;
+use crate::effect::siprec::Failure;
 use clock::Instant;
 use sip::transaction::{Action, AnswerRetransmit};
-use sip::{Flow, Message, Method, Name, Outline, recording};
+use sip::{Flow, Message, Method, Name, recording};
 use std::sync::Arc;
-
-/// A 2xx to a re-INVITE. It is not in [`crate::core::transactions::Transactions::answers`], where a missing ACK would
-/// end the call.
-#[derive(Clone, Debug)]
-pub(super) struct Answer {
-    machine: AnswerRetransmit,
-    outline: Outline,
-    to: Flow,
-}
 
 impl Answer {
     pub(super) fn poll_timeout(&self) -> Option<Instant> {

@@ -1,15 +1,11 @@
 //! A recording session in a checkpoint, and its move to the node that takes the call over.
 
-use super::participants::Participants;
-use super::streams::Origin;
-use super::{Session, with_session};
+use super::with_session;
 use crate::context::Env;
 use crate::core::Core;
-use crate::takeover::checkpoint::leg_part;
-use crate::takeover::restore::restore_leg;
-use clock::Now;
+use crate::core::leg::Leg;
+use crate::core::siprec::{Origin, Participants, Session};
 use sip::dialog::TAKEOVER_GAP;
-use std::time::Duration;
 
 /// The replicated part of a [`Session`]. Ports and keys belong to one node, which sends its own in a re-INVITE.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -19,7 +15,7 @@ pub(crate) struct StoredSiprec {
     recorder: String,
     #[prost(message, required, tag = "2")]
     participants: Participants,
-    /// The established dialog, encoded like the call's own legs.
+    /// The established dialog, its flow and whether that is pinned, in postcard.
     #[prost(bytes = "vec", optional, tag = "3")]
     leg: Option<Vec<u8>>,
     #[prost(uint32, tag = "4")]
@@ -29,20 +25,32 @@ pub(crate) struct StoredSiprec {
 }
 
 impl StoredSiprec {
-    pub(crate) fn of(session: &Session, now: Now) -> Self {
+    pub(crate) fn of(session: &Session) -> Self {
+        let encoded = |leg: &Leg| postcard::to_allocvec(&(&leg.dialog, leg.flow, leg.pinned)).ok();
         Self {
             recorder: session.trunk.name.to_string(),
             participants: session.participants.clone(),
-            leg: session.leg.as_ref().and_then(|leg| postcard::to_allocvec(&leg_part(leg, now)).ok()),
+            leg: session.leg.as_ref().and_then(encoded),
             sdp_id: session.origin.id,
             sdp_version: session.origin.version,
         }
     }
 
     pub(crate) fn restore(self, env: &Env<'_>) -> Session {
-        let part = self.leg.and_then(|bytes| postcard::from_bytes(&bytes).ok());
+        let leg = |(dialog, flow, pinned)| Leg {
+            dialog,
+            flow,
+            previous: None,
+            pinned,
+            timer: None,
+            timer_since: env.now.mono,
+            updates: false,
+            unanswered: 0,
+            attempt: 0,
+            gone: false,
+        };
         Session {
-            leg: part.map(|part| restore_leg(part, Duration::ZERO, env.now.mono)),
+            leg: self.leg.and_then(|bytes| postcard::from_bytes(&bytes).ok()).map(leg),
             origin: Origin { id: self.sdp_id, version: self.sdp_version },
             ..Session::new(env, &self.recorder, self.participants)
         }

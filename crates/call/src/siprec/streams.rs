@@ -1,14 +1,15 @@
 //! The SDP of a recording session: two send-only audio streams, labelled 1 for leg A and 2 for leg B (RFC 7866 §7.1).
 
-use super::Target;
 use crate::context::Env;
 use crate::core::Core;
 use crate::core::encryption::is_read;
+use crate::core::siprec::{Origin, Streams};
+use crate::effect::siprec::Target;
 use engine::{Codec, Encoding};
 use model::{Srtp, Trunk};
 use sip::Transport;
 use sip::sdp::{Direction, Media, Session};
-use srtp::{Keys, Suite};
+use srtp::Suite;
 use std::fmt::Write as _;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
@@ -18,27 +19,10 @@ const CODECS: [Codec; 2] = [Codec::Pcma, Codec::Pcmu];
 const SUITE: Suite = Suite::AesCm128HmacSha1_80;
 const PTIME_MS: u16 = 20;
 
-/// The session ID and the last version in the `o=` line of our SDP.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Origin {
-    pub(super) id: u32,
-    pub(super) version: u32,
-}
-
 impl Origin {
     pub(super) const fn new(seed: u64) -> Self {
         Self { id: seed as u32, version: 0 }
     }
-}
-
-/// Our end of both streams, on this node.
-#[derive(Clone, Debug)]
-pub(super) struct Streams {
-    pub(super) ports: [SocketAddr; 2],
-    /// A node that takes over draws new keys, so that no key stream is used twice.
-    pub(super) keys: Option<[Keys; 2]>,
-    requires_srtp: bool,
-    codecs: Vec<Codec>,
 }
 
 /// A stream as the recorder's SDP accepts it.

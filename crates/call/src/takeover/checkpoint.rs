@@ -163,7 +163,7 @@ fn snapshot(core: &Core, state: &State, moving: Option<&Moving>, now: Now) -> Op
             signed,
             other_signed,
             findings: caller.findings.clone(),
-            siprec: core.siprec.as_ref().map(|session| Box::new(StoredSiprec::of(session, now))),
+            siprec: core.siprec.as_ref().map(|session| Box::new(StoredSiprec::of(session))),
         },
     })
 }
@@ -292,7 +292,7 @@ fn target_part(target: &Target) -> TargetPart {
     }
 }
 
-pub(crate) fn leg_part(leg: &Leg, now: Now) -> LegPart {
+fn leg_part(leg: &Leg, now: Now) -> LegPart {
     LegPart {
         dialog: leg.dialog.clone(),
         flow: leg.flow,

@@ -1,6 +1,6 @@
 //! The recording session with an external recorder (SIPREC).
 
-use call::siprec::{Failure, Request, Target};
+use call::effect::siprec::{Failure, Request, Target};
 use sip::multipart::Multipart;
 use sip::{Message, Method, Name};
 use std::time::Duration;

@@ -3,7 +3,8 @@
 use super::Node;
 use call::Input;
 use call::effect::AttemptFlags;
-use call::siprec::{Reply, Request};
+use call::effect::siprec::Request;
+use call::input::SiprecReply as Reply;
 use routing::Target;
 use std::net::SocketAddr;
 
