@@ -107,17 +107,15 @@ impl Call {
                 Some(Event::MediaFreed(stats))
             }
             Input::MediaSecured { side, stream, ours, theirs } => {
-                if core.media.note_keys(side, stream, [ours, theirs]) {
-                    core.out.push_back(Effect::Checkpoint(Point::C4));
-                }
+                let has_changed = core.media.note_keys(side, stream, [ours, theirs]);
+                core.out.extend(has_changed.then_some(Effect::Checkpoint(Point::C4)));
                 None
             }
             Input::MediaRenews { side, .. } => self.renew_keys(side, now),
             Input::MediaInsecure { reason, .. } => Some(Event::Hangup { reason }),
             Input::MediaProgress { side, stream, progress } => {
-                if core.media.note_progress(side, stream, *progress) {
-                    core.out.push_back(Effect::Checkpoint(Point::C4));
-                }
+                let has_changed = core.media.note_progress(side, stream, *progress);
+                core.out.extend(has_changed.then_some(Effect::Checkpoint(Point::C4)));
                 None
             }
             Input::MediaDigit { to, digit } => self.on_digit(&env, to, digit),

@@ -388,7 +388,7 @@ fn assemble(
         messages: Arc::default(),
     });
     let clients = Arc::new(Clients::new(Arc::clone(&outlet), Arc::clone(&contexts)));
-    let kept = Arc::new(Store::default());
+    let (kept, stall) = (Arc::new(Store::default()), Arc::new(Stall::default()));
     let asking = (Arc::clone(&clients), resolver.clone());
     let trunks = Arc::new(Trunks::new(tables.clone(), Arc::clone(&cluster), Arc::clone(&kept), asking));
     let registrar = Arc::new(Registrar {
@@ -400,7 +400,6 @@ fn assemble(
     let credit = Arc::new(Credit::new(tables.clone(), Arc::clone(&cluster)));
     let collectors = (options.hep.clone().map(hep::Queue::new), options.otlp.clone().map(otlp::Queue::new));
     let traces = Arc::new(Traces::new(options.ladder, collectors.0, collectors.1));
-    let feed = Arc::clone(&contacts.feed);
     let (clear_keys, clips, recordings) = (options.clear_keys, Arc::default(), Arc::default());
     let media = Media { relay: relay.clone(), resolver: resolver.clone(), guard, clear_keys, clips, recordings };
     let effects = CallEffects {
@@ -413,35 +412,33 @@ fn assemble(
         media,
         credit: Arc::clone(&credit),
         records: cdr.clone(),
-        feed: Arc::clone(&feed),
+        feed: Arc::clone(&contacts.feed),
         fraud: Arc::new(crate::fraud_feed::FraudFeed::new(tables.clone())),
         deliveries: crate::cluster::deliveries::Deliveries::default(),
         repositories: crate::repositories::Repositories::new(options.stir.clone()),
         traces: Arc::clone(&traces),
     };
-    let stall = Arc::new(Stall::default());
     let calls = Arc::new(Calls::new(CALLS, contexts, Arc::new(effects), (kept, Arc::clone(&stall))));
     let registrations = Registrations::new(registrar);
     let dispatcher = Arc::new(Dispatcher::new(Arc::clone(&calls), registrations.clone(), clients));
-    let messages = Arc::clone(&outlet.messages);
     let parts = Parts {
         fraud: Arc::clone(&calls.effects.fraud),
         test_calls: Arc::clone(&calls.contexts.test_calls),
         locals: Arc::clone(&calls.contexts.locals),
         auth: Arc::clone(&calls.contexts.auth),
+        feed: Arc::clone(&contacts.feed),
         calls,
         trunks,
         credit,
         contacts,
         registrations: registrations.clone(),
         cdr,
-        feed,
         traces,
         relay,
         tables,
         cluster,
         transports,
-        messages,
+        messages: Arc::clone(&outlet.messages),
         stall,
     };
     (Arc::new(parts), registrations, dispatcher)
