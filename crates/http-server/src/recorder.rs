@@ -15,7 +15,7 @@ pub(crate) const COUNTERS: &[(&str, &str)] = &[
     ("tandem_sip_rejected_total", "SIP messages dropped or rejected before call processing, by reason"),
     (
         "tandem_destinations_refused_total",
-        "SIP messages and media addresses refused because their destination is closed to peers",
+        "SIP messages, media addresses and stream connections refused because their destination is closed",
     ),
     ("tandem_takeover_calls_total", "Calls taken over from a failed node, by result"),
     (
