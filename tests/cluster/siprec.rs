@@ -243,3 +243,22 @@ fn an_encrypted_recording_session_continues_when_its_site_is_killed() {
     assert_eq!(keys.len(), 4, "each node has its own key for each stream");
     assert_eq!(recorder.received().requests.iter().map(Message::call_id).collect::<BTreeSet<_>>().len(), 1);
 }
+
+#[test]
+#[ignore = "waits for a gateway to be tried again: make cluster"]
+fn a_recorder_that_is_down_is_counted_and_joins_the_call_when_it_returns() {
+    let lab = Lab::shared();
+    let node = Node::start(&lab, &tables(&lab, ""));
+    let (caller, callee) = (party(&lab, CALLER, Pcma), party(&lab, CALLEE, Pcma));
+    assert_eq!(caller.call(&node.sip(), "4420123456"), 200);
+    let failures = |result: &str| node.metric("tandem_siprec_sessions_total", &format!("result=\"{result}\""));
+    wait_until("two attempts fail", WAIT, || failures("timeout") + failures("unreachable") >= 2.0);
+    assert!(node.log().contains("siprec: recording session failed"), "{}", node.log());
+    callee.wait_tone(tone_of(CALLER));
+
+    let (recorder, returned) = (Recorder::start(&lab), Instant::now());
+    wait_until("a new session", 5 * WAIT, || !recorder.bodies(Method::Invite).is_empty());
+    recorder.wait_for([CALLER, CALLEE]);
+    report(&format!("recording began {:.2?} after the recorder returned", returned.elapsed()));
+    assert_eq!(caller.hang_up(), 200);
+}

@@ -1,5 +1,6 @@
 //! The recording session with an external recorder (SIPREC).
 
+use call::Input;
 use call::effect::siprec::{Failure, Request, Target};
 use sip::multipart::Multipart;
 use sip::{Message, Method, Name};
@@ -144,6 +145,26 @@ fn takeover_moves_the_streams_within_the_dialog() {
         assert_eq!(metadata, before);
     }
     assert_eq!(reports(&world), [None]);
+    finish(world);
+}
+
+#[test]
+fn paused_session_stays_inactive_through_a_takeover() {
+    let mut world = calling([recorder(), recorder()]);
+    let inactive = |world: &mut World| {
+        world.run_for(SECOND * 5);
+        offered(&world.agents[RECORDER])[0].matches("a=inactive").count()
+    };
+    world.node.input(world.now, &mut world.net, 0, Input::PauseRecording(true));
+    assert_eq!(inactive(&mut world), 2);
+    world.fail_over(SECOND);
+    assert_eq!(inactive(&mut world), 2);
+    assert!(offered(&world.agents[RECORDER])[0].contains("192.0.2.101"));
+    // The recorder is changing the session at the same moment.
+    world.agents[RECORDER].script.busy = 1;
+    world.node.input(world.now, &mut world.net, 0, Input::PauseRecording(false));
+    assert_eq!((inactive(&mut world), reports(&world)), (0, vec![None]));
+    assert_eq!(world.agents[RECORDER].seen.acks, 4, "the rejected re-INVITE is repeated");
     finish(world);
 }
 
