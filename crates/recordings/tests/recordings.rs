@@ -28,8 +28,11 @@ fn feed(recorder: &mut Recorder, ms: Range<u64>, levels: [i16; 2], is_paused: bo
     }
 }
 
-/// The objects of nodes that each record these spans, with their levels and whether they are paused.
-fn objects(nodes: &[&[(Range<u64>, [i16; 2], bool)]]) -> BTreeMap<Name, Bytes> {
+/// A time span in milliseconds, with the level of each channel and whether it is paused.
+type Span = (Range<u64>, [i16; 2], bool);
+
+/// The objects of nodes that each record these spans.
+fn objects(nodes: &[&[Span]]) -> BTreeMap<Name, Bytes> {
     let (sender, emitted) = mpsc::channel::<Object>();
     for spans in nodes {
         let sender = sender.clone();

@@ -133,6 +133,7 @@ fn a_call_that_comes_from_another_node_has_its_root_here_and_the_answer_there() 
         egress_user: None,
         caller_out: Arc::default(),
         called_out: Arc::default(),
+        recording: None,
     };
     let queue = queue();
     let mut phases = Phases::taken_over(&summary(Some(20)), now(500), 7, Why::NodeLost);
