@@ -68,7 +68,9 @@ pub(super) fn bare(part: &str) -> &str {
 
 /// A set of table kinds.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Kinds(u16);
+pub(super) struct Kinds(u64);
+
+const _: () = assert!(DOCUMENT_KEYS.len() <= u64::BITS as usize, "each table needs a bit");
 
 impl Kinds {
     pub(super) const NONE: Self = Self(0);
@@ -82,13 +84,23 @@ impl Kinds {
     }
 }
 
-fn bit(name: &str) -> u16 {
+fn bit(name: &str) -> u64 {
     DOCUMENT_KEYS.iter().position(|known| *known == name).map_or(0, |at| 1 << at)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn every_table_has_its_own_bit() {
+        let mut kinds = Kinds::NONE;
+        for name in DOCUMENT_KEYS {
+            assert!(!kinds.has(name), "{name}");
+            kinds.add(name);
+            assert!(kinds.has(name), "{name}");
+        }
+    }
 
     #[test]
     fn headings_are_known_in_every_dress() {
