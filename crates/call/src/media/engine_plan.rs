@@ -20,6 +20,8 @@ pub(super) struct Audio {
     pub(super) transcoded: Option<String>,
     /// The party that the other has put on hold with music.
     pub(super) held: Option<MediaSide>,
+    /// Whether the parties of legs A and B accept audio from us.
+    pub(super) receives: [bool; 2],
     /// Whether relaying the packets unchanged would not do.
     needs_engine: bool,
 }
@@ -145,7 +147,8 @@ impl Media {
             plays || services.is_tapped() || differ || converts || has_info || (has_two_clocks && services.recodes());
         let is_paused = services.recording.as_ref().is_some_and(|recording| recording.is_paused());
         let plan = Plan { stream: u8::try_from(stream).ok()?, legs: [leg(0), leg(1)], is_paused };
-        Some(Audio { plan, transcoded, held, needs_engine })
+        let receives = legs.each_ref().map(|leg| leg.said.direction().receives() && leg.told.direction().sends());
+        Some(Audio { plan, transcoded, held, receives, needs_engine })
     }
 
     /// The audio of the negotiated session.

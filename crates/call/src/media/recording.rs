@@ -49,6 +49,8 @@ pub(crate) struct Recording {
     is_listening: bool,
     /// A party uses a codec that the engine cannot decode.
     pub(super) is_opaque: bool,
+    /// Whether the parties of legs A and B accept no audio at present, so that their notice must wait.
+    pub(super) is_deaf: [bool; 2],
     notice: Option<Notice>,
 }
 
@@ -56,7 +58,8 @@ pub(crate) struct Recording {
 #[derive(Clone, Copy, Debug)]
 enum Notice {
     StartsAt(Instant),
-    EndsAt(Instant),
+    /// With the parties that it is played to, as in [`StoredRecording::notified`].
+    EndsAt(Instant, u32),
 }
 
 /// The state of a recording that has started.
@@ -113,7 +116,13 @@ impl Recording {
 
     /// Whether other playback must wait for the notice.
     pub(super) fn awaits_notice(&self) -> bool {
-        self.stored.notice.is_some() && self.stored.notified != 0b11
+        self.stored.notice.is_some() && self.listeners().next().is_some()
+    }
+
+    /// The parties that have not heard the notice, and can hear it now.
+    fn listeners(&self) -> impl Iterator<Item = MediaSide> {
+        let is_due = |side: &MediaSide| self.stored.notified & 1 << side.index() == 0 && !self.is_deaf[side.index()];
+        [MediaSide::A, MediaSide::B].into_iter().filter(is_due)
     }
 
     fn update_notice(&mut self, out: &mut VecDeque<Effect>, env: &Env<'_>) {
@@ -123,19 +132,20 @@ impl Recording {
             Some(Notice::StartsAt(at)) if at <= now => {
                 let sound = self.stored.notice.as_deref().and_then(|name| env.view.tables().sound(name));
                 let sound = sound.unwrap_or_default();
-                self.notice = Some(Notice::EndsAt(now + sound.duration()));
-                for to in [MediaSide::A, MediaSide::B] {
-                    if self.stored.notified & 1 << to.index() == 0 {
-                        let playback = Playback { sound: sound.clone(), offset: Duration::ZERO, repeats: false };
-                        out.push_back(Effect::Engine(Box::new(EngineRequest::Play { to, playback: Some(playback) })));
-                    }
+                let mut parties = 0;
+                for to in self.listeners() {
+                    parties |= 1 << to.index();
+                    let playback = Playback { sound: sound.clone(), offset: Duration::ZERO, repeats: false };
+                    out.push_back(Effect::Engine(Box::new(EngineRequest::Play { to, playback: Some(playback) })));
                 }
+                self.notice = Some(Notice::EndsAt(now + sound.duration(), parties));
             }
-            Some(Notice::EndsAt(at)) if at <= now => {
-                (self.notice, self.stored.notified) = (None, 0b11);
+            Some(Notice::EndsAt(at, parties)) if at <= now => {
+                self.stored.notified |= parties;
+                self.notice = self.awaits_notice().then_some(Notice::StartsAt(now + MARGIN));
                 out.push_back(Effect::Checkpoint(Point::C4));
             }
-            Some(Notice::StartsAt(_) | Notice::EndsAt(_)) => {}
+            Some(Notice::StartsAt(_) | Notice::EndsAt(..)) => {}
         }
     }
 }
@@ -222,7 +232,7 @@ impl Media {
 
     /// When [`Self::update_recording`] is due.
     pub(crate) fn recording_timeout(&self) -> Option<Instant> {
-        let (Notice::StartsAt(at) | Notice::EndsAt(at)) = self.services.as_ref()?.recording.as_ref()?.notice?;
+        let (Notice::StartsAt(at) | Notice::EndsAt(at, _)) = self.services.as_ref()?.recording.as_ref()?.notice?;
         Some(at)
     }
 

@@ -23,6 +23,7 @@ impl Media {
             services.player.follow(out, served.is_some(), served.as_ref().and_then(|audio| audio.held));
             if let Some(recording) = &mut services.recording {
                 recording.is_opaque = served.as_ref().is_some_and(|audio| audio.is_opaque());
+                recording.is_deaf = served.as_ref().map(|audio| audio.receives.map(|it| !it)).unwrap_or_default();
             }
             Self::configure_engine(out, served.as_ref());
         }

@@ -191,6 +191,9 @@ impl Session {
         }
         self.acknowledge(core, env, client, &request);
         let targets = self.accept(response).ok_or(Failure::Media)?;
+        if core.media.is_recording_required() && targets.iter().any(Option::is_none) {
+            return Err(Failure::Media);
+        }
         self.hops.clear();
         self.aim(core, &targets);
         if is_new {

@@ -251,6 +251,13 @@ fn info_digits_go_through_the_engine_in_both_directions() {
     end(world);
 }
 
+/// The parties that something was played to, in order.
+fn notified(world: &World) -> Vec<MediaSide> {
+    let listener =
+        |request: &EngineRequest| if let EngineRequest::Play { to, .. } = request { Some(*to) } else { None };
+    world.node.engine.iter().filter_map(listener).collect()
+}
+
 fn pause(world: &mut World, is_paused: bool) {
     world.node.input(world.now, &mut world.net, 0, Input::PauseRecording(is_paused));
 }
@@ -258,11 +265,6 @@ fn pause(world: &mut World, is_paused: bool) {
 #[test]
 fn paused_recording_stays_paused_through_transfer_and_takeover() {
     let mut world = talking(["", "record = true\nrecord_notice = 'low-balance'", ""], ["8"; 3]);
-    let notified = |world: &World| -> Vec<MediaSide> {
-        let listener =
-            |request: &EngineRequest| if let EngineRequest::Play { to, .. } = request { Some(*to) } else { None };
-        world.node.engine.iter().filter_map(listener).collect()
-    };
     world.run_for(SECOND * 4);
     pause(&mut world, true);
     world.act(1, |agent, now| agent.refer(now, "<sip:+4930123456@example.com>"));
@@ -279,6 +281,23 @@ fn paused_recording_stays_paused_through_transfer_and_takeover() {
     pause(&mut world, false);
     assert!(plan(&world).is_some_and(|plan| !plan.is_paused));
     assert!(end(world).node.rows.iter().all(|row| row.extension.is_recorded));
+}
+
+#[test]
+fn notice_waits_for_a_party_that_accepts_no_audio() {
+    let sending = Script { media: Some("m=audio 4000 RTP/AVP 8\r\na=sendonly\r\n"), ..Script::default() };
+    let mut world =
+        call(world(["", "record = true\nrecord_notice = 'low-balance'", ""], [speaking("8"), sending, speaking("8")]));
+    world.run_for(SECOND * 10);
+    assert_eq!(notified(&world), [MediaSide::A], "{}", world.trace());
+    world.act(1, |agent, now| {
+        agent.script.media = None;
+        let offer = agent.describe("sendrecv");
+        agent.request(now, "INVITE", "application/sdp", &offer);
+    });
+    world.run_for(SECOND * 10);
+    assert_eq!(notified(&world), [MediaSide::A, MediaSide::B], "{}", world.trace());
+    end(world);
 }
 
 #[test]
