@@ -1,10 +1,10 @@
 //! Measures the CPU time and delay of transcoding, compared with rtpengine in the same run, and the CPU time of
 //! announcements.
 
-use anyhow::Result;
+use anyhow::{Result, bail};
 use std::path::{Path, PathBuf};
 
-use crate::figure::{Figure, Limit, Spread};
+use crate::figure::{self, Figure, Limit, Spread};
 use crate::node::Node;
 use crate::signalling::ends;
 use crate::talk::{Parties, Talked, speech};
@@ -28,7 +28,7 @@ pub(crate) fn measure(options: &Options) -> Result<Vec<Figure>> {
     for (codec, calls, limit) in CODECS {
         let (mut ours, mut peers) = (Vec::new(), Vec::new());
         for _ in 0..options.repeat {
-            ours.push(through_node(options, binary.clone(), codec, calls)?);
+            ours.extend(through_node(options, binary.clone(), codec, calls)?);
             peers.extend(through_rtpengine(options, codec, calls)?);
         }
         let figure = |name, unit, value: fn(&Talked) -> f64, limit| {
@@ -41,6 +41,7 @@ pub(crate) fn measure(options: &Options) -> Result<Vec<Figure>> {
         ]);
     }
     let samples = (0..options.repeat).map(|_| announcements(options, binary.clone())).collect::<Result<Vec<_>>>()?;
+    let samples = Vec::from_iter(samples.into_iter().flatten());
     figures.push(Figure {
         name: format!("CPU of {ANNOUNCEMENTS} announcements"),
         unit: "% of a core",
@@ -50,6 +51,9 @@ pub(crate) fn measure(options: &Options) -> Result<Vec<Figure>> {
         pairs: None,
         limit: Limit::AtMost(100.0),
     });
+    if let Some(figure) = figures.iter().find(|figure| figure.ours.is_none()) {
+        bail!("{}: every sample lost audio\n{}", figure.name, figure::table(&figures));
+    }
     Ok(figures)
 }
 
@@ -61,7 +65,7 @@ pub(crate) fn measure_without(options: &Options) -> Result<Option<Figure>> {
 }
 
 /// Starts a node with these tables, and talks in its calls.
-fn talk(options: &Options, binary: PathBuf, tables: &str, codec: Option<&str>, calls: usize) -> Result<Talked> {
+fn talk(options: &Options, binary: PathBuf, tables: &str, codec: Option<&str>, calls: usize) -> Result<Option<Talked>> {
     let (folder, parties) = (tempfile::tempdir()?, Parties::bind()?);
     let node = Node::new(binary, folder.path(), options.core)?;
     let process = node.start()?;
@@ -69,16 +73,22 @@ fn talk(options: &Options, binary: PathBuf, tables: &str, codec: Option<&str>, c
     let targets = (0..calls).map(|call| parties.call(node.sip(), call, NUMBER, codec)).collect::<Result<Vec<_>>>()?;
     let talked = parties.talk(&process, &targets, options.seconds);
     process.kill();
-    talked
+    Ok(checked("tandem", codec.unwrap_or("announcement"), talked?))
 }
 
-fn through_node(options: &Options, binary: PathBuf, codec: &str, calls: usize) -> Result<Talked> {
+/// Reports a sample. It counts only if the audio arrived, since a switch that drops packets saves CPU time.
+fn checked(switch: &str, what: &str, talked: Talked) -> Option<Talked> {
+    eprintln!("  {switch}, {what}: {:.1} µs per 20 ms, {:.1} % delivered", talked.cpu_us, talked.delivered * 100.0);
+    (talked.delivered >= 0.98).then_some(talked)
+}
+
+fn through_node(options: &Options, binary: PathBuf, codec: &str, calls: usize) -> Result<Option<Talked>> {
     let transcodes = format!("name = \"out\"\ncodecs = [\"{codec}\"]\ntranscode = true\n");
     let tables = node::tables("relay", ends().0, ends().1).replacen("name = \"out\"\n", &transcodes, 1);
     talk(options, binary, &tables, Some(codec), calls)
 }
 
-/// `None` where rtpengine is not installed.
+/// Also `None` where rtpengine is not installed.
 fn through_rtpengine(options: &Options, codec: &str, calls: usize) -> Result<Option<Talked>> {
     let (folder, parties) = (tempfile::tempdir()?, Parties::bind()?);
     let Some((process, mut control)) = rtpengine::start(options.core, folder.path())? else { return Ok(None) };
@@ -86,11 +96,11 @@ fn through_rtpengine(options: &Options, codec: &str, calls: usize) -> Result<Opt
     let targets = (0..calls as u64).map(|call| control.transcode(call, media, codec)).collect::<Result<Vec<_>>>()?;
     let talked = parties.talk(&process, &targets, options.seconds);
     process.kill();
-    talked.map(Some)
+    Ok(checked("rtpengine", codec, talked?))
 }
 
 /// The percentage of a core that the announcements use, while their callers also send audio.
-fn announcements(options: &Options, binary: PathBuf) -> Result<f64> {
+fn announcements(options: &Options, binary: PathBuf) -> Result<Option<f64>> {
     let file = tempfile::NamedTempFile::new()?;
     write_speech(file.path(), options.seconds as usize + 30)?;
     let tables = format!(
@@ -99,7 +109,8 @@ fn announcements(options: &Options, binary: PathBuf) -> Result<f64> {
         node::tables("relay", ends().0, ends().1),
         file.path()
     );
-    Ok(talk(options, binary, &tables, None, ANNOUNCEMENTS)?.cpu_us * ANNOUNCEMENTS as f64 / 20_000.0 * 100.0)
+    Ok(talk(options, binary, &tables, None, ANNOUNCEMENTS)?
+        .map(|talked| talked.cpu_us * ANNOUNCEMENTS as f64 / 20_000.0 * 100.0))
 }
 
 /// Writes a WAV file of 16-bit mono samples at 8 kHz.

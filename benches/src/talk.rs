@@ -3,7 +3,7 @@
 //! The callers send PCMA. The callees return each packet as it is, so they support any codec. Each side has one socket
 //! for all its calls, which the switch's port tells apart.
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 use audio_codec::pcma::{PcmaDecoder, PcmaEncoder};
 use audio_codec::pcmu::PcmuDecoder;
 use audio_codec::{Decoder as _, Encoder as _};
@@ -16,6 +16,10 @@ use crate::signalling::ends;
 
 const PTIME: Duration = Duration::from_millis(20);
 const FRAME: usize = 160;
+/// The most packets that are sent without receiving any.
+const BURST: usize = 50;
+/// The longest wait before the sockets are read again.
+const POLL: Duration = Duration::from_micros(50);
 /// The time before the measurement starts.
 const SETTLE: Duration = Duration::from_secs(1);
 
@@ -54,6 +58,8 @@ pub(crate) fn media_address(sdp: &str) -> Result<SocketAddr> {
 pub(crate) struct Talked {
     /// The switch's CPU time per 20 ms of one call, in microseconds.
     pub(crate) cpu_us: f64,
+    /// The share of the expected audio that reached the callers.
+    pub(crate) delivered: f64,
     /// What the first caller sent and received, packet by packet.
     sent: Vec<Instant>,
     received: Vec<(Instant, Vec<u8>)>,
@@ -132,15 +138,12 @@ impl Parties {
     }
 
     /// Sends speech to each of `targets`, evenly spread over the packet time, and measures the switch for `seconds`.
-    ///
-    /// # Errors
-    /// The callers received less than 98 % of the audio.
     pub(crate) fn talk(&self, switch: &Process, targets: &[SocketAddr], seconds: u64) -> Result<Talked> {
         let samples = speech();
         let mut alaw = vec![0; samples.len()];
         PcmaEncoder::new().encode_into(&samples, &mut alaw).expect("one byte per sample");
         let frames = alaw.as_chunks::<FRAME>().0;
-        let mut talked = Talked { cpu_us: 0.0, sent: Vec::new(), received: Vec::new() };
+        let mut talked = Talked { cpu_us: 0.0, delivered: 0.0, sent: Vec::new(), received: Vec::new() };
         let (mut buffer, mut next, mut heard) = ([0; 2048], 0, 0);
         let (cpu, interval) = (switch.cpu_meter(), PTIME / targets.len() as u32);
         let (start, mut before) = (Instant::now(), None);
@@ -148,7 +151,9 @@ impl Parties {
             if before.is_none() && start.elapsed() >= SETTLE {
                 before = Some((cpu(), next, heard));
             }
-            while interval * next as u32 <= start.elapsed() {
+            // A generator that is late must still empty its sockets.
+            let due = (start.elapsed().div_duration_f64(interval) as usize + 1).min(next + BURST);
+            while next < due {
                 let (call, index) = (next % targets.len(), next / targets.len());
                 let (sequence, timestamp) = ((index as u16).to_be_bytes(), ((index * FRAME) as u32).to_be_bytes());
                 let (ssrc, frame) = ((call as u32 + 1).to_be_bytes(), &frames[(index + 37 * call) % frames.len()]);
@@ -166,14 +171,12 @@ impl Parties {
                 talked.received.extend((from == targets[0]).then(|| (Instant::now(), payload.to_vec())));
                 heard += payload.len();
             }
-            std::thread::sleep(Duration::from_micros(50));
+            std::thread::sleep((interval * next as u32).saturating_sub(start.elapsed()).min(POLL));
         }
         let (cpu_before, sent_before, heard_before) = before.context("the generator stalled")?;
         let (sent, heard) = (next - sent_before, (heard - heard_before) / FRAME);
-        if heard * 100 < sent * 98 {
-            bail!("the callers sent {sent} packets and received {heard}");
-        }
-        Ok(Talked { cpu_us: (cpu() - cpu_before) / sent as f64, ..talked })
+        let expected = (seconds * 50) as f64 * targets.len() as f64;
+        Ok(Talked { cpu_us: (cpu() - cpu_before) / sent as f64, delivered: heard as f64 / expected, ..talked })
     }
 }
 
