@@ -7,6 +7,7 @@ use crate::invoice::{Invoice, Lines};
 use crate::period::Period;
 use crate::snapshot::Billing;
 use cdr::{Cdr, Column};
+use clock::Wall;
 use credit::{Day, Money};
 use ledger::{Change, Item, LedgerEntry};
 use model::qualifier::Label;
@@ -21,6 +22,8 @@ use std::collections::{BTreeMap, BTreeSet};
 const MAX_DESTINATIONS: usize = 20;
 /// A number with fewer digits is a short code.
 const MIN_E164_DIGITS: usize = 7;
+/// How long before a period the earlier legs of its calls are looked for, in milliseconds.
+const LOOK_BACK_MS: u64 = 86_400_000;
 
 /// What to re-rate.
 #[derive(Clone, Debug)]
@@ -118,6 +121,44 @@ struct Sums {
     days: BTreeMap<(Day, Option<Name>), Comparison>,
 }
 
+/// The part of a charge that the legs to menus and streams have billed before a later leg of the same call.
+#[derive(Clone, Copy)]
+struct Earlier {
+    /// The start of the first leg, which determines the rate.
+    started: Wall,
+    duration_ms: u64,
+    /// The attempt number of the last leg.
+    attempt: u64,
+}
+
+/// The charges that continue in a later CDR, by call, role and number.
+#[derive(Default)]
+struct Continuing(BTreeMap<[String; 3], Earlier>);
+
+impl Continuing {
+    /// Returns what precedes a charge, and notes the charge if it continues. Rows must come oldest first.
+    fn follow(&mut self, row: &Cdr, charge: &Charge) -> Option<Earlier> {
+        let is_local = ["menu:", "stream:"].iter().any(|kind| row.get(Column::EgressTrunk).starts_with(kind));
+        let continues = is_local && row.get(Column::Reason) == "transferred";
+        if !continues && self.0.is_empty() {
+            return None;
+        }
+        // The sell columns have the caller's number as it was dialled, and `other_charges` has it normalised.
+        let number = if charge.is(Role::Caller) { "" } else { charge.number.as_str() };
+        let key = [row.get(Column::CallId), charge.role.as_str(), number].map(str::to_owned);
+        let attempt = row.integer(Column::Attempt)?;
+        let earlier = self.0.get(&key).copied().filter(|earlier| earlier.attempt < attempt);
+        if continues {
+            let started = earlier.map(|earlier| earlier.started).or_else(|| row.time(Column::Started))?;
+            let duration_ms = earlier.map_or(0, |earlier| earlier.duration_ms) + row.integer(Column::DurationMs)?;
+            self.0.insert(key, Earlier { started, duration_ms, attempt });
+        } else if earlier.is_some() {
+            self.0.remove(&key);
+        }
+        earlier
+    }
+}
+
 impl Billing<'_> {
     /// Rates the calls of a period with the current decks. Returns the preview, and the change that posts it unless
     /// there is no difference.
@@ -178,9 +219,9 @@ impl Billing<'_> {
     fn compare(&self, options: &RerateOptions) -> Result<Sums, Error> {
         let (mut sums, mut calendar) = (Sums::default(), self.calendar());
         let (calls, mut unpriced) = (self.calls(), 0);
-        let mut add = |row: &Cdr, charge: &Charge, old: Money| {
+        let mut add = |row: &Cdr, charge: &Charge, old: Money, earlier: Option<Earlier>| {
             let number = rated_number(row, charge);
-            let new = number.and_then(|number| self.price(row, charge, number, old, options.deck.as_ref()));
+            let new = number.and_then(|number| self.price(row, charge, number, old, options.deck.as_ref(), earlier));
             let day = calendar.day(row.ended());
             sums.unrated += u64::from(new.is_none());
             sums.rated.entry(day).or_default().rated += u64::from(new.is_some());
@@ -195,17 +236,34 @@ impl Billing<'_> {
             let bundle = number.and_then(|number| ledger::covering_bundle(&self.account.bundles, number, prefix));
             sums.days.entry((day, bundle.map(|it| it.name.clone()))).or_default().add(old, new);
         };
-        calls.scan_answered(&self.span(options.period), |row| {
+        let (span, mut continuing) = (self.span(options.period), Continuing::default());
+        calls.scan_answered(&(Wall(span.start.0.saturating_sub(LOOK_BACK_MS))..span.end), |row| {
+            if row.ended() < span.start {
+                for (charge, _) in calls.charges(row) {
+                    continuing.follow(row, &charge);
+                }
+                return Ok(());
+            }
             let is_outbound = row.customer() == calls.account && row.get(Column::Direction) == "outbound";
             unpriced += u64::from(is_outbound && row.get(Column::SellAmount).is_empty());
-            calls.charges(row).for_each(|(charge, usage)| add(row, &charge, usage.amount));
+            for (charge, usage) in calls.charges(row) {
+                add(row, &charge, usage.amount, continuing.follow(row, &charge));
+            }
             Ok::<_, Error>(())
         })?;
         Ok(Sums { unpriced, ..sums })
     }
 
     /// A charge's amount by the current decks, with the rates that they have for the time of the call.
-    fn price(&self, row: &Cdr, charge: &Charge, number: Prefix, old: Money, deck: Option<&Name>) -> Option<Money> {
+    fn price(
+        &self,
+        row: &Cdr,
+        charge: &Charge,
+        number: Prefix,
+        old: Money,
+        deck: Option<&Name>,
+        earlier: Option<Earlier>,
+    ) -> Option<Money> {
         let deck = if charge.is(Role::Called) {
             self.account.inbound_deck.as_ref()
         } else {
@@ -213,11 +271,13 @@ impl Billing<'_> {
             deck.or_else(|| trunk?.sell_deck()).or(self.account.sell_deck.as_ref())
         };
         let (chain, at) = (self.view.tables().deck_chain(deck?)?, row.time(Column::Started)?);
+        let (at, earlier_ms) = earlier.map_or((at, 0), |earlier| (earlier.started, earlier.duration_ms));
         let duration_ms = row.integer(Column::DurationMs)?;
         let tariff =
             |class: &CallClass<'_>| Quote::of_call(&chain, number, number.len() < MIN_E164_DIGITS, at, class).tariff();
         let amount = |tariff: Tariff| {
-            self.calls().convert(row, Money::of_charge(tariff.charge(duration_ms).amount), tariff.currency)
+            let billed = tariff.after(earlier_ms).charge(duration_ms);
+            self.calls().convert(row, Money::of_charge(billed.amount), tariff.currency)
         };
         let caller = caller(row);
         let by_number = self.view.classify(caller, number, at);
@@ -232,7 +292,7 @@ impl Billing<'_> {
             (None, Some(_) | None) => {}
         }
         // Where the CDR allows two readings, the one that explains the old amount is right: the recorded class may be
-        // the carrier's, and a charge that continues after a transfer or a menu has no connection fee.
+        // the carrier's, and a charge that continues after a transfer has no connection fee.
         let is_to_did = charge.is(Role::Caller) && row.get(Column::Direction) != "outbound";
         let may_continue =
             (charge.is(Role::Called) || is_to_did) && row.integer(Column::Attempt).is_some_and(|attempt| attempt > 1);

@@ -146,6 +146,7 @@ mod tests {
             first_rate: None,
             rounding: model::Rounding::DEFAULT,
             origin_class: None,
+            earlier_ms: 0,
         }
     }
 

@@ -45,6 +45,9 @@ pub struct Tariff {
     /// The origin zone or jurisdiction by which the rate or its surcharge was selected, if any.
     #[serde(skip)]
     pub origin_class: Option<Label>,
+    /// The milliseconds of the same call that earlier CDRs have billed; see [`Tariff::after`].
+    #[serde(skip)]
+    pub earlier_ms: u32,
 }
 
 /// What a tariff bills for one call.
@@ -107,6 +110,7 @@ impl Quote {
                 first_rate: price.first_rate,
                 rounding: deck.head.rounding,
                 origin_class: None,
+                earlier_ms: 0,
             }),
         }
     }
@@ -126,6 +130,16 @@ impl Tariff {
     /// unknown.
     #[must_use]
     pub fn charge(&self, duration_ms: u64) -> Billed {
+        if self.earlier_ms == 0 {
+            return self.charge_from_start(duration_ms);
+        }
+        let earlier = self.charge_from_start(self.earlier_ms.into());
+        let whole = self.charge_from_start(duration_ms.saturating_add(self.earlier_ms.into()));
+        let amount = rounded(whole.amount.saturating_sub(earlier.amount));
+        Billed { seconds: whole.seconds.saturating_sub(earlier.seconds), amount }
+    }
+
+    fn charge_from_start(&self, duration_ms: u64) -> Billed {
         match self.billed(duration_ms) {
             0 => Billed { seconds: 0, amount: Decimal::new(0, PLACES) },
             seconds => Billed { seconds, amount: self.amount(seconds) },
@@ -146,7 +160,17 @@ impl Tariff {
     /// first increment.
     #[must_use]
     pub const fn continued(self) -> Self {
-        Self { connect_fee: Decimal::ZERO, first_rate: None, initial: self.next, ..self }
+        Self { connect_fee: Decimal::ZERO, first_rate: None, initial: self.next, earlier_ms: 0, ..self }
+    }
+
+    /// The tariff for the leg that follows one of `duration_ms` at this tariff, such that the legs together are billed
+    /// as one call. Unlike with [`Self::continued`], the rest of an increment that is already paid is not lost.
+    #[must_use]
+    pub fn after(self, duration_ms: u64) -> Self {
+        let earlier_ms = u32::try_from(duration_ms).unwrap_or(u32::MAX).saturating_add(self.earlier_ms);
+        // The fee would cancel out, but the CDR must not show it again.
+        let connect_fee = if self.billed(earlier_ms.into()) == 0 { self.connect_fee } else { Decimal::ZERO };
+        Self { connect_fee, earlier_ms, ..self }
     }
 
     /// The parts of an amount, each a price per minute and a number of seconds.

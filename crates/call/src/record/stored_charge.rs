@@ -70,18 +70,21 @@ struct Terms {
     decimals: u32,
     #[prost(string, optional, tag = "65")]
     origin_class: Option<String>,
+    #[prost(uint32, tag = "220")]
+    earlier_ms: u32,
 }
 
 impl Terms {
     /// `None` if all these fields have their defaults.
     fn of(tariff: &Tariff) -> Option<Self> {
-        let Tariff { first_rate, rounding, origin_class, .. } = tariff;
-        (first_rate.is_some() || origin_class.is_some() || !rounding.is_default()).then(|| Self {
+        let Tariff { first_rate, rounding, origin_class, earlier_ms, .. } = tariff;
+        (first_rate.is_some() || origin_class.is_some() || *earlier_ms > 0 || !rounding.is_default()).then(|| Self {
             first_rate: first_rate.map(|rate| rate.to_string()),
             round_seconds: rounding.seconds.as_str().to_owned(),
             round_amount: rounding.amount.as_str().to_owned(),
             decimals: rounding.decimals.into(),
             origin_class: origin_class.map(|class| class.as_str().to_owned()),
+            earlier_ms: *earlier_ms,
         })
     }
 
@@ -96,7 +99,7 @@ impl Terms {
             };
             let first_rate = terms.first_rate.as_deref().map(str::parse).transpose().ok()?;
             let origin_class = terms.origin_class.as_deref().map(Label::of);
-            Some(Tariff { first_rate, rounding, origin_class, ..tariff })
+            Some(Tariff { first_rate, rounding, origin_class, earlier_ms: terms.earlier_ms, ..tariff })
         };
         complete().ok_or(postcard::Error::DeserializeBadEncoding)
     }

@@ -142,25 +142,29 @@ impl Callee {
     }
 
     /// Records the answer. Without earlier ringing, the PDD is the time until the answer. `replaced` is the leg
-    /// that this one replaces in a transfer. If that was a menu, `charged` lists the accounts that paid for it.
+    /// that this one replaces in a transfer. If that was a menu, `menu` has the accounts that paid for it and the time
+    /// of its end. [`Self::begin_to_pay`] is then left until the menu's leg has released its credit.
     pub(crate) fn answer(
         &mut self,
         core: &mut Core,
         env: &Env<'_>,
         attempt: &Try,
         replaced: Option<&Self>,
-        charged: Option<&BillTo>,
+        menu: Option<(&BillTo, Instant)>,
     ) {
         self.answered = Some(env.now.wall);
         self.answered_mono = Some(env.now.mono);
         self.deal = self.deal_of(core, env, attempt);
-        if let Some(charged) = charged {
-            self.continue_charges(attempt, charged);
-        }
+        let old = replaced.and_then(|replaced| replaced.deal.as_deref());
         if self.payer.is_some() {
-            self.continue_inbound_charges(replaced.and_then(|replaced| replaced.deal.as_deref()));
+            self.continue_inbound_charges(old);
         }
-        self.begin_to_pay(core, env);
+        if let Some((charged, ended)) = menu {
+            let duration = replaced.and_then(|replaced| replaced.duration(ended)).unwrap_or_default();
+            self.continue_charges(attempt, charged, old, u64::try_from(duration.as_millis()).unwrap_or(u64::MAX));
+        } else {
+            self.begin_to_pay(core, env);
+        }
         if self.pdd_ms.is_none() {
             let delay = env.now.mono.since(attempt.since);
             self.pdd_ms = Some(u64::try_from(delay.as_millis()).unwrap_or(u64::MAX));
@@ -168,18 +172,25 @@ impl Callee {
         }
     }
 
-    /// For the accounts that were `charged` for the menu this is still the same call, so they pay no second connect fee
-    /// or initial increment.
-    fn continue_charges(&mut self, attempt: &Try, charged: &BillTo) {
+    /// For the accounts that were `charged` for the menu this is still the same call, which the menu's leg has billed
+    /// for `duration_ms`.
+    fn continue_charges(&mut self, attempt: &Try, charged: &BillTo, menu: Option<&Deal>, duration_ms: u64) {
         let Some(deal) = self.deal.as_mut().map(Arc::make_mut) else { return };
-        let continues = |role: Role, account: &str, number: &str| {
-            charged.chain().any(|old| old.role == role && *old.account == *account && *old.number == *number)
+        let next = |role: Role, account: &str, number: &str, new: Tariff| {
+            let is_same = |old: &&Charge| old.role == role && *old.account == *account && *old.number == *number;
+            let other = menu.and_then(|menu| menu.other_charges.iter().find(is_same)).map(|old| old.tariff);
+            let sold = menu.and_then(|menu| menu.sold).filter(|_| is_party(charged, role, account, number));
+            match other.or(sold) {
+                Some(old) => old.after(duration_ms),
+                None if is_charged(charged, role, account, number) => new.continued(),
+                None => new,
+            }
         };
-        if attempt.plan.bill_to.as_ref().is_some_and(|payer| continues(payer.role, &payer.account, &payer.number)) {
-            deal.sold = deal.sold.map(Tariff::continued);
+        if let Some(payer) = &attempt.plan.bill_to {
+            deal.sold = deal.sold.map(|new| next(payer.role, &payer.account, &payer.number, new));
         }
-        for charge in deal.other_charges.iter_mut().filter(|new| continues(new.role, &new.account, &new.number)) {
-            charge.tariff = charge.tariff.continued();
+        for charge in &mut deal.other_charges {
+            charge.tariff = next(charge.role, &charge.account, &charge.number, charge.tariff);
         }
     }
 
@@ -239,6 +250,15 @@ impl Callee {
     pub(crate) fn duration(&self, now: Instant) -> Option<Duration> {
         self.answered_mono.map(|answered| now.since(answered))
     }
+}
+
+fn is_party(party: &BillTo, role: Role, account: &str, number: &str) -> bool {
+    party.role == role && *party.account == *account && *party.number == *number
+}
+
+/// Whether a charge is one of those in the chain `charged`.
+pub(crate) fn is_charged(charged: &BillTo, role: Role, account: &str, number: &str) -> bool {
+    charged.chain().any(|party| is_party(party, role, account, number))
 }
 
 /// The caller's rate for the number that it dialled.

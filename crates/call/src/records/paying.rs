@@ -9,7 +9,7 @@ use crate::core::caller::Caller;
 use crate::effect::{Effect, Reservations};
 use crate::record::CallDirection;
 use crate::records::answered::Connected;
-use crate::records::charging::Callee;
+use crate::records::charging::{Callee, is_charged};
 use crate::records::meter::{Meter, Meters, Price};
 use clock::{Instant, Now, Wall};
 use credit::{Money, Terms};
@@ -121,6 +121,15 @@ pub(crate) fn wanted(core: &Core, env: &Env<'_>, payer: Option<&Caller>, plan: &
     let sale = plan.sale(&account, at);
     // Most accounts have no credit limit, so their rates are not looked up before the answer.
     let is_limited = sale.accounts().filter_map(|name| env.view.account(name)).any(|payer| Terms::may_hold(payer));
-    let deal = is_limited.then(|| env.view.deal(&sale)).flatten();
+    let mut deal = is_limited.then(|| env.view.deal(&sale)).flatten();
+    // The charges that continue from a menu are covered by the menu's reservation until this attempt is answered.
+    if let Some((deal, onward)) = deal.as_mut().zip(core.onward.as_deref().filter(|onward| onward.is_under_way())) {
+        let charged = &onward.answered.payer;
+        if plan.bill_to.as_ref().is_some_and(|new| is_charged(charged, new.role, &new.account, &new.number)) {
+            deal.sold = None;
+        }
+        let others = deal.other_charges.iter().filter(|new| !is_charged(charged, new.role, &new.account, &new.number));
+        deal.other_charges = others.cloned().collect();
+    }
     deal.iter().flat_map(|deal| Price::all(env, deal, at)).map(|price| price.wants(0)).collect()
 }

@@ -2,6 +2,7 @@
 
 use call::Input;
 use call::effect::{EngineRequest, MediaSide};
+use credit::Money;
 use engine::Digit;
 use sip::{Method, Name};
 use std::time::Duration;
@@ -252,6 +253,58 @@ fn choice_replaces_the_menu_and_no_connect_fee_is_charged_twice() {
     assert_eq!(fees(&world.node.rows[0]), ["acme 0.1", "caller 0.1"]);
     assert_eq!(fees(&world.node.rows[1]), ["acme 0", "caller 0", "acme 0.1"]);
     assert_eq!(&*world.node.rows[1].ingress_trunk, "ingress");
+}
+
+/// A call to a menu that is billed by the minute. `billing` has further keys of the DID's account.
+fn in_menu_by_the_minute(billing: &str) -> World {
+    let tables = TABLES
+        .replace("DID", "to = 'menu:sub'")
+        .replace("connect_fee =", "initial = 60, next = 60, connect_fee =")
+        .replace("inbound_deck =", &format!("{billing} inbound_deck ="));
+    let mut world = World::new(7, Faults::default(), Script::default(), vec![answers(300)]);
+    world.node.view = view(&tables);
+    world.call(DID);
+    world.run_for(SECOND);
+    world
+}
+
+/// The seconds and the amount that an account is billed in all CDR rows.
+fn billed(world: &World, account: &str) -> (u64, Money) {
+    let (mut seconds, mut amount) = (0, Money::ZERO);
+    for row in &world.node.rows {
+        for tariff in row.deal.iter().flat_map(|deal| deal.tariffs_of(account)) {
+            let billed = tariff.charge(row.duration_ms);
+            seconds += billed.seconds;
+            amount += Money::of_charge(billed.amount);
+        }
+    }
+    (seconds, amount)
+}
+
+#[test]
+fn menu_and_conversation_are_rounded_as_one_call_even_after_a_takeover() {
+    for (talk, expected) in [(5, (60, Money(700_000))), (70, (120, Money(1_300_000)))] {
+        let mut world = in_menu_by_the_minute("");
+        press(&mut world, "55");
+        world.run_for(SECOND * 2);
+        world.fail_over(SECOND);
+        world.run_for(SECOND * talk);
+        talks_to(&mut world, ONE);
+        assert_eq!(["caller", "acme"].map(|account| billed(&world, account)), [expected; 2], "{:?}", world.node.rows);
+    }
+}
+
+#[test]
+fn prepaid_call_goes_on_after_the_choice_until_the_paid_minute_ends() {
+    let mut world = in_menu_by_the_minute("billing = 'prepaid', balance = '0.70',");
+    // The menu's leg has reserved the whole balance.
+    world.node.policy.credit = Some(Money::ZERO);
+    press(&mut world, "55");
+    world.run_for(SECOND * 50);
+    assert!(world.agents[ONE].is_talking(), "{}", world.trace());
+    settle(&mut world);
+    assert_eq!(rows(&world), [("menu:sub", 200, "transferred"), ("one", 200, "no credit left")]);
+    assert_eq!(billed(&world, "acme"), (60, Money(700_000)));
 }
 
 #[test]

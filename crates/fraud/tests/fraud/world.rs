@@ -79,6 +79,7 @@ impl World {
             first_rate: None,
             rounding: model::Rounding::DEFAULT,
             origin_class: None,
+            earlier_ms: 0,
         };
         let deal = Deal { sold: Some(tariff), ..Deal::default() };
         Leg::classify(&self.tables, account, Prefix::leading(number), Some(&deal), self.now().wall).map(Box::new)

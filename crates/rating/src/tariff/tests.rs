@@ -15,6 +15,7 @@ fn tariff(rate: &str, connect_fee: &str, initial: u32, next: u32) -> Tariff {
         first_rate: None,
         rounding: model::Rounding::DEFAULT,
         origin_class: None,
+        earlier_ms: 0,
     }
 }
 
@@ -110,6 +111,14 @@ fn first_rate_prices_only_the_initial_increment() {
     assert_eq!(charged(&tariff, 5), (30, "0.070000".into()));
     assert_eq!(charged(&tariff, 31), (36, "0.076000".into()));
     assert_eq!(charged(&tariff.continued(), 5), (6, "0.006000".into()));
+}
+
+#[test]
+fn later_legs_pay_only_what_they_add_to_the_whole_call() {
+    let tariff = tariff("0.06", "0.01", 60, 60);
+    assert_eq!(charged(&tariff.after(0), 5), (60, "0.070000".into()));
+    assert_eq!(charged(&tariff.after(4_000), 56), (0, "0.000000".into()));
+    assert_eq!(charged(&tariff.after(4_000).after(1), 56), (60, "0.060000".into()));
 }
 
 #[test]

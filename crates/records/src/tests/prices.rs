@@ -18,6 +18,7 @@ fn tariff(currency: &str, rate: &str, step: u32) -> Tariff {
         first_rate: None,
         rounding: model::Rounding::DEFAULT,
         origin_class: None,
+        earlier_ms: 0,
     }
 }
 
