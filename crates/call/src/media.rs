@@ -118,6 +118,8 @@ pub(crate) struct Handover {
     local: LocalDescription,
     /// The remaining party's last SDP, taken off hold.
     offered: Session,
+    /// The party to be replaced is the switch itself, such as a menu.
+    replaces_local: bool,
     security: Option<Box<Security>>,
     services: Option<Box<Services>>,
 }
@@ -217,8 +219,9 @@ impl Media {
         let offered = resumed(self.said(side.other())?);
         let (ports, security) = (self.ports.clone(), self.security.clone());
         let mut services = self.services.clone();
+        let replaces_local = services.as_ref().is_some_and(|services| services.profile(side).is_local());
         services.iter_mut().for_each(|services| services.profiles[side.index()] = Profile::default());
-        Some(Handover { side, ports, local: LocalDescription::new(seed), offered, security, services })
+        Some(Handover { side, ports, local: LocalDescription::new(seed), offered, replaces_local, security, services })
     }
 
     /// Applies the new leg's answer, so that the relay connects it to the remaining party. Changes nothing on error.

@@ -31,12 +31,15 @@ pub(crate) struct TransferReinvite {
     /// The parties have no media without this re-INVITE. If this is `false` and the re-INVITE fails, the call continues
     /// unchanged.
     pub(crate) vital: bool,
+    /// The party's audio works without this re-INVITE, so it may reject the offer, but it must respond. Not
+    /// checkpointed.
+    pub(crate) may_be_rejected: bool,
 }
 
 impl TransferReinvite {
     /// A re-INVITE for a party that was joined with a new peer.
     pub(crate) const fn new(side: MediaSide, at: Instant) -> Self {
-        Self { side, at: Some(at), tries: 0, answers: false, vital: true }
+        Self { side, at: Some(at), tries: 0, answers: false, vital: true, may_be_rejected: false }
     }
 
     /// An optional re-INVITE, which reports that the other party changed its address or the media that it accepts.

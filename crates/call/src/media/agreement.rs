@@ -2,6 +2,7 @@
 //! forwarded to it.
 
 use crate::effect::{Effect, MediaSide};
+use crate::media::services::same_format;
 use crate::media::{Codecs, Media};
 use bytes::Bytes;
 use sip::sdp::{Error, Media as Description, Session, negotiated, resumed};
@@ -66,6 +67,17 @@ impl Media {
                 && (!self.bypasses() || a.rtp_address() == b.rtp_address())
         };
         before.media_count() == now.media_count() && before.medias().zip(now.medias()).all(is_same)
+    }
+
+    /// Whether a party that was last sent the SDP `before` can exchange audio in the current session without being told
+    /// of it: our address, direction, preferred codec and keys are the same.
+    pub(crate) fn keeps_audio(&self, side: MediaSide, before: Bytes) -> bool {
+        let (Ok(before), Some(now)) = (Session::from_bytes(before), self.told(side)) else { return false };
+        let (Some((_, a)), Some((_, b))) = (before.live_audio(), now.live_audio()) else { return false };
+        let [old, new] = [a, b].map(|audio| audio.payloads().find(|payload| !payload.is_auxiliary()));
+        old.zip(new).is_some_and(|(old, new)| old.number == new.number && same_format(&old, &new))
+            && (a.rtp_address(), a.direction(), a.proto()) == (b.rtp_address(), b.direction(), b.proto())
+            && a.cryptos().eq(b.cryptos())
     }
 
     /// Answers an offer that repeats the negotiated session, without involving the other side.

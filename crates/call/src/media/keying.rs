@@ -529,8 +529,10 @@ impl Handover {
         let (stays, former) = (self.side.other(), self.security.take());
         self.security = maker.map(|maker| {
             let mut security = Box::new(Security::new(wishes, maker));
-            // The remaining party has a new peer, so it needs a new key.
-            security.renews[stays.index()] = true;
+            // The remaining party has a new peer, so it needs a new key, which some phones fail to apply. After a menu
+            // or stream it keeps its key: the relay's sending context continues, and never repeats an SSRC and index.
+            let keeps_key = self.replaces_local && former.as_ref().is_some_and(|former| !former.renews[stays.index()]);
+            security.renews[stays.index()] = !keeps_key;
             if let Some(former) = &former {
                 security.inherit(former, stays);
             }

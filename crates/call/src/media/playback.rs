@@ -156,6 +156,12 @@ impl Media {
         services.profile(MediaSide::A).ringback.as_deref().filter(|_| !self.is_agreed() && !self.bypasses())
     }
 
+    /// Whether the caller's offer was answered by an earlier callee but not by this one, and nothing is playing.
+    pub(crate) fn has_lost_early_media(&self) -> bool {
+        let is_playing = self.services.as_ref().is_some_and(|services| services.player.playing.is_some());
+        matches!(self.remote, [Some(_), None]) && !is_playing && !self.bypasses()
+    }
+
     /// Answers the caller's `offer` without a callee and plays `sound` as early media. Returns the SDP answer; `None`,
     /// with nothing changed, if the offer has no codec that the engine supports. A callee can still answer the offer.
     pub(crate) fn play_early(

@@ -34,6 +34,13 @@ impl History {
         said.iter().find(|payload| !payload.is_auxiliary() && lists(&told, payload)).and_then(codec_of)
     }
 
+    /// The format of RFC 4733 events in use on a stream.
+    fn events(&self, stream: usize) -> Option<Payload<'static>> {
+        let [told, said] = self.formats(stream);
+        let events = told.iter().find(|payload| is_event(payload) && lists(&said, payload))?;
+        Some(Payload { number: events.number, ..events_at(events.clock) })
+    }
+
     /// The `source` SDP with the formats that the party was last sent. With `narrow`, only those that it accepted.
     pub(super) fn repeat(&self, source: &Session, narrow: bool) -> Option<Session> {
         self.said.as_ref()?;
@@ -91,7 +98,14 @@ impl Services {
     /// `None` if its audio has no codec that the party could be offered.
     pub(super) fn offer(&self, to: MediaSide, offer: &Session, codecs: &Codecs, history: &History) -> Option<Session> {
         let choose = |stream: usize, source| {
-            let payloads = self.offered(to, &source, codecs, history.codec(stream));
+            let mut payloads = self.offered(to, &source, codecs, history.codec(stream));
+            // Some phones support events only at 8 kHz, whatever the codec, so keep the format that is in use.
+            if self.profile(to.other()).takes_any_digits()
+                && let Some(events) = history.events(stream).filter(|events| !lists(&payloads, events))
+                && let Some(first) = payloads.iter().position(is_event)
+            {
+                payloads.insert(first, events);
+            }
             let payloads = numbered(payloads, &history.formats(stream).concat());
             has_codec(&payloads).then_some(Recoding { payloads, ptime: None })
         };

@@ -81,6 +81,11 @@ impl Profile {
         self.announcement.is_some() || self.is_menu || self.is_stream
     }
 
+    /// Whether the party is a menu or a stream, which takes digits however the other party sends them.
+    pub(super) const fn takes_any_digits(&self) -> bool {
+        self.is_menu || self.is_stream
+    }
+
     /// Whether anything may be played because of this party.
     fn plays(&self) -> bool {
         self.is_menu

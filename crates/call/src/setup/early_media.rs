@@ -3,6 +3,7 @@
 use crate::context::Env;
 use crate::core::Core;
 use crate::effect::{Effect, MediaSide, Point};
+use crate::setup::reliability;
 use sip::Name;
 use sound::Sound;
 
@@ -14,9 +15,32 @@ pub(crate) fn is_possible(core: &mut Core) -> bool {
 
 /// Sends the caller a 180 of our own, without SDP.
 pub(crate) fn send_ringing(core: &mut Core, env: &Env<'_>) {
-    let Some(caller) = &core.caller else { return };
-    let (server, flow, tag) = (caller.server, caller.flow, caller.tag.clone());
-    let Some(mut reply) = core.reply(server, 180, &tag) else { return };
+    if let Some(tag) = core.caller.as_ref().map(|caller| caller.tag.clone()) {
+        send_180(core, env, &tag, false);
+    }
+}
+
+/// Sends a 180 of our own to a caller that requires 100rel (RFC 3262), unless it would have to carry an offer (§5).
+///
+/// It has its own To tag, so that its RSeq and PRACK never concern a callee. It is not retransmitted.
+pub(crate) fn send_reliable_ringing(core: &mut Core, env: &Env<'_>) {
+    if !reliability::has_offer(core) {
+        return;
+    }
+    let tag = core.tag(MediaSide::A);
+    let Some(caller) = &mut core.caller else { return };
+    caller.remember(std::iter::once(&*tag));
+    core.out.push_back(Effect::Checkpoint(Point::C1));
+    send_180(core, env, &tag, true);
+}
+
+fn send_180(core: &mut Core, env: &Env<'_>, tag: &str, is_reliable: bool) {
+    let Some((server, flow)) = core.caller.as_ref().map(|caller| (caller.server, caller.flow)) else { return };
+    let Some(mut reply) = core.reply(server, 180, tag) else { return };
+    if is_reliable {
+        reply.add(Name::Require, reliability::OPTION);
+        reply.add(Name::RSeq, "1");
+    }
     if let Some(invite) = &core.invite {
         reply.copy_ref(invite, &[Name::RecordRoute]);
     }
@@ -30,6 +54,17 @@ pub(crate) fn send_ringing(core: &mut Core, env: &Env<'_>) {
 pub(crate) fn ring(core: &mut Core, env: &Env<'_>) {
     if let Some(sound) = core.media.ringback().and_then(|name| env.view.tables().sound(name))
         && is_possible(core)
+    {
+        play(core, env, sound, true);
+    }
+}
+
+/// Starts the built-in ringback if the caller has had early media from an earlier callee and now has none, because many
+/// phones do not return to their own ringing tone.
+pub(crate) fn ring_after_early_media(core: &mut Core, env: &Env<'_>) {
+    if core.media.has_lost_early_media()
+        && is_possible(core)
+        && let Some(sound) = env.view.tables().sound("ringback")
     {
         play(core, env, sound, true);
     }

@@ -83,6 +83,9 @@ pub(crate) fn relay(core: &mut Core, env: &Env<'_>, attempt: &Try, own: &mut Rel
     }
     if code == 180 {
         early_media::ring(core, env);
+        if attempt.plan.member.is_some() {
+            early_media::ring_after_early_media(core, env);
+        }
     }
 }
 

@@ -145,6 +145,8 @@ impl Ringing {
             core.out.push_back(Effect::Checkpoint(Point::C1));
             early_media::send_ringing(core, env);
             early_media::ring(core, env);
+        } else {
+            early_media::send_reliable_ringing(core, env);
         }
     }
 

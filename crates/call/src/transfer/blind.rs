@@ -142,6 +142,8 @@ impl Transfer {
         if let Some(offer) = core.offered(attempt.client) {
             handover.recall(&offer);
         }
+        let stays = self.by.other();
+        let told = if self.is_onward() && core.reinvite.is_none() { core.media.last(stays) } else { None };
         let accepted = new_leg(core, env, attempt, message)
             .and_then(|leg| Some((leg, message.sdp()?)))
             .and_then(|(leg, body)| core.media.adopt(&mut core.out, handover, &body).ok().map(|()| leg));
@@ -157,7 +159,8 @@ impl Transfer {
                 self.continued.map_or_else(|| Origin::of(env, &self.payer, None), |continued| continued.origin);
             onward::begin(core, env, self.by, attempt, origin);
         }
-        core.reinvite = Some(TransferReinvite::new(self.by.other(), env.now.mono));
+        let may_be_rejected = told.is_some_and(|told| core.media.keeps_audio(stays, told));
+        core.reinvite = Some(TransferReinvite { may_be_rejected, ..TransferReinvite::new(stays, env.now.mono) });
         reinvite::on_alarm(core, env);
         Ok(call)
     }

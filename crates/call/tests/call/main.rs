@@ -25,6 +25,7 @@ mod identity;
 mod inbound;
 mod lookups;
 mod memory;
+mod menu_media;
 mod menus;
 mod offers;
 mod own;
