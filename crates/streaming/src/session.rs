@@ -17,7 +17,8 @@ const PING_INTERVAL: Duration = Duration::from_secs(2);
 /// A connection is dead if nothing has arrived after this many pings.
 const UNANSWERED_PINGS: u32 = 3;
 /// An outage is over once a connection has lasted this long, so a service that accepts and then fails stays down.
-const STABLE: Duration = Duration::from_secs(5);
+/// It is longer than a hung service takes to miss its pings.
+const STABLE: Duration = Duration::from_secs(12);
 /// The pause before the second attempt to connect, and the longest pause. It doubles in between.
 const FIRST_PAUSE: Duration = Duration::from_millis(250);
 const LONGEST_PAUSE: Duration = Duration::from_secs(2);
