@@ -7,7 +7,7 @@
 
 use super::PATIENCE;
 use super::heirs::{Choices, Chooser, Heir};
-use super::second_copies::{SecondCopies, Verdict};
+use super::second_copies::{SecondCopies, Verdict, verdict_on_primary};
 use crate::calls::Calls;
 use crate::calls::message::{CallMessage, Move};
 use crate::calls::slot::CallSlot;
@@ -68,7 +68,7 @@ struct Orphan {
     alive: Instant,
 }
 
-/// A failed node's call for which this node holds only the secondary replica, and the nodes to ask whether they have
+/// A failed node's call whose replica on this node may be redundant, and the nodes to ask whether they have
 /// already taken it over.
 struct Doubtful {
     call: CallId,
@@ -132,9 +132,13 @@ impl Claims {
             let mut second_copies = self.second_copies.lock();
             for (call, first) in here.replication.kept.of(life) {
                 let shard = replicated.shard(call.shard);
-                let verdict = first.map_or(Verdict::Give, |first| {
-                    second_copies.verdict(now, life, (call.shard, shard), first, |node| here.cluster.is_up(node))
-                });
+                let is_up = |node| here.cluster.is_up(node);
+                let verdict = match first {
+                    Some(first) => second_copies.verdict(now, life, (call.shard, shard), first, is_up),
+                    None => {
+                        verdict_on_primary(life, call.epoch, shard, |node| node != here.cluster.me() && is_up(node))
+                    }
+                };
                 match verdict {
                     Verdict::Wait => {}
                     Verdict::Give => due.push(call),
@@ -360,7 +364,7 @@ impl Claims {
     }
 }
 
-/// Queries other nodes about calls whose secondary replicas are stored here. Drops the calls that a node has taken
+/// Queries other nodes about calls whose replicas here may be redundant. Drops the calls that a node has taken
 /// over, and returns those that none has. A node that does not reply is queried again on the next scan.
 async fn last_copies(here: &Arc<Calls>, life: Life, doubtful: Vec<Doubtful>) -> Vec<CallId> {
     let mut questions: BTreeMap<NodeId, Vec<CallId>> = BTreeMap::new();

@@ -8,7 +8,7 @@
 use crate::replication::wire::Life;
 use clock::Instant;
 use placement::{NodeId, Shard};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// How long a call's secondary replica waits for the primary one to reach the shard's new owner. That normally takes
@@ -88,6 +88,21 @@ impl SecondCopies {
     }
 }
 
+/// Decides what to do with a primary replica of a call that began in the shard's `epoch`, on the failed node `life`.
+///
+/// While its standby changes, a call has two primary replicas. A node that learns of the failure late must therefore
+/// query the nodes that have owned the shard in between, as far as they `can_be_asked`.
+pub(super) fn verdict_on_primary(
+    life: Life,
+    epoch: u32,
+    shard: &Shard,
+    can_be_asked: impl Fn(NodeId) -> bool,
+) -> Verdict {
+    let between = shard.past.iter().rev().take_while(|(since, owner)| *since > epoch && *owner != life.node);
+    let asked: BTreeSet<NodeId> = between.map(|(_, owner)| *owner).filter(|node| can_be_asked(*node)).collect();
+    if asked.is_empty() { Verdict::Give } else { Verdict::Ask(asked.into_iter().collect()) }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -107,6 +122,15 @@ mod tests {
     /// The verdict on a call of shard 7 while these nodes are up.
     fn verdict(copies: &mut SecondCopies, ms: u64, shard: &Shard, up: &[NodeId]) -> Verdict {
         copies.verdict(at(ms), LIFE, (7, shard), FIRST_AT, |node| up.contains(&node))
+    }
+
+    #[test]
+    fn a_primary_replica_waits_only_if_another_node_has_owned_the_shard_since() {
+        let verdict = |epoch, shard: Shard| verdict_on_primary(LIFE, epoch, &shard, |node| node != 4);
+        assert_eq!(verdict(1, shard(2, &[(1, 1)])), Verdict::Give, "an ordinary takeover");
+        assert_eq!(verdict(2, shard(1, &[(1, 2)])), Verdict::Give, "a fast restart");
+        assert_eq!(verdict(1, shard(1, &[(1, 1), (2, 3)])), Verdict::Ask(vec![3]), "the shard has returned");
+        assert_eq!(verdict(1, shard(2, &[(1, 1), (2, 4)])), Verdict::Give, "that owner has failed too");
     }
 
     #[test]
