@@ -72,8 +72,8 @@ def check_alert(where, rule):
         if not notes.get(note):
             wrong(f"{where}: no {note}")
     said = notes.get("summary", "")
-    if not re.search(r"\$labels\.(trunk|site|account)", said) and rule["alert"] not in OF_ALL:
-        wrong(f"{where}: the summary names neither the trunk, the site nor the account")
+    if not re.search(r"\$labels\.(trunk|site|account|stream)", said) and rule["alert"] not in OF_ALL:
+        wrong(f"{where}: the summary names no trunk, site, account or stream")
     path, _, anchor = notes.get("runbook_url", "").partition("#")
     page = ROOT / re.sub(r"^\{\{ \$externalURL }}/consoles/(.+)\.html$", r"docs/operate/\1.md", path)
     if not page.is_file() or not (HERE / f"prometheus/consoles/{page.stem}.html").is_file():
