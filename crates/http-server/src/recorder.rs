@@ -29,8 +29,13 @@ pub(crate) const COUNTERS: &[(&str, &str)] = &[
     ("tandem_checkpoints_late_total", "Calls that proceeded before the standby node acknowledged their checkpoint"),
     ("tandem_checkpoint_batches_lost_total", "Checkpoint batches that a standby node did not acknowledge"),
     ("tandem_history_failures_total", "Failures to load, copy or expire CDRs in the embedded history"),
-    ("tandem_recording_failures_total", "Failures to store or expire recordings, by storage"),
+    (
+        "tandem_recording_failures_total",
+        "Failures to store or expire recordings: `disk`, `bucket`, or `copy` on another node",
+    ),
     ("tandem_recording_lost_seconds_total", "Seconds of recorded audio that could not be stored anywhere"),
+    ("tandem_stream_connections_total", "Connections to the services of streams: opened, failed or lost"),
+    ("tandem_stream_dropped_total", "Dropped messages of streams: invalid, overflow or unsent"),
     ("tandem_cdr_sink_rows_total", "CDR rows that a sink has accepted"),
     ("tandem_cdr_sink_rejected_total", "CDR rows that a sink rejected and that were set aside"),
     ("tandem_cdr_sink_failures_total", "Failed attempts to write a batch to a sink"),
@@ -97,8 +102,6 @@ pub(crate) const COUNTERS: &[(&str, &str)] = &[
 pub(crate) const GAUGES: &[(&str, &str)] = &[
     ("tandem_media_engine_budget_ratio", "CPU use of the media engine, as a fraction of its budget"),
     ("tandem_media_engine_sessions", "Media sessions on the media engine's threads"),
-    ("tandem_stream_connections_total", "Connections to the services of streams: opened, failed or lost"),
-    ("tandem_stream_dropped_total", "Dropped messages of streams: invalid, overflow or unsent"),
     ("tandem_relay_free_port_pairs", "Free RTP/RTCP port pairs"),
     ("tandem_relay_sessions", "Media sessions on the relay"),
     ("tandem_registrations", "Registered addresses of record owned by this node"),
