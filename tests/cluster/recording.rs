@@ -1,17 +1,19 @@
 //! Call recording, judged by the downloaded audio.
 
 use std::net::TcpListener;
+use std::process::Command;
 use std::time::Instant;
 
 use serde_json::Value;
 use tests::audio::{self, G711::Pcma, G711::Pcmu};
 use tests::node::send;
 use tests::process::{report, wait_until};
-use tests::{Cluster, Lab, Node};
+use tests::{Cluster, Lab, Node, Page};
 
 use crate::consoles::Session;
 use crate::media_services::{WAIT, hear_each_other, number_of, party, tables, tone_of};
 
+const DOCUMENTED_URL: &str = "http://127.0.0.1:8060/api/v1/calls/1f.1.9c2e5d10a4b7f368/recording";
 const NOTICE_HZ: u32 = 2000;
 const OTHER_ACCOUNT: &str = "[[account]]\nname = \"other\"\ncurrency = \"EUR\"";
 
@@ -31,6 +33,15 @@ impl Recording {
         let request = headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
         let mut response = request.call().expect("the node responds");
         (response.status().as_u16(), response.body_mut().read_to_vec().expect("the whole body"))
+    }
+
+    /// Runs the manual's commands below `heading` on this recording, in the lab's directory.
+    fn type_section(&self, lab: &Lab, heading: &str) {
+        for command in Page::read("operate/recording.md").commands(heading) {
+            let command = command.replace(DOCUMENTED_URL, &self.0) + " --silent --fail";
+            let status = Command::new("sh").args(["-c", &command]).current_dir(lab.dir()).status();
+            assert!(status.expect("sh starts").success(), "{command}");
+        }
     }
 
     fn set_paused(&self, is_paused: bool) -> u16 {
@@ -74,7 +85,7 @@ fn recording_has_each_leg_through_notice_pause_hold_and_transfer() {
     hear_each_other(both);
 
     let recording = Recording::of_live_call(&node.url());
-    assert_eq!(recording.set_paused(true), 204);
+    recording.type_section(&lab, "Pause and resume");
     caller.say(&audio::tone(tone_of(21), 500));
     callee.wait_tone(tone_of(21));
     hear_each_other(both);
@@ -99,6 +110,8 @@ fn recording_has_each_leg_through_notice_pause_hold_and_transfer() {
     assert_eq!(recording.get("/audio", &[("range", "bytes=99999999-")]).0, 416);
     assert_eq!(["acme", "other"].map(|name| recording.get("/audio", &[("tandem-account", name)]).0), [200, 404]);
     assert_eq!(recording.set_paused(true), 404);
+    recording.type_section(&lab, "Listen");
+    assert!(std::fs::read(lab.path("call.wav")).is_ok_and(|file| file.starts_with(b"RIFF")));
 
     let page = format!("/calls/{}", cdr.call_id);
     let admin = Session::of_new_login(&node, &["anna", "--role", "admin"]);

@@ -199,7 +199,9 @@ impl Member {
     pub fn json(&self, arguments: &[&str]) -> Value {
         let (status, output) = self.cli(&[arguments, &["--json"]].concat());
         assert_eq!(status, Some(0), "tandem {arguments:?}: {output}");
-        serde_json::from_str(&output).unwrap_or_else(|error| panic!("tandem {arguments:?}: {error}: {output}"))
+        // A slow command's progress follows from its standard error.
+        let first = serde_json::Deserializer::from_str(&output).into_iter().next().and_then(Result::ok);
+        first.unwrap_or_else(|| panic!("tandem {arguments:?} printed no JSON: {output}"))
     }
 
     /// The cluster as it sees it; nothing if it does not answer.

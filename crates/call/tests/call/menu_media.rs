@@ -123,7 +123,7 @@ fn ring_all_group_sends_a_reliable_180_to_a_caller_that_requires_it() {
 fn ringback_follows_the_early_media_of_an_earlier_member() {
     for sdp in [true, false] {
         let first = Script { rings: vec![Ring { sdp, ..Ring::plain(100, 183) }], ..answers_after(60) };
-        let mut world = calling("group:hunt", Script::default(), [first, answers_after(3)]);
+        let mut world = calling("group:hunt", Script::default(), [first, answers_after(1)]);
         world.run_for(SECOND * 3);
         let plays = |request: &EngineRequest| matches!(request, EngineRequest::Play { playback: Some(_), .. });
         assert_eq!(world.node.engine.iter().any(plays), sdp, "{}", world.trace());

@@ -98,7 +98,10 @@ fn a_row_is_created_read_patched_and_deleted() {
     ask(&server, "GET users/carol").fails(404, "not_found", "");
     let created = send(&server, "POST users?account=a", user.clone()).is(201);
     assert_eq!((created.header("location"), created.header("x-tandem-revision")), ("/api/v1/users/carol", "2"));
-    let expected = json!({ "name": "carol", "account": "a", "external_id": "crm-7", "channels": 10, "digest": "MD5", "srtp": "off" });
+    let expected = json!({
+        "name": "carol", "account": "a", "external_id": "crm-7", "channels": 10, "digest": "MD5", "srtp": "off",
+        "record": false, "record_required": false,
+    });
     assert_eq!((&created.body, &ask(&server, "GET users/carol").body), (&expected, &expected));
     send(&server, "POST users?account=b", user).fails(409, "already_exists", "name");
 

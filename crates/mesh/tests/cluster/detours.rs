@@ -71,14 +71,16 @@ async fn the_backlog_of_a_stalled_link_is_not_delivered_after_newer_parcels() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_link_that_is_blocked_in_one_direction_is_bypassed_in_that_one() {
+async fn a_link_that_is_blocked_in_one_direction_is_bypassed_in_both() {
     let lab = Lab::default();
     let nodes = lab.cluster(&["fra", "lon", "ams"]).await;
     let [third, from, to] = &nodes[..] else { unreachable!() };
     lab.wire.set_open(&from.address, &to.address, false);
     routes(from, to, Some(third)).await;
     assert!(from.handle.ask(to.handle.me(), parcel(Kind::Trunk, "abc"), PATIENCE).await.is_ok());
-    routes(to, from, None).await;
+    // The other end still gets heartbeats, and learns of the failure from them.
+    routes(to, from, Some(third)).await;
+    assert!(to.handle.ask(from.handle.me(), parcel(Kind::Trunk, "abc"), PATIENCE).await.is_ok());
 }
 
 #[tokio::test(start_paused = true)]
