@@ -137,7 +137,7 @@ pub struct Trunk {
     #[serde(default)]
     pub transcode: bool,
     /// The codecs of [`codec::LICENSED`] that may be decoded and encoded on the trunk's legs.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(default)]
     pub licensed_codecs: Vec<String>,
     /// The peer's DTMF method, to and from which digits are converted. With `None` they pass unchanged.
     #[serde(default)]
