@@ -175,7 +175,7 @@ pub enum StreamRequest {
     Stop,
 }
 
-/// The stream to start, and what its service is told about the call.
+/// The stream to start, and the call details for its service.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct StreamStart {
     /// The name of the stream's row.

@@ -82,7 +82,7 @@ pub(crate) struct Participants {
     pub(crate) all: Vec<Participant>,
 }
 
-/// A party, as the recorder is told of it.
+/// A party in the SIPREC metadata.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Participant {
     /// Our tag in the party's dialog.

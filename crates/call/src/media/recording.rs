@@ -1,7 +1,7 @@
 //! Whether a call is recorded, its pause and its notice.
 //!
-//! Each attempt decides anew until the call is answered. From then on the recording lasts until the call ends, whoever
-//! replaces a party.
+//! The settings are evaluated for each attempt until the call is answered. From then on the recording lasts until the
+//! call ends, including through transfers.
 
 use crate::context::Env;
 use crate::effect::{Effect, EngineRequest, MediaSide, Playback, Point};
