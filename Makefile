@@ -6,7 +6,7 @@ ENV := . scripts/build-env
 TEST_ENV := . scripts/test-env
 ARGS ?=
 
-.PHONY: help console fuzz run test test-long api network sinks siprec incidents sim check deny oldest fix bench speech load week cluster figures failover upgrade release dist deploy-check deb
+.PHONY: help console fuzz run test test-long kernel api network sinks siprec incidents sim check deny oldest fix bench speech load week cluster figures failover upgrade release dist deploy-check deb
 
 help:
 	@echo 'make run           build and start the demo: a three-site cluster with calls and real audio'
@@ -15,6 +15,7 @@ help:
 	@echo 'make api           check the HTTP API against its OpenAPI document with Schemathesis'
 	@echo 'make console       perform all tasks of the web console in Chromium'
 	@echo 'make network       test the failover matrix and deployment guides in network namespaces (needs root)'
+	@echo 'make kernel        run the media and takeover tests with the kernel fast path (needs root)'
 	@echo 'make sim           run SEEDS=1000 simulated clusters, each with different faults'
 	@echo 'make fuzz          run each fuzz target RUNS=10000000 times under libFuzzer'
 	@echo 'make check         check formatting, crate layering and lints; changes no files'
@@ -44,8 +45,8 @@ run:
 	@$(ENV); exec "$$CARGO_TARGET_DIR/demo/tandem" demo $(ARGS)
 
 release:
-	@scripts/install build
-	@$(ENV); cargo build --release -p tandem --features kafka
+	@scripts/install build kernel
+	@$(ENV); cargo build --release -p tandem --features kafka,kernel
 
 # The executable that is shipped and benchmarked, with link-time optimisation across all crates and, with BOLT=1, a
 # profile-guided code layout. It takes four times as long to build.
@@ -58,14 +59,20 @@ test:
 	@scripts/test $(ARGS)
 
 # One suite at a time, even under `make -j`, because several of them measure. A failed suite does not stop the others.
-LONG_SUITES = api console network sinks siprec incidents cluster week load figures failover $(if $(BEFORE),upgrade) sim
+LONG_SUITES = kernel api console network sinks siprec incidents cluster week load figures failover $(if $(BEFORE),upgrade) sim
 test-long:
 	@failed=; for suite in $(LONG_SUITES); do $(MAKE) --no-print-directory $$suite ARGS= || failed="$$failed $$suite"; done; \
 	test -n "$(BEFORE)" || echo 'NOT RUN: make upgrade needs BEFORE=FILE, the executable of an earlier release'; \
 	test -z "$$failed" || { echo "make test-long: failed:$$failed" >&2; exit 1; }
 
+# `make test` runs the same tests on the userspace path.
+KERNEL_TESTS = binary_id(tests::chaos) | binary_id(tests::cluster) & test(/^(calls|media_services|menus|recording|siprec|streams|uplink)::/) | binary_id(tests::peers) & test(/^(basic|browser|encryption|media|phones|pjsua|strangers|transfer)/)
+kernel:
+	@scripts/install build test
+	@TANDEM_TEST_KERNEL=1 scripts/test -E '$(KERNEL_TESTS)' $(ARGS)
+
 api:
-	@scripts/install build api
+	@scripts/install build kernel api
 	@$(TEST_ENV); cargo build --workspace --bin tandem --test start && scripts/check-api "$$CARGO_TARGET_DIR/debug/tandem" $(ARGS)
 
 # Prints the table of docs/operate/failover.md. FAILURES='Drain,Site down' selects columns. `--test start` builds the executable.
@@ -77,13 +84,13 @@ network:
 # Runs one simulation per seed, on all cores, in an optimised build. A failing seed prints the violation.
 SEEDS ?= 1000
 sim:
-	@scripts/install build
+	@scripts/install build kernel
 	@$(ENV); SEEDS=$(SEEDS) cargo test --profile simulation -p tests --test sim -- --many $(ARGS)
 
 # This and the test targets always select the whole workspace. Cargo resolves features per package selection, so each
 # different selection would recompile the dependencies.
 check:
-	@scripts/install build
+	@scripts/install build kernel
 	@$(ENV); scripts/timed 'format' cargo fmt --all --check
 	@$(TEST_ENV); scripts/timed 'layering' cargo test --workspace --test layering
 	@scripts/timed 'compilation and lint' scripts/lint

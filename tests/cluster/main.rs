@@ -26,6 +26,7 @@ mod identity;
 mod imports;
 mod interventions;
 mod invoices;
+mod kernel;
 mod ladder;
 mod limits;
 mod lookups;

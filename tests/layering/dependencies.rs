@@ -94,6 +94,7 @@ const FLOORS: &[(&str, u32)] = &[
     ("topology", 1),
     ("api", 2),
     ("certificates", 2),
+    ("fastpath", 2),
     ("relay", 2),
     ("tables", 2),
     ("mesh", 2),

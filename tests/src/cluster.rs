@@ -324,6 +324,12 @@ impl<'lab> Cluster<'lab> {
         }
     }
 
+    /// Cuts the link between a node and another host.
+    #[track_caller]
+    pub fn cut_from(&mut self, name: &str, host: std::net::IpAddr) {
+        self.links.set_cut([self.member(name).node().ip(), host], true);
+    }
+
     /// Makes every fault of a plan happen, and waits until the cluster stands again.
     #[track_caller]
     pub fn run(&mut self, plan: &Plan) {

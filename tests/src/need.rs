@@ -125,6 +125,20 @@ pub fn has(tool: Tool) -> bool {
     tool.is_here() || left_out(tool.name(), tool.parts())
 }
 
+/// Whether nodes can use the kernel fast path here. If not, the test is reported as skipped.
+#[track_caller]
+#[must_use]
+pub fn has_fast_path() -> bool {
+    let addresses = [std::net::Ipv4Addr::LOCALHOST.into()];
+    match fastpath::FastPath::load(&fastpath::Settings { addresses: &addresses, ports: 0..=0, flows: 1, workers: 1 }) {
+        Err(fastpath::Error::Denied | fastpath::Error::OldKernel) => {
+            cannot("Linux 6.6 and the capabilities for eBPF");
+            false
+        }
+        loaded => loaded.map(|_| true).expect("the fast path loads"),
+    }
+}
+
 /// Reports that a test is skipped because this machine does not permit what it needs. No tool is missing, so this never
 /// counts as a failure.
 #[track_caller]

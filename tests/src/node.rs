@@ -268,17 +268,25 @@ fn spawn(lab: &Lab, more: &[&str]) -> Process {
     Process::start(&mut command, lab.dir(), "node")
 }
 
+/// A node's configuration, with the kernel fast path if `TANDEM_TEST_KERNEL` is set, as by `make kernel`.
+pub(crate) fn on_chosen_path(config: String) -> String {
+    if std::env::var_os("TANDEM_TEST_KERNEL").is_none() || config.contains("kernel = ") {
+        return config;
+    }
+    config.replacen("[media]\n", "[media]\nkernel = \"required\"\n", 1)
+}
+
 fn config(lab: &Lab, drain_seconds: u32) -> String {
     let address = lab.host(HOST);
     let data = lab.path("data");
-    format!(
+    on_chosen_path(format!(
         "[node]\nname = \"one\"\nsite = \"lab\"\ndata_dir = \"{}\"\ndrain_seconds = {drain_seconds}\n\n\
          [sip]\nudp = [\"{address}:{PORT}\"]\ntcp = [\"{address}:{PORT}\"]\n\n\
          [media]\naddress = \"{address}\"\nports = [20000, 29999]\nworkers = 1\n\n\
          [cluster]\nlisten = \"{address}:7060\"\njoin = []\n\n\
          [http]\nlisten = \"{address}:8060\"\n\n{RECORDS}",
         data.display()
-    )
+    ))
 }
 
 /// The body of a success; nothing if there is no answer soon.

@@ -9,6 +9,7 @@ use std::sync::Arc;
 /// Name and meaning of every counter.
 pub(crate) const COUNTERS: &[(&str, &str)] = &[
     ("tandem_rtp_packets_total", "RTP packets relayed"),
+    ("tandem_media_kernel_packets_total", "RTP packets relayed by the kernel fast path"),
     ("tandem_rtp_lost_packets_total", "RTP packets lost, based on sequence numbers"),
     ("tandem_rtp_dropped_total", "RTP and RTCP packets dropped, by reason"),
     ("tandem_sip_messages_total", "SIP messages by method, status code (empty for requests) and direction"),

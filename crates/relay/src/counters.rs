@@ -15,6 +15,8 @@ pub struct Gauges {
     pub free_pairs: u64,
     /// RTP and RTCP packets forwarded.
     pub packets: u64,
+    /// Those of `packets` that the kernel forwarded.
+    pub kernel_packets: u64,
     /// Bytes forwarded.
     pub bytes: u64,
     /// RTP packets that were missing by sequence number.
@@ -41,6 +43,7 @@ impl Gauges {
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Tally {
     pub(crate) packets: u64,
+    pub(crate) kernel_packets: u64,
     pub(crate) bytes: u64,
     pub(crate) lost: u64,
     pub(crate) drops: [u64; REASONS],
@@ -51,6 +54,11 @@ impl Tally {
     pub(crate) fn forwarded(&mut self, bytes: usize) {
         self.packets += 1;
         self.bytes += bytes as u64;
+    }
+
+    pub(crate) fn forwarded_by_kernel(&mut self, bytes: usize) {
+        self.forwarded(bytes);
+        self.kernel_packets += 1;
     }
 
     pub(crate) fn dropped(&mut self, reason: Reason) {
@@ -64,6 +72,7 @@ impl Tally {
 pub(crate) struct Counters {
     pub(crate) sessions: AtomicU64,
     packets: AtomicU64,
+    kernel_packets: AtomicU64,
     bytes: AtomicU64,
     lost: AtomicU64,
     drops: [AtomicU64; REASONS],
@@ -75,6 +84,7 @@ impl Counters {
     /// Adds the counts of one worker loop iteration to the shared counters, and resets the tally.
     pub(crate) fn publish(&self, tally: &mut Tally) {
         self.packets.fetch_add(tally.packets, Ordering::Relaxed);
+        self.kernel_packets.fetch_add(tally.kernel_packets, Ordering::Relaxed);
         self.bytes.fetch_add(tally.bytes, Ordering::Relaxed);
         self.lost.fetch_add(tally.lost, Ordering::Relaxed);
         if tally.dropped_any {
@@ -93,6 +103,7 @@ impl Counters {
     pub(crate) fn add_to(&self, sum: &mut Gauges) {
         sum.sessions += self.sessions.load(Ordering::Relaxed);
         sum.packets += self.packets.load(Ordering::Relaxed);
+        sum.kernel_packets += self.kernel_packets.load(Ordering::Relaxed);
         sum.bytes += self.bytes.load(Ordering::Relaxed);
         sum.lost += self.lost.load(Ordering::Relaxed);
         for (total, mine) in sum.drops.iter_mut().zip(&self.drops) {

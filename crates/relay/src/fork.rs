@@ -5,7 +5,7 @@
 
 use crate::handle::{ForkTargets, Handle};
 use crate::slots::Endpoint;
-use crate::{Error, ForkTarget, Purpose, SessionId};
+use crate::{Component, Error, ForkTarget, Purpose, SessionId};
 use engine::{Frame, Output};
 use srtp::{Keys, Sealer};
 use std::hash::{BuildHasher, RandomState};
@@ -78,8 +78,8 @@ impl Forked {
                 };
                 if let Some(packet) = packet {
                     // A recorder that is gone is detected by SIP.
-                    let component = usize::from(is_rtcp);
-                    let _ = endpoint.sockets[component].send_to(packet, target.addresses[component]);
+                    let component = if is_rtcp { Component::Rtcp } else { Component::Rtp };
+                    let _ = endpoint.send_to(component, packet, target.addresses[component as usize]);
                 }
             });
         }

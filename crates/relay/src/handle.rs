@@ -4,6 +4,7 @@ use crate::command::{Change, Changes, Command, Found, Opening, Queue};
 use crate::counters::{Counters, Gauges};
 use crate::event::{Event, Events, Tap};
 use crate::interfaces::Faces;
+use crate::lease::Lease;
 use crate::null_relay::{Pairs, Still, StillSession};
 use crate::port_pool::{Pair, PortPool};
 use crate::session::MAX_STREAMS;
@@ -64,6 +65,7 @@ pub(crate) struct Shared {
     pub(crate) shards: Vec<ShardState>,
     /// The sessions that have streams to an external recorder.
     pub(crate) forks: Mutex<FxHashMap<SessionId, ForkTargets>>,
+    pub(crate) lease: Lease,
     sequence: AtomicU64,
     exhausted: AtomicU64,
     /// The null relay, which forwards nothing and replaces the worker threads in simulations.
@@ -109,7 +111,9 @@ impl Handle {
         let (pool, forks) = (Mutex::new(pool), Mutex::default());
         let (sequence, exhausted) = (AtomicU64::new(0), AtomicU64::new(0));
         let still = options.still.then(Still::default);
-        Ok(Self { shared: Arc::new(Shared { options, faces, pool, shards, forks, sequence, exhausted, still }) })
+        let shared =
+            Shared { options, faces, pool, shards, forks, lease: Lease::default(), sequence, exhausted, still };
+        Ok(Self { shared: Arc::new(shared) })
     }
 
     /// Allocates ports for a session of `streams` streams whose parties' addresses are not known. Otherwise the same as
@@ -366,7 +370,7 @@ impl Handle {
             let pair = self.shared.take(peer).ok_or(Error::PortsExhausted)?;
             let opened = open_pair(options.addresses[usize::from(pair.address)], pair.port, options.dscp);
             match opened {
-                Ok(sockets) => return Ok(Endpoint { sockets, pair }),
+                Ok([rtp, rtcp]) => return Ok(Endpoint { offloaded: None, rtp, rtcp: Some(rtcp), pair }),
                 Err(error) => {
                     self.shared.pool.lock().put(pair);
                     if !is_taken(&error) {

@@ -6,8 +6,8 @@
 //! side's negotiated SDP parameters, and get statistics when the call ends.
 //!
 //! The packet path has no actors, locks or allocations; tapped RTCP adds only the cost of the tap. Sessions that
-//! need transcoding or another media service run the `engine` crate on separate threads. This crate never parses SDP
-//! or depends on calls.
+//! need transcoding or another media service run the `engine` crate on separate threads. Plain RTP can be handed to
+//! the kernel through the `fastpath` crate. This crate never parses SDP or depends on calls.
 
 mod command;
 mod counters;
@@ -17,6 +17,7 @@ mod event;
 mod fork;
 mod handle;
 mod interfaces;
+mod lease;
 mod listeners;
 mod media;
 mod null_relay;

@@ -122,6 +122,10 @@ impl SessionId {
         Self(((shard as u64) << Self::SHARD_SHIFT) | (sequence & ((1 << Self::SHARD_SHIFT) - 1)))
     }
 
+    pub(crate) const fn bits(self) -> u64 {
+        self.0
+    }
+
     pub(crate) const fn shard(self) -> usize {
         (self.0 >> Self::SHARD_SHIFT) as usize
     }

@@ -5,6 +5,7 @@ use crate::{Error, Network};
 use clock::Instant;
 use dtls::Identity;
 use engine::Budget;
+use fastpath::FastPath;
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
 use std::sync::{Arc, LazyLock};
@@ -36,6 +37,8 @@ pub struct Options {
     pub listens: Duration,
     /// The number of packet forwarding threads: at least one, and ideally one per core.
     pub workers: usize,
+    /// The kernel fast path from [`Self::load_fast_path`], if it is used. It also needs [`crate::Handle::follow_lease`].
+    pub kernel: Option<Arc<FastPath>>,
     /// The number of threads for sessions that use the media engine: at least one.
     pub engine_workers: usize,
     /// The CPU budget of the engine workers, which they keep up to date.
@@ -74,17 +77,33 @@ impl Options {
             start: 0,
             listens: Duration::ZERO,
             workers: std::thread::available_parallelism().map_or(1, std::num::NonZero::get),
+            kernel: None,
             engine_workers: 1,
             budget: Arc::default(),
             silence: Duration::from_secs(60),
             unheard: Duration::from_secs(10),
-            nap: Duration::from_micros(500),
+            nap: Duration::from_millis(1),
             dscp: 46,
             queue: 16_384,
             identity: None,
             still: false,
             clock: monotonic,
         }
+    }
+
+    /// Loads the kernel fast path for these addresses, ports and workers.
+    ///
+    /// # Errors
+    ///
+    /// Why it is unavailable.
+    pub fn load_fast_path(&self) -> Result<Arc<FastPath>, fastpath::Error> {
+        let settings = fastpath::Settings {
+            addresses: &self.addresses,
+            ports: self.ports.clone(),
+            flows: (self.pairs().count() * self.addresses.len()) as u32,
+            workers: (self.workers + self.engine_workers) as u32,
+        };
+        FastPath::load(&settings).map(Arc::new)
     }
 
     /// The address advertised outside the local networks for the bound address at `index`.
@@ -113,7 +132,7 @@ impl Options {
         pairs * 2 * Faces::new(self).used().count() as u64 + self.descriptors_for(0)
     }
 
-    /// File descriptors needed for `sessions` single-stream sessions: four per session and two per worker.
+    /// File descriptors needed for `sessions` single-stream sessions: at most four per session, two per worker.
     #[must_use]
     pub const fn descriptors_for(&self, sessions: u64) -> u64 {
         sessions * 4 + (self.workers + self.engine_workers) as u64 * 2

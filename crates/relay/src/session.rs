@@ -59,6 +59,15 @@ pub(crate) struct Route {
     pub(crate) also: Option<SocketAddr>,
 }
 
+/// RTP that is forwarded unchanged from one address to another, until the session's state changes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Direct {
+    pub(crate) source: SocketAddr,
+    pub(crate) to: SocketAddr,
+    /// The payload types that this applies to, one bit each.
+    pub(crate) payload_types: u128,
+}
+
 /// An outgoing ICE or DTLS datagram for one side.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Transmit {
@@ -299,6 +308,16 @@ impl Session {
     /// Where to send a packet of the media engine; `None` if the side does not receive it at present.
     pub(crate) fn route(&self, side: Side, stream: u8, is_rtcp: bool) -> Option<Route> {
         self.streams.get(usize::from(stream))?.route(side, is_rtcp)
+    }
+
+    /// The side's RTP that [`Self::handle_packet`] would forward unchanged to a single address.
+    pub(crate) fn direct(&self, side: Side, stream: u8) -> Option<Direct> {
+        self.streams.get(usize::from(stream)).filter(|_| !self.is_guarded)?.direct(side)
+    }
+
+    /// Whether the side has agreed to rtcp-mux.
+    pub(crate) fn is_muxed(&self, side: Side, stream: u8) -> bool {
+        self.streams.get(usize::from(stream)).is_some_and(|stream| stream.is_muxed(side))
     }
 
     /// The arrival time, code and timestamp of the last RFC 4733 packet from a side.

@@ -131,6 +131,7 @@ fn publish(handle: &Handle, index: usize) {
     shard.counters.add_to(&mut now);
     let mut before = shard.published.lock();
     metrics::counter!("tandem_rtp_packets_total").increment(now.packets - before.packets);
+    metrics::counter!("tandem_media_kernel_packets_total").increment(now.kernel_packets - before.kernel_packets);
     metrics::counter!("tandem_rtp_lost_packets_total").increment(now.lost - before.lost);
     for reason in Reason::ALL {
         let new = now.dropped(reason) - before.dropped(reason);

@@ -10,13 +10,48 @@ use clock::Instant;
 use engine::Engine;
 use rustc_hash::FxHashMap;
 use smallvec::SmallVec;
+use std::io;
+use std::net::SocketAddr;
 
-/// The two sockets of one side of one stream.
+/// The sockets of one side of one stream.
 pub(crate) struct Endpoint {
-    /// The RTP socket, then the RTCP socket, indexed by [`crate::Component`].
-    pub(crate) sockets: [MediaSocket; 2],
+    /// The kernel's rule for the RTP that arrives here.
+    pub(crate) offloaded: Option<Box<Offloaded>>,
+    pub(crate) rtp: MediaSocket,
+    /// Closed while the party multiplexes RTCP with RTP (RFC 5761).
+    pub(crate) rtcp: Option<MediaSocket>,
     /// The port pair, returned to the pool when the sockets are closed.
     pub(crate) pair: Pair,
+}
+
+impl Endpoint {
+    pub(crate) const fn socket(&self, component: Component) -> Option<&MediaSocket> {
+        match component {
+            Component::Rtp => Some(&self.rtp),
+            Component::Rtcp => self.rtcp.as_ref(),
+        }
+    }
+
+    /// The open sockets.
+    pub(crate) fn sockets(&self) -> impl Iterator<Item = (Component, &MediaSocket)> {
+        [Component::Rtp, Component::Rtcp].into_iter().filter_map(|component| Some((component, self.socket(component)?)))
+    }
+
+    pub(crate) fn send_to(&self, component: Component, packet: &[u8], to: SocketAddr) -> io::Result<usize> {
+        self.socket(component).ok_or(io::ErrorKind::NotConnected)?.send_to(packet, to)
+    }
+
+    /// See [`MediaSocket::confirm`].
+    pub(crate) fn confirm(&self, component: Component) {
+        self.socket(component).into_iter().for_each(MediaSocket::confirm);
+    }
+}
+
+/// A rule that was handed to the kernel. Dropping it removes the rule.
+pub(crate) struct Offloaded {
+    pub(crate) rule: fastpath::Rule,
+    /// `None` if the kernel had no room. The rule is then not tried again for every packet.
+    pub(crate) _flow: Option<fastpath::Flow>,
 }
 
 /// The endpoints of every stream, side A then side B.

@@ -39,8 +39,13 @@ impl MediaSocket {
         }
     }
 
+    /// The local address that the party sends to, if the socket is bound to the wildcard address.
+    pub(crate) fn confirmed(&self) -> Option<IpAddr> {
+        self.asked.as_ref()?.party.get()
+    }
+
     pub(crate) fn send_to(&self, packet: &[u8], to: SocketAddr) -> io::Result<usize> {
-        match self.asked.as_ref().and_then(|asked| asked.party.get()) {
+        match self.confirmed() {
             Some(from) => match pktinfo::send(&self.socket, packet, to, from) {
                 // The machine no longer has that address.
                 Err(error) if error.kind() != io::ErrorKind::WouldBlock => self.socket.send_to(packet, to),

@@ -9,16 +9,18 @@
 //!
 //! The worker never logs or allocates per packet; only an RTCP tap or a media engine might.
 
+mod offload;
+mod packets;
 mod services;
 
 use crate::command::{Change, Command, Found, Opening};
 use crate::counters::Tally;
 use crate::dtls_timers::Dues;
 use crate::handle::{Handle, ShardState};
-use crate::session::{Session, Transmit, Verdict};
+use crate::session::Session;
 use crate::slots::{Endpoint, Endpoints, Slot, Slots, Token};
 use crate::sys::{Poller, Ready, thread_cpu, yield_to_other_threads};
-use crate::{Component, Event, Events, Reason, Rtcp, SessionId, Side, Stats, Update};
+use crate::{Component, Event, Events, SessionId, Side, Stats, Update, socket};
 use clock::{Instant, Wall};
 use services::Timers;
 use smallvec::{SmallVec, smallvec};
@@ -33,10 +35,12 @@ use std::time::{Duration, SystemTime};
 /// The shortest call that is checked for one-way audio when it ends. People who hear nothing hang up within seconds.
 const SHORTEST_JUDGED: Duration = Duration::from_secs(2);
 
+/// A gap between two rounds that exceeds the longest tick. The process was then paused, for as long as other nodes wait
+/// before they take over its calls.
+const STALL: Duration = Duration::from_millis(1100);
+
 /// The most sockets reported per epoll wait.
 const BATCH: usize = 512;
-/// The most packets read from one socket in one iteration of the worker's loop.
-const BURST: usize = 16;
 /// The size of the receive buffer, which is larger than any Ethernet packet. A packet that fills the buffer was
 /// truncated and is dropped.
 const PACKET_BYTES: usize = 2048;
@@ -73,7 +77,7 @@ impl Worker {
         let (clock, nap) = (self.handle.shared.options.clock, self.handle.shared.options.nap);
         let mut ready = Ready::with_capacity(BATCH);
         let mut buffer = [0; PACKET_BYTES + srtp::TRAILER];
-        let mut round = 0_u16;
+        let (mut round, mut last_round) = (0_u16, clock());
         if self.is_engine_worker() {
             yield_to_other_threads();
         }
@@ -84,6 +88,10 @@ impl Worker {
             self.poller.wait(&mut ready, self.patience(before))?;
             let now = clock();
             round = round.wrapping_add(1);
+            self.drain_kernel();
+            if now.since(std::mem::replace(&mut last_round, now)) > STALL && self.handle.shared.lease.has_ended() {
+                self.skip_backlog(now, &mut buffer);
+            }
             // Commands first, so that a packet sent after an update was queued sees that update.
             if ready.tokens().any(|token| token == Token::WAKEUP) {
                 self.shard().queue.wakeup.clear();
@@ -135,9 +143,10 @@ impl Worker {
         &self.handle.shared.shards[self.index]
     }
 
-    /// The epoll timeout: none without sessions, otherwise until the next tick, handshake or engine deadline.
+    /// The epoll timeout: none without sessions, otherwise until the next tick or deadline.
     fn patience(&self, now: Instant) -> Option<Duration> {
-        let next = [self.dues.first(), self.timers.first()].into_iter().flatten().fold(self.next_tick, Instant::min);
+        let dues = [self.dues.first(), self.timers.first(), self.next_drain(now)];
+        let next = dues.into_iter().flatten().fold(self.next_tick, Instant::min);
         (!self.slots.is_empty()).then(|| next.since(now))
     }
 
@@ -147,16 +156,24 @@ impl Worker {
         for token in ready.tokens().filter(|token| *token != Token::WAKEUP).map(Token::unpack) {
             if let Some(slot) = self.slots.at(token.slot) {
                 slot.read(now, round, token, buffer, &mut self.tally);
+                slot.offload(&self.handle.shared, self.index, token);
                 self.timers.arm(slot);
                 self.dues.note((now, self.next_tick), slot.id, slot.due.take());
             }
         }
     }
 
+    /// Reads what has queued up during a pause without forwarding it. The calls may have moved to another node, and
+    /// the audio is too old to be played anyway.
+    fn skip_backlog(&mut self, now: Instant, buffer: &mut [u8]) {
+        self.slots.iter_mut().for_each(|slot| slot.skip_backlog(now, buffer));
+    }
+
     fn handle_commands(&mut self, now: Instant) {
         self.handle.shared.shards[self.index].queue.take(&mut self.commands);
         // Pop one at a time, so that the remaining commands can still be released if an event sink panics.
         while let Some(command) = self.commands.pop_front() {
+            command.session().into_iter().for_each(|id| self.withdraw(id));
             let Some(command) = self.redirect(command) else { continue };
             match command {
                 Command::Open(opening) => self.open(now, *opening),
@@ -258,10 +275,34 @@ impl Worker {
     }
 
     fn update(&mut self, now: Instant, id: SessionId, update: Update) {
+        let stream = update.stream;
         if let Some(slot) = self.slots.by_id(id) {
             slot.session.handle_update(now, update);
+        }
+        Side::BOTH.into_iter().for_each(|side| self.fit_rtcp_socket(id, stream, side));
+        if let Some(slot) = self.slots.by_id(id) {
             slot.answer(now);
             self.dues.note((now, self.next_tick), slot.id, slot.due.take());
+        }
+    }
+
+    /// Closes a side's RTCP socket while it has agreed to rtcp-mux, and opens it again otherwise. The port stays
+    /// reserved, because a later offer may drop rtcp-mux and our RTP port must not change (RFC 5761 §5.1.1).
+    fn fit_rtcp_socket(&mut self, id: SessionId, stream: u8, side: Side) {
+        let Some(index) = self.slots.index_of(id) else { return };
+        let Some(slot) = self.slots.at(index) else { return };
+        let Some(sides) = slot.endpoints.get_mut(usize::from(stream)) else { return };
+        let (Endpoint { rtcp, pair, .. }, options) = (&mut sides[side.index()], &self.handle.shared.options);
+        if slot.session.is_muxed(side, stream) {
+            *rtcp = None;
+        } else if rtcp.is_none() {
+            let local = SocketAddr::new(options.addresses[usize::from(pair.address)], pair.port | 1);
+            let token = Token { slot: index, stream, side, component: Component::Rtcp }.pack();
+            let opened = socket::open(local, options.dscp).and_then(|socket| {
+                self.poller.add(socket.as_fd(), token)?;
+                Ok(socket)
+            });
+            *rtcp = opened.inspect_err(|error| tracing::warn!(%error, "relay: failed to reopen an RTCP port")).ok();
         }
     }
 
@@ -269,8 +310,8 @@ impl Worker {
     /// as that side's socket.
     fn locate(&mut self, now: Instant, id: SessionId, found: &Found) {
         let Some(slot) = self.slots.by_id(id) else { return };
-        let sockets = slot.endpoints.first().map(|sides| &sides[found.side.index()].sockets);
-        let is_ipv4 = sockets.and_then(|sockets| sockets[0].local_addr().ok()).is_none_or(|local| local.is_ipv4());
+        let local = slot.endpoints.first().and_then(|sides| sides[found.side.index()].rtp.local_addr().ok());
+        let is_ipv4 = local.is_none_or(|local| local.is_ipv4());
         if let Some(address) = found.addresses.iter().find(|address| address.is_ipv4() == is_ipv4) {
             slot.session.locate(now, found.side, &found.host, *address);
             slot.answer(now);
@@ -338,128 +379,6 @@ impl Worker {
     }
 }
 
-impl Slot {
-    /// Reads a ready socket once, or in a burst if it was also ready in the previous round.
-    fn read(&mut self, now: Instant, round: u16, token: Token, buffer: &mut [u8], tally: &mut Tally) {
-        let (stream, side) = (usize::from(token.stream), token.side.index());
-        let Some(sides) = self.ready.get_mut(stream) else { return };
-        let last = std::mem::replace(&mut sides[side][token.component as usize], round);
-        let burst = if last == round.wrapping_sub(1) { BURST } else { 1 };
-        for _ in 0..burst {
-            let socket = &self.endpoints[stream][side].sockets[token.component as usize];
-            match socket.recv_from(&mut buffer[..PACKET_BYTES]) {
-                Ok((PACKET_BYTES, _)) => {
-                    self.session.handle_drop(token.side, token.stream, Reason::Malformed);
-                    tally.dropped(Reason::Malformed);
-                }
-                Ok((length, source)) => self.pass(now, token, source, buffer, length, tally),
-                Err(_) => break,
-            }
-        }
-    }
-
-    /// Processes one packet, held in the first `length` bytes of `buffer`.
-    fn pass(
-        &mut self,
-        now: Instant,
-        token: Token,
-        source: SocketAddr,
-        buffer: &mut [u8],
-        length: usize,
-        tally: &mut Tally,
-    ) {
-        let Token { stream, side, component, .. } = token;
-        if self.session.handle_handshake(now, side, stream, component, source, &buffer[..length]) {
-            self.endpoints[usize::from(stream)][side.index()].sockets[component as usize].confirm();
-            return self.answer(now);
-        }
-        let length = match self.session.open(now, side, stream, component, &mut buffer[..length]) {
-            Ok(length) => length,
-            Err(reason) => {
-                if reason == Reason::Forged {
-                    self.session.handle_foreign(side, stream, source);
-                }
-                return tally.dropped(reason);
-            }
-        };
-        match self.session.handle_packet(now, side, stream, component, source, &buffer[..length]) {
-            Verdict::Forward { is_rtcp, .. }
-                if self.service.is_some() && self.serve(now, token, &buffer[..length], is_rtcp, tally) =>
-            {
-                self.endpoints[usize::from(stream)][side.index()].sockets[component as usize].confirm();
-                if is_rtcp {
-                    self.tell(token, source, &buffer[..length]);
-                }
-            }
-            Verdict::Forward { component, to, also, is_rtcp, payload_type } => {
-                self.endpoints[usize::from(stream)][side.index()].sockets[token.component as usize].confirm();
-                if let (Some(number), Some(byte)) = (payload_type, buffer.get_mut(1)) {
-                    // Preserve the marker bit (RFC 3550 §5.1).
-                    *byte = *byte & 0x80 | number;
-                }
-                if is_rtcp {
-                    self.tell(token, source, &buffer[..length]);
-                }
-                let sealed = self.session.seal(side.other(), stream, is_rtcp, buffer, length);
-                let sent = sealed.and_then(|length| {
-                    let from = &self.endpoints[usize::from(stream)][side.other().index()].sockets[component as usize];
-                    if let Some(also) = also {
-                        // The party listens on one of the two destinations.
-                        let _ = from.send_to(&buffer[..length], also);
-                    }
-                    from.send_to(&buffer[..length], to).map_err(|_| Reason::Send)
-                });
-                match sent {
-                    Ok(bytes) => tally.forwarded(bytes),
-                    Err(reason) => {
-                        self.session.handle_drop(side, stream, reason);
-                        tally.dropped(reason);
-                    }
-                }
-            }
-            // The other side is an announcement, which has no address.
-            Verdict::Drop(Reason::NoRemote)
-                if self.service.is_some()
-                    && self.serve(now, token, &buffer[..length], Session::is_rtcp(&buffer[..length]), tally) =>
-            {
-                self.endpoints[usize::from(stream)][side.index()].sockets[component as usize].confirm();
-            }
-            Verdict::Drop(reason) => tally.dropped(reason),
-        }
-        if let Some(event) = self.session.poll_event() {
-            (self.events)(event);
-        }
-    }
-
-    /// Runs due handshake timers.
-    fn shake(&mut self, now: Instant) {
-        self.session.drive_handshakes(now);
-        self.answer(now);
-    }
-
-    /// Sends pending handshake datagrams and emits the resulting events.
-    fn answer(&mut self, now: Instant) {
-        while let Some(Transmit { side, stream, component, to, bytes }) = self.session.poll_transmit(now) {
-            let endpoint = &self.endpoints[usize::from(stream)][side.index()];
-            // Lost datagrams are retransmitted.
-            let _ = endpoint.sockets[component as usize].send_to(&bytes, to);
-        }
-        while let Some(event) = self.session.poll_event() {
-            (self.events)(event);
-        }
-        self.due = self.session.next_handshake();
-    }
-
-    /// Copies an RTCP packet, with its original addresses, to the session's RTCP receiver (tap), if it has one.
-    fn tell(&self, token: Token, from: SocketAddr, packet: &[u8]) {
-        let Some(tap) = &self.tap else { return };
-        let endpoint = &self.endpoints[usize::from(token.stream)][token.side.index()];
-        if let Ok(to) = endpoint.sockets[token.component as usize].local_addr() {
-            tap(Rtcp { from, to, packet });
-        }
-    }
-}
-
 /// The wall time, used for timestamps exchanged between nodes.
 fn calendar() -> Wall {
     let since = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
@@ -468,10 +387,8 @@ fn calendar() -> Wall {
 
 /// Registers an endpoint's sockets with epoll. Closing them deregisters them.
 fn hear(poller: &Poller, slot: u32, stream: u8, side: Side, endpoint: &Endpoint) -> io::Result<()> {
-    [Component::Rtp, Component::Rtcp].into_iter().try_for_each(|component| {
-        let token = Token { slot, stream, side, component };
-        poller.add(endpoint.sockets[component as usize].as_fd(), token.pack())
-    })
+    let token = |component| Token { slot, stream, side, component }.pack();
+    endpoint.sockets().try_for_each(|(component, socket)| poller.add(socket.as_fd(), token(component)))
 }
 
 /// Ends a session: closes its sockets and frees its ports, and then emits `Released` with its statistics.

@@ -374,3 +374,22 @@ fn session_moves_to_an_engine_worker_and_keeps_its_ports_and_commands() {
     until("the budget is free again", || handle.budget().utilisation() == 0.0);
     assert_eq!((handle.gauges().sessions, handle.gauges().free_pairs), (0, 50));
 }
+
+#[test]
+fn the_rtcp_port_is_closed_while_rtcp_is_multiplexed() {
+    let relay = Relay::start(options(90, 30000..=30099)).expect("started");
+    let call = call(&relay);
+    let is_free = || UdpSocket::bind((call.local[0].ip(), call.local[0].port() + 1)).is_ok();
+    let set_mux = |rtcp_mux| {
+        let update = Update { rtcp_mux, ..Update::new(0, Side::A, call.parties[0].local_addr().ok()) };
+        relay.handle().update(call.id, update).expect("queued");
+        // The worker handles a command before any later packet.
+        call.say(Side::A, &rtp(1, b"audio"));
+    };
+    assert!(!is_free());
+    set_mux(true);
+    assert!(is_free());
+    set_mux(false);
+    party().send_to(b"not RTCP", (call.local[0].ip(), call.local[0].port() + 1)).expect("sent");
+    until("the port is read again", || relay.handle().gauges().dropped(Reason::Malformed) == 1);
+}

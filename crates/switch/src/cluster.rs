@@ -394,6 +394,11 @@ impl Cluster {
         self.mesh.as_ref().map(|mesh| mesh.lease_remaining(now))
     }
 
+    /// Like [`Self::lease_remaining`], but zero while the lease is in doubt.
+    pub(crate) fn trusted_lease(&self, now: Instant) -> Option<Duration> {
+        self.lease_remaining(now).map(|remaining| if self.is_doubtful(now) { Duration::ZERO } else { remaining })
+    }
+
     /// Whether this node holds its lease, without which it may not serve any shard.
     #[must_use]
     pub fn holds_lease(&self, now: Instant) -> bool {

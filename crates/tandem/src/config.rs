@@ -26,7 +26,7 @@ pub(crate) use cluster::{Cluster, Tls as ClusterTls};
 pub(crate) use hep::Hep;
 pub(crate) use http::{Http, Token};
 pub(crate) use ladder::Ladder;
-pub(crate) use media::Media;
+pub(crate) use media::{Kernel, Media};
 pub(crate) use node::Node;
 pub(crate) use otlp::Otlp;
 pub(crate) use records::Records;

@@ -8,6 +8,7 @@ mod cluster_runtime;
 mod commands;
 mod config;
 mod demo;
+mod fast_path;
 mod limits;
 mod load_command;
 mod logging;

@@ -3,6 +3,7 @@
 use crate::allocator;
 use crate::cluster_runtime::{self, ClusterRuntime};
 use crate::config::{Config, Problem};
+use crate::fast_path;
 use crate::limits;
 use crate::logging;
 use crate::reload::{Hangup, Renewal};
@@ -57,12 +58,16 @@ pub(crate) fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         return check(&arguments.config, &config, &warnings);
     }
     allocator::keep_huge_pages();
+    let fast_path = fast_path::Outcome::load(config.media.kernel, &media(&config)).map_err(|error| {
+        let text = format!("is \"required\", but the kernel fast path is unavailable: {error}");
+        Problem::found(&arguments.config, "media.kernel", text)
+    })?;
     // Dropped last, so that all shutdown messages are written.
     let log = logging::start(arguments.log);
     warnings.iter().for_each(|line| tracing::warn!("{line}"));
     check_files(&config);
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().thread_name("tandem").build()?;
-    let ended = runtime.block_on(serve(&arguments.config, &config, http));
+    let ended = runtime.block_on(serve(&arguments.config, &config, http, fast_path));
     // A thread blocked on disk or network must not delay the exit.
     runtime.shutdown_timeout(PATIENCE);
     drop(log);
@@ -233,12 +238,18 @@ fn recorder(node: &str, site: &str) -> anyhow::Result<Recorder> {
     Ok(Recorder::install(node, site)?)
 }
 
-async fn serve(file: &Path, config: &Config, http: http_server::Options) -> anyhow::Result<u8> {
+async fn serve(
+    file: &Path,
+    config: &Config,
+    http: http_server::Options,
+    fast_path: fast_path::Outcome,
+) -> anyhow::Result<u8> {
     // Install handlers first: as PID 1 in a container, the process gets no signal that it has no handler for
     // (pid_namespaces(7)).
     let (mut signals, hangup) = (Signals::new()?, Hangup::new()?);
     let recorder = recorder(&config.node.name, &config.node.site)?;
     let (listener, mut options) = (Listener::bind(&http).await?, options(config)?);
+    options.media.kernel = fast_path.report();
     let cluster = options.mesh.as_ref().map(|_| ClusterRuntime::start(cluster_runtime::HUNG)).transpose()?;
     if let Some((mesh, cluster)) = options.mesh.as_mut().zip(cluster.as_ref()) {
         mesh.runtime = cluster.handle();

@@ -38,6 +38,9 @@ tokenSecret: ""
 # Maximum time in seconds for a terminating pod to hand over its calls, at 200 calls per second.
 drainSeconds: 300
 
+# Grants the capabilities for forwarding RTP in the kernel, which needs Linux 6.6 or later.
+kernelForwarding: false
+
 storage:
   size: 20Gi
   className: ""             # empty uses the default; prefer a local disk, because the Raft log is synced

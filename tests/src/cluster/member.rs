@@ -43,7 +43,7 @@ impl Member {
 
     /// Rewrites its configuration file from this node definition.
     pub fn reinstall(&mut self, node: Node) {
-        let text = format!("{}\n{}", node.to_toml(), node::RECORDS);
+        let text = node::on_chosen_path(format!("{}\n{}", node.to_toml(), node::RECORDS));
         std::fs::write(self.file(), text).expect("the lab's folder is writable");
         self.node = node;
     }

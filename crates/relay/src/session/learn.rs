@@ -201,6 +201,11 @@ impl Learn {
         self.is_reached |= lost <= self.lost.min(0) - TWICE && matches!(self.places(), Some((_, Some(_))));
     }
 
+    /// The latched source.
+    pub(super) const fn latched(&self) -> Option<SocketAddr> {
+        self.source
+    }
+
     /// The IP address of the latched source.
     pub(super) fn bound_ip(&self) -> Option<IpAddr> {
         self.source.map(|source| source.ip())

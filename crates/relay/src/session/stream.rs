@@ -1,5 +1,7 @@
 //! One media stream between two sides: the packet path.
 
+mod direct;
+
 use super::dtmf::Digits;
 use super::guard::Guard;
 use super::handshake::{Handshake, Outcome};

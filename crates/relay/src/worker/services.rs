@@ -8,7 +8,7 @@ use super::{PACKET_BYTES, Worker, calendar, release};
 use crate::command::Command;
 use crate::counters::Tally;
 use crate::session::{Route, Session};
-use crate::slots::{Endpoints, Service, Slot, Token};
+use crate::slots::{Endpoint, Endpoints, Service, Slot, Token};
 use crate::{EngineCommand, Event, Events, Listener, Purpose, Reason, SessionId, Side, Stats};
 use clock::{Instant, Now};
 use engine::{Engine, Output, Plan};
@@ -64,7 +64,7 @@ impl Worker {
 
     fn move_to_engine_worker(&mut self, id: SessionId) {
         let Some(slot) = self.slots.remove(id) else { return };
-        for socket in slot.endpoints.iter().flatten().flat_map(|endpoint| &endpoint.sockets) {
+        for (_, socket) in slot.endpoints.iter().flatten().flat_map(Endpoint::sockets) {
             self.poller.remove(socket.as_fd());
         }
         let shared = &self.handle.shared;
@@ -250,12 +250,12 @@ impl Outlet<'_> {
         packet.clone_into(self.packet);
         self.packet.resize(packet.len() + srtp::TRAILER, 0);
         let length = self.session.seal(side, self.stream, is_rtcp, self.packet, packet.len())?;
-        let socket = &self.endpoints[usize::from(self.stream)][side.index()].sockets[component as usize];
+        let endpoint = &self.endpoints[usize::from(self.stream)][side.index()];
         if let Some(also) = also {
             // The party listens on one of the two destinations.
-            let _ = socket.send_to(&self.packet[..length], also);
+            let _ = endpoint.send_to(component, &self.packet[..length], also);
         }
-        self.tally.forwarded(socket.send_to(&self.packet[..length], to).map_err(|_| Reason::Send)?);
+        self.tally.forwarded(endpoint.send_to(component, &self.packet[..length], to).map_err(|_| Reason::Send)?);
         Ok(())
     }
 }

@@ -96,6 +96,7 @@ pub(super) async fn spawn_clock(here: Arc<Calls>, supervisor: ActorCell) -> Spaw
             if here.stall.tick(supervise::now()) {
                 here.cluster.doubt_lease(supervise::now().mono);
             }
+            here.effects.media.relay.follow_lease(|| here.cluster.trusted_lease(supervise::now().mono));
             here.overload.tick(supervise::now().mono, TICK);
             for id in here.alarms.turn(supervise::now().mono) {
                 ring(&here, id);

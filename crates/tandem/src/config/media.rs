@@ -20,6 +20,9 @@ pub(crate) struct Media {
     /// The number of threads that relay packets; one per core by default.
     #[serde(default)]
     pub workers: Option<usize>,
+    /// Whether plain RTP is forwarded in the kernel.
+    #[serde(default)]
+    pub kernel: Kernel,
     /// The CPU cores that transcoding and other media services may use; half of all by default.
     #[serde(default)]
     pub engine_cores: Option<f64>,
@@ -29,6 +32,16 @@ pub(crate) struct Media {
     /// Networks from which a party may send media although neither its SDP nor its SIP is from there.
     #[serde(default)]
     pub latch_from: Vec<Block>,
+}
+
+/// Whether plain RTP is forwarded in the kernel: if possible, never, or as a condition for starting.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Kernel {
+    #[default]
+    Auto,
+    Off,
+    Required,
 }
 
 const fn yes() -> bool {
@@ -52,6 +65,7 @@ impl Media {
             advertise: None,
             ports: default_ports(),
             workers: None,
+            kernel: Kernel::Off,
             engine_cores: None,
             clear_keys: true,
             latch_from: Vec::new(),

@@ -98,10 +98,14 @@ spec:
           resources:
             {{- toYaml $.Values.resources | nindent 12 }}
           securityContext:
-            allowPrivilegeEscalation: false
+            # The executable gets the added capabilities through its file capabilities, which counts as escalation.
+            allowPrivilegeEscalation: {{ $.Values.kernelForwarding }}
             readOnlyRootFilesystem: true
             capabilities:
               drop: [ALL]
+              {{- if $.Values.kernelForwarding }}
+              add: [BPF, NET_ADMIN]
+              {{- end }}
           volumeMounts:
             - {name: data, mountPath: /var/lib/tandem}
             - {name: run, mountPath: /run/tandem}

@@ -1,0 +1,41 @@
+//! The types of a build without the `ebpf` feature. They have no values; `loaded.rs` documents the methods.
+#![allow(missing_docs, clippy::missing_errors_doc, reason = "the same interface as in `loaded.rs`")]
+
+use crate::{Error, Forwarded, Rule, Settings};
+use std::sync::Arc;
+use std::time::Duration;
+
+pub enum FastPath {}
+
+pub enum Flow {}
+
+pub const fn drop_capabilities() {}
+
+impl FastPath {
+    pub fn load(_: &Settings<'_>) -> Result<Self, Error> {
+        Err(Error::NotBuilt)
+    }
+
+    #[must_use]
+    pub fn interfaces(&self) -> &[String] {
+        match *self {}
+    }
+
+    pub fn set_deadline(&self, _: Duration) {
+        match *self {}
+    }
+
+    #[must_use]
+    pub fn insert(self: &Arc<Self>, _: &Rule, _: usize, _: [u64; 2]) -> Option<Flow> {
+        match **self {}
+    }
+
+    #[must_use]
+    pub fn flows(&self, _: usize) -> u32 {
+        match *self {}
+    }
+
+    pub fn drain(&self, _: usize, _: impl FnMut(&Forwarded)) {
+        match *self {}
+    }
+}

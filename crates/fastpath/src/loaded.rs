@@ -1,0 +1,190 @@
+//! Loads and attaches the program, and keeps its maps.
+
+use crate::layout::{self, Tuple};
+use crate::{Error, Forwarded, Rule, Settings, capabilities, interfaces};
+use aya::maps::{Array, ArrayOfMaps, HashMap, Map, MapData, MapError, RingBuf};
+use aya::programs::tc::TcAttachOptions;
+use aya::programs::{LinkOrder, SchedClassifier, TcAttachType};
+use aya::{Ebpf, EbpfLoader};
+use aya_obj::generated::bpf_map_type::BPF_MAP_TYPE_RINGBUF;
+use parking_lot::Mutex;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
+
+/// The size of each worker's ring, for 29,000 records.
+const RING_BYTES: u32 = 2 << 20;
+/// The most records per call of [`FastPath::drain`], so that a flood cannot keep a worker from its other work.
+const MOST_DRAINED: usize = RING_BYTES as usize / 64;
+
+/// The attached program. Dropping it detaches the program.
+pub struct FastPath {
+    _programs: Ebpf,
+    interfaces: Vec<String>,
+    ports: [u32; 2],
+    settings: Mutex<Array<MapData, layout::Settings>>,
+    tables: Mutex<Tables>,
+    workers: Vec<Worker>,
+}
+
+struct Tables {
+    flows: HashMap<MapData, Tuple, layout::Flow>,
+    exits: HashMap<MapData, Tuple, Tuple>,
+}
+
+struct Worker {
+    ring: Mutex<RingBuf<MapData>>,
+    flows: AtomicU32,
+}
+
+/// An installed [`Rule`]. Dropping it removes the rule.
+pub struct Flow {
+    path: Arc<FastPath>,
+    from: Tuple,
+    to: Tuple,
+    worker: usize,
+}
+
+impl FastPath {
+    /// Loads the program and attaches it. It forwards nothing before [`Self::set_deadline`].
+    ///
+    /// # Errors
+    ///
+    /// Any [`Error`]. Nothing stays attached.
+    pub fn load(settings: &Settings<'_>) -> Result<Self, Error> {
+        capabilities::raise();
+        // The loader parses the kernel's BTF first, which would cost every unprivileged node a tenth of a second.
+        Array::<MapData, u32>::create(1, 0).map_err(explain)?;
+        if is_clock_shifted() {
+            return Err(Error::ShiftedClock);
+        }
+        let interfaces = interfaces::select(settings.addresses).map_err(explain)?;
+        if interfaces.is_empty() {
+            return Err(Error::NoInterface);
+        }
+        let mut programs = EbpfLoader::new()
+            .btf(None)
+            .map_max_entries("flows", settings.flows)
+            .map_max_entries("exits", settings.flows)
+            .map_max_entries("rings", settings.workers)
+            .load(aya::include_bytes_aligned!(concat!(env!("OUT_DIR"), "/forward.o")))
+            .map_err(explain)?;
+        attach(&mut programs, "learn", TcAttachType::Egress, &interfaces)?;
+        attach(&mut programs, "forward", TcAttachType::Ingress, &interfaces)?;
+        let mut rings = take(&mut programs, "rings")?;
+        let workers = (0..settings.workers).map(|index| Worker::new(&mut rings, index)).collect::<Result<_, _>>();
+        let tables = Tables { flows: take(&mut programs, "flows")?, exits: take(&mut programs, "exits")? };
+        Ok(Self {
+            interfaces,
+            ports: [*settings.ports.start(), *settings.ports.end()].map(u32::from),
+            settings: Mutex::new(take(&mut programs, "settings")?),
+            tables: Mutex::new(tables),
+            workers: workers.map_err(explain)?,
+            _programs: programs,
+        })
+    }
+
+    /// The names of the interfaces that the program is attached to.
+    #[must_use]
+    pub fn interfaces(&self) -> &[String] {
+        &self.interfaces
+    }
+
+    /// Lets all flows forward until `deadline`, by [`crate::now`]. Later packets go to the sockets.
+    pub fn set_deadline(&self, deadline: Duration) {
+        let deadline_ns = u64::try_from(deadline.as_nanos()).unwrap_or(0);
+        // Writing an existing array element cannot fail.
+        let _ = self.settings.lock().set(0, layout::Settings { deadline_ns, ports: self.ports }, 0);
+    }
+
+    /// Installs a rule, whose records `worker` gets with `cookie`. No other flow may have the same `from` or `to`.
+    /// Returns `None` if the kernel has no room for it.
+    #[must_use]
+    pub fn insert(self: &Arc<Self>, rule: &Rule, worker: usize, cookie: [u64; 2]) -> Option<Flow> {
+        self.workers[worker].flows.fetch_add(1, Ordering::Relaxed);
+        let flow = Flow { path: Arc::clone(self), from: rule.from.into(), to: rule.to.into(), worker };
+        let mut tables = self.tables.lock();
+        let is_in = tables.flows.insert(flow.from, layout::Flow::new(rule, worker as u32, cookie), 0).is_ok()
+            && tables.exits.insert(flow.to, flow.from, 0).is_ok();
+        drop(tables);
+        is_in.then_some(flow)
+    }
+
+    /// The number of flows of a worker.
+    #[must_use]
+    pub fn flows(&self, worker: usize) -> u32 {
+        self.workers[worker].flows.load(Ordering::Relaxed)
+    }
+
+    /// Passes a worker's pending records to `each`, oldest first.
+    pub fn drain(&self, worker: usize, mut each: impl FnMut(&Forwarded)) {
+        let mut ring = self.workers[worker].ring.lock();
+        for _ in 0..MOST_DRAINED {
+            let Some(bytes) = ring.next() else { break };
+            layout::record(&bytes).iter().for_each(&mut each);
+        }
+    }
+}
+
+impl Worker {
+    fn new(rings: &mut ArrayOfMaps<MapData, MapData>, index: u32) -> Result<Self, MapError> {
+        let shape = aya_obj::Map::new_from_params(BPF_MAP_TYPE_RINGBUF as u32, 0, 0, RING_BYTES, 0);
+        let ring = MapData::create(shape, "records", None)?;
+        rings.set(index, &ring, 0)?;
+        Ok(Self { ring: Mutex::new(Map::RingBuf(ring).try_into()?), flows: AtomicU32::new(0) })
+    }
+}
+
+impl Drop for Flow {
+    fn drop(&mut self) {
+        let mut tables = self.path.tables.lock();
+        // These fail only if the insertion did.
+        let _ = (tables.flows.remove(&self.from), tables.exits.remove(&self.to));
+        self.path.workers[self.worker].flows.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+/// Attaches with tcx only. The older tc filters would outlive a killed process.
+fn attach(programs: &mut Ebpf, name: &str, hook: TcAttachType, interfaces: &[String]) -> Result<(), Error> {
+    let program = programs.program_mut(name).ok_or_else(|| Error::Other(format!("no program `{name}`")))?;
+    let program: &mut SchedClassifier = program.try_into().map_err(explain)?;
+    program.load().map_err(explain)?;
+    for interface in interfaces {
+        // First, because a container network's own programs may give a final verdict.
+        let attached = program.attach_with_options(interface, hook, TcAttachOptions::TcxOrder(LinkOrder::first()));
+        attached
+            .map_err(|error| if errno(&error) == Some(libc::EINVAL) { Error::OldKernel } else { explain(error) })?;
+    }
+    Ok(())
+}
+
+fn take<T: TryFrom<Map, Error = MapError>>(programs: &mut Ebpf, name: &str) -> Result<T, Error> {
+    programs.take_map(name).ok_or_else(|| Error::Other(format!("no map `{name}`")))?.try_into().map_err(explain)
+}
+
+fn is_clock_shifted() -> bool {
+    let offsets = std::fs::read_to_string("/proc/self/timens_offsets").unwrap_or_default();
+    let monotonic = offsets.lines().find_map(|line| line.strip_prefix("monotonic"));
+    monotonic.is_some_and(|offset| offset.split_whitespace().any(|part| part != "0"))
+}
+
+fn causes<'e>(
+    error: &'e (dyn std::error::Error + 'static),
+) -> impl Iterator<Item = &'e (dyn std::error::Error + 'static)> {
+    std::iter::successors(Some(error), |error| error.source())
+}
+
+fn errno(error: &(dyn std::error::Error + 'static)) -> Option<i32> {
+    causes(error).find_map(|cause| cause.downcast_ref::<io::Error>()?.raw_os_error())
+}
+
+fn explain(error: impl std::error::Error + 'static) -> Error {
+    if errno(&error) == Some(libc::EPERM) {
+        return Error::Denied;
+    }
+    let text = causes(&error).map(ToString::to_string).collect::<Vec<_>>().join(": ");
+    // The verifier's log has thousands of lines, and gives its reason near the end.
+    let lines: Vec<_> = text.lines().collect();
+    Error::Other(lines[lines.len().saturating_sub(8)..].join("; "))
+}

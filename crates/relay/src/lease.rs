@@ -1,0 +1,60 @@
+//! The relay's copy of the node's lease, which it passes on to the kernel fast path.
+
+use crate::Handle;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+/// How long the kernel forwards for a standalone node that has stalled.
+const STANDALONE: Duration = Duration::from_secs(1);
+/// The smallest extension of the deadline that is worth a system call.
+const STEP: Duration = Duration::from_millis(50);
+
+/// The end of the node's lease, in microseconds of [`fastpath::now`].
+pub(crate) struct Lease {
+    /// `u64::MAX` on a standalone node.
+    end: AtomicU64,
+    /// The deadline that the kernel has.
+    told: AtomicU64,
+}
+
+impl Default for Lease {
+    fn default() -> Self {
+        Self { end: AtomicU64::new(u64::MAX), told: AtomicU64::new(0) }
+    }
+}
+
+impl Lease {
+    pub(crate) fn has_ended(&self) -> bool {
+        micros(fastpath::now()) >= self.end.load(Ordering::Relaxed)
+    }
+}
+
+fn micros(time: Duration) -> u64 {
+    u64::try_from(time.as_micros()).unwrap_or(0)
+}
+
+impl Handle {
+    /// Tells the relay how long the node's lease still lasts; `remaining` returns `None` on a standalone node. Call
+    /// this from one task, at least ten times per second. The kernel forwards nothing before the first call, nor after
+    /// the lease ends.
+    pub fn follow_lease(&self, remaining: impl FnOnce() -> Option<Duration>) {
+        if self.shared.options.still {
+            return;
+        }
+        // The clock is read first, so that a stall in between can only shorten the lease.
+        let (now, remaining) = (fastpath::now(), remaining());
+        let Lease { end, told } = &self.shared.lease;
+        let deadline = match remaining {
+            Some(Duration::ZERO) => Duration::ZERO,
+            remaining => now + remaining.unwrap_or(STANDALONE),
+        };
+        end.store(remaining.map_or(u64::MAX, |_| micros(deadline)), Ordering::Relaxed);
+        let Some(kernel) = &self.shared.options.kernel else { return };
+        let known = Duration::from_micros(told.load(Ordering::Relaxed));
+        // A deadline that has not moved still varies by the time between the two readings of the clock.
+        if deadline >= known + STEP || deadline + Duration::from_millis(1) < known {
+            kernel.set_deadline(deadline);
+            told.store(micros(deadline), Ordering::Relaxed);
+        }
+    }
+}

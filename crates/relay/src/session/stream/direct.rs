@@ -1,0 +1,27 @@
+//! What a worker needs to know about a stream to bypass its packet path or a socket.
+
+use super::Stream;
+use crate::session::Direct;
+use crate::{Protocol, Side};
+
+/// The payload types 64 to 95, which with the marker bit look like RTCP (RFC 5761 §4).
+const LIKE_RTCP: u128 = (u32::MAX as u128) << 64;
+
+impl Stream {
+    /// Must agree with `Party::handle_rtp`.
+    pub(in crate::session) fn direct(&self, side: Side) -> Option<Direct> {
+        let (from, to) = (&self.parties[side.index()], &self.parties[side.other().index()]);
+        if !from.sends || from.protocol != Protocol::Rtp || to.protocol != Protocol::Rtp {
+            return None;
+        }
+        let Ok((to, None)) = to.places() else { return None };
+        let renumbered = from.payloads.iter().filter(|payload| payload.forward_as != payload.number);
+        let excluded = renumbered.fold(LIKE_RTCP, |bits, payload| bits | 1 << (payload.number & 0x7f));
+        Some(Direct { source: from.rtp.latched()?, to, payload_types: !excluded })
+    }
+
+    pub(in crate::session) const fn is_muxed(&self, side: Side) -> bool {
+        let party = &self.parties[side.index()];
+        party.is_described && party.rtcp_mux && party.rtcp_dtls.is_none()
+    }
+}

@@ -1,0 +1,107 @@
+//! The kernel fast path stops when its node is fenced, paused or killed.
+//!
+//! The parties cannot reach the other nodes, so no takeover moves them and they keep sending to the failed node.
+
+use std::time::{Duration, Instant};
+
+use crate::media_services::{WAIT, hear_each_other, number_of, party, tables};
+use tests::audio::G711::Pcma;
+use tests::need::{self, Tool};
+use tests::process::{report, wait_until};
+use tests::{Cluster, Handset, Lab};
+use topology::{Link, Target};
+
+const OWNER: &str = "lon-1";
+const OTHERS: [&str; 2] = ["fra-1", "ams-1"];
+const IN_KERNEL: &str = "tandem_media_kernel_packets_total";
+/// A lease of 1 s, and the 200 ms that other nodes wait after it.
+const LEASE_AND_MARGIN: Duration = Duration::from_millis(1200);
+
+/// Runs `test` on a call that the kernel forwards at [`OWNER`].
+fn with_call(test: impl FnOnce(&mut Cluster<'_>, [&Handset; 2])) {
+    if !need::has(Tool::Nft) || !need::has_fast_path() {
+        return;
+    }
+    let lab = Lab::shared();
+    let mut cluster = Cluster::new(&lab, topology::bundled::three_sites().expect("valid"));
+    let node = cluster.member(OWNER).node().clone().with("media", "kernel", "required".into());
+    cluster.reinstall(OWNER, node.expect("a valid key"));
+    cluster.start_all();
+    cluster.wait_formed();
+    let revision = cluster.apply(OWNER, tables(&lab, "", &[(10, ""), (20, "")]).text());
+    cluster.wait_revision(revision, WAIT);
+    let (caller, callee) = (party(&lab, 10, Pcma), party(&lab, 20, Pcma));
+    assert_eq!(caller.call(&cluster.member(OWNER).sip(), &number_of(20)), 200);
+    hear_each_other([(&caller, 10), (&callee, 20)]);
+    for (other, host) in OTHERS.into_iter().flat_map(|other| [(other, 10), (other, 20)]) {
+        cluster.cut_from(other, lab.host(host));
+    }
+    wait_until("the kernel forwards the call", WAIT, || cluster.member(OWNER).metric(IN_KERNEL, "") > 50.0);
+    test(&mut cluster, [&caller, &callee]);
+}
+
+/// Waits until the owner is fenced and another node takes its call over.
+fn wait_fenced(cluster: &Cluster<'_>) {
+    wait_until("the owner is fenced", WAIT, || {
+        OTHERS.iter().any(|other| cluster.member(other).metric("tandem_relay_sessions", "") > 0.0)
+    });
+}
+
+/// Asserts that the parties heard nothing from the end of the owner's lease until a second after the takeover.
+#[track_caller]
+fn assert_silence(cluster: &Cluster<'_>, parties: [&Handset; 2], failed: Instant) {
+    wait_fenced(cluster);
+    // A silence can only be observed by letting time pass.
+    std::thread::sleep(Duration::from_secs(1));
+    let last =
+        parties.map(|party| party.packets().last().expect("it heard the call").at.saturating_duration_since(failed));
+    report(&format!("the last packets arrived {last:.2?} after the failure"));
+    assert!(last.iter().all(|last| *last < LEASE_AND_MARGIN), "{last:?}");
+}
+
+#[test]
+fn a_killed_node_forwards_nothing() {
+    with_call(|cluster, parties| {
+        cluster.kill(OWNER);
+        assert_silence(cluster, parties, Instant::now());
+    });
+}
+
+#[test]
+fn a_paused_node_forwards_nothing_after_its_lease_and_discards_its_backlog() {
+    with_call(|cluster, parties| {
+        cluster.pause(OWNER);
+        assert_silence(cluster, parties, Instant::now());
+        let before = parties.map(|party| party.packets().last().expect("it heard the call").sequence);
+        cluster.resume(OWNER);
+        wait_until("the node has released the call", WAIT, || {
+            cluster.member(OWNER).metric("tandem_relay_sessions", "") == 0.0
+        });
+        for (party, before) in parties.into_iter().zip(before) {
+            let is_queued = |sequence: u16| (1..=40).contains(&sequence.wrapping_sub(before));
+            assert_eq!(party.packets().iter().filter(|packet| is_queued(packet.sequence)).count(), 0);
+        }
+    });
+}
+
+#[test]
+fn a_fenced_node_forwards_nothing_in_the_kernel() {
+    with_call(|cluster, _| {
+        let links =
+            ["fra", "ams"].map(|other| Link { one: Target::Site("lon".into()), other: Target::Site(other.into()) });
+        let count = |cluster: &Cluster<'_>, name| cluster.member(OWNER).metric(name, "");
+        links.iter().for_each(|link| cluster.set_cut(link, true));
+        wait_fenced(cluster);
+        // An isolated site keeps its calls, so the sockets go on. The counters are up to a second old.
+        let relay_more = |cluster: &Cluster<'_>| {
+            let enough = count(cluster, "tandem_rtp_packets_total") + 150.0;
+            wait_until("the call goes on in userspace", WAIT, || count(cluster, "tandem_rtp_packets_total") > enough);
+        };
+        relay_more(cluster);
+        let in_kernel = count(cluster, IN_KERNEL);
+        relay_more(cluster);
+        assert!(count(cluster, IN_KERNEL) <= in_kernel, "the kernel forwards without a lease");
+        links.iter().for_each(|link| cluster.set_cut(link, false));
+        wait_until("the node has released the call", WAIT, || count(cluster, "tandem_relay_sessions") == 0.0);
+    });
+}
