@@ -1,4 +1,4 @@
-//! Kamailio as the peer: a stateful proxy with dialogs, one worker, its fast allocators.
+//! Kamailio as the peer: a stateful proxy with dialogs, one worker, its fast allocators, and optionally rtpengine.
 
 use anyhow::Result;
 use std::net::{SocketAddr, UdpSocket};
@@ -6,12 +6,37 @@ use std::path::Path;
 use std::time::Duration;
 
 use crate::process::{Process, installed};
+use crate::rtpengine;
 
 /// Where the proxy listens.
 pub(crate) const ADDRESS: &str = "127.77.2.1:5060";
+/// The name of [`start_with_relay`] in reports.
+pub(crate) const WITH_RELAY: &str = "kamailio + rtpengine";
 
 /// `None` where it is not installed.
 pub(crate) fn start(core: usize, callee: SocketAddr, folder: &Path) -> Result<Option<Process>> {
+    start_at(core, ADDRESS.parse()?, callee, folder, &[])
+}
+
+/// The proxy at `address`, with rtpengine relaying its calls' media at the same host. `None` unless both are installed.
+pub(crate) fn start_with_relay(
+    core: usize,
+    address: SocketAddr,
+    callee: SocketAddr,
+    folder: &Path,
+) -> Result<Option<Process>> {
+    let Some(relay) = rtpengine::start_at(core, folder, address.ip())? else { return Ok(None) };
+    let define = ["-A".into(), format!("RTPENGINE=\"udp:{}\"", rtpengine::CONTROL)];
+    Ok(start_at(core, address, callee, folder, &define)?.map(|proxy| proxy.with(relay)))
+}
+
+fn start_at(
+    core: usize,
+    address: SocketAddr,
+    callee: SocketAddr,
+    folder: &Path,
+    more: &[String],
+) -> Result<Option<Process>> {
     let Some(program) = installed("kamailio") else { return Ok(None) };
     let config = folder.join("proxy.cfg");
     std::fs::write(&config, include_str!("../kamailio/proxy.cfg"))?;
@@ -30,7 +55,7 @@ pub(crate) fn start(core: usize, callee: SocketAddr, folder: &Path) -> Result<Op
         "-b".into(),
         "4194304".into(),
         "-l".into(),
-        format!("udp:{ADDRESS}"),
+        format!("udp:{address}"),
         "-Y".into(),
         run,
         "-A".into(),
@@ -40,8 +65,8 @@ pub(crate) fn start(core: usize, callee: SocketAddr, folder: &Path) -> Result<Op
         "-f".into(),
         config.display().to_string(),
     ];
-    let mut process = Process::start(core, &program, &arguments, &folder.join("kamailio.log"))?;
-    process.wait_until(Duration::from_secs(20), || taken(ADDRESS))?;
+    let mut process = Process::start(core, &program, &[&arguments, more].concat(), &folder.join("kamailio.log"))?;
+    process.wait_until(Duration::from_secs(20), || taken(&address.to_string()))?;
     // The port is bound before the worker reads it.
     std::thread::sleep(Duration::from_millis(500));
     Ok(Some(process))

@@ -5,11 +5,13 @@
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "it is a command whose output is its purpose")]
 
 mod beside;
+mod capacity;
+mod core_meter;
 mod endurance;
 mod figure;
 mod kamailio;
 mod ladder;
-mod media;
+mod link;
 mod memory;
 mod node;
 mod priced;
@@ -32,8 +34,11 @@ use std::process::ExitCode;
 enum What {
     /// CPU a call, and the clean peak.
     Signalling,
-    /// CPU a relayed packet.
-    Media,
+    /// CPU per call setup and release with relayed media, against Kamailio with rtpengine.
+    Setup,
+    /// CPU per relayed packet including softirq, and calls with audio per core. Needs root.
+    #[value(alias = "media")]
+    Capacity,
     /// CPU and delay of transcoding, and CPU of announcements.
     Services,
     /// CPU of a call without services, against the executable in `--before`.
@@ -77,6 +82,12 @@ struct Options {
     /// Instead of searching for the peak, load both switches simultaneously at this CPS each. Repeatable.
     #[arg(long)]
     rate: Vec<f64>,
+    /// The concurrent calls of `capacity`, each with 100 packets per second.
+    #[arg(long, default_value_t = 500, value_parser = clap::value_parser!(u64).range(1..=4000))]
+    calls: u64,
+    /// The media paths that `capacity` measures. Repeatable; all by default.
+    #[arg(long, value_enum)]
+    path: Vec<capacity::MediaPath>,
     /// The calls held for the memory figure.
     #[arg(long, default_value_t = 20_000)]
     held: u64,
@@ -111,8 +122,11 @@ fn main() -> Result<ExitCode> {
     if wanted(What::Signalling) {
         figures.extend(signalling::measure(&options)?);
     }
-    if wanted(What::Media) {
-        figures.extend(media::measure(&options)?);
+    if wanted(What::Setup) {
+        figures.extend(signalling::measure_relayed(&options)?);
+    }
+    if wanted(What::Capacity) {
+        figures.extend(capacity::measure(&options)?);
     }
     if wanted(What::Services) {
         figures.extend(services::measure(&options)?);

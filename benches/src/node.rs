@@ -64,6 +64,14 @@ impl Node {
         Self::at(binary, folder, core, (number, false), "")
     }
 
+    /// A standalone node with SIP and media at `address`, and with these further keys in `[media]`.
+    pub(crate) fn facing(binary: PathBuf, folder: &Path, core: usize, address: Ipv4Addr, media: &str) -> Result<Self> {
+        let node = Self::new(binary, folder, core)?;
+        let network = network_toml(address, &[address]) + media;
+        fs::write(node.folder.join("node.toml"), node_toml(&node.folder.join("data"), 1, false, &network))?;
+        Ok(node)
+    }
+
     /// Where it takes calls.
     pub(crate) fn sip(&self) -> SocketAddr {
         SocketAddr::new(self.http.ip(), 5060)
@@ -82,7 +90,8 @@ impl Node {
     fn at(binary: PathBuf, folder: &Path, core: usize, (number, joins): (u8, bool), more: &str) -> Result<Self> {
         let folder = folder.join(format!("node-{number}"));
         fs::create_dir_all(&folder)?;
-        fs::write(folder.join("node.toml"), node_toml(&folder.join("data"), number, joins) + more)?;
+        let network = network_toml(ip(number), &[ip(number), Ipv4Addr::new(127, 77, number, 2)]);
+        fs::write(folder.join("node.toml"), node_toml(&folder.join("data"), number, joins, &network) + more)?;
         Ok(Self { binary, folder, core, http: SocketAddr::from((ip(number), 8060)), environment: &[] })
     }
 
@@ -219,7 +228,13 @@ fn ip(number: u8) -> Ipv4Addr {
     Ipv4Addr::new(127, 77, number, 1)
 }
 
-fn node_toml(data: &Path, number: u8, joins: bool) -> String {
+/// The tables `[sip]` and `[media]`.
+fn network_toml(sip: Ipv4Addr, media: &[Ipv4Addr]) -> String {
+    let media = Vec::from_iter(media.iter().map(Ipv4Addr::to_string));
+    format!("[sip]\nudp = [\"{sip}:5060\"]\n\n[media]\naddress = {media:?}\nports = [10000, 64999]\nworkers = 1\n")
+}
+
+fn node_toml(data: &Path, number: u8, joins: bool, network: &str) -> String {
     let (ip, data) = (ip(number), data.display());
     let join = if joins { format!("\"{}:7060\"", self::ip(1)) } else { String::new() };
     format!(
@@ -228,13 +243,7 @@ name = "bench-{number}"
 site = "site-{number}"
 data_dir = "{data}"
 
-[sip]
-udp = ["{ip}:5060"]
-
-[media]
-address = ["{ip}", "127.77.{number}.2"]
-ports = [10000, 64999]
-workers = 1
+{network}
 
 [cluster]
 listen = "{ip}:7060"

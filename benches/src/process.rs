@@ -17,6 +17,7 @@ pub(crate) struct Process {
     child: Child,
     name: String,
     log: PathBuf,
+    companion: Option<Box<Process>>,
 }
 
 impl Process {
@@ -46,7 +47,13 @@ impl Process {
             .stderr(output)
             .spawn()
             .with_context(|| format!("cannot start {name}"))?;
-        Ok(Self { child, name, log: log.to_owned() })
+        Ok(Self { child, name, log: log.to_owned(), companion: None })
+    }
+
+    /// Makes one switch of two programs: they are measured and stopped together.
+    pub(crate) fn with(mut self, companion: Self) -> Self {
+        self.companion = Some(Box::new(companion));
+        self
     }
 
     /// Waits until `ready` returns true, for at most `limit`.
@@ -100,6 +107,7 @@ impl Process {
             family.extend(all.iter().filter(|&&(_, of)| of == parent).map(|&(id, _)| id));
             next += 1;
         }
+        family.extend(self.companion.iter().flat_map(|companion| companion.family()));
         family
     }
 

@@ -11,10 +11,14 @@ use std::time::Duration;
 use crate::figure::{Figure, Limit, Spread};
 use crate::node::Node;
 use crate::process::Process;
-use crate::{Options, beside, kamailio, node};
+use crate::{Options, What, beside, kamailio, node};
 
 /// A call through ours may cost so many times what it costs through the peer.
-const LIMIT: f64 = 1.5;
+const LIMIT: f64 = 1.4;
+/// The same with relayed media, where both do the same job.
+const RELAYED_LIMIT: f64 = 1.0;
+/// The CPS of the comparison with relayed media, at which both switches together fit on one core.
+const RELAYED: f64 = 300.0;
 /// The CPS at which every switch is measured.
 const LOW: f64 = 1000.0;
 /// The search for the peak starts here and multiplies by [`STEP`] until a short window fails, then halves the interval
@@ -170,24 +174,35 @@ fn rest_after(report: &Report) -> Duration {
     }
 }
 
+/// What the switches do with the media of their calls. None is sent.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Media {
+    Bypass,
+    /// Each call opens and closes relay ports: Tandem's own, or those of rtpengine.
+    Relay,
+}
+
 /// Ours, if there is a binary.
-fn ours(options: &Options, folder: &Path) -> Result<Option<Switch>> {
+fn ours(options: &Options, folder: &Path, media: Media) -> Result<Option<Switch>> {
     let (caller, callee) = ends();
     let Some(binary) = options.binary() else { return Ok(None) };
     let node = Node::new(binary, folder, options.core)?;
     let process = node.start()?;
-    node.apply(&node::tables("bypass", caller, callee))?;
+    node.apply(&node::tables(if media == Media::Relay { "relay" } else { "bypass" }, caller, callee))?;
     Ok(Some(Switch { name: "tandem", process, address: node::ADDRESS.parse()? }))
 }
 
 /// The peer, if it is installed: its calls go to `callee`.
-fn peer(options: &Options, folder: &Path, callee: SocketAddr) -> Result<Option<Switch>> {
-    let process = kamailio::start(options.core, callee, folder)?;
-    if process.is_none() {
-        eprintln!("kamailio is not installed: signalling has no peer (apt-get install kamailio)");
-    }
+fn peer(options: &Options, folder: &Path, callee: SocketAddr, media: Media) -> Result<Option<Switch>> {
     let address = kamailio::ADDRESS.parse()?;
-    Ok(process.map(|process| Switch { name: "kamailio", process, address }))
+    let (name, process) = match media {
+        Media::Bypass => ("kamailio", kamailio::start(options.core, callee, folder)?),
+        Media::Relay => (kamailio::WITH_RELAY, kamailio::start_with_relay(options.core, address, callee, folder)?),
+    };
+    if process.is_none() {
+        eprintln!("{name} is not installed, so there is no peer; run `scripts/install bench`");
+    }
+    Ok(process.map(|process| Switch { name, process, address }))
 }
 
 /// A peak, found with a process that ends with the search: what an overload leaves behind in a switch, seconds of timers and
@@ -200,17 +215,17 @@ fn peak_of(switch: Option<Switch>, seconds: u64) -> Result<Option<f64>> {
 pub(crate) fn measure(options: &Options) -> Result<Vec<Figure>> {
     let folder = tempfile::tempdir()?;
     if !options.rate.is_empty() {
-        return options.rate.iter().map(|rate| together(options, folder.path(), *rate)).collect();
+        return options.rate.iter().map(|rate| together(options, folder.path(), *rate, Media::Bypass)).collect();
     }
     let (first, second) = (folder.path().join("peak"), folder.path().join("pairs"));
     std::fs::create_dir_all(&first)?;
     std::fs::create_dir_all(&second)?;
     let mut figures = Vec::new();
-    let ours_peak = peak_of(ours(options, &first)?, options.seconds)?;
-    let peer_peak = peak_of(peer(options, &first, ends().1)?, options.seconds)?;
+    let ours_peak = peak_of(ours(options, &first, Media::Bypass)?, options.seconds)?;
+    let peer_peak = peak_of(peer(options, &first, ends().1, Media::Bypass)?, options.seconds)?;
     figures.push(figure("clean peak", "calls/s", &[ours_peak, peer_peak], Limit::None));
     let common = ours_peak.into_iter().chain(peer_peak).fold(f64::MAX, f64::min);
-    let (ours, peer) = (ours(options, &second)?, peer(options, &second, ends().1)?);
+    let (ours, peer) = (ours(options, &second, Media::Bypass)?, peer(options, &second, ends().1, Media::Bypass)?);
     for (name, rate) in [("1,000/s", LOW), ("half the peak", common / 2.0), ("the peak", common)] {
         if (1.0..f64::MAX).contains(&rate) {
             figures.push(compare(options, ours.as_ref(), peer.as_ref(), name, rate)?);
@@ -222,14 +237,22 @@ pub(crate) fn measure(options: &Options) -> Result<Vec<Figure>> {
     Ok(figures)
 }
 
+/// Compares the setup and release of calls with relayed media, like for like: the peer is Kamailio with rtpengine.
+pub(crate) fn measure_relayed(options: &Options) -> Result<Vec<Figure>> {
+    let folder = tempfile::tempdir()?;
+    // `all` passes its rates to the comparison without media, for which they may be much higher.
+    let rates = if options.what == What::Setup && !options.rate.is_empty() { &options.rate[..] } else { &[RELAYED] };
+    rates.iter().map(|rate| together(options, folder.path(), *rate, Media::Relay)).collect()
+}
+
 /// Measures both switches on one core under simultaneous load at this rate ([`beside`]), so that machine noise affects
 /// both equally.
-fn together(options: &Options, folder: &Path, rate: f64) -> Result<Figure> {
+fn together(options: &Options, folder: &Path, rate: f64, media: Media) -> Result<Figure> {
     let folder = tempfile::tempdir_in(folder)?;
-    let ours = ours(options, folder.path())?;
+    let ours = ours(options, folder.path(), media)?;
     let missing = usize::from(ours.is_none());
     let callee = if ours.is_some() { beside::ends_of(1).1 } else { ends().1 };
-    let switches: Vec<Switch> = ours.into_iter().chain(peer(options, folder.path(), callee)?).collect();
+    let switches: Vec<Switch> = ours.into_iter().chain(peer(options, folder.path(), callee, media)?).collect();
     beside::costs(&switches, rate, WARM)?;
     let mut samples = [Vec::new(), Vec::new()];
     for _ in 0..options.repeat {
@@ -239,14 +262,18 @@ fn together(options: &Options, folder: &Path, rate: f64) -> Result<Figure> {
         eprintln!("  at {rate:.0}/s each: {} a call, clean: {clean}", told.join(", "));
         samples.iter_mut().skip(missing).zip(costs).for_each(|(samples, cost)| samples.push(cost));
     }
+    let (what, peer_name, limit) = match media {
+        Media::Bypass => ("a call, both called at once", "kamailio", LIMIT),
+        Media::Relay => ("per call with relay ports", kamailio::WITH_RELAY, RELAYED_LIMIT),
+    };
     Ok(Figure {
-        name: format!("CPU a call, both called at once ({rate:.0}/s)"),
+        name: format!("CPU {what} ({rate:.0}/s)"),
         unit: "µs",
         ours: Spread::of(&samples[0]),
         peer: Spread::of(&samples[1]),
-        peer_name: "kamailio",
+        peer_name,
         pairs: Spread::of_pairs(&samples[0], &samples[1]),
-        limit: Limit::Ratio(LIMIT),
+        limit: Limit::Ratio(limit),
     })
 }
 
