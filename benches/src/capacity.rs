@@ -1,19 +1,20 @@
 //! Measures CPU time per relayed packet and calls with audio per core, compared with Kamailio and rtpengine's userspace
 //! daemon. Both get the same SIP calls and the same audio over a [`Link`], and pay for everything that their core does.
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, bail};
 use clap::ValueEnum;
-use load::{Progress, Report};
+use load::{AudioReport, Progress};
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use crate::core_meter::{self, Load};
 use crate::figure::{self, Figure, Limit, Spread};
 use crate::link::{self, Link};
 use crate::node::{self, Node};
-use crate::process::Process;
-use crate::{Options, What, core_meter, kamailio};
+use crate::process::{Process, installed};
+use crate::{Options, What, kamailio};
 
 const SWITCH: SocketAddr = SocketAddr::new(IpAddr::V4(link::SWITCH), 5060);
 const CALLERS: SocketAddr = SocketAddr::new(IpAddr::V4(link::CALLERS), 5060);
@@ -24,9 +25,7 @@ const CALL_PACKETS: f64 = 100.0;
 const SETUP: u64 = 250;
 /// The time from the last answer to the measurement.
 const SETTLE: Duration = Duration::from_secs(1);
-/// How long the core is measured without a switch, before each sample.
-const BASELINE: Duration = Duration::from_secs(1);
-/// The most that the core may be busy then.
+/// The most that the core may be busy without a switch.
 const QUIET: f64 = 0.1;
 /// How far the packet rates in a sample may be from the nominal one.
 const TOLERANCE: f64 = 0.05;
@@ -52,6 +51,10 @@ impl MediaPath {
             Self::Userspace => "RTP in userspace",
             Self::Srtp => "SRTP",
         }
+    }
+
+    fn is_srtp(self) -> bool {
+        self == Self::Srtp
     }
 
     /// The most that a packet may cost, relative to rtpengine.
@@ -82,10 +85,15 @@ struct Bench<'a> {
     link: &'a Link,
 }
 
+/// CPU microseconds per packet, or why the sample does not count.
+type Cost = Result<f64, String>;
+
 /// The steady state of one run of calls. Rates are per second.
+#[derive(Clone, Copy)]
 struct Window {
-    /// The busy share of the switch's core.
-    busy: f64,
+    /// The busy share of the switch's core before the switch started.
+    baseline: f64,
+    core: Load,
     /// The share of a core that the kernel charged to the switch's processes.
     charged: f64,
     /// The rate at which the parties received packets.
@@ -94,29 +102,54 @@ struct Window {
     steered: f64,
 }
 
+impl Window {
+    fn cost(&self, calls: u64) -> Cost {
+        let nominal = calls as f64 * CALL_PACKETS;
+        let differs = |rate: f64| (rate / nominal - 1.0).abs() > TOLERANCE;
+        if self.baseline > QUIET {
+            return Err(format!("other work uses {:.0} % of the core", self.baseline * 100.0));
+        }
+        if differs(self.delivered) {
+            return Err(format!("the parties received {:.0} packets/s instead of {nominal}", self.delivered));
+        }
+        // Fewer packets mean that they bypassed the switch or its core, and more that the core worked for others.
+        if differs(self.steered) {
+            return Err(format!("the switch's core received {:.0} packets/s instead of {nominal}", self.steered));
+        }
+        // The tick and the hypervisor take their share of the switch's time as well as of idle time.
+        Ok((self.core.busy - self.baseline) / (1.0 - self.baseline) * 1e6 / self.delivered)
+    }
+}
+
 impl Bench<'_> {
     fn compare(&self) -> Result<Vec<Figure>> {
+        let has_peer = installed("kamailio").and(installed("rtpengine")).is_some();
+        if !has_peer {
+            eprintln!("{} is not installed, so there is no peer; run `scripts/install bench`", kamailio::WITH_RELAY);
+        }
         let wanted = |path: &MediaPath| self.options.path.is_empty() || self.options.path.contains(path);
         let mut rows = Vec::new();
         for path in MediaPath::value_variants().iter().copied().filter(wanted) {
             rows.push((path, self.media_keys(path)?, Vec::new()));
         }
         let mut peers = [Vec::new(), Vec::new()];
-        for _ in 0..self.options.repeat {
-            for srtp in [false, true] {
-                let mut rows = rows.iter_mut().filter(|(path, ..)| (*path == MediaPath::Srtp) == srtp).peekable();
-                if rows.peek().is_some() {
-                    peers[usize::from(srtp)].extend(self.through_peer(srtp)?);
-                }
-                for (path, keys, costs) in rows {
-                    costs.extend(keys.map(|keys| self.through_node(*path, keys)).transpose()?.flatten());
-                }
+        for (srtp, kind) in (0..self.options.repeat).flat_map(|_| [(false, "RTP"), (true, "SRTP")]) {
+            let rows = Vec::from_iter(rows.iter_mut().filter(|(path, ..)| path.is_srtp() == srtp));
+            if has_peer && !rows.is_empty() {
+                peers[usize::from(srtp)].extend(sample(kamailio::WITH_RELAY, kind, || self.through_peer(srtp))?);
+            }
+            for (path, keys, costs) in rows {
+                let Some(keys) = keys else { continue };
+                costs.extend(sample("tandem", path.name(), || self.through_node(*path, keys))?);
             }
         }
-        let peer = |path| &peers[usize::from(path == MediaPath::Srtp)];
-        let figures = Vec::from_iter(rows.iter().flat_map(|(path, _, costs)| figures(*path, costs, peer(*path))));
-        if let Some((path, ..)) = rows.iter().find(|(_, keys, costs)| keys.is_some() && costs.is_empty()) {
-            bail!("{}: no sample counted; try fewer --calls\n{}", path.name(), figure::table(&figures));
+        let peer = |path: &MediaPath| &peers[usize::from(path.is_srtp())];
+        let figures = Vec::from_iter(rows.iter().flat_map(|(path, _, costs)| figures(*path, costs, peer(path))));
+        for (path, keys, costs) in &rows {
+            if (keys.is_some() && costs.is_empty()) || (has_peer && peer(path).is_empty()) {
+                let (name, table) = (path.name(), figure::table(&figures));
+                bail!("{name}: no sample counted; stop other work, or use fewer --calls\n{table}");
+            }
         }
         Ok(figures)
     }
@@ -129,61 +162,43 @@ impl Bench<'_> {
             MediaPath::Userspace => "kernel = \"off\"\n",
             MediaPath::Srtp => return Ok(Some("")),
         };
-        let Err(error) = self.node(tempfile::tempdir()?.path(), keys)?.start().map(Process::kill) else {
-            return Ok(Some(keys));
-        };
-        eprintln!("the node does not start with {}: {error:#}", keys.trim());
+        let folder = tempfile::tempdir()?;
+        let Err(error) = self.node(folder.path(), keys)?.start().map(Process::kill) else { return Ok(Some(keys)) };
         // A release from before the kernel path rejects the key, and always relays in userspace.
-        Ok((path == MediaPath::Userspace).then_some(""))
+        let fallback = (path == MediaPath::Userspace).then_some("");
+        let consequence = if fallback.is_some() { "is measured without that key" } else { "is not measured" };
+        eprintln!("the node does not start with {}, so {} {consequence}: {error:#}", keys.trim(), path.name());
+        Ok(fallback)
     }
 
     fn node(&self, folder: &Path, keys: &str) -> Result<Node> {
         Node::facing(self.options.binary().context("no tandem binary")?, folder, self.options.core, link::SWITCH, keys)
     }
 
-    /// CPU microseconds per packet through a new node, or `None` if no sample counted.
-    fn through_node(&self, path: MediaPath, keys: &str) -> Result<Option<f64>> {
-        for _ in 0..TRIES {
-            let (folder, baseline) = (tempfile::tempdir()?, core_meter::busy(self.options.core, BASELINE)?);
-            let node = self.node(folder.path(), keys)?;
-            let process = node.start()?;
-            let tables = node::tables("relay", CALLERS, CALLEES);
-            node.apply(&tables.replacen("name = \"in\"\n", "name = \"in\"\nsrtp = \"optional\"\n", 1))?;
-            let (window, report) = self.talk(&process, path == MediaPath::Srtp)?;
-            let in_kernel = node.metrics()?.sum(KERNEL_PACKETS);
-            process.kill();
-            ensure!(
-                (in_kernel > 0.0) == (path == MediaPath::Kernel),
-                "{}: {KERNEL_PACKETS} is {in_kernel}, so the packets took another path",
-                path.name()
-            );
-            if let Some(cost) = self.cost(&format!("tandem, {}", path.name()), baseline, window, &report) {
-                return Ok(Some(cost));
-            }
-        }
-        Ok(None)
+    fn through_node(&self, path: MediaPath, keys: &str) -> Result<Cost> {
+        let (folder, baseline) = (tempfile::tempdir()?, core_meter::baseline(self.options.core)?);
+        let node = self.node(folder.path(), keys)?;
+        let process = node.start()?;
+        let tables = node::tables("relay", CALLERS, CALLEES);
+        node.apply(&tables.replacen("name = \"in\"\n", "name = \"in\"\nsrtp = \"optional\"\n", 1))?;
+        let cost = self.talk(&process, path.is_srtp(), baseline)?;
+        let in_kernel = node.metrics()?.sum(KERNEL_PACKETS);
+        process.kill();
+        let took_path = (in_kernel > 0.0) == (path == MediaPath::Kernel);
+        Ok(cost.and_then(|cost| took_path.then_some(cost).ok_or(format!("{KERNEL_PACKETS} is {in_kernel}"))))
     }
 
-    /// The same through Kamailio and rtpengine. Also `None` where they are not installed.
-    fn through_peer(&self, srtp: bool) -> Result<Option<f64>> {
-        let name = format!("{}, {}", kamailio::WITH_RELAY, if srtp { "SRTP" } else { "RTP" });
-        for _ in 0..TRIES {
-            let (folder, baseline) = (tempfile::tempdir()?, core_meter::busy(self.options.core, BASELINE)?);
-            let Some(process) = kamailio::start_with_relay(self.options.core, SWITCH, CALLEES, folder.path())? else {
-                eprintln!("  {name}: not installed; run `scripts/install bench`");
-                break;
-            };
-            let (window, report) = self.talk(&process, srtp)?;
-            process.kill();
-            if let Some(cost) = self.cost(&name, baseline, window, &report) {
-                return Ok(Some(cost));
-            }
-        }
-        Ok(None)
+    fn through_peer(&self, srtp: bool) -> Result<Cost> {
+        let (folder, baseline) = (tempfile::tempdir()?, core_meter::baseline(self.options.core)?);
+        let process = kamailio::start_with_relay(self.options.core, SWITCH, CALLEES, folder.path())?;
+        let process = process.context("the peer is not installed")?;
+        let cost = self.talk(&process, srtp, baseline);
+        process.kill();
+        cost
     }
 
-    /// Sets up the calls, measures while all of them have audio, and hangs up. There is no window if a call failed.
-    fn talk(&self, switch: &Process, srtp: bool) -> Result<(Option<Window>, Report)> {
+    /// Sets up the calls, measures while all of them have audio, and hangs up.
+    fn talk(&self, switch: &Process, srtp: bool, baseline: f64) -> Result<Cost> {
         let calls = self.options.calls;
         let mut load = load::Options::new(CALLERS, Some(CALLEES), SWITCH);
         (load.rate, load.calls, load.audio, load.srtp) = (SETUP as f64, Some(calls), true, srtp);
@@ -196,57 +211,52 @@ impl Bench<'_> {
             while !answered() && !generator.is_finished() && start.elapsed() < load.duration {
                 thread::sleep(Duration::from_millis(20));
             }
-            let window = answered().then(|| self.window(switch, &progress)).transpose();
+            let window = answered().then(|| self.window(switch, &progress, baseline)).transpose();
             progress.stop();
-            Ok((window?, generator.join().expect("the generator does not panic")?))
+            let report = generator.join().expect("the generator does not panic")?;
+            let clean = report.failed == 0 && report.audio.as_ref().is_some_and(AudioReport::is_clean);
+            Ok(match window? {
+                Some(window) if clean => window.cost(calls),
+                _ => Err(format!("calls failed or audio was lost\n{report}")),
+            })
         })
     }
 
-    fn window(&self, switch: &Process, progress: &Progress) -> Result<Window> {
-        let (core, cpu_us) = (self.options.core, switch.cpu_meter());
+    fn window(&self, switch: &Process, progress: &Progress, baseline: f64) -> Result<Window> {
+        let (cpu_us, received) = (switch.cpu_meter(), || link::received_on(self.options.core));
         thread::sleep(SETTLE);
-        let (start, first, charged, steered) =
-            (Instant::now(), progress.snapshot(), cpu_us(), link::received_on(core)?);
-        let busy = core_meter::busy(core, Duration::from_secs(self.options.seconds))?;
+        let (start, first, cpu_before, received_before) = (Instant::now(), progress.snapshot(), cpu_us(), received()?);
+        let core = core_meter::measure(self.options.core, Duration::from_secs(self.options.seconds))?;
         let (seconds, last) = (start.elapsed().as_secs_f64(), progress.snapshot());
-        Ok(Window {
-            busy,
-            charged: (cpu_us() - charged) / 1e6 / seconds,
-            delivered: (last.packets_received - first.packets_received) as f64 * 1000.0
-                / (last.elapsed_ms - first.elapsed_ms).max(1) as f64,
-            steered: f64::from(link::received_on(core)?.wrapping_sub(steered)) / seconds,
-        })
-    }
-
-    /// Reports a sample, and returns its CPU microseconds per packet if it counts.
-    fn cost(&self, name: &str, baseline: f64, window: Option<Window>, report: &Report) -> Option<f64> {
-        if baseline > QUIET {
-            eprintln!("  {name}: not counted, because other work uses {:.0} % of the core", baseline * 100.0);
-            return None;
-        }
-        let nominal = self.options.calls as f64 * CALL_PACKETS;
-        let is_nominal = |rate: f64| (rate / nominal - 1.0).abs() < TOLERANCE;
-        let clean = report.failed == 0 && report.audio.as_ref().is_some_and(load::AudioReport::is_clean);
-        let Some(window) = window.filter(|window| clean && is_nominal(window.delivered)) else {
-            eprint!("  {name}: not counted, because calls failed or audio was lost\n{report}");
-            return None;
+        let generator_seconds = (last.elapsed_ms - first.elapsed_ms).max(1) as f64 / 1000.0;
+        let window = Window {
+            baseline,
+            core,
+            charged: (cpu_us() - cpu_before) / 1e6 / seconds,
+            delivered: (last.packets_received - first.packets_received) as f64 / generator_seconds,
+            steered: f64::from(received()?.wrapping_sub(received_before)) / seconds,
         };
-        // Fewer packets mean that they bypassed the switch or its core, and more that the core worked for others.
-        if !is_nominal(window.steered) {
-            eprintln!("  {name}: not counted, because its core received {:.0} packets/s of {nominal}", window.steered);
-            return None;
-        }
-        // What takes the core without a switch, such as the tick and the hypervisor, takes its share of any time.
-        let cost = (window.busy - baseline) / (1.0 - baseline) * 1e6 / window.delivered;
+        let [busy, baseline, tasks, charged] = [core.busy, baseline, core.tasks, window.charged].map(|it| it * 100.0);
         eprintln!(
-            "  {name}: {cost:.2} µs per packet at {:.0}/s; core {:.1} % busy, {:.1} % without a switch; processes {:.1} %",
-            window.delivered,
-            window.busy * 100.0,
-            baseline * 100.0,
-            window.charged * 100.0
+            "    core {busy:.1} % busy, baseline {baseline:.1} %; all tasks {tasks:.1} %, the switch's {charged:.1} %"
         );
-        Some(cost)
+        Ok(window)
     }
+}
+
+/// Measures until a sample counts, at most [`TRIES`] times.
+fn sample(switch: &str, what: &str, measure: impl Fn() -> Result<Cost>) -> Result<Option<f64>> {
+    for _ in 0..TRIES {
+        eprintln!("  {switch}, {what}:");
+        match measure()? {
+            Ok(cost) => {
+                eprintln!("    {cost:.2} µs per packet");
+                return Ok(Some(cost));
+            }
+            Err(reason) => eprintln!("    not counted: {reason}"),
+        }
+    }
+    Ok(None)
 }
 
 /// The two figures of a path, from samples in microseconds per packet.
@@ -260,4 +270,37 @@ fn figures(path: MediaPath, ours: &[f64], peer: &[f64]) -> [Figure; 2] {
         figure("CPU per packet", "µs", |cost| *cost, Limit::Ratio(path.limit())),
         figure("calls per core", "calls", |cost| 1e6 / (cost * CALL_PACKETS), Limit::None),
     ]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// 500 calls that use half of what the baseline leaves of the core.
+    const HALF: Window = Window {
+        baseline: 0.04,
+        core: Load { busy: 0.52, tasks: 0.0 },
+        charged: 0.0,
+        delivered: 50_000.0,
+        steered: 50_000.0,
+    };
+
+    #[test]
+    fn half_a_core_for_500_calls_is_1000_calls_per_core() {
+        let [packet, calls] = figures(MediaPath::Kernel, &[HALF.cost(500).expect("it counts")], &[40.0]);
+        assert_eq!([&packet, &calls].map(|figure| figure.ours.map(|it| it.median.round())), [Some(10.0), Some(1000.0)]);
+        assert!(packet.is_over(), "a quarter of the peer's cost is above the limit");
+    }
+
+    #[test]
+    fn a_window_with_foreign_work_or_missing_packets_does_not_count() {
+        for (window, reason) in [
+            (Window { baseline: 0.3, ..HALF }, "other work uses 30 %"),
+            (Window { delivered: 25_000.0, ..HALF }, "the parties received 25000"),
+            (Window { steered: 0.0, ..HALF }, "core received 0"),
+            (Window { steered: 100_000.0, ..HALF }, "core received 100000"),
+        ] {
+            assert!(window.cost(500).is_err_and(|said| said.contains(reason)), "{reason}");
+        }
+    }
 }

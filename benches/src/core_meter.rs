@@ -10,14 +10,25 @@ use anyhow::{Context, Result};
 use std::io;
 use std::time::{Duration, Instant};
 
+use crate::figure::Spread;
+
 /// Longer than one turn of the loop, and shorter than any interrupt that handles a packet.
 const GAP_NS: u128 = 400;
 
-/// The share of the next `window` in which `core` does any work, from 0 to 1.
-pub(crate) fn busy(core: usize, window: Duration) -> Result<f64> {
+/// Shares of a core's time, from 0 to 1.
+#[derive(Clone, Copy)]
+pub(crate) struct Load {
+    /// All work, and the time that a hypervisor took.
+    pub(crate) busy: f64,
+    /// The part of it in which the scheduler ran a task, or 0 if the kernel keeps no such statistics.
+    pub(crate) tasks: f64,
+}
+
+/// Measures `core` for the next `window`.
+pub(crate) fn measure(core: usize, window: Duration) -> Result<Load> {
     let meter = std::thread::spawn(move || {
         load::pin_to_core(core).and_then(|()| run_only_when_idle())?;
-        let (start, end) = (Instant::now(), window.as_nanos());
+        let (waited, start, end) = (waited_ns(), Instant::now(), window.as_nanos());
         let (mut last, mut taken) = (0, 0);
         while last < end {
             let now = start.elapsed().as_nanos();
@@ -26,9 +37,21 @@ pub(crate) fn busy(core: usize, window: Duration) -> Result<f64> {
             }
             last = now;
         }
-        io::Result::Ok(taken as f64 / last as f64)
+        io::Result::Ok(Load { busy: taken as f64 / last as f64, tasks: (waited_ns() - waited) / last as f64 })
     });
     meter.join().expect("the meter does not panic").with_context(|| format!("cannot measure core {core}"))
+}
+
+/// The busy share of a core that runs no switch. It is a median, because the last switch may still be exiting.
+pub(crate) fn baseline(core: usize) -> Result<f64> {
+    let shares = (0..5).map(|_| Ok(measure(core, Duration::from_millis(200))?.busy)).collect::<Result<Vec<_>>>()?;
+    Ok(Spread::of(&shares).expect("five samples").median)
+}
+
+/// How long this thread has waited for its core so far.
+fn waited_ns() -> f64 {
+    let statistics = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();
+    statistics.split(' ').nth(1).and_then(|waited| waited.parse().ok()).unwrap_or_default()
 }
 
 fn run_only_when_idle() -> io::Result<()> {

@@ -104,3 +104,42 @@ pub(crate) fn received_on(core: usize) -> Result<u32> {
     let line = table.lines().find(|line| column(line, 12) == Some(core as u32));
     line.and_then(|line| column(line, 0)).with_context(|| format!("/proc/net/softnet_stat has no core {core}"))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use socket2::SockRef;
+    use std::io::Write as _;
+    use std::time::Duration;
+
+    /// Reports a skipped test as `tests/src/need.rs` does.
+    fn not_run(error: &anyhow::Error) {
+        let line = format!("NOT RUN: the link of `benches capacity` needs root, two cores, ip and ethtool: {error:#}");
+        assert!(std::env::var_os("TANDEM_TEST_ALL").is_none(), "{line}; and TANDEM_TEST_ALL is set");
+        if let Some(list) = std::env::var_os("TANDEM_NOT_RUN") {
+            let file = File::options().create(true).append(true).open(list);
+            file.and_then(|mut file| writeln!(file, "{line}")).expect("the list of skipped tests is writable");
+        }
+    }
+
+    #[test]
+    fn each_end_receives_on_its_own_core_and_not_on_the_senders() -> Result<()> {
+        let pinned = [0, 1].into_iter().try_for_each(load::pin_to_core).context("cores 0 and 1");
+        let Ok(link) = pinned.and_then(|()| Link::new(0)).inspect_err(not_run) else { return Ok(()) };
+        let bind = |end: &Namespace, own, far| {
+            let socket = end.enter(|| Ok(UdpSocket::bind((own, 5004))?))?;
+            // The kernel records the receiving core only for connected sockets.
+            socket.connect((far, 5004))?;
+            socket.set_read_timeout(Some(Duration::from_secs(10)))?;
+            anyhow::Ok(socket)
+        };
+        let sockets = [bind(&link.switch, SWITCH, CALLERS)?, bind(&link.parties, CALLERS, SWITCH)?];
+        for (from, to) in [(1, 0), (0, 1), (1, 0), (0, 1)] {
+            load::pin_to_core(from)?;
+            sockets[from].send(b"x")?;
+            sockets[to].recv(&mut [0])?;
+            assert_eq!(SockRef::from(&sockets[to]).cpu_affinity()?, to);
+        }
+        Ok(())
+    }
+}

@@ -10,7 +10,7 @@ use crate::process::{Process, installed};
 use crate::talk;
 
 /// Where it relays, unless another address is given.
-pub(crate) const HOST: &str = "127.77.3.1";
+const HOST: &str = "127.77.3.1";
 /// Where it receives commands.
 pub(crate) const CONTROL: &str = "127.77.3.1:22222";
 

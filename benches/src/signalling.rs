@@ -18,7 +18,7 @@ const LIMIT: f64 = 1.4;
 /// The same with relayed media, where both do the same job.
 const RELAYED_LIMIT: f64 = 1.0;
 /// The CPS of the comparison with relayed media, at which both switches together fit on one core.
-const RELAYED: f64 = 300.0;
+const RELAYED: f64 = 200.0;
 /// The CPS at which every switch is measured.
 const LOW: f64 = 1000.0;
 /// The search for the peak starts here and multiplies by [`STEP`] until a short window fails, then halves the interval
