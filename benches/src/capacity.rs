@@ -27,6 +27,8 @@ const SETUP: u64 = 250;
 const SETTLE: Duration = Duration::from_secs(1);
 /// The most that the core may be busy without a switch.
 const QUIET: f64 = 0.1;
+/// The most that it may be busy with one. On a saturated core, any switch costs the whole core divided by the load.
+const SATURATED: f64 = 0.95;
 /// How far the packet rates in a sample may be from the nominal one.
 const TOLERANCE: f64 = 0.05;
 /// How often a sample is tried. A stall of the machine can lose a packet.
@@ -108,6 +110,9 @@ impl Window {
         let differs = |rate: f64| (rate / nominal - 1.0).abs() > TOLERANCE;
         if self.baseline > QUIET {
             return Err(format!("other work uses {:.0} % of the core", self.baseline * 100.0));
+        }
+        if self.core.busy > SATURATED {
+            return Err("the core is saturated".into());
         }
         if differs(self.delivered) {
             return Err(format!("the parties received {:.0} packets/s instead of {nominal}", self.delivered));
@@ -293,9 +298,10 @@ mod tests {
     }
 
     #[test]
-    fn a_window_with_foreign_work_or_missing_packets_does_not_count() {
+    fn a_window_with_a_busy_core_or_a_wrong_packet_rate_does_not_count() {
         for (window, reason) in [
             (Window { baseline: 0.3, ..HALF }, "other work uses 30 %"),
+            (Window { core: Load { busy: 0.99, tasks: 0.0 }, ..HALF }, "saturated"),
             (Window { delivered: 25_000.0, ..HALF }, "the parties received 25000"),
             (Window { steered: 0.0, ..HALF }, "core received 0"),
             (Window { steered: 100_000.0, ..HALF }, "core received 100000"),

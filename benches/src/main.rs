@@ -83,7 +83,7 @@ struct Options {
     #[arg(long)]
     rate: Vec<f64>,
     /// The concurrent calls of `capacity`, each with 100 packets per second.
-    #[arg(long, default_value_t = 500, value_parser = clap::value_parser!(u64).range(1..=4000))]
+    #[arg(long, default_value_t = 300, value_parser = clap::value_parser!(u64).range(1..=4000))]
     calls: u64,
     /// The media paths that `capacity` measures. Repeatable; all by default.
     #[arg(long, value_enum)]
