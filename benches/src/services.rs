@@ -52,7 +52,11 @@ pub(crate) fn measure(options: &Options) -> Result<Vec<Figure>> {
         limit: Limit::AtMost(100.0),
     });
     if let Some(figure) = figures.iter().find(|figure| figure.ours.is_none()) {
-        bail!("{}: every sample lost audio\n{}", figure.name, figure::table(&figures));
+        bail!(
+            "{}: every sample lost audio; check that nothing else uses the two cores\n{}",
+            figure.name,
+            figure::table(&figures)
+        );
     }
     Ok(figures)
 }
@@ -76,10 +80,14 @@ fn talk(options: &Options, binary: PathBuf, tables: &str, codec: Option<&str>, c
     Ok(checked("tandem", codec.unwrap_or("announcement"), talked?))
 }
 
-/// Reports a sample. It counts only if the audio arrived, since a switch that drops packets saves CPU time.
+/// Reports a sample. It counts only if the audio was read and delivered, since a switch that falls behind saves CPU time.
 fn checked(switch: &str, what: &str, talked: Talked) -> Option<Talked> {
-    eprintln!("  {switch}, {what}: {:.1} µs per 20 ms, {:.1} % delivered", talked.cpu_us, talked.delivered * 100.0);
-    (talked.delivered >= 0.98).then_some(talked)
+    let (consumed, delivered) = (talked.consumed * 100.0, talked.delivered * 100.0);
+    eprintln!(
+        "  {switch}, {what}: {:.1} µs per 20 ms, {consumed:.1} % read, {delivered:.1} % delivered",
+        talked.cpu_us
+    );
+    (consumed.min(delivered) >= 98.0).then_some(talked)
 }
 
 fn through_node(options: &Options, binary: PathBuf, codec: &str, calls: usize) -> Result<Option<Talked>> {

@@ -7,6 +7,7 @@ use anyhow::{Context, Result};
 use audio_codec::pcma::{PcmaDecoder, PcmaEncoder};
 use audio_codec::pcmu::PcmuDecoder;
 use audio_codec::{Decoder as _, Encoder as _};
+use std::collections::HashSet;
 use std::fmt::Write as _;
 use std::net::{SocketAddr, UdpSocket};
 use std::time::{Duration, Instant};
@@ -20,6 +21,8 @@ const FRAME: usize = 160;
 const BURST: usize = 50;
 /// The longest wait before the sockets are read again.
 const POLL: Duration = Duration::from_micros(50);
+/// The least that a packet takes of a socket's receive buffer, with the kernel's overhead.
+const QUEUED_PACKET_BYTES: usize = 768;
 /// The time before the measurement starts.
 const SETTLE: Duration = Duration::from_secs(1);
 
@@ -60,6 +63,8 @@ pub(crate) struct Talked {
     pub(crate) cpu_us: f64,
     /// The share of the expected audio that reached the callers.
     pub(crate) delivered: f64,
+    /// The share of the expected audio that the callers sent and the switch read. An announcement is delivered without it.
+    pub(crate) consumed: f64,
     /// What the first caller sent and received, packet by packet.
     sent: Vec<Instant>,
     received: Vec<(Instant, Vec<u8>)>,
@@ -143,7 +148,7 @@ impl Parties {
         let mut alaw = vec![0; samples.len()];
         PcmaEncoder::new().encode_into(&samples, &mut alaw).expect("one byte per sample");
         let frames = alaw.as_chunks::<FRAME>().0;
-        let mut talked = Talked { cpu_us: 0.0, delivered: 0.0, sent: Vec::new(), received: Vec::new() };
+        let mut talked = Talked { cpu_us: 0.0, delivered: 0.0, consumed: 0.0, sent: Vec::new(), received: Vec::new() };
         let (mut buffer, mut next, mut heard) = ([0; 2048], 0, 0);
         let (cpu, interval) = (switch.cpu_meter(), PTIME / targets.len() as u32);
         let (start, mut before) = (Instant::now(), None);
@@ -176,8 +181,21 @@ impl Parties {
         let (cpu_before, sent_before, heard_before) = before.context("the generator stalled")?;
         let (sent, heard) = (next - sent_before, (heard - heard_before) / FRAME);
         let expected = (seconds * 50) as f64 * targets.len() as f64;
-        Ok(Talked { cpu_us: (cpu() - cpu_before) / sent as f64, delivered: heard as f64 / expected, ..talked })
+        let (cpu_us, consumed) = ((cpu() - cpu_before) / sent as f64, sent.saturating_sub(unread(targets)?));
+        Ok(Talked { cpu_us, delivered: heard as f64 / expected, consumed: consumed as f64 / expected, ..talked })
     }
+}
+
+/// About how many packets wait in the sockets with these ports, or were dropped there.
+fn unread(targets: &[SocketAddr]) -> Result<usize> {
+    let ports: HashSet<usize> = targets.iter().map(|target| target.port().into()).collect();
+    let backlog = |line: &str| {
+        let fields = Vec::from_iter(line.split_whitespace());
+        let after_colon = |index: usize| usize::from_str_radix(fields.get(index)?.split_once(':')?.1, 16).ok();
+        let (port, queued_bytes, drops) = (after_colon(1)?, after_colon(4)?, fields.last()?.parse::<usize>().ok()?);
+        ports.contains(&port).then_some(queued_bytes / QUEUED_PACKET_BYTES + drops)
+    };
+    Ok(std::fs::read_to_string("/proc/net/udp")?.lines().filter_map(backlog).sum())
 }
 
 fn finish(head: &str, own: SocketAddr, sdp: &str) -> String {
