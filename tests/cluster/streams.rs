@@ -182,6 +182,21 @@ fn calls_fall_back_when_the_service_is_unreachable_or_its_address_is_forbidden()
 }
 
 #[test]
+fn a_call_falls_back_when_the_service_accepts_connections_but_hangs() {
+    let lab = Lab::shared();
+    let (service, caller) = (VoiceService::bind(&lab, SERVICE), caller(&lab));
+    let person = Handset::bind(&lab, PERSON, PORT, Options::new(Pcma, PERSON_HZ));
+    let node =
+        Node::start(&lab, &tables(&lab, &service.url(), "reconnect_seconds = 1\non_disconnect = 'trunk:person'"));
+    service.hang();
+    assert_eq!(caller.call(&node.sip(), NUMBER), 200, "{}", node.log());
+    // Each of two connections takes 8 s to miss its pings.
+    wait_until("the person is called", 2 * WAIT, || person.is_talking());
+    caller.wait_tone(PERSON_HZ);
+    assert_eq!(node.metric("tandem_stream_connections_total", "result=\"lost\""), 2.0);
+}
+
+#[test]
 fn a_menu_option_leads_to_a_stream() {
     let lab = Lab::shared();
     let (service, caller) = (VoiceService::bind(&lab, SERVICE), caller(&lab));

@@ -24,6 +24,7 @@ pub struct VoiceService {
 #[derive(Default)]
 struct State {
     is_down: bool,
+    is_hung: bool,
     connections: Vec<(Option<WebSocket<TcpStream>>, Transcript)>,
 }
 
@@ -78,6 +79,11 @@ impl VoiceService {
         state.connections.iter_mut().filter(|_| is_down).for_each(|(socket, _)| *socket = None);
     }
 
+    /// Stops reading, and so answers no ping. New connections are still accepted.
+    pub fn hang(&self) {
+        lock(&self.state).is_hung = true;
+    }
+
     /// Waits until the connection with this index exists and satisfies `is_right`.
     #[track_caller]
     pub fn wait(&self, index: usize, what: &str, is_right: impl Fn(&Transcript) -> bool) -> Transcript {
@@ -120,7 +126,7 @@ impl State {
                 self.connections.push((Some(socket), transcript));
             }
         }
-        for (socket, transcript) in &mut self.connections {
+        for (socket, transcript) in self.connections.iter_mut().filter(|_| !self.is_hung) {
             while let Some(result) = socket.as_mut().map(WebSocket::read) {
                 match result {
                     Ok(Message::Text(text)) => {

@@ -210,6 +210,24 @@ fn required_recording_ends_the_call_only_if_all_gateways_fail() {
 }
 
 #[test]
+fn rejected_stream_fails_a_gateway_only_if_recording_is_required() {
+    let partial =
+        || Script { media: Some("m=audio 7000 RTP/AVP 8\r\na=recvonly\r\nm=audio 0 RTP/AVP 8\r\n"), ..recorder() };
+    let optional = calling([partial(), recorder()]);
+    assert_eq!((reports(&optional), ports(&optional)), (vec![None], [Some(7000), None]));
+    finish(optional);
+
+    let spared = calling_with(Script::default(), [partial(), recorder()], true, "");
+    assert_eq!((reports(&spared), ports(&spared)), (vec![Some(Failure::Media), None], [Some(6000), Some(6002)]));
+    finish(spared);
+
+    let mut failed = calling_with(Script::default(), [partial(), partial()], true, "");
+    failed.run_for(SECOND * 60);
+    failed.assert_settled();
+    assert_eq!(&*failed.node.rows[0].reason, "recording failed");
+}
+
+#[test]
 fn recorder_can_pause_and_move_the_streams_and_bad_offers_are_rejected() {
     let mut world = calling([recorder(), recorder()]);
     let mut offer = |media: &'static str| {
