@@ -8,6 +8,8 @@ use tests::process::{report, wait_until};
 use tests::tables::{PORT, Tables};
 use tests::{Cluster, Handset, Lab, Node};
 
+use crate::accounts::balance;
+
 const WAIT: Duration = Duration::from_secs(15);
 const MENU: &str = "442071230000";
 const GROUP: &str = "442071230001";
@@ -106,6 +108,36 @@ fn digits_of_each_method_lead_through_a_submenu_to_a_ring_group() {
     let count =
         |trunk: &str, reason: &str| cdrs.iter().filter(|cdr| cdr.egress_trunk == trunk && cdr.reason == reason).count();
     assert_eq!([count("menu:main", "transferred"), count("t20", "answered elsewhere"), count("t21", "bye")], [3; 3]);
+}
+
+#[test]
+fn a_call_through_a_menu_is_rounded_once_when_it_is_charged_and_when_it_is_rerated() {
+    let lab = Lab::shared();
+    // Calls from the DID's own account would be free.
+    let carrier = format!("[[trunk]]\nname = 'carrier'\ningress = {{ from = ['{}'] }}", lab.host(13));
+    let node = Node::start(&lab, &tables(&lab).with(&carrier));
+    let set_rate = |rate: &str| {
+        node.apply(&Tables::default().account("acme", "retail").with(&format!(
+            "inbound_deck = 'in'\n[[deck]]\nname = 'in'\ncurrency = 'EUR'\n\
+             rate = [{{ prefix = '44', rate = '{rate}', connect_fee = '0.01', initial = 60, next = 60 }}]"
+        )));
+    };
+    set_rate("0.06");
+    let (members, caller) = (members(&lab), Handset::bind(&lab, 13, PORT, Options::new(Pcma, tone_of(13))));
+    assert_eq!(caller.call(&node.sip(), MENU), 200, "{}", node.log());
+    caller.wait_tone(MAIN_HZ);
+    caller.press("142", &[Dtmf::Events]);
+    second_member_answers((&caller, 13), &members, 1);
+
+    let last = node.wait_cdrs(1).into_iter().find(|cdr| cdr.last).expect("a final CDR");
+    let period = format!("{}..{}", &node.cdrs()[0].started[..10], &last.ended[..10]);
+    let rerate = || node.json(&["rerate", &period, "--account", "acme"])["accounts"][0]["result"].clone();
+    wait_until("the store has both legs", WAIT, || rerate()["calls"] == 2);
+    assert_eq!([&rerate()["charged"], &rerate()["rerated"]], ["0.07", "0.07"]);
+    set_rate("0.12");
+    node.json(&["rerate", &period, "--account", "acme", "--post", "wrong deck"]);
+    assert_eq!([&rerate()["rerated"], &rerate()["difference"]], ["0.13", "0.00"]);
+    wait_until("the ledger has the new price", WAIT, || balance(&node.json(&["accounts"]), "acme") == -130_000);
 }
 
 #[test]
