@@ -1,11 +1,13 @@
 //! Secrets at rest: existing data is encrypted node by node, keys are replaced, and backups need the key.
 
 use std::fs;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use tests::cluster::Member;
-use tests::{Cluster, Lab, Page};
+use tests::tables::Tables;
+use tests::{Cluster, Lab, Node, Page};
 
 const WAIT: Duration = Duration::from_secs(20);
 /// Passwords without repeated parts, which compression would hide from a search.
@@ -45,9 +47,9 @@ fn restart(cluster: &mut Cluster<'_>, name: &str) {
     cluster.wait_formed();
 }
 
-fn use_key_file(member: &Member, keys: &str) {
-    let text = fs::read_to_string(member.file()).expect("its node.toml");
-    fs::write(member.file(), text.replacen("[node]\n", &format!("[node]\nkey_file = '{keys}'\n"), 1)).expect("written");
+fn use_key_file(config: &Path, keys: &str) {
+    let text = fs::read_to_string(config).expect("a node.toml");
+    fs::write(config, text.replacen("[node]\n", &format!("[node]\nkey_file = '{keys}'\n"), 1)).expect("written");
 }
 
 #[test]
@@ -69,12 +71,12 @@ fn existing_secrets_are_encrypted_node_by_node_and_backups_need_the_key() {
         }
     };
     type_section(&mut cluster, "Switch encryption on");
-    use_key_file(cluster.member("lon-1"), &keys);
+    use_key_file(&cluster.member("lon-1").file(), &keys);
     restart(&mut cluster, "lon-1");
     // This node starts empty, and gets the secrets in a snapshot.
     cluster.stop("ams-1");
     fs::remove_dir_all(data(cluster.member("ams-1"))).expect("its data");
-    use_key_file(cluster.member("ams-1"), &keys);
+    use_key_file(&cluster.member("ams-1").file(), &keys);
     cluster.restart("ams-1");
     cluster.wait_formed();
     set_password(&cluster, &lab, PASSWORDS[2]);
@@ -94,4 +96,26 @@ fn existing_secrets_are_encrypted_node_by_node_and_backups_need_the_key() {
         assert!(has_password(cluster.member("lon-1"), password), "{backup}");
     }
     assert!(!leaks(&data(cluster.member("lon-1"))));
+}
+
+#[test]
+fn passwords_of_lookups_and_streams_are_encrypted_in_the_change_history() {
+    let lab = Lab::shared();
+    let mut node = Node::start(&lab, &Tables::default());
+    node.kill();
+    let keys = lab.write("secrets.key", "c2l4dGVlbiBieXRlcywgYW5kIHNpeHRlZW4gbW9yZS4=\n");
+    fs::set_permissions(&keys, fs::Permissions::from_mode(0o600)).expect("its own file");
+    use_key_file(&lab.path("node.toml"), &keys.to_string_lossy());
+    node.restart();
+    let server = lab.host(150);
+    let rows = [
+        format!("[[lookup]]\nurl = 'http://{server}/{{called}}'\nprovides = ['lrn']"),
+        format!("[[stream]]\nurl = 'ws://{server}/calls'"),
+    ];
+    // Each row is a change of its own, because one known secret has a whole change encrypted.
+    for (row, password) in rows.iter().zip(PASSWORDS) {
+        node.apply(&Tables::default().with(&format!("{row}\nname = 'service'\npassword = '{password}'")));
+        assert!(node.cli(&["export"]).1.contains(password), "{row}");
+        assert!(lab.path("data/tables").is_dir() && !leaks(&lab.path("data")), "{row}");
+    }
 }
