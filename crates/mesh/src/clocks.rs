@@ -88,6 +88,11 @@ impl Clocks {
         stood
     }
 
+    /// Whether a node's clock has just jumped, so that the readings of the others are needed at once.
+    pub(crate) fn is_in_doubt(&self, now: Instant) -> bool {
+        self.jumped.values().any(|at| now.since(*at) < TOGETHER)
+    }
+
     /// Drops nodes that are no longer members.
     pub(crate) fn retain(&mut self, is_member: impl Fn(NodeId) -> bool) {
         for ahead in [&mut self.wall, &mut self.steady] {
@@ -147,6 +152,17 @@ mod tests {
         assert!(!tell(800, 600_800 + 3000, 3000));
         // The other node's process has restarted.
         assert!(!clocks.compare(at(1000), 601_000, 2, Reading { wall_ms: 604_000, steady_us: 5000, rtt: TRIP }));
+    }
+
+    #[test]
+    fn one_jump_leaves_doubt_for_a_second() {
+        let mut clocks = Clocks::default();
+        for node in 2..=4 {
+            clocks.compare(at(0), 1000, node, older(1000));
+        }
+        assert!(!clocks.is_in_doubt(at(0)));
+        clocks.compare(at(100), 1100, 2, older(4100));
+        assert_eq!([100, 1099, 1100].map(|ms| clocks.is_in_doubt(at(ms))), [true, true, false]);
     }
 
     #[test]

@@ -66,6 +66,7 @@ struct Control {
     holder: Holder,
     duties: Duties,
     leads: Option<u64>,
+    leader: Option<NodeId>,
     former_leader: FormerLeader,
     /// The last Raft term in which this node, as leader, had applied all entries committed earlier (the read barrier).
     /// `settling` is the term for which that is still pending.
@@ -114,6 +115,7 @@ impl Control {
             holder: Holder::new(me, entered.incarnation, now),
             duties: Duties::new(me, core.options.waits),
             leads: None,
+            leader: None,
             former_leader: FormerLeader::default(),
             settled_term: 0,
             settling: None,
@@ -174,6 +176,8 @@ impl Control {
     /// Processes all state machines' timers, then executes their effects until none remain.
     fn settle(&mut self) {
         let now = self.core.now();
+        // Detecting a pause of this machine takes an echo from most peers, which must not wait for this node's turn.
+        self.liveness.set_leader(self.leader.filter(|_| !self.clocks.is_in_doubt(now)));
         self.liveness.handle_timeout(now);
         self.holder.handle_timeout(now);
         self.duties.handle_timeout(now);
@@ -209,6 +213,7 @@ impl Control {
         let (now, leadership) = (self.core.now(), leadership.borrow().clone());
         self.raft_members_at = now + PUBLISH;
         let leader = leadership.leader.as_ref().map(|(node, _)| *node);
+        self.leader = leader;
         self.former_leader.see(now, leader.filter(|leader| *leader != self.me), leadership.term);
         self.holder.handle_input(now, LeaseInput::Leader(leader));
         if !leadership.me {

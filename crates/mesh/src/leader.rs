@@ -316,14 +316,15 @@ impl Duties {
     /// first heartbeat within the timeout.
     fn is_dead(&self, now: Instant, node: NodeId) -> bool {
         let heard = |observer: NodeId| self.own_opinion(observer).is_some_and(|opinion| opinion.state == State::Up);
-        let vetoed = self.opinions.iter().any(|((observer, about), opinion)| {
+        let vetoes = |((observer, about), opinion): (&(NodeId, NodeId), &Opinion)| {
             *about == node && opinion.state == State::Up && now.since(opinion.said) < FRESH * 2 && heard(*observer)
-        });
+        };
         let of_this_life = |opinion: &Opinion| {
             self.lives.get(&node).is_some_and(|(_, since)| opinion.since > *since || now >= *since + FIRST_CONTACT)
         };
         let dead = |opinion: &Opinion| opinion.state == State::Dead && of_this_life(opinion);
-        self.own_opinion(node).is_some_and(dead) && !vetoed
+        // There is an opinion for each pair of nodes, so they are searched last.
+        self.own_opinion(node).is_some_and(dead) && !self.opinions.iter().any(vetoes)
     }
 
     /// Whether a node has had no lease for `long` since it last joined the cluster.
@@ -349,7 +350,7 @@ impl Duties {
             by == node || self.opinions.get(&(by, node)).is_some_and(says)
         };
         let reaches_more = |successor: &NodeId| {
-            reached.iter().all(|node| heard(*successor, *node)) && lost.iter().any(|node| heard(*successor, *node))
+            lost.iter().any(|node| heard(*successor, *node)) && reached.iter().all(|node| heard(*successor, *node))
         };
         let may_lead =
             |node: &NodeId| self.raft.get(node).is_some_and(|raft_member| raft_member.voter && raft_member.current);

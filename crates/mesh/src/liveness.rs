@@ -8,9 +8,9 @@ mod peer;
 #[cfg(test)]
 mod tests;
 
-use crate::times::{LATE, SLEPT};
+use crate::times::{LATE, SLEPT, TURNS_ABOVE};
 use clock::Instant;
-use peer::Peer;
+use peer::{Peer, Turn};
 use placement::{Cluster, NodeId, observers};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -128,6 +128,7 @@ pub struct Liveness {
     me: NodeId,
     cluster: Arc<Cluster>,
     peers: BTreeMap<NodeId, Peer>,
+    leader: Option<NodeId>,
     /// When this state machine last ran. `expected` is when it should run next.
     called: Instant,
     expected: Option<Instant>,
@@ -143,6 +144,7 @@ impl Liveness {
             me,
             cluster: Arc::new(Cluster::default()),
             peers: BTreeMap::new(),
+            leader: None,
             called: now,
             expected: None,
             totals: Totals::default(),
@@ -171,6 +173,12 @@ impl Liveness {
     #[must_use]
     pub const fn totals(&self) -> Totals {
         self.totals
+    }
+
+    /// Sets the Raft leader, with effect from the next input or timeout. In a cluster of more than [`TURNS_ABOVE`]
+    /// members, all other nodes take turns to send heartbeats. With `None`, this node sends in every interval.
+    pub const fn set_leader(&mut self, leader: Option<NodeId>) {
+        self.leader = leader;
     }
 
     /// Processes an input. `now` is the time of processing, not of arrival, so inputs queued during a stall count from
@@ -259,8 +267,14 @@ impl Liveness {
     }
 
     fn run(&mut self, now: Instant) {
-        let live = self.live();
+        // This runs for every heartbeat, so the set is built only if it is needed.
+        let is_asking = self.peers.values().any(|peer| peer.needs_observers(now));
+        let live = if is_asking { self.live() } else { BTreeSet::new() };
+        let is_large = self.cluster.members().len() > TURNS_ABOVE;
+        let leader = self.leader.filter(|leader| is_large && *leader != self.me);
         for (node, peer) in &mut self.peers {
+            let turn = if self.me < *node { Turn::First } else { Turn::Second };
+            peer.set_turn(leader.filter(|leader| leader != node).map(|_| turn));
             if peer.beat_is_due(now) {
                 self.effects.push_back(Effect::Beat { to: *node });
             }

@@ -53,6 +53,9 @@ pub const NEAR: Pace =
 pub const FAR: Pace =
     Pace { beat: Duration::from_millis(200), suspect: Duration::from_millis(600), dead: Duration::from_millis(1000) };
 
+/// In a cluster with more members than this, two nodes take turns to send heartbeats, unless one is the Raft leader.
+pub const TURNS_ABOVE: usize = 7;
+
 /// The timeout for a peer's first heartbeat, also after a long stall of ours. It allows for establishing the links.
 pub const FIRST_CONTACT: Duration = Duration::from_millis(3000);
 /// The extra silence required before a peer in another site is declared dead if there is no third node to confirm that.

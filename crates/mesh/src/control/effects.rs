@@ -52,7 +52,8 @@ impl Control {
         let now = self.core.now();
         match effect {
             liveness::Effect::Beat { to } => {
-                let heartbeat = Heartbeat { sent_us: now.as_micros(), reaches: self.reaches(), ..Heartbeat::default() };
+                let heartbeat =
+                    Heartbeat { sent_us: now.as_micros(), reaches: self.reaches(now), ..Heartbeat::default() };
                 self.send(to, control_request::Frame::Heartbeat(heartbeat));
             }
             liveness::Effect::Probe { via, about, round } => {

@@ -12,8 +12,10 @@ use std::sync::Arc;
 
 impl Control {
     /// The peers that this node can forward messages to.
-    pub(super) fn reaches(&self) -> Vec<NodeId> {
-        self.liveness.live().into_iter().filter(|node| self.protocol_with(*node) >= FORWARDING).collect()
+    pub(super) fn reaches(&self, now: Instant) -> Vec<NodeId> {
+        let links = self.core.links.load();
+        let up = self.liveness.figures(now).filter(|(_, figures)| figures.state == State::Up).map(|(node, _)| node);
+        up.filter(|node| links.get(node).is_some_and(|link| link.protocol() >= FORWARDING)).collect()
     }
 
     /// The protocol version negotiated on the direct link to a node; 0 while the link is down.

@@ -41,6 +41,16 @@ pub struct Figures {
     pub flaps: u32,
 }
 
+/// This node's part when it takes turns with a peer to send heartbeats. A heartbeat and its echo show each of the two
+/// that the other is alive, so one exchange per interval is enough.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Turn {
+    /// Sends in every second interval.
+    First,
+    /// Sends one interval after the peer's heartbeat, or after two intervals if none arrives.
+    Second,
+}
+
 /// The reports of third nodes (observers) on whether they can reach a silent peer.
 #[derive(Debug)]
 struct Inquiry {
@@ -62,7 +72,11 @@ pub(super) struct Peer {
     heard_at: Instant,
     /// Whether the peer has responded since this process started or last had a long stall.
     met: bool,
+    /// When the next heartbeat is due, unless the two nodes take turns.
     beat_at: Instant,
+    turn: Option<Turn>,
+    /// When the peer's first heartbeat after our last one arrived.
+    peer_beat_at: Option<Instant>,
     rtt: Option<Duration>,
     /// The number of consecutive heartbeats received since the peer was declared dead.
     proof: u32,
@@ -81,6 +95,8 @@ impl Peer {
             heard_at: now,
             met: false,
             beat_at: now,
+            turn: None,
+            peer_beat_at: None,
             rtt: None,
             proof: 0,
             flaps: 0,
@@ -135,6 +151,9 @@ impl Peer {
         if incarnation > self.incarnation {
             self.begin_life(now, incarnation);
         }
+        if rtt.is_none() {
+            self.peer_beat_at.get_or_insert(now);
+        }
         self.rtt = match (self.rtt, rtt) {
             (Some(smoothed), Some(rtt)) => Some((smoothed * 7 + rtt) / 8),
             (smoothed, rtt) => rtt.or(smoothed),
@@ -154,20 +173,43 @@ impl Peer {
     pub(super) fn begin_anew(&mut self, now: Instant, slept: bool) {
         (self.heard_at, self.beat_at, self.inquiry) = (now, now, None);
         self.met &= !slept;
+        self.peer_beat_at = None;
+    }
+
+    /// Sets whether the two nodes take turns. They do so only while the peer is up.
+    pub(super) const fn set_turn(&mut self, turn: Option<Turn>) {
+        self.turn = turn;
+    }
+
+    fn next_beat(&self) -> Instant {
+        let beat = self.pace().beat;
+        match self.turn.filter(|_| self.state == State::Up) {
+            None => self.beat_at,
+            Some(Turn::First) => {
+                // On a grid, so that one wake-up sends the heartbeats to many peers.
+                let period = u64::try_from((beat * 2).as_micros()).unwrap_or(u64::MAX);
+                Instant::from_micros((self.beat_at + beat).as_micros() / period * period)
+            }
+            Some(Turn::Second) => self.peer_beat_at.unwrap_or(self.beat_at) + beat,
+        }
     }
 
     pub(super) fn beat_is_due(&mut self, now: Instant) -> bool {
-        let due = now >= self.beat_at;
+        let due = now >= self.next_beat();
         if due {
-            self.beat_at = now + self.pace().beat;
+            (self.beat_at, self.peer_beat_at) = (now + self.pace().beat, None);
         }
         due
     }
 
+    /// Whether the peer is in another site and has been silent for long enough to ask third nodes about it.
+    pub(super) fn needs_observers(&self, now: Instant) -> bool {
+        !self.near && self.state != State::Dead && now >= self.heard_at + self.pace().suspect
+    }
+
     /// The number of the next probe round, if it is time to ask third nodes whether they reach this peer.
     pub(super) fn asks(&mut self, now: Instant) -> Option<u32> {
-        let silent = !self.near && self.state != State::Dead && now >= self.heard_at + self.pace().suspect;
-        if !silent || self.inquiry.as_ref().is_some_and(|inquiry| now < inquiry.ask_at) {
+        if !self.needs_observers(now) || self.inquiry.as_ref().is_some_and(|inquiry| now < inquiry.ask_at) {
             return None;
         }
         let fresh =
@@ -243,6 +285,8 @@ impl Peer {
     pub(super) fn due(&self, now: Instant) -> Instant {
         let marks = [self.pace().suspect, self.patience()].map(|mark| self.heard_at + mark);
         let ahead = marks.into_iter().filter(|at| self.state != State::Dead && *at > now);
-        ahead.chain(self.inquiry.as_ref().map(|inquiry| inquiry.ask_at)).fold(self.beat_at, Instant::min)
+        // A heartbeat can be overdue when the turns have just ended, and a deadline in the past would look like a stall.
+        let beat_at = self.next_beat().max(now);
+        ahead.chain(self.inquiry.as_ref().map(|inquiry| inquiry.ask_at)).fold(beat_at, Instant::min)
     }
 }

@@ -2,6 +2,7 @@ use super::{Effect, Input, Liveness, State};
 use crate::testing::{at, founded, make, member};
 use placement::{ClusterChange, NodeId};
 use std::sync::Arc;
+use std::time::Duration;
 
 fn heard(from: NodeId) -> Input {
     Input::Heard { from, incarnation: 1, rtt: None }
@@ -62,6 +63,73 @@ fn heartbeats_go_out_faster_within_a_site() {
         }
     }
     assert_eq!(beats[2..], [10, 5]);
+}
+
+/// The times of the heartbeats that nodes 2 and 3, of one site, send to each other in their third second. Both send
+/// their first at the same moment.
+fn exchanges(members: usize, leader: Option<NodeId>) -> Vec<(u64, NodeId)> {
+    let cluster = Arc::new(founded(&vec!["a"; members]));
+    let mut pair = [2, 3].map(|me| Liveness::new(me, at(0)));
+    for liveness in &mut pair {
+        liveness.set_leader(leader);
+        liveness.handle_input(at(0), Input::Cluster(Arc::clone(&cluster)));
+    }
+    let mut sent = Vec::new();
+    for ms in (0..3000).step_by(10) {
+        for (sender, from, to) in [(0, 2, 3), (1, 3, 2)] {
+            pair[sender].handle_timeout(at(ms));
+            while let Some(effect) = pair[sender].poll_effect() {
+                if effect == (Effect::Beat { to }) {
+                    sent.push((ms, from));
+                    pair[1 - sender].handle_input(at(ms), heard(from));
+                    pair[sender]
+                        .handle_input(at(ms), Input::Heard { from: to, incarnation: 1, rtt: Some(Duration::ZERO) });
+                }
+            }
+        }
+    }
+    sent.retain(|(ms, _)| *ms >= 2000);
+    sent
+}
+
+#[test]
+fn nodes_of_a_large_cluster_take_turns_with_one_exchange_per_interval() {
+    let turns: Vec<(u64, NodeId)> = (0..10).map(|interval| (2000 + interval * 100, 2 + interval % 2)).collect();
+    assert_eq!(exchanges(8, Some(1)), turns);
+}
+
+#[test]
+fn nodes_take_no_turns_in_a_small_cluster_with_the_leader_or_without_one() {
+    for (members, leader) in [(7, Some(1)), (8, Some(2)), (8, Some(3)), (8, None)] {
+        assert_eq!(exchanges(members, leader).len(), 20, "{members} members, leader {leader:?}");
+    }
+}
+
+#[test]
+fn taking_turns_keeps_the_timeouts_and_ends_when_the_peer_is_suspect() {
+    let mut liveness = node(&["a"; 8]);
+    liveness.set_leader(Some(8));
+    let mut seen = Vec::new();
+    for ms in (10..=600).step_by(10) {
+        liveness.handle_timeout(at(ms));
+        let effects = std::iter::from_fn(|| liveness.poll_effect());
+        let about_2 = |effect: &Effect| matches!(effect, Effect::Beat { to: 2 } | Effect::Changed { node: 2, .. });
+        seen.extend(effects.filter(about_2).map(|effect| (ms, effect)));
+    }
+    let (beat, suspect, dead) = (Effect::Beat { to: 2 }, changed(2, State::Suspect), changed(2, State::Dead));
+    assert_eq!(seen, [(200, beat), (300, suspect), (310, beat), (410, beat), (500, dead), (510, beat)]);
+}
+
+#[test]
+fn the_end_of_turns_with_another_site_is_not_taken_for_a_stall() {
+    let mut liveness = node(&["a", "b", "b", "b", "b", "c", "c", "c"]);
+    liveness.set_leader(Some(8));
+    // Node 2 becomes suspect at 790 ms, 190 ms after its heartbeat would have been due without turns.
+    pass(&mut liveness, 10, 190, &[3, 4, 5, 6, 7, 8]);
+    liveness.handle_input(at(190), heard(2));
+    let seen = pass(&mut liveness, 200, 900, &[3, 4, 5, 6, 7, 8]);
+    assert!(seen.contains(&(790, changed(2, State::Suspect))), "{seen:?}");
+    assert_eq!(liveness.totals().stalls, 0);
 }
 
 #[test]

@@ -152,7 +152,10 @@ impl Node {
                 self.duties
                     .handle_input(mono, leader::Input::Leads(term.map(|term| leader::Lead { term, former: None })));
             }
-            Message::Leader(leader) => self.holder.handle_input(mono, lease::Input::Leader(Some(leader))),
+            Message::Leader(leader) => {
+                self.liveness.set_leader(Some(leader));
+                self.holder.handle_input(mono, lease::Input::Leader(Some(leader)));
+            }
             Message::Applied(_) => {}
         }
         None

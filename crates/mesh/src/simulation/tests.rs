@@ -237,6 +237,11 @@ fn chaos_with_a_witness() {
 }
 
 #[test]
+fn chaos_in_a_cluster_whose_nodes_take_turns() {
+    every_seed(&["a", "b", "c", "a", "b", "c", "a", "b"]);
+}
+
+#[test]
 fn chaos_in_two_sites() {
     every_seed(&["a", "a", "b"]);
 }
