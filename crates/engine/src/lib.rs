@@ -106,9 +106,11 @@ impl Engine {
     pub fn set_plan(&mut self, plan: Plan) {
         if plan != self.plan {
             self.tap.iter_mut().filter(|_| self.plan.is_paused).for_each(|tap| tap.resume());
-            self.paths.iter_mut().enumerate().for_each(|(to, path)| path.set_plan(&plan, to));
-            self.plan = plan;
         }
+        if plan.legs != self.plan.legs {
+            self.paths.iter_mut().enumerate().for_each(|(to, path)| path.set_plan(&plan, to));
+        }
+        self.plan = plan;
     }
 
     /// Processes an RTP packet from party `from`.

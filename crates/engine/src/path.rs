@@ -81,10 +81,17 @@ impl Path {
         self.packetizer = receiver.encoding.map(|encoding| Packetizer::new(encoding, source_rate));
         (self.method, self.clock_hz, self.detects_tones) = (receiver.digits, receiver.clock_hz(), source.detects_tones);
         self.transcoder = None;
-        // An event keeps its timestamp, or the receiver would count it twice.
-        if !matches!(self.feed, Feed::Event(_)) {
-            self.feed = Feed::Idle;
-        }
+        self.feed = match self.feed {
+            // An event keeps its timestamp, or the receiver would count it twice.
+            Feed::Event(_) => self.feed,
+            // A new offset would turn the jitter of the next packet into a hole in the audio.
+            Feed::Forwarded { timestamp, .. } if self.sender.position.clock_hz == self.clock_hz => {
+                Feed::Forwarded { timestamp, sequence: None }
+            }
+            Feed::Idle | Feed::Forwarded { .. } | Feed::Transcoded | Feed::Tones | Feed::Clip | Feed::Live => {
+                Feed::Idle
+            }
+        };
     }
 
     pub(crate) fn handle_packet(

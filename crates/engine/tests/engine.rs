@@ -236,6 +236,23 @@ fn stream_continues_when_the_source_or_the_plan_changes() {
 }
 
 #[test]
+fn late_packet_after_a_change_of_plan_leaves_no_hole_in_the_audio() {
+    let forwarded = || Call::new(forwarding(EVENTS), forwarding(EVENTS));
+    let transcoded = || Call::new(leg(Codec::Pcmu, 20, EVENTS), leg(Codec::Pcma, 20, EVENTS));
+    let renegotiated = Plan { stream: 0, is_paused: false, legs: [forwarding(EVENTS), forwarding(DigitMethod::Info)] };
+    let paused = Plan { is_paused: true, ..transcoded().engine.plan().clone() };
+    for (mut call, plan) in [(forwarded(), renegotiated), (transcoded(), paused)] {
+        let mut input = packets(&waves(&[440.0], 8000.0, 200));
+        input[5].ms += 18;
+        call.receive(&input[..5]);
+        call.engine.set_plan(plan);
+        call.receive(&input[5..]);
+        call.assert_one_stream();
+        assert_eq!(call.rtp[9].timestamp - call.rtp[0].timestamp, 9 * 160);
+    }
+}
+
+#[test]
 fn forwarded_packets_keep_their_order_and_no_number_is_used_twice() {
     let mut input = packets(&waves(&[440.0], 8000.0, 120));
     input.swap(2, 3);
