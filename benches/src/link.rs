@@ -47,7 +47,7 @@ impl Link {
             ))?;
             addresses.iter().try_for_each(|address| end.run(&format!("ip address add {address}/24 dev eth0")))?;
         }
-        // A ring's timer stays on the core that queued its first packet. So a packet crosses each ring before RPS is on.
+        // A ring's timer stays on the core that queued its first packet. So both rings get one before RPS is on.
         parties.enter(|| Ok(UdpSocket::bind((CALLERS, 0))?.send_to(&[], (SWITCH, 9))?))?;
         switch.enter(|| Ok(UdpSocket::bind((SWITCH, 0))?.send_to(&[], (CALLEES, 9))?))?;
         switch.run(&format!("echo {} >/sys/class/net/eth0/queues/rx-0/rps_cpus", cpu_mask(switch_core)))?;
