@@ -13,7 +13,7 @@ use crate::node::Node;
 use crate::signalling::{Switch, WARM, ends};
 
 /// Calls per second through each node of a comparison.
-const RATE: f64 = 1000.0;
+const RATE: f64 = 500.0;
 /// Seconds of calls that make one sample.
 const SAMPLE: u64 = 16;
 
