@@ -36,12 +36,25 @@ pub(crate) struct Media {
 
 /// Whether plain RTP is forwarded in the kernel: if possible, never, or as a condition for starting.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "lowercase")]
+#[serde(try_from = "String")]
 pub(crate) enum Kernel {
     #[default]
     Auto,
     Off,
     Required,
+}
+
+impl TryFrom<String> for Kernel {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        match text.as_str() {
+            "auto" => Ok(Self::Auto),
+            "off" => Ok(Self::Off),
+            "required" => Ok(Self::Required),
+            _ => Err(format!("{text:?} is not a mode; write \"auto\", \"off\" or \"required\"")),
+        }
+    }
 }
 
 const fn yes() -> bool {

@@ -1,6 +1,6 @@
 //! The example of the documentation, and every mistake with its line.
 
-use super::{Config, Problem};
+use super::{Config, Kernel, Problem};
 use std::path::Path;
 use std::time::Duration;
 
@@ -83,6 +83,16 @@ fn several_media_addresses_are_a_list() {
     assert_eq!(parse(&each).expect("valid").media.advertised().len(), 2);
     let odd = each.replace("\"192.0.2.2\"]", "\"2001:db8::2\"]");
     assert!(parse(&odd).expect_err("of another family").to_string().contains("of the same family"));
+}
+
+#[test]
+fn the_kernel_mode_is_read() {
+    for (line, mode) in
+        [("", Kernel::Auto), ("kernel = \"off\"", Kernel::Off), ("kernel = \"required\"", Kernel::Required)]
+    {
+        let config = parse(&least("[media]", &format!("[media]\n{line}"))).expect("valid");
+        assert_eq!(config.media.kernel, mode);
+    }
 }
 
 #[test]
@@ -184,6 +194,7 @@ fn values_of_another_kind_are_told_with_what_is_wanted() {
         (ADDRESS, "address = \"127.0.0.1\"\nports = \"20000-20199\"", 9, "it is a text; write the first and the last"),
         (ADDRESS, "address = \"127.0.0.1\"\nports = [20000, 70000]", 9, "70000 is out of range; write 0 to 65535"),
         (ADDRESS, "address = \"127.0.0.1\"\nworkers = \"2\"", 9, "a whole number without quotes"),
+        (ADDRESS, "address = \"127.0.0.1\"\nkernel = \"on\"", 9, "write \"auto\", \"off\" or \"required\""),
         ("[media]", "[Media]", 7, "did you mean [media]?"),
         ("[media]\naddress = \"127.0.0.1\"\n", "", 1, "there is no [media]; write it, with `address"),
         ("site = \"s\"", "witness = \"no\"\nsite = \"s\"", 3, "true or false, without quotes"),
