@@ -19,6 +19,7 @@ mod process;
 mod protection;
 mod routing;
 mod rtpengine;
+mod scale;
 mod services;
 mod signalling;
 mod talk;
@@ -57,6 +58,8 @@ enum What {
     Memory,
     /// Look-up in, and loading of, a plan of a million prefixes.
     Routing,
+    /// Large clusters, many calls and registrations, and the loss of a site. Needs root.
+    Scale,
     /// All of them.
     All,
 }
@@ -100,6 +103,8 @@ struct Options {
     /// The figures as JSON.
     #[arg(long)]
     json: bool,
+    #[command(flatten, next_help_heading = "Options of `scale`")]
+    scale: scale::Sizes,
 }
 
 impl Options {
@@ -154,6 +159,9 @@ fn main() -> Result<ExitCode> {
     }
     if wanted(What::Routing) {
         figures.extend(routing::measure(&options)?);
+    }
+    if wanted(What::Scale) {
+        figures.extend(scale::measure(&options)?);
     }
     if options.json {
         println!("{}", serde_json::to_string_pretty(&figures)?);
