@@ -34,7 +34,7 @@ pub(super) fn measure(options: &Options) -> Result<Vec<Figure>> {
     let cpu = || total(&|member| member.process().cpu_us()) / phones as f64;
     let (empty, start) = (memory(), Instant::now());
     import_users(&cluster, phones)?;
-    let imported = start.elapsed().as_secs_f64();
+    let imported = figure(format!("importing {phones} users"), "s", &[start.elapsed().as_secs_f64()], Limit::None);
     cluster.wait_until_settled()?;
     let (with_users, cpu_before, start) = (memory(), cpu(), Instant::now());
     let nodes = Vec::from_iter(cluster.members.iter().map(|member| member.sip));
@@ -48,7 +48,7 @@ pub(super) fn measure(options: &Options) -> Result<Vec<Figure>> {
     let all =
         |what: &str, unit, value| figure(format!("{what}, all {} nodes", nodes.len()), unit, &[value], Limit::None);
     Ok(vec![
-        figure(format!("importing {phones} users"), "s", &[imported], Limit::None),
+        imported,
         figure(format!("registering {phones} phones"), "s", &[seconds], Limit::None),
         all("CPU per registration", "µs", spent),
         all("memory per user", "bytes PSS", with_users - empty),
@@ -121,9 +121,12 @@ fn register(nodes: &[SocketAddr], phones: u64) -> Result<()> {
     let socket = UdpSocket::bind(CALLERS)?;
     socket.set_read_timeout(Some(T1 / 5))?;
     let (mut waiting, mut open) = ((0..phones).zip(nodes.iter().cycle()), HashMap::new());
-    let (mut buffer, mut checked) = ([0; 2048], Instant::now());
+    let (mut buffer, start, mut checked) = ([0; 2048], Instant::now(), Instant::now());
     loop {
         for (number, &node) in waiting.by_ref().take(WINDOW - open.len()) {
+            if number > 0 && number % 100_000 == 0 {
+                eprintln!("  {number} phones after {:.0?}", start.elapsed());
+            }
             let now = Instant::now();
             let phone = Phone { number, node, cseq: 1, authorization: String::new(), began: now, sent: now };
             open.entry(number).or_insert(phone).send(&socket)?;
