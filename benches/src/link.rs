@@ -5,14 +5,11 @@
 //! RPS passes the switch's packets to the switch's core, with one interrupt per batch. RPS alone would charge the
 //! switch for an inter-processor interrupt per packet sent, which a real card does not need.
 
-#![allow(unsafe_code, reason = "unshare and setns have no safe form in the standard library")]
-
-use anyhow::{Context, Result, ensure};
-use std::fs::{self, File};
-use std::io;
+use anyhow::{Context, Result};
+use std::fs;
 use std::net::{Ipv4Addr, UdpSocket};
-use std::os::fd::AsRawFd as _;
-use std::process::Command;
+
+use crate::namespace::Namespace;
 
 /// The switch's address. All three are reserved for benchmarks (RFC 2544 appendix C.2.2).
 pub(crate) const SWITCH: Ipv4Addr = Ipv4Addr::new(198, 18, 0, 1);
@@ -31,8 +28,7 @@ impl Link {
     /// Call it on the generator's core. Fails without root, which RPS needs even in a user namespace.
     pub(crate) fn new(switch_core: usize) -> Result<Self> {
         let (switch, parties) = (Namespace::new()?, Namespace::new()?);
-        let far = format!("/proc/{}/fd/{}", std::process::id(), parties.0.as_raw_fd());
-        switch.run(&format!("ip link add eth0 type veth peer name eth0 netns {far}"))?;
+        switch.run(&format!("ip link add eth0 type veth peer name eth0 netns {}", parties.path()))?;
         for (end, addresses) in [(&switch, &[SWITCH][..]), (&parties, &[CALLERS, CALLEES])] {
             // A veth uses its ring only with GRO on, and only if the sender has TSO off. Without an IPv6 address it
             // sends nothing by itself.
@@ -55,43 +51,6 @@ impl Link {
     }
 }
 
-/// A network namespace. Sockets, threads and processes belong to the namespace of the thread that creates them.
-pub(crate) struct Namespace(File);
-
-impl Namespace {
-    fn new() -> Result<Self> {
-        let create = || {
-            // SAFETY: takes no pointer and affects only this thread, which ends here.
-            checked(unsafe { libc::unshare(libc::CLONE_NEWNET) })?;
-            File::open("/proc/thread-self/ns/net")
-        };
-        let file = std::thread::spawn(create).join().expect("the thread does not panic");
-        Ok(Self(file.context("cannot create a network namespace")?))
-    }
-
-    /// Runs `work` in this namespace.
-    pub(crate) fn enter<R: Send>(&self, work: impl FnOnce() -> Result<R> + Send) -> Result<R> {
-        let inside = || {
-            // SAFETY: takes no pointer, and the descriptor is open for as long as `self` lives.
-            checked(unsafe { libc::setns(self.0.as_raw_fd(), libc::CLONE_NEWNET) })?;
-            work()
-        };
-        std::thread::scope(|scope| scope.spawn(inside).join()).unwrap_or_else(|panic| std::panic::resume_unwind(panic))
-    }
-
-    /// Runs a shell script that sees this namespace's interfaces in `/sys`.
-    fn run(&self, script: &str) -> Result<()> {
-        let mounted = format!("mount -t sysfs sysfs /sys\n{script}");
-        let output = self.enter(|| Ok(Command::new("unshare").args(["--mount", "sh", "-ec", &mounted]).output()?))?;
-        ensure!(output.status.success(), "{}, in: {script}", String::from_utf8_lossy(&output.stderr).trim());
-        Ok(())
-    }
-}
-
-fn checked(status: libc::c_int) -> io::Result<()> {
-    if status == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
-}
-
 /// One core in the notation of sysfs: hexadecimal groups of 32 bits.
 fn cpu_mask(core: usize) -> String {
     format!("{:x}{}", 1_u32 << (core % 32), ",00000000".repeat(core / 32))
@@ -109,6 +68,7 @@ pub(crate) fn received_on(core: usize) -> Result<u32> {
 mod tests {
     use super::*;
     use socket2::SockRef;
+    use std::fs::File;
     use std::io::Write as _;
     use std::time::Duration;
 

@@ -13,6 +13,7 @@ mod kamailio;
 mod ladder;
 mod link;
 mod memory;
+mod namespace;
 mod node;
 mod priced;
 mod process;

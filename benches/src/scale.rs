@@ -3,7 +3,6 @@
 
 mod calls;
 mod cluster;
-mod namespace;
 mod nodes;
 mod registrations;
 
@@ -13,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use crate::Options;
 use crate::figure::{Figure, Limit, Spread};
-use namespace::Namespace;
+use crate::namespace::Namespace;
 
 /// A part of the benchmark.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

@@ -13,8 +13,8 @@ use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
 use super::holds_within;
-use super::namespace::Namespace;
 use crate::Options;
+use crate::namespace::Namespace;
 use crate::node::{self, Metrics, Node};
 use crate::process::Process;
 

@@ -10,10 +10,10 @@ use std::process::Command;
 
 /// A network namespace. Sockets, threads and processes belong to the namespace of the thread that creates them. The
 /// kernel deletes it with this value and its last process.
-pub(super) struct Namespace(File);
+pub(crate) struct Namespace(File);
 
 impl Namespace {
-    pub(super) fn new() -> Result<Self> {
+    pub(crate) fn new() -> Result<Self> {
         let create = || {
             // SAFETY: takes no pointer and affects only this thread, which ends here.
             checked(unsafe { libc::unshare(libc::CLONE_NEWNET) })?;
@@ -24,7 +24,7 @@ impl Namespace {
     }
 
     /// Runs `work` in this namespace.
-    pub(super) fn enter<R: Send>(&self, work: impl FnOnce() -> Result<R> + Send) -> Result<R> {
+    pub(crate) fn enter<R: Send>(&self, work: impl FnOnce() -> Result<R> + Send) -> Result<R> {
         let inside = || {
             // SAFETY: takes no pointer, and the descriptor is open for as long as `self` lives.
             checked(unsafe { libc::setns(self.0.as_raw_fd(), libc::CLONE_NEWNET) })?;
@@ -33,15 +33,16 @@ impl Namespace {
         std::thread::scope(|scope| scope.spawn(inside).join()).unwrap_or_else(|panic| std::panic::resume_unwind(panic))
     }
 
-    /// Runs a shell script in this namespace.
-    pub(super) fn run(&self, script: &str) -> Result<()> {
-        let output = self.enter(|| Ok(Command::new("sh").args(["-ec", script]).output()?))?;
+    /// Runs a shell script that sees this namespace's interfaces in `/sys`.
+    pub(crate) fn run(&self, script: &str) -> Result<()> {
+        let mounted = format!("mount -t sysfs sysfs /sys\n{script}");
+        let output = self.enter(|| Ok(Command::new("unshare").args(["--mount", "sh", "-ec", &mounted]).output()?))?;
         ensure!(output.status.success(), "{}, in: {script}", String::from_utf8_lossy(&output.stderr).trim());
         Ok(())
     }
 
     /// The path by which `ip` finds this namespace.
-    pub(super) fn path(&self) -> String {
+    pub(crate) fn path(&self) -> String {
         format!("/proc/{}/fd/{}", std::process::id(), self.0.as_raw_fd())
     }
 }
