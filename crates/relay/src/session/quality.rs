@@ -29,6 +29,8 @@ pub(super) struct Reception {
     source: Option<Source>,
     ssrc_changes: u32,
     last: Option<Instant>,
+    /// Packets were discarded on purpose since the last one that was counted.
+    has_skipped: bool,
 }
 
 /// The sequence number state of one SSRC.
@@ -64,6 +66,7 @@ impl Reception {
         self.received += 1;
         self.bytes += length as u64;
         self.last = Some(now);
+        let has_skipped = std::mem::take(&mut self.has_skipped);
         let Some(mut source) = self.source else {
             self.source = Some(Source::new(now, header));
             return;
@@ -72,6 +75,9 @@ impl Reception {
             self.ssrc_changes = self.ssrc_changes.saturating_add(1);
             self.begin_again(now, header, 0);
             return;
+        }
+        if has_skipped {
+            return self.begin_again(now, header, 0);
         }
         let ahead = header.sequence.wrapping_sub(source.highest);
         if ahead == 0 || ahead > u16::MAX - MAX_MISORDER {
@@ -94,6 +100,11 @@ impl Reception {
         (source.highest, source.restart) = (header.sequence, None);
         self.jitter(&mut source, now, header, clock_hz);
         self.source = Some(source);
+    }
+
+    /// Notes a packet that arrived but is discarded, as during hold, so that it does not count as lost.
+    pub(super) const fn skip(&mut self) {
+        self.has_skipped = true;
     }
 
     fn begin_again(&mut self, now: Instant, header: &Header, earlier: u64) {
@@ -235,6 +246,14 @@ mod tests {
         let mut changed = receive([1, 2, 3], |_| 0);
         changed.record(Instant::from_micros(80_000), &header(2, 40_000, 7), 172, 8000);
         assert_eq!((changed.ssrc_changes(), changed.lost()), (1, 0));
+    }
+
+    #[test]
+    fn packets_discarded_during_hold_are_not_lost() {
+        let mut held = receive(0..10, |_| 0);
+        held.skip();
+        held.record(Instant::from_micros(3_000_000), &header(1, 150, 24_000), 172, 8000);
+        assert_eq!((held.received(), held.lost()), (11, 0));
     }
 
     #[test]

@@ -428,6 +428,7 @@ impl Party {
         }
         self.last_sign = Some(now);
         if !self.sends {
+            self.reception.skip();
             return Err(Reason::Held);
         }
         // Unnegotiated payloads pass as they would without a relay: comfort noise, a codec that was offered but not
