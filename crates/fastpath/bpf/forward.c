@@ -23,8 +23,10 @@
 
 // How long learnt headers are used, in nanoseconds.
 #define RELEARN_NS 1000000000ULL
-// The largest IP packet that is forwarded. Every IPv6 link carries it (RFC 8200 §5), so it needs no fragmentation.
-#define LARGEST 1280
+// The largest IP packet that is forwarded: the lowest path MTU that Linux accepts by default. It holds 60 ms of G.711.
+#define LARGEST 552
+// The bytes that are summed at a time when a checksum is verified.
+#define CHUNK 128
 // The RTP header (RFC 3550 §5.1) and an RFC 4733 event.
 #define RTP_PREFIX 16
 // Version 2, without padding, extension or CSRCs.
@@ -158,16 +160,53 @@ static __always_inline struct settings *parse(struct __sk_buff *skb, int is_v6, 
     return set && port >= set->first_port && port <= set->last_port ? set : NULL;
 }
 
-// The checksum of an IPv4 header whose checksum field is zero (RFC 1071).
-static __always_inline __u16 checksum(struct iphdr *ip)
+// Reduces a one's complement sum to 16 bits (RFC 1071).
+static __always_inline __u16 fold(__u32 sum)
 {
-    __u32 sum = bpf_csum_diff(NULL, 0, (__be32 *)ip, sizeof *ip, 0);
     sum = (sum & 0xffff) + (sum >> 16);
-    return ~(sum + (sum >> 16));
+    return sum + (sum >> 16);
 }
 
-// Replaces the headers `old` with `new`. The UDP checksum is adjusted, not recomputed (RFC 1624), so a packet that was
-// corrupted on its way here is still discarded by its receiver.
+// The checksum of an IPv4 header whose checksum field is zero, or zero for a header with a valid one.
+static __always_inline __u16 checksum(struct iphdr *ip)
+{
+    return ~fold(bpf_csum_diff(NULL, 0, (__be32 *)ip, sizeof *ip, 0));
+}
+
+// Whether the socket would accept the packet's checksums. A damaged packet must count as lost, as it does there.
+static __always_inline int is_intact(struct __sk_buff *skb, int is_v6, struct headers *got)
+{
+    struct udphdr *udp = is_v6 ? &got->v6.udp : &got->v4.udp;
+    if (!is_v6 && checksum(&got->v4.ip))
+        return 0;
+    // The checksum is optional only with IPv4 (RFC 768, RFC 8200 §8.1).
+    if (!udp->check)
+        return !is_v6;
+    // The network card has verified it.
+    if (bpf_csum_level(skb, BPF_CSUM_LEVEL_QUERY) >= 0)
+        return 1;
+    __be32 *addresses = is_v6 ? (__be32 *)&got->v6.ip.saddr : &got->v4.ip.saddr;
+    __u32 sum = bpf_csum_diff(NULL, 0, addresses, is_v6 ? 32 : 8, bpf_htons(IPPROTO_UDP) + udp->len);
+    // A packet from this machine or its hypervisor has only the sum of the pseudo-header so far.
+    if (fold(sum) == udp->check)
+        return 1;
+    __u32 at = ETH_HLEN + (is_v6 ? sizeof(struct ipv6hdr) : sizeof(struct iphdr)), length = bpf_ntohs(udp->len);
+#pragma unroll
+    for (__u32 done = 0; done < LARGEST; done += CHUNK) {
+        if (done >= length)
+            break;
+        __be32 chunk[CHUNK / 4] __attribute__((aligned(8))) = {};
+        __u64 last = (length - done < CHUNK ? length - done : CHUNK) - 1;
+        // The mask shows the verifier the size's range, so the compiler must not remove it.
+        asm volatile("" : "+r"(last));
+        if (bpf_skb_load_bytes(skb, at + done, chunk, (last & (CHUNK - 1)) + 1))
+            return 0;
+        sum = bpf_csum_diff(NULL, 0, chunk, CHUNK, sum);
+    }
+    return fold(sum) == 0xffff;
+}
+
+// Replaces the headers `old` with `new`. The UDP checksum is adjusted (RFC 1624).
 static __always_inline long rewrite(struct __sk_buff *skb, int is_v6, struct headers *old, struct headers *new,
                                     __be16 id)
 {
@@ -212,7 +251,7 @@ static __always_inline int forward_packet(struct __sk_buff *skb, int is_v6)
     if (length < RTP_PREFIX || length > LARGEST - before || bpf_skb_load_bytes(skb, ETH_HLEN + before, rtp, sizeof rtp))
         return NEXT;
     __u64 types = rtp[1] & 64 ? flow->payload_types[1] : flow->payload_types[0];
-    if (rtp[0] != RTP_PLAIN || !(types >> (rtp[1] & 63) & 1))
+    if (rtp[0] != RTP_PLAIN || !(types >> (rtp[1] & 63) & 1) || !is_intact(skb, is_v6, &old))
         return NEXT;
 
     // A full ring means that the worker is behind. The socket then applies its own limit and counts any loss.

@@ -78,7 +78,7 @@ pub struct Forwarded {
     pub source: SocketAddr,
     /// Its RTP header and the first four bytes of its payload.
     pub prefix: [u8; 16],
-    /// The length of the whole RTP packet, from 16 to 1,252 bytes.
+    /// The length of the whole RTP packet, from 16 to 524 bytes.
     pub length: usize,
 }
 

@@ -249,3 +249,33 @@ fn received_tos(socket: &UdpSocket) -> Option<u8> {
     let message = recvmsg::<()>(descriptor, &mut parts, Some(&mut control), MsgFlags::empty()).ok()?;
     if let ControlMessageOwned::Ipv4Tos(tos) = message.cmsgs().ok()?.next()? { Some(tos) } else { None }
 }
+
+#[test]
+fn checksums_from_the_wire_are_verified() {
+    let Some(mut call) = Call::offloaded(options(host(6))) else { return };
+    let Ok(raw) = socket2::Socket::new(socket2::Domain::IPV4, libc::SOCK_RAW.into(), Some(socket2::Protocol::UDP))
+    else {
+        return;
+    };
+    let (from, to) = (call.parties[0].local_addr().expect("bound"), call.local[0]);
+    raw.bind(&SocketAddr::new(from.ip(), 0).into()).expect("bound");
+    let send = |packet: &[u8], damage: u16| {
+        let length = (packet.len() as u16 + 8).to_be_bytes();
+        let mut udp = [&from.port().to_be_bytes()[..], &to.port().to_be_bytes(), &length, &[0, 0], packet].concat();
+        let summed = [&[127, 0, 8, 6, 127, 0, 8, 6, 0, 17][..], &length, &udp, &[0]].concat();
+        let sum: u32 = summed.chunks_exact(2).map(|pair| u32::from(pair[0]) << 8 | u32::from(pair[1])).sum();
+        udp[6..8].copy_from_slice(&(!((sum % 0xffff) as u16) ^ damage).to_be_bytes());
+        raw.send_to(&udp, &SocketAddr::new(to.ip(), 0).into()).expect("sent");
+    };
+    let (before, mut heard) = (call.in_kernel(), [0; 2048]);
+    for length in (4..500).step_by(25) {
+        call.sequence += 2;
+        send(&rtp(0, 7, call.sequence - 1, &vec![3; length]), 1);
+        let intact = rtp(0, 7, call.sequence, &vec![3; length]);
+        send(&intact, 0);
+        let length = call.parties[1].recv(&mut heard).expect("relayed");
+        assert_eq!(heard[..length], intact);
+    }
+    assert!(call.in_kernel() > before + 10);
+    assert_eq!(call.end().lost, 20);
+}

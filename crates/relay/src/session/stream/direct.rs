@@ -7,11 +7,17 @@ use crate::{Protocol, Side};
 /// The payload types 64 to 95, which with the marker bit look like RTCP (RFC 5761 §4).
 const LIKE_RTCP: u128 = (u32::MAX as u128) << 64;
 
+/// The clock rate of video (RFC 3551 §5). Its large packets need the socket, and its small ones would overtake them.
+const VIDEO_HZ: u32 = 90_000;
+
 impl Stream {
     /// Must agree with `Party::handle_rtp`.
     pub(in crate::session) fn direct(&self, side: Side) -> Option<Direct> {
         let (from, to) = (&self.parties[side.index()], &self.parties[side.other().index()]);
         if !from.sends || from.protocol != Protocol::Rtp || to.protocol != Protocol::Rtp {
+            return None;
+        }
+        if from.payloads.iter().any(|payload| payload.clock_hz == VIDEO_HZ) {
             return None;
         }
         let Ok((to, None)) = to.places() else { return None };
