@@ -24,6 +24,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 /// The most port pairs that are tried for one allocation, when binding fails because another process uses them.
 const BIND_ATTEMPTS: usize = 16;
@@ -238,6 +239,15 @@ impl Handle {
     pub fn listen(&self, id: SessionId, purpose: Purpose, listener: Option<Listener>) {
         if let Some(shard) = self.shared.shards.get(id.shard()) {
             let _ = shard.queue.push(Command::Listen(id, Box::new((purpose, listener))));
+        }
+    }
+
+    /// Tells the relay how long the node's lease still lasts; `remaining` returns `None` on a standalone node. Call
+    /// this from one task, at least ten times per second. The kernel forwards nothing before the first call, nor after
+    /// the lease ends.
+    pub fn follow_lease(&self, remaining: impl FnOnce() -> Option<Duration>) {
+        if self.shared.still.is_none() {
+            self.shared.lease.follow(self.shared.options.kernel.as_deref(), remaining);
         }
     }
 

@@ -1,6 +1,6 @@
 //! The relay's copy of the node's lease, which it passes on to the kernel fast path.
 
-use crate::Handle;
+use fastpath::FastPath;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -27,29 +27,18 @@ impl Lease {
     pub(crate) fn has_ended(&self) -> bool {
         micros(fastpath::now()) >= self.end.load(Ordering::Relaxed)
     }
-}
 
-fn micros(time: Duration) -> u64 {
-    u64::try_from(time.as_micros()).unwrap_or(0)
-}
-
-impl Handle {
-    /// Tells the relay how long the node's lease still lasts; `remaining` returns `None` on a standalone node. Call
-    /// this from one task, at least ten times per second. The kernel forwards nothing before the first call, nor after
-    /// the lease ends.
-    pub fn follow_lease(&self, remaining: impl FnOnce() -> Option<Duration>) {
-        if self.shared.options.still {
-            return;
-        }
+    /// See [`crate::Handle::follow_lease`].
+    pub(crate) fn follow(&self, kernel: Option<&FastPath>, remaining: impl FnOnce() -> Option<Duration>) {
         // The clock is read first, so that a stall in between can only shorten the lease.
         let (now, remaining) = (fastpath::now(), remaining());
-        let Lease { end, told } = &self.shared.lease;
+        let Self { end, told } = self;
         let deadline = match remaining {
             Some(Duration::ZERO) => Duration::ZERO,
             remaining => now + remaining.unwrap_or(STANDALONE),
         };
         end.store(remaining.map_or(u64::MAX, |_| micros(deadline)), Ordering::Relaxed);
-        let Some(kernel) = &self.shared.options.kernel else { return };
+        let Some(kernel) = kernel else { return };
         let known = Duration::from_micros(told.load(Ordering::Relaxed));
         // A deadline that has not moved still varies by the time between the two readings of the clock.
         if deadline >= known + STEP || deadline + Duration::from_millis(1) < known {
@@ -57,4 +46,8 @@ impl Handle {
             told.store(micros(deadline), Ordering::Relaxed);
         }
     }
+}
+
+fn micros(time: Duration) -> u64 {
+    u64::try_from(time.as_micros()).unwrap_or(0)
 }
