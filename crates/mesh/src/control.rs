@@ -176,7 +176,7 @@ impl Control {
     /// Processes all state machines' timers, then executes their effects until none remain.
     fn settle(&mut self) {
         let now = self.core.now();
-        // Detecting a pause of this machine takes an echo from most peers, which must not wait for this node's turn.
+        // Detecting a pause of this machine takes an echo from most peers, which must not wait for a slow heartbeat.
         self.liveness.set_leader(self.leader.filter(|_| !self.clocks.is_in_doubt(now)));
         self.liveness.handle_timeout(now);
         self.holder.handle_timeout(now);
@@ -320,6 +320,7 @@ impl Control {
         let now = self.core.now();
         match frame {
             control_request::Frame::Heartbeat(heartbeat) => {
+                self.liveness.note_reach(now, node, &heartbeat.reaches);
                 self.router.heard(node, heartbeat.reaches);
                 self.liveness.handle_input(now, LivenessInput::Heard { from: node, incarnation, rtt: None });
             }

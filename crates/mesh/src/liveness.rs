@@ -3,14 +3,17 @@
 //! Within a site, silence alone makes a peer dead. Between sites the link may be at fault, so an observer (a third
 //! node) with a different network path must agree, and a peer is not dead if an observer reaches it or its SIP address
 //! responds. A stall of *this* node never marks a peer dead: a late timer restarts all timeouts.
+//!
+//! In a large cluster, only the Raft voters monitor every node all the time. The other nodes send slow heartbeats, until
+//! they miss a peer themselves or a voter's heartbeat shows that it does.
 
 mod peer;
 #[cfg(test)]
 mod tests;
 
-use crate::times::{LATE, SLEPT, TURNS_ABOVE};
+use crate::times::{ALERT, LARGE_ABOVE, LATE, SLEPT};
 use clock::Instant;
-use peer::{Peer, Turn};
+use peer::{Peer, Watch};
 use placement::{Cluster, NodeId, observers};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -129,6 +132,9 @@ pub struct Liveness {
     cluster: Arc<Cluster>,
     peers: BTreeMap<NodeId, Peer>,
     leader: Option<NodeId>,
+    voters: BTreeSet<NodeId>,
+    /// Until when this node monitors every peer, because another node misses one.
+    alert_until: Instant,
     /// When this state machine last ran. `expected` is when it should run next.
     called: Instant,
     expected: Option<Instant>,
@@ -145,6 +151,8 @@ impl Liveness {
             cluster: Arc::new(Cluster::default()),
             peers: BTreeMap::new(),
             leader: None,
+            voters: BTreeSet::new(),
+            alert_until: Instant::ORIGIN,
             called: now,
             expected: None,
             totals: Totals::default(),
@@ -175,10 +183,21 @@ impl Liveness {
         self.totals
     }
 
-    /// Sets the Raft leader, with effect from the next input or timeout. In a cluster of more than [`TURNS_ABOVE`]
-    /// members, all other nodes take turns to send heartbeats. With `None`, this node sends in every interval.
+    /// Sets the Raft leader, with effect from the next input or timeout. With `None`, this node monitors every peer.
     pub const fn set_leader(&mut self, leader: Option<NodeId>) {
         self.leader = leader;
+    }
+
+    /// Sets the Raft voters, with effect from the next input or timeout.
+    pub fn set_voters(&mut self, voters: BTreeSet<NodeId>) {
+        self.voters = voters;
+    }
+
+    /// Notes the members that a peer's heartbeat lists as reachable. If a voter misses one, this node checks for itself.
+    pub fn note_reach(&mut self, now: Instant, from: NodeId, reaches: &[NodeId]) {
+        if self.voters.contains(&from) && self.unfenced().any(|node| node != from && !reaches.contains(&node)) {
+            self.alert_until = now + ALERT;
+        }
     }
 
     /// Processes an input. `now` is the time of processing, not of arrival, so inputs queued during a stall count from
@@ -190,8 +209,11 @@ impl Liveness {
             Input::Heard { from, incarnation, rtt } => self.on_heard(now, from, incarnation, rtt),
             Input::Asked { from, about, round } => {
                 if let Some(peer) = self.peers.get(&about).filter(|_| self.peers.contains_key(&from)) {
-                    let heard = peer.state() == State::Up;
-                    self.effects.push_back(Effect::Answer { to: from, about, round, heard });
+                    self.alert_until = now + ALERT;
+                    // Without recent heartbeats there is no answer yet. The question will be repeated.
+                    if let Some(state) = peer.opinion() {
+                        self.effects.push_back(Effect::Answer { to: from, about, round, heard: state == State::Up });
+                    }
                 }
             }
             Input::Answered { via, about, round, heard } => {
@@ -266,15 +288,48 @@ impl Liveness {
         }
     }
 
+    fn unfenced(&self) -> impl Iterator<Item = NodeId> + '_ {
+        let members = self.cluster.members().values();
+        members.filter(|member| member.liveness != placement::Liveness::Fenced).map(|member| member.id)
+    }
+
+    fn is_large(&self) -> bool {
+        self.cluster.members().len() > LARGE_ABOVE
+    }
+
+    /// Whether this node leaves the monitoring of its peers to the voters.
+    fn relies_on_voters(&self, now: Instant) -> bool {
+        let is_led = self.leader.is_some_and(|leader| leader != self.me && self.voters.contains(&leader));
+        let is_missed =
+            |(node, peer): (&NodeId, &Peer)| peer.state() != State::Up && self.unfenced().any(|it| it == *node);
+        self.is_large()
+            && is_led
+            && !self.voters.contains(&self.me)
+            && now >= self.alert_until
+            && !self.peers.iter().any(is_missed)
+    }
+
+    /// The peers that may be asked about a silent one. In a large cluster, only voters can answer at once.
+    fn candidate_observers(&self) -> BTreeSet<NodeId> {
+        let live = self.live();
+        let voters = &live & &self.voters;
+        if self.is_large() && !voters.is_empty() { voters } else { live }
+    }
+
     fn run(&mut self, now: Instant) {
+        let relies_on_voters = self.relies_on_voters(now);
+        for (node, peer) in &mut self.peers {
+            // The leader's echoes reveal a pause of this machine in time.
+            peer.set_watch(match relies_on_voters && self.leader != Some(*node) {
+                true if self.voters.contains(node) => Watch::Listening,
+                true => Watch::Slow,
+                false => Watch::Full,
+            });
+        }
         // This runs for every heartbeat, so the set is built only if it is needed.
         let is_asking = self.peers.values().any(|peer| peer.needs_observers(now));
-        let live = if is_asking { self.live() } else { BTreeSet::new() };
-        let is_large = self.cluster.members().len() > TURNS_ABOVE;
-        let leader = self.leader.filter(|leader| is_large && *leader != self.me);
+        let live = if is_asking { self.candidate_observers() } else { BTreeSet::new() };
         for (node, peer) in &mut self.peers {
-            let turn = if self.me < *node { Turn::First } else { Turn::Second };
-            peer.set_turn(leader.filter(|leader| leader != node).map(|_| turn));
             if peer.beat_is_due(now) {
                 self.effects.push_back(Effect::Beat { to: *node });
             }

@@ -41,7 +41,8 @@ impl Chance {
 /// A message between simulated nodes.
 #[derive(Clone, Debug)]
 enum Message {
-    Beat { incarnation: u64 },
+    Beat { incarnation: u64, reaches: Vec<NodeId> },
+    Echo { incarnation: u64 },
     Ask { about: NodeId, round: u32 },
     Tell { about: NodeId, round: u32, heard: bool },
     SipAnswered { about: NodeId },
@@ -53,7 +54,7 @@ enum Message {
     Done { ticket: u64, made: bool },
     Applied(usize),
     Leads(Option<u64>),
-    Leader(NodeId),
+    Leader(NodeId, std::collections::BTreeSet<NodeId>),
 }
 
 impl Message {

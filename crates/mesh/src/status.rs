@@ -24,6 +24,8 @@ pub struct Peer {
     pub state: State,
     /// The member's newest known incarnation (membership period).
     pub incarnation: u64,
+    /// The time since the member's last heartbeat.
+    pub silent: Duration,
     /// Whether messages can be sent to the member now.
     pub linked: bool,
     /// The node that forwards messages to the member while the direct link is down.

@@ -53,8 +53,13 @@ pub const NEAR: Pace =
 pub const FAR: Pace =
     Pace { beat: Duration::from_millis(200), suspect: Duration::from_millis(600), dead: Duration::from_millis(1000) };
 
-/// In a cluster with more members than this, two nodes take turns to send heartbeats, unless one is the Raft leader.
-pub const TURNS_ABOVE: usize = 7;
+/// In a cluster with more members than this, only the Raft voters monitor every node all the time.
+pub const LARGE_ABOVE: usize = 7;
+/// The heartbeat interval of the other nodes of such a cluster, while no failure is suspected. It is shorter than the
+/// HTTP/2 keepalive interval, whose pings it replaces.
+pub const SLOW_BEAT: Duration = Duration::from_millis(1500);
+/// How long such a node monitors every node after a sign of a failure.
+pub const ALERT: Duration = Duration::from_millis(2000);
 
 /// The timeout for a peer's first heartbeat, also after a long stall of ours. It allows for establishing the links.
 pub const FIRST_CONTACT: Duration = Duration::from_millis(3000);

@@ -202,7 +202,9 @@ impl Takeover {
         if let Some(mesh) = here.cluster.mesh() {
             let (peers, mut heard) = (mesh.peers(), self.heard.lock());
             heard.retain(|node, _| peers.iter().any(|peer| peer.id == *node));
-            heard.extend(peers.iter().filter(|peer| peer.is_heard()).map(|peer| (peer.id, now)));
+            heard.extend(
+                peers.iter().filter(|peer| peer.is_heard() && peer.silent < UNHEARD).map(|peer| (peer.id, now)),
+            );
             drop(heard);
             self.claims.follow(here);
             self.reclaim.follow(here, now);

@@ -136,7 +136,7 @@ impl Control {
 
     fn opinions(&self, now: Instant) -> Vec<Opinion> {
         let opinion = |(node, figures): (NodeId, liveness::Figures)| {
-            let hearing = match figures.state {
+            let hearing = match figures.opinion {
                 State::Up => Hearing::Up,
                 State::Suspect => Hearing::Suspect,
                 State::Dead => Hearing::Dead,
@@ -199,6 +199,7 @@ impl Control {
             let is_astray = self.astray || !self.core.tables.is_whole();
             metrics::gauge!("tandem_tables_astray").set(if is_astray { 1.0 } else { 0.0 });
             self.publish_peers(now);
+            self.liveness.set_voters(self.core.tables.voters());
         }
         if std::mem::take(&mut self.changed) {
             self.core.status.changed();

@@ -28,7 +28,7 @@ impl Control {
         let figures: BTreeMap<NodeId, Figures> = self.liveness.figures(now).collect();
         self.update_routes(now, &figures);
         let routes = self.core.routes.load();
-        let peer = |(&id, &Figures { state, incarnation, rtt, .. }): (&NodeId, &Figures)| {
+        let peer = |(&id, &Figures { state, incarnation, rtt, silent, .. }): (&NodeId, &Figures)| {
             let member = cluster.member(id)?;
             let via = routes.get(&id).and_then(|route| route.via);
             let (state, protocol, rtt) = match via.and_then(|via| figures.get(&via)) {
@@ -40,7 +40,19 @@ impl Control {
                 None => (state, self.protocol_with(id), rtt),
             };
             let (name, site, clock_ms) = (member.name.to_string(), member.site.to_string(), self.clocks.ahead(id));
-            Some(Peer { id, name, site, state, incarnation, linked: protocol > 0, via, protocol, rtt, clock_ms })
+            Some(Peer {
+                id,
+                name,
+                site,
+                state,
+                incarnation,
+                silent,
+                linked: protocol > 0,
+                via,
+                protocol,
+                rtt,
+                clock_ms,
+            })
         };
         self.core.status.set_peers(figures.iter().filter_map(peer).collect());
     }
@@ -50,7 +62,7 @@ impl Control {
         let direct = |(&node, figures): (&NodeId, &Figures)| Direct {
             node,
             is_usable: figures.state == State::Up && self.protocol_with(node) > 0 && self.router.hears(node, me),
-            silent: figures.silent,
+            silent: figures.overdue,
             is_witness: cluster.member(node).is_some_and(|member| member.witness),
         };
         let (links, before): (Vec<Direct>, _) = (figures.iter().map(direct).collect(), self.core.routes.load_full());

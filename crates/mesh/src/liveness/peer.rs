@@ -1,6 +1,6 @@
 //! The liveness of one peer: its heartbeats, and observers' reports while it is silent.
 
-use crate::times::{ALONE, FAR, FIRST_CONTACT, FRESH, NEAR, PROBE, Pace};
+use crate::times::{ALONE, FAR, FIRST_CONTACT, FRESH, NEAR, PROBE, Pace, SLOW_BEAT};
 use clock::Instant;
 use placement::NodeId;
 use std::collections::BTreeMap;
@@ -31,24 +31,29 @@ pub enum State {
 pub struct Figures {
     /// The peer's liveness state.
     pub state: State,
+    /// The state to report to the Raft leader: a peer counts as up only while its heartbeats are frequent.
+    pub opinion: State,
     /// The peer's newest known incarnation (membership period).
     pub incarnation: u64,
     /// The time since the peer's last heartbeat.
     pub silent: Duration,
+    /// The part of that time in which a heartbeat was expected.
+    pub overdue: Duration,
     /// The smoothed round-trip time.
     pub rtt: Option<Duration>,
     /// How often the peer was declared dead in the last minute.
     pub flaps: u32,
 }
 
-/// This node's part when it takes turns with a peer to send heartbeats. A heartbeat and its echo show each of the two
-/// that the other is alive, so one exchange per interval is enough.
+/// How closely this node monitors a peer that is up. Any other peer gets a heartbeat in every interval.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Turn {
-    /// Sends in every second interval.
-    First,
-    /// Sends one interval after the peer's heartbeat, or after two intervals if none arrives.
-    Second,
+pub(super) enum Watch {
+    /// A heartbeat in every interval.
+    Full,
+    /// The peer sends one in every interval. This node sends one every [`SLOW_BEAT`], and when the peer's are late.
+    Listening,
+    /// A heartbeat every [`SLOW_BEAT`]. The timeouts start when it is sent.
+    Slow,
 }
 
 /// The reports of third nodes (observers) on whether they can reach a silent peer.
@@ -72,11 +77,13 @@ pub(super) struct Peer {
     heard_at: Instant,
     /// Whether the peer has responded since this process started or last had a long stall.
     met: bool,
-    /// When the next heartbeat is due, unless the two nodes take turns.
+    /// When the next heartbeat is due with [`Watch::Full`].
     beat_at: Instant,
-    turn: Option<Turn>,
-    /// When the peer's first heartbeat after our last one arrived.
-    peer_beat_at: Option<Instant>,
+    watch: Watch,
+    /// The start of the timeouts; `None` between two slow heartbeats.
+    awaited_since: Option<Instant>,
+    /// Whether the last heartbeat arrived with [`Watch::Slow`], and so says little about the present.
+    is_stale: bool,
     rtt: Option<Duration>,
     /// The number of consecutive heartbeats received since the peer was declared dead.
     proof: u32,
@@ -95,8 +102,9 @@ impl Peer {
             heard_at: now,
             met: false,
             beat_at: now,
-            turn: None,
-            peer_beat_at: None,
+            watch: Watch::Full,
+            awaited_since: Some(now),
+            is_stale: false,
             rtt: None,
             proof: 0,
             flaps: 0,
@@ -110,6 +118,15 @@ impl Peer {
         self.state
     }
 
+    /// The state, unless the peer has not been monitored closely enough to tell others.
+    pub(super) fn opinion(&self) -> Option<State> {
+        Some(self.state).filter(|state| *state != State::Up || !self.is_stale)
+    }
+
+    fn overdue(&self, now: Instant) -> Duration {
+        self.awaited_since.map_or(Duration::ZERO, |since| now.since(since))
+    }
+
     pub(super) const fn incarnation(&self) -> u64 {
         self.incarnation
     }
@@ -119,6 +136,8 @@ impl Peer {
             state: self.state,
             incarnation: self.incarnation,
             silent: now.since(self.heard_at),
+            overdue: self.overdue(now),
+            opinion: self.opinion().unwrap_or(State::Suspect),
             rtt: self.rtt,
             flaps: if now.since(self.died_at) > REMEMBERED { 0 } else { self.flaps },
         }
@@ -143,6 +162,7 @@ impl Peer {
         self.incarnation = incarnation;
         if self.state != State::Up {
             (self.state, self.met, self.heard_at, self.inquiry) = (State::Suspect, false, now, None);
+            self.awaited_since = Some(now);
         }
     }
 
@@ -151,14 +171,13 @@ impl Peer {
         if incarnation > self.incarnation {
             self.begin_life(now, incarnation);
         }
-        if rtt.is_none() {
-            self.peer_beat_at.get_or_insert(now);
-        }
         self.rtt = match (self.rtt, rtt) {
             (Some(smoothed), Some(rtt)) => Some((smoothed * 7 + rtt) / 8),
             (smoothed, rtt) => rtt.or(smoothed),
         };
         (self.heard_at, self.inquiry) = (now, None);
+        self.is_stale = self.watch == Watch::Slow && self.state == State::Up;
+        self.awaited_since = (!self.is_stale).then_some(now);
         if self.state == State::Dead {
             self.proof = if gap > self.pace().beat * 3 { 1 } else { self.proof + 1 };
             if self.proof < (PROOF << self.flaps.saturating_sub(1).min(4)).min(MOST_PROOF) {
@@ -173,38 +192,39 @@ impl Peer {
     pub(super) fn begin_anew(&mut self, now: Instant, slept: bool) {
         (self.heard_at, self.beat_at, self.inquiry) = (now, now, None);
         self.met &= !slept;
-        self.peer_beat_at = None;
+        self.awaited_since = Some(now);
     }
 
-    /// Sets whether the two nodes take turns. They do so only while the peer is up.
-    pub(super) const fn set_turn(&mut self, turn: Option<Turn>) {
-        self.turn = turn;
+    pub(super) const fn set_watch(&mut self, watch: Watch) {
+        self.watch = watch;
     }
 
     fn next_beat(&self) -> Instant {
-        let beat = self.pace().beat;
-        match self.turn.filter(|_| self.state == State::Up) {
-            None => self.beat_at,
-            Some(Turn::First) => {
-                // On a grid, so that one wake-up sends the heartbeats to many peers.
-                let period = u64::try_from((beat * 2).as_micros()).unwrap_or(u64::MAX);
-                Instant::from_micros((self.beat_at + beat).as_micros() / period * period)
+        // On a grid, so that one wake-up sends the heartbeats to all peers.
+        let period = u64::try_from(SLOW_BEAT.as_micros()).unwrap_or(u64::MAX);
+        let sent_at = self.beat_at.as_micros().saturating_sub(u64::try_from(self.pace().beat.as_micros()).unwrap_or(0));
+        let slow = Instant::from_micros((sent_at / period + 1) * period);
+        match self.watch {
+            Watch::Slow if self.awaited_since.is_none() => slow,
+            Watch::Listening if self.state == State::Up => {
+                slow.min(self.beat_at.max(self.heard_at + self.pace().beat * 3 / 2))
             }
-            Some(Turn::Second) => self.peer_beat_at.unwrap_or(self.beat_at) + beat,
+            Watch::Full | Watch::Listening | Watch::Slow => self.beat_at,
         }
     }
 
     pub(super) fn beat_is_due(&mut self, now: Instant) -> bool {
         let due = now >= self.next_beat();
         if due {
-            (self.beat_at, self.peer_beat_at) = (now + self.pace().beat, None);
+            self.beat_at = now + self.pace().beat;
+            self.awaited_since.get_or_insert(now);
         }
         due
     }
 
     /// Whether the peer is in another site and has been silent for long enough to ask third nodes about it.
     pub(super) fn needs_observers(&self, now: Instant) -> bool {
-        !self.near && self.state != State::Dead && now >= self.heard_at + self.pace().suspect
+        !self.near && self.state != State::Dead && self.overdue(now) >= self.pace().suspect
     }
 
     /// The number of the next probe round, if it is time to ask third nodes whether they reach this peer.
@@ -247,7 +267,7 @@ impl Peer {
     /// Updates the state from the duration of the silence. Returns whether an observer or a SIP response has just
     /// prevented the peer from being declared dead.
     pub(super) fn judge(&mut self, now: Instant) -> bool {
-        let silent = now.since(self.heard_at);
+        let silent = self.overdue(now);
         if self.state == State::Up && silent >= self.pace().suspect {
             self.state = State::Suspect;
         }
@@ -283,9 +303,9 @@ impl Peer {
 
     /// The next timer deadline.
     pub(super) fn due(&self, now: Instant) -> Instant {
-        let marks = [self.pace().suspect, self.patience()].map(|mark| self.heard_at + mark);
-        let ahead = marks.into_iter().filter(|at| self.state != State::Dead && *at > now);
-        // A heartbeat can be overdue when the turns have just ended, and a deadline in the past would look like a stall.
+        let marks = self.awaited_since.map(|since| [self.pace().suspect, self.patience()].map(|mark| since + mark));
+        let ahead = marks.into_iter().flatten().filter(|at| self.state != State::Dead && *at > now);
+        // A heartbeat can be overdue when slow heartbeats have just ended, and a deadline in the past would look like a stall.
         let beat_at = self.next_beat().max(now);
         ahead.chain(self.inquiry.as_ref().map(|inquiry| inquiry.ask_at)).fold(beat_at, Instant::min)
     }

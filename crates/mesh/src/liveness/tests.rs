@@ -65,71 +65,85 @@ fn heartbeats_go_out_faster_within_a_site() {
     assert_eq!(beats[2..], [10, 5]);
 }
 
-/// The times of the heartbeats that nodes 2 and 3, of one site, send to each other in their third second. Both send
-/// their first at the same moment.
-fn exchanges(members: usize, leader: Option<NodeId>) -> Vec<(u64, NodeId)> {
-    let cluster = Arc::new(founded(&vec!["a"; members]));
-    let mut pair = [2, 3].map(|me| Liveness::new(me, at(0)));
-    for liveness in &mut pair {
-        liveness.set_leader(leader);
-        liveness.handle_input(at(0), Input::Cluster(Arc::clone(&cluster)));
-    }
-    let mut sent = Vec::new();
-    for ms in (0..3000).step_by(10) {
-        for (sender, from, to) in [(0, 2, 3), (1, 3, 2)] {
-            pair[sender].handle_timeout(at(ms));
-            while let Some(effect) = pair[sender].poll_effect() {
-                if effect == (Effect::Beat { to }) {
-                    sent.push((ms, from));
-                    pair[1 - sender].handle_input(at(ms), heard(from));
-                    pair[sender]
-                        .handle_input(at(ms), Input::Heard { from: to, incarnation: 1, rtt: Some(Duration::ZERO) });
-                }
+/// Node 1 of one site, in which node 2 is the leader, and nodes 2 to 4 are the voters.
+fn non_voter(members: usize) -> Liveness {
+    let mut liveness = node(&vec!["a"; members]);
+    liveness.set_leader(Some(2));
+    liveness.set_voters([2, 3, 4].into());
+    liveness
+}
+
+/// Advances time while the voters send heartbeats, and all peers except `silent` echo ours. Returns all effects.
+fn echoing(liveness: &mut Liveness, from: u64, to: u64, silent: NodeId) -> Vec<(u64, Effect)> {
+    let mut seen = Vec::new();
+    for ms in (from..to).step_by(10) {
+        for voter in (2..=4).filter(|voter| ms % 100 == 0 && *voter != silent) {
+            liveness.handle_input(at(ms), heard(voter));
+        }
+        liveness.handle_timeout(at(ms));
+        while let Some(effect) = liveness.poll_effect() {
+            seen.push((ms, effect));
+            if let Effect::Beat { to } = effect
+                && to != silent
+            {
+                liveness.handle_input(at(ms), Input::Heard { from: to, incarnation: 1, rtt: Some(Duration::ZERO) });
             }
         }
     }
-    sent.retain(|(ms, _)| *ms >= 2000);
-    sent
+    seen
+}
+
+/// The heartbeats that the leader, another voter and a non-voter get in three seconds.
+fn beats(mut liveness: Liveness) -> [usize; 3] {
+    echoing(&mut liveness, 10, 3000, 0);
+    let seen = echoing(&mut liveness, 3000, 6000, 0);
+    assert!(seen.iter().all(|(_, effect)| matches!(effect, Effect::Beat { .. })), "{seen:?}");
+    [2, 3, 5].map(|to| seen.iter().filter(|(_, effect)| *effect == Effect::Beat { to }).count())
 }
 
 #[test]
-fn nodes_of_a_large_cluster_take_turns_with_one_exchange_per_interval() {
-    let turns: Vec<(u64, NodeId)> = (0..10).map(|interval| (2000 + interval * 100, 2 + interval % 2)).collect();
-    assert_eq!(exchanges(8, Some(1)), turns);
+fn only_a_non_voter_of_a_large_cluster_with_a_leader_sends_slow_heartbeats() {
+    assert_eq!(beats(non_voter(8)), [30, 2, 2]);
+    assert_eq!(beats(non_voter(7)), [30; 3]);
+    let (mut voter, mut leaderless) = (non_voter(8), non_voter(8));
+    voter.set_voters([1, 2, 3].into());
+    leaderless.set_leader(None);
+    assert_eq!([beats(voter), beats(leaderless)], [[30; 3]; 2]);
 }
 
 #[test]
-fn nodes_take_no_turns_in_a_small_cluster_with_the_leader_or_without_one() {
-    for (members, leader) in [(7, Some(1)), (8, Some(2)), (8, Some(3)), (8, None)] {
-        assert_eq!(exchanges(members, leader).len(), 20, "{members} members, leader {leader:?}");
+fn the_timeouts_start_with_a_slow_heartbeat_and_stay_the_same_for_a_voter() {
+    for (silent, since) in [(5, 4500), (3, 3400)] {
+        let mut liveness = non_voter(8);
+        echoing(&mut liveness, 10, 3410, 0);
+        let mut seen = echoing(&mut liveness, 3410, 6000, silent);
+        seen.retain(|(_, effect)| !matches!(effect, Effect::Beat { .. }));
+        assert_eq!(seen, [(since + 300, changed(silent, State::Suspect)), (since + 500, changed(silent, State::Dead))]);
+        assert_eq!(liveness.totals().stalls, 0);
     }
 }
 
 #[test]
-fn taking_turns_keeps_the_timeouts_and_ends_when_the_peer_is_suspect() {
-    let mut liveness = node(&["a"; 8]);
-    liveness.set_leader(Some(8));
-    let mut seen = Vec::new();
-    for ms in (10..=600).step_by(10) {
-        liveness.handle_timeout(at(ms));
-        let effects = std::iter::from_fn(|| liveness.poll_effect());
-        let about_2 = |effect: &Effect| matches!(effect, Effect::Beat { to: 2 } | Effect::Changed { node: 2, .. });
-        seen.extend(effects.filter(about_2).map(|effect| (ms, effect)));
-    }
-    let (beat, suspect, dead) = (Effect::Beat { to: 2 }, changed(2, State::Suspect), changed(2, State::Dead));
-    assert_eq!(seen, [(200, beat), (300, suspect), (310, beat), (410, beat), (500, dead), (510, beat)]);
+fn a_voter_that_misses_a_node_makes_a_non_voter_check_at_once() {
+    let mut liveness = non_voter(8);
+    echoing(&mut liveness, 10, 3400, 0);
+    liveness.note_reach(at(3400), 3, &[1, 2, 4, 6, 7, 8]);
+    let seen = echoing(&mut liveness, 3400, 4400, 5);
+    assert!(seen.contains(&(3700, changed(5, State::Suspect))), "{seen:?}");
 }
 
 #[test]
-fn the_end_of_turns_with_another_site_is_not_taken_for_a_stall() {
-    let mut liveness = node(&["a", "b", "b", "b", "b", "c", "c", "c"]);
-    liveness.set_leader(Some(8));
-    // Node 2 becomes suspect at 790 ms, 190 ms after its heartbeat would have been due without turns.
-    pass(&mut liveness, 10, 190, &[3, 4, 5, 6, 7, 8]);
-    liveness.handle_input(at(190), heard(2));
-    let seen = pass(&mut liveness, 200, 900, &[3, 4, 5, 6, 7, 8]);
-    assert!(seen.contains(&(790, changed(2, State::Suspect))), "{seen:?}");
-    assert_eq!(liveness.totals().stalls, 0);
+fn a_slow_heartbeat_is_no_evidence_for_other_nodes() {
+    let mut liveness = non_voter(8);
+    echoing(&mut liveness, 10, 3400, 0);
+    let opinion = |liveness: &Liveness| liveness.figures(at(3400)).find(|(node, _)| *node == 5).unwrap().1.opinion;
+    let asked = |round| Input::Asked { from: 2, about: 5, round };
+    liveness.handle_input(at(3400), asked(1));
+    assert_eq!(opinion(&liveness), State::Suspect);
+    assert!(echoing(&mut liveness, 3400, 3410, 0).iter().all(|(_, effect)| matches!(effect, Effect::Beat { .. })));
+    liveness.handle_input(at(3410), asked(2));
+    assert_eq!(effects(&mut liveness), [Effect::Answer { to: 2, about: 5, round: 2, heard: true }]);
+    assert_eq!(opinion(&liveness), State::Up);
 }
 
 #[test]

@@ -117,7 +117,12 @@ impl Node {
     pub(super) fn take(&mut self, now: u64, from: NodeId, message: Message) -> Option<Deed> {
         let mono = self.mono(now);
         match message {
-            Message::Beat { incarnation } => {
+            Message::Beat { incarnation, reaches } => {
+                self.liveness.note_reach(mono, from, &reaches);
+                self.liveness.handle_input(mono, liveness::Input::Heard { from, incarnation, rtt: None });
+                return Some(Deed::Send(from, Message::Echo { incarnation: self.holder.incarnation() }));
+            }
+            Message::Echo { incarnation } => {
                 self.liveness.handle_input(mono, liveness::Input::Heard { from, incarnation, rtt: None });
             }
             Message::Ask { about, round } => {
@@ -152,7 +157,8 @@ impl Node {
                 self.duties
                     .handle_input(mono, leader::Input::Leads(term.map(|term| leader::Lead { term, former: None })));
             }
-            Message::Leader(leader) => {
+            Message::Leader(leader, voters) => {
+                self.liveness.set_voters(voters);
                 self.liveness.set_leader(Some(leader));
                 self.holder.handle_input(mono, lease::Input::Leader(Some(leader)));
             }
@@ -181,7 +187,13 @@ impl Node {
         while let Some(effect) = self.liveness.poll_effect() {
             match effect {
                 liveness::Effect::Beat { to } => {
-                    deeds.push(Deed::Send(to, Message::Beat { incarnation: self.holder.incarnation() }));
+                    deeds.push(Deed::Send(
+                        to,
+                        Message::Beat {
+                            incarnation: self.holder.incarnation(),
+                            reaches: Vec::from_iter(self.liveness.live()),
+                        },
+                    ));
                 }
                 liveness::Effect::Probe { via, about, round } => {
                     deeds.push(Deed::Send(via, Message::Ask { about, round }));

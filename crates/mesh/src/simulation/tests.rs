@@ -13,6 +13,9 @@ fn seeds() -> std::ops::Range<u64> {
     }
 }
 
+/// Nodes 1 to 5 are the voters.
+const LARGE: [&str; 9] = ["a", "b", "c", "a", "b", "c", "a", "b", "c"];
+
 fn fences(world: &World) -> usize {
     world.made.iter().filter(|(_, change)| matches!(change, ClusterChange::Fence { .. })).count()
 }
@@ -59,6 +62,27 @@ fn a_killed_node_s_shards_are_taken_within_two_and_a_half_seconds() {
             let most = if leads { 4500 } else { 2500 };
             assert!(taken.is_some_and(|ms| ms <= most), "seed {seed}: node {victim} (leads: {leads}) {taken:?}");
         }
+    }
+}
+
+#[test]
+fn a_large_cluster_suspects_a_killed_non_voter_everywhere_before_its_shards_move() {
+    for seed in 0..8 {
+        let mut world = calm(seed, &LARGE);
+        world.run(2000 + seed * 190);
+        assert_eq!(
+            world.nodes[&6]
+                .liveness
+                .figures(world.nodes[&6].mono(world.now))
+                .filter(|(_, it)| it.opinion == State::Up)
+                .count(),
+            5
+        );
+        world.kill(9);
+        let is_suspected = |world: &World| (1..=8).all(|id| world.nodes[&id].liveness.state(9) != Some(State::Up));
+        let suspected = world.run_until(1400, is_suspected).expect("all nodes suspect it");
+        assert!(world.run_until(2500 - suspected, all_served).is_some(), "seed {seed}");
+        assert_eq!(fences(&world), 1);
     }
 }
 
@@ -237,8 +261,8 @@ fn chaos_with_a_witness() {
 }
 
 #[test]
-fn chaos_in_a_cluster_whose_nodes_take_turns() {
-    every_seed(&["a", "b", "c", "a", "b", "c", "a", "b"]);
+fn chaos_in_a_large_cluster() {
+    every_seed(&LARGE);
 }
 
 #[test]

@@ -392,13 +392,13 @@ impl World {
                 self.deliver(id, id, Message::Leads(None));
             }
             let Some(leader) = self.oracle.leader.filter(|leader| self.reach(id, *leader)) else { continue };
-            self.deliver(id, leader, Message::Leader(leader));
+            self.deliver(id, leader, Message::Leader(leader, self.oracle.voters.clone()));
             if self.nodes[&id].applied < newest && self.quorate(leader) && self.chance.percent(20) {
                 self.deliver(id, id, Message::Applied(newest));
             }
             if self.chance.percent(10) {
                 let mono = self.nodes[&id].mono(self.now);
-                let opinions = self.nodes[&id].liveness.figures(mono).map(|(node, figures)| (node, figures.state));
+                let opinions = self.nodes[&id].liveness.figures(mono).map(|(node, figures)| (node, figures.opinion));
                 let opinions = Message::Opinions(opinions.collect());
                 self.send(id, leader, opinions);
             }
