@@ -30,7 +30,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 /// How long events are kept, and so how long a webhook delivery is retried.
@@ -81,6 +81,8 @@ pub trait Cluster: Send + Sync + 'static {
 pub struct Events {
     log: Log,
     is_recording: Arc<AtomicBool>,
+    /// Notified when recording starts.
+    started: Notify,
     cluster: Box<dyn Cluster>,
     /// For each node that answered the last poll, the name of its own event log (its origin).
     reachable: Mutex<BTreeMap<u64, String>>,
@@ -107,6 +109,7 @@ impl Events {
         Ok(Arc::new(Self {
             log,
             is_recording,
+            started: Notify::new(),
             cluster,
             reachable: Mutex::default(),
             copied: AtomicU64::new(0),
@@ -149,6 +152,12 @@ impl Events {
         self.is_recording.load(Ordering::Relaxed)
     }
 
+    fn set_recording(&self, is_recording: bool) {
+        if !self.is_recording.swap(is_recording, Ordering::Relaxed) && is_recording {
+            self.started.notify_waiters();
+        }
+    }
+
     /// Applies the current webhooks, and starts or stops recording. Call it often, and before [`Events::publish`], so
     /// that a new webhook gets those events. Blocks if recording stops.
     ///
@@ -173,7 +182,7 @@ impl Events {
             || now.0 < subscriptions.wanted_until
             || was_recording && self.opened.elapsed() < STARTUP;
         let stops = was_recording && !subscriptions.is_recording;
-        self.is_recording.store(subscriptions.is_recording, Ordering::Relaxed);
+        self.set_recording(subscriptions.is_recording);
         drop(subscriptions);
         *self.webhooks.lock() = webhooks;
         if stops { self.log.interrupt(now) } else { Ok(()) }
@@ -248,7 +257,7 @@ impl Events {
         let mut subscriptions = self.log.subscriptions();
         if until > now.max(subscriptions.wanted_until) {
             (subscriptions.wanted_until, subscriptions.is_recording) = (until, true);
-            self.is_recording.store(true, Ordering::Relaxed);
+            self.set_recording(true);
         }
     }
 

@@ -11,10 +11,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::task::{AbortHandle, JoinSet};
-use tokio::time::Instant;
 
 /// The interval for polling other nodes for events while events are recorded.
 pub(crate) const BUSY: Duration = Duration::from_millis(100);
+/// The most nodes polled per [`BUSY`], on average. A larger cluster polls each node less often.
+const NODES_PER_ROUND: usize = 6;
 /// The interval for polling other nodes while no events are recorded.
 const IDLE: Duration = Duration::from_secs(5);
 /// The bytes of events per reply, which must stay well below the mesh's message limit.
@@ -113,10 +114,11 @@ async fn follow_one(events: Arc<Events>, node: u64) {
         if events.poll(node).await {
             continue;
         }
-        let polled = Instant::now();
-        tokio::time::sleep(BUSY).await;
-        while !events.is_recording() && polled.elapsed() < IDLE {
-            tokio::time::sleep(BUSY).await;
+        let rounds = events.reachable.lock().len().div_ceil(NODES_PER_ROUND).max(1);
+        tokio::time::sleep(BUSY * u32::try_from(rounds).unwrap_or(1)).await;
+        let started = events.started.notified();
+        if !events.is_recording() {
+            let _ = tokio::time::timeout(supervise::until_tick(IDLE), started).await;
         }
     }
 }

@@ -12,7 +12,7 @@ mod now;
 mod task;
 
 pub use actor_handle::ActorHandle;
-pub use now::{now, see_clocks_through};
+pub use now::{now, see_clocks_through, until_tick};
 pub use task::{Task, Work, tasked};
 
 use ractor::{Actor, ActorCell, ActorId, ActorProcessingErr, ActorRef, ActorStatus, SupervisionEvent};

@@ -2,7 +2,7 @@
 
 use clock::{Instant, Now, Wall};
 use std::sync::OnceLock;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::time::Instant as Monotonic;
 
 /// The monotonic clock's initial value: one year, which is longer than any call.
@@ -27,4 +27,12 @@ pub fn now() -> Now {
     let wall = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let now = Now { mono, wall: Wall(u64::try_from(wall.as_millis()).unwrap_or(u64::MAX)) };
     VIEW.get().map_or(now, |view| view(now))
+}
+
+/// The time until the next multiple of `period` on the monotonic clock. Periodic tasks that sleep for this long wake up
+/// together, and a wake-up costs more than most of them do.
+#[must_use]
+pub fn until_tick(period: Duration) -> Duration {
+    let period = u64::try_from(period.as_micros()).unwrap_or(u64::MAX).max(1);
+    Duration::from_micros(period - now().mono.as_micros() % period)
 }

@@ -5,10 +5,15 @@
 
 use clock::Instant;
 use parking_lot::Mutex;
+use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::time::Duration;
+use tokio::sync::Notify;
 
 /// The timer resolution.
 pub const TICK: Duration = Duration::from_millis(10);
+/// The longest sleep between two turns of the wheels while no timer is due. The relay's copy of the lease is renewed
+/// at each turn, which limits it.
+pub const IDLE_TICK: Duration = Duration::from_millis(50);
 /// The number of slots in a timing wheel. One rotation covers 40.96 s; a later deadline goes round again.
 const SLOTS: usize = 4096;
 /// The most emptied timer lists that a timing wheel keeps for reuse. `USUAL` is the largest capacity of a list that is
@@ -34,33 +39,59 @@ struct Wheel<T> {
 const WHEELS: usize = 4;
 
 /// The timer wheels, shared by the actors that arm timers and the task that advances them.
-pub struct Alarms<T>([Mutex<Wheel<T>>; WHEELS]);
+pub struct Alarms<T> {
+    wheels: [Mutex<Wheel<T>>; WHEELS],
+    /// The end of the current [`Self::sleep`] in microseconds, if it skips ticks.
+    sleeps_until: AtomicU64,
+    /// Ends that sleep for an earlier timer.
+    earlier: Notify,
+}
 
 impl<T> Alarms<T> {
     /// Creates empty wheels starting at `now`.
     #[must_use]
     pub fn new(now: Instant) -> Self {
-        Self([0; WHEELS].map(|_| Mutex::new(Wheel::new(now))))
+        let wheels = [0; WHEELS].map(|_| Mutex::new(Wheel::new(now)));
+        Self { wheels, sleeps_until: AtomicU64::new(0), earlier: Notify::new() }
     }
 
     /// Arms a timer that expires at `deadline`. `who` identifies its owner and is returned on expiry.
     pub fn arm(&self, deadline: Instant, who: T) {
         // The low digits of a deadline are random enough.
         let wheel = usize::try_from(deadline.as_micros() % WHEELS as u64).unwrap_or(0);
-        self.0[wheel].lock().arm(deadline, who);
+        self.wheels[wheel].lock().arm(deadline, who);
+        if deadline.as_micros() < self.sleeps_until.load(SeqCst) {
+            self.earlier.notify_one();
+        }
+    }
+
+    /// Whether the task that advances the wheels may skip all ticks before `end`, with [`Self::sleep`].
+    pub fn may_sleep_until(&self, end: Instant) -> bool {
+        // Set first, so that a timer that is armed meanwhile is either found or ends the sleep.
+        self.sleeps_until.store(end.as_micros(), SeqCst);
+        let is_free = self.wheels.iter().all(|wheel| wheel.lock().is_free_before(end));
+        if !is_free {
+            self.sleeps_until.store(0, SeqCst);
+        }
+        is_free
+    }
+
+    /// Sleeps for `pause`, or until a timer is armed that expires before the time given to [`Self::may_sleep_until`].
+    pub async fn sleep(&self, pause: Duration) {
+        let _ = tokio::time::timeout(pause, self.earlier.notified()).await;
     }
 
     /// Advances the wheels and returns the owners of all expired timers.
     pub fn turn(&self, now: Instant) -> Vec<T> {
         let mut due = Vec::new();
-        self.0.iter().for_each(|wheel| wheel.lock().turn(now, &mut due));
+        self.wheels.iter().for_each(|wheel| wheel.lock().turn(now, &mut due));
         due
     }
 
     /// The number of armed timers.
     #[must_use]
     pub fn armed(&self) -> usize {
-        self.0.iter().map(|wheel| wheel.lock().armed).sum()
+        self.wheels.iter().map(|wheel| wheel.lock().armed).sum()
     }
 }
 
@@ -84,6 +115,10 @@ impl<T> Wheel<T> {
             *list = spare;
         }
         list.push(entry);
+    }
+
+    fn is_free_before(&self, end: Instant) -> bool {
+        self.armed == 0 || (self.next..tick(end)).all(|at| self.slots[slot(at)].is_empty())
     }
 
     fn turn(&mut self, now: Instant, due: &mut Vec<T>) {
@@ -125,6 +160,18 @@ mod tests {
 
     fn ms(ms: u64) -> Instant {
         Instant::from_micros(ms * 1000)
+    }
+
+    #[tokio::test]
+    async fn ticks_are_skipped_only_while_no_timer_is_due() {
+        let alarms = Alarms::new(ms(0));
+        alarms.arm(ms(75), "a");
+        assert!(alarms.may_sleep_until(ms(50)) && !alarms.may_sleep_until(ms(100)));
+        assert!(alarms.may_sleep_until(ms(50)));
+        alarms.arm(ms(20), "b");
+        let slept = tokio::time::timeout(Duration::from_secs(5), alarms.sleep(Duration::from_secs(60))).await;
+        assert!(slept.is_ok(), "an earlier timer ends the sleep");
+        assert!(!alarms.may_sleep_until(ms(50)));
     }
 
     #[test]

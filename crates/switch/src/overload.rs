@@ -19,6 +19,8 @@ pub(crate) struct Overload {
     controller: Mutex<Controller>,
     /// Mirrors [`Controller::is_engaged`], so that requests normally take no lock.
     is_engaged: AtomicBool,
+    /// Whether a new request has arrived since the last measurement.
+    has_requests: AtomicBool,
     /// When the next measurement of the scheduler's delay is due, in microseconds; 0 before the first.
     due: AtomicU64,
     /// How late the last measurement tick ran, in microseconds.
@@ -47,6 +49,7 @@ impl Overload {
         classify: impl FnOnce(Duration) -> Option<Request>,
     ) -> Decision {
         let now = supervise::now().mono;
+        self.has_requests.store(true, Relaxed);
         let delay = waited.max(self.overdue(now)).max(Duration::from_micros(self.lag.load(Relaxed)));
         let slot = (key % REJECTED as u64) as usize;
         // A retransmission that has crossed its 503 must not start a call that the caller has given up.
@@ -69,17 +72,22 @@ impl Overload {
         decision
     }
 
-    /// Measures how long work waits for a thread. A task that is scheduled like any other must run this every
-    /// `interval`; how late it runs is the measurement.
-    pub(crate) fn tick(&self, now: Instant, interval: Duration) {
+    /// Sets when [`Self::tick`] should run next.
+    pub(crate) fn expect_tick(&self, due: Instant) {
+        self.due.store(due.as_micros(), Relaxed);
+    }
+
+    /// Measures how long work waits for a thread. A task that is scheduled like any other must run this when it is due;
+    /// how late it runs is the measurement. Returns whether new requests are arriving, which need frequent measurements.
+    pub(crate) fn tick(&self, now: Instant) -> bool {
         let lag = micros(self.overdue(now));
         self.lag.store(lag, Relaxed);
         self.longest.fetch_max(lag, Relaxed);
-        self.due.store((now + interval).as_micros(), Relaxed);
         let mut published = self.published.lock();
         if now.since(published.at) >= PUBLISH {
             *published = Published { at: now, is_overloaded: self.publish(now, published.is_overloaded) };
         }
+        self.has_requests.swap(false, Relaxed)
     }
 
     fn overdue(&self, now: Instant) -> Duration {

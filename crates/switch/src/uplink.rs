@@ -24,6 +24,9 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 const TICK: Duration = Duration::from_millis(250);
 /// How often the reachability report is sent if nothing is urgent.
 const REPORT: Duration = Duration::from_secs(1);
+/// In a large cluster, the interval for repeating a report that has not changed and names no problem. It stays below
+/// the time for which a report is valid.
+const REPEAT: Duration = Duration::from_secs(4);
 /// How many recent SIP source addresses are kept as targets for probing this node's connectivity.
 const RECENT: usize = 8;
 /// How many other nodes are asked to probe the same SIP peers, to find out whether only this node cannot reach them.
@@ -60,7 +63,7 @@ struct Monitor<'a> {
 impl Monitor<'_> {
     async fn run(mut self) {
         loop {
-            sleep(TICK).await;
+            sleep(supervise::until_tick(TICK)).await;
             if self.has_heard() {
                 self.update(|uplink| uplink.handle_heard(supervise::now().mono));
             }
@@ -179,6 +182,7 @@ fn rotated<T>(mut items: Vec<T>, offset: usize, limit: usize) -> Vec<T> {
 
 async fn report(here: &Calls, observed: &Mutex<Observed>) {
     let (reach, trunks) = (&here.cluster.reach, &here.effects.trunks);
+    let mut sent: Option<(clock::Instant, Report)> = None;
     loop {
         let (now, view) = (supervise::now().mono, trunks.view());
         let (is_lost, is_deaf, quiet, recent) = {
@@ -195,9 +199,17 @@ async fn report(here: &Calls, observed: &Mutex<Observed>) {
             unreachable: trunks.unreachable(now),
             partners: recent.into_iter().filter(|address| !view.trunks_from(address.ip()).is_empty()).collect(),
         };
-        trunks.send_report(&report);
+        let is_large = here.cluster.replicated().members().len() > mesh::times::LARGE_ABOVE;
+        if !is_large
+            || !sent
+                .as_ref()
+                .is_some_and(|(at, last)| now.since(*at) + REPORT / 2 < REPEAT && report.is_routine_after(last))
+        {
+            trunks.send_report(&report);
+            sent = Some((now, report.clone()));
+        }
         reach.store(now, here.cluster.me(), Arc::new(report));
-        let _ = timeout(REPORT, reach.changed.notified()).await;
+        let _ = timeout(supervise::until_tick(REPORT), reach.changed.notified()).await;
     }
 }
 
@@ -207,7 +219,7 @@ async fn drain_while_lost(here: &Calls, data_dir: &Path) {
     let is_kept_drained = &here.cluster.reach.is_kept_drained;
     let mut is_own_drain = false;
     loop {
-        sleep(TICK).await;
+        sleep(supervise::until_tick(TICK)).await;
         if here.stopping.load(Ordering::Relaxed) {
             return;
         }

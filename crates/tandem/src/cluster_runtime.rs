@@ -29,7 +29,7 @@ impl ClusterRuntime {
         let beating = Arc::downgrade(&beat);
         tokio::spawn(async move {
             while beating.upgrade().map(|beat| beat.store(now_ms(), Ordering::Relaxed)).is_some() {
-                tokio::time::sleep(hung / BEATS).await;
+                tokio::time::sleep(supervise::until_tick(hung / BEATS)).await;
             }
         });
         let wait_while_hung = move || {

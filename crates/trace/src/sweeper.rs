@@ -5,7 +5,6 @@ use crate::{CallTrace, Traces};
 use ractor::{ActorCell, SpawnErr};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::MissedTickBehavior;
 
 /// The interval between sweeps, each of which covers some of the calls.
 const LOOK: Duration = Duration::from_millis(100);
@@ -31,11 +30,9 @@ pub async fn sweep(
     supervisor: ActorCell,
 ) -> Result<ActorCell, SpawnErr> {
     let work = async move {
-        let mut looks = tokio::time::interval(LOOK);
-        looks.set_missed_tick_behavior(MissedTickBehavior::Skip);
         let mut next = 0;
         loop {
-            looks.tick().await;
+            tokio::time::sleep(supervise::until_tick(LOOK)).await;
             next = look(&traces, &*calls, next);
         }
     };

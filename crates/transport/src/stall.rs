@@ -14,7 +14,7 @@ use std::time::Duration;
 
 /// The shortest gap between two timer ticks that counts as a process stall. Load alone cannot cause a gap this long.
 const LONG: Duration = Duration::from_secs(1);
-/// The shortest gap between two timer ticks that counts as an audible pause of the process.
+/// The shortest delay of a timer tick that counts as an audible pause of the process.
 const PAUSE: Duration = Duration::from_millis(100);
 /// The interval at which short pauses are summed and logged.
 const TOLD: Duration = Duration::from_secs(60);
@@ -32,6 +32,8 @@ pub struct Stall {
     ticked: AtomicU64,
     /// The wall clock at the last tick, in milliseconds.
     wall_ticked: AtomicU64,
+    /// The intended gap before the next tick, in microseconds.
+    expected_gap: AtomicU64,
     deaf_until: AtomicU64,
     woken: AtomicU64,
     pauses: Mutex<Pauses>,
@@ -55,7 +57,7 @@ struct Pauses {
 }
 
 impl Pauses {
-    /// Records a tick gap of `late`. Returns the last minute's pauses if they should be logged.
+    /// Records a tick that was `late`. Returns the last minute's pauses if they should be logged.
     fn note(&mut self, now: Instant, late: Duration) -> Option<Stalled> {
         if late > PAUSE {
             self.all.add(late);
@@ -89,7 +91,8 @@ impl Stall {
             return false;
         }
         let (since, wall_since) = (now.since(last), Duration::from_millis(wall_since));
-        if let Some(Stalled { times, total }) = self.pauses.lock().note(now, since) {
+        let late = since.saturating_sub(Duration::from_micros(self.expected_gap.load(Ordering::Relaxed)));
+        if let Some(Stalled { times, total }) = self.pauses.lock().note(now, late) {
             tracing::warn!(
                 stood_still = ?total, times,
                 "this process was starved of CPU in the last minute: the machine is busy, or its container is throttled"
@@ -109,6 +112,11 @@ impl Stall {
         self.woken.store(now.as_micros(), Ordering::Release);
         self.deaf_until.store((now + DEAF).as_micros(), Ordering::Release);
         by_wall
+    }
+
+    /// Sets the intended gap before the next tick, which does not count as a pause.
+    pub fn expect_gap(&self, gap: Duration) {
+        self.expected_gap.store(u64::try_from(gap.as_micros()).unwrap_or(u64::MAX), Ordering::Relaxed);
     }
 
     /// The stalls so far.

@@ -30,6 +30,16 @@ pub struct Report {
     pub partners: Vec<SocketAddr>,
 }
 
+impl Report {
+    /// Whether this report names no problem and says the same as the `last` one, so that it need not be sent at once.
+    #[must_use]
+    pub fn is_routine_after(&self, last: &Self) -> bool {
+        let is_fine = |it: &Self| !it.is_lost && !it.is_deaf && !it.has_guests && it.unreachable.is_empty();
+        let has_same_partners = self.partners.iter().all(|partner| last.partners.contains(partner));
+        is_fine(self) && is_fine(last) && self.has_calls == last.has_calls && has_same_partners
+    }
+}
+
 /// The latest report of each node, by node number. A node without one is assumed to reach everything.
 #[derive(Clone, Debug, Default)]
 pub struct Reports(pub BTreeMap<u64, Arc<Report>>);
@@ -86,6 +96,14 @@ mod tests {
             ..Report::default()
         };
         Reports((1..).zip(missed.iter().map(report).map(Arc::new)).collect())
+    }
+
+    #[test]
+    fn a_problem_its_end_and_the_first_call_are_not_routine() {
+        let (fine, deaf) = (Report::default(), Report { is_deaf: true, ..Report::default() });
+        assert!(Report { quiet_ms: 9000, ..Report::default() }.is_routine_after(&fine));
+        assert!(!deaf.is_routine_after(&deaf) && !fine.is_routine_after(&deaf));
+        assert!(!Report { has_calls: true, ..Report::default() }.is_routine_after(&fine));
     }
 
     #[test]

@@ -6,7 +6,7 @@ use super::crash::CrashState;
 use super::lingering::ring;
 use super::place::CallRef;
 use super::{Spawned, install};
-use crate::alarm::TICK;
+use crate::alarm::{IDLE_TICK, TICK};
 use crate::chance;
 use ::call::CallId;
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, ActorRuntime, ActorStatus, SupervisionEvent};
@@ -86,21 +86,24 @@ fn undertake(here: &Arc<Calls>, myself: &ActorRef<Nothing>, id: CallId, call: &C
     }
 }
 
-/// Starts the task that advances the timer wheel.
+/// Starts the task that advances the timer wheel. It skips ticks while no timer is due and no request arrives.
 pub(super) async fn spawn_clock(here: Arc<Calls>, supervisor: ActorCell) -> Spawned {
     let work = async move {
-        let mut ticks = tokio::time::interval(TICK);
-        ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
         loop {
-            ticks.tick().await;
             if here.stall.tick(supervise::now()) {
                 here.cluster.doubt_lease(supervise::now().mono);
             }
             here.effects.media.relay.follow_lease(|| here.cluster.trusted_lease(supervise::now().mono));
-            here.overload.tick(supervise::now().mono, TICK);
+            let is_busy = here.overload.tick(supervise::now().mono);
             for id in here.alarms.turn(supervise::now().mono) {
                 ring(&here, id);
             }
+            let (idle, now) = (supervise::until_tick(IDLE_TICK), supervise::now().mono);
+            let pause =
+                if !is_busy && here.alarms.may_sleep_until(now + idle) { idle } else { supervise::until_tick(TICK) };
+            here.stall.expect_gap(pause);
+            here.overload.expect_tick(now + pause);
+            here.alarms.sleep(pause).await;
         }
     };
     Ok(supervise::tasked(Box::pin(work), supervisor).await?)

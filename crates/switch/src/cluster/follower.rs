@@ -63,11 +63,13 @@ impl Actor for Follower {
                     }
                 };
                 // Several changes in a row are coalesced into one update.
-                let _ = tokio::time::timeout(LOOK, changed).await;
+                let has_changed = tokio::time::timeout(supervise::until_tick(LOOK), changed).await.is_ok();
                 if myself.cast(Message::Look).is_err() {
                     return "its actor is gone".to_owned();
                 }
-                tokio::time::sleep(LOOK / 20).await;
+                if has_changed {
+                    tokio::time::sleep(LOOK / 20).await;
+                }
             }
         };
         let watching = Task::spawn(watching, move |why| drop(told.cast(Message::Ended(why))));

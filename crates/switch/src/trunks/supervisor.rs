@@ -44,11 +44,12 @@ impl Actor for Supervisor {
     async fn pre_start(&self, myself: ActorRef<Follow>, trunks: Arc<Trunks>) -> Result<State, ActorProcessingErr> {
         let mut state = State { trunks, revision: None, running: FxHashMap::default() };
         state.follow(&myself)?;
-        myself.send_interval(FOLLOW, || Follow::Look);
+        myself.send_after(supervise::until_tick(FOLLOW), || Follow::Look);
         Ok(state)
     }
 
     async fn handle(&self, myself: ActorRef<Follow>, _: Follow, state: &mut State) -> Result<(), ActorProcessingErr> {
+        myself.send_after(supervise::until_tick(FOLLOW), || Follow::Look);
         state.trunks.share_quality();
         state.follow(&myself)
     }

@@ -36,7 +36,7 @@ pub(super) async fn run(local: &Arc<Local>) {
         let collected = tokio::task::spawn_blocking(move || collector.lock().collect()).await;
         let pause = match collected.unwrap_or_else(|error| Err(error.into())) {
             Ok(()) if local.events.is_recording() => EVERY,
-            Ok(()) => IDLE,
+            Ok(()) => supervise::until_tick(IDLE),
             Err(error) => {
                 tracing::error!(%error, "events: failed to write to the event log; only call and table events are retried");
                 RETRY
