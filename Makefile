@@ -107,10 +107,10 @@ fix:
 	@$(ENV); cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged
 	@$(ENV); cargo fmt --all
 
-bench:
-	@scripts/install build dist bench
-	@$(ENV); scripts/dist "$$CARGO_TARGET_DIR/laid-out/tandem" && \
-	cargo run --release -p benches -- all --tandem "$$CARGO_TARGET_DIR/laid-out/tandem" $(ARGS)
+# Runs all benchmarks, or those named in ARGS, on the shipped build or on the executable TANDEM_BIN.
+bench: $(if $(TANDEM_BIN),,dist)
+	@scripts/install build bench
+	@$(ENV); cargo run --release -p benches -- --tandem "$(or $(TANDEM_BIN),$$CARGO_TARGET_DIR/laid-out/tandem)" $(ARGS)
 
 speech: release
 	@scripts/install test bench speech

@@ -72,7 +72,7 @@ impl MediaPath {
 /// Measures each wanted path, in turns with the peer.
 pub(crate) fn measure(options: &Options) -> Result<Vec<Figure>> {
     let link = match Link::new(options.core).context("capacity needs root, `ip` and `ethtool`") {
-        Err(error) if options.what == What::All => {
+        Err(error) if options.what.contains(&What::All) => {
             eprintln!("skipped: {error:#}");
             return Ok(Vec::new());
         }

@@ -68,9 +68,9 @@ enum What {
 /// Compares Tandem's capacity with its peers'.
 #[derive(Clone, Debug, Parser)]
 struct Options {
-    /// What to measure.
+    /// What to measure: one or more benchmarks.
     #[arg(value_enum, default_value = "all")]
-    what: What,
+    what: Vec<What>,
     /// The binary under test. Defaults to `target/release/tandem`, or the one next to this program.
     #[arg(long)]
     tandem: Option<PathBuf>,
@@ -123,7 +123,7 @@ fn main() -> Result<ExitCode> {
     if options.binary().is_none() {
         eprintln!("no tandem binary (build it with `cargo build --release`, or name it with --tandem): peers alone");
     }
-    let wanted = |what| options.what == What::All || options.what == what;
+    let wanted = |what| options.what.contains(&What::All) || options.what.contains(&what);
     let mut figures = Vec::new();
     if wanted(What::Signalling) {
         figures.extend(signalling::measure(&options)?);

@@ -241,7 +241,7 @@ pub(crate) fn measure(options: &Options) -> Result<Vec<Figure>> {
 pub(crate) fn measure_relayed(options: &Options) -> Result<Vec<Figure>> {
     let folder = tempfile::tempdir()?;
     // `all` passes its rates to the comparison without media, for which they may be much higher.
-    let rates = if options.what == What::Setup && !options.rate.is_empty() { &options.rate[..] } else { &[RELAYED] };
+    let rates = if options.what == [What::Setup] && !options.rate.is_empty() { &options.rate[..] } else { &[RELAYED] };
     rates.iter().map(|rate| together(options, folder.path(), *rate, Media::Relay)).collect()
 }
 
