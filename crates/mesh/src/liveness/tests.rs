@@ -113,7 +113,7 @@ fn only_a_non_voter_of_a_large_cluster_with_a_leader_sends_slow_heartbeats() {
 
 #[test]
 fn the_timeouts_start_with_a_slow_heartbeat_and_stay_the_same_for_a_voter() {
-    for (silent, since) in [(5, 4500), (3, 3400)] {
+    for (silent, since) in [(5, 3500), (3, 3400)] {
         let mut liveness = non_voter(8);
         echoing(&mut liveness, 10, 3410, 0);
         let mut seen = echoing(&mut liveness, 3410, 6000, silent);

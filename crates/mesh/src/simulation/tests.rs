@@ -131,6 +131,18 @@ fn a_cut_between_two_sites_with_a_third_seeing_both_fences_nobody() {
 }
 
 #[test]
+fn a_cut_between_the_leader_and_a_non_voter_s_site_fences_nobody() {
+    for seed in 0..3 {
+        let mut world = calm(seed, &LARGE);
+        let own = world.nodes[&world.oracle.leader.expect("a leader")].site;
+        let (one, other) = (world.in_site(own), world.in_site(if own == "c" { "a" } else { "c" }));
+        world.link(&one, &other, false);
+        world.run(8000);
+        assert!(fences(&world) == 0 && all_served(&world), "seed {seed}: {:?}", world.made);
+    }
+}
+
+#[test]
 fn a_site_that_is_cut_off_is_fenced_though_its_sip_still_answers() {
     for edges in [false, true] {
         let mut world = calm(5, &["a", "a", "b", "b", "c"]);
