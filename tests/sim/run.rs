@@ -92,11 +92,17 @@ pub(crate) struct Run<'s> {
     faults: Vec<String>,
 }
 
+/// The first seed with eight nodes, whose non-voters send slow heartbeats.
+const LARGE_FROM: u64 = 1_000_000;
+
 /// A cluster forms, without faults and by the seed that this run shares with others.
 pub(crate) fn form(order: &Order, chronicle: &Chronicle) -> Run<'static> {
     let is_drawn = order.plan.as_deref().is_none_or(|plan| plan == disks::PLAN) || order.scenario().is_some();
-    // Of the drawn runs each tenth has five nodes.
-    let topology = if is_drawn && order.seed.is_multiple_of(10) { five_nodes() } else { three_nodes() };
+    let topology = match order.seed {
+        LARGE_FROM.. if is_drawn => of_sites("eight-nodes", [3, 3, 2]),
+        seed if is_drawn && seed.is_multiple_of(10) => of_sites("five-nodes", [2, 2, 1]),
+        _ => three_nodes(),
+    };
     let setup = Setup {
         seed: Seed::of_beginning(order.seed),
         waits: order.waits,
@@ -119,9 +125,9 @@ fn partner(at: &str) -> std::net::IpAddr {
     outside(at.parse::<std::net::SocketAddr>().expect("an address").ip())
 }
 
-/// Two sites of two and one of one.
-fn five_nodes() -> Topology {
-    let node = |(site, number, place): (&str, u8, u8)| {
+/// Three sites with these numbers of nodes.
+fn of_sites(name: &str, sizes: [u8; 3]) -> Topology {
+    let node = |((site, number), place): ((&str, u8), u8)| {
         let join = if place == 1 { String::new() } else { "\"127.0.1.1:7060\", \"127.0.3.1:7060\"".to_owned() };
         let text = format!(
             "[node]\nname = \"{site}-{number}\"\nsite = \"{site}\"\ndata_dir = \"unused\"\n\
@@ -130,8 +136,9 @@ fn five_nodes() -> Topology {
         );
         (format!("nodes/{site}-{number}.toml"), text)
     };
-    let nodes = [("fra", 1, 1), ("fra", 2, 2), ("lon", 1, 3), ("lon", 2, 4), ("ams", 1, 5)].map(node);
-    Topology::parse("five-nodes", &nodes).expect("valid")
+    let sites = ["fra", "lon", "ams"].into_iter().zip(sizes);
+    let names = sites.flat_map(|(site, size)| (1..=size).map(move |number| (site, number)));
+    Topology::parse(name, &Vec::from_iter(names.zip(1..).map(node))).expect("valid")
 }
 
 impl Run<'_> {

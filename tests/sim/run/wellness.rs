@@ -31,9 +31,9 @@ impl Run<'_> {
             && up.iter().map(|running| running.acting().count()).sum::<usize>() == usize::from(SHARDS)
     }
 
-    /// All is well and every node votes: the next one may fail for good.
+    /// All is well and every node votes, up to the maximum of five: the next one may fail for good.
     pub(super) fn is_whole(&mut self) -> bool {
-        let nodes = self.fleet.seats.len();
+        let nodes = self.fleet.seats.len().min(5);
         let vote = |tables: &tables::Handle| tables.voters().len() == nodes && !tables.is_changing_voters();
         self.is_well() && self.fleet.up().all(|(_, running)| vote(&running.tables))
     }
