@@ -21,7 +21,7 @@ pub(crate) const CARRIER: &str = "127.0.9.20:5080";
 pub(crate) const OFFICE: &str = "127.0.9.40:40000";
 const OFFICE_LAN: &str = "192.168.7.20:5060";
 /// The office's users, one for each node.
-const DESKS: [&str; 5] = ["desk0", "desk1", "desk2", "desk3", "desk4"];
+pub(crate) const DESKS: [&str; 5] = ["desk0", "desk1", "desk2", "desk3", "desk4"];
 /// The account that pays for all calls.
 pub(crate) const ACCOUNT: &str = "acme";
 /// Long calls go here, by a trunk without a limit.

@@ -77,6 +77,14 @@ fn compare(options: &Options, small: &Cluster, large: &Cluster) -> Result<Vec<Fi
         let costs = offer(options.seconds)?;
         let clean = costs.iter().all(|(_, report)| report.is_clean());
         eprintln!("  {SITES} nodes {:.0}, {size} nodes {:.0} µs per call, clean: {clean}", costs[0].0, costs[1].0);
+        for (nodes, (_, report)) in [usize::from(SITES), size].iter().zip(&costs).filter(|(_, it)| !it.1.is_clean()) {
+            let repeated = report.retransmissions_sent + report.retransmissions_seen;
+            eprintln!("  {nodes} nodes: {repeated} retransmissions, failures {:?}; lower --node-cps", report.failures);
+        }
+        if !clean {
+            // An overloaded node rejects calls, which is cheaper than carrying them.
+            continue;
+        }
         of_small.push(costs[0].0);
         of_large.push(costs[1].0);
     }

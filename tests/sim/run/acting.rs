@@ -3,6 +3,8 @@
 use super::{FAR_MS, NEAR_MS, Run};
 use crate::faults::Deed;
 use crate::fleet::Seat;
+use crate::parties::Kind;
+use crate::partners::DESKS;
 use std::rc::Rc;
 use std::time::Duration;
 use topology::Action;
@@ -43,7 +45,11 @@ impl Run<'_> {
             }
             Deed::PlaceLongCalls => self.load.long_calls.set(true),
             Deed::RingLong => self.load.rings_long.set(true),
-            Deed::ExpectAudio(kind) => self.faults.extend(self.parties.expect(*kind, self.fleet.seats.len())),
+            Deed::ExpectAudio(kind) => {
+                // Each node has one caller of each kind, as far as there are phones.
+                let phones = if *kind == Kind::NatCaller { DESKS.len() } else { usize::MAX };
+                self.faults.extend(self.parties.expect(*kind, self.fleet.seats.len().min(phones)));
+            }
             Deed::Heal => self.heal(),
         }
     }
