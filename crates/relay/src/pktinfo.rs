@@ -37,9 +37,24 @@ pub fn receive(socket: &impl AsRawFd, buffer: &mut [u8]) -> io::Result<(usize, S
 /// # Errors
 /// Returns the errors of sendmsg(2), including when the machine no longer has that address.
 pub fn send(socket: &impl AsRawFd, packet: &[u8], to: SocketAddr, from: IpAddr) -> io::Result<usize> {
-    let send = |control: ControlMessage<'_>| {
-        let to = SockaddrStorage::from(to);
-        sendmsg(socket.as_raw_fd(), &[IoSlice::new(packet)], &[control], MsgFlags::empty(), Some(&to))
+    send_with(socket, packet, to, from, None)
+}
+
+/// Like [`send`], with a further control message.
+///
+/// # Errors
+/// As [`send`].
+pub fn send_with(
+    socket: &impl AsRawFd,
+    packet: &[u8],
+    to: SocketAddr,
+    from: IpAddr,
+    more: Option<ControlMessage<'_>>,
+) -> io::Result<usize> {
+    let send = |source: ControlMessage<'_>| {
+        let (to, both) = (SockaddrStorage::from(to), [source, more.unwrap_or(source)]);
+        let controls = if more.is_some() { &both[..] } else { &both[..1] };
+        sendmsg(socket.as_raw_fd(), &[IoSlice::new(packet)], controls, MsgFlags::empty(), Some(&to))
     };
     let sent = match from {
         IpAddr::V4(ip) => send(ControlMessage::Ipv4PacketInfo(&libc::in_pktinfo {

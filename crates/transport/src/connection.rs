@@ -20,12 +20,16 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use supervise::Task;
 use tokio::io::{AsyncRead, AsyncReadExt};
+use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout, timeout_at};
 
 /// Write timeout, after which the peer is considered dead.
 const STALL: Duration = Duration::from_secs(10);
 /// Messages read from a connection with a backlog before its loop yields.
 const BURST: usize = 16;
+/// The longest pause after each read while the write queue is half full. Reading never stops altogether, because the
+/// peer may be unable to read until it has finished writing.
+const PAUSE: Duration = Duration::from_millis(100);
 /// Timeout for a graceful close.
 const FAREWELL: Duration = Duration::from_secs(1);
 
@@ -68,6 +72,8 @@ struct Entry {
 #[derive(Clone)]
 pub(super) struct Shared {
     pub(super) silence: Arc<Silence>,
+    /// The number of messages in the write queue.
+    pub(super) pending: Arc<AtomicUsize>,
     /// The host names that the peer's TLS certificate authenticates.
     pub(super) names: Arc<OnceLock<Names>>,
 }
@@ -106,7 +112,8 @@ impl Connections {
     }
 
     /// Registers a connection. `is_ours` means that this node opened it, so the peer is known.
-    pub(super) fn add(&self, flow: Flow, actor: ActorRef<Act>, Shared { silence, names }: Shared, is_ours: bool) {
+    pub(super) fn add(&self, flow: Flow, actor: ActorRef<Act>, shared: Shared, is_ours: bool) {
+        let Shared { silence, pending, names } = shared;
         let (mut table, remote) = (self.table.lock(), (flow.transport, flow.remote));
         // Connecting from a carrier's address does not prove identity (RFC 5923 §9), so an inbound TLS connection is
         // not reused for that address.
@@ -118,7 +125,7 @@ impl Connections {
         }
         *table.by_source.entry(network(flow.remote.ip())).or_default() += 1;
         table.by_actor.insert(actor.get_id(), flow.connection);
-        let entry = Entry { actor, remote, pending: Arc::default(), silence, names };
+        let entry = Entry { actor, remote, pending, silence, names };
         table.by_id.insert(flow.connection, entry);
     }
 
@@ -214,6 +221,8 @@ pub(super) enum Act {
     /// Connect if necessary, complete the TLS handshake, then start reading. Writes queue behind this in order.
     Begin(Link),
     Write(Outgoing, Permit),
+    /// Report when all earlier writes are done.
+    Written(oneshot::Sender<()>),
     /// Answer a keep-alive (RFC 5626 §4.4.1).
     Pong,
     /// Ping an idle WebSocket.
@@ -240,20 +249,32 @@ pub(super) struct State {
     reading: Option<Task>,
     /// Why the connection could not be opened, for the messages that were queued for it.
     tls_fault: Option<TlsFault>,
-    /// Whether a keepalive reply is already queued; see [`Pongs`].
+    /// Whether a keepalive reply is already queued; see [`WriteQueue::pong`].
     pong_waits: Arc<AtomicBool>,
 }
 
-/// Coalesces keepalive replies, so that a peer that sends keepalives without reading cannot fill the mailbox.
-struct Pongs {
+/// The read loop's access to the connection's write queue.
+struct WriteQueue {
     actor: ActorRef<Act>,
-    waits: Arc<AtomicBool>,
+    pending: Arc<AtomicUsize>,
+    pong_waits: Arc<AtomicBool>,
 }
 
-impl Pongs {
-    fn ask(&self) {
-        if !self.waits.swap(true, Ordering::AcqRel) {
+impl WriteQueue {
+    /// Coalesces keepalive replies, so that a peer that sends keepalives without reading cannot fill the mailbox.
+    fn pong(&self) {
+        if !self.pong_waits.swap(true, Ordering::AcqRel) {
             let _ = self.actor.cast(Act::Pong);
+        }
+    }
+
+    /// Slows down a peer that sends requests faster than their responses are written. A response that does not fit into
+    /// the queue is lost, and a request on a connection is not retransmitted (RFC 3261 §17.1.1.2).
+    async fn make_room(&self) {
+        if self.pending.load(Ordering::Relaxed) >= WRITES / 2 {
+            let (done, written) = oneshot::channel();
+            let _ = self.actor.cast(Act::Written(done));
+            let _ = timeout(PAUSE, written).await;
         }
     }
 }
@@ -306,6 +327,9 @@ impl Actor for Connection {
                     state.give_up(&myself)?;
                 }
             }
+            Act::Written(done) => {
+                let _ = done.send(());
+            }
             Act::Pong => {
                 // A keep-alive that arrives from now on gets its own reply.
                 state.pong_waits.store(false, Ordering::Release);
@@ -340,11 +364,12 @@ impl State {
         self.writer = Some(writer);
         let (flow, inbox, transports) = (self.flow, Arc::clone(&self.inbox), Arc::clone(&self.transports));
         let (silence, told) = (Arc::clone(&self.shared.silence), myself.clone());
-        let pongs = Pongs { actor: myself.clone(), waits: Arc::clone(&self.pong_waits) };
+        let (pending, pong_waits) = (Arc::clone(&self.shared.pending), Arc::clone(&self.pong_waits));
+        let writes = WriteQueue { actor: myself.clone(), pending, pong_waits };
         let reading = async move {
             match reader {
-                Reader::Stream(reader) => read(reader, flow, inbox.as_ref(), &transports, &silence, &pongs).await,
-                Reader::Web(reader) => listen(reader, flow, inbox.as_ref(), &transports, &silence, &pongs).await,
+                Reader::Stream(reader) => read(reader, flow, inbox.as_ref(), &transports, &silence, &writes).await,
+                Reader::Web(reader) => listen(reader, flow, inbox.as_ref(), &transports, &silence, &writes).await,
             }
             String::new()
         };
@@ -371,7 +396,7 @@ async fn read(
     inbox: &dyn Inbox,
     transports: &Transports,
     silence: &Silence,
-    pongs: &Pongs,
+    writes: &WriteQueue,
 ) {
     let (patience, mut framer) = (transports.patience, Framer::default());
     let mut buffer = vec![0_u8; 8192];
@@ -396,12 +421,13 @@ async fn read(
             Err(_) => return,
         };
         if std::mem::take(&mut is_first) && buffer[0] == HANDSHAKE {
-            let _ = pongs.actor.cast(Act::Alert);
+            let _ = writes.actor.cast(Act::Alert);
             return transports.notices.tell(flow.remote.ip(), Trouble::Encrypted, &"it starts with a TLS handshake");
         }
         silence.is_broken();
         framer.push(&buffer[..length]);
-        let Ok(messages) = take(&mut framer, flow, inbox, pongs, emptied.elapsed()) else { return reject("framing") };
+        let waited = emptied.elapsed().max(transports.udp_backlog());
+        let Ok(messages) = take(&mut framer, flow, inbox, writes, waited) else { return reject("framing") };
         // An incomplete message keeps the deadline set at its first byte.
         if !framer.is_partial() {
             deadline = Instant::now() + patience.idle;
@@ -409,6 +435,7 @@ async fn read(
             deadline = Instant::now() + patience.message;
         }
         partial = framer.is_partial();
+        writes.make_room().await;
         burst += messages;
         if burst >= BURST {
             burst = 0;
@@ -424,7 +451,7 @@ async fn listen(
     inbox: &dyn Inbox,
     transports: &Transports,
     silence: &Silence,
-    pongs: &Pongs,
+    writes: &WriteQueue,
 ) {
     let (patience, mut heard) = (transports.patience, Instant::now());
     loop {
@@ -440,7 +467,7 @@ async fn listen(
                 return silence.fail(inbox, None);
             }
             Err(_) if heard.elapsed() < patience.idle => {
-                let _ = pongs.actor.cast(Act::Ping);
+                let _ = writes.actor.cast(Act::Ping);
                 continue;
             }
             Ok(Ok(None)) | Err(_) => return,
@@ -448,9 +475,10 @@ async fn listen(
         heard = Instant::now();
         silence.is_broken();
         if message[..] == *b"\r\n\r\n" {
-            pongs.ask();
+            writes.pong();
         } else if !message.is_empty() {
-            inbox.receive(&message, flow, Handling::Inline, Duration::ZERO);
+            inbox.receive(&message, flow, Handling::Inline, transports.udp_backlog());
+            writes.make_room().await;
         }
     }
 }
@@ -464,7 +492,7 @@ fn take(
     framer: &mut Framer,
     flow: Flow,
     inbox: &dyn Inbox,
-    pongs: &Pongs,
+    writes: &WriteQueue,
     waited: Duration,
 ) -> Result<usize, FrameError> {
     let mut messages = 0;
@@ -474,7 +502,7 @@ fn take(
                 inbox.receive(&bytes, flow, Handling::Inline, waited);
                 messages += 1;
             }
-            Frame::Ping => pongs.ask(),
+            Frame::Ping => writes.pong(),
             Frame::LineEnd => {}
         }
     }

@@ -6,6 +6,7 @@
 
 mod backlog;
 mod balancer;
+mod batch;
 mod connection;
 mod error;
 pub mod gate;
@@ -65,7 +66,8 @@ impl Default for Limits {
 /// The receiver of incoming messages.
 pub trait Inbox: Send + Sync + 'static {
     /// Delivers one datagram or one framed message. Called from a read loop, so it must not block. `waited` estimates
-    /// its time in the socket's queue, and is zero without a backlog.
+    /// its time in the socket's queue, and is zero without a backlog. On a connection, it is at least the delay of the
+    /// UDP sockets.
     fn receive(&self, bytes: &[u8], flow: Flow, handling: Handling, waited: Duration);
     /// A message could not be delivered; `tls` is the cause if TLS failed.
     fn unreachable(&self, sender: Sender, tls: Option<TlsFault>);
@@ -238,8 +240,28 @@ impl Transports {
         }
     }
 
+    /// Like [`Self::send`], but a datagram is held for a moment and sent together with similar ones, which costs far less
+    /// CPU time. It may be reordered. Call this only within [`Inbox::receive`], for the response to a message whose
+    /// `waited` is not zero, because it is that message's read loop that sends the batch.
+    pub fn send_batched(self: &Arc<Self>, bytes: Bytes, to: &Flow) {
+        let listener = self.listener_at(to.local).filter(|_| to.transport == Transport::Udp);
+        if !listener.is_some_and(|listener| listener.hold(&bytes, to.remote, to.local.ip())) {
+            self.send(bytes, to, None);
+        }
+    }
+
+    /// The longest queue delay among the UDP sockets. A request on a connection counts as having waited at least this
+    /// long, because the responses of its call may have to pass those sockets.
+    fn udp_backlog(&self) -> Duration {
+        self.udp.iter().map(udp::Listener::backlog).max().unwrap_or_default()
+    }
+
+    fn listener_at(&self, local: SocketAddr) -> Option<&udp::Listener> {
+        self.udp.iter().find(|listener| listener.is_at(local))
+    }
+
     fn send_datagram(&self, bytes: &[u8], to: &Flow) -> Sent {
-        let asked = self.udp.iter().find(|listener| listener.is_at(to.local)).map(|listener| (listener, to.local.ip()));
+        let asked = self.listener_at(to.local).map(|listener| (listener, to.local.ip()));
         let listener = asked.or_else(|| {
             let other = self.udp.iter().find(|listener| listener.local.is_ipv4() == to.remote.is_ipv4());
             other.map(|listener| (listener, listener.local.ip()))

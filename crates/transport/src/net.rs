@@ -1,5 +1,6 @@
 //! An abstraction of the UDP sockets for SIP, so that a simulation can replace the OS sockets.
 
+pub use crate::batch::Segments;
 use std::fmt::Debug;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -80,6 +81,14 @@ pub trait Datagrams: Send + Sync + 'static {
     /// As [`Datagrams::try_send`].
     fn try_send_from(&self, bytes: &[u8], to: SocketAddr, _from: IpAddr) -> io::Result<usize> {
         self.try_send(bytes, to)
+    }
+
+    /// Sends several datagrams, concatenated in `bytes`, with one system call.
+    ///
+    /// # Errors
+    /// Fails, with nothing sent, if the kernel or the route does not support it, or if the send buffer is full.
+    fn try_send_segments(&self, _bytes: &[u8], _segments: Segments) -> io::Result<usize> {
+        Err(io::ErrorKind::Unsupported.into())
     }
 }
 

@@ -69,6 +69,9 @@ fn set_ipv6_mtu(socket: &impl AsFd, mtu: libc::c_int) -> io::Result<()> {
 pub(super) fn listener(address: SocketAddr) -> io::Result<std::net::TcpListener> {
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
     socket.set_reuse_address(true)?;
+    // With a small window a backlog stays at the sender, where overload control cannot measure it. The handshake limits
+    // the window, so accepted connections must inherit the size.
+    let _ = socket.set_recv_buffer_size(BUFFER);
     socket.set_nonblocking(true)?;
     mark(&SockRef::from(&socket), address);
     socket.bind(&address.into())?;
@@ -80,6 +83,8 @@ pub(super) fn listener(address: SocketAddr) -> io::Result<std::net::TcpListener>
 pub(super) fn stream(socket: &impl AsFd, remote: SocketAddr) {
     let (socket, (idle, interval)) = (SockRef::from(socket), KEEPALIVE);
     let _ = socket.set_tcp_nodelay(true);
+    // For outgoing connections; see `listener`.
+    let _ = socket.set_recv_buffer_size(BUFFER);
     let _ = socket.set_tcp_user_timeout(Some(UNACKNOWLEDGED));
     let _ = socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(idle).with_interval(interval));
     mark(&socket, remote);
@@ -105,6 +110,16 @@ mod tests {
         let six = datagrams(at("[::1]:0"), false).expect("a socket");
         assert_eq!(six.tclass_v6().expect("known") >> 2, 40);
         may_be_cut(&six, at("[::1]:0")).expect("the kernel takes it");
+    }
+
+    #[test]
+    fn an_accepted_connection_has_the_receive_buffer_of_a_udp_socket() {
+        let listener = listener(at("127.0.0.1:0")).expect("a port");
+        listener.set_nonblocking(false).expect("a socket");
+        let _client = std::net::TcpStream::connect(listener.local_addr().expect("bound")).expect("connects");
+        let (accepted, _) = listener.accept().expect("accepts");
+        let udp = datagrams(at("127.0.0.1:0"), false).expect("a socket");
+        assert_eq!(SockRef::from(&accepted).recv_buffer_size().ok(), udp.recv_buffer_size().ok());
     }
 
     #[test]

@@ -145,7 +145,7 @@ impl State {
         let flow = Flow { connection: connections.mint(), ..flow };
         let (transports, inbox) = (Arc::clone(&self.transports), Arc::clone(&self.inbox));
         let silence = Arc::new(Silence::new(transports.patience.answer));
-        let shared = Shared { silence, names: Arc::default() };
+        let shared = Shared { silence, pending: Arc::default(), names: Arc::default() };
         let arguments = Arguments { flow, transports, inbox, shared: shared.clone() };
         let (actor, _) = ActorRuntime::spawn_linked_instant(None, Connection, arguments, myself.get_cell())?;
         connections.add(flow, actor.clone(), shared, is_ours);

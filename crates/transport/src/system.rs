@@ -1,9 +1,11 @@
 //! OS sockets for SIP over UDP.
 
-use crate::net::{Datagrams, Net, Received};
+use crate::net::{Datagrams, Net, Received, Segments};
 use crate::wildcard::Anywhere;
 use crate::{backlog, socket};
-use nix::sys::socket::{MsgFlags, MultiHeaders, SockaddrStorage, recvmmsg};
+use nix::sys::socket::sockopt::UdpGsoSegment;
+use nix::sys::socket::{ControlMessage, MsgFlags, MultiHeaders, SockaddrStorage, getsockopt, recvmmsg};
+use relay::pktinfo;
 use socket2::SockRef;
 use std::io::{self, IoSliceMut};
 use std::net::{Ipv6Addr, SocketAddr};
@@ -80,6 +82,13 @@ impl Datagrams for UdpSocket {
     fn try_send(&self, bytes: &[u8], to: SocketAddr) -> io::Result<usize> {
         self.try_send_to(bytes, to)
     }
+
+    fn try_send_segments(&self, bytes: &[u8], Segments { to, from, length }: Segments) -> io::Result<usize> {
+        // A kernel without this option would ignore the control message and send one long datagram.
+        getsockopt(self, UdpGsoSegment)?;
+        let segments = Some(ControlMessage::UdpGsoSegments(&length));
+        self.try_io(Interest::WRITABLE, || pktinfo::send_with(self, bytes, to, from, segments))
+    }
 }
 
 fn internet_address(address: &SockaddrStorage) -> Option<SocketAddr> {
@@ -142,6 +151,21 @@ mod tests {
             socket.try_receive_many(&mut buffers, &mut received).unwrap();
             assert_eq!(received, [1, 2].map(|length| (length, peer.local_addr().unwrap(), None)));
             assert_eq!(buffers, [b"a\0\0\0", b"bb\0\0"]);
+        }
+    }
+
+    #[tokio::test]
+    async fn segments_arrive_as_separate_datagrams() {
+        for host in ["127.0.0.1:0", "[::1]:0"] {
+            let (socket, peer) = (UdpSocket::bind(host).await.unwrap(), UdpSocket::bind(host).await.unwrap());
+            let (to, from) = (peer.local_addr().unwrap(), socket.local_addr().unwrap().ip());
+            socket.writable().await.unwrap();
+            assert_eq!(socket.try_send_segments(b"aabbcc", Segments { to, from, length: 2 }).unwrap(), 6);
+            for expected in [b"aa", b"bb", b"cc"] {
+                let mut buffer = [0; 8];
+                let length = peer.recv(&mut buffer).await.unwrap();
+                assert_eq!(&buffer[..length], expected);
+            }
         }
     }
 

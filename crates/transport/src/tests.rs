@@ -1,5 +1,6 @@
 //! Real sockets on the loopback, and an inbox that remembers.
 
+mod backlog;
 mod secure;
 mod trust;
 mod web;
@@ -299,7 +300,7 @@ async fn who_has_one_address_of_ipv6_has_no_more_connections_with_another() {
         let remote = format!("[2001:db8:0:{last}]:5060").parse().expect("an address");
         let flow = Flow { connection: number, ..bench.outbound(remote) };
         let silence = Arc::new(silence::Silence::new(PATIENCE));
-        let shared = connection::Shared { silence, names: Arc::default() };
+        let shared = connection::Shared { silence, pending: Arc::default(), names: Arc::default() };
         let (transports, inbox) = (Arc::clone(&bench.transports), Arc::clone(&inbox));
         let arguments = connection::Arguments { flow, transports, inbox, shared: shared.clone() };
         let (actor, _) = Actor::spawn(None, connection::Connection, arguments).await.expect("starts");

@@ -1,12 +1,15 @@
 //! UDP listeners: one socket per worker for each address, each read until it is empty.
 
+use super::batch::Batch;
 use super::net::{Datagrams, Net, readable};
 use super::{Error, Handling, Inbox, Transports};
+use parking_lot::Mutex;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use sip::{Flow, Transport};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 use supervise::Task;
 
@@ -23,12 +26,18 @@ const MEASURE: usize = 8;
 /// its threads, and must not wait for a full burst at each step.
 const BACKLOG: Duration = Duration::from_millis(20);
 const SHORT_BURST: usize = 16;
+/// The most messages that a loop reads before it sends the batched responses. It also sends them when its socket is
+/// empty.
+const FLUSH: usize = 128;
 
 /// The sockets of one address.
 pub(super) struct Listener {
     pub(super) local: SocketAddr,
     /// The sockets; at least one.
     sockets: Vec<Arc<dyn Datagrams>>,
+    /// The queue delay of each socket in microseconds, as its read loop last measured it.
+    delays: Vec<AtomicU64>,
+    batch: Mutex<Batch>,
 }
 
 impl Listener {
@@ -37,7 +46,8 @@ impl Listener {
         let sockets: Vec<Arc<dyn Datagrams>> =
             net.bind(address, workers.max(1)).map_err(failed)?.into_iter().map(Arc::from).collect();
         let first = sockets.first().ok_or_else(|| failed(io::ErrorKind::NotFound.into()))?;
-        Ok(Self { local: first.local().map_err(failed)?, sockets })
+        let delays = sockets.iter().map(|_| AtomicU64::new(0)).collect();
+        Ok(Self { local: first.local().map_err(failed)?, sockets, delays, batch: Mutex::default() })
     }
 
     /// Whether `local` is an address of this listener. A wildcard listener matches any address of its family and port.
@@ -46,6 +56,11 @@ impl Listener {
             || self.local.ip().is_unspecified()
                 && self.local.port() == local.port()
                 && self.local.is_ipv4() == local.is_ipv4()
+    }
+
+    /// The longest queue delay among the sockets.
+    pub(super) fn backlog(&self) -> Duration {
+        Duration::from_micros(self.delays.iter().map(|delay| delay.load(Relaxed)).max().unwrap_or(0))
     }
 
     pub(super) fn has_address(&self) -> bool {
@@ -68,6 +83,23 @@ impl Listener {
             Err(_) => false,
         }
     }
+
+    /// Adds a datagram to the batch that the read loops send. Returns `false` if it cannot be batched.
+    pub(super) fn hold(&self, bytes: &[u8], to: SocketAddr, from: IpAddr) -> bool {
+        self.batch.lock().add(bytes, to, from)
+    }
+
+    fn flush(&self) {
+        let batch = std::mem::take(&mut *self.batch.lock());
+        for (segments, bytes) in batch.groups() {
+            let length = usize::from(segments.length);
+            if bytes.len() == length || self.sockets[0].try_send_segments(bytes, segments).is_err() {
+                for datagram in bytes.chunks(length) {
+                    self.send(datagram, segments.to, segments.from);
+                }
+            }
+        }
+    }
 }
 
 /// The actor for one address. It owns the read loops and fails if one ends.
@@ -86,15 +118,12 @@ impl Actor for Udp {
         myself: ActorRef<Ended>,
         (transports, index, inbox): Self::Arguments,
     ) -> Result<Self::State, ActorProcessingErr> {
-        let listener = &transports.udp[index];
-        let helped = listener.sockets.len() > 1;
-        let read = |socket: &Arc<dyn Datagrams>| {
-            let (socket, inbox, myself, local) =
-                (Arc::clone(socket), Arc::clone(&inbox), myself.clone(), listener.local);
-            let reading = async move { read(socket.as_ref(), local, inbox.as_ref(), helped).await.to_string() };
+        let read = |nth: usize| {
+            let (transports, inbox, myself) = (Arc::clone(&transports), Arc::clone(&inbox), myself.clone());
+            let reading = async move { read(&transports.udp[index], nth, inbox.as_ref()).await.to_string() };
             Task::spawn(reading, move |why| drop(myself.cast(Ended(why))))
         };
-        Ok(listener.sockets.iter().map(read).collect())
+        Ok((0..transports.udp[index].sockets.len()).map(read).collect())
     }
 
     async fn handle(
@@ -107,9 +136,13 @@ impl Actor for Udp {
     }
 }
 
-async fn read(socket: &dyn Datagrams, local: SocketAddr, inbox: &dyn Inbox, helped: bool) -> io::Error {
+async fn read(listener: &Listener, index: usize, inbox: &dyn Inbox) -> io::Error {
+    let (socket, delay) = (listener.sockets[index].as_ref(), &listener.delays[index]);
+    let (local, helped) = (listener.local, listener.sockets.len() > 1);
     let (mut buffers, mut received) = (vec![vec![0_u8; LONGEST]], Vec::new());
     let mut waited = Duration::ZERO;
+    // The messages since the last flush whose responses may have been batched.
+    let mut unflushed = 0;
     loop {
         if let Err(error) = readable(socket).await {
             return error;
@@ -133,7 +166,17 @@ async fn read(socket: &dyn Datagrams, local: SocketAddr, inbox: &dyn Inbox, help
                 let handling = if is_shared { Handling::Queued } else { Handling::Inline };
                 inbox.receive(&buffer[..length], Flow::new(Transport::Udp, local, remote), handling, waited);
                 nth += 1;
+                unflushed += usize::from(!waited.is_zero());
             }
+        }
+        // The sockets' values share a cache line, so an unchanged one is not written.
+        let micros = u64::try_from(waited.as_micros()).unwrap_or(u64::MAX);
+        if delay.load(Relaxed) != micros {
+            delay.store(micros, Relaxed);
+        }
+        if unflushed >= FLUSH || unflushed > 0 && waited.is_zero() {
+            listener.flush();
+            unflushed = 0;
         }
         // Waiting on an empty socket yields anyway. Yielding first would cost the runtime an extra poll of all sockets.
         if !is_empty {

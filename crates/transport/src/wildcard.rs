@@ -2,7 +2,7 @@
 //! be sent from the address that received the request (RFC 3581 §4), or the peer's firewall drops it.
 
 use super::backlog;
-use super::net::Datagrams;
+use super::net::{Datagrams, Segments};
 use relay::pktinfo;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -55,5 +55,9 @@ impl Datagrams for Anywhere {
             // The source address was removed from this machine, or belonged to another node.
             Err(_) => self.try_send(bytes, to),
         }
+    }
+
+    fn try_send_segments(&self, bytes: &[u8], segments: Segments) -> io::Result<usize> {
+        self.0.try_send_segments(bytes, segments)
     }
 }
