@@ -20,6 +20,7 @@ use smallvec::SmallVec;
 use sound::Sound;
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 /// An arbitrary port for DNS lookups of media hosts. With a port, only address records are queried: see
 /// [`Media::locate`].
@@ -35,6 +36,8 @@ pub(crate) struct Media {
     pub(crate) clear_keys: bool,
     pub(crate) clips: Arc<Clips>,
     pub(crate) recordings: Arc<tokio::sync::SetOnce<Arc<recordings::Store>>>,
+    /// The second in which a failed allocation was last logged. Under a flood every call fails the same way.
+    refusal_logged: Arc<AtomicU64>,
 }
 
 /// The engine's clip of each sound that has been played, so that all calls share its encoded frames.
@@ -56,6 +59,12 @@ impl Clips {
 }
 
 impl Media {
+    /// Creates the interface. The store for recordings is set later, once it is open.
+    pub(crate) fn new(relay: relay::Handle, resolver: Resolver, guard: Arc<Guard>, clear_keys: bool) -> Self {
+        let (clips, recordings, refusal_logged) = Default::default();
+        Self { relay, resolver, guard, clear_keys, clips, recordings, refusal_logged }
+    }
+
     /// Allocates the `wanted` relay ports for a call, in its existing relay session or in a new one. `tap` supplies the
     /// packet capture for a new session. Returns `None` if the allocation fails.
     pub(crate) fn anchor(
@@ -79,7 +88,10 @@ impl Media {
         match given {
             Ok(local) => Some(local),
             Err(error) => {
-                tracing::warn!(%error, "media: failed to allocate ports for a call");
+                let second = supervise::now().wall.0 / 1_000;
+                if self.refusal_logged.swap(second, Relaxed) != second {
+                    tracing::warn!(%error, "media: failed to allocate ports for a call");
+                }
                 metrics::counter!("tandem_relay_refused_total").increment(1);
                 None
             }

@@ -400,8 +400,7 @@ fn assemble(
     let credit = Arc::new(Credit::new(tables.clone(), Arc::clone(&cluster)));
     let collectors = (options.hep.clone().map(hep::Queue::new), options.otlp.clone().map(otlp::Queue::new));
     let traces = Arc::new(Traces::new(options.ladder, collectors.0, collectors.1));
-    let (clear_keys, clips, recordings) = (options.clear_keys, Arc::default(), Arc::default());
-    let media = Media { relay: relay.clone(), resolver: resolver.clone(), guard, clear_keys, clips, recordings };
+    let media = Media::new(relay.clone(), resolver.clone(), guard, options.clear_keys);
     let effects = CallEffects {
         lookups: crate::lookups::Lookups::new(tables.clone(), Arc::clone(&clients), resolver.clone()),
         callbacks: crate::cluster::callbacks::SharedCallbacks::default(),
