@@ -1,6 +1,7 @@
 //! Overload control: decides from measured queue delay which new requests to reject.
 //!
-//! Nothing is rejected until the delay has stayed high for a second. From then on:
+//! Nothing is rejected until the delay has stayed high for a second. In that second, the UDP requests of the heaviest
+//! source are dropped once the socket's buffer is nearly full, before the kernel would drop everyone's. From then on:
 //!
 //! - A source that offers clearly less than its max-min fair share is never rejected.
 //! - The source with the most admissions is rejected whenever its request has waited for [`TARGET`]. The others are
@@ -20,6 +21,9 @@ pub const TARGET: Duration = Duration::from_millis(40);
 /// The queue delay that starts overload control if it lasts for [`ONSET_TIME`]. Peers retransmit after 500 ms (T1).
 const ONSET_DELAY: Duration = Duration::from_millis(200);
 const ONSET_TIME: Duration = Duration::from_secs(1);
+/// The queue delay from which a request is deferred before overload control has started. It is also what a UDP buffer
+/// that is three quarters full counts as.
+const DEFER_DELAY: Duration = Duration::from_millis(300);
 /// The longest gap between two delayed requests that still counts as one continuous period of delay.
 const ONSET_GAP: Duration = Duration::from_millis(400);
 /// Overload control ends after this long without a rejection.
@@ -62,6 +66,8 @@ pub struct Request {
     pub delay: Duration,
     /// Whether the request will only get a digest challenge.
     pub needs_challenge: bool,
+    /// Whether the sender retransmits the request if it gets no response, as over UDP (RFC 3261 §17.1).
+    pub is_retransmitted: bool,
 }
 
 /// The decision on a [`Request`].
@@ -69,6 +75,9 @@ pub struct Request {
 pub enum Decision {
     /// Process the request.
     Admit,
+    /// Drop the request, and decide again when it is retransmitted. By then it is known whether the backlog was a stall
+    /// or an overload.
+    Defer,
     /// Respond 503.
     Reject {
         /// The percentage of the source's requests that are being rejected, from 1 to 100.
@@ -161,7 +170,7 @@ impl Controller {
     /// Decides on a request. In-dialog requests and emergency calls must not be passed here.
     pub fn decide(&mut self, now: Instant, request: Request) -> Decision {
         self.advance(now);
-        self.observe(now, request.delay);
+        self.observe(now, &request);
         if !self.is_engaged() {
             return Decision::Admit;
         }
@@ -172,7 +181,13 @@ impl Controller {
         let delay = request.delay + if request.needs_challenge { UNCHALLENGED } else { Duration::ZERO };
         let is_late = delay.mul_f64(weight.powi(3)) >= TARGET;
         let is_protected = rates.offered() < PROTECTED * self.fair_share || is_call && self.calls.admitted < FLOOR;
-        let is_admitted = !is_overloaded || !is_late || is_protected;
+        let is_excess = is_late && !is_protected;
+        let may_defer = request.is_retransmitted && request.delay >= DEFER_DELAY && rates.admitted >= FLOOR * cost;
+        if is_excess && !is_overloaded && may_defer {
+            rates.count(false, cost);
+            return Decision::Defer;
+        }
+        let is_admitted = !is_overloaded || !is_excess;
         rates.count(is_admitted, cost);
         if is_call {
             self.calls.count(is_admitted, cost);
@@ -218,10 +233,12 @@ impl Controller {
 
     /// Records a request's queue delay, to detect a queue that does not drain. Short delays are ignored, because they
     /// may come from another socket.
-    fn observe(&mut self, now: Instant, delay: Duration) {
-        if delay < ONSET_DELAY {
+    fn observe(&mut self, now: Instant, request: &Request) {
+        if request.delay < ONSET_DELAY {
             return;
         }
+        // Deferring makes a longer delay fall to this value, even if the overload continues.
+        let delay = if request.is_retransmitted { request.delay.min(DEFER_DELAY) } else { request.delay };
         let first = State::Late { since: now, last: now, delay };
         self.state = match self.state {
             State::Normal => first,

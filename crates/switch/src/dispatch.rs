@@ -5,7 +5,7 @@
 
 mod shedding;
 
-use crate::calls::directory::Entry;
+use crate::calls::directory::{Entry, InviteKey};
 use crate::calls::message::CallMessage;
 use crate::calls::place::Place;
 use crate::calls::{Calls, NoCall, between};
@@ -25,7 +25,7 @@ use placement::NodeId;
 use sip::peek::Peek;
 use sip::{Builder, Flow, Message, Method, Name};
 use std::borrow::Cow;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -146,7 +146,7 @@ impl Dispatcher {
             Method::Ack => counters::reject("stray_ack"),
             Method::Register | Method::Subscribe => {
                 let peek = &peek.whole();
-                if self.admit(flow) && !self.shed(directory.key(peek), peek, bytes, arrival) {
+                if self.admit_new(directory.key(peek), peek, bytes, arrival) {
                     self.admitted(method, bytes, flow);
                 }
             }
@@ -204,16 +204,19 @@ impl Dispatcher {
             Entry::Call(id, call) => return self.hand(id, &call, bytes, arrival),
             Entry::Vacant(place) => place,
         };
-        if self.elsewhere.follow(&self.calls.cluster, key, bytes, flow) || !self.admit(flow) {
+        if self.elsewhere.follow(&self.calls.cluster, key, bytes, flow) {
             return;
         }
         // An INVITE with Replaces goes only to the call whose party it replaces (RFC 3891 §3).
         let replaced = peek.replaced_tag();
         if !replaced.is_empty() {
             drop(place);
-            return self.in_dialog(Method::Invite, replaced, bytes, arrival, &[]);
+            if self.admit(flow) {
+                self.in_dialog(Method::Invite, replaced, bytes, arrival, &[]);
+            }
+            return;
         }
-        if self.shed(key, peek, bytes, arrival) {
+        if !self.admit_new(key, peek, bytes, arrival) {
             return;
         }
         // A standby that does not hold the floating address cannot send from it, so it could reach no carrier.
@@ -315,11 +318,30 @@ impl Dispatcher {
 
     /// Returns whether a request from this flow's source address passes the bans and the per-source rate limit.
     fn admit(&self, flow: Flow) -> bool {
-        let source = flow.remote.ip();
+        self.admit_from(flow.remote.ip(), self.is_trunk(flow))
+    }
+
+    /// Like [`Self::admit`], with overload control, for a request that starts new work.
+    fn admit_new(&self, key: InviteKey, peek: &Peek<'_>, bytes: &[u8], arrival: Arrival) -> bool {
+        let source = arrival.flow.remote.ip();
+        // A trunk's rejected requests do not count towards its rate limit. That limit drops without a response, so
+        // retransmissions would multiply the flood, and it would also drop the trunk's emergency calls.
+        if self.is_trunk(arrival.flow) {
+            !self.shed(key, peek, bytes, arrival) && self.admit_from(source, true)
+        } else {
+            self.admit_from(source, false) && !self.shed(key, peek, bytes, arrival)
+        }
+    }
+
+    /// Whether the flow has a trunk's source address or certificate.
+    fn is_trunk(&self, flow: Flow) -> bool {
         let view = self.calls.contexts.tables.load();
         let names = self.calls.effects.outlet.transports.names(&flow);
         let is_named = || names.as_ref().is_some_and(|names| ::call::is_partner(&view, names));
-        let known = !view.trunks_from(source).is_empty() || is_named();
+        !view.trunks_from(flow.remote.ip()).is_empty() || is_named()
+    }
+
+    fn admit_from(&self, source: IpAddr, known: bool) -> bool {
         if !known && self.calls.contexts.auth.is_blocked(supervise::now().mono, source) {
             counters::reject("banned");
             return false;

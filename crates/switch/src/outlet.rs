@@ -64,6 +64,14 @@ impl Outlet {
         self.transports.send(bytes, to, sender)
     }
 
+    /// Sends the response to a request that this node is reading from a backlog; see [`Transports::send_batched`].
+    pub(crate) fn send_batched(&self, response: Bytes, (method, status): (Method, u16), to: &Flow) {
+        self.messages.count(Way::Out, method, Some(status));
+        if self.guard.permits_sip(to, true, || self.tables.view()) {
+            self.transports.send_batched(response, to);
+        }
+    }
+
     /// Sends a response along the path of its request (RFC 3261 §18.2.2, RFC 3581 §4).
     pub(crate) fn send_back(&self, bytes: Bytes, request: &Message, flow: &Flow) {
         // Take the method from the request rather than searching the response.

@@ -65,7 +65,7 @@ impl Overload {
         let decision = controller.decide(now, request);
         self.is_engaged.store(controller.is_engaged(), Relaxed);
         drop(controller);
-        if decision != Decision::Admit {
+        if matches!(decision, Decision::Reject { .. }) {
             let rejected = self.rejected.get_or_init(|| (0..REJECTED).map(|_| AtomicU64::new(0)).collect());
             rejected[slot].store(key, Relaxed);
         }
@@ -133,7 +133,9 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_rejected_request_stays_rejected_and_an_exempt_one_never_is() {
         let (overload, late) = (Overload::default(), Duration::from_millis(300));
-        let call = |delay| Some(Request { source: Source::Unidentified, delay, needs_challenge: false });
+        let call = |delay| {
+            Some(Request { source: Source::Unidentified, delay, needs_challenge: false, is_retransmitted: false })
+        };
         for key in 1..=200 {
             tokio::time::advance(Duration::from_millis(10)).await;
             overload.decide(key, late, call);
@@ -142,5 +144,15 @@ mod tests {
         assert_eq!(overload.decide(202, late, |_| None), Decision::Admit);
         assert_eq!(overload.decide(203, Duration::ZERO, call), Decision::Admit);
         assert_ne!(overload.decide(201, Duration::ZERO, call), Decision::Admit);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_deferred_request_is_admitted_when_it_is_retransmitted() {
+        let (overload, late) = (Overload::default(), Duration::from_millis(400));
+        let call = |delay| {
+            Some(Request { source: Source::Unidentified, delay, needs_challenge: false, is_retransmitted: true })
+        };
+        let deferred = (1..100).find(|key| overload.decide(*key, late, call) == Decision::Defer).unwrap();
+        assert_eq!(overload.decide(deferred, Duration::ZERO, call), Decision::Admit);
     }
 }

@@ -20,7 +20,7 @@ struct Load(Source, u64, Range<u64>);
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Work {
-    New { load: usize },
+    New { load: usize, first_sent: u64 },
     InDialog { cost_us: u64 },
     Stall { cost_us: u64 },
 }
@@ -29,6 +29,10 @@ enum Work {
 struct Outcome {
     /// For each new request: its load, its arrival in microseconds, and whether it was admitted.
     decisions: Vec<(usize, u64, bool)>,
+    /// The longest time from a request's first transmission to its admission.
+    longest_setup: Duration,
+    /// The load of each deferred transmission.
+    deferred: Vec<usize>,
     /// For each in-dialog message: its arrival and its delay, in microseconds.
     delays: Vec<(u64, u64)>,
     controller: Controller,
@@ -58,12 +62,16 @@ fn trunk(name: &str) -> Source {
     Source::Trunk(name.into())
 }
 
-/// Runs `loads`, with `stalls` given as start and length in milliseconds.
+/// Runs `loads` over UDP, with `stalls` given as start and length in milliseconds.
 fn run(loads: &[Load], stalls: &[(u64, u64)]) -> Outcome {
+    run_over(true, loads, stalls)
+}
+
+fn run_over(is_retransmitted: bool, loads: &[Load], stalls: &[(u64, u64)]) -> Outcome {
     let mut queue = BinaryHeap::new();
     for (load, Load(_, rate, seconds)) in loads.iter().enumerate() {
         let arrivals = (seconds.start * rate..seconds.end * rate).map(|nth| nth * SECOND / rate);
-        queue.extend(arrivals.map(|at| Reverse((at, Work::New { load }))));
+        queue.extend(arrivals.map(|at| Reverse((at, Work::New { load, first_sent: at }))));
     }
     queue.extend(stalls.iter().map(|(at, ms)| Reverse((at * 1_000, Work::Stall { cost_us: ms * 1_000 }))));
     let (mut now, mut outcome) = (0, Outcome::default());
@@ -75,12 +83,22 @@ fn run(loads: &[Load], stalls: &[(u64, u64)]) -> Outcome {
                 outcome.delays.push((at, now - at));
                 cost_us
             }
-            Work::New { load } => {
+            Work::New { load, first_sent } => {
                 let source = &loads[load].0;
                 let delay = Duration::from_micros(now - at);
-                let request = Request { source: source.clone(), delay, needs_challenge: false };
-                let is_admitted = outcome.controller.decide(Instant::from_micros(now), request) == Decision::Admit;
-                outcome.decisions.push((load, at, is_admitted));
+                let request = Request { source: source.clone(), delay, needs_challenge: false, is_retransmitted };
+                let decision = outcome.controller.decide(Instant::from_micros(now), request);
+                let is_admitted = decision == Decision::Admit;
+                if decision == Decision::Defer {
+                    // The interval starts at T1 and doubles.
+                    queue.push(Reverse((2 * at - first_sent + SECOND / 2, work)));
+                    outcome.deferred.push(load);
+                } else {
+                    outcome.decisions.push((load, at, is_admitted));
+                }
+                if is_admitted {
+                    outcome.longest_setup = outcome.longest_setup.max(Duration::from_micros(now - first_sent));
+                }
                 if !is_admitted {
                     REJECTION_US
                 } else if *source == Source::Registrations {
@@ -105,6 +123,24 @@ fn throughput_holds_at_two_five_and_ten_times_the_peak() {
         let delay = outcome.longest_delay(5..15);
         assert!(delay < T1 / 2, "in-dialog messages waited {delay:?} at {times} times the peak");
     }
+}
+
+#[test]
+fn the_start_of_a_flood_makes_no_other_call_retransmit() {
+    for times in [2, 5, 10] {
+        let outcome = run(&[Load(trunk("flood"), times * PEAK, 2..10), Load(trunk("b"), 100, 0..10)], &[]);
+        let delay = outcome.longest_delay(0..10);
+        assert!(delay < T1, "in-dialog messages waited {delay:?} at {times} times the peak");
+        assert!(outcome.rejected(0, 2..4) > 0, "deferring keeps overload control from starting");
+        assert!(!outcome.deferred.contains(&1));
+    }
+}
+
+#[test]
+fn requests_over_tcp_are_rejected_but_never_deferred() {
+    let outcome = run_over(false, &[Load(trunk("a"), 10 * PEAK, 0..15)], &[]);
+    assert_eq!(outcome.deferred, [0; 0]);
+    assert!(outcome.admitted_per_second(0, 5..15) * 100 >= 85 * PEAK);
 }
 
 #[test]
@@ -167,6 +203,7 @@ fn stalls_reject_nothing() {
         let outcome = run(&[Load(trunk("a"), rate, 0..15)], &stalls);
         assert!(outcome.longest_delay(0..15) > ONSET_DELAY);
         assert_eq!(outcome.rejected(0, 0..15), 0, "{rate} calls per second, stalls {stalls:?}");
+        assert!(outcome.longest_setup < Duration::from_secs(4), "{:?}, stalls {stalls:?}", outcome.longest_setup);
     }
 }
 
@@ -175,5 +212,5 @@ fn a_starved_node_with_few_calls_rejects_none() {
     let stalls: Vec<_> = (0..100).map(|nth| (nth * 100, 110)).collect();
     let outcome = run(&[Load(trunk("a"), 20, 0..10)], &stalls);
     assert!(outcome.longest_delay(0..10) > T1);
-    assert_eq!(outcome.rejected(0, 0..10), 0);
+    assert_eq!((outcome.rejected(0, 0..10), outcome.deferred.len()), (0, 0));
 }

@@ -26,26 +26,40 @@ const EMERGENCY_DIGITS: usize = 7;
 static CREDENTIALS: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(b"Authorization:"));
 static REJECTED_CALLS: LazyLock<Counter> = LazyLock::new(|| counters::rejections("overload"));
 static REJECTED_REGISTRATIONS: LazyLock<Counter> = LazyLock::new(|| counters::rejections("overload_registration"));
+static DEFERRED: LazyLock<Counter> = LazyLock::new(|| counters::rejections("backlog"));
 
 impl Dispatcher {
-    /// Responds 503 if overload control rejects this out-of-dialog request, and returns whether it did.
+    /// Responds 503 to this out-of-dialog request, or drops it, if overload control says so. Returns whether it did.
     pub(super) fn shed(&self, key: InviteKey, peek: &Peek<'_>, bytes: &[u8], arrival: Arrival) -> bool {
         let is_call = matches!(peek.method, Some(Method::Invite | Method::Message));
         let classify = |delay| {
             let source = if is_call { self.caller(peek, &arrival.flow)? } else { Source::Registrations };
             let needs_challenge = !matches!(source, Source::Trunk(_)) && CREDENTIALS.find(bytes).is_none();
-            Some(Request { source, delay, needs_challenge })
+            // Deferring helps only against a backlog in the socket.
+            let is_retransmitted = !arrival.flow.transport.is_reliable() && !arrival.waited.is_zero();
+            Some(Request { source, delay, needs_challenge, is_retransmitted })
         };
-        let Decision::Reject { loss_percent } = self.calls.overload.decide(key.bits(), arrival.waited, classify) else {
-            return false;
+        let loss_percent = match self.calls.overload.decide(key.bits(), arrival.waited, classify) {
+            Decision::Admit => return false,
+            Decision::Defer => {
+                DEFERRED.increment(1);
+                return true;
+            }
+            Decision::Reject { loss_percent } => loss_percent,
         };
         // Tag and Retry-After come from the key, so that retransmissions get the same response.
         let random = (key.bits() >> 32) as u32;
         let retry_after_s = if is_call { CALL_RETRY_S } else { 1 + random % REGISTRATION_RETRY_S };
-        let tag = format!("{TAG}{random:x}");
+        // Responses of equal length can be batched.
+        let tag = format!("{TAG}{random:08x}");
         let rejection = Rejection { tag: &tag, retry_after_s, loss_percent, now: supervise::now().wall };
-        if let Some((response, flow)) = peek.reject(arrival.flow, rejection) {
-            self.calls.effects.outlet.send(response, &flow);
+        if let (Some(method), Some((response, flow))) = (peek.method, peek.reject(arrival.flow, rejection)) {
+            let outlet = &self.calls.effects.outlet;
+            if arrival.waited.is_zero() {
+                outlet.send(response, &flow);
+            } else {
+                outlet.send_batched(response, (method, 503), &flow);
+            }
         }
         if is_call { &REJECTED_CALLS } else { &REJECTED_REGISTRATIONS }.increment(1);
         true
