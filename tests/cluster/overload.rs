@@ -24,6 +24,8 @@ const SETTLE: Duration = Duration::from_secs(6);
 const RECOVERY: Duration = Duration::from_secs(5);
 /// The most calls per second that a trial offers.
 const MAX_RATE: f64 = 100_000.0;
+/// How often the throughput is measured at each load.
+const ROUNDS: u32 = 5;
 
 /// A load generator in its own thread.
 struct Generator {
@@ -177,8 +179,8 @@ fn assert_unharmed(bystander: Generator) {
     let calls = bystander.stop();
     let audio = calls.audio.as_ref().expect("it has audio");
     report(&format!(
-        "other trunk: {} of {} calls failed, {} of {} RTP packets lost, longest gaps {:?}",
-        calls.failed, calls.offered, audio.packets_lost, audio.packets_sent, audio.longest_gap_ms
+        "other trunk: {} of {} calls failed {:?}, {} of {} RTP packets lost, longest gaps {:?}",
+        calls.failed, calls.offered, calls.failures, audio.packets_lost, audio.packets_sent, audio.longest_gap_ms
     ));
     assert!(calls.answered > 0 && calls.failed * 100 <= calls.offered, "{:?}", calls.failures);
     assert_eq!((calls.failed_answered, audio.packets_lost, audio.bad_samples), (0, 0, 0));
@@ -205,18 +207,34 @@ fn a_flooding_trunk_is_rejected_but_other_trunks_and_emergency_calls_are_not() {
 }
 
 #[test]
-#[ignore = "takes a minute: make figures"]
+#[ignore = "takes four minutes: make figures"]
 fn figure_throughput_at_two_five_and_ten_times_the_peak() {
     let (lab, time) = (Lab::alone(), Duration::from_secs(5));
     let trial = Trial::start(&lab, "");
     let rough = trial.rough_peak();
     let bystander = trial.bystander();
-    // Just enough load to keep the node busy, so that rejections cost next to nothing.
-    let peak = trial.steady(1.3 * rough, time, || {});
-    let percent = [2.0, 5.0, 10.0].map(|times| (100.0 * trial.steady(times * peak, time, || {}) / peak).round());
+    // A shared machine changes its speed within seconds, so the loads take turns and each gets its mean. The peak is the
+    // best of these means. The lowest load is just enough to keep the node busy.
+    let (mut peak, mut sums) = (rough, [0.0; 4]);
+    for round in 1..=ROUNDS {
+        for (sum, times) in sums.iter_mut().zip([1.3, 2.0, 5.0, 10.0]) {
+            *sum += trial.steady(times * peak, time, || {});
+        }
+        peak = sums.into_iter().fold(0.0, f64::max) / f64::from(round);
+    }
+    let [_, percent @ ..] = sums.map(|sum| (100.0 * sum / f64::from(ROUNDS) / peak).round());
     report(&format!("peak {peak:.0}/s; answered at 2, 5 and 10 times the peak: {percent:?} % of it"));
     assert_unharmed(bystander);
     assert!(percent[0] >= 95.0 && percent[1] >= 90.0 && percent[2] >= 85.0, "{percent:?}");
+}
+
+#[test]
+#[ignore = "needs a release build: make figures"]
+fn figure_a_flood_above_the_rate_limit_of_its_address_is_rejected_and_not_dropped() {
+    let lab = Lab::alone();
+    let trial = Trial::start(&lab, "");
+    trial.steady(24_000.0, Duration::from_secs(5), || {});
+    assert_eq!(trial.node.metric("tandem_sip_rejected_total", "reason=\"source_rate\""), 0.0);
 }
 
 #[test]
