@@ -12,6 +12,8 @@ struct Customer {
     name: &'static str,
     /// The documented `tolerance` for its size.
     tolerance: u32,
+    /// The number of concurrent premium calls at which a theft must be blocked.
+    stolen: u64,
     /// Calls per hour when busy, and the busy hours.
     rate: u64,
     hours: (u64, u64),
@@ -31,6 +33,7 @@ struct Customer {
 const OFFICE: Customer = Customer {
     name: "office",
     tolerance: 1,
+    stolen: 15,
     rate: 60,
     hours: (8, 18),
     off_hours: 2,
@@ -73,6 +76,8 @@ const CUSTOMERS: [Customer; 8] = [
     Customer {
         name: "reseller",
         tolerance: 5,
+        // The tolerance also multiplies what the history allows, which includes the holidays.
+        stolen: 160,
         rate: 400,
         hours: (8, 23),
         off_hours: 10,
@@ -135,9 +140,10 @@ fn month(seed: u64) -> (u64, u64) {
     }
     let counts = (world.calls, world.counted);
     for customer in &CUSTOMERS {
-        (0..30 * customer.tolerance).for_each(|_| world.call(customer.name, "8781000000000", HOUR));
+        let name = customer.name;
+        (0..customer.stolen).for_each(|_| world.call(name, "8781000000000", HOUR));
         world.step(1);
-        assert!(world.is_blocked(customer.name, "8781000000000"), "a theft from {} goes unnoticed", customer.name);
+        assert!(world.is_blocked(name, "8781000000000"), "seed {seed}: a theft from {name} goes unnoticed");
     }
     counts
 }
