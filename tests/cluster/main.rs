@@ -47,6 +47,7 @@ mod runbooks;
 mod secrets;
 mod siprec;
 mod sites;
+mod startup;
 mod strangers;
 mod streams;
 mod tables;

@@ -511,11 +511,12 @@ fn tree(
     let transports = child(parts, "transports", move |parts, up| {
         let inbox = Arc::clone(&inbox);
         async move {
-            // Let early requests wait in the sockets, because a rejected phone only retries after a minute.
+            // Leave early requests unanswered, because a rejected phone only retries after a minute.
             let until = supervise::now().mono + cluster::SETTLE;
             while parts.cluster.is_entering() && supervise::now().mono < until {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
+            parts.transports.discard_queued();
             supervised(transport::plan(&parts.transports, &inbox), up).await
         }
     });

@@ -250,6 +250,16 @@ impl Transports {
         }
     }
 
+    /// Discards the datagrams that have arrived since the sockets were bound. Call this just before reading starts. The
+    /// sender of an old INVITE may have failed over to another node (RFC 3263 §4.3), so processing it would duplicate
+    /// the call. Senders that are still waiting retransmit.
+    pub fn discard_queued(&self) {
+        let discarded: usize = self.udp.iter().map(udp::Listener::discard_queued).sum();
+        if discarded > 0 {
+            metrics::counter!("tandem_sip_rejected_total", "reason" => "stalled").increment(discarded as u64);
+        }
+    }
+
     /// The longest queue delay among the UDP sockets. A request on a connection counts as having waited at least this
     /// long, because the responses of its call may have to pass those sockets.
     fn udp_backlog(&self) -> Duration {

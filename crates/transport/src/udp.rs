@@ -29,6 +29,8 @@ const SHORT_BURST: usize = 16;
 /// The most messages that a loop reads before it sends the batched responses. It also sends them when its socket is
 /// empty.
 const FLUSH: usize = 128;
+/// The most datagrams discarded from a socket at startup. Its buffer holds fewer, but a flood keeps refilling it.
+const MAX_STALE: usize = 20_000;
 
 /// The sockets of one address.
 pub(super) struct Listener {
@@ -65,6 +67,14 @@ impl Listener {
 
     pub(super) fn has_address(&self) -> bool {
         self.sockets[0].has_address()
+    }
+
+    /// Discards the queued datagrams, and returns their number.
+    pub(super) fn discard_queued(&self) -> usize {
+        let mut buffer = vec![0; LONGEST];
+        let mut discard =
+            |socket: &dyn Datagrams| (0..MAX_STALE).take_while(|_| socket.try_receive_at(&mut buffer).is_ok()).count();
+        self.sockets.iter().map(|socket| discard(socket.as_ref())).sum()
     }
 
     /// Sends a datagram from the local address `from`. If the buffer is full it is dropped, and the transaction
