@@ -3,6 +3,7 @@
 //! The node gets one core and the load generators another, so the peak is that of one core. Each trial measures it
 //! first, which makes the offered load an overload on any machine and with any build.
 
+mod ports;
 mod storm;
 
 use std::net::SocketAddr;
@@ -69,8 +70,8 @@ struct Trial<'lab> {
 }
 
 impl<'lab> Trial<'lab> {
-    fn start(lab: &'lab Lab, more: &str) -> Self {
-        let tables = Tables::default()
+    fn tables(lab: &Lab) -> Tables {
+        Tables::default()
             .account("acme", "retail")
             .ingress("pbx", lab.host(CALLER), "")
             .ingress("other", lab.host(OTHER), "")
@@ -82,7 +83,10 @@ impl<'lab> Trial<'lab> {
             // Probes must not reach a load generator, which would wait for their ACKs.
             .with("[[screen]]\nname = \"probes\"\nblock_called = [\"44207946\"]")
             .with("[[screen.emergency]]\nnumber = \"112\"\ntrunks = [\"absent\"]")
-            .with(more);
+    }
+
+    fn start(lab: &'lab Lab, more: &str) -> Self {
+        let tables = Self::tables(lab).with(more);
         // The node inherits the affinity of the thread that starts it.
         let start = || {
             let _ = load::pin_to_core(0);

@@ -63,6 +63,12 @@ impl<'lab> Node<'lab> {
         Self::start_from(lab, tables, &config(lab, 60).replacen("[media]\n", &format!("[media]\n{media}\n"), 1))
     }
 
+    /// [`Node::start`], with only `count` media ports.
+    #[track_caller]
+    pub fn start_with_ports(lab: &'lab Lab, tables: &Tables, count: u16) -> Self {
+        Self::start_from(lab, tables, &config(lab, 60).replacen("29999]", &format!("{}]", 19_999 + count), 1))
+    }
+
     /// Starts a node on whatever the lab's data directory holds, and applies no tables. CDRs of any age are kept.
     #[track_caller]
     pub fn start_on_existing_data(lab: &'lab Lab) -> Self {

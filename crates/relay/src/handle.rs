@@ -163,6 +163,14 @@ impl Handle {
         Ok(Allocation { id, local })
     }
 
+    /// Whether the peers of `ports` can get ports without those that are reserved for priority calls. Allocation itself
+    /// ignores the reserve, so ask this first for any other call.
+    #[must_use]
+    pub fn has_spare(&self, ports: &[[Port; 2]]) -> bool {
+        let pool = self.shared.pool.lock();
+        ports.iter().flatten().all(|port| pool.has_spare(&self.shared.faces, port.peer))
+    }
+
     /// Adds streams to a session, and allocates new ports for sides whose party has moved to another network or address
     /// family. Existing ports are kept if still suitable. Returns the addresses of all streams.
     ///

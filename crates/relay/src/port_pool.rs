@@ -8,6 +8,9 @@ use crate::interfaces::Faces;
 use std::collections::{HashSet, VecDeque};
 use std::net::IpAddr;
 
+/// The most pairs per address that are reserved for priority calls. A small range reserves 1% of its pairs.
+const RESERVED: usize = 20;
+
 /// A pair of ports for RTP and RTCP: an even port and the odd one after it, on one of the local media addresses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Pair {
@@ -20,6 +23,8 @@ pub(crate) struct Pair {
 /// The free RTP/RTCP port pairs, in one queue per local media address.
 pub(crate) struct PortPool {
     free: Vec<VecDeque<Pair>>,
+    /// The number of pairs per address that are reserved for priority calls.
+    reserved: usize,
 }
 
 impl PortPool {
@@ -32,7 +37,12 @@ impl PortPool {
             let start = options.start.checked_rem(row.len()).unwrap_or(0);
             row.rotate_left(start);
         }
-        Self { free }
+        Self { free, reserved: (options.pairs().count() / 100).min(RESERVED) }
+    }
+
+    /// Whether an address that `peer` can reach has a free pair besides the reserved ones.
+    pub(crate) fn has_spare(&self, faces: &Faces, peer: IpAddr) -> bool {
+        faces.suiting(peer).iter().any(|address| self.free[usize::from(*address)].len() > self.reserved)
     }
 
     /// Takes an RTP/RTCP port pair that `peer` can reach. Among the nearest addresses, it picks the one with the most

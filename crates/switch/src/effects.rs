@@ -153,6 +153,7 @@ impl CallEffects {
         (slot, trace): (&Arc<CallSlot>, &mut CallTrace),
         actor: Option<&ActorRef<Mail>>,
         now: Now,
+        call: &::call::Call,
         effect: Effect,
     ) -> Performed {
         match effect {
@@ -189,7 +190,8 @@ impl CallEffects {
             }
             Effect::Anchor { ports } => {
                 let tap = || self.traces.hep().and_then(|hep| hep.tap(id, trace.correlation()));
-                let given = me(slot, actor).and_then(|me| self.media.anchor(&me, &ports, tap));
+                let has_priority = call.is_emergency() || call.is_answered();
+                let given = me(slot, actor).and_then(|me| self.media.anchor(&me, &ports, has_priority, tap));
                 Performed::Answer(Input::Anchored(given))
             }
             Effect::UpdateMedia(steer) => self.done(|| self.media.steer(slot, &steer)),

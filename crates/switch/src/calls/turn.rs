@@ -528,6 +528,6 @@ impl Turn<'_> {
             let row = || self.here.contexts.with(|cx| self.call.offered_row(cx, now));
             self.here.effects.feed.report(|| row().map(Box::new).map(Report::Offered));
         }
-        self.here.effects.perform(self.id, (self.slot, &mut self.memory.trace), self.actor, now, effect)
+        self.here.effects.perform(self.id, (self.slot, &mut self.memory.trace), self.actor, now, self.call, effect)
     }
 }
