@@ -105,7 +105,7 @@ impl Fault {
     }
 
     /// Injects the fault, and returns what it affected.
-    fn happen(self, cluster: &mut Cluster<'_>) -> Met {
+    fn happen(self, cluster: &mut Cluster<'_>, partners: &Partners) -> Met {
         let leader = cluster.leader().expect("somebody leads");
         let follower = cluster.other_than(&leader).name().to_owned();
         match self {
@@ -141,7 +141,7 @@ impl Fault {
                 first.and(kill(cluster, second))
             }
             Self::KillBoth => kill_both(cluster, &leader),
-            Self::Storm => Met { carried: storm(cluster), ..Met::default() },
+            Self::Storm => Met { carried: storm(cluster, partners), ..Met::default() },
         }
     }
 }
@@ -240,13 +240,17 @@ fn wait_protected(cluster: &Cluster<'_>, carried: u64) {
 }
 
 /// Kills and starts each node in turn; how many calls they carried.
-fn storm(cluster: &mut Cluster<'_>) -> u64 {
+fn storm(cluster: &mut Cluster<'_>, partners: &Partners) -> u64 {
     let names = names(cluster);
     let mut carried = 0;
-    for name in names {
-        carried += kill(cluster, name.clone()).carried;
+    for (index, name) in names.iter().enumerate() {
+        carried += calls(cluster, name);
+        // A call is lost if its node dies between the 100 Trying and the first checkpoint, which is a documented
+        // limitation. Calls go to the nodes in turn, so this node has no such call when the next one gets its own.
+        partners.wait_for_call_to((index + 1) % names.len(), names.len());
+        cluster.kill(name);
         sleep_until(Instant::now() + STORM.0);
-        cluster.restart(&name);
+        cluster.restart(name);
         sleep_until(Instant::now() + STORM.1);
     }
     carried
@@ -312,7 +316,14 @@ fn end_each(cluster: &mut Cluster<'_>) -> u64 {
 fn bring_back(cluster: &mut Cluster<'_>, names: &[String]) {
     let commands = Page::read("operate/lose-a-site.md").blocks("").concat();
     for name in names {
-        commands.lines().for_each(|command| drop(cluster.type_at(name, command.trim(), &[])));
+        for command in commands.lines().map(str::trim) {
+            cluster.type_at(name, command, &[]);
+            if command.starts_with("systemctl start") {
+                // A node can be ready a moment before it has links to the others.
+                let knows_leader = || cluster.member(name).status().is_some_and(|status| status["leader"].is_string());
+                wait_until("the node to know the leader", PROTECT_LIMIT, knows_leader);
+            }
+        }
     }
     cluster.wait_formed();
 }
@@ -341,7 +352,7 @@ pub(crate) fn survive(size: Size, fault: Fault) {
     let before = kept(&cluster);
     assert!(before.iter().all(|told| told.contains("\"alice\" at ") && *told == before[0]), "{before:?}");
     let partners = Partners::call(&lab, &cluster, size, fault.entrance());
-    let met = fault.happen(&mut cluster);
+    let met = fault.happen(&mut cluster, &partners);
     sleep_until(Instant::now() + SETTLE);
     let heard = partners.end();
     bring_back(&mut cluster, &met.dead);

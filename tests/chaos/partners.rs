@@ -73,6 +73,16 @@ impl Partners {
         self.progress.snapshot()
     }
 
+    /// Returns just after a new call has been sent to the node at `index`, out of `nodes`.
+    #[track_caller]
+    pub(crate) fn wait_for_call_to(&self, index: usize, nodes: usize) {
+        let before = self.snapshot().offered;
+        wait_until("a new call to the node", Duration::from_secs(10), || {
+            let offered = self.snapshot().offered;
+            offered > before && (offered - 1) % nodes as u64 == index as u64
+        });
+    }
+
     /// Hangs up the open calls, and returns the peers' reports.
     #[track_caller]
     pub(crate) fn end(self) -> Report {
