@@ -163,12 +163,12 @@ impl Handle {
         Ok(Allocation { id, local })
     }
 
-    /// Whether the peers of `ports` can get ports without those that are reserved for priority calls. Allocation itself
+    /// Whether the new ports among `ports` are available without those reserved for emergency calls. Allocation itself
     /// ignores the reserve, so ask this first for any other call.
     #[must_use]
     pub fn has_spare(&self, ports: &[[Port; 2]]) -> bool {
         let pool = self.shared.pool.lock();
-        ports.iter().flatten().all(|port| pool.has_spare(&self.shared.faces, port.peer))
+        ports.iter().flatten().all(|port| self.shared.keeps(port) || pool.has_spare(&self.shared.faces, port.peer))
     }
 
     /// Adds streams to a session, and allocates new ports for sides whose party has moved to another network or address

@@ -8,7 +8,7 @@ use crate::interfaces::Faces;
 use std::collections::{HashSet, VecDeque};
 use std::net::IpAddr;
 
-/// The most pairs per address that are reserved for priority calls. A small range reserves 1% of its pairs.
+/// The most pairs per address that are reserved for emergency calls. A small range reserves 1% of its pairs.
 const RESERVED: usize = 20;
 
 /// A pair of ports for RTP and RTCP: an even port and the odd one after it, on one of the local media addresses.
@@ -23,7 +23,7 @@ pub(crate) struct Pair {
 /// The free RTP/RTCP port pairs, in one queue per local media address.
 pub(crate) struct PortPool {
     free: Vec<VecDeque<Pair>>,
-    /// The number of pairs per address that are reserved for priority calls.
+    /// The number of pairs per address that are reserved for emergency calls.
     reserved: usize,
 }
 
@@ -110,6 +110,15 @@ mod tests {
         pool.0.put(first);
         let next = drained(&mut pool, V4);
         assert_eq!((next.len(), next.last()), (4, Some(&first)));
+    }
+
+    #[test]
+    fn one_percent_of_the_pairs_is_reserved_but_at_most_twenty() {
+        for (last_port, spare) in [(20_007, 4), (20_399, 198), (29_999, 4_980)] {
+            let (mut pool, faces) = pool(&Options::new(vec![Ipv4Addr::LOCALHOST.into()], 20_000..=last_port));
+            let taken = std::iter::from_fn(|| pool.has_spare(&faces, V4).then(|| pool.take(&faces, V4)));
+            assert_eq!(taken.count(), spare);
+        }
     }
 
     #[test]

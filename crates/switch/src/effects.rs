@@ -190,8 +190,7 @@ impl CallEffects {
             }
             Effect::Anchor { ports } => {
                 let tap = || self.traces.hep().and_then(|hep| hep.tap(id, trace.correlation()));
-                let has_priority = call.is_emergency() || call.is_answered();
-                let given = me(slot, actor).and_then(|me| self.media.anchor(&me, &ports, has_priority, tap));
+                let given = me(slot, actor).and_then(|me| self.media.anchor(&me, &ports, call.is_emergency(), tap));
                 Performed::Answer(Input::Anchored(given))
             }
             Effect::UpdateMedia(steer) => self.done(|| self.media.steer(slot, &steer)),

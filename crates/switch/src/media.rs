@@ -66,20 +66,20 @@ impl Media {
     }
 
     /// Allocates the `wanted` relay ports for a call, in its existing relay session or in a new one. `tap` supplies the
-    /// packet capture for a new session, which gets the relay's reserved ports only if the call `has_priority`. Returns
-    /// `None` if the allocation fails.
+    /// packet capture for a new session. Only an emergency call gets the relay's reserved ports. Returns `None` if the
+    /// allocation fails.
     pub(crate) fn anchor(
         &self,
         me: &CallRef,
         wanted: &Wanted,
-        has_priority: bool,
+        is_emergency: bool,
         tap: impl FnOnce() -> Option<relay::Tap>,
     ) -> Option<relay::Ports> {
         let ports = ports(wanted);
         let holds_some = ports.iter().flatten().any(|port| port.held.is_some());
         let given = match me.slot.media().filter(|_| holds_some) {
+            _ if !is_emergency && !self.relay.has_spare(&ports) => Err(relay::Error::PortsExhausted),
             Some(session) => self.relay.reallocate(session, &ports),
-            None if !has_priority && !self.relay.has_spare(&ports) => Err(relay::Error::PortsExhausted),
             None => {
                 let allocated = self.relay.allocate_for(&ports, events(me.clone()), tap());
                 allocated.map(|allocation| {
