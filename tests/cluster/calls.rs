@@ -64,6 +64,43 @@ fn calls_are_not_affected_by_the_death_of_the_leader() {
     assert_eq!(pbx.ask(&standing, "BYE", &node).map(|(code, _)| code), Some(200));
 }
 
+/// An idle call drops its serialised checkpoint, and has to make another for a new standby.
+#[test]
+fn a_call_whose_standby_changed_is_billed_for_its_duration_after_a_takeover() {
+    const CALLS: usize = 6;
+    const IDLE: Duration = Duration::from_secs(8);
+    let lab = Lab::shared();
+    let (mut cluster, pbx, _carrier) = wide(&lab);
+    let (sip, began) = (cluster.member("fra-1").sip(), Instant::now());
+    let calls = pbx.settle((0..CALLS).map(|_| pbx.call(&sip, "4420123456")).collect(), WAIT).answered;
+    assert_eq!(calls.len(), CALLS, "{}", cluster.logs());
+    let answered = Instant::now();
+    // This talk time is what must not be counted twice.
+    std::thread::sleep(IDLE);
+
+    let kept = |cluster: &Cluster<'_>, name| cluster.member(name).metric("tandem_checkpoints_kept", "");
+    let standby = if kept(&cluster, "lon-1") > 0.0 { "lon-1" } else { "ams-1" };
+    let other = if standby == "lon-1" { "ams-1" } else { "lon-1" };
+    cluster.kill(standby);
+    wait_until("the third node is the standby of every call", BACK, || kept(&cluster, other) == CALLS as f64);
+    cluster.start(standby);
+    cluster.wait_formed();
+    cluster.kill("fra-1");
+
+    let (sip, shortest) = (cluster.member(other).sip(), answered.elapsed());
+    for call in &calls {
+        wait_until("the call is taken over", BACK, || pbx.ask(call, "INFO", &sip).is_some_and(|(code, _)| code == 200));
+        assert_eq!(pbx.ask(call, "BYE", &sip).map(|(code, _)| code), Some(200), "{}", cluster.logs());
+    }
+    let longest = began.elapsed();
+    let cdrs = || [standby, other].into_iter().flat_map(|name| cluster.member(name).cdrs()).collect::<Vec<_>>();
+    wait_until("every call has its CDR", BACK, || cdrs().len() == CALLS);
+    for cdr in cdrs() {
+        let billed = Duration::from_millis(cdr.duration_ms.expect("the call was answered"));
+        assert!((shortest..=longest).contains(&billed), "{billed:?} is not between {shortest:?} and {longest:?}");
+    }
+}
+
 /// Callers do not know which node is drained, and go on to send to it.
 #[test]
 fn new_calls_that_reach_a_drained_node_are_served() {

@@ -70,6 +70,13 @@ pub struct Now {
 }
 
 impl Now {
+    /// Both clocks as they were at the instant `earlier`.
+    #[must_use]
+    pub const fn back_to(self, earlier: Instant) -> Self {
+        let ms = self.mono.0.saturating_sub(earlier.0) / 1_000;
+        Self { mono: earlier, wall: Wall(self.wall.0.saturating_sub(ms)) }
+    }
+
     /// Both clocks advanced by `by`, for tests and simulations.
     #[must_use]
     pub fn after(self, by: Duration) -> Self {

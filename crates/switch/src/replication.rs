@@ -89,7 +89,7 @@ impl Replication {
     /// Records that a call's state changed while it has no standby, so that a standby assigned later is sent that
     /// state.
     pub(crate) fn note(&self, slot: &CallSlot, point: Point, now: Now) {
-        slot.replica(|replica| replica.write(now.mono, None, point, now.mono, |_| ()));
+        slot.replica(|replica| replica.write(None, point, now.mono, |_| ()));
     }
 
     /// Sends a call's changed state to its standby node. If `bytes` is `None`, the latest state is serialised at the
@@ -118,7 +118,7 @@ impl Replication {
             self.put(here, backup.node, id, Item { whose, what, since: now.mono, urgency });
             self.forget_at(here, id, former.filter(|former| Some(*former) != backup.second));
         };
-        let number = slot.replica(|replica| replica.write(now.mono, to, point, until, put));
+        let number = slot.replica(|replica| replica.write(to, point, until, put));
         if let Some(backup) = backup {
             // A 2xx sent to the caller cannot be undone, so this replica must have it in case both other nodes fail
             // now.
@@ -180,7 +180,7 @@ impl Replication {
                 self.put(here, node, id, Item { whose: None, what, since: now, urgency: Urgency::Awaited });
             }
         };
-        slot.replica(|replica| replica.write(entry.written, to, Point::C4, now, put));
+        slot.replica(|replica| replica.write(to, Point::C4, now, put));
     }
 
     /// Brings call replication up to date with the cluster. Runs periodically and when members, shards or liveness may
@@ -241,8 +241,8 @@ impl Replication {
                 self.put(here, node, id, Item { whose, what: Sent::Alive, since: now, urgency });
                 true
             }
-            Wants::State(number, written) => {
-                let Some((bytes, _)) = slot.checkpoint(supervise::now()) else { return true };
+            Wants::State(number) => {
+                let Some((bytes, written)) = slot.checkpoint(supervise::now()) else { return true };
                 let put = |former: Option<NodeId>| {
                     let what = Sent::State { number, written, bytes: Some(bytes) };
                     self.put(here, node, id, Item { whose: Some(call.clone()), what, since: now, urgency });
@@ -257,7 +257,7 @@ impl Replication {
     /// Sends a call's second standby any missing state.
     fn look_at_second(&self, here: &Arc<Calls>, now: Instant, id: CallId, call: &CallRef, backup: Backup) {
         let slot = &call.slot;
-        let Wants::State(number, written) = slot.replica(|replica| replica.newest()) else { return };
+        let Wants::State(number) = slot.replica(|replica| replica.newest()) else { return };
         match backup.second {
             None => {
                 let put = |former| self.forget_at(here, id, former);
@@ -268,7 +268,7 @@ impl Replication {
                 self.put(here, second, id, Item { whose, what: Sent::Alive, since: now, urgency });
             }
             Some(_) => {
-                if let Some((bytes, _)) = slot.checkpoint(supervise::now()) {
+                if let Some((bytes, written)) = slot.checkpoint(supervise::now()) {
                     let state = (number, written, Some(bytes));
                     self.write_second(here, id, (slot, Some(call)), backup, state, Urgency::Gathered);
                 }

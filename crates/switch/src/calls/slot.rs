@@ -118,8 +118,11 @@ impl TurnState {
 
     /// Takes the snapshot from which the call is restored if it panics on its next input. `written` is the time of its
     /// last checkpoint.
+    ///
+    /// The snapshot replaces that checkpoint, and restoring it adds the time since `written`. So its durations must be
+    /// measured up to `written`, not up to `now`.
     fn crash_state(&self, written: Instant, now: Now) -> CrashState {
-        let state = self.call.as_ref().and_then(|call| call.snapshot(now));
+        let state = self.call.as_ref().and_then(|call| call.snapshot(now.back_to(written)));
         state.map_or(CrashState::Nothing, |state| CrashState::Snapshot(Box::new(state), written))
     }
 }

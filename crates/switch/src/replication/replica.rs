@@ -13,9 +13,9 @@ use std::time::Duration;
 /// Tracks which nodes hold which checkpoint of one call.
 #[derive(Default)]
 pub(crate) struct Replica {
-    /// Number and time of the latest checkpoint.
+    /// The number of the latest checkpoint, and whether the call still has one.
     number: u32,
-    written: Option<Instant>,
+    has_checkpoint: bool,
     /// The standby node, once anything has been sent to it. `kept` is the checkpoint number that it has acknowledged.
     backup: Option<NodeId>,
     kept: u32,
@@ -42,8 +42,8 @@ pub(crate) struct Replica {
 pub(super) enum Wants {
     /// The standby already has the latest checkpoint, so a keepalive is enough.
     Alive,
-    /// The latest checkpoint must be resent. Holds its number and the time it was written.
-    State(u32, Instant),
+    /// The latest checkpoint must be resent. Holds its number.
+    State(u32),
     /// There is no checkpoint.
     Nothing,
 }
@@ -94,14 +94,13 @@ impl Replica {
     /// incarnation. If `point` requires it, effects are held back until `until` at the latest.
     pub(super) fn write(
         &mut self,
-        now: Instant,
         to: Option<(NodeId, u64)>,
         point: Point,
         until: Instant,
         put: impl FnOnce(Written),
     ) -> u32 {
         self.number += 1;
-        self.written = Some(now);
+        self.has_checkpoint = true;
         let number = self.number;
         let (mut former, mut is_known) = (None, false);
         if let Some((backup, life)) = to {
@@ -119,7 +118,7 @@ impl Replica {
     /// standby that must delete its checkpoint. Does nothing if the call is no longer replicated, or if a newer checkpoint exists,
     /// which has already been sent.
     pub(super) fn send(&mut self, backup: NodeId, life: u64, number: u32, put: impl FnOnce(Option<NodeId>)) {
-        if self.written.is_some() && self.number == number {
+        if self.has_checkpoint && self.number == number {
             let former = self.go_to(backup, life);
             put(former);
         }
@@ -129,7 +128,7 @@ impl Replica {
     /// node that held that replica before and must delete it, if any. Does nothing if the call is no longer replicated
     /// or a newer checkpoint exists.
     pub(super) fn send_second(&mut self, to: Option<NodeId>, number: u32, put: impl FnOnce(Option<NodeId>)) {
-        if self.written.is_none() || self.number != number {
+        if !self.has_checkpoint || self.number != number {
             return;
         }
         let former = self.second.map(|(node, _)| node);
@@ -179,7 +178,7 @@ impl Replica {
     /// Stops replicating a call that has ended or no longer needs it. Runs `put` for each node that must delete its
     /// checkpoint.
     pub(super) fn release(&mut self, put: impl FnMut(NodeId)) {
-        (self.hold, self.written) = (None, None);
+        (self.hold, self.has_checkpoint) = (None, false);
         let second = self.second.take().map(|(node, _)| node);
         let known = [self.backup.take(), second, self.outgoing.take().filter(|node| Some(*node) != second)];
         known.into_iter().flatten().for_each(put);
@@ -216,16 +215,15 @@ impl Replica {
 
     /// What the periodic replication scan must send for this call, given that `backup` is the intended standby.
     pub(super) fn wants(&self, backup: NodeId) -> Wants {
-        match self.written {
-            None => Wants::Nothing,
-            Some(_) if self.backup == Some(backup) && self.kept == self.number => Wants::Alive,
-            Some(written) => Wants::State(self.number, written),
+        match self.newest() {
+            Wants::State(_) if self.backup == Some(backup) && self.kept == self.number => Wants::Alive,
+            newest @ (Wants::Nothing | Wants::Alive | Wants::State(_)) => newest,
         }
     }
 
     /// The latest checkpoint, regardless of which nodes hold it.
     pub(super) fn newest(&self) -> Wants {
-        self.written.map_or(Wants::Nothing, |written| Wants::State(self.number, written))
+        if self.has_checkpoint { Wants::State(self.number) } else { Wants::Nothing }
     }
 
     /// Records that this node has taken the call over, from a node that was last known to serve it at `alive`.
@@ -277,15 +275,9 @@ mod tests {
     }
 
     /// Writes a checkpoint and returns the result.
-    fn written(
-        replica: &mut Replica,
-        now: Instant,
-        to: Option<(NodeId, u64)>,
-        point: Point,
-        until: Instant,
-    ) -> Written {
+    fn written(replica: &mut Replica, to: Option<(NodeId, u64)>, point: Point, until: Instant) -> Written {
         let mut written = None;
-        let number = replica.write(now, to, point, until, |what| written = Some(what));
+        let number = replica.write(to, point, until, |what| written = Some(what));
         let written = written.expect("it goes on its way");
         assert_eq!(written.number, number);
         written
@@ -293,7 +285,7 @@ mod tests {
 
     /// Sends the newest state.
     fn send(replica: &mut Replica, to: NodeId, life: u64) {
-        let Wants::State(number, _) = replica.newest() else { panic!("there is none") };
+        let Wants::State(number) = replica.newest() else { panic!("there is none") };
         let mut is_sent = false;
         replica.send(to, life, number, |_| is_sent = true);
         assert!(is_sent);
@@ -302,31 +294,31 @@ mod tests {
     #[test]
     fn only_the_awaited_state_or_time_lets_effects_go() {
         let mut replica = Replica::default();
-        assert_eq!(written(&mut replica, ms(0), Some((2, 1)), Point::C1, ms(20)).number, 1);
+        assert_eq!(written(&mut replica, Some((2, 1)), Point::C1, ms(20)).number, 1);
         assert_eq!(replica.held_until(), None, "nobody waits for a ringing to be kept");
-        assert_eq!(written(&mut replica, ms(1), Some((2, 1)), Point::C2, ms(21)).number, 2);
+        assert_eq!(written(&mut replica, Some((2, 1)), Point::C2, ms(21)).number, 2);
         assert!(!replica.confirm(2, 1) && !replica.confirm(3, 2), "an older state, and another node");
         assert_eq!(replica.held_until(), Some(ms(21)));
         assert!(replica.confirm(2, 2) && replica.held_until().is_none() && replica.wants(2) == Wants::Alive);
-        written(&mut replica, ms(2), Some((2, 1)), Point::C0, ms(22));
+        written(&mut replica, Some((2, 1)), Point::C0, ms(22));
         assert!(!replica.lose_patience(ms(21)) && replica.lose_patience(ms(22)) && !replica.lose_patience(ms(23)));
-        assert_eq!(replica.wants(2), Wants::State(3, ms(2)));
+        assert_eq!(replica.wants(2), Wants::State(3));
         assert!(!replica.confirm(2, 3) && replica.wants(2) == Wants::Alive, "it came late");
     }
 
     #[test]
     fn a_state_that_is_sent_to_another_backup_is_in_a_hurry_as_long_as_a_message_waits_for_it() {
         let mut replica = Replica::default();
-        written(&mut replica, ms(0), Some((2, 1)), Point::C1, ms(20));
+        written(&mut replica, Some((2, 1)), Point::C1, ms(20));
         send(&mut replica, 3, 1);
         assert_eq!(replica.urgency(), Urgency::Gathered, "nobody waits for a ringing to be kept");
-        written(&mut replica, ms(1), Some((3, 1)), Point::C2, ms(21));
+        written(&mut replica, Some((3, 1)), Point::C2, ms(21));
         send(&mut replica, 2, 1);
         assert!(!replica.confirm(3, 2), "the former backup");
         assert_eq!(replica.urgency(), Urgency::Awaited);
         assert!(replica.confirm(2, 2));
         assert_eq!(replica.urgency(), Urgency::Gathered);
-        written(&mut replica, ms(2), Some((2, 1)), Point::C0, ms(22));
+        written(&mut replica, Some((2, 1)), Point::C0, ms(22));
         send(&mut replica, 3, 1);
         assert_eq!((replica.urgency(), replica.lose_patience(ms(22))), (Urgency::Awaited, true));
         assert_eq!(replica.urgency(), Urgency::Gathered, "it has gone without");
@@ -335,7 +327,7 @@ mod tests {
     #[test]
     fn a_backup_has_the_state_before_once_it_has_said_so_and_until_it_has_lost_it() {
         let mut replica = Replica::default();
-        let has_before = |replica: &mut Replica, to| written(replica, ms(0), Some((to, 1)), Point::C4, ms(0)).is_known;
+        let has_before = |replica: &mut Replica, to| written(replica, Some((to, 1)), Point::C4, ms(0)).is_known;
         assert!(!has_before(&mut replica, 2), "there is none before the first");
         assert!(!has_before(&mut replica, 2));
         replica.confirm(2, 2);
@@ -350,17 +342,14 @@ mod tests {
     #[test]
     fn without_a_backup_nothing_waits_and_the_next_one_gets_the_state() {
         let mut replica = Replica::default();
-        written(&mut replica, ms(0), None, Point::C2, ms(20));
+        written(&mut replica, None, Point::C2, ms(20));
         assert!(replica.held_until().is_none() && replica.life().is_none());
-        assert_eq!(replica.wants(2), Wants::State(1, ms(0)));
+        assert_eq!(replica.wants(2), Wants::State(1));
         send(&mut replica, 2, 7);
         replica.confirm(2, 1);
-        assert_eq!(
-            (replica.wants(2), replica.wants(3), replica.life()),
-            (Wants::Alive, Wants::State(1, ms(0)), Some(7))
-        );
+        assert_eq!((replica.wants(2), replica.wants(3), replica.life()), (Wants::Alive, Wants::State(1), Some(7)));
         send(&mut replica, 3, 7);
-        assert_eq!(replica.wants(3), Wants::State(1, ms(0)), "the new backup has not said so yet");
+        assert_eq!(replica.wants(3), Wants::State(1), "the new backup has not said so yet");
         assert_eq!(released(&mut replica), [3, 2]);
         assert_eq!(
             (replica.wants(2), replica.backup, replica.life()),
@@ -372,12 +361,12 @@ mod tests {
     #[test]
     fn a_call_of_a_former_life_belongs_to_the_new_one_only_when_it_resumes() {
         let mut replica = Replica::default();
-        written(&mut replica, ms(0), Some((2, 1)), Point::C0, ms(20));
-        written(&mut replica, ms(1), Some((2, 2)), Point::C2, ms(20));
+        written(&mut replica, Some((2, 1)), Point::C0, ms(20));
+        written(&mut replica, Some((2, 2)), Point::C2, ms(20));
         replica.confirm(2, 2);
         assert_eq!(replica.life(), Some(1));
         replica.resume(2);
-        assert_eq!((replica.life(), replica.wants(2)), (Some(2), Wants::State(2, ms(1))));
+        assert_eq!((replica.life(), replica.wants(2)), (Some(2), Wants::State(2)));
     }
 
     fn released(replica: &mut Replica) -> Vec<NodeId> {
@@ -395,9 +384,9 @@ mod tests {
     #[test]
     fn previous_standby_keeps_its_checkpoint_until_the_new_one_has_acknowledged() {
         let mut replica = Replica::default();
-        written(&mut replica, ms(0), Some((2, 1)), Point::C0, ms(20));
+        written(&mut replica, Some((2, 1)), Point::C0, ms(20));
         replica.confirm(2, 1);
-        assert_eq!(written(&mut replica, ms(1), Some((3, 1)), Point::C1, ms(20)).former, None);
+        assert_eq!(written(&mut replica, Some((3, 1)), Point::C1, ms(20)).former, None);
         replica.confirm(2, 1);
         assert_eq!(dismissed(&mut replica), None, "node 2 has the only replica");
         replica.confirm(3, 2);
@@ -408,9 +397,9 @@ mod tests {
     #[test]
     fn standby_that_is_replaced_before_it_acknowledged_is_asked_to_delete_at_once() {
         let mut replica = Replica::default();
-        written(&mut replica, ms(0), Some((2, 1)), Point::C0, ms(20));
+        written(&mut replica, Some((2, 1)), Point::C0, ms(20));
         replica.confirm(2, 1);
-        let mut former = |to| written(&mut replica, ms(1), to, Point::C1, ms(20)).former;
+        let mut former = |to| written(&mut replica, to, Point::C1, ms(20)).former;
         assert_eq!([former(Some((3, 1))), former(None), former(Some((4, 1)))], [None, None, Some(3)]);
         let mut former = None;
         replica.send(2, 1, 4, |node| former = node);
@@ -422,13 +411,13 @@ mod tests {
     #[test]
     fn what_a_look_has_found_does_not_leave_behind_a_newer_state_or_the_end() {
         let mut replica = Replica::default();
-        written(&mut replica, ms(0), Some((2, 1)), Point::C0, ms(20));
-        let Wants::State(found, _) = replica.wants(3) else { panic!("3 lacks it") };
-        written(&mut replica, ms(1), Some((2, 1)), Point::C2, ms(20));
+        written(&mut replica, Some((2, 1)), Point::C0, ms(20));
+        let Wants::State(found) = replica.wants(3) else { panic!("3 lacks it") };
+        written(&mut replica, Some((2, 1)), Point::C2, ms(20));
         replica.send(3, 1, found, |_| panic!("an older state"));
         replica.send_second(Some(3), found, |_| panic!("an older state"));
         assert_eq!(replica.backup, Some(2));
-        let Wants::State(found, _) = replica.wants(3) else { panic!("3 lacks it") };
+        let Wants::State(found) = replica.wants(3) else { panic!("3 lacks it") };
         assert_eq!(released(&mut replica), [2]);
         replica.send(3, 1, found, |_| panic!("it is over"));
         replica.send_second(Some(3), found, |_| panic!("it is over"));
@@ -438,7 +427,7 @@ mod tests {
     #[test]
     fn whoever_keeps_it_a_second_time_is_told_when_it_does_no_more() {
         let mut replica = Replica::default();
-        written(&mut replica, ms(0), Some((2, 1)), Point::C1, ms(20));
+        written(&mut replica, Some((2, 1)), Point::C1, ms(20));
         let mut second = |to| {
             let mut former = None;
             replica.send_second(to, 1, |told| former = told);

@@ -358,16 +358,20 @@ async fn lose(here: &Calls, stream: &Stream, batch: Vec<(CallId, Item)>) {
 /// Converts an update to its wire form. Returns `None` if the call no longer has a checkpoint, in which case another
 /// update follows.
 fn told(item: &Item, now: Instant) -> Option<What> {
-    let newest = || item.whose.as_ref()?.slot.checkpoint(supervise::now()).map(|(bytes, _)| bytes);
-    let state = |bytes: &Option<Bytes>| bytes.clone().or_else(newest).filter(|bytes| !bytes.is_empty());
+    let newest = || item.whose.as_ref()?.slot.checkpoint(supervise::now());
+    // The age must be that of the bytes that are sent, because the standby adds it to the talk time.
+    let state = |bytes: &Option<Bytes>, written: Instant| {
+        let (bytes, written) = bytes.clone().map(|bytes| (bytes, written)).or_else(newest)?;
+        (!bytes.is_empty()).then(|| (bytes, millis(now.since(written))))
+    };
     Some(match &item.what {
         Sent::State { number, written, bytes } => {
-            let bytes = state(bytes)?;
-            What::State { number: *number, age_ms: millis(now.since(*written)), silent_ms: 0, bytes }
+            let (bytes, age_ms) = state(bytes, *written)?;
+            What::State { number: *number, age_ms, silent_ms: 0, bytes }
         }
         Sent::Second { first, number, written, bytes } => {
-            let bytes = state(bytes)?;
-            What::Second { first: *first, number: *number, age_ms: millis(now.since(*written)), bytes }
+            let (bytes, age_ms) = state(bytes, *written)?;
+            What::Second { first: *first, number: *number, age_ms, bytes }
         }
         Sent::Acknowledged { number, .. } => What::Acknowledged { number: *number },
         Sent::Alive => What::Alive,
