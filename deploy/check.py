@@ -27,7 +27,7 @@ def wrong(text):
 
 def metrics_of_the_code():
     found = set()
-    for path in ROOT.glob("crates/*/src/**/*.rs"):
+    for path in ROOT.glob("crates/*/*/src/**/*.rs"):
         if path.name == "tests.rs" or "tests" in path.relative_to(ROOT).parts:
             continue
         found |= set(re.findall(r'"((?:tandem|process)_[a-z0-9_]+)"', path.read_text()))

@@ -37,7 +37,7 @@ from pesq import PesqError, pesq
 End = tuple[type[Peer], str]
 Call = tuple[End, End]
 
-PROMPTS = Path(__file__).resolve().parents[2] / "crates/sound/prompts"
+PROMPTS = Path(__file__).resolve().parents[2] / "crates/media/prompts/prompts"
 API = f"http://{NODE}:8060"
 # The lowest acceptable score by the percentage of lost packets. Broken audio scores below 2 even without loss.
 MINIMUM = {0: 3.0, 5: 2.0}

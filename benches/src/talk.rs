@@ -28,7 +28,8 @@ const SETTLE: Duration = Duration::from_secs(1);
 
 /// The built-in prompts, at 8 kHz.
 pub(crate) fn speech() -> Vec<i16> {
-    let prompts = ["unknown-number", "no-credit", "not-allowed", "low-balance"].into_iter().filter_map(sound::built_in);
+    let prompts =
+        ["unknown-number", "no-credit", "not-allowed", "low-balance"].into_iter().filter_map(prompts::built_in);
     let ulaw: Vec<u8> = prompts.flat_map(|prompt| prompt.ulaw().to_vec()).collect();
     let mut samples = vec![0; ulaw.len()];
     PcmuDecoder::new().decode_into(&ulaw, &mut samples).expect("one sample per byte");

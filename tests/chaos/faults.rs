@@ -5,10 +5,10 @@ use std::time::{Duration, Instant};
 
 use crate::partners::{Partners, Size};
 use crate::verdict::Verdict;
+use local_cluster::{Link, Target};
 use tests::cluster::Member;
 use tests::process::{holds_within, report, sleep_until, wait_until};
 use tests::{Agent, Cluster, Lab, Page, Tool};
-use topology::{Link, Target};
 
 /// One of them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -79,7 +79,7 @@ impl Fault {
             Self::KillHeir | Self::KillTwo => Cluster::five_nodes(lab),
             Self::KillBoth => Cluster::large_site(lab),
             Self::Upgrade => {
-                let mut cluster = Cluster::new(lab, topology::bundled::three_sites().expect("valid"));
+                let mut cluster = Cluster::new(lab, local_cluster::bundled::three_sites().expect("valid"));
                 names(&cluster).iter().for_each(|name| cluster.install(name, Some(&former())));
                 cluster.serve();
                 cluster

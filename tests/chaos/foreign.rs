@@ -53,8 +53,8 @@ impl<'lab> Sites<'lab> {
         let certificate = certificate.self_signed(&key).expect("it signs").pem();
         let files = [lab.write("sip.pem", &certificate), lab.write("sip.key", &key.serialize_pem())];
         let [cert, key] = files.map(|file| file.display().to_string());
-        let mut topology = topology::bundled::three_sites().expect("valid");
-        let with_web = |node: topology::Node| {
+        let mut topology = local_cluster::bundled::three_sites().expect("valid");
+        let with_web = |node: local_cluster::Node| {
             let web = toml::Value::from(vec![format!("{}:{WSS}", node.ip())]);
             node.with("sip", "wss", web).expect("a list of addresses")
         };

@@ -6,6 +6,7 @@ use std::io::{Read as _, Write as _};
 use std::net::TcpListener;
 use std::time::{Duration, Instant};
 
+use local_cluster::{Link, Target};
 use serde_json::Value;
 use tests::cdr::millionths;
 use tests::cluster::Member;
@@ -13,7 +14,6 @@ use tests::node::finals;
 use tests::process::{holds_within, sleep_until, wait_until};
 use tests::tables::{CALLER, GATEWAY, PORT, Tables};
 use tests::{Agent, Cdr, Cluster, Lab, Node, Tool};
-use topology::{Link, Target};
 
 use crate::calls::{wide, wide_of};
 use crate::records::{remove, running, wait_copied, written};
@@ -115,7 +115,7 @@ fn calls_that_end_as_their_node_is_cut_off_are_charged_once() {
         return;
     }
     let lab = Lab::shared();
-    let mut cluster = Cluster::new(&lab, topology::bundled::three_sites().expect("valid"));
+    let mut cluster = Cluster::new(&lab, local_cluster::bundled::three_sites().expect("valid"));
     // A row that is in a file, or about to be, is final and never re-examined.
     cluster.member(LOST).keep_records(10);
     cluster.serve();

@@ -126,9 +126,9 @@ const BACK: Duration = Duration::from_secs(15);
 #[test]
 fn drained_calls_go_back_where_they_came_from_when_their_new_node_dies() {
     let lab = Lab::shared();
-    let mut topology = topology::bundled::three_sites().expect("valid");
+    let mut topology = local_cluster::bundled::three_sites().expect("valid");
     // The third node carries none, so there is only one way to go.
-    let with_role = |node: topology::Node| {
+    let with_role = |node: local_cluster::Node| {
         let is_witness = node.name == "ams-1";
         node.with("node", "witness", is_witness.into()).expect("it is true or false")
     };

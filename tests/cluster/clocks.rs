@@ -94,7 +94,7 @@ impl World<'_> {
 #[test]
 fn a_wall_clock_that_jumps_by_an_hour_changes_nothing() {
     let lab = Lab::alone();
-    let mut cluster = Cluster::new(&lab, topology::bundled::three_sites().expect("valid"));
+    let mut cluster = Cluster::new(&lab, local_cluster::bundled::three_sites().expect("valid"));
     let clock = WallClock::of(&mut cluster, &lab, JUMPER);
     cluster.serve();
     let (pbx, phone) = (Agent::bind(&lab, PBX, 5060), Agent::bind(&lab, PHONE, 5060));

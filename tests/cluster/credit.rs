@@ -2,12 +2,12 @@
 
 use std::time::{Duration, Instant};
 
+use local_cluster::{Link, Target};
 use tests::cdr::millionths;
 use tests::cluster::{ALPHA, CARRIER_PORT, Member, row};
 use tests::node::finals;
 use tests::process::{report, sleep_until, wait_until};
 use tests::{Agent, Cluster, Lab, Tool};
-use topology::{Link, Target};
 
 /// The PBX of the prepaid account.
 const THRIFTY: u8 = 141;

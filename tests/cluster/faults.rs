@@ -2,13 +2,13 @@
 
 use std::time::{Duration, Instant};
 
+use local_cluster::{Link, Plan, Target};
 use tests::cluster::{BETA, CARRIER_PORT};
 use tests::process::{sleep_until, wait_until};
 use tests::{Agent, Cluster, Lab, Tool};
-use topology::{Link, Plan, Target};
 
 fn plan(name: &str) -> Plan {
-    topology::bundled::fault(name).expect("valid").unwrap_or_else(|| panic!("no plan {name}"))
+    local_cluster::bundled::fault(name).expect("valid").unwrap_or_else(|| panic!("no plan {name}"))
 }
 
 /// Runs a plan; afterwards the cluster stands and takes changes.

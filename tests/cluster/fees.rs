@@ -127,7 +127,7 @@ fn call_through_each_node(cluster: &Cluster<'_>, pbx: &Agent) -> Vec<String> {
 #[test]
 fn balances_equal_entries_minus_cdrs_through_node_failures_and_an_outage_at_the_end_of_a_month() {
     let lab = Lab::shared();
-    let mut cluster = Cluster::new(&lab, topology::bundled::three_sites().expect("valid"));
+    let mut cluster = Cluster::new(&lab, local_cluster::bundled::three_sites().expect("valid"));
     let [clock, ..] = NODES.map(|name| WallClock::of(&mut cluster, &lab, name));
     let ahead = EVENING - SystemTime::UNIX_EPOCH.elapsed().expect("after 1970").as_secs().cast_signed();
     clock.set(ahead);

@@ -38,7 +38,7 @@ fn three_processes_form_a_cluster() {
 #[test]
 fn a_node_that_cannot_join_yet_says_what_it_waits_for_and_joins_when_it_can() {
     let lab = Lab::shared();
-    let mut cluster = Cluster::new(&lab, topology::bundled::three_sites().expect("valid"));
+    let mut cluster = Cluster::new(&lab, local_cluster::bundled::three_sites().expect("valid"));
     let founder = cluster.member("fra-1").node().mesh.to_string();
     cluster.start("lon-1");
     wait_until("it says whom it waits for", Duration::from_secs(10), || {

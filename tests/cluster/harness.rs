@@ -101,7 +101,7 @@ async fn a_long_link_takes_its_time_both_ways_and_others_do_not() {
 #[test]
 fn a_topology_moves_to_the_lab_as_a_whole() {
     let lab = Lab::shared();
-    let topology = moved(&lab, topology::bundled::three_sites().expect("valid"));
+    let topology = moved(&lab, local_cluster::bundled::three_sites().expect("valid"));
     let block = lab.host(0).to_string();
     let prefix = block.trim_end_matches('0');
     for node in &topology.nodes {

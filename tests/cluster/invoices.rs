@@ -50,7 +50,7 @@ fn customer_token(member: &Member, account: &str) -> String {
 #[test]
 fn a_month_is_invoiced_once_on_any_node_then_rerated_and_restored() {
     let (lab, page) = (Lab::shared(), Page::read("operate/invoices.md"));
-    let mut cluster = Cluster::new(&lab, topology::bundled::three_sites().expect("valid"));
+    let mut cluster = Cluster::new(&lab, local_cluster::bundled::three_sites().expect("valid"));
     let [clock, ..] = NODES.map(|name| WallClock::of(&mut cluster, &lab, name));
     let ahead = EVENING - SystemTime::UNIX_EPOCH.elapsed().expect("after 1970").as_secs().cast_signed();
     clock.set(ahead);

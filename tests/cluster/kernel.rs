@@ -5,11 +5,11 @@
 use std::time::{Duration, Instant};
 
 use crate::media_services::{WAIT, hear_each_other, number_of, party, tables};
+use local_cluster::{Link, Target};
 use tests::audio::G711::Pcma;
 use tests::need::{self, Tool};
 use tests::process::{report, wait_until};
 use tests::{Cluster, Handset, Lab};
-use topology::{Link, Target};
 
 const OWNER: &str = "lon-1";
 const OTHERS: [&str; 2] = ["fra-1", "ams-1"];
@@ -23,7 +23,7 @@ fn with_call(test: impl FnOnce(&mut Cluster<'_>, [&Handset; 2])) {
         return;
     }
     let lab = Lab::shared();
-    let mut cluster = Cluster::new(&lab, topology::bundled::three_sites().expect("valid"));
+    let mut cluster = Cluster::new(&lab, local_cluster::bundled::three_sites().expect("valid"));
     let node = cluster.member(OWNER).node().clone().with("media", "kernel", "required".into());
     cluster.reinstall(OWNER, node.expect("a valid key"));
     cluster.start_all();

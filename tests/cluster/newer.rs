@@ -39,7 +39,7 @@ async fn next<T>(stream: &mut Streaming<T>) -> T {
 #[tokio::test]
 async fn a_newer_peer_is_heard_as_far_as_it_is_understood() {
     let lab = Lab::shared();
-    let mut cluster = Cluster::new(&lab, topology::bundled::three_sites().expect("valid"));
+    let mut cluster = Cluster::new(&lab, local_cluster::bundled::three_sites().expect("valid"));
     cluster.restart("fra-1");
     let node = cluster.member("fra-1");
     let raw = Raw::to(node).await.expect("it listens");

@@ -67,7 +67,7 @@ fn a_node_whose_disk_is_full_has_the_others_take_its_calls_until_there_is_room()
         return;
     }
     let lab = Lab::shared();
-    let mut cluster = Cluster::new(&lab, topology::bundled::three_sites().expect("valid"));
+    let mut cluster = Cluster::new(&lab, local_cluster::bundled::three_sites().expect("valid"));
     let volume = Volume::mount(Path::new(&cluster.member(FULL.0).node().data_dir), FULL.1);
     cluster.serve();
     let (cluster, pbx, _carrier) = wide_of(&lab, cluster);
@@ -116,7 +116,7 @@ const LOST: Duration = Duration::from_secs(60);
 #[test]
 fn a_node_whose_log_nobody_reads_carries_calls_and_counts_the_lines_that_are_lost() {
     let lab = Lab::shared();
-    let mut cluster = Cluster::new(&lab, topology::bundled::three_sites().expect("valid"));
+    let mut cluster = Cluster::new(&lab, local_cluster::bundled::three_sites().expect("valid"));
     let pipe = lab.path("unread");
     let made = Command::new("mkfifo").arg(&pipe).status().expect("mkfifo starts");
     assert!(made.success(), "there is no pipe: {made}");

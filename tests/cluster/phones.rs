@@ -2,10 +2,10 @@
 
 use std::time::{Duration, Instant};
 
+use local_cluster::{Link, Target};
 use tests::cluster::{PBX, row};
 use tests::process::{holds_within, report, wait_until};
 use tests::{Agent, Cluster, Lab, Tool};
-use topology::{Link, Target};
 
 const WAIT: Duration = Duration::from_secs(4);
 /// The phone's host number, and its number of the tables.

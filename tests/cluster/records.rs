@@ -105,7 +105,7 @@ fn a_node_that_comes_back_with_an_empty_disk_has_one_final_record_of_every_answe
 /// A node loses its disk under calls, and what is done then must bring all of its records.
 fn lose_the_disk(then: impl FnOnce(&mut Cluster<'_>)) {
     let lab = Lab::shared();
-    let mut cluster = Cluster::new(&lab, topology::bundled::three_sites().expect("valid"));
+    let mut cluster = Cluster::new(&lab, local_cluster::bundled::three_sites().expect("valid"));
     cluster.member(LOST).keep_records(KEPT_S);
     cluster.serve();
     let (mut cluster, pbx, _carrier) = wide_of(&lab, cluster);

@@ -5,7 +5,7 @@ use std::net::{SocketAddr, UdpSocket};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use clock::Wall;
+use primitives::clock::Wall;
 use sip::{Builder, Message, Method, Name};
 use srtp::{Keys, Opener, Progress, Suite};
 use tests::audio::G711::{Pcma, Pcmu};

@@ -5,12 +5,12 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use local_cluster::{Link, Node, Target};
 use tests::cluster::{Member, moved, row};
 use tests::node::finals;
 use tests::process::{report, sleep_until, wait_until};
 use tests::wall_clock::{HOUR, WallClock, library};
 use tests::{Agent, Cluster, Lab, Page, Tool, page};
-use topology::{Link, Node, Target};
 
 use crate::calls::wide_of;
 use crate::runbooks::{LEFT, answered, tables, written};
@@ -66,7 +66,7 @@ fn written_down(lab: &Lab, name: &str, text: &str) -> Node {
 /// Three nodes by the files of the page, none of which runs yet.
 #[track_caller]
 fn prepared<'lab>(lab: &'lab Lab, page: &Page) -> Cluster<'lab> {
-    let mut topology = topology::bundled::three_sites().expect("valid");
+    let mut topology = local_cluster::bundled::three_sites().expect("valid");
     topology.nodes = NODES.map(|of| written_down(lab, of[0], &printed(lab, page, of))).to_vec();
     assert!(topology.nodes.iter().all(|node| node.to_toml().contains("ca.pem")), "they speak TLS to each other");
     Cluster::new(lab, topology)
@@ -229,7 +229,7 @@ fn sites_come_and_go_and_beside_a_witness_either_of_two_may_die() {
     let voter = cluster.leader().expect("one of them leads");
     let lines = sites.blocks("Two sites").concat();
     let text = printed(&lab, &installing, ANEW).replacen("[node]\n", &lines, 1);
-    let mut topology = topology::bundled::three_sites().expect("valid");
+    let mut topology = local_cluster::bundled::three_sites().expect("valid");
     let founder = Node::parse("install.md", &printed(&lab, &installing, NODES[0])).expect("valid");
     topology.nodes = vec![founder, written_down(&lab, ANEW[0], &text)];
     cluster.reinstall(goes, moved(&lab, topology).nodes.pop().expect("two"));

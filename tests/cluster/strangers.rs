@@ -3,9 +3,9 @@
 use std::net::SocketAddr;
 use std::path::Path;
 
+use local_cluster::{Node, Topology};
 use tests::cluster::Member;
 use tests::{Cluster, Lab};
-use topology::{Node, Topology};
 
 /// The host number of a node that is in no topology.
 const STRANGER: u8 = 240;
@@ -113,7 +113,7 @@ fn a_certificate_of_another_authority_and_one_for_another_name() {
         let (status, said) = tests::node::run(&[&["cluster", "certs", "--out", &out], &names[..]].concat());
         assert_eq!(status, Some(0), "{said}");
     }
-    let mut topology: Topology = topology::bundled::three_sites().expect("valid");
+    let mut topology: Topology = local_cluster::bundled::three_sites().expect("valid");
     topology.nodes = topology
         .nodes
         .into_iter()

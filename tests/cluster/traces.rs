@@ -25,7 +25,7 @@ fn named<'s>(spans: &'s [Span], name: &str) -> Vec<&'s Span> {
 fn a_call_that_is_taken_over_is_one_trace_with_one_root() {
     let lab = Lab::shared();
     let tracer = Tracer::start(lab.host(COLLECTOR));
-    let mut cluster = Cluster::new(&lab, topology::bundled::three_sites().expect("valid"));
+    let mut cluster = Cluster::new(&lab, local_cluster::bundled::three_sites().expect("valid"));
     cluster.members().iter().for_each(|member| member.configure(&tracer.section(100)));
     cluster.serve();
     let (mut cluster, pbx, _carrier) = wide_of(&lab, cluster);
@@ -75,7 +75,7 @@ fn a_call_that_is_taken_over_is_one_trace_with_one_root() {
 fn a_call_that_is_drained_away_is_told_by_both_nodes() {
     let lab = Lab::shared();
     let tracer = Tracer::start(lab.host(COLLECTOR));
-    let mut cluster = Cluster::new(&lab, topology::bundled::three_sites().expect("valid"));
+    let mut cluster = Cluster::new(&lab, local_cluster::bundled::three_sites().expect("valid"));
     cluster.members().iter().for_each(|member| member.configure(&tracer.section(100)));
     cluster.serve();
     let (cluster, pbx, _carrier) = wide_of(&lab, cluster);

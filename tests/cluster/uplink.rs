@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use local_cluster::{Link, Target};
 use tests::cluster::{ALPHA, CARRIER_PORT, Links, Member};
 use tests::process::{holds_within, report, wait_until};
 use tests::{Agent, Cluster, Lab, Tool};
-use topology::{Link, Target};
 
 use crate::calls::wide;
 use crate::faults::WIDE;

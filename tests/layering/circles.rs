@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use crate::source::{all_crates, crates, rust_files};
+use crate::source::{all_crates, rust_files, sources_of};
 use crate::syntax::{Token, is_of_word, tokens};
 
 /// Folders where modules do need each other: which these are, and why. Any other one there has to stay out of it.
@@ -20,11 +20,7 @@ const OPEN: &[(&str, &[&str], &str)] = &[
     ("http-server", &["preview", "routes"], "the preview of a document runs on the blocking pool of the routes"),
     ("tandem", &["node_command", "reload"], "a reload repeats a part of the start"),
     ("load", &["call", "callee", "caller"], "a party and its call are one machine in several files"),
-    (
-        "model",
-        &["change", "document", "export", "import", "tables"],
-        "a change is told from two tables, and made in one",
-    ),
+    ("schema", &["change", "document", "export", "tables"], "a change is told from two tables, and made in one"),
     ("relay", &["interfaces", "options"], "the options hold the networks, which are made of them"),
     ("routing", &["plan", "view"], "a plan is made on a view, which keeps what planning has found"),
     (
@@ -245,7 +241,7 @@ fn ties(needs: &Needs) -> Vec<Tie> {
 fn found() -> BTreeMap<String, Vec<Tie>> {
     let mut found = BTreeMap::new();
     for name in all_crates() {
-        for (place, needs) in needs(&modules(&crates().join(&name).join("src"))) {
+        for (place, needs) in needs(&modules(&sources_of(&name))) {
             let ties = ties(&needs);
             if !ties.is_empty() {
                 let folders: Vec<String> = std::iter::once(name.clone()).chain(place).collect();

@@ -5,41 +5,39 @@ use std::process::Command;
 
 use serde_json::Value;
 
-/// Crates without I/O, threads or a clock: what lets a call be tested in virtual time and moved to another site.
-pub(crate) const PURE: &[&str] = &[
-    "clock",
-    "codec",
-    "dtls",
-    "engine",
-    "secret",
-    "sound",
-    "splitmix",
-    "srtp",
-    "stir",
-    "placement",
-    "protection",
-    "sheets",
-    "rules",
-    "sip",
-    "model",
-    "pricing",
-    "reports",
-    "reconcile",
-    "rating",
-    "credit",
-    "ledger",
-    "billing",
-    "fraud",
-    "cdr",
-    "tokens",
-    "logins",
-    "lookup",
-    "routing",
-    "call",
-    "trunk",
-    "registrar",
-    "topology",
+use crate::source::all_crates;
+
+/// The crates of each layer, from the bottom. A crate may depend on its own layer and on lower ones.
+const LAYERS: [&str; 7] = [
+    "primitives dtls transcoder prompts srtp stir placement sheets rules sip",
+    "schema importer access protection rating ledger sell-decks invoicing fraud cdr cdr-reports lookup routing trunk \
+     registrar call",
+    "net rocksdb-sys supervise api fastpath relay recordings audio-stream raft-store mesh cdr-log cdr-store cdr-sinks \
+     events transport trace load local-cluster",
+    "switch",
+    "control",
+    "cli http-server console",
+    "tandem",
 ];
+
+/// Dependencies that the layers allow, but that would rebuild the first crate after unrelated changes.
+const UNWANTED: [(&str, &str); 7] = [
+    ("switch", "importer"),
+    ("switch", "sheets"),
+    ("cli", "switch"),
+    ("api", "raft-store"),
+    ("transport", "relay"),
+    ("relay", "sip"),
+    ("events", "sip"),
+];
+
+/// The crates that may use `rsip`.
+pub(crate) const RSIP_USERS: &[&str] = &["sip"];
+
+/// The crates without I/O, threads or a clock, which lets a call be tested in virtual time and moved to another site.
+pub(crate) fn pure_crates() -> impl Iterator<Item = &'static str> {
+    LAYERS[..2].iter().flat_map(|layer| layer.split(' '))
+}
 
 /// The crates that no pure crate may depend on, even indirectly.
 const IMPURE: [&str; 12] = [
@@ -55,65 +53,6 @@ const IMPURE: [&str; 12] = [
     "axum",
     "ureq",
     "async-std",
-];
-
-/// The floor on which each crate stands; a crate may use its own floor and those below, never above.
-const FLOORS: &[(&str, u32)] = &[
-    ("clock", 0),
-    ("codec", 0),
-    ("dtls", 0),
-    ("engine", 0),
-    ("secret", 0),
-    ("sound", 0),
-    ("splitmix", 0),
-    ("srtp", 0),
-    ("stir", 0),
-    ("placement", 0),
-    ("rocksdb-sys", 0),
-    ("sheets", 0),
-    ("rules", 0),
-    ("sip", 0),
-    ("model", 1),
-    ("protection", 1),
-    ("pricing", 1),
-    ("reports", 1),
-    ("reconcile", 1),
-    ("rating", 1),
-    ("credit", 1),
-    ("ledger", 1),
-    ("billing", 1),
-    ("fraud", 1),
-    ("cdr", 1),
-    ("tokens", 1),
-    ("logins", 1),
-    ("lookup", 1),
-    ("call", 1),
-    ("trunk", 1),
-    ("registrar", 1),
-    ("routing", 1),
-    ("topology", 1),
-    ("api", 2),
-    ("certificates", 2),
-    ("fastpath", 2),
-    ("relay", 2),
-    ("tables", 2),
-    ("mesh", 2),
-    ("supervise", 2),
-    ("records", 2),
-    ("recordings", 2),
-    ("events", 2),
-    ("sinks", 2),
-    ("streaming", 2),
-    ("history", 2),
-    ("transport", 2),
-    ("trace", 2),
-    ("load", 2),
-    ("switch", 3),
-    ("control", 4),
-    ("cli", 5),
-    ("http-server", 5),
-    ("console", 5),
-    ("tandem", 6),
 ];
 
 /// Crates that only tests use.
@@ -179,20 +118,23 @@ fn closure<'g>(graph: &'g BTreeMap<String, BTreeSet<String>>, root: &'g str) -> 
     seen
 }
 
-fn floor(name: &str) -> Option<u32> {
-    FLOORS.iter().find(|(floor_name, _)| *floor_name == name).map(|(_, floor)| *floor)
+fn layer(name: &str) -> Option<usize> {
+    LAYERS.iter().position(|layer| layer.split(' ').any(|member| member == name))
 }
 
-/// The workspace's own crates in the graph.
-fn members(graph: &BTreeMap<String, BTreeSet<String>>) -> Vec<&str> {
-    let own: BTreeSet<&str> = FLOORS.iter().map(|(name, _)| *name).chain(DEV_ONLY).collect();
-    graph.keys().map(String::as_str).filter(|name| own.contains(name)).collect()
+#[test]
+fn unrelated_crates_do_not_depend_on_each_other() {
+    let graph = graph();
+    for (name, unwanted) in UNWANTED {
+        assert!(graph.contains_key(name) && graph.contains_key(unwanted), "{name} or {unwanted} is not a crate");
+        assert_eq!(closure(&graph, name).get(unwanted), None);
+    }
 }
 
 #[test]
 fn pure_crates_reach_no_io() {
     let graph = graph();
-    for pure in PURE {
+    for pure in pure_crates() {
         let reached = closure(&graph, pure);
         for impure in IMPURE {
             assert!(!reached.contains_key(impure), "{pure} is pure, yet reaches {impure}: {}", reached[impure]);
@@ -203,7 +145,7 @@ fn pure_crates_reach_no_io() {
 #[test]
 fn only_sip_names_rsip() {
     for (name, dependencies) in graph() {
-        let may = name == "sip" || name == "rsip";
+        let may = RSIP_USERS.contains(&name.as_str());
         assert!(may || !dependencies.contains("rsip"), "{name} depends on rsip; only `sip` may, behind its own types");
     }
 }
@@ -211,22 +153,20 @@ fn only_sip_names_rsip() {
 #[test]
 fn nobody_depends_upward() {
     let graph = graph();
-    for name in members(&graph) {
-        let Some(own) = floor(name) else { continue };
+    for name in graph.keys() {
+        let Some(own) = layer(name) else { continue };
         for dependency in &graph[name] {
             assert!(!DEV_ONLY.contains(&dependency.as_str()), "{name} ships {dependency}, which is for tests only");
-            let below = floor(dependency).is_none_or(|floor| floor <= own);
-            assert!(below, "{name} (floor {own}) depends on {dependency}, which stands above it");
+            let below = layer(dependency).is_none_or(|layer| layer <= own);
+            assert!(below, "{name} (layer {own}) depends on {dependency}, which stands above it");
         }
     }
 }
 
 #[test]
-fn every_crate_has_its_floor() {
-    let root = std::path::Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../crates"));
-    for entry in std::fs::read_dir(root).expect("crates/ exists") {
-        let name = entry.expect("readable").file_name().to_string_lossy().into_owned();
-        let known = floor(&name).is_some() || DEV_ONLY.contains(&name.as_str());
-        assert!(known, "crates/{name} has no floor: say in tests/layering/dependencies.rs where it stands");
+fn every_crate_has_its_layer() {
+    for name in all_crates() {
+        let known = layer(&name).is_some() || DEV_ONLY.contains(&name.as_str());
+        assert!(known, "add {name} to LAYERS in tests/layering/dependencies.rs");
     }
 }

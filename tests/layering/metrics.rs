@@ -17,7 +17,8 @@ fn counted(source: &str) -> impl Iterator<Item = &str> {
 /// The first rise of a series that was not there yet is no rise to Prometheus: a first burst would raise no alert.
 #[test]
 fn every_queue_and_every_other_label_that_is_alerted_on_is_there_from_the_start() {
-    let recorder = fs::read_to_string(crates().join("http-server/src/recorder.rs")).expect("where series are begun");
+    let recorder =
+        fs::read_to_string(crates().join("management/http-server/src/recorder.rs")).expect("where series are begun");
     let begun = recorder.split("const BEGUN_BY_LABEL").nth(1).expect("the table of those with a label");
     let mut late = BTreeSet::new();
     let mut seen = 0;
@@ -34,13 +35,16 @@ fn every_queue_and_every_other_label_that_is_alerted_on_is_there_from_the_start(
         }
     }
     assert!(seen > 20, "only {seen} were found: the test looks for the wrong words");
-    assert!(late.is_empty(), "name these in BEGUN_BY_LABEL of crates/http-server/src/recorder.rs: {late:#?}");
+    assert!(
+        late.is_empty(),
+        "name these in BEGUN_BY_LABEL of crates/management/http-server/src/recorder.rs: {late:#?}"
+    );
 }
 
 #[test]
 fn every_metric_has_its_meaning() {
     let read = |file: &str| fs::read_to_string(crates().join(file)).expect("where metrics are explained");
-    let explained = read("http-server/src/recorder.rs") + &read("control/src/sample.rs");
+    let explained = read("management/http-server/src/recorder.rs") + &read("management/control/src/sample.rs");
     let mut unexplained = BTreeSet::new();
     let mut seen = 0;
     for file in rust_files(&crates()) {
@@ -55,6 +59,6 @@ fn every_metric_has_its_meaning() {
     assert!(seen > 50, "only {seen} metrics were found: the test looks for the wrong words");
     assert!(
         unexplained.is_empty(),
-        "say in http-server/src/recorder.rs or control/src/sample.rs what these mean: {unexplained:#?}"
+        "say in management/http-server/src/recorder.rs or management/control/src/sample.rs what these mean: {unexplained:#?}"
     );
 }

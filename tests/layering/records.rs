@@ -9,20 +9,25 @@ use crate::syntax::tokens_with_texts;
 
 const PAGE: &str = "docs/reference/records.md";
 /// The files in which calls are rejected and ended, and their CDR reasons are chosen.
-const ENDINGS: [&str; 5] =
-    ["call/src", "routing/src/plan.rs", "sip/src/tls_fault.rs", "switch/src/media.rs", "trunk/src/cause.rs"];
+const ENDINGS: [&str; 5] = [
+    "signalling/call/src",
+    "signalling/routing/src/plan.rs",
+    "signalling/sip/src/tls_fault.rs",
+    "node/switch/src/media.rs",
+    "signalling/trunk/src/cause.rs",
+];
 /// All files that write reasons, including one-word reasons.
 const WRITERS: [&str; 10] = [
-    "call/src",
-    "cli/src",
-    "control/src",
-    "records/src",
-    "routing/src",
-    "sip/src",
-    "stir/src",
-    "switch/src",
-    "tandem/src",
-    "trunk/src",
+    "signalling/call/src",
+    "management/cli/src",
+    "management/control/src",
+    "cdr/cdr-log/src",
+    "signalling/routing/src",
+    "signalling/sip/src",
+    "signalling/stir/src",
+    "node/switch/src",
+    "node/tandem/src",
+    "signalling/trunk/src",
 ];
 /// In a statement with one of these, a string is a log message, a diagnostic or a SIP reason phrase rather than a CDR reason.
 const ASIDE: [&str; 7] = ["NETWORK_BLOCKED", "allow", "assert", "debug_assert", "expect", "tracing", "write_str"];
@@ -84,7 +89,7 @@ fn arms<'s>(source: &'s str, function: &str) -> Vec<(&'s str, &'s str)> {
 
 #[test]
 fn the_page_has_the_columns_in_their_order() {
-    let source = read("crates/cdr/src/column.rs");
+    let source = read("crates/cdr/cdr/src/column.rs");
     let list = source.split_once("\ncolumns! {").and_then(|(_, rest)| rest.split_once('}'));
     let columns: Vec<&str> = list.expect("the columns").0.split('"').skip(1).step_by(2).collect();
     assert_eq!(names(&read(PAGE), "## Columns"), columns);
@@ -104,7 +109,8 @@ fn the_page_has_each_reason_that_is_given_and_no_other() {
 
 #[test]
 fn the_page_has_the_causes_of_the_code() {
-    let (page, source, plans) = (read(PAGE), read("crates/trunk/src/cause.rs"), read("crates/routing/src/plan.rs"));
+    let (page, source, plans) =
+        (read(PAGE), read("crates/signalling/trunk/src/cause.rs"), read("crates/signalling/routing/src/plan.rs"));
     let mut told = BTreeMap::new();
     for row in table(&page, "## Causes") {
         told.extend(row[0].split(", ").map(|code| (code, row[1])));

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::dependencies::PURE;
+use crate::dependencies::{RSIP_USERS, pure_crates};
 use crate::syntax::tokens;
 
 /// Identifiers that a pure crate must not use, because each would bring in time, randomness or I/O.
@@ -87,7 +87,7 @@ fn is_test_file(path: &Path) -> bool {
 
 /// Every use of `words` in the `src` directory of crate `name`, one per line.
 fn breaches(name: &str, words: &[(&str, &str)]) -> Vec<String> {
-    let folder = crates().join(name).join("src");
+    let folder = sources_of(name);
     let mut found = Vec::new();
     for path in rust_files(&folder).into_iter().filter(|path| !is_test_file(path.strip_prefix(&folder).unwrap_or(path)))
     {
@@ -101,14 +101,24 @@ fn breaches(name: &str, words: &[(&str, &str)]) -> Vec<String> {
     found
 }
 
+/// The directories of all crates: `crates/SUBJECT/NAME`.
+fn crate_dirs() -> impl Iterator<Item = PathBuf> {
+    let children = |dir| std::fs::read_dir(dir).expect("a directory").map(|entry| entry.expect("readable").path());
+    children(crates()).flat_map(children)
+}
+
+/// The `src` directory of a crate.
+pub(crate) fn sources_of(name: &str) -> PathBuf {
+    crate_dirs().find(|dir| dir.ends_with(name)).unwrap_or_else(|| panic!("there is no crate {name}")).join("src")
+}
+
 pub(crate) fn all_crates() -> Vec<String> {
-    let entries = std::fs::read_dir(crates()).expect("crates/ exists");
-    entries.map(|entry| entry.expect("readable").file_name().to_string_lossy().into_owned()).collect()
+    crate_dirs().filter_map(|dir| Some(dir.file_name()?.to_str()?.to_owned())).collect()
 }
 
 #[test]
 fn pure_crates_say_nothing_impure() {
-    let found: Vec<String> = PURE.iter().flat_map(|name| breaches(name, &IMPURE_WORDS)).collect();
+    let found: Vec<String> = pure_crates().flat_map(|name| breaches(name, &IMPURE_WORDS)).collect();
     assert!(found.is_empty(), "\n{}", found.join("\n"));
 }
 
@@ -126,7 +136,7 @@ fn no_crate_has_a_queue_without_limit_or_a_global_name() {
 fn only_sip_says_rsip() {
     let found: Vec<String> = all_crates()
         .iter()
-        .filter(|name| *name != "sip")
+        .filter(|name| !RSIP_USERS.contains(&name.as_str()))
         .flat_map(|name| breaches(name, &[("rsip::", "only `sip` may, behind its own types")]))
         .collect();
     assert!(found.is_empty(), "\n{}", found.join("\n"));

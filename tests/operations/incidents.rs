@@ -82,7 +82,7 @@ struct Night<'lab> {
 
 impl<'lab> Night<'lab> {
     fn start(lab: &'lab Lab, name_server: &NameServer<'_>, findings: &'lab Findings) -> Self {
-        let mut cluster = Cluster::new(lab, topology::bundled::three_sites().expect("valid"));
+        let mut cluster = Cluster::new(lab, local_cluster::bundled::three_sites().expect("valid"));
         let tandem = name_server.tandem();
         for name in ["fra-1", "lon-1", "ams-1"] {
             cluster.install(name, Some(&tandem));

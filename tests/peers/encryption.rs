@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
-use clock::Wall;
+use primitives::clock::Wall;
 use serde_json::json;
 use srtp::{Keys, Opener, Progress, Sealer, Suite, TRAILER};
 use tests::capture::tshark;

@@ -3,12 +3,12 @@
 
 use crate::fleet::Running;
 use crate::ledger::Ledger;
-use model::{Change, Document, Row};
+use raft_store::Proposal;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
+use schema::{Change, Document, Row};
 use std::rc::Rc;
 use std::time::Duration;
-use tables::Proposal;
 
 /// Between two deeds of one operator, in ms.
 const PAUSE_MS: std::ops::Range<u64> = 100..500;
@@ -24,7 +24,7 @@ pub(crate) fn apply(node: &Running, text: String) {
     let node = node.clone();
     node.runtime().spawn(async move {
         let document = || Document::parse(&[("partners.toml".into(), text.clone())]).expect("tables");
-        while node.tables.apply(document(), tables::Apply::default()).await.is_err() {
+        while node.tables.apply(document(), raft_store::Apply::default()).await.is_err() {
             tokio::time::sleep(Duration::from_millis(500)).await;
         }
     });

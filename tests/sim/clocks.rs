@@ -1,6 +1,6 @@
 //! The simulated machines' clocks. Each has its own wall time, which may be set while it runs, and runs slightly fast.
 
-use clock::{Instant, Now, Wall};
+use primitives::clock::{Instant, Now, Wall};
 use rand::Rng;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;

@@ -4,7 +4,7 @@ use crate::chronicle;
 use crate::parties::{Kind, Party, Talking};
 use crate::wire::Datagram;
 use bytes::Bytes;
-use clock::{Instant, Now, Wall};
+use primitives::clock::{Instant, Now, Wall};
 use sip::{Builder, Message, Method};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};

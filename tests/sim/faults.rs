@@ -2,12 +2,12 @@
 
 use crate::clocks;
 use crate::parties::Kind;
+use local_cluster::{Action, Plan};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 use std::fmt;
 use std::ops::Range;
-use topology::{Action, Plan};
 
 /// Of so many drawn runs one is long: what piles up over many lives of a node is found there. All others are short, for of two hundred
 /// seconds of trouble those find more that come in many runs than those that come in a few.

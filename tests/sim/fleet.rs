@@ -7,6 +7,7 @@ use crate::clocks::{self, Clock};
 use crate::disks::Disk;
 use crate::ledger::Ledger;
 use crate::wire::{Wire, outside};
+use local_cluster::{Node, Topology};
 use mesh::times::Waits;
 use placement::ClusterChange;
 use rand::SeedableRng;
@@ -21,7 +22,6 @@ use std::time::Duration;
 use switch::Parts;
 use switch::transport;
 use switch::trunks::Standing;
-use topology::{Node, Topology};
 
 /// Media ports that receive no packets.
 const MEDIA: RangeInclusive<u16> = 20000..=20999;
@@ -66,7 +66,7 @@ pub(crate) struct Setup {
 #[derive(Clone)]
 pub(crate) struct Running {
     pub(crate) mesh: mesh::Handle,
-    pub(crate) tables: tables::Handle,
+    pub(crate) tables: raft_store::Handle,
     pub(crate) parts: Arc<Parts>,
     runtime: tokio::runtime::Handle,
 }
@@ -146,7 +146,7 @@ impl Seat {
             name: self.node.name.clone(),
             site: self.node.site.clone(),
             data_dir: self.setup.folder.join(&self.node.name),
-            keys: tables::Keyring::default(),
+            keys: raft_store::Keyring::default(),
             sip,
             media,
             clear_keys: true,

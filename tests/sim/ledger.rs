@@ -2,9 +2,9 @@
 //! change writes two rows alike; a view that shows them unlike has half a change.
 
 use placement::NodeId;
+use raft_store::Revision;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
-use tables::Revision;
 use testkit::linear::{Deed, Event, LONGEST, is_linear};
 
 /// Deeds on one row: then the next row is taken, so that a history stays short enough to be searched.
@@ -102,7 +102,7 @@ impl Ledger {
     pub(crate) fn judge(&self, kept: &[Revision]) -> Vec<String> {
         let pages = self.pages.borrow();
         // A long run has more revisions than a node keeps.
-        let is_full = kept.len() >= tables::Options::new("unused").revisions_kept;
+        let is_full = kept.len() >= raft_store::Options::new("unused").revisions_kept;
         let oldest = kept.iter().copied().min().filter(|_| is_full).unwrap_or_default();
         let lost = pages.told.range(oldest..).filter(|(revision, _)| !kept.contains(revision));
         let lost = lost.map(|(revision, what)| format!("revision {revision}, acknowledged for {what:?}, is lost"));

@@ -19,13 +19,13 @@ use crate::records;
 use crate::scenarios::Scenario;
 use crate::suite;
 use crate::wire::outside;
+use local_cluster::{Topology, bundled};
 use mesh::times::Waits;
 use placement::shard_of;
 use raft_rand::SeedableRng;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
-use topology::{Topology, bundled};
 use turmoil::Sim;
 
 /// The duration of one simulation step.

@@ -49,7 +49,7 @@ pub(crate) fn run() -> ExitCode {
     let mut trials: Vec<Trial> =
         testkit::seeds(SEEDS).map(|seed| Trial::test(format!("seed_{seed}"), move || good(seed, None))).collect();
     trials.extend(
-        topology::bundled::FAULTS
+        local_cluster::bundled::FAULTS
             .map(|(plan, _)| Trial::test(format!("plan_{}", plan.replace('-', "_")), move || good(1, Some(plan)))),
     );
     trials.extend(DISKS.map(|seed| Trial::test(format!("disks_{seed}"), move || good(seed, Some(disks::PLAN)))));

@@ -1,6 +1,6 @@
 //! The configuration of a node that carries priced calls and sends their CDRs to sinks.
 
-use sinks::SinkConfig;
+use cdr_sinks::SinkConfig;
 use tests::Lab;
 use tests::cluster::{ALPHA, CARRIER_PORT};
 

@@ -3,8 +3,8 @@
 use crate::rows::{AWKWARD, START, row};
 use crate::servers::{ClickHouse, Postgres};
 use cdr::{Cdr, Column, Dimension, Filter, MemoryStore, Order, Outcome, Period, Search, Sink, Store, TotalsQuery};
-use clock::Wall;
-use sinks::SinkConfig;
+use cdr_sinks::SinkConfig;
+use primitives::clock::Wall;
 use std::time::Duration;
 use tests::process::wait_until;
 use tests::{Lab, Tool};
@@ -132,13 +132,13 @@ fn check_database(config: &SinkConfig) {
 /// The cluster of a standalone node.
 struct Alone;
 
-impl history::Cluster for Alone {
+impl cdr_store::Cluster for Alone {
     fn me(&self) -> u64 {
         1
     }
 
-    fn members(&self) -> Vec<history::Member> {
-        vec![history::Member { id: 1, site: "fra".to_owned(), has_history: true, is_down: false }]
+    fn members(&self) -> Vec<cdr_store::Member> {
+        vec![cdr_store::Member { id: 1, site: "fra".to_owned(), has_history: true, is_down: false }]
     }
 
     fn now(&self) -> Wall {
@@ -153,9 +153,9 @@ impl history::Cluster for Alone {
 #[test]
 fn the_embedded_store_conforms() {
     let lab = Lab::shared();
-    let options = history::Options { folder: lab.path("history"), is_on: true, keep_days: None, mask_days: None };
-    let store = history::History::new(options, Box::new(Alone));
-    let files = history::CsvFiles { folder: lab.dir().to_owned(), escape: switch::cdr::csv_cell };
+    let options = cdr_store::Options { folder: lab.path("history"), is_on: true, keep_days: None, mask_days: None };
+    let store = cdr_store::History::new(options, Box::new(Alone));
+    let files = cdr_store::CsvFiles { folder: lab.dir().to_owned(), escape: cdr_log::csv_cell };
     store.start(files, || Some(Wall(START))).expect("starts");
     check(&mut store.clone(), &store);
     // RocksDB aborts if a thread uses it while the process exits. A node avoids that with `_exit`.

@@ -4,7 +4,7 @@ use crate::receiver::{REFUSED_CODEC, Receiver};
 use crate::rows::row;
 use crate::servers::{ClickHouse, Kafka, Postgres};
 use cdr::{Cdr, Column, Error, Rejected};
-use sinks::SinkConfig;
+use cdr_sinks::SinkConfig;
 use std::time::Duration;
 use tests::process::wait_until;
 use tests::{Lab, Tool};

@@ -3,7 +3,7 @@
 use crate::carrier::{PBX, section, tables};
 use crate::receiver::Receiver;
 use crate::servers::{ClickHouse, Kafka, Postgres};
-use sinks::SinkConfig;
+use cdr_sinks::SinkConfig;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 use tests::cluster::{ALPHA, CARRIER_PORT, Member};
@@ -85,7 +85,7 @@ fn figure_cpu_per_call_of_the_history() {
     let standalone = compare("one node", sides, 800.0);
     drop(nodes);
     let clusters = [0, 1].map(|side| {
-        let mut cluster = Cluster::new(&labs[side], topology::bundled::three_sites().expect("valid"));
+        let mut cluster = Cluster::new(&labs[side], local_cluster::bundled::three_sites().expect("valid"));
         cluster.members().iter().for_each(|member| configure_records(member, &setting(side)));
         cluster.serve();
         cluster.wait_revision(cluster.apply("fra-1", &tables(&labs[side])), WAIT);

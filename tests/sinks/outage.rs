@@ -184,7 +184,7 @@ fn survive(trial: Trial) {
     let (clickhouse, kafka) = trial.is_full.then(|| (ClickHouse::start(&lab), Kafka::start(&lab))).unzip();
     let mut sinks = vec![postgres.config(), receiver.config()];
     sinks.extend(clickhouse.iter().map(ClickHouse::config).chain(kafka.iter().map(Kafka::config)));
-    let mut cluster = Cluster::new(&lab, topology::bundled::three_sites().expect("valid"));
+    let mut cluster = Cluster::new(&lab, local_cluster::bundled::three_sites().expect("valid"));
     cluster.members().iter().for_each(|member| member.configure(&sinks.iter().map(section).collect::<String>()));
     let [clock, ..] = ["fra-1", CRASHED, LOST].map(|name| WallClock::of(&mut cluster, &lab, name));
     // The period ends during the outage.
@@ -246,7 +246,7 @@ fn search_sink_makes_the_nodes_search_the_database() {
     }
     let lab = Lab::shared();
     let postgres = Postgres::new(&lab);
-    let mut cluster = Cluster::new(&lab, topology::bundled::three_sites().expect("valid"));
+    let mut cluster = Cluster::new(&lab, local_cluster::bundled::three_sites().expect("valid"));
     for member in cluster.members() {
         let text = std::fs::read_to_string(member.file()).expect("written");
         let text = text.replace("[records]\n", "[records]\nsearch_sink = 'postgres'\n") + &section(&postgres.config());

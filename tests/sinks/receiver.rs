@@ -3,8 +3,8 @@
 use crate::servers::{SERVERS, config};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use cdr::{Cdr, Column};
+use cdr_sinks::{Kind, SinkConfig};
 use ring::hmac;
-use sinks::{Kind, SinkConfig};
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};

@@ -1,7 +1,7 @@
 //! PostgreSQL, the ClickHouse engine and a mock Kafka cluster as child processes.
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use sinks::{Kind, SinkConfig};
+use cdr_sinks::{Kind, SinkConfig};
 use std::fs;
 use std::net::{IpAddr, TcpStream};
 use std::os::unix::fs::{PermissionsExt as _, chown};

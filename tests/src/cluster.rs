@@ -13,11 +13,11 @@ pub use member::Member;
 
 use crate::process::{holds_within, sleep_until, wait_until};
 use crate::{Lab, node};
+use local_cluster::{Action, Link, Plan, Topology};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::{Duration, Instant};
-use topology::{Action, Link, Plan, Topology};
 
 /// How long nodes may take to find each other.
 const FORM_LIMIT: Duration = Duration::from_secs(30);
@@ -69,7 +69,7 @@ impl<'lab> Cluster<'lab> {
     /// Starts the three sites of `cluster/three-sites`; returns when they are one cluster.
     #[track_caller]
     pub fn three_sites(lab: &'lab Lab) -> Self {
-        let mut cluster = Self::new(lab, topology::bundled::three_sites().expect("valid"));
+        let mut cluster = Self::new(lab, local_cluster::bundled::three_sites().expect("valid"));
         cluster.start_all();
         cluster.wait_formed();
         cluster
@@ -78,7 +78,7 @@ impl<'lab> Cluster<'lab> {
     /// The bundled three-site cluster, with its tables active on every node.
     #[track_caller]
     pub fn serving(lab: &'lab Lab) -> Self {
-        Self::serving_on(lab, topology::bundled::three_sites().expect("valid"))
+        Self::serving_on(lab, local_cluster::bundled::three_sites().expect("valid"))
     }
 
     /// The five nodes of `cluster/five-nodes` in the same sites, of which two may die, with the tables of the three sites.
@@ -96,7 +96,7 @@ impl<'lab> Cluster<'lab> {
     /// The three sites, serving, so far from each other that a message from node to node takes `one_way`.
     #[track_caller]
     pub fn serving_apart(lab: &'lab Lab, one_way: Duration) -> Self {
-        let mut cluster = Self::new(lab, topology::bundled::three_sites().expect("valid"));
+        let mut cluster = Self::new(lab, local_cluster::bundled::three_sites().expect("valid"));
         let ends: Vec<SocketAddr> = cluster.topology.nodes.iter().map(|node| node.mesh).collect();
         for (index, one) in ends.iter().enumerate() {
             ends[..index].iter().for_each(|other| cluster.links.lengthen([*one, *other], one_way));
@@ -277,7 +277,7 @@ impl<'lab> Cluster<'lab> {
 
     /// Gives a node that does not run another file; its data stay.
     #[track_caller]
-    pub fn reinstall(&mut self, name: &str, node: topology::Node) {
+    pub fn reinstall(&mut self, name: &str, node: local_cluster::Node) {
         let place = self.topology.nodes.iter().position(|node| node.name == name).expect("it is of the topology");
         self.topology.nodes[place] = node.clone();
         self.member_mut(name).reinstall(node);
@@ -347,7 +347,7 @@ impl<'lab> Cluster<'lab> {
 
     fn perform(&mut self, action: &Action) {
         let leader = self.leader();
-        let whom = |target: &topology::Target| -> Vec<String> {
+        let whom = |target: &local_cluster::Target| -> Vec<String> {
             let nodes = target.nodes(&self.topology, leader.as_deref(), &self.affected);
             nodes.into_iter().map(|node| node.name.clone()).collect()
         };
@@ -399,7 +399,7 @@ impl<'lab> Cluster<'lab> {
 #[track_caller]
 pub fn moved(lab: &Lab, mut topology: Topology) -> Topology {
     // Each API on its node's own address, or several would meet on 127.0.0.1.
-    let own = |node: topology::Node| {
+    let own = |node: local_cluster::Node| {
         let http = SocketAddr::new(node.ip(), node.http.port());
         node.with_http(http)
     };

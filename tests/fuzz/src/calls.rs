@@ -43,7 +43,7 @@ pub fn call(data: &[u8]) -> bool {
     node.made > 0
 }
 
-fn act(agent: &mut Agent, now: clock::Now, action: u8, choice: u8) {
+fn act(agent: &mut Agent, now: primitives::clock::Now, action: u8, choice: u8) {
     let pick = |options: &[&'static str]| options[usize::from(choice) % options.len()];
     if !agent.is_talking() {
         return;

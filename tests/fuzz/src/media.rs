@@ -1,7 +1,7 @@
 //! Packets on a media port: RTP, RTCP, STUN and DTLS.
 
-use clock::Instant;
 use dtls::{Credentials, Endpoint, Identity, Terms};
+use primitives::clock::Instant;
 use relay::session::{Session, Verdict};
 use relay::{Component, Payload, PayloadKind, Side, Update};
 use std::net::SocketAddr;

@@ -1,6 +1,6 @@
 //! Messages between nodes, decoded and then applied to the state machine that receives them.
 
-use clock::{Instant, Now};
+use primitives::clock::{Instant, Now};
 use std::time::Duration;
 use trunk::quota::leader::Input;
 use trunk::quota::{Leader, Limits, Peer, Request, Term};
@@ -36,10 +36,10 @@ fn quota_requests(mut body: &[u8]) -> bool {
 /// A node's report to fraud control, which is then checked as on the leader.
 fn fraud_activity(body: &[u8]) -> bool {
     thread_local! {
-        static TABLES: model::Tables = {
+        static TABLES: schema::Tables = {
             let text = "[[account]]\nname = 'a'\ncurrency = 'EUR'\nfraud.limits = [{ group = 'all', spend = '9' }]";
-            let document = model::Document::parse(&[("t.toml".into(), text.to_owned())]).expect("it reads");
-            let mut tables = model::Tables::default();
+            let document = schema::Document::parse(&[("t.toml".into(), text.to_owned())]).expect("it reads");
+            let mut tables = schema::Tables::default();
             document.rows().for_each(|row| tables.put(row.clone()));
             tables
         };

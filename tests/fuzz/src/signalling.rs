@@ -1,7 +1,7 @@
 //! SIP framing, SIP messages and SDP.
 
 use bytes::Bytes;
-use clock::Wall;
+use primitives::clock::Wall;
 use sip::addr::NameAddr;
 use sip::dialog::Dialog;
 use sip::digest::{Challenge, Credentials};

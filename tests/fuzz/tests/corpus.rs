@@ -6,7 +6,7 @@ use std::path::Path;
 const MUTATIONS: u64 = 200;
 
 fn mutate(seed: &[u8], mut state: u64) -> Vec<u8> {
-    let mut below = |limit: usize| (splitmix::next(&mut state) % limit.max(1) as u64) as usize;
+    let mut below = |limit: usize| (primitives::splitmix::next(&mut state) % limit.max(1) as u64) as usize;
     let mut bytes = seed.to_vec();
     for _ in 0..=below(3) {
         let at = below(bytes.len());

@@ -5,9 +5,9 @@ use crate::faults::Deed;
 use crate::fleet::Seat;
 use crate::parties::Kind;
 use crate::partners::DESKS;
+use local_cluster::Action;
 use std::rc::Rc;
 use std::time::Duration;
-use topology::Action;
 
 impl Run<'_> {
     pub(super) fn act(&mut self, deed: &Deed) {
@@ -56,7 +56,7 @@ impl Run<'_> {
 
     fn act_planned(&mut self, action: &Action) {
         let leader = self.fleet.leader();
-        let meant = |target: &topology::Target, run: &Self| -> Vec<String> {
+        let meant = |target: &local_cluster::Target, run: &Self| -> Vec<String> {
             let nodes = target.nodes(&run.fleet.topology, leader.as_deref(), &run.affected);
             nodes.into_iter().map(|node| node.name.clone()).collect()
         };

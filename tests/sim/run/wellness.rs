@@ -34,7 +34,7 @@ impl Run<'_> {
     /// All is well and every node votes, up to the maximum of five: the next one may fail for good.
     pub(super) fn is_whole(&mut self) -> bool {
         let nodes = self.fleet.seats.len().min(5);
-        let vote = |tables: &tables::Handle| tables.voters().len() == nodes && !tables.is_changing_voters();
+        let vote = |tables: &raft_store::Handle| tables.voters().len() == nodes && !tables.is_changing_voters();
         self.is_well() && self.fleet.up().all(|(_, running)| vote(&running.tables))
     }
 

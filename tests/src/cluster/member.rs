@@ -3,11 +3,11 @@
 use super::ask;
 use crate::process::{Process, wait_until};
 use crate::{Cdr, Lab, cdr, node};
+use local_cluster::Node;
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus};
 use std::time::Duration;
-use topology::Node;
 
 /// How long a node may take to start or to stop.
 const START_LIMIT: Duration = Duration::from_secs(30);

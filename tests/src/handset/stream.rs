@@ -132,7 +132,7 @@ impl Stream {
         if let Some((_, keys)) = crypto(message)
             && self.opener.as_ref().is_none_or(|(known, _)| *known != keys)
         {
-            let opener = Opener::new(&keys, &Progress::default(), clock::Wall(0));
+            let opener = Opener::new(&keys, &Progress::default(), primitives::clock::Wall(0));
             self.opener = Some((keys, opener));
         }
     }

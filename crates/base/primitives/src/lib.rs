@@ -1,0 +1,7 @@
+//! Small value types that every layer shares. Pure: no I/O, clock or randomness.
+
+pub mod clock;
+pub mod codec;
+pub mod ip;
+pub mod secret;
+pub mod splitmix;

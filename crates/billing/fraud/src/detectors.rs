@@ -1,0 +1,145 @@
+//! The detectors. They see only high-risk calls, so domestic and cheap traffic of any volume or pattern is ignored.
+
+use crate::history::{History, LocalTime};
+use crate::usage::Usage;
+use ledger::credit::Money;
+use schema::{Account, Detector, Prefix};
+use std::collections::BTreeSet;
+
+/// The hourly risk score that any account may reach. One call adds at most 60.
+const SCORE: u64 = 75;
+/// The concurrent high-risk calls that any account may have.
+const CHANNELS: u64 = 8;
+/// The high-risk calls per hour that a new account may place.
+const CALLS: u64 = 150;
+/// How many times its usual score an account may reach, which leaves room for holidays.
+const GROWTH: u64 = 5;
+/// The most different numbers that may be dialled within a range of [`RANGE`] numbers.
+const SEQUENCE: u64 = 20;
+const RANGE: u64 = 100;
+/// The most short calls to premium numbers per hour, if they are the majority.
+const SHORT_CALLS: u64 = 30;
+
+/// The last hour's calls to one high-risk destination.
+pub(crate) struct Destination {
+    pub(crate) prefix: Prefix,
+    pub(crate) is_premium: bool,
+    pub(crate) usage: Usage,
+    pub(crate) channels: u64,
+}
+
+/// What the detectors know about an account.
+pub(crate) struct Evidence<'a> {
+    pub(crate) account: &'a Account,
+    pub(crate) history: &'a History,
+    pub(crate) time: LocalTime,
+    pub(crate) destinations: Vec<Destination>,
+    /// The recently dialled high-risk numbers.
+    pub(crate) numbers: BTreeSet<Prefix>,
+}
+
+/// A detector's match.
+pub(crate) struct Hit {
+    pub(crate) reason: String,
+    pub(crate) destinations: BTreeSet<Prefix>,
+}
+
+/// The sums over some of an account's destinations.
+struct Total {
+    usage: Usage,
+    channels: u64,
+    destinations: BTreeSet<Prefix>,
+}
+
+/// The first detector that matches, with the destinations of all that do.
+pub(crate) fn run(evidence: &Evidence<'_>) -> Option<(Detector, Hit)> {
+    let ignored = evidence.account.fraud.as_ref().map_or(&[][..], |fraud| &fraud.ignore);
+    let detectors = Detector::WORDS.iter().filter_map(|word| Detector::of_word(word));
+    let mut hits = detectors.filter(|one| !ignored.contains(one)).filter_map(|one| Some((one, evidence.test(one)?)));
+    let (detector, mut first) = hits.next()?;
+    first.destinations.extend(hits.flat_map(|(_, hit)| hit.destinations));
+    Some((detector, first))
+}
+
+/// A risk score in whole points, rounded up.
+pub(crate) fn points(score: Money) -> u64 {
+    u64::try_from(score.0).unwrap_or(0).div_ceil(1_000_000)
+}
+
+impl Evidence<'_> {
+    fn test(&self, detector: Detector) -> Option<Hit> {
+        let (history, time) = (self.history, self.time);
+        match (detector, history.is_established(time)) {
+            (Detector::NewAccount, false) => {
+                let total = self.total(|_| true);
+                let what = self
+                    .volume(&total, 0, 1)
+                    .or_else(|| self.over("calls in the last hour", total.usage.calls, CALLS))?;
+                Some(total.hit(format!("no history of high-risk calls: {what}")))
+            }
+            (Detector::NewDestination, true) => {
+                let total = self.total(|destination| !history.is_familiar(time, destination.prefix));
+                // A large account calls some new destination all the time.
+                let what = self.volume(&total, history.busiest(time) / 2, 1)?;
+                Some(total.hit(format!("new high-risk destinations: {what}")))
+            }
+            (Detector::UnusualHours, true) => {
+                let total = self.total(|_| true);
+                let what = self.volume(&total, history.usual(time), GROWTH)?;
+                let day = if time.is_weekend { "at the weekend" } else { "on a weekday" };
+                Some(total.hit(format!("unusual for {:02}:00 {day}: {what}", time.hour)))
+            }
+            (Detector::Sequential, _) => self.sequential(),
+            (Detector::ShortCalls, _) => {
+                let total = self.total(|destination| destination.is_premium);
+                let Usage { calls, short_calls, .. } = total.usage;
+                let what = self.over("short calls in the last hour", short_calls, SHORT_CALLS)?;
+                (short_calls > calls / 2).then(|| total.hit(format!("premium numbers: {what}")))
+            }
+            (Detector::NewAccount, true) | (Detector::NewDestination | Detector::UnusualHours, false) => None,
+        }
+    }
+
+    fn total(&self, counts: impl Fn(&Destination) -> bool) -> Total {
+        let counted = || self.destinations.iter().filter(|destination| counts(destination));
+        Total {
+            usage: counted().map(|destination| destination.usage).sum(),
+            channels: counted().map(|destination| destination.channels).sum(),
+            destinations: counted().map(|destination| destination.prefix).collect(),
+        }
+    }
+
+    /// Describes `value` if it is above `threshold` times the account's tolerance.
+    fn over(&self, unit: &str, value: u64, threshold: u64) -> Option<String> {
+        let tolerance = self.account.fraud.as_ref().map_or(1, |fraud| fraud.tolerance);
+        let threshold = threshold.saturating_mul(u64::from(tolerance));
+        (value > threshold).then(|| format!("{value} {unit}, threshold {threshold}"))
+    }
+
+    /// Tests the concurrent calls and the risk score, allowing for `growth` times a `usual` score.
+    fn volume(&self, total: &Total, usual: u64, growth: u64) -> Option<String> {
+        let allowed = usual.saturating_mul(growth);
+        // A call at the lowest high-risk price scores 12 points per hour.
+        let concurrent = self.over("concurrent calls", total.channels, CHANNELS + allowed / 12);
+        concurrent.or_else(|| self.over("risk points in the last hour", points(total.usage.score), SCORE + allowed))
+    }
+
+    /// Finds many different numbers in a narrow range, in whatever order they were dialled.
+    fn sequential(&self) -> Option<Hit> {
+        let value = |number: &Prefix| number.symbols().fold(0, |value, digit| value * 10 + u64::from(digit & 15));
+        let mut numbers: Vec<(u64, Prefix)> = self.numbers.iter().map(|number| (value(number), *number)).collect();
+        numbers.sort_unstable();
+        let run = |(start, (low, first)): (usize, &(u64, Prefix))| {
+            (numbers[start..].partition_point(|(value, _)| value - low < RANGE) as u64, *first)
+        };
+        let (count, first) = numbers.iter().enumerate().map(run).max()?;
+        let what = self.over("adjacent high-risk numbers in 15 minutes", count, SEQUENCE)?;
+        Some(self.total(|destination| destination.prefix.begins(first)).hit(format!("sequential dialling: {what}")))
+    }
+}
+
+impl Total {
+    fn hit(self, reason: String) -> Hit {
+        Hit { reason, destinations: self.destinations }
+    }
+}

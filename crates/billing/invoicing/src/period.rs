@@ -1,0 +1,56 @@
+//! A range of whole days in an account's time zone.
+
+use ledger::credit::Day;
+use serde::{Deserialize, Serialize};
+use std::fmt;
+use std::str::FromStr;
+
+/// 2200-01-01. A later date is a typing error.
+const END: Day = Day(84_006);
+
+/// The days from `first` to `last`, both included.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Period {
+    /// The first day.
+    pub first: Day,
+    /// The last day.
+    pub last: Day,
+}
+
+/// The text is not a period.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("`{0}` is not a period; write a month (2026-12), a day (2026-12-31) or a range (2026-12-01..2026-12-15)")]
+pub struct BadPeriod(String);
+
+impl Period {
+    /// The day after the period.
+    pub(crate) const fn end(self) -> Day {
+        Day(self.last.0 + 1)
+    }
+
+    pub(crate) fn contains(self, day: Day) -> bool {
+        (self.first..=self.last).contains(&day)
+    }
+}
+
+impl FromStr for Period {
+    type Err = BadPeriod;
+
+    fn from_str(text: &str) -> Result<Self, BadPeriod> {
+        let days = |text: &str| {
+            let month = || Day::parse(&format!("{text}-01")).map(Day::month).map(|it| (it.start, Day(it.end.0 - 1)));
+            Day::parse(text).map(|day| (day, day)).or_else(month)
+        };
+        let (from, to) = text.split_once("..").unwrap_or((text, text));
+        let period = days(from).zip(days(to)).map(|((first, _), (_, last))| Self { first, last });
+        period
+            .filter(|it| Day(0) <= it.first && it.first <= it.last && it.last < END)
+            .ok_or_else(|| BadPeriod(text.to_owned()))
+    }
+}
+
+impl fmt::Display for Period {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} to {}", self.first, self.last)
+    }
+}

@@ -1,0 +1,249 @@
+//! Bundles of minutes, settled as a credit when CDRs are posted.
+//!
+//! A call is rated and charged as if there were no bundle. The same Raft entry carries the billed seconds and amounts
+//! of the calls that a bundle covers, summed per day. The bundle is used up day by day, and the day on which it runs
+//! out is credited in proportion to its seconds. The credit thus depends only on the month's CDRs, and not on the order
+//! or the batches in which the nodes post them.
+
+use crate::Ledger;
+use crate::credit::{Day, Money};
+use crate::entry::{Item, LedgerEntry, share};
+use crate::worth::counted;
+use primitives::clock::Wall;
+use rating::{Deal, Role};
+use schema::{Bundle, E164, Name, Prefix, Tables};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// How many months of an account's usage are kept for late CDRs. A CDR of an earlier month gets no credit.
+const MONTHS: usize = 3;
+
+/// The calls of one account and day that one bundle covers.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Usage {
+    /// The account.
+    pub account: Name,
+    /// The bundle's name.
+    pub bundle: Name,
+    /// The bundle's minutes per month.
+    pub minutes: u32,
+    /// The day on which the calls ended, in the account's time zone.
+    pub day: Day,
+    /// The billed seconds.
+    pub seconds: u64,
+    /// What the calls were charged, in the account's currency.
+    pub amount: Money,
+}
+
+/// The facts of a CDR that decide its bundle usage.
+#[derive(Clone, Copy, Debug)]
+pub struct RatedCall<'a> {
+    /// The call's charges.
+    pub deal: &'a Deal,
+    /// The number that was finally called, if it is an E.164 number.
+    pub destination: Option<E164>,
+    /// When the call began.
+    pub started: Wall,
+    /// The time from answer to end, in milliseconds.
+    pub duration_ms: u64,
+}
+
+/// Sums the bundle usage of a batch of CDRs.
+#[derive(Debug, Default)]
+pub struct UsageSums(BTreeMap<(Name, Name, Day), Usage>);
+
+impl UsageSums {
+    /// Adds a call's outbound charges, each to the first bundle of its account that covers the number. `day_of` returns
+    /// the day on which the call ended for an account.
+    pub fn add(&mut self, tables: &Tables, call: RatedCall<'_>, mut day_of: impl FnMut(&Name) -> Day) {
+        let (deal, destination) = (call.deal, call.destination.map_or(Prefix::EMPTY, E164::digits));
+        let others = deal.other_charges.iter().filter(|charge| uses_bundles(charge.role));
+        let others = others.map(|charge| (&charge.account, Prefix::leading(&charge.number), &charge.tariff));
+        for (account, number, tariff) in deal.sold.iter().map(|sold| (&deal.payer, destination, sold)).chain(others) {
+            let Some(row) = tables.accounts().get(account) else { continue };
+            let Some(bundle) = covering_bundle(&row.bundles, number, tariff.prefix) else { continue };
+            let billed = tariff.charge(call.duration_ms);
+            let amount = counted(tables, billed.amount, tariff.currency, row.currency, call.started);
+            // A free call uses no minutes.
+            if amount == Money::ZERO {
+                continue;
+            }
+            let (name, minutes, day) = (&bundle.name, bundle.minutes, day_of(account));
+            let sum = self.0.entry((account.clone(), name.clone(), day)).or_insert_with(|| Usage {
+                account: account.clone(),
+                bundle: name.clone(),
+                minutes,
+                day,
+                seconds: 0,
+                amount: Money::ZERO,
+            });
+            sum.seconds = sum.seconds.saturating_add(billed.seconds);
+            sum.amount += amount;
+        }
+    }
+
+    /// The number of sums.
+    #[must_use]
+    pub fn count(&self) -> usize {
+        self.0.len()
+    }
+
+    /// The sums, for [`Booking::usage`](crate::Booking::usage).
+    #[must_use]
+    pub fn into_vec(self) -> Vec<Usage> {
+        self.0.into_values().collect()
+    }
+}
+
+/// Whether a bundle can cover a charge with this role.
+#[must_use]
+pub const fn uses_bundles(role: Role) -> bool {
+    role.pays() && !role.is_inbound()
+}
+
+/// The first bundle that covers a charge. If the charge was rated for another number, such as the LRN of a ported one,
+/// the rate's prefix stands for that number.
+#[must_use]
+pub fn covering_bundle(bundles: &[Bundle], number: Prefix, rate_prefix: Prefix) -> Option<&Bundle> {
+    let number = if rate_prefix.begins(number) { number } else { rate_prefix };
+    bundles.iter().find(|bundle| bundle.destinations.covers(number))
+}
+
+/// Billed seconds and their cost.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+struct Volume(u64, Money);
+
+impl Volume {
+    fn plus(self, more: Self) -> Self {
+        Self(self.0.saturating_add(more.0), self.1 + more.1)
+    }
+}
+
+/// The usage of one bundle in one month.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+struct Meter {
+    minutes: u32,
+    days: BTreeMap<Day, Volume>,
+}
+
+impl Meter {
+    /// The part of each day's calls that the bundle covers.
+    fn credits(&self) -> impl Iterator<Item = (Day, Volume)> {
+        let mut left = u64::from(self.minutes) * 60;
+        self.days.iter().map(move |(day, Volume(seconds, amount))| {
+            let covered = left.min(*seconds);
+            let credit = match (left, *seconds) {
+                (0, _) => Money::ZERO,
+                (_, 0) => *amount,
+                _ => share(*amount, covered.into(), (*seconds).into()),
+            };
+            left -= covered;
+            (*day, Volume(covered, credit))
+        })
+    }
+
+    /// Adds usage, and returns the days whose credit has changed with their new credit.
+    fn add(&mut self, minutes: u32, day: Day, more: Volume) -> Vec<(Day, Volume)> {
+        let before: BTreeMap<Day, Volume> = self.credits().collect();
+        // Lowering the minutes must not take back credit that was given.
+        self.minutes = self.minutes.max(minutes);
+        let volume = self.days.entry(day).or_default();
+        *volume = volume.plus(more);
+        self.credits().filter(|(day, credit)| before.get(day).copied().unwrap_or_default() != *credit).collect()
+    }
+
+    fn credit(&self) -> Money {
+        self.credits().map(|(_, Volume(_, credit))| credit).sum()
+    }
+}
+
+/// An account's bundle usage, by the first day of the month and the bundle's name.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Meters(BTreeMap<Day, BTreeMap<Name, Meter>>);
+
+impl Meters {
+    /// Adds usage. Returns the change of the balance, and the entries to write or rewrite.
+    pub(crate) fn add(&mut self, usage: &Usage) -> (Money, Vec<LedgerEntry>) {
+        let month = usage.day.month().start;
+        self.0.entry(month).or_default();
+        if self.0.len() > MONTHS {
+            self.0.pop_first();
+        }
+        let is_past = self.0.last_key_value().is_some_and(|(last, _)| *last > month);
+        let Some(meters) = self.0.get_mut(&month) else { return (Money::ZERO, Vec::new()) };
+        let meter = meters.entry(usage.bundle.clone()).or_default();
+        // A late CDR comes with today's minutes, which do not apply to its month.
+        let minutes = if is_past && meter.minutes > 0 { meter.minutes } else { usage.minutes };
+        let before = meter.credit();
+        let changed = meter.add(minutes, usage.day, Volume(usage.seconds, usage.amount));
+        let entries = changed.into_iter().map(|credit| entry(&usage.account, &usage.bundle, credit));
+        (meter.credit() - before, entries.collect())
+    }
+
+    fn all(&self) -> impl Iterator<Item = (&Name, &Meter)> {
+        self.0.values().flatten()
+    }
+
+    /// The usage from which these meters can be rebuilt.
+    pub(crate) fn usage(&self, account: &Name) -> Vec<Usage> {
+        let mut usage = Vec::new();
+        for (bundle, meter) in self.all() {
+            usage.extend(meter.days.iter().map(|(day, Volume(seconds, amount))| Usage {
+                account: account.clone(),
+                bundle: bundle.clone(),
+                minutes: meter.minutes,
+                day: *day,
+                seconds: *seconds,
+                amount: *amount,
+            }));
+        }
+        usage
+    }
+
+    /// The current entries of the months that are kept.
+    pub(crate) fn entries(&self, account: &Name) -> Vec<LedgerEntry> {
+        let mut entries = Vec::new();
+        for (bundle, meter) in self.all() {
+            let credits = meter.credits().filter(|(_, credit)| *credit != Volume::default());
+            entries.extend(credits.map(|credit| entry(account, bundle, credit)));
+        }
+        entries
+    }
+}
+
+fn entry(account: &Name, bundle: &Name, (day, Volume(seconds, amount)): (Day, Volume)) -> LedgerEntry {
+    let item = Item::Bundle { name: bundle.clone(), seconds };
+    LedgerEntry { account: account.clone(), day, id: format!("bundle-{bundle}"), at: None, amount, item }
+}
+
+/// The state of a bundle in one month.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct BundleStatus {
+    /// The included minutes.
+    pub minutes: u32,
+    /// The billed seconds of all calls to the bundle's destinations, which may exceed the included minutes.
+    pub used_seconds: u64,
+    /// The credit so far.
+    pub credit: Money,
+}
+
+impl BundleStatus {
+    /// The included seconds that are not used yet.
+    #[must_use]
+    pub fn left_seconds(&self) -> u64 {
+        (u64::from(self.minutes) * 60).saturating_sub(self.used_seconds)
+    }
+}
+
+impl Ledger {
+    /// The state of an account's bundle in the month of `day`.
+    #[must_use]
+    pub fn bundle_status(&self, account: &str, bundle: &Bundle, day: Day) -> BundleStatus {
+        let meter = self.plans.get(account).and_then(|plan| plan.bundles.0.get(&day.month().start)?.get(&bundle.name));
+        BundleStatus {
+            minutes: meter.map_or(0, |meter| meter.minutes).max(bundle.minutes),
+            used_seconds: meter.map_or(0, |meter| meter.days.values().map(|Volume(seconds, _)| seconds).sum()),
+            credit: meter.map_or(Money::ZERO, Meter::credit),
+        }
+    }
+}

@@ -1,0 +1,266 @@
+//! The balance of one account: payments, call charges, and the credit allocated to each run (process) of a node.
+//!
+//! An allocation is an *allowance*: the total that a run's calls may ever cost. Posting CDRs charges both the run's
+//! allowance and the balance, so the free credit does not depend on when they are posted.
+
+use crate::credit::calendar::Day;
+use crate::credit::money::Money;
+use crate::credit::terms::Terms;
+use crate::credit::wish::{Funds, Run, Standing, Wish};
+use schema::Account;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+/// Records, for each node, which of its processes (runs) have all their CDRs posted to the ledger. It stores the number
+/// of the first run that does not.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct Settled(BTreeMap<u64, u64>);
+
+impl Settled {
+    pub(crate) fn note(&mut self, node: u64, before: u64) -> bool {
+        let known = self.0.entry(node).or_default();
+        let is_news = *known < before;
+        *known = before.max(*known);
+        is_news
+    }
+
+    pub(crate) fn of(&self, node: u64) -> u64 {
+        self.0.get(&node).copied().unwrap_or(0)
+    }
+
+    fn has(&self, run: Run) -> bool {
+        run.number < self.of(run.node)
+    }
+}
+
+/// One account's balance and credit allocations.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Book {
+    /// The opening balance; `None` until the account's configuration has specified one.
+    opening: Option<Money>,
+    /// The sum of payments, corrections, fees and bundle credits. One sum keeps the balance right for older releases.
+    paid: Money,
+    /// Whether there has been any payment or correction.
+    is_paid: bool,
+    /// The total of all posted CDRs.
+    charged: Money,
+    /// The charges of the most recent days that had any, newest first.
+    days: [(Day, Money); 2],
+    /// The day to which the nodes' allocations under the daily spending limit apply.
+    day: Day,
+    /// A counter that increases when a node lacks credit, which makes the other nodes return their unused credit.
+    recall: u64,
+    purses: Vec<Purse>,
+}
+
+/// The credit allocated to one node process (run).
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Purse {
+    run: Run,
+    sequence: u64,
+    /// The total that this node process's calls may cost, since it started.
+    allowance: Money,
+    /// The part of the allowance that has been posted to the ledger as call charges.
+    charged: Money,
+    day: Day,
+    /// The total that this node process's calls may cost on the account's current day.
+    today: Money,
+    /// The last request to return unused credit (recall) that this node process has responded to.
+    recall: u64,
+}
+
+impl Purse {
+    /// The part of the allowance that is unspent, or spent but not yet posted.
+    fn rest(&self) -> Money {
+        (self.allowance - self.charged).max(Money::ZERO)
+    }
+}
+
+impl Book {
+    /// The account's opening balance: the first `balance` that its configuration specified.
+    #[must_use]
+    pub fn opening(&self) -> Money {
+        self.opening.unwrap_or_default()
+    }
+
+    /// Whether the account's row has ever had an opening balance.
+    #[must_use]
+    pub const fn has_opening(&self) -> bool {
+        self.opening.is_some()
+    }
+
+    /// The sum of payments, corrections, fees and bundle credits.
+    #[must_use]
+    pub const fn paid(&self) -> Money {
+        self.paid
+    }
+
+    /// The total of all posted CDRs.
+    #[must_use]
+    pub const fn charged(&self) -> Money {
+        self.charged
+    }
+
+    /// The charges of one day, if it is one of the last two with any.
+    #[must_use]
+    pub fn charged_on(&self, day: Day) -> Money {
+        self.days.iter().filter(|(known, _)| *known == day).map(|(_, amount)| *amount).sum()
+    }
+
+    /// The opening balance plus payments, minus charges.
+    #[must_use]
+    pub fn balance(&self) -> Money {
+        self.opening() + self.paid - self.charged
+    }
+
+    /// Whether the account has ever been funded, even by an opening balance of zero.
+    #[must_use]
+    pub const fn is_open(&self) -> bool {
+        self.opening.is_some() || self.is_paid
+    }
+
+    /// The credit allocated to nodes: reserved by calls, spent but not yet posted, or kept for future calls.
+    #[must_use]
+    pub fn lent(&self, settled: &Settled) -> Money {
+        self.purses.iter().filter(|purse| !settled.has(purse.run)).map(Purse::rest).sum()
+    }
+
+    /// Whether any of the given processes (runs) of a node has credit allocated.
+    pub(crate) fn has_lent(&self, node: u64, runs: &Range<u64>) -> bool {
+        self.purses.iter().any(|purse| purse.run.node == node && runs.contains(&purse.run.number))
+    }
+
+    /// The number of a node's last process (run) that has credit allocated.
+    pub(crate) fn last_run(&self, node: u64) -> u64 {
+        let runs = self.purses.iter().map(|purse| purse.run).filter(|run| run.node == node);
+        runs.map(|run| run.number).max().unwrap_or(0)
+    }
+
+    /// Takes the opening balance from the account's row, once. Returns whether it did.
+    pub(crate) fn open(&mut self, account: &Account) -> bool {
+        let opening = if self.opening.is_none() { account.balance } else { None };
+        self.opening = self.opening.or(opening.map(Money::of_charge));
+        opening.is_some()
+    }
+
+    /// Adds a fee or a bundle credit. Unlike a payment, it does not count as funding the account.
+    pub(crate) fn post(&mut self, amount: Money) {
+        self.paid += amount;
+    }
+
+    pub(crate) fn pay(&mut self, amount: Money) {
+        self.paid += amount;
+        self.is_paid = true;
+    }
+
+    /// Posts the total charge of some CDRs. `run` is the node process that carried the calls, if that is certain.
+    pub(crate) fn charge(&mut self, run: Option<Run>, day: Day, amount: Money, settled: &Settled) {
+        self.charged += amount;
+        if self.days[0].0 < day {
+            self.days = [(day, Money::ZERO), self.days[0]];
+        }
+        if let Some((_, charged)) = self.days.iter_mut().find(|(known, _)| *known == day) {
+            *charged += amount;
+        }
+        let Some(run) = run else { return };
+        match self.purses.iter_mut().find(|purse| purse.run == run) {
+            Some(purse) => purse.charged += amount,
+            // The run took over calls before it had an allocation, and will report them in its usage.
+            None if !settled.has(run) => {
+                self.forget_settled(settled);
+                let (day, recall) = (self.day, self.recall);
+                self.purses.push(Purse { run, charged: amount, day, recall, ..Purse::default() });
+            }
+            None => {}
+        }
+    }
+
+    /// Frees the unspent credit of node processes whose CDRs are all posted. Their spending today still counts against
+    /// the daily limit, capped at the day's posted charges.
+    fn forget_settled(&mut self, settled: &Settled) {
+        let day = self.day;
+        let mut charged = self.charged_on(day);
+        for purse in self.purses.iter_mut().filter(|purse| settled.has(purse.run) && purse.day == day) {
+            purse.today = purse.today.min(charged);
+            charged -= purse.today;
+        }
+        self.purses.retain(|purse| !settled.has(purse.run) || purse.day == day && purse.today > Money::ZERO);
+    }
+
+    /// The credit available for allocation, under the balance and the daily limit; `None` where there is no limit.
+    fn free(&self, terms: &Terms, settled: &Settled) -> [Option<Money>; 2] {
+        let spent =
+            || -> Money { self.purses.iter().filter(|purse| purse.day == self.day).map(|purse| purse.today).sum() };
+        let balance = terms.credit.map(|credit| self.balance() + credit - self.lent(settled));
+        [balance, terms.daily.map(|daily| daily - spent())]
+    }
+
+    /// Applies a node's credit request: takes back what it returns, and grants what it lacks as far as available. If it
+    /// wants spare credit, grants a fair share of the rest, leaving some for the other `nodes`. Returns whether the
+    /// request was new.
+    pub(crate) fn lend(&mut self, wish: &Wish, terms: &Terms, nodes: u32, settled: &Settled) -> bool {
+        let known = self.purses.iter().position(|purse| purse.run == wish.run);
+        if settled.has(wish.run) || known.is_some_and(|at| self.purses[at].sequence >= wish.sequence) {
+            return false;
+        }
+        let mut purse = known.map_or_else(Purse::default, |at| self.purses.swap_remove(at));
+        let day = self.day.max(wish.day);
+        self.day = day;
+        self.forget_settled(settled);
+        let of_day = |funds: Funds| if wish.day == day { funds.today } else { Money::ZERO };
+        (purse.run, purse.sequence, purse.day) = (wish.run, wish.sequence, day);
+        (purse.allowance, purse.today) = (wish.uses.balance, of_day(wish.uses));
+        purse.recall = purse.recall.max(wish.recall);
+        self.purses.push(purse);
+        let [balance, today] = self.free(terms, settled);
+        let part = |free: Money| if wish.stocks { Money(free.0 / i64::from(nodes.max(1)) / 2) } else { Money::ZERO };
+        // Never revoke credit that the run keeps, because it may be spending it right now.
+        let give = |free: Option<Money>, keeps: Money, lacks: Money| {
+            let wanted = keeps + lacks;
+            free.map_or(keeps, |free| wanted.max(part(free)).min(free).max(keeps))
+        };
+        let given =
+            [give(balance, wish.keeps.balance, wish.lacks.balance), give(today, of_day(wish.keeps), wish.lacks.today)];
+        let is_short = balance.is_some() && given[0] < wish.keeps.balance + wish.lacks.balance
+            || today.is_some() && given[1] < of_day(wish.keeps) + wish.lacks.today;
+        let recalls = is_short && wish.recalls;
+        self.recall += u64::from(recalls);
+        if let Some(purse) = self.purses.last_mut() {
+            purse.allowance += given[0];
+            purse.today += given[1];
+            if recalls {
+                // The run has just reported all its credit, so it has responded to this recall.
+                purse.recall = self.recall;
+            }
+        }
+        true
+    }
+
+    /// The account's ledger state as seen by one node process.
+    pub(crate) fn standing(&self, run: Run, terms: &Terms, settled: &Settled) -> Standing {
+        let own = self.purses.iter().find(|purse| purse.run == run);
+        let may_give = |purse: &&Purse| purse.run != run && !settled.has(purse.run) && purse.rest() > Money::ZERO;
+        let [balance, today] = self.free(terms, settled);
+        // Calls made before the account had a limit were charged without any allocation.
+        let is_day_spent = terms.daily.is_some_and(|daily| self.charged_on(self.day) >= daily);
+        let is_over = |free: Option<Money>| free.is_some_and(|free| free < Money::ZERO);
+        let free = if is_day_spent { Some(Money::ZERO) } else { balance.into_iter().chain(today).min() };
+        Standing {
+            sequence: own.map_or(0, |purse| purse.sequence),
+            day: self.day,
+            allowance: own.map_or_else(Funds::default, |purse| Funds {
+                balance: purse.allowance,
+                today: if purse.day == self.day { purse.today } else { Money::ZERO },
+            }),
+            free: free.map_or(Money(i64::MAX), |free| free.max(Money::ZERO)),
+            is_over_balance: is_over(balance),
+            is_over_daily: is_day_spent || is_over(today),
+            recall: self.recall,
+            followed: own.map_or(self.recall, |purse| purse.recall),
+            is_followed: self.purses.iter().filter(may_give).all(|purse| purse.recall >= self.recall),
+        }
+    }
+}

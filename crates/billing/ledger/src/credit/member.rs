@@ -1,0 +1,371 @@
+//! One node's allocation of an account's credit. It does not track which call holds a reservation.
+//!
+//! At all times, used plus spare credit equals the allowance. A call reserves from the spare credit locally. Calls that
+//! find too little wait in order, while one credit request ([`Wish`]) is in flight for all of them.
+
+mod asking;
+
+use crate::credit::calendar::Day;
+use crate::credit::money::Money;
+use crate::credit::terms::Terms;
+use crate::credit::wish::{Funds, Run, Wish};
+use crate::credit::{EMPTY, MAX_WAIT, MAX_WAITING, RECALL};
+use asking::Open;
+use primitives::clock::Instant;
+use std::collections::VecDeque;
+
+/// A call may reserve at most this fraction (1/n) of the node's spare credit, unless its minimum is higher.
+const PARTS: i64 = 8;
+
+/// Identifies a call that waits for credit, uniquely among the account's waiting calls on this node.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
+pub struct Ticket(u64);
+
+/// The amount that a call wants to reserve.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Want {
+    /// The least credit that the call needs to continue.
+    pub least: Money,
+    /// The amount to reserve if it is available.
+    pub most: Money,
+}
+
+/// A call's reservation, and the part of it that counts against a day's limit.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Stake {
+    /// The total amount.
+    pub amount: Money,
+    day: Day,
+    today: Money,
+}
+
+impl Stake {
+    /// The part of the reservation that counts against the daily limit of `day`.
+    #[must_use]
+    pub fn on(&self, day: Day) -> Money {
+        if self.day == day { self.today } else { Money::ZERO }
+    }
+
+    /// The sum of two reservations.
+    #[must_use]
+    pub fn with(self, more: Self) -> Self {
+        // Drop the older day's part, which no longer counts against any limit.
+        let day = self.day.max(more.day);
+        Self { amount: self.amount + more.amount, day, today: self.on(day) + more.on(day) }
+    }
+}
+
+/// Why no credit was reserved for a call.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
+pub enum Refusal {
+    /// The account has too little credit left.
+    Empty,
+    /// This node has too little credit, and the ledger is unreachable.
+    Unreachable,
+    /// [`MAX_WAITING`] calls are already waiting.
+    Crowded,
+}
+
+/// The result of [`Member::reserve`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[must_use]
+pub enum Reserve {
+    /// The credit is reserved.
+    Taken(Stake),
+    /// The reservation was refused.
+    Refused(Refusal),
+    /// The call waits until [`Effect::Granted`] or [`Effect::Denied`].
+    Ask(Ticket),
+}
+
+/// An action that the code hosting a `Member` must perform.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Effect {
+    /// Propose this credit request to the ledger. Report the resulting state with [`Member::read`], or a possible
+    /// failure with [`Member::failed`].
+    Enter(Wish),
+    /// A waiting call got this reservation. If the call has ended meanwhile, release it.
+    Granted(Ticket, Stake),
+    /// A waiting call is refused.
+    Denied(Ticket, Refusal),
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Waiter {
+    ticket: Ticket,
+    want: Want,
+    until: Instant,
+}
+
+/// One node's allocation of one account's credit.
+#[derive(Clone, Debug)]
+pub struct Member {
+    run: Run,
+    terms: Terms,
+    /// Calls may proceed without credit while the ledger is unreachable.
+    trusts: bool,
+    /// The cost of all calls since this process started, plus current reservations.
+    uses: Funds,
+    /// The total that calls may cost.
+    allowance: Funds,
+    day: Day,
+    waiting: VecDeque<Waiter>,
+    tickets: u64,
+    sequence: u64,
+    open: Option<Open>,
+    /// Whether the account is over its balance, so that this node's spare credit is no longer covered. The next field
+    /// says the same of the daily limit.
+    is_over_balance: bool,
+    is_over_daily: bool,
+    /// The ledger is unreachable.
+    is_lost: bool,
+    /// After a failed credit request, no further one is sent before this time.
+    retry_at: Instant,
+    /// The last request to return unused credit that this node has responded to, and the last one seen.
+    recall: [u64; 2],
+    /// Since when calls have been waiting although the ledger has responded to their credit request.
+    short: Option<Instant>,
+    /// Until when the account is treated as exhausted.
+    empty_until: Instant,
+    /// More credit may be available than at the last request.
+    has_hope: bool,
+    /// The level below which spare credit is replenished.
+    low: Money,
+    /// When other nodes were last asked to return unused credit. `stocked_at` is when spare credit was last requested.
+    recalled_at: Option<Instant>,
+    stocked_at: Option<Instant>,
+    effects: VecDeque<Effect>,
+}
+
+impl Member {
+    /// Creates the state for a newly started process, with no credit.
+    #[must_use]
+    pub fn new(run: Run, terms: Terms, trusts: bool) -> Self {
+        Self {
+            run,
+            terms,
+            trusts,
+            uses: Funds::default(),
+            allowance: Funds::default(),
+            day: Day::default(),
+            waiting: VecDeque::new(),
+            tickets: 0,
+            sequence: 0,
+            open: None,
+            is_over_balance: false,
+            is_over_daily: false,
+            is_lost: false,
+            retry_at: Instant::ORIGIN,
+            recall: [0; 2],
+            short: None,
+            empty_until: Instant::ORIGIN,
+            has_hope: true,
+            low: Money::ZERO,
+            recalled_at: None,
+            stocked_at: None,
+            effects: VecDeque::new(),
+        }
+    }
+
+    /// Reserves credit for a call. `day` is in the account's time zone.
+    pub fn reserve(&mut self, now: Instant, day: Day, want: Want) -> Reserve {
+        self.begin_day(day);
+        if self.waiting.is_empty()
+            && let Some(stake) = self.take(want)
+        {
+            self.settle(now);
+            return Reserve::Taken(stake);
+        }
+        if self.is_lost {
+            return match self.trusts {
+                true => Reserve::Taken(self.adopt(now, day, want.most)),
+                false => Reserve::Refused(Refusal::Unreachable),
+            };
+        }
+        if now < self.empty_until && !self.has_hope {
+            return Reserve::Refused(Refusal::Empty);
+        }
+        if self.waiting.len() >= MAX_WAITING {
+            return Reserve::Refused(Refusal::Crowded);
+        }
+        self.tickets += 1;
+        let ticket = Ticket(self.tickets);
+        self.waiting.push_back(Waiter { ticket, want, until: now + MAX_WAIT });
+        self.has_hope |= self.short.is_none();
+        self.settle(now);
+        Reserve::Ask(ticket)
+    }
+
+    /// Cancels a waiting call's request. Returns `false` if it was already granted or denied.
+    pub fn cancel(&mut self, ticket: Ticket) -> bool {
+        let before = self.waiting.len();
+        self.waiting.retain(|waiter| waiter.ticket != ticket);
+        before != self.waiting.len()
+    }
+
+    /// Reserves credit regardless of limits, for a call that was taken over or that proceeds while the ledger is
+    /// unreachable.
+    pub fn adopt(&mut self, now: Instant, day: Day, amount: Money) -> Stake {
+        self.begin_day(day);
+        let stake = self.add(amount);
+        self.settle(now);
+        stake
+    }
+
+    /// Releases a call's reservation and records its cost.
+    pub fn release(&mut self, now: Instant, day: Day, stake: Stake, cost: Money) {
+        self.begin_day(day);
+        let back = stake.amount - cost;
+        self.uses.balance -= back;
+        // Releasing yesterday's reservation does not reduce today's usage.
+        self.uses.today -= back.min(stake.on(self.day));
+        self.settle(now);
+    }
+
+    /// Updates the limits after the account's row changed or the account was first funded.
+    pub fn hold_to(&mut self, now: Instant, terms: Terms, trusts: bool) {
+        self.trusts = trusts;
+        if std::mem::replace(&mut self.terms, terms) != terms {
+            self.has_hope = true;
+            self.settle(now);
+        }
+    }
+
+    /// Processes expired timers.
+    pub fn handle_timeout(&mut self, now: Instant) {
+        self.settle(now);
+    }
+
+    /// When [`Member::handle_timeout`] is due.
+    #[must_use]
+    pub fn poll_timeout(&self) -> Option<Instant> {
+        let lost = self.open.as_ref().filter(|_| !self.is_lost).map(Open::lost_at);
+        let overdue = self.waiting.front().map(|waiter| waiter.until);
+        let given_up = self.short.map(|since| since + RECALL).filter(|_| !self.waiting.is_empty());
+        let retry = (self.open.is_none() && self.wants()).then_some(self.retry_at);
+        lost.into_iter().chain(overdue).chain(given_up).chain(retry).min()
+    }
+
+    /// Returns the next effect, if any.
+    pub fn poll_effect(&mut self) -> Option<Effect> {
+        self.effects.pop_front()
+    }
+
+    /// The cost of all calls since this process started, plus current reservations.
+    #[must_use]
+    pub const fn uses(&self) -> Funds {
+        self.uses
+    }
+
+    /// The spare credit that calls can reserve locally; `None` if there is no limit.
+    #[must_use]
+    pub fn keeps(&self) -> Option<Money> {
+        let kept = |is_limited: bool, allowance: Money, uses: Money| is_limited.then(|| allowance - uses);
+        let balance = kept(self.terms.credit.is_some(), self.allowance.balance, self.uses.balance);
+        let today = kept(self.terms.daily.is_some(), self.allowance.today, self.uses.today);
+        balance.into_iter().chain(today).min()
+    }
+
+    /// The number of waiting calls.
+    #[must_use]
+    pub fn waiting(&self) -> usize {
+        self.waiting.len()
+    }
+
+    /// The sequence number of the last credit request.
+    #[must_use]
+    pub const fn sequence(&self) -> u64 {
+        self.sequence
+    }
+
+    /// Whether usage exceeds the allowance because calls were taken over from another node. The next request reports
+    /// it.
+    #[must_use]
+    pub fn owes(&self) -> bool {
+        self.keeps().is_some_and(|keeps| keeps < Money::ZERO)
+    }
+
+    /// Whether the ledger is unreachable.
+    #[must_use]
+    pub const fn is_lost(&self) -> bool {
+        self.is_lost
+    }
+
+    /// Resets the daily amounts on a new day. The day never goes back, because node clocks may differ.
+    fn begin_day(&mut self, day: Day) {
+        if day > self.day {
+            self.day = day;
+            (self.uses.today, self.allowance.today) = (Money::ZERO, Money::ZERO);
+            self.is_over_daily = false;
+        }
+    }
+
+    /// Whether the account is over its balance or daily limit. The node then returns its spare credit instead of
+    /// spending it. Once every node has done so, the remaining credit is allocated again.
+    const fn is_over_limit(&self) -> bool {
+        self.is_over_balance || self.is_over_daily
+    }
+
+    /// Reserves the wanted amount, or a share of the spare credit if that meets the minimum. When credit is low, one
+    /// call must not take all of it.
+    fn take(&mut self, want: Want) -> Option<Stake> {
+        let Some(keeps) = self.keeps().map(|keeps| keeps.max(Money::ZERO)) else { return Some(self.add(want.most)) };
+        let keeps = if self.is_over_limit() { Money::ZERO } else { keeps };
+        let part = Money(keeps.0 / PARTS);
+        (keeps >= want.least).then(|| self.add(want.most.min(part).max(want.least)))
+    }
+
+    fn add(&mut self, amount: Money) -> Stake {
+        self.uses = self.uses.with(Funds::both(amount), |uses, more| uses + more);
+        Stake { amount, day: self.day, today: amount }
+    }
+
+    /// Grants the available credit to waiting calls, in order.
+    fn serve(&mut self) {
+        while let Some(first) = self.waiting.front().copied()
+            && let Some(stake) = self.take(first.want)
+        {
+            self.waiting.pop_front();
+            self.effects.push_back(Effect::Granted(first.ticket, stake));
+        }
+        if self.waiting.is_empty() {
+            self.short = None;
+        }
+    }
+
+    fn settle(&mut self, now: Instant) {
+        self.serve();
+        self.give_up(now);
+        if self.open.is_none() && self.retry_at <= now && (self.wants() || self.is_low(now)) {
+            self.ask(now);
+        }
+    }
+
+    /// Resolves the waiting calls that can no longer get credit in time.
+    fn give_up(&mut self, now: Instant) {
+        self.is_lost |= self.open.as_ref().is_some_and(|open| open.lost_at() <= now);
+        let is_empty = self.short.is_some_and(|since| since + RECALL <= now);
+        while let Some(first) = self.waiting.front().copied()
+            && (is_empty || self.is_lost || first.until <= now)
+        {
+            self.waiting.pop_front();
+            let effect = match (is_empty, self.trusts) {
+                (true, _) => Effect::Denied(first.ticket, Refusal::Empty),
+                (false, true) => Effect::Granted(first.ticket, self.add(first.want.most)),
+                (false, false) => Effect::Denied(first.ticket, Refusal::Unreachable),
+            };
+            self.effects.push_back(effect);
+            // The next call may need less.
+            self.serve();
+        }
+        if is_empty {
+            self.find_empty(now);
+        }
+    }
+
+    /// Marks the account as exhausted, which briefly suppresses requests.
+    fn find_empty(&mut self, now: Instant) {
+        (self.short, self.has_hope) = (None, false);
+        self.empty_until = now + EMPTY;
+    }
+}

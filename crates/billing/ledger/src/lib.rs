@@ -1,0 +1,281 @@
+//! The account ledger: payments, call charges, fees, bundles, and how far each node's CDRs are posted. It is identical on every node
+//! after the same change.
+//!
+//! Two rules make posting exactly-once. A payment counts once per reference. A CDR posting states its start and end
+//! offsets, and the offset advances atomically with the sums, so a row counts once despite retries and crashes.
+//! Allocating credit to nodes and calls is the job of [`credit`], whose books the ledger contains.
+//!
+//! The crate uses no clock, file or network. It applies a [`Change`] and returns what the storage layer has to
+//! write.
+
+mod billing;
+mod billing_record;
+mod bundles;
+mod change;
+pub mod credit;
+mod entry;
+mod fees;
+mod payment;
+mod plan;
+pub mod vendor;
+mod worth;
+
+pub use billing_record::{BillingRecord, Counter};
+pub use bundles::{BundleStatus, RatedCall, Usage, UsageSums, covering_bundle, uses_bundles};
+pub use change::{Booking, Change, Charge, Outcome};
+pub use entry::{InvoicePart, Item, LedgerEntry, Position};
+pub use fees::{Line, Renewal, Subscription, Subscriptions, fee_units};
+pub use payment::{BadPayment, Payment, amount, places, shown};
+pub use plan::{PlanBackup, ServicePlan, total};
+pub use worth::{costs, worth};
+
+use crate::credit::{Book, Books, Entry, Money, Settled};
+use placement::{Cluster, Liveness};
+use schema::{Name, Tables};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The replicated account balances, posting offsets and low-balance warnings.
+#[derive(Clone, Debug, Default)]
+pub struct Ledger {
+    books: Books,
+    /// For each node's CDR log (outbox), the offset of the first row not yet posted.
+    places: BTreeMap<u64, u64>,
+    /// The accounts with an active low-balance warning, and its threshold.
+    warned: BTreeMap<Name, Money>,
+    /// The accounts that have or had fees or bundles.
+    plans: BTreeMap<Name, ServicePlan>,
+    /// The billing records per account, and the invoice numbers per series.
+    counters: BTreeMap<Counter, u64>,
+    /// See [`Ledger::restores`]. It is not stored.
+    restores: u64,
+}
+
+/// What the storage layer has to write after a change.
+#[derive(Clone, Debug, Default)]
+pub struct Writes {
+    /// The changed parts of the ledger.
+    pub keys: BTreeSet<Key>,
+    /// New entries other than payments, in order. Each replaces one with the same account, day and ID.
+    pub entries: Vec<LedgerEntry>,
+    /// New billing records.
+    pub records: Vec<BillingRecord>,
+}
+
+/// The state other than the ledger that applying a change depends on.
+#[derive(Clone, Copy, Debug)]
+pub struct Around<'a> {
+    /// The tables at that point in the log.
+    pub tables: &'a Tables,
+    /// The cluster's members at that point in the log.
+    pub cluster: &'a Cluster,
+}
+
+/// Identifies a part of the ledger that is stored as one value.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Key {
+    /// The key of an account's balance and credit allocations, [`Kept::Book`].
+    Book(Name),
+    /// The key of the record of node processes whose CDRs are all posted, [`Kept::Settled`].
+    Settled,
+    /// The key of a CDR log's posting offset, [`Kept::Place`].
+    Place(u64),
+    /// The key of an account's low-balance warning, [`Kept::Warned`].
+    Warned(Name),
+    /// The key of an account's fees and bundle usage, [`Kept::Plan`].
+    Plan(Name),
+    /// The key of a billing counter, [`Kept::Counter`].
+    Counter(Counter),
+}
+
+/// The value of a [`Key`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Kept {
+    /// An account's balance and credit allocations.
+    Book(Name, Box<Book>),
+    /// The node processes whose CDRs are all posted.
+    Settled(Settled),
+    /// The ID of a node's CDR log (outbox), and the offset up to which it is posted.
+    Place(u64, u64),
+    /// An account and the threshold of its low-balance warning.
+    Warned(Name, Money),
+    /// An account's posted fees and bundle usage.
+    Plan(Name, Box<ServicePlan>),
+    /// A billing counter and its value.
+    Counter(Counter, u64),
+}
+
+impl Ledger {
+    /// The balances and credit allocations of all accounts.
+    #[must_use]
+    pub const fn books(&self) -> &Books {
+        &self.books
+    }
+
+    /// The offset of the first unposted row in a node's CDR log (outbox); `None` if no row was ever posted.
+    #[must_use]
+    pub fn place(&self, outbox: u64) -> Option<u64> {
+        self.places.get(&outbox).copied()
+    }
+
+    /// Whether any CDRs have ever been posted.
+    #[must_use]
+    pub fn has_begun(&self) -> bool {
+        !self.places.is_empty()
+    }
+
+    /// The threshold of an account's low-balance warning, while it is active.
+    #[must_use]
+    pub fn warned(&self, account: &str) -> Option<Money> {
+        self.warned.get(account).copied()
+    }
+
+    /// The accounts whose opening balance has not been posted yet.
+    pub fn unopened<'t>(&'t self, tables: &'t Tables) -> impl Iterator<Item = &'t Name> {
+        let lacks = |row: &schema::Account| {
+            let book = self.books.book(&row.name);
+            book.is_none_or(|book| row.balance.is_some() && !book.has_opening())
+        };
+        tables.accounts().values().filter(move |row| lacks(row)).map(|row| &row.name)
+    }
+
+    /// Applies a change. `known` holds the existing payments with the references in a [`Change::Pay`] or
+    /// [`Change::Restore`]. Returns the outcome and what to store.
+    pub fn apply(&mut self, change: &Change, around: Around<'_>, known: &[Payment]) -> (Outcome, Writes) {
+        let (mut changed, mut writes) = (BTreeSet::new(), Writes::default());
+        let outcome = match change {
+            Change::Enter(entries) => {
+                entries.iter().for_each(|entry| self.enter(entry, around, &mut changed));
+                Outcome::Done
+            }
+            Change::Pay(payment) => self.pay(payment, around, known, &mut changed),
+            Change::Book(booking) => {
+                let outcome = self.book(booking, around, &mut changed);
+                if outcome == Outcome::Done {
+                    booking.usage.iter().for_each(|usage| self.use_bundle(usage, around, &mut writes));
+                }
+                outcome
+            }
+            Change::Renew(renewals) => {
+                renewals.iter().for_each(|renewal| self.renew(renewal, around, &mut writes));
+                Outcome::Done
+            }
+            Change::RestorePlans { cluster, plans } => {
+                plans.iter().for_each(|plan| self.restore_plan(cluster, plan, around, &mut writes));
+                Outcome::Done
+            }
+            Change::Bill { record, entries } => self.bill(record, entries, around, &mut writes),
+            Change::RestoreBilling(records) => {
+                for record in records {
+                    self.append(record, &mut writes);
+                }
+                Outcome::Done
+            }
+            Change::Warned { account, below } => {
+                match below {
+                    Some(below) => self.warned.insert(account.clone(), *below),
+                    None => self.warned.remove(account),
+                };
+                changed.insert(Key::Warned(account.clone()));
+                Outcome::Done
+            }
+            Change::Restore(payments) => {
+                let is_new = |payment: &&Payment| !known.iter().any(|known| known.is_of(payment));
+                for payment in payments.iter().filter(is_new) {
+                    self.enter_payment(payment, around, &mut changed);
+                }
+                Outcome::Done
+            }
+        };
+        writes.keys.append(&mut changed);
+        (outcome, writes)
+    }
+
+    fn pay(
+        &mut self,
+        payment: &Payment,
+        around: Around<'_>,
+        known: &[Payment],
+        changed: &mut BTreeSet<Key>,
+    ) -> Outcome {
+        if let Some(known) = known.first() {
+            return Outcome::Known(known.clone());
+        }
+        let account = &payment.account;
+        if !around.tables.accounts().contains_key(account) && self.books.book(account).is_none() {
+            return Outcome::NoAccount;
+        }
+        self.enter_payment(payment, around, changed);
+        Outcome::Done
+    }
+
+    fn enter_payment(&mut self, payment: &Payment, around: Around<'_>, changed: &mut BTreeSet<Key>) {
+        let (account, amount) = (payment.account.clone(), payment.amount);
+        self.enter(&Entry::Pay { account, amount }, around, changed);
+    }
+
+    fn book(&mut self, booking: &Booking, around: Around<'_>, changed: &mut BTreeSet<Key>) -> Outcome {
+        let Booking { node, outbox, after, until, charges, settled, .. } = booking;
+        if around.cluster.member(*node).is_none() {
+            return Outcome::Stranger;
+        }
+        let place = self.place(*outbox);
+        if place != *after || place.is_some_and(|place| place > *until) {
+            return Outcome::Elsewhere(place);
+        }
+        self.places.insert(*outbox, *until);
+        changed.insert(Key::Place(*outbox));
+        for Charge { account, run, day, amount } in charges.iter().cloned() {
+            self.enter(&Entry::Charge { account, run, day, amount }, around, changed);
+        }
+        for (node, before) in settled.iter().copied() {
+            self.enter(&Entry::Settle { node, before }, around, changed);
+        }
+        Outcome::Done
+    }
+
+    fn enter(&mut self, entry: &Entry, around: Around<'_>, changed: &mut BTreeSet<Key>) {
+        let made = self.books.apply(entry, around.tables, carriers(around.cluster));
+        changed.extend(made.account.map(Key::Book));
+        changed.extend(made.settled.then_some(Key::Settled));
+    }
+
+    /// The value to store for a key; `None` if it was deleted.
+    #[must_use]
+    pub fn kept(&self, key: &Key) -> Option<Kept> {
+        match key {
+            Key::Book(account) => {
+                self.books.book(account).map(|book| Kept::Book(account.clone(), Box::new(book.clone())))
+            }
+            Key::Settled => Some(Kept::Settled(self.books.settled().clone())),
+            Key::Place(outbox) => self.place(*outbox).map(|place| Kept::Place(*outbox, place)),
+            Key::Warned(account) => self.warned(account).map(|below| Kept::Warned(account.clone(), below)),
+            Key::Counter(counter) => Some(Kept::Counter(counter.clone(), self.count(counter))),
+            Key::Plan(account) => self.plans.get(account).map(|plan| Kept::Plan(account.clone(), plan.clone().into())),
+        }
+    }
+
+    /// Restores a stored value.
+    pub fn insert(&mut self, kept: Kept) {
+        match kept {
+            Kept::Book(account, book) => self.books.insert(account, *book),
+            Kept::Settled(settled) => self.books.set_settled(settled),
+            Kept::Place(outbox, place) => drop(self.places.insert(outbox, place)),
+            Kept::Warned(account, below) => drop(self.warned.insert(account, below)),
+            Kept::Counter(counter, count) => drop(self.counters.insert(counter, count)),
+            Kept::Plan(account, plan) => drop(self.plans.insert(account, *plan)),
+        }
+    }
+}
+
+/// The number of nodes that may carry calls. Only those are allocated credit.
+fn carriers(cluster: &Cluster) -> u32 {
+    let carries = |member: &&placement::Member| !member.witness && member.liveness != Liveness::Fenced;
+    u32::try_from(cluster.members().values().filter(carries).count()).unwrap_or(u32::MAX)
+}
+
+/// A run number higher than any real one, used to free all credit of a removed node.
+pub const ALL_RUNS: u64 = u64::MAX;
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,115 @@
+//! An account's posted fees and bundle usage: applying changes to them, and moving them to another cluster.
+
+use crate::bundles::{Meters, Usage};
+use crate::credit::Money;
+use crate::entry::{Item, LedgerEntry};
+use crate::fees::{PostedFees, Renewal};
+use crate::{Around, Key, Ledger, Writes};
+use schema::Name;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// The most entries of one account in a backup, so that one Raft entry can restore them.
+const BACKED_UP: usize = 5_000;
+
+/// The state of an account's fees and bundles.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ServicePlan {
+    pub(crate) fees: PostedFees,
+    pub(crate) bundles: Meters,
+    /// The IDs of the clusters whose backups were restored.
+    restored: Vec<String>,
+}
+
+/// An account's fees and bundles in a backup.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct PlanBackup {
+    /// The account.
+    pub account: Name,
+    /// What has been charged and used.
+    pub plan: ServicePlan,
+    /// The newest entries other than payments.
+    pub entries: Vec<LedgerEntry>,
+}
+
+impl Ledger {
+    pub(crate) fn renew(&mut self, renewal: &Renewal, around: Around<'_>, writes: &mut Writes) {
+        let entries = self.plans.entry(renewal.account.clone()).or_default().fees.renew(renewal);
+        self.post(&renewal.account, (total(&entries), entries), around, writes);
+    }
+
+    pub(crate) fn use_bundle(&mut self, usage: &Usage, around: Around<'_>, writes: &mut Writes) {
+        let credited = self.plans.entry(usage.account.clone()).or_default().bundles.add(usage);
+        self.post(&usage.account, credited, around, writes);
+    }
+
+    /// Changes a balance, and records the entries that itemise the change.
+    pub(crate) fn post(
+        &mut self,
+        account: &Name,
+        (amount, entries): (Money, Vec<LedgerEntry>),
+        around: Around<'_>,
+        writes: &mut Writes,
+    ) {
+        if amount != Money::ZERO {
+            self.books.post(account, amount, around.tables);
+            writes.keys.insert(Key::Book(account.clone()));
+        }
+        writes.keys.insert(Key::Plan(account.clone()));
+        writes.entries.extend(entries);
+    }
+
+    /// Each account's fees and bundles for a backup. `stored` are entries that were read from the store just before.
+    #[must_use]
+    pub fn plan_backups(&self, stored: Vec<LedgerEntry>) -> Vec<PlanBackup> {
+        let mut by_account = BTreeMap::<Name, Vec<LedgerEntry>>::new();
+        stored.into_iter().for_each(|entry| by_account.entry(entry.account.clone()).or_default().push(entry));
+        let backup = |(account, plan): (&Name, &ServicePlan)| {
+            // Bundle credits may have changed since they were read, and must match the usage.
+            let all = by_account.remove(account).into_iter().flatten().chain(plan.bundles.entries(account));
+            let latest: BTreeMap<_, _> = all.map(|entry| (entry.position(), entry)).collect();
+            let entries = latest.into_values().rev().take(BACKED_UP).collect();
+            PlanBackup { account: account.clone(), plan: plan.clone(), entries }
+        };
+        self.plans.iter().map(backup).collect()
+    }
+
+    /// A counter that increases when an account's fees are restored from a backup, after which renewals may be due.
+    #[must_use]
+    pub const fn restores(&self) -> u64 {
+        self.restores
+    }
+
+    /// Continues an account's fees and bundles from the backup of another cluster, once per cluster.
+    pub(crate) fn restore_plan(&mut self, cluster: &str, backup: &PlanBackup, around: Around<'_>, writes: &mut Writes) {
+        let (account, plan) = (&backup.account, self.plans.entry(backup.account.clone()).or_default());
+        if plan.restored.iter().any(|known| known == cluster) {
+            return;
+        }
+        plan.restored.push(cluster.to_owned());
+        self.restores += 1;
+        // The tables are restored first, so this cluster may have begun to charge the days that the backup has paid.
+        let mut entries = plan.fees.replace_by(&backup.plan.fees, account);
+        let own = std::mem::replace(&mut plan.bundles, backup.plan.bundles.clone());
+        let mut amount = total(&entries) + total(&backup.entries);
+        // Likewise it may have credited calls. Withdraw those credits, and count the calls again on top of the backup's.
+        for credit in own.entries(account) {
+            amount -= credit.amount;
+            let item = match credit.item {
+                Item::Bundle { name, .. } => Item::Bundle { name, seconds: 0 },
+                other @ (Item::Payment(_) | Item::Fee { .. } | Item::Adjustment { .. } | Item::Invoice { .. }) => other,
+            };
+            entries.push(LedgerEntry { amount: Money::ZERO, item, ..credit });
+        }
+        entries.extend(backup.entries.iter().cloned());
+        self.post(account, (amount, entries), around, writes);
+        own.usage(account).iter().for_each(|usage| self.use_bundle(usage, around, writes));
+    }
+}
+
+/// The effect of entries on the balance.
+#[must_use]
+pub fn total(entries: &[LedgerEntry]) -> Money {
+    entries.iter().map(|entry| entry.amount).sum()
+}

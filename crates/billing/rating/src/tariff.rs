@@ -1,0 +1,230 @@
+//! The tariff for one prefix, and the charge for a call of a given duration.
+
+use primitives::clock::Wall;
+use rust_decimal::{Decimal, RoundingStrategy};
+use schema::qualifier::Label;
+use schema::tables::{DeckChain, DeckRows};
+use schema::{Breakout, CallClass, Currency, Prefix, Price, Round, Rounding};
+use serde::{Deserialize, Serialize};
+
+/// Decimal places of every amount.
+pub const PLACES: u32 = 6;
+
+/// The call duration used to compare prices, in milliseconds: three minutes.
+pub const USUAL_MS: u64 = 180_000;
+
+/// Minimum prefix length for rating a short number. Shorter prefixes are country codes.
+const SHORTEST: usize = 3;
+
+/// A rate in effect: one row of a rate deck, with the deck's currency.
+#[derive(Clone, Copy, PartialEq, Debug, Serialize, Deserialize)]
+pub struct Tariff {
+    /// The matched prefix.
+    pub prefix: Prefix,
+    /// The destination's name in the rate deck.
+    pub destination: Breakout,
+    /// The currency of all prices.
+    pub currency: Currency,
+    /// Price per minute.
+    #[serde(with = "crate::packed")]
+    pub rate: Decimal,
+    /// Charged once per call.
+    #[serde(with = "crate::packed")]
+    pub connect_fee: Decimal,
+    /// Initial billing increment in seconds.
+    pub initial: u32,
+    /// Subsequent billing increment in seconds.
+    pub next: u32,
+    /// Price per minute during the initial increment, if it differs from `rate`. This struct's positional encoding
+    /// cannot change, so this field and the following ones are serialised separately, in extension blocks.
+    #[serde(skip)]
+    pub first_rate: Option<Decimal>,
+    /// The deck's rounding rules.
+    #[serde(skip)]
+    pub rounding: Rounding,
+    /// The origin zone or jurisdiction by which the rate or its surcharge was selected, if any.
+    #[serde(skip)]
+    pub origin_class: Option<Label>,
+    /// The milliseconds of the same call that earlier CDRs have billed; see [`Tariff::after`].
+    #[serde(skip)]
+    pub earlier_ms: u32,
+}
+
+/// What a tariff bills for one call.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Billed {
+    /// Billed seconds, in whole increments.
+    pub seconds: u64,
+    /// The amount, with [`PLACES`] decimal places.
+    pub amount: Decimal,
+}
+
+/// The result of looking up a number in a rate deck.
+#[derive(Clone, Copy, PartialEq, Debug)]
+pub enum Quote {
+    /// The number has a rate.
+    Price(Tariff),
+    /// The number is blocked by this prefix.
+    Closed(Prefix),
+    /// No prefix matches.
+    Unknown,
+}
+
+impl Quote {
+    /// Looks up the rate for a call of this class in a deck and its bases, including any surcharge. The currency and
+    /// rounding are the deck's own.
+    #[must_use]
+    pub fn of_call(chain: &DeckChain<'_>, number: Prefix, is_short: bool, at: Wall, class: &CallClass<'_>) -> Self {
+        if !chain.is_qualified() {
+            return Self::of_price(chain.deck(), chain.price(number, at, class), is_short);
+        }
+        let Some(selection) = chain.select(number, at, class) else { return Self::Unknown };
+        let mut quote = Self::of_price(chain.deck(), Some(selection.total()), is_short);
+        if let Self::Price(tariff) = &mut quote {
+            tariff.origin_class = selection.origin_class(class);
+        }
+        quote
+    }
+
+    /// Looks up the unqualified rate in `deck` alone for a call to `number` starting at `at`. A short number, valid
+    /// only within its country, must match a prefix of at least three digits.
+    #[must_use]
+    pub fn of(deck: &DeckRows, number: Prefix, is_short: bool, at: Wall) -> Self {
+        Self::of_price(deck, deck.price(number, at), is_short)
+    }
+
+    /// Like [`Quote::of`], with the deck lookup already done.
+    #[must_use]
+    pub fn of_price(deck: &DeckRows, price: Option<Price>, is_short: bool) -> Self {
+        match price.filter(|price| !is_short || price.prefix.len() >= SHORTEST) {
+            None => Self::Unknown,
+            Some(price) if price.closed => Self::Closed(price.prefix),
+            Some(price) => Self::Price(Tariff {
+                prefix: price.prefix,
+                destination: price.destination,
+                currency: deck.head.currency,
+                rate: price.rate,
+                connect_fee: price.connect_fee,
+                initial: price.initial,
+                next: price.next,
+                first_rate: price.first_rate,
+                rounding: deck.head.rounding,
+                origin_class: None,
+                earlier_ms: 0,
+            }),
+        }
+    }
+
+    /// The price, if there is one.
+    #[must_use]
+    pub const fn tariff(self) -> Option<Tariff> {
+        match self {
+            Self::Price(tariff) => Some(tariff),
+            Self::Closed(_) | Self::Unknown => None,
+        }
+    }
+}
+
+impl Tariff {
+    /// The charge for an answered call. A zero duration is free: the call ended immediately, or its end time is
+    /// unknown.
+    #[must_use]
+    pub fn charge(&self, duration_ms: u64) -> Billed {
+        if self.earlier_ms == 0 {
+            return self.charge_from_start(duration_ms);
+        }
+        let earlier = self.charge_from_start(self.earlier_ms.into());
+        let whole = self.charge_from_start(duration_ms.saturating_add(self.earlier_ms.into()));
+        let amount = rounded(whole.amount.saturating_sub(earlier.amount));
+        Billed { seconds: whole.seconds.saturating_sub(earlier.seconds), amount }
+    }
+
+    fn charge_from_start(&self, duration_ms: u64) -> Billed {
+        match self.billed(duration_ms) {
+            0 => Billed { seconds: 0, amount: Decimal::new(0, PLACES) },
+            seconds => Billed { seconds, amount: self.amount(seconds) },
+        }
+    }
+
+    /// Rounds a duration to whole seconds, then up to the billing increments.
+    #[must_use]
+    pub fn billed(&self, duration_ms: u64) -> u64 {
+        let (initial, next) = (u64::from(self.initial), u64::from(self.next.max(1)));
+        match divided(duration_ms, 1000, self.rounding.seconds) {
+            0 => 0,
+            talked => initial + talked.saturating_sub(initial).div_ceil(next) * next,
+        }
+    }
+
+    /// The tariff for the rest of a call whose beginning was billed in another CDR: without the connection fee and the
+    /// first increment.
+    #[must_use]
+    pub const fn continued(self) -> Self {
+        Self { connect_fee: Decimal::ZERO, first_rate: None, initial: self.next, earlier_ms: 0, ..self }
+    }
+
+    /// The tariff for the leg that follows one of `duration_ms` at this tariff, such that the legs together are billed
+    /// as one call. Unlike with [`Self::continued`], the rest of an increment that is already paid is not lost.
+    #[must_use]
+    pub fn after(self, duration_ms: u64) -> Self {
+        let earlier_ms = u32::try_from(duration_ms).unwrap_or(u32::MAX).saturating_add(self.earlier_ms);
+        // The fee would cancel out, but the CDR must not show it again.
+        let connect_fee = if self.billed(earlier_ms.into()) == 0 { self.connect_fee } else { Decimal::ZERO };
+        Self { connect_fee, earlier_ms, ..self }
+    }
+
+    /// The parts of an amount, each a price per minute and a number of seconds.
+    fn parts(&self, seconds: u64) -> [(Decimal, u64); 3] {
+        let first = if self.first_rate.is_some() { seconds.min(self.initial.into()) } else { 0 };
+        [(self.connect_fee, 60), (self.first_rate.unwrap_or_default(), first), (self.rate, seconds - first)]
+    }
+
+    /// The charge for this many billed seconds. Saturates at the maximum decimal on overflow.
+    fn amount(&self, seconds: u64) -> Decimal {
+        if let Some(amount) = self.amount_in_integers(seconds) {
+            return amount;
+        }
+        let add = |sum: Decimal, (price, seconds): (Decimal, u64)| sum.checked_add(price.checked_mul(seconds.into())?);
+        let Some(sixtieths) = self.parts(seconds).into_iter().try_fold(Decimal::ZERO, add) else { return Decimal::MAX };
+        let strategy = match self.rounding.amount {
+            Round::Nearest => RoundingStrategy::MidpointAwayFromZero,
+            Round::Up => RoundingStrategy::AwayFromZero,
+            Round::Down => RoundingStrategy::ToZero,
+        };
+        // Divide and round only once.
+        rounded((sixtieths / Decimal::from(60u32)).round_dp_with_strategy(self.rounding.decimals.into(), strategy))
+    }
+
+    /// Computes the charge in integers, which is ten times cheaper than with decimals. It applies to nearly all prices:
+    /// those with no more decimal places than a charged amount.
+    fn amount_in_integers(&self, seconds: u64) -> Option<Decimal> {
+        let add = |sum: u64, (price, seconds): (Decimal, u64)| {
+            let missing = PLACES.checked_sub(price.scale())?;
+            let units = u64::try_from(price.mantissa()).ok()?.checked_mul(10u64.pow(missing))?;
+            sum.checked_add(units.checked_mul(seconds)?)
+        };
+        let sixtieths = self.parts(seconds).into_iter().try_fold(0, add)?;
+        let step = 10u64.pow(PLACES.saturating_sub(self.rounding.decimals.into()));
+        let units = divided(sixtieths, 60 * step, self.rounding.amount) * step;
+        Some(Decimal::new(i64::try_from(units).ok()?, PLACES))
+    }
+}
+
+/// Divides by an even number, and rounds the quotient.
+const fn divided(value: u64, by: u64, round: Round) -> u64 {
+    match round {
+        Round::Nearest => value.saturating_add(by / 2) / by,
+        Round::Up => value.div_ceil(by),
+        Round::Down => value / by,
+    }
+}
+
+/// Rounds to the decimal places of an amount, keeping trailing zeros.
+pub(crate) fn rounded(amount: Decimal) -> Decimal {
+    let mut amount = amount.round_dp_with_strategy(PLACES, RoundingStrategy::MidpointAwayFromZero);
+    amount.rescale(PLACES);
+    amount
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,81 @@
+//! The part of a rate that determines what a call costs.
+
+use rating::USUAL_MS;
+use rust_decimal::Decimal;
+use schema::Price;
+
+/// The amounts and billing increments of a rate.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Terms {
+    /// Price per minute.
+    pub rate: Decimal,
+    /// Price per minute of the initial increment, if it differs.
+    pub first_rate: Option<Decimal>,
+    /// Charged once per call.
+    pub connect_fee: Decimal,
+    /// Initial billing increment in seconds.
+    pub initial: u32,
+    /// Subsequent billing increment in seconds.
+    pub next: u32,
+}
+
+impl Terms {
+    /// The terms of a rate, even if it is blocked.
+    #[must_use]
+    pub const fn of(price: &Price) -> Self {
+        let Price { rate, first_rate, connect_fee, initial, next, .. } = *price;
+        Self { rate, first_rate, connect_fee, initial, next }
+    }
+
+    /// The terms of a lookup result; `None` if the number is blocked or has no rate.
+    pub(crate) fn offered(price: Option<Price>) -> Option<Self> {
+        price.filter(|price| !price.closed).as_ref().map(Self::of)
+    }
+
+    /// Sixty times the price of a call of `seconds`, which needs no division and is therefore exact.
+    fn sixtieths(&self, seconds: u64) -> Decimal {
+        let (initial, next) = (u64::from(self.initial), u64::from(self.next.max(1)));
+        let rest = seconds.saturating_sub(initial).div_ceil(next) * next;
+        let first = self.first_rate.unwrap_or(self.rate).saturating_mul(initial.into());
+        self.connect_fee
+            .saturating_mul(60.into())
+            .saturating_add(first)
+            .saturating_add(self.rate.saturating_mul(rest.into()))
+    }
+
+    /// Sixty times the price of a call of `seconds` without the connect fee.
+    pub(crate) fn time_sixtieths(&self, seconds: u32) -> Decimal {
+        Self { connect_fee: Decimal::ZERO, ..*self }.sixtieths(seconds.into())
+    }
+
+    /// The price of a three-minute call at an exchange rate.
+    pub(crate) fn usual_cost(&self, exchange: Decimal) -> Decimal {
+        self.sixtieths(USUAL_MS / 1000).saturating_mul(exchange) / Decimal::from(60)
+    }
+
+    /// An integer that orders terms by [`Terms::usual_cost`], as LCR does.
+    pub(crate) fn rank(&self, exchange: Decimal) -> i128 {
+        const PLACES: u32 = 16;
+        let cost = self.sixtieths(USUAL_MS / 1000).saturating_mul(exchange).round_dp(PLACES);
+        cost.mantissa().saturating_mul(10i128.pow(PLACES - cost.scale()))
+    }
+
+    /// Whether a call of some duration costs more than under `old`.
+    fn exceeds(&self, old: &Self) -> bool {
+        if self == old || self.rate > old.rate {
+            return self != old;
+        }
+        // The old price is constant within each of its increments, so it suffices to test their last seconds. After the
+        // new initial increment, the pattern repeats every `self.next` increments, at a rate that is no higher.
+        let next = u64::from(old.next.max(1));
+        let increments = u64::from(self.initial.saturating_sub(old.initial)).div_ceil(next) + u64::from(self.next) + 1;
+        let increments = if (self.initial, self.next) == (old.initial, old.next) { 1 } else { increments };
+        let mut ends = (0..=increments).map(|count| u64::from(old.initial) + count * next).filter(|end| *end > 0);
+        ends.any(|seconds| self.sixtieths(seconds) > old.sixtieths(seconds))
+    }
+}
+
+/// Whether a change needs notice: it closes the destination, or makes a call of some duration more expensive.
+pub(crate) fn is_increase(old: Option<Terms>, new: Option<Terms>) -> bool {
+    old.is_some_and(|old| new.is_none_or(|new| new.exceeds(&old)))
+}

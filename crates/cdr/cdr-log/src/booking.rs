@@ -1,0 +1,206 @@
+//! Posts CDR charges to the ledger in batches. Each batch covers a range of CDR rows, and the ledger advances its
+//! cursor over those rows atomically with adding their sums.
+
+use super::outbox::Outbox;
+use super::outbox::booked::Scale;
+use super::outbox::home::{is_former, number_of, number_there};
+use super::outbox::reader::Reader;
+use super::{Handle, apart};
+use crate::cluster::Cluster;
+use crate::error::{Error, failed};
+use ledger::credit::Run;
+use ledger::{ALL_RUNS, Booking, Outcome};
+use placement::NodeId;
+use std::collections::BTreeSet;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The interval for posting CDR charges to the account balances when few accounts are active. The interval grows by
+/// this much for every `SUMS` per-account totals in a posting, because every node has to write each total to disk.
+pub(crate) const EVERY: Duration = Duration::from_secs(1);
+const SUMS: u32 = 200;
+/// The maximum interval for posting CDR charges to the ledger.
+const SELDOM: Duration = Duration::from_secs(10);
+/// The timeout for ledger requests.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(2);
+
+/// The ledger's response to a posting.
+pub type Booked<'a> = Pin<Box<dyn Future<Output = Result<Outcome, String>> + Send + 'a>>;
+
+/// A future that resolves to whether the ledger has been informed of the credit used by all calls that other nodes have
+/// taken over.
+pub type Heard<'a> = Pin<Box<dyn Future<Output = bool> + Send + 'a>>;
+
+/// The ledger interface that this crate needs.
+pub trait Ledger: Cluster {
+    /// The identity of this process, to which the ledger allocates credit; `None` until known.
+    fn run(&self) -> Option<Run>;
+
+    /// Whether the ledger currently accepts postings.
+    fn is_open(&self) -> bool;
+
+    /// The number of the first CDR row in a node's outbox whose charge is not yet posted; `None` if nothing was ever
+    /// posted.
+    fn place(&self, outbox: u64) -> Option<u64>;
+
+    /// Returns the calculator of row charges for the current tables.
+    fn scale(&self) -> Scale;
+
+    /// Whether the ledger has been informed of the credit used by all calls that other nodes have taken over. Until
+    /// then, the credit allocated to the failed processes must not be released. `due` identifies those processes: for
+    /// each node, all those before the given run number.
+    fn has_heard_of_heirs<'a>(&'a self, due: &'a [(NodeId, u64)]) -> Heard<'a>;
+
+    /// Posts a batch of CDR charges. After an error, the ledger's cursor for the outbox shows whether it took effect.
+    fn book(&self, booking: Booking) -> Booked<'_>;
+}
+
+/// The number of a node's first CDR row whose charge is not yet posted to the ledger. It never changes once the node is
+/// removed.
+pub(crate) fn booked_of(ledger: &dyn Ledger, node: NodeId) -> u64 {
+    let outbox = if is_former(node) { node } else { number_of(&ledger.replicated().id, node) };
+    ledger.place(outbox).unwrap_or(0)
+}
+
+/// How far this node's CDR charges have been posted to the ledger, as far as this process knows.
+pub(crate) struct Progress {
+    reader: Reader,
+    /// The ID of this node's CDR store, and the number of its first uncharged row according to the ledger's last
+    /// response. This node's own copy of the ledger may be older than that response.
+    told: (u64, Option<u64>),
+    /// Whether the ledger was unavailable because some members ran a release without it. CDRs written during that time
+    /// are not charged to account balances.
+    was_closed: bool,
+    /// The nodes whose CDRs the ledger knows to be fully posted.
+    settled: BTreeSet<NodeId>,
+    /// The number of per-account totals in the last round of posting charges to the ledger.
+    sums: u32,
+}
+
+impl Default for Progress {
+    fn default() -> Self {
+        Self { reader: Reader::at(0), told: (0, None), was_closed: false, settled: BTreeSet::new(), sums: 0 }
+    }
+}
+
+impl Handle {
+    /// Posts all pending charges; if the ledger is unreachable, they are retried later. Returns the delay until the
+    /// next round.
+    pub(crate) async fn book(&self, ledger: Option<&dyn Ledger>) -> Duration {
+        let Some(ledger) = ledger else { return SELDOM };
+        let mut progress = self.booking.lock().await;
+        progress.sums = 0;
+        match progress.book(&self.outbox, ledger).await {
+            Ok(true) => self.outbox.state().note_heard(supervise::now().mono),
+            Ok(false) => {}
+            Err(error) => tracing::debug!(%error, "ledger: failed to post call charges; retrying"),
+        }
+        (EVERY * (1 + progress.sums / SUMS)).min(SELDOM)
+    }
+
+    /// Like `book`, with a timeout so that writing CSV files is not held up.
+    pub(crate) async fn book_in_time(&self, ledger: Option<&dyn Ledger>) {
+        // An interrupted posting is completed by the next round, which resumes from the ledger's cursor.
+        let _ = tokio::time::timeout(PATIENCE, self.book(ledger)).await;
+    }
+}
+
+impl Progress {
+    /// Posts the outbox's pending CDR charges to the ledger, and returns whether all have been posted.
+    pub(crate) async fn book(&mut self, outbox: &Arc<Outbox>, ledger: &dyn Ledger) -> Result<bool, Error> {
+        if !ledger.is_open() {
+            self.was_closed = true;
+            return Ok(false);
+        }
+        let Some(run) = ledger.run().filter(|_| ledger.is_settled()) else { return Ok(false) };
+        let cluster = ledger.replicated();
+        let number = number_of(&cluster.id, run.node);
+        loop {
+            let told = Some(self.told).filter(|(outbox, _)| *outbox == number).and_then(|(_, place)| place);
+            let place = ledger.place(number).max(told);
+            let booking = |until| Booking {
+                node: run.node,
+                outbox: number,
+                after: place,
+                until,
+                charges: Vec::new(),
+                usage: Vec::new(),
+                settled: Vec::new(),
+            };
+            let Some(place) = place else {
+                let until = self.begin(outbox, ledger)?;
+                self.enter(outbox, ledger, booking(until)).await?;
+                continue;
+            };
+            let (mut reader, mut scale, outbox_there) = (self.reader.clone(), ledger.scale(), Arc::clone(outbox));
+            let others = cluster.members().values().filter(|member| member.id != run.node && !member.witness);
+            let others: Vec<NodeId> = others.map(|member| member.id).collect();
+            let read = apart(outbox_there, move |outbox| {
+                let sums = outbox.charges(&mut reader, (place, run), &others, &mut scale)?;
+                Ok::<_, Error>((reader, sums))
+            });
+            let (reader, sums) = read.await.map_err(failed)??;
+            let mut settled = if sums.settles { self.to_settle(outbox, ledger, run) } else { Vec::new() };
+            if !settled.is_empty() && !ledger.has_heard_of_heirs(&settled).await {
+                settled.clear();
+            }
+            if sums.charges.is_empty() && settled.is_empty() {
+                outbox.state().note_booked(sums.until)?;
+                self.reader = reader;
+            } else {
+                self.sums = self.sums.saturating_add(u32::try_from(sums.charges.len()).unwrap_or(u32::MAX));
+                let (charges, usage) = (sums.charges, sums.usage);
+                let booking = Booking { charges, usage, settled: settled.clone(), ..booking(sums.until) };
+                if !self.enter(outbox, ledger, booking).await? {
+                    // Resume from the ledger's cursor.
+                    self.reader = Reader::at(0);
+                    continue;
+                }
+                self.reader = reader;
+                self.settled.extend(settled.into_iter().map(|(node, _)| node));
+            }
+            if !sums.is_cut {
+                return Ok(true);
+            }
+        }
+    }
+
+    /// The first CDR row of this outbox whose charge is to be posted to the ledger.
+    fn begin(&self, outbox: &Outbox, ledger: &dyn Ledger) -> Result<u64, Error> {
+        let formers: Vec<u64> = outbox.state().homes.formers().collect();
+        let former = formers.into_iter().filter_map(|former| ledger.place(former)).max().unwrap_or(0);
+        outbox.state().begin_booking(former, self.was_closed)
+    }
+
+    /// Posts one batch of CDR charges, and returns whether the ledger accepted it. The ledger rejects a batch that does
+    /// not start at the first row that it has not charged yet; that row number is then saved for the retry.
+    async fn enter(&mut self, outbox: &Outbox, ledger: &dyn Ledger, booking: Booking) -> Result<bool, Error> {
+        let (number, until) = (booking.outbox, booking.until);
+        let answer = tokio::time::timeout(PATIENCE, ledger.book(booking)).await;
+        match answer.map_err(|_| failed("the ledger timed out"))?.map_err(failed)? {
+            Outcome::Done => {
+                self.told = (number, Some(until));
+                outbox.state().note_booked(until)?;
+                Ok(true)
+            }
+            Outcome::Elsewhere(place) => {
+                self.told = (number, place);
+                Ok(false)
+            }
+            Outcome::Stranger => Err(failed("this node is no longer a member of its cluster")),
+            Outcome::Known(_) | Outcome::NoAccount => Err(failed("unexpected response from the ledger")),
+        }
+    }
+
+    /// Lists the ended processes whose CDRs are all charged, but whose remaining credit the ledger has not been told to
+    /// release. They are this node's earlier processes, and those of removed nodes whose CDRs this node has taken over.
+    fn to_settle(&self, outbox: &Outbox, ledger: &dyn Ledger, run: Run) -> Vec<(NodeId, u64)> {
+        let (cluster, taken) = (ledger.replicated(), outbox.state().kept.taken_over());
+        // A previous cluster's node ID is valid in this ledger only if the ledger knows that node's outbox.
+        let had = |node: &NodeId| !is_former(*node) || ledger.place(*node).is_some();
+        let removed = taken.into_iter().filter(had).map(number_there).filter(|node| cluster.was_removed(*node));
+        let all = std::iter::once((run.node, run.number)).chain(removed.map(|node| (node, ALL_RUNS)));
+        all.filter(|(node, _)| !self.settled.contains(node)).collect()
+    }
+}

@@ -1,0 +1,268 @@
+//! Feeds a [`Sink`] from the CDR log, on its own thread and with its own cursor, so that a sink that is down or slow
+//! affects neither calls nor other sinks.
+
+use crate::csv_file::{self, Line};
+use crate::error::{Error, failed};
+use crate::finished::{Finished, Origin};
+use crate::outbox::Outbox;
+use crate::outbox::reader::Reader;
+use crate::{Handle, count};
+use cdr::{Cdr, Rejected, Sink};
+use parking_lot::Mutex;
+use primitives::clock::Wall;
+use std::fs::{self, OpenOptions};
+use std::io::Write;
+use std::sync::Arc;
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError, SyncSender};
+use std::time::Duration;
+
+/// The [name](FeedOptions::name) under which the embedded CDR store is fed. No configured sink may have it.
+pub const STORE_SINK: &str = "store";
+/// The first and the longest delay before a failed batch is retried.
+const FIRST_RETRY: Duration = Duration::from_millis(250);
+const LONGEST_RETRY: Duration = Duration::from_secs(10);
+/// How long a stopping feed may take to deliver its last rows.
+const LAST_ROWS: Duration = Duration::from_secs(2);
+/// The size limit of a sink's file of rejected rows, in bytes. At the limit, the sink stalls instead of losing rows.
+const REJECTED_BYTES: u64 = 256 << 20;
+
+/// How a sink is fed.
+#[derive(Clone, Debug)]
+pub struct FeedOptions {
+    /// The name of the sink's cursor, metrics and file of rejected rows.
+    pub name: String,
+    /// The most rows per [`Sink::write`].
+    pub batch_rows: usize,
+    /// How long rows are collected once the sink has caught up.
+    pub interval: Duration,
+}
+
+/// A running feed. Dropping it delivers the last rows and stops its thread, which blocks for at most two seconds. The
+/// cursor stays until [`Handle::remove_sinks`].
+pub struct Feed {
+    progress: Arc<Progress>,
+    stop: SyncSender<()>,
+    /// Disconnects when the thread has ended.
+    ended: Mutex<Receiver<()>>,
+}
+
+/// How far a sink has been fed.
+pub(crate) struct Progress {
+    name: String,
+    started: Wall,
+    /// The first row that the sink does not have, and [`Feed::complete_until`].
+    position: Mutex<(u64, Option<Wall>)>,
+}
+
+impl Feed {
+    /// The time before which the sink has every row that entered this node's log; `None` until the sink has caught up
+    /// once in this process.
+    #[must_use]
+    pub fn complete_until(&self) -> Option<Wall> {
+        self.progress.position.lock().1
+    }
+}
+
+impl Drop for Feed {
+    fn drop(&mut self) {
+        // Either fails only if the thread has ended or hangs in its sink. The next process resumes from the cursor.
+        let _ = self.stop.send(());
+        let _ = self.ended.get_mut().recv_timeout(LAST_ROWS);
+    }
+}
+
+impl Progress {
+    /// Publishes the lag. The feed's own thread cannot, because it may be blocked in its sink.
+    pub(crate) fn publish(&self, outbox: &Outbox) {
+        let (cursor, complete_until) = *self.position.lock();
+        let (rows, unreplicated) = {
+            let state = outbox.state();
+            (state.log.next_row().saturating_sub(cursor), state.beyond_replica(cursor))
+        };
+        let behind = supervise::now().wall.0.saturating_sub(complete_until.unwrap_or(self.started).0);
+        let seconds = if rows == 0 { 0.0 } else { count(behind) / 1_000.0 };
+        metrics::gauge!("tandem_cdr_sink_lag_rows", "sink" => self.name.clone()).set(count(rows));
+        metrics::gauge!("tandem_cdr_sink_lag_seconds", "sink" => self.name.clone()).set(seconds);
+        metrics::gauge!("tandem_cdr_sink_unreplicated_rows", "sink" => self.name.clone()).set(count(unreplicated));
+    }
+}
+
+impl Handle {
+    /// Starts a thread that writes every finished row to `sink` at least once, in log order, including the rows
+    /// inherited from removed nodes. A new sink starts with the rows that are not in a CSV file yet.
+    ///
+    /// # Errors
+    /// [`Error::Storage`] if the cursor cannot be stored or the thread does not start.
+    pub fn feed(&self, options: FeedOptions, sink: Box<dyn Sink>) -> Result<Feed, Error> {
+        let feeder = Feeder::open(Arc::clone(&self.outbox), options, sink)?;
+        let progress = Arc::clone(&feeder.progress);
+        let ((stop, stopped), (running, ended)) = (mpsc::sync_channel(1), mpsc::sync_channel(0));
+        let thread = std::thread::Builder::new().name(format!("cdr-{}", progress.name));
+        let run = move || {
+            feeder.run(&stopped);
+            drop(running);
+        };
+        thread.spawn(run).map_err(failed)?;
+        self.feeds.lock().push(Arc::downgrade(&progress));
+        Ok(Feed { progress, stop, ended: Mutex::new(ended) })
+    }
+
+    /// Deletes the cursors of the sinks whose names `is_removed` selects, so that no rows are kept for them.
+    ///
+    /// # Errors
+    /// [`Error::Storage`].
+    pub fn remove_sinks(&self, is_removed: impl Fn(&str) -> bool) -> Result<(), Error> {
+        self.outbox.state().remove_sinks(is_removed)
+    }
+}
+
+/// The state of a feed's thread.
+pub(crate) struct Feeder {
+    outbox: Arc<Outbox>,
+    options: FeedOptions,
+    sink: Box<dyn Sink>,
+    reader: Reader,
+    progress: Arc<Progress>,
+    /// The log's next row number at some time. Once the cursor reaches it, the sink is complete until that time.
+    goal: Option<(u64, Wall)>,
+    /// The batch at the cursor, if it was read while the sink wrote the one before.
+    ahead: Option<Batch>,
+}
+
+/// Rows from the log, for one [`Sink::write`].
+struct Batch {
+    rows: Vec<Cdr>,
+    /// The position after the rows.
+    reader: Reader,
+    /// Whether more rows are ready.
+    has_more: bool,
+}
+
+impl Batch {
+    fn read(outbox: &Outbox, mut reader: Reader, most_rows: usize) -> Result<Self, Error> {
+        let own = Origin { node: (*outbox.options.node).into(), site: (*outbox.options.site).into() };
+        let (bound, mut line) = (outbox.visible(true)?, Line::default());
+        let (mut rows, mut has_more) = (Vec::new(), false);
+        outbox.read(&mut reader, bound, |_, value| {
+            has_more = rows.len() >= most_rows;
+            if !has_more {
+                // The CSV export reports an unreadable row and sets it aside.
+                rows.extend(Finished::read(value).ok().map(|found| line.cdr(&own, &found)));
+            }
+            !has_more
+        })?;
+        if !has_more {
+            // Row numbers have gaps after a disk was restored from an older image.
+            reader.skip_to(bound);
+        }
+        Ok(Self { rows, reader, has_more })
+    }
+}
+
+impl Feeder {
+    pub(crate) fn open(outbox: Arc<Outbox>, options: FeedOptions, sink: Box<dyn Sink>) -> Result<Self, Error> {
+        let cursor = outbox.state().open_sink(&options.name)?;
+        let (name, started) = (options.name.clone(), supervise::now().wall);
+        // Alerts see an increase only in a counter that exists beforehand.
+        metrics::counter!("tandem_cdr_sink_rejected_total", "sink" => name.clone()).increment(0);
+        let progress = Arc::new(Progress { name, started, position: Mutex::new((cursor, None)) });
+        Ok(Self { outbox, options, sink, reader: Reader::at(cursor), progress, goal: None, ahead: None })
+    }
+
+    fn run(mut self, stopped: &Receiver<()>) {
+        let (sink, mut retry) = (self.options.name.clone(), None::<Duration>);
+        loop {
+            let pause = match self.deliver() {
+                Ok(has_more) => {
+                    if retry.take().is_some() {
+                        tracing::info!(sink, "cdr: the sink accepts CDRs again");
+                    }
+                    if has_more { Duration::ZERO } else { self.options.interval }
+                }
+                Err(error) => {
+                    metrics::counter!("tandem_cdr_sink_failures_total", "sink" => sink.clone()).increment(1);
+                    tracing::warn!(sink, error, "cdr: failed to write to a sink; keeping its CDRs and retrying");
+                    *retry.insert(retry.map_or(FIRST_RETRY, |last| (last * 2).min(LONGEST_RETRY)))
+                }
+            };
+            if stopped.recv_timeout(pause) != Err(RecvTimeoutError::Timeout) {
+                break;
+            }
+        }
+        if retry.is_none()
+            && let Err(error) = self.deliver()
+        {
+            tracing::warn!(sink, error, "cdr: failed to write to a sink; its CDRs follow after the restart");
+        }
+    }
+
+    /// Writes one batch and advances the cursor. Returns whether more rows are ready.
+    pub(crate) fn deliver(&mut self) -> Result<bool, String> {
+        let (now, next_row) = (supervise::now().wall, self.outbox.next_row());
+        let (goal, since) = *self.goal.get_or_insert((next_row, now));
+        let mut has_more = false;
+        if self.reader.next() < next_row {
+            let read = || Batch::read(&self.outbox, self.reader.clone(), self.options.batch_rows);
+            let batch = self.ahead.take().map_or_else(read, Ok).map_err(|error| error.to_string())?;
+            let ahead = self.write_and_read_ahead(&batch)?;
+            let cursor = batch.reader.next();
+            self.outbox.state().pass_sink(&self.options.name, cursor).map_err(|error| error.to_string())?;
+            has_more = batch.has_more;
+            (self.reader, self.ahead) = (batch.reader, ahead);
+        }
+        let mut position = self.progress.position.lock();
+        position.0 = self.reader.next();
+        if position.0 >= goal {
+            let is_complete = position.0 >= next_row;
+            position.1 = Some(if is_complete { now } else { since });
+            self.goal = (!is_complete).then_some((next_row, now));
+        }
+        Ok(has_more)
+    }
+
+    /// Writes a batch. During a backlog, a second thread reads the next one meanwhile, so that decoding rows and waiting
+    /// for the sink overlap. If that fails, the next delivery reads the batch again and reports the error.
+    fn write_and_read_ahead(&mut self, batch: &Batch) -> Result<Option<Batch>, String> {
+        let (outbox, most_rows) = (Arc::clone(&self.outbox), self.options.batch_rows);
+        std::thread::scope(|scope| {
+            let read = || Batch::read(&outbox, batch.reader.clone(), most_rows).ok();
+            let reading = batch.has_more.then(|| std::thread::Builder::new().spawn_scoped(scope, read).ok()).flatten();
+            if !batch.rows.is_empty() {
+                self.write(&batch.rows)?;
+            }
+            Ok(reading.and_then(|thread| thread.join().ok()?))
+        })
+    }
+
+    fn write(&mut self, rows: &[Cdr]) -> Result<(), String> {
+        let rejected = self.sink.write(rows).map_err(|error| error.to_string())?;
+        if !rejected.is_empty() {
+            self.set_aside(rows, &rejected).map_err(|error| format!("cannot save rejected CDRs: {error}"))?;
+        }
+        let stored = rows.len().saturating_sub(rejected.len()) as u64;
+        metrics::counter!("tandem_cdr_sink_rows_total", "sink" => self.options.name.clone()).increment(stored);
+        Ok(())
+    }
+
+    /// Appends rejected rows to the sink's file, one JSON object per line, and syncs it.
+    fn set_aside(&self, rows: &[Cdr], rejected: &[Rejected]) -> std::io::Result<()> {
+        let (folder, sink) = (self.outbox.options.data_dir.join("cdr-rejected"), &self.options.name);
+        let path = folder.join(format!("{sink}.jsonl"));
+        fs::create_dir_all(&folder)?;
+        let mut file = OpenOptions::new().create(true).append(true).open(&path)?;
+        if file.metadata()?.len() >= REJECTED_BYTES {
+            return Err(std::io::Error::other(format!("{} is full; move it away", path.display())));
+        }
+        let (time, mut lines) = (csv_file::time_text(supervise::now().wall), Vec::new());
+        for Rejected { index, reason } in rejected {
+            let row = rows.get(*index).map(Cdr::to_map);
+            writeln!(lines, "{}", serde_json::json!({ "time": time, "reason": reason, "cdr": row }))?;
+        }
+        file.write_all(&lines)?;
+        file.sync_all()?;
+        csv_file::sync_folder(&folder)?;
+        metrics::counter!("tandem_cdr_sink_rejected_total", "sink" => sink.clone()).increment(rejected.len() as u64);
+        tracing::error!(sink, rows = rejected.len(), file = %path.display(), "cdr: a sink rejected CDRs; they are set aside");
+        Ok(())
+    }
+}

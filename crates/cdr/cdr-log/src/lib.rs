@@ -1,0 +1,528 @@
+//! CDR storage: exactly one final row per call, despite any crash. This crate does not depend on SIP or call actors: it
+//! receives rows, and queries other nodes through [`Cluster`].
+//!
+//! A row is in the [log] before the message it accounts for is sent. It is written immediately, which survives a
+//! process crash, and synced in groups every [`GROUP`], which survives a machine crash. Another node holds a replica
+//! ([`copying`]), which survives disk loss; a row is exported only once it is replicated or the wait has timed out. The
+//! CSV export is the log's first [reader](outbox::reader), and its cursor passes a row when the file containing it is
+//! closed, synced and renamed.
+
+mod booking;
+mod cluster;
+mod consumer;
+mod copying;
+mod csv_cell;
+mod csv_file;
+mod error;
+pub mod export;
+mod feed;
+mod finished;
+mod folder;
+mod lag;
+mod legacy;
+mod log;
+mod op;
+mod other_charges;
+mod outbox;
+pub mod read;
+mod recall;
+mod scale;
+#[cfg(test)]
+mod tests;
+mod wire;
+
+use booking::Progress;
+pub use booking::{Booked, Heard, Ledger};
+use call::record::Record;
+pub use cluster::{Answer, Cluster, Peer, Whereabouts};
+pub use consumer::Consumer;
+pub use csv_cell::csv_cell;
+pub use csv_file::COLUMNS;
+pub use error::Error;
+pub use feed::{Feed, FeedOptions, STORE_SINK};
+pub use folder::MemoryFolder;
+use outbox::Outbox;
+pub use outbox::booked::Scale;
+use outbox::files::Pace;
+use primitives::clock::Instant;
+use ractor::{Actor, ActorProcessingErr, ActorRef};
+pub use scale::scale;
+use std::path::PathBuf;
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+use supervise::ActorHandle;
+
+/// The interval at which the CDR log is synced to disk. Entries written since the last sync are lost in a power
+/// failure.
+const GROUP: Duration = Duration::from_millis(50);
+/// The default CSV export interval; `node.toml` can override it.
+pub const FILE_EVERY: Duration = Duration::from_secs(5);
+/// How long CSV export pauses when this node is about to be removed.
+const HELD: Duration = Duration::from_secs(10);
+/// How long a node that is about to be removed waits for its CDR replica to catch up.
+const COMPLETE: Duration = Duration::from_secs(3);
+/// The polling interval while waiting for the last rows to be replicated.
+const GLANCE: Duration = Duration::from_millis(20);
+
+/// CDR storage settings.
+#[derive(Clone, Debug)]
+pub struct Options {
+    /// The node's data directory. `<data_dir>/outbox` holds the CDR log and `<data_dir>/cdr` the CSV files.
+    pub data_dir: PathBuf,
+    /// The value of the CDRs' `node` column.
+    pub node: String,
+    /// The value of the CDRs' `site` column.
+    pub site: String,
+    /// Standalone node: no other node can have taken over an earlier process's calls.
+    pub alone: bool,
+    /// The CSV export interval.
+    pub file_every: Duration,
+    /// In-memory storage for the log instead of a directory, for simulations.
+    pub shelf: Option<MemoryFolder>,
+}
+
+/// The handle through which calls write CDRs.
+#[derive(Clone)]
+pub struct Handle {
+    outbox: Arc<Outbox>,
+    file_every: Duration,
+    door: ActorHandle<Tick>,
+    /// Whether a removed node's CDRs are being taken over.
+    is_inheriting: Arc<AtomicBool>,
+    /// How far the charges of this node's CDRs have been posted to the account balances.
+    booking: Arc<tokio::sync::Mutex<Progress>>,
+    /// The sinks that are being fed.
+    feeds: Arc<parking_lot::Mutex<Vec<Weak<feed::Progress>>>>,
+}
+
+impl Handle {
+    /// Opens this node's CDR store. Calls that were active when an earlier process died get their final CDR
+    /// (`ended_by = switch`), unless another node took them over. A standalone node writes these CDRs immediately; a
+    /// cluster node first queries the others, see [`Handle::waiting`].
+    ///
+    /// # Errors
+    /// [`Error::Storage`] if the directory cannot be opened.
+    pub fn open(options: Options) -> Result<Self, Error> {
+        let (alone, file_every) = (options.alone, options.file_every);
+        let outbox = Arc::new(Outbox::open(options)?);
+        outbox.forget_taken(supervise::now().wall)?;
+        let (orphans, last_beat) = {
+            let mut state = outbox.state();
+            (state.find_orphans()?, state.last_beat()?)
+        };
+        if alone {
+            outbox.close_orphans()?;
+        } else {
+            outbox.find_closed(last_beat)?;
+        }
+        // Write the first heartbeat before any CDR.
+        outbox.sync()?;
+        if orphans > 0 {
+            tracing::warn!(
+                orphans,
+                "cdr: calls were active when the process died; closing their CDRs unless another node took them over"
+            );
+        }
+        Ok(Self {
+            outbox,
+            file_every,
+            door: ActorHandle::default(),
+            is_inheriting: Arc::default(),
+            booking: Arc::default(),
+            feeds: Arc::default(),
+        })
+    }
+
+    /// Stores a CDR, which survives a process crash once this returns. If the disk write fails, the CDR is buffered
+    /// until it succeeds, and [`Handle::stores`] returns false.
+    ///
+    /// # Errors
+    /// [`Error::Storage`] if the buffer is full; the CDR is lost.
+    pub fn put(&self, record: &Record) -> Result<(), Error> {
+        match record {
+            Record::Open(row) => self.outbox.put_open(row),
+            Record::End(row) => self.outbox.put_ended(row),
+            Record::Close(row) => self.outbox.put_closed(row),
+        }
+    }
+
+    /// Stores a finished CDR row without releasing it for export, because another node may write the same row. The row
+    /// stays provisional until [`Handle::put`] stores it again or this node gives up the call.
+    ///
+    /// # Errors
+    /// As [`Handle::put`].
+    pub fn hold(&self, row: &call::record::Row) -> Result<(), Error> {
+        self.outbox.put_held(row)
+    }
+
+    /// Gives up a call that another node may have taken over. The call's provisional CDR rows are kept until it is
+    /// known whether another node has it.
+    pub fn abandon(&self, call: call::CallId) {
+        self.outbox.abandon(call);
+    }
+
+    /// Stores a call's final CDR row without releasing it for export, because the standby node may still take the call
+    /// over. The row stays provisional until [`Handle::finalise`] or [`Handle::abandon`].
+    ///
+    /// # Errors
+    /// As [`Handle::put`].
+    pub fn defer(&self, row: Box<call::record::Row>) -> Result<(), Error> {
+        self.outbox.defer(row)
+    }
+
+    /// Releases a call's deferred final CDR row for export, once no other node can take the call over. Does nothing if
+    /// this node has given up the call.
+    ///
+    /// # Errors
+    /// As [`Handle::put`].
+    pub fn finalise(&self, call: call::CallId) -> Result<(), Error> {
+        self.outbox.finalise(call)
+    }
+
+    /// Whether the call has ended on this node, but its final CDR row is held back because the standby node may still
+    /// take the call over.
+    #[must_use]
+    pub fn is_deferred(&self, call: call::CallId) -> bool {
+        self.outbox.state().deferred.contains_key(&call)
+    }
+
+    /// The number of final CDR rows that are not finalised yet because a standby may still take their calls over.
+    #[must_use]
+    pub fn deferred_len(&self) -> usize {
+        self.outbox.state().deferred.len()
+    }
+
+    /// The number that the next finished row will have.
+    #[must_use]
+    pub fn next_row(&self) -> u64 {
+        self.outbox.next_row()
+    }
+
+    /// Whether these nodes have been asked for their replicas of the CDRs that this node wrote before it restarted.
+    /// None of those CDRs may be closed until they have.
+    #[must_use]
+    pub fn knows_its_past(&self, nodes: impl IntoIterator<Item = placement::NodeId>) -> bool {
+        nodes.into_iter().all(|node| self.outbox.has_asked(node))
+    }
+
+    /// Lists up to `limit` calls for which it is not yet known whether this node or another must finalise the CDR.
+    #[must_use]
+    pub fn waiting(&self, limit: usize) -> Vec<call::CallId> {
+        self.outbox.state().orphans.keys().copied().take(limit).collect()
+    }
+
+    /// The number of calls whose open CDR rows are waiting for a decision on which node closes them.
+    #[must_use]
+    pub fn waiting_len(&self) -> usize {
+        self.outbox.state().orphans.len()
+    }
+
+    /// How many times the call had been taken over when this node last handled it; `None` if this node has no undecided
+    /// CDR rows for the call.
+    #[must_use]
+    pub fn waiting_takeovers(&self, call: call::CallId) -> Option<u32> {
+        self.outbox.state().waiting_takeovers(call)
+    }
+
+    /// Applies the decision on which node closes a call's waiting CDR rows: another node if `is_taken`; otherwise they
+    /// are closed here.
+    ///
+    /// # Errors
+    /// [`Error::Storage`]; the rows then keep waiting.
+    pub fn resolve(&self, call: call::CallId, is_taken: bool) -> Result<(), Error> {
+        self.outbox.state().resolve(call, !is_taken).map(|_| ())
+    }
+
+    /// Whether this node took the call over in the last few days and has not lost it to another node since.
+    #[must_use]
+    pub fn has_taken(&self, call: call::CallId) -> bool {
+        self.outbox.state().has_taken(call)
+    }
+
+    /// Whether this node left the call's CDRs to another node in the last few days.
+    #[must_use]
+    pub fn has_passed_on(&self, call: call::CallId) -> bool {
+        self.outbox.state().has_passed_on(call)
+    }
+
+    /// Whether another node took the call over from this one in the last few seconds. A node that is asking all members
+    /// for the call may then have asked the new owner before the call arrived there.
+    #[must_use]
+    pub fn has_just_passed_on(&self, call: call::CallId) -> bool {
+        self.outbox.state().has_just_passed_on(call, supervise::now().wall)
+    }
+
+    /// Whether the current process took the call over and still handles it. Only then may the call's CDR rows from
+    /// before this node restarted or rejoined be discarded. If this node took the call over and then crashed, it must
+    /// finalise those rows itself, because [`Self::has_taken`] tells other nodes not to.
+    #[must_use]
+    pub fn has_retaken(&self, call: call::CallId) -> bool {
+        self.outbox.state().retaken.has(call)
+    }
+
+    /// Whether it is still undecided which node closes this call's CDRs. That is so if the call may be in a removed
+    /// node's replica held here, or another node has only just taken it over from this one.
+    #[must_use]
+    pub fn is_in_limbo(&self, replicated: &placement::Cluster, call: call::CallId) -> bool {
+        let state = self.outbox.state();
+        state.kept.is_in_limbo(replicated, call) || state.has_just_passed_on(call, supervise::now().wall)
+    }
+
+    /// Whether the charges of all CDR rows left here by earlier processes and removed nodes are posted to the ledger.
+    #[must_use]
+    pub fn has_booked_its_past(&self) -> bool {
+        self.outbox.state().has_booked_its_past()
+    }
+
+    /// Prepares this node for removal from the cluster. Pauses the CSV export for [`HELD`], because the node that holds
+    /// the replica will export the same rows. Then waits briefly for the replica to catch up, and returns whether it
+    /// did.
+    pub async fn hand_over(&self) -> bool {
+        let (reply, held) = tokio::sync::oneshot::channel();
+        if !self.door.tell(Tick::Hold(reply)) || held.await.is_err() {
+            return false;
+        }
+        let complete = async {
+            while !self.outbox.state().lag.is_complete() {
+                tokio::time::sleep(GLANCE).await;
+            }
+        };
+        tokio::time::timeout(COMPLETE, complete).await.is_ok()
+    }
+
+    /// Marks this node as permanently removed. Replicated rows are left for the replica holder to export.
+    pub fn disown(&self) {
+        self.outbox.state().is_disowned = true;
+    }
+
+    /// Whether CDRs are being stored and there is space for a new call's. Cheap, because it is checked for every call.
+    #[must_use]
+    pub fn stores(&self) -> bool {
+        self.outbox.stores()
+    }
+
+    /// Returns the named consumer, which reads finished CDR rows with its own cursor. The consumer is already open if
+    /// an earlier process of this node did not close it.
+    #[must_use]
+    pub fn consumer(&self, name: &'static str) -> Consumer {
+        Consumer::new(Arc::clone(&self.outbox), name)
+    }
+
+    /// The number of rows not yet exported.
+    #[must_use]
+    pub fn pending(&self) -> u64 {
+        self.outbox.pending()
+    }
+
+    /// The directory of the CSV files.
+    #[must_use]
+    pub fn folder(&self) -> PathBuf {
+        self.outbox.folder()
+    }
+
+    /// The time before which CSV files have been removed from the directory, if any were. Reads the directory.
+    #[must_use]
+    pub fn collected_before(&self) -> Option<String> {
+        let has_written = self.outbox.state().passed_by_files() > 0;
+        match read::oldest(&self.folder()).ok()? {
+            Some((time, first)) => (first > 0).then_some(time),
+            None => has_written.then(|| csv_file::time_text(supervise::now().wall)),
+        }
+    }
+
+    /// Starts the actor that syncs the log, posts charges and exports CSV files.
+    ///
+    /// # Errors
+    /// [`Error::Spawn`].
+    pub async fn spawn(
+        &self,
+        ledger: Option<Arc<dyn Ledger>>,
+        supervisor: ractor::ActorCell,
+    ) -> Result<ractor::ActorCell, Error> {
+        // Recheck before calls start, because other stores opened since the log have used space too.
+        self.outbox.look_for_room();
+        let (actor, _) = Actor::spawn_linked(None, Cdrs, (self.clone(), ledger), supervisor).await?;
+        Ok(actor.get_cell())
+    }
+
+    /// Starts the actor that replicates each change to another node.
+    ///
+    /// # Errors
+    /// [`Error::Spawn`].
+    pub async fn spawn_copying(
+        &self,
+        cluster: Arc<dyn Ledger>,
+        supervisor: ractor::ActorCell,
+    ) -> Result<ractor::ActorCell, Error> {
+        copying::spawn(self.clone(), cluster, supervisor).await
+    }
+}
+
+/// The actor that periodically syncs the CDR log to disk and exports CSV files.
+struct Cdrs;
+
+/// Messages to the `Cdrs` actor.
+enum Tick {
+    Sync,
+    Book,
+    Export,
+    /// Pause the CSV export. The request is acknowledged once no file is being written.
+    Hold(tokio::sync::oneshot::Sender<()>),
+    /// An export finished or failed.
+    Exported(Result<Result<u64, Error>, tokio::task::JoinError>),
+}
+
+struct State {
+    handle: Handle,
+    ledger: Option<Arc<dyn Ledger>>,
+    held_until: Option<Instant>,
+    /// Whether an export is running.
+    exports: bool,
+    /// Pause requests waiting for the export to finish.
+    holders: Vec<tokio::sync::oneshot::Sender<()>>,
+}
+
+impl State {
+    fn publish_gauges(&self) {
+        let (finished, deferred, (unreplicated, oldest)) = {
+            let state = self.handle.outbox.state();
+            let finished = state.log.pending();
+            (finished, state.deferred.len() as u64, state.lag.lack(finished, supervise::now().mono))
+        };
+        // Order matters: a scrape that sees pending rows must already see whether they are replicated.
+        metrics::gauge!("tandem_cdr_unreplicated").set(count(unreplicated + deferred));
+        metrics::gauge!("tandem_cdr_unreplicated_seconds").set(oldest.as_secs_f64());
+        metrics::gauge!("tandem_cdr_pending").set(count(finished + deferred));
+        metrics::gauge!("tandem_cdr_storing").set(f64::from(u8::from(self.handle.stores())));
+    }
+
+    /// Pauses the CSV export as requested; no export may be running. The pause ends by a timeout, because the node that
+    /// requested it may have failed.
+    fn hold(&mut self) {
+        if !self.holders.is_empty() {
+            self.held_until = Some(supervise::now().mono + HELD);
+        }
+        for holder in self.holders.drain(..) {
+            let _ = holder.send(());
+        }
+    }
+}
+
+impl Actor for Cdrs {
+    type Msg = Tick;
+    type State = State;
+    type Arguments = (Handle, Option<Arc<dyn Ledger>>);
+
+    async fn pre_start(
+        &self,
+        myself: ActorRef<Tick>,
+        (handle, ledger): Self::Arguments,
+    ) -> Result<State, ActorProcessingErr> {
+        handle.door.open(myself.clone());
+        myself.send_after(GROUP, || Tick::Sync);
+        myself.send_after(booking::EVERY, || Tick::Book);
+        myself.send_after(handle.file_every, || Tick::Export);
+        Ok(State { handle, ledger, held_until: None, exports: false, holders: Vec::new() })
+    }
+
+    async fn handle(&self, myself: ActorRef<Tick>, tick: Tick, state: &mut State) -> Result<(), ActorProcessingErr> {
+        let outbox = Arc::clone(&state.handle.outbox);
+        match tick {
+            Tick::Hold(reply) => {
+                state.holders.push(reply);
+                if !state.exports {
+                    state.hold();
+                }
+            }
+            Tick::Sync => {
+                // A disk error must not end live calls, so log it and retry.
+                if let Err(error) = apart(outbox, |outbox| outbox.tick()).await? {
+                    tracing::error!(%error, "cdr: failed to sync CDRs to disk");
+                    metrics::counter!("tandem_cdr_sync_failed_total").increment(1);
+                }
+                state.publish_gauges();
+                myself.send_after(GROUP, || Tick::Sync);
+            }
+            Tick::Book => {
+                state.handle.feeds.lock().iter().filter_map(Weak::upgrade).for_each(|feed| feed.publish(&outbox));
+                let (handle, ledger) = (state.handle.clone(), state.ledger.clone());
+                tokio::spawn(async move {
+                    let next = handle.book(ledger.as_deref()).await;
+                    // If the actor has stopped, the charges are posted at shutdown.
+                    myself.send_after(next, || Tick::Book);
+                });
+            }
+            Tick::Export if state.held_until.is_some_and(|until| supervise::now().mono < until) => {
+                myself.send_after(state.handle.file_every, || Tick::Export);
+            }
+            // Export in a separate task so that syncs continue; many calls' CDRs depend on them.
+            Tick::Export => {
+                state.exports = true;
+                let (handle, ledger) = (state.handle.clone(), state.ledger.clone());
+                tokio::spawn(async move {
+                    // Where possible, post rows to the ledger before exporting them.
+                    handle.book_in_time(ledger.as_deref()).await;
+                    let exported = apart(outbox, |outbox| {
+                        let written = outbox.export(Pace::steady());
+                        // After the export, which advanced its cursor past the rows.
+                        outbox.settle(&mut Pace::steady());
+                        written
+                    });
+                    let exported = exported.await;
+                    // If the actor has stopped, the rows are exported at shutdown.
+                    let _ = myself.send_message(Tick::Exported(exported));
+                });
+            }
+            Tick::Exported(exported) => {
+                state.exports = false;
+                state.hold();
+                // Before the counter, so that a scrape never sees a row as both pending and written.
+                state.publish_gauges();
+                match exported? {
+                    Ok(rows) => metrics::counter!("tandem_cdr_written_total").increment(rows),
+                    // The rows stay in the outbox. A full disk is logged at each export and must be fixed by the
+                    // operator.
+                    Err(error) => tracing::error!(%error, "cdr: failed to export CDRs to CSV"),
+                }
+                myself.send_after(state.handle.file_every, || Tick::Export);
+            }
+        }
+        Ok(())
+    }
+
+    async fn post_stop(&self, _: ActorRef<Tick>, state: &mut State) -> Result<(), ActorProcessingErr> {
+        let (outbox, deadline) = (Arc::clone(&state.handle.outbox), supervise::now().mono + lag::PATIENCE);
+        let waits = |now| now < deadline && outbox.state().lag.bound(now) != u64::MAX;
+        while waits(supervise::now().mono) {
+            tokio::time::sleep(GLANCE).await;
+        }
+        state.handle.book_in_time(state.ledger.as_deref()).await;
+        apart(outbox, |outbox| {
+            outbox.sync().inspect_err(|error| {
+                tracing::error!(%error, "cdr: some CDRs are only in memory and are lost at exit unless another node has a replica");
+            })?;
+            let written = outbox.export_all(Pace::hurried());
+            outbox.settle(&mut Pace::hurried());
+            written
+        })
+        .await??;
+        Ok(())
+    }
+}
+
+/// Runs `work` on a blocking thread, or inline for in-memory storage.
+async fn apart<T: Send + 'static>(
+    outbox: Arc<Outbox>,
+    work: impl FnOnce(&Outbox) -> T + Send + 'static,
+) -> Result<T, tokio::task::JoinError> {
+    if !outbox.disk().blocks() {
+        return Ok(work(&outbox));
+    }
+    tokio::task::spawn_blocking(move || work(&outbox)).await
+}
+
+#[allow(clippy::cast_precision_loss, reason = "a gauge is a float")]
+fn count(n: u64) -> f64 {
+    n as f64
+}

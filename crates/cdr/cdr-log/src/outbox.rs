@@ -1,0 +1,492 @@
+//! The outbox, a node's store of CDRs that are not yet exported. It manages the lifecycle of their rows under one lock.
+//!
+//! An open row is written before the call's 200 is sent, and is replaced atomically by a finished row. The mapping from
+//! calls to open row numbers exists only in memory.
+
+pub(crate) mod booked;
+mod disk;
+pub(crate) mod files;
+pub(crate) mod former;
+pub(crate) mod home;
+pub(crate) mod kept;
+pub(crate) mod orphans;
+mod past;
+pub(crate) mod reader;
+pub(crate) mod sinks;
+
+use super::Options;
+use super::folder::Folder;
+use super::lag::Lag;
+use super::log::{FILES, Log, changes};
+use super::op::{Batch, open_key, open_number, row_key};
+use crate::error::{Error, failed};
+use crate::finished::{Finished, written};
+use booked::Booked;
+use call::CallId;
+use call::record::{EndedBy, Row};
+use files::Files;
+use home::Homes;
+use kept::Kept;
+use orphans::{Orphans, Retaken, note_taken};
+use parking_lot::{Mutex, MutexGuard};
+use past::Past;
+use primitives::clock::{Now, Wall};
+use rustc_hash::FxHashMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+
+/// The tolerated difference between the wall clock and [`Outbox::steady`], in milliseconds.
+const DRIFT: u64 = 1_000;
+const HEARTBEAT_KEY: &[u8] = b"h";
+/// The disk space reserved for each established call's final CDR. `REST_OF_ALL` covers all other writes while those
+/// calls end.
+const END: u64 = 1 << 10;
+const REST_OF_ALL: u64 = 1 << 20;
+
+/// A node's store of CDRs that are not yet exported.
+pub(crate) struct Outbox {
+    pub(crate) options: Options,
+    disk: Folder,
+    state: Mutex<State>,
+    /// Serialises syncs and segment creation. Never acquire it while holding `state`.
+    pub(super) forcing: Mutex<()>,
+    /// The progress of the CSV export. This lock is held while files are written.
+    pub(super) files: Mutex<Files>,
+    /// Whether there is space for every established call's final CDR and for CSV files.
+    pub(super) has_room: AtomicBool,
+    /// Whether some log entries exist only in memory because disk writes fail.
+    refuses: Arc<AtomicBool>,
+    opened: Now,
+    /// When this process last wrote its heartbeat to the log, in seconds.
+    pub(super) beaten: AtomicU64,
+}
+
+/// The outbox's mutable state.
+pub(crate) struct State {
+    pub(crate) log: Log,
+    /// The replication backlog.
+    pub(crate) lag: Lag,
+    /// The open CDR rows of the calls that this process carries.
+    open: Open,
+    /// The final CDR rows that are not finalised until the call's standbys confirm the end of the call.
+    pub(crate) deferred: FxHashMap<CallId, Box<Row>>,
+    /// The provisional CDR rows of calls that this process no longer handles, such as calls interrupted by a crash.
+    pub(crate) orphans: Orphans,
+    /// Calls that this process has taken over and still has.
+    pub(crate) retaken: Retaken,
+    /// Replicas of other nodes' rows.
+    pub(crate) kept: Kept,
+    /// The node and cluster that own the outbox.
+    pub(crate) homes: Homes,
+    /// The progress of recovering the CDRs that this node wrote before it restarted.
+    pub(crate) past: Past,
+    /// Which finished rows are posted to the ledger.
+    pub(crate) booked: Booked,
+    /// Whether this node was permanently removed from the cluster. The node that holds its replica then exports the
+    /// replicated CDR rows.
+    pub(crate) is_disowned: bool,
+    /// The most exported rows that stay in the replica for sinks that are behind.
+    pub(crate) sink_backlog_limit: u64,
+}
+
+/// An index of the provisional CDR rows of active calls. It has one entry per call and per transfer, so its size is
+/// bounded by the number of calls on the node.
+#[derive(Default)]
+struct Open {
+    last: u64,
+    rows: FxHashMap<RowName, OpenRow>,
+}
+
+/// Identifies an open row: the call, and [`FINAL`] for its last row or the attempt number for any other.
+pub(crate) type RowName = (CallId, u32);
+
+/// The value that identifies a call's final row in a `RowName`. It cannot clash with attempt numbers, which start at 1.
+const FINAL: u32 = 0;
+/// Maximum open legs of a call besides its last one; a call is not transferred more often than this.
+const MAX_OPEN: u32 = 64;
+
+/// The index entry of an open row.
+#[derive(Clone, Copy)]
+struct OpenRow {
+    number: u64,
+    attempt: u32,
+    is_answered: bool,
+}
+
+impl Open {
+    /// Returns the row's index entry, allocating one if needed.
+    fn place(&mut self, name: RowName) -> &mut OpenRow {
+        let last = &mut self.last;
+        self.rows.entry(name).or_insert_with(|| {
+            *last += 1;
+            OpenRow { number: *last, attempt: 0, is_answered: false }
+        })
+    }
+}
+
+impl Outbox {
+    pub(crate) fn open(options: Options) -> Result<Self, Error> {
+        std::fs::create_dir_all(options.data_dir.join("cdr")).map_err(failed)?;
+        let folder = options.data_dir.join("outbox");
+        let disk = match &options.shelf {
+            Some(shelf) => Folder::Memory(shelf.clone()),
+            None => Folder::open(folder.join("log")).map_err(failed)?,
+        };
+        let refuses = Arc::new(AtomicBool::new(false));
+        let log = Log::open(&disk, Arc::clone(&refuses))?;
+        let outbox = Self {
+            state: Mutex::new(State::new(log, Lag::new(options.alone))),
+            options,
+            disk,
+            forcing: Mutex::default(),
+            files: Mutex::default(),
+            has_room: AtomicBool::new(true),
+            refuses,
+            opened: supervise::now(),
+            beaten: AtomicU64::new(0),
+        };
+        outbox.begin_first()?;
+        if outbox.disk.blocks() {
+            former::take_over(&outbox, &folder)?;
+        }
+        outbox.state().read_table()?;
+        outbox.resume_files()?;
+        Ok(outbox)
+    }
+
+    /// Locks the state. Hold it briefly, because every call needs it, and never lock twice in one statement.
+    pub(crate) fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock()
+    }
+
+    pub(crate) const fn disk(&self) -> &Folder {
+        &self.disk
+    }
+
+    /// The time since this process opened the outbox.
+    pub(crate) fn age(&self) -> Duration {
+        supervise::now().mono.since(self.opened.mono)
+    }
+
+    /// The wall time at startup plus the monotonic time since, which is unaffected by changes to the system clock. The
+    /// duration of a call that was interrupted by a crash is computed from two such values.
+    pub(crate) fn steady(&self) -> Wall {
+        Wall(self.opened.wall.0 + u64::try_from(self.age().as_millis()).unwrap_or(0))
+    }
+
+    /// Whether the final CDRs of all established calls and of a new call can be stored.
+    pub(crate) fn stores(&self) -> bool {
+        self.has_room.load(Ordering::Relaxed) && !self.refuses.load(Ordering::Acquire)
+    }
+
+    /// The directory of the CSV files.
+    pub(crate) fn folder(&self) -> PathBuf {
+        self.options.data_dir.join("cdr")
+    }
+
+    /// The number that the next finished row will have.
+    pub(crate) fn next_row(&self) -> u64 {
+        self.state().log.next_row()
+    }
+
+    /// The number of finished and deferred rows not yet exported.
+    pub(crate) fn pending(&self) -> u64 {
+        let state = self.state();
+        state.log.pending() + state.deferred.len() as u64
+    }
+
+    pub(crate) fn put_open(&self, row: &Row) -> Result<(), Error> {
+        let now = self.steady();
+        // The wall clock almost always agrees.
+        let bytes = match now.0.abs_diff(row.ended.0) {
+            0..DRIFT => written(row)?,
+            _ => written(&Row { ended: now, ..row.clone() })?,
+        };
+        let mut state = self.state();
+        let place = state.open.place(name_of(row));
+        (place.attempt, place.is_answered) = (row.attempt, row.answered.is_some());
+        let key = open_key(place.number);
+        let mut batch = Batch::default();
+        batch.put(key, bytes);
+        state.note_if_taken(&mut batch, row)?;
+        state.write(batch)
+    }
+
+    /// Stores a call's end time in its provisional CDR row without finalising the row, because another node may have
+    /// taken over the call. Whichever node finalises the row uses this end time.
+    pub(crate) fn put_ended(&self, row: &Row) -> Result<(), Error> {
+        let mut state = self.state();
+        let Some(open) = state.open.rows.get(&name_of(row)).copied() else { return Ok(()) };
+        let mut batch = Batch::default();
+        batch.put(open_key(open.number), written(row)?);
+        state.write(batch)
+    }
+
+    /// Stores a finished row provisionally, because another node may write the same row; see [`crate::Handle::hold`].
+    pub(crate) fn put_held(&self, row: &Row) -> Result<(), Error> {
+        self.state().hold(row)
+    }
+
+    /// Stores a call's final row without finalising it yet; see [`crate::Handle::defer`].
+    pub(crate) fn defer(&self, row: Box<Row>) -> Result<(), Error> {
+        let mut state = self.state();
+        let held = state.hold(&row);
+        state.deferred.insert(row.call, row);
+        held
+    }
+
+    /// Closes a call's deferred final row; see [`crate::Handle::finalise`].
+    pub(crate) fn finalise(&self, call: CallId) -> Result<(), Error> {
+        let mut state = self.state();
+        state.deferred.remove(&call).map_or(Ok(()), |row| state.close(&row))
+    }
+
+    pub(crate) fn put_closed(&self, row: &Row) -> Result<(), Error> {
+        self.state().close(row)
+    }
+}
+
+impl Open {
+    /// After a failed attempt, builds the CDR row that becomes the call's final one if the process crashes now, because
+    /// every call that has rows needs a final one. Returns `None` if the call already has a provisional row from being
+    /// answered, or if `row` is itself final.
+    fn after_attempt(&mut self, row: &Row) -> Option<(u64, Row)> {
+        if row.is_final || row.answered.is_some() {
+            return None;
+        }
+        let place = self.place((row.call, FINAL));
+        if place.is_answered {
+            return None;
+        }
+        place.attempt = place.attempt.max(row.attempt.saturating_add(1));
+        let open = Row {
+            attempt: place.attempt,
+            is_final: true,
+            started: row.ended,
+            ringing: None,
+            answered: None,
+            pdd_ms: None,
+            egress_trunk: "".into(),
+            egress_account: "".into(),
+            egress_call_id: "".into(),
+            ..row.clone()
+        };
+        Some((place.number, open))
+    }
+}
+
+impl State {
+    fn new(log: Log, lag: Lag) -> Self {
+        Self {
+            log,
+            lag,
+            open: Open::default(),
+            deferred: FxHashMap::default(),
+            orphans: Orphans::default(),
+            retaken: Retaken::default(),
+            kept: Kept::default(),
+            homes: Homes::default(),
+            past: Past::default(),
+            booked: Booked::default(),
+            is_disowned: false,
+            sink_backlog_limit: 0,
+        }
+    }
+
+    /// Loads the state, other than open rows, left by earlier processes.
+    fn read_table(&mut self) -> Result<(), Error> {
+        self.kept = Kept::read(&self.log)?;
+        self.homes = Homes::read(&self.log)?;
+        self.past = Past::new(self.known_until()?);
+        self.booked = Booked::new(self.log.next_row());
+        // Continue numbering after the open rows of earlier processes.
+        self.open.last = self.log.last_before(b"p").and_then(open_number).unwrap_or(0);
+        Ok(())
+    }
+
+    /// Applies changes atomically.
+    pub(crate) fn write(&mut self, batch: Batch) -> Result<(), Error> {
+        if batch.0.is_empty() {
+            return Ok(());
+        }
+        self.log.append(batch, |entry, changes| self.lag.note(entry, changes))
+    }
+
+    /// Starts rebuilding the replica from the current rows and all later changes.
+    pub(crate) fn begin_copy(&mut self) {
+        self.lag.begin();
+        // Rows that failed to be written cannot be read from the segments.
+        for entry in self.log.unwritten() {
+            self.lag.note(entry, &changes(entry));
+        }
+    }
+
+    /// Stores a finished CDR row as an open one, so that it is not exported yet.
+    fn hold(&mut self, row: &Row) -> Result<(), Error> {
+        let mut batch = Batch::default();
+        let place = self.open.place(name_of(row));
+        (place.attempt, place.is_answered) = (row.attempt, row.answered.is_some());
+        batch.put(open_key(place.number), written(row)?);
+        if let Some((number, open)) = self.open.after_attempt(row) {
+            batch.put(open_key(number), written(&open)?);
+        }
+        self.note_if_taken(&mut batch, row)?;
+        self.write(batch)
+    }
+
+    /// Writes a finished CDR row, and deletes the provisional row that it replaces.
+    fn close(&mut self, row: &Row) -> Result<(), Error> {
+        let (mut batch, name) = (Batch::default(), name_of(row));
+        // A failed attempt has an open row only if it was held.
+        let is_its = |open: &OpenRow| row.is_final || row.answered.is_some() || !open.is_answered;
+        let open = self.open.rows.get(&name).copied().filter(is_its);
+        if let Some(open) = open {
+            batch.delete(open_key(open.number));
+        }
+        if let Some((number, open)) = self.open.after_attempt(row) {
+            batch.put(open_key(number), written(&open)?);
+        }
+        self.append_own(batch, row)?;
+        // Only after the write succeeds; on failure, the open row remains for the next process.
+        if open.is_some() {
+            self.open.rows.remove(&name);
+        }
+        Ok(())
+    }
+
+    /// If this process has taken over the call of `row`, adds a record of the takeover to `batch`, which writes the
+    /// row. Also deletes the call's undecided rows from before the takeover, because after a restart nothing would show
+    /// that `row` replaces them.
+    fn note_if_taken(&mut self, batch: &mut Batch, row: &Row) -> Result<(), Error> {
+        if row.takeovers > 0 {
+            let now = supervise::now().wall;
+            note_taken(batch, row, now);
+            self.retaken.note(row.call, now);
+            self.resolve(row.call, false)?;
+        }
+        Ok(())
+    }
+
+    /// Writes a finished row of this process's own call, together with `batch`.
+    fn append_own(&mut self, mut batch: Batch, row: &Row) -> Result<(), Error> {
+        let number = self.log.next_row();
+        batch.put(row_key(number), written(row)?);
+        // A call not answered on this node had no open row.
+        self.note_if_taken(&mut batch, row)?;
+        self.write(batch)?;
+        self.booked.note(number, 1, row.deal.is_some());
+        Ok(())
+    }
+
+    /// Writes finished rows of calls from other processes, together with `batch`.
+    pub(crate) fn append(&mut self, mut batch: Batch, rows: &[Finished]) -> Result<(), Error> {
+        let first = self.log.next_row();
+        for (number, found) in (first..).zip(rows) {
+            batch.put(row_key(number), found.written()?);
+            if found.row.takeovers > 0 {
+                note_taken(&mut batch, &found.row, supervise::now().wall);
+            }
+        }
+        self.write(batch)?;
+        self.booked.note_others(first, rows.len() as u64);
+        Ok(())
+    }
+
+    /// The bytes of disk space that must stay reserved for the CDRs of established calls, even if the disk fills up.
+    pub(crate) fn wanted_room(&self) -> u64 {
+        REST_OF_ALL + self.open.rows.len() as u64 * END + self.log.to_carry()
+    }
+
+    /// The number of open and finished rows that belong in the replica.
+    pub(crate) fn size(&self) -> u64 {
+        let exported = self.passed_by_files();
+        (exported - self.first_replicated(exported)) + self.log.pending() + self.open.rows.len() as u64
+    }
+
+    /// Allocates keys for `count` open rows of calls that this process does not carry.
+    pub(crate) fn open_keys(&mut self, count: usize) -> Vec<[u8; 9]> {
+        let first = self.open.last + 1;
+        self.open.last += count as u64;
+        (first..=self.open.last).map(open_key).collect()
+    }
+
+    /// Removes a call's open rows from the index, so this process does not close them. Returns their keys.
+    pub(crate) fn forget_open(&mut self, call: CallId) -> Vec<[u8; 9]> {
+        self.deferred.remove(&call);
+        let rows = (FINAL..=MAX_OPEN).filter_map(|attempt| self.open.rows.remove(&(call, attempt)));
+        rows.map(|row| open_key(row.number)).collect()
+    }
+
+    /// Quarantines an unreadable value and logs the error.
+    pub(crate) fn set_aside(&mut self, key: &[u8], value: &[u8], why: &dyn std::fmt::Display) -> Result<(), Error> {
+        tracing::error!(error = %why, "cdr: a stored CDR is unreadable; it is not exported, but stays in the CDR log for manual recovery");
+        metrics::counter!("tandem_cdr_failed_total").increment(1);
+        let mut batch = Batch::default();
+        batch.delete(key);
+        batch.put([b"x", key].concat(), value);
+        self.write(batch)
+    }
+
+    /// Writes two times to the log: `wall` as a heartbeat that shows this process was alive, and the time up to which
+    /// this disk has all of the node's CDRs. The second time can be later if the clock was set back since the previous
+    /// process, because other nodes still hold that process's timestamps.
+    pub(crate) fn beat(&mut self, wall: Wall) -> Result<(), Error> {
+        let known = if self.homes.is_settled() { wall } else { wall.max(self.past.until) };
+        let mut batch = Batch::default();
+        batch.put(HEARTBEAT_KEY, postcard::to_allocvec(&(wall.0, known.0)).map_err(failed)?);
+        self.write(batch)
+    }
+
+    /// The time up to which this disk has all CDRs, as written by [`Self::beat`]. Earlier releases stored only the
+    /// heartbeat, which is then used instead.
+    fn known_until(&self) -> Result<Wall, Error> {
+        let both = self.log.get(HEARTBEAT_KEY).and_then(|beat| postcard::from_bytes::<(u64, u64)>(beat).ok());
+        both.map_or_else(|| self.last_beat(), |(_, known)| Ok(Wall(known)))
+    }
+
+    /// The last time at which the previous process recorded that it was alive. It is used as the end time of the calls
+    /// that its crash interrupted. If there is no such record, no further time is charged to those calls, because
+    /// downtime must not be billed.
+    pub(crate) fn last_beat(&self) -> Result<Wall, Error> {
+        self.log.get(HEARTBEAT_KEY).map_or(Ok(Wall(0)), |beat| postcard::from_bytes(beat).map(Wall).map_err(failed))
+    }
+
+    /// The first finished row not yet exported.
+    pub(crate) fn passed_by_files(&self) -> u64 {
+        self.log.cursor(FILES)
+    }
+}
+
+/// The CDR reason for a call whose end was not observed because its process died.
+const DIED: &str = "process_died";
+
+/// Finalises the provisional CDR row of a call whose process died at about `last_alive`; returns `false` if the call
+/// had already ended. The row stores its duration so far and when it was written, so the final duration never depends
+/// on comparing two different clocks.
+pub(crate) fn close_orphan(row: &mut Row, last_alive: Wall) -> bool {
+    match row.answered {
+        _ if &*row.reason == DIED => return false,
+        Some(_) if !row.reason.is_empty() => return false,
+        // A held row already has its end time. One written by [`Open::after_attempt`] has neither an egress leg nor a
+        // duration.
+        None if !row.egress_call_id.is_empty() || row.ended != row.started => return false,
+        Some(answered) => {
+            row.duration_ms += last_alive.0.saturating_sub(row.ended.0);
+            row.ended = Wall(answered.0 + row.duration_ms);
+        }
+        None => {
+            row.ended = last_alive.max(row.started);
+            // Q.850 cause 41, temporary failure: the caller got no final response from us.
+            (row.duration_ms, row.sip_code, row.q850) = (0, 500, 41);
+        }
+    }
+    row.ended_by = EndedBy::Switch;
+    row.reason = DIED.into();
+    true
+}
+
+pub(crate) fn name_of(row: &Row) -> RowName {
+    (row.call, if row.is_final { FINAL } else { row.attempt })
+}

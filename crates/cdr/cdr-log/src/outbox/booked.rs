@@ -1,0 +1,222 @@
+//! The reader of the CDR log that sums the charges of finished rows for posting to the ledger.
+//!
+//! The authoritative cursor is in the ledger, where it advances atomically with the sums. A crash before the local
+//! cursor is written therefore only causes some rows to be read again. The local cursor only retains segments and skips
+//! rows without a charge.
+
+use super::files::Pace;
+use super::orphans::Why;
+use super::reader::Reader;
+use super::{Outbox, State};
+use crate::error::Error;
+use crate::finished::Finished;
+use crate::log::cursor_key;
+use crate::op::Batch;
+use call::record::Row;
+use ledger::credit::{Day, Money, Run};
+use ledger::{Charge, Usage, UsageSums};
+use placement::NodeId;
+use primitives::clock::Instant;
+use schema::Name;
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::time::Duration;
+
+/// The name under which the ledger's reader stores its cursor in the log.
+pub(crate) const LEDGER: &str = "ledger";
+/// If the account balances were up to date within this time, the CSV export waits until each row's charge is posted to
+/// them. An exported row is no longer replicated, so its charge could otherwise be lost with this node.
+const PATIENCE: Duration = Duration::from_secs(5);
+/// The delay before the credit allocated to an earlier process of this node is released. Nodes that took over that
+/// process's calls must first report the calls' credit to the ledger. Older releases do not confirm that they have, but
+/// always do so within this time.
+const SETTLING: Duration = Duration::from_secs(5);
+/// The most per-account totals in one posting to the ledger; the row that reaches this number is the posting's last.
+/// `ROWS` limits the rows per posting.
+const CHARGES: usize = 2_000;
+const ROWS: usize = 10_000;
+
+/// A function that computes a row's charges, and passes the account, day and amount of each to its second argument.
+/// It adds the charges that bundles cover to its third.
+pub type Scale = Box<dyn FnMut(&Row, &mut dyn FnMut(Name, Day, Money), &mut UsageSums) + Send>;
+
+/// Tracks which finished rows are posted to the ledger.
+#[derive(Debug, Default)]
+pub(crate) struct Booked {
+    /// The charges of the rows below this number are posted to the ledger, or are being posted.
+    place: u64,
+    /// The number of the first finished row that this process wrote.
+    first: u64,
+    /// Ordered ranges of rows that this process wrote for calls other than its own.
+    others: Vec<Range<u64>>,
+    /// One more than the number of the last row that has a charge.
+    priced: u64,
+    /// When the ledger was last fully up to date.
+    heard: Option<Instant>,
+    /// The time since which all CDR rows left by this node's earlier processes and by removed nodes have been ready to
+    /// be charged.
+    clean: Option<Instant>,
+}
+
+/// The summed charges of a range of rows.
+#[derive(Debug, Default)]
+pub(crate) struct Sums {
+    pub(crate) charges: Vec<Charge>,
+    /// The part of `charges` that bundles cover.
+    pub(crate) usage: Vec<Usage>,
+    /// One more than the number of the last row in the range.
+    pub(crate) until: u64,
+    /// More unposted rows follow the range.
+    pub(crate) is_cut: bool,
+    /// The range covers all remaining rows of this node's earlier processes and of removed nodes.
+    pub(crate) settles: bool,
+}
+
+impl Booked {
+    pub(super) fn new(first: u64) -> Self {
+        // Assume that earlier processes' rows are priced until they are read.
+        Self { first, priced: first, ..Self::default() }
+    }
+
+    /// Records newly written rows.
+    pub(super) fn note(&mut self, first: u64, count: u64, are_priced: bool) {
+        if are_priced {
+            self.priced = first + count;
+        }
+    }
+
+    /// Records newly written rows that do not belong to this process's calls.
+    pub(super) fn note_others(&mut self, first: u64, count: u64) {
+        if count == 0 {
+            return;
+        }
+        self.note(first, count, true);
+        match self.others.last_mut() {
+            Some(last) if last.end == first => last.end += count,
+            _ => self.others.push(first..first + count),
+        }
+    }
+
+    /// Whether a row's charge is posted to the ledger, so that the row can no longer be withdrawn.
+    pub(super) const fn has(&self, number: u64) -> bool {
+        number < self.place
+    }
+
+    /// Whether a row certainly belongs to a call of this process.
+    fn is_own(&self, number: u64) -> bool {
+        number >= self.first && !self.others.iter().any(|others| others.contains(&number))
+    }
+}
+
+impl State {
+    /// Limits the CSV export to rows whose charges are already posted, if the ledger was recently up to date. Returns
+    /// the lowered `bound`.
+    pub(super) fn bound_by_ledger(&self, bound: u64, now: Instant) -> u64 {
+        let is_near = self.booked.heard.is_some_and(|heard| now.since(heard) < PATIENCE);
+        if is_near { bound.min(self.log.cursor(LEDGER)) } else { bound }
+    }
+
+    /// Records that the charges of the rows below `place` are posted to the ledger. A disk restored from an older image
+    /// may have fewer rows than that, and new rows are then numbered from `place` on.
+    pub(crate) fn note_booked(&mut self, place: u64) -> Result<(), Error> {
+        self.booked.place = self.booked.place.max(place);
+        if self.log.cursor(LEDGER) < place {
+            self.pass(LEDGER, place, Batch::default())?;
+        }
+        self.booked.others.retain(|others| others.end > place);
+        Ok(())
+    }
+
+    /// Chooses the first CDR row to charge when the ledger has no position for this node yet. If a local cursor is
+    /// stored, charging resumes there. Otherwise it starts after the rows of earlier processes, or after all existing
+    /// rows if some were written `before` the ledger existed. It never starts below `former`, the position reached
+    /// under the node's identity in a previous cluster. The choice is stored, so that it survives a crash.
+    pub(crate) fn begin_booking(&mut self, former: u64, before: bool) -> Result<u64, Error> {
+        let first = match self.log.get(&cursor_key(LEDGER)) {
+            Some(_) => self.log.cursor(LEDGER),
+            None if before => self.log.next_row(),
+            None => self.booked.first,
+        };
+        let first = first.max(former);
+        self.pass(LEDGER, first, Batch::default())?;
+        Ok(first)
+    }
+
+    /// Records that the ledger is fully up to date.
+    pub(crate) fn note_heard(&mut self, now: Instant) {
+        self.booked.heard = Some(now);
+    }
+
+    /// Whether all rows left by earlier processes and removed nodes were posted at the last check.
+    pub(crate) const fn has_booked_its_past(&self) -> bool {
+        self.booked.clean.is_some()
+    }
+
+    /// Whether a posting of the rows below `until` completes the charges of this node's earlier processes and of
+    /// removed nodes. Their rows must all be below `until`, and must have been ready for `SETTLING`.
+    pub(crate) fn settles(&mut self, until: u64, others: &[NodeId], now: Instant) -> bool {
+        let waits = |why: Why| matches!(why, Why::Left | Why::Closed);
+        let is_clean = until >= self.booked.first
+            && self.booked.others.last().is_none_or(|last| last.end <= until)
+            && others.iter().all(|node| self.past.has_asked(*node))
+            && !self.orphans.values().flatten().any(|orphan| waits(orphan.why));
+        let since = if is_clean { *self.booked.clean.get_or_insert(now) } else { now };
+        self.booked.clean = is_clean.then_some(since);
+        is_clean && now.since(since) >= SETTLING
+    }
+}
+
+impl Outbox {
+    /// Sums the charges of the CDR rows that are not yet posted to the ledger. `others` are the members that may hold
+    /// replicas of this node's rows.
+    pub(crate) fn charges(
+        &self,
+        reader: &mut Reader,
+        (place, run): (u64, Run),
+        others: &[NodeId],
+        scale: &mut Scale,
+    ) -> Result<Sums, Error> {
+        let bound = self.visible(true)?;
+        let (own, first) = {
+            let mut state = self.state();
+            state.note_booked(place)?;
+            let first = place.max(state.log.cursor(LEDGER));
+            // No more rows are written below the bound, so this snapshot stays valid.
+            let known = &state.booked;
+            let own =
+                Booked { first: known.first, others: known.others.clone(), priced: known.priced, ..Booked::default() };
+            (own, first)
+        };
+        reader.skip_to(first);
+        if first >= own.first && first >= own.priced {
+            // Unpriced rows need not be read.
+            reader.skip_to(bound);
+        }
+        let (mut sums, mut rows, mut pace) = (BTreeMap::<(Name, Option<Run>, Day), Money>::new(), 0, Pace::steady());
+        let mut usage = UsageSums::default();
+        let mut take = |number: u64, value: &[u8]| {
+            if rows == ROWS || sums.len() + usage.count() >= CHARGES {
+                return false;
+            }
+            rows += 1;
+            pace.step();
+            // The export quarantines unreadable rows.
+            if let Some(found) = Finished::read(value).ok().filter(|found| !found.is_booked) {
+                let run = own.is_own(number).then_some(run);
+                let mut add = |account, day, amount| *sums.entry((account, run, day)).or_default() += amount;
+                scale(&found.row, &mut add, &mut usage);
+            }
+            true
+        };
+        if reader.next() < bound {
+            self.read(reader, bound, &mut take)?;
+        }
+        let charge = |((account, run, day), amount)| Charge { account, run, day, amount };
+        let (charges, until) = (sums.into_iter().map(charge).collect(), reader.next());
+        let mut state = self.state();
+        // From now on these rows count as possibly posted, whatever the ledger responds.
+        state.booked.place = state.booked.place.max(until);
+        let settles = state.settles(until, others, supervise::now().mono);
+        Ok(Sums { charges, usage: usage.into_vec(), until, is_cut: until < bound && rows > 0, settles })
+    }
+}

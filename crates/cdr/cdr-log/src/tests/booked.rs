@@ -1,0 +1,282 @@
+//! Each row's charge is posted to the ledger exactly once, whatever fails in between.
+
+use super::prices::priced;
+use super::*;
+use crate::booking::{Booked, Heard, Ledger, Progress};
+use crate::outbox::home::number_of;
+use bytes::Bytes;
+use ledger::credit::{Entry, Funds, Money, Run, Wish};
+use ledger::{Around, Booking, Change};
+use parking_lot::Mutex;
+use placement::{ClusterChange, Liveness, Member, NodeId, PROTOCOL};
+use schema::Tables;
+
+/// A node of a cluster of two, and the ledger of that cluster.
+pub(super) struct Node {
+    me: NodeId,
+    run: u64,
+    pub(super) books: Arc<Mutex<ledger::Ledger>>,
+    /// The ledger entries, in the order of writing.
+    pub(super) entries: Arc<Mutex<Vec<ledger::LedgerEntry>>>,
+    pub(super) tables: Tables,
+    cluster: Arc<placement::Cluster>,
+    /// The answer to the next booking is lost.
+    pub(super) loses: AtomicBool,
+    /// The nodes that took calls over have reported them to the ledger.
+    hears: AtomicBool,
+}
+
+fn member(name: &str) -> Member {
+    Member {
+        id: 0,
+        name: name.into(),
+        site: name.into(),
+        mesh: "127.0.0.1:7060".into(),
+        http: "".into(),
+        sip: Vec::new(),
+        witness: false,
+        incarnation: 0,
+        liveness: Liveness::Up,
+        protocol: PROTOCOL,
+    }
+}
+
+impl Node {
+    pub(super) fn new() -> Self {
+        let mut cluster = placement::Cluster::default();
+        cluster.apply(&ClusterChange::Found { id: "c".into(), secret: [0; 32], founder: member("fra-1") });
+        cluster.apply(&ClusterChange::Join(member("lon-1")));
+        Self {
+            me: 1,
+            run: 1,
+            books: Arc::default(),
+            entries: Arc::default(),
+            tables: Tables::default(),
+            cluster: Arc::new(cluster),
+            loses: false.into(),
+            hears: true.into(),
+        }
+    }
+
+    /// The next process of this node, or another node.
+    pub(super) fn next(&self, me: NodeId) -> Self {
+        let (books, cluster) = (Arc::clone(&self.books), Arc::clone(&self.cluster));
+        let (entries, tables) = (Arc::clone(&self.entries), self.tables.clone());
+        Self { me, run: self.run + 1, books, entries, tables, cluster, loses: false.into(), hears: true.into() }
+    }
+
+    pub(super) fn apply(&self, change: &Change) -> ledger::Outcome {
+        let (outcome, writes) =
+            self.books.lock().apply(change, Around { tables: &self.tables, cluster: &self.cluster }, &[]);
+        self.entries.lock().extend(writes.entries);
+        outcome
+    }
+
+    fn spent(&self) -> i64 {
+        self.books.lock().books().book("acme").map_or(0, |book| book.charged().0)
+    }
+
+    fn booked(&self) -> u64 {
+        self.place(number_of("c", self.me)).unwrap_or(0)
+    }
+}
+
+impl Cluster for Node {
+    fn me(&self) -> NodeId {
+        self.me
+    }
+
+    fn incarnation(&self) -> u64 {
+        self.run
+    }
+
+    fn replicated(&self) -> Arc<placement::Cluster> {
+        Arc::clone(&self.cluster)
+    }
+
+    fn is_settled(&self) -> bool {
+        true
+    }
+
+    fn peers(&self) -> Vec<Peer> {
+        Vec::new()
+    }
+
+    fn ask(&self, _: NodeId, _: Bytes, _: Duration) -> Answer<'_> {
+        Box::pin(async { None })
+    }
+
+    fn whereabouts(&self, _: &[CallId]) -> Whereabouts {
+        Whereabouts::default()
+    }
+}
+
+impl Ledger for Node {
+    fn run(&self) -> Option<Run> {
+        Some(Run { node: self.me, number: self.run })
+    }
+
+    fn is_open(&self) -> bool {
+        true
+    }
+
+    fn place(&self, outbox: u64) -> Option<u64> {
+        self.books.lock().place(outbox)
+    }
+
+    fn scale(&self) -> Scale {
+        crate::scale(self.tables.clone())
+    }
+
+    fn has_heard_of_heirs<'a>(&'a self, _: &'a [(NodeId, u64)]) -> Heard<'a> {
+        Box::pin(async { self.hears.load(Ordering::Relaxed) })
+    }
+
+    fn book(&self, booking: Booking) -> Booked<'_> {
+        let outcome = self.apply(&Change::Book(booking));
+        let is_lost = self.loses.swap(false, Ordering::Relaxed);
+        Box::pin(async move { if is_lost { Err("the answer was lost".to_owned()) } else { Ok(outcome) } })
+    }
+}
+
+/// The cost of one call in these tests, in millionths.
+const CALL: i64 = 60_000;
+
+#[tokio::test]
+async fn rows_of_earlier_releases_do_not_count_and_all_others_do_once() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let outbox = Outbox::open(options(dir.path())).expect("opens");
+    outbox.put_closed(&priced(1)).expect("kept");
+    drop(outbox);
+    let (outbox, node) = (Arc::new(Outbox::open(options(dir.path())).expect("opens")), Node::new());
+    let mut progress = Progress::default();
+    for call in 2..5 {
+        outbox.put_closed(&priced(call)).expect("kept");
+        outbox.put_closed(&row(100 + call, 1)).expect("kept");
+    }
+    assert!(progress.book(&outbox, &node).await.expect("booked"));
+    assert_eq!(node.spent(), 3 * CALL);
+    assert!(progress.book(&outbox, &node).await.expect("nothing is new"));
+    outbox.put_closed(&priced(9)).expect("kept");
+    progress.book(&outbox, &node).await.expect("booked");
+    assert_eq!(node.spent(), 4 * CALL);
+}
+
+#[tokio::test]
+async fn a_crash_between_the_ledger_and_the_cursor_books_nothing_twice() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let (outbox, node) = (Arc::new(Outbox::open(options(dir.path())).expect("opens")), Node::new());
+    let mut progress = Progress::default();
+    outbox.put_closed(&priced(1)).expect("kept");
+    progress.book(&outbox, &node).await.expect("booked");
+    outbox.put_closed(&priced(2)).expect("kept");
+    node.loses.store(true, Ordering::Relaxed);
+    assert!(progress.book(&outbox, &node).await.is_err());
+    assert_eq!(node.spent(), 2 * CALL, "the ledger has it");
+    // The process dies, with a call that is up, and one that ends before the next one books.
+    outbox.put_open(&Row { ended: Wall(T0 + 2_000), duration_ms: 0, ..priced(3) }).expect("kept");
+    drop(outbox);
+    let (outbox, node) = (Arc::new(Outbox::open(options(dir.path())).expect("opens")), node.next(1));
+    assert_eq!(close_orphans(&outbox), 1);
+    outbox.put_closed(&priced(4)).expect("kept");
+    let mut progress = Progress::default();
+    progress.book(&outbox, &node).await.expect("booked");
+    let rows_cost: Money = {
+        outbox.export_all(Pace::hurried()).expect("exports");
+        let amount = |row: &read::Columns| row["sell_amount"].parse().map_or(Money::ZERO, Money::of_charge);
+        all(dir.path()).iter().map(amount).sum()
+    };
+    assert_eq!(node.spent(), rows_cost.0, "as the records have it, to the last digit");
+    assert!(node.spent() >= 3 * CALL);
+}
+
+#[tokio::test]
+async fn an_answer_that_was_lost_is_found_in_the_ledger() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let (outbox, node) = (Arc::new(Outbox::open(options(dir.path())).expect("opens")), Node::new());
+    let mut progress = Progress::default();
+    for call in 0..20 {
+        outbox.put_closed(&priced(call)).expect("kept");
+        node.loses.store(call % 3 == 0, Ordering::Relaxed);
+        let _ = progress.book(&outbox, &node).await;
+    }
+    progress.book(&outbox, &node).await.expect("booked");
+    assert_eq!(node.spent(), 20 * CALL);
+}
+
+#[tokio::test]
+async fn files_wait_for_a_ledger_that_answers_and_for_no_other() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let (outbox, node) = (Arc::new(Outbox::open(options(dir.path())).expect("opens")), Node::new());
+    outbox.put_closed(&priced(1)).expect("kept");
+    assert_eq!(outbox.export(Pace::hurried()).expect("exports"), 1, "there is no ledger");
+    let mut progress = Progress::default();
+    progress.book(&outbox, &node).await.expect("booked");
+    outbox.state().note_heard(supervise::now().mono);
+    outbox.put_closed(&priced(2)).expect("kept");
+    assert_eq!(outbox.export(Pace::hurried()).expect("exports"), 0);
+    progress.book(&outbox, &node).await.expect("booked");
+    assert_eq!((outbox.export(Pace::hurried()).expect("exports"), node.spent()), (1, 2 * CALL));
+}
+
+/// The ledger knows more rows than the disk: new ones must not take their numbers.
+#[tokio::test]
+async fn a_machine_that_was_put_back_books_what_is_new() {
+    let (dir, node) = (tempfile::tempdir().expect("a folder"), Node::new());
+    let shelf = MemoryFolder::default();
+    let open = |shelf: &MemoryFolder| {
+        let options = Options { shelf: Some(shelf.clone()), ..options(dir.path()) };
+        Arc::new(Outbox::open(options).expect("opens"))
+    };
+    let outbox = open(&shelf);
+    let mut progress = Progress::default();
+    outbox.put_closed(&priced(1)).expect("kept");
+    progress.book(&outbox, &node).await.expect("booked");
+    outbox.sync().expect("synced");
+    let image = shelf.image();
+    for call in 2..6 {
+        outbox.put_closed(&priced(call)).expect("kept");
+    }
+    progress.book(&outbox, &node).await.expect("booked");
+    assert_eq!((node.spent(), node.booked()), (5 * CALL, 5));
+    drop(outbox);
+    let (outbox, node) = (open(&image), node.next(1));
+    let mut progress = Progress::default();
+    progress.book(&outbox, &node).await.expect("it sees where the ledger is");
+    outbox.put_closed(&priced(7)).expect("kept");
+    progress.book(&outbox, &node).await.expect("booked");
+    assert_eq!(node.spent(), 6 * CALL);
+}
+
+#[tokio::test]
+async fn what_an_earlier_process_was_lent_is_free_once_its_heirs_have_told_the_ledger() {
+    let (dir, former) = (tempfile::tempdir().expect("a folder"), Node::new());
+    let run = former.run().expect("it has one");
+    let wish = Wish { run, sequence: 1, uses: Funds::both(Money(5)), ..Wish::default() };
+    let (tables, lend) = (Tables::default(), Change::Enter(vec![Entry::Lend { account: "acme".into(), wish }]));
+    former.books.lock().apply(&lend, Around { tables: &tables, cluster: &former.cluster }, &[]);
+    let (outbox, node) = (Arc::new(Outbox::open(options(dir.path())).expect("opens")), former.next(1));
+    {
+        let mut state = outbox.state();
+        state.past.asked.insert(2);
+        // All that it had left has been in the ledger for long.
+        state.settles(u64::MAX, &[], primitives::clock::Instant::ORIGIN);
+    }
+    let (mut progress, lent) = (Progress::default(), || node.books.lock().books().lent("acme"));
+    node.hears.store(false, Ordering::Relaxed);
+    progress.book(&outbox, &node).await.expect("booked");
+    assert_eq!(lent(), Money(5), "somebody has its calls and has not said so");
+    node.hears.store(true, Ordering::Relaxed);
+    progress.book(&outbox, &node).await.expect("booked");
+    assert_eq!(lent(), Money::ZERO);
+}
+
+#[test]
+fn a_row_says_where_older_releases_do_not_look_that_it_is_booked() {
+    let found = Finished { is_booked: true, ..Finished::own(priced(1)) };
+    let bytes = found.written().expect("written");
+    assert_eq!(Finished::read(&bytes).expect("reads"), found);
+    assert_eq!(bytes[..bytes.len() - 1], Finished::own(priced(1)).written().expect("written")[..]);
+    let free = Finished { is_booked: true, ..Finished::own(row(1, 1)) };
+    assert!(!Finished::read(&free.written().expect("written")).expect("reads").is_booked, "there is nothing to book");
+}

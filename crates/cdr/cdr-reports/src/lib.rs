@@ -1,0 +1,12 @@
+//! Reports on traffic, spend, profit and trunk availability, computed from the totals of a CDR store.
+
+mod figures;
+mod range;
+pub mod reconcile;
+mod report;
+#[cfg(test)]
+mod tests;
+
+pub use figures::{Figures, Side};
+pub use range::{Range, Times};
+pub use report::{Kind, MAX_ROWS, Report, Request, Row};

@@ -1,0 +1,131 @@
+//! Decides whether two CDRs of one call agree, and finds the likely cause if they do not.
+
+use crate::reconcile::ours::{OurCall, billed};
+use cdr::Amount;
+use importer::{CallList, PartnerCall};
+
+/// The billing increments in common use, as initial and next seconds.
+const INCREMENTS: [(u64, u64); 13] = [
+    (1, 1),
+    (6, 6),
+    (10, 10),
+    (12, 6),
+    (15, 15),
+    (18, 6),
+    (30, 1),
+    (30, 6),
+    (30, 30),
+    (60, 1),
+    (60, 6),
+    (60, 30),
+    (60, 60),
+];
+/// How far two switches' durations of one call may differ, in milliseconds.
+const DURATION_TOLERANCE_MS: u64 = 1_000;
+
+/// The likely cause of a difference.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Cause {
+    /// The partner uses other billing increments.
+    Increments,
+    /// The partner counts the time before the answer.
+    RingingBilled,
+    /// The partner uses another rate.
+    Rate,
+    /// Only we charge the connection fee.
+    ConnectFee,
+    /// The partner rounds each amount up or down.
+    Rounding,
+    /// The file has the call more than once.
+    Duplicate,
+    /// We have the attempt, but it was not answered.
+    NotAnswered,
+    /// The call crosses or lies beyond an edge of the period.
+    PeriodEdge,
+    /// The called number in our CDR is masked or erased.
+    Masked,
+}
+
+impl Cause {
+    /// The name in the API.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Increments => "increments",
+            Self::RingingBilled => "ringing_billed",
+            Self::Rate => "rate",
+            Self::ConnectFee => "connect_fee",
+            Self::Rounding => "rounding",
+            Self::Duplicate => "duplicate",
+            Self::NotAnswered => "not_answered",
+            Self::PeriodEdge => "period_edge",
+            Self::Masked => "masked",
+        }
+    }
+}
+
+/// How exactly a file states durations and amounts.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Precision {
+    /// The rounding error of a duration in minutes, in milliseconds.
+    duration_ms: u64,
+    /// The value of an amount's last decimal place, in millionths.
+    amount: u64,
+    /// For each of [`INCREMENTS`], whether most durations in the file are rounded to it.
+    is_usual: [bool; INCREMENTS.len()],
+}
+
+impl Precision {
+    pub(crate) fn of(list: &CallList) -> Self {
+        // Whole minutes are billed minutes, and so exact.
+        let duration_ms = if list.minute_decimals == 0 { 0 } else { 30_000 / 10_u64.pow(list.minute_decimals.min(5)) };
+        let is_usual = INCREMENTS.map(|increments| {
+            let is_rounded = |ms: u64| billed(ms.saturating_sub(duration_ms), increments) * 1_000 <= ms + duration_ms;
+            list.calls.iter().filter(|call| is_rounded(call.duration_ms)).count() * 10 >= list.calls.len() * 9
+        });
+        Self { duration_ms, amount: 10_u64.pow(6 - list.amount_decimals.clamp(2, 6)), is_usual }
+    }
+
+    fn is_about(self, their: &PartnerCall, duration_ms: u64) -> bool {
+        their.duration_ms.abs_diff(duration_ms) <= DURATION_TOLERANCE_MS + self.duration_ms
+    }
+
+    fn is_billed(self, their: &PartnerCall, seconds: u64) -> bool {
+        their.duration_ms.abs_diff(seconds.saturating_mul(1_000)) <= self.duration_ms
+    }
+
+    /// Whether the partner's duration is our actual or our billed one.
+    pub(crate) fn durations_agree(self, their: &PartnerCall, our: &OurCall) -> bool {
+        self.is_about(their, our.duration_ms) || self.is_billed(their, our.billed_seconds)
+    }
+
+    pub(crate) fn duration_cause(self, their: &PartnerCall, our: &OurCall) -> Option<Cause> {
+        let explains = |increments| self.is_billed(their, billed(our.duration_ms, increments));
+        let from_setup = [our.ringing, Some(our.started)].into_iter().flatten();
+        let has_ringing = from_setup
+            .map(|from| our.ended.0.saturating_sub(from.0))
+            .any(|ms| self.is_about(their, ms) || self.is_billed(their, billed(ms, our.increments)));
+        // The ringing can end on an increment by chance, so the rest of the file decides between the two.
+        if INCREMENTS.into_iter().zip(self.is_usual).any(|(it, is_usual)| explains(it) && (is_usual || !has_ringing)) {
+            return Some(Cause::Increments);
+        }
+        has_ringing.then_some(Cause::RingingBilled)
+    }
+
+    /// Why the amounts differ for the same duration; `None` if theirs is ours rounded to the file's decimal places.
+    pub(crate) fn price_cause(self, their: Amount, our: &OurCall) -> Option<Cause> {
+        let is = |amount: Amount| their.0.abs_diff(amount.0) <= self.amount.div_ceil(2);
+        let with_increments = |increments| is(our.price_of_billed(billed(our.duration_ms, increments)));
+        if is(our.amount) {
+            None
+        } else if their.0.abs_diff(our.amount.0) < self.amount {
+            Some(Cause::Rounding)
+        } else if is(our.amount - our.connect_fee) {
+            Some(Cause::ConnectFee)
+        } else if INCREMENTS.into_iter().any(with_increments) {
+            Some(Cause::Increments)
+        } else {
+            Some(Cause::Rate)
+        }
+    }
+}

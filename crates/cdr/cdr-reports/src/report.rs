@@ -1,0 +1,198 @@
+//! Builds a report's rows, each with the search that lists its CDRs.
+
+use crate::figures::{Figures, Side};
+use crate::range::{Range, Times};
+use cdr::{Dimension, Error, Filter, Group, Key, Measures, Outcome, Period, Store, TotalsQuery};
+use primitives::clock::Wall;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The most rows in a report.
+pub const MAX_ROWS: usize = 50_000;
+
+/// What a report is about.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Kind {
+    /// Volume and quality.
+    #[default]
+    Traffic,
+    /// What customers pay, per currency.
+    Spend,
+    /// Revenue and cost, per currency.
+    Profit,
+    /// Failures per egress trunk.
+    Availability,
+}
+
+/// The definition of a report.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Request {
+    /// What it is about.
+    pub kind: Kind,
+    /// Its range.
+    pub times: Times,
+    /// Counts only facts with these values.
+    pub only: Vec<(Dimension, String)>,
+    /// The dimensions to group by, in addition to those that the kind implies.
+    pub by: Vec<Dimension>,
+    /// The period to group by.
+    pub period: Option<Period>,
+    /// The IANA time zone of the range and the periods.
+    pub timezone: String,
+    /// The accounts whose rows use another time zone, with that zone. Requires grouping by payer.
+    pub account_zones: BTreeMap<String, String>,
+    /// If the report is for a customer: its own trunks. Rows then name no other trunk, and only destinations from the
+    /// customer's rate deck. The caller must limit `only` to that payer, and allow no dimension of the vendor side.
+    pub customer_trunks: Option<BTreeSet<String>>,
+}
+
+/// One group of a report.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Row {
+    /// The name of its period, in local time.
+    pub period: Option<String>,
+    /// The values of the grouped dimensions.
+    pub key: Key,
+    /// Its figures.
+    pub figures: Figures,
+    /// The search that lists its CDRs.
+    pub search: Filter,
+}
+
+/// A finished report.
+#[derive(Clone, Debug)]
+pub struct Report {
+    /// The range in the request's own time zone.
+    pub range: Range,
+    /// The groups, sorted by period and key.
+    pub rows: Vec<Row>,
+    /// The sums of all rows by currency, which is empty in a report without amounts.
+    pub totals: Vec<(String, Figures)>,
+}
+
+impl Request {
+    /// All dimensions that the rows are grouped by.
+    #[must_use]
+    pub fn dimensions(&self) -> Vec<Dimension> {
+        let implied = match self.kind {
+            Kind::Traffic => None,
+            Kind::Spend | Kind::Profit => Some(Dimension::Currency),
+            Kind::Availability => Some(Dimension::EgressTrunk),
+        };
+        self.by.iter().copied().chain(implied.filter(|implied| !self.by.contains(implied))).collect()
+    }
+
+    /// The vendor side if the report is grouped or filtered by vendor or egress trunk.
+    #[must_use]
+    pub fn side(&self) -> Side {
+        let mut named = self.dimensions().into_iter().chain(self.only.iter().map(|(dimension, _)| *dimension));
+        let is_vendor = named.any(|dimension| matches!(dimension, Dimension::Vendor | Dimension::EgressTrunk));
+        if is_vendor { Side::Vendor } else { Side::Customer }
+    }
+
+    /// Computes the report, with one query for each time zone.
+    ///
+    /// # Errors
+    /// The store failed, the range or a time zone is invalid, or there are more than [`MAX_ROWS`] rows.
+    pub fn run(&self, store: &dyn Store, now: Wall) -> Result<Report, Error> {
+        let (side, mut rows) = (self.side(), Vec::new());
+        for zone in self.account_zones.values().chain([&self.timezone]).collect::<BTreeSet<_>>() {
+            let range = self.times.resolve(zone, now)?;
+            for ((start, key), sums) in self.groups(store, zone, &range)? {
+                let figures = Figures { side, sums };
+                if self.is_listed(&key, &figures) {
+                    let period = self.period.zip(start).and_then(|(period, start)| range.label(period, start));
+                    rows.push(Row { period, search: self.search(&range, start, &key), key, figures });
+                }
+            }
+            if rows.len() > MAX_ROWS {
+                return Err(Error::Invalid(format!("more than {MAX_ROWS} rows; shorten the range or group by less")));
+            }
+        }
+        let dimensions = self.dimensions();
+        // Hours sort by time. Days and months sort by name, because they begin at another time in each zone.
+        let hour = |row: &Row| row.search.since.filter(|_| self.period == Some(Period::Hour));
+        let values = |row: &Row| dimensions.iter().map(|it| row.key.get(*it).to_owned()).collect::<Vec<_>>();
+        rows.sort_by_cached_key(|row| (hour(row), row.period.clone(), values(row)));
+        let mut totals = BTreeMap::<String, Measures>::new();
+        for row in &rows {
+            *totals.entry(row.key.currency.clone()).or_default() += row.figures.sums;
+        }
+        let totals = totals.into_iter().map(|(currency, sums)| (currency, Figures { side, sums })).collect();
+        Ok(Report { range: self.times.resolve(&self.timezone, now)?, rows, totals })
+    }
+
+    /// The sums of the accounts in one time zone, without the names that a customer must not see.
+    fn groups(&self, store: &dyn Store, zone: &str, range: &Range) -> Result<Groups, Error> {
+        let dimensions = self.dimensions();
+        let query = TotalsQuery {
+            since: range.since,
+            until: range.until,
+            only: self.only.clone(),
+            by: dimensions.clone(),
+            period: self.period,
+            timezone: Some(zone.to_owned()),
+        };
+        let filters_destination = self.only.iter().any(|(dimension, _)| *dimension == Dimension::Destination);
+        let mut groups = Groups::new();
+        for Group { start, mut key, measures } in store.totals(&query)?.groups {
+            if self.account_zones.get(&key.payer).unwrap_or(&self.timezone) != zone {
+                continue;
+            }
+            if let Some(trunks) = &self.customer_trunks {
+                if measures.sell_named == 0 {
+                    // A match would confirm a name in a vendor's deck.
+                    if filters_destination {
+                        continue;
+                    }
+                    key.destination.clear();
+                }
+                if !trunks.contains(&key.ingress_trunk) {
+                    key.ingress_trunk.clear();
+                }
+            }
+            *groups.entry((start, key)).or_default() += measures;
+        }
+        Ok(groups)
+    }
+
+    fn is_listed(&self, key: &Key, figures: &Figures) -> bool {
+        let sums = &figures.sums;
+        match self.kind {
+            Kind::Traffic => figures.attempts() > 0 || sums.duration_ms > 0,
+            Kind::Spend => sums.charges > 0,
+            Kind::Profit => sums.charges > 0 || sums.cost.0 != 0,
+            Kind::Availability => sums.attempts > 0 && !key.egress_trunk.is_empty(),
+        }
+    }
+
+    fn search(&self, range: &Range, start: Option<Wall>, key: &Key) -> Filter {
+        let end = self.period.zip(start).and_then(|(period, start)| range.end_of(period, start));
+        let mut filter = Filter {
+            since: Some(start.map_or(range.since, |start| start.max(range.since))),
+            until: Some(end.map_or(range.until, |end| end.min(range.until))),
+            outcome: match (self.kind, self.side()) {
+                (Kind::Spend | Kind::Profit, _) => Some(Outcome::Answered),
+                (Kind::Traffic | Kind::Availability, Side::Customer) => Some(Outcome::Final),
+                (Kind::Traffic | Kind::Availability, Side::Vendor) => None,
+            },
+            ..Filter::default()
+        };
+        let grouped = self.dimensions().into_iter().map(|dimension| (dimension, key.get(dimension)));
+        // In a customer's report, an empty value also stands for the hidden ones.
+        let grouped = grouped.filter(|(_, value)| !value.is_empty() || self.customer_trunks.is_none());
+        for (dimension, value) in grouped.chain(self.only.iter().map(|(dimension, value)| (*dimension, &**value))) {
+            let condition = match dimension {
+                Dimension::Payer => &mut filter.payer,
+                Dimension::IngressTrunk => &mut filter.ingress_trunk,
+                Dimension::Vendor => &mut filter.vendor,
+                Dimension::EgressTrunk => &mut filter.egress_trunk,
+                Dimension::Destination => &mut filter.destination,
+                Dimension::Currency => continue,
+            };
+            *condition = Some(value.to_owned());
+        }
+        filter
+    }
+}
+
+type Groups = BTreeMap<(Option<Wall>, Key), Measures>;

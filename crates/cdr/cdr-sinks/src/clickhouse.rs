@@ -1,0 +1,278 @@
+//! The ClickHouse sink, through the server's HTTP interface.
+//!
+//! ClickHouse has neither unique keys nor transactions. The sink therefore leaves out the rows that the table already
+//! has. If two nodes insert a row at once, the ReplacingMergeTree engine merges the copies, and `FINAL` hides them until
+//! then. For the same reason `cdr_totals` has one row per fact instead of sums.
+
+use crate::batch::{unavailable, write_isolating};
+use crate::schema::{self, DIMENSIONS, MEASURES, hex, list};
+use crate::store::{Database, OnRow};
+use crate::web::{Response, Web};
+use cdr::{Cdr, Column, Error, Fact, Kind, Rejected, Sink};
+use net::certificates::trust::Authorities;
+use serde_json::Value;
+use std::collections::HashSet;
+use std::io::{BufRead as _, BufReader};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+const TIMEOUT: Duration = Duration::from_secs(70);
+/// `wait_end_of_query` makes an error a status instead of a truncated result. `max_query_size` fits a batch's IDs.
+const SETTINGS: &str = "default_format=JSONCompactEachRow&date_time_output_format=iso&\
+    date_time_input_format=best_effort&wait_end_of_query=1&max_execution_time=60&max_query_size=4000000";
+const TIME: &str = "DateTime64(3, 'UTC')";
+/// The error codes that a row causes: it cannot be parsed (6, 26, 27, 38, 41, 72, 117), is out of range (69, 407), or
+/// violates a constraint (469).
+const ROW_ERRORS: [u32; 10] = [6, 26, 27, 38, 41, 69, 72, 117, 407, 469];
+
+/// Appends a row to the body of an insert.
+type Encode = fn(&Cdr, &mut Vec<u8>) -> serde_json::Result<()>;
+
+/// A ClickHouse database.
+pub(crate) struct ClickHouse {
+    web: Web,
+    target: String,
+    is_migrated: AtomicBool,
+}
+
+impl ClickHouse {
+    pub(crate) fn new(url: &str, ca: Option<&Authorities>) -> Result<Self, String> {
+        let web = Web::new(url, ca, TIMEOUT)?;
+        let database = web.target.trim_matches('/');
+        if !database.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-')) {
+            return Err("`url` must be http://USER:PASSWORD@HOST:8123/DATABASE, or the same with https".to_owned());
+        }
+        let target = format!("/?database={}&{SETTINGS}", if database.is_empty() { "default" } else { database });
+        Ok(Self { web, target, is_migrated: AtomicBool::new(false) })
+    }
+
+    /// Runs a statement, and passes each result row to `on_row`.
+    fn run(&self, statement: &[u8], on_row: OnRow<'_>) -> Result<(), Error> {
+        let response = self.web.post(&self.target, &[], statement)?;
+        if response.status != 200 {
+            return Err(refusal(response));
+        }
+        for line in BufReader::new(response.body).lines() {
+            let mut values = Vec::new();
+            flatten(serde_json::from_str(&line.map_err(unavailable)?).map_err(unavailable)?, &mut values);
+            on_row(values)?;
+        }
+        Ok(())
+    }
+
+    fn execute(&self, statement: impl AsRef<[u8]>) -> Result<(), Error> {
+        self.run(statement.as_ref(), &mut |_| Ok(()))
+    }
+
+    /// The first value of each result row.
+    fn first_values(&self, sql: &str) -> Result<HashSet<String>, Error> {
+        let mut first = HashSet::new();
+        self.run(sql.as_bytes(), &mut |values| {
+            first.extend(values.into_iter().next());
+            Ok(())
+        })?;
+        Ok(first)
+    }
+
+    /// Runs `work` once the tables are up to date. They are checked again after an outage.
+    fn migrated<T>(&self, work: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
+        if !self.is_migrated.load(Ordering::Relaxed) {
+            self.migrate().map_err(unavailable)?;
+        }
+        let result = work();
+        self.is_migrated.store(result.is_ok(), Ordering::Relaxed);
+        result
+    }
+
+    fn migrate(&self) -> Result<(), Error> {
+        let mut rows: Vec<_> = Column::ALL.into_iter().map(|column| (column.name(), type_of(column))).collect();
+        rows.extend([("search_keys", "Array(Int32)"), ("decimal_text", "Array(String)")]);
+        let index = ", INDEX search search_keys TYPE bloom_filter GRANULARITY 1";
+        self.ensure("cdr", &rows, index, "PARTITION BY toYYYYMM(ended) ORDER BY (ended, id)")?;
+        let mut totals = vec![("quarter", TIME), ("id", "String"), ("fact", "UInt16")];
+        totals.extend(DIMENSIONS.map(|(_, name)| (name, "LowCardinality(String)")));
+        totals.extend(MEASURES.iter().map(|name| (*name, "Int64")));
+        self.ensure("cdr_totals", &totals, "", "PARTITION BY toYYYYMM(quarter) ORDER BY (quarter, id, fact)")?;
+        self.ensure("cdr_progress", &[("node", "String"), ("complete_until", TIME)], "", "ORDER BY node")
+    }
+
+    /// Creates a table, or adds the columns that it lacks.
+    fn ensure(&self, table: &str, wanted: &[(&str, &str)], index: &str, layout: &str) -> Result<(), Error> {
+        let sql = format!("SELECT name FROM system.columns WHERE database = currentDatabase() AND table = '{table}'");
+        let existing = self.first_values(&sql)?;
+        let missing = wanted.iter().filter(|(name, _)| !existing.contains(*name));
+        let missing: Vec<String> = missing.map(|(name, kind)| format!("\"{name}\" {kind}")).collect();
+        if existing.is_empty() {
+            let columns = list(missing);
+            self.execute(format!(
+                "CREATE TABLE IF NOT EXISTS {table} ({columns}{index}) ENGINE = ReplacingMergeTree {layout}"
+            ))
+        } else if !wanted.iter().take(3).all(|(name, _)| existing.contains(*name)) {
+            Err(unavailable(format_args!(
+                "the database has a table `{table}` that is not Tandem's; use another database"
+            )))
+        } else if missing.is_empty() {
+            Ok(())
+        } else {
+            let added = list(missing.iter().map(|column| format!("ADD COLUMN IF NOT EXISTS {column}")));
+            self.execute(format!("ALTER TABLE {table} {added}"))
+        }
+    }
+
+    fn insert(&self, rows: &[Cdr]) -> Result<(), Error> {
+        let stored = self.stored("cdr", "ended", rows, |row| row.ended().0)?;
+        let names = list(cdr::COLUMNS.map(|name| format!("\"{name}\"")));
+        self.insert_new(&format!("cdr ({names}, search_keys, decimal_text)"), rows, stored, encode_row)?;
+        // Checked separately, because an earlier attempt may have failed between the two inserts.
+        let stored = self.stored("cdr_totals", "quarter", rows, |row| schema::quarter(row.ended()))?;
+        let (keys, sums) = (list(DIMENSIONS.map(|(_, name)| name)), list(MEASURES));
+        self.insert_new(&format!("cdr_totals (quarter, id, fact, {keys}, {sums})"), rows, stored, encode_facts)
+    }
+
+    /// Inserts the rows whose IDs are not `stored` into a table and its columns.
+    fn insert_new(&self, into: &str, rows: &[Cdr], mut stored: HashSet<String>, encode: Encode) -> Result<(), Error> {
+        let new: Vec<&Cdr> = rows.iter().filter(|row| stored.insert(row.id().to_owned())).collect();
+        if new.is_empty() {
+            return Ok(());
+        }
+        let mut body = format!("INSERT INTO {into} FORMAT JSONCompactEachRow\n").into_bytes();
+        new.into_iter().try_for_each(|row| encode(row, &mut body)).map_err(unavailable)?;
+        self.execute(body)
+    }
+
+    /// The IDs of those `rows` that a table has. `column` is its first sort key, and `time` a row's value for it.
+    fn stored(&self, table: &str, column: &str, rows: &[Cdr], time: fn(&Cdr) -> u64) -> Result<HashSet<String>, Error> {
+        let times = || rows.iter().map(time);
+        let Some((first, last)) = times().min().zip(times().max()) else { return Ok(HashSet::new()) };
+        let (first, last) = (self.time(first), self.time(last));
+        let ids = list(rows.iter().map(|row| format!("x'{}'", hex(row.id().as_bytes()))));
+        let sql = format!("SELECT id FROM {table} WHERE {column} BETWEEN {first} AND {last} AND id IN ({ids})");
+        self.first_values(&sql).map_err(unavailable)
+    }
+}
+
+impl Sink for ClickHouse {
+    fn write(&mut self, rows: &[Cdr]) -> Result<Vec<Rejected>, Error> {
+        self.migrated(|| write_isolating(rows, |rows| self.insert(rows)))
+    }
+}
+
+impl Database for ClickHouse {
+    fn query(&self, sql: &str, on_row: OnRow<'_>) -> Result<(), Error> {
+        self.migrated(|| self.run(sql.as_bytes(), on_row))
+    }
+
+    fn cdr_values(&self) -> String {
+        let mut decimals = 0;
+        list(Column::ALL.map(|column| {
+            if column.kind() == Kind::Decimal {
+                decimals += 1;
+                format!("decimal_text[{decimals}]")
+            } else {
+                format!("\"{}\"", column.name())
+            }
+        }))
+    }
+
+    fn deduplicated(&self) -> &'static str {
+        "FINAL"
+    }
+
+    fn text(&self, text: &str) -> String {
+        format!("unhex('{}')", hex(text.as_bytes()))
+    }
+
+    fn time(&self, milliseconds: u64) -> String {
+        format!("fromUnixTimestamp64Milli(toInt64({milliseconds}), 'UTC')")
+    }
+
+    fn milliseconds(&self, column: &str) -> String {
+        format!("toUnixTimestamp64Milli({column})")
+    }
+
+    fn has_keys(&self, keys: &[i32]) -> String {
+        keys.iter().map(|key| format!("has(search_keys, toInt32({key}))")).collect::<Vec<_>>().join(" AND ")
+    }
+
+    fn matches(&self, column: &str, pattern: &str) -> String {
+        format!("match({column}, '{pattern}')")
+    }
+
+    fn replacing_progress(&self) -> &'static str {
+        ""
+    }
+
+    fn json(&self, text: &str) -> String {
+        self.text(text)
+    }
+
+    fn keys(&self, keys: &[i32]) -> String {
+        format!("CAST([{}] AS Array(Int32))", list(keys))
+    }
+
+    fn update(&self, assignments: &str, condition: &str) -> String {
+        format!("ALTER TABLE cdr UPDATE {assignments} WHERE {condition} SETTINGS mutations_sync = 1")
+    }
+}
+
+const fn type_of(column: Column) -> &'static str {
+    match column.kind() {
+        Kind::Text | Kind::Json => "String",
+        Kind::Integer => "Nullable(Int64)",
+        Kind::Decimal => "Nullable(Decimal(38, 18))",
+        Kind::Time if matches!(column, Column::Ended) => TIME,
+        Kind::Time => "Nullable(DateTime64(3, 'UTC'))",
+        Kind::Boolean => "Nullable(Bool)",
+    }
+}
+
+/// Appends one line for `cdr`. `Decimal` forgets how many places a value had, so `decimal_text` keeps it as written.
+fn encode_row(row: &Cdr, body: &mut Vec<u8>) -> serde_json::Result<()> {
+    body.push(b'[');
+    for column in Column::ALL {
+        match (row.get(column), column.kind()) {
+            ("", Kind::Integer | Kind::Decimal | Kind::Time | Kind::Boolean) => body.extend(b"null"),
+            (value @ ("true" | "false"), Kind::Boolean) => body.extend(value.as_bytes()),
+            (value, _) => serde_json::to_writer(&mut *body, value)?,
+        }
+        body.push(b',');
+    }
+    let decimals = Column::ALL.into_iter().filter(|column| column.kind() == Kind::Decimal);
+    serde_json::to_writer(&mut *body, &schema::search_keys(row))?;
+    body.push(b',');
+    serde_json::to_writer(&mut *body, &decimals.map(|column| row.get(column)).collect::<Vec<_>>())?;
+    body.extend(b"]\n");
+    Ok(())
+}
+
+/// Appends a row's lines for `cdr_totals`.
+fn encode_facts(row: &Cdr, body: &mut Vec<u8>) -> serde_json::Result<()> {
+    let quarter = jiff::Timestamp::from_millisecond(schema::quarter(row.ended()).cast_signed()).unwrap_or_default();
+    for (number, Fact { key, measures }) in Fact::of(row).into_iter().enumerate() {
+        let mut values = vec![Value::from(quarter.to_string()), row.id().into(), number.into()];
+        values.extend(DIMENSIONS.map(|(dimension, _)| Value::from(key.get(dimension))));
+        values.extend(schema::measure_values(measures).into_iter().map(Value::from));
+        serde_json::to_writer(&mut *body, &values)?;
+        body.push(b'\n');
+    }
+    Ok(())
+}
+
+/// Appends the values of a result row as text.
+fn flatten(value: Value, values: &mut Vec<String>) {
+    match value {
+        Value::Array(items) => items.into_iter().for_each(|item| flatten(item, values)),
+        Value::String(text) => values.push(text),
+        Value::Null => values.push(String::new()),
+        other @ (Value::Bool(_) | Value::Number(_) | Value::Object(_)) => values.push(other.to_string()),
+    }
+}
+
+/// Classifies an error response, whose body contains `Code: 27. DB::Exception: ...`.
+fn refusal(response: Response) -> Error {
+    let status = response.status;
+    let reason = response.excerpt();
+    let code = reason.split_once("Code: ").and_then(|(_, rest)| rest.split('.').next()?.parse().ok());
+    let is_of_row = code.is_some_and(|code| ROW_ERRORS.contains(&code));
+    if is_of_row { Error::Invalid(reason) } else { unavailable(format_args!("HTTP status {status}: {reason}")) }
+}

@@ -1,0 +1,180 @@
+//! `[[records.sink]]` of node.toml. No message or `Debug` output contains a URL, because it can hold a password.
+
+use crate::clickhouse::ClickHouse;
+use crate::http::Endpoint;
+use crate::postgres::Postgres;
+use crate::store::{Members, SqlStore};
+use cdr::Sink;
+use net::certificates::trust::Authorities;
+use serde::Deserialize;
+use std::fmt;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+/// The most sinks of a node. Each has a thread and reads the whole CDR log.
+const MAX_SINKS: usize = 16;
+const MAX_NAME: usize = 32;
+
+/// The protocol of a sink.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Deserialize)]
+#[serde(try_from = "String")]
+pub enum Kind {
+    /// A PostgreSQL database.
+    Postgres,
+    /// A ClickHouse database, through its HTTP interface.
+    ClickHouse,
+    /// A Kafka topic.
+    Kafka,
+    /// An HTTP endpoint that receives signed batches.
+    Http,
+}
+
+impl Kind {
+    const fn name(self) -> &'static str {
+        match self {
+            Self::Postgres => "postgres",
+            Self::ClickHouse => "clickhouse",
+            Self::Kafka => "kafka",
+            Self::Http => "http",
+        }
+    }
+}
+
+impl TryFrom<String> for Kind {
+    type Error = String;
+
+    fn try_from(name: String) -> Result<Self, String> {
+        let kind = [Self::Postgres, Self::ClickHouse, Self::Kafka, Self::Http].into_iter().find(|it| it.name() == name);
+        kind.ok_or_else(|| "must be postgres, clickhouse, kafka or http".to_owned())
+    }
+}
+
+/// The settings of one sink.
+#[derive(Clone, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct SinkConfig {
+    /// The protocol.
+    pub kind: Kind,
+    /// The destination, with any credentials.
+    pub url: String,
+    /// The name in metrics and logs, which also identifies the sink's cursor. The default is the kind.
+    pub name: Option<String>,
+    /// The key that signs HTTP batches.
+    pub secret: Option<String>,
+    /// A PEM file with the CAs of the server's certificate, instead of the system's.
+    pub ca: Option<PathBuf>,
+}
+
+impl fmt::Debug for SinkConfig {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("SinkConfig").field("kind", &self.kind).field("name", &self.name).finish_non_exhaustive()
+    }
+}
+
+impl SinkConfig {
+    /// The sink's name.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        self.name.as_deref().unwrap_or_else(|| self.kind.name())
+    }
+
+    /// Creates the sink. It connects only when it is written to.
+    ///
+    /// # Errors
+    /// The invalid setting, and how to correct it.
+    pub fn open(&self) -> Result<Box<dyn Sink>, String> {
+        let ca = self.authorities()?;
+        if self.secret.is_some() && self.kind != Kind::Http {
+            return Err("`secret` is only for kind = \"http\"; put a password into `url`".to_owned());
+        }
+        Ok(match self.kind {
+            Kind::Postgres => Box::new(Postgres::new(&self.url, ca.as_ref(), false)?),
+            Kind::ClickHouse => Box::new(ClickHouse::new(&self.url, ca.as_ref())?),
+            Kind::Http => Box::new(Endpoint::new(&self.url, ca.as_ref(), self.secret.as_deref())?),
+            #[cfg(feature = "kafka")]
+            Kind::Kafka => Box::new(crate::kafka::Kafka::new(&self.url, ca.as_ref())?),
+            #[cfg(not(feature = "kafka"))]
+            Kind::Kafka => {
+                return Err(
+                    "this build has no Kafka client; install a package, or build with `--features kafka`".into()
+                );
+            }
+        })
+    }
+
+    /// Creates a store that queries the sink's database. Its first request builds the search index.
+    ///
+    /// # Errors
+    /// As [`Self::open`], or the sink is not a database.
+    pub fn open_store(&self, members: Members) -> Result<SqlStore, String> {
+        let ca = self.authorities()?;
+        match self.kind {
+            Kind::Postgres => Ok(SqlStore::new(Arc::new(Postgres::new(&self.url, ca.as_ref(), true)?), members)),
+            Kind::ClickHouse => Ok(SqlStore::new(Arc::new(ClickHouse::new(&self.url, ca.as_ref())?), members)),
+            Kind::Kafka | Kind::Http => Err("only a postgres or clickhouse sink can be searched".to_owned()),
+        }
+    }
+
+    fn authorities(&self) -> Result<Option<Authorities>, String> {
+        let Some(path) = &self.ca else { return Ok(None) };
+        let read = std::fs::read(path).map_err(|error| error.to_string()).and_then(|pem| Authorities::from_pem(&pem));
+        read.map(Some).map_err(|error| format!("`ca` {}: {error}", path.display()))
+    }
+}
+
+/// Checks a node's sinks, and the name of the one that answers searches, without connecting.
+///
+/// # Errors
+/// The key of node.toml, and what is wrong with it.
+pub fn check(sinks: &[SinkConfig], searched: Option<&str>) -> Result<(), (&'static str, String)> {
+    if sinks.len() > MAX_SINKS {
+        return Err(("records.sink", format!("a node has at most {MAX_SINKS} sinks")));
+    }
+    for (index, sink) in sinks.iter().enumerate() {
+        let name = sink.name();
+        let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
+        let checked = if !(1..=MAX_NAME).contains(&name.len()) || !name.bytes().all(is_allowed) {
+            Err(format!("`name` must be 1 to {MAX_NAME} letters, digits, `-` or `_`"))
+        } else if name == cdr_log::STORE_SINK || sinks[..index].iter().any(|other| other.name() == name) {
+            Err(format!("the name `{name}` is taken; give the sink another `name`"))
+        } else {
+            sink.open().map(drop)
+        };
+        checked.map_err(|what| ("records.sink", format!("sink {} ({}): {what}", index + 1, sink.kind.name())))?;
+    }
+    let is_database = |sink: &&SinkConfig| matches!(sink.kind, Kind::Postgres | Kind::ClickHouse);
+    match searched.filter(|name| !sinks.iter().filter(is_database).any(|sink| sink.name() == *name)) {
+        Some(name) => {
+            Err(("records.search_sink", format!("no postgres or clickhouse [[records.sink]] is named `{name}`")))
+        }
+        None => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn sink(kind: Kind, url: &str) -> SinkConfig {
+        SinkConfig { kind, url: url.to_owned(), name: None, secret: None, ca: None }
+    }
+
+    #[test]
+    fn invalid_settings_are_explained_without_showing_the_password() {
+        let good = sink(Kind::Postgres, "postgres://tandem:hunter2@db.example/cdr?sslmode=verify-full");
+        assert_eq!(check(std::slice::from_ref(&good), Some("postgres")), Ok(()));
+        assert!(!format!("{good:?}").contains("hunter2"));
+        for (sinks, searched, expected) in [
+            (vec![good.clone(), good.clone()], None, "is taken"),
+            (vec![good.clone()], Some("other"), "is named `other`"),
+            (vec![SinkConfig { name: Some("../x".to_owned()), ..good.clone() }], None, "letters, digits"),
+            (vec![SinkConfig { ca: Some("/nonexistent".into()), ..good }], None, "`ca` /nonexistent"),
+            (vec![sink(Kind::Postgres, "postgres://tandem:hunter2@db.example:x/cdr")], None, "postgres://USER"),
+            (vec![sink(Kind::ClickHouse, "tcp://tandem:hunter2@db.example:9000")], None, "http:// or https://"),
+            (vec![sink(Kind::Http, "https://tandem:hunter2@billing.example/")], None, "whsec_"),
+        ] {
+            let (_, what) = check(&sinks, searched).expect_err(expected);
+            assert!(what.contains(expected) && !what.contains("hunter2"), "{what}");
+        }
+    }
+}

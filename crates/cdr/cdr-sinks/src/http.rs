@@ -1,0 +1,65 @@
+//! Posts CDRs in JSON batches, signed like webhooks (Standard Webhooks 1.0).
+
+use crate::batch::{Json, unavailable, write_isolating};
+use crate::web::Web;
+use cdr::{Cdr, Error, Rejected, Sink};
+use net::certificates::trust::Authorities;
+use ring::digest;
+use schema::WebhookSecret;
+use serde::Serialize;
+use std::time::Duration;
+
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// An HTTP sink.
+pub(crate) struct Endpoint {
+    web: Web,
+    secret: WebhookSecret,
+}
+
+#[derive(Serialize)]
+struct Body<'r> {
+    id: &'r str,
+    #[serde(rename = "type")]
+    kind: &'r str,
+    cdrs: Vec<Json<'r>>,
+}
+
+impl Endpoint {
+    pub(crate) fn new(url: &str, ca: Option<&Authorities>, secret: Option<&str>) -> Result<Self, String> {
+        let secret = secret.and_then(WebhookSecret::parse).ok_or(
+            "`secret` must be `whsec_` followed by 24 to 64 bytes in Base64; generate one with \
+             `echo whsec_$(openssl rand -base64 32)`",
+        )?;
+        Ok(Self { web: Web::new(url, ca, TIMEOUT)?, secret })
+    }
+
+    fn post(&self, rows: &[Cdr]) -> Result<(), Error> {
+        let (id, kind) = (batch_id(rows), "cdr.batch".to_owned());
+        let body = serde_json::to_string(&Body { id: &id, kind: &kind, cdrs: rows.iter().map(Json).collect() });
+        let message = events::Message { id, kind, body: body.map_err(unavailable)? };
+        let mut headers = events::signed_headers(self.secret.key(), &message, supervise::now().wall.0 / 1_000);
+        headers.push(("content-type", "application/json".to_owned()));
+        let response = self.web.post(&self.web.target, &headers, message.body.as_bytes())?;
+        let status = response.status;
+        let reason = format!("HTTP status {status}: {}", response.excerpt());
+        match status {
+            200..300 => Ok(()),
+            400 | 413 | 422 => Err(Error::Invalid(reason)),
+            _ => Err(Error::Unavailable(reason)),
+        }
+    }
+}
+
+impl Sink for Endpoint {
+    fn write(&mut self, rows: &[Cdr]) -> Result<Vec<Rejected>, Error> {
+        write_isolating(rows, |rows| self.post(rows))
+    }
+}
+
+/// An ID that two batches share only if they have the same rows, because receivers drop repeated IDs.
+fn batch_id(rows: &[Cdr]) -> String {
+    let ids: Vec<&str> = rows.iter().map(Cdr::id).collect();
+    let hash = digest::digest(&digest::SHA256, ids.join("\n").as_bytes());
+    format!("cdr_{}", crate::schema::hex(&hash.as_ref()[..16]))
+}

@@ -1,0 +1,49 @@
+//! What the history needs from the cluster, and which members hold it.
+
+use primitives::clock::Wall;
+use std::time::Duration;
+
+/// A member that carries calls.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Member {
+    /// The node ID.
+    pub id: u64,
+    /// The node's site.
+    pub site: String,
+    /// Whether the node's release has a CDR history.
+    pub has_history: bool,
+    /// Whether the failure detector considers the node down.
+    pub is_down: bool,
+}
+
+/// The cluster, as one node sees it.
+pub trait Cluster: Send + Sync {
+    /// This node's ID.
+    fn me(&self) -> u64;
+
+    /// All members except witnesses, including this node, in the order of their IDs.
+    fn members(&self) -> Vec<Member>;
+
+    /// The current time.
+    fn now(&self) -> Wall;
+
+    /// Passes a request to [`History::answer`](crate::History::answer) on another node, and waits for the reply.
+    ///
+    /// # Errors
+    /// Returns the reason why there is no reply.
+    fn ask(&self, node: u64, request: String, timeout: Duration) -> Result<String, String>;
+}
+
+/// How many nodes store each row.
+pub(crate) const COPIES: usize = 2;
+
+/// Sorts members by their priority for storing rows: the oldest, then the oldest of each further site, then the rest.
+/// The first [`COPIES`] are the *holders*, which keep the whole history. Failures do not change the order.
+pub(crate) fn by_priority(members: Vec<Member>) -> Vec<Member> {
+    let (mut first, mut rest) = (Vec::<Member>::new(), Vec::new());
+    for member in members {
+        if first.iter().any(|earlier| earlier.site == member.site) { &mut rest } else { &mut first }.push(member);
+    }
+    first.extend(rest);
+    first
+}

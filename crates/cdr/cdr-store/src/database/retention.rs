@@ -1,0 +1,179 @@
+//! Deletes, masks and compacts old days, and applies erasures. Only one thread calls the functions that change days.
+
+use super::Database;
+use super::append::Postings;
+use crate::day::{DAY_MS, State, key};
+use crate::error::{Result, failed};
+use crate::privacy::{Erasure, Erasures};
+use crate::{block, summary};
+use cdr::{Cdr, Error};
+use primitives::clock::Wall;
+use rocksdb::{BottommostLevelCompaction, CompactOptions, WriteBatch};
+use std::sync::Arc;
+
+/// How long an erasure is remembered for rows that arrive late and for nodes that are down.
+const ERASURE_MS: u64 = 90 * DAY_MS;
+/// The most remembered erasures.
+const ERASURES: usize = 20_000;
+
+impl Database {
+    /// Deletes a day, unless it has changed from `state`.
+    pub(crate) fn delete(&self, day: u64, state: State) -> Result<()> {
+        let _writing = self.writing.lock();
+        if self.state(day).rows == state.rows {
+            self.db.drop_cf(&day.to_string()).map_err(failed)?;
+            self.days.write().remove(&day);
+        }
+        Ok(())
+    }
+
+    /// Seals a past day's tail, and summarises and compacts the day if it has grown by a tenth.
+    pub(crate) fn close(&self, day: u64, state: State) -> Result<()> {
+        if state.rows > state.sealed {
+            let _writing = self.writing.lock();
+            self.seal(day)?;
+        }
+        self.summarise(day)?;
+        if state.rows > state.compacted + state.compacted / 10 { self.compact(day) } else { Ok(()) }
+    }
+
+    fn summarise(&self, number: u64) -> Result<()> {
+        let State { segments, summarised, .. } = self.state(number);
+        if segments > summarised + summarised / 10
+            && let Some(day) = self.day(number)?
+        {
+            let mut batch = WriteBatch::default();
+            summary::write(&day, &mut batch)?;
+            let _writing = self.writing.lock();
+            self.commit(number, State { summarised: day.state.segments, ..self.state(number) }, batch)?;
+        }
+        Ok(())
+    }
+
+    /// Rewrites a day's files, which removes overwritten values from the disk.
+    fn compact(&self, day: u64) -> Result<()> {
+        let mut options = CompactOptions::default();
+        options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
+        self.db.compact_range_cf_opt(&self.family(day)?, None::<&[u8]>, None::<&[u8]>, &options);
+        let _writing = self.writing.lock();
+        let state = self.state(day);
+        self.commit(day, State { compacted: state.rows, ..state }, WriteBatch::default())
+    }
+
+    /// Masks the numbers in a day's rows, including the rows that arrive later.
+    pub(crate) fn mask(&self, day: u64) -> Result<()> {
+        self.rewrite(day, true, |row| Some(row.masked()))?;
+        self.flush()
+    }
+
+    /// The remembered erasures.
+    pub(crate) fn erasures(&self) -> Arc<Erasures> {
+        Arc::clone(&self.erasures.read().0)
+    }
+
+    /// The number of erasures that the stored rows do not reflect yet.
+    pub(crate) fn pending_erasures(&self) -> usize {
+        self.erasures.read().1.iter().count()
+    }
+
+    /// Records erasures. Searches and new rows reflect them at once, and [`Self::apply_erasures`] changes the files.
+    pub(crate) fn erase(&self, erasures: &[Erasure], now: Wall) -> Result<()> {
+        let _writing = self.writing.lock();
+        let (all, pending) = self.erasures.read().clone();
+        let is_recent = |erasure: &Erasure| erasure.until.0 + ERASURE_MS > now.0;
+        let new: Vec<Erasure> = erasures.iter().copied().filter(|it| is_recent(it) && !all.contains(it)).collect();
+        if new.is_empty() && all.iter().all(|erasure| is_recent(&erasure)) {
+            return Ok(());
+        }
+        let all: Vec<Erasure> = all.iter().filter(is_recent).chain(new.iter().copied()).collect();
+        if all.len() > ERASURES {
+            return Err(Error::Invalid(format!("at most {ERASURES} numbers can be erased within 90 days")));
+        }
+        self.save_erasures(all, pending.iter().chain(new).collect())
+    }
+
+    fn save_erasures(&self, all: Vec<Erasure>, pending: Vec<Erasure>) -> Result<()> {
+        self.set("erasures", &(&all, &pending))?;
+        *self.erasures.write() = (Arc::new(all.into_iter().collect()), Arc::new(pending.into_iter().collect()));
+        Ok(())
+    }
+
+    /// Rewrites the days that have rows of the pending erasures.
+    pub(crate) fn apply_erasures(&self) -> Result<()> {
+        let applied = Arc::clone(&self.erasures.read().1);
+        if applied.iter().next().is_none() {
+            return Ok(());
+        }
+        for day in self.days().into_keys() {
+            if self.has_erased_rows(day, &applied)? {
+                self.rewrite(day, false, |row| applied.apply(row))?;
+            }
+        }
+        self.flush()?;
+        let _writing = self.writing.lock();
+        let (all, pending) = self.erasures.read().clone();
+        self.save_erasures(all.iter().collect(), pending.iter().filter(|it| !applied.contains(it)).collect())
+    }
+
+    fn has_erased_rows(&self, day: u64, erasures: &Erasures) -> Result<bool> {
+        let Some(day) = self.day(day)? else { return Ok(false) };
+        for erasure in erasures.iter() {
+            for block in day.candidates(&[erasure.term])?.into_iter().flat_map(|(_, blocks)| blocks) {
+                if day.block(block)?.iter().any(|(_, row)| erasures.apply(row).is_some()) {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(day.tail()?.iter().any(|row| erasures.apply(row).is_some()))
+    }
+
+    /// Changes a day's rows and builds a new index, so that the old values leave no trace. It takes the write lock for
+    /// one segment at a time. After a crash it starts again, so `change` must be idempotent.
+    fn rewrite(&self, number: u64, masks: bool, change: impl Fn(&Cdr) -> Option<Cdr>) -> Result<()> {
+        let (family, old) = (self.family(number)?, self.state(number).index);
+        let clear =
+            |batch: &mut WriteBatch, index: u8| batch.delete_range_cf(&family, [b'p', index], [b'p', index + 1]);
+        for segment in 0.. {
+            let (_writing, mut batch) = (self.writing.lock(), WriteBatch::default());
+            if segment == 0 {
+                clear(&mut batch, old ^ 1);
+            }
+            let is_last = segment >= self.state(number).segments;
+            if is_last {
+                self.seal(number)?;
+            }
+            let Some(day) = self.day(number)? else { break };
+            let (mut state, mut postings) = (day.state, Postings::default());
+            for block in if segment < state.segments { day.whole_segment(segment)?.1 } else { Vec::new() } {
+                let (mut rows, mut is_changed) = (day.block(block)?, false);
+                for (_, row) in &mut rows {
+                    if let Some(changed) = change(row) {
+                        (*row, is_changed) = (changed, true);
+                    }
+                }
+                if is_changed {
+                    batch.put_cf(&family, key(b'b', block), block::encode(&rows)?);
+                }
+                postings.add(block, &rows);
+            }
+            postings.write(&day, old ^ 1, &mut batch);
+            if is_last {
+                clear(&mut batch, old);
+                (state.index, state.is_masked, state.compacted) = (old ^ 1, state.is_masked || masks, 0);
+            }
+            self.commit(number, state, batch)?;
+            if is_last {
+                break;
+            }
+        }
+        self.compact(number)
+    }
+
+    /// Flushes all column families, so that RocksDB deletes its write-ahead log with the old values in it.
+    pub(crate) fn flush(&self) -> Result<()> {
+        for day in self.days().into_keys() {
+            self.db.flush_cf(&self.family(day)?).map_err(failed)?;
+        }
+        self.db.flush().map_err(failed)
+    }
+}

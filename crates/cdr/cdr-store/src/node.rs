@@ -1,0 +1,304 @@
+//! A node's part of the cluster's history: it delivers rows to two nodes, sends queries to a holder, and answers the
+//! requests of other nodes.
+
+mod upkeep;
+
+use crate::cluster::{COPIES, Cluster, Member, by_priority};
+use crate::database::{Database, TOTALS_TIME};
+use crate::day::day_of;
+use crate::error::{Result, failed};
+use crate::files::{forget_loaded_files, is_storable};
+use crate::privacy::Erasure;
+use crate::wire::{DayCopy, LongReplies, Reply, Request, Rows, Status, encode};
+use cdr::{Cdr, Error, Page, Rejected, Search, Sink, Store, Totals, TotalsQuery};
+use parking_lot::Mutex;
+use primitives::clock::Wall;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// The timeout of a request other than a query.
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// How often a query is retried while this node is starting.
+const POLL: Duration = Duration::from_millis(100);
+/// The most bytes of rows per request, unless one row is larger.
+const APPEND_BYTES: usize = 400 << 10;
+
+/// The settings of a node's history.
+#[derive(Clone, Debug)]
+pub struct Options {
+    /// The directory of the database.
+    pub folder: PathBuf,
+    /// Whether the node takes part in the history.
+    pub is_on: bool,
+    /// How many days before the current UTC day are kept; all if `None`.
+    pub keep_days: Option<u32>,
+    /// How many days before the current UTC day keep their numbers unmasked; all if `None`.
+    pub mask_days: Option<u32>,
+}
+
+/// The cluster's CDR history, as reached from one node. Clones share their state.
+#[derive(Clone)]
+pub struct History(Arc<Node>);
+
+struct Node {
+    options: Options,
+    cluster: Box<dyn Cluster>,
+    /// Opened at first use, so that a failure does not stop the node from carrying calls.
+    database: Mutex<Option<Arc<Database>>>,
+    progress: Mutex<Progress>,
+    long_replies: Mutex<LongReplies>,
+    /// Held while days are rewritten or deleted.
+    changing_days: Mutex<()>,
+}
+
+#[derive(Default)]
+struct Progress {
+    /// The members that have the history switched off.
+    switched_off: BTreeSet<u64>,
+    /// For each member, the time before which it had delivered its rows when it was last asked.
+    delivered: BTreeMap<u64, Wall>,
+    /// The same for this node, at present.
+    own_delivered: Wall,
+    has_loaded_files: bool,
+    /// Each past day's number of rows at the last check for retention.
+    rows_seen: BTreeMap<u64, u64>,
+    /// Whether this node is a holder that has caught up, and so answers queries.
+    is_ready: bool,
+    complete_until: Wall,
+    /// Until when queries wait for a holder to become ready, because this node has just started.
+    starting_until: Option<Instant>,
+}
+
+impl History {
+    /// Creates a node's history. It stays incomplete until [`History::start`].
+    #[must_use]
+    pub fn new(options: Options, cluster: Box<dyn Cluster>) -> Self {
+        if !options.is_on {
+            forget_loaded_files(&options.folder);
+        }
+        let (database, progress, long_replies, changing_days) = Default::default();
+        Self(Arc::new(Node { options, cluster, database, progress, long_replies, changing_days }))
+    }
+
+    /// Whether this node takes part in the history.
+    #[must_use]
+    pub fn is_on(&self) -> bool {
+        self.0.options.is_on
+    }
+
+    /// Answers a request from [`Cluster::ask`] on another node.
+    #[must_use]
+    pub fn answer(&self, request: &str) -> String {
+        let reply = match serde_json::from_str(request) {
+            Ok(Request::More(ticket)) => return self.0.long_replies.lock().next(ticket),
+            Ok(request) => self.0.handle(&request),
+            Err(_) => Err(Error::Unavailable("the node does not support the request".to_owned())),
+        };
+        let reply = encode(&reply.unwrap_or_else(|error| match error {
+            Error::Invalid(why) => Reply::Invalid(why),
+            Error::Unavailable(why) => Reply::Unavailable(why),
+        }));
+        self.0.long_replies.lock().first(reply)
+    }
+}
+
+impl Sink for History {
+    fn write(&mut self, rows: &[Cdr]) -> Result<Vec<Rejected>> {
+        let (mut rejected, mut batch, mut bytes) = (Vec::new(), Vec::new(), 0);
+        for (index, row) in rows.iter().enumerate() {
+            if is_storable(row) {
+                bytes += row.values().map(|value| value.len() + 2).sum::<usize>();
+                batch.push(row.clone());
+            } else {
+                rejected.push(Rejected { index, reason: "the row has no `id` or no valid `ended`".to_owned() });
+            }
+            if !batch.is_empty() && (bytes >= APPEND_BYTES || index + 1 == rows.len()) {
+                self.0.write(&Request::Append(Rows::new(&std::mem::take(&mut batch))), false)?;
+                bytes = 0;
+            }
+        }
+        Ok(rejected)
+    }
+}
+
+impl Store for History {
+    fn search(&self, search: &Search) -> Result<Page> {
+        let Reply::Page(rows, next) = self.0.query(&Request::Search(Box::new(search.clone())), TIMEOUT)? else {
+            return Err(unexpected());
+        };
+        Ok(Page { rows: rows.decode()?, next })
+    }
+
+    fn totals(&self, query: &TotalsQuery) -> Result<Totals> {
+        let reply = self.0.query(&Request::Totals(query.clone()), TOTALS_TIME + TIMEOUT / 2)?;
+        if let Reply::Totals(totals) = reply { Ok(totals) } else { Err(unexpected()) }
+    }
+
+    fn complete_until(&self) -> Result<Wall> {
+        // A node of an older release delivers its rows only after its upgrade.
+        if self.0.cluster.members().iter().any(|member| !member.has_history) {
+            return Ok(Wall::default());
+        }
+        let reply = self.0.query(&Request::CompleteUntil, TIMEOUT)?;
+        if let Reply::CompleteUntil(time) = reply { Ok(time) } else { Err(unexpected()) }
+    }
+
+    /// Also covers the calls in progress. Every node rewrites its files in the background; one that is down does so
+    /// when it returns.
+    fn erase(&self, number: &str) -> Result<()> {
+        self.0.write(&Request::Erase(Erasure::new(number, self.0.cluster.now())?), true)
+    }
+}
+
+fn unexpected() -> Error {
+    failed("a node sent an unexpected reply")
+}
+
+impl Node {
+    fn database(&self) -> Result<Arc<Database>> {
+        let mut database = self.database.lock();
+        if let Some(open) = &*database {
+            return Ok(Arc::clone(open));
+        }
+        let open = Database::open(&self.options.folder)?;
+        Ok(Arc::clone(database.insert(Arc::new(open))))
+    }
+
+    /// The members that store rows, by priority.
+    fn stores(&self) -> Vec<Member> {
+        let mut members = self.cluster.members();
+        let progress = self.progress.lock();
+        members.retain(|member| member.has_history && !progress.switched_off.contains(&member.id));
+        by_priority(members)
+    }
+
+    /// The oldest day that is kept.
+    fn first_day(&self) -> u64 {
+        self.options.keep_days.map_or(0, |days| day_of(self.cluster.now()).saturating_sub(days.into()))
+    }
+
+    /// Sends a change to two nodes: the holders, or other nodes in place of holders that fail. One node suffices if all
+    /// others are down, so that the last node's rows can still be searched.
+    fn write(&self, request: &Request, needs_holders: bool) -> Result<()> {
+        let (mut copies, mut failure) = (0, None);
+        for member in self.stores().into_iter().filter(|member| !member.is_down) {
+            match self.ask(member.id, request, TIMEOUT) {
+                Ok(Reply::Off) => {}
+                Ok(_) => copies += 1,
+                Err(error) if needs_holders => return Err(error),
+                Err(error) => failure = Some(error),
+            }
+            if copies == COPIES {
+                return Ok(());
+            }
+        }
+        failure.or_else(|| (copies == 0).then(|| failed("no node can store it"))).map_or(Ok(()), Err)
+    }
+
+    /// Like [`Self::ask_holders`], but waits for them during this node's first seconds.
+    fn query(&self, request: &Request, timeout: Duration) -> Result<Reply> {
+        loop {
+            let is_starting = self.progress.lock().starting_until.is_some_and(|until| Instant::now() < until);
+            match self.ask_holders(request, timeout) {
+                Err(Error::Unavailable(_)) if is_starting => std::thread::sleep(POLL),
+                result => return result,
+            }
+        }
+    }
+
+    /// Sends a query to the first holder that answers it, which is this node if possible.
+    fn ask_holders(&self, request: &Request, timeout: Duration) -> Result<Reply> {
+        let (mut holders, me) = (self.stores(), self.cluster.me());
+        holders.truncate(COPIES);
+        holders.sort_by_key(|holder| holder.id != me);
+        let mut reason = "its nodes are down".to_owned();
+        for holder in holders.iter().filter(|holder| !holder.is_down) {
+            match self.ask(holder.id, request, timeout) {
+                Ok(Reply::Off) => {}
+                Err(Error::Unavailable(why)) => reason = why,
+                answered => return answered,
+            }
+        }
+        Err(Error::Unavailable(format!("the CDR history is not available: {reason}")))
+    }
+
+    fn ask(&self, node: u64, request: &Request, timeout: Duration) -> Result<Reply> {
+        if node == self.cluster.me() {
+            return self.handle(request);
+        }
+        let send = |request: &Request| -> Result<Reply> {
+            let reply = self.cluster.ask(node, encode(request), timeout).map_err(Error::Unavailable)?;
+            serde_json::from_str(&reply).map_err(failed)
+        };
+        let (mut reply, mut text) = (send(request)?, String::new());
+        while let Reply::Part(part, ticket) = &reply {
+            text.push_str(part);
+            reply = match ticket {
+                Some(ticket) => send(&Request::More(*ticket))?,
+                None => serde_json::from_str(&text).map_err(failed)?,
+            };
+        }
+        let switched_off = &mut self.progress.lock().switched_off;
+        if matches!(reply, Reply::Off) {
+            switched_off.insert(node);
+        } else {
+            switched_off.remove(&node);
+        }
+        if let Reply::Invalid(why) = reply {
+            return Err(Error::Invalid(why));
+        }
+        if let Reply::Unavailable(why) = reply { Err(Error::Unavailable(why)) } else { Ok(reply) }
+    }
+
+    fn handle(&self, request: &Request) -> Result<Reply> {
+        if !self.options.is_on {
+            return Ok(Reply::Off);
+        }
+        let database = self.database()?;
+        let ready = || {
+            let progress = self.progress.lock();
+            let behind = || Error::Unavailable("its node is still catching up; try again shortly".to_owned());
+            progress.is_ready.then_some(progress.complete_until).ok_or_else(behind)
+        };
+        Ok(match request {
+            Request::Status => Reply::Status(self.status(&database)),
+            Request::Append(rows) => self.append(&database, rows).map(|()| Reply::Done)?,
+            Request::Read(DayCopy { day, copy, rows }) => {
+                let (rows, next) = database.rows_from(*day, *copy, *rows)?;
+                Reply::Rows(Rows::new(&rows), next)
+            }
+            Request::HasCopied(days) => {
+                let has = |it: &DayCopy| database.copied(it.day, it.copy).is_ok_and(|rows| rows >= it.rows);
+                Reply::HasCopied(days.iter().filter(|it| it.day >= self.first_day()).all(has))
+            }
+            Request::Erasures => Reply::Erasures(database.erasures().iter().collect()),
+            Request::Erase(erasure) => database.erase(&[*erasure], self.cluster.now()).map(|()| Reply::Done)?,
+            Request::Search(search) => {
+                let Page { rows, next } = ready().and_then(|_| database.search(search))?;
+                Reply::Page(Rows::new(&rows), next)
+            }
+            Request::Totals(query) => Reply::Totals(ready().and_then(|_| database.totals(query))?),
+            Request::CompleteUntil => Reply::CompleteUntil(ready()?),
+            Request::More(_) => return Err(unexpected()),
+        })
+    }
+
+    fn append(&self, database: &Database, rows: &Rows) -> Result<()> {
+        let (mut rows, first_day) = (rows.decode()?, self.first_day());
+        rows.retain(|row| day_of(row.ended()) >= first_day);
+        // After a failed write, RocksDB accepts no more until it is opened again.
+        database.append(&rows).inspect_err(|_| *self.database.lock() = None)
+    }
+
+    fn status(&self, database: &Database) -> Status {
+        // The times are read before the days, so that the days cover them.
+        let (delivered_until, complete_until) = {
+            let progress = self.progress.lock();
+            (progress.own_delivered, progress.complete_until)
+        };
+        let days = database.days().into_iter().map(|(day, state)| DayCopy { day, copy: state.copy, rows: state.rows });
+        Status { delivered_until, complete_until, days: days.collect(), erasures: database.erasures().checksum() }
+    }
+}

@@ -1,0 +1,214 @@
+//! A history's background work: loading CSV files, copying rows between nodes, and retention.
+
+use super::{History, Node, TIMEOUT, unexpected};
+use crate::cluster::{COPIES, Member};
+use crate::database::Database;
+use crate::day::day_of;
+use crate::error::Result;
+use crate::files::CsvFiles;
+use crate::wire::{DayCopy, Reply, Request, Status};
+use cdr::Sink as _;
+use primitives::clock::Wall;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// The pause between two rounds of copying, and between two checks for retention.
+const PAUSE: Duration = Duration::from_secs(1);
+/// The pause after a failure.
+const RETRY: Duration = Duration::from_secs(5);
+/// The timeout for a node's status. It is short, because a holder that has just started waits for it.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
+/// For how long after a start queries wait for the holders' first round, instead of failing.
+const STARTING: Duration = Duration::from_secs(8);
+/// The setting with the last saved `complete_until` of a holder that has caught up; `null` on any other node.
+const COMPLETE: &str = "complete_until";
+/// How far [`COMPLETE`] may lag, so that an idle node seldom writes.
+const SAVE_MS: u64 = 60_000;
+
+impl History {
+    /// Starts the background threads, which end when the last clone of the history is dropped. `fed_until` returns the
+    /// time before which this node's CDR log has been written to the history. That feed must be running already.
+    ///
+    /// # Errors
+    /// A thread cannot be started.
+    pub fn start(&self, files: CsvFiles, fed_until: impl Fn() -> Option<Wall> + Send + 'static) -> std::io::Result<()> {
+        self.0.progress.lock().starting_until = Some(Instant::now() + STARTING);
+        self.repeat("load CDR files", move |history| history.load(&files))?;
+        self.repeat("copy CDRs between nodes", move |history| history.synchronise(fed_until()))?;
+        self.repeat("apply retention", Self::retain)
+    }
+
+    fn repeat(&self, task: &'static str, work: impl Fn(&Self) -> Result<()> + Send + 'static) -> std::io::Result<()> {
+        let node = Arc::downgrade(&self.0);
+        let run = move || {
+            while let Some(result) = node.upgrade().map(|node| work(&Self(node))) {
+                if let Err(error) = &result {
+                    metrics::counter!("tandem_history_failures_total").increment(1);
+                    tracing::warn!(%error, "history: failed to {task}; retrying");
+                }
+                std::thread::sleep(if result.is_ok() { PAUSE } else { RETRY });
+            }
+        };
+        std::thread::Builder::new().name("history".to_owned()).spawn(run).map(drop)
+    }
+
+    /// Loads the CSV files, unless that is done.
+    pub(crate) fn load(&self, files: &CsvFiles) -> Result<()> {
+        if !self.0.progress.lock().has_loaded_files {
+            // Opening creates the directory, or replaces a damaged one together with its record of loaded files.
+            self.0.database()?;
+            files.load(&self.0.options.folder, |rows| self.clone().write(rows).map(drop))?;
+            self.0.progress.lock().has_loaded_files = true;
+        }
+        Ok(())
+    }
+
+    /// One round of copying: a holder fetches the rows that it lacks, and another node gives up those it has handed over.
+    pub(crate) fn synchronise(&self, fed_until: Option<Wall>) -> Result<()> {
+        let (node, database) = (&*self.0, self.0.database()?);
+        {
+            let mut progress = node.progress.lock();
+            progress.own_delivered = fed_until.filter(|_| progress.has_loaded_files).unwrap_or_default();
+        }
+        let holders: Vec<Member> = node.stores().into_iter().take(COPIES).collect();
+        let is_holder = holders.iter().any(|holder| holder.id == node.cluster.me());
+        let result = if is_holder { node.catch_up(&database, &holders) } else { node.hand_over(&database, &holders) };
+        let rows: u64 = database.days().values().map(|state| state.rows).sum();
+        metrics::gauge!("tandem_history_rows").set(float(rows));
+        metrics::gauge!("tandem_history_bytes").set(float(database.bytes()));
+        metrics::gauge!("tandem_history_erasures_pending").set(float(database.pending_erasures() as u64));
+        metrics::gauge!("tandem_history_holder").set(u8::from(node.progress.lock().is_ready));
+        result
+    }
+
+    /// Deletes and masks the days that are due, compacts past days, and applies erasures.
+    pub(crate) fn retain(&self) -> Result<()> {
+        let (node, database) = (&*self.0, self.0.database()?);
+        let _changing = node.changing_days.lock();
+        let today = day_of(node.cluster.now());
+        let first_unmasked = node.options.mask_days.map_or(0, |days| today.saturating_sub(days.into()));
+        database.apply_erasures()?;
+        for (day, state) in database.days() {
+            if day < node.first_day() {
+                database.delete(day, state)?;
+            } else if day < first_unmasked && !state.is_masked {
+                database.mask(day)?;
+            } else if day < today && node.is_settled(day, state.rows) {
+                database.close(day, state)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+#[allow(clippy::cast_precision_loss, reason = "a gauge is a float")]
+const fn float(value: u64) -> f64 {
+    value as f64
+}
+
+impl Node {
+    /// Whether a day has had no new row since the last check, and so is not being loaded or copied.
+    fn is_settled(&self, day: u64, rows: u64) -> bool {
+        self.progress.lock().rows_seen.insert(day, rows) == Some(rows)
+    }
+
+    /// Gets another node's status and takes over its erasures; `None` if it does not answer or has no history.
+    fn meet(&self, database: &Database, member: &Member) -> Result<Option<Status>> {
+        let reply = (!member.is_down).then(|| self.ask(member.id, &Request::Status, STATUS_TIMEOUT));
+        let Some(Ok(Reply::Status(status))) = reply else { return Ok(None) };
+        if status.erasures != database.erasures().checksum()
+            && let Reply::Erasures(erasures) = self.ask(member.id, &Request::Erasures, TIMEOUT)?
+        {
+            database.erase(&erasures, self.cluster.now())?;
+        }
+        Ok(Some(status))
+    }
+
+    fn catch_up(&self, database: &Database, holders: &[Member]) -> Result<()> {
+        let (me, mut members) = (self.cluster.me(), self.cluster.members());
+        // Rows delivered before the previous round are in some node's database by now, so this round gets them.
+        let mut complete_until = {
+            let progress = self.progress.lock();
+            let delivered = |id| if id == me { Some(&progress.own_delivered) } else { progress.delivered.get(&id) };
+            let delivering = members.iter().filter(|member| !progress.switched_off.contains(&member.id));
+            delivering.map(|member| delivered(member.id).copied().unwrap_or_default()).min().unwrap_or_default()
+        };
+        members.retain(|member| member.id != me && member.has_history);
+        let (mut has_met_all, mut has_met_holders, mut of_others) = (true, true, Wall::default());
+        for member in &members {
+            let Some(status) = self.meet(database, member)? else {
+                let is_missing = !self.progress.lock().switched_off.contains(&member.id);
+                has_met_all &= !is_missing;
+                has_met_holders &= !(is_missing && holders.contains(member));
+                continue;
+            };
+            for day in status.days.iter().rev().filter(|it| it.day >= self.first_day()) {
+                self.copy(database, member.id, *day)?;
+            }
+            self.progress.lock().delivered.insert(member.id, status.delivered_until);
+            of_others = of_others.max(status.complete_until);
+        }
+        let saved: Option<Wall> = database.setting(COMPLETE)?.flatten();
+        // A new holder cannot know what it lacks while the other holder is away.
+        if saved.is_none() && !has_met_holders {
+            return Ok(());
+        }
+        if !has_met_all {
+            complete_until = Wall::default();
+        }
+        let known = self.progress.lock().complete_until;
+        let complete_until = complete_until.max(of_others).max(known).max(saved.unwrap_or_default());
+        if saved.is_none_or(|saved| saved.0 + SAVE_MS < complete_until.0) {
+            database.set(COMPLETE, &complete_until)?;
+        }
+        let mut progress = self.progress.lock();
+        (progress.is_ready, progress.complete_until) = (true, complete_until);
+        Ok(())
+    }
+
+    /// Copies the rows of another node's day that have not been copied yet.
+    fn copy(&self, database: &Database, node: u64, theirs: DayCopy) -> Result<()> {
+        // A node has fewer rows than were copied from it if its disk was restored from an image.
+        let mut copied = Some(database.copied(theirs.day, theirs.copy)?).filter(|it| *it <= theirs.rows).unwrap_or(0);
+        while copied < theirs.rows {
+            let reply = self.ask(node, &Request::Read(DayCopy { rows: copied, ..theirs }), TIMEOUT)?;
+            let Reply::Rows(rows, next) = reply else { return Err(unexpected()) };
+            if next <= copied {
+                return Err(unexpected());
+            }
+            self.append(database, &rows)?;
+            database.set_copied(theirs.day, theirs.copy, next)?;
+            copied = next;
+        }
+        Ok(())
+    }
+
+    /// Deletes the days that this node stored in place of a holder, or as a former holder, once both holders have them.
+    fn hand_over(&self, database: &Database, holders: &[Member]) -> Result<()> {
+        {
+            let mut progress = self.progress.lock();
+            (progress.is_ready, progress.complete_until) = (false, Wall::default());
+        }
+        if database.setting::<Option<Wall>>(COMPLETE)?.flatten().is_some() {
+            database.set(COMPLETE, &None::<Wall>)?;
+        }
+        // A node that was switched off may have been switched on, and so have become a holder.
+        let switched_off = self.progress.lock().switched_off.clone();
+        for member in self.cluster.members().iter().filter(|it| holders.contains(it) || switched_off.contains(&it.id)) {
+            self.meet(database, member)?;
+        }
+        let days = database.days();
+        let copies = days.iter().map(|(day, state)| DayCopy { day: *day, copy: state.copy, rows: state.rows });
+        let request = Request::HasCopied(copies.collect());
+        let has_copied =
+            |it: &Member| !it.is_down && matches!(self.ask(it.id, &request, TIMEOUT), Ok(Reply::HasCopied(true)));
+        if !days.is_empty()
+            && holders.len() == COPIES
+            && holders.iter().all(has_copied)
+            && let Some(_changing) = self.changing_days.try_lock()
+        {
+            days.into_iter().try_for_each(|(day, state)| database.delete(day, state))?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,81 @@
+//! The erasures that a node remembers, so that it can apply them to rows that arrive later.
+
+use crate::error::{Result, failed};
+use crate::term::{self, Term};
+use cdr::{Cdr, Column, digits};
+use primitives::clock::Wall;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// A request to erase a number from the calls that started before a time. It holds only hashes of the number.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub(crate) struct Erasure {
+    pub(crate) term: Term,
+    digits: usize,
+    hash: u64,
+    pub(crate) until: Wall,
+}
+
+impl Erasure {
+    pub(crate) fn new(number: &str, until: Wall) -> Result<Self> {
+        let digits = cdr::digits_to_erase(number)?;
+        let term = Term::number(&digits).ok_or_else(|| failed("the number has no index term"))?;
+        Ok(Self { term, digits: digits.len(), hash: hash(&digits), until })
+    }
+
+    /// Whether a search for the erased number would match this one.
+    fn matches(&self, number: &str) -> bool {
+        let digits = digits(number);
+        digits.len().checked_sub(self.digits).is_some_and(|start| hash(&digits[start..]) == self.hash)
+    }
+
+    /// A summand of [`Erasures::checksum`].
+    const fn checksum(&self) -> u64 {
+        self.hash.wrapping_mul(self.until.0 | 1)
+    }
+}
+
+fn hash(digits: &str) -> u64 {
+    let [first @ .., _, _, _, _, _, _, _, _] = term::hash(u64::MAX, digits);
+    u64::from_le_bytes(first)
+}
+
+/// A set of erasures.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Erasures(BTreeMap<Term, Vec<Erasure>>);
+
+impl FromIterator<Erasure> for Erasures {
+    fn from_iter<I: IntoIterator<Item = Erasure>>(erasures: I) -> Self {
+        let mut by_term: BTreeMap<Term, Vec<Erasure>> = BTreeMap::new();
+        for erasure in erasures {
+            by_term.entry(erasure.term).or_default().push(erasure);
+        }
+        Self(by_term)
+    }
+}
+
+impl Erasures {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = Erasure> {
+        self.0.values().flatten().copied()
+    }
+
+    pub(crate) fn contains(&self, erasure: &Erasure) -> bool {
+        self.0.get(&erasure.term).is_some_and(|known| known.contains(erasure))
+    }
+
+    /// A number that differs between different sets.
+    pub(crate) fn checksum(&self) -> u64 {
+        self.iter().fold(0, |sum, erasure| sum.wrapping_add(erasure.checksum()))
+    }
+
+    /// The row without the erased parties; `None` if it has none of them.
+    pub(crate) fn apply(&self, row: &Cdr) -> Option<Cdr> {
+        if self.0.is_empty() {
+            return None;
+        }
+        row.erased(|number| {
+            let mut erasures = Term::number(number).and_then(|term| self.0.get(&term)).into_iter().flatten();
+            erasures.any(|it| it.matches(number) && row.time(Column::Started).unwrap_or_default() < it.until)
+        })
+    }
+}

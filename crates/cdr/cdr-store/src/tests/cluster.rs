@@ -1,0 +1,205 @@
+//! Several nodes' histories, connected in memory.
+
+use super::{START, after_hours, everything, rows};
+use crate::{Cluster, CsvFiles, History, Member, Options};
+use cdr::{Cdr, Column, Sink, Store};
+use parking_lot::Mutex;
+use primitives::clock::Wall;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tempfile::TempDir;
+
+#[derive(Clone, Default)]
+struct Network(Arc<Mutex<BTreeMap<u64, (Member, History)>>>);
+
+struct View(u64, Network);
+
+impl Cluster for View {
+    fn me(&self) -> u64 {
+        self.0
+    }
+
+    fn members(&self) -> Vec<Member> {
+        self.1.0.lock().values().map(|(member, _)| member.clone()).collect()
+    }
+
+    fn now(&self) -> Wall {
+        after_hours(100)
+    }
+
+    fn ask(&self, node: u64, request: String, _: Duration) -> Result<String, String> {
+        let (member, history) = self.1.0.lock()[&node].clone();
+        assert!(member.has_history && !member.is_down);
+        let reply = history.answer(&request);
+        assert!(request.len().max(reply.len()) < 600_000);
+        Ok(reply)
+    }
+}
+
+struct Lab {
+    folder: TempDir,
+    network: Network,
+    keep_days: Option<u32>,
+}
+
+impl Lab {
+    fn new(sites: &[&str], keep_days: Option<u32>) -> Self {
+        let lab = Self { folder: tempfile::tempdir().unwrap(), network: Network::default(), keep_days };
+        (1..).zip(sites).for_each(|(id, site)| lab.join(id, site, true));
+        lab
+    }
+
+    fn join(&self, id: u64, site: &str, is_on: bool) {
+        let folder = self.folder.path().join(id.to_string());
+        let options = Options { folder, is_on, keep_days: self.keep_days, mask_days: None };
+        let member = Member { id, site: site.to_owned(), has_history: true, is_down: false };
+        self.network.0.lock().insert(id, (member, History::new(options, Box::new(View(id, self.network.clone())))));
+    }
+
+    fn node(&self, id: u64) -> History {
+        self.network.0.lock()[&id].1.clone()
+    }
+
+    fn change(&self, id: u64, change: impl FnOnce(&mut Member)) {
+        change(&mut self.network.0.lock().get_mut(&id).unwrap().0);
+    }
+
+    /// Runs the background work of all running nodes, whose logs are delivered up to this hour.
+    fn settle(&self, hour: u64) {
+        let nodes: Vec<_> = self.network.0.lock().values().cloned().collect();
+        let files = CsvFiles { folder: self.folder.path().to_owned(), escape: |text| text.replace('=', "%3D").into() };
+        for _ in 0..3 {
+            for (_, node) in nodes.iter().filter(|(it, node)| it.has_history && !it.is_down && node.is_on()) {
+                node.load(&files).unwrap();
+                node.synchronise(Some(after_hours(hour))).unwrap();
+                node.retain().unwrap();
+            }
+        }
+    }
+
+    /// How many rows each node has in its own database.
+    fn stored(&self) -> Vec<u64> {
+        let nodes: Vec<_> = self.network.0.lock().values().cloned().collect();
+        let count = |node: &History| {
+            let status: serde_json::Value = serde_json::from_str(&node.answer("\"status\"")).unwrap();
+            status["status"]["days"].as_array().into_iter().flatten().map(|day| day["rows"].as_u64().unwrap()).sum()
+        };
+        nodes.iter().map(|(_, node)| count(node)).collect()
+    }
+
+    fn found(&self, id: u64) -> Vec<Cdr> {
+        self.node(id).search(&everything()).unwrap().rows
+    }
+}
+
+impl Drop for Lab {
+    fn drop(&mut self) {
+        self.network.0.lock().clear();
+    }
+}
+
+#[test]
+fn history_survives_the_loss_of_one_holder_after_the_other() {
+    let (lab, rows) = (Lab::new(&["fra", "fra", "ams", "lon"], None), rows(1_500, 30));
+    lab.node(2).write(&rows).unwrap();
+    lab.node(4).write(&rows[..9]).unwrap();
+    lab.settle(30);
+    assert_eq!(lab.stored(), [1_500, 0, 1_500, 0], "the holders are in different sites");
+    let expected = lab.found(1);
+    assert_eq!(expected.len(), 1_500);
+    for (lost, stored) in [(1, &[1_500, 1_500, 0][..]), (3, &[1_500, 1_500])] {
+        lab.change(lost, |member| member.is_down = true);
+        assert!(lab.found(2) == expected, "while the node is down");
+        lab.network.0.lock().remove(&lost);
+        assert!(lab.found(2) == expected && lab.found(4) == expected, "before its successor has caught up");
+        lab.settle(30);
+        assert_eq!(lab.stored(), stored);
+    }
+}
+
+#[test]
+fn another_node_stands_in_for_a_holder_that_is_down() {
+    let (lab, rows) = (Lab::new(&["fra", "ams", "lon"], None), rows(20, 30));
+    lab.settle(1);
+    lab.change(1, |member| member.is_down = true);
+    lab.node(2).write(&rows).unwrap();
+    lab.node(3).erase(rows[0].get(Column::CallerIn)).unwrap();
+    lab.settle(30);
+    assert_eq!((lab.stored(), lab.node(3).complete_until()), (vec![0, 20, 20], Ok(after_hours(1))));
+    lab.change(1, |member| member.is_down = false);
+    lab.settle(30);
+    assert_eq!((lab.stored(), lab.node(3).complete_until()), (vec![20, 20, 0], Ok(after_hours(30))));
+    assert_eq!(lab.found(1).iter().filter(|row| row.get(Column::CallerIn) == "erased").count(), 1);
+}
+
+#[test]
+fn erasure_reaches_a_holder_that_was_down() {
+    let (lab, rows) = (Lab::new(&["fra", "ams"], None), rows(5, 1));
+    lab.node(1).write(&rows).unwrap();
+    lab.change(1, |member| member.is_down = true);
+    lab.node(2).erase(rows[0].get(Column::CallerIn)).unwrap();
+    lab.change(1, |member| member.is_down = false);
+    lab.settle(1);
+    assert!(lab.found(1) == lab.found(2) && !lab.found(1).contains(&rows[0]));
+}
+
+#[test]
+fn an_empty_new_holder_does_not_answer_in_place_of_the_other() {
+    let lab = Lab::new(&["fra"], None);
+    lab.node(1).write(&rows(5, 1)).unwrap();
+    lab.join(2, "ams", true);
+    lab.change(1, |member| member.is_down = true);
+    lab.settle(1);
+    assert!(matches!(lab.node(2).search(&everything()), Err(cdr::Error::Unavailable(_))));
+}
+
+#[test]
+fn a_search_right_after_the_start_waits_for_the_first_round() {
+    let (lab, rows) = (Lab::new(&["fra"], None), rows(1, 1));
+    lab.node(1).write(&rows).unwrap();
+    let files = CsvFiles { folder: lab.folder.path().to_owned(), escape: |text| text.into() };
+    let slow_feed = || {
+        std::thread::sleep(Duration::from_millis(200));
+        None
+    };
+    lab.node(1).start(files, slow_feed).unwrap();
+    assert_eq!(lab.found(1), rows);
+}
+
+#[test]
+fn history_moves_to_upgraded_nodes_and_avoids_those_that_switch_it_off() {
+    let lab = Lab::new(&["fra", "ams", "lon"], None);
+    lab.join(2, "ams", false);
+    lab.join(4, "par", true);
+    lab.change(1, |member| member.has_history = false);
+    lab.node(4).write(&rows(10, 1)).unwrap();
+    lab.settle(1);
+    assert_eq!((lab.stored(), lab.node(3).complete_until()), (vec![0, 0, 10, 10], Ok(Wall(0))));
+    lab.change(1, |member| member.has_history = true);
+    lab.settle(2);
+    assert_eq!((lab.stored(), lab.node(4).complete_until()), (vec![10, 0, 10, 0], Ok(after_hours(2))));
+}
+
+#[test]
+fn csv_files_of_earlier_releases_are_loaded_once_and_old_days_expire() {
+    let lab = Lab::new(&["fra"], Some(3));
+    let write = |name: &str, text: &str| std::fs::write(lab.folder.path().join(name), text).unwrap();
+    write("a.csv", "id,caller_in,ended\nold,1,2026-03-01T23:59:59.999Z\nkept,=1,2026-03-02T00:00:00.000Z\ncut\n");
+    write("b.part", "id,ended\nunfinished,2026-03-03T00:00:00.000Z\n");
+    lab.settle(1);
+    write("c.csv", "id,ended\nnew,2026-03-03T00:00:00.000Z\n");
+    lab.network.0.lock().clear();
+    lab.join(1, "fra", true);
+    lab.settle(1);
+    let found = lab.found(1);
+    assert_eq!((found.len(), found[0].id(), found[0].get(Column::CallerIn)), (1, "kept", "%3D1"));
+    assert_eq!(lab.node(1).write(&[Cdr::default(), super::row(1, START)]).unwrap().len(), 1);
+
+    lab.network.0.lock().clear();
+    let mut lab = lab;
+    lab.keep_days = Some(2);
+    lab.join(1, "fra", true);
+    lab.settle(1);
+    assert_eq!(lab.stored(), [0]);
+}

@@ -1,0 +1,217 @@
+//! One CDR row and the charges in it.
+
+use crate::amount::Amount;
+use crate::column::{COUNT, Column};
+use jiff::Timestamp;
+use primitives::clock::Wall;
+use serde::Deserialize;
+use std::collections::BTreeMap;
+use std::fmt;
+
+/// One CDR row, with the values that its CSV file has. They share one allocation, because rows come in millions.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Cdr {
+    text: String,
+    ends: [u32; COUNT],
+}
+
+/// One party's charge for a CDR row.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Charge {
+    /// `caller`, `forwarder` or `called` if the account pays; `vendor` or `ingress_vendor` if it is owed the amount.
+    pub role: String,
+    /// The account; empty for a vendor's trunk without one.
+    pub account: String,
+    /// The destination name from this party's rate deck.
+    pub destination: String,
+    /// The duration after rounding to the billing increments.
+    pub billed_seconds: u64,
+    /// The amount, in `currency`.
+    pub amount: Amount,
+    /// The ISO 4217 code.
+    pub currency: String,
+}
+
+impl Charge {
+    /// Whether the account pays the amount. Otherwise it is owed to the account.
+    #[must_use]
+    pub fn pays(&self) -> bool {
+        !self.role.ends_with("vendor")
+    }
+}
+
+/// The fields of an element of `other_charges` that a [`Charge`] needs.
+#[derive(Deserialize)]
+struct OtherCharge {
+    role: String,
+    account: String,
+    destination: String,
+    billed_seconds: u64,
+    amount: String,
+    currency: String,
+}
+
+impl Cdr {
+    /// Builds a row from values in column order. Missing trailing values are empty, as in rows of earlier releases, and
+    /// those of later releases are dropped.
+    pub fn from_values<S: AsRef<str>>(values: impl IntoIterator<Item = S>) -> Self {
+        let (mut text, mut values) = (String::with_capacity(512), values.into_iter().fuse());
+        let ends = std::array::from_fn(|_| {
+            if let Some(value) = values.next() {
+                text.push_str(value.as_ref());
+            }
+            u32::try_from(text.len()).expect("a CDR row is smaller than 4 GB")
+        });
+        Self { text, ends }
+    }
+
+    /// Builds a row from values by column name.
+    #[must_use]
+    pub fn from_map(values: &BTreeMap<String, String>) -> Self {
+        Self::from_values(Column::ALL.map(|column| values.get(column.name()).map_or("", String::as_str)))
+    }
+
+    /// The values by column name.
+    #[must_use]
+    pub fn to_map(&self) -> BTreeMap<String, String> {
+        Column::ALL.into_iter().map(|column| (column.name().to_owned(), self.get(column).to_owned())).collect()
+    }
+
+    /// A copy with some values replaced.
+    #[must_use]
+    pub fn with(&self, changes: &[(Column, &str)]) -> Self {
+        let changed = |column| changes.iter().find(|(changed, _)| *changed == column).map(|(_, value)| *value);
+        Self::from_values(Column::ALL.map(|column| changed(column).unwrap_or_else(|| self.get(column))))
+    }
+
+    /// A column's value; empty if it is unknown.
+    #[must_use]
+    pub fn get(&self, column: Column) -> &str {
+        let index = column as usize;
+        let start = index.checked_sub(1).map_or(0, |previous| self.ends[previous]);
+        &self.text[start as usize..self.ends[index] as usize]
+    }
+
+    /// All values in column order.
+    pub fn values(&self) -> impl Iterator<Item = &str> {
+        Column::ALL.into_iter().map(|column| self.get(column))
+    }
+
+    /// The value of an integer column.
+    #[must_use]
+    pub fn integer(&self, column: Column) -> Option<u64> {
+        self.get(column).parse().ok()
+    }
+
+    /// The value of an amount column.
+    #[must_use]
+    pub fn amount(&self, column: Column) -> Option<Amount> {
+        Amount::parse(self.get(column))
+    }
+
+    /// The value of a time column.
+    #[must_use]
+    pub fn time(&self, column: Column) -> Option<Wall> {
+        let time: Timestamp = Some(self.get(column)).filter(|text| !text.is_empty())?.parse().ok()?;
+        u64::try_from(time.as_millisecond()).ok().map(Wall)
+    }
+
+    /// The row's unique key.
+    #[must_use]
+    pub fn id(&self) -> &str {
+        self.get(Column::Id)
+    }
+
+    /// When the attempt ended. This time decides the hour, day and billing period of the row.
+    #[must_use]
+    pub fn ended(&self) -> Wall {
+        self.time(Column::Ended).unwrap_or_default()
+    }
+
+    /// Whether this is the last row of its call.
+    #[must_use]
+    pub fn is_final(&self) -> bool {
+        self.get(Column::Final) == "true"
+    }
+
+    /// Whether the attempt was answered.
+    #[must_use]
+    pub fn is_answered(&self) -> bool {
+        !self.get(Column::Answered).is_empty()
+    }
+
+    /// The customer of the row: its `payer`, or the calling account if the row names none.
+    #[must_use]
+    pub fn customer(&self) -> &str {
+        self.first_of(Column::Payer, Column::IngressAccount)
+    }
+
+    /// The called number in E.164, or as received if the row has none.
+    #[must_use]
+    pub fn called_number(&self) -> &str {
+        self.first_of(Column::CalledE164, Column::CalledIn)
+    }
+
+    /// The charge in the sell columns.
+    #[must_use]
+    pub fn sell_charge(&self) -> Option<Charge> {
+        let amount = self.amount(Column::SellAmount)?;
+        Some(Charge {
+            role: if self.get(Column::PayerRole) == "forwarder" { "forwarder" } else { "caller" }.to_owned(),
+            account: self.customer().to_owned(),
+            destination: self.get(Column::SellDestination).to_owned(),
+            billed_seconds: self.integer(Column::BilledSeconds).unwrap_or(0),
+            amount,
+            currency: self.get(Column::Currency).to_owned(),
+        })
+    }
+
+    /// The charge in the buy columns.
+    #[must_use]
+    pub fn buy_charge(&self) -> Option<Charge> {
+        let amount = self.amount(Column::BuyAmount)?;
+        Some(Charge {
+            role: "vendor".to_owned(),
+            account: self.get(Column::EgressAccount).to_owned(),
+            destination: self.get(Column::BuyDestination).to_owned(),
+            billed_seconds: self.integer(Column::BuyBilledSeconds).unwrap_or(0),
+            amount,
+            currency: self.first_of(Column::BuyCurrency, Column::Currency).to_owned(),
+        })
+    }
+
+    /// The charges in the column `other_charges`.
+    #[must_use]
+    pub fn other_charges(&self) -> Vec<Charge> {
+        let text = self.get(Column::OtherCharges);
+        if text.is_empty() {
+            return Vec::new();
+        }
+        let charge = |OtherCharge { role, account, destination, billed_seconds, amount, currency }| {
+            Some(Charge { role, account, destination, billed_seconds, amount: Amount::parse(&amount)?, currency })
+        };
+        serde_json::from_str::<Vec<OtherCharge>>(text).unwrap_or_default().into_iter().filter_map(charge).collect()
+    }
+
+    /// All charges of the row.
+    pub fn charges(&self) -> impl Iterator<Item = Charge> {
+        self.sell_charge().into_iter().chain(self.buy_charge()).chain(self.other_charges())
+    }
+
+    fn first_of(&self, column: Column, fallback: Column) -> &str {
+        Some(self.get(column)).filter(|value| !value.is_empty()).unwrap_or_else(|| self.get(fallback))
+    }
+}
+
+impl Default for Cdr {
+    fn default() -> Self {
+        Self { text: String::new(), ends: [0; COUNT] }
+    }
+}
+
+impl fmt::Debug for Cdr {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let known = Column::ALL.into_iter().filter(|column| !self.get(*column).is_empty());
+        f.debug_map().entries(known.map(|column| (column.name(), self.get(column)))).finish()
+    }
+}

@@ -1,0 +1,459 @@
+//! The mesh's control loop. Feeds time and messages to the state machines for liveness, lease, handover and leader
+//! duties, and executes their effects. It makes no decisions itself.
+
+mod effects;
+mod former_leader;
+mod peers;
+
+use crate::Error;
+use crate::agreement::{Agreement, Verdict};
+use crate::clocks::{Clocks, Reading, wall_ms};
+use crate::core::{Core, Phase, count_refused};
+use crate::entry::{self, Entered, Start};
+use crate::event::Event;
+use crate::handover::{self, Handover};
+use crate::leader::{Duties, Input as LeaderInput, Lead, RaftMember};
+use crate::lease::{Answer, Holder, Input as LeaseInput};
+use crate::liveness::{Input as LivenessInput, Liveness, State};
+use crate::proto::{
+    Astray, Content, ControlReply, Grant, Hearing, PROTOCOL, ProbeAnswer, Release, Renew, control_reply,
+    control_request,
+};
+use crate::queue::Queue;
+use crate::routes::Router;
+use former_leader::FormerLeader;
+use placement::NodeId;
+use primitives::clock::Instant;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+
+/// The timeout for asking Raft whether this node is the leader. No answer counts as no.
+const LEADS: Duration = Duration::from_millis(20);
+/// How many log entries a node may lag behind the leader and still become a voter.
+const NEAR_THE_END: u64 = 1000;
+/// How often to log again why this node cannot start.
+const REMIND: Duration = Duration::from_secs(30);
+/// The longest sleep, so that metrics stay current.
+const IDLE: Duration = Duration::from_secs(1);
+/// How often the peers and the metrics are published while nothing changes.
+const PUBLISH: Duration = Duration::from_millis(100);
+
+/// The result of a background task.
+enum Done {
+    Start(Start),
+    Duty {
+        ticket: u64,
+        made: bool,
+    },
+    SipProbed {
+        about: NodeId,
+        answered: bool,
+    },
+    /// The result of a Raft read barrier, after which all entries committed before this term are applied on this node.
+    Barrier {
+        term: u64,
+        reached: bool,
+    },
+}
+
+struct Control {
+    core: Arc<Core>,
+    me: NodeId,
+    liveness: Liveness,
+    holder: Holder,
+    duties: Duties,
+    leads: Option<u64>,
+    leader: Option<NodeId>,
+    former_leader: FormerLeader,
+    /// The last Raft term in which this node, as leader, had applied all entries committed earlier (the read barrier).
+    /// `settling` is the term for which that is still pending.
+    settled_term: u64,
+    settling: Option<u64>,
+    /// The reply queue of each node's newest control stream, for replies that are sent later.
+    replies: BTreeMap<NodeId, Queue<ControlReply>>,
+    agreement: Agreement,
+    /// A leader has reported that this node's tables have diverged.
+    astray: bool,
+    clocks: Clocks,
+    router: Router,
+    /// The last reason why this node could not start, and when it was logged.
+    told: Option<(String, Instant)>,
+    work: JoinSet<Done>,
+    /// The control loop's state has changed and must be published to its readers.
+    changed: bool,
+    publish_at: Instant,
+    raft_members_at: Instant,
+}
+
+/// Joins the cluster, then runs until stopped.
+pub(crate) async fn run(core: Arc<Core>) -> String {
+    let entered = match entry::enter(&core).await {
+        Ok(entered) => entered,
+        Err(error) => {
+            tracing::error!(%error, "cluster: this node cannot become an active member and will shut down");
+            core.phase.send_replace(Phase::Out(error));
+            // Restarting the control loop would not help. The code that started the node shuts it down.
+            return std::future::pending().await;
+        }
+    };
+    Control::new(core, entered).run().await
+}
+
+impl Control {
+    fn new(core: Arc<Core>, entered: Entered) -> Self {
+        let (me, now) = (entered.node, core.now());
+        *core.status.handover().write() = Some(Handover::new(me, core.options.waits));
+        if entered.incarnation.is_some() {
+            core.phase.send_replace(Phase::In);
+        }
+        Self {
+            me,
+            liveness: Liveness::new(me, now),
+            holder: Holder::new(me, entered.incarnation, now),
+            duties: Duties::new(me, core.options.waits),
+            leads: None,
+            leader: None,
+            former_leader: FormerLeader::default(),
+            settled_term: 0,
+            settling: None,
+            replies: BTreeMap::new(),
+            agreement: Agreement::default(),
+            astray: false,
+            clocks: Clocks::default(),
+            router: Router::default(),
+            told: None,
+            work: JoinSet::new(),
+            changed: true,
+            publish_at: Instant::ORIGIN,
+            raft_members_at: Instant::ORIGIN,
+            core,
+        }
+    }
+
+    async fn run(mut self) -> String {
+        let core = Arc::clone(&self.core);
+        let mut events = core.events_in.lock().await;
+        let mut versions = core.tables.cluster_watch();
+        let mut leadership = core.tables.leadership();
+        versions.mark_changed();
+        leadership.mark_changed();
+        loop {
+            let pause = self.due().since(core.now());
+            tokio::select! {
+                biased;
+                changed = versions.changed() => match changed {
+                    Ok(()) => self.on_cluster(),
+                    Err(_) => return "the table store has stopped".to_owned(),
+                },
+                changed = leadership.changed() => match changed {
+                    Ok(()) => self.on_leadership(&leadership),
+                    Err(_) => return "the table store has stopped".to_owned(),
+                },
+                Some(done) = self.work.join_next() => match done {
+                    Ok(done) => self.on_done(done),
+                    Err(failed) => return format!("a cluster task failed: {failed}"),
+                },
+                Some(event) = events.recv() => {
+                    self.ask_raft(&leadership).await;
+                    self.on_event(event);
+                }
+                () = tokio::time::sleep(pause) => self.ask_raft(&leadership).await,
+            }
+            self.settle();
+        }
+    }
+
+    fn due(&self) -> Instant {
+        let handover = self.core.status.handover().read().as_ref().and_then(Handover::poll_timeout);
+        let timeouts = [self.liveness.poll_timeout(), self.holder.poll_timeout(), self.duties.poll_timeout(), handover];
+        let idle = self.core.now() + IDLE;
+        timeouts.into_iter().flatten().fold(idle, Instant::min)
+    }
+
+    /// Processes all state machines' timers, then executes their effects until none remain.
+    fn settle(&mut self) {
+        let now = self.core.now();
+        // Detecting a pause of this machine takes an echo from most peers, which must not wait for a slow heartbeat.
+        self.liveness.set_leader(self.leader.filter(|_| !self.clocks.is_in_doubt(now)));
+        self.liveness.handle_timeout(now);
+        self.holder.handle_timeout(now);
+        self.duties.handle_timeout(now);
+        self.with_handover(Handover::handle_timeout);
+        while self.perform() {}
+        self.publish();
+    }
+
+    fn with_handover(&self, act: impl FnOnce(&mut Handover, Instant)) {
+        let now = self.core.now();
+        if let Some(handover) = self.core.status.handover().write().as_mut() {
+            act(handover, now);
+        }
+    }
+
+    fn on_cluster(&mut self) {
+        let (cluster, now) = (self.core.tables.cluster(), self.core.now());
+        self.replies.retain(|node, _| cluster.member(*node).is_some());
+        self.clocks.retain(|node| cluster.member(node).is_some());
+        self.liveness.handle_input(now, LivenessInput::Cluster(Arc::clone(&cluster)));
+        self.holder.handle_input(now, LeaseInput::Cluster(&cluster));
+        self.duties.handle_input(now, LeaderInput::Cluster(Arc::clone(&cluster)));
+        self.with_handover(|handover, now| handover.handle_input(now, handover::Input::Cluster(&cluster)));
+        let states: Vec<(NodeId, State)> =
+            self.liveness.figures(now).map(|(node, figures)| (node, figures.state)).collect();
+        for (about, state) in states {
+            self.duties.handle_input(now, LeaderInput::Opinion { observer: self.me, about, state });
+        }
+        self.changed = true;
+    }
+
+    fn on_leadership(&mut self, leadership: &watch::Receiver<raft_store::Leadership>) {
+        let (now, leadership) = (self.core.now(), leadership.borrow().clone());
+        self.raft_members_at = now + PUBLISH;
+        let leader = leadership.leader.as_ref().map(|(node, _)| *node);
+        self.leader = leader;
+        self.former_leader.see(now, leader.filter(|leader| *leader != self.me), leadership.term);
+        self.holder.handle_input(now, LeaseInput::Leader(leader));
+        if !leadership.me {
+            self.lead(None);
+            return;
+        }
+        let matched: BTreeMap<NodeId, Option<u64>> = leadership.matched.iter().copied().collect();
+        let voters = self.core.tables.voters();
+        let cluster = self.core.tables.cluster();
+        let raft_member = |node: NodeId| {
+            let behind = matched.get(&node).copied().flatten();
+            RaftMember {
+                // Connections use the address in the tables, regardless of what Raft has stored.
+                address: cluster.member(node).map(|member| member.mesh.to_string()).unwrap_or_default(),
+                voter: voters.contains(&node),
+                current: node == self.me || behind.is_some_and(|index| index + NEAR_THE_END >= leadership.log),
+            }
+        };
+        let raft_members =
+            voters.iter().chain(&self.core.tables.learners()).map(|node| (*node, raft_member(*node))).collect();
+        self.duties.handle_input(now, LeaderInput::Raft(raft_members));
+    }
+
+    /// Rechecks with Raft whether this node is the leader, before each decision that depends on it.
+    async fn ask_raft(&mut self, leadership: &watch::Receiver<raft_store::Leadership>) {
+        let (me, term) = {
+            let leadership = leadership.borrow();
+            (leadership.me, leadership.term)
+        };
+        let leads = me && tokio::time::timeout(LEADS, self.core.tables.leads()).await.unwrap_or(false);
+        if leads && self.settled_term != term && self.settling != Some(term) {
+            self.settling = Some(term);
+            let tables = self.core.tables.clone();
+            self.work.spawn(async move { Done::Barrier { term, reached: tables.read_index().await.is_ok() } });
+        }
+        self.lead((leads && self.settled_term == term).then_some(term));
+        // Raft membership can change without a leadership update.
+        if leads && self.core.now() >= self.raft_members_at {
+            self.on_leadership(leadership);
+        }
+    }
+
+    fn lead(&mut self, leads: Option<u64>) {
+        if self.leads != leads {
+            self.leads = leads;
+            self.agreement = Agreement::default();
+            let now = self.core.now();
+            let former = self.former_leader.node(now, self.core.tables.former_leader());
+            let lead = leads.map(|term| Lead { term, former });
+            self.duties.handle_input(now, LeaderInput::Leads(lead));
+        }
+    }
+
+    fn on_done(&mut self, done: Done) {
+        let now = self.core.now();
+        match done {
+            Done::Start(Start::Begun(incarnation)) => {
+                self.holder.handle_input(now, LeaseInput::Started(incarnation));
+                // The tables may have shown the new incarnation before the response arrived.
+                self.on_cluster();
+            }
+            Done::Start(Start::Failed(why)) => {
+                if self.told.as_ref().is_none_or(|(told, at)| *told != why || now.since(*at) > REMIND) {
+                    tracing::warn!(reason = %why, "cluster: failed to become an active member; retrying");
+                    self.told = Some((why, now));
+                }
+                self.holder.handle_input(now, LeaseInput::StartFailed);
+            }
+            Done::Start(Start::Refused(error)) => {
+                self.holder.handle_input(now, LeaseInput::Refused);
+                self.core.phase.send_replace(Phase::Out(error));
+            }
+            Done::Duty { ticket, made } => self.duties.handle_input(now, LeaderInput::Done { ticket, made }),
+            Done::SipProbed { about, answered } => {
+                self.liveness.handle_input(now, LivenessInput::SipProbed { about, answered });
+            }
+            Done::Barrier { term, reached } => {
+                self.settling = None;
+                if reached {
+                    self.settled_term = term;
+                }
+            }
+        }
+    }
+
+    fn on_event(&mut self, event: Event) {
+        match event {
+            Event::Asked { node, incarnation, frame, replies } => {
+                self.on_asked(node, incarnation, frame, &replies);
+                self.replies.insert(node, replies);
+            }
+            Event::Answered { node, incarnation, frame } => self.on_answered(node, incarnation, frame),
+            Event::Disowned => self.holder.handle_input(self.core.now(), LeaseInput::Disowned),
+        }
+    }
+
+    fn on_asked(
+        &mut self,
+        node: NodeId,
+        incarnation: u64,
+        frame: control_request::Frame,
+        replies: &Queue<ControlReply>,
+    ) {
+        let now = self.core.now();
+        match frame {
+            control_request::Frame::Heartbeat(heartbeat) => {
+                self.liveness.note_reach(now, node, &heartbeat.reaches);
+                self.router.heard(node, heartbeat.reaches);
+                self.liveness.handle_input(now, LivenessInput::Heard { from: node, incarnation, rtt: None });
+            }
+            control_request::Frame::Renew(renew) => self.on_renew(node, incarnation, &renew, replies),
+            control_request::Frame::Probe(probe) => {
+                let asked = LivenessInput::Asked { from: node, about: probe.node, round: probe.round };
+                self.liveness.handle_input(now, asked);
+            }
+            control_request::Frame::Release(release) => self.on_release(node, &release),
+            control_request::Frame::Opening(_) => count_refused("unknown_frame"),
+        }
+    }
+
+    fn on_renew(&mut self, node: NodeId, incarnation: u64, renew: &Renew, replies: &Queue<ControlReply>) {
+        let now = self.core.now();
+        for opinion in &renew.opinions {
+            let state = match opinion.hearing() {
+                Hearing::Up => State::Up,
+                Hearing::Suspect => State::Suspect,
+                Hearing::Dead => State::Dead,
+                Hearing::Unspecified => continue,
+            };
+            self.duties.handle_input(now, LeaderInput::Opinion { observer: node, about: opinion.node, state });
+        }
+        if self.leads.is_none() || renew.incarnation != incarnation || !self.agrees(node, incarnation, renew, replies) {
+            return;
+        }
+        match self.duties.renew(now, node, incarnation) {
+            Answer::Granted { version } => {
+                let grant = Grant { sent_us: renew.sent_us, incarnation, version };
+                // A node whose queue is full is about to lose its stream, and with it its lease.
+                let _ = replies.push(ControlReply { frame: Some(control_reply::Frame::Grant(grant)) }, 0);
+            }
+            Answer::Refused(denial) => tracing::debug!(node, ?denial, "cluster: refused to renew a node's lease"),
+        }
+    }
+
+    /// Compares a node's tables with this Raft leader's, and returns whether the node's lease may be renewed. A node
+    /// whose tables have diverged would misroute calls.
+    fn agrees(&mut self, node: NodeId, incarnation: u64, renew: &Renew, replies: &Queue<ControlReply>) -> bool {
+        let (now, tables) = (self.core.now(), self.core.tables.clone());
+        let content = renew.content.filter(|content| content.protocol == PROTOCOL);
+        let is_same = content.and_then(|Content { entry, revision, cluster, digest, .. }| {
+            tables.is_same(&raft_store::Content { entry, revision, cluster, digest })
+        });
+        self.agreement.retain(|node| self.liveness.state(node) == Some(State::Up));
+        match self.agreement.judge(now, node, is_same) {
+            Verdict::Alike => true,
+            Verdict::Open => false,
+            Verdict::Astray => {
+                tracing::error!(
+                    node,
+                    name = self.core.name(node),
+                    "cluster: a node's tables have diverged from the cluster's; it gets no lease until it has reloaded them"
+                );
+                self.duties.handle_input(now, LeaderInput::Astray { node, incarnation });
+                let astray = control_reply::Frame::Astray(Astray { incarnation });
+                // If this is lost, the node will ask again.
+                let _ = replies.push(ControlReply { frame: Some(astray) }, 0);
+                false
+            }
+            Verdict::LeaderAstray => {
+                tracing::error!(
+                    "cluster: this node is the Raft leader, but its tables differ from those of most nodes; transferring leadership"
+                );
+                self.agreement = Agreement::default();
+                tokio::spawn(async move { tables.hand_over().await });
+                false
+            }
+        }
+    }
+
+    fn on_release(&self, from: NodeId, release: &Release) {
+        let shards: Vec<(u16, u32)> = release
+            .shards
+            .iter()
+            .filter_map(|released| Some((u16::try_from(released.shard).ok()?, released.epoch)))
+            .collect();
+        self.with_handover(|handover, now| {
+            handover.handle_input(now, handover::Input::Released { from, shards: &shards });
+        });
+    }
+
+    fn on_answered(&mut self, node: NodeId, incarnation: u64, frame: control_reply::Frame) {
+        let now = self.core.now();
+        match frame {
+            control_reply::Frame::Echo(echo) => {
+                let rtt = now.since(Instant::from_micros(echo.sent_us));
+                self.compare_clocks(node, Reading { wall_ms: echo.wall_ms, steady_us: echo.steady_us, rtt });
+                self.liveness.handle_input(now, LivenessInput::Heard { from: node, incarnation, rtt: Some(rtt) });
+            }
+            control_reply::Frame::Grant(Grant { sent_us, incarnation, version }) => {
+                let stamp = Instant::from_micros(sent_us);
+                self.astray = false;
+                self.holder.handle_input(now, LeaseInput::Granted { stamp, incarnation, version });
+            }
+            control_reply::Frame::Astray(Astray { incarnation }) => {
+                if incarnation == self.core.connections.incarnation() {
+                    self.astray = true;
+                    self.core.tables.renew("the leader has different tables at the same log entry");
+                }
+            }
+            control_reply::Frame::Probe(ProbeAnswer { node: about, round, heard }) => {
+                self.liveness.handle_input(now, LivenessInput::Answered { via: node, about, round, heard });
+            }
+            control_reply::Frame::Opening(_) => count_refused("unknown_frame"),
+        }
+    }
+
+    /// Processes another node's clock reading. Older releases send none.
+    fn compare_clocks(&mut self, node: NodeId, there: Reading) {
+        if there.wall_ms == 0 {
+            return;
+        }
+        let now = self.core.now();
+        if self.clocks.compare(now, wall_ms(), node, there) {
+            tracing::warn!(
+                "cluster: the other nodes' clocks jumped ahead, so this machine was probably paused; it stops acting as a shard owner until the leader renews its lease"
+            );
+            self.lead(None);
+            self.holder.handle_input(now, LeaseInput::Waived);
+        }
+    }
+
+    /// Handles this node's removal from the cluster.
+    fn on_expelled(&self) {
+        let why = "this node was removed from the cluster; empty its data_dir to join again".to_owned();
+        self.core.phase.send_if_modified(|phase| {
+            let first = !matches!(phase, Phase::Out(_));
+            if first {
+                *phase = Phase::Out(Error::NotTaken { by: "the cluster".to_owned(), why });
+            }
+            first
+        });
+    }
+}

@@ -1,0 +1,202 @@
+//! The mesh's public handle.
+
+use crate::core::{Core, Phase};
+use crate::link::{Envelope, Link};
+use crate::parcel::LARGEST;
+use crate::proto::Forwarding;
+use crate::queue::{self, PARCELS};
+use crate::routes::Route;
+use crate::status::Peer;
+use crate::{Error, Parcel, Reply};
+use bytes::Bytes;
+use placement::{Cluster, NodeId};
+use primitives::clock::Instant;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+
+/// Provides cluster state and sends messages to other nodes. Cheap to clone.
+#[derive(Clone)]
+pub struct Handle {
+    core: Arc<Core>,
+}
+
+impl Handle {
+    pub(crate) const fn new(core: Arc<Core>) -> Self {
+        Self { core }
+    }
+
+    pub(crate) const fn core(&self) -> &Arc<Core> {
+        &self.core
+    }
+
+    /// Waits until this node is an active member: it has founded, joined or rejoined the cluster.
+    ///
+    /// # Errors
+    /// Returns [`Error::NotTaken`] if it never will be, or [`Error::Stopped`].
+    pub async fn entered(&self) -> Result<(), Error> {
+        let mut phase = self.core.phase.subscribe();
+        let phase = phase.wait_for(|phase| !matches!(phase, Phase::Entering)).await.map_err(|_| Error::Stopped)?;
+        match &*phase {
+            Phase::Out(error) => Err(error.clone()),
+            Phase::In | Phase::Entering => Ok(()),
+        }
+    }
+
+    /// Waits until the cluster permanently rejects this node, which must then shut down.
+    pub async fn expelled(&self) -> Error {
+        let mut phase = self.core.phase.subscribe();
+        let phase = phase.wait_for(|phase| matches!(phase, Phase::Out(_))).await;
+        match phase.as_deref() {
+            Ok(Phase::Out(error)) => error.clone(),
+            Ok(Phase::In | Phase::Entering) | Err(_) => Error::Stopped,
+        }
+    }
+
+    /// Why the cluster has permanently rejected this node, if it has.
+    #[must_use]
+    pub fn refusal(&self) -> Option<Error> {
+        match &*self.core.phase.borrow() {
+            Phase::Out(error) => Some(error.clone()),
+            Phase::In | Phase::Entering => None,
+        }
+    }
+
+    /// This node's ID; 0 until it is known.
+    #[must_use]
+    pub fn me(&self) -> NodeId {
+        self.core.connections.node()
+    }
+
+    /// This node's incarnation, which identifies its current period of membership; 0 until it has started.
+    #[must_use]
+    pub fn incarnation(&self) -> u64 {
+        self.core.connections.incarnation()
+    }
+
+    /// The members and the owners of the shards, as this node knows them. Never waits.
+    #[must_use]
+    pub fn cluster(&self) -> Arc<Cluster> {
+        self.core.tables.cluster()
+    }
+
+    /// Whether this node holds its lease: the Raft leader's time-limited permission to serve the shards (partitions of
+    /// calls and registrations) that it owns. `now` must come from [`crate::Options::clock`].
+    #[must_use]
+    pub fn holds_lease(&self, now: Instant) -> bool {
+        !self.lease_remaining(now).is_zero()
+    }
+
+    /// The time until the lease expires, unless it is renewed.
+    #[must_use]
+    pub fn lease_remaining(&self, now: Instant) -> Duration {
+        // A node that is resynchronising its tables must not act as an owner, whatever it was granted.
+        if self.core.tables.is_whole() { self.core.status.lease_until().since(now) } else { Duration::ZERO }
+    }
+
+    /// Whether this node's tables match the cluster's, as far as it knows. Otherwise no decision may be based on them.
+    #[must_use]
+    pub fn is_whole(&self) -> bool {
+        self.core.tables.is_whole()
+    }
+
+    /// The owner of a shard.
+    #[must_use]
+    pub fn owner(&self, shard: u16) -> Option<NodeId> {
+        self.core.tables.cluster().shard(shard).owner
+    }
+
+    /// Whether this node may serve a shard: it is the owner, holds its lease, and no previous owner can still be
+    /// serving it.
+    #[must_use]
+    pub fn acts_for(&self, shard: u16, now: Instant) -> bool {
+        self.core.status.acts_for(shard, now, self.holds_lease(now))
+    }
+
+    /// All shards for which [`Handle::acts_for`] is true.
+    #[must_use]
+    pub fn acting(&self, now: Instant) -> Vec<u16> {
+        if self.holds_lease(now) { self.core.status.acting(now) } else { Vec::new() }
+    }
+
+    /// Whether a node is reachable, directly or through a third node. Always true for this node.
+    #[must_use]
+    pub fn is_up(&self, node: NodeId) -> bool {
+        node == self.me() || self.core.status.peers().iter().any(|peer| peer.id == node && peer.is_up())
+    }
+
+    /// The other members, as this node sees them.
+    #[must_use]
+    pub fn peers(&self) -> Vec<Peer> {
+        self.core.status.peers().to_vec()
+    }
+
+    /// Sends a message at most once, without waiting. A message to this node is delivered immediately.
+    ///
+    /// # Errors
+    /// Returns [`Error::Full`], [`Error::Unreachable`] or [`Error::TooLarge`] if it was not sent.
+    pub fn tell(&self, to: NodeId, parcel: Parcel) -> Result<(), Error> {
+        check(&parcel)?;
+        if to == self.me() {
+            self.core.receiver.receive(to, parcel, None);
+            return Ok(());
+        }
+        let (link, envelope) = self.route(to, Duration::ZERO)?;
+        link.tell(envelope, parcel.kind.code(), parcel.body)
+    }
+
+    /// Sends a request at most once and waits for the response. The target may be this node.
+    ///
+    /// # Errors
+    /// As [`Handle::tell`], or [`Error::Refused`]. [`Error::TimedOut`] and [`Error::Unreachable`] can also occur after
+    /// the request was sent.
+    pub async fn ask(&self, to: NodeId, parcel: Parcel, patience: Duration) -> Result<Bytes, Error> {
+        check(&parcel)?;
+        if to == self.me() {
+            return self.ask_here(parcel, patience).await;
+        }
+        let (link, envelope) = self.route(to, patience)?;
+        link.ask(envelope, parcel.kind.code(), parcel.body)?.answer(patience).await
+    }
+
+    /// A counter that increases with every change of members, shards, liveness, the lease or the shards that this node
+    /// acts for.
+    #[must_use]
+    pub fn watch(&self) -> watch::Receiver<u64> {
+        self.core.status.watch()
+    }
+
+    /// The link to send a message on: the direct one, or the one to the forwarding node.
+    fn route(&self, to: NodeId, patience: Duration) -> Result<(Arc<Link>, Envelope), Error> {
+        let Route { via, generation } = self.core.routes.load().get(&to).copied().unwrap_or_default();
+        let forwarding = via.map(|_| {
+            let timeout_ms = u32::try_from(patience.as_millis()).unwrap_or(u32::MAX);
+            Forwarding { from: self.me(), incarnation: self.incarnation(), to, timeout_ms }
+        });
+        let link = self.core.link(via.unwrap_or(to)).ok_or(Error::Unreachable(to))?;
+        Ok((link, Envelope { generation, forwarding }))
+    }
+
+    async fn ask_here(&self, parcel: Parcel, patience: Duration) -> Result<Bytes, Error> {
+        let me = self.me();
+        let (replies, mut answers) = queue::queue(PARCELS);
+        self.core.receiver.receive(me, parcel, Some(Reply::new(0, replies)));
+        let answered = tokio::time::timeout(patience, answers.next()).await;
+        let answer = answered.map_err(|_| Error::TimedOut(me))?.and_then(|reply| reply.frame);
+        match answer {
+            Some(crate::proto::parcel_reply::Frame::Answer(answer)) if !answer.refused => Ok(answer.body),
+            Some(_) | None => Err(Error::Refused(me)),
+        }
+    }
+}
+
+impl std::fmt::Debug for Handle {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Handle").field("me", &self.core.connections.me()).finish_non_exhaustive()
+    }
+}
+
+fn check(parcel: &Parcel) -> Result<(), Error> {
+    let found = parcel.body.len();
+    if found > LARGEST { Err(Error::TooLarge { found, limit: LARGEST }) } else { Ok(()) }
+}

@@ -1,0 +1,279 @@
+//! The holder's side of a lease: this node's incarnation (membership period), and until when it may serve its shards.
+
+use crate::times::{LEASE, RENEW};
+use placement::{Cluster, Liveness, NodeId};
+use primitives::clock::Instant;
+use std::collections::VecDeque;
+use std::time::Duration;
+
+/// The delay before a failed attempt to rejoin the cluster is retried.
+const START_AGAIN: Duration = Duration::from_millis(300);
+/// The timeout after which an attempt to rejoin the cluster is retried if it has no result.
+const START_PATIENCE: Duration = Duration::from_secs(5);
+/// The most lease grants that can wait for this node to catch up. A grant takes effect only once this node has applied
+/// the version of the cluster state that the leader had. This many covers all renewals within one lease period.
+const WAITING: usize = 8;
+
+/// An input to the state machine that holds this node's lease.
+#[derive(Debug)]
+pub enum Input<'a> {
+    /// The current leader, as far as this node knows.
+    Leader(Option<NodeId>),
+    /// The cluster as this node sees it now.
+    Cluster(&'a Cluster),
+    /// The leader has granted a renewal.
+    Granted {
+        /// When the request was sent, by our clock: the stamp of [`Effect::Renew`].
+        stamp: Instant,
+        /// The incarnation (membership period) of this node that the lease is granted to.
+        incarnation: u64,
+        /// The cluster version that the leader knew.
+        version: u64,
+    },
+    /// An [`Effect::Start`] succeeded, so this node has rejoined the cluster. Holds its new incarnation number.
+    Started(u64),
+    /// An [`Effect::Start`] failed: no quorum, no leader or no response.
+    StartFailed,
+    /// The cluster permanently rejects this node, for example because it was removed.
+    Refused,
+    /// This node must give up its lease, because other nodes may consider the lease expired earlier than this node
+    /// does. This happens when it transfers Raft leadership, or was paused together with its clocks.
+    Waived,
+    /// Another node does not recognise this one as a member. Its view may be stale, but if this node also has no lease,
+    /// it may have been removed. Trying to rejoin with a new incarnation shows whether it was.
+    Disowned,
+}
+
+/// An effect of the state machine that holds this node's lease.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Effect {
+    /// Ask the leader for the lease.
+    Renew {
+        /// The leader.
+        to: NodeId,
+        /// The current time, which the grant echoes.
+        stamp: Instant,
+        /// This node's incarnation (membership period), for which the lease is requested.
+        incarnation: u64,
+    },
+    /// Rejoin the cluster: propose `ClusterChange::Start` with this node's last incarnation (membership period) in its
+    /// view of the cluster, and report the result. If that incarnation turns out to be outdated, report a failed
+    /// attempt rather than a permanent rejection.
+    Start,
+    /// This node has rejoined the cluster with this incarnation number, which it must use from now on.
+    Begun(u64),
+    /// The lease was gained or lost. Between these effects, [`Holder::holds`] is more accurate.
+    Held(bool),
+    /// This node is no longer a member and must stop.
+    Expelled,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Life {
+    /// The node has not rejoined the cluster yet. `due` is when to propose that, or to retry.
+    Starting { due: Instant },
+    /// The node is an active member in this incarnation (membership period). `shown` is whether its view of the cluster
+    /// shows that yet.
+    Running { incarnation: u64, shown: bool },
+    /// No longer a member.
+    Expelled,
+}
+
+/// The state machine that obtains and renews this node's lease.
+#[derive(Debug)]
+pub struct Holder {
+    me: NodeId,
+    life: Life,
+    /// The number of proposals to rejoin the cluster that have no result yet.
+    asked: u32,
+    leader: Option<NodeId>,
+    /// The version of this node's view of the cluster state. `known` is this node's newest incarnation in that view.
+    version: u64,
+    known: u64,
+    until: Instant,
+    /// The lease grants for cluster versions that this node's view has not reached yet, as (version, expiry).
+    waiting: VecDeque<(u64, Instant)>,
+    renew_at: Instant,
+    told: bool,
+    effects: VecDeque<Effect>,
+}
+
+impl Holder {
+    /// Creates the lease holder. A node that joined or founded the cluster in this process passes its incarnation
+    /// (membership period); any other must first rejoin to get one.
+    #[must_use]
+    pub fn new(me: NodeId, incarnation: Option<u64>, now: Instant) -> Self {
+        let life = match incarnation {
+            Some(incarnation) => Life::Running { incarnation, shown: false },
+            None => Life::Starting { due: now },
+        };
+        Self {
+            me,
+            life,
+            asked: 0,
+            leader: None,
+            version: 0,
+            known: 0,
+            until: Instant::ORIGIN,
+            waiting: VecDeque::new(),
+            renew_at: now,
+            told: false,
+            effects: VecDeque::new(),
+        }
+    }
+
+    /// Whether this node holds its lease, and so may serve the shards that it owns.
+    #[must_use]
+    pub fn holds(&self, now: Instant) -> bool {
+        matches!(self.life, Life::Running { .. }) && now < self.until
+    }
+
+    /// The time until the lease expires, unless it is renewed.
+    #[must_use]
+    pub fn remaining(&self, now: Instant) -> Duration {
+        if self.holds(now) { self.until.since(now) } else { Duration::ZERO }
+    }
+
+    /// This node's incarnation, which identifies its current period of membership; 0 while it has none.
+    #[must_use]
+    pub const fn incarnation(&self) -> u64 {
+        match self.life {
+            Life::Running { incarnation, .. } => incarnation,
+            Life::Starting { .. } | Life::Expelled => 0,
+        }
+    }
+
+    /// Processes an input.
+    pub fn handle_input(&mut self, now: Instant, input: Input<'_>) {
+        match input {
+            Input::Leader(leader) => {
+                if leader != self.leader {
+                    self.renew_at = now;
+                }
+                self.leader = leader;
+            }
+            Input::Cluster(cluster) => self.on_cluster(now, cluster),
+            Input::Granted { stamp, incarnation, version } => self.on_grant(now, stamp, incarnation, version),
+            Input::Started(incarnation) => {
+                self.asked = self.asked.saturating_sub(1);
+                // The result of an older start may arrive last, when its incarnation is already over.
+                if matches!(self.life, Life::Starting { .. }) && incarnation >= self.known {
+                    self.life = Life::Running { incarnation, shown: false };
+                    self.renew_at = now;
+                    self.effects.push_back(Effect::Begun(incarnation));
+                }
+            }
+            Input::StartFailed => {
+                self.asked = self.asked.saturating_sub(1);
+                if let Life::Starting { due } = &mut self.life
+                    && self.asked == 0
+                {
+                    *due = now + START_AGAIN;
+                }
+            }
+            Input::Refused => self.expel(),
+            Input::Waived => self.drop_lease(),
+            Input::Disowned => {
+                if matches!(self.life, Life::Running { shown: true, .. }) && !self.holds(now) {
+                    self.life = Life::Starting { due: now };
+                    self.drop_lease();
+                }
+            }
+        }
+        self.handle_timeout(now);
+    }
+
+    /// Processes expired timers.
+    pub fn handle_timeout(&mut self, now: Instant) {
+        match &mut self.life {
+            Life::Starting { due } if now >= *due => {
+                *due = now + START_PATIENCE;
+                self.asked += 1;
+                self.effects.push_back(Effect::Start);
+            }
+            Life::Running { incarnation, .. } => {
+                if let Some(to) = self.leader.filter(|_| now >= self.renew_at) {
+                    self.renew_at = now + RENEW;
+                    self.effects.push_back(Effect::Renew { to, stamp: now, incarnation: *incarnation });
+                }
+            }
+            Life::Starting { .. } | Life::Expelled => {}
+        }
+        let holds = self.holds(now);
+        if holds != self.told {
+            self.told = holds;
+            self.effects.push_back(Effect::Held(holds));
+        }
+    }
+
+    /// When [`Self::handle_timeout`] is due.
+    #[must_use]
+    pub fn poll_timeout(&self) -> Option<Instant> {
+        let due = match self.life {
+            Life::Starting { due } => Some(due),
+            Life::Running { .. } => self.leader.map(|_| self.renew_at),
+            Life::Expelled => None,
+        };
+        due.into_iter().chain(self.told.then_some(self.until)).min()
+    }
+
+    /// Returns the next effect. Drain the effects after each input or timeout.
+    pub fn poll_effect(&mut self) -> Option<Effect> {
+        self.effects.pop_front()
+    }
+
+    fn on_cluster(&mut self, now: Instant, cluster: &Cluster) {
+        self.version = cluster.version;
+        self.known = cluster.member(self.me).map_or(0, |member| member.incarnation);
+        let Life::Running { incarnation, shown } = self.life else { return };
+        match cluster.member(self.me) {
+            // A view from before we joined does not list us. If an earlier view did, we were removed.
+            None if shown => self.expel(),
+            None => {}
+            // A view from before we started.
+            Some(member) if member.incarnation < incarnation => {}
+            Some(member) if member.incarnation > incarnation || member.liveness == Liveness::Fenced => {
+                // The newer incarnation may stem from another start of ours whose result is in flight. Starting again
+                // would supersede it, and so on indefinitely.
+                let is_ours = self.asked > 0 && member.liveness != Liveness::Fenced;
+                self.life = Life::Starting { due: if is_ours { now + START_PATIENCE } else { now } };
+                self.drop_lease();
+            }
+            Some(_) => {
+                self.life = Life::Running { incarnation, shown: true };
+                self.count_grants();
+            }
+        }
+    }
+
+    fn on_grant(&mut self, now: Instant, stamp: Instant, incarnation: u64, version: u64) {
+        if !matches!(self.life, Life::Running { incarnation: ours, .. } if ours == incarnation) || stamp > now {
+            return;
+        }
+        if self.waiting.len() == WAITING {
+            self.waiting.pop_front();
+        }
+        self.waiting.push_back((version, stamp + LEASE));
+        self.count_grants();
+    }
+
+    /// Activates the pending lease grants whose cluster version our view has reached.
+    fn count_grants(&mut self) {
+        let reached = self.waiting.iter().filter(|(version, _)| *version <= self.version);
+        self.until = reached.map(|(_, until)| *until).fold(self.until, Instant::max);
+        self.waiting.retain(|(version, _)| *version > self.version);
+    }
+
+    fn drop_lease(&mut self) {
+        self.until = Instant::ORIGIN;
+        self.waiting.clear();
+    }
+
+    fn expel(&mut self) {
+        if self.life != Life::Expelled {
+            self.life = Life::Expelled;
+            self.drop_lease();
+            self.effects.push_back(Effect::Expelled);
+        }
+    }
+}

@@ -1,0 +1,170 @@
+//! The cluster layer: membership, failure detection, leases, the leader's duties, and messaging between the actors of
+//! different nodes.
+//!
+//! Decisions are made by pure state machines with the project's usual sans-I/O methods: [`liveness::Liveness`] (failure
+//! detection), [`lease::Holder`] and [`lease::Grantor`] (which nodes may act at all), [`handover::Handover`] (which
+//! node acts for a shard) and [`leader::Duties`] (the leader's duties). They read no clock and open no socket. The
+//! control loop supplies the time, executes their effects and feeds the results back.
+//!
+//! Around them are gRPC between nodes over mutual TLS, one link per node, and the procedure for joining a cluster. The
+//! mesh never inspects Raft or application messages, and stores nothing on disk.
+
+mod admit;
+mod agreement;
+mod backoff;
+pub mod certs;
+mod clocks;
+mod connections;
+mod control;
+mod core;
+mod departure;
+mod discovery;
+mod entry;
+mod error;
+mod event;
+mod forward;
+mod handle;
+pub mod handover;
+mod inbound;
+mod joins;
+pub mod leader;
+pub mod lease;
+mod link;
+mod links;
+mod listener;
+pub mod liveness;
+pub mod net;
+mod options;
+mod parcel;
+mod proto;
+mod queue;
+mod routes;
+mod server;
+#[cfg(test)]
+mod simulation;
+mod status;
+#[cfg(test)]
+mod testing;
+pub mod times;
+mod tls;
+
+pub use departure::NoRescue;
+pub use error::Error;
+pub use handle::Handle;
+pub use options::{Clock, Nobody, Options, SipProbe, runtime_clock};
+pub use parcel::{Kind, LARGEST, Parcel, Receiver, Reply};
+pub use status::Peer;
+pub use tls::{Certificates, Files};
+
+use crate::connections::{Carrier, Connections};
+use crate::core::Core;
+use ractor::{Actor, ActorCell, ActorRef};
+use raft_store::Transport;
+use std::sync::Arc;
+use supervise::{Child, Never, Plan, Strategy, Supervisor, tasked};
+
+/// The mesh before it runs. The tables are opened with its transport, and it is then spawned with the tables.
+pub struct Mesh {
+    options: Options,
+    connections: Arc<Connections>,
+}
+
+impl Mesh {
+    /// Validates the addresses. Opens no socket.
+    ///
+    /// # Errors
+    /// Returns [`Error::Bare`] for a non-loopback address without TLS.
+    pub fn new(options: Options) -> Result<Self, Error> {
+        let connections = Arc::new(Connections::new(&options)?);
+        Ok(Self { options, connections })
+    }
+
+    /// The transport for Raft messages.
+    #[must_use]
+    pub fn transport(&self) -> Arc<dyn Transport> {
+        Arc::new(Carrier(Arc::clone(&self.connections)))
+    }
+
+    /// Combines the mesh with its tables. Run the result with [`Service::spawn`], and again after a failure.
+    #[must_use]
+    pub fn service(self, tables: raft_store::Handle, receiver: Arc<dyn Receiver>) -> Service {
+        Service { core: Arc::new(Core::new(self.options, self.connections, tables, receiver)) }
+    }
+}
+
+/// A mesh that is ready to be spawned.
+#[derive(Clone)]
+pub struct Service {
+    core: Arc<Core>,
+}
+
+impl Service {
+    /// The mesh's public handle. Valid even before the mesh is spawned.
+    #[must_use]
+    pub fn handle(&self) -> Handle {
+        Handle::new(Arc::clone(&self.core))
+    }
+
+    /// Starts listening, linking and joining the cluster under a supervisor. Returns once it listens;
+    /// [`Handle::entered`] waits for the join.
+    ///
+    /// # Errors
+    /// Fails if the address cannot be bound or the supervisor is shutting down.
+    pub async fn spawn(&self, supervisor: ActorCell) -> Result<ActorCell, ractor::SpawnErr> {
+        self.spawn_actor(Supervisor, self.plan(), supervisor).await
+    }
+
+    /// Starts an actor on the mesh's [runtime](Options::runtime), where all tasks that it spawns run too.
+    ///
+    /// # Errors
+    /// Fails if the actor does not start or the runtime has shut down.
+    pub async fn spawn_actor<A: Actor>(
+        &self,
+        actor: A,
+        arguments: A::Arguments,
+        supervisor: ActorCell,
+    ) -> Result<ActorCell, ractor::SpawnErr> {
+        let spawn = async { Ok(Actor::spawn_linked(None, actor, arguments, supervisor).await?.0.get_cell()) };
+        match &self.core.options.runtime {
+            Some(runtime) => {
+                runtime.spawn(spawn).await.map_err(|error| ractor::SpawnErr::StartupFailed(error.into()))?
+            }
+            None => spawn.await,
+        }
+    }
+
+    /// As [`Service::spawn`], with no supervisor above: for tests and tools.
+    ///
+    /// # Errors
+    /// As [`Service::spawn`].
+    pub async fn spawn_alone(&self) -> Result<ActorRef<Never>, ractor::SpawnErr> {
+        Actor::spawn(None, Supervisor, self.plan()).await.map(|(actor, _)| actor)
+    }
+
+    /// The supervision plan. The control loop restarts on its own, and starts after the links because it sends through
+    /// them.
+    fn plan(&self) -> Plan {
+        let core = Arc::clone(&self.core);
+        let server = Child::new("mesh_server", move |up| {
+            let core = Arc::clone(&core);
+            async move {
+                let listener = listener::listen(&core).await?;
+                let cell = tasked(Box::pin(listener::serve(core, listener)), up).await?;
+                Ok::<_, ractor::ActorProcessingErr>(cell)
+            }
+        });
+        let core = Arc::clone(&self.core);
+        let links = Child::new("mesh_links", move |up| {
+            let core = Arc::clone(&core);
+            async move {
+                let (actor, _) = Actor::spawn_linked(None, links::Links, core, up).await?;
+                Ok::<_, ractor::SpawnErr>(actor.get_cell())
+            }
+        });
+        let core = Arc::clone(&self.core);
+        let control = Child::new("mesh_control", move |up| tasked(Box::pin(control::run(Arc::clone(&core))), up));
+        let core = Arc::clone(&self.core);
+        let discovery = Child::new("mesh_finder", move |up| tasked(Box::pin(discovery::run(Arc::clone(&core))), up));
+        Plan { name: "mesh", strategy: Strategy::OneForOne, children: vec![server, links, control, discovery] }
+    }
+}

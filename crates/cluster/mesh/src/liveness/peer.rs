@@ -1,0 +1,312 @@
+//! The liveness of one peer: its heartbeats, and observers' reports while it is silent.
+
+use crate::times::{ALONE, FAR, FIRST_CONTACT, FRESH, NEAR, PROBE, Pace, SLOW_BEAT};
+use placement::NodeId;
+use primitives::clock::Instant;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// How many consecutive heartbeats a peer that was declared dead must send to count as alive again, unless it has
+/// failed repeatedly.
+const PROOF: u32 = 3;
+/// The most consecutive heartbeats that a dead peer must send to count as alive again. The required number doubles each
+/// time that the peer was declared dead in the last minute.
+const MOST_PROOF: u32 = 12;
+/// How long the failure detector remembers that a peer was declared dead, in order to recognise repeated failures.
+const REMEMBERED: Duration = Duration::from_secs(60);
+
+/// A peer's liveness state.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
+pub enum State {
+    /// The peer's heartbeats are arriving.
+    Up,
+    /// The peer is silent, or has never responded.
+    Suspect,
+    /// The peer has been silent for too long.
+    Dead,
+}
+
+/// A peer's liveness statistics.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Figures {
+    /// The peer's liveness state.
+    pub state: State,
+    /// The state to report to the Raft leader: a peer counts as up only while its heartbeats are frequent.
+    pub opinion: State,
+    /// The peer's newest known incarnation (membership period).
+    pub incarnation: u64,
+    /// The time since the peer's last heartbeat.
+    pub silent: Duration,
+    /// The part of that time in which a heartbeat was expected.
+    pub overdue: Duration,
+    /// The smoothed round-trip time.
+    pub rtt: Option<Duration>,
+    /// How often the peer was declared dead in the last minute.
+    pub flaps: u32,
+}
+
+/// How closely this node monitors a peer that is up. Any other peer gets a heartbeat in every interval.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Watch {
+    /// A heartbeat in every interval.
+    Full,
+    /// The peer sends one in every interval. This node sends one every [`SLOW_BEAT`], and when the peer's are late.
+    Listening,
+    /// A heartbeat every [`SLOW_BEAT`]. The timeouts start when it is sent.
+    Slow,
+}
+
+/// The reports of third nodes (observers) on whether they can reach a silent peer.
+#[derive(Debug)]
+struct Inquiry {
+    ask_at: Instant,
+    /// The third nodes that were last asked about the silent peer.
+    asked: Vec<NodeId>,
+    /// Each observer's last answer, and when it arrived.
+    answers: BTreeMap<NodeId, (bool, Instant)>,
+    /// When the silent peer's SIP address last responded.
+    answered: Option<Instant>,
+    vetoed: bool,
+}
+
+#[derive(Debug)]
+pub(super) struct Peer {
+    near: bool,
+    incarnation: u64,
+    state: State,
+    heard_at: Instant,
+    /// Whether the peer has responded since this process started or last had a long stall.
+    met: bool,
+    /// When the next heartbeat is due with [`Watch::Full`].
+    beat_at: Instant,
+    watch: Watch,
+    /// The start of the timeouts; `None` between two slow heartbeats.
+    awaited_since: Option<Instant>,
+    /// Whether the last heartbeat arrived with [`Watch::Slow`], and so says little about the present.
+    is_stale: bool,
+    rtt: Option<Duration>,
+    /// The number of consecutive heartbeats received since the peer was declared dead.
+    proof: u32,
+    flaps: u32,
+    died_at: Instant,
+    round: u32,
+    inquiry: Option<Inquiry>,
+}
+
+impl Peer {
+    pub(super) const fn new(now: Instant) -> Self {
+        Self {
+            near: false,
+            incarnation: 0,
+            state: State::Suspect,
+            heard_at: now,
+            met: false,
+            beat_at: now,
+            watch: Watch::Full,
+            awaited_since: Some(now),
+            is_stale: false,
+            rtt: None,
+            proof: 0,
+            flaps: 0,
+            died_at: Instant::ORIGIN,
+            round: 0,
+            inquiry: None,
+        }
+    }
+
+    pub(super) const fn state(&self) -> State {
+        self.state
+    }
+
+    /// The state, unless the peer has not been monitored closely enough to tell others.
+    pub(super) fn opinion(&self) -> Option<State> {
+        Some(self.state).filter(|state| *state != State::Up || !self.is_stale)
+    }
+
+    fn overdue(&self, now: Instant) -> Duration {
+        self.awaited_since.map_or(Duration::ZERO, |since| now.since(since))
+    }
+
+    pub(super) const fn incarnation(&self) -> u64 {
+        self.incarnation
+    }
+
+    pub(super) fn figures(&self, now: Instant) -> Figures {
+        Figures {
+            state: self.state,
+            incarnation: self.incarnation,
+            silent: now.since(self.heard_at),
+            overdue: self.overdue(now),
+            opinion: self.opinion().unwrap_or(State::Suspect),
+            rtt: self.rtt,
+            flaps: if now.since(self.died_at) > REMEMBERED { 0 } else { self.flaps },
+        }
+    }
+
+    const fn pace(&self) -> Pace {
+        if self.near { NEAR } else { FAR }
+    }
+
+    pub(super) fn on_member(&mut self, now: Instant, near: bool, incarnation: u64) {
+        if near != self.near {
+            (self.near, self.beat_at) = (near, now);
+        }
+        if incarnation > self.incarnation {
+            self.begin_life(now, incarnation);
+        }
+    }
+
+    /// Handles a peer that has rejoined with a new incarnation. It was alive a moment ago, so it gets the longer
+    /// timeout for a first heartbeat.
+    fn begin_life(&mut self, now: Instant, incarnation: u64) {
+        self.incarnation = incarnation;
+        if self.state != State::Up {
+            (self.state, self.met, self.heard_at, self.inquiry) = (State::Suspect, false, now, None);
+            self.awaited_since = Some(now);
+        }
+    }
+
+    pub(super) fn on_beat(&mut self, now: Instant, incarnation: u64, rtt: Option<Duration>) {
+        let gap = now.since(self.heard_at);
+        if incarnation > self.incarnation {
+            self.begin_life(now, incarnation);
+        }
+        self.rtt = match (self.rtt, rtt) {
+            (Some(smoothed), Some(rtt)) => Some((smoothed * 7 + rtt) / 8),
+            (smoothed, rtt) => rtt.or(smoothed),
+        };
+        (self.heard_at, self.inquiry) = (now, None);
+        self.is_stale = self.watch == Watch::Slow && self.state == State::Up;
+        self.awaited_since = (!self.is_stale).then_some(now);
+        if self.state == State::Dead {
+            self.proof = if gap > self.pace().beat * 3 { 1 } else { self.proof + 1 };
+            if self.proof < (PROOF << self.flaps.saturating_sub(1).min(4)).min(MOST_PROOF) {
+                return;
+            }
+        }
+        (self.state, self.met) = (State::Up, true);
+    }
+
+    /// Restarts the peer's timeouts after this process was stalled, because missing heartbeats during the stall do not
+    /// show that the peer failed. `slept` means that the stall was so long that the links must reconnect too.
+    pub(super) fn begin_anew(&mut self, now: Instant, slept: bool) {
+        (self.heard_at, self.beat_at, self.inquiry) = (now, now, None);
+        self.met &= !slept;
+        self.awaited_since = Some(now);
+    }
+
+    pub(super) const fn set_watch(&mut self, watch: Watch) {
+        self.watch = watch;
+    }
+
+    fn next_beat(&self) -> Instant {
+        // On a grid, so that one wake-up sends the heartbeats to all peers.
+        let period = u64::try_from(SLOW_BEAT.as_micros()).unwrap_or(u64::MAX);
+        let sent_at = self.beat_at.as_micros().saturating_sub(u64::try_from(self.pace().beat.as_micros()).unwrap_or(0));
+        let slow = Instant::from_micros((sent_at / period + 1) * period);
+        match self.watch {
+            Watch::Slow if self.awaited_since.is_none() => slow,
+            Watch::Listening if self.state == State::Up => {
+                slow.min(self.beat_at.max(self.heard_at + self.pace().beat * 3 / 2))
+            }
+            Watch::Full | Watch::Listening | Watch::Slow => self.beat_at,
+        }
+    }
+
+    pub(super) fn beat_is_due(&mut self, now: Instant) -> bool {
+        let due = now >= self.next_beat();
+        if due {
+            self.beat_at = now + self.pace().beat;
+            self.awaited_since.get_or_insert(now);
+        }
+        due
+    }
+
+    /// Whether the peer is in another site and has been silent for long enough to ask third nodes about it.
+    pub(super) fn needs_observers(&self, now: Instant) -> bool {
+        !self.near && self.state != State::Dead && self.overdue(now) >= self.pace().suspect
+    }
+
+    /// The number of the next probe round, if it is time to ask third nodes whether they reach this peer.
+    pub(super) fn asks(&mut self, now: Instant) -> Option<u32> {
+        if !self.needs_observers(now) || self.inquiry.as_ref().is_some_and(|inquiry| now < inquiry.ask_at) {
+            return None;
+        }
+        let fresh =
+            || Inquiry { ask_at: now, asked: Vec::new(), answers: BTreeMap::new(), answered: None, vetoed: false };
+        self.inquiry.get_or_insert_with(fresh).ask_at = now + PROBE;
+        self.round = self.round.wrapping_add(1);
+        Some(self.round)
+    }
+
+    pub(super) fn observed_by(&mut self, observers: &[NodeId]) {
+        if let Some(inquiry) = &mut self.inquiry {
+            inquiry.asked = observers.to_vec();
+        }
+    }
+
+    /// Records an observer's answer. Stale and unsolicited answers are ignored.
+    pub(super) fn on_answer(&mut self, now: Instant, via: NodeId, round: u32, heard: bool) {
+        let late = self.round.wrapping_sub(round) > 2;
+        if let Some(inquiry) = self.inquiry.as_mut().filter(|inquiry| !late && inquiry.asked.contains(&via)) {
+            inquiry.answers.insert(via, (heard, now));
+        }
+    }
+
+    pub(super) fn on_sip_probe(&mut self, now: Instant, answered: bool) {
+        if let Some(inquiry) = self.inquiry.as_mut().filter(|_| answered) {
+            inquiry.answered = Some(now);
+        }
+    }
+
+    /// How long the peer may be silent before it is declared dead.
+    fn patience(&self) -> Duration {
+        if self.met { self.pace().dead } else { FIRST_CONTACT }
+    }
+
+    /// Updates the state from the duration of the silence. Returns whether an observer or a SIP response has just
+    /// prevented the peer from being declared dead.
+    pub(super) fn judge(&mut self, now: Instant) -> bool {
+        let silent = self.overdue(now);
+        if self.state == State::Up && silent >= self.pace().suspect {
+            self.state = State::Suspect;
+        }
+        if self.state != State::Suspect || silent < self.patience() {
+            return false;
+        }
+        if self.near || self.is_agreed(now, silent) {
+            self.state = State::Dead;
+            (self.proof, self.inquiry) = (0, None);
+            self.flaps = if now.since(self.died_at) > REMEMBERED { 1 } else { self.flaps.saturating_add(1) };
+            self.died_at = now;
+            return false;
+        }
+        let vetoed = self.is_vetoed(now);
+        self.inquiry.as_mut().is_some_and(|inquiry| vetoed && !std::mem::replace(&mut inquiry.vetoed, true))
+    }
+
+    fn is_vetoed(&self, now: Instant) -> bool {
+        let fresh = |at: Instant| now.since(at) < FRESH;
+        self.inquiry.as_ref().is_some_and(|inquiry| {
+            inquiry.answered.is_some_and(fresh) || inquiry.answers.values().any(|(heard, at)| *heard && fresh(*at))
+        })
+    }
+
+    /// Whether a third node confirms that the peer is silent, and none reaches it. If there is no third node to ask, a
+    /// longer silence suffices.
+    fn is_agreed(&self, now: Instant, silent: Duration) -> bool {
+        let Some(inquiry) = &self.inquiry else { return false };
+        let deaf = inquiry.answers.values().any(|(heard, at)| !*heard && now.since(*at) < FRESH);
+        let alone = inquiry.asked.is_empty() && silent >= self.patience() + ALONE;
+        !self.is_vetoed(now) && (deaf || alone)
+    }
+
+    /// The next timer deadline.
+    pub(super) fn due(&self, now: Instant) -> Instant {
+        let marks = self.awaited_since.map(|since| [self.pace().suspect, self.patience()].map(|mark| since + mark));
+        let ahead = marks.into_iter().flatten().filter(|at| self.state != State::Dead && *at > now);
+        // A heartbeat can be overdue when slow heartbeats have just ended, and a deadline in the past would look like a stall.
+        let beat_at = self.next_beat().max(now);
+        ahead.chain(self.inquiry.as_ref().map(|inquiry| inquiry.ask_at)).fold(beat_at, Instant::min)
+    }
+}

@@ -1,0 +1,238 @@
+//! The gRPC service that this node provides to others.
+
+use crate::admit::{Purpose, admit, check_certificate};
+use crate::clocks::wall_ms;
+use crate::connections::Me;
+use crate::core::{Core, count_refused};
+use crate::event::Event;
+use crate::inbound::Lane;
+use crate::link::Envelope;
+use crate::proto::mesh_server::Mesh;
+use crate::proto::{
+    ControlReply, ControlRequest, Heartbeat, HelloReply, HelloRequest, Identity, JoinReply, JoinRequest, ParcelReply,
+    ParcelRequest, RaftReply, RaftRequest, control_reply, control_request, parcel_reply, parcel_request,
+};
+use crate::queue::{self, Answers, CONTROL, PARCELS, Queue};
+use crate::{Reply, forward, joins};
+use raft_store::RaftCall;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{oneshot, watch};
+use tonic::{Request, Response, Status, Streaming};
+
+/// How long the first message of a stream may take.
+const OPENING: Duration = Duration::from_secs(2);
+
+/// The client's identity, as far as the connection proves it.
+#[derive(Clone, Debug)]
+pub(crate) struct Caller {
+    /// The node named in the client's certificate; `None` without TLS.
+    pub(crate) certificate: Option<Arc<str>>,
+}
+
+/// The implementation of the `Mesh` gRPC service.
+pub(crate) struct Service(pub(crate) Arc<Core>);
+
+#[tonic::async_trait]
+impl Mesh for Service {
+    type ControlStream = Answers<ControlReply>;
+    type ParcelsStream = Answers<ParcelReply>;
+
+    async fn hello(&self, request: Request<HelloRequest>) -> Result<Response<HelloReply>, Status> {
+        let certificate = certificate(&request);
+        let HelloRequest { from, mesh, member } = request.into_inner();
+        let from = from.unwrap_or_default();
+        if member == self.0.options.name {
+            self.note_claim(&from, certificate.as_deref());
+        }
+        self.admit(&from, certificate.as_deref(), Purpose::Hello)?;
+        if !from.cluster.is_empty() {
+            self.0.connections.is_at(from.node, &from.name, &mesh);
+        }
+        let (connections, mesh) = (&self.0.connections, self.0.options.mesh.clone());
+        Ok(Response::new(HelloReply { from: Some(connections.identity()), mesh, moved: connections.moved() }))
+    }
+
+    async fn join(&self, request: Request<JoinRequest>) -> Result<Response<JoinReply>, Status> {
+        let certificate = certificate(&request);
+        let answer = joins::answer(&self.0, request.into_inner(), certificate.as_deref()).await;
+        Ok(Response::new(JoinReply { answer: Some(answer) }))
+    }
+
+    async fn raft(&self, request: Request<RaftRequest>) -> Result<Response<RaftReply>, Status> {
+        let certificate = certificate(&request);
+        let RaftRequest { from, call, body } = request.into_inner();
+        let from = from.unwrap_or_default();
+        // Raft messages go only to members, so the sender counts this node as one.
+        self.note_claim(&from, certificate.as_deref());
+        self.admit(&from, certificate.as_deref(), Purpose::Raft)?;
+        let Some(call) = u8::try_from(call).ok().and_then(RaftCall::of_code) else {
+            count_refused("unknown_call");
+            return Err(Status::unimplemented(format!("unknown Raft call {call}")));
+        };
+        let served = self.0.tables.serve(from.node, call, body).await;
+        served.map(|body| Response::new(RaftReply { body })).map_err(|error| {
+            if matches!(error, raft_store::Error::Message { .. }) {
+                count_refused("garbled");
+            }
+            Status::unavailable(error.to_string())
+        })
+    }
+
+    async fn control(
+        &self,
+        request: Request<Streaming<ControlRequest>>,
+    ) -> Result<Response<Self::ControlStream>, Status> {
+        let certificate = certificate(&request);
+        let life = self.0.connections.watch_me();
+        let mut stream = request.into_inner();
+        let Some(control_request::Frame::Opening(from)) = first(&mut stream).await?.frame else {
+            return Err(Status::invalid_argument(
+                "an inter-node stream must start with the message that identifies its sender",
+            ));
+        };
+        let replaced = self.open(&from, certificate.as_deref(), Lane::Control)?;
+        let (replies, outgoing) = queue::queue(CONTROL);
+        let opening = control_reply::Frame::Opening(self.0.connections.identity());
+        let _fits = replies.push(ControlReply { frame: Some(opening) }, 0);
+        tokio::spawn(until_replaced(life, replaced, control(Arc::clone(&self.0), from, stream, replies)));
+        Ok(Response::new(Answers(outgoing)))
+    }
+
+    async fn parcels(
+        &self,
+        request: Request<Streaming<ParcelRequest>>,
+    ) -> Result<Response<Self::ParcelsStream>, Status> {
+        let certificate = certificate(&request);
+        let life = self.0.connections.watch_me();
+        let mut stream = request.into_inner();
+        let Some(parcel_request::Frame::Opening(from)) = first(&mut stream).await?.frame else {
+            return Err(Status::invalid_argument(
+                "an inter-node stream must start with the message that identifies its sender",
+            ));
+        };
+        let replaced = self.open(&from, certificate.as_deref(), Lane::Parcels)?;
+        let (replies, outgoing) = queue::queue(PARCELS);
+        let opening = parcel_reply::Frame::Opening(self.0.connections.identity());
+        let _fits = replies.push(ParcelReply { frame: Some(opening) }, 0);
+        let runtime = self.0.receiver_runtime.clone().unwrap_or_else(tokio::runtime::Handle::current);
+        runtime.spawn(until_replaced(life, replaced, parcels(Arc::clone(&self.0), from, stream, replies)));
+        Ok(Response::new(Answers(outgoing)))
+    }
+}
+
+impl Service {
+    fn admit(&self, from: &Identity, certificate: Option<&str>, purpose: Purpose) -> Result<(), Status> {
+        let core = &self.0;
+        admit(&core.connections.borrow_me(), &core.tables.cluster(), from, certificate, purpose)
+            .inspect_err(|status| refused(from, status))
+    }
+
+    /// Records that a node of another cluster counts this node as a member. Discovery requests do not count, even from
+    /// another cluster.
+    fn note_claim(&self, from: &Identity, certificate: Option<&str>) {
+        let core = &self.0;
+        let is_foreign = !from.cluster.is_empty() && from.cluster != core.connections.borrow_me().cluster;
+        if is_foreign && check_certificate(from, certificate).is_ok() {
+            core.claim.send_if_modified(|claim| claim.is_none() && claim.insert(from.clone()).node > 0);
+        }
+    }
+
+    fn open(&self, from: &Identity, certificate: Option<&str>, lane: Lane) -> Result<oneshot::Receiver<()>, Status> {
+        let purpose = match lane {
+            Lane::Control => Purpose::Control,
+            Lane::Parcels => Purpose::Parcels,
+        };
+        self.admit(from, certificate, purpose)?;
+        self.0.inbound.open(from.node, from.incarnation, lane).map_err(|older| {
+            let text = format!("node {} is now in incarnation {}, newer than {}", from.name, older.0, from.incarnation);
+            let status = Status::failed_precondition(text);
+            refused(from, &status);
+            status
+        })
+    }
+}
+
+fn refused(from: &Identity, status: &Status) {
+    count_refused("admission");
+    tracing::debug!(node = from.node, name = %from.name, reason = status.message(), "cluster: rejected a request from another node");
+}
+
+fn certificate<T>(request: &Request<T>) -> Option<Arc<str>> {
+    request.extensions().get::<Caller>().and_then(|caller| caller.certificate.clone())
+}
+
+async fn first<T>(stream: &mut Streaming<T>) -> Result<T, Status> {
+    let opening = tokio::time::timeout(OPENING, stream.message()).await;
+    let opening = opening.map_err(|_| {
+        Status::deadline_exceeded("an inter-node stream must start with the message that identifies its sender")
+    })??;
+    opening.ok_or_else(|| {
+        Status::invalid_argument("an inter-node stream must start with the message that identifies its sender")
+    })
+}
+
+/// Serves a stream until it ends or is replaced, or this node rejoins the cluster or stops. The client then sees the
+/// stream end and opens another.
+async fn until_replaced(
+    mut life: watch::Receiver<Me>,
+    replaced: oneshot::Receiver<()>,
+    serve: impl Future<Output = Result<(), Status>>,
+) {
+    tokio::select! {
+        _ended = serve => {}
+        _ = replaced => {}
+        _ = life.changed() => {}
+    }
+}
+
+async fn control(
+    core: Arc<Core>,
+    from: Identity,
+    mut stream: Streaming<ControlRequest>,
+    replies: Queue<ControlReply>,
+) -> Result<(), Status> {
+    let (node, incarnation) = (from.node, from.incarnation);
+    while let Some(request) = stream.message().await? {
+        let Some(frame) = request.frame else {
+            count_refused("unknown_frame");
+            continue;
+        };
+        if let control_request::Frame::Heartbeat(Heartbeat { sent_us, .. }) = frame {
+            // A client that does not read its responses is disconnected.
+            let (wall_ms, steady_us) = (wall_ms(), core.now().as_micros());
+            let echo = control_reply::Frame::Echo(Heartbeat { sent_us, wall_ms, steady_us, reaches: Vec::new() });
+            let echo = ControlReply { frame: Some(echo) };
+            replies.push(echo, 0).map_err(|_| Status::resource_exhausted("the client does not read its responses"))?;
+        }
+        core.event(Event::Asked { node, incarnation, frame, replies: replies.clone() });
+    }
+    Ok(())
+}
+
+async fn parcels(
+    core: Arc<Core>,
+    from: Identity,
+    mut stream: Streaming<ParcelRequest>,
+    replies: Queue<ParcelReply>,
+) -> Result<(), Status> {
+    while let Some(request) = stream.message().await? {
+        // The sender may have been fenced or started a new incarnation since the stream was opened.
+        admit(&core.connections.borrow_me(), &core.tables.cluster(), &from, Some(&from.name), Purpose::Parcels)?;
+        if !core.inbound.is_current(from.node, from.incarnation) {
+            return Err(Status::failed_precondition("the node has started a newer incarnation"));
+        }
+        let envelope = Envelope { generation: request.route_generation, forwarding: request.forwarding };
+        match request.frame {
+            Some(parcel_request::Frame::Tell(tell)) => {
+                forward::receive(&core, &from, envelope, (tell.kind, tell.body), None)
+            }
+            Some(parcel_request::Frame::Ask(ask)) => {
+                let reply = Reply::new(ask.id, replies.clone());
+                forward::receive(&core, &from, envelope, (ask.kind, ask.body), Some(reply));
+            }
+            Some(parcel_request::Frame::Opening(_)) | None => count_refused("unknown_frame"),
+        }
+    }
+    Ok(())
+}

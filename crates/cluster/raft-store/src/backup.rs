@@ -1,0 +1,367 @@
+//! The backup file of one revision: a header, one line per row in the store's format, and a trailer with the row count
+//! and SHA-256. An incomplete file is rejected entirely.
+//!
+//! The ledger is in the header, where versions without a ledger ignore it. Ledger data that does not fit there follows
+//! in separate lines.
+//!
+//! A node with a key encrypts each row that may hold secrets. The file can still be verified without the key.
+//!
+//! Later versions read earlier files. The format number increases when compatibility breaks.
+
+use crate::store::{count, has_secrets};
+use crate::{Keyring, Revision, limits};
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use ledger::credit::Money;
+use ledger::{BillingRecord, Change, Payment, PlanBackup};
+use routing::View;
+use schema::{Name, Row, Tables};
+use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+
+/// The newest supported backup format, which has encrypted rows.
+const ENCRYPTED: u32 = 3;
+/// The backup format with ledger lines after the header. Written only when such lines are needed.
+const FORMAT: u32 = 2;
+/// The backup format that has the whole ledger in the header.
+const SHORT: u32 = 1;
+/// The maximum length of a line in a backup file: a row in Base64 plus its tag.
+const LINE_MAX: usize = limits::ROW / 3 * 4 + (1 << 20);
+/// Output chunk size in bytes.
+const PIECE: usize = 256 << 10;
+/// The most bytes of account balances in one line of a backup file. The same limit applies to payments, to
+/// fees and bundles, and to billing records.
+const PART: usize = (limits::ROW + (1 << 20)) / 4;
+/// The most bytes of payments that one ledger change restores from a backup.
+const ENTERED: usize = 1 << 20;
+
+/// The first line of a backup.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Head {
+    /// The version of the backup format.
+    pub tandem_backup: u32,
+    /// The cluster that was backed up.
+    pub cluster: String,
+    /// The revision that was backed up.
+    pub revision: Revision,
+    /// Creation time, in RFC 3339 format.
+    pub made: String,
+    /// The ledger at the time of the backup. In the file, this field holds only the first part, and any others follow
+    /// in separate lines.
+    #[serde(default, skip_serializing_if = "Statement::is_empty")]
+    pub ledger: Statement,
+}
+
+impl Head {
+    /// Whether the backup's secrets are encrypted.
+    #[must_use]
+    pub const fn is_encrypted(&self) -> bool {
+        self.tandem_backup >= ENCRYPTED
+    }
+}
+
+/// The ledger as stored in a backup: enough to restore balances and payment references in another cluster.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct Statement {
+    /// Each account with its balance.
+    pub accounts: Vec<(Name, Money)>,
+    /// Payments and corrections, the newest first.
+    pub payments: Vec<Payment>,
+    /// The fees, bundle usage and ledger entries of each account that has any.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub plans: Vec<PlanBackup>,
+    /// All invoices, credit notes and re-ratings, each account's in order.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub billing: Vec<BillingRecord>,
+}
+
+impl Statement {
+    /// The most payments that a backup includes. Older payments are left out, because they are needed only to detect a
+    /// repeated payment.
+    pub(crate) const PAYMENTS: usize = 50_000;
+
+    /// The most fee and bundle entries that a backup includes, besides the bundle credits of the last months. Older
+    /// ones are restored as part of the account's correction.
+    pub(crate) const ENTRIES: usize = 200_000;
+
+    fn is_empty(&self) -> bool {
+        self.accounts.is_empty() && self.payments.is_empty() && self.plans.is_empty() && self.billing.is_empty()
+    }
+
+    /// Splits the statement into parts that each fit in one line of the backup file.
+    fn parts(self) -> Vec<Self> {
+        let mut accounts = limits::portions(self.accounts, PART).into_iter();
+        let mut payments = limits::portions(self.payments, PART).into_iter();
+        let mut plans = limits::portions(self.plans, PART).into_iter();
+        let mut billing = limits::portions(self.billing, PART).into_iter();
+        let next = || {
+            let (accounts, payments) = (accounts.next().unwrap_or_default(), payments.next().unwrap_or_default());
+            let (plans, billing) = (plans.next().unwrap_or_default(), billing.next().unwrap_or_default());
+            Some(Self { accounts, payments, plans, billing }).filter(|part| !part.is_empty())
+        };
+        std::iter::from_fn(next).collect()
+    }
+
+    /// Builds the ledger changes that restore this backup's balances and payments in another cluster. Applying them
+    /// twice has no further effect. `cluster` is the ID of the cluster that was backed up, `at` is the time to record
+    /// for balance corrections, and `opening` returns the opening balance that an account already has in the new
+    /// cluster.
+    #[must_use]
+    pub fn changes_from(&self, cluster: &str, at: u64, opening: impl Fn(&str) -> Money) -> Vec<Change> {
+        let payments = limits::portions(self.payments_from(cluster, at, opening), ENTERED);
+        let plans = limits::portions(self.plans.clone(), ENTERED).into_iter();
+        let plans = plans.map(|plans| Change::RestorePlans { cluster: cluster.to_owned(), plans });
+        let billing = limits::portions(self.billing.clone(), ENTERED).into_iter().map(Change::RestoreBilling);
+        plans.chain(payments.into_iter().map(Change::Restore)).chain(billing).collect()
+    }
+
+    /// Lists the payments that restore this backup's balances: the original payments, plus one correction per account
+    /// for what its calls had cost. The correction's payment reference names the backed-up `cluster`, so restoring a
+    /// second backup of that cluster does not deduct the cost again. Corrections of zero are omitted, because any
+    /// payment would start enforcing the balance of a prepaid account that was never funded.
+    fn payments_from(&self, cluster: &str, at: u64, opening: impl Fn(&str) -> Money) -> Vec<Payment> {
+        let mut paid = BTreeMap::<&str, Money>::new();
+        self.payments.iter().for_each(|payment| *paid.entry(&payment.account).or_default() += payment.amount);
+        self.plans.iter().for_each(|plan| *paid.entry(&plan.account).or_default() += ledger::total(&plan.entries));
+        let corrections = self.accounts.iter().map(|(account, balance)| Payment {
+            account: account.clone(),
+            reference: format!("{}{cluster}", Payment::RESTORED),
+            amount: *balance - opening(account) - paid.get(&**account).copied().unwrap_or_default(),
+            at,
+            who: String::new(),
+            token: String::new(),
+            correction: "what calls had cost when the backup was made".to_owned(),
+            request: 0,
+        });
+        corrections.filter(|payment| payment.amount != Money::ZERO).chain(self.payments.iter().cloned()).collect()
+    }
+}
+
+/// A line of a backup file with balances and payments that did not fit in the header line.
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct More {
+    ledger: Statement,
+}
+
+/// A line of a backup file with one encrypted row, in Base64.
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Encrypted {
+    encrypted: String,
+}
+
+/// The last line of a backup file, with the row count and checksum.
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct End {
+    rows: u64,
+    sha256: String,
+}
+
+/// Serialises the tables and the ledger as a backup file, and passes it to `take` in chunks. If `take` returns `false`,
+/// writing stops, and the missing last line marks the file as incomplete.
+pub fn write(
+    view: &View,
+    (cluster, made): (&str, &str),
+    ledger: Statement,
+    keys: &Keyring,
+    mut take: impl FnMut(Vec<u8>) -> bool,
+) {
+    let (cluster, made, mut parts) = (cluster.to_owned(), made.to_owned(), ledger.parts().into_iter());
+    let ledger = parts.next().unwrap_or_default();
+    let (is_encrypted, plain_format) = (keys.current().is_some(), if parts.len() == 0 { SHORT } else { FORMAT });
+    let tandem_backup = if is_encrypted { ENCRYPTED } else { plain_format };
+    let row_line = |row: Row| match is_encrypted && has_secrets(row.key().kind()) {
+        true => line(&Encrypted { encrypted: BASE64_STANDARD.encode(keys.encrypt(&[], line(&row))) }),
+        false => line(&row),
+    };
+    let head = Head { tandem_backup, cluster, revision: view.revision, made, ledger };
+    let (mut sum, mut piece, rows) = (Sha256::new(), Vec::new(), count(view.tables()));
+    let more = parts.map(|ledger| line(&More { ledger }));
+    for next in std::iter::once(line(&head)).chain(more).chain(view.tables().rows().map(row_line)) {
+        piece.extend(next);
+        if piece.len() >= PIECE {
+            sum.update(&piece);
+            if !take(std::mem::take(&mut piece)) {
+                return;
+            }
+        }
+    }
+    sum.update(&piece);
+    piece.extend(line(&End { rows, sha256: hex(&sum.finalize()) }));
+    take(piece);
+}
+
+fn line(what: &impl Serialize) -> Vec<u8> {
+    let mut line = serde_json::to_vec(what).expect("rows have no map whose keys are no text");
+    line.push(b'\n');
+    line
+}
+
+fn hex(bytes: &[u8]) -> String {
+    bytes.iter().fold(String::with_capacity(bytes.len() * 2), |mut text, byte| {
+        let _ = write!(text, "{byte:02x}");
+        text
+    })
+}
+
+/// The contents of a complete backup.
+#[derive(Debug)]
+pub struct Backup {
+    /// The header line.
+    pub head: Head,
+    /// The backup's rows, not checked for consistency. A reader without keys leaves out the encrypted ones.
+    pub tables: Tables,
+    /// The row count.
+    pub rows: u64,
+}
+
+/// A streaming backup parser. The default one only verifies the checksum of encrypted rows.
+#[derive(Default)]
+pub struct Reader {
+    keys: Option<Keyring>,
+    /// The encrypted rows that were not decrypted.
+    skipped: u64,
+    /// The start of an incomplete line.
+    rest: Vec<u8>,
+    line: u64,
+    sum: Sha256,
+    head: Option<Head>,
+    tables: Tables,
+    rows: u64,
+    end: bool,
+    fault: Option<String>,
+}
+
+impl Reader {
+    /// A reader that decrypts rows with these keys, and fails if it lacks one.
+    #[must_use]
+    pub fn with_keys(keys: Keyring) -> Self {
+        Self { keys: Some(keys), ..Self::default() }
+    }
+
+    /// Feeds the next chunk of the file.
+    pub fn feed(&mut self, mut bytes: &[u8]) {
+        while let Some(at) = bytes.iter().position(|byte| *byte == b'\n') {
+            let (mut whole, rest) = (std::mem::take(&mut self.rest), &bytes[at + 1..]);
+            whole.extend_from_slice(&bytes[..=at]);
+            bytes = rest;
+            self.take(&whole);
+            if self.is_hopeless() {
+                return;
+            }
+        }
+        self.rest.extend_from_slice(bytes);
+        if self.rest.len() > LINE_MAX {
+            self.fail("is too long for a line of a backup");
+        }
+    }
+
+    /// Whether the backup data read so far is already invalid, so that reading the rest is pointless.
+    #[must_use]
+    pub const fn is_hopeless(&self) -> bool {
+        self.fault.is_some()
+    }
+
+    /// Returns the backup after the last chunk.
+    ///
+    /// # Errors
+    /// Returns a description of the defect, starting with the line number.
+    pub fn finish(mut self) -> Result<Backup, String> {
+        if !self.end && self.fault.is_none() {
+            self.line += 1;
+            self.fail(if self.head.is_some() {
+                "the end is missing: the file is truncated"
+            } else {
+                "is not a backup"
+            });
+        } else if !self.rest.is_empty() {
+            self.line += 1;
+            self.fail("follows the end marker");
+        }
+        if self.fault.is_none() && count(&self.tables) + self.skipped != self.rows {
+            self.fault = Some("a row appears twice, or a route or rate has no plan or deck".to_owned());
+        }
+        match (self.fault, self.head) {
+            (None, Some(head)) => Ok(Backup { head, tables: self.tables, rows: self.rows }),
+            (Some(fault), _) => Err(fault),
+            (None, None) => Err("line 1: is not a backup".to_owned()),
+        }
+    }
+
+    fn fail(&mut self, what: &str) {
+        let at = self.line;
+        self.fault.get_or_insert_with(|| format!("line {at}: {what}"));
+    }
+
+    fn take(&mut self, line: &[u8]) {
+        self.line += 1;
+        if self.end {
+            return self.fail("follows the end marker");
+        }
+        let Some(head) = &mut self.head else { return self.begin(line) };
+        if let Ok(row) = serde_json::from_slice::<Row>(line) {
+            self.sum.update(line);
+            self.tables.put(row);
+            self.rows += 1;
+            return;
+        }
+        if let Ok(More { ledger }) = serde_json::from_slice(line) {
+            self.sum.update(line);
+            head.ledger.accounts.extend(ledger.accounts);
+            head.ledger.payments.extend(ledger.payments);
+            head.ledger.plans.extend(ledger.plans);
+            head.ledger.billing.extend(ledger.billing);
+            return;
+        }
+        if let Ok(Encrypted { encrypted }) = serde_json::from_slice(line) {
+            self.sum.update(line);
+            self.rows += 1;
+            return match self.keys.as_ref().map(|keys| decrypted(keys, &encrypted)) {
+                Some(Ok(row)) => self.tables.put(row),
+                Some(Err(why)) => self.fail(&why),
+                None => self.skipped += 1,
+            };
+        }
+        match serde_json::from_slice::<End>(line) {
+            Ok(end) => self.close(&end),
+            Err(_) => self.fail("is not a row that this version knows: the file is damaged or from a later version"),
+        }
+    }
+
+    fn begin(&mut self, line: &[u8]) {
+        match serde_json::from_slice::<Head>(line) {
+            Ok(head) if head.tandem_backup > ENCRYPTED => {
+                let found = head.tandem_backup;
+                self.fail(&format!("is of format {found}, and this version reads up to {ENCRYPTED}"));
+            }
+            Ok(head) => {
+                self.sum.update(line);
+                self.head = Some(head);
+            }
+            Err(_) => self.fail("is not a backup"),
+        }
+    }
+
+    fn close(&mut self, end: &End) {
+        let found = hex(&std::mem::take(&mut self.sum).finalize());
+        if end.rows != self.rows {
+            self.fail(&format!("declares {} rows, but has {}", end.rows, self.rows));
+        } else if end.sha256 != found {
+            self.fail("checksum mismatch: the file is damaged");
+        }
+        self.end = true;
+    }
+}
+
+fn decrypted(keys: &Keyring, text: &str) -> Result<Row, String> {
+    let bytes = BASE64_STANDARD.decode(text).unwrap_or_default();
+    let plain = keys.decrypt(&[], &bytes).map_err(|error| error.to_string())?.unwrap_or_default();
+    serde_json::from_slice(&plain).map_err(|_| "is not an encrypted row that this version knows".to_owned())
+}
+
+#[cfg(test)]
+mod tests;

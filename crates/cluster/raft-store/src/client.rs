@@ -1,0 +1,198 @@
+//! Sends requests to the leader, retrying across elections and lost replies. A request is never executed twice.
+
+use crate::Error;
+use crate::ask::Ask;
+use crate::command::RequestId;
+use crate::envelope::{self, Envelope, Letter};
+use crate::outcome::{Answer, Outcome, Reply};
+use crate::raft::{read_frame, write_frame};
+use crate::shared::{Shared, blocking};
+use crate::{IdempotencyKey, RaftCall, leader};
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use placement::NodeId;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::Instant;
+
+/// How long a request is retried while there is no sign of a Raft leader.
+const PATIENCE: Duration = Duration::from_secs(5);
+/// Maximum wait for a leader that reports the request as pending.
+const LONGEST: Duration = Duration::from_secs(300);
+/// The timeout of one attempt to send a request to the leader. The leader replies sooner, if only with "pending".
+const QUESTION: Duration = Duration::from_secs(4);
+/// How long the leader waits for a large request to be parsed before it replies "pending".
+const READING: Duration = Duration::from_secs(2);
+/// Delay between retries.
+const PAUSE: Duration = Duration::from_millis(50);
+
+/// A request that is being sent to the Raft leader, with its retry state.
+struct Question {
+    id: RequestId,
+    ask: Arc<Ask>,
+    /// The request's slot in this node's queue of proposed changes, held until the request is handed to the leader.
+    place: Option<OwnedSemaphorePermit>,
+    /// The request's wire form, once encoded.
+    letter: Option<Letter>,
+    /// Whether the leader has received the request.
+    pending: bool,
+}
+
+/// Sends a request to the Raft leader and retries until it is answered. Then waits until this node's tables include the
+/// resulting change.
+pub(crate) fn ask(shared: &Shared, ask: Ask, place: Option<OwnedSemaphorePermit>) -> BoxFuture<'_, Answer> {
+    ask_as(shared, None, ask, place)
+}
+
+/// Like [`ask`], under a client's idempotency key if there is one.
+pub(crate) fn ask_as(
+    shared: &Shared,
+    key: Option<IdempotencyKey>,
+    ask: Ask,
+    place: Option<OwnedSemaphorePermit>,
+) -> BoxFuture<'_, Answer> {
+    Box::pin(async move {
+        let id = key.map_or_else(|| shared.next_id(), |key| key.0);
+        ask.check()?;
+        let began = Instant::now();
+        let mut hope = began + PATIENCE;
+        let mut question = Question { id, ask: Arc::new(ask), place, letter: None, pending: false };
+        loop {
+            let answer = try_once(shared, &mut question).await;
+            question.pending = matches!(answer, Err(Error::Pending));
+            let error = match answer {
+                Ok(reply) => {
+                    if !see(shared, reply.index).await && matches!(*question.ask, Ask::ReadIndex) {
+                        // The caller would go on to read stale data.
+                        let what = "the leader responds, but its commits do not reach this node";
+                        return Err(Error::NoQuorum(what.into()));
+                    }
+                    return Ok(reply.outcome);
+                }
+                Err(error @ Error::Pending) => {
+                    hope = (Instant::now() + PATIENCE).min(began + LONGEST);
+                    error
+                }
+                // Retry: another node may be the leader, or this one may soon be.
+                Err(error @ Error::NoQuorum(_)) => error,
+                Err(error) => return Err(error),
+            };
+            if Instant::now() >= hope {
+                return Err(error);
+            }
+            let mut leadership = shared.core.leadership.subscribe();
+            // Retry as soon as the leader changes, or after the pause.
+            let _ = tokio::time::timeout(PAUSE, leadership.changed()).await;
+        }
+    })
+}
+
+/// Sends the request to the current leader.
+async fn try_once(shared: &Shared, question: &mut Question) -> Result<Reply, Error> {
+    shared.revive().await?;
+    let running = shared.running()?;
+    let leader = shared.core.leadership.borrow().leader.clone();
+    match leader {
+        None => Err(Error::NoQuorum("no leader is known".into())),
+        Some((leader, _)) if leader == running.me => {
+            let (ask, place) = (Arc::clone(&question.ask), question.place.take());
+            leader::serve(shared, question.id, ask, place).await
+        }
+        Some((leader, address)) => forward(shared, leader, &address, question).await,
+    }
+}
+
+async fn forward(shared: &Shared, leader: NodeId, address: &str, question: &mut Question) -> Result<Reply, Error> {
+    let letter = match question.letter.take() {
+        Some(letter) => letter,
+        None => write(shared, question.id, &question.ask).await?,
+    };
+    match question.letter.insert(letter) {
+        Letter::Whole(body) => call(shared, leader, address, body.clone()).await,
+        Letter::Parts(_) if question.pending => {
+            let again = write_frame(&Envelope::Again { id: question.id }, &[])?;
+            call(shared, leader, address, again).await
+        }
+        Letter::Parts(parts) => {
+            let mut answer = Err(Error::NoQuorum("nothing was sent".into()));
+            for part in parts.iter() {
+                answer = call(shared, leader, address, part.clone()).await;
+                if answer.is_err() {
+                    break;
+                }
+            }
+            answer
+        }
+    }
+}
+
+/// Encodes a request for sending to the Raft leader. This is async because encoding a document of many megabytes must
+/// not delay SIP messages.
+async fn write(shared: &Shared, id: RequestId, ask: &Arc<Ask>) -> Result<Letter, Error> {
+    if !ask.is_revision() {
+        return Letter::write(id, ask);
+    }
+    let ask = Arc::clone(ask);
+    blocking(&shared.core.replica, move || Letter::write(id, &ask)).await
+}
+
+async fn call(shared: &Shared, leader: NodeId, address: &str, body: Bytes) -> Result<Reply, Error> {
+    let answer = shared.core.transport.call(leader, address, RaftCall::Forward, body, QUESTION);
+    let away = |what| Error::NoQuorum(format!("node {leader}, the last known leader, does not answer: {what}"));
+    let answer = tokio::time::timeout(QUESTION, answer).await.map_err(|_| away("in time".to_owned()))?;
+    let bytes = answer.map_err(|unreachable| away(unreachable.0))?;
+    let (answer, _): (Result<Reply, Error>, _) = read_frame(bytes).map_err(Error::Fault)?;
+    match answer {
+        // The leader's disk has failed, not ours, so another node will take over as leader.
+        Err(Error::Write(what)) => Err(away(what)),
+        answer => answer,
+    }
+}
+
+/// Serves a request forwarded to this node as leader.
+pub(crate) fn serve(shared: &Arc<Shared>, from: NodeId, body: Bytes) -> BoxFuture<'_, Result<Bytes, Error>> {
+    Box::pin(async move {
+        let garbled = |what| Error::Message { from, what };
+        let (envelope, rest) = read_frame(body).map_err(garbled)?;
+        let answer = match envelope {
+            Envelope::Whole { id, ask } => leader::serve(shared, id, Arc::new(ask.with_body(rest)), None).await,
+            Envelope::Again { id } => match leader::again(shared, id).await {
+                Err(Error::NoQuorum(_)) if shared.parts.is_read(id) => Err(Error::Pending),
+                answer => answer,
+            },
+            Envelope::Part { id, number, of } => match shared.parts.take(id, number, of, &rest) {
+                Ok(Some(whole)) => {
+                    let reading = tokio::spawn(read_and_serve(Arc::clone(shared), id, whole));
+                    match tokio::time::timeout(READING, reading).await {
+                        Ok(served) => served.unwrap_or_else(|stopped| Err(Error::Fault(stopped.to_string()))),
+                        // Processing continues, and the requester will poll again.
+                        Err(_) => Err(Error::Pending),
+                    }
+                }
+                Ok(None) => Ok(Reply { index: 0, outcome: Outcome::Nothing }),
+                Err(error) => Err(error),
+            },
+        };
+        write_frame(&answer.map_err(Error::told), &[])
+    })
+}
+
+/// Parses a request that another node forwarded to this Raft leader, and executes it. Parsing a large document can take
+/// longer than the sender waits for a reply.
+async fn read_and_serve(shared: Arc<Shared>, id: RequestId, whole: Bytes) -> Result<Reply, Error> {
+    let _read = shared.parts.reading(id);
+    let (id, ask) = blocking(&shared.core.replica, move || envelope::read(whole)).await?;
+    leader::serve(&shared, id, Arc::new(ask), None).await
+}
+
+/// Waits until this node has applied a Raft log entry. Returns `false` on timeout; the change is committed regardless.
+async fn see(shared: &Shared, index: u64) -> bool {
+    let mut applied = shared.core.replica.applied.subscribe();
+    let seen = applied.wait_for(|applied| *applied >= index);
+    let in_time = tokio::time::timeout(PATIENCE, seen).await.is_ok();
+    if !in_time {
+        tracing::warn!(index, "tables: a change is committed but not yet applied on this node");
+    }
+    in_time
+}

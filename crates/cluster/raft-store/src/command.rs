@@ -1,0 +1,140 @@
+//! Raft log commands, which every node applies identically.
+
+use crate::Revision;
+use crate::history::RevisionInfo;
+use bytes::Bytes;
+use placement::ClusterChange;
+use schema::Change;
+use serde::{Deserialize, Serialize};
+use std::fmt;
+
+/// Identifies a request, so that a retry never executes it twice.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub(crate) struct RequestId {
+    /// Random ID of the requesting process, chosen at startup.
+    pub(crate) process: u64,
+    /// The request's sequence number within the requesting process.
+    pub(crate) number: u64,
+}
+
+impl RequestId {
+    /// The bit of `number` that is set if the request ID was derived from a client's
+    /// [`IdempotencyKey`](crate::IdempotencyKey). `process` is then a hash of the key, and the rest of `number` a hash
+    /// of the request.
+    pub(crate) const KEYED: u64 = 1 << 63;
+
+    pub(crate) const fn is_keyed(self) -> bool {
+        self.number & Self::KEYED != 0
+    }
+
+    /// Whether both request IDs come from the same idempotency key, even if their requests differ.
+    pub(crate) const fn shares_key(self, other: Self) -> bool {
+        self.is_keyed() && other.is_keyed() && self.process == other.process
+    }
+}
+
+/// One log entry. It must be readable by members of every release, and by any node that has it in its log.
+///
+/// Rows come in chunks, and an entry commits them: [`Command::Change`] contains one chunk per revision, while those of
+/// [`Command::CommitStaged`] were staged earlier. Both are applied the same way ([`Rows`]).
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum Command {
+    /// Consecutive revisions of the tables, which the leader computed on top of revision `base`.
+    Change {
+        base: Revision,
+        revisions: Vec<Made>,
+        /// A change of account balances. An entry that has one changes no tables. Releases without balances ignore it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        money: Option<Box<ledger::Change>>,
+        /// A change of the API tokens, in an entry of its own. Releases without tokens ignore it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        tokens: Option<Box<access::tokens::Change>>,
+        /// A change of fraud control, in an entry of its own. Releases without fraud control ignore it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        fraud: Option<Box<fraud::Change>>,
+        /// A change of the logins or the audit log, in an entry of its own. Releases without a console ignore it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        logins: Option<Box<access::logins::Change>>,
+    },
+    /// A change of the cluster state.
+    Cluster { id: RequestId, change: ClusterChange },
+    /// Stores one chunk of the rows of a large change, which a later entry commits. The rows follow the entry as a
+    /// separate body; see [`crate::piece`].
+    Stage {
+        import: RequestId,
+        piece: u32,
+        /// The length of the chunk's body, which follows the log entry.
+        length: u32,
+        #[serde(skip)]
+        body: Bytes,
+    },
+    /// Commits all chunks staged under `import` as one revision.
+    CommitStaged { id: RequestId, import: RequestId, pieces: u32, base: Revision, info: RevisionInfo },
+    /// Discards the chunks staged under `import` without committing them.
+    Discard { import: RequestId },
+}
+
+/// One revision of a [`Command::Change`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Made {
+    pub(crate) id: RequestId,
+    /// The revision's history entry. Its time, author and comment come from the leader, so that all nodes have the same
+    /// history.
+    pub(crate) info: RevisionInfo,
+    pub(crate) change: Change,
+}
+
+/// Where the rows of a committed revision are stored.
+#[derive(Debug)]
+pub(crate) enum Rows {
+    /// The rows are in the log entry itself, as one chunk.
+    Here(Change),
+    /// The rows are in `pieces` chunks that earlier log entries staged under `import`.
+    Staged { import: RequestId, pieces: u32 },
+}
+
+impl fmt::Display for Command {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Change { money: Some(_), .. } => write!(f, "a change of the ledger"),
+            Self::Change { tokens: Some(_), .. } => write!(f, "a change of the API tokens"),
+            Self::Change { fraud: Some(_), .. } => write!(f, "a change of fraud control"),
+            Self::Change { logins: Some(_), .. } => write!(f, "a change of the logins"),
+            Self::Change { base, revisions, .. } => write!(f, "{} revisions on {base}", revisions.len()),
+            Self::Cluster { .. } => write!(f, "a change of the cluster"),
+            Self::Stage { piece, body, .. } => write!(f, "chunk {piece} of a revision, {} bytes", body.len()),
+            Self::CommitStaged { pieces, base, .. } => write!(f, "a revision of {pieces} chunks based on {base}"),
+            Self::Discard { .. } => write!(f, "a discard of staged chunks"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The fields of an entry that members before protocol 6 read.
+    #[derive(Deserialize)]
+    enum Older {
+        Change { base: Revision, revisions: Vec<Made> },
+    }
+
+    #[test]
+    fn a_change_of_the_ledger_is_nothing_to_older_members() {
+        let money = Some(Box::new(ledger::Change::Enter(Vec::new())));
+        let written = serde_json::to_string(&Command::Change {
+            base: 7,
+            revisions: Vec::new(),
+            money,
+            tokens: None,
+            fraud: None,
+            logins: None,
+        })
+        .expect("written");
+        let Older::Change { base, revisions } = serde_json::from_str(&written).expect("they read it");
+        assert!(base == 7 && revisions.is_empty());
+        let usual =
+            Command::Change { base: 7, revisions: Vec::new(), money: None, tokens: None, fraud: None, logins: None };
+        assert_eq!(serde_json::to_string(&usual).expect("written"), r#"{"Change":{"base":7,"revisions":[]}}"#);
+    }
+}

@@ -1,0 +1,119 @@
+//! Framing of requests to the leader. Those too long for one message are split and reassembled there.
+
+use crate::Error;
+use crate::ask::Ask;
+use crate::command::RequestId;
+use crate::raft::{read_frame, write_frame};
+use bytes::Bytes;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use std::collections::VecDeque;
+
+/// Maximum bytes per message.
+const PART: usize = 768 << 10;
+/// The most split requests that the leader reassembles at once. A new one evicts the oldest.
+const OPEN: usize = 4;
+/// The most parts into which a request may be split, which allows a few hundred megabytes.
+const PARTS: u32 = 512;
+
+/// A message to the leader.
+#[derive(Serialize, Deserialize)]
+pub(crate) enum Envelope {
+    /// A complete request.
+    Whole { id: RequestId, ask: Box<Ask> },
+    /// One part of a long request.
+    Part { id: RequestId, number: u32, of: u32 },
+    /// Polls the status of an earlier request.
+    Again { id: RequestId },
+}
+
+/// A request to the Raft leader, encoded as one or more messages. It is kept so that retries need not encode it again.
+pub(crate) enum Letter {
+    Whole(Bytes),
+    Parts(Vec<Bytes>),
+}
+
+impl Letter {
+    pub(crate) fn write(id: RequestId, ask: &Ask) -> Result<Self, Error> {
+        let body = write_frame(&Envelope::Whole { id, ask: Box::new(ask.clone()) }, &[ask.body()])?;
+        if body.len() <= PART {
+            return Ok(Self::Whole(body));
+        }
+        let of = u32::try_from(body.len().div_ceil(PART)).unwrap_or(u32::MAX);
+        if of > PARTS {
+            let what = format!("{} MB is too large for one change; use `tandem import`", body.len() >> 20);
+            return Err(Error::Fault(what));
+        }
+        let parts = (0..of).zip(body.chunks(PART));
+        parts
+            .map(|(number, part)| write_frame(&Envelope::Part { id, number, of }, &[part]))
+            .collect::<Result<_, _>>()
+            .map(Self::Parts)
+    }
+}
+
+/// Requests that are being reassembled or parsed.
+#[derive(Debug, Default)]
+pub(crate) struct Parts {
+    open: Mutex<VecDeque<Open>>,
+    read: Mutex<Vec<RequestId>>,
+}
+
+/// Marks a request as being parsed until dropped.
+pub(crate) struct Reading<'p>(&'p Parts, RequestId);
+
+impl Drop for Reading<'_> {
+    fn drop(&mut self) {
+        self.0.read.lock().retain(|id| *id != self.1);
+    }
+}
+
+#[derive(Debug)]
+struct Open {
+    id: RequestId,
+    next: u32,
+    body: Vec<u8>,
+}
+
+impl Parts {
+    /// Marks a request as being parsed until the returned guard is dropped.
+    pub(crate) fn reading(&self, id: RequestId) -> Reading<'_> {
+        self.read.lock().push(id);
+        Reading(self, id)
+    }
+
+    /// Whether a request is being parsed.
+    pub(crate) fn is_read(&self, id: RequestId) -> bool {
+        self.read.lock().contains(&id)
+    }
+
+    /// Stores part `number` of a request that was split into `of` parts. After the last part, returns the complete
+    /// request, to be decoded with [`read`].
+    pub(crate) fn take(&self, id: RequestId, number: u32, of: u32, part: &Bytes) -> Result<Option<Bytes>, Error> {
+        let mut open = self.open.lock();
+        if number == 0 {
+            open.retain(|question| question.id != id);
+            if open.len() == OPEN {
+                open.pop_front();
+            }
+            open.push_back(Open { id, next: 0, body: Vec::new() });
+        }
+        let at = open.iter().position(|question| question.id == id && question.next == number);
+        let lost = || Error::NoQuorum("a part of the change was lost in transit".into());
+        let question = at.and_then(|at| open.get_mut(at)).filter(|_| of <= PARTS).ok_or_else(lost)?;
+        question.body.extend_from_slice(part);
+        question.next += 1;
+        if question.next < of {
+            return Ok(None);
+        }
+        Ok(at.and_then(|at| open.remove(at)).map(|question| question.body.into()))
+    }
+}
+
+/// Parses a reassembled request.
+pub(crate) fn read(whole: Bytes) -> Result<(RequestId, Ask), Error> {
+    match read_frame(whole).map_err(Error::Fault)? {
+        (Envelope::Whole { id, ask }, rest) => Ok((id, ask.with_body(rest))),
+        (Envelope::Part { .. } | Envelope::Again { .. }, _) => Err(Error::Fault("a change made of parts".into())),
+    }
+}

@@ -1,0 +1,334 @@
+//! The public handle to the tables.
+
+mod billing;
+mod cluster;
+mod entries;
+mod fraud;
+mod logins;
+mod money;
+mod tokens;
+mod undo;
+
+use crate::Revision;
+use crate::Signature;
+use crate::actor::Tables;
+use crate::ask::Ask;
+use crate::history::RevisionInfo;
+use crate::outcome::{Answer, Outcome};
+use crate::plan::change_of;
+use crate::proposal::{Applied, Apply, Proposal};
+use crate::replica::Replica;
+use crate::shared::{Shared, blocking};
+use crate::store::Engine;
+use crate::{EditReply, EditRequest, IdempotencyKey};
+use crate::{Error, Options, Transport, client, identity, limits, older, overtaken};
+use arc_swap::Guard;
+use futures_util::future::BoxFuture;
+use placement::Cluster;
+use ractor::{Actor, ActorCell};
+use routing::View;
+use schema::{Document, Row, Withheld};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+use tokio::sync::OwnedSemaphorePermit;
+
+/// Timeout for this node to catch up with a revision that the leader has.
+const PATIENCE: Duration = Duration::from_secs(5);
+
+/// A handle for reading the published view of the tables and proposing changes. Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct Handle {
+    pub(crate) shared: Arc<Shared>,
+}
+
+impl Tables {
+    /// Opens the directory, reads every row and builds the first in-memory view of the tables. Blocks: a million
+    /// prefixes take a few seconds.
+    ///
+    /// # Errors
+    /// Fails if the directory is in use, foreign, written by a newer version, damaged or inaccessible.
+    pub fn open(options: &Options, transport: Arc<dyn Transport>) -> Result<(Self, Handle), Error> {
+        let engine = Arc::new(Engine::open_with(&options.storage, options.keys.clone())?);
+        let replica = Arc::new(Replica::open(Arc::clone(&engine), options)?);
+        let has_password =
+            |trunk: &Arc<schema::Trunk>| trunk.egress.as_ref().is_some_and(|to| to.credentials().is_some());
+        if engine.blocks() && options.keys.current().is_none() && replica.publisher.view().trunks().any(has_password) {
+            tracing::warn!("tables: carrier passwords are stored unencrypted; set `key_file` in [node] of node.toml");
+        }
+        let shared = Arc::new(Shared::new(options, replica, transport, identity::read(&engine)?));
+        Ok((Self::new(shared.clone()), Handle { shared }))
+    }
+
+    /// Runs [`Tables::open`] on a blocking thread, or inline for in-memory storage.
+    ///
+    /// # Errors
+    /// As [`Tables::open`].
+    pub async fn open_apart(options: Options, transport: Arc<dyn Transport>) -> Result<(Self, Handle), Error> {
+        if !options.storage.blocks() {
+            return Self::open(&options, transport);
+        }
+        let opened = tokio::task::spawn_blocking(move || Self::open(&options, transport)).await;
+        opened.map_err(|stopped| Error::Fault(stopped.to_string()))?
+    }
+}
+
+impl Handle {
+    /// Runs [`Tables::open`] on a thread that may block. No change can be proposed before [`Handle::spawn`].
+    ///
+    /// # Errors
+    /// As [`Tables::open`].
+    pub async fn open(options: Options, transport: Arc<dyn Transport>) -> Result<Self, Error> {
+        Tables::open_apart(options, transport).await.map(|(_, handle)| handle)
+    }
+
+    /// Starts the actor that handles proposed changes under `supervisor`, or restarts it after a failure.
+    ///
+    /// # Errors
+    /// [`Error::Stopped`] if the supervisor is shutting down.
+    pub fn spawn(&self, supervisor: ActorCell) -> BoxFuture<'_, Result<ActorCell, Error>> {
+        Box::pin(async move {
+            let service = Tables::new(self.shared.clone());
+            let (actor, _) = Actor::spawn_linked(None, service, (), supervisor).await.map_err(|_| Error::Stopped)?;
+            Ok(actor.get_cell())
+        })
+    }
+
+    /// The current view: an immutable in-memory snapshot of the tables. Never waits.
+    #[must_use]
+    pub fn view(&self) -> Arc<View> {
+        self.shared.core.replica.publisher.view()
+    }
+
+    /// Borrows the current view of the tables without reference counting, which is cheaper for call processing. Do not
+    /// hold it across an await.
+    #[must_use]
+    pub fn load(&self) -> Guard<Arc<View>> {
+        self.shared.core.replica.publisher.guard()
+    }
+
+    /// Returns a weak reference to the current in-memory view of the tables, which a call keeps during setup. It stays
+    /// valid for up to 16 further changes of the tables, after which the holder must use the latest view.
+    #[must_use]
+    pub fn pin(&self) -> Weak<View> {
+        Arc::downgrade(&self.load())
+    }
+
+    /// This node's keys, for writing and reading backups.
+    #[must_use]
+    pub fn keys(&self) -> &crate::Keyring {
+        self.shared.core.replica.engine.keys()
+    }
+
+    /// The current revision.
+    #[must_use]
+    pub fn revision(&self) -> Revision {
+        self.load().revision
+    }
+
+    /// The retained revisions, oldest first.
+    #[must_use]
+    pub fn history(&self) -> Vec<RevisionInfo> {
+        self.shared.core.replica.publisher.history()
+    }
+
+    /// The current tables as TOML. Takes a second for a million rows, so do not use it while processing calls.
+    #[must_use]
+    pub fn export(&self) -> String {
+        self.view().tables().to_toml()
+    }
+
+    /// Commits a change as one revision, from any node. On return, the change is durable on a quorum and
+    /// [`Handle::view`] reflects it. A no-op change creates no revision.
+    ///
+    /// # Errors
+    /// [`Error::Refused`] with every reason, [`Error::Moved`], [`Error::Busy`]: nothing has changed. [`Error::Write`],
+    /// [`Error::NoQuorum`]: the outcome is unknown; the change may still be applied, at most once.
+    pub async fn propose(&self, proposal: Proposal) -> Result<Revision, Error> {
+        let Proposal { change, by, expect } = proposal;
+        may_write(&self.cluster(), &change.put, None)?;
+        self.ask(Ask::Propose { change, by, expect }).await?.applied().map(|applied| applied.revision)
+    }
+
+    /// Edits single rows as one revision, or reports the result in a dry run. Repeating a request with its `key`, on any
+    /// node, returns the first result.
+    ///
+    /// # Errors
+    /// [`Error::Edit`] with the reasons, [`Error::Older`] during an upgrade, or as [`Handle::propose`].
+    pub async fn edit(&self, request: EditRequest, key: Option<IdempotencyKey>) -> Result<EditReply, Error> {
+        older::all_know_edits(&self.cluster())?;
+        let key = key.filter(|_| !request.dry_run);
+        client::ask_as(&self.shared, key, Ask::Edit(request), Some(self.place()?)).await?.edited()
+    }
+
+    /// Applies a document as one revision, or reports the diff in a dry run.
+    ///
+    /// # Errors
+    /// As [`Handle::propose`].
+    pub async fn apply(&self, document: Document, apply: Apply) -> Result<Applied, Error> {
+        self.apply_once(document, apply, None).await
+    }
+
+    /// Like [`Handle::apply`]. Repeating a request with its `key`, on any node, returns the first result.
+    ///
+    /// # Errors
+    /// As [`Handle::edit`].
+    pub async fn apply_once(
+        &self,
+        document: Document,
+        apply: Apply,
+        key: Option<IdempotencyKey>,
+    ) -> Result<Applied, Error> {
+        key.map_or(Ok(()), |_| older::all_know_edits(&self.cluster()))?;
+        let Apply { prune, dry_run, by, expect, since } = apply;
+        let (mut document, since, replica) = (document, Arc::new(since), &self.shared.core.replica);
+        loop {
+            // Report a full queue before doing any work.
+            let place = (!dry_run).then(|| self.place()).transpose()?;
+            let (cluster, view) = (self.cluster(), self.view());
+            let (seen, digests, history) = (view.revision, Arc::clone(&since), Arc::clone(replica));
+            let look = move || {
+                may_write(&cluster, document.rows(), Some(&document))?;
+                if !digests.is_empty() {
+                    let change = change_of(view.tables(), &document, prune)?;
+                    overtaken::check(&history, &view, &change, &digests)?;
+                }
+                let would = dry_run.then(|| would_apply(&view, &document, prune, expect)).transpose()?;
+                Ok((document, would))
+            };
+            let (looked_at, would) = blocking(replica, look).await?;
+            if let Some(would) = would {
+                return Ok(would);
+            }
+            if since.is_empty() {
+                let ask = Ask::Apply { document: looked_at, prune, by, expect };
+                return client::ask_as(&self.shared, key, ask, place).await?.applied();
+            }
+            // The change must apply to the revision that was checked.
+            let ask = Ask::Apply { document: looked_at.clone(), prune, by: by.clone(), expect: expect.or(Some(seen)) };
+            match client::ask_as(&self.shared, key, ask, place).await {
+                Err(Error::Moved { found, .. }) if expect.is_none() => {
+                    document = looked_at;
+                    self.reach(found).await?;
+                }
+                done => return done.and_then(Outcome::applied),
+            }
+        }
+    }
+
+    /// The digest of the tables at a past revision, as used by [`Apply::since`].
+    #[must_use]
+    pub fn digest(&self, revision: Revision) -> Option<u64> {
+        if revision == 0 {
+            return Some(0);
+        }
+        self.history().iter().rev().find(|info| info.revision == revision).and_then(|info| info.digest)
+    }
+
+    /// Whether the tables had this digest at any revision that is still in the history.
+    #[must_use]
+    pub fn knows(&self, digest: u64) -> bool {
+        overtaken::revision_of(&self.history(), digest).is_some()
+    }
+
+    /// Restores revision `to` as a new revision, or reports the diff in a dry run.
+    ///
+    /// # Errors
+    /// [`Error::NoRevision`], or as [`Handle::propose`].
+    pub async fn rollback(&self, to: Revision, by: Signature, dry_run: bool) -> Result<Applied, Error> {
+        self.rollback_from(None, to, by, dry_run).await
+    }
+
+    /// [`Handle::rollback`], but only if the tables are still at revision `expect`, so that concurrent changes are not
+    /// lost unnoticed.
+    ///
+    /// # Errors
+    /// As [`Handle::rollback`], and [`Error::Moved`].
+    pub async fn rollback_from(
+        &self,
+        expect: Option<Revision>,
+        to: Revision,
+        by: Signature,
+        dry_run: bool,
+    ) -> Result<Applied, Error> {
+        if let Some(expected) = expect
+            && dry_run
+            && expected != self.revision()
+        {
+            return Err(Error::Moved { expected, found: self.revision() });
+        }
+        if dry_run {
+            let (view, replica) = (self.view(), Arc::clone(&self.shared.core.replica));
+            let job = move || {
+                let target = replica.tables_at(view.tables(), view.revision, to)?;
+                let lines = view.tables().diff(&target).lines(view.tables());
+                Ok(Applied { revision: view.revision, lines })
+            };
+            return blocking(&self.shared.core.replica, job).await;
+        }
+        self.ask(Ask::Rollback { to, by, expect }).await?.applied()
+    }
+
+    /// The diff of a revision, one line per row.
+    ///
+    /// # Errors
+    /// [`Error::NoRevision`], or the history cannot be read.
+    pub async fn show(&self, revision: Revision) -> Result<Vec<String>, Error> {
+        let replica = Arc::clone(&self.shared.core.replica);
+        blocking(&self.shared.core.replica, move || replica.show(revision)).await
+    }
+
+    /// The latest revisions with their diffs, latest first, for as long as they have at most `rows` rows together. This
+    /// goes back through the history once, while each call of [`Handle::show`] starts again from the present.
+    ///
+    /// # Errors
+    /// The history cannot be read.
+    pub async fn recent_diffs(&self, rows: u64) -> Result<Vec<(RevisionInfo, Vec<String>)>, Error> {
+        let replica = Arc::clone(&self.shared.core.replica);
+        blocking(&self.shared.core.replica, move || replica.recent_diffs(rows)).await
+    }
+
+    /// Reserves a slot in this node's queue of proposed changes, and sends the request to the leader.
+    async fn ask(&self, ask: Ask) -> Answer {
+        let place = self.place()?;
+        client::ask(&self.shared, ask, Some(place)).await
+    }
+
+    /// Waits until this node has applied `revision`. Retrying a change before that would base it on stale tables again.
+    async fn reach(&self, revision: Revision) -> Result<(), Error> {
+        let mut applied = self.shared.core.replica.applied.subscribe();
+        let reached = applied.wait_for(|_| self.revision() >= revision);
+        let in_time = tokio::time::timeout(PATIENCE, reached).await.is_ok();
+        if in_time { Ok(()) } else { Err(Error::Behind) }
+    }
+
+    /// Reserves a slot in this node's queue of proposed changes.
+    fn place(&self) -> Result<OwnedSemaphorePermit, Error> {
+        if self.shared.actor.load().is_none() {
+            return Err(Error::Stopped);
+        }
+        self.shared.queue.clone().try_acquire_owned().map_err(|_| self.shared.refuse())
+    }
+}
+
+/// Rejects rows that are too long, or that use a feature which some member's release does not support. The Raft leader
+/// checks this too, but a leader on an older release would not, and only this node knows the rows' files and lines for
+/// the error message.
+fn may_write<'r>(
+    cluster: &Cluster,
+    rows: impl IntoIterator<Item = &'r Row>,
+    document: Option<&Document>,
+) -> Result<(), Error> {
+    let rows: Vec<&Row> = rows.into_iter().collect();
+    limits::check_rows(rows.iter().copied(), document)?;
+    Withheld::from(cluster).check(rows, document).map_err(Error::Refused)
+}
+
+fn would_apply(view: &View, document: &Document, prune: bool, expect: Option<Revision>) -> Result<Applied, Error> {
+    if let Some(expected) = expect
+        && expected != view.revision
+    {
+        return Err(Error::Moved { expected, found: view.revision });
+    }
+    let lines = change_of(view.tables(), document, prune)?.lines(view.tables());
+    Ok(Applied { revision: view.revision, lines })
+}

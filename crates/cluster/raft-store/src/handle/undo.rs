@@ -1,0 +1,65 @@
+//! Undoes one revision and keeps later changes.
+
+use super::Handle;
+use crate::Revision;
+use crate::Signature;
+use crate::proposal::{Applied, Proposal};
+use crate::replica::Replica;
+use crate::shared::blocking;
+use crate::{Error, limits, overtaken};
+use routing::View;
+use schema::Change;
+use std::sync::Arc;
+
+impl Handle {
+    /// Reverts the rows that a revision changed, as a new revision, or reports the diff in a dry run. With `expect`,
+    /// the tables must be at that revision.
+    ///
+    /// # Errors
+    /// [`Error::NoRevision`], [`Error::Entangled`] if the revision cannot be undone alone, or as [`Handle::propose`].
+    pub async fn undo(
+        &self,
+        revision: Revision,
+        expect: Option<Revision>,
+        by: Signature,
+        dry_run: bool,
+    ) -> Result<Applied, Error> {
+        let (view, replica) = (self.view(), Arc::clone(&self.shared.core.replica));
+        let seen = view.revision;
+        if let Some(expected) = expect.filter(|expected| *expected != seen) {
+            return Err(Error::Moved { expected, found: seen });
+        }
+        let look = move || {
+            let change = back(&replica, &view, revision)?;
+            // The leader validates too, but never sees a dry run.
+            view.tables().clone().apply(&change).map_err(Error::Refused)?;
+            Ok((change.lines(view.tables()), change))
+        };
+        let (lines, change) = blocking(&self.shared.core.replica, look).await?;
+        if dry_run || change.is_empty() {
+            return Ok(Applied { revision: seen, lines });
+        }
+        // The change must apply to the revision that was checked.
+        let revision = self.propose(Proposal { change, by, expect: Some(seen) }).await?;
+        Ok(Applied { revision, lines })
+    }
+}
+
+/// Builds the change that reverts one revision. Fails if any row of that revision has been changed again since.
+fn back(replica: &Replica, view: &View, revision: Revision) -> Result<Change, Error> {
+    let alone = |why: String| Error::Entangled { revision, why };
+    let Change { mut put, mut delete } = replica.inverse(revision, view.revision)?;
+    // Skip rows that have already been reverted.
+    let now = view.tables();
+    put.retain(|row| now.get(&row.key()).as_ref() != Some(row));
+    delete.retain(|key| now.get(key).is_some());
+    let change = Change { put, delete };
+    let found = overtaken::since(replica, view, &change, revision)?;
+    if !found.is_empty() {
+        return Err(alone(format!("its rows have changed since:\n{}", found.join("\n"))));
+    }
+    if limits::length(&change) > limits::ENTRY {
+        return Err(alone("it has changed too many rows".to_owned()));
+    }
+    Ok(change)
+}

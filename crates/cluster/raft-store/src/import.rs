@@ -1,0 +1,95 @@
+//! Bulk import: rows are staged in chunks and committed as one revision.
+
+use crate::ask::Ask;
+use crate::command::RequestId;
+use crate::outcome::Outcome;
+use crate::piece::{Pieces, Staged, UNDER_WAY, sent};
+use crate::{Error, Handle, Revision, Signature, client};
+use futures_util::StreamExt;
+use schema::{Row, RowKey};
+use std::sync::Arc;
+
+/// How an import treats existing rows.
+#[derive(Clone, Debug, Default)]
+pub struct Import {
+    /// Decks and plans to replace entirely with the imported rows. All other existing rows are kept.
+    pub replace: Vec<RowKey>,
+    /// Author and comment.
+    pub by: Signature,
+    /// Fail with [`Error::Moved`](crate::Error::Moved) unless the tables are at this revision at commit time.
+    pub expect: Option<Revision>,
+}
+
+/// The progress of an import.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Progress {
+    /// The number of rows that a quorum has stored so far, ahead of the commit.
+    pub staged: u64,
+    /// Whether all rows are staged and only the commit remains.
+    pub committing: bool,
+}
+
+impl Handle {
+    /// Imports many rows as one revision, from any node. They are staged in chunks, stay invisible until the commit,
+    /// and block no reader. `progress` is called after every chunk.
+    ///
+    /// # Errors
+    /// As [`Handle::propose`]. Also [`Error::Busy`] if too many imports are open.
+    pub async fn import(
+        &self,
+        batches: impl Iterator<Item = Vec<Row>> + Send + 'static,
+        import: Import,
+        mut progress: impl FnMut(Progress) + Send,
+    ) -> Result<Revision, Error> {
+        let id = self.shared.next_id();
+        let staged = self.stage(id, batches, &mut progress).await;
+        let committed = match staged {
+            Ok((pieces, rows)) => {
+                progress(Progress { staged: rows, committing: true });
+                let Import { replace, by, expect } = import;
+                let commit = Ask::Commit { import: id, pieces, replace, by, expect };
+                let done = client::ask(&self.shared, commit, None).await;
+                done.and_then(Outcome::applied).map(|applied| applied.revision)
+            }
+            Err(error) => Err(error),
+        };
+        if committed.is_err() {
+            self.discard(id);
+        }
+        committed
+    }
+
+    async fn stage(
+        &self,
+        import: RequestId,
+        batches: impl Iterator<Item = Vec<Row>> + Send + 'static,
+        progress: &mut (impl FnMut(Progress) + Send),
+    ) -> Result<(u32, u64), Error> {
+        let pieces = Pieces::new(batches.flatten(), Vec::new(), &self.cluster());
+        let asks = sent(pieces, self.shared.core.replica.engine.blocks()).map(|piece| async move {
+            let Staged { number: piece, body, rows } = piece?;
+            client::ask(&self.shared, Ask::Stage { import, piece, body }, None).await?;
+            Ok::<_, Error>(rows)
+        });
+        let mut under_way = asks.buffer_unordered(UNDER_WAY);
+        let (mut count, mut staged) = (0, 0);
+        while let Some(rows) = under_way.next().await {
+            count += 1;
+            staged += rows?;
+            progress(Progress { staged, committing: false });
+        }
+        Ok((count, staged))
+    }
+
+    /// Asks the cluster, in the background, to delete the uncommitted chunks of an abandoned import. The request is
+    /// repeated until no chunk is left, because it may fail and delayed chunks may still arrive.
+    fn discard(&self, import: RequestId) {
+        let shared = Arc::clone(&self.shared);
+        shared.abandon(import);
+        tokio::spawn(async move {
+            if let Err(error) = client::ask(&shared, Ask::Discard { import }, None).await {
+                tracing::warn!(%error, "tables: failed to delete the temporary data of an import; retrying later");
+            }
+        });
+    }
+}

@@ -1,0 +1,282 @@
+//! The leader's request handling, one batch of revisions at a time.
+
+use crate::Error;
+use crate::ask::Ask;
+use crate::command::{Command, Made, RequestId};
+use crate::limits::ENTRY;
+use crate::older::{
+    all_can_apply, all_keep_incidents, all_keep_logins, all_keep_tokens, may_join_with, may_join_with_blocks,
+    may_join_with_logins,
+};
+use crate::outcome::{Outcome, Reply};
+use crate::piece::{Pieces, Staged, UNDER_WAY, sent};
+use crate::plan::{NewRevision, Plan, Planned, plan};
+use crate::raft::Running;
+use crate::shared::{Answered, Message, Queued, Request, Shared, blocking};
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use futures_util::{StreamExt, TryStreamExt};
+use placement::ClusterChange;
+use schema::{Change, Withheld};
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{OwnedSemaphorePermit, watch};
+
+/// How long a requester waits before it gets a "pending" reply.
+const PENDING: Duration = Duration::from_secs(2);
+/// Timeout for a quorum to confirm this node's leadership.
+const CONFIRMED: Duration = Duration::from_millis(500);
+/// The most times that the leader re-evaluates a batch of proposed changes because the tables have changed meanwhile.
+const PLANS: usize = 8;
+
+/// Executes a request on the Raft leader. Errors are converted to the variants that other nodes can decode.
+pub(crate) fn serve(
+    shared: &Shared,
+    id: RequestId,
+    ask: Arc<Ask>,
+    place: Option<OwnedSemaphorePermit>,
+) -> BoxFuture<'_, Result<Reply, Error>> {
+    Box::pin(async move {
+        let running = shared.running().map_err(Error::told)?;
+        let work = async {
+            if ask.is_revision() {
+                queued(shared, id, ask, place).await
+            } else {
+                direct(shared, &running, id, &ask).await
+            }
+        };
+        in_time(&running, work).await
+    })
+}
+
+/// Handles a requester's repeated query for the result of a request that is already queued.
+pub(crate) async fn again(shared: &Shared, id: RequestId) -> Result<Reply, Error> {
+    let running = shared.running().map_err(Error::told)?;
+    let waiting = shared.waiting.lock().get(&id).cloned();
+    let unknown = || Error::NoQuorum("the leader no longer has the pending request".into());
+    in_time(&running, wait(waiting.ok_or_else(unknown)?)).await
+}
+
+/// Runs `work` and returns its result, or "pending" if it does not finish within the reply timeout.
+async fn in_time(running: &Running, work: impl Future<Output = Result<Reply, Error>>) -> Result<Reply, Error> {
+    match tokio::time::timeout(PENDING, work).await {
+        Ok(answer) => answer.map_err(Error::told),
+        // Raft does not answer while the disk hangs.
+        Err(_) if tokio::time::timeout(CONFIRMED, running.is_confirmed()).await.unwrap_or(false) => Err(Error::Pending),
+        Err(_) => Err(Error::NoQuorum(format!("node {} is the leader but has no quorum", running.me))),
+    }
+}
+
+async fn wait(mut answer: watch::Receiver<Answered>) -> Result<Reply, Error> {
+    let gone = |_| Error::Fault("an internal error dropped the change".into());
+    let answered = answer.wait_for(Option::is_some).await.map_err(gone)?;
+    answered.clone().unwrap_or(Err(Error::Pending))
+}
+
+/// Waits for the result of a change in the leader's queue of proposed changes. A retry of the same request waits for
+/// the same result.
+async fn queued(
+    shared: &Shared,
+    id: RequestId,
+    ask: Arc<Ask>,
+    place: Option<OwnedSemaphorePermit>,
+) -> Result<Reply, Error> {
+    let answer = {
+        let mut waiting = shared.waiting.lock();
+        match waiting.get(&id) {
+            Some(answer) => answer.clone(),
+            None => {
+                let place = match place {
+                    Some(place) => place,
+                    None => shared.forwarded.clone().try_acquire_owned().map_err(|_| shared.refuse())?,
+                };
+                let (to, answer) = watch::channel(None);
+                let actor = shared.actor.load_full().ok_or(Error::Stopped)?;
+                let queued = Queued { id, ask, to, place: Some(place) };
+                actor.send_message(Message(Request::Submit(queued))).map_err(|_| Error::Stopped)?;
+                waiting.insert(id, answer.clone());
+                answer
+            }
+        }
+    };
+    wait(answer).await
+}
+
+async fn direct(shared: &Shared, running: &Running, id: RequestId, ask: &Ask) -> Result<Reply, Error> {
+    let cluster = || shared.core.replica.publisher.cluster();
+    let beside_rows = |money, tokens, fraud, logins| async move {
+        let base = shared.core.replica.publisher.guard().revision;
+        let (index, outcome) =
+            running.write(Command::Change { base, revisions: Vec::new(), money, tokens, fraud, logins }).await?;
+        Ok(Reply { index, outcome })
+    };
+    let index = match ask {
+        Ask::Cluster(change) => {
+            admit(shared, change).await?;
+            let (index, outcome) = running.write(Command::Cluster { id, change: change.clone() }).await?;
+            return Ok(Reply { index, outcome });
+        }
+        Ask::Money(change) => {
+            all_can_apply(&cluster(), change)?;
+            return beside_rows(Some(change.clone()), None, None, None).await;
+        }
+        Ask::Tokens(change) => {
+            all_keep_tokens(&cluster())?;
+            return beside_rows(None, Some(change.clone()), None, None).await;
+        }
+        Ask::Fraud(change) => {
+            all_keep_incidents(&cluster())?;
+            return beside_rows(None, None, Some(change.clone()), None).await;
+        }
+        Ask::Logins(change) => {
+            all_keep_logins(&cluster())?;
+            return beside_rows(None, None, None, Some(change.clone())).await;
+        }
+        Ask::Stage { import, piece, body } => stage(running, *import, *piece, body.clone()).await?,
+        Ask::Discard { import } => running.write(Command::Discard { import: *import }).await?.0,
+        Ask::ReadIndex => running.read_index().await?,
+        Ask::AddLearner { node, address } => running.add_learner(*node, address.clone()).await?,
+        Ask::SetVoters(voters) => running.set_voters(voters.clone()).await?,
+        Ask::RemoveLearner(node) => running.remove_learner(*node).await?,
+        Ask::Edit(_) | Ask::Propose { .. } | Ask::Apply { .. } | Ask::Rollback { .. } | Ask::Commit { .. } => {
+            return Err(Error::Fault("a revision must go through the proposal queue".into()));
+        }
+    };
+    Ok(Reply { index, outcome: Outcome::Nothing })
+}
+
+/// Rejects a joining or restarting node if it runs an older release that would lose part of the tables.
+async fn admit(shared: &Shared, change: &ClusterChange) -> Result<(), Error> {
+    let (ClusterChange::Join(node) | ClusterChange::Start(node)) = change else { return Ok(()) };
+    may_join_with(&shared.core.replica.tokens.read(), node)?;
+    may_join_with_logins(&shared.core.replica.logins.read(), node)?;
+    may_join_with_blocks(shared.core.replica.publisher.guard().blocks(), node)?;
+    let withheld = Withheld::from_node(&node.name, node.protocol);
+    if withheld.is_empty() {
+        return Ok(());
+    }
+    let view = shared.core.replica.publisher.view();
+    // One error is enough as the reason.
+    let first = |errors: Vec<schema::Error>| errors.first().map(ToString::to_string).unwrap_or_default();
+    blocking(&shared.core.replica, move || withheld.check_all(view.tables()).map_err(first).map_err(Error::Membership))
+        .await
+}
+
+async fn stage(running: &Running, import: RequestId, piece: u32, body: Bytes) -> Result<u64, Error> {
+    // An entry too large to replicate would block all later commits.
+    let length = u32::try_from(body.len()).ok().filter(|_| body.len() <= ENTRY);
+    let length = length.ok_or_else(|| Error::Fault(format!("a chunk of {} bytes is too long", body.len())))?;
+    running.write(Command::Stage { import, piece, length, body }).await.map(|(index, _)| index)
+}
+
+/// Commits the revisions of a batch and replies to each request.
+pub(crate) async fn run(shared: &Shared, mut batch: VecDeque<Queued>) {
+    let mut plans = 0;
+    while !batch.is_empty() {
+        match step(shared, &batch).await {
+            Ok(answers) => {
+                plans = if answers.is_empty() { plans + 1 } else { 0 };
+                let answered: Vec<Queued> = batch.drain(..answers.len()).collect();
+                answered.into_iter().zip(answers).for_each(|(queued, answer)| answer_one(shared, queued, answer));
+                if plans < PLANS {
+                    continue;
+                }
+                let moved = Error::NoQuorum("concurrent changes kept invalidating this one".into());
+                batch.drain(..).for_each(|queued| answer_one(shared, queued, Err(moved.clone())));
+            }
+            Err(error) => batch.drain(..).for_each(|queued| answer_one(shared, queued, Err(error.clone()))),
+        }
+    }
+}
+
+fn answer_one(shared: &Shared, mut queued: Queued, answer: Result<Reply, Error>) {
+    shared.waiting.lock().remove(&queued.id);
+    // Free the permit before replying, so that an immediate next request can get it.
+    queued.place = None;
+    // The requester may be gone; the revision stands regardless.
+    let _ = queued.to.send(Some(answer));
+}
+
+/// Commits the proposed changes at the front of the queue in one Raft log entry, and returns their results. No results
+/// means that the tables changed meanwhile, and the caller must try again.
+async fn step(shared: &Shared, batch: &VecDeque<Queued>) -> Result<Vec<Result<Reply, Error>>, Error> {
+    let running = shared.running()?;
+    running.barrier().await?;
+    let asks: Vec<_> = batch.iter().map(|queued| (queued.id, Arc::clone(&queued.ask))).collect();
+    let replica = Arc::clone(&shared.core.replica);
+    let Plan { base, applied, mut planned } = blocking(&shared.core.replica, move || plan(&replica, &asks)).await?;
+    let index = match commit(shared, &running, base, &mut planned).await {
+        Ok(written) => written.unwrap_or(applied),
+        Err(Error::Moved { .. }) => return Ok(Vec::new()),
+        Err(error) => return Err(error),
+    };
+    let reply = |planned: Planned| planned.answer().map(|outcome| Reply { index, outcome });
+    Ok(planned.into_iter().map(reply).collect())
+}
+
+/// Writes the log entry that commits the planned revisions, staging their rows first if needed. Returns `None` if no
+/// revision was planned.
+async fn commit(shared: &Shared, running: &Running, base: u64, planned: &mut [Planned]) -> Result<Option<u64>, Error> {
+    let mut revisions = Vec::new();
+    for planned in planned {
+        let Planned::Revision(revision) = planned else { continue };
+        if revision.is_apart {
+            // A staged revision is the only one in its plan.
+            return commit_staged(shared, running, base, revision).await.map(Some);
+        }
+        let change = std::mem::take(&mut revision.rows);
+        revisions.push(Made { id: revision.id, info: revision.info.clone(), change });
+    }
+    if revisions.is_empty() {
+        return Ok(None);
+    }
+    running
+        .write(Command::Change { base, revisions, money: None, tokens: None, fraud: None, logins: None })
+        .await
+        .map(|(index, _)| Some(index))
+}
+
+/// Commits a revision too large for one entry, staging its rows in chunks first.
+async fn commit_staged(
+    shared: &Shared,
+    running: &Running,
+    base: u64,
+    revision: &mut NewRevision,
+) -> Result<u64, Error> {
+    let (import, staged) = revision.staged.unwrap_or_else(|| (shared.next_id(), 0));
+    let rows = std::mem::take(&mut revision.rows);
+    let (id, info) = (revision.id, revision.info.clone());
+    let written = async {
+        let pieces = staged + stage_all(shared, running, (import, staged), rows).await?;
+        running.write(Command::CommitStaged { id, import, pieces, base, info }).await
+    };
+    let written = written.await;
+    if written.is_err() && revision.staged.is_none() {
+        // Chunks staged by a client are committed on the next attempt or discarded by that client.
+        shared.abandon(import);
+        // A failed discard is retried later.
+        let _ = running.write(Command::Discard { import }).await;
+    }
+    written.map(|(index, _)| index)
+}
+
+/// Replicates rows through Raft in chunks, without committing them to the tables. The chunks are stored under the ID
+/// `import` and numbered from `first`. Returns the number of chunks.
+async fn stage_all(
+    shared: &Shared,
+    running: &Running,
+    (import, first): (RequestId, u32),
+    rows: Change,
+) -> Result<u32, Error> {
+    let replica = &shared.core.replica;
+    let pieces = Pieces::new(rows.put.into_iter(), rows.delete, &replica.publisher.cluster());
+    sent(pieces, replica.engine.blocks())
+        .map(|piece| async move {
+            let Staged { number, body, .. } = piece?;
+            stage(running, import, first + number, body).await
+        })
+        .buffer_unordered(UNDER_WAY)
+        .try_fold(0, |count, _| async move { Ok(count + 1) })
+        .await
+}

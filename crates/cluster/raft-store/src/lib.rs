@@ -1,0 +1,129 @@
+//! The replicated tables: one Raft group across all nodes, one RocksDB per node, one atomic and durable revision per
+//! change, and the published [`View`](routing::View) that calls read.
+//!
+//! `routing` defines rows, their consistency and how views are built. This crate orders, stores and publishes changes.
+//! Readers never wait: [`Handle::view`] is one atomic load, with or without quorum. No per-call data is written here
+//! and no socket is opened; messages to other nodes go through a [`Transport`].
+
+mod actor;
+mod ask;
+pub mod backup;
+mod client;
+mod command;
+mod content;
+mod delta;
+mod edit;
+mod envelope;
+mod handle;
+mod history;
+mod identity;
+mod import;
+mod keyring;
+mod leader;
+mod leadership;
+mod limits;
+mod older;
+mod outcome;
+mod overtaken;
+mod piece;
+mod plan;
+mod priority;
+mod proposal;
+mod publisher;
+mod raft;
+mod raft_types;
+mod renewal;
+mod replica;
+mod shared;
+mod standstill;
+mod store;
+mod sweep;
+mod transport;
+
+pub use actor::Tables;
+pub use content::Content;
+pub use edit::{EditReply, EditRequest, IdempotencyKey};
+pub use handle::Handle;
+pub use history::RevisionInfo;
+pub use import::{Import, Progress};
+pub use keyring::Keyring;
+pub use leadership::{Identity, Leadership};
+pub use piece::PACKED;
+pub use priority::{LowPriority, give_way};
+pub use proposal::{Applied, Apply, Proposal};
+pub use raft::NO_VOTE;
+pub use schema::revision::{Error, Revision, Signature};
+pub use shared::Message;
+pub use store::MemoryStore;
+pub use transport::{Alone, Answering, RaftCall, Transport, Unreachable};
+
+use placement::{Liveness, Member, PROTOCOL};
+use std::path::PathBuf;
+
+/// The storage backend.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Storage {
+    /// In RocksDB, in this dedicated directory, which is created if needed.
+    Disk(PathBuf),
+    /// In memory, with no background thread, and lost when the node stops: for tests.
+    Memory,
+    /// In memory, but surviving a node restart: for crash simulations.
+    MemoryStore(MemoryStore),
+}
+
+impl Storage {
+    /// Whether operations on this storage may block.
+    pub(crate) const fn blocks(&self) -> bool {
+        matches!(self, Self::Disk(_))
+    }
+}
+
+/// Storage and history settings for the tables.
+#[derive(Clone, Debug)]
+pub struct Options {
+    /// The storage backend.
+    pub storage: Storage,
+    /// Number of revisions retained for history and rollback. At least 1, and the same on every node of a cluster.
+    pub revisions_kept: usize,
+    /// The capacity of the queue of proposed changes. Further proposals fail with [`Error::Busy`]. At least 1.
+    pub queue: usize,
+    /// Set for a standalone node, which creates a single-node cluster as this member. With `None`, the caller must call
+    /// [`Handle::found`], [`Handle::start`] or [`Handle::join_as`].
+    pub alone: Option<Member>,
+    /// Seed for Raft's election timeouts; `None` for real randomness.
+    pub seed: Option<u64>,
+    /// The keys for the secrets on disk and in backups.
+    pub keys: Keyring,
+}
+
+impl Options {
+    /// The options for a standalone node that stores its tables in `dir`, with the default limits: 1,000 revisions and
+    /// 64 queued proposals.
+    #[must_use]
+    pub fn new(dir: impl Into<PathBuf>) -> Self {
+        Self { alone: Some(member("node", "here", "")), ..Self::meshed(Storage::Disk(dir.into())) }
+    }
+
+    /// The options for a node in a cluster, with the default limits.
+    #[must_use]
+    pub const fn meshed(storage: Storage) -> Self {
+        Self { storage, revisions_kept: 1000, queue: 64, alone: None, seed: None, keys: Keyring::EMPTY }
+    }
+}
+
+/// A minimal member record: name, site, and gRPC `host:port`.
+#[must_use]
+pub fn member(name: &str, site: &str, mesh: &str) -> Member {
+    Member {
+        id: 0,
+        name: name.into(),
+        site: site.into(),
+        mesh: mesh.into(),
+        http: "".into(),
+        sip: Vec::new(),
+        witness: false,
+        incarnation: 0,
+        liveness: Liveness::Up,
+        protocol: PROTOCOL,
+    }
+}

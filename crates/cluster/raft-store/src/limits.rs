@@ -1,0 +1,207 @@
+//! Size limits, checked before anything is written: every log entry must be replicable to every node, and blocks later
+//! commits until it is.
+
+use crate::{Error, Signature};
+use ledger::Change;
+use schema::{Document, Row, RowKey};
+use serde::Serialize;
+use std::io::{self, Write};
+
+/// The maximum stored size of a row in bytes, which is enough for 1.7 million prefixes.
+pub(crate) const ROW: usize = 32 << 20;
+/// A row's size is measured only if its lists have more values than this. Each value is under a kilobyte, so a row with
+/// fewer cannot be too large.
+const VALUES: usize = ROW >> 10;
+/// The maximum length of a change's author, in bytes. `COMMENT` limits its comment.
+const WHO: usize = 256;
+const COMMENT: usize = 16 << 10;
+/// Maximum bytes per log entry. An inter-node message holds 4 MB.
+pub(crate) const ENTRY: usize = 3 << 20;
+/// A ledger change's size is measured only if it has more items than this. Each item is under 8 KB, so a change with
+/// fewer cannot be too large.
+const PARTS: usize = ENTRY >> 13;
+
+/// Rejects oversized rows, with their file and line in the document.
+pub(crate) fn check_rows<'r>(
+    rows: impl IntoIterator<Item = &'r Row>,
+    document: Option<&Document>,
+) -> Result<(), Error> {
+    let mut long = rows.into_iter().filter(|row| values(row) > VALUES);
+    long.try_for_each(|row| check_row(row, ROW, document))
+}
+
+fn check_row(row: &Row, limit: usize, document: Option<&Document>) -> Result<(), Error> {
+    let bytes = length(row);
+    if bytes <= limit {
+        return Ok(());
+    }
+    let what = format!("it has {} MB, but the limit for a row is {}", bytes >> 20, limit >> 20);
+    let mend = "write it as several rows".to_owned();
+    Err(Error::Refused(vec![schema::Error::of_row(row.key(), what, mend, document)]))
+}
+
+/// Rejects an overlong author or comment, since both are stored in every node's history and log.
+pub(crate) fn check_signature(by: &Signature) -> Result<(), Error> {
+    for (field, text, limit) in [("who", &by.who, WHO), ("comment", &by.comment, COMMENT)] {
+        if text.len() > limit {
+            return Err(Error::Signature { field: field.to_owned(), bytes: text.len(), limit });
+        }
+    }
+    Ok(())
+}
+
+/// Rejects a ledger change too large for an inter-node message.
+pub(crate) fn check_ledger(change: &Change) -> Result<(), Error> {
+    let parts = match change {
+        Change::Enter(entries) => entries.len(),
+        Change::Restore(payments) => payments.len(),
+        Change::Book(booking) => booking.charges.len() + booking.usage.len(),
+        Change::Renew(renewals) => renewals.len(),
+        // One account's entries may be long.
+        Change::RestorePlans { .. } | Change::Bill { .. } | Change::RestoreBilling(_) => usize::MAX,
+        Change::Pay(_) | Change::Warned { .. } => 1,
+    };
+    let bytes = if parts > PARTS { length(change) } else { 0 };
+    if bytes <= ENTRY {
+        return Ok(());
+    }
+    Err(Error::Fault(format!("a ledger change has {bytes} bytes, but the limit is {ENTRY}; split it")))
+}
+
+/// Splits items, in order, into groups of at most `most` bytes of JSON. A larger item forms its own group.
+pub(crate) fn portions<T: Serialize>(items: Vec<T>, most: usize) -> Vec<Vec<T>> {
+    let (mut portions, mut bytes) = (Vec::<Vec<T>>::new(), 0);
+    for item in items {
+        let length = length(&item) + 1;
+        bytes += length;
+        match portions.last_mut() {
+            Some(last) if bytes <= most => last.push(item),
+            _ => {
+                bytes = length;
+                portions.push(vec![item]);
+            }
+        }
+    }
+    portions
+}
+
+/// The error for a row so long that it would have to be split over several log entries, which members of an older
+/// release cannot read.
+pub(crate) fn too_long_for_older(key: RowKey, bytes: usize) -> Error {
+    let what = format!("it is {} MB when encoded, which nodes of an older release cannot accept", bytes >> 20);
+    let mend = "upgrade all nodes first, or write it as several rows".to_owned();
+    Error::Refused(vec![schema::Error::Row { key, what, mend }])
+}
+
+/// The total number of values in a row's lists.
+fn values(row: &Row) -> usize {
+    match row {
+        Row::Screen(row) => {
+            let trunks: usize = row.emergency.iter().map(|entry| 1 + entry.trunks.len()).sum();
+            row.block_called.len() + row.block_caller.len() + trunks
+        }
+        Row::Trunk(row) => {
+            let ingress = row.ingress.as_ref().map_or(0, |to| to.from.len() + to.allow.len() + to.deny.len());
+            let egress = row.egress.as_ref().map_or(0, |to| to.gateways.len() + to.reroute.len());
+            row.codecs.len() + ingress + egress
+        }
+        Row::Route(row) => row.trunks.len(),
+        Row::Stream(row) => row.parameters.len(),
+        Row::Group(row) => row.members.len(),
+        Row::Menu(row) => row.options.len(),
+        Row::Webhook(row) => row.events.len(),
+        Row::Zone(row) | Row::State(row) => row.prefixes.len(),
+        Row::Schedule(row) => row.changes.len(),
+        Row::Lookup(row) => row.prefixes.len() + row.trunks.len() + row.accounts.len() + row.routes.len(),
+        Row::Band(_) | Row::Announcement(_) => 0,
+        Row::Account(_)
+        | Row::Deck(_)
+        | Row::Rate(_)
+        | Row::Plan(_)
+        | Row::Number(_)
+        | Row::User(_)
+        | Row::Ported(_)
+        | Row::Dno(_)
+        | Row::Exchange(_) => 0,
+    }
+}
+
+/// The length of a value as JSON. Serialisation errors surface later, when it is written.
+pub(crate) fn length(what: &impl Serialize) -> usize {
+    struct Count(usize);
+    impl Write for Count {
+        fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+            self.0 += bytes.len();
+            Ok(bytes.len())
+        }
+
+        fn flush(&mut self) -> io::Result<()> {
+            Ok(())
+        }
+    }
+    let mut count = Count(0);
+    let _fails_again = serde_json::to_writer(&mut count, what);
+    count.0
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use schema::Prefix;
+    use schema::Screen;
+
+    fn blocking(callers: u64) -> Row {
+        let prefix = |at: u64| -> Prefix { (44_700_000_000_000 + at).to_string().parse().expect("digits") };
+        Row::Screen(
+            Screen { name: "spam".into(), block_caller: (0..callers).map(prefix).collect(), ..Screen::default() }
+                .into(),
+        )
+    }
+
+    #[test]
+    fn a_row_may_be_long_but_not_without_end() {
+        // Each prefix takes 17 bytes.
+        const LIMIT: usize = 1 << 20;
+        assert!(check_row(&blocking(60_000), LIMIT, None).is_ok());
+        let error = check_row(&blocking(70_000), LIMIT, None).expect_err("too long").to_string();
+        assert!(
+            error.starts_with("screen spam: it has 1 MB") && error.ends_with("write it as several rows"),
+            "{error}"
+        );
+        let few = blocking(10);
+        assert!(values(&few) <= VALUES && check_rows([&few], None).is_ok());
+    }
+
+    #[test]
+    fn a_change_of_the_ledger_is_refused_before_it_is_too_long_for_a_message() {
+        let open = |count: usize| {
+            let entry = |at| ledger::credit::Entry::Open { account: format!("{at:0>64}").into() };
+            Change::Enter((0..count).map(entry).collect())
+        };
+        assert!(check_ledger(&open(20_000)).is_ok());
+        assert!(check_ledger(&open(50_000)).expect_err("too long").to_string().contains("split it"));
+    }
+
+    #[test]
+    fn portions_have_all_items_in_their_order_and_are_as_long_as_said() {
+        let items: Vec<String> = (0..100).map(|at| "x".repeat(at)).collect();
+        let cut = portions(items.clone(), 120);
+        assert!(cut.iter().all(|some| some.len() == 1 || length(some) <= 121));
+        assert!(cut.len() < 70, "{}", cut.len());
+        assert_eq!(cut.concat(), items);
+        assert!(portions(Vec::<u8>::new(), 1).is_empty());
+    }
+
+    #[test]
+    fn a_text_for_a_comment_is_refused_and_says_what_fits() {
+        let by = |who: usize, comment: usize| Signature {
+            who: "w".repeat(who),
+            token: String::new(),
+            comment: "c".repeat(comment),
+        };
+        assert!(check_signature(&by(WHO, COMMENT)).is_ok());
+        let refused = |by| check_signature(&by).expect_err("too long").to_string();
+        assert_eq!(refused(by(0, 5 << 20)), "`comment` has 5242880 bytes, but the limit is 16384; shorten it");
+        assert!(refused(by(WHO + 1, 0)).starts_with("`who`"));
+    }
+}

@@ -1,0 +1,116 @@
+//! Compatibility with members of older releases, which ignore changes of the ledger and of API tokens, and do not
+//! support edits of single rows.
+
+use crate::Error;
+use access::tokens::Tokens;
+use placement::{Cluster, Member};
+
+/// The first protocol version that supports the ledger.
+const LEDGER: u32 = 6;
+/// The first protocol version that supports edits and idempotency keys.
+const EDITS: u32 = 9;
+/// The first protocol version that supports run-time API tokens.
+const TOKENS: u32 = 9;
+/// The first protocol version that supports monthly fees, bundles and invoices.
+const FEES: u32 = 10;
+/// The first protocol version that supports fraud control.
+const FRAUD: u32 = 10;
+/// The first protocol version that distinguishes the fraud limits of one destination group.
+const FRAUD_THRESHOLDS: u32 = 12;
+/// The first protocol version that supports the console's logins and audit log.
+const LOGINS: u32 = 11;
+
+/// Returns an error while any member runs a release that could not decode or apply this change of the ledger.
+pub(crate) fn all_can_apply(cluster: &Cluster, change: &ledger::Change) -> Result<(), Error> {
+    if matches!(change, ledger::Change::Renew(_) | ledger::Change::RestorePlans { .. }) {
+        return all_support(cluster, FEES, "monthly fees are not posted");
+    }
+    if matches!(change, ledger::Change::Bill { .. } | ledger::Change::RestoreBilling(_)) {
+        return all_support(cluster, FEES, "invoices and re-ratings cannot be posted");
+    }
+    all_keep_the_ledger(cluster)
+}
+
+/// Returns an error while any member runs a release without the ledger, and so would permanently miss a change to it.
+pub(crate) fn all_keep_the_ledger(cluster: &Cluster) -> Result<(), Error> {
+    all_support(cluster, LEDGER, "accounts are not charged")
+}
+
+/// Returns an error while any member runs a release without support for edits of single rows. Such a member could not
+/// execute an edit if it became leader, and would discard idempotency keys too early.
+pub(crate) fn all_know_edits(cluster: &Cluster) -> Result<(), Error> {
+    all_support(cluster, EDITS, "single rows and idempotency keys cannot be written")
+}
+
+/// Returns an error while any member runs a release without API tokens, and so would permanently miss a change to them.
+pub(crate) fn all_keep_tokens(cluster: &Cluster) -> Result<(), Error> {
+    all_support(cluster, TOKENS, "API tokens cannot be changed")
+}
+
+/// Rejects a joining node whose release ignores API tokens, if any tokens exist, because no token could be revoked
+/// while it is a member.
+pub(crate) fn may_join_with(tokens: &Tokens, node: &Member) -> Result<(), Error> {
+    match tokens.after(None).find(|token| token.revoked.is_none()) {
+        Some(token) if node.protocol < TOKENS => Err(Error::Membership(format!(
+            "node {} runs a release without run-time API tokens, but the token `{}` exists; upgrade the node, or revoke \
+             all tokens",
+            node.name, token.name
+        ))),
+        Some(_) | None => Ok(()),
+    }
+}
+
+/// Returns an error while any member runs a release without fraud control, and so would not enforce an incident.
+pub(crate) fn all_keep_incidents(cluster: &Cluster) -> Result<(), Error> {
+    all_support(cluster, FRAUD, "fraud incidents cannot be recorded")
+}
+
+/// Drops a finding's threshold while any member would ignore it, so that all members open the same incidents.
+pub(crate) fn drop_unknown_threshold(cluster: &Cluster, change: &mut fraud::Change) {
+    if let fraud::Change::Detect { finding, .. } = change
+        && cluster.members().values().any(|member| member.protocol < FRAUD_THRESHOLDS)
+    {
+        finding.threshold = None;
+    }
+}
+
+/// Rejects a joining node whose release would ignore the active fraud blocks.
+pub(crate) fn may_join_with_blocks(blocks: &fraud::Blocks, node: &Member) -> Result<(), Error> {
+    if blocks.is_empty() || node.protocol >= FRAUD {
+        return Ok(());
+    }
+    Err(Error::Membership(format!(
+        "node {} runs a release without fraud control, but calls are blocked; upgrade the node, or undo the incidents \
+         that `tandem fraud` lists",
+        node.name
+    )))
+}
+
+/// Returns an error while any member runs a release without logins, and so would permanently miss a change to them.
+pub(crate) fn all_keep_logins(cluster: &Cluster) -> Result<(), Error> {
+    all_support(cluster, LOGINS, "logins and the audit log cannot be changed")
+}
+
+/// Rejects a joining node whose release ignores logins, if any exist, because none could be deleted while it is a member.
+pub(crate) fn may_join_with_logins(store: &access::logins::Store, node: &Member) -> Result<(), Error> {
+    if store.logins.is_empty() || node.protocol >= LOGINS {
+        return Ok(());
+    }
+    Err(Error::Membership(format!(
+        "node {} runs a release without the console, but logins exist; upgrade the node, or delete the logins that \
+         `tandem logins` lists",
+        node.name
+    )))
+}
+
+fn all_support(cluster: &Cluster, protocol: u32, what: &str) -> Result<(), Error> {
+    let older = cluster.members().values().filter(|member| member.protocol < protocol);
+    let older: Vec<&str> = older.map(|member| &*member.name).collect();
+    if older.is_empty() {
+        return Ok(());
+    }
+    let names = older.join(", ");
+    Err(Error::Older(format!(
+        "{what} while some nodes run an older release: {names}; upgrade them, or remove those that are permanently lost"
+    )))
+}

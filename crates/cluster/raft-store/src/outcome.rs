@@ -1,0 +1,98 @@
+//! The result of a request to the leader or of a log entry.
+
+use crate::Error;
+use crate::proposal::Applied;
+use placement::Outcome as ClusterOutcome;
+use serde::{Deserialize, Serialize};
+
+/// A successful result. The variant names are part of the wire format, so other releases depend on them.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) enum Outcome {
+    /// The resulting revision, with diff lines where needed.
+    Revision(Applied),
+    Cluster(ClusterOutcome),
+    Nothing,
+    /// The result of a ledger change.
+    Money(ledger::Outcome),
+    /// The result of an edit of single rows.
+    Edited(Box<crate::EditReply>),
+    /// The result of a change of the API tokens.
+    Tokens(access::tokens::Outcome),
+    /// The result of a change of fraud control.
+    Fraud(fraud::Outcome),
+    /// The result of a change of the logins.
+    Logins(access::logins::Outcome),
+}
+
+/// An outcome or an error.
+pub(crate) type Answer = Result<Outcome, Error>;
+
+/// The leader's reply to a request: the outcome, and the index of the log entry that the requester must apply before it
+/// can observe that outcome.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Reply {
+    pub(crate) index: u64,
+    #[serde(rename = "done")]
+    pub(crate) outcome: Outcome,
+}
+
+impl Outcome {
+    /// The outcome that reports a revision number without its diff.
+    pub(crate) const fn revision(revision: u64) -> Self {
+        Self::Revision(Applied { revision, lines: Vec::new() })
+    }
+
+    pub(crate) fn applied(self) -> Result<Applied, Error> {
+        if let Self::Revision(applied) = self { Ok(applied) } else { Err(misplaced()) }
+    }
+
+    pub(crate) fn edited(self) -> Result<crate::EditReply, Error> {
+        if let Self::Edited(reply) = self { Ok(*reply) } else { Err(misplaced()) }
+    }
+
+    pub(crate) fn of_cluster(self) -> Result<ClusterOutcome, Error> {
+        if let Self::Cluster(outcome) = self { Ok(outcome) } else { Err(misplaced()) }
+    }
+
+    pub(crate) fn of_ledger(self) -> Result<ledger::Outcome, Error> {
+        if let Self::Money(outcome) = self { Ok(outcome) } else { Err(misplaced()) }
+    }
+
+    pub(crate) fn of_fraud(self) -> Result<fraud::Outcome, Error> {
+        if let Self::Fraud(outcome) = self { Ok(outcome) } else { Err(misplaced()) }
+    }
+
+    pub(crate) fn of_logins(self) -> Result<access::logins::Outcome, Error> {
+        if let Self::Logins(outcome) = self { Ok(outcome) } else { Err(misplaced()) }
+    }
+
+    pub(crate) fn of_tokens(self) -> Result<access::tokens::Outcome, Error> {
+        if let Self::Tokens(outcome) = self { Ok(outcome) } else { Err(misplaced()) }
+    }
+}
+
+fn misplaced() -> Error {
+    Error::Fault("unexpected response from the leader".into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_answer_is_written_as_every_release_reads_it() {
+        let told = |outcome: Outcome| {
+            let reply: Result<Reply, Error> = Ok(Reply { index: 7, outcome });
+            serde_json::to_string(&reply).expect("it can be told")
+        };
+        let applied = Applied { revision: 5, lines: vec!["+ account a".into()] };
+        let expected = r#"{"Ok":{"index":7,"done":{"Revision":{"revision":5,"lines":["+ account a"]}}}}"#;
+        assert_eq!(told(Outcome::Revision(applied)), expected);
+        assert_eq!(told(Outcome::Nothing), r#"{"Ok":{"index":7,"done":"Nothing"}}"#);
+        let made = ClusterOutcome::Done { node: 2, incarnation: 3 };
+        assert_eq!(
+            told(Outcome::Cluster(made)),
+            r#"{"Ok":{"index":7,"done":{"Cluster":{"Done":{"node":2,"incarnation":3}}}}}"#
+        );
+    }
+}

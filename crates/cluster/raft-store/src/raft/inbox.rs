@@ -1,0 +1,305 @@
+//! Raft's messages from other nodes.
+
+use super::log::Log;
+use super::machine::{Data, on_blocking};
+use super::network::{Ballot, Piece, Progress};
+use super::times::NO_VOTE;
+use super::{Entry, Id, Raft, Types, codec};
+use crate::Error;
+use crate::RaftCall;
+use crate::replica::spool::{Spool, SpoolFile};
+use crate::replica::{Received, Replica, remove};
+use bytes::Bytes;
+use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest};
+use openraft::{EntryPayload, Snapshot};
+use parking_lot::Mutex;
+use placement::NodeId;
+use serde::Serialize;
+use std::io::{self, Write};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// After this long without a leader, a node that would otherwise abstain votes and stands for election.
+const LEADERLESS: Duration = Duration::from_secs(8);
+
+/// Receives Raft messages, and buffers an incoming snapshot until it is complete.
+pub(super) struct Inbox {
+    replica: Arc<Replica>,
+    log: Log,
+    began: Instant,
+    /// When the last message from a leader arrived.
+    led: Mutex<Instant>,
+    incoming: Arc<Mutex<Option<Incoming>>>,
+}
+
+struct Incoming {
+    from: NodeId,
+    number: u64,
+    at: u64,
+    crc: crc32fast::Hasher,
+    to: Sink,
+}
+
+enum Sink {
+    File(Spool, SpoolFile),
+    Bytes(Vec<u8>),
+}
+
+/// The result of receiving a snapshot chunk.
+enum Taken {
+    Next(u64),
+    Whole(Received),
+}
+
+impl Inbox {
+    pub(super) fn new(replica: Arc<Replica>, log: Log) -> Self {
+        let now = Instant::now();
+        Self { replica, log, began: now, led: Mutex::new(now), incoming: Arc::default() }
+    }
+
+    /// Allows this node to stand for election although its Raft log is incomplete, if there are other voters and there
+    /// has been no leader for a long time. Without a leader, the node could never catch up.
+    pub(super) fn look(&self, raft: &Raft) {
+        if self.led.lock().elapsed() >= LEADERLESS && raft.voter_ids().nth(1).is_some() {
+            raft.runtime_config().elect(true);
+        }
+    }
+
+    pub(super) async fn take(&self, raft: &Raft, from: NodeId, call: RaftCall, body: Bytes) -> Result<Bytes, Error> {
+        let garbled = |what| Error::Message { from, what };
+        match call {
+            RaftCall::Append => {
+                let (mut request, bodies): (AppendEntriesRequest<Types>, _) = codec::read(body).map_err(garbled)?;
+                codec::fill(&mut request.entries, bodies).map_err(garbled)?;
+                self.check_history(&request)?;
+                *self.led.lock() = Instant::now();
+                // While catching up, the log may briefly show an old membership with this node as the only voter. Raft
+                // would elect it immediately.
+                let last = self.log.end().0.max(self.replica.summary().applied);
+                let (before, newest) = (request.prev_log_id, request.entries.last().map(|entry| entry.log_id));
+                let is_complete = is_complete(last, before, newest, request.leader_commit);
+                if !is_complete {
+                    raft.runtime_config().elect(false);
+                }
+                if let Some(committed) = request.leader_commit.filter(|_| !is_complete) {
+                    self.await_entries(raft, &request.entries, last.max(newest), committed).await?;
+                }
+                let response = raft.append_entries(request).await;
+                // The log is complete only once these entries are in it.
+                if is_complete {
+                    raft.runtime_config().elect(true);
+                }
+                answer(response)
+            }
+            RaftCall::Vote if !self.may_vote() => Err(Error::Behind),
+            RaftCall::Vote => match codec::read(body).map_err(garbled)?.0 {
+                Ballot::Vote(request) => answer(raft.vote(request).await),
+                Ballot::PreVote(request) => answer(raft.pre_vote(request).await),
+            },
+            RaftCall::Snapshot => {
+                raft.runtime_config().elect(false);
+                let (piece, bytes): (Piece, _) = codec::read(body).map_err(garbled)?;
+                if let Some(end) = piece.meta.last_log_id {
+                    self.await_entries(raft, &[], self.log.end().0, end).await?;
+                }
+                self.snapshot(raft, from, piece, bytes).await
+            }
+            RaftCall::Transfer => {
+                let (request, _): (TransferLeaderRequest<Types>, _) = codec::read(body).map_err(garbled)?;
+                answer(raft.handle_transfer_leader(request).await)
+            }
+            RaftCall::Forward => Err(garbled("it is not a Raft message".into())),
+        }
+    }
+
+    /// Records on disk that committed entries are still missing, if this node's log shows it as the only voter. A sole
+    /// voter elects itself on startup, which must not happen if it only appears to be one because its log is
+    /// incomplete.
+    async fn await_entries(
+        &self,
+        raft: &Raft,
+        entries: &[Entry],
+        last: Option<Id>,
+        committed: Id,
+    ) -> Result<(), Error> {
+        let me = *raft.node_id();
+        let is_alone = |entry: &Entry| match &entry.payload {
+            EntryPayload::Membership(members) => members.voter_ids().eq([me]),
+            EntryPayload::Blank | EntryPayload::Normal(_) => false,
+        };
+        if !raft.voter_ids().eq([me]) && !entries.iter().any(is_alone) {
+            return Ok(());
+        }
+        self.log.await_entries(last, committed).await.map_err(|error| Error::Write(error.to_string()))
+    }
+
+    /// Whether this node may vote in a Raft election now. A node that has just started must wait for [`NO_VOTE`],
+    /// because before its restart it may have acknowledged a leader that relies on no other being elected in that time.
+    /// A node that discarded its log to resynchronise must wait too, because it has forgotten what it acknowledged. It
+    /// votes eventually, since it cannot resynchronise without a leader.
+    fn may_vote(&self) -> bool {
+        let patience = if self.replica.is_whole() { NO_VOTE } else { LEADERLESS };
+        self.began.elapsed() >= NO_VOTE && self.led.lock().elapsed() >= patience.saturating_sub(NO_VOTE)
+    }
+
+    /// Checks that this node's log is a prefix of the leader's. Raft never rechecks applied entries, so without this a
+    /// node would stay diverged after it or its cluster was restored to an earlier state.
+    fn check_history(&self, request: &AppendEntriesRequest<Types>) -> Result<(), Error> {
+        let (last, vote) = self.log.end();
+        if !self.replica.is_whole() || vote.is_some_and(|vote| request.vote < vote) {
+            return Ok(());
+        }
+        let mut ids = request.prev_log_id.into_iter().chain(request.entries.iter().map(|entry| entry.log_id));
+        let applied = self.replica.summary().applied;
+        if let Some(applied) = applied {
+            let other = ids.clone().find(|id| {
+                (id.index == applied.index && *id != applied)
+                    || (id.index < applied.index && id.leader_id > applied.leader_id)
+            });
+            if let Some(other) = other {
+                let what = format!("this node applied entry {applied}, but the leader's log has {other} at that index");
+                return Err(Error::Astray(what));
+            }
+        }
+        // A heartbeat names the last entry that this node is known to have.
+        let known = ids.next().filter(|_| request.entries.is_empty());
+        // A snapshot is applied just before the log is reset to start after it.
+        let last = last.map_or(0, |last| last.index).max(applied.map_or(0, |applied| applied.index));
+        match known.filter(|known| known.index > last) {
+            Some(known) => {
+                Err(Error::Astray(format!("it acknowledged entry {}, but its log ends at {last}", known.index)))
+            }
+            None => Ok(()),
+        }
+    }
+
+    async fn snapshot(&self, raft: &Raft, from: NodeId, piece: Piece, bytes: Bytes) -> Result<Bytes, Error> {
+        let (incoming, replica) = (Arc::clone(&self.incoming), Arc::clone(&self.replica));
+        let Piece { vote, meta, number, offset, length, crc } = piece;
+        let job = move || {
+            let mut incoming = incoming.lock();
+            let taken = take_piece(&mut incoming, &replica, (from, number), offset, &bytes, (length, crc));
+            taken.map_err(|source| Error::file(replica.engine.dir(), source))
+        };
+        let taken = on_blocking(&self.replica, job).await.map_err(|error| Error::Write(error.to_string()))?;
+        let progress = match taken {
+            Taken::Next(at) => Progress::From(at),
+            Taken::Whole(received) => {
+                let snapshot = Snapshot { meta, snapshot: Data::Received(received) };
+                let response = raft.install_full_snapshot(vote, snapshot).await;
+                Progress::Done(response.map_err(|fatal| Error::Write(fatal.to_string()))?)
+            }
+        };
+        codec::write(&progress, &[])
+    }
+}
+
+/// Whether a log ending at `last` has all committed entries after appending those from `before` to `newest`.
+fn is_complete<I: Ord>(last: Option<I>, before: Option<I>, newest: Option<I>, committed: Option<I>) -> bool {
+    let then = if before <= last { last.max(newest) } else { last };
+    then >= committed
+}
+
+/// Accepts a snapshot chunk if it is the next one; otherwise returns the offset to resume from.
+fn take_piece(
+    slot: &mut Option<Incoming>,
+    replica: &Replica,
+    sending: (NodeId, u64),
+    offset: u64,
+    bytes: &[u8],
+    (length, crc): (u64, u32),
+) -> io::Result<Taken> {
+    if offset == 0 || slot.as_ref().is_none_or(|incoming| (incoming.from, incoming.number) != sending) {
+        if let Some(given_up) = slot.take() {
+            given_up.to.discard();
+        }
+        *slot = Some(Incoming::begin(replica, sending)?);
+    }
+    let Some(incoming) = slot.as_mut().filter(|incoming| incoming.at == offset) else {
+        return Ok(Taken::Next(slot.as_ref().map_or(0, |incoming| incoming.at)));
+    };
+    match &mut incoming.to {
+        Sink::File(_, file) => file.write_all(bytes)?,
+        Sink::Bytes(all) => all.extend_from_slice(bytes),
+    }
+    incoming.crc.update(bytes);
+    incoming.at += bytes.len() as u64;
+    if incoming.at < length {
+        return Ok(Taken::Next(incoming.at));
+    }
+    let Some(whole) = slot.take() else { return Ok(Taken::Next(0)) };
+    if whole.at != length || whole.crc.finalize() != crc {
+        tracing::warn!(from = sending.0, "tables: received a corrupt Raft snapshot; requesting it again");
+        whole.to.discard();
+        return Ok(Taken::Next(0));
+    }
+    Ok(Taken::Whole(match whole.to {
+        Sink::File(spool, _) => Received::File(spool),
+        Sink::Bytes(bytes) => Received::Bytes(bytes),
+    }))
+}
+
+impl Incoming {
+    fn begin(replica: &Replica, (from, number): (NodeId, u64)) -> io::Result<Self> {
+        let to = match replica.engine.snapshot_dir() {
+            None => Sink::Bytes(Vec::new()),
+            Some(dir) => {
+                std::fs::create_dir_all(&dir)?;
+                let path = dir.join(format!("from-{from}-{number}"));
+                let (spool, file) = Spool::create(path, replica.engine.keys().current().is_some())?;
+                Sink::File(spool, file)
+            }
+        };
+        Ok(Self { from, number, at: 0, crc: crc32fast::Hasher::new(), to })
+    }
+}
+
+impl Sink {
+    /// Deletes the file of an incoming snapshot, to leave room for the next one.
+    fn discard(self) {
+        if let Self::File(spool, _) = self {
+            remove(&spool.path);
+        }
+    }
+}
+
+fn answer<T: Serialize, E: std::fmt::Display>(result: Result<T, E>) -> Result<Bytes, Error> {
+    codec::write(&result.map_err(|fatal| Error::Write(fatal.to_string()))?, &[])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::store::Engine;
+    use crate::{Options, Storage};
+
+    #[test]
+    fn snapshots_that_break_off_or_come_in_damaged_leave_no_files() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let engine = Engine::open(&Storage::Disk(folder.path().into())).expect("a store");
+        let replica = Replica::open(Arc::new(engine), &Options::new(folder.path())).expect("an empty one");
+        let dir = replica.engine.snapshot_dir().expect("it is on a disk");
+        let files = || std::fs::read_dir(&dir).expect("a folder").count();
+        let mut slot = None;
+        for number in 1..=3 {
+            let taken = take_piece(&mut slot, &replica, (2, number), 0, b"begun", (10, 0)).expect("there is room");
+            assert!(matches!(taken, Taken::Next(5)));
+        }
+        assert_eq!(files(), 1);
+        let taken = take_piece(&mut slot, &replica, (2, 3), 5, b"wrong", (10, 0)).expect("there is room");
+        assert!(matches!(taken, Taken::Next(0)));
+        assert_eq!(files(), 0);
+    }
+
+    #[test]
+    fn a_log_is_complete_when_it_has_what_is_committed() {
+        assert!(is_complete(Some(7), Some(7), None, Some(7)), "a heartbeat");
+        assert!(is_complete(Some(7), Some(7), Some(9), Some(8)));
+        assert!(is_complete(Some(9), Some(5), Some(7), Some(9)), "a message that comes once more");
+        assert!(!is_complete(Some(4), Some(4), Some(6), Some(9)), "more is to come");
+        assert!(!is_complete(Some(4), Some(8), Some(9), Some(9)), "what lies between is missing");
+        assert!(!is_complete(None, None, None, Some(1)));
+        assert!(is_complete::<u64>(None, None, None, None));
+    }
+}

@@ -1,0 +1,294 @@
+//! The replicated state machine: rows and their history, the cluster state, and cached replies.
+//!
+//! Log entries are applied in order and in groups, with one write to the store and one new view of the tables per
+//! group. The leader has already validated them; only a wrong base revision is rejected here.
+
+mod answers;
+mod apply;
+mod billing;
+pub(crate) mod entries;
+mod fraud;
+mod imports;
+mod logins;
+mod money;
+mod snapshot;
+pub(crate) mod spool;
+mod tokens;
+
+pub(crate) use apply::Load;
+pub(crate) use imports::{filled, heads};
+pub(crate) use snapshot::{Received, Taken, remove};
+
+use crate::Error;
+use crate::Options;
+use crate::Revision;
+use crate::command::RequestId;
+use crate::content::{Content, Past, Sum};
+use crate::history::RevisionInfo;
+use crate::publisher::Publisher;
+use crate::raft_types::{Id, Members};
+use crate::store::{self, Batch, Engine, Family};
+use access::tokens::Tokens;
+use answers::Answers;
+use imports::Imports;
+use money::Money;
+use parking_lot::{Mutex, MutexGuard, RwLock};
+use placement::{Cluster, NodeId};
+use routing::View;
+use schema::{Change, Tables};
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use tokio::sync::watch;
+
+/// The key under which the [`Cluster`] state is stored, as JSON.
+const CLUSTER_KEY: &[u8] = b"cluster";
+/// The key under which the ID of the last applied Raft log entry is stored.
+const APPLIED_KEY: &[u8] = b"applied";
+/// The key under which the Raft voters and learners are stored.
+const MEMBERS_KEY: &[u8] = b"members";
+
+/// The key in [`Family::Meta`] under which the reason for a resynchronisation is stored while it lasts.
+pub(crate) const RENEWING_KEY: &[u8] = b"astray";
+
+/// The replicated state, its store and its published views.
+#[derive(Debug)]
+pub(crate) struct Replica {
+    pub(crate) engine: Arc<Engine>,
+    pub(crate) publisher: Publisher,
+    pub(crate) money: Money,
+    pub(crate) tokens: RwLock<Tokens>,
+    pub(crate) logins: RwLock<access::logins::Store>,
+    pub(crate) fraud: RwLock<::fraud::Store>,
+    /// The index of the last Raft log entry whose changes are written to the store and published.
+    pub(crate) applied: watch::Sender<u64>,
+    /// Recent table digests, for detecting divergence.
+    past: Mutex<Past>,
+    /// Whether the tables are believed to match the cluster's. Otherwise the node neither votes nor is an active
+    /// member.
+    whole: AtomicBool,
+    summary: Mutex<Summary>,
+    state: Mutex<State>,
+    kept: u64,
+}
+
+/// A summary of the replicated state for readers that must not wait, since the full state is locked while a batch of
+/// log entries is applied.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Summary {
+    pub(crate) applied: Option<Id>,
+    pub(crate) members: Members,
+    /// The open imports with their staged chunk counts.
+    pub(crate) imports: Vec<(RequestId, u32)>,
+    pub(crate) former: Option<NodeId>,
+    pub(crate) content: Content,
+}
+
+/// The full replicated state. It is ahead of the published view only while a batch of log entries is applied.
+#[derive(Debug, Default)]
+pub(crate) struct State {
+    pub(crate) tables: Tables,
+    pub(crate) revision: Revision,
+    rows: u64,
+    sum: Sum,
+    /// The oldest revision in the history.
+    first: Revision,
+    pub(crate) cluster: Arc<Cluster>,
+    pub(crate) applied: Option<Id>,
+    /// The node that was Raft leader before the latest leader; no other leader committed an entry between the two. It
+    /// is known once the latest leader's first log entry has been applied.
+    former: Option<NodeId>,
+    pub(crate) members: Members,
+    pub(crate) answers: Answers,
+    pub(crate) imports: Imports,
+    /// A hash of the history of the ledger and the API tokens, equal on members that have applied the same changes to
+    /// them.
+    mark: u64,
+}
+
+impl Replica {
+    /// Loads the state from the store.
+    pub(crate) fn open(engine: Arc<Engine>, options: &Options) -> Result<Self, Error> {
+        let (state, history) = State::load(&engine)?;
+        let fraud = fraud::load(&engine)?;
+        let view = View::build(&state.tables, state.revision).with_blocks(fraud.blocks());
+        let publisher = Publisher::new(view, history, Arc::clone(&state.cluster), options.revisions_kept);
+        let kept = options.revisions_kept.max(1) as u64;
+        let applied = watch::channel(state.applied.map_or(0, |id| id.index)).0;
+        let (summary, past) = (Mutex::new(state.summary()), Mutex::default());
+        let whole = AtomicBool::new(engine.get(Family::Meta, RENEWING_KEY)?.is_none());
+        let (money, tokens) = (Money::load(&engine)?, RwLock::new(tokens::load(&engine)?));
+        let (logins, fraud, state) = (RwLock::new(logins::load(&engine)?), RwLock::new(fraud), Mutex::new(state));
+        let replica =
+            Self { engine, publisher, money, tokens, logins, fraud, applied, past, whole, summary, state, kept };
+        replica.settle(&replica.state());
+        Ok(replica)
+    }
+
+    /// Reloads the state after the store was reopened, and publishes it if it differs.
+    pub(crate) fn reload(&self) -> Result<(), Error> {
+        let mut state = self.state.lock();
+        let (loaded, history) = State::load(&self.engine)?;
+        *state = loaded;
+        self.money.reload(&self.engine)?;
+        *self.tokens.write() = tokens::load(&self.engine)?;
+        *self.logins.write() = logins::load(&self.engine)?;
+        *self.fraud.write() = fraud::load(&self.engine)?;
+        if self.publisher.guard().revision != state.revision {
+            let view = View::build(&state.tables, state.revision).with_blocks(self.fraud.read().blocks());
+            self.publisher.publish(Arc::new(view));
+        }
+        self.publish_blocks();
+        self.publisher.set_history(history);
+        if !state.cluster.id.is_empty() {
+            // A resynchronising node keeps its list of members.
+            self.publisher.publish_cluster(&state.cluster);
+        }
+        self.settle(&state);
+        Ok(())
+    }
+
+    /// Publishes the current view again if the fraud blocks have changed.
+    fn publish_blocks(&self) {
+        let (view, blocks) = (self.publisher.view(), self.fraud.read().blocks());
+        if *view.blocks() != blocks {
+            self.publisher.publish(Arc::new(View::clone(&view).with_blocks(blocks)));
+        }
+    }
+
+    /// Announces that the state is written and published.
+    fn settle(&self, state: &State) {
+        let summary = state.summary();
+        self.past.lock().note(summary.content);
+        *self.summary.lock() = summary;
+        self.applied.send_replace(state.applied.map_or(0, |id| id.index));
+    }
+
+    /// The current summary. Never waits for a batch in progress.
+    pub(crate) fn summary(&self) -> Summary {
+        self.summary.lock().clone()
+    }
+
+    /// Whether another node's summary of the tables matches this node's at the same Raft log entry; `None` if that is
+    /// not known.
+    pub(crate) fn is_same(&self, other: &Content) -> Option<bool> {
+        self.past.lock().is_same(other)
+    }
+
+    /// Whether the tables are believed to match the cluster's.
+    pub(crate) fn is_whole(&self) -> bool {
+        self.whole.load(Ordering::SeqCst)
+    }
+
+    /// Sets whether the tables are believed to match the cluster's, and returns the previous value.
+    pub(crate) fn set_whole(&self, is_whole: bool) -> bool {
+        self.whole.swap(is_whole, Ordering::SeqCst)
+    }
+
+    /// Locks the state. Only for threads that may block.
+    pub(crate) fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock()
+    }
+
+    /// The diff of a past revision, as lines.
+    pub(crate) fn show(&self, revision: Revision) -> Result<Vec<String>, Error> {
+        let (before, change) = self.change(revision)?;
+        Ok(change.lines(&before))
+    }
+
+    /// The diffs of the latest revisions, latest first, for as long as they have at most `rows` rows together.
+    pub(crate) fn recent_diffs(&self, mut rows: u64) -> Result<Vec<(RevisionInfo, Vec<String>)>, Error> {
+        let now = self.publisher.view();
+        let (mut tables, mut diffs) = (now.tables().clone(), Vec::new());
+        for info in self.publisher.history().into_iter().rev().filter(|info| info.revision <= now.revision) {
+            let Some(left) = rows.checked_sub(info.added + info.changed + info.deleted) else { break };
+            tables.apply_unchecked(&self.inverse(info.revision, now.revision)?);
+            let lines = store::change(&self.engine, info.revision)?.lines(&tables);
+            diffs.push((info, lines));
+            rows = left;
+        }
+        Ok(diffs)
+    }
+
+    /// The tables before a past revision, and that revision's change.
+    pub(crate) fn change(&self, revision: Revision) -> Result<(Tables, Change), Error> {
+        let now = self.publisher.view();
+        // Revision 0 has no change.
+        let Some(previous) = revision.checked_sub(1) else { return Ok(Default::default()) };
+        let before = self.tables_at(now.tables(), now.revision, previous)?;
+        self.known(revision, now.revision)?;
+        Ok((before, store::change(&self.engine, revision)?))
+    }
+
+    /// The change that undoes a revision.
+    pub(crate) fn inverse(&self, revision: Revision, newest: Revision) -> Result<Change, Error> {
+        self.known(revision, newest)?;
+        // Revision 0 has no change.
+        let Some(previous) = revision.checked_sub(1) else { return Ok(Change::default()) };
+        self.known(previous, newest)?;
+        store::inverse(&self.engine, revision)
+    }
+
+    /// Reconstructs the tables at revision `to` from those at `newest`.
+    pub(crate) fn tables_at(&self, now: &Tables, newest: Revision, to: Revision) -> Result<Tables, Error> {
+        self.known(to, newest)?;
+        let mut tables = now.clone();
+        for revision in (to + 1..=newest).rev() {
+            tables.apply_unchecked(&store::inverse(&self.engine, revision)?);
+        }
+        Ok(tables)
+    }
+
+    /// Checks that a revision is available. The oldest available revision is the one before the oldest retained change.
+    fn known(&self, asked: Revision, newest: Revision) -> Result<(), Error> {
+        let oldest = self.publisher.oldest().map_or(newest, |oldest| oldest.saturating_sub(1));
+        if (oldest..=newest).contains(&asked) { Ok(()) } else { Err(Error::NoRevision { asked, oldest, newest }) }
+    }
+}
+
+impl State {
+    fn summary(&self) -> Summary {
+        Summary {
+            applied: self.applied,
+            members: self.members.clone(),
+            imports: self.imports.list(),
+            former: self.former,
+            content: Content {
+                entry: self.applied.map_or(0, |id| id.index),
+                revision: self.revision,
+                // The ledger counts as cluster state too.
+                cluster: self.cluster.version.wrapping_add(self.mark),
+                digest: self.sum.0,
+            },
+        }
+    }
+
+    fn load(engine: &Engine) -> Result<(Self, VecDeque<RevisionInfo>), Error> {
+        let loaded = store::load(engine)?;
+        let state = Self {
+            tables: loaded.tables,
+            revision: loaded.revision,
+            rows: loaded.rows,
+            sum: loaded.sum,
+            first: loaded.history.front().map_or(loaded.revision + 1, |info| info.revision),
+            cluster: store::read(engine, Family::Cluster, CLUSTER_KEY)?.unwrap_or_default(),
+            applied: store::read(engine, Family::Cluster, APPLIED_KEY)?,
+            members: store::read(engine, Family::Cluster, MEMBERS_KEY)?.unwrap_or_default(),
+            answers: Answers::load(engine)?,
+            imports: Imports::load(engine)?,
+            mark: money::read_mark(engine)?,
+            former: None,
+        };
+        Ok((state, loaded.history))
+    }
+}
+
+/// Adds to `batch` the initial state of a new single-node cluster, stored as if it came from a Raft snapshot. The table
+/// rows that the node already has are not in the Raft log, and this makes Raft send them to every joining node as a
+/// snapshot.
+pub(crate) fn founding(batch: &mut Batch, cluster: &Cluster, applied: Id, members: &Members) -> Result<(), Error> {
+    batch.put(Family::Cluster, CLUSTER_KEY, store::encode(cluster)?);
+    batch.put(Family::Cluster, APPLIED_KEY, store::encode(&Some(applied))?);
+    batch.put(Family::Cluster, MEMBERS_KEY, store::encode(members)?);
+    Ok(())
+}

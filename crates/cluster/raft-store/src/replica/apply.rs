@@ -1,0 +1,218 @@
+//! Applies log entries to the state.
+
+use super::{APPLIED_KEY, CLUSTER_KEY, MEMBERS_KEY, Replica, State, imports, money};
+use crate::Error;
+use crate::Revision;
+use crate::command::{Command, Made, RequestId, Rows};
+use crate::delta::{self, Between};
+use crate::history::RevisionInfo;
+use crate::outcome::{Answer, Outcome};
+use crate::raft_types::{Id, Members};
+use crate::store::{self, Batch, Family};
+use placement::ClusterChange;
+use routing::{Touched, View};
+use std::sync::Arc;
+
+/// The payload of a log entry.
+#[derive(Debug)]
+pub(crate) enum Load {
+    /// A new leader's initial no-op entry.
+    Blank,
+    Command(Command),
+    Members(Members),
+}
+
+impl Load {
+    /// Whether applying this log entry reads data that earlier entries wrote to the store.
+    fn reads_the_store(&self) -> bool {
+        let Self::Command(command) = self else { return false };
+        matches!(command, Command::CommitStaged { .. }) || money::looks_at_payments(command)
+    }
+}
+
+/// The side effects of one batch of entries.
+#[derive(Default)]
+struct Effects {
+    batch: Batch,
+    /// The rows touched, for updating the view's indexes.
+    touched: Touched,
+    made: Vec<RevisionInfo>,
+    cluster: bool,
+    members: bool,
+    money: bool,
+    fraud: bool,
+}
+
+impl Replica {
+    /// Applies entries in order and returns one result each. On return, they are written and published.
+    pub(crate) fn apply(&self, entries: Vec<(Id, Load)>) -> Result<Vec<Answer>, Error> {
+        let mut guard = self.state();
+        let state = &mut *guard;
+        let mut effects = Effects::default();
+        let mut answers = Vec::with_capacity(entries.len());
+        for (id, load) in entries {
+            if load.reads_the_store() {
+                // Flush first, so that writes from this same batch can be read.
+                self.write(state, &mut effects)?;
+            }
+            if let Some(last) = state.applied.filter(|last| last.leader_id != id.leader_id) {
+                state.former = Some(last.leader_id.node_id);
+            }
+            state.applied = Some(id);
+            answers.push(match load {
+                Load::Blank => Ok(Outcome::Nothing),
+                Load::Members(members) => {
+                    state.members = members;
+                    effects.members = true;
+                    Ok(Outcome::Nothing)
+                }
+                Load::Command(command) => self.command(state, &mut effects, command)?,
+            });
+        }
+        self.write(state, &mut effects)?;
+        self.publish(state, effects);
+        self.settle(state);
+        Ok(answers)
+    }
+
+    /// Writes the effects of applied Raft entries to the store without syncing. No sync is needed, because the entries
+    /// themselves are already synced earlier in the same write-ahead log and can be applied again after a crash.
+    fn write(&self, state: &mut State, effects: &mut Effects) -> Result<(), Error> {
+        let batch = &mut effects.batch;
+        batch.put(Family::Cluster, APPLIED_KEY, store::encode(&state.applied)?);
+        if effects.cluster {
+            batch.put(Family::Cluster, CLUSTER_KEY, store::encode(&state.cluster)?);
+        }
+        if effects.members {
+            batch.put(Family::Cluster, MEMBERS_KEY, store::encode(&state.members)?);
+        }
+        let oldest = (state.revision + 1).saturating_sub(self.kept);
+        if state.first < oldest {
+            store::forget_revisions(batch, state.first, oldest);
+            state.first = oldest;
+        }
+        self.engine.write(std::mem::take(batch), false)
+    }
+
+    fn publish(&self, state: &State, effects: Effects) {
+        if !effects.made.is_empty() {
+            let before = self.publisher.view();
+            let view = View::rebuild(&before, &state.tables, &effects.touched, state.revision);
+            self.publisher.publish(Arc::new(view));
+            self.publisher.remember(effects.made);
+        }
+        if effects.fraud {
+            self.publish_blocks();
+        }
+        if effects.cluster {
+            self.publisher.publish_cluster(&state.cluster);
+        }
+        if effects.money {
+            self.money.tell();
+        }
+    }
+
+    fn command(&self, state: &mut State, effects: &mut Effects, command: Command) -> Result<Answer, Error> {
+        match command {
+            Command::Change { money: Some(change), .. } => {
+                effects.money = true;
+                self.enter(state, &mut effects.batch, &change).map(Ok)
+            }
+            Command::Change { tokens: Some(change), .. } => {
+                self.change_tokens(state, &mut effects.batch, &change).map(Ok)
+            }
+            Command::Change { fraud: Some(change), .. } => {
+                effects.fraud = true;
+                self.change_fraud(state, &mut effects.batch, &change).map(Ok)
+            }
+            Command::Change { logins: Some(change), .. } => {
+                self.change_logins(state, &mut effects.batch, &change).map(Ok)
+            }
+            Command::Change { base, revisions, money: None, tokens: None, fraud: None, logins: None } => {
+                let rows = |Made { id, info, change }: Made| (id, info, Rows::Here(change));
+                commit(self, state, effects, base, revisions.into_iter().map(rows).collect())
+            }
+            Command::Cluster { id, change } => cluster(state, effects, id, &change),
+            Command::Stage { import, piece, body, .. } => {
+                let taken = state.imports.stage(&mut effects.batch, import, piece, &body);
+                Ok(if taken { Ok(Outcome::Nothing) } else { Err(Error::Busy) })
+            }
+            Command::CommitStaged { id, import, pieces, base, info } => {
+                commit(self, state, effects, base, vec![(id, info, Rows::Staged { import, pieces })])
+            }
+            Command::Discard { import } => {
+                state.imports.close(&mut effects.batch, import);
+                Ok(Ok(Outcome::Nothing))
+            }
+        }
+    }
+}
+
+/// Applies the revisions of one Raft log entry to the tables, in order. Applies none if the tables are not at the
+/// revision that the entry was based on, or if one of its requests was already applied. A retry of such a request gets
+/// the stored reply.
+fn commit(
+    replica: &Replica,
+    state: &mut State,
+    effects: &mut Effects,
+    base: Revision,
+    revisions: Vec<(RequestId, RevisionInfo, Rows)>,
+) -> Result<Answer, Error> {
+    if state.revision != base || revisions.iter().any(|(id, ..)| state.answers.get(*id).is_some()) {
+        return Ok(Err(Error::Moved { expected: base, found: state.revision }));
+    }
+    for (id, info, rows) in revisions {
+        if let Rows::Staged { import, pieces } = &rows {
+            let there = state.imports.pieces(*import);
+            if there != *pieces {
+                return Ok(Err(Error::Fault(format!("only {there} of {pieces} chunks are present"))));
+            }
+        }
+        make(replica, state, effects, id, info, rows)?;
+    }
+    Ok(Ok(Outcome::revision(state.revision)))
+}
+
+fn make(
+    replica: &Replica,
+    state: &mut State,
+    effects: &mut Effects,
+    id: RequestId,
+    mut info: RevisionInfo,
+    rows: Rows,
+) -> Result<(), Error> {
+    let engine = &*replica.engine;
+    let (batch, touched, before) = (&mut effects.batch, &mut effects.touched, (state.rows, state.sum));
+    (state.rows, state.sum) = match rows {
+        Rows::Here(change) => {
+            let delta = delta::make(&mut state.tables, &change);
+            store::put_revision(engine, batch, &mut info, before, &delta, touched)?
+        }
+        Rows::Staged { import, pieces } => {
+            let heads = imports::heads(engine, import, pieces)?;
+            let after = imports::filled(engine, import, pieces, &state.tables, &heads)?;
+            let held = store::put_revision(engine, batch, &mut info, before, &Between(&state.tables, &after), touched)?;
+            state.tables = after;
+            state.imports.close(batch, import);
+            held
+        }
+    };
+    state.revision = info.revision;
+    replica.revoke_orphans(state, batch, &info)?;
+    if info.deleted > 0 {
+        replica.delete_orphaned_logins(state, batch)?;
+    }
+    state.answers.put(batch, id, &Outcome::revision(info.revision))?;
+    effects.made.push(info);
+    Ok(())
+}
+
+fn cluster(state: &mut State, effects: &mut Effects, id: RequestId, change: &ClusterChange) -> Result<Answer, Error> {
+    if let Some(outcome) = state.answers.get(id) {
+        return Ok(Ok(outcome));
+    }
+    let outcome = Outcome::Cluster(Arc::make_mut(&mut state.cluster).apply(change));
+    state.answers.put(&mut effects.batch, id, &outcome)?;
+    effects.cluster = true;
+    Ok(Ok(outcome))
+}

@@ -1,0 +1,212 @@
+//! Open imports, whose chunks are staged until committed or discarded.
+
+use crate::Error;
+use crate::command::RequestId;
+use crate::piece::Joiner;
+use crate::priority::give_way;
+use crate::store::{Batch, Engine, Family};
+use schema::{Change, Row, RowKey, Tables};
+use schema::{Deck, PlanHead};
+use serde::Deserialize;
+use serde::de::{DeserializeOwned, IgnoredAny};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// Maximum concurrently open imports.
+const OPEN: usize = 8;
+
+/// The open imports.
+#[derive(Debug, Default)]
+pub(crate) struct Imports {
+    open: BTreeMap<RequestId, Staging>,
+}
+
+/// One open import.
+#[derive(Debug, Default)]
+struct Staging {
+    /// The numbers of the staged chunks. After a lost reply a chunk may arrive twice, even within one batch.
+    numbers: BTreeSet<u32>,
+}
+
+impl Staging {
+    /// Number of staged chunks.
+    fn pieces(&self) -> u32 {
+        u32::try_from(self.numbers.len()).unwrap_or(u32::MAX)
+    }
+}
+
+impl Imports {
+    pub(super) fn load(engine: &Engine) -> Result<Self, Error> {
+        let mut imports = Self::default();
+        engine.scan(Family::Staged, &[], |key, _| {
+            let (import, piece) =
+                of_key(key).ok_or_else(|| engine.broken(format!("an import chunk has the invalid key {key:02x?}")))?;
+            imports.open.entry(import).or_default().numbers.insert(piece);
+            Ok(true)
+        })?;
+        Ok(imports)
+    }
+
+    /// Each open import with its number of staged chunks.
+    pub(super) fn list(&self) -> Vec<(RequestId, u32)> {
+        self.open.iter().map(|(import, staging)| (*import, staging.pieces())).collect()
+    }
+
+    /// Number of staged chunks of an import.
+    pub(super) fn pieces(&self, import: RequestId) -> u32 {
+        self.open.get(&import).map_or(0, Staging::pieces)
+    }
+
+    /// Stages a chunk. A duplicate is not counted again.
+    pub(super) fn stage(&mut self, batch: &mut Batch, import: RequestId, piece: u32, body: &[u8]) -> bool {
+        if !self.open.contains_key(&import) && self.open.len() >= OPEN {
+            return false;
+        }
+        self.open.entry(import).or_default().numbers.insert(piece);
+        batch.put(Family::Staged, key(import, piece), body.to_vec());
+        true
+    }
+
+    /// Deletes an import and its chunks.
+    pub(super) fn close(&mut self, batch: &mut Batch, import: RequestId) {
+        if self.open.remove(&import).is_some() {
+            batch.delete_range(Family::Staged, key(import, 0), key(import, u32::MAX));
+        }
+    }
+}
+
+/// Extracts the changes that must be applied before the rest of an import: its deletions, then the rows of routing
+/// plans and rate decks themselves (without their routes and rates). Reads the import's first `pieces` chunks, which
+/// must all be stored.
+pub(crate) fn heads(engine: &Engine, import: RequestId, pieces: u32) -> Result<Change, Error> {
+    let mut heads = Change::default();
+    each::<Heads>(engine, import, pieces, |piece| {
+        heads.delete.extend(piece.delete);
+        heads.put.extend(piece.put.into_iter().filter_map(|head| match head {
+            Head::Deck(deck) => Some(Row::Deck(deck)),
+            Head::Plan(plan) => Some(Row::Plan(plan)),
+            Head::Account(_) | Head::Rate(_) | Head::Route(_) | Head::Trunk(_) | Head::Number(_) => None,
+            Head::User(_)
+            | Head::Ported(_)
+            | Head::Dno(_)
+            | Head::Lookup(_)
+            | Head::Stream(_)
+            | Head::Group(_)
+            | Head::Menu(_)
+            | Head::Screen(_)
+            | Head::Exchange(_)
+            | Head::Webhook(_) => None,
+            Head::Zone(_) | Head::State(_) | Head::Band(_) | Head::Announcement(_) | Head::Schedule(_) => None,
+        }));
+    })?;
+    Ok(heads)
+}
+
+/// Returns the tables that result from an import. `heads` holds the import's deletions and its plan and deck rows,
+/// which are applied first. The other rows are read chunk by chunk, and never all held at once.
+pub(crate) fn filled(
+    engine: &Engine,
+    import: RequestId,
+    pieces: u32,
+    before: &Tables,
+    heads: &Change,
+) -> Result<Tables, Error> {
+    let mut tables = before.clone();
+    tables.apply_unchecked(heads);
+    each::<Change>(engine, import, pieces, |piece| {
+        for row in piece.put {
+            give_way();
+            tables.put(row);
+        }
+    })?;
+    Ok(tables)
+}
+
+/// Passes an import's first `pieces` chunks to `take`, in order.
+fn each<P: DeserializeOwned>(
+    engine: &Engine,
+    import: RequestId,
+    pieces: u32,
+    mut take: impl FnMut(P),
+) -> Result<(), Error> {
+    let broken = |what: String| engine.broken(format!("unreadable import chunk: {what}"));
+    let mut joiner = Joiner::default();
+    engine.scan(Family::Staged, &key(import, 0), |key, value| {
+        if of_key(key).is_none_or(|(of, piece)| of != import || piece >= pieces) {
+            return Ok(false);
+        }
+        if let Some(json) = joiner.take(value).map_err(broken)? {
+            take(serde_json::from_slice(&json).map_err(|error| broken(error.to_string()))?);
+        }
+        Ok(true)
+    })?;
+    if joiner.is_done() { Ok(()) } else { Err(broken("its last part is missing".into())) }
+}
+
+/// A chunk of which only plan and deck header rows are parsed.
+#[derive(Deserialize)]
+struct Heads {
+    put: Vec<Head>,
+    delete: Vec<RowKey>,
+}
+
+/// A [`Row`] that is parsed only if it is a plan or deck header.
+#[derive(Deserialize)]
+enum Head {
+    Account(IgnoredAny),
+    Deck(Arc<Deck>),
+    Rate(IgnoredAny),
+    Plan(Arc<PlanHead>),
+    Route(IgnoredAny),
+    Trunk(IgnoredAny),
+    Number(IgnoredAny),
+    User(IgnoredAny),
+    Ported(IgnoredAny),
+    Screen(IgnoredAny),
+    Exchange(IgnoredAny),
+    Webhook(IgnoredAny),
+    Zone(IgnoredAny),
+    State(IgnoredAny),
+    Band(IgnoredAny),
+    Announcement(IgnoredAny),
+    Schedule(IgnoredAny),
+    Dno(IgnoredAny),
+    Lookup(IgnoredAny),
+    Stream(IgnoredAny),
+    Group(IgnoredAny),
+    Menu(IgnoredAny),
+}
+
+fn key(import: RequestId, piece: u32) -> Vec<u8> {
+    let mut key = import.process.to_be_bytes().to_vec();
+    key.extend_from_slice(&import.number.to_be_bytes());
+    key.extend_from_slice(&piece.to_be_bytes());
+    key
+}
+
+fn of_key(key: &[u8]) -> Option<(RequestId, u32)> {
+    let (process, rest) = key.split_first_chunk::<8>()?;
+    let (number, piece) = rest.split_first_chunk::<8>()?;
+    let import = RequestId { process: u64::from_be_bytes(*process), number: u64::from_be_bytes(*number) };
+    Some((import, u32::from_be_bytes(piece.try_into().ok()?)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Storage;
+
+    #[test]
+    fn a_piece_that_comes_twice_counts_once_in_one_batch_and_after_a_start() {
+        let engine = Engine::open(&Storage::Memory).expect("memory");
+        let (mut imports, mut batch) = (Imports::default(), Batch::default());
+        let import = RequestId { process: 7, number: 1 };
+        for piece in [0, 1, 1, 0] {
+            assert!(imports.stage(&mut batch, import, piece, b"{\"put\":[],\"delete\":[]}"));
+        }
+        assert_eq!(imports.list(), [(import, 2)]);
+        engine.write(batch, true).expect("memory");
+        assert_eq!(Imports::load(&engine).expect("it reads").list(), [(import, 2)]);
+        assert!(heads(&engine, import, 2).expect("it reads").is_empty());
+    }
+}

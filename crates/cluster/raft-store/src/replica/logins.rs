@@ -1,0 +1,55 @@
+//! The console's logins and audit log, stored next to the rows. They are in no revision, export or backup, so none of
+//! these can revive or reveal a login.
+
+use super::{Replica, State};
+use crate::Error;
+use crate::outcome::Outcome;
+use crate::store::{self, Batch, Engine, Family, LOGINS};
+use access::logins::{Change, Key, Store};
+
+/// The key prefix of the audit log in [`Family::Cluster`], followed by an entry's number in decimal digits.
+const AUDIT: &[u8] = b"$a";
+
+pub(super) fn load(engine: &Engine) -> Result<Store, Error> {
+    let logins = store::read_all(engine, LOGINS)?.into_iter().collect();
+    let number = |(number, entry): (String, _)| Some((number.parse().ok()?, entry));
+    Ok(Store { logins, audit: store::read_all(engine, AUDIT)?.into_iter().filter_map(number).collect() })
+}
+
+impl Replica {
+    /// Applies a change of the logins and adds its writes to the batch.
+    pub(super) fn change_logins(
+        &self,
+        state: &mut State,
+        batch: &mut Batch,
+        change: &Change,
+    ) -> Result<Outcome, Error> {
+        let mut logins = self.logins.write();
+        let (outcome, keys) = logins.apply(change, |account| state.tables.accounts().contains_key(account));
+        write(&logins, &keys, state, batch)?;
+        Ok(Outcome::Logins(outcome))
+    }
+
+    /// Deletes the logins of the accounts that a revision has just deleted.
+    pub(super) fn delete_orphaned_logins(&self, state: &mut State, batch: &mut Batch) -> Result<(), Error> {
+        let mut logins = self.logins.write();
+        let keys = logins.delete_orphans(|account| state.tables.accounts().contains_key(account));
+        write(&logins, &keys, state, batch)
+    }
+}
+
+fn write(logins: &Store, keys: &[Key], state: &mut State, batch: &mut Batch) -> Result<(), Error> {
+    for key in keys {
+        let (key, value) = match key {
+            Key::Login(name) => ([LOGINS, name.as_bytes()].concat(), logins.logins.get(name).map(store::encode)),
+            Key::Entry(number) => {
+                ([AUDIT, number.to_string().as_bytes()].concat(), logins.audit.get(number).map(store::encode))
+            }
+        };
+        match value.transpose()? {
+            Some(value) => batch.put(Family::Cluster, key, value),
+            None => batch.delete(Family::Cluster, key),
+        }
+    }
+    if keys.is_empty() { Ok(()) } else { state.advance_mark(batch) }
+}

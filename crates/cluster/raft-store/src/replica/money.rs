@@ -1,0 +1,187 @@
+//! The account ledger, stored next to the rows but unaffected by revisions and documents.
+//!
+//! Each part has its own key, so a posting writes only what it changes. Payments are kept only on disk, since they may
+//! be numerous and are looked up by reference.
+
+use super::{Replica, State};
+use crate::Error;
+use crate::command::Command;
+use crate::outcome::Outcome;
+use crate::store::{self, Batch, Engine, Family};
+use ledger::{Around, Change, Counter, Kept, Key, Ledger, Payment, Writes};
+use parking_lot::{RwLock, RwLockReadGuard};
+use tokio::sync::watch;
+
+/// The key prefix of the ledger's data. It sorts before all other keys in [`Family::Cluster`].
+const PREFIX: &[u8] = b"$";
+/// The key of the [hash of the ledger's and API tokens' history](State::mark), with which members detect divergence.
+const MARK_KEY: &[u8] = b"$m";
+/// Key prefixes of the ledger parts that are held in memory.
+const PARTS: [&[u8]; 6] = [b"$b", b"$c", b"$f", b"$o", b"$s", b"$w"];
+const PAYMENTS: &[u8] = b"$p";
+
+/// The shared ledger and a counter of its changes.
+#[derive(Debug)]
+pub(crate) struct Money {
+    /// The in-memory ledger. It is updated as soon as a log entry is applied: a committed change counts even before it
+    /// is on this disk.
+    ledger: RwLock<Ledger>,
+    changes: watch::Sender<u64>,
+}
+
+impl Money {
+    pub(super) fn load(engine: &Engine) -> Result<Self, Error> {
+        Ok(Self { ledger: RwLock::new(read(engine)?), changes: watch::channel(0).0 })
+    }
+
+    /// Reloads the ledger after the store was reopened or replaced.
+    pub(super) fn reload(&self, engine: &Engine) -> Result<(), Error> {
+        *self.ledger.write() = read(engine)?;
+        self.tell();
+        Ok(())
+    }
+
+    /// Read-locks the ledger. Hold it only briefly.
+    pub(crate) fn read(&self) -> RwLockReadGuard<'_, Ledger> {
+        self.ledger.read()
+    }
+
+    pub(crate) fn watch(&self) -> watch::Receiver<u64> {
+        self.changes.subscribe()
+    }
+
+    /// Notifies watchers that the ledger has changed.
+    pub(super) fn tell(&self) {
+        self.changes.send_modify(|changes| *changes += 1);
+    }
+}
+
+fn read(engine: &Engine) -> Result<Ledger, Error> {
+    let mut ledger = Ledger::default();
+    for part in PARTS {
+        engine.scan(Family::Cluster, part, |key, value| {
+            if !key.starts_with(part) {
+                return Ok(false);
+            }
+            let kept: Kept = serde_json::from_slice(value)
+                .map_err(|error| engine.broken(format!("the ledger at {}: {error}", String::from_utf8_lossy(key))))?;
+            ledger.insert(kept);
+            Ok(true)
+        })?;
+    }
+    Ok(ledger)
+}
+
+/// Reads the hash that distinguishes ledger histories. It depends on every entry that changed the ledger.
+pub(super) fn read_mark(engine: &Engine) -> Result<u64, Error> {
+    Ok(store::read(engine, Family::Cluster, MARK_KEY)?.unwrap_or(0))
+}
+
+impl State {
+    /// Mixes the log entry that is being applied into the [hash of the ledger's and API tokens' history](State::mark).
+    pub(super) fn advance_mark(&mut self, batch: &mut Batch) -> Result<(), Error> {
+        let entry = self.applied.map_or(0, |id| id.index ^ id.leader_id.term.rotate_left(32));
+        self.mark = primitives::splitmix::mix(self.mark ^ entry);
+        batch.put(Family::Cluster, MARK_KEY, store::encode(&self.mark)?);
+        Ok(())
+    }
+}
+
+/// Whether applying this command reads stored payments, which an earlier entry of the same batch may not have written
+/// yet.
+pub(super) fn looks_at_payments(command: &Command) -> bool {
+    let Command::Change { money: Some(change), .. } = command else { return false };
+    matches!(**change, Change::Pay(_) | Change::Restore(_))
+}
+
+impl Replica {
+    /// Applies a ledger change and adds its writes to the batch.
+    pub(super) fn enter(&self, state: &mut State, batch: &mut Batch, change: &Change) -> Result<Outcome, Error> {
+        let payments: &[Payment] = match change {
+            Change::Pay(payment) => std::slice::from_ref(payment),
+            Change::Restore(payments) => payments,
+            Change::Enter(_) | Change::Book(_) | Change::Warned { .. } => &[],
+            Change::Renew(_) | Change::RestorePlans { .. } => &[],
+            Change::Bill { .. } | Change::RestoreBilling(_) => &[],
+        };
+        let mut known = Vec::new();
+        for payment in payments {
+            known.extend(self.payment(&payment.account, &payment.reference)?);
+        }
+        let mut ledger = self.money.ledger.write();
+        let around = Around { tables: &state.tables, cluster: &state.cluster };
+        let (outcome, Writes { keys: changed, entries, records }) = ledger.apply(change, around, &known);
+        for key in &changed {
+            match ledger.kept(key) {
+                Some(kept) => batch.put(Family::Cluster, bytes_of(key), store::encode(&kept)?),
+                None => batch.delete(Family::Cluster, bytes_of(key)),
+            }
+        }
+        drop(ledger);
+        entries.iter().try_for_each(|entry| super::entries::put(batch, entry))?;
+        records.iter().try_for_each(|record| super::billing::put(batch, record))?;
+        if outcome == ledger::Outcome::Done {
+            for payment in payments.iter().filter(|payment| !known.iter().any(|known| known.is_of(payment))) {
+                batch.put(Family::Cluster, key_of(&payment.account, &payment.reference), store::encode(payment)?);
+            }
+        }
+        if !changed.is_empty() {
+            state.advance_mark(batch)?;
+        }
+        Ok(Outcome::Money(outcome))
+    }
+
+    /// Up to `limit` payments of one account or of all, newest first, and only those that follow `after` in that order.
+    pub(crate) fn payments(
+        &self,
+        account: Option<&str>,
+        after: Option<&Payment>,
+        limit: usize,
+    ) -> Result<Vec<Payment>, Error> {
+        let from = account.map_or_else(|| PAYMENTS.to_vec(), |account| [PAYMENTS, account.as_bytes(), b"\0"].concat());
+        let newest = |payments: &mut Vec<Payment>| {
+            payments.sort_by(|a, b| (b.at, &b.reference).cmp(&(a.at, &a.reference)));
+            payments.truncate(limit);
+        };
+        let mut payments = Vec::new();
+        self.engine.scan(Family::Cluster, &from, |key, value| {
+            if !key.starts_with(&from) {
+                return Ok(false);
+            }
+            let payment: Payment =
+                serde_json::from_slice(value).map_err(|error| self.engine.broken(format!("a payment: {error}")))?;
+            if after.is_none_or(|after| (payment.at, &payment.reference) < (after.at, &after.reference)) {
+                payments.push(payment);
+            }
+            if payments.len() > limit.saturating_mul(2) {
+                // There may be many years of payments.
+                newest(&mut payments);
+            }
+            Ok(true)
+        })?;
+        newest(&mut payments);
+        Ok(payments)
+    }
+
+    /// An account's payment with this reference.
+    pub(crate) fn payment(&self, account: &str, reference: &str) -> Result<Option<Payment>, Error> {
+        store::read(&self.engine, Family::Cluster, &key_of(account, reference))
+    }
+}
+
+/// The key of a payment. Account names never contain NUL.
+fn key_of(account: &str, reference: &str) -> Vec<u8> {
+    [PAYMENTS, account.as_bytes(), b"\0", reference.as_bytes()].concat()
+}
+
+fn bytes_of(key: &Key) -> Vec<u8> {
+    match key {
+        Key::Book(account) => [PREFIX, b"b", account.as_bytes()].concat(),
+        Key::Counter(Counter::Account(account)) => [PREFIX, b"ca", account.as_bytes()].concat(),
+        Key::Counter(Counter::Series(series)) => [PREFIX, b"cs", series.as_bytes()].concat(),
+        Key::Place(outbox) => [PREFIX, b"o", &outbox.to_be_bytes()[..]].concat(),
+        Key::Plan(account) => [PREFIX, b"f", account.as_bytes()].concat(),
+        Key::Settled => [PREFIX, b"s"].concat(),
+        Key::Warned(account) => [PREFIX, b"w", account.as_bytes()].concat(),
+    }
+}

@@ -1,0 +1,214 @@
+//! State shared by the service, its handles and its tasks.
+
+use crate::Error;
+use crate::ask::Ask;
+use crate::command::RequestId;
+use crate::envelope::Parts;
+use crate::outcome::Reply;
+use crate::priority::LowPriority;
+use crate::raft::{Core, Running};
+use crate::replica::Replica;
+use crate::{Identity, Leadership, Options, Transport, raft_types};
+use arc_swap::ArcSwapOption;
+use parking_lot::Mutex;
+use ractor::ActorRef;
+use rand::rngs::StdRng;
+use rand::{RngCore, SeedableRng};
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch};
+use tokio::time::Instant;
+
+/// How long after an import is abandoned a chunk may still arrive.
+const LATE: Duration = Duration::from_secs(60);
+/// Queue capacity for proposals forwarded by other nodes.
+const FORWARDED: usize = 1024;
+
+/// State shared by the service and its handles.
+pub(crate) struct Shared {
+    pub(crate) core: Core,
+    pub(crate) running: ArcSwapOption<Running>,
+    pub(crate) identity: Mutex<Option<Identity>>,
+    pub(crate) actor: ArcSwapOption<ActorRef<Message>>,
+    /// The free slots in the queue of changes proposed on this node. `forwarded` has those for changes from other
+    /// nodes.
+    pub(crate) queue: Arc<Semaphore>,
+    pub(crate) forwarded: Arc<Semaphore>,
+    /// Pending requests by ID.
+    pub(crate) waiting: Mutex<HashMap<RequestId, watch::Receiver<Answered>>>,
+    pub(crate) parts: Parts,
+    /// Abandoned imports, with the time they were abandoned.
+    abandoned: Mutex<BTreeMap<RequestId, Instant>>,
+    pub(crate) random: Mutex<StdRng>,
+    pub(crate) options: Options,
+    process: u64,
+    asked: AtomicU64,
+}
+
+/// The result of a queued request, once available.
+pub(crate) type Answered = Option<Result<Reply, Error>>;
+
+/// A proposed change that is waiting in the leader's queue.
+#[derive(Debug)]
+pub(crate) struct Queued {
+    pub(crate) id: RequestId,
+    pub(crate) ask: Arc<Ask>,
+    pub(crate) to: watch::Sender<Answered>,
+    /// The change's slot in the queue of proposed changes, released before the reply is sent.
+    pub(crate) place: Option<OwnedSemaphorePermit>,
+}
+
+/// A message to the actor that runs Raft for the tables. Only a `Handle` can create one.
+#[derive(Debug)]
+pub struct Message(pub(crate) Request);
+
+#[derive(Debug)]
+pub(crate) enum Request {
+    /// Add a proposed change to the queue.
+    Submit(Queued),
+    /// The current batch of proposed changes has been processed.
+    Ended,
+    /// Start Raft with the directory's current identity.
+    Run(oneshot::Sender<Result<(), Error>>),
+    /// Turn this node into a single-node cluster.
+    Rescue(oneshot::Sender<Result<Identity, Error>>),
+    /// Resynchronise the tables, for this reason.
+    Renew(String),
+    Tick,
+}
+
+impl std::fmt::Debug for Shared {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Shared").field("options", &self.options).finish_non_exhaustive()
+    }
+}
+
+impl Shared {
+    pub(crate) fn new(
+        options: &Options,
+        replica: Arc<Replica>,
+        transport: Arc<dyn Transport>,
+        identity: Option<Identity>,
+    ) -> Self {
+        let mut random = options.seed.map_or_else(StdRng::from_os_rng, StdRng::seed_from_u64);
+        let process = random.next_u64();
+        if options.seed.is_some() {
+            raft_types::seed(random.next_u64());
+        }
+        Self {
+            identity: Mutex::new(identity),
+            core: Core { replica, transport, leadership: watch::channel(Leadership::default()).0 },
+            running: ArcSwapOption::empty(),
+            actor: ArcSwapOption::empty(),
+            queue: Arc::new(Semaphore::new(options.queue.max(1))),
+            forwarded: Arc::new(Semaphore::new(FORWARDED)),
+            waiting: Mutex::default(),
+            parts: Parts::default(),
+            abandoned: Mutex::default(),
+            random: Mutex::new(random),
+            options: options.clone(),
+            process,
+            asked: AtomicU64::new(0),
+        }
+    }
+
+    pub(crate) fn next_id(&self) -> RequestId {
+        RequestId { process: self.process, number: self.asked.fetch_add(1, Ordering::Relaxed) }
+    }
+
+    /// A unique random number.
+    pub(crate) fn draw(&self) -> u64 {
+        self.random.lock().next_u64()
+    }
+
+    pub(crate) fn running(&self) -> Result<Arc<Running>, Error> {
+        self.running.load_full().ok_or(Error::Stopped)
+    }
+
+    pub(crate) fn refuse(&self) -> Error {
+        metrics::counter!("tandem_queue_full_total", "queue" => "tables").increment(1);
+        Error::Busy
+    }
+
+    /// Marks an import as abandoned.
+    pub(crate) fn abandon(&self, import: RequestId) {
+        self.abandoned.lock().insert(import, Instant::now());
+    }
+
+    /// Returns those of the `open` (uncommitted) imports that this node has abandoned. Also forgets abandoned imports
+    /// that have no stored chunks, once no delayed chunk can still arrive.
+    pub(crate) fn abandoned(&self, open: &[RequestId]) -> Vec<RequestId> {
+        let mut abandoned = self.abandoned.lock();
+        abandoned.retain(|import, since| open.contains(import) || since.elapsed() < LATE);
+        abandoned.keys().filter(|import| open.contains(import)).copied().collect()
+    }
+
+    /// Restarts Raft if it has stopped on its own, such as after a failed write.
+    pub(crate) async fn revive(&self) -> Result<(), Error> {
+        if self.running.load().as_ref().is_some_and(|running| running.failed().is_none()) {
+            return Ok(());
+        }
+        if self.identity.lock().is_none() {
+            return Err(Error::NotFounded);
+        }
+        self.run().await
+    }
+
+    /// Asks the actor to start Raft.
+    pub(crate) async fn run(&self) -> Result<(), Error> {
+        let (to, answer) = oneshot::channel();
+        let actor = self.actor.load_full().ok_or(Error::Stopped)?;
+        actor.send_message(Message(Request::Run(to))).map_err(|_| Error::Stopped)?;
+        answer.await.map_err(|_| Error::Stopped)?
+    }
+
+    /// Starts Raft, or restarts it if it has failed.
+    pub(crate) async fn start(&self) -> Result<(), Error> {
+        let Some(me) = self.identity.lock().as_ref().map(|identity| identity.node) else { return Ok(()) };
+        if let Some(running) = self.running.load_full() {
+            let Some(failed) = running.failed() else { return Ok(()) };
+            tracing::error!(error = failed, "tables: Raft stopped; restarting it");
+            self.halt().await;
+        }
+        let replica = &self.core.replica;
+        let again = Arc::clone(replica);
+        // After a failed write, RocksDB rejects all writes until reopened.
+        blocking(replica, move || {
+            if again.engine.is_failed() {
+                again.engine.reopen()?;
+                again.reload()?;
+            }
+            Ok(())
+        })
+        .await?;
+        self.running.store(Some(Arc::new(self.core.start(me).await?)));
+        Ok(())
+    }
+
+    pub(crate) async fn halt(&self) {
+        if let Some(running) = self.running.swap(None) {
+            running.stop().await;
+            self.core.leadership.send_modify(|leadership| (leadership.leader, leadership.me) = (None, false));
+        }
+    }
+}
+
+/// Runs a job on a blocking thread, or inline for in-memory storage. A panic becomes an error of that job only.
+pub(crate) async fn blocking<T: Send + 'static>(
+    replica: &Replica,
+    job: impl FnOnce() -> Result<T, Error> + Send + 'static,
+) -> Result<T, Error> {
+    if !replica.engine.blocks() {
+        return job();
+    }
+    let at_low_priority = move || {
+        let _low = LowPriority::begin();
+        job()
+    };
+    match tokio::task::spawn_blocking(at_low_priority).await {
+        Ok(result) => result,
+        Err(stopped) => Err(Error::Fault(stopped.to_string())),
+    }
+}

@@ -1,0 +1,169 @@
+//! The storage layout of rows, history and head in [`engine::Engine`]'s column families.
+//!
+//! This module knows keys and values, not what rows mean. Unreadable data is reported, never repaired.
+
+mod batch;
+mod encryption;
+mod engine;
+mod folder;
+mod ledger;
+mod load;
+mod memory_store;
+mod revision;
+mod wal;
+
+pub(crate) use batch::{Batch, Family};
+pub(crate) use encryption::has_secrets;
+pub(crate) use engine::Engine;
+pub(crate) use load::{count, load};
+pub use memory_store::MemoryStore;
+pub(crate) use revision::put_revision;
+
+use crate::Error;
+use crate::Revision;
+use crate::content::Sum;
+use crate::history::RevisionInfo;
+use placement::PROTOCOL;
+use schema::{Change, Row, RowKey};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+/// The storage format that this version writes. Incremented when older versions could no longer read it.
+const FORMAT: u32 = 2;
+/// The storage format of a store whose secrets are encrypted. It is otherwise the same as [`FORMAT`].
+const ENCRYPTED_FORMAT: u32 = 3;
+/// The key of the format number, in decimal digits. Every version can read it.
+const FORMAT_KEY: &[u8] = b"format";
+/// The key prefix of logins in [`Family::Cluster`], followed by the login's name. They contain TOTP secrets.
+pub(crate) const LOGINS: &[u8] = b"$l";
+/// The key of the [`Head`] record, which describes the current revision.
+pub(crate) const HEAD_KEY: &[u8] = b"head";
+/// The key of the revision whose rows are being written, if they are too many for one batch.
+const PENDING_KEY: &[u8] = b"pending";
+
+/// The record that describes the store's current revision. It is rewritten with every revision.
+#[derive(Debug, Default, Clone, Serialize, Deserialize)]
+pub(crate) struct Head {
+    pub(crate) revision: Revision,
+    /// The row count, verified on load.
+    pub(crate) rows: u64,
+    /// The digest of all rows ([`Sum`]), and the protocol version that determines which columns it covers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    sum: Option<(u32, u64)>,
+}
+
+impl Head {
+    pub(crate) const fn new(revision: Revision, rows: u64, sum: Sum) -> Self {
+        Self { revision, rows, sum: Some((PROTOCOL, sum.0)) }
+    }
+
+    /// The stored digest of all rows, unless it is missing or was written by another release.
+    fn sum(&self) -> Option<Sum> {
+        self.sum.filter(|(protocol, _)| *protocol == PROTOCOL).map(|(_, sum)| Sum(sum))
+    }
+}
+
+/// The initial content of a new store.
+fn first_content() -> Result<Batch, Error> {
+    let mut batch = Batch::default();
+    batch.put(Family::Meta, FORMAT_KEY, FORMAT.to_string().into_bytes());
+    batch.put(Family::Meta, HEAD_KEY, encode(&Head::default())?);
+    Ok(batch)
+}
+
+/// Writes the history entry and the head record that commit a revision.
+fn put_head(batch: &mut Batch, info: &RevisionInfo, rows: u64, sum: Sum) -> Result<(), Error> {
+    batch.put(Family::History, info.revision.to_be_bytes(), encode(info)?);
+    batch.put(Family::Meta, HEAD_KEY, encode(&Head::new(info.revision, rows, sum))?);
+    Ok(())
+}
+
+/// Deletes the history of revisions `first..oldest`.
+pub(crate) fn forget_revisions(batch: &mut Batch, first: Revision, oldest: Revision) {
+    batch.delete_range(Family::History, first.to_be_bytes(), oldest.to_be_bytes());
+    batch.delete_range(Family::Changes, first.to_be_bytes(), oldest.to_be_bytes());
+}
+
+/// The rows of a change that is in the history.
+pub(crate) fn change(engine: &Engine, revision: Revision) -> Result<Change, Error> {
+    ledger::read(engine, revision, ledger::Way::There)
+}
+
+/// Passes the keys of a past change to `take`, chunk by chunk: upserted keys, then deleted ones.
+pub(crate) fn keys(
+    engine: &Engine,
+    revision: Revision,
+    mut take: impl FnMut(&[RowKey], &[RowKey]),
+) -> Result<(), Error> {
+    let mut number = 0;
+    while let Some(piece) = ledger::piece(engine, revision, ledger::Way::There, number)? {
+        let put: Vec<RowKey> = piece.put.iter().map(Row::key).collect();
+        take(&put, &piece.delete);
+        number += 1;
+    }
+    Ok(())
+}
+
+/// The change that undoes a revision.
+pub(crate) fn inverse(engine: &Engine, revision: Revision) -> Result<Change, Error> {
+    ledger::read(engine, revision, ledger::Way::Back)
+}
+
+/// Deletes a row, including a plan's routes or a deck's rates, as in [`schema::Tables::delete`].
+fn delete_row(batch: &mut Batch, key: &RowKey) {
+    batch.delete(Family::Rows, key.to_bytes());
+    let body = match key {
+        RowKey::Plan(name) => {
+            RowKey::Route { plan: name.clone(), prefix: schema::Prefix::EMPTY, hours: None, origin: None }
+        }
+        RowKey::Deck(name) => RowKey::Rate {
+            deck: name.clone(),
+            prefix: schema::Prefix::EMPTY,
+            from: None,
+            qualifier: schema::Qualifier::NONE,
+        },
+        RowKey::Account(_) | RowKey::Rate { .. } | RowKey::Route { .. } | RowKey::Trunk(_) => return,
+        RowKey::Number(_)
+        | RowKey::User(_)
+        | RowKey::Ported(_)
+        | RowKey::Dno(_)
+        | RowKey::Screen(_)
+        | RowKey::Exchange { .. }
+        | RowKey::Lookup(_)
+        | RowKey::Stream(_)
+        | RowKey::Group(_)
+        | RowKey::Menu(_)
+        | RowKey::Webhook(_) => return,
+        RowKey::Zone(_) | RowKey::State(_) | RowKey::Band(_) | RowKey::Announcement(_) | RowKey::Schedule(_) => return,
+    };
+    let first = body.to_bytes();
+    // The first child key is the parent's name, a NUL, and a prefix of eight zero bytes.
+    let owner = first.iter().position(|byte| *byte == 0).unwrap_or(first.len());
+    let mut end = first[..owner].to_vec();
+    end.push(1);
+    batch.delete_range(Family::Rows, first, end);
+}
+
+/// Encodes a value as JSON, so that later versions can read it.
+pub(crate) fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, Error> {
+    serde_json::to_vec(value).map_err(|error| Error::Fault(format!("failed to encode a value: {error}")))
+}
+
+/// The value of a key, if it is there.
+pub(crate) fn read<T: DeserializeOwned>(engine: &Engine, family: Family, key: &[u8]) -> Result<Option<T>, Error> {
+    let Some(bytes) = engine.get(family, key)? else { return Ok(None) };
+    let named = || format!("`{}` of {}", String::from_utf8_lossy(key), family.name());
+    serde_json::from_slice(&bytes).map(Some).map_err(|error| engine.broken(format!("{}: {error}", named())))
+}
+
+/// The values under a key prefix in [`Family::Cluster`], each with the rest of its key.
+pub(crate) fn read_all<T: DeserializeOwned>(engine: &Engine, prefix: &[u8]) -> Result<Vec<(String, T)>, Error> {
+    let mut values = Vec::new();
+    engine.scan(Family::Cluster, prefix, |key, value| {
+        let Some(rest) = key.strip_prefix(prefix) else { return Ok(false) };
+        let broken = |error| engine.broken(format!("the value of {}: {error}", String::from_utf8_lossy(key)));
+        values.push((String::from_utf8_lossy(rest).into_owned(), serde_json::from_slice(value).map_err(broken)?));
+        Ok(true)
+    })?;
+    Ok(values)
+}

@@ -1,0 +1,134 @@
+//! Write batches and column families, for both RocksDB and in-memory storage.
+
+use crate::priority::give_way;
+use rocksdb::{DB, WriteBatch};
+
+/// A column family. Its number appears in snapshots and must never change.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[repr(u8)]
+pub(crate) enum Family {
+    /// The rows of the tables, keyed by [`schema::RowKey::to_bytes`].
+    Rows = 0,
+    /// The history: one [`crate::RevisionInfo`] per revision number.
+    History = 1,
+    /// The rows of each change and of its inverse, in chunks.
+    Changes = 2,
+    /// The storage format number, the current revision's head record, the node's identity, and Raft's state other than
+    /// the log.
+    Meta = 3,
+    /// The Raft log entries, keyed by index.
+    Log = 4,
+    /// The cluster state, Raft's applied state and cached replies.
+    Cluster = 5,
+    /// Chunks of uncommitted imports.
+    Staged = 6,
+}
+
+impl Family {
+    pub(crate) const ALL: [Self; 7] =
+        [Self::Rows, Self::History, Self::Changes, Self::Meta, Self::Log, Self::Cluster, Self::Staged];
+
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::Rows => "rows",
+            Self::History => "history",
+            Self::Changes => "changes",
+            Self::Meta => "meta",
+            Self::Log => "log",
+            Self::Cluster => "cluster",
+            Self::Staged => "staged",
+        }
+    }
+
+    pub(crate) fn of_code(code: u8) -> Option<Self> {
+        Self::ALL.into_iter().find(|family| *family as u8 == code)
+    }
+}
+
+/// The size of a write batch, in bytes, above which RocksDB is told to flush its memtables to disk immediately.
+pub(super) const LARGE: usize = 8 << 20;
+
+/// Maximum overhead per batch operation, in bytes: type, column family, and key and value lengths.
+const HEADER: usize = 16;
+
+#[derive(Clone)]
+pub(super) enum Op {
+    Put(Family, Vec<u8>, Vec<u8>),
+    Delete(Family, Vec<u8>),
+    /// Deletes from the first key up to but excluding the second, or to the end if that is `None`.
+    DeleteRange(Family, Vec<u8>, Option<Vec<u8>>),
+}
+
+/// An atomic, ordered batch of writes.
+#[derive(Clone, Default)]
+pub(crate) struct Batch {
+    pub(super) ops: Vec<Op>,
+    pub(super) size: usize,
+}
+
+impl Batch {
+    pub(crate) fn put(&mut self, family: Family, key: impl Into<Vec<u8>>, value: Vec<u8>) {
+        let key = key.into();
+        self.size += key.len() + value.len();
+        self.ops.push(Op::Put(family, key, value));
+    }
+
+    pub(crate) fn delete(&mut self, family: Family, key: impl Into<Vec<u8>>) {
+        let key = key.into();
+        self.size += key.len();
+        self.ops.push(Op::Delete(family, key));
+    }
+
+    pub(crate) fn delete_range(&mut self, family: Family, from: impl Into<Vec<u8>>, to: impl Into<Vec<u8>>) {
+        self.ops.push(Op::DeleteRange(family, from.into(), Some(to.into())));
+    }
+
+    pub(crate) fn delete_all(&mut self, family: Family) {
+        self.ops.push(Op::DeleteRange(family, Vec::new(), None));
+    }
+
+    pub(crate) fn append(&mut self, mut other: Self) {
+        self.ops.append(&mut other.ops);
+        self.size += other.size;
+    }
+
+    pub(crate) const fn size(&self) -> usize {
+        self.size
+    }
+
+    /// Whether the batch is empty.
+    pub(crate) const fn is_empty(&self) -> bool {
+        self.ops.is_empty()
+    }
+
+    pub(super) fn into_ops(self) -> Vec<Op> {
+        self.ops
+    }
+}
+
+/// A column family's handle. All families are opened with the store, so it always exists.
+pub(super) fn handle(db: &DB, family: Family) -> &rocksdb::ColumnFamily {
+    db.cf_handle(family.name()).expect("a column family that was opened with the store")
+}
+
+pub(super) fn rocks_batch(db: &DB, batch: Batch) -> WriteBatch {
+    let mut written = WriteBatch::default();
+    if batch.size > LARGE {
+        // Reserve capacity with a dummy put, to avoid copying on every doubling.
+        written.put(b"", vec![0; batch.size + batch.ops.len() * HEADER]);
+        written.clear();
+    }
+    for op in batch.ops {
+        give_way();
+        match op {
+            Op::Put(family, key, value) => written.put_cf(handle(db, family), key, value),
+            Op::Delete(family, key) => written.delete_cf(handle(db, family), key),
+            Op::DeleteRange(family, from, to) => {
+                // This sorts after every real key.
+                let to = to.unwrap_or_else(|| vec![0xff; 64]);
+                written.delete_range_cf(handle(db, family), from, to);
+            }
+        }
+    }
+    written
+}

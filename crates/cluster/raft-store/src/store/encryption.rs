@@ -1,0 +1,106 @@
+//! Which stored values are encrypted, and the conversion of a store to another key.
+//!
+//! Encryption is local to a node's disk. Nodes exchange plain values over their authenticated links, so they may have
+//! different keys, and a node of an older release can stay in the cluster.
+
+use super::batch::{Batch, Family, LARGE, Op};
+use super::{ENCRYPTED_FORMAT, Engine, FORMAT, FORMAT_KEY, LOGINS};
+use crate::Error;
+use crate::keyring::{Keyring, Undecryptable};
+use memchr::memmem;
+use schema::{Kind, RowKey};
+
+/// The key in [`Family::Meta`] of the ID of the key that the whole store is encrypted with. The value is empty during a
+/// conversion, and absent if nothing is encrypted.
+const KEY_ID: &[u8] = b"encryption";
+/// The column families that hold secrets.
+const FAMILIES: [Family; 5] = [Family::Rows, Family::Changes, Family::Log, Family::Staged, Family::Cluster];
+/// The JSON tags of the rows for which [`has_secrets`] is true.
+const SECRET_TAGS: [&[u8]; 6] =
+    [b"\"Account\":", b"\"Trunk\":", b"\"User\":", b"\"Webhook\":", b"\"Lookup\":", b"\"Stream\":"];
+
+/// Whether the rows of a table may hold passwords, their hashes, signing keys or URLs with credentials.
+pub(crate) const fn has_secrets(kind: Kind) -> bool {
+    matches!(kind, Kind::Account | Kind::Trunk | Kind::User | Kind::Webhook | Kind::Lookup | Kind::Stream)
+}
+
+/// Whether a value must be encrypted. Rates and ported numbers are left as they are, so that they still compress.
+fn is_secret(family: Family, key: &[u8], value: &[u8]) -> bool {
+    match family {
+        Family::Rows => RowKey::of_bytes(key).is_none_or(|key| has_secrets(key.kind())),
+        Family::Changes => SECRET_TAGS.iter().any(|tag| memmem::find(value, tag).is_some()),
+        // These may be compressed, so they cannot be searched.
+        Family::Log | Family::Staged => true,
+        Family::Cluster => key.starts_with(LOGINS),
+        Family::History | Family::Meta => false,
+    }
+}
+
+impl Batch {
+    /// The batch with its secret values encrypted.
+    pub(super) fn encrypted(mut self, keys: &Keyring) -> Self {
+        for op in self.ops.iter_mut().take_while(|_| keys.current().is_some()) {
+            if let Op::Put(family, key, value) = op
+                && is_secret(*family, key, value)
+            {
+                let length = value.len();
+                *value = keys.encrypt(key, std::mem::take(value));
+                self.size += value.len() - length;
+            }
+        }
+        self
+    }
+}
+
+impl Engine {
+    /// Decrypts a stored value; `None` if it is not encrypted.
+    pub(super) fn decrypt(&self, key: &[u8], value: &[u8]) -> Result<Option<Vec<u8>>, Error> {
+        self.keys().decrypt(key, value).map_err(|error| match error {
+            Undecryptable::UnknownKey(_) => Error::Database { dir: self.dir().to_owned(), what: error.to_string() },
+            Undecryptable::Altered => self.broken(error.to_string()),
+        })
+    }
+
+    /// Converts the store to the keyring's current key, or to plain text, and removes the old values from its files. An
+    /// interrupted conversion starts again.
+    pub(super) fn convert(&self) -> Result<(), Error> {
+        let wanted = self.keys().current().map(|id| id.to_string().into_bytes());
+        if !self.blocks() || self.get(Family::Meta, KEY_ID)? == wanted {
+            return Ok(());
+        }
+        // Change nothing unless the keyring can decrypt everything.
+        FAMILIES.into_iter().try_for_each(|family| self.scan(family, &[], |_, _| Ok(true)))?;
+        self.mark(Some(Vec::new()))?;
+        for family in FAMILIES {
+            let mut batch = Batch::default();
+            self.scan(family, &[], |key, value| {
+                if is_secret(family, key, value) {
+                    batch.put(family, key, value.to_vec());
+                }
+                if batch.size() > LARGE {
+                    self.write(std::mem::take(&mut batch), false)?;
+                }
+                Ok(true)
+            })?;
+            self.write(batch, true)?;
+        }
+        self.rewrite_files(&FAMILIES)?;
+        match self.keys().current() {
+            Some(key) => tracing::info!(%key, "tables: encrypted the stored secrets with a new key"),
+            None => tracing::warn!("tables: decrypted the stored secrets, because the key file begins with `none`"),
+        }
+        self.mark(wanted)
+    }
+
+    /// Records the store's key. Older releases refuse the format of an encrypted store instead of misreading it.
+    fn mark(&self, key_id: Option<Vec<u8>>) -> Result<(), Error> {
+        let mut batch = Batch::default();
+        let format = if key_id.is_some() { ENCRYPTED_FORMAT } else { FORMAT };
+        batch.put(Family::Meta, FORMAT_KEY, format.to_string().into_bytes());
+        match key_id {
+            Some(id) => batch.put(Family::Meta, KEY_ID, id),
+            None => batch.delete(Family::Meta, KEY_ID),
+        }
+        self.write(batch, true)
+    }
+}

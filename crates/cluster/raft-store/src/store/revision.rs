@@ -1,0 +1,137 @@
+//! Writes a revision of any size to the store, in bounded batches.
+//!
+//! The order is: the inverse change, a pending marker, the rows, and finally one batch that commits the revision. If
+//! the store is opened in between, the rows are rolled back unseen, and the log reapplies the revision.
+
+use super::batch::{Batch, Family};
+use super::engine::{APART, Engine};
+use super::ledger::{self, AHEAD, Way, Writer};
+use super::{PENDING_KEY, delete_row, encode, put_head, read};
+use crate::Error;
+use crate::Revision;
+use crate::content::Sum;
+use crate::delta::{Counts, Difference};
+use crate::history::RevisionInfo;
+use routing::Touched;
+use schema::Step;
+
+/// Writes the changed rows of a revision, and returns the tables' new row count and digest. Most rows of a large
+/// revision are written directly; the rest are added to `batch`, which commits the revision.
+pub(crate) fn put_revision(
+    engine: &Engine,
+    batch: &mut Batch,
+    info: &mut RevisionInfo,
+    (rows, mut sum): (u64, Sum),
+    difference: &dyn Difference,
+    touched: &mut Touched,
+) -> Result<(u64, Sum), Error> {
+    let mut back = Writer::new(engine, info.revision, Way::Back);
+    difference.back(&mut |step| match step {
+        Step::Added(row) | Step::Changed(row) => {
+            sum.take(row);
+            back.put(&encode(row)?)
+        }
+        Step::Gone(key, _) => back.delete(key),
+    })?;
+    let mut counts = Counts::default();
+    let mut there = Writer::new(engine, info.revision, Way::There);
+    let back = Some(back.finish()?);
+    // Earlier writes in the batch must not land after this revision's rows.
+    let may_go = batch.is_empty();
+    let mut ahead = Ahead { engine, revision: info.revision, may_go, back, rows: Batch::default() };
+    difference.there(&mut |step| {
+        counts.add(step);
+        match step {
+            Step::Added(row) | Step::Changed(row) => {
+                let (key, value) = (row.key(), encode(row)?);
+                touched.add(&key);
+                sum.add(row);
+                there.put(&value)?;
+                ahead.rows.put(Family::Rows, key.to_bytes(), value);
+            }
+            Step::Gone(key, _) => {
+                touched.add(key);
+                there.delete(key)?;
+                delete_row(&mut ahead.rows, key);
+            }
+        }
+        ahead.write_much()
+    })?;
+    let rows = (rows + counts.added).saturating_sub(counts.deleted);
+    ahead.finish(batch)?;
+    batch.append(there.finish()?);
+    info.digest = Some(sum.0);
+    put_head(batch, info, rows, sum)?;
+    Ok((rows, sum))
+}
+
+/// Buffers a revision's rows, and writes them ahead of the commit if there are many.
+struct Ahead<'e> {
+    engine: &'e Engine,
+    revision: Revision,
+    /// Whether rows may be written ahead of the batch that commits the revision.
+    may_go: bool,
+    /// The undo data of the revision that is not written yet. It is held here until just before the revision's first
+    /// row is written.
+    back: Option<Batch>,
+    rows: Batch,
+}
+
+impl Ahead<'_> {
+    fn write_much(&mut self) -> Result<(), Error> {
+        if !self.may_go || self.rows.size() < AHEAD {
+            return Ok(());
+        }
+        if let Some(mut back) = self.back.take() {
+            back.put(Family::Meta, PENDING_KEY, encode(&self.revision)?);
+            // Rows are durable as soon as they are written, so this must be synced first.
+            self.engine.write(back, true)?;
+        }
+        if self.rows.size() < APART {
+            return Ok(());
+        }
+        self.engine.write_apart(std::mem::take(&mut self.rows))
+    }
+
+    /// Adds the remaining writes to the revision's batch.
+    fn finish(self, batch: &mut Batch) -> Result<(), Error> {
+        let Some(back) = self.back else {
+            batch.delete(Family::Meta, PENDING_KEY);
+            return self.engine.write_apart(self.rows);
+        };
+        batch.append(back);
+        batch.append(self.rows);
+        Ok(())
+    }
+}
+
+/// Rolls back the rows of a partially written revision.
+pub(super) fn undo(engine: &Engine) -> Result<(), Error> {
+    let Some(revision) = read::<Revision>(engine, Family::Meta, PENDING_KEY)? else { return Ok(()) };
+    tracing::info!(
+        revision,
+        "tables: rolling back a revision that was only partly written to disk; it will be reapplied from the Raft log"
+    );
+    let mut batch = Batch::default();
+    let mut number = 0;
+    while let Some(piece) = ledger::piece(engine, revision, Way::Back, number)? {
+        number += 1;
+        piece.delete.iter().for_each(|key| delete_row(&mut batch, key));
+        for row in &piece.put {
+            batch.put(Family::Rows, row.key().to_bytes(), encode(row)?);
+        }
+        if batch.size() >= AHEAD {
+            // Rollback is idempotent, so a crash here is harmless.
+            engine.write(std::mem::take(&mut batch), false)?;
+        }
+    }
+    if number == 0 {
+        return Err(engine.broken(format!("revision {revision} was partly written, and its undo data is missing")));
+    }
+    [Way::There, Way::Back].into_iter().for_each(|way| ledger::forget(&mut batch, revision, way));
+    batch.delete(Family::Meta, PENDING_KEY);
+    engine.write(batch, true)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,64 @@
+//! Documents that were written from older tables.
+
+use crate::desk::{Desk, account, document};
+use raft_store::{Apply, Error, Signature};
+
+fn by(who: &str, since: Vec<u64>) -> Apply {
+    Apply {
+        by: Signature { who: who.to_owned(), token: String::new(), comment: String::new() },
+        since,
+        ..Apply::default()
+    }
+}
+
+fn plan(trunks: &str) -> String {
+    let trunk = |name: &str| {
+        format!("[[trunk]]\nname = \"{name}\"\n[trunk.egress]\ngateways = [{{ address = \"192.0.2.1\" }}]\n")
+    };
+    let plan = format!("[[plan]]\nname = \"p\"\n[[plan.route]]\nprefix = \"44\"\ntrunks = [{trunks}]\n");
+    format!("{}{}{plan}", trunk("a"), trunk("b"))
+}
+
+#[tokio::test]
+async fn what_others_have_changed_since_is_not_put_back_without_a_word() {
+    let dir = tempfile::tempdir().unwrap();
+    let desk = Desk::open(dir.path()).await.unwrap();
+    let tables = &desk.handle;
+    let first = format!("{}{}", account("mine"), account("theirs"));
+    tables.apply(document(&first), Apply::default()).await.unwrap();
+    let exported = tables.digest(1).expect("it is known");
+    let theirs = first.replacen("EUR", "USD", 2).replacen("USD", "EUR", 1);
+    tables.apply(document(&theirs), by("ann", Vec::new())).await.unwrap();
+    // The other row may be changed by a file of before.
+    let mine = account("mine").replace("EUR", "GBP");
+    tables.apply(document(&mine), by("bob", vec![exported])).await.unwrap();
+    let error = tables.apply(document(&first), by("bob", vec![exported])).await.unwrap_err();
+    let Error::Overtaken(rows) = &error else { panic!("{error}") };
+    assert_eq!(rows, &["account mine: revision 3 by bob", "account theirs: revision 2 by ann"]);
+    // A fresh export, or an explicit overwrite, is not rejected.
+    let now = tables.digest(3).expect("it is known");
+    for since in [vec![now], Vec::new(), vec![12_345]] {
+        let dry = Apply { dry_run: true, ..by("bob", since) };
+        assert_eq!(tables.apply(document(&first), dry).await.unwrap().lines.len(), 2);
+    }
+    desk.close().await;
+}
+
+#[tokio::test]
+async fn who_prunes_deletes_nothing_that_was_added_since() {
+    let dir = tempfile::tempdir().unwrap();
+    let desk = Desk::open(dir.path()).await.unwrap();
+    let tables = &desk.handle;
+    let old = account("old");
+    tables.apply(document(&old), Apply::default()).await.unwrap();
+    let exported = tables.digest(1).expect("it is known");
+    tables.apply(document(&account("new")), by("ann", Vec::new())).await.unwrap();
+    tables.apply(document(&plan("\"a\"")), by("ann", Vec::new())).await.unwrap();
+    for text in [old.as_str(), "plan = []\n"] {
+        let prune = Apply { prune: true, ..by("bob", vec![exported]) };
+        let error = tables.apply(document(text), prune).await.unwrap_err();
+        assert!(matches!(error, Error::Overtaken(_)), "{error}");
+    }
+    assert_eq!(tables.revision(), 3);
+    desk.close().await;
+}

@@ -1,0 +1,151 @@
+//! Back to an earlier state, for every kind of row and every kind of change.
+
+use crate::desk::{Desk, EVERY_KIND, account, document};
+use raft_store::{Apply, Error, Proposal, Signature};
+use schema::{Change, Kind, Row, RowKey, Tables};
+
+/// A changed row for the row of this kind, for the kinds whose rows have more than their key.
+fn altered(row: &Row) -> Option<Row> {
+    let json = serde_json::to_string(row).unwrap();
+    let other = match row.key().kind() {
+        Kind::Account => json.replace("250.00", "1.00"),
+        Kind::Deck => json.replace("EUR", "USD"),
+        Kind::Rate => json.replace("0.0100", "0.0300"),
+        Kind::Plan => json.replace("priority", "weight"),
+        Kind::Route => json.replace("\"weight\":30", "\"weight\":31"),
+        Kind::Trunk => json.replace("\"channels\":30", "\"channels\":31"),
+        Kind::Number => json.replace("447700900000", "447700900009"),
+        Kind::User => json.replace("442071230001", "442071230009"),
+        Kind::Ported => json.replace("447999000001", "447999000009"),
+        // The row is only its key.
+        Kind::Dno => return None,
+        Kind::Screen => json.replace("4487", "4488"),
+        Kind::Exchange => json.replace("0.9213", "0.9214"),
+        Kind::Group => json.replace("900111", "900112"),
+        Kind::Menu => json.replace("42", "43"),
+        Kind::Stream => json.replace("agent.example", "other.example"),
+        Kind::Webhook => json.replace("portal.example", "other.example"),
+        Kind::Zone => json.replace("\"33\"", "\"34\""),
+        Kind::State => json.replace("1201", "1973"),
+        Kind::Announcement => json.replace("////", "AAAA"),
+        Kind::Band => json.replace("08:00", "09:00"),
+        Kind::Schedule => json.replace("4489", "4490"),
+        Kind::Lookup => json.replace("lrn.example", "other.example"),
+    };
+    (other != json).then(|| serde_json::from_str(&other).unwrap())
+}
+
+async fn propose(desk: &Desk, put: Vec<Row>, delete: Vec<RowKey>) -> u64 {
+    let change = Change { put, delete };
+    desk.handle.propose(Proposal { change, ..Proposal::default() }).await.unwrap()
+}
+
+async fn back_to(desk: &Desk, revision: u64, expected: &Tables) {
+    let applied = desk.handle.rollback(revision, Signature::default(), false).await.unwrap();
+    assert_eq!(&desk.rows(), expected);
+    assert!(!applied.lines.is_empty());
+    assert_eq!(desk.handle.history().last().unwrap().rollback_to, Some(revision));
+}
+
+#[tokio::test]
+async fn a_changed_row_of_each_kind_comes_back() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut desk = Desk::open(dir.path()).await.unwrap();
+    desk.apply(EVERY_KIND).await.unwrap();
+    let first = desk.rows();
+    let mut kinds = std::collections::BTreeSet::new();
+    for row in first.rows() {
+        let Some(other) = altered(&row) else { continue };
+        propose(&desk, vec![other.clone()], vec![]).await;
+        assert_eq!(desk.rows().get(&row.key()), Some(other));
+        kinds.insert(row.key().kind());
+        back_to(&desk, 1, &first).await;
+        desk = desk.reopen(dir.path()).await;
+        assert_eq!(desk.rows(), first);
+    }
+    assert_eq!(kinds.len(), Kind::WORDS.len() - 1, "only {kinds:?}");
+}
+
+#[tokio::test]
+async fn deleted_rows_of_each_kind_come_back_and_go_again() {
+    let dir = tempfile::tempdir().unwrap();
+    let desk = Desk::open(dir.path()).await.unwrap();
+    desk.apply(EVERY_KIND).await.unwrap();
+    let first = desk.rows();
+    let all = first.rows().map(|row| row.key()).collect();
+    let emptied = propose(&desk, vec![], all).await;
+    assert!(desk.rows().is_empty());
+    back_to(&desk, 1, &first).await;
+    back_to(&desk, emptied, &Tables::default()).await;
+    back_to(&desk, 1, &first).await;
+    assert_eq!(desk.reopen(dir.path()).await.rows(), first);
+}
+
+#[tokio::test]
+async fn the_empty_tables_of_the_start_can_be_returned_to() {
+    let dir = tempfile::tempdir().unwrap();
+    let desk = Desk::open(dir.path()).await.unwrap();
+    desk.apply(EVERY_KIND).await.unwrap();
+    back_to(&desk, 0, &Tables::default()).await;
+    assert!(desk.reopen(dir.path()).await.rows().is_empty());
+}
+
+#[tokio::test]
+async fn a_rollback_of_tables_that_have_moved_on_is_refused() {
+    let dir = tempfile::tempdir().unwrap();
+    let desk = Desk::open(dir.path()).await.unwrap();
+    desk.apply(EVERY_KIND).await.unwrap();
+    let seen = propose(&desk, vec![], vec![desk.rows().rows().last().unwrap().key()]).await;
+    // Another operator makes a change while the prompt is on the screen.
+    let now = propose(&desk, vec![], vec![desk.rows().rows().last().unwrap().key()]).await;
+    for dry_run in [true, false] {
+        let error = desk.handle.rollback_from(Some(seen), 1, Signature::default(), dry_run).await.unwrap_err();
+        assert!(
+            matches!(error, raft_store::Error::Moved { expected, found } if (expected, found) == (seen, now)),
+            "{error}"
+        );
+    }
+    assert_eq!(desk.handle.revision(), now);
+    desk.handle.rollback_from(Some(now), 1, Signature::default(), false).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_dry_rollback_only_says_the_difference() {
+    let dir = tempfile::tempdir().unwrap();
+    let desk = Desk::open(dir.path()).await.unwrap();
+    desk.apply(EVERY_KIND).await.unwrap();
+    let applied = desk.handle.rollback(0, Signature::default(), true).await.unwrap();
+    assert_eq!(applied.revision, 1);
+    assert!(applied.lines.iter().any(|line| line.starts_with("- trunk alpha")));
+    assert!(!desk.rows().is_empty());
+}
+
+#[tokio::test]
+async fn one_revision_is_taken_back_and_what_came_after_it_stays() {
+    let dir = tempfile::tempdir().unwrap();
+    let desk = Desk::open(dir.path()).await.unwrap();
+    let tables = &desk.handle;
+    let apply = |text: String| tables.apply(document(&text), Apply::default());
+    apply(format!("{}{}", account("a"), account("b"))).await.unwrap();
+    apply(account("a").replace("EUR", "USD")).await.unwrap();
+    apply(account("c")).await.unwrap();
+    let undo = |revision: u64, dry_run: bool| tables.undo(revision, None, Signature::default(), dry_run);
+    let currency = || tables.view().tables().accounts()["a"].currency.to_string();
+    assert_eq!((undo(2, true).await.unwrap().revision, currency()), (3, "USD".to_owned()), "it was only asked");
+    let undone = undo(2, false).await.unwrap();
+    assert_eq!((undone.revision, undone.lines.len(), currency()), (4, 1, "EUR".to_owned()));
+    assert!(tables.view().tables().accounts().contains_key("c"), "it came later");
+    assert_eq!(undo(2, false).await.unwrap().revision, 4, "there is nothing left to take back");
+    // The account was changed since it was made.
+    let error = undo(1, false).await.unwrap_err();
+    assert!(
+        matches!(&error, Error::Entangled { revision: 1, why } if why.contains("account a: revision 4")),
+        "{error}"
+    );
+    assert!(matches!(undo(9, true).await, Err(Error::NoRevision { asked: 9, .. })));
+    let moved = tables.undo(3, Some(3), Signature::default(), false).await;
+    assert!(matches!(moved, Err(Error::Moved { expected: 3, found: 4 })), "{moved:?}");
+    undo(3, false).await.unwrap();
+    assert!(!tables.view().tables().accounts().contains_key("c"));
+    desk.close().await;
+}

@@ -1,0 +1,258 @@
+//! The console's logins, their sessions and the audit log: the state that every node replicates, and its changes.
+//!
+//! The node that receives a request verifies passwords and codes, and proposes the result as a [`Change`]. A change
+//! names the version of the credentials that were verified, so it fails if they have been replaced meanwhile.
+
+#[cfg(test)]
+mod tests;
+
+use primitives::clock::Wall;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::fmt;
+
+/// The most logins of a cluster.
+pub const LOGINS_MAX: usize = 20_000;
+/// The most sessions of one login. A further one ends the oldest.
+pub const SESSIONS_MAX: usize = 20;
+/// The most entries of the audit log. A further one drops the oldest.
+pub const AUDIT_MAX: usize = 20_000;
+/// How many recent entries of the audit log are searched to recognise a repeated change.
+const REPEATS_WITHIN: usize = 1000;
+
+/// One user of the console or the portal.
+#[derive(Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Login {
+    /// Its unique name.
+    pub name: String,
+    /// The name of its role, as for an API token.
+    pub role: String,
+    /// The only account that it may access, if it is a customer's.
+    pub account: Option<String>,
+    /// The [`Change::id`] that last set the password, second factor or invitation.
+    pub version: u64,
+    /// The Argon2id hash in PHC string format; `None` until the invitation is accepted.
+    pub password: Option<String>,
+    /// The one-time code with which the user chooses a password.
+    pub invitation: Option<Ticket>,
+    /// The second factor.
+    pub totp: Option<Totp>,
+    /// Its sessions, oldest first. Expired ones are dropped at the next login.
+    pub sessions: Vec<Ticket>,
+    /// When its last session started.
+    pub last_login: Option<Wall>,
+}
+
+/// Omits the credentials.
+impl fmt::Debug for Login {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Login").field("name", &self.name).field("role", &self.role).finish_non_exhaustive()
+    }
+}
+
+/// A random secret that expires: a session or an invitation.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Ticket {
+    /// The SHA-256 of the secret.
+    pub hash: String,
+    /// When it stops working.
+    pub expires: Wall,
+}
+
+impl Ticket {
+    /// Whether the secret with this hash is this ticket's, and has not expired.
+    #[must_use]
+    pub fn admits(&self, hash: &str, now: Wall) -> bool {
+        self.hash == hash && now < self.expires
+    }
+}
+
+/// The state of time-based one-time passwords (RFC 6238).
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Totp {
+    /// The shared secret in base 32.
+    pub secret: String,
+    /// The time step of the last accepted code. No code is accepted twice (RFC 6238 §5.2).
+    pub last_step: u64,
+}
+
+/// One entry of the audit log.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Entry {
+    /// The time, by the clock of the node that received the request.
+    pub at: Wall,
+    /// The name of the login or API token; empty for a local client that needs neither.
+    pub by: String,
+    /// The client's IP address; empty if it is unknown.
+    pub address: String,
+    /// What was done.
+    pub action: String,
+}
+
+/// An entry for the audit log, with the change of a login that it records. Applying it twice has the effect of applying
+/// it once.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Change {
+    /// A random number that identifies this change.
+    pub id: u64,
+    /// Appended to the audit log if the change succeeds.
+    pub entry: Entry,
+    /// The name of a login and what happens to it.
+    pub login: Option<(String, Operation)>,
+}
+
+/// Omits the credentials.
+impl fmt::Debug for Change {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Change").field("entry", &self.entry).finish_non_exhaustive()
+    }
+}
+
+/// What happens to a login. `version` is the [`Login::version`] against which the user was verified.
+#[derive(Clone, Serialize, Deserialize)]
+#[allow(missing_docs, reason = "the fields are those of `Login`")]
+pub enum Operation {
+    /// Adds the login, without a password.
+    Create { role: String, account: Option<String>, invitation: Ticket },
+    /// Changes its role, also for its open sessions.
+    SetRole { role: String, account: Option<String> },
+    /// Removes its password, second factor and sessions.
+    Reset { invitation: Ticket },
+    /// Removes the login.
+    Delete,
+    /// Sets its password and uses up the invitation. `session` replaces all sessions.
+    SetPassword { version: u64, password: String, session: Ticket },
+    /// Sets or removes its second factor. `session` replaces all sessions.
+    SetTotp { version: u64, totp: Option<Totp>, session: Ticket },
+    /// Starts a session. `step` is the time step of the verified code.
+    StartSession { version: u64, step: Option<u64>, session: Ticket },
+    /// Ends the session with this hash.
+    EndSession { hash: String },
+}
+
+/// The result of a [`Change`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum Outcome {
+    /// The change is in effect.
+    Done,
+    /// A login has this name.
+    NameTaken,
+    /// No login has this name.
+    NoLogin,
+    /// The login's account does not exist.
+    NoAccount,
+    /// The credentials have changed since they were verified, or the code was already used.
+    Stale,
+    /// There are [`LOGINS_MAX`] logins.
+    Full,
+}
+
+/// A record that has to be stored again, or deleted if it no longer exists.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Key {
+    /// The login of this name.
+    Login(String),
+    /// The entry of the audit log with this sequence number.
+    Entry(u64),
+}
+
+/// All logins of a cluster, and its audit log.
+#[derive(Debug, Default)]
+pub struct Store {
+    /// The logins by name.
+    pub logins: BTreeMap<String, Login>,
+    /// The audit log by sequence number, each entry with its [`Change::id`].
+    pub audit: BTreeMap<u64, (u64, Entry)>,
+}
+
+impl Store {
+    /// Applies a change. Also returns the records that were written or removed.
+    pub fn apply(&mut self, change: &Change, has_account: impl Fn(&str) -> bool) -> (Outcome, Vec<Key>) {
+        if self.audit.values().rev().take(REPEATS_WITHIN).any(|(id, _)| *id == change.id) {
+            return (Outcome::Done, Vec::new());
+        }
+        let mut keys = Vec::new();
+        if let Some((name, operation)) = &change.login {
+            if let Err(outcome) = self.operate(change, name, operation.clone(), &has_account) {
+                return (outcome, keys);
+            }
+            keys.push(Key::Login(name.clone()));
+        }
+        let number = self.audit.last_key_value().map_or(0, |(last, _)| last + 1);
+        self.audit.insert(number, (change.id, change.entry.clone()));
+        keys.push(Key::Entry(number));
+        if self.audit.len() > AUDIT_MAX {
+            keys.extend(self.audit.pop_first().map(|(number, _)| Key::Entry(number)));
+        }
+        (Outcome::Done, keys)
+    }
+
+    fn operate(
+        &mut self,
+        change: &Change,
+        name: &str,
+        operation: Operation,
+        has_account: &dyn Fn(&str) -> bool,
+    ) -> Result<(), Outcome> {
+        if let Operation::Create { account, .. } | Operation::SetRole { account, .. } = &operation
+            && account.as_deref().is_some_and(|account| !has_account(account))
+        {
+            return Err(Outcome::NoAccount);
+        }
+        let mut login = match (self.logins.get(name), &operation) {
+            (Some(_), Operation::Create { .. }) => return Err(Outcome::NameTaken),
+            (None, Operation::Create { .. }) if self.logins.len() >= LOGINS_MAX => return Err(Outcome::Full),
+            (None, Operation::Create { .. }) => Login { name: name.to_owned(), ..Login::default() },
+            (None, _) => return Err(Outcome::NoLogin),
+            (Some(login), _) => login.clone(),
+        };
+        if let Operation::SetPassword { version, .. }
+        | Operation::SetTotp { version, .. }
+        | Operation::StartSession { version, .. } = &operation
+            && *version != login.version
+        {
+            return Err(Outcome::Stale);
+        }
+        let (version, now) = (change.id, change.entry.at);
+        match operation {
+            Operation::Create { role, account, invitation } => {
+                login = Login { role, account, version, invitation: Some(invitation), ..login };
+            }
+            Operation::SetRole { role, account } => login = Login { role, account, ..login },
+            Operation::Reset { invitation } => {
+                let (invitation, sessions) = (Some(invitation), Vec::new());
+                login = Login { version, password: None, totp: None, invitation, sessions, ..login };
+            }
+            Operation::Delete => {
+                self.logins.remove(name);
+                return Ok(());
+            }
+            Operation::SetPassword { password, session, .. } => {
+                let (password, sessions) = (Some(password), vec![session]);
+                login = Login { version, password, invitation: None, sessions, last_login: Some(now), ..login };
+            }
+            Operation::SetTotp { totp, session, .. } => {
+                login = Login { version, totp, sessions: vec![session], ..login }
+            }
+            Operation::StartSession { step, session, .. } => {
+                if let Some(totp) = &mut login.totp {
+                    totp.last_step = step.filter(|step| *step > totp.last_step).ok_or(Outcome::Stale)?;
+                }
+                login.sessions.retain(|session| now < session.expires);
+                login.sessions.push(session);
+                login.sessions.drain(..login.sessions.len().saturating_sub(SESSIONS_MAX));
+                login.last_login = Some(now);
+            }
+            Operation::EndSession { hash } => login.sessions.retain(|session| session.hash != hash),
+        }
+        self.logins.insert(name.to_owned(), login);
+        Ok(())
+    }
+
+    /// Deletes the logins of deleted accounts. An account that is later created under the same name may belong to
+    /// another customer.
+    pub fn delete_orphans(&mut self, has_account: impl Fn(&str) -> bool) -> Vec<Key> {
+        let is_orphan = |_: &String, login: &mut Login| login.account.as_deref().is_some_and(|name| !has_account(name));
+        self.logins.extract_if(.., is_orphan).map(|(name, _)| Key::Login(name)).collect()
+    }
+}

@@ -1,0 +1,348 @@
+//! Reads a partner's CDR file, for reconciliation with our own CDRs.
+
+use super::cells::{Cells, Told};
+use super::columns::{Column, Layout, words};
+use super::dates::{Dates, Stamp};
+use super::list::Report;
+use super::mistakes::Mistakes;
+use super::money::{Money, Unit, may_part_thousands, money};
+use super::preview::Answer;
+use super::sheet::{Form, Sheet, reader};
+use super::values::{Read, problem, whole};
+use crate::DateOrder;
+use primitives::clock::Wall;
+use rust_decimal::Decimal;
+use rust_decimal::prelude::ToPrimitive as _;
+use schema::import_options::{DecimalSign, Profile};
+use std::path::Path;
+
+const CALLED: usize = 0;
+const CALLER: usize = 1;
+const START: usize = 2;
+const ANSWER: usize = 3;
+const END: usize = 4;
+const DATE: usize = 5;
+const BILLED: usize = 6;
+const DURATION: usize = 7;
+const DURATION_MS: usize = 8;
+const MINUTES: usize = 9;
+const AMOUNT: usize = 10;
+const CURRENCY: usize = 11;
+const DESTINATION: usize = 12;
+const CALLED_IN: usize = 13;
+
+/// The fields that can give a call's time and its duration, the preferred one first.
+const TIMES: [usize; 4] = [ANSWER, START, END, DATE];
+const DURATIONS: [usize; 4] = [BILLED, DURATION, DURATION_MS, MINUTES];
+
+const MINUTE_WORDS: [&str; 5] = ["min", "mins", "minute", "minutes", "minuten"];
+/// The longest duration that is accepted, in milliseconds: 31 days.
+const MAX_DURATION_MS: u64 = 31 * 86_400_000;
+/// The longest phone number that is accepted, with any prefix.
+const MAX_DIGITS: usize = 40;
+
+/// One call in a partner's file.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct PartnerCall {
+    /// Its line in the file.
+    pub line: u32,
+    /// When it started or was answered, or ended if [`CallList::has_end_times`].
+    pub time: Wall,
+    /// The digits of the calling number; empty if it is unknown.
+    pub caller: Box<str>,
+    /// The digits of the called number.
+    pub called: Box<str>,
+    /// The billed duration or else the actual one, in milliseconds.
+    pub duration_ms: u64,
+    /// The charge in millionths of the currency, if the file has amounts.
+    pub amount: Option<i64>,
+}
+
+/// The calls in a partner's file.
+#[derive(Clone, Debug, Default)]
+pub struct CallList {
+    /// The calls that have a duration or a charge, in the order of the file.
+    pub calls: Vec<PartnerCall>,
+    /// The number of other calls.
+    pub unanswered: usize,
+    /// Whether the times are those at which the calls ended.
+    pub has_end_times: bool,
+    /// The most decimal places of any amount.
+    pub amount_decimals: u32,
+    /// The most decimal places of any duration in minutes; 0 if durations have another unit.
+    pub minute_decimals: u32,
+    /// The ISO 4217 code of the amounts, if the file names one.
+    pub currency: Option<String>,
+    /// How the file was read.
+    pub report: Report,
+}
+
+reader! {
+    /// Reads a partner's CDR file.
+    Calls of CallForm => CallList
+}
+
+impl Calls {
+    /// The options of a [`Profile`] that apply to CDR files.
+    pub const OPTIONS: &[&str] = &["column", "ignore_column", "timezone", "dates", "decimal", "sheet"];
+
+    /// Creates a reader. `file` is the path shown in error messages.
+    #[must_use]
+    pub fn new(file: &Path) -> Self {
+        Self { sheet: Sheet::new(file, CallForm::default()) }
+    }
+}
+
+#[derive(Default)]
+struct CallForm {
+    dates: Dates,
+    decimal: Option<DecimalSign>,
+    /// The fields from which the time and the duration are read.
+    time: usize,
+    duration: usize,
+    /// Milliseconds per unit of the duration.
+    duration_unit: u32,
+    amount_unit: Unit,
+    /// Whether a number has a decimal comma, and the first line with one such as `1.234`, which is then ambiguous.
+    has_decimal_comma: bool,
+    grouped_line: Option<u32>,
+    /// The time of each call as written, until the order of day and month is known. `None` for a Unix time.
+    stamps: Vec<Option<Stamp>>,
+    list: CallList,
+}
+
+impl CallForm {
+    fn into_list(self) -> CallList {
+        self.list
+    }
+
+    fn call(&mut self, cells: &Cells<'_>, mistakes: &mut Mistakes) -> Result<(), Told> {
+        let duration_ms = cells.get(self.duration, mistakes, |text| self.duration_ms(text))?.unwrap_or(0);
+        let amount = cells.get(AMOUNT, mistakes, |text| self.amount(text))?.unwrap_or(0);
+        for text in [self.duration, AMOUNT].map(|field| cells.text(field)) {
+            self.has_decimal_comma |= text.rfind(',') > text.rfind('.');
+            if may_part_thousands(text, Some(DecimalSign::Comma)) {
+                self.grouped_line.get_or_insert(cells.line());
+            }
+        }
+        if duration_ms == 0 && amount == 0 {
+            self.list.unanswered += 1;
+            return Ok(());
+        }
+        cells.get(CURRENCY, mistakes, |text| self.note_currency(text))?;
+        let called = cells.need(CALLED, mistakes, digits)?;
+        // A partner that bills an unanswered call has no answer time for it.
+        let field = if self.time == ANSWER && cells.text(ANSWER).is_empty() { START } else { self.time };
+        let field = if cells.layout.place(field).is_some() { field } else { self.time };
+        let (time, stamp) = cells.need(field, mistakes, |text| self.time(cells.text(DATE), text))?;
+        let caller = digits(cells.text(CALLER)).unwrap_or_default();
+        let amount = cells.layout.place(AMOUNT).map(|_| amount);
+        self.list.calls.push(PartnerCall { line: cells.line(), time, caller, called, duration_ms, amount });
+        self.stamps.push(stamp);
+        Ok(())
+    }
+
+    /// Reads a date with a time of day, also as `20260131120000`, a time of day on `date`, or a Unix time in seconds
+    /// or milliseconds.
+    fn time(&mut self, date: &str, text: &str) -> Read<(Wall, Option<Stamp>)> {
+        match (text.len(), text.parse::<u64>(), text.find(':')) {
+            (10, Ok(seconds), _) => Ok((Wall(seconds * 1_000), None)),
+            (13, Ok(ms), _) => Ok((Wall(ms), None)),
+            (14, Ok(_), _) => {
+                let [year, month, day, hour, minute, second] =
+                    [0..4, 4..6, 6..8, 8..10, 10..12, 12..14].map(|digits| &text[digits]);
+                Ok((Wall(0), Some(self.dates.read(0, &format!("{year}-{month}-{day} {hour}:{minute}:{second}"))?)))
+            }
+            (_, _, None) => problem(
+                format!("{text:?} has no time of day"),
+                "write 2026-01-31 12:00:00, or map the column of times with --column HEADER=start",
+            ),
+            (_, _, Some(0..=2)) => Ok((Wall(0), Some(self.dates.read(0, &format!("{date} {text}"))?))),
+            (_, _, Some(_)) => Ok((Wall(0), Some(self.dates.read(0, text)?))),
+        }
+    }
+
+    /// Reads `1:02:03`, `2:03`, or a number in the column's unit.
+    fn duration_ms(&mut self, text: &str) -> Read<u64> {
+        let invalid = || problem(format!("{text:?} is not a duration"), "write seconds, or h:mm:ss");
+        let parts: Vec<&str> = text.split(':').collect();
+        let Some((last, larger)) = parts.split_last().filter(|(_, larger)| larger.len() <= 2) else { return invalid() };
+        let number = match money(last, self.decimal) {
+            Ok(Money::Amount(number, unit)) if unit == Unit::default() => number,
+            Err(ambiguity) if !ambiguity.answers.is_empty() => return Err(ambiguity),
+            Ok(Money::Amount(..) | Money::None) | Err(_) => return invalid(),
+        };
+        let unit = if larger.is_empty() { self.duration_unit } else { 1_000 };
+        if unit == 60_000 {
+            self.list.minute_decimals = self.list.minute_decimals.max(number.scale());
+        }
+        let minutes = larger.iter().try_fold(0, |sum, part| Some(sum * 60 + u64::from(part.parse::<u32>().ok()?)));
+        let rest = number.checked_mul(unit.into()).and_then(|ms| ms.round().to_u64());
+        let total = minutes.zip(rest).and_then(|(minutes, rest)| (minutes * 60_000).checked_add(rest));
+        total.filter(|ms| *ms <= MAX_DURATION_MS).map_or_else(invalid, Ok)
+    }
+
+    fn amount(&mut self, text: &str) -> Read<i64> {
+        let Money::Amount(amount, unit) = money(text, self.decimal)? else { return Ok(0) };
+        if let Some(currency) = unit.currency.or(self.amount_unit.currency) {
+            self.note_currency(currency)?;
+        }
+        let (shift, factor) = if unit.is_cents || self.amount_unit.is_cents { (2, 10_000) } else { (0, 1_000_000) };
+        self.list.amount_decimals = self.list.amount_decimals.max(amount.scale() + shift);
+        let millionths = amount.checked_mul(Decimal::from(factor)).and_then(|amount| amount.round().to_i64());
+        millionths.map_or_else(|| problem(format!("{text:?} is too large"), "correct it"), Ok)
+    }
+
+    /// Records a currency code. A symbol such as `$` stands for several currencies, and is ignored.
+    fn note_currency(&mut self, text: &str) -> Read<()> {
+        if text.len() != 3 || !text.bytes().all(|byte| byte.is_ascii_alphabetic()) {
+            return Ok(());
+        }
+        let first = self.list.currency.get_or_insert_with(|| text.to_ascii_uppercase());
+        if first.eq_ignore_ascii_case(text) {
+            return Ok(());
+        }
+        problem(format!("this call is in {text}, but earlier ones are in {first}"), "make one file per currency")
+    }
+}
+
+/// The digits of a phone number, or of the user part of a URI.
+fn digits(text: &str) -> Read<Box<str>> {
+    let user = whole(text.split(['@', ';']).next().unwrap_or_default());
+    if user.contains("E+") || user.contains("e+") {
+        return problem(format!("{text:?} has lost digits in a spreadsheet"), "ask for the original file");
+    }
+    if user.ends_with(['x', 'X', '*']) {
+        return problem(format!("{text:?} is masked"), "ask for a file with complete numbers");
+    }
+    let digits: String = user.rsplit(':').next().unwrap_or_default().chars().filter(char::is_ascii_digit).collect();
+    if !(1..=MAX_DIGITS).contains(&digits.len()) {
+        return problem(format!("{text:?} is not a phone number"), "map the called number with --column HEADER=called");
+    }
+    Ok(digits.into())
+}
+
+fn mentions_minutes(header: &str) -> bool {
+    words(header).any(|word| MINUTE_WORDS.contains(&&*word))
+}
+
+impl Form for CallForm {
+    #[rustfmt::skip]
+    const COLUMNS: &'static [Column] = &[
+        Column::needed("called", &[
+            "callednumber", "calledparty", "calledout", "callee", "dialed", "dialled", "dialednumber", "diallednumber",
+            "destinationnumber", "dst", "to", "tonumber", "bnumber", "bparty", "dnis", "cld", "number", "zielrufnummer",
+        ]),
+        Column::optional("caller", &[
+            "calling", "callingnumber", "callingparty", "callernumber", "callerid", "calleridnumber", "callerout", "src",
+            "source", "from", "fromnumber", "anumber", "aparty", "ani", "cli", "anrufer",
+        ]),
+        Column::optional("start", &[
+            "started", "starttime", "startstamp", "callstart", "setuptime", "time", "calltime", "datetime", "timestamp",
+            "beginn", "uhrzeit",
+        ]),
+        Column::optional("answer", &["answered", "answertime", "answerstamp", "connect", "connected", "connecttime"]),
+        Column::optional("end", &["ended", "endtime", "endstamp", "callend", "disconnecttime", "releasetime", "ende"]),
+        Column::optional("date", &["calldate", "startdate", "day", "datum"]),
+        Column::optional("billed", &[
+            "billsec", "billedseconds", "billedduration", "billableduration", "billableseconds", "billedminutes",
+            "chargedduration", "chargedtime", "ratedduration", "buybilledseconds",
+        ]),
+        Column::optional("duration", &["callduration", "seconds", "secs", "talktime", "length", "dauer"]),
+        Column::optional("duration_ms", &[]),
+        Column::optional("minutes", &["mins", "minuten"]),
+        Column::optional("amount", &[
+            "cost", "callcost", "totalcost", "charge", "charged", "chargedamount", "price", "total", "sellamount",
+            "buyamount", "betrag", "kosten",
+        ]),
+        Column::optional("currency", &["buycurrency"]),
+        // Holds the called number if no other column does, and otherwise a name.
+        Column::optional("destination", &[]),
+        // The called number in another Tandem's export for a customer, whose `called_out` may be empty.
+        Column::optional("called_in", &[]),
+        // Not compared. These headers would otherwise be taken for the amount.
+        Column::repeated("rate", &[
+            "pricemin", "pricepermin", "priceperminute", "costmin", "costpermin", "costperminute",
+        ]),
+    ];
+
+    const MAX_ROWS: usize = 1_000_000;
+
+    /// Includes our own CDR of each call.
+    const ROW_BYTES: usize = 600;
+
+    fn settle(layout: &mut Layout) {
+        if !layout.is_explicit(CALLED) {
+            layout.rename(CALLED_IN, CALLED);
+        }
+        if layout.place(CALLED).is_none() {
+            layout.rename(DESTINATION, CALLED);
+        }
+    }
+
+    fn is_row(cells: &Cells<'_>) -> bool {
+        DURATIONS.into_iter().any(|field| cells.text(field).starts_with(|sign: char| sign.is_ascii_digit()))
+    }
+
+    fn configure(&mut self, profile: &Profile) {
+        self.dates = Dates::new(profile.dates);
+        self.dates.zone.clone_from(&profile.timezone);
+        self.decimal = profile.decimal;
+    }
+
+    fn check(&mut self, layout: &Layout, mistakes: &mut Mistakes) {
+        let mut choose = |fields: [usize; 4], name: &str| {
+            let mapped = fields.into_iter().find(|field| *field != DATE && layout.is_explicit(*field));
+            mapped.or_else(|| fields.into_iter().find(|field| layout.place(*field).is_some())).unwrap_or_else(|| {
+                let mend = format!("map one with --column HEADER={name}");
+                mistakes.line(layout.line, format!("no column holds the calls' {name}"), mend);
+                0
+            })
+        };
+        (self.time, self.duration) = (choose(TIMES, "start"), choose(DURATIONS, "duration"));
+        self.list.has_end_times = self.time == END;
+        self.duration_unit = match self.duration {
+            DURATION_MS => 1,
+            field if field == MINUTES || layout.header(field).is_some_and(mentions_minutes) => 60_000,
+            _ => 1_000,
+        };
+        let Some((place, header)) = layout.place(AMOUNT).zip(layout.header(AMOUNT)) else { return };
+        self.amount_unit = Unit::of_header(header);
+        if mentions_minutes(header) && !layout.is_explicit(AMOUNT) {
+            let mend = format!("use {} or {}", layout.ignore_option(place), layout.map_option(place, "amount"));
+            mistakes.cell(layout.line, place, header, "this may be a rate and not the call's charge".into(), mend);
+        }
+    }
+
+    fn row(&mut self, cells: &Cells<'_>, mistakes: &mut Mistakes) {
+        // An error is already in `mistakes`.
+        let _ = self.call(cells, mistakes);
+    }
+
+    fn rows(&self) -> usize {
+        self.list.calls.len()
+    }
+
+    fn finish(&mut self, report: Report, mistakes: &mut Mistakes) {
+        self.list.report = report;
+        if let Some(line) = self.grouped_line.filter(|_| self.has_decimal_comma && self.decimal.is_none()) {
+            let what = "a point may separate thousands here, because other numbers have a decimal comma";
+            mistakes.line(line, what.into(), "save the file without thousands separators".into());
+        }
+        let order = self.dates.order();
+        for (call, stamp) in self.list.calls.iter_mut().zip(&self.stamps) {
+            let Some(stamp) = stamp else { continue };
+            let time = stamp.begin(order.unwrap_or(DateOrder::DayFirst), self.dates.zone.as_ref());
+            let Some(time) = time.filter(|_| order.is_some() || !stamp.is_ambiguous()) else {
+                let mend = "choose with --dates day-first or --dates month-first";
+                mistakes.line(
+                    call.line,
+                    "the date is ambiguous: the day or the month may come first".into(),
+                    mend.into(),
+                );
+                return mistakes.offer(Answer::each("dates", &["day-first", "month-first"]));
+            };
+            call.time = time;
+        }
+    }
+}

@@ -1,0 +1,115 @@
+//! The do-not-originate (DNO) list: one column of numbers.
+
+use super::cells::Cells;
+use super::columns::{Column, Layout};
+use super::list::{List, Report, Sample, Summary, spread};
+use super::mistakes::Mistakes;
+use super::phones::Phones;
+use super::ported::NUMBERS;
+use super::sheet::{Form, Sheet, reader, reject_switches};
+use schema::country::Country;
+use schema::digits::E164;
+use schema::row::Row;
+use schema::tables::{DnoRows, Tables};
+use std::path::Path;
+
+reader! {
+    /// Reads a do-not-originate list.
+    Dno of DnoForm => DnoList
+}
+
+impl Dno {
+    /// Creates a reader. `file` is for messages, `replace` makes the file replace the whole table, and `country`
+    /// applies to numbers without a country code.
+    #[must_use]
+    pub fn new(file: &Path, replace: bool, country: Option<Country>) -> Self {
+        let list = DnoList { replace, numbers: DnoRows::default(), report: Report::default() };
+        Self { sheet: Sheet::new(file, DnoForm { list, phones: Phones::of(country) }) }
+    }
+}
+
+/// The unique numbers of a do-not-originate list.
+#[derive(Clone, Debug)]
+pub struct DnoList {
+    replace: bool,
+    numbers: DnoRows,
+    report: Report,
+}
+
+impl List for DnoList {
+    fn report(&self) -> &Report {
+        &self.report
+    }
+
+    fn samples(&self) -> Vec<Sample> {
+        spread(self.numbers.iter(), self.numbers.len())
+            .map(|number: E164| vec![("number", number.to_string())])
+            .collect()
+    }
+
+    fn rows(&self) -> impl Iterator<Item = Row> + '_ {
+        self.numbers.iter().map(Row::Dno)
+    }
+
+    fn summary(&self, tables: &Tables) -> Summary {
+        let mut summary = Summary::default();
+        self.numbers.iter().for_each(|number| summary.span(number.digits()));
+        tables.dno().differences(&self.numbers, |_, is_added| {
+            if is_added || self.replace {
+                summary.count(!is_added, is_added, false);
+            }
+        });
+        summary.same = summary.rows - summary.added;
+        summary
+    }
+
+    fn put_into(&self, tables: &mut Tables) {
+        if self.replace {
+            tables.clear_dno();
+        }
+        self.rows().for_each(|row| tables.put(row));
+    }
+}
+
+/// The import format and the numbers read so far.
+#[derive(Debug)]
+struct DnoForm {
+    list: DnoList,
+    phones: Phones,
+}
+
+impl Form for DnoForm {
+    const COLUMNS: &'static [Column] = &[Column::needed("number", NUMBERS)];
+
+    const MAX_ROWS: usize = 100_000_000;
+
+    const ROW_BYTES: usize = 200;
+
+    const LISTS_NUMBERS: bool = true;
+
+    fn check(&mut self, layout: &Layout, mistakes: &mut Mistakes) {
+        reject_switches(layout, mistakes);
+    }
+
+    fn rows(&self) -> usize {
+        self.list.numbers.len()
+    }
+
+    fn finish(&mut self, report: Report, mistakes: &mut Mistakes) {
+        self.phones.finish(mistakes);
+        self.list.report = report;
+    }
+
+    /// A repeated number is no error, because lists are merged from several sources and the rows cannot disagree.
+    fn row(&mut self, cells: &Cells<'_>, mistakes: &mut Mistakes) {
+        if let Ok(number) = cells.need(0, mistakes, |text| self.phones.read(text, cells.line())) {
+            self.list.numbers.put(number);
+        }
+    }
+}
+
+impl DnoForm {
+    fn into_list(self) -> DnoList {
+        self.list
+    }
+}

@@ -1,0 +1,46 @@
+//! Imports rate decks, DIDs, ported numbers and SIP users from CSV files and workbooks. A file is read whole before any
+//! row changes.
+//!
+//! [`Rates`], [`Numbers`], [`Ported`] and [`Users`] take a file in chunks of any size and produce a [`List`], or up to
+//! a hundred errors with line and column. Anything ambiguous is an error, and so is anything in a rate sheet that is
+//! not understood and may affect money; a [`Profile`] holds the options that resolve such cases. A list can be
+//! previewed ([`List::summary`]), converted to a [`schema::Change`], and sent as [`schema::block`]s. No file is opened
+//! here.
+
+mod calls;
+mod cells;
+mod codes;
+mod columns;
+mod currency;
+mod dates;
+mod dno;
+mod keyed;
+mod list;
+mod mistakes;
+mod money;
+mod numbers;
+mod opening;
+mod phones;
+mod ported;
+mod preview;
+mod rates;
+mod record;
+mod sheet;
+mod stored;
+mod users;
+mod values;
+mod workbook;
+mod zones;
+
+pub use calls::{CallList, Calls, PartnerCall};
+pub use dno::{Dno, DnoList};
+pub use list::{List, Report, Sample, Summary};
+pub use numbers::{NumberList, NumberOptions, Numbers};
+pub use ported::{Ported, PortedList};
+pub use preview::{Answer, Preview, Question};
+pub use rates::{RateList, RateOptions, Rates};
+pub use schema::import_options::{BadOption, DateOrder, DecimalSign, Deleted, Profile};
+pub use schema::time::date;
+pub use sheet::{ReadWorkbook, Reading};
+pub use users::{UserList, UserOptions, Users};
+pub use zones::{ZoneList, Zones};

@@ -1,0 +1,293 @@
+//! Imports DIDs. The columns are the keys of `[[number]]`.
+
+use super::cells::{Cells, Told};
+use super::columns::{Column, Layout};
+use super::keyed::ByKey;
+use super::list::{List, Report, Sample, Seen, Summary, optional, spread};
+use super::mistakes::Mistakes;
+use super::phones::{Phones, range};
+use super::ported::NUMBERS;
+use super::sheet::{Form, Sheet, reader, reject_switches};
+use super::values::{Read, name, problem, seconds, words};
+use schema::change::Change;
+use schema::country::Country;
+use schema::digits::E164;
+use schema::error::Error;
+use schema::row::Row;
+use schema::tables::Tables;
+use schema::{ByReason, Destination, Name, Number, is_name};
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+
+reader! {
+    /// Reads a file of DIDs.
+    Numbers of NumberForm => NumberList
+}
+
+/// The options for importing a file of DIDs.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct NumberOptions {
+    /// Whether the file replaces the whole table.
+    pub replace: bool,
+    /// The account for rows without one.
+    pub account: Option<Name>,
+    /// The destination for rows without one.
+    pub to: Option<Destination>,
+    /// The country for numbers without a country code.
+    pub country: Option<Country>,
+}
+
+impl Numbers {
+    /// Creates a reader for a file of DIDs. `file` is the path shown in error messages.
+    #[must_use]
+    pub fn new(file: &Path, options: NumberOptions) -> Self {
+        let NumberOptions { replace, account, to, country } = options;
+        let list = NumberList { file: Some(file.into()), ..NumberList::new(replace) };
+        Self { sheet: Sheet::new(file, NumberForm { list, phones: Phones::of(country), account, to }) }
+    }
+}
+
+/// A list of unique DIDs.
+#[derive(Debug)]
+pub struct NumberList {
+    numbers: ByKey<Number>,
+    /// The file that the list was read from.
+    file: Option<Arc<Path>>,
+    seen: Seen,
+    report: Report,
+    /// Columns that the file does not have. Their existing values are kept.
+    silent: Vec<usize>,
+}
+
+impl NumberList {
+    /// Creates an empty list, to be filled row by row.
+    #[must_use]
+    pub fn new(replace: bool) -> Self {
+        let (numbers, seen) = (ByKey::new(replace), Seen::default());
+        Self { numbers, file: None, seen, report: Report::default(), silent: Vec::new() }
+    }
+
+    /// Whether the list replaces the whole table.
+    #[must_use]
+    pub const fn replaces(&self) -> bool {
+        self.numbers.replace
+    }
+
+    /// The numbers in order.
+    #[must_use]
+    pub const fn numbers(&self) -> &BTreeMap<E164, Arc<Number>> {
+        &self.numbers.rows
+    }
+
+    /// Adds a number, replacing any earlier entry for it.
+    pub fn add(&mut self, number: Arc<Number>) {
+        self.numbers.rows.insert(number.number, number);
+    }
+}
+
+impl List for NumberList {
+    fn report(&self) -> &Report {
+        &self.report
+    }
+
+    fn samples(&self) -> Vec<Sample> {
+        let sample = |row: &Arc<Number>| {
+            vec![
+                ("number", row.number.to_string()),
+                ("account", optional(row.account.as_ref())),
+                ("to", row.to.to_string()),
+            ]
+        };
+        spread(self.numbers().values(), self.numbers().len()).map(sample).collect()
+    }
+
+    fn complete(&mut self, tables: &Tables) {
+        for (number, row) in &mut self.numbers.rows {
+            let Some(was) = tables.numbers().get(number) else { continue };
+            let row = Arc::make_mut(row);
+            row.external_id.clone_from(&was.external_id);
+            row.location.clone_from(&was.location);
+            row.recording.clone_from(&was.recording);
+            for column in &self.silent {
+                match *column {
+                    ACCOUNT => row.account.clone_from(&was.account),
+                    ON_FAILURE => row.on_failure.clone_from(&was.on_failure),
+                    EMERGENCY_ADDRESS => row.emergency_address.clone_from(&was.emergency_address),
+                    RING_SECONDS => row.ring_seconds = was.ring_seconds,
+                    ON_BUSY | ON_NO_ANSWER | ON_UNREACHABLE => keep_reason(row, was, *column),
+                    _ => {}
+                }
+            }
+        }
+    }
+
+    fn rows(&self) -> impl Iterator<Item = Row> + '_ {
+        self.numbers.rows()
+    }
+
+    fn summary(&self, tables: &Tables) -> Summary {
+        let mut summary = Summary::default();
+        self.numbers().keys().for_each(|number| summary.span(number.digits()));
+        self.numbers.count(tables, &mut summary);
+        summary
+    }
+
+    fn put_into(&self, tables: &mut Tables) {
+        self.numbers.put_into(tables);
+    }
+
+    fn fits(&self, tables: &Tables) -> Result<(), Vec<Error>> {
+        self.change(tables).map(drop)
+    }
+
+    fn change(&self, tables: &Tables) -> Result<Change, Vec<Error>> {
+        self.numbers.change(tables, self.file.as_ref(), |number| self.seen.line(number.digits()))
+    }
+}
+
+/// The DID import format and the rows read so far.
+#[derive(Debug)]
+struct NumberForm {
+    list: NumberList,
+    phones: Phones,
+    account: Option<Name>,
+    to: Option<Destination>,
+}
+
+const NUMBER: usize = 0;
+const ACCOUNT: usize = 1;
+const TO: usize = 2;
+const ON_FAILURE: usize = 3;
+const EMERGENCY_ADDRESS: usize = 4;
+const RING_SECONDS: usize = 5;
+const ON_BUSY: usize = 6;
+const ON_NO_ANSWER: usize = 7;
+const ON_UNREACHABLE: usize = 8;
+const LAST: usize = 9;
+
+/// The columns whose existing values are kept if a file lacks them.
+const KEPT: [usize; 7] = [ACCOUNT, ON_FAILURE, EMERGENCY_ADDRESS, RING_SECONDS, ON_BUSY, ON_NO_ANSWER, ON_UNREACHABLE];
+
+impl Form for NumberForm {
+    const COLUMNS: &'static [Column] = &[
+        Column::needed("number", NUMBERS),
+        Column::optional("account", &[]),
+        Column::needed("to", &["destination", "route", "leadsto"]),
+        Column::optional("on_failure", &[]),
+        Column::optional("emergency_address", &[]),
+        Column::optional("ring_seconds", &[]),
+        Column::optional("on_busy", &[]),
+        Column::optional("on_no_answer", &[]),
+        Column::optional("on_unreachable", &[]),
+        Column::optional("last_number", &["last", "lastdid", "endnumber"]),
+    ];
+
+    const MAX_ROWS: usize = 10_000_000;
+
+    const ROW_BYTES: usize = 1_000;
+
+    const LISTS_NUMBERS: bool = true;
+
+    fn given(&self) -> Vec<usize> {
+        self.to.iter().map(|_| TO).collect()
+    }
+
+    fn check(&mut self, layout: &Layout, mistakes: &mut Mistakes) {
+        reject_switches(layout, mistakes);
+        self.list.silent = layout.lacks(&KEPT);
+        self.list.silent.retain(|column| *column != ACCOUNT || self.account.is_none());
+    }
+
+    fn stands_in(&mut self, file: &Arc<Path>) {
+        self.list.file = Some(file.clone());
+    }
+
+    fn row(&mut self, cells: &Cells<'_>, mistakes: &mut Mistakes) {
+        let row = self.read(cells, mistakes);
+        let last = cells.get(LAST, mistakes, |text| self.phones.read(text, cells.line()));
+        let (Ok(row), Ok(last)) = (row, last) else { return };
+        let block = match last {
+            None => Ok(Some(vec![row.number])),
+            Some(last) => cells.get(LAST, mistakes, |_| range(row.number, last)),
+        };
+        for number in block.ok().flatten().unwrap_or_default() {
+            match self.list.seen.again(number.digits(), None, cells.line()) {
+                None => {
+                    self.phones.look_at(number, cells.line());
+                    self.list.add(Number { number, ..row.clone() }.into());
+                }
+                Some(first) => cells.twice(NUMBER, mistakes, number, first),
+            }
+        }
+    }
+
+    fn rows(&self) -> usize {
+        self.list.numbers().len()
+    }
+
+    fn finish(&mut self, report: Report, mistakes: &mut Mistakes) {
+        self.phones.finish(mistakes);
+        self.list.report = report;
+        self.list.report.warnings.extend(self.phones.note());
+    }
+}
+
+impl NumberForm {
+    fn into_list(self) -> NumberList {
+        self.list
+    }
+
+    fn read(&mut self, cells: &Cells<'_>, mistakes: &mut Mistakes) -> Result<Number, Told> {
+        let number = cells.need(NUMBER, mistakes, |text| self.phones.read(text, cells.line()));
+        let account = cells.get(ACCOUNT, mistakes, name).map(|account| account.or_else(|| self.account.clone()));
+        let to = match &self.to {
+            Some(to) if cells.text(TO).is_empty() => Ok(to.clone()),
+            Some(_) | None => cells.need(TO, mistakes, destination),
+        };
+        let on_failure = cells.get(ON_FAILURE, mistakes, destination);
+        let emergency_address = cells.get(EMERGENCY_ADDRESS, mistakes, words);
+        let ring_seconds = cells.get(RING_SECONDS, mistakes, |text| seconds(text, 1, 3600));
+        let busy = cells.get(ON_BUSY, mistakes, destination);
+        let no_answer = cells.get(ON_NO_ANSWER, mistakes, destination);
+        let unreachable = cells.get(ON_UNREACHABLE, mistakes, destination);
+        let by_reason = ByReason { busy: busy?, no_answer: no_answer?, unreachable: unreachable? };
+        Ok(Number {
+            number: number?,
+            external_id: None,
+            account: account?,
+            to: to?,
+            on_failure: on_failure?,
+            ring_seconds: ring_seconds?,
+            emergency_address: emergency_address?,
+            location: None,
+            recording: None,
+            by_reason: (by_reason != ByReason::default()).then(|| by_reason.into()),
+        })
+    }
+}
+
+/// Keeps a DID's existing destination for one failure reason.
+fn keep_reason(row: &mut Number, was: &Number, column: usize) {
+    let was = was.by_reason.as_deref();
+    let mut by_reason = row.by_reason.take().map_or_else(ByReason::default, |by_reason| *by_reason);
+    match column {
+        ON_BUSY => by_reason.busy = was.and_then(|was| was.busy.clone()),
+        ON_NO_ANSWER => by_reason.no_answer = was.and_then(|was| was.no_answer.clone()),
+        _ => by_reason.unreachable = was.and_then(|was| was.unreachable.clone()),
+    }
+    row.by_reason = (by_reason != ByReason::default()).then(|| by_reason.into());
+}
+
+/// Parses a destination such as `trunk:acme-pbx`, ignoring spaces.
+fn destination(text: &str) -> Read<Destination> {
+    let bare: String = text.split_whitespace().collect();
+    match bare.parse() {
+        Ok(destination) => Ok(destination),
+        Err(_) if is_name(&bare) => {
+            let mend = format!("write `trunk:{bare}`, or `user:{bare}` for a SIP user");
+            problem(format!("{text:?} can be a trunk or a user"), mend)
+        }
+        Err(error) => problem(format!("{text:?} is not a valid destination"), error),
+    }
+}

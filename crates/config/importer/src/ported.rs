@@ -1,0 +1,186 @@
+//! Ported numbers: `number,lrn`.
+
+use super::cells::{Cells, Told};
+use super::columns::{Column, Layout};
+use super::list::{List, Report, Sample, Seen, Summary, batches, spread};
+use super::mistakes::Mistakes;
+use super::phones::Phones;
+use super::sheet::{Form, Sheet, reader, reject_switches};
+use schema::Ported as Line;
+use schema::block::{self, BadBlock};
+use schema::country::Country;
+use schema::row::Row;
+use schema::tables::{PortedRows, Tables};
+use std::path::Path;
+
+reader! {
+    /// Reads a file of ported numbers.
+    Ported of PortedForm => PortedList
+}
+
+impl Ported {
+    /// Creates a reader. `file` is for messages, `replace` makes the file replace the whole table, and `country`
+    /// applies to numbers without a country code.
+    #[must_use]
+    pub fn new(file: &Path, replace: bool, country: Option<Country>) -> Self {
+        let form = PortedForm { list: PortedList::new(replace), seen: Seen::default(), phones: Phones::of(country) };
+        Self { sheet: Sheet::new(file, form) }
+    }
+}
+
+/// A list of unique ported numbers.
+#[derive(Clone, Debug)]
+pub struct PortedList {
+    replace: bool,
+    ported: PortedRows,
+    report: Report,
+}
+
+impl PortedList {
+    /// Creates an empty list, to be filled from encoded blocks of ported numbers.
+    #[must_use]
+    pub fn new(replace: bool) -> Self {
+        Self { replace, ported: PortedRows::default(), report: Report::default() }
+    }
+
+    /// Whether the list replaces the whole table.
+    #[must_use]
+    pub const fn replaces(&self) -> bool {
+        self.replace
+    }
+
+    /// The numbers in order.
+    #[must_use]
+    pub const fn ported(&self) -> &PortedRows {
+        &self.ported
+    }
+
+    /// The list encoded as blocks for sending, in order.
+    pub fn blocks(&self) -> impl Iterator<Item = Vec<u8>> + '_ {
+        batches(self.ported.iter(), block::MAX_ROWS).map(|rows| block::encode_ported(&rows))
+    }
+
+    /// Adds the numbers of a block.
+    ///
+    /// # Errors
+    /// Fails if the bytes are not a valid block of ported numbers.
+    pub fn add_block(&mut self, bytes: &[u8]) -> Result<(), BadBlock> {
+        block::decode_ported(bytes)?.into_iter().for_each(|row| self.ported.put(row));
+        Ok(())
+    }
+}
+
+impl List for PortedList {
+    fn report(&self) -> &Report {
+        &self.report
+    }
+
+    fn samples(&self) -> Vec<Sample> {
+        let sample = |row: Line| vec![("number", row.number.to_string()), ("lrn", row.lrn.to_string())];
+        spread(self.ported.iter(), self.ported.len()).map(sample).collect()
+    }
+
+    fn rows(&self) -> impl Iterator<Item = Row> + '_ {
+        self.ported.iter().map(Row::Ported)
+    }
+
+    fn summary(&self, tables: &Tables) -> Summary {
+        let mut summary = Summary::default();
+        self.ported.iter().for_each(|row| summary.span(row.number.digits()));
+        tables.ported().differences(&self.ported, |was, is| {
+            if is.is_some() || self.replace {
+                summary.count(was.is_some(), is.is_some(), false);
+            }
+        });
+        summary.same = summary.rows - summary.added - summary.changed;
+        summary
+    }
+
+    fn put_into(&self, tables: &mut Tables) {
+        if self.replace {
+            tables.clear_ported();
+        }
+        tables.put_ported(self.ported.iter());
+    }
+}
+
+/// The ported number import format and the rows read so far.
+#[derive(Debug)]
+struct PortedForm {
+    list: PortedList,
+    seen: Seen,
+    phones: Phones,
+}
+
+const NUMBER: usize = 0;
+const LRN: usize = 1;
+
+/// Header aliases for a column of phone numbers.
+pub(super) const NUMBERS: &[&str] = &[
+    "phonenumber",
+    "telephonenumber",
+    "firstnumber",
+    "phone",
+    "telephone",
+    "msisdn",
+    "tn",
+    "did",
+    "ddi",
+    "rufnummer",
+    "numero",
+    "nummer",
+];
+
+impl Form for PortedForm {
+    const COLUMNS: &'static [Column] =
+        &[Column::needed("number", NUMBERS), Column::needed("lrn", &["routingnumber", "locationroutingnumber"])];
+
+    const MAX_ROWS: usize = 100_000_000;
+
+    const ROW_BYTES: usize = 200;
+
+    const LISTS_NUMBERS: bool = true;
+
+    fn check(&mut self, layout: &Layout, mistakes: &mut Mistakes) {
+        reject_switches(layout, mistakes);
+    }
+
+    fn rows(&self) -> usize {
+        self.list.ported.len()
+    }
+
+    fn finish(&mut self, report: Report, mistakes: &mut Mistakes) {
+        self.phones.finish(mistakes);
+        self.list.report = report;
+    }
+
+    fn row(&mut self, cells: &Cells<'_>, mistakes: &mut Mistakes) {
+        let Ok(row) = self.read(cells, mistakes) else { return };
+        match self.seen.again(row.number.digits(), None, cells.line()) {
+            None => self.list.ported.put(row),
+            Some(first) => cells.twice(NUMBER, mistakes, row.number, first),
+        }
+    }
+}
+
+impl PortedForm {
+    fn into_list(self) -> PortedList {
+        self.list
+    }
+
+    fn read(&mut self, cells: &Cells<'_>, mistakes: &mut Mistakes) -> Result<Line, Told> {
+        let number = cells.need(NUMBER, mistakes, |text| self.phones.read(text, cells.line()));
+        if cells.text(LRN).is_empty() {
+            let what = "the number has no LRN";
+            cells.wrong(
+                LRN,
+                mistakes,
+                what,
+                "to remove numbers that were ported back, import the full list without them and with --replace",
+            );
+            return Err(Told);
+        }
+        let lrn = cells.need(LRN, mistakes, |text| self.phones.read(text, cells.line()));
+        Ok(Line { number: number?, lrn: lrn? })
+    }
+}

@@ -1,0 +1,357 @@
+//! Import of rate decks in the formats that carriers send.
+
+mod figures;
+mod form;
+mod header;
+mod notes;
+mod prefixes;
+mod prices;
+mod qualifiers;
+mod recalled;
+mod remark;
+mod review;
+mod schedule;
+mod spellings;
+mod vocabulary;
+
+use super::currency;
+use super::list::{List, Report, Sample, Summary, batches, optional, spread};
+use super::sheet::{Sheet, reader};
+use crate::DateOrder;
+use form::RateForm;
+use primitives::clock::Wall;
+use schedule::END_OF_TIME;
+use schema::Breakout;
+use schema::block::{self, BadBlock};
+use schema::digits::Prefix;
+use schema::error::Error;
+use schema::import_options::{DecimalSign, Deleted};
+use schema::qualifier::{INVALID_ORIGIN, Qualifier};
+use schema::row::{Row, RowKey};
+use schema::tables::{Rates as Body, Tables};
+use schema::time::show_short;
+use schema::{Name, Price, Zone};
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+
+/// Options for a rate import.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct RateOptions {
+    /// The target deck. It must already exist, because the file does not define its currency.
+    pub deck: Name,
+    /// Effective date for rows without one.
+    pub from: Option<Wall>,
+    /// Whether the file replaces the whole deck. Otherwise, rates missing from the file are kept.
+    pub replace: bool,
+    /// Day/month order for numeric dates, if the file is ambiguous.
+    pub dates: Option<DateOrder>,
+    /// The meaning of a comma in an ambiguous price.
+    pub decimal: Option<DecimalSign>,
+    /// How to treat prefixes that the file marks as deleted.
+    pub deleted: Deleted,
+    /// The current time. When a deck is replaced, current rates stay active until the new ones take effect.
+    pub now: Wall,
+}
+
+reader! {
+    /// Reads a file of rates.
+    Rates of RateForm => RateList
+}
+
+impl Rates {
+    /// Creates a reader for a file of rates. `file` is the path shown in error messages.
+    #[must_use]
+    pub fn new(file: &Path, options: RateOptions) -> Self {
+        Self { sheet: Sheet::new(file, RateForm::new(options)) }
+    }
+
+    /// Lets the labels in the file's origin and band columns refer to the zones and bands of these tables.
+    #[must_use]
+    pub fn with_tables(mut self, tables: &Tables) -> Self {
+        self.sheet.form_mut().qualifiers.know(tables);
+        self
+    }
+}
+
+/// The rates of a deck, unique by prefix and effective date.
+#[derive(Clone, Debug)]
+pub struct RateList {
+    deck: Name,
+    replace: bool,
+    rates: Body,
+    removed: Vec<Removal>,
+    /// The zones that the file defines by listing caller prefixes next to its rates.
+    zones: BTreeMap<Name, Arc<Zone>>,
+    now: Wall,
+    /// The effective date of rows that have none.
+    begin: Option<Wall>,
+    /// Existing rates that are deleted although the list does not replace the whole deck.
+    superseded: Body,
+    report: Report,
+    /// Only the rates that the file lists. Set once the deck's existing rates have been merged into `rates`.
+    listed: Option<Body>,
+    /// Whether the file has no way to give a price for some calls only, apart from surcharges.
+    is_flat: bool,
+    /// Fields missing from the file, which keep their existing values.
+    silent: Silent,
+    /// The prefixes for which an option gives the increments, even if the file does not.
+    given_increments: Vec<Prefix>,
+    currency: Option<Denomination>,
+}
+
+/// Rates that the file withdraws.
+#[derive(Clone, Copy, Debug)]
+struct Removal {
+    prefix: Prefix,
+    /// `None` stands for every qualifier.
+    qualifier: Option<Qualifier>,
+    /// `None` is at once.
+    since: Option<Wall>,
+}
+
+/// A currency that the file names.
+#[derive(Clone, Debug)]
+struct Denomination {
+    currency: String,
+    /// Where the file names the currency, for messages.
+    place: String,
+    /// The command-line option that ignores this mention of the currency, if it is only in a note.
+    ignore: Option<String>,
+}
+
+/// Columns that a file does not have.
+#[derive(Clone, Copy, Debug, Default)]
+struct Silent {
+    connect_fee: bool,
+    steps: bool,
+    destination: bool,
+}
+
+impl RateList {
+    /// Creates an empty list, to be filled from encoded blocks of rates.
+    #[must_use]
+    pub fn new(deck: Name, replace: bool) -> Self {
+        Self {
+            deck,
+            replace,
+            rates: Body::default(),
+            removed: Vec::new(),
+            zones: BTreeMap::new(),
+            now: Wall(0),
+            begin: None,
+            superseded: Body::default(),
+            report: Report::default(),
+            listed: None,
+            is_flat: false,
+            silent: Silent::default(),
+            given_increments: Vec::new(),
+            currency: None,
+        }
+    }
+
+    /// The deck that the rates belong to.
+    #[must_use]
+    pub const fn deck(&self) -> &Name {
+        &self.deck
+    }
+
+    /// Whether these rates replace the whole deck.
+    #[must_use]
+    pub const fn replaces(&self) -> bool {
+        self.replace
+    }
+
+    /// The number of rates.
+    #[must_use]
+    pub const fn len(&self) -> usize {
+        self.rates.len()
+    }
+
+    /// Whether the list has no rates.
+    #[must_use]
+    pub const fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// The rates, ordered by prefix, then by effective date.
+    pub fn prices(&self) -> impl Iterator<Item = Price> + '_ {
+        self.rates.iter()
+    }
+
+    /// Encodes the list as ordered blocks for sending.
+    pub fn blocks(&self) -> impl Iterator<Item = Vec<u8>> + '_ {
+        batches(self.prices(), block::MAX_ROWS).map(|prices| block::encode_rates(&prices))
+    }
+
+    /// Drops the destination names. A node on an older release cannot store them, and rates must not wait for its
+    /// upgrade.
+    #[must_use]
+    pub fn without_names(mut self) -> Self {
+        if !std::mem::replace(&mut self.silent.destination, true) {
+            let mut rates = Body::default();
+            self.prices().for_each(|price| rates.put(&Price { destination: Breakout::NONE, ..price }));
+            self.rates = rates;
+            self.report.notes.push("destination names are not imported until all nodes are upgraded".to_owned());
+        }
+        self
+    }
+
+    /// Converts the change to a list that only adds rates or [replaces](Self::replaces) the deck, which are the only
+    /// operations that a staged import supports.
+    #[must_use]
+    pub fn into_staged(mut self, tables: &Tables) -> Self {
+        if let Some(deck) = tables.decks().get(&self.deck).filter(|_| self.superseded.len() > 0) {
+            let mut rates = deck.body().clone();
+            std::mem::take(&mut self.superseded)
+                .iter()
+                .for_each(|was| rates.delete(was.prefix, was.from, was.qualifier));
+            self.prices().for_each(|price| rates.put(&price));
+            (self.rates, self.replace) = (rates, true);
+        }
+        self
+    }
+
+    /// The error and its fix, if a rate refers to a zone or band that does not exist.
+    fn undefined_qualifier(&self, tables: &Tables) -> Option<(String, &'static str)> {
+        self.prices().filter(|price| !price.qualifier.is_none()).find_map(|price| {
+            let conditions = price.qualifier.conditions();
+            let is_zone = |name: &str| {
+                name == INVALID_ORIGIN || self.zones.contains_key(name) || tables.zones().contains_key(name)
+            };
+            if let Some(zone) = conditions.origin.filter(|name| !is_zone(name)) {
+                let mend = "first import the carrier's origin list with `tandem import zones`, or apply a [[zone]]";
+                return Some((format!("the zone `{zone}` does not exist"), mend));
+            }
+            let band = conditions.band.filter(|name| !tables.bands().contains_key(*name))?;
+            Some((format!("the band `{band}` does not exist"), "first apply a [[band]] with its `name` and `hours`"))
+        })
+    }
+
+    fn listed(&self) -> &Body {
+        self.listed.as_ref().unwrap_or(&self.rates)
+    }
+
+    /// Adds the rates of a block.
+    ///
+    /// # Errors
+    /// Returns an error if `bytes` is not a rate block.
+    pub fn add_block(&mut self, bytes: &[u8]) -> Result<(), BadBlock> {
+        block::decode_rates(bytes)?.iter().for_each(|price| self.rates.put(price));
+        Ok(())
+    }
+}
+
+impl List for RateList {
+    fn rows(&self) -> impl Iterator<Item = Row> + '_ {
+        let zones = self.zones.values().cloned().map(Row::Zone);
+        zones.chain(self.prices().map(|price| Row::Rate(price.of_deck(&self.deck).into())))
+    }
+
+    fn summary(&self, tables: &Tables) -> Summary {
+        let mut summary = Summary::default();
+        let none = Body::default();
+        let there = tables.decks().get(&self.deck).map_or(&none, |deck| deck.body());
+        for price in self.listed().iter() {
+            summary.same += usize::from(there.same(&price) == Some(price));
+            summary.span(price.prefix);
+            price.from.into_iter().for_each(|from| summary.begin(from));
+        }
+        there.differences(&self.rates, |was, is| {
+            if is.is_some() || self.replace {
+                summary.count(was.is_some(), is.is_some(), false);
+            }
+        });
+        summary.removed += self.superseded.len();
+        summary
+    }
+
+    fn report(&self) -> &Report {
+        &self.report
+    }
+
+    fn samples(&self) -> Vec<Sample> {
+        let sample = |price: Price| {
+            let open = |text: String| if price.closed { String::new() } else { text };
+            vec![
+                ("prefix", price.prefix.to_string()),
+                ("destination", price.destination.as_str().to_owned()),
+                ("qualifier", price.qualifier.to_string()),
+                ("rate", if price.closed { "blocked".to_owned() } else { price.rate.to_string() }),
+                ("first_rate", open(optional(price.first_rate))),
+                ("connect_fee", open(price.connect_fee.to_string())),
+                ("increment", open(format!("{}/{}", price.initial, price.next))),
+                ("from", optional(price.from.map(show_short))),
+                ("to", optional(price.to.map(show_short))),
+            ]
+        };
+        spread(self.listed().iter(), self.listed().len()).map(sample).collect()
+    }
+
+    fn complete(&mut self, tables: &Tables) {
+        let none = Body::default();
+        let there = tables.decks().get(&self.deck).map_or(&none, |deck| deck.body());
+        self.fill_silent(there);
+        self.end_redefined_origins(there, tables);
+        self.merge(there);
+    }
+
+    fn prices_of(&self) -> Option<&Name> {
+        Some(&self.deck)
+    }
+
+    fn check(&self, tables: &Tables) -> Result<(), Vec<Error>> {
+        let key = RowKey::Deck(self.deck.clone());
+        let wrong = |what: String, mend: String| Err(vec![Error::Row { key, what, mend }]);
+        let Some(deck) = tables.decks().get(&self.deck) else {
+            let mend = "correct the name, or first apply a [[deck]] with its `name` and `currency`";
+            return wrong("the deck does not exist".into(), mend.into());
+        };
+        let own = deck.head.currency.to_string();
+        if let Some(Denomination { currency, place, ignore }) = &self.currency
+            && !currency::fits(currency, &own)
+        {
+            let what = format!("the deck is in {own}, but the file is in {currency} according to {place}");
+            let ignore = ignore.as_ref().map_or_else(String::new, |option| format!(", or skip the note with {option}"));
+            return wrong(what, format!("import it into a deck in that currency{ignore}"));
+        }
+        if let Some((what, mend)) = self.undefined_qualifier(tables) {
+            return wrong(what, mend.into());
+        }
+        // An undated rate has always applied, so an existing rate with an effective date would override it.
+        let is_ended = |price: &Price| {
+            let was = deck.body().same(price);
+            price.to.is_some() && was.is_some_and(|was| Price { to: price.to, ..was } == *price)
+        };
+        let mut undated = self.prices().filter(|price| price.from.is_none() && !is_ended(price));
+        let hidden = undated.find_map(|price| {
+            let was = deck.body().version_at(&price, END_OF_TIME)?;
+            was.from.filter(|_| !self.replace).map(|from| (price.prefix, from))
+        });
+        if let Some((prefix, from)) = hidden {
+            let what =
+                format!("{prefix} has a rate from {}, but the file gives no effective date for it", show_short(from));
+            return wrong(what, "give one with --from DATE".into());
+        }
+        Ok(())
+    }
+
+    fn put_into(&self, tables: &mut Tables) {
+        if self.replace {
+            tables.clear_rates(&self.deck);
+        }
+        for was in self.superseded.iter() {
+            tables.delete(&Row::Rate(was.of_deck(&self.deck).into()).key());
+        }
+        self.zones.values().for_each(|zone| tables.put(Row::Zone(zone.clone())));
+        tables.put_rates(&self.deck, self.prices());
+    }
+
+    fn change(&self, tables: &Tables) -> Result<schema::Change, Vec<Error>> {
+        self.check(tables)?;
+        // `check` covers the zones and bands, which are the only other rows that a rate refers to.
+        let mut after = tables.clone();
+        self.put_into(&mut after);
+        Ok(tables.diff(&after))
+    }
+}

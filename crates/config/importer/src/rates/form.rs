@@ -1,0 +1,506 @@
+//! Turns the rows of a rate sheet into prices.
+
+mod checks;
+mod row;
+
+use super::header::names_destinations;
+use super::notes::{Dating, Notes, effective_date};
+use super::prefixes::Prefixes;
+use super::prices::{PriceColumn, price_columns};
+use super::qualifiers::{self, Qualifiers};
+use super::recalled::{self, IgnoredNotes};
+use super::remark::{Remarks, known};
+use super::review::{Kind, Review};
+use super::spellings::{
+    self, AREA, AREA_CODE, CLOSED, CONNECT_FEE, COUNTRY_CODE, DELETED, DESTINATION, FIRST_RATE, INCREMENT, INITIAL,
+    NEXT, NPANXX, OPEN, PREFIX, RATE, STATUS,
+};
+use super::{Deleted, Denomination, RateList, RateOptions, Removal, Silent};
+use crate::DateOrder;
+use crate::cells::Cells;
+use crate::columns::{Column, Layout, plain};
+use crate::currency;
+use crate::dates::{Dates, Stamp};
+use crate::list::{Report, Seen};
+use crate::mistakes::Mistakes;
+use crate::money::Unit;
+use crate::preview::Answer;
+use crate::sheet::{Form, Note};
+use checks::check_setup_charge;
+use primitives::clock::Wall;
+use rust_decimal::Decimal;
+use rustc_hash::FxHashMap;
+use schema::Price;
+use schema::import_options::{DecimalSign, Duplicates, Profile, Status};
+use schema::qualifier::Qualifier;
+use schema::time::show_short;
+
+/// The state of a rate sheet that is being read.
+#[derive(Debug)]
+pub(super) struct RateForm {
+    list: RateList,
+    profile: Profile,
+    prefixes: Prefixes,
+    remarks: Remarks,
+    review: Review,
+    notes: Notes,
+    ignored_notes: IgnoredNotes,
+    pub(super) qualifiers: Qualifiers,
+    prices: Vec<PriceColumn>,
+    /// Whether the file distinguishes rates by any qualifier.
+    is_qualified: bool,
+    seen: FxHashMap<Qualifier, Seen>,
+    /// The number of prefixes read so far, including duplicates.
+    count: usize,
+    dates: Dates,
+    /// Rates held back until another date in the file shows whether day or month comes first.
+    held: Vec<Draft>,
+    /// The units in the headers of the first increment's price and of the connect fee.
+    first_unit: Unit,
+    fee_unit: Unit,
+    has_reported_fee_unit: bool,
+    decimal: Option<DecimalSign>,
+    /// Whether the end date is the last valid day rather than the day after.
+    is_last_day: bool,
+    /// The rates of the latest row.
+    last: Vec<Draft>,
+    blanks: Blanks,
+    sums: Sums,
+    free: Tally,
+    closed: Tally,
+    duplicates: Tally,
+    /// Empty cells in price columns other than surcharges.
+    unpriced: Tally,
+    /// Rows whose destination name could not be stored.
+    nameless: Tally,
+    deleted: (Deleted, Tally),
+}
+
+/// A count of prefixes, and the first line with one.
+#[derive(Clone, Copy, Debug, Default)]
+struct Tally {
+    prefixes: usize,
+    line: u32,
+}
+
+impl Tally {
+    const fn count(&mut self, line: u32) {
+        if self.prefixes == 0 {
+            self.line = line;
+        }
+        self.prefixes += 1;
+    }
+
+    fn note(self, what: &str) -> Option<String> {
+        (self.prefixes > 0).then(|| format!("{what}: {} (first on line {})", self.prefixes, self.line))
+    }
+}
+
+/// Tracks empty date and billing increment cells. Under Tandem's own column headers they mean the default. In a
+/// carrier's sheet they may mean "as above", which is also what merged cells become in CSV.
+#[derive(Debug, Default)]
+struct Blanks {
+    has_reported_increment: bool,
+    has_undated_row: bool,
+    has_future_date: bool,
+    /// The first row that is not blocked and has an empty date in a column with a carrier's header.
+    doubtful_date: Option<u32>,
+}
+
+/// Detects a last row without a label that holds the sums of the columns.
+#[derive(Debug, Default)]
+struct Sums {
+    rows: usize,
+    prefixes: u128,
+    rates: Decimal,
+    /// The line of the latest row, if it equals the sums of those above.
+    line: Option<u32>,
+}
+
+impl Sums {
+    fn add(&mut self, cells: &Cells<'_>, rate: Decimal) {
+        // Two short prefixes may add up to a third by chance, but their rates are very unlikely to as well.
+        let enough = if cells.layout.place(DESTINATION).is_some() { 2 } else { 3 };
+        let prefix = cells.text(PREFIX).parse::<u64>().map_or(0, u128::from);
+        self.line = (self.rows >= enough && prefix > 0 && (prefix, rate) == (self.prefixes, self.rates))
+            .then_some(cells.line());
+        (self.rows, self.prefixes, self.rates) =
+            (self.rows + 1, self.prefixes + prefix, self.rates.saturating_add(rate));
+    }
+}
+
+/// The hint in the error for a file with several currencies.
+const ONE_CURRENCY: &str = "import each currency into a separate deck";
+
+/// A price whose dates may still be ambiguous.
+#[derive(Clone, Copy, Debug)]
+struct Draft {
+    price: Price,
+    /// The billing increments that the row itself gives.
+    initial: Option<u32>,
+    next: Option<u32>,
+    from: Option<Stamp>,
+    to: Option<Stamp>,
+    fate: Fate,
+    line: u32,
+}
+
+/// What a row says about one of its rates.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Fate {
+    Listed,
+    /// The carrier has withdrawn the prefix.
+    Deleted,
+    /// The row has no price in this column, so its other rates apply.
+    Absent,
+}
+
+impl Form for RateForm {
+    const COLUMNS: &'static [Column] = spellings::COLUMNS;
+
+    const MAX_ROWS: usize = 10_000_000;
+
+    const ROW_BYTES: usize = 400;
+
+    fn settle(layout: &mut Layout) {
+        let adopt = |layout: &mut Layout, column: usize, header: &str| {
+            let found = layout.unmapped.iter().copied().find(|place| plain(&layout.headers[*place]) == header);
+            if let Some(place) = found.filter(|_| layout.place(column).is_none()) {
+                layout.adopt(column, place);
+            }
+        };
+        let is = |layout: &Layout, column: usize, header: &str| {
+            layout.header(column).is_some_and(|own| plain(own) == header)
+        };
+        // These headers have a clear meaning only next to each other.
+        if layout.place(PREFIX).is_none() {
+            adopt(layout, NPANXX, "npa");
+        }
+        if is(layout, NPANXX, "npa") || is(layout, PREFIX, "npa") {
+            adopt(layout, AREA_CODE, "nxx");
+        }
+        if is(layout, RATE, "pricen") {
+            adopt(layout, FIRST_RATE, "price1");
+        }
+        for code in [NPANXX, AREA_CODE, COUNTRY_CODE] {
+            if layout.place(PREFIX).is_none() {
+                layout.rename(code, PREFIX);
+            }
+        }
+        // Next to an initial increment, `increment` is the subsequent one.
+        if layout.place(INITIAL).is_some() && layout.place(NEXT).is_none() {
+            layout.rename(INCREMENT, NEXT);
+        }
+        if let Some(place) = names_destinations(layout).filter(|_| layout.place(DESTINATION).is_none()) {
+            layout.adopt(DESTINATION, place);
+        }
+    }
+
+    fn configure(&mut self, profile: &Profile) {
+        self.profile = profile.clone();
+        self.dates = Dates::new(profile.dates.or(self.dates.order()));
+        self.decimal = profile.decimal.or(self.decimal);
+        self.deleted.0 = profile.deleted.unwrap_or(self.deleted.0);
+        self.list.begin = profile.from.as_deref().and_then(|from| profile.date(from)).or(self.list.begin);
+    }
+
+    fn amend(&self, profile: &mut Profile) {
+        self.ignored_notes.amend(profile);
+    }
+
+    fn given(&self) -> Vec<usize> {
+        self.profile.prefix.map(|_| PREFIX).into_iter().collect()
+    }
+
+    fn check(&mut self, layout: &Layout, mistakes: &mut Mistakes) {
+        for (column, other) in [(INCREMENT, INITIAL), (INCREMENT, NEXT), (NPANXX, PREFIX)] {
+            if let (Some(place), Some(_)) = (layout.place(column), layout.place(other)) {
+                let what = format!("the file also has a column for `{}`", Self::COLUMNS[other].name);
+                let mend = format!("skip one of them, for example with {}", layout.ignore_option(place));
+                mistakes.cell(layout.line, place, &layout.headers[place], what, mend);
+                let both = [column, other].into_iter().filter_map(|field| layout.place(field));
+                mistakes.offer(both.map(|place| layout.ignore_answer(place)));
+            }
+        }
+        if let Some(place) = layout.place(PREFIX).filter(|_| self.profile.prefix.is_some()) {
+            let mend = format!(
+                "if these are callers, use {}; else remove --prefix",
+                layout.map_option(place, "origin_prefixes")
+            );
+            let what = "--prefix gives the destination, but this column does too";
+            mistakes.cell(layout.line, place, &layout.headers[place], what.into(), mend);
+            mistakes.offer(layout.answers(place, &["origin_prefixes"]));
+        }
+        self.prices = price_columns(layout, &self.profile, mistakes);
+        self.is_qualified =
+            qualifiers::has_columns(layout) || self.prices.iter().any(|price| !price.qualifier.is_none());
+        self.list.is_flat = !qualifiers::has_columns(layout)
+            && self.prices.iter().all(|price| price.qualifier.is_none() || price.qualifier.is_surcharge());
+        recalled::check_columns(layout, &self.profile, mistakes);
+        check_setup_charge(layout, mistakes);
+        self.check_units(layout, mistakes);
+        self.check_dates(layout, mistakes);
+        self.prefixes = Prefixes::of(layout, &self.profile);
+        (self.remarks, self.review) = (Remarks::of(layout), Review::of(layout));
+        // An area column holds either codes or names.
+        for (column, kind) in [(DESTINATION, Kind::Name), (AREA, Kind::Identifier)] {
+            if let Some(place) = layout.place(column).filter(|_| !layout.is_explicit(column)) {
+                self.review.watch(place, kind, Self::COLUMNS[column].name);
+            }
+        }
+        self.list.given_increments = self.profile.prefix_increments.iter().map(|(prefix, _)| *prefix).collect();
+        self.list.silent = Silent {
+            destination: layout.place(DESTINATION).is_none(),
+            connect_fee: layout.place(CONNECT_FEE).is_none(),
+            steps: layout.lacks(&[INITIAL, NEXT, INCREMENT]).len() == 3 && self.profile.increment.is_none(),
+        };
+    }
+
+    /// Whether a line is a rate row rather than a heading or note. `Cuba,53,,,Blocked` is one: it blocks a whole
+    /// country and needs no price.
+    fn is_row(cells: &Cells<'_>) -> bool {
+        let is_filled = |column: usize| !cells.text(column).is_empty();
+        let has_status = || is_filled(STATUS) && known(cells.text(STATUS)) != Some(Status::Open);
+        cells.text(COUNTRY_CODE).contains(|sign: char| sign.is_ascii_digit())
+            && ([RATE, CLOSED, OPEN, DELETED].into_iter().any(is_filled) || has_status())
+    }
+
+    fn pass(&mut self, cells: &Cells<'_>) {
+        self.prefixes.heading(cells);
+    }
+
+    fn note(&mut self, note: &Note<'_>, mistakes: &mut Mistakes) {
+        // A note below the first row comes too late to date the rows.
+        if self.count == 0 && self.list.begin.is_none() {
+            self.list.begin = effective_date(note, &self.profile, mistakes);
+        }
+        self.ignored_notes.add(note, &self.profile);
+        self.notes.review(note, &self.profile, mistakes);
+    }
+
+    fn row(&mut self, cells: &Cells<'_>, mistakes: &mut Mistakes) {
+        let name = cells.text(DESTINATION);
+        self.review.row(cells, name, mistakes);
+        let codes = self.prefixes.read(cells, name, mistakes);
+        let is_nanp = codes.as_ref().is_ok_and(|codes| codes.iter().all(|code| code.symbols().next() == Some(b'1')));
+        if (self.last.is_empty() || !is_code_alone(cells)) && self.read(cells, is_nanp, mistakes).is_err() {
+            return self.last.clear();
+        }
+        let (Ok(codes), Some(first)) = (codes, self.last.first()) else { return };
+        self.count += codes.len() * self.last.len();
+        self.sums.add(cells, first.price.rate);
+        for prefix in codes {
+            let default = self.profile.increment_of(prefix).unwrap_or((1, 1));
+            for at in 0..self.last.len() {
+                let draft = self.last[at];
+                let (initial, next) = (draft.initial.unwrap_or(default.0), draft.next.unwrap_or(default.1));
+                let draft =
+                    Draft { price: Price { prefix, initial, next, ..draft.price }, line: cells.line(), ..draft };
+                let is_open = [draft.from, draft.to].into_iter().flatten().any(Stamp::is_ambiguous);
+                match self.dates.order() {
+                    None if is_open => self.held.push(draft),
+                    order => self.put(&draft, order.unwrap_or(DateOrder::DayFirst), mistakes),
+                }
+            }
+        }
+    }
+
+    fn rows(&self) -> usize {
+        self.count
+    }
+
+    fn finish(&mut self, report: Report, mistakes: &mut Mistakes) {
+        self.put_held(mistakes);
+        self.prefixes.finish(mistakes);
+        self.finish_notes(mistakes);
+        if let Some(line) =
+            self.blanks.doubtful_date.filter(|_| self.blanks.has_future_date && self.list.begin.is_none())
+        {
+            let what = "the row has no effective date, but other rows begin in the future";
+            mistakes.line(line, what.into(), "give the date of such rows with --from DATE".into());
+            mistakes.offer([Answer::input("from", "", "DATE")]);
+        }
+        if let Some(label) = self.profile.from_note.as_ref().filter(|_| self.blanks.has_undated_row)
+            && self.list.begin.is_none()
+            && mistakes.is_empty()
+        {
+            let what = format!("no title above the rows gives an effective date after {label:?}");
+            mistakes.line(1, what, "give it with --from DATE".into());
+            mistakes.offer([Answer::input("from", "", "DATE")]);
+        }
+        if let Some(line) = self.sums.line {
+            mistakes.line(
+                line,
+                "the last row holds the sums of the rows above".into(),
+                "remove it, or label it `Total`".into(),
+            );
+        }
+        let Report { columns, mut notes, mut warnings } = report;
+        warnings.extend(self.duplicates.note("prefixes with two rates, of which --duplicates chose one"));
+        warnings.extend(self.unpriced.note("empty prices, for which another column or a shorter prefix applies"));
+        warnings.extend(self.free.note("prefixes with a rate of zero"));
+        warnings.extend(self.nameless.note("rows left without a destination name, because the node stores too many"));
+        notes.extend(self.closed.note("blocked prefixes"));
+        let (deleted, tally) = self.deleted;
+        notes.extend(tally.note(match deleted {
+            Deleted::Removed => "deleted prefixes that fall back to a shorter prefix",
+            Deleted::Closed => {
+                "deleted prefixes among them (with `--deleted removed` they fall back to a shorter prefix)"
+            }
+        }));
+        self.list.zones = std::mem::take(&mut self.qualifiers.zones);
+        let zones = self.list.zones.len();
+        notes.extend((zones > 0).then(|| format!("origin zones made from the file's caller prefixes: {zones}")));
+        self.list.report = Report { columns, notes, warnings };
+    }
+}
+
+/// Whether a line has only a prefix, and so continues the destination above. In a file without destination names such a
+/// line is a row that lacks its price.
+fn is_code_alone(cells: &Cells<'_>) -> bool {
+    let codes = [PREFIX, COUNTRY_CODE].into_iter().filter(|column| !cells.text(*column).is_empty()).count();
+    cells.layout.place(DESTINATION).is_some() && cells.record.written().count() == codes
+}
+
+impl RateForm {
+    pub(super) fn new(options: RateOptions) -> Self {
+        let RateOptions { deck, from, replace, dates, decimal, deleted, now } = options;
+        Self {
+            list: RateList { now, begin: from, ..RateList::new(deck, replace) },
+            profile: Profile::default(),
+            prefixes: Prefixes::default(),
+            remarks: Remarks::default(),
+            review: Review::default(),
+            notes: Notes::default(),
+            ignored_notes: IgnoredNotes::default(),
+            qualifiers: Qualifiers::default(),
+            prices: Vec::new(),
+            is_qualified: false,
+            seen: FxHashMap::default(),
+            count: 0,
+            dates: Dates::new(dates),
+            held: Vec::new(),
+            first_unit: Unit::default(),
+            fee_unit: Unit::default(),
+            has_reported_fee_unit: false,
+            decimal,
+            is_last_day: false,
+            last: Vec::new(),
+            blanks: Blanks::default(),
+            sums: Sums::default(),
+            free: Tally::default(),
+            closed: Tally::default(),
+            duplicates: Tally::default(),
+            unpriced: Tally::default(),
+            nameless: Tally::default(),
+            deleted: (deleted, Tally::default()),
+        }
+    }
+
+    pub(super) fn into_list(self) -> RateList {
+        self.list
+    }
+
+    /// Records that the file names a currency at `place`. Returns the error if it has named another one before.
+    fn conflict(&mut self, named: &str, place: impl FnOnce() -> String, ignore: Option<&str>) -> Option<String> {
+        match &self.list.currency {
+            Some(known) if currency::fits(named, &known.currency) => None,
+            Some(known) if !currency::fits(&known.currency, named) => {
+                Some(format!("the currency is {named} here, but {} in {}", known.currency, known.place))
+            }
+            // `USD` is more specific than `$`.
+            Some(_) | None => {
+                let (currency, ignore) = (named.to_owned(), ignore.map(str::to_owned));
+                self.list.currency = Some(Denomination { currency, place: place(), ignore });
+                None
+            }
+        }
+    }
+
+    fn finish_notes(&mut self, mistakes: &mut Mistakes) {
+        for (named, doubt) in std::mem::take(&mut self.notes.currencies) {
+            if let Some(what) = self.conflict(named, || format!("the note at {}", doubt.place), Some(&doubt.ignore)) {
+                let mend = format!("{ONE_CURRENCY}, or skip the note with {}", doubt.ignore);
+                mistakes.at(doubt.place, what, mend);
+                mistakes.offer(doubt.answers);
+            }
+        }
+        let dating =
+            Dating { now: self.list.now, from: self.list.begin, are_all_rows_dated: !self.blanks.has_undated_row };
+        self.notes.finish(dating, mistakes);
+        self.ignored_notes.finish(&self.profile, mistakes);
+    }
+
+    fn put_held(&mut self, mistakes: &mut Mistakes) {
+        let held = std::mem::take(&mut self.held);
+        match (self.dates.order(), held.first()) {
+            (Some(order), _) => held.iter().for_each(|draft| self.put(draft, order, mistakes)),
+            (None, Some(first)) => {
+                let date = [first.from, first.to].into_iter().flatten().find(|date| date.is_ambiguous());
+                let [one, other] = [DateOrder::DayFirst, DateOrder::MonthFirst]
+                    .map(|order| date.and_then(|date| date.begin(order, None)).map_or_else(String::new, show_short));
+                let what = format!("the date can be {one} or {other}, and no other date in the file settles it");
+                mistakes.line(first.line, what, "choose with --dates day-first or --dates month-first".into());
+                mistakes.offer(Answer::each("dates", &["day-first", "month-first"]));
+            }
+            (None, None) => {}
+        }
+    }
+
+    fn put(&mut self, draft: &Draft, order: DateOrder, mistakes: &mut Mistakes) {
+        let zone = self.dates.zone.as_ref();
+        let from = draft.from.and_then(|date| date.begin(order, zone));
+        let to =
+            draft.to.and_then(|date| if self.is_last_day { date.end(order, zone) } else { date.begin(order, zone) });
+        self.blanks.has_future_date |= from.is_some_and(|from: Wall| from > self.list.now);
+        let (price, line) = (Price { from: from.or(self.list.begin), to, ..draft.price }, draft.line);
+        if let (Some(begin), Some(end)) = (price.from, price.to)
+            && end <= begin
+        {
+            let what = format!("the rate for {} ends before it begins", price.prefix);
+            return mistakes.line(line, what, "correct the dates".into());
+        }
+        let qualifier = self.is_qualified.then_some(price.qualifier);
+        let removal = Removal { prefix: price.prefix, qualifier, since: price.from };
+        if draft.fate == Fate::Absent {
+            if !price.qualifier.is_surcharge() {
+                self.unpriced.count(line);
+            }
+            return self.list.removed.push(removal);
+        }
+        if draft.fate == Fate::Deleted {
+            let (deleted, tally) = &mut self.deleted;
+            tally.count(line);
+            if *deleted == Deleted::Removed {
+                return self.list.removed.push(removal);
+            }
+        }
+        let Some(first) = self.seen.entry(price.qualifier).or_default().again(price.prefix, price.from, line) else {
+            if price.closed {
+                self.closed.count(line);
+            } else if price.rate.is_zero() && !price.qualifier.is_surcharge() {
+                self.free.count(line);
+            }
+            return self.list.rates.put(&price);
+        };
+        // An exact duplicate is harmless.
+        if let Some(was) = self.list.rates.same(&price).filter(|was| *was != price) {
+            // Only rates that differ in nothing but their amount can be compared.
+            let is_comparable = was == Price { rate: was.rate, destination: was.destination, ..price };
+            if let Some(choice) = self.profile.duplicates.filter(|_| is_comparable) {
+                self.duplicates.count(line);
+                if (price.rate > was.rate) == (choice == Duplicates::Highest) {
+                    self.list.rates.put(&price);
+                }
+                return;
+            }
+            let from = price.from.map_or(String::new(), |from| format!(" from {}", show_short(from)));
+            let what =
+                format!("{}{from} has two rates: {} on line {first} and {} here", price.prefix, was.rate, price.rate);
+            let option =
+                if is_comparable { ", or choose with --duplicates highest or --duplicates lowest" } else { "" };
+            mistakes.line(line, what, format!("remove one of the lines{option}"));
+            mistakes.offer(Answer::each("duplicates", if is_comparable { &["highest", "lowest"] } else { &[] }));
+        }
+    }
+}

@@ -1,0 +1,255 @@
+//! Reads the cells of one row of a rate sheet.
+
+use super::{Draft, Fate, ONE_CURRENCY, RateForm};
+use crate::cells::{Cells, Told, is_nothing};
+use crate::columns::Layout;
+use crate::currency;
+use crate::mistakes::{Mistakes, begin};
+use crate::money::{Money, Unit, money};
+use crate::preview::Answer;
+use crate::rates::prices::PriceColumn;
+use crate::rates::qualifiers::{combined, qualifier};
+use crate::rates::spellings::{
+    COLUMNS, CONNECT_FEE, CURRENCY, DESTINATION, FIRST_RATE, FROM, FROM_TIME, INCREMENT, INITIAL, NEXT, RATE, TO,
+};
+use crate::values::steps;
+use crate::values::{DAY, on_one_line, seconds};
+use rust_decimal::Decimal;
+use schema::Breakout;
+use schema::Price;
+use schema::digits::Prefix;
+use schema::import_options::{Profile, Scale, Status};
+use schema::qualifier::{Conditions, Qualifier};
+
+/// Whether a cell of the effective date says that the rate applies at once.
+fn is_at_once(text: &str) -> bool {
+    ["asap", "immediate", "immediately", "now", "sofort"].iter().any(|word| word.eq_ignore_ascii_case(text))
+}
+
+/// Whether a decimal comma may have split a price: `44,0,0100,` has more fields than its header.
+fn is_split(cells: &Cells<'_>, column: usize) -> bool {
+    let is_whole = |place: usize| {
+        let text = cells.record.field(place).unwrap_or_default();
+        !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
+    };
+    let may_be = cells.layout.separator == b',' && cells.record.len() != cells.layout.headers.len();
+    may_be && cells.layout.places(column).any(|place| is_whole(place) && is_whole(place + 1))
+}
+
+/// Whether a column has the header of our own format, in which an empty cell means the default.
+fn has_own_header(layout: &Layout, column: usize) -> bool {
+    column != INCREMENT && layout.header(column) == Some(COLUMNS[column].name)
+}
+
+impl RateForm {
+    /// Parses a row into `self.last`, with one draft per price column.
+    pub(super) fn read(&mut self, cells: &Cells<'_>, is_nanp: bool, mistakes: &mut Mistakes) -> Result<(), Told> {
+        self.last.clear();
+        let of_row = self.qualifiers.read(cells, (&self.list.deck, &self.profile), mistakes)?;
+        let text = |column: &PriceColumn| cells.record.field(column.place).unwrap_or_default();
+        let is_optional = self.prices.iter().any(|column| !text(column).is_empty());
+        let has_surcharges = self.prices.iter().any(|column| column.qualifier.is_surcharge());
+        for at in 0..self.prices.len() {
+            let column = self.prices[at];
+            // Next to a surcharge, the origin says who pays that; the rate itself is for every caller.
+            let of_row = match has_surcharges && !column.qualifier.is_surcharge() {
+                true => qualifier(Conditions { origin: None, ..of_row.conditions() }),
+                false => Ok(of_row),
+            };
+            let qualifier = of_row.and_then(|of_row| combined(column.qualifier, of_row)).map_err(|error| {
+                mistakes.line(cells.line(), error.what, error.mend);
+                Told
+            })?;
+            let is_absent =
+                text(&column).is_empty() && is_optional || qualifier.is_surcharge() && is_nothing(text(&column));
+            let draft = self.read_price(cells, PriceColumn { qualifier, ..column }, (is_nanp, is_absent), mistakes)?;
+            self.last.push(draft);
+        }
+        Ok(())
+    }
+
+    /// Parses the rate in one price column. Reads every cell even after an error, so that all errors are reported at
+    /// once.
+    fn read_price(
+        &mut self,
+        cells: &Cells<'_>,
+        column: PriceColumn,
+        (is_nanp, is_absent): (bool, bool),
+        mistakes: &mut Mistakes,
+    ) -> Result<Draft, Told> {
+        let (name, text) = (cells.text(DESTINATION), cells.record.field(column.place).unwrap_or_default());
+        let status = self.remarks.status(cells, (name, is_nanp, text), &self.profile, mistakes)?;
+        let closed = status != Status::Open;
+        if let Some(field) = [RATE, CONNECT_FEE].into_iter().find(|field| is_split(cells, *field)) {
+            let what =
+                "the line does not have as many fields as the header, so a decimal comma may have split this one";
+            cells.wrong(field, mistakes, what, "use a decimal point, and write every field");
+            return Err(Told);
+        }
+        self.read_currency(cells, mistakes)?;
+        let decimal = self.decimal;
+        let money = |text: &str| money(text, decimal);
+        let is_unpriced = is_absent || closed && !text.contains(|sign: char| sign.is_ascii_digit());
+        let rate = if is_unpriced { Ok(Money::None) } else { cells.need_at(column.place, mistakes, money) };
+        let (first, fee) = (cells.get(FIRST_RATE, mistakes, money), cells.get(CONNECT_FEE, mistakes, money));
+        let is_surcharge = column.qualifier.is_surcharge();
+        let draft = self.read_terms(cells, closed || is_surcharge, mistakes)?;
+        let (rate, mut fee) = (rate?, fee?.unwrap_or(Money::None));
+        if is_surcharge
+            && self.prices.iter().any(|other| other.place != column.place && !other.qualifier.is_surcharge())
+        {
+            // The fee belongs to the rate in the same row, and must not be charged twice.
+            fee = Money::None;
+        }
+        self.check_fee_unit((&rate, column.unit), &fee, cells, mistakes);
+        let Profile { rate_unit, fee_unit, .. } = self.profile;
+        let rate = self.amount(rate, (RATE, column.unit, rate_unit), cells, mistakes)?.unwrap_or_default();
+        let connect_fee =
+            self.amount(fee, (CONNECT_FEE, self.fee_unit, fee_unit), cells, mistakes)?.unwrap_or_default();
+        let first =
+            self.amount(first?.unwrap_or(Money::None), (FIRST_RATE, self.first_unit, rate_unit), cells, mistakes)?;
+        let first_rate = first.filter(|first| *first != rate && !is_surcharge);
+        let fate = match status {
+            // A surcharge cannot block a prefix.
+            Status::Closed | Status::Deleted if is_surcharge => Fate::Absent,
+            Status::Deleted => Fate::Deleted,
+            Status::Open if is_absent => Fate::Absent,
+            Status::Open | Status::Closed => Fate::Listed,
+        };
+        let price = Price { qualifier: column.qualifier, rate, first_rate, connect_fee, closed, ..draft.price };
+        Ok(Draft { price, fate, ..draft })
+    }
+
+    /// Parses the increments, dates and name of a row, into a draft without amounts.
+    fn read_terms(&mut self, cells: &Cells<'_>, is_unbilled: bool, mistakes: &mut Mistakes) -> Result<Draft, Told> {
+        let (line, name, time) = (cells.line(), cells.text(DESTINATION), cells.text(FROM_TIME));
+        let increment = self.read_increment(cells, is_unbilled, mistakes);
+        let from = cells.get(FROM, mistakes, |text| match time {
+            _ if is_at_once(text) => Ok(None),
+            "" => self.dates.read(0, text).map(Some),
+            _ => self.dates.read(0, &format!("{text} {time}")).map(Some),
+        });
+        let to = cells.get(TO, mistakes, |text| self.dates.read(1, text));
+        let ((initial, next), from, to) = (increment?, from?, to?);
+        if from.is_none() && !is_unbilled && cells.layout.place(FROM).is_some() && !has_own_header(cells.layout, FROM) {
+            self.blanks.doubtful_date.get_or_insert(line);
+        }
+        let from = from.flatten();
+        self.blanks.has_undated_row |= from.is_none();
+        let destination =
+            if name.contains('\u{fffd}') { Some(Breakout::NONE) } else { Breakout::imported(&on_one_line(name)) };
+        let destination = destination.unwrap_or_else(|| {
+            self.nameless.count(line);
+            Breakout::NONE
+        });
+        let price = Price {
+            prefix: Prefix::EMPTY,
+            qualifier: Qualifier::NONE,
+            rate: Decimal::ZERO,
+            first_rate: None,
+            connect_fee: Decimal::ZERO,
+            initial: 1,
+            next: 1,
+            from: None,
+            to: None,
+            closed: false,
+            destination,
+        };
+        Ok(Draft { price, initial, next, from, to, fate: Fate::Listed, line })
+    }
+
+    /// Reports a connect fee without a unit next to a rate in cents, because the fee could be in cents or in whole
+    /// units. Mapping the column does not resolve that.
+    fn check_fee_unit(
+        &mut self,
+        (rate, header): (&Money, Unit),
+        fee: &Money,
+        cells: &Cells<'_>,
+        mistakes: &mut Mistakes,
+    ) {
+        let (Money::Amount(_, rate_unit), Money::Amount(amount, fee_unit)) = (rate, fee) else { return };
+        let is_cents = rate_unit.is_cents || self.profile.rate_unit.map_or(header.is_cents, |scale| scale.is_cents);
+        let is_bare =
+            *fee_unit == Unit::default() && self.fee_unit == Unit::default() && self.profile.fee_unit.is_none();
+        if is_cents && is_bare && !amount.is_zero() && !std::mem::replace(&mut self.has_reported_fee_unit, true) {
+            let mend = "give it with --fee-unit cents or --fee-unit whole";
+            cells.wrong(CONNECT_FEE, mistakes, "the rate is in cents, but the fee has no unit", mend);
+            mistakes.offer(Answer::each("fee_unit", &["cents", "whole"]));
+        }
+    }
+
+    fn read_currency(&mut self, cells: &Cells<'_>, mistakes: &mut Mistakes) -> Result<(), Told> {
+        let text = cells.text(CURRENCY);
+        if text.is_empty() || self.list.currency.as_ref().is_some_and(|known| known.currency == text) {
+            return Ok(());
+        }
+        let named = currency::named(text).map_or_else(|| begin(text).to_uppercase(), str::to_owned);
+        let Some(what) = self.conflict(&named, || format!("line {}", cells.line()), None) else { return Ok(()) };
+        cells.wrong(CURRENCY, mistakes, what, ONE_CURRENCY);
+        Err(Told)
+    }
+
+    /// Reads a row's initial and subsequent billing increments, in seconds.
+    fn read_increment(
+        &mut self,
+        cells: &Cells<'_>,
+        is_closed: bool,
+        mistakes: &mut Mistakes,
+    ) -> Result<(Option<u32>, Option<u32>), Told> {
+        let initial = cells.get(INITIAL, mistakes, |text| seconds(text, 0, DAY));
+        let next = cells.get(NEXT, mistakes, |text| seconds(text, 1, DAY));
+        let both = cells.get(INCREMENT, mistakes, steps);
+        let (initial, next, both) = (initial?, next?, both?);
+        let is_doubtful = |(column, is_blank): &(usize, bool)| {
+            *is_blank && cells.layout.place(*column).is_some() && !has_own_header(cells.layout, *column)
+        };
+        let blank = [(INITIAL, initial.is_none()), (NEXT, next.is_none()), (INCREMENT, both.is_none())]
+            .into_iter()
+            .find(is_doubtful);
+        if let Some((column, _)) = blank.filter(|_| !is_closed && self.profile.increment.is_none())
+            && !std::mem::replace(&mut self.blanks.has_reported_increment, true)
+        {
+            let mend = "give the increment of such rows, for example with --increment 60/60 or --increment 1/1";
+            cells.wrong(column, mistakes, "the row has no billing increment", mend);
+            mistakes.offer(Answer::each("increment", &["1/1", "60/60"]).into_iter().chain([Answer::input(
+                "increment",
+                "",
+                "INITIAL/NEXT",
+            )]));
+        }
+        Ok(both.map_or((initial, next), |(initial, next)| (Some(initial), Some(next))))
+    }
+
+    /// An amount of a field in whole units of its currency, given the units of its header and of the options.
+    fn amount(
+        &mut self,
+        money: Money,
+        (field, header, given): (usize, Unit, Option<Scale>),
+        cells: &Cells<'_>,
+        mistakes: &mut Mistakes,
+    ) -> Result<Option<Decimal>, Told> {
+        let Money::Amount(amount, own) = money else { return Ok(None) };
+        if let Some(what) =
+            own.currency.and_then(|named| self.conflict(named, || format!("line {}", cells.line()), None))
+        {
+            cells.wrong(field, mistakes, what, ONE_CURRENCY);
+            return Err(Told);
+        }
+        let option = if field == CONNECT_FEE { "fee_unit" } else { "rate_unit" };
+        if own.currency.is_some()
+            && !own.is_cents
+            && self.profile.recalled(option).any(|unit| unit.starts_with("cents"))
+        {
+            let mend = format!("give --{0} whole or --{0} cents", option.replace('_', "-"));
+            cells.wrong(field, mistakes, "the amount names a currency, but the stored unit is cents", &mend);
+            mistakes.offer(Answer::each(option, &["whole", "cents"]));
+            return Err(Told);
+        }
+        let scale = given.unwrap_or(Scale { is_cents: header.is_cents, seconds: 60 });
+        let amount = if own.is_cents || scale.is_cents { amount / Decimal::ONE_HUNDRED } else { amount };
+        Ok(Some(match scale.seconds {
+            60 => amount,
+            seconds => (amount.saturating_mul(Decimal::from(60)) / Decimal::from(seconds)).round_dp(10),
+        }))
+    }
+}

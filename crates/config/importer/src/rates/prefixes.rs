@@ -1,0 +1,236 @@
+//! The prefixes of a row, which may be spread over columns for the country, the area and the whole code.
+
+use super::spellings::{AREA, AREA_CODE, COUNTRY_CODE, NPANXX, PREFIX};
+use super::vocabulary::NETWORKS;
+use crate::cells::{Cells, Told};
+use crate::codes::{Codes, codes, codes_with};
+use crate::columns::{Layout, words};
+use crate::mistakes::Mistakes;
+use crate::preview::Answer;
+use crate::values::Read;
+use schema::country::{code_of, trunk_prefix_of};
+use schema::digits::Prefix;
+use schema::import_options::{Dash, Profile};
+
+/// The format of the prefix column.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+enum Holds {
+    /// The header does not specify the format.
+    #[default]
+    Either,
+    /// Codes with their country code.
+    Whole,
+    /// Area codes without the country code.
+    Area,
+    /// North American NPA-NXX, without the country code 1.
+    Exchange,
+    /// National prefixes of the country that `--country-prefix` names.
+    National,
+}
+
+/// Reads the prefix columns.
+#[derive(Debug, Default)]
+pub(super) struct Prefixes {
+    holds: Holds,
+    /// The country code from the rows above, for sheets that write it once for several rows.
+    country: String,
+    dash: Option<Dash>,
+    /// The destination of all rows of a file without a prefix column.
+    given: Option<Prefix>,
+    /// Set while all prefixes read so far could be North American NPA-NXX codes without the country code 1.
+    nanp: Option<NanpSuspicion>,
+}
+
+/// Detects a US deck written without the country code. One code such as `201200` may be in New Jersey or Egypt, but a
+/// whole file of such codes is NPA-NXX.
+#[derive(Debug, Default)]
+struct NanpSuspicion {
+    rows: usize,
+    /// The country of the first code, if read as international.
+    country: Option<Prefix>,
+    /// Read as international, the prefixes would be in several countries, or in none.
+    is_scattered: bool,
+    /// The file has a column that is typical of US decks.
+    has_us_column: bool,
+    /// The line and column at which to report the missing country code, and the suggested fix.
+    column: (u32, usize, String),
+    mend: String,
+    answers: Vec<Answer>,
+}
+
+impl Prefixes {
+    pub(super) fn of(layout: &Layout, profile: &Profile) -> Self {
+        let Some(place) = layout.place(PREFIX) else { return Self { given: profile.prefix, ..Self::default() } };
+        let header = words(&layout.headers[place]).collect::<String>();
+        let has_parts = [COUNTRY_CODE, AREA_CODE].iter().all(|column| layout.place(*column).is_some());
+        let holds = match layout.origin(PREFIX) {
+            origin if origin == NPANXX || header.starts_with("npa") => Holds::Exchange,
+            _ if profile.country_prefix.is_some() && layout.place(COUNTRY_CODE).is_none() => Holds::National,
+            AREA_CODE => Holds::Area,
+            _ if has_parts || header.starts_with("full") || layout.is_explicit(PREFIX) => Holds::Whole,
+            _ => Holds::Either,
+        };
+        let is_us = |header: &String| {
+            words(header).any(|word| matches!(&*word, "lata" | "ocn" | "state" | "center" | "ratecenter"))
+        };
+        let nanp = (!matches!(holds, Holds::Exchange | Holds::National)
+            && !layout.is_explicit(PREFIX)
+            && layout.place(COUNTRY_CODE).is_none())
+        .then(|| {
+            let (national, whole) = (layout.map_option(place, "npanxx"), layout.map_option(place, "prefix"));
+            NanpSuspicion {
+                has_us_column: layout.headers.iter().any(is_us),
+                column: (layout.line, place, layout.headers[place].clone()),
+                mend: format!("if they are, use {national}; if they start with their country code, use {whole}"),
+                answers: vec![layout.map_answer(place, "npanxx"), layout.map_answer(place, "prefix")],
+                ..NanpSuspicion::default()
+            }
+        });
+        let country = match holds {
+            Holds::Exchange => "1".into(),
+            Holds::National => profile.country_prefix.map(|code| code.to_string()).unwrap_or_default(),
+            Holds::Either | Holds::Whole | Holds::Area => String::new(),
+        };
+        Self { holds, country, dash: profile.dash, given: None, nanp }
+    }
+
+    /// Takes the country code for the following rows from a heading such as `France,33,,`.
+    pub(super) fn heading(&mut self, cells: &Cells<'_>) {
+        let text = cells.text(COUNTRY_CODE);
+        if !text.is_empty()
+            && let Ok(found) = codes(text, "")
+            && let [country] = found[..]
+        {
+            self.country = country.to_string();
+        }
+    }
+
+    /// The country codes of a row. A single one also applies to the rows below.
+    fn countries(&mut self, cells: &Cells<'_>, mistakes: &mut Mistakes) -> Result<Codes, Told> {
+        if !cells.text(COUNTRY_CODE).contains(|sign: char| sign.is_ascii_digit()) {
+            return Ok(Codes::new());
+        }
+        let found = cells.need(COUNTRY_CODE, mistakes, |text| codes(text, ""))?;
+        // With several country codes, the comma makes any appended area code an error.
+        self.country = found.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
+        Ok(found)
+    }
+
+    /// The prefixes of a row. `name` is its destination.
+    pub(super) fn read(&mut self, cells: &Cells<'_>, name: &str, mistakes: &mut Mistakes) -> Result<Codes, Told> {
+        if let Some(prefix) = self.given {
+            return Ok(Codes::from_elem(prefix, 1));
+        }
+        let countries = self.countries(cells, mistakes)?;
+        if cells.text(PREFIX).is_empty() && !countries.is_empty() {
+            return Ok(countries);
+        }
+        let (holds, layout) = (self.holds, cells.layout);
+        let before = if holds == Holds::Whole { "" } else { self.country.as_str() };
+        let found = cells.need(PREFIX, mistakes, |text| match holds {
+            // `202-555` is an NPA and its NXX, never a range.
+            Holds::Exchange if text.len() < 11 => codes(&text.replace(['-', ' '], ""), before),
+            Holds::National => national(text, before, self.dash),
+            Holds::Exchange | Holds::Either | Holds::Whole | Holds::Area => codes_with(text, before, self.dash),
+        })?;
+        let begins = |code: &Prefix| countries.iter().any(|country| country.begins(*code));
+        if holds == Holds::Whole && !countries.is_empty() && !found.iter().all(begins) {
+            let mend = "correct one of them, or map the column to `area_code` with --column";
+            cells.wrong(PREFIX, mistakes, "the prefix does not start with the country code of its row", mend);
+            mistakes.offer(layout.place(PREFIX).map(|place| layout.map_answer(place, "area_code")));
+            return Err(Told);
+        }
+        let twice = [before, before].concat();
+        if holds == Holds::Either
+            && !twice.is_empty()
+            && found.iter().any(|code| code.to_string().starts_with(twice.as_str()))
+        {
+            let [whole, area] =
+                ["prefix", "area_code"].map(|field| layout.map_option(layout.place(PREFIX).unwrap_or(0), field));
+            let mend = format!("if the column includes the country code, use {whole}; if not, use {area}");
+            cells.wrong(PREFIX, mistakes, "the code may already include the country code of its row", &mend);
+            mistakes.offer(
+                ["prefix", "area_code"].map(|field| layout.map_answer(layout.place(PREFIX).unwrap_or(0), field)),
+            );
+            return Err(Told);
+        }
+        if self.nanp.as_mut().is_some_and(|nanp| !nanp.add(cells.text(PREFIX), name, &found)) {
+            self.nanp = None;
+        }
+        self.with_area(found, cells, mistakes)
+    }
+
+    /// Appends the area codes of a row, if it has a separate column for them.
+    fn with_area(&self, found: Codes, cells: &Cells<'_>, mistakes: &mut Mistakes) -> Result<Codes, Told> {
+        let is_code =
+            |text: &str| text.contains(|sign: char| sign.is_ascii_digit()) && !text.contains(char::is_alphabetic);
+        // Next to a whole code and a country code, the area code only repeats part of it.
+        let is_repeated = self.holds == Holds::Whole
+            && (cells.layout.place(COUNTRY_CODE).is_some() || !cells.layout.is_explicit(PREFIX));
+        let Some(area) = [AREA_CODE, AREA].into_iter().find(|area| !is_repeated && is_code(cells.text(*area))) else {
+            return Ok(found);
+        };
+        if let [first] = found[..]
+            && (first.len() <= 3 || self.holds == Holds::Exchange && first.len() == 4 || cells.layout.is_explicit(area))
+        {
+            let first = first.to_string();
+            return cells.need(area, mistakes, |text| codes_with(text, &first, self.dash));
+        }
+        let place = cells.layout.place(area).unwrap_or(0);
+        let (append, ignore) = (cells.layout.map_option(place, "area_code"), cells.layout.ignore_option(place));
+        let mend = format!("append it with {append}, or skip it with {ignore}");
+        cells.wrong(area, mistakes, "the area code may follow the prefix of its row or be part of it already", &mend);
+        mistakes.offer([cells.layout.map_answer(place, "area_code"), cells.layout.ignore_answer(place)]);
+        Err(Told)
+    }
+
+    /// Reports a file whose codes look like NPA-NXX.
+    pub(super) fn finish(&mut self, mistakes: &mut Mistakes) {
+        if let Some(nanp) =
+            self.nanp.take().filter(|nanp| nanp.rows >= 3 || nanp.rows > 0 && (nanp.is_scattered || nanp.has_us_column))
+        {
+            let (line, place, header) = nanp.column;
+            let what = "all codes look like North American NPA-NXX without the country code 1";
+            mistakes.cell(line, place, &header, what.into(), nanp.mend);
+            mistakes.offer(nanp.answers);
+        }
+    }
+}
+
+/// Parses national prefixes, with or without their trunk prefix. One that starts with `+` or `00` is international.
+fn national(text: &str, country: &str, dash: Option<Dash>) -> Read<Codes> {
+    if text.starts_with('+') || text.starts_with("00") {
+        return codes_with(text, "", dash);
+    }
+    // Any other trunk prefix, such as the 8 of Russia, can also begin an area code.
+    let trunk = Some(trunk_prefix_of(country)).filter(|trunk| trunk.starts_with('0')).unwrap_or_default();
+    let dialled = [country, trunk].concat();
+    let without_trunk = |code: Prefix| {
+        code.to_string().strip_prefix(&dialled).map_or(code, |rest| Prefix::leading(&[country, rest].concat()))
+    };
+    Ok(codes_with(text, country, dash)?.into_iter().map(without_trunk).collect())
+}
+
+impl NanpSuspicion {
+    /// Returns whether the file can still be a US deck after this row.
+    fn add(&mut self, text: &str, name: &str, codes: &[Prefix]) -> bool {
+        // `+`, `00` and `011` announce a country code, and US decks do not price mobile networks separately.
+        if text.starts_with(['+', '0']) || words(name).any(|word| NETWORKS.has(&word)) {
+            return false;
+        }
+        for code in codes {
+            match code.to_string().as_bytes() {
+                // The default rate of such a deck.
+                [b'1'] => return true,
+                [b'2'..=b'9', b'0'..=b'8', _] if self.has_us_column => {}
+                [b'2'..=b'9', b'0'..=b'8', _, b'2'..=b'9', _, _]
+                | [b'2'..=b'9', b'0'..=b'8', _, b'2'..=b'9', _, _, _] => {}
+                _ => return false,
+            }
+            let country = code_of(*code).unwrap_or(Prefix::EMPTY);
+            self.is_scattered |= country.is_empty() || *self.country.get_or_insert(country) != country;
+        }
+        self.rows += 1;
+        true
+    }
+}

@@ -1,0 +1,65 @@
+//! The price columns of a rate sheet. With several, each has its own qualifier, and a row becomes several rates.
+
+use super::spellings::{FIRST_RATE, RATE};
+use crate::columns::{Layout, plain};
+use crate::mistakes::Mistakes;
+use crate::money::Unit;
+use schema::import_options::{Profile, normalized};
+use schema::qualifier::{Conditions, Jurisdiction, Qualifier};
+
+/// A column of rates.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct PriceColumn {
+    pub(super) place: usize,
+    pub(super) qualifier: Qualifier,
+    /// The unit that the header names.
+    pub(super) unit: Unit,
+}
+
+/// The jurisdiction that a header or a cell names.
+pub(super) fn jurisdiction(text: &str) -> Option<Jurisdiction> {
+    let text = plain(text);
+    match text.trim_start_matches("rate") {
+        name if name.starts_with("internat") => None,
+        name if name.starts_with("inter") => Some(Jurisdiction::Interstate),
+        name if name.starts_with("intra") => Some(Jurisdiction::Intrastate),
+        name if name.starts_with("indet") || name.starts_with("ij") => Some(Jurisdiction::Indeterminate),
+        _ => None,
+    }
+}
+
+/// Finds the price columns, and reports those whose meaning is unclear.
+pub(super) fn price_columns(layout: &Layout, profile: &Profile, mistakes: &mut Mistakes) -> Vec<PriceColumn> {
+    let column = |place: usize| {
+        let header = &layout.headers[place];
+        let is_meant = |key: &str| key.parse() == Ok(place + 1) || normalized(key) == normalized(header);
+        let given = profile.qualified.iter().find(|(key, _)| is_meant(key)).map(|(_, qualifier)| *qualifier);
+        let jurisdiction = jurisdiction(header).filter(|_| !layout.is_mapped(place));
+        let named = || Qualifier::new(Conditions { jurisdiction, ..Conditions::default() }).ok();
+        PriceColumn { place, qualifier: given.or_else(named).unwrap_or_default(), unit: Unit::of_header(header) }
+    };
+    let columns: Vec<PriceColumn> = layout.places(RATE).map(column).collect();
+    let has = |wanted| columns.iter().any(|column| column.qualifier.conditions().jurisdiction == wanted);
+    // Any other set of columns leaves open which calls the remaining price is for.
+    let is_usual = has(Some(Jurisdiction::Interstate)) && has(Some(Jurisdiction::Intrastate)) && !has(None);
+    for (at, &PriceColumn { place, qualifier, .. }) in columns.iter().enumerate() {
+        if let Some(first) = columns[..at].iter().find(|first| first.qualifier == qualifier) {
+            layout.report_twice(first.place, place, "rate", mistakes);
+        } else if !is_usual && !qualifier.is_none() && !layout.is_mapped(place) {
+            let field = format!("rate:{qualifier}");
+            let what = "the column seems to be the price of some calls only, but the file lacks the usual set of \
+                        interstate and intrastate prices";
+            let (map, ignore) = (layout.map_option(place, &field), layout.ignore_option(place));
+            let mend = format!("confirm it with {map}, or skip it with {ignore}");
+            mistakes.cell(layout.line, place, &layout.headers[place], what.into(), mend);
+            mistakes.offer(layout.answers(place, &[&field, "rate"]));
+        }
+    }
+    let rates = columns.iter().filter(|column| !column.qualifier.is_surcharge()).count();
+    if let Some(place) = layout.place(FIRST_RATE).filter(|_| rates > 1) {
+        let what = "the file has several price columns, and this first-increment price can belong to any of them";
+        let mend = "import one price column at a time, and skip the others with --ignore-column";
+        mistakes.cell(layout.line, place, &layout.headers[place], what.into(), mend.into());
+    }
+    columns
+}

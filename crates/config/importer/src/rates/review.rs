@@ -1,0 +1,248 @@
+//! Reviews the unmapped columns of a rate sheet. Each stops the import unless its header and all its cells are plainly
+//! descriptive.
+
+use super::figures::{Figures, USUAL_SECONDS, is_month};
+use super::vocabulary::{
+    ALARMS, CATEGORIES, CHANGES, Concern, DATE_HEADERS, FILLER, IDENTIFIERS, NAMES, NETWORKS, PLACES, PRICE_HEADERS,
+    SENTENCE, SUPERSEDED,
+};
+use crate::cells::{Cells, is_nothing, is_struck};
+use crate::columns::{Layout, plain, words};
+use crate::currency;
+use crate::mistakes::{Mistakes, begin};
+use crate::values::whole;
+
+/// The kind of content that a column's header indicates.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Kind {
+    /// Labels that may be numbers: `ID`, `LATA`, `MCC`.
+    Identifier,
+    /// Names of places and operators.
+    Name,
+    /// Classes of destinations: `Type`, `Product`.
+    Category,
+    /// Route quality figures: `ASR`, `ACD`.
+    Statistic,
+    /// An unrecognised header, so the cells decide.
+    Unknown,
+    /// A term that may affect pricing.
+    Other(Concern),
+}
+
+/// The state of the check that a rate sheet's unmapped columns do not affect pricing.
+#[derive(Debug, Default)]
+pub(super) struct Review {
+    columns: Vec<Watched>,
+}
+
+#[derive(Debug)]
+struct Watched {
+    place: usize,
+    kind: Kind,
+    /// The field that the column is read as, if any.
+    field: Option<&'static str>,
+    /// The last accepted value, cached because most rows repeat it.
+    last: String,
+}
+
+impl Review {
+    pub(super) fn of(layout: &Layout) -> Self {
+        let watched = |&place: &usize| {
+            Some(Watched { place, kind: Kind::of(&layout.headers[place])?, field: None, last: String::new() })
+        };
+        Self { columns: layout.unmapped.iter().filter_map(watched).collect() }
+    }
+
+    /// Adds a column of names to those checked for pricing terms, although it is imported as `field`.
+    pub(super) fn watch(&mut self, place: usize, kind: Kind, field: &'static str) {
+        self.columns.push(Watched { place, kind, field: Some(field), last: String::new() });
+    }
+
+    /// Reports each column once, at its first doubtful cell. `name` is the row's destination.
+    pub(super) fn row(&mut self, cells: &Cells<'_>, name: &str, mistakes: &mut Mistakes) {
+        self.columns.retain_mut(|column| {
+            let text = cells.record.field(column.place).unwrap_or_default();
+            if text.is_empty() || text == column.last {
+                return true;
+            }
+            let concern = column.kind.concern(text, name);
+            match concern {
+                None => text.clone_into(&mut column.last),
+                Some(concern) => column.report(cells, text, concern, mistakes),
+            }
+            concern.is_none()
+        });
+    }
+}
+
+impl Watched {
+    fn report(&self, cells: &Cells<'_>, text: &str, concern: Concern, mistakes: &mut Mistakes) {
+        let (layout, place) = (cells.layout, self.place);
+        let (map, ignore) = (layout.map_option(place, self.field.unwrap_or("FIELD")), layout.ignore_option(place));
+        let is_amount = text.starts_with("0.") || text.starts_with("0,");
+        let header = plain(&layout.headers[place]);
+        let is_seconds = whole(text).parse().is_ok_and(|seconds| USUAL_SECONDS.contains(&seconds))
+            && !["fee", "charge", "rate", "price", "cost", "peak"].iter().any(|word| header.contains(word));
+        let is_next = ["inc", "next", "sub", "add"].iter().any(|start| header.starts_with(start));
+        let likely: &[&str] = match concern {
+            Concern::Price | Concern::Increment | Concern::Unknown if is_seconds && is_next => {
+                &["next", "initial", "increment"]
+            }
+            Concern::Price | Concern::Unknown if is_seconds => &["initial", "next"],
+            Concern::Blocking => &["closed", "open", "deleted", "status"],
+            Concern::Increment => &["increment", "initial", "next"],
+            Concern::Currency => &["currency"],
+            Concern::Price => match header {
+                header if header.contains("offpeak") => &["rate:band=off-peak", "rate"],
+                header if header.contains("peak") => &["rate:band=peak", "rate"],
+                header if header.contains("weekend") => &["rate:band=weekend", "rate"],
+                header if header.contains("surcharge") => &["rate:surcharge", "connect_fee"],
+                _ => &["connect_fee", "first_rate", "rate"],
+            },
+            Concern::Origin if is_amount => &["rate:origin=ZONE", "rate:origin=invalid"],
+            Concern::Origin => &["origin", "origin_prefixes", "jurisdiction"],
+            Concern::StartDate | Concern::EndDate | Concern::TimeZone => &["from", "from_time", "to"],
+            Concern::Unknown => &[],
+        };
+        let fields = if likely.is_empty() { String::new() } else { format!(" ({})", likely.join(", ")) };
+        let (what, mend) = match self.field {
+            Some(_) => (
+                format!("the name {:?} may affect {}", begin(text), concern.subject()),
+                format!("make sure that the row reflects it, then confirm that these are only names with {map}"),
+            ),
+            None => (
+                format!("the column is not mapped, and {:?} may affect {}", begin(text), concern.subject()),
+                format!("map it with {map}{fields}, or skip it with {ignore}"),
+            ),
+        };
+        mistakes.cell(cells.line(), place, &layout.headers[place], what, mend);
+        mistakes
+            .offer(self.field.map_or_else(|| layout.answers(place, likely), |field| layout.answers(place, &[field])));
+    }
+}
+
+impl Kind {
+    /// Classifies a header. `None` for a column of previous prices, which needs no review.
+    fn of(header: &str) -> Option<Self> {
+        let words = header_words(header);
+        let has = |wanted: &[&str]| words.iter().any(|word| wanted.contains(&&**word));
+        let is_price = PRICE_HEADERS.has_any(&words);
+        if matches!(words.concat().as_str(), "asr" | "acd" | "acdmin" | "acds" | "acdsec") {
+            return Some(Self::Statistic);
+        }
+        if let Some(concern) = Concern::of(&words).next() {
+            return Some(Self::Other(concern));
+        }
+        // Accept numbers only under an unambiguous header: `Zone` is a label, but `Zone Factor` is not.
+        let is_label = |word: &String| {
+            [&IDENTIFIERS, &NAMES, &CATEGORIES, &FILLER].iter().any(|list| list.has(word))
+                || word == "number"
+                || word.parse::<u8>().is_ok()
+        };
+        let is_identifier = IDENTIFIERS.has_any(&words) && words.iter().all(is_label);
+        Some(match () {
+            () if has(&["source"]) => Self::Other(Concern::Origin),
+            () if DATE_HEADERS.has_any(&words) => Self::Other(Concern::StartDate),
+            () if is_price && SUPERSEDED.has_any(&words) => return None,
+            () if has(&["change", "status", "action", "indicator"]) => Self::Unknown,
+            // `Rate Center`, `Tariff Name` and `Call Type` are not prices.
+            () if is_price && !has(&["center", "centre", "name", "id", "type", "plan"]) => Self::Other(Concern::Price),
+            () if has(&["active", "flag"]) => Self::Other(Concern::Blocking),
+            () if is_identifier || matches!(header, "#" | "№" | "N°" | "S/N") => Self::Identifier,
+            () if CATEGORIES.has_any(&words) => Self::Category,
+            () if NAMES.has_any(&words) || IDENTIFIERS.has_any(&words) => Self::Name,
+            () => Self::Unknown,
+        })
+    }
+
+    /// The aspect of pricing, if any, that a cell in this kind of column may affect.
+    fn concern(self, text: &str, name: &str) -> Option<Concern> {
+        let text = &*whole(text);
+        if is_nothing(text) || self == Self::Identifier && text.bytes().all(|byte| byte.is_ascii_digit()) {
+            return None;
+        }
+        let words: Vec<String> = words(text).collect();
+        let by_words = || Concern::of(&words).next();
+        match self {
+            Self::Unknown if is_change(&words) || describes(text, name) => None,
+            Self::Unknown => by_figures(text).or_else(by_words).or(Some(Concern::Unknown)),
+            Self::Other(concern) => Some(concern),
+            Self::Statistic => text
+                .contains(|sign: char| !matches!(sign, '0'..='9' | '.' | ',' | ':' | '%' | ' '))
+                .then_some(Concern::Unknown),
+            _ if is_struck(text) => Some(Concern::Blocking),
+            // `NO` is Norway.
+            _ if flag(text).is_some() && text != "NO" => Some(Concern::Blocking),
+            _ if ALARMS.has_any(&words) => by_words().or(Some(Concern::Blocking)),
+            // A short code may match a keyword by chance.
+            Self::Identifier => by_figures(text).or_else(|| by_words().filter(|_| text.len() > 3)),
+            // An operator may be called `3`; other numbers are codes, amounts or seconds.
+            _ if text != "3" && !text.contains(char::is_alphabetic) => by_figures(text).or(Some(Concern::Unknown)),
+            _ if words.iter().any(|word| word == "per") => Some(Concern::Price),
+            // A place name may match a pricing term, which is harmless unless it is next to a number.
+            Self::Name if !text.contains(|sign: char| sign.is_ascii_digit()) => by_figures(text),
+            Self::Name | Self::Category => by_figures(text).or_else(by_words),
+        }
+    }
+}
+
+/// The words of a header, with `CountryName` as two.
+fn header_words(header: &str) -> Vec<String> {
+    let mut spaced = String::new();
+    for sign in header.chars() {
+        if sign.is_uppercase() && spaced.ends_with(char::is_lowercase) {
+            spaced.push(' ');
+        }
+        spaced.push(sign);
+    }
+    words(&spaced).collect()
+}
+
+fn by_figures(text: &str) -> Option<Concern> {
+    let figures = Figures::numeric(text);
+    let is_code = || text.len() == 3 && currency::of_word(text).is_some();
+    let is_currency = || ["$", "€", "£", "USD", "GBP"].iter().any(|sign| text.contains(sign)) || is_code();
+    let is_date = !figures.dates.is_empty()
+        || text.contains(|sign: char| sign.is_ascii_digit()) && words(text).any(|word| is_month(&word));
+    let concern = figures.concerns().next().or(is_date.then_some(Concern::StartDate));
+    concern.or_else(|| is_currency().then_some(Concern::Currency))
+}
+
+/// Reads a yes or a no.
+pub(super) fn flag(text: &str) -> Option<bool> {
+    let is = |words: &[&str]| words.iter().any(|word| word.eq_ignore_ascii_case(text));
+    match () {
+        () if is(&["y", "yes", "1", "1.0", "true", "x", "ja", "oui", "wahr", "✓", "✔"]) => Some(true),
+        () if is(&["n", "no", "0", "0.0", "false", "nein", "non", "falsch"]) => Some(false),
+        () => None,
+    }
+}
+
+/// Whether a remark only says how the price has moved: `Increase`, `No change`, `New code`.
+pub(super) fn is_change(words: &[String]) -> bool {
+    let rest = match words {
+        [not, change, rest @ ..] if matches!(&**not, "no" | "not") && change.starts_with("change") => rest,
+        _ if CHANGES.has_any(words) => words,
+        _ => return false,
+    };
+    rest.iter().all(|word| CHANGES.has(word) || FILLER.has(word))
+}
+
+/// Whether free text only describes a destination: it names a kind of network or place or repeats part of `name`, and
+/// its other words are proper names.
+pub(super) fn describes(text: &str, name: &str) -> bool {
+    let (all, name): (Vec<String>, Vec<String>) = (words(text).collect(), words(name).collect());
+    let is_place = |word: &String| NETWORKS.has(word) || PLACES.has(word) || word.len() > 1 && name.contains(word);
+    let is_harmless = |token: &str| {
+        let word = plain(token);
+        // A participle is a status, even with a capital: `Mobile Paused`.
+        let is_proper_name = token.starts_with(char::is_uppercase) && !word.ends_with("ed") && !word.ends_with("ing");
+        word.is_empty() || is_place(&word) || FILLER.has(&word) || is_proper_name
+    };
+    all.iter().any(is_place)
+        && !is_struck(text)
+        && text.split(|sign: char| !sign.is_alphanumeric()).all(is_harmless)
+        && !SENTENCE.has_any(&all)
+        && Concern::of(&all).next().is_none()
+        && currency::mentioned(text).is_empty()
+}

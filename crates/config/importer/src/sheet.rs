@@ -1,0 +1,584 @@
+//! Reads a file: finds its header, then passes each record to a [`Form`].
+
+mod lines;
+
+use super::cells::Cells;
+use super::columns::{Column, Layout, MAX_COLUMNS, Schema, words};
+use super::list::Report;
+use super::mistakes::{Mistakes, begin, excerpt};
+use super::opening::{Closed, Opening, first_records, open};
+use super::preview::{Answer, Preview};
+use super::record::{Broken, MAX_BYTES, Record, Records};
+use super::stored::{self, LayoutChange};
+use super::workbook::{self, Chosen};
+use schema::ImportProfile;
+use schema::error::{Error, Place};
+use schema::import_options::Profile;
+use sheets::{Book, End, File, Unreadable};
+use std::borrow::Cow;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// An import format: turns the records of one kind of file into rows.
+pub(super) trait Form {
+    /// The fields of the import format. [`Cells`] refers to them by index.
+    const COLUMNS: &'static [Column];
+
+    /// The most rows per file, after ranges are expanded.
+    const MAX_ROWS: usize;
+
+    /// Peak memory per row from reading to the finished revision, in bytes.
+    const ROW_BYTES: usize;
+
+    /// Whether every row has digits in a required field, so that a line without any is a heading or a note.
+    const HAS_DIGITS: bool = true;
+
+    /// Whether the first of `COLUMNS` holds phone numbers. A number with a remark is then a bad row and not a note,
+    /// because skipping it would delete the number when the file replaces the table.
+    const LISTS_NUMBERS: bool = false;
+
+    /// Whether a line is a row although its required fields have no digits.
+    fn is_row(_cells: &Cells<'_>) -> bool {
+        false
+    }
+
+    /// Resolves columns whose meaning depends on the other columns.
+    fn settle(_layout: &mut Layout) {}
+
+    /// Applies the operator's import profile, before the file is read.
+    fn configure(&mut self, _profile: &Profile) {}
+
+    /// Adjusts the import profile to what the file contained, before the profile is stored.
+    fn amend(&self, _profile: &mut Profile) {}
+
+    /// The required fields whose values come from import options, so that the file needs no column for them.
+    fn given(&self) -> Vec<usize> {
+        Vec::new()
+    }
+
+    /// Checks the header.
+    fn check(&mut self, layout: &Layout, mistakes: &mut Mistakes);
+
+    /// Processes one data row.
+    fn row(&mut self, cells: &Cells<'_>, mistakes: &mut Mistakes);
+
+    /// The number of rows read so far, after ranges are expanded.
+    fn rows(&self) -> usize;
+
+    /// Sets the workbook and sheet name, for messages.
+    fn stands_in(&mut self, _file: &Arc<Path>) {}
+
+    /// Handles a heading between rows, which may apply to the rows below.
+    fn pass(&mut self, _cells: &Cells<'_>) {}
+
+    /// Handles text that is not a row.
+    fn note(&mut self, _note: &Note<'_>, _mistakes: &mut Mistakes) {}
+
+    /// Completes the import after the last line of the file.
+    fn finish(&mut self, report: Report, mistakes: &mut Mistakes);
+}
+
+/// Text outside the rows: a title line, a heading, a footnote, a sheet name or a cell comment.
+pub(super) struct Note<'n> {
+    pub(super) place: Place,
+    pub(super) text: &'n str,
+    /// The workbook sheet that the note is on; `None` for the imported sheet.
+    pub(super) sheet: Option<&'n str>,
+    /// Whether the note has several cells and is outside the table, like `Currency | USD`.
+    pub(super) is_pair: bool,
+}
+
+/// Converts the bytes of a workbook, as [`Book::read`] does.
+pub type ReadWorkbook = Box<dyn FnOnce(Vec<u8>) -> Result<Book, Unreadable> + Send>;
+
+/// Options for reading a file that apply to every import format.
+#[derive(Default)]
+pub struct Reading {
+    /// The workbook sheet to import, unless the profile names one. Without either, exactly one sheet must have all
+    /// required columns.
+    pub sheet: Option<String>,
+    /// The profiles of earlier imports. The one that fits the file supplies the options that `profile` lacks.
+    pub stored: Vec<ImportProfile>,
+    /// The operator's import profile.
+    pub profile: Profile,
+    /// Memory that the import may use, in bytes. A file with more rows than fit is rejected.
+    pub memory: Option<u64>,
+    /// The workbook converter. Without one, workbooks are parsed in this process, which is safe only for trusted files.
+    pub workbook: Option<ReadWorkbook>,
+}
+
+/// Bytes collected before the header is looked for.
+const HEAD: usize = MAX_BYTES + 4096;
+
+/// The number of rows in a [`Preview`].
+const PREVIEW_ROWS: usize = 5;
+
+/// The size limit of a file after decompression, in bytes.
+const MAX_FILE: u64 = 8 << 30;
+
+pub(super) struct Sheet<F> {
+    form: F,
+    mistakes: Mistakes,
+    schema: Schema,
+    reading: Reading,
+    /// The decoder of the uploaded file; `None` after an error.
+    file: Option<File>,
+    /// The start of the text, until the header is found.
+    head: Vec<u8>,
+    body: Option<Body>,
+    skipped: Skipped,
+    /// How the file's headers differ from the stored ones.
+    change: Option<LayoutChange>,
+    preview: Preview,
+}
+
+struct Body {
+    records: Records,
+    layout: Layout,
+    count: usize,
+}
+
+/// Lines that are not rows.
+#[derive(Default)]
+struct Skipped {
+    count: usize,
+    /// The numbers of the first few skipped lines.
+    lines: Vec<u32>,
+}
+
+/// Why decoding stopped.
+enum Stop {
+    Unreadable(Unreadable),
+    /// The import has failed, and its errors are already recorded.
+    Hopeless,
+}
+
+impl From<Unreadable> for Stop {
+    fn from(error: Unreadable) -> Self {
+        Self::Unreadable(error)
+    }
+}
+
+impl<F: Form> Sheet<F> {
+    pub(super) fn new(file: &Path, form: F) -> Self {
+        let (mistakes, schema, reading) = (Mistakes::of(file), Schema::unmapped(F::COLUMNS), Reading::default());
+        let (file, skipped) = (Some(File::new(MAX_FILE)), Skipped::default());
+        let preview = Preview { fields: F::COLUMNS.iter().map(|column| column.name).collect(), ..Preview::default() };
+        Self { form, mistakes, schema, reading, file, head: Vec::new(), body: None, skipped, change: None, preview }
+    }
+
+    pub(super) fn configure(&mut self, mut reading: Reading) {
+        reading.sheet = reading.profile.sheet.clone().or(reading.sheet);
+        match Schema::new(F::COLUMNS, &reading.profile) {
+            Ok(schema) => self.schema = schema,
+            Err(problem) => self.mistakes.fatal(1, &problem.what, &problem.mend),
+        }
+        self.form.configure(&reading.profile);
+        self.reading = reading;
+    }
+
+    pub(super) const fn form_mut(&mut self) -> &mut F {
+        &mut self.form
+    }
+
+    /// Adds the options of the stored profile that fits the file, once. `text` returns the table that a schema and a
+    /// sheet name select.
+    fn recall<'t>(&mut self, text: impl Fn(&Schema, Option<&str>) -> Option<Cow<'t, [u8]>>) {
+        let known = std::mem::take(&mut self.reading.stored);
+        if known.is_empty() {
+            return;
+        }
+        let headers = |profile: &Profile| {
+            let schema = Schema::new(F::COLUMNS, profile).ok()?;
+            match open(&schema, &text(&schema, profile.sheet.as_deref())?) {
+                Ok(opening) => Some(stored::headers(&opening.header)),
+                Err(Closed::Nameless(table)) => table.first().map(stored::headers),
+                Err(Closed::Empty | Closed::Unclear(_) | Closed::Broken(..)) => None,
+            }
+        };
+        let (profile, change) = stored::recall(&known, &self.reading.profile, |one| headers(one).unwrap_or_default());
+        self.change = change;
+        match Schema::new(F::COLUMNS, &profile) {
+            Ok(schema) => self.schema = schema,
+            Err(problem) => self.mistakes.fatal(1, &problem.what, &format!("{}, or use --layout new", problem.mend)),
+        }
+        self.form.configure(&profile);
+        self.reading.profile = profile;
+    }
+
+    pub(super) const fn is_hopeless(&self) -> bool {
+        self.mistakes.is_hopeless()
+    }
+
+    /// Takes the next bytes of the file.
+    pub(super) fn feed(&mut self, bytes: &[u8]) {
+        let Some(mut file) = self.file.take().filter(|_| !self.is_hopeless()) else { return };
+        match file.feed(bytes, &mut |text| self.take_text(text.as_bytes())) {
+            Ok(()) => self.file = Some(file),
+            Err(stop) => self.stop(&stop),
+        }
+    }
+
+    fn stop(&mut self, stop: &Stop) {
+        if let Stop::Unreadable(error) = stop {
+            self.mistakes.fatal(1, &error.what, &error.mend);
+        }
+    }
+
+    fn take_text(&mut self, mut bytes: &[u8]) -> Result<(), Stop> {
+        if self.body.is_none() && !self.is_hopeless() {
+            let (head, rest) = bytes.split_at(bytes.len().min(HEAD - self.head.len()));
+            self.head.extend_from_slice(head);
+            bytes = rest;
+            if self.head.len() == HEAD {
+                self.open();
+            }
+        }
+        self.take_rows(bytes);
+        if self.is_hopeless() { Err(Stop::Hopeless) } else { Ok(()) }
+    }
+
+    fn take_rows(&mut self, mut bytes: &[u8]) {
+        while !bytes.is_empty() && self.body.is_some() && !self.is_hopeless() {
+            self.take_record(Some(&mut bytes));
+        }
+    }
+
+    /// Reads up to one record from `bytes`, or without them the unterminated last one.
+    fn take_record(&mut self, bytes: Option<&mut &[u8]>) {
+        let Some(Body { records, layout, count }) = &mut self.body else { return };
+        let next = match bytes {
+            Some(bytes) => records.next(bytes),
+            None => records.last(),
+        };
+        let record = match next {
+            Ok(Some(record)) => record,
+            Ok(None) => return,
+            Err(broken) => return report_broken(broken, records.line(), &mut self.mistakes),
+        };
+        *count += 1;
+        if !record.is_blank() && !lines::take(&mut self.form, &self.schema, layout, record, &mut self.mistakes) {
+            self.skipped.add(record.line);
+        }
+        let fitting = self.reading.memory.map_or(u64::MAX, |bytes| bytes / F::ROW_BYTES as u64);
+        if self.form.rows().max(*count) > F::MAX_ROWS {
+            let what = format!("the file has more than {} rows", F::MAX_ROWS);
+            self.mistakes.fatal(record.line, &what, "split it into several files");
+        } else if self.form.rows() as u64 > fitting {
+            let what = format!("the file has more than {fitting} rows, which is all that the node has free memory for");
+            self.mistakes.fatal(record.line, &what, "split it into several files, or give the node more memory");
+        }
+    }
+
+    /// Processes the rest of the input after the last bytes, and returns the filled import format or the errors.
+    pub(super) fn finish(mut self) -> (Result<F, Vec<Error>>, Preview) {
+        if let Some(file) = self.file.take().filter(|_| !self.is_hopeless())
+            && let Err(stop) = self.end_file(file)
+        {
+            self.stop(&stop);
+        }
+        if self.body.is_none() && !self.is_hopeless() {
+            self.open();
+        }
+        if !self.is_hopeless() {
+            self.take_record(None);
+        }
+        if let Some(body) = self.body.as_ref().filter(|_| !self.mistakes.is_hopeless()) {
+            let (columns, notes) = (body.layout.describe(&self.schema), self.skipped.note().into_iter().collect());
+            let warnings = self.change.take().map(|change| change.what).into_iter().collect();
+            self.form.finish(Report { columns, notes, warnings }, &mut self.mistakes);
+        }
+        let Self { form, mistakes, mut reading, mut preview, .. } = self;
+        form.amend(&mut reading.profile);
+        preview.profile = reading.profile.to_stored(std::mem::take(&mut preview.profile.headers));
+        preview.questions = mistakes.into_questions();
+        let errors: Vec<Error> = preview.questions.iter().map(|question| question.error.clone()).collect();
+        (if errors.is_empty() { Ok(form) } else { Err(errors) }, preview)
+    }
+
+    fn end_file(&mut self, file: File) -> Result<(), Stop> {
+        let bytes = match file.finish(&mut |text| self.take_text(text.as_bytes()))? {
+            End::Text if self.reading.sheet.is_some() => {
+                return Err(Unreadable::new("the file is not a workbook, so it has no sheets", "remove --sheet").into());
+            }
+            End::Text => return Ok(()),
+            End::Workbook(bytes) => bytes,
+        };
+        let book = match self.reading.workbook.take() {
+            Some(read) => read(bytes)?,
+            None => Book::read(&bytes)?,
+        };
+        let (given, named) = (self.form.given(), self.reading.sheet.clone());
+        let choose = |schema: &Schema, stored: Option<&str>| {
+            // Senders rename their sheets, so a stored name is only a preference.
+            let stored = stored.filter(|name| book.sheets.iter().any(|sheet| sheet.name.eq_ignore_ascii_case(name)));
+            workbook::choose(schema, F::settle, &given, named.as_deref().or(stored), &book)
+        };
+        self.recall(|schema, sheet| match choose(schema, sheet).ok()?.text {
+            Cow::Borrowed(text) => Some(Cow::Borrowed(text.as_bytes())),
+            Cow::Owned(text) => Some(Cow::Owned(text.into_bytes())),
+        });
+        let chosen = match choose(&self.schema, self.reading.profile.sheet.as_deref()) {
+            Ok(chosen) => chosen,
+            Err(error) => {
+                self.mistakes.fatal(1, &error.what, &error.mend);
+                let sheets = book.sheets.iter().filter(|_| named.is_none()).take(30);
+                self.mistakes.offer(sheets.map(|sheet| Answer::new("sheet", sheet.name.clone())));
+                return Err(Stop::Hopeless);
+            }
+        };
+        let workbook = self.mistakes.place(1).file;
+        let file = sheet_path(&workbook, chosen.name);
+        self.form.stands_in(&file);
+        self.mistakes.stand_in(file);
+        self.take_text(chosen.text.as_bytes())?;
+        if self.body.is_none() {
+            self.open();
+        }
+        self.take_rest_of_book(&workbook, &book, &chosen);
+        Ok(())
+    }
+
+    /// Passes the workbook's other sheets and comments to the import format for review.
+    fn take_rest_of_book(&mut self, workbook: &Arc<Path>, book: &Book, chosen: &Chosen<'_>) {
+        let mut show = |file: &Arc<Path>, line: u32, text: &str, sheet: Option<&str>, is_pair: bool| {
+            if !self.mistakes.is_hopeless() {
+                let place = Place { file: file.clone(), line };
+                self.form.note(&Note { place, text, sheet, is_pair }, &mut self.mistakes);
+            }
+            !self.mistakes.is_hopeless()
+        };
+        show(workbook, 1, chosen.name, None, false);
+        let comments = sheet_path(workbook, COMMENTS);
+        for (line, comment) in (1..).zip(&book.comments) {
+            // Excel starts a comment with its author's name.
+            let text =
+                comment.split_once(":\n").filter(|(name, _)| !name.contains('\n')).map_or(&**comment, |(_, text)| text);
+            show(&comments, line, text, Some(COMMENTS), false);
+        }
+        for other in &chosen.others {
+            let (file, name) = (sheet_path(workbook, &other.sheet.name), Some(&*other.sheet.name));
+            show(&file, 1, &other.sheet.name, name, false);
+            let each =
+                |record: &Record| show(&file, record.line, &record.text(b','), name, record.written().count() > 1);
+            if let Err(line) = other.each_note(each) {
+                show(&file, line, "this line is too long to be checked", name, false);
+            }
+        }
+    }
+
+    /// Reads the header and the rows that have arrived so far.
+    fn open(&mut self) {
+        let head = std::mem::take(&mut self.head);
+        self.recall(|_, _| Some(Cow::Borrowed(&head[..])));
+        let opening = match open(&self.schema, &head) {
+            Ok(opening) => opening,
+            Err(closed) => {
+                self.report_change(1);
+                return report_closed(&closed, &self.schema, &mut self.preview, &mut self.mistakes);
+            }
+        };
+        self.report_change(opening.header.line);
+        let mut layout = Layout::read(&self.schema, &opening.header, F::settle, &self.form.given(), &mut self.mistakes);
+        layout.separator = opening.separator;
+        self.show(&opening, &layout, &head);
+        self.form.check(&layout, &mut self.mistakes);
+        if !self.mistakes.is_empty() {
+            return self.mistakes.stop();
+        }
+        for title in &opening.titles {
+            let (place, text) = (self.mistakes.place(title.line), title.text(opening.separator));
+            let note = Note { place, text: &text, sheet: None, is_pair: title.written().count() > 1 };
+            self.form.note(&note, &mut self.mistakes);
+            self.skipped.add(title.line);
+        }
+        self.body = Some(Body { records: Records::new(opening.separator, opening.next_line), layout, count: 0 });
+        self.take_rows(&head[opening.end..]);
+    }
+
+    /// Stops the import if the layout has changed so much that the stored options may be wrong.
+    fn report_change(&mut self, line: u32) {
+        if let Some(change) = self.change.take_if(|change| change.needs_answer) {
+            let mend = "map a renamed column with --column, confirm the other stored options with --layout changed, or \
+                        read the file without them with --layout new";
+            self.mistakes.line(line, change.what, mend.into());
+            self.mistakes.offer(Answer::each("layout", &["changed", "new"]));
+        }
+    }
+
+    /// Records the header and the first rows for the preview.
+    fn show(&mut self, opening: &Opening, layout: &Layout, head: &[u8]) {
+        let headers = stored::headers(&opening.header);
+        let column = |(place, header): (usize, &String)| (header.clone(), layout.field(&self.schema, place));
+        self.preview.columns = headers.iter().enumerate().map(column).collect();
+        self.preview.rows = shown(&first_records(&head[opening.end..], opening.separator, PREVIEW_ROWS));
+        self.preview.profile.headers = headers;
+    }
+}
+
+/// What messages and `--ignore-note` call the cell comments, text boxes, page headers and footers of a workbook.
+const COMMENTS: &str = "cell comments";
+
+fn sheet_path(workbook: &Path, sheet: &str) -> Arc<Path> {
+    PathBuf::from(format!("{} ({})", workbook.display(), begin(sheet))).into()
+}
+
+impl Skipped {
+    fn add(&mut self, line: u32) {
+        self.count += 1;
+        if self.lines.len() < 5 {
+            self.lines.push(line);
+        }
+    }
+
+    fn note(&self) -> Option<String> {
+        let lines = self.lines.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+        let more = self.count - self.lines.len();
+        let more = if more > 0 { format!(" and {more} more") } else { String::new() };
+        (self.count > 0).then(|| format!("lines skipped as titles, headings, notes or totals: {lines}{more}"))
+    }
+}
+
+/// The cells of the first rows, safe to print.
+fn shown(records: &[Record]) -> Vec<Vec<String>> {
+    let cells = |record: &Record| {
+        (0..record.len().min(MAX_COLUMNS)).map(|at| excerpt(record.field(at).unwrap_or_default(), 80)).collect()
+    };
+    records.iter().take(PREVIEW_ROWS).map(cells).collect()
+}
+
+fn report_closed(closed: &Closed, schema: &Schema, preview: &mut Preview, mistakes: &mut Mistakes) {
+    match closed {
+        Closed::Empty => mistakes.fatal(1, "the file is empty", "check that it is the right file"),
+        Closed::Unclear(line) => {
+            let mend = "separate all columns of the header with the same one of comma, semicolon and tab";
+            mistakes.fatal(*line, "the column separator is ambiguous", mend);
+        }
+        Closed::Nameless(table) => {
+            let Some(first) = table.first() else { return report_closed(&Closed::Empty, schema, preview, mistakes) };
+            let is_header = first.written().all(|text| text.contains(char::is_alphabetic));
+            let numbers = Record::empty(first.len(), first.line);
+            let headers = stored::headers(if is_header { first } else { &numbers });
+            preview.rows = shown(&table[usize::from(is_header)..]);
+            let field = |at: usize| format!("{}: {}", at + 1, begin(first.field(at).unwrap_or_default()));
+            let listed = (0..first.len().min(12)).map(field).collect::<Vec<_>>().join(", ");
+            let what = format!("no header was recognized; the columns of this line are {listed}");
+            let example = schema.columns[0].name;
+            let mend = format!("map the columns by header or number, as in --column 1={example}; {}", schema.fields());
+            mistakes.fatal(first.line, &what, &mend);
+            mistakes.offer(headers.iter().take(30).map(|header| Answer::new("column", format!("{header}={example}"))));
+            preview.columns = headers.into_iter().map(|header| (header, None)).collect();
+        }
+        Closed::Broken(broken, line) => report_broken(*broken, *line, mistakes),
+    }
+}
+
+fn report_broken(broken: Broken, line: u32, mistakes: &mut Mistakes) {
+    match broken {
+        Broken::AfterQuote => {
+            mistakes.fatal(line, "text follows a closing quote", "double each quote inside a quoted field")
+        }
+        Broken::OpenQuote => mistakes.fatal(line, "the file ends inside a quoted field", "close the quote"),
+        Broken::Long => mistakes.fatal(line, "a line is longer than 64 KiB", "look for a quote that is not closed"),
+    }
+}
+
+/// Words in a header that switch a row on or off.
+const SWITCHES: [&str; 8] = ["active", "inactive", "enabled", "disabled", "blocked", "barred", "suspended", "deleted"];
+
+/// Rejects unmapped columns that enable or disable rows. Used by import formats that otherwise ignore unmapped columns.
+pub(super) fn reject_switches(layout: &Layout, mistakes: &mut Mistakes) {
+    for &place in &layout.unmapped {
+        let header = &layout.headers[place];
+        if words(header).any(|word| SWITCHES.contains(&&*word)) {
+            let what = "the column may mark rows as out of service, but every row would be imported as active";
+            let mend = format!("remove such rows, then skip the column with {}", layout.ignore_option(place));
+            mistakes.cell(layout.line, place, header, what.into(), mend);
+        }
+    }
+}
+
+/// Declares the public reader of an import format, which takes bytes and returns a list or errors.
+macro_rules! reader {
+    ($(#[$meta:meta])* $name:ident of $form:ty => $list:ty) => {
+        $(#[$meta])*
+        pub struct $name {
+            sheet: crate::sheet::Sheet<$form>,
+        }
+
+        impl $name {
+            /// Sets how the file is read. Call it before the first [`feed`](Self::feed).
+            #[must_use]
+            pub fn with(mut self, reading: crate::sheet::Reading) -> Self {
+                self.sheet.configure(reading);
+                self
+            }
+
+            /// Takes the next bytes of the file, in chunks of any size.
+            pub fn feed(&mut self, bytes: &[u8]) {
+                self.sheet.feed(bytes);
+            }
+
+            /// Whether the import has failed, so that the rest of the file need not be fed.
+            #[must_use]
+            pub const fn is_hopeless(&self) -> bool {
+                self.sheet.is_hopeless()
+            }
+
+            /// Completes the import after the last bytes of the file, and returns its rows.
+            ///
+            /// # Errors
+            /// Returns up to a hundred errors, each with its line.
+            pub fn finish(self) -> Result<$list, Vec<schema::Error>> {
+                self.finish_with_preview().0
+            }
+
+            /// Like [`finish`](Self::finish), but also returns what was seen of the file, even if it has errors.
+            pub fn finish_with_preview(self) -> (Result<$list, Vec<schema::Error>>, crate::Preview) {
+                let (form, preview) = self.sheet.finish();
+                (form.map(<$form>::into_list), preview)
+            }
+        }
+    };
+}
+pub(super) use reader;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    struct Short(usize);
+
+    impl Form for Short {
+        const COLUMNS: &'static [Column] = &[Column::needed("a", &[])];
+        const MAX_ROWS: usize = 3;
+        const ROW_BYTES: usize = 100;
+
+        fn check(&mut self, _layout: &Layout, _mistakes: &mut Mistakes) {}
+
+        fn row(&mut self, _cells: &Cells<'_>, _mistakes: &mut Mistakes) {
+            self.0 += 1;
+        }
+
+        fn rows(&self) -> usize {
+            self.0
+        }
+
+        fn finish(&mut self, _report: Report, _mistakes: &mut Mistakes) {}
+    }
+
+    #[test]
+    fn rows_are_limited_by_count_and_by_memory() {
+        let read = |text: &str, memory| {
+            let mut sheet = Sheet::new(Path::new("s.csv"), Short(0));
+            sheet.configure(Reading { memory, ..Reading::default() });
+            sheet.feed(text.as_bytes());
+            sheet.finish().0.map(|form| form.0).map_err(|errors| errors[0].to_string())
+        };
+        assert_eq!(read("a,notes\n1,\n2,\n3,\n", Some(300)), Ok(3));
+        let error = read("a,notes\n1,\n2,\n3,\n4,\n5,\n", None).expect_err("too long");
+        assert_eq!(error, "s.csv:5: the file has more than 3 rows; split it into several files");
+        let error = read("a,notes\n1,\n2,\n3,\n", Some(299)).expect_err("too little memory");
+        assert!(error.starts_with("s.csv:4: the file has more than 2 rows, which is all that the node has"), "{error}");
+    }
+}

@@ -1,0 +1,288 @@
+//! Import of SIP users: one per row, with the keys of `[[user]]` as columns.
+
+use super::cells::{Cells, Told};
+use super::columns::{Column, Layout};
+use super::keyed::ByKey;
+use super::list::{List, Report, Sample, Summary, optional, spread};
+use super::mistakes::Mistakes;
+use super::phones::Phones;
+use super::sheet::{Form, Sheet, reader, reject_switches};
+use super::values::{Read, name, problem, whole};
+use primitives::secret::{Algorithm, Ha1};
+use schema::REALM;
+use schema::change::Change;
+use schema::country::Country;
+use schema::error::{Error, Place};
+use schema::row::Row;
+use schema::tables::Tables;
+use schema::{Extension, Name, Srtp, User, check_words, is_domain_user, split_user};
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+
+reader! {
+    /// Reads a file of SIP users.
+    Users of UserForm => UserList
+}
+
+/// Options for a SIP user import.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct UserOptions {
+    /// Whether the file replaces the whole table.
+    pub replace: bool,
+    /// The account for rows without one.
+    pub account: Option<Name>,
+    /// The country for caller IDs without a country code.
+    pub country: Option<Country>,
+}
+
+impl Users {
+    /// Creates a reader for a file of SIP users. `file` is the path shown in error messages.
+    #[must_use]
+    pub fn new(file: &Path, options: UserOptions) -> Self {
+        let UserOptions { replace, account, country } = options;
+        let (users, written, silent, report) = (ByKey::new(replace), BTreeMap::new(), Vec::new(), Report::default());
+        let list = UserList { users, file: file.into(), written, silent, report };
+        Self { sheet: Sheet::new(file, UserForm { list, phones: Phones::of(country), account }) }
+    }
+}
+
+/// How a user appears in the file.
+#[derive(Clone, Copy, Debug)]
+struct Written {
+    line: u32,
+    /// Whether the row has a password. If not, the user keeps its existing password.
+    has_secret: bool,
+}
+
+/// Imported SIP users, unique by name.
+#[derive(Debug)]
+pub struct UserList {
+    users: ByKey<User>,
+    file: Arc<Path>,
+    written: BTreeMap<Name, Written>,
+    /// Columns that the file does not have.
+    silent: Vec<usize>,
+    report: Report,
+}
+
+impl List for UserList {
+    fn rows(&self) -> impl Iterator<Item = Row> + '_ {
+        self.users.rows()
+    }
+
+    fn report(&self) -> &Report {
+        &self.report
+    }
+
+    fn samples(&self) -> Vec<Sample> {
+        let sample = |user: &Arc<User>| {
+            vec![
+                ("name", user.name.to_string()),
+                ("account", optional(user.account.as_ref())),
+                ("extension", optional(user.extension.as_ref().map(Extension::as_str))),
+                ("caller", optional(user.caller)),
+            ]
+        };
+        spread(self.users.rows.values(), self.users.rows.len()).map(sample).collect()
+    }
+
+    /// Checks that every new user has a password.
+    fn check(&self, tables: &Tables) -> Result<(), Vec<Error>> {
+        let is_new = |(name, written): &(&Name, &Written)| !written.has_secret && !tables.users().contains_key(*name);
+        let told = |(name, written): (&Name, &Written)| Error::Written {
+            place: Place { file: self.file.clone(), line: written.line },
+            what: format!("{name} is new and has no password"),
+            mend: "add one in a `password` column".into(),
+        };
+        let wrong: Vec<Error> = self.written.iter().filter(is_new).take(100).map(told).collect();
+        if wrong.is_empty() { Ok(()) } else { Err(wrong) }
+    }
+
+    fn complete(&mut self, tables: &Tables) {
+        for (name, user) in &mut self.users.rows {
+            let Some(was) = tables.users().get(name) else { continue };
+            let user = Arc::make_mut(user);
+            if self.written.get(name).is_some_and(|written| !written.has_secret) {
+                user.ha1.clone_from(&was.ha1);
+                user.realm.clone_from(&was.realm);
+            }
+            user.external_id.clone_from(&was.external_id);
+            // The digest algorithm, numbering, location, recording and SRTP settings have no columns, so they are kept.
+            user.digest = was.digest;
+            user.numbering.clone_from(&was.numbering);
+            user.srtp = was.srtp;
+            user.location.clone_from(&was.location);
+            user.recording.clone_from(&was.recording);
+            for column in &self.silent {
+                match *column {
+                    ACCOUNT => user.account.clone_from(&was.account),
+                    CALLER => user.caller = was.caller,
+                    PLAN => user.plan.clone_from(&was.plan),
+                    EXTENSION => user.extension.clone_from(&was.extension),
+                    CHANNELS => user.channels = was.channels,
+                    _ => {}
+                }
+            }
+        }
+    }
+
+    fn summary(&self, tables: &Tables) -> Summary {
+        let mut summary = Summary { rows: self.users.rows.len(), ..Summary::default() };
+        self.users.count(tables, &mut summary);
+        summary
+    }
+
+    fn put_into(&self, tables: &mut Tables) {
+        self.users.put_into(tables);
+    }
+
+    fn fits(&self, tables: &Tables) -> Result<(), Vec<Error>> {
+        self.change(tables).map(drop)
+    }
+
+    fn change(&self, tables: &Tables) -> Result<Change, Vec<Error>> {
+        self.users.change(tables, Some(&self.file), |name| self.written.get(name).map(|written| written.line))
+    }
+}
+
+#[derive(Debug)]
+struct UserForm {
+    list: UserList,
+    phones: Phones,
+    account: Option<Name>,
+}
+
+const NAME: usize = 0;
+const PASSWORD: usize = 1;
+const ACCOUNT: usize = 2;
+const CALLER: usize = 3;
+const PLAN: usize = 4;
+const EXTENSION: usize = 5;
+const CHANNELS: usize = 6;
+
+/// Fields that keep their values if the file has no column for them.
+const KEPT: [usize; 5] = [ACCOUNT, CALLER, PLAN, EXTENSION, CHANNELS];
+
+impl Form for UserForm {
+    const COLUMNS: &'static [Column] = &[
+        Column::needed(
+            "name",
+            &["user", "username", "login", "sipuser", "authuser", "benutzer", "benutzername", "utilisateur", "usuario"],
+        ),
+        Column::optional(
+            "password",
+            &["secret", "sippassword", "pass", "passwort", "kennwort", "motdepasse", "contrasena"],
+        ),
+        Column::optional("account", &["customer", "client", "konto", "kunde", "compte", "cuenta"]),
+        Column::optional(
+            "caller",
+            &["callerid", "callernumber", "clid", "number", "phonenumber", "did", "ddi", "rufnummer"],
+        ),
+        Column::optional("plan", &[]),
+        Column::optional("extension", &["ext", "shortnumber", "durchwahl", "nebenstelle"]),
+        Column::optional("channels", &["maxcalls"]),
+    ];
+
+    const MAX_ROWS: usize = 1_000_000;
+
+    const ROW_BYTES: usize = 1_500;
+
+    const HAS_DIGITS: bool = false;
+
+    fn check(&mut self, layout: &Layout, mistakes: &mut Mistakes) {
+        reject_switches(layout, mistakes);
+        self.list.silent = layout.lacks(&KEPT);
+        self.list.silent.retain(|column| *column != ACCOUNT || self.account.is_none());
+    }
+
+    fn stands_in(&mut self, file: &Arc<Path>) {
+        self.list.file = file.clone();
+    }
+
+    fn row(&mut self, cells: &Cells<'_>, mistakes: &mut Mistakes) {
+        let Ok((user, has_secret)) = self.read(cells, mistakes) else { return };
+        if let Some(first) = self.list.written.get(&user.name) {
+            return cells.twice(NAME, mistakes, &user.name, first.line);
+        }
+        self.list.written.insert(user.name.clone(), Written { line: cells.line(), has_secret });
+        self.list.users.rows.insert(user.name.clone(), user.into());
+    }
+
+    fn rows(&self) -> usize {
+        self.list.written.len()
+    }
+
+    fn finish(&mut self, report: Report, mistakes: &mut Mistakes) {
+        self.phones.finish(mistakes);
+        self.list.report = report;
+    }
+}
+
+impl UserForm {
+    fn into_list(self) -> UserList {
+        self.list
+    }
+
+    /// Returns the user and whether the row has a password.
+    fn read(&mut self, cells: &Cells<'_>, mistakes: &mut Mistakes) -> Result<(User, bool), Told> {
+        let user = cells.need(NAME, mistakes, |text| if is_domain_user(text) { Ok(text.into()) } else { name(text) });
+        let password = cells.get(PASSWORD, mistakes, password);
+        let account = cells.get(ACCOUNT, mistakes, name).map(|account| account.or_else(|| self.account.clone()));
+        let caller = cells.get(CALLER, mistakes, |text| self.phones.read(text, cells.line()));
+        let plan = cells.get(PLAN, mistakes, name);
+        let extension = cells.get(EXTENSION, mistakes, extension);
+        let channels = cells.get(CHANNELS, mistakes, channels);
+        let (user, password) = (user?, password?);
+        let (login, domain) = split_user(&user);
+        let ha1 = Ha1::of_password(login, domain.unwrap_or(REALM), password.as_deref().unwrap_or_default());
+        let user = User {
+            location: None,
+            recording: None,
+            external_id: None,
+            realm: domain.map(Name::from),
+            name: user,
+            account: account?,
+            ha1,
+            digest: Algorithm::default(),
+            caller: caller?,
+            plan: plan?,
+            channels: channels?.unwrap_or(User::CHANNELS),
+            srtp: Srtp::default(),
+            extension: extension?,
+            numbering: None,
+        };
+        Ok((user, password.is_some()))
+    }
+}
+
+/// Parses a password. Error messages never include it.
+fn password(text: &str) -> Read<String> {
+    match check_words(text) {
+        // Some systems store `é` as two code points while phones send one, so authentication would always fail.
+        Ok(()) if text.contains(|sign: char| matches!(sign, '\u{300}'..='\u{36f}')) => problem(
+            "the password has combining accents, which phones send differently",
+            "retype those letters, or use others",
+        ),
+        Ok(()) if !text.contains('\u{fffd}') => Ok(text.into()),
+        Ok(()) => problem("the cell is not valid UTF-8", "save the file as UTF-8"),
+        Err((what, mend)) => problem(what, mend),
+    }
+}
+
+/// Parses an extension. A SIP user has a single one, never a range.
+fn extension(text: &str) -> Read<Extension> {
+    match whole(text).parse::<Extension>() {
+        Ok(extension) if !extension.as_str().contains('x') => Ok(extension),
+        Ok(_) | Err(_) => problem(format!("{text:?} is not a valid extension"), "write 2 to 8 digits, for example 101"),
+    }
+}
+
+fn channels(text: &str) -> Read<u32> {
+    whole(text).parse().or_else(|_| {
+        problem(
+            format!("{text:?} is not a valid number of channels"),
+            "write the limit on concurrent calls, or 0 for none",
+        )
+    })
+}

@@ -1,0 +1,73 @@
+//! Parses the text of one cell. An ambiguous value is an error.
+
+use super::preview::Answer;
+pub(super) use increment::{DAY, whole};
+use schema::import_options::{BadOption, increment};
+use schema::{Name, check_words, is_name};
+use std::borrow::Cow;
+use std::fmt::Display;
+
+/// An error in a cell, and its suggested fix.
+#[derive(Debug)]
+pub(super) struct Problem {
+    pub(super) what: String,
+    pub(super) mend: String,
+    /// The options that resolve the error.
+    pub(super) answers: Vec<Answer>,
+}
+
+/// The result of parsing a cell.
+pub(super) type Read<T> = Result<T, Problem>;
+
+/// Returns a [`Problem`] with this message and suggested fix.
+pub(super) fn problem<T>(what: impl Display, mend: impl Display) -> Read<T> {
+    question(what, mend, Vec::new())
+}
+
+/// Returns a [`Problem`] that an option resolves.
+pub(super) fn question<T>(what: impl Display, mend: impl Display, answers: Vec<Answer>) -> Read<T> {
+    Err(Problem { what: what.to_string(), mend: mend.to_string(), answers })
+}
+
+impl From<BadOption> for Problem {
+    fn from(BadOption { what, mend }: BadOption) -> Self {
+        Self { what, mend, answers: Vec::new() }
+    }
+}
+
+/// Parses whole seconds from `least` to `most`.
+pub(super) fn seconds(text: &str, least: u32, most: u32) -> Read<u32> {
+    Ok(increment::seconds(text, least, most)?)
+}
+
+/// Parses the initial and subsequent billing increments, in seconds.
+pub(super) fn steps(text: &str) -> Read<(u32, u32)> {
+    Ok(increment::steps(text)?)
+}
+
+/// Parses the name of a row.
+pub(super) fn name(text: &str) -> Read<Name> {
+    match is_name(text) {
+        true => Ok(text.into()),
+        false => problem(format!("{text:?} is not a valid name"), "use 1 to 64 letters, digits, `.`, `_`, `-` or `+`"),
+    }
+}
+
+/// Collapses whitespace to plain spaces. An address may contain line breaks, and text from a web page non-breaking
+/// spaces.
+pub(super) fn on_one_line(text: &str) -> Cow<'_, str> {
+    if text.chars().all(|sign| sign == ' ' || !sign.is_whitespace()) {
+        return Cow::Borrowed(text);
+    }
+    Cow::Owned(text.split_whitespace().collect::<Vec<_>>().join(" "))
+}
+
+/// Parses a cell of free text.
+pub(super) fn words(text: &str) -> Read<String> {
+    let text = &*on_one_line(text);
+    match check_words(text) {
+        Ok(()) if !text.contains('\u{fffd}') => Ok(text.into()),
+        Ok(()) => problem("the cell is not valid UTF-8", "save the file as UTF-8"),
+        Err((what, mend)) => problem(what, mend),
+    }
+}

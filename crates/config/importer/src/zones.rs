@@ -1,0 +1,158 @@
+//! Import of origin zones from a carrier's list of caller prefixes.
+
+use super::cells::Cells;
+use super::codes::codes;
+use super::columns::{Column, Layout};
+use super::list::{List, Report, Sample, Summary, spread};
+use super::mistakes::Mistakes;
+use super::sheet::{Form, Sheet, reader, reject_switches};
+use super::values::{Read, problem};
+use schema::digits::Prefix;
+use schema::qualifier::INVALID_ORIGIN;
+use schema::row::Row;
+use schema::tables::Tables;
+use schema::{Name, Zone, is_name};
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+const ZONE: usize = 0;
+const PREFIX: usize = 1;
+
+/// The name of the zone or band for a carrier's label: `Non EEA` is `non-eea`, or `alpha-non-eea` for the deck `alpha`.
+pub(super) fn name_of(deck: Option<&str>, label: &str) -> String {
+    let words = label.split(|sign: char| !sign.is_alphanumeric()).map(super::columns::plain);
+    deck.map(str::to_owned).into_iter().chain(words.filter(|word| !word.is_empty())).collect::<Vec<_>>().join("-")
+}
+
+/// Parses the prefixes of callers in a cell.
+pub(super) fn caller_prefixes(text: &str) -> Read<BTreeSet<Prefix>> {
+    let prefixes = codes(text, "")?;
+    match prefixes.iter().find(|prefix| !prefix.symbols().all(|sign| sign.is_ascii_digit())) {
+        Some(wrong) => problem(format!("no E.164 number begins with {wrong}"), "write only digits"),
+        None => Ok(prefixes.into_iter().collect()),
+    }
+}
+
+reader! {
+    /// Reads a file of origin zones.
+    Zones of ZoneForm => ZoneList
+}
+
+impl Zones {
+    /// Creates a reader. `file` is the path shown in error messages. With a `deck`, its name begins each zone's name.
+    #[must_use]
+    pub fn new(file: &Path, deck: Option<Name>) -> Self {
+        Self { sheet: Sheet::new(file, ZoneForm { deck, count: 0, list: ZoneList::default() }) }
+    }
+}
+
+struct ZoneForm {
+    deck: Option<Name>,
+    count: usize,
+    list: ZoneList,
+}
+
+impl ZoneForm {
+    fn into_list(self) -> ZoneList {
+        self.list
+    }
+
+    fn name(&self, label: &str) -> Read<Name> {
+        let name = name_of(self.deck.as_deref(), label);
+        match is_name(&name) && name != INVALID_ORIGIN && label.contains(char::is_alphanumeric) {
+            true => Ok(name.into()),
+            false => problem(format!("{name:?} cannot be the name of a zone"), "use up to 64 Latin letters and digits"),
+        }
+    }
+}
+
+impl Form for ZoneForm {
+    const COLUMNS: &'static [Column] = &[
+        Column::needed(
+            "zone",
+            &["origin", "originzone", "originname", "origingroup", "originset", "zonename", "group"],
+        ),
+        Column::needed(
+            "prefix",
+            &["prefixes", "code", "codes", "dialcode", "origincode", "origincodes", "originprefix", "originprefixes"],
+        ),
+    ];
+
+    const MAX_ROWS: usize = 100_000;
+
+    const ROW_BYTES: usize = 200;
+
+    fn check(&mut self, layout: &Layout, mistakes: &mut Mistakes) {
+        reject_switches(layout, mistakes);
+    }
+
+    fn row(&mut self, cells: &Cells<'_>, mistakes: &mut Mistakes) {
+        let name = cells.need(ZONE, mistakes, |label| self.name(label));
+        if let (Ok(name), Ok(prefixes)) = (name, cells.need(PREFIX, mistakes, caller_prefixes)) {
+            self.count += prefixes.len();
+            self.list.zones.entry(name).or_default().extend(prefixes);
+        }
+    }
+
+    fn rows(&self) -> usize {
+        self.count
+    }
+
+    fn finish(&mut self, report: Report, _mistakes: &mut Mistakes) {
+        self.list.report = report;
+    }
+}
+
+/// Origin zones. Each replaces the zone of its name; other zones stay.
+#[derive(Clone, Debug, Default)]
+pub struct ZoneList {
+    zones: BTreeMap<Name, BTreeSet<Prefix>>,
+    report: Report,
+}
+
+impl List for ZoneList {
+    fn rows(&self) -> impl Iterator<Item = Row> + '_ {
+        let zone = |(name, prefixes): (&Name, &BTreeSet<Prefix>)| Zone {
+            name: name.clone(),
+            prefixes: prefixes.iter().copied().collect(),
+        };
+        self.zones.iter().map(zone).map(|zone| Row::Zone(zone.into()))
+    }
+
+    fn summary(&self, tables: &Tables) -> Summary {
+        let mut summary = Summary { rows: self.zones.len(), ..Summary::default() };
+        for row in self.rows() {
+            let was = tables.get(&row.key());
+            summary.count(was.is_some(), true, was == Some(row));
+        }
+        summary
+    }
+
+    fn report(&self) -> &Report {
+        &self.report
+    }
+
+    fn samples(&self) -> Vec<Sample> {
+        let sample = |(name, prefixes): (&Name, &BTreeSet<Prefix>)| {
+            let first = prefixes.iter().take(8).map(ToString::to_string).collect::<Vec<_>>().join(" ");
+            let more = if prefixes.len() > 8 { format!(" and {} more", prefixes.len() - 8) } else { String::new() };
+            vec![("name", name.to_string()), ("prefix", first + &more)]
+        };
+        spread(self.zones.iter(), self.zones.len()).map(sample).collect()
+    }
+
+    fn complete(&mut self, tables: &Tables) {
+        let mut removed = self.zones.iter().flat_map(|(name, prefixes)| {
+            let old = tables.zones().get(name).into_iter().flat_map(|zone| &zone.prefixes);
+            old.filter(|prefix| !prefixes.contains(*prefix)).map(move |prefix| (name, prefix))
+        });
+        if let Some((name, prefix)) = removed.next() {
+            let what = "prefixes removed from their zone, because the file does not list them";
+            self.report.warnings.push(format!("{what}: {} (first: {prefix} from {name})", 1 + removed.count()));
+        }
+    }
+
+    fn put_into(&self, tables: &mut Tables) {
+        self.rows().for_each(|row| tables.put(row));
+    }
+}

@@ -1,0 +1,169 @@
+//! The primitives of a block: bytes, varints, digits and amounts. No input can cause a panic.
+
+use super::BadBlock;
+use crate::digits::Prefix;
+use primitives::clock::Wall;
+use rust_decimal::Decimal;
+
+/// Writes a block.
+pub(super) struct Writer {
+    bytes: Vec<u8>,
+}
+
+impl Writer {
+    pub(super) fn begin(kind: u8, version: u8, rows: usize) -> Self {
+        let mut writer = Self { bytes: Vec::with_capacity(16 + 12 * rows) };
+        writer.byte(kind);
+        writer.byte(version);
+        writer.varint(rows as u128);
+        writer
+    }
+
+    pub(super) fn into_bytes(self) -> Vec<u8> {
+        self.bytes
+    }
+
+    pub(super) fn byte(&mut self, byte: u8) {
+        self.bytes.push(byte);
+    }
+
+    pub(super) fn varint(&mut self, mut number: u128) {
+        while number > 127 {
+            self.byte((number & 127) as u8 | 128);
+            number >>= 7;
+        }
+        self.byte(number as u8);
+    }
+
+    /// Writes the length shared with the previous digits and the total length, then the remaining symbols, two per
+    /// byte.
+    pub(super) fn digits(&mut self, before: Prefix, digits: Prefix) {
+        let (kept, length) = (before.common(digits), digits.len());
+        self.byte((kept << 4 | length) as u8);
+        let mut rest = (digits.word() & !15) << (4 * kept);
+        for _ in 0..(length - kept).div_ceil(2) {
+            self.byte((rest >> 56) as u8);
+            rest <<= 8;
+        }
+    }
+
+    /// Writes the scale, plus 32 if the amount is negative, then the coefficient.
+    pub(super) fn money(&mut self, money: Decimal) {
+        let sign = if money.is_sign_negative() { 32 } else { 0 };
+        self.byte(money.scale() as u8 | sign);
+        self.varint(money.mantissa().unsigned_abs());
+    }
+
+    /// Writes length-prefixed text.
+    pub(super) fn text(&mut self, text: &str) {
+        self.varint(text.len() as u128);
+        self.bytes.extend_from_slice(text.as_bytes());
+    }
+}
+
+/// Reads a block.
+pub(super) struct Reader<'b> {
+    bytes: &'b [u8],
+}
+
+type Read<T> = Result<T, BadBlock>;
+
+const SHORT: BadBlock = BadBlock::Damaged("it is truncated");
+const WIDE: BadBlock = BadBlock::Damaged("a number in it is too large");
+
+impl<'b> Reader<'b> {
+    /// Reads the header and returns the reader with the row count.
+    pub(super) fn begin(bytes: &'b [u8], kind: u8, version: u8, most: usize) -> Read<(Self, usize)> {
+        let mut reader = Self { bytes };
+        match (reader.byte()?, reader.byte()?) {
+            (found, _) if found != kind => Err(BadBlock::Kind(found)),
+            (_, found) if found != version => Err(BadBlock::Version(found)),
+            _ => match usize::try_from(reader.varint()?) {
+                Ok(rows) if rows <= most => Ok((reader, rows)),
+                Ok(_) | Err(_) => Err(BadBlock::Damaged("it claims more rows than a block has")),
+            },
+        }
+    }
+
+    pub(super) const fn end(&self) -> Read<()> {
+        if self.bytes.is_empty() { Ok(()) } else { Err(BadBlock::Damaged("it has data after its last row")) }
+    }
+
+    pub(super) fn byte(&mut self) -> Read<u8> {
+        let (first, rest) = self.bytes.split_first().ok_or(SHORT)?;
+        self.bytes = rest;
+        Ok(*first)
+    }
+
+    pub(super) fn varint(&mut self) -> Read<u64> {
+        let mut number = 0;
+        for shift in (0..64).step_by(7) {
+            let byte = self.byte()?;
+            if shift == 63 && byte > 1 {
+                return Err(WIDE);
+            }
+            number |= u64::from(byte & 127) << shift;
+            if byte < 128 {
+                return Ok(number);
+            }
+        }
+        Err(WIDE)
+    }
+
+    pub(super) fn digits(&mut self, before: Prefix) -> Read<Prefix> {
+        let lengths = self.byte()?;
+        let (kept, length) = (usize::from(lengths >> 4), usize::from(lengths & 15));
+        if kept > length || kept > before.len() {
+            return Err(BadBlock::Damaged("a prefix shares more digits than the previous one has"));
+        }
+        let mut rest: u64 = 0;
+        let (taken, bytes) = self.bytes.split_at_checked((length - kept).div_ceil(2)).ok_or(SHORT)?;
+        self.bytes = bytes;
+        for (at, byte) in taken.iter().enumerate() {
+            rest |= u64::from(*byte) << (56 - 8 * at);
+        }
+        let word = (before.first(kept).word() & !15) | rest.checked_shr(4 * kept as u32).unwrap_or(0) | length as u64;
+        Prefix::of_word(word).ok_or(BadBlock::Damaged("it holds invalid digits"))
+    }
+
+    pub(super) fn money(&mut self) -> Read<Decimal> {
+        let form = self.byte()?;
+        let (scale, negative) = (u32::from(form & 31), form & 32 != 0);
+        if form > 63 || scale > Decimal::MAX_SCALE {
+            return Err(BadBlock::Damaged("an amount has an unknown encoding"));
+        }
+        let coefficient = self.coefficient()?;
+        let part = |shift: u32| (coefficient >> shift) as u32;
+        Ok(Decimal::from_parts(part(0), part(32), part(64), negative, scale))
+    }
+
+    /// Reads the coefficient of a decimal amount, a varint of at most 96 bits (fourteen bytes).
+    fn coefficient(&mut self) -> Read<u128> {
+        let mut number = 0;
+        for shift in (0..98).step_by(7) {
+            let byte = self.byte()?;
+            number |= u128::from(byte & 127) << shift;
+            if byte < 128 {
+                return if number >> 96 == 0 { Ok(number) } else { Err(WIDE) };
+            }
+        }
+        Err(WIDE)
+    }
+
+    pub(super) fn text(&mut self) -> Read<&'b str> {
+        let length = usize::try_from(self.varint()?).map_err(|_| SHORT)?;
+        let (text, rest) = self.bytes.split_at_checked(length).ok_or(SHORT)?;
+        self.bytes = rest;
+        std::str::from_utf8(text).map_err(|_| BadBlock::Damaged("a name is not valid UTF-8"))
+    }
+
+    pub(super) fn seconds(&mut self) -> Read<u32> {
+        u32::try_from(self.varint()?).map_err(|_| WIDE)
+    }
+
+    /// Reads an optional time, stored as its value plus one with zero for `None`. The maximum value is not
+    /// representable, but is not a valid date either.
+    pub(super) fn moment(&mut self) -> Read<Option<Wall>> {
+        Ok(self.varint()?.checked_sub(1).map(Wall))
+    }
+}

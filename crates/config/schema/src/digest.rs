@@ -1,0 +1,133 @@
+//! A row's digest, which nodes compare to check that they hold the same data. Equal rows have equal digests on every
+//! node. It is not a cryptographic hash.
+
+use crate::row::Row;
+use crate::rows::{Account, Exchange, Fee, PlanHead, Ported, Rate};
+use std::borrow::Cow;
+use std::sync::Arc;
+
+impl Row {
+    /// The row's digest. It depends on the set of columns, so it is comparable only between nodes of one protocol
+    /// version.
+    #[must_use]
+    pub fn digest(&self) -> u64 {
+        let mut mix = Mix(self.key().kind() as u64);
+        match self {
+            // Hash these directly, because there are millions of them.
+            Self::Rate(rate) => mix.rate(rate),
+            Self::Dno(number) => mix.word(number.digits().word()),
+            Self::Ported(Ported { number, lrn }) => {
+                mix.word(number.digits().word());
+                mix.word(lrn.digits().word());
+            }
+            Self::Account(_) | Self::Deck(_) | Self::Plan(_) | Self::Route(_) => mix.bytes(&self.written()),
+            Self::Trunk(_) | Self::Number(_) | Self::User(_) | Self::Screen(_) => mix.bytes(&self.written()),
+            Self::Exchange(_) | Self::Webhook(_) | Self::Schedule(_) | Self::Lookup(_) | Self::Stream(_) => {
+                mix.bytes(&self.written())
+            }
+            Self::Group(_) | Self::Menu(_) => mix.bytes(&self.written()),
+            Self::Zone(_) | Self::State(_) | Self::Band(_) | Self::Announcement(_) => mix.bytes(&self.written()),
+        }
+        mix.0
+    }
+
+    /// The row serialised as it is stored. A row that cannot be serialised is rejected before this is called.
+    fn written(&self) -> Vec<u8> {
+        serde_json::to_vec(&*self.plain()).unwrap_or_default()
+    }
+
+    /// The row with trailing zeros removed from its amounts, so that equal amounts hash equally.
+    fn plain(&self) -> Cow<'_, Self> {
+        Cow::Owned(match self {
+            Self::Account(account) => Self::Account(Arc::new(Account {
+                balance: account.balance.map(|amount| amount.normalize()),
+                daily_spend_limit: account.daily_spend_limit.map(|amount| amount.normalize()),
+                credit_limit: account.credit_limit.map(|amount| amount.normalize()),
+                vendor_credit_limit: account.vendor_credit_limit.map(|amount| amount.normalize()),
+                warn_below: account.warn_below.map(|amount| amount.normalize()),
+                fees: account.fees.iter().map(|fee| Fee { amount: fee.amount.normalize(), ..fee.clone() }).collect(),
+                fraud: account.fraud.clone().map(|mut fraud| {
+                    fraud.limits.iter_mut().for_each(|limit| limit.spend = limit.spend.map(|spend| spend.normalize()));
+                    fraud
+                }),
+                ..Account::clone(account)
+            })),
+            Self::Plan(plan) => Self::Plan(Arc::new(PlanHead {
+                margin: plan.margin.map(|amount| amount.normalize()),
+                margin_percent: plan.margin_percent.map(|percent| percent.normalize()),
+                ..PlanHead::clone(plan)
+            })),
+            Self::Exchange(row) => Self::Exchange(Exchange { rate: row.rate.normalize(), ..*row }),
+            Self::Deck(_) | Self::Route(_) | Self::Trunk(_) | Self::Number(_) | Self::Webhook(_) => {
+                return Cow::Borrowed(self);
+            }
+            Self::Rate(_)
+            | Self::User(_)
+            | Self::Ported(_)
+            | Self::Dno(_)
+            | Self::Lookup(_)
+            | Self::Stream(_)
+            | Self::Group(_)
+            | Self::Menu(_)
+            | Self::Screen(_)
+            | Self::Schedule(_) => {
+                return Cow::Borrowed(self);
+            }
+            Self::Zone(_) | Self::State(_) | Self::Band(_) | Self::Announcement(_) => return Cow::Borrowed(self),
+        })
+    }
+}
+
+/// A streaming hash in which each word affects every bit (SplitMix64).
+struct Mix(u64);
+
+impl Mix {
+    const fn word(&mut self, word: u64) {
+        self.0 = primitives::splitmix::mix(self.0 ^ word);
+    }
+
+    fn bytes(&mut self, bytes: &[u8]) {
+        self.word(bytes.len() as u64);
+        for chunk in bytes.chunks(8) {
+            let mut word = [0; 8];
+            word[..chunk.len()].copy_from_slice(chunk);
+            self.word(u64::from_le_bytes(word));
+        }
+    }
+
+    fn rate(&mut self, row: &Rate) {
+        let Rate {
+            deck,
+            prefix,
+            qualifier,
+            rate,
+            first_rate,
+            connect_fee,
+            initial,
+            next,
+            from,
+            to,
+            closed,
+            destination,
+        } = row;
+        self.bytes(deck.as_bytes());
+        self.word(prefix.word());
+        self.bytes(&rate.normalize().serialize());
+        self.bytes(&connect_fee.normalize().serialize());
+        self.word(u64::from(*initial) << 32 | u64::from(*next));
+        for moment in [from, to] {
+            self.word(moment.map_or(u64::MAX, |wall| wall.0));
+        }
+        // Unset newer fields must not change the digest.
+        if *closed || !destination.is_empty() {
+            self.word(u64::from(*closed));
+            self.bytes(destination.as_str().as_bytes());
+        }
+        if !qualifier.is_none() {
+            self.bytes(qualifier.as_str().as_bytes());
+        }
+        if let Some(first_rate) = first_rate {
+            self.bytes(&first_rate.normalize().serialize());
+        }
+    }
+}

@@ -1,0 +1,73 @@
+//! Reads announcements, and embeds their audio files in a document before it is uploaded.
+
+use super::fields::Fields;
+use super::value::{Problem, Read, Value, name, text, words};
+use crate::row::Row;
+use crate::rows::{Announcement, Announcements, audio_text};
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use prompts::Sound;
+use toml::de::DeTable;
+
+/// The largest document in which `file` keys are looked for, in bytes. Parsing takes many times that in memory.
+const MAX_EMBEDDING: usize = 16 << 20;
+
+pub(super) fn announcement(fields: &mut Fields<'_, '_>) -> Option<Row> {
+    let (name, file, audio) = (fields.need("name", name), fields.get("file", words), fields.get("audio", audio));
+    if fields.has("file") == fields.has("audio") {
+        fields.wrong("name", "an announcement needs either `file` or `audio`", "write `file = \"NAME.wav\"`");
+    }
+    let audio = audio.or_else(|| file.map(|_| Sound::default()))?;
+    Some(Row::Announcement(Announcement { name: name?, audio }.into()))
+}
+
+fn audio(value: &Value<'_>) -> Read<Sound> {
+    let problem = |what: String, mend: &str| Problem { span: value.span(), what, mend: mend.into() };
+    let file = BASE64_STANDARD
+        .decode(text(value)?)
+        .map_err(|_| problem("the audio is not Base64".into(), "write the output of `base64 -w0 NAME.wav`"))?;
+    Sound::from_wav(&file).map_err(|error| problem(format!("the audio cannot be used: {error}"), error.hint()))
+}
+
+/// Reads an account's `announcements` table; `None` if it sets nothing.
+pub(super) fn announcements(fields: &mut Fields<'_, '_>) -> Option<Box<Announcements>> {
+    let mut inner = fields.table("announcements")?;
+    let row = Announcements {
+        no_credit: inner.get("no_credit", name),
+        unknown_number: inner.get("unknown_number", name),
+        not_allowed: inner.get("not_allowed", name),
+        low_balance: inner.get("low_balance", name),
+        ringback: inner.get("ringback", name),
+        hold: inner.get("hold", name),
+    };
+    fields.absorb(inner);
+    (row != Announcements::default()).then(|| row.into())
+}
+
+/// Replaces each announcement's `file` in a TOML document with an `audio` key on the same line. `read` returns the
+/// contents of a file, or why it cannot be read. A document that cannot be parsed is returned unchanged.
+///
+/// # Errors
+/// Returns the line of the first file that cannot be used, and a message with the reason and a hint.
+pub fn embed_audio(
+    mut document: String,
+    mut read: impl FnMut(&str) -> Result<Vec<u8>, String>,
+) -> Result<String, (usize, String)> {
+    let is_worth_parsing = document.len() <= MAX_EMBEDDING && document.contains("announcement");
+    let Some(Ok(tables)) = is_worth_parsing.then(|| DeTable::parse(&document)) else { return Ok(document) };
+    let rows = tables.get_ref().get("announcement").and_then(|rows| rows.get_ref().as_array());
+    let mut edits = Vec::new();
+    for row in rows.iter().flat_map(|rows| rows.iter()).filter_map(|row| row.get_ref().as_table()) {
+        let Some((key, value)) = row.get_key_value("file").filter(|_| row.get("audio").is_none()) else { continue };
+        let Some(file) = value.get_ref().as_str() else { continue };
+        let convert = |bytes: Vec<u8>| Sound::from_wav(&bytes).map_err(|error| format!("{error}; {}", error.hint()));
+        let line = || document[..key.span().start].matches('\n').count() + 1;
+        let audio = read(file).and_then(convert).map_err(|why| (line(), format!("{file}: {why}")))?;
+        edits.push((key.span().start..value.span().end, format!("audio = \"{}\"", audio_text(&audio))));
+    }
+    drop(tables);
+    for (span, text) in edits.into_iter().rev() {
+        document.replace_range(span, &text);
+    }
+    Ok(document)
+}

@@ -1,0 +1,96 @@
+//! The JSON form of a row, converted from its TOML export.
+
+use super::Audience;
+use crate::export::{Entry, sections};
+use crate::row::{Row, RowKey};
+use crate::tables::Tables;
+use primitives::secret::Algorithm;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+use toml::de::DeValue;
+
+/// Maximum number of rates or routes that are shown within their deck or plan. With more, none are.
+pub const INLINE_ROWS: usize = 1000;
+
+/// A row as the API returns it.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Shown {
+    /// The row's key.
+    pub key: RowKey,
+    /// The row's fields, without secrets. Most fields at their default are omitted.
+    pub row: Value,
+    /// A quoted entity tag (RFC 9110 §8.8.3). It does not depend on secrets, which could be guessed from it.
+    pub etag: String,
+}
+
+impl Row {
+    /// The fields without secrets.
+    pub(super) fn to_public_json(&self) -> Value {
+        object(self, |entry| {
+            let value = parsed(&entry.masked)?;
+            if entry.masked == entry.value { Some(value) } else { without_secrets(value) }
+        })
+    }
+
+    /// All fields, including secrets.
+    pub(super) fn to_full_json(&self) -> Value {
+        object(self, |entry| parsed(&entry.value))
+    }
+}
+
+impl Tables {
+    /// The row with this key, if it exists and `audience` may see it.
+    #[must_use]
+    pub fn show(&self, key: &RowKey, audience: &Audience) -> Option<Shown> {
+        let mut row = self.to_json(&self.get(key).filter(|row| audience.sees(self, row))?, audience);
+        if let Some(child) = key.kind().child() {
+            let id = key.id();
+            let nested: Vec<Row> = self.list((child, Some(&id)), None, (None, None)).take(INLINE_ROWS + 1).collect();
+            if nested.len() <= INLINE_ROWS {
+                row[child.as_str()] = nested.iter().map(|row| self.to_json(row, audience)).collect();
+            }
+        }
+        let etag = format!("\"{}\"", &Algorithm::Sha256.hex(row.to_string().as_bytes())[..20]);
+        Some(Shown { key: key.clone(), row, etag })
+    }
+}
+
+fn object(row: &Row, value: impl Fn(&Entry) -> Option<Value>) -> Value {
+    let mut object = Value::Object(Map::new());
+    for section in sections(row) {
+        let fields = section.keys.iter().filter_map(|entry| Some((entry.key.to_owned(), value(entry)?))).collect();
+        *section.name.split('.').filter(|name| !name.is_empty()).fold(&mut object, |table, name| &mut table[name]) =
+            Value::Object(fields);
+    }
+    object
+}
+
+/// Removes the fields that are masked as a whole.
+fn without_secrets(value: Value) -> Option<Value> {
+    if let Value::Object(fields) = value {
+        let kept = |(key, field): (String, Value)| without_secrets(field).map(|field| (key, field));
+        return Some(Value::Object(fields.into_iter().filter_map(kept).collect()));
+    }
+    (value != "***").then_some(value)
+}
+
+fn parsed(toml: &str) -> Option<Value> {
+    converted(DeValue::parse(toml).ok()?.get_ref())
+}
+
+fn converted(value: &DeValue<'_>) -> Option<Value> {
+    Some(match value {
+        DeValue::String(text) => text.to_string().into(),
+        DeValue::Integer(number) => i64::from_str_radix(number.as_str(), number.radix()).ok()?.into(),
+        DeValue::Float(number) => number.as_str().parse::<f64>().ok()?.into(),
+        DeValue::Boolean(flag) => (*flag).into(),
+        DeValue::Datetime(date) => date.to_string().into(),
+        DeValue::Array(items) => items.iter().filter_map(|item| converted(item.get_ref())).collect(),
+        DeValue::Table(table) => Value::Object(
+            table
+                .iter()
+                .filter_map(|(key, field)| Some((key.get_ref().to_string(), converted(field.get_ref())?)))
+                .collect(),
+        ),
+    })
+}

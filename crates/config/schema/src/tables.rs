@@ -1,0 +1,430 @@
+//! The complete tables at one revision, as rows by key.
+//!
+//! A clone shares all data; a change copies only the affected parts.
+
+mod bodies;
+mod chain;
+mod deck;
+mod dno;
+mod indexed;
+mod ported;
+
+pub use bodies::{Opening, PlanRows};
+pub use chain::{DeckChain, MAX_DECK_CHAIN, Matched, Selection};
+pub use deck::DeckRows;
+pub use deck::Rates;
+pub use dno::DnoRows;
+pub use indexed::{Indexed, Table, Term};
+pub use ported::PortedRows;
+
+use crate::change::Change;
+use crate::digits::E164;
+use crate::error::Error;
+use crate::row::{Row, RowKey};
+use crate::rows::{
+    Account, Announcement, Band, Currency, Exchange, Group, Lookup, Menu, Name, Number, Ported, Price, Schedule,
+    Screen, Stream, Trunk, User, Webhook, Zone,
+};
+use primitives::clock::Wall;
+use prompts::Sound;
+use rust_decimal::Decimal;
+use std::collections::BTreeMap;
+use std::ops::Bound;
+use std::sync::Arc;
+
+/// An exchange rate's currency pair and effective date.
+pub(crate) type ExchangeKey = (Currency, Currency, Option<Wall>);
+
+/// All rows of all configuration tables at one revision.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Tables {
+    accounts: Table<Name, Account>,
+    decks: BTreeMap<Name, Arc<DeckRows>>,
+    plans: BTreeMap<Name, Arc<PlanRows>>,
+    trunks: Table<Name, Trunk>,
+    numbers: Table<E164, Number>,
+    users: Table<Name, User>,
+    ported: Arc<PortedRows>,
+    dno: Arc<DnoRows>,
+    screens: Arc<BTreeMap<Name, Arc<Screen>>>,
+    exchanges: Arc<BTreeMap<ExchangeKey, Exchange>>,
+    streams: Arc<BTreeMap<Name, Arc<Stream>>>,
+    groups: Arc<BTreeMap<Name, Arc<Group>>>,
+    menus: Arc<BTreeMap<Name, Arc<Menu>>>,
+    webhooks: Arc<BTreeMap<Name, Arc<Webhook>>>,
+    zones: Arc<BTreeMap<Name, Arc<Zone>>>,
+    states: Arc<BTreeMap<Name, Arc<Zone>>>,
+    bands: Arc<BTreeMap<Name, Arc<Band>>>,
+    announcements: Arc<BTreeMap<Name, Arc<Announcement>>>,
+    schedules: Arc<BTreeMap<Name, Arc<Schedule>>>,
+    lookups: Arc<BTreeMap<Name, Arc<Lookup>>>,
+}
+
+impl Tables {
+    /// The accounts by name.
+    #[must_use]
+    pub const fn accounts(&self) -> &Table<Name, Account> {
+        &self.accounts
+    }
+
+    /// The decks by name.
+    #[must_use]
+    pub const fn decks(&self) -> &BTreeMap<Name, Arc<DeckRows>> {
+        &self.decks
+    }
+
+    /// The plans by name.
+    #[must_use]
+    pub const fn plans(&self) -> &BTreeMap<Name, Arc<PlanRows>> {
+        &self.plans
+    }
+
+    /// The trunks by name.
+    #[must_use]
+    pub const fn trunks(&self) -> &Table<Name, Trunk> {
+        &self.trunks
+    }
+
+    /// The DIDs.
+    #[must_use]
+    pub const fn numbers(&self) -> &Table<E164, Number> {
+        &self.numbers
+    }
+
+    /// The SIP users by name.
+    #[must_use]
+    pub const fn users(&self) -> &Table<Name, User> {
+        &self.users
+    }
+
+    /// The LRNs of ported numbers.
+    #[must_use]
+    pub fn ported(&self) -> &PortedRows {
+        &self.ported
+    }
+
+    /// The do-not-originate list.
+    #[must_use]
+    pub fn dno(&self) -> &DnoRows {
+        &self.dno
+    }
+
+    /// The blocklists by name.
+    #[must_use]
+    pub fn screens(&self) -> &BTreeMap<Name, Arc<Screen>> {
+        &self.screens
+    }
+
+    /// The streams by name.
+    #[must_use]
+    pub fn streams(&self) -> &BTreeMap<Name, Arc<Stream>> {
+        &self.streams
+    }
+
+    /// The ring groups by name.
+    #[must_use]
+    pub fn groups(&self) -> &BTreeMap<Name, Arc<Group>> {
+        &self.groups
+    }
+
+    /// The menus by name.
+    #[must_use]
+    pub fn menus(&self) -> &BTreeMap<Name, Arc<Menu>> {
+        &self.menus
+    }
+
+    /// The webhooks by name.
+    #[must_use]
+    pub fn webhooks(&self) -> &BTreeMap<Name, Arc<Webhook>> {
+        &self.webhooks
+    }
+
+    /// The zones by name.
+    #[must_use]
+    pub fn zones(&self) -> &BTreeMap<Name, Arc<Zone>> {
+        &self.zones
+    }
+
+    /// The states by name.
+    #[must_use]
+    pub fn states(&self) -> &BTreeMap<Name, Arc<Zone>> {
+        &self.states
+    }
+
+    /// The uploaded announcements by name.
+    #[must_use]
+    pub fn announcements(&self) -> &BTreeMap<Name, Arc<Announcement>> {
+        &self.announcements
+    }
+
+    /// The audio of the uploaded or built-in announcement with this name.
+    #[must_use]
+    pub fn sound(&self, name: &str) -> Option<Sound> {
+        self.announcements.get(name).map(|row| row.audio.clone()).or_else(|| prompts::built_in(name))
+    }
+
+    /// The lookups by name.
+    #[must_use]
+    pub fn lookups(&self) -> &BTreeMap<Name, Arc<Lookup>> {
+        &self.lookups
+    }
+
+    /// The schedules by name.
+    #[must_use]
+    pub fn schedules(&self) -> &BTreeMap<Name, Arc<Schedule>> {
+        &self.schedules
+    }
+
+    /// The bands by name.
+    #[must_use]
+    pub fn bands(&self) -> &BTreeMap<Name, Arc<Band>> {
+        &self.bands
+    }
+
+    /// The exchange rates, ordered by currency pair and effective date.
+    pub fn exchanges(&self) -> impl Iterator<Item = &Exchange> {
+        self.exchanges.values()
+    }
+
+    /// Each currency pair that has a rate, once. Skips over a pair's successive rates, because this may run per call.
+    pub fn exchanged(&self) -> impl Iterator<Item = (Currency, Currency)> + '_ {
+        let rows = self.exchange_rows();
+        let after = move |last: Bound<ExchangeKey>| {
+            rows.range((last, Bound::Unbounded)).next().map(|(&(from, to, _), _)| (from, to))
+        };
+        let next = move |&(from, to): &(Currency, Currency)| after(Bound::Excluded((from, to, Some(Wall(u64::MAX)))));
+        std::iter::successors(after(Bound::Unbounded), next)
+    }
+
+    pub(crate) fn exchange_rows(&self) -> &BTreeMap<ExchangeKey, Exchange> {
+        &self.exchanges
+    }
+
+    /// The latest configured exchange rate from `from` to `to` in effect at `at`.
+    #[must_use]
+    pub fn exchange(&self, from: Currency, to: Currency, at: Wall) -> Option<Decimal> {
+        self.exchanges.range((from, to, None)..=(from, to, Some(at))).next_back().map(|(_, row)| row.rate)
+    }
+
+    /// The row with this key.
+    #[must_use]
+    pub fn get(&self, key: &RowKey) -> Option<Row> {
+        match key {
+            RowKey::Account(name) => self.accounts.get(name).cloned().map(Row::Account),
+            RowKey::Deck(name) => self.decks.get(name).map(|deck| Row::Deck(deck.head.clone())),
+            RowKey::Rate { deck, prefix, from, qualifier } => {
+                self.decks.get(deck)?.rate(*prefix, *from, *qualifier).map(|rate| Row::Rate(rate.into()))
+            }
+            RowKey::Plan(name) => self.plans.get(name).map(|plan| Row::Plan(plan.head().clone())),
+            RowKey::Route { plan, prefix, hours, origin } => {
+                self.plans.get(plan)?.route(*prefix, (hours.as_deref(), origin.as_deref())).map(Row::Route)
+            }
+            RowKey::Trunk(name) => self.trunks.get(name).cloned().map(Row::Trunk),
+            RowKey::Number(number) => self.numbers.get(number).cloned().map(Row::Number),
+            RowKey::User(name) => self.users.get(name).cloned().map(Row::User),
+            RowKey::Ported(number) => self.ported.get(*number).map(|lrn| Row::Ported(Ported { number: *number, lrn })),
+            RowKey::Dno(number) => self.dno.contains(*number).then_some(Row::Dno(*number)),
+            RowKey::Screen(name) => self.screens.get(name).cloned().map(Row::Screen),
+            RowKey::Stream(name) => self.streams.get(name).cloned().map(Row::Stream),
+            RowKey::Group(name) => self.groups.get(name).cloned().map(Row::Group),
+            RowKey::Menu(name) => self.menus.get(name).cloned().map(Row::Menu),
+            RowKey::Webhook(name) => self.webhooks.get(name).cloned().map(Row::Webhook),
+            RowKey::Zone(name) => self.zones.get(name).cloned().map(Row::Zone),
+            RowKey::State(name) => self.states.get(name).cloned().map(Row::State),
+            RowKey::Announcement(name) => self.announcements.get(name).cloned().map(Row::Announcement),
+            RowKey::Schedule(name) => self.schedules.get(name).cloned().map(Row::Schedule),
+            RowKey::Lookup(name) => self.lookups.get(name).cloned().map(Row::Lookup),
+            RowKey::Band(name) => self.bands.get(name).cloned().map(Row::Band),
+            RowKey::Exchange { from, to, since } => {
+                self.exchanges.get(&(*from, *to, *since)).copied().map(Row::Exchange)
+            }
+        }
+    }
+
+    /// All rows; deck and plan headers precede their rates and routes.
+    pub fn rows(&self) -> impl Iterator<Item = Row> + '_ {
+        let accounts = self.accounts.values().cloned().map(Row::Account);
+        let trunks = self.trunks.values().cloned().map(Row::Trunk);
+        let users = self.users.values().cloned().map(Row::User);
+        accounts
+            .chain(self.decks.values().flat_map(|deck| deck.rows()))
+            .chain(self.plans.values().flat_map(|plan| plan.rows()))
+            .chain(trunks)
+            .chain(self.numbers.values().cloned().map(Row::Number))
+            .chain(users)
+            .chain(self.ported.iter().map(Row::Ported))
+            .chain(self.dno.iter().map(Row::Dno))
+            .chain(self.screens.values().cloned().map(Row::Screen))
+            .chain(self.exchanges.values().copied().map(Row::Exchange))
+            .chain(self.webhooks.values().cloned().map(Row::Webhook))
+            .chain(self.zones.values().cloned().map(Row::Zone))
+            .chain(self.states.values().cloned().map(Row::State))
+            .chain(self.bands.values().cloned().map(Row::Band))
+            .chain(self.announcements.values().cloned().map(Row::Announcement))
+            .chain(self.schedules.values().cloned().map(Row::Schedule))
+            .chain(self.lookups.values().cloned().map(Row::Lookup))
+            .chain(self.streams.values().cloned().map(Row::Stream))
+            .chain(self.groups.values().cloned().map(Row::Group))
+            .chain(self.menus.values().cloned().map(Row::Menu))
+    }
+
+    /// A copy without the tables that may be large.
+    pub(crate) fn small(&self) -> Self {
+        let (accounts, trunks, numbers, users) = Default::default();
+        let (decks, plans, ported, dno) = Default::default();
+        Self { accounts, decks, plans, trunks, numbers, users, ported, dno, ..self.clone() }
+    }
+
+    /// Whether there are no rows.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.rows().next().is_none()
+    }
+
+    /// Applies a change atomically.
+    ///
+    /// # Errors
+    /// Returns the validation errors if the result would be invalid; the tables are then unchanged.
+    pub fn apply(&mut self, change: &Change) -> Result<(), Vec<Error>> {
+        let mut after = self.clone();
+        after.apply_unchecked(change);
+        after.validate()?;
+        *self = after;
+        Ok(())
+    }
+
+    /// Applies a change known to be valid, such as one validated before it was stored.
+    ///
+    /// A route or rate without its plan or deck is dropped.
+    pub fn apply_unchecked(&mut self, change: &Change) {
+        for key in &change.delete {
+            self.delete(key);
+        }
+        // Headers first, so that a change may list its rows in any order.
+        let (heads, rest): (Vec<_>, Vec<_>) =
+            change.put.iter().partition(|row| matches!(row, Row::Plan(_) | Row::Deck(_)));
+        for row in heads.into_iter().chain(rest) {
+            self.put(row.clone());
+        }
+    }
+
+    /// Inserts one row; used when loading from storage. A plan or deck must precede its routes or rates.
+    pub fn put(&mut self, row: Row) {
+        match row {
+            Row::Account(row) => self.accounts.put(row.name.clone(), row),
+            Row::Deck(head) => {
+                let name = head.name.clone();
+                match self.decks.get_mut(&name) {
+                    Some(deck) => Arc::make_mut(deck).head = head,
+                    None => drop(self.decks.insert(name, Arc::new(DeckRows::new(head)))),
+                }
+            }
+            Row::Rate(row) => {
+                if let Some(deck) = self.decks.get_mut(&row.deck) {
+                    Arc::make_mut(deck).put(&row.price());
+                }
+            }
+            Row::Plan(head) => {
+                let name = head.name.clone();
+                match self.plans.get_mut(&name) {
+                    Some(plan) => Arc::make_mut(plan).set_head(head),
+                    None => drop(self.plans.insert(name, Arc::new(PlanRows::new(head)))),
+                }
+            }
+            Row::Route(row) => {
+                if let Some(plan) = self.plans.get_mut(&row.plan) {
+                    Arc::make_mut(plan).put(row);
+                }
+            }
+            Row::Trunk(row) => self.trunks.put(row.name.clone(), row),
+            Row::Number(row) => self.numbers.put(row.number, row),
+            Row::User(row) => self.users.put(row.name.clone(), row),
+            Row::Ported(row) => Arc::make_mut(&mut self.ported).put(row),
+            Row::Dno(number) => Arc::make_mut(&mut self.dno).put(number),
+            Row::Screen(row) => drop(Arc::make_mut(&mut self.screens).insert(row.name.clone(), row)),
+            Row::Stream(row) => drop(Arc::make_mut(&mut self.streams).insert(row.name.clone(), row)),
+            Row::Group(row) => drop(Arc::make_mut(&mut self.groups).insert(row.name.clone(), row)),
+            Row::Menu(row) => drop(Arc::make_mut(&mut self.menus).insert(row.name.clone(), row)),
+            Row::Webhook(row) => drop(Arc::make_mut(&mut self.webhooks).insert(row.name.clone(), row)),
+            Row::Zone(row) => drop(Arc::make_mut(&mut self.zones).insert(row.name.clone(), row)),
+            Row::State(row) => drop(Arc::make_mut(&mut self.states).insert(row.name.clone(), row)),
+            Row::Announcement(row) => drop(Arc::make_mut(&mut self.announcements).insert(row.name.clone(), row)),
+            Row::Schedule(row) => drop(Arc::make_mut(&mut self.schedules).insert(row.name.clone(), row)),
+            Row::Lookup(row) => drop(Arc::make_mut(&mut self.lookups).insert(row.name.clone(), row)),
+            Row::Band(row) => drop(Arc::make_mut(&mut self.bands).insert(row.name.clone(), row)),
+            Row::Exchange(row) => {
+                Arc::make_mut(&mut self.exchanges).insert((row.from, row.to, row.since), row);
+            }
+        }
+    }
+
+    /// Bulk-inserts rates without building a `Row` for each. Does nothing if the deck is missing. Sorted input is
+    /// fastest.
+    pub fn put_rates(&mut self, deck: &str, prices: impl IntoIterator<Item = Price>) {
+        if let Some(deck) = self.decks.get_mut(deck) {
+            let deck = Arc::make_mut(deck);
+            prices.into_iter().for_each(|price| deck.put(&price));
+        }
+    }
+
+    /// Bulk-inserts ported numbers without building a `Row` for each. Sorted input is fastest.
+    pub fn put_ported(&mut self, ported: impl IntoIterator<Item = Ported>) {
+        let rows = Arc::make_mut(&mut self.ported);
+        ported.into_iter().for_each(|row| rows.put(row));
+    }
+
+    /// Deletes every ported number.
+    pub fn clear_ported(&mut self) {
+        self.ported = Arc::default();
+    }
+
+    /// Empties the do-not-originate list.
+    pub fn clear_dno(&mut self) {
+        self.dno = Arc::default();
+    }
+
+    /// Deletes every rate of a deck, but keeps its header.
+    pub fn clear_rates(&mut self, deck: &str) {
+        if let Some(deck) = self.decks.get_mut(deck) {
+            *deck = Arc::new(DeckRows::new(deck.head.clone()));
+        }
+    }
+
+    /// Deletes one row. Deleting a plan or deck also deletes its routes or rates.
+    pub fn delete(&mut self, key: &RowKey) {
+        match key {
+            RowKey::Account(name) => self.accounts.delete(name),
+            RowKey::Deck(name) => drop(self.decks.remove(name)),
+            RowKey::Rate { deck, prefix, from, qualifier } => {
+                if let Some(deck) = self.decks.get_mut(deck) {
+                    Arc::make_mut(deck).delete(*prefix, *from, *qualifier);
+                }
+            }
+            RowKey::Plan(name) => drop(self.plans.remove(name)),
+            RowKey::Route { plan, prefix, hours, origin } => {
+                if let Some(plan) = self.plans.get_mut(plan) {
+                    Arc::make_mut(plan).delete(*prefix, (hours.as_deref(), origin.as_deref()));
+                }
+            }
+            RowKey::Trunk(name) => self.trunks.delete(name),
+            RowKey::Number(number) => self.numbers.delete(number),
+            RowKey::User(name) => self.users.delete(name),
+            RowKey::Ported(number) => Arc::make_mut(&mut self.ported).delete(*number),
+            RowKey::Dno(number) => Arc::make_mut(&mut self.dno).delete(*number),
+            RowKey::Screen(name) => drop(Arc::make_mut(&mut self.screens).remove(name)),
+            RowKey::Stream(name) => drop(Arc::make_mut(&mut self.streams).remove(name)),
+            RowKey::Group(name) => drop(Arc::make_mut(&mut self.groups).remove(name)),
+            RowKey::Menu(name) => drop(Arc::make_mut(&mut self.menus).remove(name)),
+            RowKey::Webhook(name) => drop(Arc::make_mut(&mut self.webhooks).remove(name)),
+            RowKey::Zone(name) => drop(Arc::make_mut(&mut self.zones).remove(name)),
+            RowKey::State(name) => drop(Arc::make_mut(&mut self.states).remove(name)),
+            RowKey::Announcement(name) => drop(Arc::make_mut(&mut self.announcements).remove(name)),
+            RowKey::Schedule(name) => drop(Arc::make_mut(&mut self.schedules).remove(name)),
+            RowKey::Lookup(name) => drop(Arc::make_mut(&mut self.lookups).remove(name)),
+            RowKey::Band(name) => drop(Arc::make_mut(&mut self.bands).remove(name)),
+            RowKey::Exchange { from, to, since } => {
+                Arc::make_mut(&mut self.exchanges).remove(&(*from, *to, *since));
+            }
+        }
+    }
+}

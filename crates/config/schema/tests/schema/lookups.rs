@@ -1,0 +1,77 @@
+//! Lookups and emergency locations: what is rejected, what is warned of, and the examples in the manual.
+
+use crate::{change_of, complaints, read};
+use schema::{Scope, Tables};
+
+const WORLD: &str = "account = [{ name = 'acme', currency = 'USD' }]\n\
+    trunk = [{ name = 'alpha', egress.gateways = ['h'] }, { name = 'bravo', egress.gateways = ['i'] },\n\
+             { name = 'e911', egress.gateways = ['j'] }, { name = 'acme-pbx', egress.gateways = ['k'] }]\n";
+
+fn tables(text: &str) -> Tables {
+    let mut tables = Tables::default();
+    tables.apply_unchecked(&change_of(&tables, text, Scope::Declare));
+    tables
+}
+
+#[track_caller]
+fn assert_rejected(text: &str, because: &str) {
+    let said = complaints(&format!("{WORLD}{text}"));
+    assert!(said.len() == 1 && said[0].contains(because), "{text}: {said:?}");
+}
+
+#[test]
+fn examples_of_the_manual_are_valid_and_survive_an_export() {
+    for page in [
+        include_str!("../../../../../docs/partners/lookups.md"),
+        include_str!("../../../../../docs/partners/emergency.md"),
+    ] {
+        let examples: String = page.split("```toml\n").skip(1).filter_map(|rest| rest.split("```").next()).collect();
+        let text = format!("{WORLD}{examples}");
+        let applied = tables(&text);
+        assert!(applied.lookups().len() + applied.numbers().len() > 1);
+        assert_eq!(applied.doubts(&read(&text).expect("valid")), [""; 0]);
+        assert!(tables(&applied.to_toml()).rows().eq(applied.rows()));
+    }
+}
+
+#[test]
+fn lookup_that_cannot_work_is_rejected() {
+    for (keys, because) in [
+        ("url = 'lrn.example'\nprovides = 'lrn'", "not the URL of a lookup server"),
+        ("url = 'dns://name.example/e164.arpa'\nprovides = 'lrn'", "not the URL of a lookup server"),
+        ("url = 'https://h/lrn'\nprovides = 'lrn'", "contains no number"),
+        ("url = 'https://h/{number}'\nprovides = 'lrn'", "unknown or misplaced placeholder"),
+        ("url = 'https://h{caller}/'\nprovides = 'lrn'", "unknown or misplaced placeholder"),
+        ("url = 'https://h/{called}?k={password}'\nprovides = 'lrn'", "has no `password`"),
+        ("url = 'https://h/{called}'\nprovides = 'lrn'\nlrn_field = 'data.lrn'", "write \"/data/lrn\""),
+        ("url = 'sip:h'\nprovides = 'lrn'\npassword = 'p'", "is for HTTP lookups"),
+        ("url = 'sip:h'\nprovides = 'route'", "needs `routes`"),
+        ("url = 'sip:h'\nprovides = 'route'\nroutes = ['alpah']", "did you mean `alpha`"),
+        ("url = 'dns:e164.arpa'\nprovides = 'name'", "ENUM provides only"),
+    ] {
+        assert_rejected(&format!("[[lookup]]\nname = 'l'\n{keys}"), because);
+    }
+}
+
+#[test]
+fn incomplete_address_is_rejected_and_a_missing_one_is_warned_of() {
+    let number = "[[number]]\nnumber = '+13035550100'\nto = 'trunk:acme-pbx'\n";
+    let address = "[number.location]\ncountry = 'US'\nstate = 'CO'\ncity = 'Denver'\nstreet = 'Main St'\n\
+                   house_number = '1'\npostal_code = '80202'\n";
+    for (right, wrong, because) in [
+        ("'CO'", "'Colorado'", "two-letter code"),
+        ("'80202'", "'8020'", "valid `postal_code`"),
+        ("'Main St'", "'P.O. Box'", "post office box"),
+        ("city = 'Denver'", "", "has no `city`"),
+    ] {
+        assert_rejected(&format!("{number}{}", address.replace(right, wrong)), because);
+    }
+    let warnings = |rows: &[&str]| {
+        let text = [WORLD, &rows.concat()].concat();
+        tables(&text).doubts(&read(&text).expect("valid")).join("\n")
+    };
+    let screen = "[[screen]]\nname = 'e'\nemergency = [{ number = '911', trunks = ['e911'] }]\n";
+    assert!(warnings(&[screen, number]).contains("number +13035550100: its emergency calls carry no address"));
+    assert!(warnings(&[number, address, "callback = '+13035550111'"]).contains("is not a DID"));
+    assert_eq!([warnings(&[screen, number, address]), warnings(&[number])], ["", ""]);
+}

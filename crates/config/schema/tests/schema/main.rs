@@ -1,0 +1,47 @@
+//! The tables from TOML to a change of rows, through the public interface only.
+
+mod announcements;
+mod change;
+mod document;
+mod documented;
+mod fees;
+mod lookups;
+mod pieces;
+mod resources;
+mod schedules;
+mod streams;
+mod validation;
+mod webhooks;
+
+use schema::{Change, Document, Error, Scope, Tables};
+
+/// The example of the documentation, whole.
+pub(crate) const EXAMPLE: &str = include_str!("example.toml");
+
+/// Reads one file named `t.toml`.
+pub(crate) fn read(text: &str) -> Result<Document, Vec<Error>> {
+    Document::parse(&[("t.toml".into(), text.to_owned())])
+}
+
+/// The errors in one file, as an operator sees them.
+pub(crate) fn complaints(text: &str) -> Vec<String> {
+    let errors = match read(text) {
+        Err(errors) => errors,
+        Ok(document) => Tables::default().plan_change(&document, Scope::Declare).err().unwrap_or_default(),
+    };
+    errors.iter().map(ToString::to_string).collect()
+}
+
+/// The change that a document asks of some tables.
+pub(crate) fn change_of(tables: &Tables, text: &str, scope: Scope) -> Change {
+    let document = read(text).expect("the document reads");
+    tables.plan_change(&document, scope).expect("the document is valid")
+}
+
+/// Tables of one document.
+pub(crate) fn tables_of(text: &str) -> Tables {
+    let mut tables = Tables::default();
+    let change = change_of(&tables, text, Scope::Declare);
+    tables.apply(&change).expect("what was planned applies");
+    tables
+}

@@ -1,0 +1,99 @@
+//! Requests and responses for invoices and re-rating.
+
+use invoicing::{Invoice, RerateResult};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// A request to close a period and issue its invoices.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ClosePeriod {
+    /// A month, a day or a range, such as `2026-12` or `2026-12-01..2026-12-15`.
+    pub period: String,
+    /// The account; by default all that have a `seller`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub account: Option<String>,
+    /// Only show what would be issued.
+    #[serde(default)]
+    pub dry_run: bool,
+}
+
+/// The result of closing a period.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct ClosedPeriod {
+    /// The result for each account.
+    pub accounts: Vec<ClosedAccount>,
+}
+
+/// The result of closing a period for one account.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct ClosedAccount {
+    /// The account.
+    pub account: String,
+    /// `issued`, `draft` in a dry run, `already_closed`, `nothing_to_invoice` or `failed`.
+    pub result: String,
+    /// The invoice. Its `lines` are empty unless the request named the account.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub invoice: Option<Invoice>,
+    /// Why it failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
+}
+
+/// A page of invoices and credit notes.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Invoices {
+    /// The invoices and credit notes, newest first, with empty `lines`.
+    pub invoices: Vec<Invoice>,
+    /// There are more than these.
+    #[serde(default)]
+    pub more: bool,
+    /// The value of `after` for the next page; absent on the last page.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub next: Option<String>,
+}
+
+/// A request to rate a period's calls again with the current decks.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Rerate {
+    /// A month, a day or a range, such as `2026-12` or `2026-12-01..2026-12-15`.
+    pub period: String,
+    /// The account; by default all.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub account: Option<String>,
+    /// The deck for the outbound calls of `account`, instead of its current one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deck: Option<String>,
+    /// Post the difference. Otherwise it is only shown.
+    #[serde(default)]
+    pub post: bool,
+    /// The explanation that the customer sees, up to 200 characters. Required with `post`.
+    #[serde(default)]
+    pub reason: String,
+}
+
+/// The result of re-rating.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Rerated {
+    /// The result for each account. Unless one was named, those without calls are left out.
+    pub accounts: Vec<ReratedAccount>,
+}
+
+/// The result of re-rating one account.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct ReratedAccount {
+    /// The account.
+    pub account: String,
+    /// The old and new charges, unless it failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub result: Option<RerateResult>,
+    /// Whether this request posted the difference.
+    pub posted: bool,
+    /// The number of the credit note that it issued.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub credit_note: Option<String>,
+    /// Why it failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
+}

@@ -1,0 +1,363 @@
+//! The client commands, which use a running node's HTTP API.
+
+pub(crate) mod accounts;
+mod arguments;
+pub(crate) mod backup;
+pub(crate) mod bans;
+mod bar;
+pub(crate) mod cdr;
+pub(crate) mod cluster;
+mod collected;
+mod confirm;
+mod connect_error;
+mod csv_table;
+pub(crate) mod decks;
+pub(crate) mod deliveries;
+pub(crate) mod drain;
+mod export_header;
+mod failover;
+pub(crate) mod fraud;
+pub(crate) mod imports;
+pub(crate) mod invoices;
+pub(crate) mod ladder;
+pub(crate) mod lists;
+pub(crate) mod logins;
+#[cfg(test)]
+pub(crate) mod mock;
+mod moment;
+pub(crate) mod operations;
+pub(crate) mod reconcile;
+pub(crate) mod rejections;
+pub(crate) mod report;
+pub(crate) mod route;
+pub(crate) mod schedule;
+mod states;
+pub(crate) mod tables;
+mod test_call;
+mod text_table;
+pub(crate) mod tokens;
+
+use anyhow::{Context as _, bail};
+pub(crate) use arguments::ClientArgs;
+use net::certificates::trust::{self, Authorities};
+use serde_json::Value;
+use std::time::Duration;
+
+/// Upload timeout, matching the node's limit for imports.
+const UPLOAD: Duration = Duration::from_secs(920);
+
+/// Body size from which `Expect: 100-continue` is sent.
+const LARGE: usize = 1 << 20;
+
+/// An API client for one node, with the output format.
+#[derive(Clone)]
+pub struct Client {
+    agent: ureq::Agent,
+    base: String,
+    token: Option<String>,
+    /// Print JSON instead of text.
+    pub json: bool,
+}
+
+impl Client {
+    /// A client for the node at `base`, such as `http://127.0.0.1:8060`. With `https://`, the certificate must be
+    /// signed by one of these CAs, or else by a system CA.
+    #[must_use]
+    pub fn new(base: &str, authorities: Option<&Authorities>, token: Option<&str>, json: bool) -> Self {
+        // A token from a file or secret may have a trailing newline.
+        let token = token.map(|token| token.trim().to_owned());
+        Self { token, json, ..Self::reach(base, authorities, Duration::from_secs(600)) }
+    }
+
+    /// A client without a token for quick queries, with timeout `patience`.
+    #[must_use]
+    pub fn with_patience(base: &str, patience: Duration) -> Self {
+        Self::reach(base, None, patience)
+    }
+
+    fn reach(base: &str, authorities: Option<&Authorities>, patience: Duration) -> Self {
+        let config = ureq::Agent::config_builder()
+            .http_status_as_error(false)
+            .user_agent(api::CLI_USER_AGENT)
+            .timeout_connect(Some(patience.min(Duration::from_secs(5))))
+            .timeout_global(Some(patience))
+            // Ignore proxies from the environment, which would see the token and the tables.
+            .proxy(None);
+        let config =
+            if base.starts_with("https:") { config.tls_config(trust::client_config(authorities)) } else { config }
+                .build();
+        let base = base.trim_end_matches('/').to_owned();
+        Self { agent: config.into(), base, token: None, json: false }
+    }
+
+    /// Reads a resource below `/api/v1/`.
+    ///
+    /// # Errors
+    /// Fails if the node is unreachable or rejects the request.
+    pub fn get(&self, path: &str) -> anyhow::Result<Value> {
+        self.get_within(path, None)
+    }
+
+    /// Like [`Client::get`], optionally with another timeout.
+    fn get_within(&self, path: &str, timeout: Option<Duration>) -> anyhow::Result<Value> {
+        let mut request = self.agent.get(self.url(path));
+        if timeout.is_some() {
+            request = request.config().timeout_global(timeout).build();
+        }
+        if let Some(token) = &self.token {
+            request = request.header("authorization", format!("Bearer {token}"));
+        }
+        self.read(request.call())
+    }
+
+    /// Reads a text resource and one response header, which is empty if absent.
+    ///
+    /// # Errors
+    /// Fails if the node is unreachable or rejects the request.
+    pub(crate) fn get_text(&self, path: &str, header: &str) -> anyhow::Result<(String, String)> {
+        let mut request = self.agent.get(self.url(path));
+        if let Some(token) = &self.token {
+            request = request.header("authorization", format!("Bearer {token}"));
+        }
+        let mut response = request.call().map_err(|error| self.silent(&error))?;
+        let text = response.body_mut().with_config().limit(1 << 30).read_to_string()?;
+        let beside = response.headers().get(header).and_then(|value| value.to_str().ok()).unwrap_or_default();
+        let beside = beside.to_owned();
+        if response.status().is_success() {
+            Ok((text, beside))
+        } else {
+            Err(refusal(response.status().as_u16(), &text))
+        }
+    }
+
+    /// Sends `body` with PUT or POST.
+    ///
+    /// # Errors
+    /// Fails if the node is unreachable or rejects the request.
+    pub fn send(&self, method: &str, path: &str, body: &Value) -> anyhow::Result<Value> {
+        let url = self.url(path);
+        let mut request = if method == "PUT" { self.agent.put(url) } else { self.agent.post(url) };
+        if let Some(token) = &self.token {
+            request = request.header("authorization", format!("Bearer {token}"));
+        }
+        let text = body.to_string();
+        let mut request = request.header("content-type", "application/json");
+        if text.len() >= LARGE {
+            // Avoid sending a body that the node rejects by its length alone.
+            request = request.header("expect", "100-continue");
+            // For a large body, do not time out before the node does.
+            request = request.config().timeout_global(Some(UPLOAD)).build();
+        }
+        self.read(request.send(text))
+    }
+
+    /// Ends or removes a resource.
+    ///
+    /// # Errors
+    /// Fails if the node is unreachable or rejects the request.
+    pub(crate) fn delete(&self, path: &str) -> anyhow::Result<()> {
+        let mut request = self.agent.delete(self.url(path));
+        if let Some(token) = &self.token {
+            request = request.header("authorization", format!("Bearer {token}"));
+        }
+        let mut response = request.call().map_err(|error| self.silent(&error))?;
+        let text = response.body_mut().with_config().limit(1 << 20).read_to_string()?;
+        if response.status().is_success() { Ok(()) } else { Err(refusal(response.status().as_u16(), &text)) }
+    }
+
+    /// Streams a potentially large resource.
+    ///
+    /// # Errors
+    /// Fails if the node is unreachable or rejects the request.
+    pub(crate) fn download(&self, path: &str) -> anyhow::Result<impl std::io::Read + use<>> {
+        let mut request = self.agent.get(self.url(path));
+        if let Some(token) = &self.token {
+            request = request.header("authorization", format!("Bearer {token}"));
+        }
+        let request = request.config().timeout_global(Some(UPLOAD)).build();
+        let mut response = request.call().map_err(|error| self.silent(&error))?;
+        if !response.status().is_success() {
+            let text = response.body_mut().with_config().limit(1 << 20).read_to_string()?;
+            return Err(refusal(response.status().as_u16(), &text));
+        }
+        Ok(response.into_body().into_with_config().limit(u64::MAX).reader())
+    }
+
+    /// Streams a file of this content type with POST. A rejection based on the headers arrives before the body is sent.
+    ///
+    /// # Errors
+    /// Fails if the file cannot be read, or the node is unreachable or rejects the request.
+    pub(crate) fn upload(&self, path: &str, kind: &str, mut file: impl std::io::Read) -> anyhow::Result<Value> {
+        let request = self.agent.post(self.url(path)).header("content-type", kind).header("expect", "100-continue");
+        let request = match &self.token {
+            Some(token) => request.header("authorization", format!("Bearer {token}")),
+            None => request,
+        };
+        let request = request.config().timeout_global(Some(UPLOAD)).build();
+        self.read(request.send(ureq::SendBody::from_reader(&mut file)))
+    }
+
+    fn url(&self, path: &str) -> String {
+        format!("{}/api/v1/{path}", self.base)
+    }
+
+    fn silent(&self, error: &ureq::Error) -> anyhow::Error {
+        Unreachable(connect_error::why(&self.base, error)).into()
+    }
+
+    fn read(&self, sent: Result<ureq::http::Response<ureq::Body>, ureq::Error>) -> anyhow::Result<Value> {
+        let mut response = sent.map_err(|error| self.silent(&error))?;
+        let text = response.body_mut().with_config().limit(1 << 30).read_to_string();
+        let text = text.map_err(|error| self.silent(&error))?;
+        if !response.status().is_success() {
+            return Err(refusal(response.status().as_u16(), &text));
+        }
+        serde_json::from_str(&text)
+            .with_context(|| format!("{}: the response is not JSON; check that this is a Tandem node", self.base))
+    }
+}
+
+/// An error response from a node, one line per problem.
+#[derive(Debug)]
+struct Refused {
+    status: u16,
+    text: String,
+    /// The response, if it is JSON.
+    body: Option<Value>,
+}
+
+impl std::fmt::Display for Refused {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.text)
+    }
+}
+
+impl std::error::Error for Refused {}
+
+/// Whether the error is a 5xx, such as no quorum, rather than invalid input.
+pub fn is_fault_of_node(error: &anyhow::Error) -> bool {
+    error.chain().filter_map(|cause| cause.downcast_ref::<Refused>()).any(|refused| refused.status >= 500)
+}
+
+/// The error as a JSON object in the API's format: the node's response, or else one made from the message.
+#[must_use]
+pub fn error_as_json(error: &anyhow::Error) -> Value {
+    let response = error.chain().find_map(|cause| cause.downcast_ref::<Refused>()?.body.clone());
+    let code = if is_unreachable(error) { api::Code::Unavailable } else { api::Code::BadRequest };
+    response.unwrap_or_else(|| serde_json::json!({ "code": code, "error": format!("{error:#}") }))
+}
+
+/// A request that got no complete response.
+#[derive(Debug)]
+struct Unreachable(String);
+
+impl std::fmt::Display for Unreachable {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl std::error::Error for Unreachable {}
+
+fn is_unreachable(error: &anyhow::Error) -> bool {
+    error.is::<Unreachable>()
+}
+
+/// Whether the error is a 422: the node has read the request and rejects its content.
+fn is_invalid(error: &anyhow::Error) -> bool {
+    error.downcast_ref::<Refused>().is_some_and(|refused| refused.status == 422)
+}
+
+/// Builds an error from the `error`, `where` and `mend` fields of a JSON response.
+fn refusal(status: u16, text: &str) -> anyhow::Error {
+    let body = serde_json::from_str::<Value>(text).ok();
+    let text = match &body {
+        Some(value) => {
+            let more = value.get("more").and_then(Value::as_array).cloned().unwrap_or_default();
+            std::iter::once(value).chain(&more).map(problem).collect::<Vec<_>>().join("\n")
+        }
+        None => format!("the node answered {status}"),
+    };
+    // The node's message is worded for API clients, so add a CLI hint.
+    let text = if status == 401 { format!("{text}; pass a token with --token or TANDEM_TOKEN") } else { text };
+    Refused { status, text, body }.into()
+}
+
+fn problem(value: &Value) -> String {
+    let part = |name: &str| value.get(name).and_then(Value::as_str).filter(|text| !text.is_empty());
+    let mut line = String::new();
+    if let Some(place) = part("where") {
+        line.push_str(place);
+        line.push_str(": ");
+    }
+    line.push_str(part("error").unwrap_or("refused"));
+    if let Some(mend) = part("mend") {
+        line.push_str("; ");
+        line.push_str(mend);
+    }
+    line
+}
+
+/// Percent-encodes a query value (RFC 3986 §2.1).
+#[must_use]
+pub(crate) fn escape(text: &str) -> String {
+    let mut out = String::with_capacity(text.len());
+    for byte in text.bytes() {
+        if byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.' | b'_' | b'~') {
+            out.push(char::from(byte));
+        } else {
+            out.push_str(&format!("%{byte:02X}"));
+        }
+    }
+    out
+}
+
+/// Joins the parameters that have a value.
+fn query_string<'p>(parameters: impl IntoIterator<Item = (&'p str, Option<&'p str>)>) -> String {
+    let pairs = parameters.into_iter().filter_map(|(name, value)| Some(format!("{name}={}", escape(value?))));
+    pairs.collect::<Vec<_>>().join("&")
+}
+
+/// The rows of a listing: the array itself, or the array under `name`.
+///
+/// # Errors
+/// Fails if the answer holds no such array.
+pub fn rows(value: Value, name: &str) -> anyhow::Result<Vec<Value>> {
+    match value {
+        Value::Array(rows) => Ok(rows),
+        Value::Object(mut object) => match object.remove(name) {
+            Some(Value::Array(rows)) => Ok(rows),
+            Some(_) | None => bail!("the node's answer has no list of {name}"),
+        },
+        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {
+            bail!("the node's answer has no list of {name}")
+        }
+    }
+}
+
+/// The author name for the revision history.
+pub(crate) fn who() -> String {
+    // Cron and containers may set only one of these variables, or none.
+    let named =
+        ["USER", "LOGNAME"].into_iter().find_map(|name| std::env::var(name).ok().filter(|name| !name.is_empty()));
+    named.unwrap_or_else(|| "unknown".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_a_node_cannot_do_is_told_apart_from_wrong_input() {
+        let text = r#"{"error":"no quorum answers","mend":"try again","more":[{"error":"x","where":"a.toml:3"}]}"#;
+        let error = refusal(503, text);
+        assert_eq!(error.to_string(), "no quorum answers; try again\na.toml:3: x");
+        assert!(is_fault_of_node(&error));
+        assert!(is_fault_of_node(&refusal(503, text).context("while applying")));
+        assert!(!is_fault_of_node(&refusal(422, text)));
+        assert!(!is_fault_of_node(&anyhow::anyhow!("no such file")));
+        assert_eq!(refusal(500, "<html>").to_string(), "the node answered 500");
+        let token = r#"{"error":"no token","mend":"send `Authorization: Bearer TOKEN`"}"#;
+        assert!(refusal(401, token).to_string().ends_with("with --token or TANDEM_TOKEN"));
+    }
+}

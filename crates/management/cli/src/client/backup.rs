@@ -1,0 +1,140 @@
+//! `tandem backup` and `tandem restore`: save all tables to one file, and restore them as one revision.
+
+use super::bar::grouped;
+use super::imports::{new_id, said, send};
+use super::{Client, confirm, escape, who};
+use crate::client::ClientArgs;
+use crate::output::say;
+use anyhow::{Context as _, bail};
+use clap::Args;
+use raft_store::backup::{Backup, Reader};
+use serde_json::json;
+use std::fs::{self, File, OpenOptions};
+use std::io::{Read, Write as _};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+/// The content type of a backup.
+const KIND: &str = "application/x-tandem-backup";
+/// Read buffer size in bytes.
+const PIECE: usize = 256 << 10;
+
+/// `tandem restore`
+#[derive(Args)]
+pub(crate) struct Restore {
+    /// A file written by `tandem backup`.
+    file: PathBuf,
+    /// Only show what would change.
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask before deleting rows.
+    #[arg(short, long)]
+    yes: bool,
+    /// Fail unless the tables are at this revision.
+    #[arg(long, value_name = "REVISION")]
+    expect: Option<u64>,
+    /// Comment stored with the revision.
+    #[arg(short = 'm', long, default_value = "", value_name = "TEXT")]
+    comment: String,
+    /// How to reach the node.
+    #[command(flatten)]
+    reach: ClientArgs,
+}
+
+/// Downloads a backup to a temporary name, verifies it, and then renames it.
+///
+/// # Errors
+/// Fails if the file exists or cannot be written, the node is unreachable or rejects the request, or the download is
+/// incomplete.
+pub(crate) fn backup(client: &Client, file: &Path) -> anyhow::Result<ExitCode> {
+    if file.exists() {
+        bail!("{}: already exists; choose another file name", file.display());
+    }
+    let mut begun = file.as_os_str().to_owned();
+    begun.push(".part");
+    let begun = PathBuf::from(begun);
+    let made = fetch(client, &begun).and_then(|backup| {
+        fs::rename(&begun, file).with_context(|| format!("{}: failed to rename the temporary file", file.display()))?;
+        Ok(backup)
+    });
+    let backup = made.inspect_err(|_| drop(fs::remove_file(&begun)))?;
+    let Backup { head, rows, .. } = backup;
+    if client.json {
+        let (revision, encrypted) = (head.revision, head.is_encrypted());
+        let made = json!({ "file": file, "rows": rows, "revision": revision, "cluster": head.cluster, "encrypted": encrypted });
+        say(&made.to_string());
+    } else {
+        let (rows, secrets) = (grouped(rows), if head.is_encrypted() { "encrypted" } else { "included" });
+        say(&format!("{}: {rows} rows of revision {}, secrets {secrets}", file.display(), head.revision));
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn fetch(client: &Client, path: &Path) -> anyhow::Result<Backup> {
+    let unwritable = || format!("{}: cannot be written", path.display());
+    let mut from = client.download("backup")?;
+    // The file contains secrets and must never be readable by others.
+    let mut to = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path);
+    let to = to.as_mut().map_err(|error| anyhow::anyhow!("{}: {error}", unwritable()))?;
+    let (mut reader, mut piece) = (Reader::default(), vec![0; PIECE]);
+    loop {
+        let count = from.read(&mut piece).context("the download was incomplete; try again")?;
+        if count == 0 {
+            break;
+        }
+        reader.feed(&piece[..count]);
+        to.write_all(&piece[..count]).with_context(unwritable)?;
+    }
+    to.sync_all().with_context(unwritable)?;
+    reader.finish().map_err(|why| anyhow::anyhow!("the downloaded backup is incomplete: {why}; try again"))
+}
+
+/// Uploads a backup, and prints the diff and the revision.
+///
+/// # Errors
+/// Fails if the file is unreadable or damaged, or the node rejects it. Nothing has changed then.
+pub(crate) fn restore(arguments: &Restore) -> anyhow::Result<ExitCode> {
+    let Restore { file, dry_run, yes, expect, comment, reach } = arguments;
+    check(file)?;
+    let client = reach.client();
+    let (name, who, comment) = (escape(&file.display().to_string()), escape(&who()), escape(comment));
+    let restore = |dry_run: bool, expect: Option<u64>| {
+        let (id, expect) = (new_id(), expect.map_or_else(String::new, |expect| format!("&expect={expect}")));
+        let path = format!("restore?dry_run={dry_run}&file={name}&who={who}&comment={comment}&id={id}{expect}");
+        send(&client, &path, KIND, file, &id)
+    };
+    let mut expect = *expect;
+    if !dry_run && confirm::is_asked(&client, *yes) {
+        let would = restore(true, expect)?;
+        if would.removed > 0 {
+            confirm::ask(&[format!("{} rows that the backup does not have", grouped(would.removed))])?;
+            expect = expect.or(Some(would.revision));
+        }
+    }
+    let answer = restore(*dry_run, expect)?;
+    if client.json {
+        say(&serde_json::to_string(&answer)?);
+    } else {
+        answer.changes.iter().chain(&said(&answer)).for_each(|line| say(line));
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Verifies the file before anything is sent.
+fn check(file: &Path) -> anyhow::Result<()> {
+    let unreadable = || format!("{}: cannot be read", file.display());
+    let mut from = File::open(file).with_context(unreadable)?;
+    let (mut reader, mut piece) = (Reader::default(), vec![0; PIECE]);
+    while !reader.is_hopeless() {
+        let count = from.read(&mut piece).with_context(unreadable)?;
+        if count == 0 {
+            break;
+        }
+        reader.feed(&piece[..count]);
+    }
+    match reader.finish() {
+        Ok(_) => Ok(()),
+        Err(why) => bail!("{}: {why}; use another backup, nothing has changed", file.display()),
+    }
+}

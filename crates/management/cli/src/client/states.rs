@@ -1,0 +1,130 @@
+//! `tandem import states`: loads NPA-NXX data, which decides the jurisdiction of North American calls.
+//!
+//! The result is only one row per state, so the file is converted here and applied like any other tables.
+
+mod table;
+
+use super::bar::grouped;
+use super::{Client, ClientArgs, confirm, escape, rows, who};
+use crate::output::{remark, say};
+use anyhow::{Context as _, anyhow};
+use clap::Args;
+use schema::Prefix;
+use serde_json::{Value, json};
+use sheets::{Book, End, Unreadable};
+use std::collections::BTreeMap;
+use std::io::Read as _;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use table::StateTable;
+
+/// The size limit of a file after decompression, in bytes.
+const MAX_BYTES: u64 = 512 << 20;
+
+/// `tandem import states`
+#[derive(Args)]
+pub(crate) struct Arguments {
+    /// CSV or tab-separated files, which may be compressed, or workbooks.
+    #[arg(required = true, value_name = "FILE")]
+    files: Vec<PathBuf>,
+    /// Read a column as npa, nxx, npanxx, block or state. Repeatable.
+    #[arg(long, value_name = "HEADER=FIELD")]
+    column: Vec<String>,
+    /// Delete the states and codes that are not in the files.
+    #[arg(long)]
+    replace: bool,
+    /// Only show what would change.
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask before deleting rows.
+    #[arg(short, long)]
+    yes: bool,
+    /// Comment stored with the revision.
+    #[arg(short = 'm', long, default_value = "", value_name = "TEXT")]
+    comment: String,
+    /// How to reach the node.
+    #[command(flatten)]
+    reach: ClientArgs,
+}
+
+/// Reads the files, applies their states and prints a summary.
+///
+/// # Errors
+/// Fails if a file cannot be read or the node rejects the result. Nothing has changed then.
+pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
+    let mut table = StateTable::new(&arguments.column)?;
+    for file in &arguments.files {
+        for text in texts(file).with_context(|| file.display().to_string())? {
+            table.read(&file.display().to_string(), &text)?;
+        }
+    }
+    let client = arguments.reach.client();
+    let converted = table.finish(&stored(&client)?, arguments.replace);
+    converted.warnings.iter().for_each(|warning| remark(warning));
+    let file = json!({ "name": "the imported states", "text": converted.toml });
+    let body = json!({ "files": [file], "comment": arguments.comment, "who": who() });
+    let path = |dry_run: bool| format!("tables?dry_run={dry_run}&prune={}", converted.deletes_states);
+    let mut expect = String::new();
+    if !arguments.dry_run && confirm::is_asked(&client, arguments.yes) {
+        let would = client.send("PUT", &path(true), &body)?;
+        let losses = super::tables::texts(&would, "losses");
+        if !losses.is_empty() {
+            confirm::ask(&losses)?;
+            // Apply exactly what the user confirmed.
+            expect = format!("&expect={}", would["revision"]);
+        }
+    }
+    let answer = client.send("PUT", &(path(arguments.dry_run) + &expect), &body)?;
+    if client.json {
+        say(&answer.to_string());
+        return Ok(ExitCode::SUCCESS);
+    }
+    let changes = super::tables::texts(&answer, "changes");
+    let count = |sign: char| changes.iter().filter(|line| line.starts_with(sign)).count();
+    say(&format!("prefixes: {}, states: {}", grouped(converted.prefixes), converted.states));
+    say(&format!("states added: {}, changed: {}, deleted: {}", count('+'), count('~'), count('-')));
+    say(&match arguments.dry_run {
+        true => "dry run: nothing was changed".to_owned(),
+        false => format!("revision {}", answer.get("revision").and_then(Value::as_u64).unwrap_or_default()),
+    });
+    Ok(ExitCode::SUCCESS)
+}
+
+/// The state of each code in the tables.
+fn stored(client: &Client) -> anyhow::Result<BTreeMap<Prefix, String>> {
+    let (mut codes, mut after) = (BTreeMap::new(), String::new());
+    loop {
+        let page = client.get(&format!("states?limit={}{after}", api::LIMIT_MAX))?;
+        let next = page["next"].as_str().map(escape);
+        for state in rows(page, "states")? {
+            let name = state["name"].as_str().unwrap_or_default();
+            let prefixes = state["prefixes"].as_array().into_iter().flatten().filter_map(Value::as_str);
+            codes.extend(prefixes.map(|code| (Prefix::leading(code), name.to_owned())));
+        }
+        let Some(next) = next else { return Ok(codes) };
+        after = format!("&after={next}");
+    }
+}
+
+/// The decoded text of a file, or of each sheet of a workbook.
+fn texts(path: &Path) -> anyhow::Result<Vec<String>> {
+    let unreadable = |Unreadable { what, mend }: Unreadable| anyhow!("{what}; {mend}");
+    let (mut input, mut file) = (std::fs::File::open(path)?, sheets::File::new(MAX_BYTES));
+    let (mut text, mut chunk) = (String::new(), vec![0; 1 << 16]);
+    let mut sink = |piece: &str| {
+        text.push_str(piece);
+        Ok::<(), Unreadable>(())
+    };
+    loop {
+        match input.read(&mut chunk)? {
+            0 => break,
+            length => file.feed(&chunk[..length], &mut sink).map_err(unreadable)?,
+        }
+    }
+    Ok(match file.finish(&mut sink).map_err(unreadable)? {
+        End::Text => vec![text],
+        End::Workbook(bytes) => {
+            Book::read(&bytes).map_err(unreadable)?.sheets.into_iter().map(|sheet| sheet.text).collect()
+        }
+    })
+}

@@ -1,0 +1,406 @@
+//! `apply`, `export`, `history`, `rollback`.
+
+use super::ClientArgs;
+use super::bar::grouped;
+use super::export_header::{self, Mark};
+use super::{Client, confirm, escape, rows, text_table, who};
+use crate::output::{remark, say};
+use crate::toml_input;
+use anyhow::{Context as _, anyhow, bail};
+use clap::Args;
+use schema::document::{Preview, Wrong, embed_audio};
+use serde_json::{Value, json};
+use std::io::Read as _;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+/// `tandem apply`
+#[derive(clap::Args)]
+pub(crate) struct ApplyArguments {
+    /// A TOML file or a directory of them. Repeatable.
+    #[arg(short = 'f', long = "file", required = true, num_args = 1.., value_name = "PATH")]
+    pub paths: Vec<PathBuf>,
+    /// Only show what would change.
+    #[arg(long)]
+    pub dry_run: bool,
+    /// With `--dry-run`: show the effect on the calls of the last `30m`, `1h` or `1d`.
+    #[arg(long, requires = "dry_run", value_name = "DURATION")]
+    pub simulate: Option<String>,
+    /// Also delete rows that are not in the files.
+    #[arg(long)]
+    pub prune: bool,
+    /// Fail unless the tables are at this revision.
+    #[arg(long, value_name = "REVISION")]
+    pub expect: Option<u64>,
+    /// Also overwrite rows that have changed since the files were exported.
+    #[arg(long)]
+    pub overwrite: bool,
+    /// Do not ask before deleting rows or removing limits.
+    #[arg(short, long)]
+    pub yes: bool,
+    /// Comment stored with the revision.
+    #[arg(short = 'm', long, default_value = "", value_name = "TEXT")]
+    pub comment: String,
+    /// How to reach the node.
+    #[command(flatten)]
+    pub reach: ClientArgs,
+}
+
+/// Maximum size of a tables file, matching the node's request limit.
+const MOST: u64 = 256 << 20;
+
+/// Uploads the files, and prints the diff and the revision.
+///
+/// # Errors
+/// Fails if a file is unreadable or the node rejects it. Nothing has changed then.
+pub(crate) fn apply(client: &Client, arguments: &ApplyArguments) -> anyhow::Result<ExitCode> {
+    let (mut files, mut marks) = (Vec::new(), Vec::new());
+    for path in &arguments.paths {
+        for file in toml_files(path)? {
+            let text = read(&file, |rows| refuses(client, &file, rows))?;
+            marks.extend(Mark::of(&file, &text));
+            let text = embed_audio(text, |name| read_audio(&file.with_file_name(name)))
+                .map_err(|(line, why)| anyhow!("{}:{line}: {why}", file.display()))?;
+            files.push(json!({ "name": file.display().to_string(), "text": text }));
+        }
+    }
+    let body = json!({ "files": files, "comment": arguments.comment, "who": who() });
+    let since: Vec<&str> = marks.iter().map(|mark| mark.digest.as_str()).filter(|_| !arguments.overwrite).collect();
+    let path = |dry_run: bool, expect: Option<u64>| {
+        let expect = expect.map_or_else(String::new, |expect| format!("&expect={expect}"));
+        let since = if since.is_empty() { String::new() } else { format!("&since={}", since.join(",")) };
+        let simulate =
+            arguments.simulate.as_deref().map_or_else(String::new, |span| format!("&simulate={}", escape(span)));
+        format!("tables?dry_run={dry_run}&prune={}{expect}{since}{simulate}", arguments.prune)
+    };
+    let mut expect = arguments.expect;
+    let is_asked = confirm::is_asked(client, arguments.yes);
+    if !arguments.dry_run && is_asked {
+        let would = client.send("PUT", &path(true, expect), &body)?;
+        let losses = texts(&would, "losses");
+        if !losses.is_empty() {
+            texts(&would, "changes").iter().for_each(|line| say(line));
+            confirm::ask(&losses)?;
+            // Apply exactly what the user confirmed.
+            expect = expect.or_else(|| would.get("revision").and_then(Value::as_u64));
+        }
+    }
+    let answer = client.send("PUT", &path(arguments.dry_run, expect), &body)?;
+    let code = changed(client, &answer, arguments.dry_run);
+    if !arguments.dry_run && !is_asked && !client.json {
+        warn_of_losses(&answer);
+    }
+    if let Some(digest) = answer.get("digest").and_then(Value::as_str).filter(|_| !arguments.dry_run) {
+        marks.iter().for_each(|mark| mark.renew(digest));
+    }
+    Ok(code)
+}
+
+/// Repeats on standard error what a change took away without asking, because scripts often discard the diff. A file
+/// from version control would otherwise end an account's suspension unnoticed.
+fn warn_of_losses(answer: &Value) {
+    let losses = texts(answer, "losses");
+    let Some(revision) = answer.get("revision").and_then(Value::as_u64).filter(|_| !losses.is_empty()) else { return };
+    losses.iter().for_each(|loss| remark(&format!("warning: {loss}")));
+    remark(&format!("if that was not intended, undo the change with `tandem rollback {revision} --only`"));
+}
+
+/// Reads a file in any encoding. A large one is checked before it is loaded or uploaded. `refuses` confirms errors with
+/// the node, which may be newer and accept more.
+fn read(file: &Path, refuses: impl Fn(&str) -> Option<String>) -> anyhow::Result<String> {
+    let begin = format!("{}:", file.display());
+    let told = |what: String| if what.starts_with(&begin) { anyhow!(what) } else { anyhow!("{begin} {what}") };
+    // A pipe can be read only once.
+    let comes_once = std::fs::metadata(file).is_ok_and(|file| !file.is_file());
+    let (mut text, mut preview) = (String::new(), Some(Preview::of(file)));
+    let unless_wrong = |looked: Result<(), Wrong>| {
+        let Err(Wrong { errors, rows, above }) = looked else { return Ok(true) };
+        let said = errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n");
+        // Use the line at which the node would report the same error.
+        let line = match errors.first() {
+            Some(schema::Error::Written { place, .. }) => place.line.saturating_sub(above),
+            Some(schema::Error::Cell { .. } | schema::Error::Row { .. }) | None => 0,
+        };
+        let here = format!("{begin}{line}: ");
+        let is_wrong = rows.is_none_or(|rows| refuses(&rows).is_some_and(|by_node| by_node.starts_with(&here)));
+        if is_wrong { Err(said) } else { Ok(false) }
+    };
+    let looked = toml_input::each(file, MOST, |piece| {
+        if comes_once {
+            text.push_str(piece);
+        }
+        if let Some(looking) = &mut preview
+            && !unless_wrong(looking.feed(piece))?
+        {
+            preview = None;
+        }
+        Ok(())
+    });
+    looked.and_then(|()| preview.map_or(Ok(true), |preview| unless_wrong(preview.finish()))).map_err(told)?;
+    if comes_once { Ok(text) } else { toml_input::text(file, MOST).map_err(told) }
+}
+
+/// Reads an announcement's file, but only enough of it to see that it is too large.
+fn read_audio(path: &Path) -> Result<Vec<u8>, String> {
+    let mut bytes = Vec::new();
+    let read = std::fs::File::open(path)
+        .and_then(|file| file.take(prompts::MAX_FILE_BYTES as u64 + 1).read_to_end(&mut bytes));
+    read.map(|_| bytes).map_err(|error| crate::system::why(&error))
+}
+
+/// The node's error for these rows, if it rejects them.
+fn refuses(client: &Client, file: &Path, rows: &str) -> Option<String> {
+    let body = json!({ "files": [{ "name": file.display().to_string(), "text": rows }], "comment": "", "who": who() });
+    client.send("PUT", "tables?dry_run=true", &body).err().map(|error| error.to_string())
+}
+
+/// The file itself, or a directory's `.toml` files sorted by name. Warns about skipped files that look intended.
+fn toml_files(path: &Path) -> anyhow::Result<Vec<PathBuf>> {
+    if !path.is_dir() {
+        return Ok(vec![path.to_owned()]);
+    }
+    let unreadable = || format!("{}: cannot be read", path.display());
+    let entries = std::fs::read_dir(path).with_context(unreadable)?.filter_map(|entry| Some(entry.ok()?.path()));
+    let (mut files, mut others): (Vec<PathBuf>, Vec<PathBuf>) =
+        entries.partition(|file| is_toml(file) && !file.is_dir());
+    files.sort();
+    others.sort();
+    let passed: Vec<String> =
+        others.iter().filter(|file| is_meant(file)).map(|file| file.display().to_string()).collect();
+    if !passed.is_empty() {
+        remark(&format!("skipped {}: only .toml files in a directory are read", passed.join(", ")));
+    }
+    if files.is_empty() {
+        bail!("{}: no .toml file in this directory; name a file or another directory", path.display());
+    }
+    Ok(files)
+}
+
+fn is_toml(file: &Path) -> bool {
+    file.extension().is_some_and(|extension| extension == "toml")
+}
+
+/// Whether the user probably meant a skipped path to be read: `tables.toml.txt`, `TABLES.TOML` or a directory of TOML
+/// files, but not editor backups.
+fn is_meant(file: &Path) -> bool {
+    if file.is_dir() {
+        let mut within = std::fs::read_dir(file).into_iter().flatten().filter_map(|entry| Some(entry.ok()?.path()));
+        return within.any(|file| is_toml(&file));
+    }
+    let name = file.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
+    name.ends_with(".toml") || name.ends_with(".toml.txt")
+}
+
+/// A list of strings in a response; empty if an older node omits it.
+pub(super) fn texts(answer: &Value, name: &str) -> Vec<String> {
+    let lines = answer.get(name).and_then(Value::as_array).into_iter().flatten();
+    lines.filter_map(Value::as_str).map(str::to_owned).collect()
+}
+
+fn changed(client: &Client, answer: &Value, dry_run: bool) -> ExitCode {
+    if client.json {
+        say(&answer.to_string());
+        return ExitCode::SUCCESS;
+    }
+    let lines = answer.get("changes").and_then(Value::as_array).cloned().unwrap_or_default();
+    for line in &lines {
+        say(line.as_str().unwrap_or_default());
+    }
+    texts(answer, "losses").iter().for_each(|loss| say(&format!("takes away: {loss}")));
+    let revision = answer.get("revision").and_then(Value::as_u64).unwrap_or(0);
+    // Scripts expect the revision at the end of this line.
+    say(&match (count(&lines), dry_run) {
+        (0, _) => format!("nothing to change; the tables are at revision {revision}"),
+        (count, true) => format!("{} change(s), not made; the tables stay at revision {revision}", grouped(count)),
+        (count, false) => format!("{} change(s) made; the tables are at revision {revision}", grouped(count)),
+    });
+    texts(answer, "warnings").iter().for_each(|warning| say(&format!("warning: {warning}")));
+    texts(answer, "notes").iter().for_each(|note| say(&format!("note: {note}")));
+    ExitCode::SUCCESS
+}
+
+/// The number of changes in a diff, whose last line may count unlisted ones.
+fn count(lines: &[Value]) -> u64 {
+    let rest = lines.last().and_then(Value::as_str).and_then(|last| last.strip_prefix("and ")?.strip_suffix(" more"));
+    let rest: Option<u64> = rest.and_then(|rest| rest.parse().ok());
+    let listed = lines.len() - usize::from(rest.is_some());
+    rest.unwrap_or(0) + u64::try_from(listed).unwrap_or(u64::MAX)
+}
+
+/// Prints the tables as TOML.
+///
+/// # Errors
+/// Fails if the node is unreachable or rejects the request.
+pub(crate) fn export(client: &Client) -> anyhow::Result<ExitCode> {
+    let (text, digest) = client.get_text("tables", "x-tandem-digest")?;
+    if client.json {
+        let tables: toml::Table = text.parse().context("the node's export is not valid TOML")?;
+        say(&json!({ "digest": digest, "tables": json_of(toml::Value::Table(tables)) }).to_string());
+        return Ok(ExitCode::SUCCESS);
+    }
+    if let Some(line) = export_header::line(&digest) {
+        say(&line);
+    }
+    say(text.trim_end());
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Converts a TOML value to JSON. This is done by hand, because serde would write a TOML date as an object with a
+/// private key.
+fn json_of(value: toml::Value) -> Value {
+    match value {
+        toml::Value::Table(table) => table.into_iter().map(|(key, value)| (key, json_of(value))).collect(),
+        toml::Value::Array(values) => values.into_iter().map(json_of).collect(),
+        toml::Value::Datetime(time) => time.to_string().into(),
+        toml::Value::String(text) => text.into(),
+        toml::Value::Integer(number) => number.into(),
+        toml::Value::Float(number) => number.into(),
+        toml::Value::Boolean(flag) => flag.into(),
+    }
+}
+
+/// `tandem rollback`
+#[derive(Args)]
+pub(crate) struct Rollback {
+    /// The revision number.
+    revision: u64,
+    /// Undo only this revision and keep later changes.
+    #[arg(long)]
+    only: bool,
+    /// Only show what would change.
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask before deleting rows or removing limits.
+    #[arg(short, long)]
+    yes: bool,
+    /// Comment stored with the revision.
+    #[arg(short = 'm', long, default_value = "", value_name = "TEXT")]
+    comment: String,
+    /// How to reach the node.
+    #[command(flatten)]
+    pub reach: ClientArgs,
+}
+
+/// Prints the revisions, the newest last.
+///
+/// # Errors
+/// Fails if the node is unreachable or rejects the request.
+pub(crate) fn history(client: &Client) -> anyhow::Result<ExitCode> {
+    let answer = client.get("history")?;
+    if client.json {
+        say(&answer.to_string());
+        return Ok(ExitCode::SUCCESS);
+    }
+    let columns = [
+        ("REV", "revision"),
+        ("AT", "at"),
+        ("WHO", "who"),
+        ("FOR", "on_behalf_of"),
+        ("ADDED", "added"),
+        ("CHANGED", "changed"),
+        ("DELETED", "deleted"),
+        ("COMMENT", "comment"),
+    ];
+    let mut revisions = rows(answer, "revisions")?;
+    revisions.iter_mut().for_each(say_way_back);
+    text_table::print(&columns, &revisions, "no revision yet");
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Labels a rollback that has no comment.
+fn say_way_back(revision: &mut Value) {
+    let back = revision.get("rollback_to").and_then(Value::as_u64);
+    if let Some(back) = back.filter(|_| revision.get("comment").and_then(Value::as_str).is_none_or(str::is_empty)) {
+        revision["comment"] = json!(format!("back to {back}"));
+    }
+}
+
+/// Prints a revision's diff.
+///
+/// # Errors
+/// Fails if the node is unreachable or rejects the request, for example because the revision is no longer retained.
+pub(crate) fn revision(client: &Client, revision: u64) -> anyhow::Result<ExitCode> {
+    let mut answer = client.get(&format!("history/{revision}"))?;
+    if client.json {
+        say(&answer.to_string());
+        return Ok(ExitCode::SUCCESS);
+    }
+    let mut info = answer.get_mut("revision").map(Value::take).unwrap_or_default();
+    say_way_back(&mut info);
+    let said = |field: &str| text_table::cell(info.get(field));
+    say(&format!("revision {revision}, {} by {}: {}", said("at"), said("who"), said("comment")));
+    texts(&answer, "changes").iter().for_each(|line| say(line));
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Rolls the tables back, or undoes one revision.
+///
+/// # Errors
+/// Fails if the node is unreachable or rejects the request, for example because the revision is no longer retained.
+pub(crate) fn rollback(client: &Client, arguments: &Rollback) -> anyhow::Result<ExitCode> {
+    let Rollback { revision, only, dry_run, yes, comment, .. } = arguments;
+    let body = |dry_run: bool| json!({ "revision": revision, "who": who(), "comment": comment, "dry_run": dry_run });
+    // An older node rejects options that it does not support.
+    let mut path = String::from(if *only { "rollback?only=true" } else { "rollback" });
+    if !dry_run && confirm::is_asked(client, *yes) {
+        let would = client.send("POST", &path, &body(true))?;
+        let gone = texts(&would, "changes").into_iter().filter(|line| line.starts_with("- "));
+        // Later changes that would be reverted too.
+        let along = texts(&would, "notes").into_iter().map(|note| note.replacen("undoes ", "", 1));
+        let losses: Vec<String> = along.chain(gone).collect();
+        if !losses.is_empty() {
+            confirm::ask(&losses)?;
+            path = unless_moved(&path, &would);
+        }
+    }
+    let answer = client.send("POST", &path, &body(*dry_run))?;
+    Ok(changed(client, &answer, *dry_run))
+}
+
+/// Adds the previewed revision as `expect`, so that exactly the confirmed change is applied.
+fn unless_moved(path: &str, would: &Value) -> String {
+    let seen = would.get("revision").and_then(Value::as_u64);
+    let joint = if path.contains('?') { '&' } else { '?' };
+    seen.map_or_else(|| path.to_owned(), |seen| format!("{path}{joint}expect={seen}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rollback_is_that_of_the_tables_that_were_shown() {
+        assert_eq!(unless_moved("rollback", &json!({ "revision": 7, "changes": [] })), "rollback?expect=7");
+        assert_eq!(unless_moved("rollback?only=true", &json!({ "revision": 7 })), "rollback?only=true&expect=7");
+    }
+
+    #[test]
+    fn a_folder_gives_its_files_and_a_large_file_of_another_kind_is_given_up() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let write = |name: &str, text: &str| {
+            let path = folder.path().join(name);
+            std::fs::write(&path, text).expect("written");
+            path
+        };
+        let right = write("a.toml", "a = 1\n");
+        let others = ["b.toml.txt", "C.TOML"].map(|name| write(name, "b = 1\n"));
+        assert!(others.iter().all(|file| is_meant(file)) && !is_meant(&write("a.toml~", "")));
+        assert_eq!(toml_files(folder.path()).expect("there is one"), [right]);
+        let list = write("rates.csv", &"Code,Rate\n".repeat(200_000));
+        let error = read(&list, |_| None).expect_err("no tables").to_string();
+        assert!(error.contains("rates.csv:1: Code,Rate is neither"), "{error}");
+        let rows = |at: u32| format!("[[user]]\nname = \"u{at}\"\npassword = \"p\"\nnew_column = 1\n");
+        let newer = write("newer.toml", &(0..50_000).map(rows).collect::<String>());
+        let refused = read(&newer, |_| Some(format!("{}:4: `user` has no key `new_column`", newer.display())));
+        assert!(refused.expect_err("the node does not know it either").to_string().contains("newer.toml:4: "));
+        assert!(read(&newer, |_| None).is_ok(), "the node knows the column");
+    }
+
+    #[test]
+    fn changes_that_are_not_listed_count_too() {
+        let count = |lines: &[&str]| count(&lines.iter().map(|line| Value::from(*line)).collect::<Vec<_>>());
+        assert_eq!(count(&[]), 0);
+        assert_eq!(count(&["+ trunk alpha", "- deck many with 3 rates"]), 2);
+        assert_eq!(count(&["- ported +442000000000", "- ported +442000000001", "and 9999998 more"]), 10_000_000);
+    }
+}

@@ -1,0 +1,38 @@
+//! The state that all requests share.
+
+use crate::access::MenuEntry;
+use crate::form::Uploads;
+use crate::throttle::Throttle;
+use control::{ControlPlane, Imports};
+use parking_lot::Mutex;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+/// The parts of a node that the console uses.
+pub struct Options {
+    /// The name of this node.
+    pub node: String,
+    /// The site of this node.
+    pub site: String,
+    /// The cluster's live state.
+    pub control: Arc<dyn ControlPlane>,
+    /// The replicated tables.
+    pub tables: raft_store::Handle,
+    /// The node's imports, whose limit is shared with the API.
+    pub imports: Imports,
+    /// The directory of the `tandem demo` that runs this node, if one does.
+    pub demo: Option<PathBuf>,
+}
+
+pub(crate) struct App {
+    pub(crate) options: Options,
+    pub(crate) menu: Vec<MenuEntry>,
+    pub(crate) uploads: Uploads,
+    /// What pages keep between requests, by type.
+    pub(crate) page_state: Mutex<axum::http::Extensions>,
+    /// The CSRF token of local users who need no login.
+    pub(crate) local_csrf: String,
+    /// The sessions that were started without a quorum.
+    pub(crate) local_logins: Mutex<access::logins::Store>,
+    pub(crate) throttle: Mutex<Throttle>,
+}

@@ -1,0 +1,256 @@
+//! The change flow: a posted form is previewed, confirmed with a comment, and becomes one revision.
+//!
+//! The node keeps no state between the steps. The preview posts the form's fields again, with a digest of what it showed.
+
+use crate::context::{Cx, Halt};
+use crate::ui::{self, Field, Tone};
+use api::{Code, Problem};
+use control::logins::random_secret;
+use maud::{Markup, Render, html};
+use raft_store::{EditRequest, Signature};
+use routing::{Touched, View};
+use schema::resource::{Action, Edit, Edits, Permits, Shown};
+use schema::{Kind, RowKey};
+use serde_json::Value;
+
+/// How many recently changed rows are searched for the author of a conflicting change.
+const ROWS_SEARCHED: u64 = 1000;
+
+impl Cx {
+    /// Whether this request is the confirmation of a preview.
+    pub(crate) fn is_confirmed(&self) -> bool {
+        self.value("_reviewed").is_some()
+    }
+
+    /// A random key that is the same whenever one confirmation is repeated.
+    pub(crate) fn once(&self) -> String {
+        self.value("_once").map_or_else(random_secret, str::to_owned)
+    }
+}
+
+/// The page on which a user confirms an action.
+pub(crate) struct Review {
+    title: String,
+    lines: Vec<String>,
+    warnings: Vec<String>,
+    effect: Markup,
+    button: String,
+    has_comment: bool,
+}
+
+impl Review {
+    pub(crate) fn new(title: impl Into<String>) -> Self {
+        Self {
+            title: title.into(),
+            lines: Vec::new(),
+            warnings: Vec::new(),
+            effect: html! {},
+            button: "Apply".into(),
+            has_comment: true,
+        }
+    }
+
+    /// The diff. If it differs at the time of the confirmation, the user is asked again.
+    pub(crate) fn lines(self, lines: Vec<String>) -> Self {
+        Self { lines, ..self }
+    }
+
+    pub(crate) fn warnings(self, warnings: Vec<String>) -> Self {
+        Self { warnings, ..self }
+    }
+
+    /// Further content, such as a simulation.
+    pub(crate) fn effect(self, effect: impl Render) -> Self {
+        Self { effect: effect.render(), ..self }
+    }
+
+    pub(crate) fn button(self, label: impl Into<String>) -> Self {
+        Self { button: label.into(), ..self }
+    }
+
+    /// For an action that stores no comment.
+    pub(crate) fn without_comment(self) -> Self {
+        Self { has_comment: false, ..self }
+    }
+
+    /// The author and comment, once the user has confirmed exactly this diff. The title and the diff are then the
+    /// default entry in the audit log.
+    ///
+    /// # Errors
+    /// Halts with the preview until then.
+    pub(crate) fn confirm(self, cx: &Cx) -> Result<Signature, Halt> {
+        let digest = access::tokens::hash(self.lines.join("\n").as_bytes());
+        if cx.value("_reviewed") == Some(&digest) {
+            cx.audit(format!("{}: {}", self.title, self.lines.join("; ")).trim_end_matches([':', ' ']));
+            return Ok(cx.sign(cx.value("_comment").unwrap_or(&self.title)));
+        }
+        let body = html! {
+            @if cx.is_confirmed() {
+                div role="alert" { (ui::notice(Tone::Warn, "Something has changed since your preview. Check the new one.")) }
+            }
+            @for warning in &self.warnings { (ui::notice(Tone::Warn, ui::sentence(warning))) }
+            @if !self.lines.is_empty() { (ui::card("What will change", ui::diff(&self.lines))) }
+            (self.effect)
+            form.form.card[self.has_comment] method="post" action=(cx.url_with(&[])) {
+                @for (name, value) in cx.form.iter().filter(|(name, _)| !name.starts_with('_')) { (ui::hidden(name, value)) }
+                (ui::hidden("_csrf", &cx.user.csrf))
+                (ui::hidden("_reviewed", &digest))
+                (ui::hidden("_once", cx.once()))
+                @if self.has_comment {
+                    (Field::text(cx, "_comment", "Comment").placeholder(&self.title).hint("Recorded with your name."))
+                }
+                div.row.submit {
+                    button.primary { (self.button) }
+                    button name="_back" value="true" data-back[!cx.has_form_page] { "Back" }
+                }
+            }
+        };
+        Err(cx.page_with(&self.title, ui::badge(Tone::Info, "Preview: not applied yet"), body).into())
+    }
+}
+
+/// Edits of rows that become one revision.
+pub(crate) struct Change {
+    review: Review,
+    edits: Vec<Edit>,
+    permits: Permits,
+}
+
+impl Change {
+    pub(crate) fn new(title: impl Into<String>) -> Self {
+        // The preview shows the limits and prices that are removed.
+        Self { review: Review::new(title), edits: Vec::new(), permits: Permits { losses: true, ..Permits::default() } }
+    }
+
+    pub(crate) fn edit(mut self, edit: Edit) -> Self {
+        self.edits.push(edit);
+        self
+    }
+
+    /// `parent` is the deck of a rate or the plan of a route.
+    pub(crate) fn create(self, kind: Kind, parent: Option<&str>, row: Value) -> Self {
+        self.edit(Edit { action: Action::Create { kind, parent: parent.map(Into::into), row }, if_match: None })
+    }
+
+    /// Applies a JSON Merge Patch (RFC 7396), unless the row no longer has the [`ui::etag`].
+    pub(crate) fn patch(self, key: RowKey, patch: Value, etag: Option<&str>) -> Self {
+        self.edit(Edit { action: Action::Patch(key, patch), if_match: etag.map(str::to_owned) })
+    }
+
+    /// Allows rows to move between accounts, and to refer to the numbers of another account. Only for staff.
+    pub(crate) fn across_accounts(self, is_allowed: bool) -> Self {
+        Self { permits: Permits { moves: is_allowed, foreign: is_allowed, ..self.permits }, ..self }
+    }
+
+    pub(crate) fn effect(self, effect: impl Render) -> Self {
+        Self { review: self.review.effect(effect), ..self }
+    }
+
+    fn edits(&self, cx: &Cx) -> Edits {
+        let mut edits = Edits { edits: self.edits.clone(), audience: cx.audience(), permits: self.permits };
+        control::rows::add_defaults(&mut edits, cx.tables());
+        edits
+    }
+
+    /// The tables as they would be after the change.
+    pub(crate) fn view_after(&self, cx: &Cx) -> Result<View, Problem> {
+        let view = cx.view();
+        let edited = self.edits(cx).apply(view.tables()).map_err(|refusals| Problem::of_refusals(&refusals))?;
+        Ok(View::rebuild(&view, &edited.after, &Touched::by(&edited.change), view.revision))
+    }
+
+    /// Makes the change and returns its revision.
+    ///
+    /// # Errors
+    /// Halts with the preview until the user has confirmed it, or with the reasons why the change is refused.
+    pub(crate) async fn commit(self, cx: &Cx) -> Result<u64, Halt> {
+        let edits = self.edits(cx);
+        let submit =
+            async |dry_run, by| match cx.tables().edit(EditRequest { edits: edits.clone(), dry_run, by }, None).await {
+                Ok(reply) => Ok(reply),
+                Err(error) => Err(name_other_editor(cx, error.into()).await),
+            };
+        let preview = submit(true, cx.sign("")).await?;
+        if preview.lines.is_empty() {
+            return Err(Problem::new(422, "nothing would change")
+                .mend("the values are already as you entered them")
+                .into());
+        }
+        let title = self.review.title.clone();
+        let review = match cx.principal().account {
+            None => self.review.lines(with_new_fields(preview.lines, &preview.rows)).warnings(preview.losses),
+            Some(_) => self.review.lines(customer_diff(cx, &self.edits)),
+        };
+        let by = review.confirm(cx)?;
+        let revision = submit(false, by).await?.revision;
+        cx.audit(format!("{title}: revision {revision}"));
+        Ok(revision)
+    }
+}
+
+/// A value without JSON's quotes and escapes.
+fn plain(value: &Value) -> String {
+    match value {
+        Value::String(text) => text.clone(),
+        Value::Array(items) => format!("[{}]", items.iter().map(plain).collect::<Vec<_>>().join(", ")),
+        Value::Object(fields) => {
+            fields.iter().map(|(name, value)| format!("{name} {}", plain(value))).collect::<Vec<_>>().join(" ")
+        }
+        Value::Null | Value::Bool(_) | Value::Number(_) => value.to_string(),
+    }
+}
+
+/// Adds its fields to the line of each new row, which otherwise has only its key.
+fn with_new_fields(mut lines: Vec<String>, rows: &[Option<Shown>]) -> Vec<String> {
+    fn fields(path: &str, value: &Value) -> Vec<String> {
+        match value.as_object() {
+            Some(inner) => inner.iter().flat_map(|(name, value)| fields(&format!("{path}.{name}"), value)).collect(),
+            None => vec![format!("{} {}", path.trim_start_matches('.'), plain(value))],
+        }
+    }
+    for Shown { key, row, .. } in rows.iter().flatten() {
+        let (added, mut row) = (format!("+ {key}"), row.as_object().cloned().unwrap_or_default());
+        // Rates and routes have lines of their own.
+        row.retain(|name, value| *value != key.id() && key.kind().child().is_none_or(|child| child.as_str() != name));
+        if let Some(line) = lines.iter_mut().find(|line| **line == added && !row.is_empty()) {
+            *line = format!("{added}: {}", fields("", &row.into()).join(", "));
+        }
+    }
+    lines
+}
+
+/// The diff of patches, from the rows as a customer sees them. The full diff may name a carrier as an old value.
+fn customer_diff(cx: &Cx, edits: &[Edit]) -> Vec<String> {
+    fn compare(path: &str, old: &Value, new: &Value) -> Vec<String> {
+        let text = |value: &Value| if value.is_null() { "none".to_owned() } else { plain(value) };
+        match new.as_object() {
+            Some(fields) => fields.iter().flat_map(|(name, new)| compare(name, &old[name], new)).collect(),
+            None if path == "password" => vec!["a new password".to_owned()],
+            None if old == new || old.is_null() && new.as_array().is_some_and(Vec::is_empty) => Vec::new(),
+            None => vec![format!("{path} {} -> {}", text(old), text(new))],
+        }
+    }
+    let mut lines = Vec::new();
+    for edit in edits {
+        let Action::Patch(key, patch) = &edit.action else { continue };
+        let old = cx.view().tables().show(key, &cx.audience()).map(|shown| shown.row).unwrap_or_default();
+        lines.extend(compare("", &old, patch).iter().map(|change| format!("~ {key}: {change}")));
+    }
+    lines
+}
+
+/// Adds to a conflict who changed the row, and how. A customer is not told, since it may not see all fields.
+async fn name_other_editor(cx: &Cx, problem: Problem) -> Problem {
+    let Some(row) = problem.place.clone().filter(|_| problem.code == Code::PreconditionFailed) else { return problem };
+    let mut error = format!("{row} was changed while you were editing it");
+    let searched = if cx.principal().account.is_none() { ROWS_SEARCHED } else { 0 };
+    for (info, lines) in cx.tables().recent_diffs(searched).await.unwrap_or_default() {
+        if let Some(how) = lines.iter().find_map(|line| line.strip_prefix(&format!("~ {row}: "))) {
+            let author = info.author();
+            let by = if author.is_empty() { author } else { format!(" by {author}") };
+            error = format!("{row} was changed{by} in revision {} while you were editing it: `{how}`", info.revision);
+            break;
+        }
+    }
+    Problem { error, place: None, ..problem }.mend("submit again to preview your change on top of that one")
+}

@@ -1,0 +1,181 @@
+//! Imports a rate sheet in three steps: upload it, map its columns, and review its effect.
+//!
+//! The node keeps only the file. Each step carries the answers so far in its form, and reads the file again.
+
+mod mapping;
+
+use super::rates::{NEW_DECK, Usage, first_changes};
+use super::{form_card, page_url};
+use crate::change::Review;
+use crate::ui::{self, Field, Tone};
+use crate::{Cx, Reply};
+use api::{Imported, Problem};
+use control::logins::random_secret;
+use control::{Import, ImportOf, Past, Upload};
+use importer::Profile;
+use maud::{Markup, html};
+use raft_store::Signature;
+
+/// The importer yields to calls between chunks of this many bytes.
+const CHUNK: usize = 64 << 10;
+/// The bytes at the start of a file that show whether it is text.
+const SAMPLE: usize = 4 << 10;
+
+/// The importer's phrases that name command-line options, and what the console says instead.
+const REWORDED: [(&str, &str); 6] = [
+    ("neither the file nor --increment gives an increment", "the sheet gives no increment and you entered none"),
+    ("of which --duplicates chose one", "of which one was chosen as you answered"),
+    (" (with `--deleted removed` they fall back to a shorter prefix)", ""),
+    ("so --replace would", "so a full list would"),
+    ("the stored option --", "the stored option "),
+    ("the stored --", "the stored option "),
+];
+
+/// The names and values of import options, in the order in which they were given.
+type Options = Vec<(String, String)>;
+
+/// How the file is read.
+enum Pass {
+    /// Only report, with a simulation on these calls.
+    Preview(Option<Past>),
+    Apply(Signature),
+}
+
+pub(super) async fn form(cx: Cx) -> Reply {
+    if cx.value("mapped").is_some() && cx.problem.is_none() {
+        // The user has gone back from the review.
+        let (_, options) = mapping::options(&cx);
+        return mapping::page(&cx, &read(&cx, &options, Pass::Preview(None)).await?, &options, None);
+    }
+    let view = cx.view();
+    if view.tables().decks().is_empty() {
+        let empty = ui::empty("No rate decks yet", "A sheet is imported into a deck, which sets its currency.");
+        return cx.page_with("Import a rate sheet", ui::primary_link(NEW_DECK, "New deck"), empty);
+    }
+    let (usage, mut decks) = (Usage::of(view.tables()), Vec::from_iter(view.tables().decks().values()));
+    decks.sort_by_key(|deck| !usage.is_bought(&deck.head.name));
+    let decks =
+        decks.iter().map(|deck| (deck.head.name.to_string(), format!("{} ({})", deck.head.name, deck.head.currency)));
+    let scope = [("", "Changes: keep the deck's other rates"), ("true", "A full list: delete the deck's other rates")];
+    let fields = html! {
+        (Field::select(&cx, "deck", "Deck", decks))
+        (Field::select(&cx, "replace", "The sheet contains", scope))
+        (Field::file(&cx, "file", "Rate sheet").required().hint("CSV or a workbook, as the carrier sent it."))
+    };
+    cx.page("Import a rate sheet", html! { (steps(0)) (form_card(&cx, "Upload", fields)) })
+}
+
+fn steps(current: usize) -> Markup {
+    html! {
+        ol.steps {
+            @for (place, step) in ["Upload", "Map the columns", "Review and apply"].into_iter().enumerate() {
+                li aria-current=[(place == current).then_some("step")] { (step) }
+            }
+        }
+    }
+}
+
+pub(super) async fn submit(cx: Cx) -> Reply {
+    let (deck, (earlier, options)) = (cx.required("deck")?, mapping::options(&cx));
+    let (file, is_mapped) = (cx.file("file")?, cx.value("mapped").is_some());
+    if is_binary(&file.bytes) {
+        let what = format!("`{}` is neither text nor a workbook", file.name);
+        return Err(Problem::parameter("file", what).mend("upload the rate sheet as CSV, XLSX, XLS or ODS").into());
+    }
+    let past = Past::asked(cx.control(), (is_mapped && !cx.is_confirmed()).then_some("1h"), true).await?;
+    let draft = match read(&cx, &options, Pass::Preview(past)).await {
+        Ok(draft) => draft,
+        // A mistyped answer must not lose the earlier ones.
+        Err(problem) if options != earlier => {
+            return mapping::page(&cx, &read(&cx, &earlier, Pass::Preview(None)).await?, &earlier, Some(&problem));
+        }
+        Err(problem) => return Err(problem.into()),
+    };
+    if !is_mapped || draft.preview.as_ref().is_some_and(|preview| !preview.questions.is_empty()) {
+        return mapping::page(&cx, &draft, &options, None);
+    }
+    let by = Review::new(format!("Import {} into {deck}", file.name))
+        .lines(vec![format!("~ deck {deck}: {}", draft.summary)])
+        .warnings(draft.warnings.iter().map(|warning| reworded(warning)).collect())
+        .effect(effect(&cx, &draft))
+        .button("Apply rates")
+        .confirm(&cx)?;
+    let Imported { revision, added, changed, removed, .. } = read(&cx, &options, Pass::Apply(by)).await?;
+    cx.audit(format!("Import rates into {deck}: revision {revision}"));
+    let notice = format!("Imported as revision {revision}: {added} rates added, {changed} changed, {removed} removed.");
+    cx.redirect(page_url(&cx, "rates", deck), &notice)
+}
+
+async fn read(cx: &Cx, options: &Options, pass: Pass) -> Result<Imported, Problem> {
+    let (file, deck, mut profile) = (cx.file("file")?, cx.required("deck")?.to_owned(), Profile::default());
+    for (option, value) in options {
+        profile.set(option, value).map_err(|error| Problem::new(400, error.what).mend(error.mend))?;
+    }
+    let (dry_run, past, by) = match pass {
+        Pass::Preview(past) => (true, past, cx.sign("")),
+        Pass::Apply(by) => (false, None, by),
+    };
+    let what = ImportOf::Rates { deck, preview: dry_run, past };
+    let running = cx.imports().begin(&random_secret(), &what, &file.name, &by)?;
+    let ((chunks, upload), progress) = (Upload::channel(), running.progress());
+    progress.received(file.bytes.len());
+    let feed = async {
+        let starts = (0..file.bytes.len()).step_by(CHUNK);
+        for chunk in
+            starts.map(|start| Some(file.bytes.slice(start..file.bytes.len().min(start + CHUNK)))).chain([None])
+        {
+            // The importer stops reading a hopeless file.
+            let _ = chunks.send(chunk).await;
+        }
+    };
+    let (name, replace) = (file.name.clone(), cx.value("replace").is_some());
+    let import =
+        Import { what, file: name, sheet: None, profile, replace, dry_run, expect: None, by, upload, progress };
+    let ((), result) = tokio::join!(feed, cx.control().import(import));
+    running.end(result.as_ref().err());
+    result.map_err(|problem| Problem { error: reworded(&problem.error), ..problem })
+}
+
+fn reworded(message: &str) -> String {
+    REWORDED.iter().fold(message.to_owned(), |message, (phrase, instead)| message.replace(phrase, instead))
+}
+
+/// Whether a file would be read as text although it is an image or the like. Any bytes are text in some encoding, but
+/// a sheet has next to no control characters.
+fn is_binary(bytes: &[u8]) -> bool {
+    let (mut signs, mut controls) = (0, 0);
+    let mut count = |text: &str| {
+        signs += text.chars().count();
+        controls += text.chars().filter(|sign| sign.is_control() && !sign.is_whitespace()).count();
+        Ok::<_, sheets::Unreadable>(())
+    };
+    // The importer reports a file that cannot be decoded at all.
+    let _ = sheets::File::new(u64::MAX).feed(&bytes[..bytes.len().min(SAMPLE)], &mut count);
+    controls * 20 > signs
+}
+
+fn effect(cx: &Cx, draft: &Imported) -> Markup {
+    let bullets = |lines: &[String]| html! { ul.findings { @for line in lines { li { (ui::sentence(line)) } } } };
+    let notes: Vec<String> =
+        draft.notes.iter().filter(|note| !draft.below_cost.contains(note)).map(|note| reworded(note)).collect();
+    let tone = |count: u64, tone: Tone| if count == 0 { Tone::Neutral } else { tone };
+    html! {
+        (ui::stats(html! {
+            (ui::stat("Added", ui::count(draft.added), "New prefixes, or new dates", tone(draft.added, Tone::Info)))
+            (ui::stat("Changed", ui::count(draft.changed), "", tone(draft.changed, Tone::Warn)))
+            (ui::stat("Removed", ui::count(draft.removed), "", tone(draft.removed, Tone::Bad)))
+            (ui::stat("Unchanged", ui::count(draft.same), "", Tone::Neutral))
+        }))
+        @if draft.below_cost.is_empty() {
+            (ui::notice(Tone::Info, "No changed prefix loses more money than before on a three-minute call."))
+        } @else {
+            (ui::notice(Tone::Bad, html! { strong { "Sold below cost" } (bullets(&draft.below_cost)) }))
+        }
+        @if !draft.price_changes.is_empty() { (first_changes(cx, &draft.price_changes)) }
+        @if !notes.is_empty() { (ui::card("Details", bullets(&notes))) }
+        @if !draft.simulated.is_empty() {
+            @let lines: Vec<_> = draft.simulated.iter().map(|line| ui::simulated(line)).collect();
+            (ui::card("The last hour's calls at these rates", bullets(&lines)))
+        }
+    }
+}

@@ -1,0 +1,235 @@
+//! Pages that list, show and edit the rows of any table. They are derived from the description of its columns, so a new
+//! table or column needs no code here.
+
+mod form;
+mod values;
+
+use crate::change::Change;
+use crate::list::{Cell, Column, List};
+use crate::ui::{self, Field, Tone, table_title};
+use crate::{Cx, Halt, Menu, Page, Reply, history, icon, row_url, url};
+use api::{Problem, Scope};
+use control::columns::{Section, Type};
+use maud::{Markup, html};
+use schema::resource::{Action, Audience, Edit, Refusal};
+use schema::{Kind, Row, RowKey, Tables};
+use serde_json::Value;
+
+/// The most columns of a list, and the rows that are read to choose them.
+const COLUMNS: usize = 7;
+const SAMPLE: usize = 200;
+/// The number of rows from which the index does not count any further.
+const COUNTED: usize = 10_000;
+
+pub(crate) fn pages() -> Vec<Page> {
+    let shortcut = |path, kind, label, icon| {
+        Page::get(path, move |cx| list(cx, Some(kind))).menu(Menu::Configuration, label, icon)
+    };
+    let reading = [
+        shortcut("/config/number", Kind::Number, "Numbers", icon::HASH),
+        shortcut("/config/plan", Kind::Plan, "Routing plans", icon::ROUTE),
+        Page::get("/config", index).menu(Menu::Configuration, "All tables", icon::TABLE),
+        Page::get("/config/{kind}", |cx| list(cx, None)),
+        Page::get("/config/{kind}/{id}", show),
+    ];
+    let writing = [
+        Page::post("/config/{kind}/{id}", change),
+        Page::get("/config/new/{kind}", new).scope(Scope::Tables),
+        Page::post("/config/new/{kind}", create),
+    ];
+    // Some tables hold prices.
+    reading.map(|page| page.scope(Scope::Records)).into_iter().chain(writing).collect()
+}
+
+/// A table, or the rates of one deck, or the routes of one plan.
+#[derive(Clone, Copy)]
+struct Table<'p> {
+    kind: Kind,
+    parent: Option<&'p str>,
+    section: &'static Section,
+}
+
+impl<'p> Table<'p> {
+    fn new(kind: Kind, parent: Option<&'p str>) -> Option<Self> {
+        (kind.parent().is_some() == parent.is_some()).then_some(Self { kind, parent, section: Section::of(kind)? })
+    }
+
+    fn requested(cx: &'p Cx, kind: Option<Kind>) -> Result<Self, Problem> {
+        let kind = kind.or_else(|| Kind::of_word(cx.param("kind")));
+        kind.and_then(|kind| Self::new(kind, cx.value("in"))).ok_or_else(|| Problem::new(404, "there is no such table"))
+    }
+
+    /// The requested row, as JSON without secrets.
+    fn row(self, cx: &Cx) -> Result<(RowKey, Value), Problem> {
+        let (id, view) = (cx.param("id"), cx.view());
+        let key = RowKey::of_id(self.kind, self.parent, id);
+        let key = key.ok_or_else(|| Problem::new(404, format!("there is no {} {id}", self.kind)))?;
+        let row = view.tables().get(&key).ok_or_else(|| Problem::of_refusals(&[Refusal::not_found(&key)]))?;
+        Ok((key, view.tables().to_json(&row, &Audience::Provider)))
+    }
+
+    /// The page that lists the rows.
+    fn url(self) -> String {
+        let parent = self.kind.parent().zip(self.parent).and_then(|(kind, name)| RowKey::of_id(kind, None, name));
+        parent.map_or_else(|| format!("/config/{}", self.kind), |parent| row_url(&parent))
+    }
+
+    fn add_button(self, cx: &Cx) -> Markup {
+        let url = url(&format!("/config/new/{}", self.kind), &[("in", self.parent.unwrap_or_default())]);
+        // An announcement needs audio, which the form has no field for.
+        html! { @if cx.may(Scope::Tables) && self.kind != Kind::Announcement { (ui::primary_link(url, format!("Add {}", self.kind))) } }
+    }
+
+    fn rows<'t>(self, tables: &'t Tables, account: Option<&'t str>) -> impl Iterator<Item = Row> + use<'t, 'p>
+    where
+        'p: 't,
+    {
+        tables.list((self.kind, self.parent), None, (account, None))
+    }
+
+    /// Lists the rows, with the columns that the first of them use.
+    fn list(self, cx: &Cx) -> Result<Markup, Halt> {
+        let (view, account) = (cx.view(), cx.value("account"));
+        let json = |row: &Row| view.tables().to_json(row, &Audience::Provider);
+        let sample: Vec<Value> = self.rows(view.tables(), account).take(SAMPLE).map(|row| json(&row)).collect();
+        let is_export = cx.value("export").is_some();
+        let is_used = |key: &str| is_export || sample.iter().any(|row| !row[key].is_null());
+        let shown = self.section.columns.iter().enumerate().filter(|(at, column)| *at == 0 || is_used(column.key));
+        let shown = shown.map(|(_, column)| column).filter(|column| form::is_shown(self.kind, column));
+        let shown: Vec<_> = shown.take(if is_export { usize::MAX } else { COLUMNS }).collect();
+        let columns = shown.iter().enumerate().map(|(at, column)| {
+            let title = values::label(column.key);
+            let column = if at > 0 && values::is_number(column) { Column::number(title) } else { Column::text(title) };
+            if at > 2 { column.wide_only() } else { column }
+        });
+        let cells = |row: Row| {
+            let fields = json(&row);
+            let mut cells = shown.iter().map(|column| values::cell(column, &fields[column.key]));
+            let first = cells.next().filter(|_| fields[shown[0].key] != "").unwrap_or_else(|| Cell::text("default"));
+            std::iter::once(first.link(row_url(&row.key()))).chain(cells).collect()
+        };
+        List::new(self.kind.as_str(), columns)
+            .empty(format!("No {} yet", table_title(self.kind).to_lowercase()), ui::prose(&self.section.summary()))
+            .render(cx, self.rows(view.tables(), account).map(cells))
+    }
+}
+
+async fn index(cx: Cx) -> Reply {
+    let view = cx.view();
+    let tables = Kind::WORDS.iter().filter_map(|word| Table::new(Kind::of_word(word)?, None));
+    let body = html! {
+        div.tiles {
+            @for table in tables {
+                @let count = table.rows(view.tables(), None).take(COUNTED).count();
+                a.card.tile href=(table.url()) {
+                    div.card-head {
+                        h2 { (table_title(table.kind)) }
+                        span.badge.neutral { (ui::count(count as u64)) @if count == COUNTED { "+" } }
+                    }
+                    p.muted { (ui::prose(&table.section.summary())) }
+                }
+            }
+        }
+    };
+    cx.page("All tables", body)
+}
+
+async fn list(cx: Cx, kind: Option<Kind>) -> Reply {
+    let table = Table::requested(&cx, kind)?;
+    cx.page_with(table_title(table.kind), table.add_button(&cx), html! { div.card { (table.list(&cx)?) } })
+}
+
+fn title(key: &RowKey) -> String {
+    let within = key.parent().map(|parent| format!(" of {parent}")).unwrap_or_default();
+    format!("{} {}{within}", values::label(key.kind().as_str()), key.id())
+}
+
+async fn show(cx: Cx) -> Reply {
+    let table = Table::requested(&cx, None)?;
+    let (key, mut row) = table.row(&cx)?;
+    if cx.value("edit").is_some() && cx.may(Scope::Tables) {
+        return edit(&cx, table, &key, &row);
+    }
+    table.section.add_defaults(&mut row);
+    let id = key.id();
+    let actions = html! {
+        (ui::link_button(table.url(), format!("All {}", table_title(table.kind).to_lowercase())))
+        @if cx.may(Scope::Tables) {
+            form.action method="post" {
+                (ui::hidden("_csrf", &cx.user.csrf)) (ui::etag(&cx, &key)) (ui::hidden("delete", "true"))
+                button.bad { "Delete" }
+            }
+            (ui::primary_link(cx.url_with(&[("edit", "true")]), "Edit"))
+        }
+    };
+    let nested = table.section.columns.iter().filter(|column| !column.is_list && row[column.key].is_object());
+    let body = html! {
+        (ui::columns(html! {
+            (ui::card("Settings", values::facts(table.section, &row, false)))
+            @for column in nested {
+                @if let Type::Object(inner) = column.kind() {
+                    (ui::card(values::label(column.key), values::facts(inner, &row[column.key], true)))
+                }
+            }
+        }))
+        @if let Some(child) = table.kind.child().and_then(|kind| Table::new(kind, Some(&id))) {
+            (ui::card_with(table_title(child.kind), child.add_button(&cx), child.list(&cx)?))
+        }
+        (ui::card("Recent changes", history::of_row(&cx, &key).await?))
+    };
+    cx.page_with(title(&key), actions, body)
+}
+
+/// The row from which the form was made. Only the fields that differ from it are changed, so two people who edit
+/// different fields keep both changes.
+fn original(cx: &Cx) -> Option<Value> {
+    serde_json::from_str(cx.value("original")?).ok()
+}
+
+fn across_accounts(cx: &Cx, kind: Kind) -> Markup {
+    let label = "Allow a move to another account, or numbers and destinations of another account";
+    html! { @if matches!(kind, Kind::Trunk | Kind::User | Kind::Number) { (Field::checkbox(cx, "across", label)) } }
+}
+
+fn edit(cx: &Cx, table: Table<'_>, key: &RowKey, current: &Value) -> Reply {
+    let row = original(cx).unwrap_or_else(|| current.clone());
+    let fields = html! {
+        (ui::etag(cx, key)) (ui::hidden("original", row.to_string()))
+        (form::fields(cx, table.kind, table.section, &row)) (across_accounts(cx, table.kind))
+    };
+    let body = html! { div.card { (ui::form(cx, "", "Preview change", fields)) } };
+    cx.page_with(format!("Edit {key}"), ui::link_button(row_url(key), "Cancel"), body)
+}
+
+async fn change(cx: Cx) -> Reply {
+    let table = Table::requested(&cx, None)?;
+    let ((key, _), etag) = (table.row(&cx)?, cx.required("etag")?);
+    let (change, next) = if cx.value("delete").is_some() {
+        // The preview lists the trunks, users and DIDs that are deleted with an account.
+        let action = Action::Delete { key: key.clone(), cascade: table.kind == Kind::Account };
+        (Change::new(format!("Delete {key}")).edit(Edit { action, if_match: Some(etag.to_owned()) }), table.url())
+    } else {
+        let original = original(&cx).ok_or_else(|| Problem::new(400, "the form is incomplete").mend("reload it"))?;
+        let patch = form::patch(&cx, table.kind, table.section, &original)?;
+        (Change::new(format!("Edit {key}")).patch(key.clone(), patch, Some(etag)), row_url(&key))
+    };
+    let revision = change.across_accounts(cx.value("across").is_some()).commit(&cx).await?;
+    cx.redirect(next, &format!("Saved as revision {revision}."))
+}
+
+async fn new(cx: Cx) -> Reply {
+    let table = Table::requested(&cx, None)?;
+    let fields =
+        html! { (form::fields(&cx, table.kind, table.section, &Value::Null)) (across_accounts(&cx, table.kind)) };
+    let summary = ui::notice(Tone::Neutral, ui::prose(&table.section.summary()));
+    let body = html! { (summary) div.card { (ui::form(&cx, "", "Preview change", fields)) } };
+    cx.page_with(format!("Add {}", table.kind), ui::link_button(table.url(), "Cancel"), body)
+}
+
+async fn create(cx: Cx) -> Reply {
+    let table = Table::requested(&cx, None)?;
+    let row = form::patch(&cx, table.kind, table.section, &Value::Null)?;
+    let change = Change::new(format!("Add {}", table.kind)).create(table.kind, table.parent, row);
+    let revision = change.across_accounts(cx.value("across").is_some()).commit(&cx).await?;
+    cx.redirect(table.url(), &format!("Saved as revision {revision}."))
+}

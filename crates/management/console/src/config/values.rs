@@ -1,0 +1,89 @@
+//! The values of a row as text.
+
+use crate::list::Cell;
+use crate::row_url;
+use control::columns::{Column, Section, Type};
+use maud::{Markup, html};
+use schema::{Kind, RowKey};
+use serde_json::Value;
+
+/// The words of keys that are written in capitals.
+const ACRONYMS: [&str; 8] = ["cps", "dtmf", "id", "lrn", "sip", "srtp", "uri", "url"];
+/// The most characters of a value in a list, and on a row's page.
+const BRIEF: usize = 60;
+const FULL: usize = 2000;
+
+/// `Sell deck` for `sell_deck`.
+pub(super) fn label(key: &str) -> String {
+    let word = |(at, word): (usize, &str)| match word.split_at_checked(1) {
+        _ if ACRONYMS.contains(&word) => word.to_uppercase(),
+        Some((first, rest)) if at == 0 => first.to_uppercase() + rest,
+        _ => word.to_owned(),
+    };
+    key.split('_').enumerate().map(word).collect::<Vec<_>>().join(" ")
+}
+
+pub(super) fn is_number(column: &Column) -> bool {
+    !column.is_list && (matches!(column.kind(), Type::Integer) || column.written.starts_with("amount"))
+}
+
+/// The table whose rows a column names.
+pub(super) fn referenced(column: &Column) -> Option<Kind> {
+    let (_, rest) = column.written.strip_prefix("name of ")?.split_once(' ')?;
+    Kind::of_word(rest.split([' ', ',']).next()?)
+}
+
+/// A value on one line.
+pub(super) fn text(value: &Value) -> String {
+    match value {
+        Value::Null => String::new(),
+        Value::String(text) => text.clone(),
+        Value::Bool(_) | Value::Number(_) => value.to_string(),
+        Value::Array(items) => items.iter().map(text).collect::<Vec<_>>().join(", "),
+        Value::Object(fields) => {
+            let given = fields.iter().map(|(key, field)| (key, text(field))).filter(|(_, text)| !text.is_empty());
+            given.map(|(key, text)| format!("{key} {text}")).collect::<Vec<_>>().join(" · ")
+        }
+    }
+}
+
+fn shortened(text: &str, most: usize) -> String {
+    text.char_indices().nth(most).map_or_else(|| text.to_owned(), |(end, _)| format!("{}…", &text[..end]))
+}
+
+fn link(column: &Column, value: &Value) -> Option<String> {
+    RowKey::of_id(referenced(column)?, None, value.as_str()?).map(|key| row_url(&key))
+}
+
+pub(super) fn cell(column: &Column, value: &Value) -> Cell {
+    let text = text(if value.is_null() { column.default.as_ref().unwrap_or(value) } else { value });
+    let cell = match text.len() {
+        _ if is_number(column) => Cell::number(text),
+        ..=BRIEF => Cell::text(text),
+        _ => Cell::markup(&text, html! { (shortened(&text, BRIEF)) }),
+    };
+    link(column, value).into_iter().fold(cell, Cell::link)
+}
+
+/// The fields that have a value. Nested tables are included only `with_nested`.
+pub(super) fn facts(section: &Section, row: &Value, with_nested: bool) -> Markup {
+    let is_shown =
+        |column: &&Column| !text(&row[column.key]).is_empty() && (with_nested || !row[column.key].is_object());
+    html! {
+        dl.facts {
+            @for column in section.columns.iter().filter(is_shown) {
+                @let value = &row[column.key];
+                dt { (label(column.key)) }
+                dd.muted[column.default.as_ref() == Some(value)] {
+                    @match (value, link(column, value)) {
+                        (_, Some(url)) => { a href=(url) { (text(value)) } }
+                        (Value::Array(items), _) if items.iter().any(Value::is_object) => {
+                            @for item in items { div { (text(item)) } }
+                        }
+                        _ => { (shortened(&text(value), FULL)) }
+                    }
+                }
+            }
+        }
+    }
+}

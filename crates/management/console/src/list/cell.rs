@@ -1,0 +1,139 @@
+//! One cell of a list: how it looks, sorts and is exported.
+
+use crate::context::Cx;
+use crate::ui::{self, Tone};
+use maud::{Markup, html};
+use primitives::clock::Wall;
+use std::cmp::Ordering;
+use std::fmt::Display;
+
+enum Look {
+    Text,
+    Mono,
+    Number,
+    Duration(u64),
+    Time(Wall),
+    Badge,
+    Markup(Markup),
+}
+
+/// One cell of a list.
+pub(crate) struct Cell {
+    /// What is filtered and exported.
+    pub(super) text: String,
+    pub(super) unit: Option<String>,
+    look: Look,
+    /// What is sorted, if not the text.
+    key: Option<f64>,
+    link: Option<String>,
+    tone: Tone,
+}
+
+impl Cell {
+    fn new(text: String, look: Look) -> Self {
+        Self { text, unit: None, look, key: None, link: None, tone: Tone::Neutral }
+    }
+
+    pub(crate) fn text(text: impl Display) -> Self {
+        Self::new(text.to_string(), Look::Text)
+    }
+
+    /// A cell without a value. It sorts last.
+    pub(crate) fn none() -> Self {
+        Self::text("")
+    }
+
+    /// A phone number, address or ID.
+    pub(crate) fn mono(text: impl Display) -> Self {
+        Self::new(text.to_string(), Look::Mono)
+    }
+
+    /// A decimal, with exactly the digits that it displays.
+    pub(crate) fn number(number: impl Display) -> Self {
+        let text = number.to_string();
+        Self { key: text.parse().ok(), ..Self::new(text, Look::Number) }
+    }
+
+    pub(crate) fn count(count: u64) -> Self {
+        Self::number(count)
+    }
+
+    /// A share from 0 to 100.
+    pub(crate) fn percent(percent: Option<f64>) -> Self {
+        percent.map_or_else(Self::none, |percent| Self::number(format!("{percent:.1}")).unit("%"))
+    }
+
+    /// Exported in seconds.
+    pub(crate) fn duration(ms: u64) -> Self {
+        Self { look: Look::Duration(ms), ..Self::number(format!("{}.{:03}", ms / 1000, ms % 1000)) }
+    }
+
+    /// Shown in the user's zone, and exported in UTC.
+    pub(crate) fn time(at: Wall) -> Self {
+        Self::new(api::show_time(at), Look::Time(at)).sort_key(at.0 as f64)
+    }
+
+    pub(crate) fn badge(tone: Tone, text: impl Display) -> Self {
+        Self::new(text.to_string(), Look::Badge).tone(tone)
+    }
+
+    /// Any content. `text` is sorted, filtered and exported in its place.
+    pub(crate) fn markup(text: impl Display, markup: Markup) -> Self {
+        Self::new(text.to_string(), Look::Markup(markup))
+    }
+
+    pub(crate) fn link(self, url: impl Into<String>) -> Self {
+        Self { link: Some(url.into()), ..self }
+    }
+
+    pub(crate) fn tone(self, tone: Tone) -> Self {
+        Self { tone, ..self }
+    }
+
+    pub(crate) fn unit(self, unit: impl Display) -> Self {
+        Self { unit: Some(unit.to_string()), ..self }
+    }
+
+    pub(crate) fn sort_key(self, key: f64) -> Self {
+        Self { key: Some(key), ..self }
+    }
+
+    pub(super) fn is_blank(&self) -> bool {
+        self.text.is_empty() && self.key.is_none()
+    }
+
+    /// Orders numbers before text, and text without regard to case.
+    pub(super) fn compare(&self, other: &Self) -> Ordering {
+        fn folded(cell: &Cell) -> impl Iterator<Item = u8> {
+            cell.text.bytes().map(|byte| byte.to_ascii_lowercase())
+        }
+        match (self.key, other.key) {
+            (Some(own), Some(other)) => own.total_cmp(&other),
+            (None, None) => folded(self).cmp(folded(other)),
+            (own, other) => own.is_none().cmp(&other.is_none()),
+        }
+    }
+
+    pub(super) fn render(&self, cx: &Cx) -> Markup {
+        let content = match &self.look {
+            Look::Markup(markup) => markup.clone(),
+            _ if self.text.is_empty() => return html! { span.muted { "–" } },
+            Look::Text => html! { (self.text) },
+            Look::Mono => html! { span.mono { (self.text) } },
+            Look::Number => html! { (ui::grouped(&self.text)) },
+            Look::Duration(ms) => html! { (ui::duration(*ms)) },
+            Look::Time(at) => ui::time(cx, *at),
+            Look::Badge => ui::badge(self.tone, &self.text),
+        };
+        let is_toned = self.tone != Tone::Neutral && !matches!(self.look, Look::Badge);
+        let content = if is_toned {
+            html! { span.toned.(self.tone.class()) { (content) } }
+        } else {
+            content
+        };
+        html! {
+            @if let Some(url) = &self.link { a href=(url) { (content) } } @else { (content) }
+            @if let Some(unit) = &self.unit { " " span.unit { (unit) } }
+        }
+    }
+}

@@ -1,0 +1,136 @@
+//! The overview: the cluster's load, its sites and nodes, and what is wrong now.
+
+use super::snapshots::{self, Day, HOUR_MS, known, shown};
+use super::status::Status;
+use super::trouble::{self, Trouble};
+use super::troubles::{self, is_down};
+use super::words::{DASH, clock, counted, figure};
+use crate::chart::{self, Chart, Colour, float};
+use crate::ui::{self, Tone};
+use crate::{Cx, Reply};
+use cdr::Measures;
+use cdr_reports::{Figures, Side};
+use control::degradation::{RECENT, Survey, recent};
+use maud::{Markup, html};
+use primitives::clock::Wall;
+
+/// The troubles that are shown before the operator asks for all.
+const TROUBLES: usize = 6;
+
+pub(super) async fn page(cx: Cx) -> Reply {
+    let (status, survey, day, customers) =
+        tokio::join!(snapshots::status(&cx), snapshots::survey(&cx), snapshots::day(&cx), snapshots::customers(&cx));
+    let (status, survey) = (status?, known(survey.as_ref()));
+    let troubles = troubles::all(&cx, &status, survey, known(customers.as_ref()));
+    let body = html! {
+        // Until the cluster declares a silent node down, nothing else explains why its calls are not counted.
+        @if !status.cluster.nodes.iter().any(is_down) { (ui::missing(&status.cluster.missing)) }
+        (stats(&cx, &status, survey))
+        div.split {
+            (ui::card("Needs attention", attention(&cx, &troubles, survey.is_some())))
+            (ui::card("Sites and nodes", sites(&status.cluster)))
+        }
+        (ui::columns(html! {
+            (ui::card("Live calls by site", live_chart(&cx, &status)))
+            (ui::card("Calls per hour", shown(day.as_ref(), |day| day_chart(&cx, day))))
+        }))
+    };
+    cx.page("Overview", ui::live("overview", body))
+}
+
+fn stats(cx: &Cx, status: &Status, survey: Option<&Survey>) -> Markup {
+    let nodes = &status.cluster.nodes;
+    let up = nodes.iter().filter(|node| !is_down(node)).count();
+    let sites = troubles::sites(&status.cluster);
+    let sites_up = sites.values().filter(|nodes| nodes.iter().any(|node| !is_down(node))).count();
+    let calls = ui::count(nodes.iter().filter_map(|node| node.calls).sum());
+    let registered = counted(nodes.iter().filter_map(|node| node.registrations).sum::<u64>(), "registration");
+    let cps = figure(status.samples.back().and_then(|sample| sample.cps), 1, "");
+    let cps_trend = chart::sparkline("CPS", Colour::Series(0), status.samples.iter().filter_map(|sample| sample.cps));
+    let hour = Figures { side: Side::Customer, sums: survey.map(|survey| recent(&survey.total)).unwrap_or_default() };
+    let since = survey.map_or_else(String::new, |it| format!(" since {}", clock(cx, it.quarter(RECENT))));
+    let ended = counted(hour.attempts(), "call") + &since;
+    let pdd = figure(hour.pdd_ms().map(|ms| float(ms) / 1_000.0), 1, " s");
+    ui::stats(html! {
+        (ui::stat("Live calls", html! { a href="/live" { (calls) } }, registered, Tone::Neutral))
+        (ui::stat("Calls per second", cps, cps_trend, Tone::Neutral))
+        (ui::stat("ASR", figure(hour.asr(), 0, " %"), ended, Tone::Neutral))
+        (ui::stat("MOS", figure(hour.mos(), 1, ""), format!("PDD {pdd}"), Tone::Neutral))
+        (ui::stat(
+            "Nodes up",
+            format!("{up} of {}", nodes.len()),
+            format!("{sites_up} of {} up", counted(sites.len(), "site")),
+            if up == nodes.len() { Tone::Good } else { Tone::Bad },
+        ))
+    })
+}
+
+fn attention(cx: &Cx, troubles: &[Trouble], has_cdrs: bool) -> Markup {
+    if cx.view().trunks().next().is_none() && troubles.is_empty() {
+        let hint = html! {
+            a href="/config/new/trunk" { "Add a carrier's trunk" } ", then "
+            a href="/customers/new" { "a customer" } "."
+        };
+        return ui::empty("No trunks yet", hint);
+    }
+    if troubles.is_empty() {
+        let checked = if has_cdrs { "trunks, accounts and the calls of the last hour" } else { "trunks and accounts" };
+        return ui::empty("Nothing is wrong", format!("Checked: nodes, {checked}."));
+    }
+    let shown = if cx.value("all").is_some() { troubles.len() } else { troubles.len().min(TROUBLES) };
+    html! {
+        (trouble::list(&troubles[..shown]))
+        @if shown < troubles.len() { p.more { a href=(cx.url_with(&[("all", "1")])) { "Show all " (troubles.len()) } } }
+    }
+}
+
+fn sites(cluster: &api::Cluster) -> Markup {
+    let state = |node: &api::Member| match &*node.state {
+        _ if is_down(node) => ui::badge(Tone::Bad, "down"),
+        _ if node.uplink_lost => ui::badge(Tone::Bad, "no uplink"),
+        "draining" => ui::badge(Tone::Info, "drained"),
+        state => ui::badge(Tone::Good, state),
+    };
+    let place = |node: &api::Member| match node.rtt_ms {
+        _ if node.name == cluster.me => ", this node".to_owned(),
+        Some(rtt) if !is_down(node) => format!(", {rtt:.0} ms away"),
+        Some(_) | None => String::new(),
+    };
+    html! {
+        ul.sites {
+            @for (index, (site, nodes)) in troubles::sites(cluster).into_iter().enumerate() {
+                li {
+                    strong class={ "key " (Colour::Series(index).class()) } { (site) }
+                    ul {
+                        @for node in nodes {
+                            li {
+                                span { (node.name) small { (node.role) (place(node)) } }
+                                span.num {
+                                    (node.calls.map_or_else(|| DASH.to_owned(), |calls| counted(calls, "call")))
+                                }
+                                (state(node))
+                            }
+                        }
+                    }
+                }
+            }
+        }
+    }
+}
+
+fn live_chart(cx: &Cx, status: &Status) -> Markup {
+    let labels = status.samples.iter().map(|sample| cx.local(sample.at).strftime("%H:%M:%S").to_string()).collect();
+    let add = |chart: Chart, (index, site): (usize, &str)| {
+        let calls = status.samples.iter().map(|sample| float(sample.calls.get(site).copied().unwrap_or(0)));
+        chart.series(site, Colour::Series(index), calls)
+    };
+    let chart = troubles::sites(&status.cluster).into_keys().enumerate().fold(Chart::new("Live calls", labels), add);
+    if status.samples.len() < 2 { chart.columns() } else { chart.areas() }
+}
+
+fn day_chart(cx: &Cx, Day { since, totals }: &Day) -> Markup {
+    let starts: Vec<Wall> = (0..24).map(|hour| Wall(since.0 + hour * HOUR_MS)).collect();
+    let sums = |start: &Wall| totals.groups.iter().find(|group| group.start == Some(*start)).map(|it| it.measures);
+    let hours: Vec<Measures> = starts.iter().map(|start| sums(start).unwrap_or_default()).collect();
+    super::quality::outcomes(cx, "Calls per hour", &starts, &hours, Side::Customer)
+}

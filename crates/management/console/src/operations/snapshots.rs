@@ -1,0 +1,176 @@
+//! The readings of live state and of the CDR store that all open consoles share.
+
+use super::status::Status;
+use super::watched::{Pace, Reader, Reading, Watched};
+use crate::{Cx, ui};
+use api::Problem;
+use cdr::{Period, Store, Totals, TotalsQuery};
+use control::degradation::Survey;
+use control::exposure::{self, Exposure};
+use control::{ControlPlane, cdr_search};
+use ledger::credit::Money;
+use maud::{Markup, html};
+use primitives::clock::Wall;
+use schema::Name;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The most live calls in one reading. Each is asked for its state, so this bounds the work of the nodes.
+pub(super) const LIVE_CALLS: usize = 2_000;
+pub(super) const HOUR_MS: u64 = 3_600_000;
+
+const fn pace(shortest: u64, longest: u64, linger: u64, wait_ms: u64) -> Pace {
+    let rest = (Duration::from_secs(shortest), Duration::from_secs(longest));
+    Pace { rest, linger: Duration::from_secs(linger), wait: Duration::from_millis(wait_ms) }
+}
+
+/// It lingers so that the overview's chart has no gap after a look at another page.
+const STATUS: Pace = pace(2, 3, 600, 8_000);
+const CALLS: Pace = pace(1, 5, 10, 8_000);
+/// For what a page can show later, rather than wait for.
+const AUXILIARY: Pace = pace(3, 30, 120, 40);
+
+/// The state that the operator's pages keep between requests.
+#[derive(Default)]
+struct Shared {
+    status: Watched<Status>,
+    survey: Watched<Survey>,
+    day: Watched<Day>,
+    calls: Watched<api::Calls>,
+    spending: Watched<Spending>,
+    customers: Watched<Customers>,
+}
+
+fn shared(cx: &Cx) -> Arc<Shared> {
+    Arc::clone(cx.app.page_state.lock().get_or_insert_default::<Arc<Shared>>())
+}
+
+/// Shows a reading, or why there is none. The rest of the page works either way.
+pub(super) fn shown<T>(reading: Option<&Reading<T>>, show: impl FnOnce(&T) -> Markup) -> Markup {
+    match reading {
+        Some(Ok(value)) => show(value),
+        Some(Err(problem)) => ui::notice(ui::Tone::Warn, ui::sentence(&problem.error)),
+        None => html! { p.chart-empty { "Reading the CDRs…" } },
+    }
+}
+
+/// The value of a reading, if there is one.
+pub(super) fn known<T>(reading: Option<&Reading<T>>) -> Option<&T> {
+    reading?.as_deref().ok()
+}
+
+fn required<T>(reading: Option<Reading<T>>) -> Reading<T> {
+    reading.unwrap_or_else(|| Err(Problem::new(503, "the nodes have not responded yet").mend("reload the page")))
+}
+
+pub(super) fn store(control: &dyn ControlPlane) -> Result<Arc<dyn Store>, Problem> {
+    control.cdr_store().ok_or_else(cdr_search::switched_off)
+}
+
+pub(super) async fn status(cx: &Cx) -> Reading<Status> {
+    let control = cx.control_arc();
+    let reader: Reader<Status> = Arc::new(move |runtime, previous| {
+        let at = api::now();
+        let (cluster, trunks) = runtime.block_on(async { tokio::join!(control.cluster(), control.trunks()) });
+        Ok(Status::new(at, cluster?, trunks?.trunks, previous))
+    });
+    required(shared(cx).status.get("", STATUS, reader).await)
+}
+
+/// The trunks of the latest reading, and the nodes that it omits.
+pub(crate) async fn trunk_states(cx: &Cx) -> Result<(Arc<Vec<api::Trunk>>, Vec<api::Missing>), Problem> {
+    let status = status(cx).await?;
+    Ok((Arc::clone(&status.trunks), status.cluster.missing.clone()))
+}
+
+pub(super) async fn survey(cx: &Cx) -> Option<Reading<Survey>> {
+    let control = cx.control_arc();
+    let reader: Reader<Survey> = Arc::new(move |_, previous| {
+        let _low = raft_store::LowPriority::begin();
+        Survey::take(&*store(&*control)?, api::now(), previous).map_err(cdr_search::problem)
+    });
+    shared(cx).survey.get("", AUXILIARY, reader).await
+}
+
+/// All calls of the last 24 hours, by hour.
+pub(super) struct Day {
+    pub(super) since: Wall,
+    pub(super) totals: Totals,
+}
+
+pub(super) async fn day(cx: &Cx) -> Option<Reading<Day>> {
+    let control = cx.control_arc();
+    let reader: Reader<Day> = Arc::new(move |_, _| {
+        let _low = raft_store::LowPriority::begin();
+        let until = Wall((api::now().0 / HOUR_MS + 1) * HOUR_MS);
+        let since = Wall(until.0.saturating_sub(24 * HOUR_MS));
+        let query = TotalsQuery { since, until, period: Some(Period::Hour), ..TotalsQuery::default() };
+        Ok(Day { since, totals: store(&*control)?.totals(&query).map_err(cdr_search::problem)? })
+    });
+    shared(cx).day.get("", AUXILIARY, reader).await
+}
+
+/// Up to [`LIVE_CALLS`] live calls.
+pub(super) async fn calls(cx: &Cx, account: Option<&str>, trunk: Option<&str>) -> Reading<api::Calls> {
+    let (control, key) = (cx.control_arc(), format!("{account:?} {trunk:?}"));
+    let (account, trunk) = (account.map(str::to_owned), trunk.map(str::to_owned));
+    let filter = api::CallFilter { account, trunk, limit: Some(LIVE_CALLS), ..api::CallFilter::default() };
+    let reader: Reader<api::Calls> = Arc::new(move |runtime, _| runtime.block_on(control.calls(filter.clone())));
+    required(shared(cx).calls.get(&key, CALLS, reader).await)
+}
+
+/// What live calls cost.
+pub(super) struct Spending {
+    pub(super) exposures: Vec<Exposure>,
+    /// Whether `exposures` covers only some of the calls.
+    pub(super) is_sample: bool,
+    /// The cost so far of all live calls, per account.
+    pub(super) running: BTreeMap<Name, Money>,
+    pub(super) missing: Vec<api::Missing>,
+}
+
+/// Live calls, with as many as possible of those that `account` pays for. The nodes' filter by account misses the calls
+/// that it only forwards, so that filter is used only to add to an incomplete listing.
+async fn paid_calls(control: &dyn ControlPlane, account: Option<&str>) -> Result<api::Calls, Problem> {
+    let filter = api::CallFilter { limit: Some(LIVE_CALLS), ..api::CallFilter::default() };
+    let mut page = control.calls(filter.clone()).await?;
+    if let Some(account) = account.filter(|_| page.more) {
+        page.calls.retain(|call| !call.involves(account));
+        page.calls.extend(control.calls(api::CallFilter { account: Some(account.to_owned()), ..filter }).await?.calls);
+    }
+    Ok(page)
+}
+
+/// The spending of one account, or of all.
+pub(super) async fn spending(cx: &Cx, account: Option<&str>) -> Reading<Spending> {
+    let (control, tables, only) = (cx.control_arc(), cx.tables().clone(), account.map(str::to_owned));
+    let reader: Reader<Spending> = Arc::new(move |runtime, _| {
+        let is_wanted = |name: &str| only.as_deref().is_none_or(|only| only == name);
+        let view = tables.view();
+        let names = view.tables().accounts().values().map(|account| account.name.clone());
+        let names = names.filter(|name| is_wanted(name)).collect();
+        let (calls, running) = runtime
+            .block_on(async { tokio::join!(paid_calls(&*control, only.as_deref()), control.running_costs(names)) });
+        let api::Calls { calls, more, missing, .. } = calls?;
+        let mut exposures = exposure::of(&view, &calls, api::now());
+        exposures.retain(|exposure| is_wanted(&exposure.account));
+        Ok(Spending { exposures, is_sample: more, running: running?.costs, missing })
+    });
+    required(shared(cx).spending.get(account.unwrap_or_default(), CALLS, reader).await)
+}
+
+/// What keeps customers from calling.
+pub(super) struct Customers {
+    pub(super) accounts: Vec<api::Account>,
+    pub(super) rejections: api::Rejections,
+}
+
+pub(super) async fn customers(cx: &Cx) -> Option<Reading<Customers>> {
+    let (control, tables) = (cx.control_arc(), cx.tables().clone());
+    let reader: Reader<Customers> = Arc::new(move |runtime, _| {
+        let accounts = control::accounts::all(tables.view().tables(), &tables.ledger(), api::now(), |_| true);
+        Ok(Customers { accounts, rejections: runtime.block_on(control.rejections())? })
+    });
+    shared(cx).customers.get("", AUXILIARY, reader).await
+}

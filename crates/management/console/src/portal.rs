@@ -1,0 +1,125 @@
+//! The customer portal.
+//!
+//! Its pages have no access rules of their own. They read through `control` and `Tables::to_json` with the customer's
+//! principal or audience, and write through `Change`, exactly as the REST API does for a token of the account.
+
+mod calls;
+mod equipment;
+mod numbers;
+
+use crate::commercial::{TIMEOUT_BULK, account, amount, invoices, rates};
+use crate::ui::{self, Field};
+use crate::{Cx, Menu, Page, Reply, icon};
+use api::Problem;
+use maud::{Markup, html};
+use schema::resource::Shown;
+use schema::{Kind, Row, RowKey};
+
+pub(crate) fn pages() -> Vec<Page> {
+    let pages = [
+        Page::get("/portal", overview).menu(Menu::Portal, "Overview", icon::HOME),
+        Page::get("/portal/live", calls::live).menu(Menu::Portal, "Live calls", icon::PULSE),
+        Page::get("/portal/calls", calls::history).menu(Menu::Portal, "Call history", icon::PHONE),
+        Page::get("/portal/calls/{id}", calls::show),
+        Page::get("/portal/calls/{id}/pcap", calls::pcap),
+        Page::get("/portal/numbers", numbers::list).menu(Menu::Portal, "Numbers", icon::HASH),
+        Page::get("/portal/numbers/{number}", numbers::form),
+        Page::post("/portal/numbers/{number}", numbers::forward),
+        Page::get("/portal/equipment", equipment::list).menu(Menu::Portal, "Trunks and phones", icon::TRUNK),
+        Page::get("/portal/equipment/trunks/{name}", equipment::trunk_form),
+        Page::post("/portal/equipment/trunks/{name}", equipment::change_trunk),
+        Page::get("/portal/equipment/users/{name}", equipment::user_form),
+        Page::post("/portal/equipment/users/{name}", equipment::change_user),
+        Page::get("/portal/rates", prices).menu(Menu::Portal, "Prices", icon::TAG),
+        Page::get("/portal/rates/{deck}/export", rates::export).timeout(TIMEOUT_BULK),
+        Page::get("/portal/rates/{deck}/notice", rates::notice).timeout(TIMEOUT_BULK),
+        Page::get("/portal/invoices", billing).menu(Menu::Portal, "Billing", icon::FILE),
+        Page::get("/portal/invoices/{number}", invoices::show),
+        Page::get("/portal/invoices/{number}/html", invoices::html),
+        Page::get("/portal/invoices/{number}/calls", invoices::calls),
+    ];
+    pages.into_iter().map(Page::for_customers).collect()
+}
+
+/// One of the customer's rows. Another account's row gets the same answer as one that does not exist.
+fn own_row(cx: &Cx, kind: Kind, id: &str) -> Result<Shown, Problem> {
+    let shown = RowKey::of_id(kind, None, id).and_then(|key| cx.view().tables().show(&key, &cx.audience()));
+    shown.ok_or_else(|| Problem::new(404, format!("there is no {kind} {id}")))
+}
+
+async fn overview(cx: Cx) -> Reply {
+    let (view, balance) = (cx.view(), account::find(&cx, cx.account()?)?);
+    let body = html! {
+        (ui::live_every("balance", 10, ui::stats(account::stats(&cx, &balance))))
+        (account::spend_chart(&cx, &balance).await)
+        (ui::card_with("Latest calls", ui::link_button("/portal/calls", "All calls"), calls::latest(&cx)?))
+    };
+    let company = view.account(&balance.name).and_then(|row| row.invoice.as_ref());
+    cx.page(company.map_or(&*balance.name, |company| &company.name), body)
+}
+
+async fn prices(cx: Cx) -> Reply {
+    let (view, audience) = (cx.view(), cx.audience());
+    let main = view.account(cx.account()?).and_then(|account| account.sell_deck.as_deref());
+    let own = view.tables().decks().values().filter(|deck| audience.sees(view.tables(), &Row::Deck(deck.head.clone())));
+    let mut decks: Vec<(&str, &str)> = own.map(|deck| (&*deck.head.name, &*deck.head.name)).collect();
+    decks.sort_by_key(|(name, _)| Some(*name) != main);
+    let Some(deck) = cx.value("deck").or(decks.first().map(|(name, _)| *name)) else {
+        return cx.page("Prices", ui::empty("No price list", "Ask your provider for its prices."));
+    };
+    let body = html! {
+        @if decks.len() > 1 { (ui::tabs(&cx, "deck", &decks)) }
+        (rates::rates(&cx, deck)?)
+    };
+    cx.page_with("Prices", rates::downloads(&cx, deck), body)
+}
+
+async fn billing(cx: Cx) -> Reply {
+    let (balance, months) = (account::find(&cx, cx.account()?)?, invoices::months(&cx, 0));
+    let month = cx.value("month").or(months.first().map(|(month, _)| &**month)).unwrap_or_default();
+    let statement = invoices::invoicing(&cx).statement(&balance.name, month).await;
+    let statement = html! {
+        (ui::filters(&cx, "Show", html! { (Field::select(&cx, "month", "Month", months.clone())) }))
+        (statement.map_or_else(|problem| ui::problem(&problem), |it| statement_table(&it)))
+    };
+    let body = html! {
+        (ui::card("Invoices", invoices::of_account(&cx, Some(&balance.name)).await?))
+        (ui::columns(html! {
+            (ui::card("Statement", statement))
+            (account::ledger(&cx, &balance).await?)
+        }))
+    };
+    cx.page("Billing", body)
+}
+
+fn statement_table(statement: &invoicing::Statement) -> Markup {
+    let calls = format!("Calls ({})", ui::count(statement.call_count));
+    let changes = [
+        (&*calls, &statement.calls),
+        ("Monthly fees", &statement.fees),
+        ("Included minutes", &statement.bundle_credits),
+        ("Adjustments", &statement.adjustments),
+        ("Tax", &statement.tax),
+        ("Rounding", &statement.rounding),
+        ("Payments", &statement.payments),
+    ];
+    let cells = |label: &str, amount: &str| {
+        html! { th scope="row" { (label) } td.num { (amount::markup(amount, &statement.currency)) } }
+    };
+    html! {
+        table.sheet {
+            tbody {
+                tr { (cells("Opening balance", &statement.opening_balance)) }
+                @for (label, amount) in changes {
+                    @if !amount::decimal(amount).is_zero() { tr { (cells(label, amount)) } }
+                }
+                tr.total {
+                    (cells(
+                        if statement.complete { "Closing balance" } else { "Balance so far" },
+                        &statement.closing_balance,
+                    ))
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,139 @@
+//! A customer's DIDs and their forwarding.
+
+use super::own_row;
+use crate::change::Change;
+use crate::commercial::{form_card, page_url};
+use crate::list::{Cell, Column, List, batch};
+use crate::ui::{self, Field};
+use crate::{Cx, Reply};
+use api::Problem;
+use maud::html;
+use schema::tables::Term;
+use schema::{E164, Kind, RowKey};
+use serde_json::{Map, Value, json};
+
+/// The DIDs that a page loads.
+const BATCH: usize = 2_000;
+
+/// The fields with a destination, and their labels.
+const DESTINATIONS: [(&str, &str); 5] = [
+    ("to", "Send calls to"),
+    ("on_busy", "If busy"),
+    ("on_no_answer", "If not answered"),
+    ("on_unreachable", "If unreachable"),
+    ("on_failure", "On any other failure"),
+];
+
+/// A destination in words. `other` is what the tables show of one that is not the customer's.
+fn describe(destination: &str) -> String {
+    match destination.split_once(':') {
+        Some(("trunk", name)) => format!("Trunk {name}"),
+        Some(("user", name)) => format!("Phone {name}"),
+        Some(("number", number)) => number.to_owned(),
+        _ => "Set by your provider".to_owned(),
+    }
+}
+
+pub(super) async fn list(cx: Cx) -> Reply {
+    let (view, audience) = (cx.view(), cx.audience());
+    let after = cx.value("after").and_then(|number| RowKey::of_id(Kind::Number, None, number));
+    let own = view.tables().list((Kind::Number, None), after.as_ref(), (Some(cx.account()?), None));
+    let most = batch(&cx, "numbers", BATCH);
+    let numbers: Vec<Value> = own.take(most).map(|row| view.tables().to_json(&row, &audience)).collect();
+    let more = numbers.get(most - 1).and_then(|last| last["number"].as_str()).map(str::to_owned);
+    let rows = numbers.iter().map(|row| {
+        let number = row["number"].as_str().unwrap_or_default();
+        let (url, to) = (page_url(&cx, "numbers", number), |field: &str| row[field].as_str());
+        let cell = |field: &str| to(field).or(to("on_failure")).map_or_else(Cell::none, |to| Cell::text(describe(to)));
+        let change = html! { a href=(url) aria-label={ "Change forwarding of " (number) } { "Change forwarding" } };
+        vec![
+            Cell::mono(number),
+            cell("to"),
+            cell("on_busy"),
+            cell("on_no_answer"),
+            cell("on_unreachable"),
+            Cell::markup("", change),
+        ]
+    });
+    let columns = [
+        Column::text("Number"),
+        Column::text("Calls go to"),
+        Column::text("If busy").wide_only(),
+        Column::text("If not answered").wide_only(),
+        Column::text("If unreachable").wide_only(),
+        Column::actions(),
+    ];
+    let list = List::new("numbers", columns).more(more).empty("No numbers", "Ask your provider for one.");
+    cx.page("Numbers", list.render(&cx, rows)?)
+}
+
+pub(super) async fn form(cx: Cx) -> Reply {
+    let (view, account) = (cx.view(), cx.account()?);
+    let shown = own_row(&cx, Kind::Number, cx.param("number"))?;
+    let trunks = view.tables().trunks().find(Term::Account(account)).filter(|trunk| trunk.takes_calls());
+    let users = view.users_of_account(account).iter().map(|user| format!("user:{}", user.name));
+    let own: Vec<String> = trunks.map(|trunk| format!("trunk:{}", trunk.name)).chain(users).collect();
+    let ring_seconds = shown.row["ring_seconds"].as_u64().map(|seconds| seconds.to_string()).unwrap_or_default();
+    let fields = html! {
+        (ui::etag(&cx, &shown.key))
+        @for (field, label) in DESTINATIONS {
+            @let current = shown.row[field].as_str().unwrap_or_default();
+            @let choices = match field {
+                "to" => choices(&own, current, None),
+                _ if field == "on_failure" || shown.row["on_failure"].is_null() => {
+                    choices(&own, current, Some("Do not forward"))
+                }
+                _ => choices(&own, current, Some("As on any other failure")),
+            };
+            div.pair {
+                (Field::select(&cx, field, label, choices).value(current))
+                (Field::text(&cx, &format!("{field}_number"), "Or to another number").placeholder("+447700900123"))
+            }
+        }
+        div.pair {
+            (Field::number(&cx, "ring_seconds", "Seconds to ring").value(ring_seconds)
+                .hint("Before a call counts as not answered; 30 by default."))
+        }
+    };
+    let body = html! {
+        p.muted { "A call that is forwarded to another number is charged like a call from you to that number." }
+        (form_card(&cx, "Preview", fields))
+    };
+    cx.page(format!("Forwarding of {}", shown.key.id()), body)
+}
+
+/// `none` is the label of the empty choice, if there is one.
+fn choices(own: &[String], current: &str, none: Option<&str>) -> Vec<(String, String)> {
+    let mut choices = Vec::from_iter(none.map(|label| (String::new(), label.to_owned())));
+    let other = Some(current).filter(|current| !current.is_empty() && !own.iter().any(|to| to == current));
+    choices.extend(other.into_iter().chain(own.iter().map(String::as_str)).map(|to| (to.to_owned(), describe(to))));
+    choices
+}
+
+pub(super) async fn forward(cx: Cx) -> Reply {
+    let (shown, mut patch) = (own_row(&cx, Kind::Number, cx.param("number"))?, Map::new());
+    for (field, _) in DESTINATIONS {
+        let input = format!("{field}_number");
+        let wanted = match cx.value(&input) {
+            None => cx.value(field).map(str::to_owned),
+            Some(text) => {
+                let number = text.replace([' ', '-', '(', ')'], "").parse::<E164>().map_err(|_| {
+                    let problem = Problem::new(422, format!("`{text}` is not a phone number")).field(&*input);
+                    problem.mend("write it with its country code, as +447700900123")
+                })?;
+                Some(format!("number:{number}"))
+            }
+        };
+        // A destination that the provider has set cannot be sent back.
+        if wanted.as_deref() != shown.row[field].as_str() {
+            patch.insert(field.to_owned(), json!(wanted));
+        }
+    }
+    patch.insert("ring_seconds".to_owned(), json!(cx.parsed::<u32>("ring_seconds")?));
+    let number = shown.key.id();
+    Change::new(format!("Change forwarding of {number}"))
+        .patch(shown.key, patch.into(), cx.value("etag"))
+        .commit(&cx)
+        .await?;
+    cx.redirect("/portal/numbers", &format!("The forwarding of {number} is changed."))
+}

@@ -1,0 +1,168 @@
+//! Signing in and out, and accepting an invitation.
+
+mod credentials;
+mod profile;
+
+use crate::access::Access;
+use crate::session::{SESSION, SESSION_COOKIE};
+use crate::ui::{self, Field};
+use crate::{Cx, Page, Reply};
+use access::logins::{Change, Entry, Login, Operation, Ticket};
+use api::{Code, Problem};
+use control::logins::ticket;
+use maud::{Markup, html};
+
+pub(crate) fn pages() -> Vec<Page> {
+    let public = [
+        Page::get("/login", form),
+        Page::post("/login", sign_in),
+        Page::get("/welcome", welcome),
+        Page::post("/welcome", accept),
+    ];
+    let private = profile::pages().into_iter().chain([Page::post("/logout", sign_out)]);
+    public
+        .map(|page| page.access(Access::Public))
+        .into_iter()
+        .chain(private.map(|page| page.access(Access::Users)))
+        .collect()
+}
+
+/// Where to go after signing in. Only a path is accepted, so that a link cannot lead on to another site.
+fn next(cx: &Cx) -> &str {
+    cx.value("next").filter(|next| is_local_path(next)).unwrap_or("/")
+}
+
+fn is_local_path(url: &str) -> bool {
+    url.starts_with('/') && !url.starts_with("//") && url.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'\\')
+}
+
+async fn form(cx: Cx) -> Reply {
+    if cx.principal().role.is_some() && cx.problem.is_none() {
+        return cx.redirect(next(&cx), "");
+    }
+    if cx.tables().logins().logins.is_empty() {
+        let body = html! {
+            p { "This cluster has no login yet. Create the first one with the command line, and open the link that it prints:" }
+            (ui::code("tandem logins create NAME --role admin"))
+        };
+        return cx.page("Welcome", body);
+    }
+    let fields = html! {
+        (Field::text(&cx, "name", "Name").autocomplete("username").required())
+        (Field::password(&cx, "password", "Password").autocomplete("current-password").required())
+        (Field::number(&cx, "code", "Code").autocomplete("one-time-code").hint("Only if you use an authenticator app."))
+    };
+    cx.page("Sign in", ui::form(&cx, "", "Sign in", fields))
+}
+
+async fn sign_in(cx: Cx) -> Reply {
+    let name: String =
+        cx.required("name")?.chars().take(access::tokens::NAME_MAX + 1).collect::<String>().to_lowercase();
+    let (login, step) = credentials::verify(&cx, &name, true).await?;
+    let (secret, session) = ticket(SESSION);
+    let operation = Operation::StartSession { version: login.version, step, session };
+    let notice = match cx.auditor_as(&name).change(&name, operation.clone(), "Signed in").await {
+        Ok(()) => "",
+        // An outage is when an operator needs the console most.
+        Err(problem) if problem.code == Code::NoQuorum && start_locally(&cx, login, operation) => {
+            "The cluster has no quorum, so you are signed in on this node only."
+        }
+        Err(problem) => return Err(problem.into()),
+    };
+    with_session(&cx, (&name, &secret), next(&cx), notice)
+}
+
+/// Starts a session in this node's memory only.
+fn start_locally(cx: &Cx, login: Login, operation: Operation) -> bool {
+    let (mut local, name) = (cx.app.local_logins.lock(), login.name.clone());
+    if local.logins.get(&name).is_none_or(|known| known.version != login.version) {
+        // The replicated sessions are left out, so that ending one of them has effect here too.
+        local.logins.insert(name.clone(), Login { sessions: Vec::new(), ..login });
+    }
+    let entry = Entry { at: api::now(), by: name.clone(), address: String::new(), action: String::new() };
+    let (outcome, _) = local.apply(&Change { id: 0, entry, login: Some((name, operation)) }, |_| true);
+    local.audit.clear();
+    outcome == access::logins::Outcome::Done
+}
+
+fn with_session(cx: &Cx, (name, secret): (&str, &str), to: &str, notice: &str) -> Reply {
+    let mut response = cx.redirect(to, notice)?;
+    cx.skip_audit();
+    cx.set_cookie(&mut response, SESSION_COOKIE, &format!("{name}:{secret}"), SESSION.as_secs());
+    Ok(response)
+}
+
+/// Changes the credentials of a login, which ends all its sessions, and continues in a new one.
+async fn renew(cx: &Cx, name: &str, operation: impl FnOnce(Ticket) -> Operation, (to, done): (&str, &str)) -> Reply {
+    let (secret, session) = ticket(SESSION);
+    cx.auditor_as(name).change(name, operation(session), done.trim_end_matches('.')).await?;
+    with_session(cx, (name, &secret), to, done)
+}
+
+async fn sign_out(cx: Cx) -> Reply {
+    let (name, mut notice) = (&cx.principal().token, "You are signed out.".to_owned());
+    if let Some(hash) = cx.user.session.clone() {
+        if let Some(local) = cx.app.local_logins.lock().logins.get_mut(name) {
+            local.sessions.retain(|session| session.hash != hash);
+        }
+        if let Err(problem) = cx.auditor().change(name, Operation::EndSession { hash }, "Signed out").await {
+            notice = format!("This browser is signed out, but the session could not be revoked: {}.", problem.error);
+        }
+    }
+    let mut response = cx.redirect("/login", &notice)?;
+    cx.skip_audit();
+    cx.set_cookie(&mut response, SESSION_COOKIE, "", 0);
+    Ok(response)
+}
+
+/// The login whose invitation is in the parameter `code`.
+fn invited(cx: &Cx) -> Result<Login, Problem> {
+    let (name, secret) = cx.value("code").and_then(|code| code.split_once(':')).unwrap_or_default();
+    let (hash, login) = (access::tokens::hash(secret.as_bytes()), cx.tables().logins().logins.get(name).cloned());
+    login.filter(|login| login.invitation.as_ref().is_some_and(|ticket| ticket.admits(&hash, api::now()))).ok_or_else(
+        || {
+            Problem::new(404, "this link has expired or was already used")
+                .mend("ask an administrator to reset your login")
+        },
+    )
+}
+
+fn new_password_fields(cx: &Cx) -> Markup {
+    let hint = format!("At least {} characters. Several words make a good password.", credentials::PASSWORD_MIN);
+    html! {
+        (Field::password(cx, "new_password", "New password").hint(hint).required())
+        (Field::password(cx, "repeated", "New password again").required())
+    }
+}
+
+async fn welcome(cx: Cx) -> Reply {
+    let login = invited(&cx)?;
+    let fields = html! {
+        p { "You will sign in as " strong { (login.name) } "." }
+        // For password managers.
+        input hidden autocomplete="username" value=(login.name);
+        (new_password_fields(&cx))
+    };
+    cx.page("Choose a password", ui::form(&cx, "", "Save and sign in", fields))
+}
+
+async fn accept(cx: Cx) -> Reply {
+    let Login { name, version, .. } = invited(&cx)?;
+    let password = credentials::new_password(&cx).await?;
+    renew(&cx, &name, |session| Operation::SetPassword { version, password, session }, ("/", "Password set.")).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_paths_of_this_site_are_followed() {
+        assert!(is_local_path("/calls?number=%2B44"));
+        assert!(
+            !["//example.com", "/\\example.com", "/\t/example.com", "https://example.com"]
+                .into_iter()
+                .any(is_local_path)
+        );
+    }
+}

@@ -1,0 +1,99 @@
+//! A user's own password and second factor.
+
+use super::{credentials, new_password_fields, renew};
+use crate::ui::{self, Field, Tone};
+use crate::{Cx, Page, Reply, segment, url};
+use access::logins::{Login, Operation, Totp};
+use api::Problem;
+use maud::{Markup, html};
+use qrcodegen::{QrCode, QrCodeEcc};
+
+pub(super) fn pages() -> Vec<Page> {
+    vec![
+        Page::get("/profile", show),
+        Page::post("/profile", change_password),
+        Page::get("/profile/totp", totp_form),
+        Page::post("/profile/totp", change_totp),
+    ]
+}
+
+fn own_login(cx: &Cx) -> Result<Login, Problem> {
+    let login = cx.tables().logins().logins.get(&cx.principal().token).cloned();
+    login.ok_or_else(|| Problem::new(404, "you are using the console without a login").mend("create one under Logins"))
+}
+
+fn current_password(cx: &Cx) -> Field<'_> {
+    Field::password(cx, "password", "Current password").autocomplete("current-password").required()
+}
+
+async fn show(cx: Cx) -> Reply {
+    let login = own_login(&cx)?;
+    let second_factor = match login.totp {
+        Some(_) => html! { (ui::badge(Tone::Good, "on")) " " a href="/profile/totp" { "Turn off" } },
+        None => html! { (ui::badge(Tone::Warn, "off")) " " a href="/profile/totp" { "Set up an authenticator app" } },
+    };
+    let sessions = login.sessions.iter().filter(|session| api::now() < session.expires).count();
+    let facts = ui::facts(&[
+        ("Name", html! { (login.name) }),
+        ("Role", html! { (login.role) @if let Some(account) = &login.account { " of " (account) } }),
+        ("Second factor", second_factor),
+        ("Open sessions", html! { (sessions) }),
+    ]);
+    let fields =
+        html! { (current_password(&cx)) (new_password_fields(&cx)) p.muted { "This ends your other sessions." } };
+    let password = ui::card("Password", ui::form(&cx, "", "Change password", fields));
+    cx.page("Your profile", ui::columns(html! { (ui::card("Login", facts)) (password) }))
+}
+
+async fn change_password(cx: Cx) -> Reply {
+    let (Login { name, version, .. }, _) = credentials::verify(&cx, &own_login(&cx)?.name, false).await?;
+    let password = credentials::new_password(&cx).await?;
+    let operation = |session| Operation::SetPassword { version, password, session };
+    renew(&cx, &name, operation, ("/profile", "Password changed.")).await
+}
+
+async fn totp_form(cx: Cx) -> Reply {
+    let login = own_login(&cx)?;
+    let code = Field::number(&cx, "code", "Code from the app").autocomplete("one-time-code").required();
+    if login.totp.is_some() {
+        let form = ui::form(&cx, "", "Turn off", html! { (current_password(&cx)) (code) });
+        return cx.page("Second factor", ui::card("Turn off the second factor", form));
+    }
+    // Never from the query: a link must not be able to choose the secret.
+    let posted = cx.form.iter().find(|(name, _)| name == "secret");
+    let secret = posted.map_or_else(credentials::new_totp_secret, |(_, secret)| secret.clone());
+    let uri =
+        url(&format!("otpauth://totp/Tandem:{}", segment(&login.name)), &[("secret", &secret), ("issuer", "Tandem")]);
+    let scan = html! { (qr_code(&uri)) p { "Or enter this key:" } (ui::code(&secret)) };
+    let form = ui::form(&cx, "", "Turn on", html! { (ui::hidden("secret", &secret)) (code) (current_password(&cx)) });
+    let steps = html! { (ui::card("1. Scan with an authenticator app", scan)) (ui::card("2. Confirm", form)) };
+    cx.page("Second factor", ui::columns(steps))
+}
+
+async fn change_totp(cx: Cx) -> Reply {
+    let Login { name, totp: old, .. } = own_login(&cx)?;
+    let (Login { version, .. }, _) = credentials::verify(&cx, &name, old.is_some()).await?;
+    let (totp, done) = if old.is_some() {
+        (None, "Second factor turned off.")
+    } else {
+        let secret = cx.required("secret")?.to_owned();
+        let last_step = credentials::step_of(&secret, cx.required("code")?, api::now()).ok_or_else(|| {
+            Problem::new(422, "the code is wrong")
+                .field("code")
+                .mend("enter the current one, and check the phone's clock")
+        })?;
+        (Some(Totp { secret, last_step }), "Second factor turned on.")
+    };
+    renew(&cx, &name, |session| Operation::SetTotp { version, totp, session }, ("/profile", done)).await
+}
+
+/// Black on white in both themes, with the quiet zone that scanners need.
+fn qr_code(text: &str) -> Markup {
+    let Ok(code) = QrCode::encode_text(text, QrCodeEcc::Medium) else { return html! {} };
+    let size = code.size();
+    let modules = (0..size).flat_map(|y| (0..size).map(move |x| (x, y))).filter(|&(x, y)| code.get_module(x, y));
+    let squares: Vec<String> = modules.map(|(x, y)| format!("M{x} {y}h1v1h-1z")).collect();
+    html! {
+        svg.qr role="img" aria-label="QR code" viewBox=(format!("-4 -4 {0} {0}", size + 8)) { path d=(squares.concat()) {} }
+    }
+}

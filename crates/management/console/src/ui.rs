@@ -1,0 +1,194 @@
+//! The components that pages are built from. All text is escaped.
+
+mod field;
+mod format;
+
+pub(crate) use field::{Field, action, etag, fieldset, filters, form, hidden};
+pub(crate) use format::{ago, capitalised, count, duration, grouped, input_time, simulated, time};
+
+use crate::context::Cx;
+use api::{Missing, Problem};
+use maud::{Markup, Render, html};
+use schema::Kind;
+
+/// What a colour says.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) enum Tone {
+    #[default]
+    Neutral,
+    Good,
+    Warn,
+    Bad,
+    Info,
+}
+
+impl Tone {
+    /// The CSS class.
+    pub(crate) const fn class(self) -> &'static str {
+        match self {
+            Self::Neutral => "neutral",
+            Self::Good => "good",
+            Self::Warn => "warn",
+            Self::Bad => "bad",
+            Self::Info => "info",
+        }
+    }
+}
+
+pub(crate) fn card(title: impl Render, body: impl Render) -> Markup {
+    card_with(title, "", body)
+}
+
+pub(crate) fn card_with(title: impl Render, actions: impl Render, body: impl Render) -> Markup {
+    html! { section.card { div.card-head { h2 { (title) } div.row { (actions) } } (body) } }
+}
+
+/// Puts its children side by side, or below each other on a phone.
+pub(crate) fn columns(body: impl Render) -> Markup {
+    html! { div.columns { (body) } }
+}
+
+/// A row of [`stat`] tiles.
+pub(crate) fn stats(tiles: impl Render) -> Markup {
+    html! { div.stats { (tiles) } }
+}
+
+pub(crate) fn stat(label: impl Render, value: impl Render, note: impl Render, tone: Tone) -> Markup {
+    html! { div.stat.(tone.class()) { div.label { (label) } div.value { (value) } div.note { (note) } } }
+}
+
+pub(crate) fn badge(tone: Tone, text: impl Render) -> Markup {
+    html! { span.badge.(tone.class()) { (text) } }
+}
+
+pub(crate) fn notice(tone: Tone, body: impl Render) -> Markup {
+    html! { div.notice.(tone.class()) { (body) } }
+}
+
+/// An error with its location and fix.
+pub(crate) fn problem(problem: &Problem) -> Markup {
+    const SHOWN: usize = 20;
+    html! {
+        div.notice.bad role="alert" {
+            @for one in std::iter::once(problem).chain(&problem.more).take(SHOWN) {
+                p {
+                    strong { (sentence(&without_commands(&one.error))) }
+                    @let mend = without_commands(one.mend.as_deref().unwrap_or_default());
+                    @if !mend.is_empty() { " " (sentence(&mend)) }
+                    @if let Some(place) = one.place.as_ref().filter(|_| one.place != one.field) { " (" (place) ")" }
+                }
+            }
+            @if problem.more.len() >= SHOWN { p { "And " (problem.more.len() + 1 - SHOWN) " more." } }
+        }
+    }
+}
+
+/// Removes the advice for the command line that has no use on a page: options, and commands that only list.
+fn without_commands(message: &str) -> String {
+    let is_listing = |clause: &&str| clause.starts_with("see `tandem ") || clause.starts_with("`tandem ");
+    let clauses = message.split("; ").filter(|clause| !is_listing(clause));
+    clauses.map(|clause| clause.split(": `--").next().unwrap_or(clause)).collect::<Vec<_>>().join("; ")
+}
+
+/// Formats a message of a lower crate as a sentence.
+pub(crate) fn sentence(message: &str) -> Markup {
+    prose(&(capitalised(message.trim_end_matches('.')) + "."))
+}
+
+/// Shows the parts of a text that are in backticks as code.
+pub(crate) fn prose(text: &str) -> Markup {
+    html! { @for (at, part) in text.split('`').enumerate() { @if at % 2 == 1 { code { (part) } } @else { (part) } } }
+}
+
+/// Stands in for a list or chart without data, and says how to get some.
+pub(crate) fn empty(title: impl Render, hint: impl Render) -> Markup {
+    html! { div.empty { strong { (title) } div { (hint) } } }
+}
+
+pub(crate) fn facts(facts: &[(&str, Markup)]) -> Markup {
+    html! { dl.facts { @for (name, value) in facts { dt { (name) } dd { (value) } } } }
+}
+
+/// A bar that is filled to `fraction`, from 0 to 1.
+pub(crate) fn meter(fraction: f64, tone: Tone, label: impl Render) -> Markup {
+    let percent = if fraction.is_nan() { 0.0 } else { fraction.clamp(0.0, 1.0) * 100.0 };
+    html! {
+        span.meter.(tone.class()) {
+            svg aria-hidden="true" { rect width=(format!("{percent:.1}%")) height="100%" {} }
+            span { (label) }
+        }
+    }
+}
+
+/// Preformatted text with a button that copies it.
+pub(crate) fn code(text: impl Render) -> Markup {
+    html! { div.code { pre { (text) } button.small type="button" data-copy { "Copy" } } }
+}
+
+/// Links that set a parameter to one of the values. The first is the default.
+pub(crate) fn tabs(cx: &Cx, parameter: &str, choices: &[(&str, &str)]) -> Markup {
+    let current = cx.value(parameter).or(choices.first().map(|(value, _)| *value));
+    html! {
+        div.tabs {
+            @for (value, label) in choices {
+                @let marker = (current == Some(*value)).then_some("true");
+                a href=(cx.url_with(&[(parameter, value)])) aria-current=[marker] { (label) }
+            }
+        }
+    }
+}
+
+/// A warning that figures are incomplete; nothing if all nodes have answered.
+pub(crate) fn missing(nodes: &[Missing]) -> Markup {
+    let names: Vec<String> = nodes.iter().map(|missing| format!("{} ({})", missing.node, missing.why)).collect();
+    html! { @if !names.is_empty() { (notice(Tone::Warn, format!("Not included: {}.", names.join(", ")))) } }
+}
+
+/// A region that the browser replaces every two seconds with its namesake from a new copy of the page.
+pub(crate) fn live(id: &str, body: impl Render) -> Markup {
+    live_every(id, 2, body)
+}
+
+pub(crate) fn live_every(id: &str, seconds: u32, body: impl Render) -> Markup {
+    html! { div.live id=(id) data-live=(seconds) { (body) } }
+}
+
+pub(crate) fn link_button(url: impl Render, label: impl Render) -> Markup {
+    html! { a.button href=(url) { (label) } }
+}
+
+pub(crate) fn primary_link(url: impl Render, label: impl Render) -> Markup {
+    html! { a.button.primary href=(url) { (label) } }
+}
+
+/// The heading of a table.
+pub(crate) fn table_title(kind: Kind) -> String {
+    let title = match kind.as_str() {
+        "deck" => "Rate decks",
+        "plan" => "Routing plans",
+        "user" => "SIP users",
+        "ported" => "Ported numbers",
+        "dno" => "Do-not-originate list",
+        "exchange" => "Exchange rates",
+        "band" => "Time bands",
+        word => return format!("{}{}s", word[..1].to_uppercase(), &word[1..]),
+    };
+    title.to_owned()
+}
+
+/// The lines of a diff, coloured by their first character.
+pub(crate) fn diff(lines: &[String]) -> Markup {
+    const SHOWN: usize = 500;
+    let class = |line: &str| match line.get(..2) {
+        Some("+ ") => "good",
+        Some("- ") => "bad",
+        Some("~ ") => "info",
+        _ => "neutral",
+    };
+    html! {
+        ul.diff {
+            @for line in lines.iter().take(SHOWN) { li.(class(line)) { (line.replace(" -> ", " → ")) } }
+            @if lines.len() > SHOWN { li { "and " (count((lines.len() - SHOWN) as u64)) " more" } }
+        }
+    }
+}

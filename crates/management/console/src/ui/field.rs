@@ -1,0 +1,208 @@
+//! Forms and their fields. A field shows the submitted value if there is one, so a rejected form loses nothing.
+
+use super::Tone;
+use crate::context::Cx;
+use api::Code;
+use maud::{Markup, Render, html};
+use schema::RowKey;
+
+/// A form that is posted to `action`, or to this page if that is empty.
+pub(crate) fn form(cx: &Cx, action: impl AsRef<str>, submit: impl Render, fields: impl Render) -> Markup {
+    let action = if action.as_ref().is_empty() { cx.url_with(&[]) } else { action.as_ref().to_owned() };
+    html! {
+        form.form method="post" action=(action) enctype="multipart/form-data" {
+            (hidden("_csrf", &cx.user.csrf))
+            (fields)
+            div.row.submit { button.primary { (submit) } }
+        }
+    }
+}
+
+/// A form that sets this page's query parameters.
+pub(crate) fn filters(cx: &Cx, submit: impl Render, fields: impl Render) -> Markup {
+    html! { form.filters action=(cx.path()) { (fields) button.primary { (submit) } } }
+}
+
+/// A form that consists of one button.
+pub(crate) fn action(cx: &Cx, url: impl Render, label: impl Render, tone: Tone) -> Markup {
+    html! { form.action method="post" action=(url) { (hidden("_csrf", &cx.user.csrf)) button.(tone.class()) { (label) } } }
+}
+
+pub(crate) fn hidden(name: &str, value: impl Render) -> Markup {
+    html! { input type="hidden" name=(name) value=(value); }
+}
+
+pub(crate) fn fieldset(legend: impl Render, fields: impl Render) -> Markup {
+    html! { fieldset { legend { (legend) } div.fields { (fields) } } }
+}
+
+/// The hidden field `etag`: the version of a row that the form was made from. It is renewed only once the user has been
+/// told of a conflict.
+pub(crate) fn etag(cx: &Cx, key: &RowKey) -> Markup {
+    let is_told = cx.problem.as_ref().is_some_and(|problem| problem.code == Code::PreconditionFailed);
+    let current = || cx.view().tables().show(key, &cx.audience()).map(|shown| shown.etag).unwrap_or_default();
+    hidden("etag", cx.value("etag").filter(|_| !is_told).map_or_else(current, str::to_owned))
+}
+
+enum Control {
+    /// An `input` element of this type.
+    Input(&'static str),
+    Number,
+    Area,
+    Select(Vec<(String, String)>),
+}
+
+/// A labelled field.
+pub(crate) struct Field<'c> {
+    cx: &'c Cx,
+    name: String,
+    label: String,
+    control: Control,
+    default: String,
+    hint: Option<Markup>,
+    placeholder: Option<String>,
+    autocomplete: &'static str,
+    suggestions: Vec<String>,
+    is_required: bool,
+}
+
+impl<'c> Field<'c> {
+    fn new(cx: &'c Cx, name: &str, label: &str, control: Control) -> Self {
+        Self {
+            cx,
+            name: name.to_owned(),
+            label: label.to_owned(),
+            control,
+            default: String::new(),
+            hint: None,
+            placeholder: None,
+            autocomplete: "off",
+            suggestions: Vec::new(),
+            is_required: false,
+        }
+    }
+
+    pub(crate) fn text(cx: &'c Cx, name: &str, label: &str) -> Self {
+        Self::new(cx, name, label, Control::Input("text"))
+    }
+
+    /// A text field for a decimal. Browsers would localise the value of a number field.
+    pub(crate) fn number(cx: &'c Cx, name: &str, label: &str) -> Self {
+        Self::new(cx, name, label, Control::Number)
+    }
+
+    /// Never shows a submitted value again.
+    pub(crate) fn password(cx: &'c Cx, name: &str, label: &str) -> Self {
+        Self::new(cx, name, label, Control::Input("password")).autocomplete("new-password")
+    }
+
+    pub(crate) fn area(cx: &'c Cx, name: &str, label: &str) -> Self {
+        Self::new(cx, name, label, Control::Area)
+    }
+
+    /// Submits `true` if it is ticked. Any default other than `false` ticks it.
+    pub(crate) fn checkbox(cx: &'c Cx, name: &str, label: &str) -> Self {
+        Self::new(cx, name, label, Control::Input("checkbox"))
+    }
+
+    pub(crate) fn datetime(cx: &'c Cx, name: &str, label: &str) -> Self {
+        Self::new(cx, name, label, Control::Input("datetime-local"))
+    }
+
+    pub(crate) fn date(cx: &'c Cx, name: &str, label: &str) -> Self {
+        Self::new(cx, name, label, Control::Input("date"))
+    }
+
+    pub(crate) fn file(cx: &'c Cx, name: &str, label: &str) -> Self {
+        Self::new(cx, name, label, Control::Input("file"))
+    }
+
+    /// `choices` are values with their labels.
+    pub(crate) fn select(
+        cx: &'c Cx,
+        name: &str,
+        label: &str,
+        choices: impl IntoIterator<Item = (impl ToString, impl ToString)>,
+    ) -> Self {
+        let choices = choices.into_iter().map(|(value, label)| (value.to_string(), label.to_string())).collect();
+        Self::new(cx, name, label, Control::Select(choices))
+    }
+
+    /// The value until the user submits another one.
+    pub(crate) fn value(self, default: impl ToString) -> Self {
+        Self { default: default.to_string(), ..self }
+    }
+
+    pub(crate) fn hint(self, hint: impl Render) -> Self {
+        Self { hint: Some(hint.render()), ..self }
+    }
+
+    pub(crate) fn placeholder(self, example: impl ToString) -> Self {
+        Self { placeholder: Some(example.to_string()), ..self }
+    }
+
+    pub(crate) fn autocomplete(self, autocomplete: &'static str) -> Self {
+        Self { autocomplete, ..self }
+    }
+
+    pub(crate) fn required(self) -> Self {
+        Self { is_required: true, ..self }
+    }
+
+    /// Offers values while the user types.
+    pub(crate) fn suggest(self, values: impl IntoIterator<Item = impl ToString>) -> Self {
+        Self { suggestions: values.into_iter().take(2000).map(|value| value.to_string()).collect(), ..self }
+    }
+}
+
+impl Render for Field<'_> {
+    fn render(&self) -> Markup {
+        let Self { cx, name, label, control, hint, placeholder, is_required, .. } = self;
+        let is_checkbox = matches!(control, Control::Input("checkbox"));
+        // A browser omits a checkbox that is not ticked.
+        let default = if is_checkbox && !cx.form.is_empty() { "" } else { &self.default };
+        let value = cx.raw(name).unwrap_or(default);
+        let problems = cx.problem.iter().flat_map(|first| std::iter::once(first).chain(&first.more));
+        let is_named = |field: &str| {
+            field.strip_prefix(name.as_str()).is_some_and(|rest| rest.is_empty() || rest.starts_with('['))
+        };
+        let invalid = problems.filter_map(|problem| problem.field.as_deref()).any(is_named).then_some("true");
+        // A page may have several forms with the same field.
+        let id = format!("{name}-{}", cx.next_id());
+        let (hint_id, list_id) = (format!("{id}-hint"), format!("{id}-list"));
+        let described = hint.as_ref().map(|_| &hint_id);
+        let list = (!self.suggestions.is_empty()).then_some(&list_id);
+        let input = |kind: &str, mode: Option<&str>| {
+            let shown = match kind {
+                "password" | "file" => None,
+                "checkbox" => Some("true"),
+                _ => Some(value),
+            };
+            html! {
+                input id=(id) name=(name) type=(kind) value=[shown] inputmode=[mode] list=[list] placeholder=[placeholder]
+                    checked[is_checkbox && !matches!(value, "" | "false")] required[*is_required]
+                    autocomplete=(self.autocomplete) aria-invalid=[invalid] aria-describedby=[described];
+            }
+        };
+        html! {
+            div.field.check[is_checkbox] {
+                label for=(id) { (label) }
+                @match control {
+                    Control::Input(kind) => { (input(kind, None)) }
+                    Control::Number => { (input("text", Some("decimal"))) }
+                    Control::Area => {
+                        textarea id=(id) name=(name) rows=(value.lines().count().clamp(2, 12) + 1) placeholder=[placeholder]
+                            required[*is_required] aria-invalid=[invalid] aria-describedby=[described] { (value) }
+                    }
+                    Control::Select(choices) => {
+                        select id=(id) name=(name) required[*is_required] aria-invalid=[invalid] aria-describedby=[described] {
+                            @for (own, label) in choices { option value=(own) selected[own == value] { (label) } }
+                        }
+                    }
+                }
+                @if let Some(id) = list { datalist id=(id) { @for value in &self.suggestions { option value=(value) {} } } }
+                @if let Some(hint) = hint { div.hint id=(hint_id) { (hint) } }
+            }
+        }
+    }
+}

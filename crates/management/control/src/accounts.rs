@@ -1,0 +1,345 @@
+//! Converts the ledger's account data to API types.
+
+use api::Problem;
+use api::show_time;
+use jiff::Timestamp;
+use jiff::tz::TimeZone;
+use ledger::credit::{Calendar, Day, Money};
+use ledger::{Ledger, Payment, shown as amount, vendor};
+use primitives::clock::Wall;
+use rating::exchange;
+use schema::document::nearest;
+use schema::tables::Term;
+use schema::{Account, Billing, Currency, Name, Tables};
+use std::collections::BTreeSet;
+
+const HOUR_MS: u64 = 3_600_000;
+
+/// The configured accounts, and removed accounts that still have a balance, whose names `selects` accepts.
+pub fn all(tables: &Tables, ledger: &Ledger, now: Wall, selects: impl Fn(&str) -> bool) -> Vec<api::Account> {
+    let books = ledger.books();
+    let mut all: Vec<api::Account> = tables
+        .accounts()
+        .values()
+        .filter(|account| selects(&account.name))
+        .map(|account| standing(account, ledger, now))
+        .collect();
+    let funded = books.all().filter(|(_, book)| book.balance() != Money::ZERO);
+    let names = funded.map(|(name, _)| vendor::account_of(name).unwrap_or(name));
+    let removed: BTreeSet<&str> =
+        names.filter(|name| selects(name) && tables.accounts().get(*name).is_none()).collect();
+    all.extend(removed.into_iter().map(|name| api::Account {
+        name: name.to_owned(),
+        billing: "removed".to_owned(),
+        balance: amount(books.book(name).map_or(Money::ZERO, ledger::credit::Book::balance), None),
+        reserved: amount(books.lent(name), None),
+        spent_today: amount(Money::ZERO, None),
+        vendor: ledger.vendor_book(name).map(|book| api::VendorBalance {
+            balance: amount(book.balance(), None),
+            cost_today: amount(Money::ZERO, None),
+            ..api::VendorBalance::default()
+        }),
+        ..api::Account::default()
+    }));
+    all.sort_by(|a, b| a.name.cmp(&b.name));
+    all
+}
+
+/// Adds the cost so far of each account's active calls, and returns the nodes that did not report theirs.
+///
+/// # Errors
+/// The control plane fails to query the nodes.
+pub async fn add_running_costs(
+    plane: &dyn crate::ControlPlane,
+    tables: &Tables,
+    accounts: &mut [api::Account],
+) -> Result<Vec<api::Missing>, Problem> {
+    let running = plane.running_costs(accounts.iter().map(|account| account.name.as_str().into()).collect()).await?;
+    for account in accounts {
+        let currency = tables.accounts().get(account.name.as_str()).map(|row| row.currency);
+        let cost = running.costs.get(account.name.as_str()).copied().unwrap_or_default();
+        account.running_cost = Some(amount(cost, currency));
+    }
+    Ok(running.missing)
+}
+
+fn standing(account: &Account, ledger: &Ledger, now: Wall) -> api::Account {
+    let (books, currency) = (ledger.books(), Some(account.currency));
+    let opening = account.balance.map_or(Money::ZERO, Money::of_charge);
+    let balance = books.book(&account.name).map_or(opening, ledger::credit::Book::balance);
+    let today = Calendar::of(account.timezone.as_deref()).day(now);
+    let spent = books.book(&account.name).map_or(Money::ZERO, |book| book.charged_on(today));
+    let written = |limit: Option<_>| limit.map(|limit| amount(Money::of_charge(limit), currency));
+    // A postpaid account without a credit limit never runs out.
+    let left = match account.billing {
+        Billing::Prepaid => Some(balance),
+        Billing::Postpaid => account.credit_limit.map(|limit| balance + Money::of_charge(limit)),
+    };
+    api::Account {
+        name: account.name.to_string(),
+        billing: account.billing.as_str().to_owned(),
+        suspended: account.suspended,
+        diverted: account.divert.is_some(),
+        currency: Some(account.currency.to_string()),
+        balance: amount(balance, currency),
+        reserved: amount(books.lent(&account.name), currency),
+        spent_today: amount(spent, currency),
+        running_cost: None,
+        lasts_hours: left.and_then(|left| lasts(left, spent, since_midnight(account.timezone.as_deref(), now))),
+        credit_limit: written(account.credit_limit),
+        daily_spend_limit: written(account.daily_spend_limit),
+        monthly_fees: ledger.subscription(&account.name).map(|fees| amount(fees.per_month(), currency)),
+        bundle_usage: crate::entries::bundle_usage(account, ledger, today),
+        vendor: vendor_balance(account, ledger, today),
+    }
+}
+
+fn vendor_balance(account: &Account, ledger: &Ledger, today: Day) -> Option<api::VendorBalance> {
+    let (book, credit) = (ledger.vendor_book(&account.name), ledger.vendor_credit(account));
+    let shown = |money: Money| amount(money, Some(account.currency));
+    (book.is_some() || credit.is_some()).then(|| api::VendorBalance {
+        balance: shown(book.map_or(Money::ZERO, ledger::credit::Book::balance)),
+        cost_today: shown(book.map_or(Money::ZERO, |book| book.charged_on(today))),
+        credit_limit: account.vendor_credit_limit.map(|limit| shown(Money::of_charge(limit))),
+        exhausted: credit.is_some_and(|credit| credit <= Money::ZERO),
+    })
+}
+
+/// The amount that an account may still spend under its credit and daily limits, counting posted charges only. `None`
+/// if it has neither limit.
+pub(crate) fn left(account: &Account, ledger: &Ledger, now: Wall) -> Option<Money> {
+    let (terms, book) = (ledger.books().terms(account), ledger.books().book(&account.name));
+    let opening = account.balance.map_or(Money::ZERO, Money::of_charge);
+    let today = Calendar::of(account.timezone.as_deref()).day(now);
+    let balance = terms.credit.map(|credit| book.map_or(opening, ledger::credit::Book::balance) + credit);
+    let of_day = terms.daily.map(|daily| daily - book.map_or(Money::ZERO, |book| book.charged_on(today)));
+    balance.into_iter().chain(of_day).min()
+}
+
+/// How many whole hours the remaining credit `left` lasts at today's spending rate. `age_ms` is the time since
+/// midnight.
+fn lasts(left: Money, spent: Money, age_ms: u64) -> Option<u64> {
+    if spent <= Money::ZERO {
+        return None;
+    }
+    let (left, spent) = (u128::try_from(left.0).unwrap_or(0), u128::try_from(spent.0).ok()?);
+    // Spending in the first minutes of a day is not representative.
+    let hours = left * u128::from(age_ms.max(HOUR_MS)) / (spent * u128::from(HOUR_MS));
+    Some(u64::try_from(hours).unwrap_or(u64::MAX))
+}
+
+fn since_midnight(zone: Option<&str>, now: Wall) -> u64 {
+    let zone = zone.and_then(|name| TimeZone::get(name).ok()).unwrap_or(TimeZone::UTC);
+    let time = i64::try_from(now.0).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok()).unwrap_or_default();
+    let time = time.to_zoned(zone);
+    let begun = time.start_of_day().map_or(time.timestamp(), |begun| begun.timestamp());
+    u64::try_from(time.timestamp().as_millisecond() - begun.as_millisecond()).unwrap_or(0)
+}
+
+/// A posted payment, with its amount in the notation of `currency`.
+pub fn payment(payment: &Payment, currency: Option<Currency>) -> api::Payment {
+    api::Payment {
+        account: vendor::account_of(&payment.account).unwrap_or(&payment.account).to_owned(),
+        reference: payment.reference.clone(),
+        amount: amount(payment.amount, currency),
+        at: show_time(Wall(payment.at)),
+        author: api::Author::new(&payment.token, &payment.who),
+        correction: payment.correction.clone(),
+    }
+}
+
+/// The error for an unknown account, suggesting a similar name.
+pub fn unknown(tables: &Tables, name: &str) -> Problem {
+    let known: Vec<&str> = tables.accounts().keys().map(|name| &**name).collect();
+    let mend = match nearest(name, &known) {
+        Some(near) => format!("did you mean `{near}`?"),
+        None => "`tandem accounts` lists them".to_owned(),
+    };
+    Problem::new(404, format!("there is no account `{name}`")).mend(mend)
+}
+
+/// The effects of a configuration change on ledger balances.
+#[derive(Debug, Default, PartialEq)]
+pub struct Advice {
+    /// Removed accounts that still have a balance.
+    pub losses: Vec<String>,
+    /// Warnings about changes that do not have their apparent effect.
+    pub warnings: Vec<String>,
+}
+
+impl Advice {
+    /// Compares the tables before and after a change.
+    pub fn on(before: &Tables, after: &Tables, ledger: &Ledger, now: Wall) -> Self {
+        let mut advice = Self::default();
+        for (name, was) in before.accounts().iter() {
+            advice.losses.extend(ledger.vendor_balance_loss(was, after.accounts().get(name).map(|row| &**row)));
+            let Some(book) = ledger.books().book(name) else { continue };
+            let balance = amount(book.balance(), Some(was.currency));
+            match after.accounts().get(name) {
+                None if book.balance() != Money::ZERO => advice.losses.push(format!(
+                    "account {name} is deleted with a balance of {balance} {}, which stays in the ledger under this name",
+                    was.currency
+                )),
+                Some(row) if row.currency != was.currency && book.balance() != Money::ZERO => {
+                    advice.losses.push(format!(
+                        "account {name}: its balance of {balance} {} is not converted and becomes {} {}; book the \
+                         difference with `tandem accounts pay`",
+                        was.currency,
+                        amount(book.balance(), Some(row.currency)),
+                        row.currency
+                    ));
+                }
+                Some(row) if row.balance != was.balance && book.has_opening() => advice.warnings.push(format!(
+                    "account {name}: the opening balance is already posted, so a new one has no effect; the balance is {balance} {}, use `tandem accounts pay` to change it",
+                    was.currency
+                )),
+                Some(_) | None => {}
+            }
+        }
+        let news = after.accounts().values().filter(|account| before.accounts().get(&account.name) != Some(account));
+        advice.warnings.extend(news.clone().filter_map(|account| without_channels(after, account)));
+        let mut changed: BTreeSet<&Name> = news.map(|account| &account.name).collect();
+        let trunks = after.trunks().values().filter(|trunk| before.trunks().get(&trunk.name) != Some(trunk));
+        changed.extend(trunks.filter_map(|trunk| trunk.account.as_ref()));
+        for account in changed.into_iter().filter_map(|name| after.accounts().get(name)) {
+            advice.warnings.extend(without_exchange_rate(after, account, now));
+            advice.warnings.extend(forwards_for_free(after, account));
+        }
+        advice
+    }
+}
+
+/// A warning if one of the account's decks is in a currency that cannot be converted to the account's.
+fn without_exchange_rate(tables: &Tables, account: &Account, now: Wall) -> Option<String> {
+    let mut decks = vec![("sold", account.sell_deck.as_ref()), ("sold", account.inbound_deck.as_ref())];
+    for trunk in tables.trunks().find(Term::Account(&account.name)) {
+        decks.push(("sold", trunk.sell_deck()));
+        decks.push(("bought", trunk.ingress.as_ref().and_then(|ingress| ingress.buy_deck.as_ref())));
+        decks.push(("bought", trunk.egress.as_ref().and_then(|egress| egress.buy_deck.as_ref())));
+    }
+    decks.into_iter().find_map(|(side, deck)| {
+        let (name, from, to) = (&account.name, tables.decks().get(deck?)?.head.currency, account.currency);
+        exchange::rate(tables, from, to, now).is_none().then(|| {
+            format!(
+                "account {name}: its calls are {side} in {from}, but there is no `[[exchange]]` rate to {to}, so \
+                 amounts are charged 1:1"
+            )
+        })
+    })
+}
+
+/// A warning if only the account's trunks have sell decks, so that its DIDs can forward calls without a price.
+fn forwards_for_free(tables: &Tables, account: &Account) -> Option<String> {
+    let own = Term::Account(&account.name);
+    let is_free = account.sell_deck.is_none()
+        && tables.trunks().find(own).any(|trunk| trunk.sell_deck().is_some())
+        && tables.numbers().find(own).next().is_some();
+    is_free.then(|| {
+        format!(
+            "account {}: a DID whose `to` is an outside number forwards calls for free, because only the account's \
+             trunks have a `sell_deck`; give the account one too",
+            account.name
+        )
+    })
+}
+
+/// A warning if the account has a fee per channel, but no channel limit to count.
+fn without_channels(tables: &Tables, account: &Account) -> Option<String> {
+    let mut per_channel = account.fees.iter().filter(|fee| fee.per == schema::FeeUnit::Channel);
+    let fee = per_channel.find(|fee| ledger::fee_units(tables, account, fee) == 0)?;
+    Some(format!(
+        "account {}: the fee `{}` is per channel, but neither the account nor its trunks set `channels`, so nothing is \
+         charged",
+        account.name, fee.name
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ledger::credit::Entry;
+    use ledger::{Around, Change};
+    use placement::Cluster;
+    use schema::Document;
+
+    fn tables(text: &str) -> Tables {
+        let document = Document::parse(&[("t.toml".into(), text.to_owned())]).expect("it reads");
+        let mut tables = Tables::default();
+        let put = document.rows().cloned().collect();
+        tables.apply(&schema::Change { put, delete: Vec::new() }).expect("it is valid");
+        tables
+    }
+
+    #[test]
+    fn who_takes_money_out_of_the_tables_or_writes_a_balance_again_is_told_what_that_does() {
+        let acme = "[[account]]\nname = \"acme\"\ncurrency = \"EUR\"\nbilling = \"prepaid\"\nbalance = \"250\"\n";
+        let (before, mut ledger) = (tables(acme), Ledger::default());
+        let around = Around { tables: &before, cluster: &Cluster::default() };
+        ledger.apply(&Change::Enter(vec![Entry::Open { account: "acme".into() }]), around, &[]);
+        let on = |after: &str| Advice::on(&before, &tables(after), &ledger, Wall(0));
+        assert_eq!(on(acme), Advice::default());
+        let gone = on(&acme.replace("acme", "other")).losses;
+        assert!(
+            gone.len() == 1 && gone[0].contains("account acme is deleted with a balance of 250.00 EUR"),
+            "{gone:?}"
+        );
+        let relabelled = on(&acme.replace("EUR", "NOK")).losses;
+        assert!(relabelled.concat().contains("250.00 EUR is not converted and becomes 250.00 NOK"), "{relabelled:?}");
+        let refilled = on(&acme.replace("250", "300")).warnings;
+        assert!(
+            refilled.len() == 1 && refilled[0].contains("has no effect; the balance is 250.00 EUR"),
+            "{refilled:?}"
+        );
+        let deck = "sell_deck = \"d\"\n[[deck]]\nname = \"d\"\ncurrency = \"USD\"\n";
+        let foreign = on(&format!("{acme}{deck}")).warnings;
+        assert!(
+            foreign.len() == 1 && foreign[0].contains("sold in USD, but there is no `[[exchange]]` rate to EUR"),
+            "{foreign:?}"
+        );
+    }
+
+    #[test]
+    fn decks_of_trunks_are_checked_for_exchange_rates_and_free_forwarding() {
+        let warnings = |ingress: &str| {
+            let text = format!(
+                "[[account]]\nname = \"a\"\ncurrency = \"EUR\"\n[[deck]]\nname = \"d\"\ncurrency = \"USD\"\n\
+                 [[trunk]]\nname = \"t\"\naccount = \"a\"\ningress = {{ from = [\"::1\"], {ingress} = \"d\" }}\n\
+                 [[number]]\nnumber = \"+4420123456\"\naccount = \"a\"\nto = \"number:+4420123457\"\n"
+            );
+            Advice::on(&Tables::default(), &tables(&text), &Ledger::default(), Wall(0)).warnings
+        };
+        assert!(matches!(&warnings("buy_deck")[..], [one] if one.contains("bought in USD")));
+        let sold = warnings("sell_deck");
+        assert!(sold[0].contains("sold in USD") && sold[1].contains("forwards calls for free"), "{sold:?}");
+    }
+
+    #[test]
+    fn what_is_left_is_the_least_of_what_an_account_is_held_to() {
+        let left = |keys: &str| {
+            let tables = tables(&format!("[[account]]\nname = \"a\"\ncurrency = \"EUR\"\n{keys}"));
+            let ledger = Ledger::default();
+            tables.accounts().get("a").and_then(|account| left(account, &ledger, Wall(0)))
+        };
+        assert_eq!(left(""), None);
+        assert_eq!(left("credit_limit = \"50\"\n"), Some(Money(50_000_000)));
+        assert_eq!(left("credit_limit = \"50\"\ndaily_spend_limit = \"20\"\n"), Some(Money(20_000_000)));
+        assert_eq!(left("billing = \"prepaid\"\nbalance = \"0\"\n"), Some(Money::ZERO));
+    }
+
+    #[test]
+    fn money_lasts_as_long_as_the_pace_of_today_says() {
+        let hours = |hours: u64| hours * HOUR_MS;
+        assert_eq!(lasts(Money(100), Money(60), hours(6)), Some(10), "ten an hour");
+        assert_eq!(lasts(Money(109), Money(60), hours(6)), Some(10), "whole hours");
+        assert_eq!(lasts(Money(100), Money(60), 60_000), Some(1), "as if it had been an hour");
+        assert_eq!(lasts(Money(-5), Money(60), hours(6)), Some(0));
+        assert_eq!(lasts(Money(100), Money(0), hours(6)), None);
+    }
+
+    #[test]
+    fn a_day_begins_by_the_time_zone() {
+        let now = api::parse_time("2026-07-01T23:30:00Z").expect("a time");
+        assert_eq!(since_midnight(None, now), 23 * HOUR_MS + HOUR_MS / 2);
+        assert_eq!(since_midnight(Some("Europe/Berlin"), now), HOUR_MS + HOUR_MS / 2);
+    }
+}

@@ -1,0 +1,233 @@
+//! The Raft leader's account duties: posting opening balances and fees, and sending low-balance alerts.
+
+use crate::Sample;
+use crate::live::Control;
+use crate::sample::{MEASURED, units};
+use api::show_time;
+use events::Event;
+use ledger::credit::{Book, Calendar, Money};
+use ledger::{Change, shown};
+use raft_store::Handle;
+use schema::{Account, EventType, Name};
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// The interval for checking whether new accounts need their opening balance posted.
+const EVERY: Duration = Duration::from_secs(1);
+/// Interval of the low-balance check, which queries all nodes.
+const LOOK: Duration = Duration::from_secs(5);
+/// How long an account must stay above its threshold to count as recovered, since a just-ended call's cost is briefly
+/// counted nowhere.
+const SURE: Duration = Duration::from_secs(15);
+/// Timeout of a request to `warn_url`.
+const TIMEOUT: Duration = Duration::from_secs(5);
+/// The delay before a failed low-balance alert is sent again.
+const AGAIN: Duration = Duration::from_secs(60);
+
+/// Posts opening balances and fees, and sends low-balance alerts, until the node stops. Posting never waits for an
+/// alert's webhook, because calls wait for the opening balance.
+pub async fn watch(tables: Handle, control: Arc<Control>) {
+    let quality = crate::ControlPlane::quality(&*control);
+    tokio::join!(
+        open(&tables),
+        crate::fees::post(&tables),
+        warn(&tables, &control),
+        crate::vendors::watch(&tables, &quality.exhausted)
+    );
+}
+
+async fn open(tables: &Handle) {
+    let mut ticks = tokio::time::interval(EVERY);
+    loop {
+        ticks.tick().await;
+        if is_ours(tables)
+            && let Err(error) = tables.open_accounts().await
+        {
+            tracing::debug!(%error, "ledger: failed to post the opening balances of new accounts; retrying");
+        }
+    }
+}
+
+async fn warn(tables: &Handle, control: &Control) {
+    let mut ticks = tokio::time::interval(LOOK);
+    let mut warnings = Warnings::default();
+    loop {
+        ticks.tick().await;
+        match is_ours(tables) {
+            true => warnings.send(tables, control).await,
+            // Drop this state, which would be stale by the time the node leads again.
+            false => warnings = Warnings::default(),
+        }
+    }
+}
+
+fn is_ours(tables: &Handle) -> bool {
+    let leads = tables.leadership().borrow().me;
+    leads && tables.keeps_ledger().is_ok()
+}
+
+/// An account with a low-balance alert configured or active.
+struct Watched {
+    account: Arc<Account>,
+    /// The posted balance.
+    balance: Money,
+    /// The sum of the account's payments.
+    paid: Money,
+    threshold: Option<Money>,
+    /// The balance threshold for which a low-balance alert is active, if any.
+    told: Option<Money>,
+}
+
+/// The state of low-balance alerts.
+#[derive(Default)]
+struct Warnings {
+    failed: BTreeMap<Name, Instant>,
+    /// The accounts whose `balance.low` event is stored, but whose alert is not yet recorded in the ledger.
+    published: BTreeSet<Name>,
+    /// Since when each alerted account has been above its threshold.
+    risen: BTreeMap<Name, Instant>,
+}
+
+impl Warnings {
+    /// Alerts once per account when it falls below its threshold. If this node fails before the ledger records the
+    /// alert, the next leader sends it again.
+    async fn send(&mut self, tables: &Handle, control: &Control) {
+        let watched = watched(tables);
+        if watched.is_empty() {
+            return;
+        }
+        let names: Vec<Name> = watched.iter().map(|one| one.account.name.clone()).collect();
+        // Read after the ledger, so that a call ending in between is missed rather than counted twice.
+        let unbilled = control.unbilled(&names).await.costs;
+        self.failed.retain(|_, at| at.elapsed() < AGAIN);
+        for Watched { account, balance, paid, threshold, told } in watched {
+            let left = balance - unbilled.get(&account.name).copied().unwrap_or_default();
+            let below = threshold.filter(|threshold| left < *threshold);
+            if below.is_none() {
+                self.published.remove(&account.name);
+            }
+            if !self.is_due(&account.name, below, told, Instant::now()) || self.failed.contains_key(&account.name) {
+                continue;
+            }
+            // Without a payment or a table change, an account cannot fall below its threshold a second time.
+            let occurrence = format!("{} {}", paid.0, tables.revision());
+            if let Some(below) = below
+                && let Err(error) = self.alert(control, &account, &occurrence, low(&account, left, below)).await
+            {
+                tracing::warn!(account = &*account.name, %error, "ledger: failed to send a low-balance warning; retrying");
+                self.failed.insert(account.name.clone(), Instant::now());
+                continue;
+            }
+            let told = Change::Warned { account: account.name.clone(), below };
+            if let Err(error) = tables.change_ledger(told).await {
+                tracing::debug!(%error, "ledger: failed to record that a low-balance warning was sent; retrying");
+                // Otherwise every check would repeat the alert.
+                self.failed.insert(account.name.clone(), Instant::now());
+                continue;
+            }
+            self.published.remove(&account.name);
+        }
+    }
+
+    /// Publishes `balance.low`, and then posts to the account's `warn_url`, which has its own unsigned payload.
+    async fn alert(
+        &mut self,
+        control: &Control,
+        account: &Account,
+        occurrence: &str,
+        mut data: Value,
+    ) -> Result<(), String> {
+        let at = show_time(supervise::now().wall);
+        if !self.published.contains(&account.name) {
+            let event = Event::new(EventType::BalanceLow, (&account.name, occurrence), at.clone(), &data);
+            let event = event.visible_to(&account.name, &data);
+            control
+                .events()
+                .blocking(move |events| events.publish(&[event]))
+                .await
+                .map_err(|error| error.to_string())?;
+            self.published.insert(account.name.clone());
+        }
+        let Some(url) = &account.warn_url else { return Ok(()) };
+        (data["event"], data["at"]) = (json!("balance_below"), json!(at));
+        let client = events::Client::new(url);
+        tokio::time::timeout(TIMEOUT, client.post(data.to_string())).await.map_err(|error| error.to_string())?
+    }
+
+    /// Whether an account has newly fallen below this threshold, or has definitely recovered.
+    fn is_due(&mut self, account: &Name, below: Option<Money>, told: Option<Money>, now: Instant) -> bool {
+        if below.is_some() || told.is_none() {
+            self.risen.remove(account);
+            return below != told;
+        }
+        now.duration_since(*self.risen.entry(account.clone()).or_insert(now)) >= SURE
+    }
+}
+
+fn low(account: &Account, balance: Money, below: Money) -> Value {
+    let [balance, below] = [balance, below].map(|amount| shown(amount, Some(account.currency)));
+    json!({ "account": account.name, "currency": account.currency.to_string(), "balance": balance, "below": below })
+}
+
+fn watched(tables: &Handle) -> Vec<Watched> {
+    let (view, ledger) = (tables.view(), tables.ledger());
+    let watched = |account: &Arc<Account>| {
+        let threshold = account.warn_below.map(Money::of_charge);
+        let told = ledger.warned(&account.name);
+        let book = ledger.books().book(&account.name)?;
+        let (balance, paid) = (book.balance(), book.balance() + book.charged());
+        threshold.or(told).is_some().then(|| Watched { account: Arc::clone(account), balance, paid, threshold, told })
+    };
+    view.tables().accounts().values().filter_map(watched).collect()
+}
+
+/// Account balance metrics. Only the leader reports them, since all nodes have the same values.
+pub(crate) fn samples(tables: &Handle) -> Vec<Sample> {
+    let leads = tables.leadership().borrow().me;
+    if !leads {
+        return Vec::new();
+    }
+    let (view, ledger, now) = (tables.view(), tables.ledger(), supervise::now().wall);
+    let books = ledger.books();
+    let (held, free): (Vec<_>, Vec<_>) =
+        view.tables().accounts().values().partition(|account| !books.terms(account).is_none());
+    let sample = |account: &Arc<Account>| {
+        let (labels, book) = ([("account", &*account.name)], books.book(&account.name));
+        let of = |amount: fn(&Book) -> Money| book.map_or(Money::ZERO, amount);
+        let (balance, terms) = (of(Book::balance), books.terms(account));
+        let left = terms.credit.map(|credit| Sample::new("tandem_account_left", &labels, units(balance + credit)));
+        let of_day = terms.daily.map(|daily| {
+            let today = Calendar::of(account.timezone.as_deref()).day(now);
+            let spent = book.map_or(Money::ZERO, |book| book.charged_on(today));
+            Sample::new("tandem_account_left_today", &labels, units(daily - spent))
+        });
+        let known = [
+            Sample::new("tandem_account_balance", &labels, units(balance)),
+            Sample::new("tandem_account_charged_total", &labels, units(of(Book::charged))),
+        ];
+        known.into_iter().chain(left).chain(of_day)
+    };
+    let of_customers = held.into_iter().chain(free).take(MEASURED).flat_map(sample);
+    of_customers.chain(crate::vendors::samples(view.tables(), &ledger)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_account_is_told_of_once_though_calls_that_have_just_ended_are_in_no_book() {
+        let (mut warnings, name, began) = (Warnings::default(), Name::from("acme"), Instant::now());
+        let five = Some(Money(5));
+        let mut is_due =
+            |seconds, below, told| warnings.is_due(&name, below, told, began + Duration::from_secs(seconds));
+        assert!(!is_due(0, None, None) && is_due(5, five, None));
+        assert!(!is_due(10, None, five), "its calls have ended");
+        assert!(!is_due(15, five, five), "they are booked");
+        assert!(!is_due(20, None, five) && !is_due(30, None, five) && is_due(35, None, five), "it has been paid");
+        assert!(is_due(40, Some(Money(7)), five), "another threshold");
+    }
+}

@@ -1,0 +1,362 @@
+//! Finds the customers, carriers and destinations whose calls went bad in the last hour, and since when.
+//!
+//! The CDR store's quarter-hour rollups select the suspects, whatever the traffic. Only the newest CDRs of the worst
+//! suspects are then read, for the exact time and the cause.
+
+mod episode;
+
+use cdr::{Cdr, Column, Dimension, Error, Fact, Filter, Group, Measures, Outcome, Search, Store, TotalsQuery};
+use cdr_reports::{Figures, Side};
+pub use episode::Symptom;
+use episode::{Bin, Yardstick};
+use primitives::clock::Wall;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The length of a quarter of an hour, in milliseconds.
+pub const QUARTER_MS: u64 = 900_000;
+/// The quarters of a survey. The last one is still running.
+pub const QUARTERS: usize = 12;
+/// The index of the first quarter of the last hour. Earlier ones show what is usual.
+pub const RECENT: usize = QUARTERS - 5;
+/// The most subjects whose CDRs one survey reads, and the most CDRs of each.
+const EXAMINED: usize = 12;
+const CDRS: usize = 200;
+/// The fewest calls that a steady customer must have left out to count as quiet.
+const MISSED_CALLS: u64 = 15;
+
+/// What a subject is.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Kind {
+    /// A paying account.
+    Account,
+    /// An ingress trunk.
+    IngressTrunk,
+    /// An egress trunk.
+    EgressTrunk,
+    /// A destination name.
+    Destination,
+}
+
+/// Something whose calls are judged together.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct Subject {
+    /// What it is.
+    pub kind: Kind,
+    /// Its name.
+    pub name: String,
+}
+
+impl Subject {
+    /// The ratios of these sums: by attempt for a carrier, and by call otherwise.
+    #[must_use]
+    pub fn figures(&self, sums: Measures) -> Figures {
+        Figures { side: if self.kind == Kind::EgressTrunk { Side::Vendor } else { Side::Customer }, sums }
+    }
+
+    fn filter(&self) -> Filter {
+        let (name, calls) = (Some(self.name.clone()), Filter { outcome: Some(Outcome::Final), ..Filter::default() });
+        match self.kind {
+            Kind::Account => Filter { payer: name, ..calls },
+            Kind::IngressTrunk => Filter { ingress_trunk: name, ..calls },
+            Kind::EgressTrunk => Filter { egress_trunk: name, ..Filter::default() },
+            Kind::Destination => Filter { destination: name, ..calls },
+        }
+    }
+}
+
+/// The sums of each quarter of a survey, oldest first.
+pub type Trend = [Measures; QUARTERS];
+
+/// The sums of the last hour of a trend.
+#[must_use]
+pub fn recent(trend: &Trend) -> Measures {
+    sum(&trend[RECENT..])
+}
+
+fn sum(quarters: &[Measures]) -> Measures {
+    let mut sum = Measures::default();
+    quarters.iter().for_each(|quarter| sum += *quarter);
+    sum
+}
+
+/// A period in which a subject's calls were clearly worse than usual.
+#[derive(Clone, PartialEq, Debug)]
+pub struct Degradation {
+    /// Whose calls.
+    pub subject: Subject,
+    /// What was worse.
+    pub symptom: Symptom,
+    /// When it began; `None` if that was before the survey's first quarter.
+    pub since: Option<Wall>,
+    /// Whether `since` is the time of a call, rather than an estimate from rollups.
+    pub is_exact: bool,
+    /// When it ended; `None` while it lasts.
+    pub until: Option<Wall>,
+    /// The symptom's figure during the period.
+    pub value: f64,
+    /// The same figure before the last hour, if there were enough calls.
+    pub usual: Option<f64>,
+    /// The calls of the period; for [`Symptom::Quiet`], those that were expected.
+    pub calls: u64,
+    /// The most frequent SIP status code and CDR reason among the period's newest bad calls, if they were not answered.
+    pub cause: Option<(u64, String)>,
+    /// Another subject that has most of these bad calls, and whose own degradation explains this one.
+    pub due_to: Option<Subject>,
+}
+
+/// A degradation with the evidence by which it is related to others.
+struct Verdict {
+    found: Degradation,
+    /// The subjects that most of its bad calls belong to.
+    sharing: Vec<Subject>,
+    /// How much worse than expected its calls are on average, in margins.
+    depth: f64,
+    /// The same, summed over its calls.
+    weight: f64,
+}
+
+impl Verdict {
+    /// Whether `other` has most of this one's bad calls, and is either worse off or a much larger trouble.
+    fn is_explained_by(&self, other: &Self) -> bool {
+        let (own, its) = (&self.found, &other.found);
+        let is_alike = its.symptom == own.symptom && its.until.is_none() && self.sharing.contains(&its.subject);
+        let is_worse = (other.depth, other.weight, own.subject.kind) > (self.depth, self.weight, its.subject.kind);
+        is_alike && other.weight >= self.weight * if is_worse { 0.6 } else { 2.0 }
+    }
+}
+
+/// Sets `due_to`, but only to a subject that nothing else explains. Each trouble therefore has an entry without it.
+fn related(verdicts: &[Verdict]) -> Vec<Degradation> {
+    let is_cause = |one: &&Verdict| !verdicts.iter().any(|other| one.is_explained_by(other));
+    let causes: Vec<&Verdict> = verdicts.iter().filter(is_cause).collect();
+    let relate = |one: &Verdict| {
+        let cause = causes.iter().find(|cause| one.is_explained_by(cause));
+        Degradation { due_to: cause.map(|cause| cause.found.subject.clone()), ..one.found.clone() }
+    };
+    verdicts.iter().map(relate).collect()
+}
+
+/// The traffic of the last three hours.
+#[derive(Clone, Debug, Default)]
+pub struct Survey {
+    /// The start of the first quarter.
+    pub start: Wall,
+    /// All calls.
+    pub total: Trend,
+    /// The calls of each subject that had any.
+    pub trends: BTreeMap<Subject, Trend>,
+    /// The worst first.
+    pub degradations: Vec<Degradation>,
+    /// The ingress trunks whose calls have a payer. Judging them too would report each customer twice.
+    paid_for: BTreeSet<String>,
+}
+
+impl Survey {
+    /// The start of a quarter.
+    #[must_use]
+    pub const fn quarter(&self, index: usize) -> Wall {
+        Wall(self.start.0 + index as u64 * QUARTER_MS)
+    }
+
+    /// Surveys the time up to `now`. Only the last two quarters are read if `previous` began at the same time. Blocks.
+    ///
+    /// # Errors
+    /// The store is unavailable.
+    pub fn take(store: &dyn Store, now: Wall, previous: Option<&Self>) -> Result<Self, Error> {
+        let start = Wall((now.0 / QUARTER_MS + 1).saturating_sub(QUARTERS as u64) * QUARTER_MS);
+        let (mut survey, first) = match previous.filter(|previous| previous.start == start) {
+            Some(previous) => (previous.clone(), QUARTERS - 2),
+            None => (Self { start, ..Self::default() }, 0),
+        };
+        (first..QUARTERS).try_for_each(|index| survey.read_quarter(store, index))?;
+        let mut suspects: Vec<_> =
+            survey.trends.iter().filter_map(|(it, trend)| survey.suspect(it, trend, now)).collect();
+        suspects.sort_by(|one, other| other.suspicion.total_cmp(&one.suspicion));
+        let mut found = Vec::new();
+        for (rank, suspect) in suspects.iter().enumerate() {
+            let newest = if rank < EXAMINED { suspect.newest_calls(store)? } else { Newest::none(now) };
+            found.extend(suspect.verdict(&newest));
+        }
+        let mut all = related(&found);
+        all.sort_by_key(|one| (one.until.is_some(), one.since.is_none(), one.symptom, Reverse(one.calls)));
+        survey.degradations = all;
+        Ok(survey)
+    }
+
+    /// The whole quarter is asked for even while it runs, because the store then needs only its rollup.
+    fn read_quarter(&mut self, store: &dyn Store, index: usize) -> Result<(), Error> {
+        let span = TotalsQuery { since: self.quarter(index), until: self.quarter(index + 1), ..TotalsQuery::default() };
+        let groups = |by: &[Dimension]| Ok(store.totals(&TotalsQuery { by: by.to_vec(), ..span.clone() })?.groups);
+        self.trends.values_mut().chain([&mut self.total]).for_each(|trend| trend[index] = Measures::default());
+        let mut add = |kind, name: String, sums| {
+            if !name.is_empty() {
+                self.trends.entry(Subject { kind, name }).or_default()[index] += sums;
+            }
+        };
+        for Group { key, measures, .. } in groups(&[Dimension::Payer, Dimension::IngressTrunk])? {
+            self.total[index] += measures;
+            if !key.payer.is_empty() {
+                self.paid_for.insert(key.ingress_trunk.clone());
+            }
+            add(Kind::IngressTrunk, key.ingress_trunk, measures);
+            add(Kind::Account, key.payer, measures);
+        }
+        for (kind, by) in [(Kind::EgressTrunk, Dimension::EgressTrunk), (Kind::Destination, Dimension::Destination)] {
+            groups(&[by])?.into_iter().for_each(|group| add(kind, group.key.get(by).to_owned(), group.measures));
+        }
+        Ok(())
+    }
+
+    fn suspect<'s>(&'s self, subject: &'s Subject, trend: &'s Trend, now: Wall) -> Option<Suspect<'s>> {
+        if subject.kind == Kind::IngressTrunk && self.paid_for.contains(&subject.name) {
+            return None;
+        }
+        let mut suspect = Suspect { survey: self, subject, trend, now, suspicion: 0.0 };
+        let spans = || trend[RECENT..].iter().copied().chain([recent(trend)]).map(|sums| subject.figures(sums));
+        let deviations = suspect.yardsticks().flat_map(|by| spans().map(move |figures| by.deviation_of(&figures)));
+        suspect.suspicion = deviations.fold(0.0, f64::max);
+        (suspect.suspicion >= episode::SUSPICIOUS || suspect.quiet(&[]).is_some()).then_some(suspect)
+    }
+}
+
+/// All CDRs of a subject that ended after `cut`, oldest first.
+struct Newest {
+    cut: Wall,
+    rows: Vec<Cdr>,
+}
+
+impl Newest {
+    const fn none(now: Wall) -> Self {
+        Self { cut: now, rows: Vec::new() }
+    }
+}
+
+struct Suspect<'s> {
+    survey: &'s Survey,
+    subject: &'s Subject,
+    trend: &'s Trend,
+    now: Wall,
+    /// By how many standard errors its worst quarter is worse than usual.
+    suspicion: f64,
+}
+
+impl Suspect<'_> {
+    fn yardsticks(&self) -> impl Iterator<Item = Yardstick> + use<> {
+        let earlier = self.subject.figures(sum(&self.trend[..RECENT]));
+        Symptom::MEASURED.into_iter().filter_map(move |symptom| Yardstick::new(symptom, &earlier))
+    }
+
+    fn newest_calls(&self, store: &dyn Store) -> Result<Newest, Error> {
+        let since = self.survey.quarter(RECENT);
+        let filter = Filter { since: Some(since), until: Some(self.now), ..self.subject.filter() };
+        let mut page = store.search(&Search { filter, limit: CDRS, ..Search::default() })?;
+        page.rows.reverse();
+        Ok(Newest { cut: page.next.map_or(since, |next| next.ended), rows: page.rows })
+    }
+
+    /// The quarters up to the cut, and single calls after it.
+    fn bins(&self, symptom: Symptom, Newest { cut, rows }: &Newest) -> Vec<Bin> {
+        let bin = |start, end, sums| Bin::new(start, end, symptom, &self.subject.figures(sums));
+        let call = |row: &Cdr| Bin::new(row.ended(), row.ended(), symptom, &self.figures_of(row));
+        let calls: Vec<Bin> = rows.iter().filter_map(call).collect();
+        let quarter = |(index, sums): (usize, &Measures)| {
+            let (start, end) = (self.survey.quarter(index), self.survey.quarter(index + 1));
+            let whole = bin(start, end.min(*cut), *sums).filter(|_| start < *cut)?;
+            calls.iter().filter(|call| call.start < end).try_fold(whole, Bin::without)
+        };
+        self.trend.iter().enumerate().filter_map(quarter).chain(calls.iter().copied()).collect()
+    }
+
+    /// The most serious symptom, preferring one that lasts.
+    fn verdict(&self, newest: &Newest) -> Option<Verdict> {
+        let judge = |yardstick: Yardstick| {
+            let episode = yardstick.last_episode(&self.bins(yardstick.symptom, newest))?;
+            let span = episode.since..=episode.until.unwrap_or(self.now);
+            let is_bad = |row: &&Cdr| span.contains(&row.ended()) && yardstick.is_bad(&self.figures_of(row));
+            let bad: Vec<&Cdr> = newest.rows.iter().filter(is_bad).collect();
+            let depth = yardstick.depth(episode.value);
+            let weight = depth * f64::from(episode.calls);
+            let found = Degradation {
+                subject: self.subject.clone(),
+                symptom: yardstick.symptom,
+                since: Some(episode.since).filter(|since| *since >= self.survey.quarter(1)),
+                is_exact: episode.is_exact,
+                until: episode.until,
+                value: episode.value,
+                usual: yardstick.usual,
+                calls: episode.calls.into(),
+                cause: commonest_cause(&bad),
+                due_to: None,
+            };
+            (*span.end() > self.survey.quarter(RECENT)).then(|| Verdict {
+                found,
+                sharing: shared_by_most(&bad),
+                depth,
+                weight,
+            })
+        };
+        let quiet =
+            self.quiet(&newest.rows).map(|found| Verdict { found, sharing: Vec::new(), depth: 0.0, weight: 0.0 });
+        self.yardsticks()
+            .filter_map(judge)
+            .chain(quiet)
+            .min_by_key(|one| (one.found.until.is_some(), one.found.symptom))
+    }
+
+    fn figures_of(&self, row: &Cdr) -> Figures {
+        self.subject.figures(Fact::of(row).first().map(|fact| fact.measures).unwrap_or_default())
+    }
+
+    /// A customer that called steadily, and then stopped.
+    fn quiet(&self, newest: &[Cdr]) -> Option<Degradation> {
+        let last = self.trend.iter().rposition(|sums| sums.calls > 0).filter(|last| *last >= RECENT)?;
+        let usual = self.trend[last - 3..last].iter().map(|sums| sums.calls).min()?;
+        let silent_from = self.survey.quarter(last + 1);
+        let calls = usual * self.now.0.saturating_sub(silent_from.0) / QUARTER_MS;
+        let is_customer = matches!(self.subject.kind, Kind::Account | Kind::IngressTrunk);
+        (is_customer && calls >= MISSED_CALLS).then(|| Degradation {
+            subject: self.subject.clone(),
+            symptom: Symptom::Quiet,
+            since: Some(newest.last().map_or(silent_from, Cdr::ended)),
+            is_exact: !newest.is_empty(),
+            until: None,
+            value: 0.0,
+            usual: u32::try_from(usual * 4).ok().map(f64::from),
+            calls,
+            cause: None,
+            due_to: None,
+        })
+    }
+}
+
+/// The most frequent value, with its count.
+fn commonest<T: Ord>(values: impl Iterator<Item = T>) -> Option<(T, usize)> {
+    let mut counts = BTreeMap::new();
+    values.for_each(|value| *counts.entry(value).or_default() += 1);
+    counts.into_iter().max_by_key(|(_, count)| *count)
+}
+
+fn commonest_cause(rows: &[&Cdr]) -> Option<(u64, String)> {
+    let unanswered = rows.iter().filter(|row| !row.is_answered());
+    let causes = unanswered.map(|row| (row.integer(Column::SipCode).unwrap_or(0), row.get(Column::Reason)));
+    commonest(causes).map(|((code, reason), _)| (code, reason.to_owned()))
+}
+
+/// The subjects that at least two thirds of these rows belong to.
+fn shared_by_most(rows: &[&Cdr]) -> Vec<Subject> {
+    let shared = |kind: Kind| {
+        let names = rows.iter().map(|row| match kind {
+            Kind::Account => row.customer(),
+            Kind::IngressTrunk => row.get(Column::IngressTrunk),
+            Kind::EgressTrunk => row.get(Column::EgressTrunk),
+            Kind::Destination => row.get(Column::Destination),
+        });
+        let (name, _) = commonest(names).filter(|(_, count)| count * 3 >= rows.len() * 2)?;
+        Some(Subject { kind, name: name.to_owned() })
+    };
+    [Kind::Account, Kind::IngressTrunk, Kind::EgressTrunk, Kind::Destination].into_iter().filter_map(shared).collect()
+}
+
+#[cfg(test)]
+mod tests;

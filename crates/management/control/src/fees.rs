@@ -1,0 +1,38 @@
+//! The Raft leader's duty of posting monthly fees.
+
+use ledger::Subscriptions;
+use raft_store::Handle;
+use std::time::Duration;
+
+/// The interval for checking whether the tables have changed or a minute has begun.
+const EVERY: Duration = Duration::from_secs(1);
+/// Months begin on a whole minute in every time zone.
+const MINUTE_MS: u64 = 60_000;
+
+/// Posts fees while this node leads, until it stops.
+pub(crate) async fn post(tables: &Handle) {
+    let mut ticks = tokio::time::interval(EVERY);
+    let (mut wanted, mut done) = (Subscriptions::default(), None);
+    loop {
+        ticks.tick().await;
+        let leads = tables.leadership().borrow().me;
+        if !leads {
+            done = None;
+            continue;
+        }
+        let (view, now) = (tables.view(), supervise::now().wall);
+        let round = (view.revision, now.0 / MINUTE_MS, tables.ledger().restores());
+        if done == Some(round) {
+            continue;
+        }
+        if wanted.revision != view.revision {
+            let counted = tokio::task::spawn_blocking(move || Subscriptions::of(view.tables(), view.revision));
+            let Ok(counted) = counted.await else { continue };
+            wanted = counted;
+        }
+        match tables.post_fees(&wanted, now).await {
+            Ok(()) => done = Some(round),
+            Err(error) => tracing::debug!(%error, "ledger: failed to post monthly fees; retrying"),
+        }
+    }
+}

@@ -1,0 +1,259 @@
+//! Import requests, their uploaded contents and their progress.
+//!
+//! A file is never buffered whole: chunks wait in a short queue, which applies backpressure to the sender.
+
+use crate::simulate::Past;
+use api::Problem;
+use bytes::Bytes;
+use importer::{NumberOptions, Profile, UserOptions};
+use raft_store::Signature;
+use schema::Country;
+use schema::resource::Permits;
+use std::collections::VecDeque;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+use tokio::sync::mpsc;
+
+/// The most concurrent imports. Each may hold millions of rows.
+const RUNNING: usize = 2;
+/// How many imports are kept for status queries.
+const REMEMBERED: usize = 32;
+/// The most chunks of an uploaded file that may wait to be parsed.
+const PIECES: usize = 16;
+
+/// What is imported.
+#[derive(Clone, Debug)]
+pub enum ImportOf {
+    /// Rates of a deck.
+    Rates {
+        /// The rate deck. It must already exist, because a file does not specify its currency.
+        deck: String,
+        /// Answer with a preview, and with the errors of the file as its questions. Implies a dry run.
+        preview: bool,
+        /// Past calls on which to simulate the rates.
+        past: Option<Past>,
+    },
+    /// DIDs.
+    Numbers(NumberOptions, Permits),
+    /// Ported numbers and their LRNs, with the country for numbers written without one.
+    Ported(Option<Country>),
+    /// The do-not-originate list, with the country for numbers written without one.
+    Dno(Option<Country>),
+    /// Origin zones, with the deck whose name begins their names.
+    Zones(Option<String>),
+    /// SIP users.
+    Users(UserOptions, Permits),
+    /// All tables, from a backup.
+    Backup,
+}
+
+impl ImportOf {
+    /// The past calls on which to simulate the import.
+    #[must_use]
+    pub const fn past(&self) -> Option<&Past> {
+        if let Self::Rates { past, .. } = self { past.as_ref() } else { None }
+    }
+
+    /// The requested exceptions to the ownership rules, such as moving rows between accounts. `None` if the imported
+    /// rows belong to no account.
+    #[must_use]
+    pub const fn permits(&self) -> Option<Permits> {
+        if let Self::Numbers(_, permits) | Self::Users(_, permits) = self { Some(*permits) } else { None }
+    }
+
+    const fn as_str(&self) -> &'static str {
+        match self {
+            Self::Rates { .. } => "rates",
+            Self::Numbers(..) => "numbers",
+            Self::Ported(_) => "ported",
+            Self::Dno(_) => "dno",
+            Self::Zones(_) => "zones",
+            Self::Users(..) => "users",
+            Self::Backup => "backup",
+        }
+    }
+}
+
+/// A file to import atomically.
+pub struct Import {
+    /// The kind of rows.
+    pub what: ImportOf,
+    /// The file's name, for messages only.
+    pub file: String,
+    /// The sheet to read, if the file is a workbook with several.
+    pub sheet: Option<String>,
+    /// The operator's options for the file's columns, remarks and notes.
+    pub profile: Profile,
+    /// Whether to delete rows that are not in the file: the deck's rates, all DIDs, or all ported numbers. A backup
+    /// always does.
+    pub replace: bool,
+    /// Only report what would change.
+    pub dry_run: bool,
+    /// Refuse unless the tables are at this revision.
+    pub expect: Option<u64>,
+    /// The author and comment of the revision.
+    pub by: Signature,
+    /// The file's contents.
+    pub upload: Upload,
+    /// Where the importer reports its progress.
+    pub progress: Arc<Progress>,
+}
+
+/// A file's contents as they arrive. Read it on a blocking thread, never in the request's task, which also feeds the
+/// chunks.
+pub struct Upload {
+    pieces: mpsc::Receiver<Option<Bytes>>,
+}
+
+impl Upload {
+    /// Creates an upload and the queue that feeds it. `None` in the queue marks the end of the file.
+    #[must_use]
+    pub fn channel() -> (mpsc::Sender<Option<Bytes>>, Self) {
+        let (sender, pieces) = mpsc::channel(PIECES);
+        (sender, Self { pieces })
+    }
+
+    /// Waits for the next chunk; `None` at the end of the file.
+    ///
+    /// # Errors
+    /// Fails if the sender disconnects mid-file. The data received so far must then be discarded.
+    pub fn read(&mut self) -> Result<Option<Bytes>, Problem> {
+        self.pieces.blocking_recv().ok_or_else(|| Problem::new(400, "the upload was interrupted").mend("send it again"))
+    }
+}
+
+/// An import's progress. Written by the importer and read by status queries.
+#[derive(Debug, Default)]
+pub struct Progress {
+    bytes: AtomicU64,
+    rows: AtomicU64,
+    written: AtomicU64,
+    stage: AtomicU64,
+}
+
+/// The stages of a running import, in order. A finished one is described by its result.
+const STAGES: [&str; 3] = ["reading", "checking", "writing"];
+
+impl Progress {
+    /// Reports that `bytes` more bytes of the file have arrived.
+    pub fn received(&self, bytes: usize) {
+        self.bytes.fetch_add(bytes as u64, Relaxed);
+    }
+
+    /// Reports that the file has been read and its `rows` rows are being validated.
+    pub fn checking(&self, rows: u64) {
+        self.rows.store(rows, Relaxed);
+        self.stage.store(1, Relaxed);
+    }
+
+    /// Reports how many rows are replicated to a quorum.
+    pub fn written(&self, rows: u64) {
+        self.written.store(rows, Relaxed);
+        self.stage.store(2, Relaxed);
+    }
+}
+
+/// One import.
+struct Entry {
+    id: String,
+    what: &'static str,
+    file: String,
+    author: api::Author,
+    progress: Arc<Progress>,
+    began: Instant,
+    end: Mutex<Option<(Duration, Option<String>)>>,
+}
+
+impl Entry {
+    fn runs(&self) -> bool {
+        self.end.lock().unwrap_or_else(PoisonError::into_inner).is_none()
+    }
+
+    fn state(&self) -> api::ImportState {
+        let end = self.end.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let stage = usize::try_from(self.progress.stage.load(Relaxed)).unwrap_or(0).min(STAGES.len() - 1);
+        let (took, stage, error) = match end {
+            None => (self.began.elapsed(), STAGES[stage], None),
+            Some((took, None)) => (took, "done", None),
+            Some((took, error)) => (took, "failed", error),
+        };
+        api::ImportState {
+            id: self.id.clone(),
+            what: self.what.to_owned(),
+            file: self.file.clone(),
+            author: self.author.clone(),
+            stage: stage.to_owned(),
+            bytes: self.progress.bytes.load(Relaxed),
+            rows: self.progress.rows.load(Relaxed),
+            written: self.progress.written.load(Relaxed),
+            seconds: took.as_secs_f64(),
+            error,
+        }
+    }
+}
+
+/// The imports of this node, the newest first.
+#[derive(Clone, Default)]
+pub struct Imports(Arc<Mutex<VecDeque<Arc<Entry>>>>);
+
+/// Marks an import as running until it is dropped.
+pub struct Running(Arc<Entry>);
+
+impl Imports {
+    /// Registers a new import, if a slot is free.
+    ///
+    /// # Errors
+    /// 503 if too many imports are running, 409 if one with this ID is.
+    pub fn begin(&self, id: &str, what: &ImportOf, file: &str, by: &Signature) -> Result<Running, Problem> {
+        let mut entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if entries.iter().filter(|entry| entry.runs()).count() >= RUNNING {
+            return Err(Problem::new(503, "this node is already running its maximum number of imports")
+                .mend("try again when they are done"));
+        }
+        if entries.iter().any(|entry| entry.id == id && entry.runs()) {
+            return Err(Problem::new(409, format!("an import `{id}` is already running"))
+                .field("id")
+                .mend("choose another id"));
+        }
+        let entry = Entry {
+            id: id.to_owned(),
+            what: what.as_str(),
+            file: file.to_owned(),
+            author: api::Author::new(&by.token, &by.who),
+            progress: Arc::default(),
+            began: Instant::now(),
+            end: Mutex::new(None),
+        };
+        let entry = Arc::new(entry);
+        entries.push_front(entry.clone());
+        entries.truncate(REMEMBERED);
+        Ok(Running(entry))
+    }
+
+    /// The state of all imports that are kept.
+    pub fn list(&self) -> Vec<api::ImportState> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).iter().map(|entry| entry.state()).collect()
+    }
+}
+
+impl Running {
+    /// Where the importer reports its progress.
+    pub fn progress(&self) -> Arc<Progress> {
+        self.0.progress.clone()
+    }
+
+    /// Records the result.
+    pub fn end(&self, error: Option<&Problem>) {
+        let mut end = self.0.end.lock().unwrap_or_else(PoisonError::into_inner);
+        if end.is_none() {
+            *end = Some((self.0.began.elapsed(), error.map(|problem| problem.error.clone())));
+        }
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.end(Some(&Problem::new(400, "the client disconnected")));
+    }
+}

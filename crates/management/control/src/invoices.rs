@@ -1,0 +1,294 @@
+//! Statements, invoices and re-rating: takes the snapshots that the `billing` crate computes from, and commits its
+//! results through Raft.
+
+use crate::ControlPlane;
+use crate::accounts::unknown;
+use api::{ClosePeriod, ClosedAccount, ClosedPeriod, Principal, Problem, Rerate, Rerated, ReratedAccount};
+use futures_util::stream::{self, BoxStream, StreamExt as _};
+use invoicing::{Billing, Closing, History, Invoice, Period, RerateOptions, Statement};
+use ledger::credit::Day;
+use ledger::{BillingRecord, Change};
+use raft_store::Handle;
+use schema::{Account, Name};
+use std::sync::Arc;
+
+/// How often an account is billed again after a concurrent request has changed its history.
+const ATTEMPTS: usize = 4;
+/// The maximum length of a re-rating's reason, in characters.
+const MAX_REASON: usize = 200;
+/// The size of the chunks of itemised calls, in bytes.
+const CHUNK: usize = 64 << 10;
+
+/// The billing operations of one request.
+pub struct Invoicing {
+    tables: Handle,
+    store: Option<Arc<dyn cdr::Store>>,
+    principal: Principal,
+}
+
+impl Invoicing {
+    /// The operations on behalf of `principal`, whose scopes the caller has checked.
+    pub fn new(tables: &Handle, control: &dyn ControlPlane, principal: Principal) -> Self {
+        Self { tables: tables.clone(), store: control.cdr_store(), principal }
+    }
+
+    /// An account's statement.
+    ///
+    /// # Errors
+    /// The account or period is invalid, or the CDR store is unavailable.
+    pub async fn statement(&self, account: &str, period: &str) -> Result<Statement, Problem> {
+        if !self.principal.sees(Some(account)) {
+            return Err(Problem::new(404, format!("there is no account `{account}`")));
+        }
+        let period = parse(period)?;
+        self.compute(account, move |billing| billing.statement(period)).await
+    }
+
+    /// Up to `limit` invoices and credit notes without their lines, newest first, continuing after a number.
+    ///
+    /// # Errors
+    /// `account` is not the principal's, `after` is unknown, or the records are unreadable.
+    pub async fn list(
+        &self,
+        account: Option<String>,
+        after: Option<&str>,
+        limit: usize,
+    ) -> Result<Vec<Invoice>, Problem> {
+        let account = self.principal.account_filter(account)?;
+        let position = |invoice: &Invoice| (invoice.date.clone(), invoice.number.len(), invoice.number.clone());
+        let after = match after {
+            Some(number) => Some(position(&self.get(number).await?)),
+            None => None,
+        };
+        let trim = move |page: &mut Vec<Invoice>| {
+            page.sort_by_cached_key(|invoice| std::cmp::Reverse(position(invoice)));
+            page.truncate(limit);
+        };
+        let add = move |(page, failure): &mut (Vec<Invoice>, Option<invoicing::Error>), record: BillingRecord| {
+            let invoice = invoicing::invoice_of(&record).map_err(|error| *failure = Some(error)).unwrap_or_default();
+            let invoice = invoice.filter(|invoice| after.as_ref().is_none_or(|after| position(invoice) < *after));
+            page.extend(invoice.map(without_lines));
+            if page.len() > 2 * limit {
+                trim(page);
+            }
+        };
+        let (mut page, failure) = self.tables.fold_billing_records(account.as_deref(), add).await?;
+        trim(&mut page);
+        failure.map_or(Ok(page), |error| Err(problem(&error)))
+    }
+
+    /// An invoice or credit note.
+    ///
+    /// # Errors
+    /// 404 if it does not exist or belongs to another account than the principal's.
+    pub async fn get(&self, number: &str) -> Result<Invoice, Problem> {
+        invoice_of(&self.record(number).await?)
+    }
+
+    /// An invoice's itemised calls as chunks of CSV, which are written as they are read.
+    ///
+    /// # Errors
+    /// As [`Invoicing::get`], and 503 if the CDR store fails at once. A later failure ends the stream with an error, so
+    /// that the file does not look complete.
+    pub async fn itemise(&self, number: &str) -> Result<BoxStream<'static, Result<Vec<u8>, Failure>>, Problem> {
+        let (record, store, view) = (self.record(number).await?, self.store()?, self.tables.view());
+        let (sender, mut chunks) = tokio::sync::mpsc::channel(2);
+        tokio::task::spawn_blocking(move || {
+            let new = || csv::Writer::from_writer(Vec::new());
+            let flush = |csv: csv::Writer<Vec<u8>>| {
+                sender.blocking_send(Ok(csv.into_inner()?)).map_err(|_| Failure::from("the client has gone"))
+            };
+            let write = || {
+                let mut csv = new();
+                csv.write_record(invoicing::ITEMISED_COLUMNS)?;
+                invoicing::itemise(&record, view.tables(), &*store, |cells| {
+                    csv.write_record(cells.map(|cell| cdr_log::csv_cell(cell).into_owned()))?;
+                    if csv.get_ref().len() < CHUNK { Ok(()) } else { flush(std::mem::replace(&mut csv, new())) }
+                })?;
+                flush(csv)
+            };
+            if let Err(error) = write() {
+                let _ = sender.blocking_send(Err(error));
+            }
+        });
+        let first = chunks.recv().await.transpose().map_err(|error| Problem::new(503, error.to_string()))?;
+        Ok(stream::iter(first.map(Ok)).chain(stream::poll_fn(move |context| chunks.poll_recv(context))).boxed())
+    }
+
+    /// Closes a period for one account or all. An account that fails does not stop the others.
+    ///
+    /// # Errors
+    /// The period is invalid, or the named account cannot be closed.
+    pub async fn close(&self, request: &ClosePeriod) -> Result<ClosedPeriod, Problem> {
+        let (period, mut accounts) = (parse(&request.period)?, Vec::new());
+        self.store()?;
+        let has_seller = |account: &Account| account.invoice.as_ref().is_some_and(|it| it.seller.is_some());
+        for account in self.selected(request.account.as_deref(), has_seller) {
+            let (result, invoice, error) = match self.close_one(&account, period, request.dry_run).await {
+                Ok((result, invoice)) if request.account.is_some() => (result, invoice, None),
+                Ok((result, invoice)) => (result, invoice.map(without_lines), None),
+                Err(problem) if request.account.is_some() => return Err(problem),
+                Err(problem) => ("failed", None, Some(problem.error)),
+            };
+            accounts.push(ClosedAccount { account, result: result.to_owned(), invoice, error });
+        }
+        Ok(ClosedPeriod { accounts })
+    }
+
+    async fn close_one(
+        &self,
+        account: &str,
+        period: Period,
+        dry_run: bool,
+    ) -> Result<(&'static str, Option<Invoice>), Problem> {
+        for _ in 0..ATTEMPTS {
+            let token = self.principal.token.clone();
+            match self.compute(account, move |billing| billing.close(period, &token)).await? {
+                Closing::Closed(invoice) => return Ok(("already_closed", Some(*invoice))),
+                Closing::Empty => return Ok(("nothing_to_invoice", None)),
+                Closing::Draft(invoice, _) if dry_run => return Ok(("draft", Some(*invoice))),
+                Closing::Draft(_, change) => {
+                    if let Some(record) = self.commit(account, *change).await? {
+                        return Ok(("issued", Some(invoice_of(&record)?)));
+                    }
+                }
+            }
+        }
+        Err(contended())
+    }
+
+    /// Rates a period again for one account or all, and posts the differences if the request says so.
+    ///
+    /// # Errors
+    /// The request is invalid, or the named account cannot be re-rated.
+    pub async fn rerate(&self, request: &Rerate) -> Result<Rerated, Problem> {
+        let (options, mut accounts) = (self.options(request)?, Vec::new());
+        self.store()?;
+        for account in self.selected(request.account.as_deref(), |_| true) {
+            match self.rerate_one(&account, &options, request.post).await {
+                Ok(one) if request.account.is_none() && one.result.as_ref().is_some_and(|it| it.calls == 0) => {}
+                Ok(one) => accounts.push(one),
+                Err(problem) if request.account.is_some() => return Err(problem),
+                Err(problem) => {
+                    accounts.push(ReratedAccount { account, error: Some(problem.error), ..ReratedAccount::default() });
+                }
+            }
+        }
+        Ok(Rerated { accounts })
+    }
+
+    fn options(&self, request: &Rerate) -> Result<RerateOptions, Problem> {
+        let (period, reason) = (parse(&request.period)?, request.reason.trim().to_owned());
+        if request.post && reason.is_empty() || reason.chars().count() > MAX_REASON || reason.contains(char::is_control)
+        {
+            let what = format!("a re-rating needs a reason of 1 to {MAX_REASON} characters on one line");
+            return Err(Problem::new(422, what).field("reason").mend("explain the correction to the customer"));
+        }
+        if let Some(deck) = &request.deck {
+            let refuse = |what: String, mend: &str| Err(Problem::new(422, what).field("deck").mend(mend));
+            if request.account.is_none() {
+                return refuse("a deck can be chosen only for one account".to_owned(), "name the account too");
+            }
+            if self.tables.view().deck(deck).is_none() {
+                return refuse(format!("there is no deck `{deck}`"), "`tandem decks` lists them");
+            }
+        }
+        let (deck, token) = (request.deck.as_deref().map(Name::from), self.principal.token.clone());
+        Ok(RerateOptions { period, deck, reason, token })
+    }
+
+    async fn rerate_one(&self, account: &str, options: &RerateOptions, post: bool) -> Result<ReratedAccount, Problem> {
+        for _ in 0..ATTEMPTS {
+            let options = options.clone();
+            let (result, change) = self.compute(account, move |billing| billing.rerate(&options)).await?;
+            let preview = ReratedAccount { account: account.to_owned(), result: Some(result), ..Default::default() };
+            let Some(change) = change.filter(|_| post) else { return Ok(preview) };
+            if let Some(record) = self.commit(account, change).await? {
+                return Ok(ReratedAccount { posted: true, credit_note: record.number(), ..preview });
+            }
+        }
+        Err(contended())
+    }
+
+    /// The named account, or else all that `is_default` accepts.
+    fn selected(&self, named: Option<&str>, is_default: impl Fn(&Account) -> bool) -> Vec<String> {
+        if let Some(name) = named {
+            return vec![name.to_owned()];
+        }
+        let view = self.tables.view();
+        view.tables().accounts().values().filter(|it| is_default(it)).map(|it| it.name.to_string()).collect()
+    }
+
+    fn store(&self) -> Result<Arc<dyn cdr::Store>, Problem> {
+        let off =
+            || Problem::new(409, "billing needs the CDR store, which is off").mend("set `history = true` in [records]");
+        self.store.clone().ok_or_else(off)
+    }
+
+    async fn record(&self, number: &str) -> Result<BillingRecord, Problem> {
+        let record = self.tables.billing_record(number).await?.filter(|it| self.principal.sees(Some(&it.account)));
+        record.ok_or_else(|| {
+            Problem::new(404, format!("there is no invoice `{number}`")).mend("`tandem invoices` lists them")
+        })
+    }
+
+    /// Runs `job` on a snapshot of an account, on a blocking thread.
+    async fn compute<T: Send + 'static>(
+        &self,
+        name: &str,
+        job: impl FnOnce(&Billing<'_>) -> Result<T, invoicing::Error> + Send + 'static,
+    ) -> Result<T, Problem> {
+        let (view, store, now) = (self.tables.view(), self.store()?, api::now());
+        let account = view.account(name).cloned().ok_or_else(|| unknown(view.tables(), name))?;
+        // The history is read first: if the account is billed after that, the ledger refuses the result.
+        let records = self.tables.billing_records(Some(name)).await?;
+        let mut entries = self.tables.entries(name, Day(0)..Day(i32::MAX), None, usize::MAX).await?;
+        entries.reverse();
+        let book = self.tables.books().book(name).cloned().unwrap_or_default();
+        let run = move || {
+            let history = History::parse(&records)?;
+            job(&Billing { view: &view, account: &account, book, entries, history, store: &*store, now })
+        };
+        let result = tokio::task::spawn_blocking(run).await;
+        result.map_err(|error| Problem::new(500, format!("internal error: {error}")))?.map_err(|error| problem(&error))
+    }
+
+    /// Submits a billing record, and returns it with its number; `None` if its place was taken. That includes our own
+    /// retry after a lost response, after which the caller finds that nothing is left to do.
+    async fn commit(&self, account: &str, change: Change) -> Result<Option<BillingRecord>, Problem> {
+        let outcome = self.tables.change_ledger(change.clone()).await?;
+        let (ledger::Outcome::Done, Change::Bill { record: wanted, .. }) = (outcome, change) else { return Ok(None) };
+        let stored = self.tables.billing_records(Some(account)).await?;
+        Ok(stored.into_iter().find(|record| record.sequence == wanted.sequence))
+    }
+}
+
+/// Why itemised calls were not written completely.
+pub type Failure = Box<dyn std::error::Error + Send + Sync>;
+
+fn parse(period: &str) -> Result<Period, Problem> {
+    period.parse().map_err(|error: invoicing::BadPeriod| Problem::parameter("period", error.to_string()))
+}
+
+fn invoice_of(record: &BillingRecord) -> Result<Invoice, Problem> {
+    let invoice = invoicing::invoice_of(record).map_err(|error| problem(&error))?;
+    invoice.ok_or_else(|| Problem::new(500, "a numbered billing record has no invoice"))
+}
+
+fn without_lines(invoice: Invoice) -> Invoice {
+    Invoice { lines: Vec::new(), ..invoice }
+}
+
+fn contended() -> Problem {
+    Problem::new(409, "other requests are billing the account").mend("try again")
+}
+
+fn problem(error: &invoicing::Error) -> Problem {
+    use invoicing::Error as E;
+    let status = match error {
+        E::Store(_) | E::Incomplete => 503,
+        E::NotOver(_) | E::NoSeller | E::NoSellerDetails(_) | E::MixedTerms => 409,
+        E::Unreadable(_) => 500,
+    };
+    Problem::new(status, error.to_string())
+}

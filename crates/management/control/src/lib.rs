@@ -1,0 +1,45 @@
+//! The control plane: queries across nodes, imports, route explanations and the leader's account duties.
+//!
+//! The HTTP server is its client. It makes no call decisions, and no call ever waits for it.
+
+pub mod accounts;
+pub mod balances;
+pub mod cdr_search;
+pub mod columns;
+pub mod decks;
+pub mod degradation;
+pub mod entries;
+pub mod explain;
+pub mod exposure;
+mod fees;
+mod imports;
+pub mod incidents;
+mod invite_preview;
+pub mod invoices;
+mod live;
+pub mod logins;
+mod machine;
+mod memory;
+pub mod operations;
+pub mod payments;
+mod plane;
+mod rates;
+pub mod reconciliation;
+pub mod recordings;
+pub mod reports;
+pub mod rows;
+pub mod sample;
+pub mod schedules;
+mod simulate;
+mod vendors;
+pub mod visible;
+pub mod workbook;
+
+pub use cdr_store::Options as HistoryOptions;
+pub use imports::{Import, ImportOf, Imports, Progress, Running, Upload};
+pub use live::{Control, TraceWriter, publish};
+pub use machine::Machine;
+pub use memory::{address_space, upload_memory};
+pub use plane::{Answer, ControlPlane, Recording, RunningCosts};
+pub use sample::Sample;
+pub use simulate::Past;

@@ -1,0 +1,441 @@
+//! The API's backend for live state, aggregated from this node and all others that respond. It makes no call decisions.
+
+mod aors;
+mod bans;
+mod cluster;
+mod events;
+mod explain;
+mod fraud;
+mod history;
+mod imports;
+mod local;
+mod merge;
+mod peers;
+mod queries;
+mod question;
+mod recording_disk;
+mod recordings;
+mod records;
+mod registered;
+mod rejections;
+mod restore;
+mod samples;
+mod spending;
+mod test_call;
+mod traces;
+mod traffic;
+
+use crate::machine::Machine;
+use crate::{Answer, ControlPlane, Import, Sample};
+use ::events::{Cursor, Filter, Subscription};
+use api::Problem;
+use local::{Local, parse};
+use peers::{Heard, Peers, pages};
+use placement::NodeId;
+use queries::Answering;
+use question::{Answer as Told, Page, Question};
+use schema::Destination;
+use std::collections::HashMap;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+use switch::Node;
+use switch::Parts;
+use tokio::time::Instant;
+
+pub use traces::TraceWriter;
+
+/// The cluster's live state, as seen from this node.
+pub struct Control {
+    parts: Arc<Parts>,
+    local: Arc<Local>,
+    peers: Peers,
+    machine: Arc<Machine>,
+    /// The database that replaces the embedded CDR store, if one is configured.
+    external_store: OnceLock<Arc<dyn cdr::Store>>,
+}
+
+impl Control {
+    /// Creates the backend for a running node, which from now on also answers other nodes' queries.
+    ///
+    /// # Errors
+    /// The event log cannot be opened.
+    pub fn new(node: &Node, machine: Arc<Machine>, options: cdr_store::Options) -> Result<Self, ::events::Error> {
+        let parts = Arc::clone(node.parts());
+        let history = history::open(Arc::clone(&parts), node.options().site.clone(), options);
+        let local = Arc::new(Local::new(node, events::open(node)?, history));
+        node.answer_with(Arc::new(Answering::new(Arc::clone(&local))));
+        Ok(Self { peers: Peers::new(Arc::clone(&parts)), parts, local, machine, external_store: OnceLock::new() })
+    }
+
+    /// Answers CDR searches and reports from `store` instead of the embedded store. Only the first call has an effect.
+    pub fn use_cdr_store(&self, store: Arc<dyn cdr::Store>) {
+        self.external_store.get_or_init(|| store);
+    }
+
+    /// Collects pages from all nodes like `gather`, but with a separate query per node, and results keyed by node name.
+    async fn gather_by_name<T>(
+        &self,
+        limit: usize,
+        question: impl Fn(&str, Option<String>, usize) -> Question,
+        read: fn(Told) -> Option<Page<T>>,
+    ) -> Result<Heard<Page<T>, String>, Problem> {
+        let Heard { told, missing } = self.gather_from(limit, question, read).await?;
+        let replicated = self.parts.cluster.replicated();
+        let name =
+            |node| replicated.member(node).map_or_else(|| self.local.name.clone(), |member| member.name.to_string());
+        Ok(Heard { told: told.into_iter().map(|(node, page)| (name(node), page)).collect(), missing })
+    }
+
+    /// Collects pages from all nodes, this node's first.
+    async fn gather<T>(
+        &self,
+        limit: usize,
+        question: impl Fn(Option<String>, usize) -> Question,
+        read: fn(Told) -> Option<Page<T>>,
+    ) -> Result<Heard<Page<T>>, Problem> {
+        self.gather_from(limit, |_, after, limit| question(after, limit), read).await
+    }
+
+    async fn gather_from<T>(
+        &self,
+        limit: usize,
+        question: impl Fn(&str, Option<String>, usize) -> Question,
+        read: fn(Told) -> Option<Page<T>>,
+    ) -> Result<Heard<Page<T>>, Problem> {
+        let (own, others) = tokio::join!(self.own(limit, &question, read), self.peers.gather(limit, &question, read));
+        let Heard { mut told, missing } = others;
+        told.insert(0, (self.parts.cluster.me(), own?));
+        Ok(Heard { told, missing })
+    }
+
+    /// Collects pages from this node only.
+    async fn own<T>(
+        &self,
+        limit: usize,
+        question: impl Fn(&str, Option<String>, usize) -> Question,
+        read: fn(Told) -> Option<Page<T>>,
+    ) -> Result<Page<T>, Problem> {
+        let here = |asked: Question| async move {
+            let told = self.local.answer(asked).await;
+            if let Told::Refused { why } = told {
+                return Err(why);
+            }
+            read(told).ok_or_else(|| "sent an unexpected response".to_owned())
+        };
+        let own_question = |after, limit| question(&self.local.name, after, limit);
+        // Local queries need no timeout.
+        let patient = Instant::now() + Duration::from_secs(3600);
+        match pages(limit, patient, own_question, here).await {
+            (page, None) => Ok(page),
+            (_, Some(why)) => Err(Problem::new(500, format!("this node {why}"))),
+        }
+    }
+
+    /// Adds the accounts of a live call's trunks, which a node of an older release does not report.
+    fn add_accounts(&self, call: &mut api::Call) {
+        if call.ingress_account.is_none() && call.egress_account.is_none() {
+            let view = self.parts.tables.view();
+            let account = |trunk: &str| Some(view.trunk(trunk)?.account.as_deref()?.to_owned());
+            (call.ingress_account, call.egress_account) = (account(&call.ingress_trunk), account(&call.egress_trunk));
+        }
+    }
+
+    /// Marks the trunks that routing currently skips.
+    fn mark_disabled(&self, mut trunks: Vec<api::Trunk>) -> Vec<api::Trunk> {
+        let (view, now) = (self.parts.tables.view(), supervise::now().wall);
+        for trunk in &mut trunks {
+            if let Some(row) = view.trunk(&trunk.name).filter(|row| row.is_disabled(now)) {
+                trunk.disabled = true;
+                trunk.disabled_until = row.disabled_until.filter(|_| !row.disabled).map(api::show_time);
+            }
+        }
+        trunks
+    }
+
+    /// Pairs each node that did not respond to a query with its node ID.
+    fn numbered(&self, missing: Vec<api::Missing>) -> Vec<(NodeId, api::Missing)> {
+        let replicated = self.parts.cluster.replicated();
+        let number = |one: &api::Missing| replicated.member_named(&one.node).map(|member| member.id);
+        missing.into_iter().filter_map(|one| Some((number(&one)?, one))).collect()
+    }
+
+    /// Handles a call that no responding node has.
+    fn not_found(&self, id: &str, silent: Vec<(NodeId, api::Missing)>) -> Result<(), Problem> {
+        let Some(name) = parse(id) else { return Ok(()) };
+        let replicated = self.parts.cluster.replicated();
+        let holders: Vec<NodeId> = replicated.shard(name.shard).owners_since(name.epoch).collect();
+        certain(id, &holders, silent)
+    }
+}
+
+/// Checks that a call is certainly not found. Fails if a node that could have the call did not respond.
+fn certain(id: &str, holders: &[NodeId], silent: Vec<(NodeId, api::Missing)>) -> Result<(), Problem> {
+    match silent.into_iter().find(|(node, _)| holders.contains(node)) {
+        Some((_, api::Missing { node, why, .. })) => {
+            let what = format!("call `{id}` may be on node {node}, which does not answer: {why}");
+            Err(Problem::new(503, what).mend("try again when `tandem nodes` shows that node as up"))
+        }
+        None => Ok(()),
+    }
+}
+
+impl ControlPlane for Control {
+    fn call_settings(&self) -> Option<(&call::Settings, &call::Locals)> {
+        Some((self.parts.calls.settings()?, &self.parts.locals))
+    }
+
+    fn quality(&self) -> Arc<routing::Quality> {
+        Arc::clone(&self.parts.trunks.quality)
+    }
+
+    fn ready(&self) -> Result<(), String> {
+        let cluster = &self.parts.cluster;
+        if cluster.replicated().member(cluster.me()).is_some_and(|member| member.witness) {
+            return Err("the node is a witness and takes no calls".to_owned());
+        }
+        if cluster.has_lost_uplink() {
+            return Err("uplink lost: SIP peers answer other nodes but not this one; the node returns to service when they answer again".to_owned());
+        }
+        self.parts.calls.takes_new().map_err(|why| match why {
+            "stopping" => "the node is shutting down".to_owned(),
+            // A node that cannot store CDRs drains itself.
+            "no_shard" if self.parts.cdr.stores() => {
+                "the node is drained, or has no shard of the cluster yet; new calls go to the others".to_owned()
+            }
+            "tables_astray" => "the node's tables have diverged from the cluster's and are being reloaded".to_owned(),
+            _ => "CDRs cannot be stored: check the disk of data_dir".to_owned(),
+        })?;
+        if self.parts.cluster.is_settled() {
+            return Ok(());
+        }
+        Err("the node is joining the cluster".to_owned())
+    }
+
+    fn rejections(&self) -> Answer<'_, api::Rejections> {
+        Box::pin(async move { Ok(self.rejected_sources().await) })
+    }
+
+    fn running_costs(&self, accounts: Vec<schema::Name>) -> Answer<'_, crate::RunningCosts> {
+        Box::pin(async move { Ok(self.unbilled(&accounts).await) })
+    }
+
+    fn sip_addresses(&self) -> api::SipAddresses {
+        let (replicated, transports) = (self.parts.cluster.replicated(), &self.parts.transports);
+        let listener = |site: &str, address: &str, transport: sip::Transport| api::SipAddress {
+            site: site.to_owned(),
+            address: address.to_owned(),
+            transport: transport.param().to_owned(),
+        };
+        let mut addresses = Vec::new();
+        for member in replicated.members().values().filter(|member| !member.witness) {
+            addresses.extend(member.sip.iter().map(|address| listener(&member.site, address, sip::Transport::Udp)));
+        }
+        if addresses.is_empty() {
+            for (transport, _, advertised) in transports.locals() {
+                addresses.push(listener(&self.local.site, &transports.host(transport, advertised), transport));
+            }
+        }
+        addresses.sort();
+        api::SipAddresses { addresses }
+    }
+
+    fn bans(&self) -> Vec<api::Ban> {
+        bans::list(&self.parts)
+    }
+
+    fn lift_ban(&self, subject: &str) -> Result<(), Problem> {
+        bans::lift(&self.parts, subject)
+    }
+
+    fn samples(&self) -> Vec<Sample> {
+        let mut all = samples::of(&self.parts);
+        all.extend(self.machine.samples());
+        let lag = |(name, lag): (String, Duration)| {
+            Sample::new("tandem_webhook_lag_seconds", &[("webhook", &*name)], lag.as_secs_f64())
+        };
+        all.extend(self.events().lags().into_iter().map(lag));
+        all.extend(crate::balances::samples(&self.parts.tables));
+        all.extend(crate::incidents::samples(&self.parts.tables));
+        all.extend(crate::schedules::sample(&self.parts.tables));
+        all
+    }
+
+    fn calls(&self, filter: api::CallFilter) -> Answer<'_, api::Calls> {
+        Box::pin(async move {
+            let api::CallFilter { trunk, account, after: begin, limit } = filter;
+            let limit = limit.unwrap_or(api::LIMIT_DEFAULT);
+            if let Some(id) = begin.as_ref().filter(|id| parse(id).is_none()) {
+                let what = format!("`{id}` is not a valid call ID");
+                return Err(Problem::new(400, what).field("after").mend("use the last ID of the previous listing"));
+            }
+            let question = |after: Option<String>, limit| Question::Calls {
+                trunk: trunk.clone(),
+                account: account.clone(),
+                after: after.or_else(|| begin.clone()),
+                limit,
+            };
+            let read = |told| if let Told::Calls(page) = told { Some(page) } else { None };
+            let Heard { told, missing } = self.gather(limit, question, read).await?;
+            let (mut calls, more) = merge::calls(told.into_iter().map(|(_, page)| page), limit);
+            calls.iter_mut().for_each(|call| self.add_accounts(call));
+            let next = calls.last().filter(|_| more).map(|call| call.id.clone());
+            Ok(api::Calls { calls, more, next, missing })
+        })
+    }
+
+    fn call(&self, asked: api::CallQuery) -> Answer<'_, Option<api::Call>> {
+        Box::pin(async move {
+            let api::CallQuery { id, messages } = asked;
+            // A call that has moved has a part on every node that served it.
+            let read = |told| if let Told::Call { call } = told { Some(call) } else { None };
+            let question = Question::Call { id: id.clone(), messages };
+            let (own, others) = tokio::join!(self.local.call(&id, messages), self.peers.ask(&question, read));
+            let parts = own.into_iter().chain(others.told.into_iter().filter_map(|(_, part)| part.map(|part| *part)));
+            match merge::call(parts, &others.missing) {
+                Some(call) => Ok(Some(call)),
+                None => self.not_found(&id, self.numbered(others.missing)).map(|()| None),
+            }
+        })
+    }
+
+    fn recording(&self, id: String) -> Answer<'_, Option<crate::Recording>> {
+        Box::pin(async move { self.locate_recording(&id).await })
+    }
+
+    fn pause_recording(
+        &self,
+        id: String,
+        paused: bool,
+        account: Option<String>,
+    ) -> Answer<'_, Option<switch::PauseOutcome>> {
+        Box::pin(self.pause_anywhere(id, paused, account))
+    }
+
+    fn hangup(&self, id: String) -> Answer<'_, bool> {
+        Box::pin(async move {
+            if self.local.hangup(&id) {
+                return Ok(true);
+            }
+            let read = |told| if let Told::Hangup { found } = told { Some(found.then_some(())) } else { None };
+            match self.peers.find(&Question::Hangup { id: id.clone() }, read).await {
+                Ok(()) => Ok(true),
+                Err(silent) => self.not_found(&id, silent).map(|()| false),
+            }
+        })
+    }
+
+    fn test_call(&self, trunk: String, asked: api::TestCall) -> Answer<'_, api::TestCallReport> {
+        Box::pin(self.place_test_call(trunk, asked))
+    }
+
+    fn trunks(&self) -> Answer<'_, api::Trunks> {
+        Box::pin(async move {
+            let read = |told| if let Told::Trunks(page) = told { Some(page) } else { None };
+            let Heard { told, missing } = self.gather(usize::MAX, |after, _| Question::Trunks { after }, read).await?;
+            Ok(api::Trunks {
+                trunks: self.mark_disabled(merge::trunks(told.into_iter().map(|(_, page)| page))),
+                missing,
+                ..api::Trunks::default()
+            })
+        })
+    }
+
+    fn own_trunks(&self) -> Answer<'_, api::Trunks> {
+        Box::pin(async move {
+            let read = |told| if let Told::Trunks(page) = told { Some(page) } else { None };
+            let page = self.own(usize::MAX, |_, after, _| Question::Trunks { after }, read).await?;
+            Ok(api::Trunks { trunks: merge::trunks([page]), ..api::Trunks::default() })
+        })
+    }
+
+    fn registrations(&self, listing: api::Listing) -> Answer<'_, api::Registrations> {
+        Box::pin(self.list_registrations(listing))
+    }
+
+    fn unregister(&self, party: Destination) -> Answer<'_, bool> {
+        Box::pin(async move { self.remove_bindings(&party).await })
+    }
+
+    fn registered(&self, whom: Vec<Destination>) -> Answer<'_, HashMap<Destination, bool>> {
+        Box::pin(async move { Ok(self.registrations_of(whom).await) })
+    }
+
+    fn subscribe(&self, filter: Filter, cursor: Option<Cursor>) -> Answer<'_, Subscription> {
+        let failed = |error: ::events::Error| Problem::new(503, error.to_string()).mend("use another node");
+        Box::pin(async move { self.events().subscribe(filter, cursor).await.map_err(failed) })
+    }
+
+    fn deliveries(&self, filter: api::DeliveryFilter) -> Answer<'_, api::Deliveries> {
+        Box::pin(self.delivery_log(filter))
+    }
+
+    fn nodes(&self) -> Answer<'_, api::Nodes> {
+        Box::pin(async move { Ok(self.all_nodes().await) })
+    }
+
+    fn cluster(&self) -> Answer<'_, api::Cluster> {
+        Box::pin(async move { Ok(self.seen().await) })
+    }
+
+    fn drain(&self, asked: api::Drain) -> Answer<'_, ()> {
+        Box::pin(async move { self.empty(&asked).await })
+    }
+
+    fn remove(&self, name: String) -> Answer<'_, ()> {
+        Box::pin(async move { self.take_out(&name).await })
+    }
+
+    fn rescue(&self, asked: api::Rescue) -> Answer<'_, ()> {
+        Box::pin(async move { self.go_on_alone(&asked.lost).await })
+    }
+
+    fn import(&self, import: Import) -> Answer<'_, api::Imported> {
+        Box::pin(imports::run(self.parts.tables.clone(), import))
+    }
+
+    fn cdrs(&self, filter: api::CdrFilter) -> Answer<'_, api::Cdrs> {
+        Box::pin(self.records(filter))
+    }
+
+    fn erase_cdrs(&self, number: String) -> Answer<'_, u64> {
+        let embedded = self.local.history.is_on().then(|| Arc::new(self.local.history.clone()) as _);
+        let stores: Vec<Arc<dyn cdr::Store>> = embedded.into_iter().chain(self.external_store.get().cloned()).collect();
+        Box::pin(local::blocking(move || crate::cdr_search::erase(&stores, &number)))
+    }
+
+    fn cdr_store(&self) -> Option<Arc<dyn cdr::Store>> {
+        let embedded = || self.local.history.is_on().then(|| Arc::new(self.local.history.clone()) as _);
+        self.external_store.get().cloned().or_else(embedded)
+    }
+}
+
+/// Updates, once per second, the gauges that are not updated on change.
+pub async fn publish(parts: Arc<Parts>) {
+    let mut ticks = tokio::time::interval(Duration::from_secs(1));
+    loop {
+        ticks.tick().await;
+        parts.messages.publish();
+        #[allow(clippy::cast_precision_loss, reason = "a gauge is a float")]
+        metrics::gauge!("tandem_table_revision").set(parts.tables.revision() as f64);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn that_there_is_no_such_call_is_only_said_when_it_is_certain() {
+        let silent = || {
+            let missing = |node: &str| api::Missing { node: node.into(), site: "s".into(), why: "down".into() };
+            vec![(2, missing("lon-1")), (3, missing("ams-1"))]
+        };
+        assert_eq!(certain("1.1.1", &[1, 4], silent()), Ok(()), "neither could have it");
+        assert_eq!(certain("1.1.1", &[2], vec![]), Ok(()));
+        let problem = certain("1.1.1", &[1, 3], silent()).expect_err("ams-1 could have it");
+        assert_eq!(
+            (problem.status, &*problem.error),
+            (503, "call `1.1.1` may be on node ams-1, which does not answer: down")
+        );
+    }
+}

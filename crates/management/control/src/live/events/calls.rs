@@ -1,0 +1,92 @@
+//! Derives a call's events from its CDR rows, finished or not. Their data are CDR columns.
+//!
+//! A row implies every earlier event of its call too. The log drops those that it has, so this fills in whatever a
+//! failed node did not get to report, in the right order.
+
+use cdr_log::export;
+use cdr_log::read::{Columns, Filter};
+use events::Event;
+use schema::EventType;
+use serde_json::{Value, json};
+
+/// The stage of the call that a CDR row describes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Stage {
+    /// The call was sent to a destination. Only at this stage is the row's `caller_out` known to be empty for a
+    /// withheld number.
+    Offered,
+    /// Answered and not ended.
+    Answered,
+    /// A finished row from the CDR log.
+    Written,
+}
+
+const STARTED: &[&str] = &["call_id", "started"];
+const ANSWERED: &[&str] = &["call_id", "started", "answered"];
+const ENDED: &[&str] = &["call_id", "started", "answered", "ended", "duration_ms", "sip_code", "q850", "ended_by"];
+const EMERGENCY: &[&str] = &["call_id", "started", "emergency", "emergency_location", "ingress_user", "caller_out"];
+/// The CDR columns of the caller's leg, which events show to the caller's account.
+const INGRESS: &[&str] = &["ingress_account", "ingress_trunk", "ingress_call_id", "caller_in", "called_in"];
+/// The CDR columns of the callee's leg, which events show to the callee's account.
+const EGRESS: &[&str] = &["egress_account", "egress_trunk", "egress_call_id", "called_out"];
+const CALLER_OUT: &[&str] = &["caller_out"];
+const PLACE: &[&str] = &["node", "site"];
+
+/// The call events that a CDR row implies, in order.
+pub(super) fn implied(row: &Columns, stage: Stage) -> Vec<Event> {
+    let is_final = column(row, "final") == "true";
+    let mut events = vec![of_call(row, stage, EventType::CallStarted, ("started", STARTED))];
+    events.extend(matches!(column(row, "emergency"), "call" | "test").then(|| emergency(row)));
+    if is_final && !column(row, "answered").is_empty() {
+        events.push(of_call(row, stage, EventType::CallAnswered, ("answered", ANSWERED)));
+    }
+    if stage == Stage::Written {
+        events.extend(is_final.then(|| of_call(row, stage, EventType::CallEnded, ("ended", ENDED))));
+        events.push(written(row));
+    }
+    events
+}
+
+fn of_call(row: &Columns, stage: Stage, kind: EventType, (time, common): (&str, &[&str])) -> Event {
+    let data = |parts: &[&[&str]]| {
+        let names = parts.iter().copied().flatten().chain(common);
+        Value::Object(names.map(|name| ((*name).to_owned(), column(row, name).into())).collect())
+    };
+    let (caller, callee) = (column(row, "ingress_account"), column(row, "egress_account"));
+    let caller_out = if stage == Stage::Offered { CALLER_OUT } else { &[] };
+    let all = data(&[INGRESS, EGRESS, CALLER_OUT, PLACE]);
+    let event = Event::new(kind, (column(row, "call_id"), ""), column(row, time).to_owned(), &all);
+    if caller == callee {
+        return event.visible_to(caller, &data(&[INGRESS, EGRESS, caller_out]));
+    }
+    event.visible_to(caller, &data(&[INGRESS])).visible_to(callee, &data(&[EGRESS, caller_out]))
+}
+
+/// The `call.emergency` event, which gives the caller's account the callback number and the address too.
+fn emergency(row: &Columns) -> Event {
+    let data = |parts: &[&[&str]]| {
+        let names = parts.iter().copied().flatten();
+        Value::Object(names.map(|name| ((*name).to_owned(), column(row, name).into())).collect())
+    };
+    let (subject, time) = ((column(row, "call_id"), ""), column(row, "started").to_owned());
+    Event::new(EventType::CallEmergency, subject, time, &data(&[EMERGENCY, INGRESS, EGRESS, PLACE]))
+        .visible_to(column(row, "ingress_account"), &data(&[EMERGENCY, INGRESS]))
+}
+
+/// The `cdr.written` event for a CDR row. Each paying account sees the row as in its own CDR export.
+fn written(row: &Columns) -> Event {
+    let name = (column(row, "call_id"), column(row, "id"));
+    let event = Event::new(EventType::CdrWritten, name, column(row, "ended").to_owned(), &json!(row));
+    let others: Vec<Value> = serde_json::from_str(column(row, "other_charges")).unwrap_or_default();
+    let payers = others.iter().filter_map(|charge| charge["account"].as_str()).chain([column(row, "payer")]);
+    payers.fold(event, |event, payer| {
+        match export::row(&Filter { payer: Some(payer.to_owned()), ..Filter::default() }, row.clone()) {
+            Some(exported) => event.visible_to(payer, &json!(exported)),
+            None => event,
+        }
+    })
+}
+
+fn column<'r>(row: &'r Columns, name: &str) -> &'r str {
+    row.get(name).map_or("", String::as_str)
+}

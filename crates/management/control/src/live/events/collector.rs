@@ -1,0 +1,157 @@
+//! Collects this node's events from the call feed, the CDR log and the table history.
+//!
+//! The CDR log and the table history are on disk. The collector's positions in them advance only after the events are
+//! stored, so a crash loses no event from these two sources.
+
+use super::calls::{self, Stage};
+use super::reports_for_cluster;
+use crate::live::local::Local;
+use api::show_time;
+use cdr_log::Consumer;
+use events::{Event, RETENTION};
+use parking_lot::Mutex;
+use primitives::clock::Wall;
+use raft_store::RevisionInfo;
+use schema::EventType;
+use serde_json::json;
+use std::sync::Arc;
+use std::time::Duration;
+use switch::feed::{BindingChange, Report};
+
+/// The interval at which new events are collected. Each collection that finds an event takes one disk sync.
+const EVERY: Duration = Duration::from_millis(50);
+/// The polling interval while no events are recorded, because there is no subscriber.
+const IDLE: Duration = Duration::from_millis(200);
+/// The delay before collecting events again after a failure.
+const RETRY: Duration = Duration::from_secs(1);
+/// The most CDRs turned into events in one collection.
+const CDRS: usize = 2000;
+
+type Failure = Box<dyn std::error::Error + Send + Sync>;
+
+pub(super) async fn run(local: &Arc<Local>) {
+    let collector = Arc::new(Mutex::new(Collector::new(Arc::clone(local))));
+    loop {
+        let collector = Arc::clone(&collector);
+        let collected = tokio::task::spawn_blocking(move || collector.lock().collect()).await;
+        let pause = match collected.unwrap_or_else(|error| Err(error.into())) {
+            Ok(()) if local.events.is_recording() => EVERY,
+            Ok(()) => supervise::until_tick(IDLE),
+            Err(error) => {
+                tracing::error!(%error, "events: failed to write to the event log; only call and table events are retried");
+                RETRY
+            }
+        };
+        tokio::time::sleep(pause).await;
+    }
+}
+
+struct Collector {
+    local: Arc<Local>,
+    cdrs: Consumer,
+    /// The position of the next CDR row, as of the last check at which events were not being recorded. Recording starts
+    /// there, so that it misses no row written between two checks.
+    first_row: u64,
+    /// The table revision as of the last check at which events were not being recorded; `None` while recording.
+    idle_revision: Option<u64>,
+}
+
+impl Collector {
+    fn new(local: Arc<Local>) -> Self {
+        let (cdrs, first_row) = (local.parts.cdr.consumer("events"), local.parts.cdr.next_row());
+        let idle_revision = (!local.events.is_recording()).then(|| local.parts.tables.revision());
+        Self { local, cdrs, first_row, idle_revision }
+    }
+
+    fn collect(&mut self) -> Result<(), Failure> {
+        let local = Arc::clone(&self.local);
+        let (parts, events) = (&local.parts, &local.events);
+        let (next_row, view) = (parts.cdr.next_row(), parts.tables.view());
+        // Tables that are being fetched again lack webhooks that still exist.
+        if parts.tables.is_whole() {
+            events.configure(view.tables().webhooks().values().cloned().collect())?;
+        }
+        if !events.is_recording() {
+            (self.first_row, self.idle_revision) = (next_row, Some(view.revision));
+            return Ok(self.cdrs.close()?);
+        }
+        self.cdrs.open(self.first_row)?;
+        if let Some(revision) = self.idle_revision.take() {
+            events.set_revision(revision);
+        }
+        // CDRs are read first and published last, so that they follow their calls' reports.
+        let (rows, reports) = (self.cdrs.read(CDRS)?, parts.feed.take());
+        let bindings = reports.iter().filter(|report| matches!(report, Report::Binding { .. })).count();
+        let mut found: Vec<Event> = reports.into_iter().flat_map(|report| self.reported(report)).collect();
+        found.extend(rows.iter().flat_map(|row| calls::implied(row, Stage::Written)));
+        events
+            .publish(&found)
+            .inspect_err(|_| metrics::counter!("tandem_events_lost_total").increment(bindings as u64))?;
+        self.cdrs.commit()?;
+        Ok(self.revisions(view.revision)?)
+    }
+
+    fn reported(&self, report: Report) -> Vec<Event> {
+        match report {
+            Report::Offered(row) => calls::implied(&self.cdrs.columns(*row), Stage::Offered),
+            Report::Answered(row) => calls::implied(&self.cdrs.columns(*row), Stage::Answered),
+            Report::Binding { aor, change, at } => vec![self.binding(&aor, &change, at)],
+        }
+    }
+
+    fn binding(&self, aor: &str, change: &BindingChange, at: Wall) -> Event {
+        let (kind, contact, reason) = match change {
+            BindingChange::Bound(contact) => (EventType::RegistrationAdded, contact, "registered"),
+            BindingChange::Removed(contact) => (EventType::RegistrationLost, contact, "removed"),
+            BindingChange::Expired(contact) => (EventType::RegistrationLost, contact, "expired"),
+        };
+        let view = self.local.parts.tables.view();
+        let (name, realm) = aor.trim_start_matches("sip:").rsplit_once('@').unwrap_or_default();
+        let (table, account) = match realm {
+            "trunk.invalid" => ("trunk", view.trunk(name).and_then(|trunk| trunk.account.as_deref())),
+            _ => ("user", view.user(name).and_then(|user| user.account.as_deref())),
+        };
+        let account = account.unwrap_or_default();
+        let data = json!({ table: name, "account": account, "contact": contact, "reason": reason });
+        Event::new(kind, (aor, &format!("{} {contact}", at.0)), show_time(at), &data).visible_to(account, &data)
+    }
+
+    /// Publishes an event for each table revision that has none yet. Only one node does so. The others only track its
+    /// position, to continue from there if that node fails.
+    fn revisions(&self, current: u64) -> Result<(), events::Error> {
+        let (parts, events) = (&self.local.parts, &self.local.events);
+        let (mut reported, now) = (events.revision(), supervise::now().wall);
+        if reported == current {
+            return Ok(());
+        }
+        let mut missing = Vec::new();
+        for info in parts.tables.history().into_iter().rev().filter(|info| info.revision <= current) {
+            let is_old = Duration::from_millis(now.0.saturating_sub(info.at.0)) > RETENTION;
+            let id = Event::id_of(EventType::TableChanged, "", &occurrence(&info));
+            if info.revision <= reported || is_old || events.knows(&id)? {
+                reported = info.revision;
+                break;
+            }
+            missing.push(info);
+        }
+        if reports_for_cluster(parts) {
+            events.publish(&missing.iter().rev().map(changed).collect::<Vec<_>>())?;
+            reported = current;
+        }
+        events.set_revision(reported);
+        Ok(())
+    }
+}
+
+/// The text that makes a table revision's event unique. It includes the time, because a cluster that is restored from a
+/// backup reuses revision numbers.
+fn occurrence(info: &RevisionInfo) -> String {
+    format!("{} {}", info.revision, info.at.0)
+}
+
+fn changed(info: &RevisionInfo) -> Event {
+    let RevisionInfo { revision, comment, added, changed, deleted, .. } = info;
+    let data =
+        json!({ "revision": revision, "comment": comment, "added": added, "changed": changed, "deleted": deleted });
+    Event::new(EventType::TableChanged, ("", &occurrence(info)), show_time(info.at), &data)
+}

@@ -1,0 +1,401 @@
+//! Converts this node's SIP trace of a call to the API's format: ladder steps with decision texts, moves, media
+//! statistics and, for an ended call, its final CDR.
+
+use ::call::effect::MediaSide;
+use ::call::input::{MediaStats, SideStats};
+use ::call::note::{By, Note, Party};
+use ::call::record::{EndedBy, Row};
+use api::show_time;
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use placement::NodeId;
+use primitives::clock::Wall;
+use std::time::Duration;
+use switch::trace::{self, Entry, Fault, Hop, Ladder, Legs, Passed, Reply, Tick, Way, What, Why};
+
+/// Maximum message bytes per reply, which must fit in one inter-node message.
+const MESSAGES: usize = 128 << 10;
+
+/// Renders a call's trace for the API.
+pub(super) struct Teller<'a> {
+    /// This node's name.
+    pub(super) node: &'a str,
+    /// Looks up a node's name.
+    pub(super) name: &'a dyn Fn(NodeId) -> String,
+    /// Whether to include message text.
+    pub(super) messages: bool,
+    /// The answered attempt's number, for traces that do not show it.
+    pub(super) attempt: u32,
+}
+
+/// The rendered trace.
+#[derive(Default)]
+pub(super) struct Told {
+    pub(super) steps: Vec<api::Step>,
+    pub(super) moves: Vec<api::Move>,
+    pub(super) media: Vec<api::MediaSide>,
+    pub(super) left_out: u32,
+    /// The call's final CDR.
+    pub(super) last: Option<Row>,
+    /// The last known event is a move to another node.
+    pub(super) has_gone: bool,
+}
+
+impl Teller<'_> {
+    /// Renders the traces of all the call's stays on this node, in order.
+    pub(super) fn tell(&self, lives: &[Ladder]) -> Told {
+        let mut told = Told::default();
+        for life in lives {
+            let rows = life.entries.iter().filter_map(|(entry, _)| row_of(entry)).map(|row| row.attempt);
+            let legs = Legs::of(life.entries.iter().map(|(entry, _)| entry), rows.last().unwrap_or(self.attempt));
+            told.left_out += life.left_out;
+            for (entry, hop) in &life.entries {
+                self.entry(&mut told, life, entry, *hop, &legs);
+            }
+        }
+        let mut room = MESSAGES;
+        for step in told.steps.iter_mut().rev() {
+            let size = step.message.as_ref().or(step.message_base64.as_ref()).map_or(0, String::len);
+            match room.checked_sub(size) {
+                Some(left) => room = left,
+                None => (step.message, step.message_base64) = (None, None),
+            }
+        }
+        told
+    }
+
+    fn entry(&self, told: &mut Told, life: &Ladder, entry: &Entry, hop: Option<Hop>, legs: &Legs) {
+        let at = unix_us(life, entry.at);
+        let steps = &mut told.steps;
+        let mut note = |leg: &str, kind: &str, what: String| steps.push(self.note(at, leg, kind, what));
+        match &entry.what {
+            What::Passed(passed) => steps.push(self.message(life, at, passed, hop, legs)),
+            What::Note(decided) => {
+                let (leg, kind, what) = words(decided);
+                steps.push(api::Step { party: name_of(decided), ..self.note(at, &leg, kind, what) });
+            }
+            What::Row(_) => {
+                let Some(row) = row_of(entry) else { return };
+                let (leg, kind, what) = ending(&row);
+                // The next attempt starts before this one's CDR is written, but is shown after it.
+                let next = steps.last().filter(|step| step.unix_us == at && step.kind.as_deref() == Some("attempt"));
+                let place = steps.len() - usize::from(!row.is_final && next.is_some());
+                steps.insert(place, self.note(at, &leg, kind, what));
+                told.last = row.is_final.then_some(row).or(told.last.take());
+            }
+            What::Gateway { trunk, gateway, fault } => {
+                note("", "gateway", format!("gateway {gateway} of {trunk} {}", fault_words(*fault)));
+            }
+            What::Heard(side) => note(leg_of(*side), "media", format!("audio from the {} is heard", side_word(*side))),
+            What::Media(stats) => told.media.extend(self.media(stats)),
+            What::Came { from, why } => {
+                let (from, to) = ((self.name)(*from), self.node.to_owned());
+                let (word, why) = match why {
+                    Why::NodeLost => ("node_lost", "is lost"),
+                    Why::Drain => ("drain", "is drained"),
+                };
+                note("", "moved", format!("taken over from {from}, which {why}"));
+                let at = show_time(Wall(at / 1_000));
+                told.moves.push(api::Move { at, from, to, why: word.to_owned() });
+                told.has_gone = false;
+            }
+            What::Went { to } => {
+                let to = to.map_or_else(|| "another node".to_owned(), |to| (self.name)(to));
+                note("", "moved", format!("given to {to}: this node is drained"));
+                let (at, from) = (show_time(Wall(at / 1_000)), self.node.to_owned());
+                told.moves.push(api::Move { at, from, to, why: "drain".to_owned() });
+                told.has_gone = true;
+            }
+            What::Followed { remote, reply } => {
+                note("", "party", format!("the party at {remote} {}", reply_words(*reply)))
+            }
+        }
+    }
+
+    fn note(&self, unix_us: u64, leg: &str, kind: &str, what: String) -> api::Step {
+        api::Step {
+            at: show_time(Wall(unix_us / 1_000)),
+            unix_us,
+            node: self.node.to_owned(),
+            leg: leg.to_owned(),
+            way: "note".to_owned(),
+            what,
+            kind: Some(kind.to_owned()),
+            ..api::Step::default()
+        }
+    }
+
+    fn message(&self, life: &Ladder, unix_us: u64, passed: &Passed, hop: Option<Hop>, legs: &Legs) -> api::Step {
+        let (message, message_base64) = match std::str::from_utf8(&passed.bytes) {
+            Ok(text) => (Some(text.to_owned()), None),
+            Err(_) => (None, Some(BASE64_STANDARD.encode(&passed.bytes))),
+        };
+        let way = match passed.way {
+            Way::In => "in",
+            Way::Out => "out",
+            Way::Unsent => "unsent",
+        };
+        let peek = sip::peek::Peek::of(&passed.bytes);
+        let method = peek.and_then(|peek| peek.method.or_else(|| peek.cseq_method()));
+        api::Step {
+            at: show_time(Wall(unix_us / 1_000)),
+            unix_us,
+            node: self.node.to_owned(),
+            leg: legs.leg(&passed.bytes).to_owned(),
+            way: way.to_owned(),
+            what: what(&passed.bytes),
+            kind: None,
+            party: None,
+            method: method.map(|method| method.token().to_owned()).filter(|token| !token.is_empty()),
+            transport: hop.map(|hop| hop.transport.param().to_owned()),
+            local: hop.map(|hop| hop.local.to_string()),
+            remote: hop.map(|hop| hop.remote.to_string()),
+            repeats: u32::from(passed.repeats),
+            last_unix_us: (passed.repeats > 0).then(|| self::unix_us(life, passed.last)),
+            sdp: has_sdp(&passed.bytes),
+            length: passed.length,
+            message: message.filter(|_| self.messages),
+            message_base64: message_base64.filter(|_| self.messages),
+        }
+    }
+
+    fn media(&self, stats: &MediaStats) -> [api::MediaSide; 2] {
+        let side = |side: &str, stats: &SideStats| api::MediaSide {
+            node: self.node.to_owned(),
+            side: side.to_owned(),
+            packets: stats.packets,
+            lost: stats.lost,
+            jitter_ms: rounded(stats.jitter_ms),
+            mos: rounded(stats.mos),
+            payload_type: stats.payload_type,
+        };
+        [side("caller", &stats.a), side("callee", &stats.b)]
+    }
+}
+
+fn unix_us(life: &Ladder, at: Tick) -> u64 {
+    let since = u64::try_from(at.span().as_micros()).unwrap_or(u64::MAX);
+    life.began.wall.0.saturating_mul(1_000).saturating_add(since)
+}
+
+/// Rounds to two decimal places.
+fn rounded(figure: f32) -> f64 {
+    (f64::from(figure) * 100.0).round() / 100.0
+}
+
+/// A request's method, or a response's status code and reason.
+fn what(message: &[u8]) -> String {
+    let line = message.split(|b| matches!(b, b'\r' | b'\n')).find(|line| !line.is_empty()).unwrap_or_default();
+    let line = String::from_utf8_lossy(line);
+    match line.strip_prefix("SIP/2.0 ") {
+        Some(status) => status.trim_end().to_owned(),
+        None => line.split(' ').next().unwrap_or_default().to_owned(),
+    }
+}
+
+/// Whether the message has SDP, alone or in a multipart body.
+fn has_sdp(message: &[u8]) -> bool {
+    let body = message.windows(4).position(|end| end == b"\r\n\r\n").map_or(&[][..], |end| &message[end + 4..]);
+    body.starts_with(b"v=0") || body.windows(5).any(|line| line == b"\nv=0\r")
+}
+
+fn row_of(entry: &Entry) -> Option<Row> {
+    if let What::Row(written) = &entry.what { trace::row(written) } else { None }
+}
+
+fn leg_of(side: MediaSide) -> &'static str {
+    match side {
+        MediaSide::A => "a",
+        MediaSide::B => "b",
+    }
+}
+
+fn side_word(side: MediaSide) -> &'static str {
+    match side {
+        MediaSide::A => "caller",
+        MediaSide::B => "callee",
+    }
+}
+
+fn party(party: &Party) -> String {
+    match party {
+        Party::Trunk(name) => format!("trunk {name}"),
+        Party::Registered(name) => format!("trunk {name}, where it is registered"),
+        Party::Line(name) => format!("line {name}"),
+    }
+}
+
+/// The trunk or SIP user that a decision is about.
+fn name_of(note: &Note) -> Option<String> {
+    match note {
+        Note::Recognised { from: party, .. } | Note::Attempt { to: party, .. } => Some(match party {
+            Party::Trunk(name) | Party::Registered(name) | Party::Line(name) => name.to_string(),
+        }),
+        Note::Stir { .. }
+        | Note::Rule { .. }
+        | Note::Found { .. }
+        | Note::TurnedAway { .. }
+        | Note::Planned { .. }
+        | Note::PutOff { .. }
+        | Note::Calling { .. } => None,
+    }
+}
+
+/// Describes a call's decision for the SIP trace: the leg, the kind of decision and its text.
+fn words(note: &Note) -> (String, &'static str, String) {
+    match note {
+        Note::Recognised { from, by } => {
+            let by = match by {
+                By::Address => "by its address",
+                By::TechPrefix => "by its address and tech prefix",
+                By::Digest => "by its digest",
+                By::Certificate => "by its certificate",
+            };
+            ("a".to_owned(), "source", format!("from {}, known {by}", party(from)))
+        }
+        Note::TurnedAway { code: 401 } => ("a".to_owned(), "source", "challenged for digest credentials".to_owned()),
+        Note::TurnedAway { code: 0 } => ("a".to_owned(), "source", "unknown source, not answered".to_owned()),
+        Note::TurnedAway { code } => ("a".to_owned(), "source", format!("unknown source or not allowed: {code}")),
+        Note::Planned { attempts, lrn, emergency } => {
+            let mut text = format!("{attempts} {} planned", if *attempts == 1 { "attempt is" } else { "attempts are" });
+            if !lrn.is_empty() {
+                text.push_str(&format!(", ported to {lrn}"));
+            }
+            if *emergency {
+                text.push_str(", as an emergency call");
+            }
+            (String::new(), "plan", text)
+        }
+        Note::Attempt { number, to, plan, prefix, forwarded_by } => {
+            let mut text = format!("attempt {number}: {}", party(to));
+            match plan {
+                Some(plan) if prefix.is_empty() => text.push_str(&format!(", default of plan {plan}")),
+                Some(plan) => text.push_str(&format!(", prefix {prefix} of plan {plan}")),
+                None => {}
+            }
+            if !forwarded_by.is_empty() {
+                text.push_str(&format!(", by number {forwarded_by}"));
+            }
+            (format!("b{number}"), "attempt", text)
+        }
+        Note::Stir { attempt, text } => {
+            (attempt.map_or_else(|| "a".to_owned(), |attempt| format!("b{attempt}")), "stir", text.to_string())
+        }
+        Note::Rule { attempt, trunk, rule, what } => {
+            let leg = if *attempt == 0 { "a".to_owned() } else { format!("b{attempt}") };
+            (leg, "rule", crate::invite_preview::rule_text(*attempt, trunk, *rule, what))
+        }
+        Note::Found { what } => (String::new(), "plan", what.to_string()),
+        Note::PutOff { attempt } => {
+            let text = "currently unavailable; the others are tried first".to_owned();
+            (format!("b{attempt}"), "attempt", text)
+        }
+        Note::Calling { attempt, gateway } => {
+            let text =
+                gateway.as_ref().map_or_else(|| "at its contact".to_owned(), |gateway| format!("gateway {gateway}"));
+            (format!("b{attempt}"), "gateway", text)
+        }
+    }
+}
+
+/// Describes the end of an attempt or of the call for the SIP trace: the leg, the kind of entry and its text.
+fn ending(row: &Row) -> (String, &'static str, String) {
+    let why = if row.reason.is_empty() { String::new() } else { format!(": {}", row.reason) };
+    let q850 = if row.q850 == 0 { String::new() } else { format!(" (Q.850 {})", row.q850) };
+    if !row.is_final {
+        let text = format!("attempt {} ended with {}{why}{q850}", row.attempt, row.sip_code);
+        return (format!("b{}", row.attempt), "failed", text);
+    }
+    let by = ended_by(row.ended_by);
+    let code = if row.answered.is_some() { String::new() } else { format!(" with {}", row.sip_code) };
+    (String::new(), "ended", format!("ended by the {by}{code}{why}{q850}"))
+}
+
+pub(super) const fn ended_by(by: EndedBy) -> &'static str {
+    match by {
+        EndedBy::Caller => "caller",
+        EndedBy::Callee => "callee",
+        EndedBy::Switch => "switch",
+    }
+}
+
+fn fault_words(fault: Fault) -> String {
+    match fault {
+        Fault::Unavailable(Some(seconds)) => format!("is unavailable for {seconds} s"),
+        Fault::Unavailable(None) => "is unavailable".to_owned(),
+        Fault::Silent => "says nothing".to_owned(),
+        Fault::Unreachable => "cannot be reached".to_owned(),
+        Fault::Tls(fault) => format!("cannot be reached: {}", fault.reason()),
+    }
+}
+
+const fn reply_words(reply: Reply) -> &'static str {
+    match reply {
+        Reply::Follows => "follows",
+        Reply::Busy => "cannot move to this node yet",
+        Reply::Silent => "says nothing",
+        Reply::Refuses => "no longer knows the call, or refuses to move",
+    }
+}
+
+pub(super) fn non_empty(text: &str) -> Option<String> {
+    (!text.is_empty()).then(|| text.to_owned())
+}
+
+/// An ended call, built from its final CDR.
+pub(super) fn ended(row: &Row) -> api::Call {
+    api::Call {
+        id: row.call.to_string(),
+        state: "ended".to_owned(),
+        ingress_trunk: row.ingress_trunk.to_string(),
+        egress_trunk: row.egress_trunk.to_string(),
+        ingress_account: non_empty(&row.ingress_account),
+        egress_account: non_empty(&row.egress_account),
+        // The row's `caller_out` is not used: it also holds a withheld number.
+        called_out: non_empty(&row.called_out),
+        caller: row.caller_in.to_string(),
+        called: row.called_in.to_string(),
+        started: Some(show_time(row.started)),
+        answered: row.answered.map(show_time),
+        seconds: Duration::from_millis(row.duration_ms).as_secs(),
+        codec: row.codec.to_string(),
+        attempts: row.attempt,
+        ended: Some(show_time(row.ended)),
+        sip_code: Some(row.sip_code),
+        q850: Some(row.q850),
+        ended_by: Some(ended_by(row.ended_by).to_owned()),
+        reason: Some(row.reason.to_string()),
+        ..api::Call::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::sync::Arc;
+
+    #[test]
+    fn decisions_are_said_in_words() {
+        let attempt = |plan: Option<&str>, prefix: &str, by: &str| Note::Attempt {
+            number: 2,
+            to: Party::Trunk(Arc::from("beta")),
+            plan: plan.map(Arc::from),
+            prefix: prefix.into(),
+            forwarded_by: by.into(),
+        };
+        let said = |note: Note| words(&note).2;
+        assert_eq!(said(attempt(Some("retail"), "44", "")), "attempt 2: trunk beta, prefix 44 of plan retail");
+        assert_eq!(said(attempt(Some("retail"), "", "")), "attempt 2: trunk beta, default of plan retail");
+        assert_eq!(said(attempt(None, "", "+4420")), "attempt 2: trunk beta, by number +4420");
+        let from = Party::Line(Arc::from("alice"));
+        assert_eq!(said(Note::Recognised { from, by: By::Digest }), "from line alice, known by its digest");
+        assert_eq!(what(b"SIP/2.0 503 Service Unavailable\r\n"), "503 Service Unavailable");
+        assert_eq!(what(b"INVITE sip:+44@h SIP/2.0\r\n"), "INVITE", "no number stands in it");
+    }
+
+    #[test]
+    fn a_description_is_found_alone_and_beside_others() {
+        assert!(has_sdp(b"ACK sip:h SIP/2.0\r\n\r\nv=0\r\no=-"));
+        assert!(has_sdp(b"ACK sip:h SIP/2.0\r\n\r\n--x\r\nContent-Type: application/sdp\r\n\r\nv=0\r\no=-"));
+        assert!(!has_sdp(b"ACK sip:h SIP/2.0\r\nX: v=0\r\n\r\n") && !has_sdp(b"ACK"));
+    }
+}

@@ -1,0 +1,76 @@
+//! Connects the embedded CDR history to this node's CDR log and to the other nodes.
+
+use super::Control;
+use super::question::{Answer, HISTORY, Question};
+use cdr_log::{Feed, FeedOptions, STORE_SINK};
+use cdr_store::{CsvFiles, History, Member, Options};
+use primitives::clock::Wall;
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
+use switch::Parts;
+
+pub(super) fn open(parts: Arc<Parts>, site: String, options: Options) -> History {
+    History::new(options, Box::new(Members { parts, site, runtime: tokio::runtime::Handle::current() }))
+}
+
+struct Members {
+    parts: Arc<Parts>,
+    site: String,
+    runtime: tokio::runtime::Handle,
+}
+
+impl cdr_store::Cluster for Members {
+    fn me(&self) -> u64 {
+        self.parts.cluster.me()
+    }
+
+    fn members(&self) -> Vec<Member> {
+        let (me, replicated) = (self.me(), self.parts.cluster.replicated());
+        let Some(mesh) = self.parts.cluster.mesh() else {
+            return vec![Member { id: me, site: self.site.clone(), has_history: true, is_down: false }];
+        };
+        let peers = mesh.peers();
+        let member = |member: &placement::Member| Member {
+            id: member.id,
+            site: member.site.to_string(),
+            has_history: member.id == me || member.protocol >= HISTORY,
+            is_down: peers.iter().any(|peer| peer.id == member.id && peer.state == mesh::liveness::State::Dead),
+        };
+        replicated.members().values().filter(|member| !member.witness).map(member).collect()
+    }
+
+    fn now(&self) -> Wall {
+        supervise::now().wall
+    }
+
+    fn ask(&self, node: u64, request: String, timeout: Duration) -> Result<String, String> {
+        let (parts, (send, receive)) = (Arc::clone(&self.parts), mpsc::sync_channel(1));
+        let question = Question::History { request }.encode().into();
+        // Unlike `block_on`, this does not panic while the runtime shuts down.
+        self.runtime.spawn(async move { send.send(parts.cluster.question(node, question, timeout).await).is_ok() });
+        let reply =
+            receive.recv().map_err(|_| "this node is stopping".to_owned())?.map_err(|error| error.to_string())?;
+        let answer = Answer::decode(&reply);
+        if let Some(Answer::History { reply }) = answer { Ok(reply) } else { Err(format!("node {node} is busy")) }
+    }
+}
+
+impl Control {
+    /// Starts to write this node's CDRs to the history, until the result is dropped. `None` if the history is off.
+    /// Rows are written at least as often as CSV files are, which is every `file_every`.
+    ///
+    /// # Errors
+    /// The CDR log cannot be written, or a thread cannot be started.
+    pub fn start_history(&self, file_every: Duration) -> std::io::Result<Option<Arc<Feed>>> {
+        let (history, log) = (&self.local.history, &self.parts.cdr);
+        if !history.is_on() {
+            return log.remove_sinks(|name| name == STORE_SINK).map(|()| None).map_err(std::io::Error::other);
+        }
+        let interval = (file_every / 2).min(Duration::from_millis(500));
+        let options = FeedOptions { name: STORE_SINK.to_owned(), batch_rows: 2_000, interval };
+        let feed = Arc::new(log.feed(options, Box::new(history.clone())).map_err(std::io::Error::other)?);
+        let (files, running) = (CsvFiles { folder: log.folder(), escape: cdr_log::csv_cell }, Arc::downgrade(&feed));
+        history.start(files, move || running.upgrade()?.complete_until())?;
+        Ok(Some(feed))
+    }
+}

@@ -1,0 +1,268 @@
+//! Imports a CSV file as one revision: parses it as it streams in, compares it with the tables, and commits it.
+
+mod forecast;
+mod rates;
+
+use super::restore;
+use crate::{Import, ImportOf, Past, Progress, Upload};
+use api::Problem;
+use importer::{
+    Dno, DnoList, List, NumberList, Numbers, Ported, PortedList, RateList, Reading, Report, Sample, Summary, UserList,
+    Users, ZoneList, Zones,
+};
+use raft_store::{Handle, Proposal, Signature};
+use routing::{Touched, View};
+use schema::{Change, Deck, Error, Row, RowKey, Withheld};
+use std::path::Path;
+use std::sync::Arc;
+
+/// Rows per batch taken from a list.
+const BATCH: usize = 1_000;
+
+/// The parsed file.
+enum Rows {
+    /// Rates, and the row of their deck if its import profiles change.
+    Rates(Box<RateList>, Option<Arc<Deck>>),
+    Numbers(NumberList),
+    Ported(PortedList),
+    Dno(DnoList),
+    Zones(ZoneList),
+    Users(UserList),
+    /// Rows that replace their whole table, with the deletions listed explicitly.
+    Change(Change),
+    /// Nothing to write: no change, or a dry run.
+    Nothing,
+}
+
+/// Reads the whole file and commits it as a revision.
+///
+/// # Errors
+/// Returns the file's errors by line, or why the tables reject it. Nothing has changed then.
+pub(super) async fn run(tables: Handle, import: Import) -> Result<api::Imported, Problem> {
+    if matches!(import.what, ImportOf::Backup) {
+        return restore::run(tables, import).await;
+    }
+    let Import { what, file, sheet, profile, replace, dry_run, expect, by, upload, progress } = import;
+    let view = tables.view();
+    // The file is compared with the current tables, so the import must be repeated if they change meanwhile.
+    let expect = expect.unwrap_or(view.revision);
+    let reading = Arc::clone(&progress);
+    let withheld = Withheld::from(&tables.cluster());
+    let job = move || {
+        let _low = raft_store::LowPriority::begin();
+        let (past, permits) = (what.past(), what.permits());
+        let weigher = Weigher { view: &view, progress: &reading, replace, dry_run, withheld, past, permits };
+        let memory = crate::upload_memory();
+        let parse = move |bytes| crate::workbook::parse(bytes, memory);
+        let how = Reading { sheet, profile, stored: Vec::new(), memory: Some(memory), workbook: Some(Box::new(parse)) };
+        read(&what, (Path::new(&file), how), upload, &weigher)
+    };
+    let (rows, mut answer) = match tokio::task::spawn_blocking(job).await {
+        Ok(read) => read?,
+        Err(error) => return Err(Problem::new(500, format!("internal error: {error}"))),
+    };
+    answer.dry_run = dry_run;
+    answer.revision = put(&tables, rows, by, expect, &progress).await?;
+    Ok(answer)
+}
+
+/// Yields a list's rows in batches on demand, from a blocking thread that owns the list.
+fn apart(list: impl List + Send + 'static) -> impl Iterator<Item = Vec<Row>> + Send + 'static {
+    let (sender, batches) = std::sync::mpsc::sync_channel(1);
+    tokio::task::spawn_blocking(move || {
+        let _low = raft_store::LowPriority::begin();
+        // Drop the list at low priority too: freeing a million rows is slow.
+        let list = list;
+        // Stops early if the import fails.
+        list.batches(BATCH).all(|batch| sender.send(batch).is_ok())
+    });
+    batches.into_iter()
+}
+
+/// Commits the rows as one revision and returns its number.
+async fn put(tables: &Handle, rows: Rows, by: Signature, expect: u64, progress: &Progress) -> Result<u64, Problem> {
+    let told = |state: raft_store::Progress| progress.written(state.staged);
+    let mut import = raft_store::Import { replace: Vec::new(), by, expect: Some(expect) };
+    let revision = match rows {
+        Rows::Nothing => return Ok(tables.revision()),
+        Rows::Rates(list, deck) => {
+            import.replace.extend(list.replaces().then(|| RowKey::Deck(list.deck().clone())));
+            let deck = deck.map(|deck| vec![Row::Deck(deck)]);
+            tables.import(deck.into_iter().chain(apart(*list)), import, told).await
+        }
+        Rows::Numbers(list) => tables.import(apart(list), import, told).await,
+        Rows::Ported(list) => tables.import(apart(list), import, told).await,
+        Rows::Dno(list) => tables.import(apart(list), import, told).await,
+        Rows::Zones(list) => tables.import(apart(list), import, told).await,
+        Rows::Users(list) => tables.import(apart(list), import, told).await,
+        Rows::Change(change) => tables.propose(Proposal { change, by: import.by, expect: import.expect }).await,
+    };
+    Ok(revision?)
+}
+
+fn read(
+    what: &ImportOf,
+    (file, how): (&Path, Reading),
+    upload: Upload,
+    weigher: &Weigher<'_>,
+) -> Result<(Rows, api::Imported), Problem> {
+    let replace = weigher.replace;
+    match what {
+        ImportOf::Rates { deck, preview, past: _ } => rates::read(deck, *preview, (file, how), upload, weigher),
+        ImportOf::Numbers(options, _) => {
+            let mut reader = Numbers::new(file, options.clone()).with(how);
+            feed(upload, |bytes| {
+                reader.feed(bytes);
+                reader.is_hopeless()
+            })?;
+            weigher.weigh(reader.finish(), Rows::Numbers, false)
+        }
+        ImportOf::Ported(country) => {
+            let mut reader = Ported::new(file, replace, *country).with(how);
+            feed(upload, |bytes| {
+                reader.feed(bytes);
+                reader.is_hopeless()
+            })?;
+            weigher.weigh(reader.finish(), Rows::Ported, false)
+        }
+        ImportOf::Dno(country) => {
+            let mut reader = Dno::new(file, replace, *country).with(how);
+            feed(upload, |bytes| {
+                reader.feed(bytes);
+                reader.is_hopeless()
+            })?;
+            weigher.weigh(reader.finish(), Rows::Dno, false)
+        }
+        ImportOf::Zones(deck) => {
+            let mut reader = Zones::new(file, deck.as_deref().map(Into::into)).with(how);
+            feed(upload, |bytes| {
+                reader.feed(bytes);
+                reader.is_hopeless()
+            })?;
+            weigher.weigh(reader.finish(), Rows::Zones, false)
+        }
+        ImportOf::Users(options, _) => {
+            let mut reader = Users::new(file, options.clone()).with(how);
+            feed(upload, |bytes| {
+                reader.feed(bytes);
+                reader.is_hopeless()
+            })?;
+            weigher.weigh(reader.finish(), Rows::Users, false)
+        }
+        ImportOf::Backup => {
+            Err(Problem::new(500, "internal error: a backup was passed to the importer for CSV files and workbooks"))
+        }
+    }
+}
+
+/// Feeds chunks until the file ends or `enough` returns `true`.
+pub(super) fn feed(mut upload: Upload, mut enough: impl FnMut(&[u8]) -> bool) -> Result<(), Problem> {
+    while let Some(bytes) = upload.read()? {
+        raft_store::give_way();
+        if enough(&bytes) {
+            break;
+        }
+    }
+    Ok(())
+}
+
+/// Computes the effect of imported rows on the tables.
+struct Weigher<'a> {
+    view: &'a View,
+    progress: &'a Progress,
+    replace: bool,
+    dry_run: bool,
+    /// The columns that some node does not support.
+    withheld: Withheld,
+    /// Past calls for the simulation.
+    past: Option<&'a Past>,
+    /// The requested exceptions to the ownership rules; `None` if the imported rows belong to no account.
+    permits: Option<schema::resource::Permits>,
+}
+
+impl Weigher<'_> {
+    /// Returns the rows to commit and their summary. `wholly` means that the tables can replace the existing rows from
+    /// the list alone, without an explicit list of deletions.
+    fn weigh<L: List>(
+        &self,
+        list: Result<L, Vec<Error>>,
+        rows: impl FnOnce(L) -> Rows,
+        wholly: bool,
+    ) -> Result<(Rows, api::Imported), Problem> {
+        let mut list = list.map_err(|errors| Problem::of_tables(&errors))?;
+        let tables = self.view.tables();
+        list.check(tables).map_err(|errors| Problem::of_tables(&errors))?;
+        list.complete(tables);
+        let summary = list.summary(tables);
+        if self.replace && list.rows().next().is_none() {
+            let mend = "check the file; to delete all rows, apply tables without them";
+            return Err(Problem::new(422, "the file has no rows, so --replace would delete everything").mend(mend));
+        }
+        if let Some(permits) = self.permits {
+            let mut after = tables.clone();
+            list.put_into(&mut after);
+            // A file of users often precedes the file of their DIDs, so a caller ID need not be hosted yet.
+            tables.check_ownership(&after, permits, false).map_err(|refusals| Problem::of_refusals(&refusals))?;
+        }
+        let foreseen = self.foresee(&list, &summary);
+        let count = |rows: usize| rows as u64;
+        self.progress.checking(count(summary.rows));
+        let Report { columns, notes, warnings } = list.report().clone();
+        let column =
+            |(header, field): (String, Option<&str>)| api::ImportColumn { header, field: field.map(str::to_owned) };
+        let sample = |sample: Sample| sample.into_iter().map(|(field, value)| (field.to_owned(), value)).collect();
+        let answer = api::Imported {
+            rows: count(summary.rows),
+            added: count(summary.added),
+            changed: count(summary.changed),
+            removed: count(summary.removed),
+            same: count(summary.same),
+            summary: summary.to_string(),
+            columns: columns.into_iter().map(column).collect(),
+            samples: list.samples().into_iter().map(sample).collect(),
+            notes: [notes, foreseen.notes].concat(),
+            warnings,
+            ..foreseen
+        };
+        let change = || list.change(tables).map_err(|errors| Problem::of_tables(&errors));
+        if self.dry_run {
+            // A dry run also validates the resulting tables.
+            change()?;
+            return Ok((Rows::Nothing, answer));
+        }
+        let rows = match (summary.added + summary.changed + summary.removed, self.replace && !wholly) {
+            (0, _) => Rows::Nothing,
+            (_, true) => Rows::Change(change()?),
+            (_, false) => {
+                list.fits(tables).map_err(|errors| Problem::of_tables(&errors))?;
+                rows(list)
+            }
+        };
+        Ok((rows, answer))
+    }
+
+    /// Forecasts the effect once all new rates are in effect: prefixes with price increases, customers sold below cost,
+    /// and the simulated effect on past calls.
+    fn foresee(&self, list: &impl List, summary: &Summary) -> api::Imported {
+        let is_new = summary.added + summary.changed + summary.removed > 0;
+        let Some(deck) = list.prices_of().filter(|_| is_new || self.past.is_some()) else {
+            return api::Imported::default();
+        };
+        let mut after = self.view.tables().clone();
+        list.put_into(&mut after);
+        let view = View::rebuild(self.view, &after, &Touched::default(), self.view.revision);
+        let begun = summary.begins.map(|(_, latest)| latest).unwrap_or_default();
+        let simulated = self.past.map_or_else(Vec::new, |past| past.lines(self.view, &view, begun));
+        let then = begun.max(supervise::now().wall);
+        let notes = routing::plan::repriced(self.view, &view, deck, then);
+        let mut foreseen = api::Imported { simulated, ..api::Imported::default() };
+        if self.dry_run {
+            let forecast = forecast::Forecast::new(self.view, &view, deck, then);
+            // The other note counts the changed prefixes.
+            let always = notes.iter().filter(|line| !line.starts_with("codes ")).cloned();
+            foreseen.below_cost = always.chain(forecast.routed_losses()).collect();
+            foreseen.price_changes = forecast.price_changes();
+        }
+        api::Imported { notes, ..foreseen }
+    }
+}

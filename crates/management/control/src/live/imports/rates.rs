@@ -1,0 +1,89 @@
+//! Reads a rate sheet with the import profiles of its deck, and stores the options that it was read with.
+
+use super::{Rows, Weigher, feed};
+use crate::Upload;
+use api::{ImportColumn, ImportOption, ImportPreview, ImportQuestion, Imported, Problem};
+use importer::{Answer, Deleted, Preview, Question, RateList, RateOptions, Rates, Reading};
+use schema::{Change, Deck, ImportProfile, Row};
+use std::path::Path;
+use std::sync::Arc;
+
+pub(super) fn read(
+    deck: &str,
+    is_preview: bool,
+    (file, how): (&Path, Reading),
+    upload: Upload,
+    weigher: &Weigher<'_>,
+) -> Result<(Rows, Imported), Problem> {
+    let tables = weigher.view.tables();
+    let head = tables.decks().get(deck).map(|deck| &*deck.head);
+    let stored = head.and_then(|head| head.import.clone()).unwrap_or_default();
+    let (deck, replace, now) = (deck.into(), weigher.replace, supervise::now().wall);
+    let options = RateOptions { deck, from: None, replace, dates: None, decimal: None, deleted: Deleted::Closed, now };
+    let mut reader = Rates::new(file, options).with(Reading { stored, ..how }).with_tables(tables);
+    feed(upload, |bytes| {
+        reader.feed(bytes);
+        reader.is_hopeless()
+    })?;
+    let (list, preview) = reader.finish_with_preview();
+    let list = list.map(|list| if weigher.withheld.has("destination") { list.without_names() } else { list });
+    // The deck's other rates are deleted without being listed.
+    let staged = |list: RateList| Rows::Rates(list.into_staged(tables).into(), None);
+    let (rows, mut answer, refusal) = match weigher.weigh(list, staged, true) {
+        Ok((rows, answer)) => (rows, answer, None),
+        Err(problem) if is_preview => (Rows::Nothing, Imported::default(), Some(problem)),
+        Err(problem) => return Err(problem),
+    };
+    let changed =
+        head.filter(|_| refusal.is_none()).and_then(|head| remember(head, &preview.profile, &mut answer, weigher));
+    let option =
+        |(option, value): &(String, String)| ImportOption { option: option.clone(), value: value.clone(), input: None };
+    answer.profile = preview.profile.options.iter().map(option).collect();
+    answer.profile_changed = changed.is_some();
+    answer.preview = is_preview.then(|| shown(preview, refusal));
+    let rows = match (rows, changed.filter(|_| !weigher.dry_run)) {
+        (Rows::Rates(list, _), deck) => Rows::Rates(list, deck),
+        (_, Some(deck)) => Rows::Change(Change { put: vec![Row::Deck(deck)], delete: Vec::new() }),
+        (rows, None) => rows,
+    };
+    Ok((rows, answer))
+}
+
+/// The deck's row with this profile; `None` if the row stays as it is.
+fn remember(head: &Deck, profile: &ImportProfile, answer: &mut Imported, weigher: &Weigher<'_>) -> Option<Arc<Deck>> {
+    let stored = head.import.as_deref().unwrap_or_default();
+    let profiles = profile.added_to(stored);
+    let has_options = profiles.iter().chain(stored).any(|profile| !profile.options.is_empty());
+    // Headers alone are not worth a revision.
+    if profiles == stored || !has_options && answer.added + answer.changed + answer.removed == 0 {
+        return None;
+    }
+    if weigher.withheld.has("import") {
+        let warning = "import options are not stored until all nodes are upgraded";
+        answer.warnings.extend(has_options.then(|| warning.to_owned()));
+        return None;
+    }
+    Some(Arc::new(Deck { import: Some(profiles), ..head.clone() }))
+}
+
+/// Converts a preview. `refusal` is the error that the import would have ended with.
+fn shown(preview: Preview, refusal: Option<Problem>) -> ImportPreview {
+    let Preview { columns, rows, fields, questions, profile: _ } = preview;
+    let option = |Answer { option, value, input }| ImportOption {
+        option: option.to_owned(),
+        value,
+        input: input.map(str::to_owned),
+    };
+    let question = |Question { error, answers }| ImportQuestion {
+        problem: Problem::of_tables(&[error]),
+        answers: answers.into_iter().map(option).collect(),
+    };
+    let mut questions: Vec<ImportQuestion> = questions.into_iter().map(question).collect();
+    if questions.is_empty() {
+        // The file is readable, but may not fit the deck.
+        questions.extend(refusal.map(|problem| ImportQuestion { problem, answers: Vec::new() }));
+    }
+    let column = |(header, field): (String, Option<&str>)| ImportColumn { header, field: field.map(str::to_owned) };
+    let columns = columns.into_iter().map(column).collect();
+    ImportPreview { columns, rows, fields: fields.into_iter().map(str::to_owned).collect(), questions }
+}

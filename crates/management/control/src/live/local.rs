@@ -1,0 +1,462 @@
+//! This node's local answers to queries, for its own API and for other nodes.
+//!
+//! It queries no other node, and every answer is a page of bounded size.
+
+use super::aors::account_of;
+use super::explain::{self, Teller};
+use super::question::{AORS, Answer, PAGE_BYTES, Page, Question, Recorded, Records};
+use super::recording_disk;
+use api::show_time;
+use call::CallId;
+use cdr_log::read::{self, Place};
+use futures_util::future::join_all;
+use placement::Liveness;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+use switch::Node;
+use switch::Parts;
+use switch::registrations::Listed;
+use switch::trunks::{Standing, Traffic, Trouble};
+use tokio::sync::Mutex;
+use tokio::time::Instant;
+use trunk::gateway::State;
+
+/// Maximum calls examined per page, since a filter may match few.
+const EXAMINED: usize = 20_000;
+/// How many calls are asked for their status at the same time.
+const ASKED: usize = 64;
+/// The most addresses of record (AoRs) examined for one page of registrations.
+const ADDRESSES: usize = 2_000;
+/// Up to this many AoRs are recounted on every query. A larger count is cached for [`COUNTED`].
+const FEW: usize = 10_000;
+/// Cache lifetime of an AoR count above [`FEW`].
+const COUNTED: Duration = Duration::from_secs(2);
+/// Timeout for one call's status, after which it is omitted.
+const PATIENCE: Duration = Duration::from_millis(250);
+
+/// Answers queries from this node's own state.
+pub(super) struct Local {
+    pub(super) parts: Arc<Parts>,
+    pub(super) events: Arc<events::Events>,
+    pub(super) history: cdr_store::History,
+    /// The counts of fraud control for the whole cluster.
+    pub(super) fraud: parking_lot::Mutex<fraud::Monitor>,
+    pub(super) name: String,
+    pub(super) site: String,
+    started: String,
+    /// The cached AoR count of this node's shards, with its time.
+    addresses: Mutex<Option<(Instant, u64)>>,
+}
+
+impl Local {
+    pub(super) fn new(node: &Node, events: Arc<events::Events>, history: cdr_store::History) -> Self {
+        let options = node.options();
+        Self {
+            parts: Arc::clone(node.parts()),
+            events,
+            history,
+            fraud: parking_lot::Mutex::default(),
+            name: options.name.clone(),
+            site: options.site.clone(),
+            started: show_time(supervise::now().wall),
+            addresses: Mutex::new(None),
+        }
+    }
+
+    /// Answers any query.
+    pub(super) async fn answer(&self, question: Question) -> Answer {
+        match question {
+            Question::Node => Answer::Node { node: Box::new(self.node().await) },
+            Question::Calls { trunk, account, after, limit } => {
+                match after.map(|id| parse(&id).ok_or(id)).transpose() {
+                    Ok(after) => Answer::Calls(self.calls(trunk.as_deref(), account.as_deref(), after, limit).await),
+                    Err(_) => Answer::refused("does not know this ID"),
+                }
+            }
+            Question::Call { id, messages } => Answer::Call { call: self.call(&id, messages).await.map(Box::new) },
+            Question::Hangup { id } => Answer::Hangup { found: self.hangup(&id) },
+            Question::Records { which, limit } => match self.records(which, limit).await {
+                Ok(page) => Answer::Records(page),
+                Err(why) => Answer::refused(&why),
+            },
+            Question::Events { request } => match self.events.answer(request).await {
+                Ok(reply) => Answer::Events { reply },
+                Err(error) => Answer::refused(&error.to_string()),
+            },
+            Question::Deliveries { filter } => Answer::Deliveries(self.deliveries(&filter)),
+            Question::Fraud { node, activity } => {
+                let (now, mut monitor) = (supervise::now().mono, self.fraud.lock());
+                activity.into_iter().for_each(|activity| monitor.add(now, node, activity));
+                Answer::Fraud
+            }
+            Question::History { request } => {
+                let history = self.history.clone();
+                Answer::History { reply: blocking(move || history.answer(&request)).await }
+            }
+            Question::RecordingNames { call, after } => recording_disk::names(&self.parts, call, after).await,
+            Question::ReadRecording { call, name } => recording_disk::read(&self.parts, call, &name).await,
+            Question::StoreRecording { call, name, content } => {
+                recording_disk::write(&self.parts, call, &name, &content).await
+            }
+            Question::PauseRecording { call, paused, account } => match parse(&call) {
+                Some(id) => {
+                    Answer::PauseRecording { outcome: self.parts.calls.pause_recording(id, paused, account).await }
+                }
+                None => Answer::PauseRecording { outcome: None },
+            },
+            Question::Leave => Answer::Leave { ready: self.parts.cdr.hand_over().await },
+            Question::Trunks { after } => Answer::Trunks(self.trunks(after.as_deref())),
+            Question::Registrations { account, after, limit } => {
+                Answer::Registrations(self.registrations(account, after, limit).await)
+            }
+            Question::Unregister { aor } => match self.parts.registrations.unregister(&aor).await {
+                Some(found) => Answer::Unregistered { found },
+                None => Answer::refused("does not hold the registration at the moment"),
+            },
+            Question::Registered { aors } => Answer::Registered { aors: self.registered(aors) },
+            Question::Rejections => Answer::Rejections(super::rejections::local(&self.parts)),
+            Question::Unbilled { accounts } => Answer::Unbilled { accounts: self.unbilled(accounts).await },
+        }
+    }
+
+    /// This node's entry in the node list.
+    pub(super) async fn node(&self) -> api::Node {
+        let parts = &self.parts;
+        let registrations = Some(self.addresses().await);
+        let replicated = parts.cluster.replicated();
+        let draining =
+            replicated.member(parts.cluster.me()).is_some_and(|member| member.liveness == Liveness::Draining);
+        let millis = |left: Duration| u64::try_from(left.as_millis()).unwrap_or(u64::MAX);
+        // Count this node's own calls first, so that one that moves in between is counted twice rather than missed.
+        let calls = parts.calls.carried() as u64;
+        let dependent_calls = if draining { parts.calls.dependents().await } else { None };
+        api::Node {
+            name: self.name.clone(),
+            site: self.site.clone(),
+            state: if draining { "draining" } else { "up" }.to_owned(),
+            uplink_lost: parts.cluster.has_lost_uplink(),
+            calls: Some(calls),
+            dependent_calls,
+            registrations,
+            relay_sessions: Some(parts.relay.gauges().sessions),
+            revision: Some(parts.tables.revision()),
+            digest: Some(format!("{:016x}", parts.tables.content().digest)),
+            lease_remaining_ms: parts.cluster.lease_remaining(supervise::now().mono).map(millis),
+            rtt_ms: None,
+            started: Some(self.started.clone()),
+            version: Some(env!("CARGO_PKG_VERSION").to_owned()),
+        }
+    }
+
+    async fn unbilled(&self, accounts: Vec<String>) -> BTreeMap<String, i64> {
+        let parts = Arc::clone(&self.parts);
+        let asked: BTreeSet<String> = accounts.into_iter().collect();
+        let costs = blocking(move || parts.calls.unbilled()).await.into_iter();
+        costs
+            .filter(|(account, _)| asked.contains(&**account))
+            .map(|(account, cost)| (account.to_string(), cost.0))
+            .collect()
+    }
+
+    /// The number of AoRs in this node's shards. Large counts are cached.
+    async fn addresses(&self) -> u64 {
+        let mut last = self.addresses.lock().await;
+        if let Some((at, count)) = *last
+            && self.parts.contacts.len() > FEW
+            && at.elapsed() < COUNTED
+        {
+            return count;
+        }
+        let parts = Arc::clone(&self.parts);
+        let count = blocking(move || parts.contacts.count(parts.cluster.owned()) as u64).await;
+        *last = Some((Instant::now(), count));
+        count
+    }
+
+    /// A page of calls with IDs above `after`, in ID order. The next page starts after the last call examined, even if
+    /// that was filtered out.
+    async fn calls(
+        &self,
+        trunk: Option<&str>,
+        account: Option<&str>,
+        after: Option<CallId>,
+        limit: usize,
+    ) -> Page<api::Call> {
+        let parts = Arc::clone(&self.parts);
+        let (ids, mut more) = blocking(move || ids_after(&parts, after)).await;
+        let (mut rows, mut size, mut examined) = (Vec::new(), 0, None);
+        for some in ids.chunks(ASKED) {
+            if rows.len() > limit || size > PAGE_BYTES {
+                more = true;
+                break;
+            }
+            let shown = join_all(some.iter().map(|id| tokio::time::timeout(PATIENCE, self.parts.calls.show_one(*id))));
+            for summary in shown.await.into_iter().filter_map(|shown| shown.ok().flatten()) {
+                let passes = |trunk: &str| *summary.ingress_trunk == *trunk || *summary.egress_trunk == *trunk;
+                let is_party =
+                    |account: &str| *summary.ingress_account == *account || *summary.egress_account == *account;
+                if trunk.is_none_or(passes) && account.is_none_or(is_party) {
+                    let row = self.row(&summary);
+                    size += serde_json::to_vec(&row).map_or(0, |written| written.len());
+                    rows.push((row.id.clone(), row));
+                }
+            }
+            examined = some.last().map(ToString::to_string);
+        }
+        let page = Page::fill(rows, limit, PAGE_BYTES, false);
+        Page { next: page.next.or(examined.filter(|_| more)), rows: page.rows }
+    }
+
+    /// This node's CDRs, in write order.
+    ///
+    /// # Errors
+    /// Returns the reason for a failure, phrased to follow the node's name.
+    async fn records(&self, which: Records, limit: usize) -> Result<Page<Recorded>, String> {
+        let folder = self.parts.cdr.folder();
+        let Records { after, since, until, trunk, account, payer, carrier, number, failed } = which;
+        let after = after.map(|text| text.parse::<Place>()).transpose();
+        let after = after.map_err(|()| "does not know this CDR cursor".to_owned())?;
+        let filter = read::Filter { since, until, trunk, account, payer, carrier, number, failed, limit };
+        let records = self.parts.cdr.clone();
+        let look = move || {
+            let from = match (after, &filter.since) {
+                (Some(after), _) => after,
+                (None, Some(since)) => Place::since(since),
+                (None, None) => read::newest(&folder, &filter)?,
+            };
+            Ok::<_, std::io::Error>((read::after(&folder, &from, &filter, PAGE_BYTES)?, records.collected_before()))
+        };
+        let (part, collected) = blocking(look).await.map_err(|error| format!("failed to read its CDRs: {error}"))?;
+        let told = |(row, at): (api::Cdr, Place)| Recorded { at: at.to_string(), row: Some(row), collected: None };
+        let (end, mut rows) = (part.end.to_string(), part.rows.into_iter().map(told).collect::<Vec<_>>());
+        if rows.last().is_none_or(|last| last.at != end) {
+            rows.push(Recorded { at: end.clone(), ..Recorded::default() });
+        }
+        if let Some(last) = rows.last_mut() {
+            last.collected = collected;
+        }
+        Ok(Page { rows, next: part.more.then_some(end) })
+    }
+
+    /// This node's part of a call that is live here, ended here or has moved away.
+    pub(super) async fn call(&self, id: &str, messages: bool) -> Option<api::Call> {
+        let id = parse(id)?;
+        match self.part_of_call(id, self.parts.calls.show_one(id).await, messages) {
+            Some(call) => Some(call),
+            None => self.saved_call(id, messages).await,
+        }
+    }
+
+    /// Like [`Local::call`], from memory only. `summary` is the state of a live call.
+    pub(super) fn part_of_call(&self, id: CallId, summary: Option<call::Summary>, messages: bool) -> Option<api::Call> {
+        let parts = &self.parts;
+        let mut lives = parts.traces.ended(id);
+        lives.extend(parts.calls.ladder(id));
+        if summary.is_none() && lives.is_empty() {
+            return None;
+        }
+        let replicated = parts.cluster.replicated();
+        let name = |node| match replicated.member(node) {
+            Some(member) => member.name.to_string(),
+            None => format!("node {node}"),
+        };
+        let attempt = summary.as_ref().map_or(0, |summary| summary.attempts);
+        let told = Teller { node: &self.name, name: &name, messages, attempt }.tell(&lives);
+        // A call that only lingers for retransmissions counts as ended.
+        let is_over = |summary: &call::Summary| summary.state == "clearing" && told.last.is_some();
+        let live = summary.filter(|summary| !told.has_gone && !is_over(summary));
+        let call = match (live, &told.last) {
+            (Some(summary), _) => self.row(&summary),
+            (None, Some(row)) => explain::ended(row),
+            (None, None) => {
+                let state = if told.has_gone { "moved" } else { "clearing" };
+                api::Call { id: id.to_string(), state: state.to_owned(), ..api::Call::default() }
+            }
+        };
+        Some(api::Call {
+            node: self.name.clone(),
+            site: self.site.clone(),
+            ladder: told.steps,
+            left_out: Some(told.left_out).filter(|count| *count > 0),
+            moves: told.moves,
+            media: told.media,
+            ..call
+        })
+    }
+
+    pub(super) fn hangup(&self, id: &str) -> bool {
+        parse(id).is_some_and(|id| self.parts.calls.hangup(id, "operator"))
+    }
+
+    fn row(&self, summary: &call::Summary) -> api::Call {
+        api::Call {
+            id: summary.id.to_string(),
+            state: summary.state.to_owned(),
+            ingress_trunk: summary.ingress_trunk.to_string(),
+            egress_trunk: summary.egress_trunk.to_string(),
+            ingress_account: explain::non_empty(&summary.ingress_account),
+            egress_account: explain::non_empty(&summary.egress_account),
+            ingress_user: summary.ingress_user.as_deref().map(str::to_owned),
+            egress_user: summary.egress_user.as_deref().map(str::to_owned),
+            caller_out: explain::non_empty(&summary.caller_out),
+            called_out: explain::non_empty(&summary.called_out),
+            caller: summary.caller.to_string(),
+            called: summary.called.to_string(),
+            started: summary.started.map(show_time),
+            answered: summary.answered.map(show_time),
+            seconds: summary.seconds,
+            setup_seconds: summary.started.filter(|_| matches!(summary.state, "setup" | "ringing")).map(seconds_since),
+            codec: summary.codec.to_string(),
+            attempts: summary.attempts,
+            destination: summary.destination.map(|number| number.to_string()),
+            payers: summary.payers.iter().filter(|name| !name.is_empty()).map(ToString::to_string).collect(),
+            emergency: summary.emergency,
+            recording: summary.recording.as_ref().map(|state| if state.is_paused { "paused" } else { "on" }.to_owned()),
+            node: self.name.clone(),
+            site: self.site.clone(),
+            ..api::Call::default()
+        }
+    }
+
+    fn trunks(&self, after: Option<&str>) -> Page<api::Trunk> {
+        let view = self.parts.tables.view();
+        let standings = self.parts.trunks.standings(&view).into_iter();
+        let mut rejected = super::traffic::rejected_by_trunk(&self.parts, &view);
+        let rows = standings.filter(|one| after.is_none_or(|after| *one.name > *after)).map(|one| {
+            let account = view.limited(&one.name).and_then(|trunk| trunk.account.as_ref().map(ToString::to_string));
+            let rejected = rejected.remove(&one.name).unwrap_or_default();
+            (one.name.to_string(), self.trunk(account, one, rejected))
+        });
+        Page::fill(rows, usize::MAX, PAGE_BYTES, false)
+    }
+
+    fn trunk(&self, account: Option<String>, standing: Standing, rejected: BTreeMap<String, u64>) -> api::Trunk {
+        let share = api::Share {
+            node: self.name.clone(),
+            channels_used: standing.used,
+            channels_leased: standing.leased,
+            registered: standing.registered,
+            why: standing.unregistered.map(Trouble::of_registration),
+            ingress: traffic(&standing.traffic[0]),
+            egress: traffic(&standing.traffic[1]),
+            rejected,
+        };
+        let troubles = standing.troubles;
+        let gateway = |(address, health): (Arc<str>, State)| {
+            let state = match health {
+                State::Up => "up",
+                State::Down => "down",
+                State::Unknown => "unknown",
+            };
+            let why = troubles.iter().find(|(troubled, _)| *troubled == address).map(|(_, why)| why.to_string());
+            let seen = api::GatewaySite { site: self.site.clone(), state: state.to_owned(), why };
+            api::Gateway { address: address.to_string(), state: state.to_owned(), sites: vec![seen] }
+        };
+        api::Trunk {
+            account,
+            name: standing.name.to_string(),
+            channels_used: standing.used,
+            channels_limit: standing.channels,
+            cps_limit: standing.cps,
+            nodes: vec![share],
+            gateways: standing.gateways.into_iter().map(gateway).collect(),
+            registered: standing.registered,
+            ..api::Trunk::default()
+        }
+    }
+
+    /// A page of the registrations in this node's shards. An AoR's contacts are never split across pages.
+    async fn registrations(
+        &self,
+        account: Option<String>,
+        after: Option<String>,
+        limit: usize,
+    ) -> Page<api::Registration> {
+        let (parts, most) = (Arc::clone(&self.parts), limit.min(ADDRESSES));
+        let view = parts.tables.view();
+        let look = move || {
+            let (contacts, owned) = (&parts.contacts, parts.cluster.owned());
+            let view = parts.tables.view();
+            let matches = |aor: &str| account.is_none() || account_of(&view, aor) == account.as_deref();
+            contacts.list_matching(after.as_deref(), most, supervise::now(), owned, matches)
+        };
+        let found = blocking(look).await;
+        let more = found.len() >= most;
+        let rows = found.into_iter().map(|address| {
+            let account = account_of(&view, &address.aor);
+            let bindings: Vec<_> = address.bindings.into_iter().map(|one| self.registration(account, one)).collect();
+            (address.aor.to_string(), bindings)
+        });
+        let page = Page::fill(rows, limit, PAGE_BYTES, more);
+        Page { rows: page.rows.into_iter().flatten().collect(), next: page.next }
+    }
+
+    fn registration(&self, account: Option<&str>, one: Listed) -> api::Registration {
+        api::Registration {
+            name: one.name,
+            contact: one.contact,
+            expires_seconds: one.expires,
+            transport: one.transport.to_owned(),
+            user_agent: one.user_agent,
+            account: account.map(str::to_owned),
+            source: Some(one.source.to_string()),
+            age_seconds: Some(one.age),
+            node: self.name.clone(),
+            site: self.site.clone(),
+        }
+    }
+
+    fn registered(&self, mut aors: Vec<String>) -> Vec<String> {
+        let now = supervise::now();
+        aors.truncate(AORS);
+        aors.retain(|aor| !self.parts.contacts.hops(aor, now).is_empty());
+        aors
+    }
+}
+
+fn traffic(way: &Traffic) -> api::Traffic {
+    #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a sum of positive values")]
+    let thousandths = |sum: f64| (sum * 1000.0).round() as u64;
+    api::Traffic {
+        active: way.active,
+        attempts: way.attempts,
+        answered: way.answered,
+        failed: Some(way.failures.values().sum()),
+        rang: way.pdd.count,
+        pdd_ms_sum: thousandths(way.pdd.sum),
+        heard: way.mos.count,
+        mos_milli_sum: thousandths(way.mos.sum),
+    }
+}
+
+fn seconds_since(then: primitives::clock::Wall) -> u64 {
+    supervise::now().wall.0.saturating_sub(then.0) / 1000
+}
+
+/// Runs a long scan on a blocking thread.
+pub(super) async fn blocking<T: Send + 'static>(job: impl FnOnce() -> T + Send + 'static) -> T {
+    match tokio::task::spawn_blocking(job).await {
+        Ok(done) => done,
+        Err(error) => match error.try_into_panic() {
+            Ok(panic) => std::panic::resume_unwind(panic),
+            // The runtime is shutting down, so the result is not needed.
+            Err(_) => std::future::pending().await,
+        },
+    }
+}
+
+/// The sorted call IDs above `after`, and whether there are more.
+fn ids_after(parts: &Parts, after: Option<CallId>) -> (Vec<CallId>, bool) {
+    let all = parts.calls.directory.some(usize::MAX);
+    let mut ids: Vec<CallId> =
+        all.into_iter().map(|(id, _)| id).filter(|id| after.is_none_or(|after| *id > after)).collect();
+    ids.sort_unstable();
+    let more = ids.len() > EXAMINED;
+    ids.truncate(EXAMINED);
+    (ids, more)
+}
+
+pub(super) fn parse(id: &str) -> Option<CallId> {
+    CallId::parse(id.as_bytes())
+}

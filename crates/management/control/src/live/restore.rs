@@ -1,0 +1,164 @@
+//! Restores a backup as one revision: reads and verifies it, compares it with the tables, and commits the diff.
+
+use super::imports::feed;
+use crate::Import;
+use api::Problem;
+use ledger::credit::{Book, Money};
+use raft_store::backup::{Backup, Head, Reader, Statement};
+use raft_store::{Handle, Proposal};
+use schema::{Row, Tables};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// Rows per import batch.
+const BATCH: usize = 1_000;
+/// Maximum diff lines reported.
+const LINES: usize = 1_000;
+/// Peak memory per byte of a backup while it is restored.
+const MEMORY_PER_BYTE: u64 = 4;
+
+/// Reads the whole backup and makes the tables match it.
+///
+/// # Errors
+/// Fails if the file is damaged or the tables reject it. Nothing has changed then.
+pub(super) async fn run(tables: Handle, import: Import) -> Result<api::Imported, Problem> {
+    let Import { file, dry_run, expect, by, upload, progress, .. } = import;
+    let view = tables.view();
+    // The diff is computed against the current tables, so the restore must be repeated if they change meanwhile.
+    let expect = expect.unwrap_or(view.revision);
+    let (reading, keys) = (Arc::clone(&progress), tables.keys().clone());
+    let job = move || {
+        let _low = raft_store::LowPriority::begin();
+        let mut reader = Reader::with_keys(keys);
+        let (mut size, most) = (0, crate::upload_memory() / MEMORY_PER_BYTE);
+        feed(upload, |bytes| {
+            reader.feed(bytes);
+            size += bytes.len() as u64;
+            reader.is_hopeless() || size > most
+        })?;
+        if size > most {
+            let what =
+                format!("the backup is larger than {} MB, which is all that the node has free memory for", most >> 20);
+            return Err(Problem::new(413, what).at(file).mend("restore it on a node with more memory"));
+        }
+        let backup = reader.finish().map_err(|why| damaged(&file, &why))?;
+        reading.checking(backup.rows);
+        backup.tables.validate().map_err(|errors| Problem::of_tables(&errors))?;
+        let (change, answer) = weighed(view.tables(), &backup);
+        Ok::<_, Problem>((change, answer, backup.head))
+    };
+    let (change, mut answer, head) = match tokio::task::spawn_blocking(job).await {
+        Ok(read) => read?,
+        Err(error) => return Err(Problem::new(500, format!("internal error: {error}"))),
+    };
+    answer.dry_run = dry_run;
+    answer.revision = tables.revision();
+    if dry_run && answer.revision != expect {
+        return Err(raft_store::Error::Moved { expected: expect, found: answer.revision }.into());
+    }
+    if dry_run {
+        return Ok(answer);
+    }
+    if change.is_empty() {
+        return with_ledger(&tables, &head, answer).await;
+    }
+    let told = |state: raft_store::Progress| progress.written(state.staged);
+    // Pure upserts are staged in chunks, however many. A change with deletions is one proposal.
+    answer.revision = if change.delete.is_empty() {
+        let import = raft_store::Import { replace: Vec::new(), by, expect: Some(expect) };
+        tables.import(batches(change.put), import, told).await?
+    } else {
+        tables.propose(Proposal { change, by, expect: Some(expect) }).await?
+    };
+    with_ledger(&tables, &head, answer).await
+}
+
+/// Restores account balances. In the backup's own cluster the ledger is left unchanged, so later spending stands.
+async fn with_ledger(tables: &Handle, head: &Head, mut answer: api::Imported) -> Result<api::Imported, Problem> {
+    if head.cluster == tables.cluster().id || head.ledger == Statement::default() {
+        return Ok(answer);
+    }
+    check_invoices(tables, &head.ledger).await?;
+    let entered = async {
+        tables.open_accounts().await?;
+        let opening = |account: &str| tables.books().book(account).map_or(Money::ZERO, Book::opening);
+        for change in head.ledger.changes_from(&head.cluster, supervise::now().wall.0, opening) {
+            tables.change_ledger(change).await?;
+        }
+        Ok::<_, raft_store::Error>(())
+    };
+    entered.await.map_err(|error| {
+        let what = format!("the tables are restored, but the account balances are not: {error}");
+        Problem::new(503, what).mend("restore the same file again; nothing is posted twice")
+    })?;
+    answer.summary.push_str(&format!("; balances of {} accounts", head.ledger.accounts.len()));
+    Ok(answer)
+}
+
+/// Refuses billing records that compete with this cluster's own for a number, or for a place in an account's history.
+async fn check_invoices(tables: &Handle, backup: &Statement) -> Result<(), Problem> {
+    let own = tables.billing_records(None).await?;
+    let by_place: BTreeMap<_, _> = own.iter().map(|record| ((&record.account, record.sequence), record)).collect();
+    let by_number: BTreeMap<_, _> = own.iter().filter_map(|record| Some((record.number()?, record))).collect();
+    for record in &backup.billing {
+        let rivals =
+            [by_place.get(&(&record.account, record.sequence)), record.number().and_then(|it| by_number.get(&it))];
+        if let Some(rival) = rivals.into_iter().flatten().find(|rival| **rival != record) {
+            let what = format!(
+                "the tables are restored, but balances and invoices are not: this cluster has already billed `{}`",
+                rival.account
+            );
+            return Err(Problem::new(409, what).mend("restore into a cluster that has issued no invoice"));
+        }
+    }
+    Ok(())
+}
+
+fn damaged(file: &str, why: &str) -> Problem {
+    let (at, what) = why.strip_prefix("line ").and_then(|rest| rest.split_once(": ")).unwrap_or(("", why));
+    let line = at.parse().unwrap_or(0);
+    let at = if at.is_empty() { file.to_owned() } else { format!("{file}:{at}") };
+    Problem::new(422, what).at(at).line(line).mend("use another backup; nothing has changed")
+}
+
+fn batches(rows: Vec<Row>) -> impl Iterator<Item = Vec<Row>> + Send {
+    let mut rows = rows.into_iter();
+    std::iter::from_fn(move || {
+        let batch: Vec<Row> = rows.by_ref().take(BATCH).collect();
+        (!batch.is_empty()).then_some(batch)
+    })
+}
+
+/// The change from the current tables to the backup's, and its summary.
+fn weighed(now: &Tables, backup: &Backup) -> (schema::Change, api::Imported) {
+    let change = now.diff(&backup.tables);
+    let count = |rows: usize| rows as u64;
+    let changed = change.put.iter().filter(|row| now.get(&row.key()).is_some()).count();
+    let added = change.put.len() - changed;
+    // A deleted plan or deck is one line, including its rows.
+    let mut changes = change.lines(now);
+    if let Some(more) = changes.len().checked_sub(LINES).filter(|more| *more > 0) {
+        changes.truncate(LINES);
+        changes.push(format!("… and {more} more"));
+    }
+    let head = &backup.head;
+    let summary = format!(
+        "{} rows of revision {} of cluster {}, backed up at {}: {added} new, {changed} changed, {} gone",
+        backup.rows,
+        head.revision,
+        head.cluster,
+        head.made,
+        change.delete.len()
+    );
+    let answer = api::Imported {
+        rows: backup.rows,
+        added: count(added),
+        changed: count(changed),
+        removed: count(change.delete.len()),
+        same: backup.rows - count(change.put.len()),
+        summary,
+        changes,
+        ..api::Imported::default()
+    };
+    (change, answer)
+}

@@ -1,0 +1,166 @@
+//! Administration of the console's logins, and the audit log. The caller checks the scope.
+
+use access::logins::{Change, Entry, LOGINS_MAX, Login, Operation, Outcome, Ticket};
+use api::{Code, Invitation, NewLogin, Problem, Role, now, show_time};
+use primitives::clock::Wall;
+use raft_store::Handle;
+use rand::rngs::StdRng;
+use rand::{Rng as _, SeedableRng as _};
+use std::net::IpAddr;
+use std::time::Duration;
+
+/// How long an invitation works.
+const INVITATION: Duration = Duration::from_secs(3 * 24 * 3600);
+/// The most characters of an action in the audit log.
+const ACTION_MAX: usize = 300;
+
+/// A secret of 256 random bits, as hexadecimal digits.
+#[must_use]
+pub fn random_secret() -> String {
+    access::tokens::hash(&StdRng::from_os_rng().random::<[u8; 32]>())
+}
+
+/// A new secret, and its stored form.
+#[must_use]
+pub fn ticket(lifetime: Duration) -> (String, Ticket) {
+    let (secret, expires) = (random_secret(), Wall(now().0 + lifetime.as_secs() * 1000));
+    let hash = access::tokens::hash(secret.as_bytes());
+    (secret, Ticket { hash, expires })
+}
+
+/// A login as it is listed.
+#[must_use]
+pub fn listed(login: &Login) -> api::Login {
+    let state = match &login.invitation {
+        None => "active",
+        Some(invitation) if now() < invitation.expires => "invited",
+        Some(_) => "expired",
+    };
+    api::Login {
+        name: login.name.clone(),
+        role: login.role.clone(),
+        account: login.account.clone(),
+        state: state.to_owned(),
+        totp: login.totp.is_some(),
+        last_login: login.last_login.map(show_time),
+    }
+}
+
+/// Changes the logins on behalf of one client, and records that in the audit log.
+#[derive(Clone)]
+pub struct Auditor {
+    /// The replicated tables.
+    pub tables: Handle,
+    /// The name of the client's login or token.
+    pub by: String,
+    /// The client's address.
+    pub address: Option<IpAddr>,
+}
+
+impl Auditor {
+    /// Creates a login without a password.
+    ///
+    /// # Errors
+    /// The name, role or account is invalid, the name is taken, or the cluster has no quorum.
+    pub async fn create(&self, NewLogin { name, role, account }: NewLogin) -> Result<Invitation, Problem> {
+        if !access::tokens::is_valid_name(&name) || name != name.to_ascii_lowercase() {
+            let mend = format!("use up to {} lower-case letters, digits and `-_.@`", access::tokens::NAME_MAX);
+            return Err(Problem::new(422, "this is not a valid login name").field("name").mend(mend));
+        }
+        let action = format!("Created the login {name} as {}", described(role, account.as_deref())?);
+        let role = role.as_str().to_owned();
+        self.invite(name, &action, |invitation| Operation::Create { role, account, invitation }).await
+    }
+
+    /// Removes the password, second factor and sessions of a login.
+    ///
+    /// # Errors
+    /// There is no such login, or the cluster has no quorum.
+    pub async fn reset(&self, name: &str) -> Result<Invitation, Problem> {
+        self.invite(name.to_owned(), &format!("Reset the login {name}"), |invitation| Operation::Reset { invitation })
+            .await
+    }
+
+    /// Changes the role of a login.
+    ///
+    /// # Errors
+    /// As [`Auditor::create`] and [`Auditor::reset`].
+    pub async fn set_role(&self, name: &str, role: Role, account: Option<String>) -> Result<(), Problem> {
+        let action = format!("Changed the login {name} to {}", described(role, account.as_deref())?);
+        self.change(name, Operation::SetRole { role: role.as_str().to_owned(), account }, &action).await
+    }
+
+    /// Deletes a login, which ends its sessions.
+    ///
+    /// # Errors
+    /// As [`Auditor::reset`].
+    pub async fn delete(&self, name: &str) -> Result<(), Problem> {
+        self.change(name, Operation::Delete, &format!("Deleted the login {name}")).await
+    }
+
+    async fn invite(
+        &self,
+        name: String,
+        action: &str,
+        operation: impl FnOnce(Ticket) -> Operation,
+    ) -> Result<Invitation, Problem> {
+        let (code, invitation) = ticket(INVITATION);
+        let expires = show_time(invitation.expires);
+        self.change(&name, operation(invitation), action).await?;
+        Ok(Invitation { path: format!("/welcome?code={name}:{code}"), name, expires })
+    }
+
+    /// Applies an operation to a login.
+    ///
+    /// # Errors
+    /// The operation is refused, or the cluster has no quorum.
+    pub async fn change(&self, name: &str, operation: Operation, action: &str) -> Result<(), Problem> {
+        Err(match self.submit(Some((name.to_owned(), operation)), action).await? {
+            Outcome::Done => return Ok(()),
+            Outcome::NameTaken => Problem::new(409, format!("the login `{name}` already exists"))
+                .code(Code::AlreadyExists)
+                .field("name")
+                .mend("choose another name, or reset that login"),
+            Outcome::NoLogin => Problem::new(404, format!("there is no login `{name}`")).mend("check the name"),
+            Outcome::NoAccount => {
+                Problem::new(422, "there is no such account").field("account").mend("create the account first")
+            }
+            Outcome::Stale => {
+                Problem::new(409, "the code was already used, or the password has just changed").mend("try again")
+            }
+            Outcome::Full => Problem::new(409, format!("the cluster has reached its limit of {LOGINS_MAX} logins"))
+                .mend("delete logins that are no longer used"),
+        })
+    }
+
+    /// Appends to the audit log. If that fails, the action is only in this node's log.
+    pub async fn record(&self, action: &str) {
+        // `submit` has logged the action and the failure.
+        let _ = self.submit(None, action).await;
+    }
+
+    async fn submit(&self, login: Option<(String, Operation)>, action: &str) -> Result<Outcome, raft_store::Error> {
+        let action: String = action.chars().take(ACTION_MAX).collect();
+        let (by, address) = (self.by.clone(), self.address.map(|ip| ip.to_string()).unwrap_or_default());
+        let entry = Entry { at: now(), by: by.clone(), address: address.clone(), action: action.clone() };
+        let id = StdRng::from_os_rng().random();
+        let result = self.tables.change_logins(Change { id, entry, login }).await;
+        match &result {
+            Ok(Outcome::Done) => tracing::info!(by, address, action, "audit: recorded an action"),
+            Ok(_) => {}
+            Err(error) => tracing::warn!(by, address, action, %error, "audit: failed to replicate an action"),
+        }
+        result
+    }
+}
+
+/// The role with its account, as text. Fails unless exactly the role `customer` has an account.
+fn described(role: Role, account: Option<&str>) -> Result<String, Problem> {
+    let invalid = |what: &str, mend: &str| Problem::new(422, what).field("account").mend(mend);
+    match (role == Role::Customer, account) {
+        (true, Some(account)) => Ok(format!("customer of {account}")),
+        (false, None) => Ok(role.as_str().to_owned()),
+        (true, None) => Err(invalid("a login with the role `customer` needs an account", "name the account")),
+        (false, Some(_)) => Err(invalid("only a login with the role `customer` has an account", "leave it out")),
+    }
+}

@@ -1,0 +1,72 @@
+//! Posts payments to the ledger, at most once per balance and reference.
+
+use crate::accounts::{payment, unknown};
+use api::{Paid, Pay, Principal, Problem, now};
+use ledger::{Outcome, Payment, shown, vendor};
+use raft_store::Handle;
+use schema::Currency;
+
+/// An account's currency; `None` if it was removed from the tables but the ledger still has the balance `book`.
+///
+/// # Errors
+/// 404 if there is no such account.
+pub fn currency(tables: &Handle, name: &str, book: &str) -> Result<Option<Currency>, Problem> {
+    let view = tables.view();
+    match view.account(name) {
+        Some(account) => Ok(Some(account.currency)),
+        None if vendor::account_of(name).is_none() && tables.books().book(book).is_some() => Ok(None),
+        None => Err(unknown(view.tables(), name)),
+    }
+}
+
+/// Posts a payment to the balance `book`, which belongs to the account `name`.
+/// A repeated reference posts nothing.
+///
+/// # Errors
+/// 404 for an unknown account, 422 for an invalid amount or reference, 409 if the reference has another amount.
+pub async fn post(tables: &Handle, name: &str, book: &str, principal: &Principal, asked: Pay) -> Result<Paid, Problem> {
+    let currency = currency(tables, name, book)?;
+    let is_correction = !asked.correction.trim().is_empty();
+    if currency.is_none() && !is_correction {
+        let what = format!("account `{name}` has been deleted, so it accepts only corrections, not payments");
+        return Err(Problem::new(409, what)
+            .mend("post a correction to settle its remaining balance, or recreate the account with `tandem apply`"));
+    }
+    let wrong = |field: &str, error: ledger::BadPayment| Problem::new(422, error.to_string()).field(field);
+    let money = ledger::amount(asked.amount.trim(), currency, is_correction).map_err(|error| wrong("amount", error))?;
+    let wanted = Payment {
+        account: book.into(),
+        reference: asked.reference.trim().to_owned(),
+        amount: money,
+        at: now().0,
+        who: asked.who,
+        token: principal.token.clone(),
+        correction: asked.correction.trim().to_owned(),
+        request: 0,
+    };
+    wanted.check().map_err(|error| wrong("reference", error))?;
+    if book != name && tables.books().book(book).is_none() {
+        // The ledger accepts a payment only for an account or an existing balance.
+        tables.money(vec![ledger::credit::Entry::Open { account: book.into() }]).await?;
+    }
+    let (booked, known) = match tables.pay(wanted.clone()).await? {
+        Outcome::Done => (wanted, false),
+        Outcome::Known(there) if there.amount != wanted.amount => {
+            let what = format!(
+                "payment `{}` was already posted at {} with the amount {}, not {}",
+                there.reference,
+                payment(&there, currency).at,
+                shown(there.amount, currency),
+                shown(wanted.amount, currency)
+            );
+            return Err(Problem::new(409, what).field("reference").mend("use a new reference for a different payment"));
+        }
+        Outcome::Known(there) => (there, true),
+        Outcome::NoAccount => return Err(unknown(tables.view().tables(), name)),
+        Outcome::Elsewhere(_) | Outcome::Stranger => {
+            return Err(Problem::new(500, "unexpected response from the ledger"));
+        }
+    };
+    let balance = tables.books().book(book).map_or_else(Default::default, ledger::credit::Book::balance);
+    Ok(Paid { payment: payment(&booked, currency), known, balance: shown(balance, currency) })
+}

@@ -1,0 +1,169 @@
+//! The interface to live state that the HTTP server uses, so that it can be tested without a switch.
+
+use crate::imports::Import;
+use crate::sample::Sample;
+use api::Problem;
+use ledger::credit::Money;
+use schema::{Destination, Name};
+use std::collections::{BTreeMap, HashMap};
+use std::pin::Pin;
+use std::sync::Arc;
+
+/// A boxed future result. The caller applies its own timeout.
+pub type Answer<'a, T> = Pin<Box<dyn Future<Output = Result<T, Problem>> + Send + 'a>>;
+
+/// The cost so far of active calls, which is not posted until they end.
+#[derive(Debug, Default)]
+pub struct RunningCosts {
+    /// The cost per account, in its currency. Accounts without any are omitted.
+    pub costs: BTreeMap<Name, Money>,
+    /// The nodes that did not respond.
+    pub missing: Vec<api::Missing>,
+}
+
+/// A call's recording, whose objects have been located.
+pub struct Recording {
+    pub(crate) call: String,
+    pub(crate) timeline: recordings::Timeline,
+    pub(crate) missing: Vec<api::Missing>,
+    pub(crate) fetch: Box<dyn Fn(recordings::Name) -> Fetched + Send + Sync>,
+}
+
+/// The content of one object of a recording.
+type Fetched = futures_util::future::BoxFuture<'static, std::io::Result<bytes::Bytes>>;
+
+/// The cluster's live state, as queried from one node. Results list the nodes that did not respond.
+pub trait ControlPlane: Send + Sync + 'static {
+    /// Checks whether the node accepts calls.
+    ///
+    /// # Errors
+    /// Returns the reason if it does not.
+    fn ready(&self) -> Result<(), String>;
+
+    /// Current metric samples for trunks, peer nodes and the machine. Called on a blocking thread.
+    fn samples(&self) -> Vec<Sample>;
+
+    /// The live calls that match, at most [`CallFilter::limit`](api::CallFilter::limit), which is always set.
+    /// Nodes of an older release also return those of other accounts.
+    fn calls(&self, filter: api::CallFilter) -> Answer<'_, api::Calls>;
+
+    /// One call with its SIP trace, including an ended call while a node still keeps it. `None` only if no node has it.
+    /// Fails if a node that could have it does not respond.
+    fn call(&self, asked: api::CallQuery) -> Answer<'_, Option<api::Call>>;
+
+    /// Ends a call on whichever node has it; `false` if there is none with this ID. Otherwise as [`ControlPlane::call`].
+    fn hangup(&self, id: String) -> Answer<'_, bool>;
+
+    /// The recording of a live or ended call. Otherwise as [`ControlPlane::call`].
+    fn recording(&self, _id: String) -> Answer<'_, Option<Recording>> {
+        Box::pin(async { Ok(None) })
+    }
+
+    /// Pauses or resumes a live call's recording, which must be that of `account` if there is one. Otherwise as
+    /// [`ControlPlane::call`].
+    fn pause_recording(
+        &self,
+        _id: String,
+        _paused: bool,
+        _account: Option<String>,
+    ) -> Answer<'_, Option<switch::PauseOutcome>> {
+        Box::pin(async { Ok(None) })
+    }
+
+    /// Calls a number from this node through one trunk, even a disabled one, and reports the result when the call is
+    /// over.
+    fn test_call(&self, _trunk: String, _asked: api::TestCall) -> Answer<'_, api::TestCallReport> {
+        Box::pin(async { Err(Problem::new(503, "this node cannot place calls")) })
+    }
+
+    /// The state of every trunk, sorted by name.
+    fn trunks(&self) -> Answer<'_, api::Trunks>;
+
+    /// Recent call quality per trunk.
+    fn quality(&self) -> Arc<routing::Quality> {
+        Arc::default()
+    }
+
+    /// The call settings and listeners of this node, with which it builds INVITEs.
+    fn call_settings(&self) -> Option<(&call::Settings, &call::Locals)> {
+        None
+    }
+
+    /// Like [`ControlPlane::trunks`], from this node's state only.
+    fn own_trunks(&self) -> Answer<'_, api::Trunks> {
+        self.trunks()
+    }
+
+    /// A page of registration bindings. Nodes of an older release also return those of other accounts.
+    fn registrations(&self, listing: api::Listing) -> Answer<'_, api::Registrations>;
+
+    /// Removes all bindings of a SIP user or trunk; `false` if it has none.
+    fn unregister(&self, party: Destination) -> Answer<'_, bool>;
+
+    /// Whether each of these SIP users and trunks is registered. Those whose state is currently unknown are omitted.
+    fn registered(&self, whom: Vec<Destination>) -> Answer<'_, HashMap<Destination, bool>>;
+
+    /// Opens a stream of the cluster's events after `cursor`, or else at the present.
+    fn subscribe(&self, filter: events::Filter, cursor: Option<events::Cursor>) -> Answer<'_, events::Subscription>;
+
+    /// Recent webhook requests of all nodes, the newest first.
+    fn deliveries(&self, filter: api::DeliveryFilter) -> Answer<'_, api::Deliveries>;
+
+    /// The sources that failed authentication on any node, the most recent first.
+    fn rejections(&self) -> Answer<'_, api::Rejections> {
+        Box::pin(async { Ok(api::Rejections::default()) })
+    }
+
+    /// The cost so far of these accounts' active calls.
+    fn running_costs(&self, _accounts: Vec<Name>) -> Answer<'_, RunningCosts> {
+        Box::pin(async { Ok(RunningCosts::default()) })
+    }
+
+    /// The active bans.
+    fn bans(&self) -> Vec<api::Ban>;
+
+    /// Lifts a ban on all reachable nodes.
+    ///
+    /// # Errors
+    /// `subject` is malformed or not banned.
+    fn lift_ban(&self, subject: &str) -> Result<(), Problem>;
+
+    /// The nodes of the cluster.
+    fn nodes(&self) -> Answer<'_, api::Nodes>;
+
+    /// Where peers send their calls and registrations.
+    fn sip_addresses(&self) -> api::SipAddresses {
+        api::SipAddresses::default()
+    }
+
+    /// The cluster as this node sees it.
+    fn cluster(&self) -> Answer<'_, api::Cluster>;
+
+    /// Starts draining a node, or returns it to service. Its calls and shards move to other nodes while it keeps
+    /// running.
+    fn drain(&self, asked: api::Drain) -> Answer<'_, ()>;
+
+    /// Permanently removes a node from the cluster.
+    fn remove(&self, name: String) -> Answer<'_, ()>;
+
+    /// Continues without all other nodes, which are permanently lost.
+    fn rescue(&self, asked: api::Rescue) -> Answer<'_, ()>;
+
+    /// Imports a whole file as one revision. The import is atomic: an error in the last line leaves the tables
+    /// unchanged.
+    fn import(&self, import: Import) -> Answer<'_, api::Imported>;
+
+    /// The matching CDRs, oldest first, at most [`CdrFilter::limit`](api::CdrFilter::limit), which is always set.
+    fn cdrs(&self, filter: api::CdrFilter) -> Answer<'_, api::Cdrs>;
+
+    /// Erases a subscriber's number from the embedded CDR history, and from the database that answers searches.
+    /// Returns how many CDRs had it.
+    fn erase_cdrs(&self, _number: String) -> Answer<'_, u64> {
+        Box::pin(async { Err(crate::cdr_search::switched_off()) })
+    }
+
+    /// The cluster's CDR history, or `None` if it is switched off. Its methods block.
+    fn cdr_store(&self) -> Option<Arc<dyn cdr::Store>> {
+        None
+    }
+}

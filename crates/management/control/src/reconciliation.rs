@@ -1,0 +1,155 @@
+//! Reads a partner's uploaded CDR file and compares it with the CDR store. The `reconcile` crate does the comparison.
+
+use crate::cdr_search::problem;
+use crate::reports::{complete_until, times, timezone, with_store};
+use crate::{ControlPlane, Upload};
+use api::{Problem, ReconcileQuery, ReconciliationDifference, ReconciliationFinding, show_time};
+use cdr::Amount;
+use cdr_reports::reconcile::{Cause, Difference, Party, Reconciliation};
+use importer::{CallList, Calls, Profile, Reading};
+use primitives::clock::Wall;
+use schema::Tables;
+use std::ops::Range;
+use std::path::Path;
+use tokio::sync::Semaphore;
+
+/// The most concurrent reconciliations. Each may hold a million calls.
+const JOBS: usize = 1;
+
+static SLOTS: Semaphore = Semaphore::const_new(JOBS);
+
+/// Compares a partner's file with our CDRs. The result reveals costs, so the caller must not serve it to a customer.
+///
+/// # Errors
+/// The query or the file is invalid or ambiguous, or the CDR store is unavailable.
+pub async fn reconcile(
+    control: &dyn ControlPlane,
+    tables: &raft_store::Handle,
+    query: ReconcileQuery,
+    profile: Profile,
+    upload: Upload,
+) -> Result<api::Reconciliation, Problem> {
+    let file = query.file.clone().unwrap_or_else(|| "the body".to_owned());
+    let (party, period) = scope(tables.view().tables(), query)?;
+    with_store(control, &SLOTS, move |store| {
+        let theirs = read(Path::new(&file), profile, upload)?;
+        let result = cdr_reports::reconcile::reconcile(store, &party, &theirs, period).map_err(problem)?;
+        let mut notes = notes(&theirs, &result);
+        let lag = complete_until(store, result.period.start, result.period.end);
+        notes.extend(lag.map(|time| format!("the CDR store is behind: our calls after {time} may be missing")));
+        Ok(present(result, notes))
+    })
+    .await
+}
+
+fn scope(tables: &Tables, query: ReconcileQuery) -> Result<(Party, Option<Range<Wall>>), Problem> {
+    let unknown = |field: &str, kind: &str, name: &str| {
+        Problem::new(404, format!("there is no {kind} `{name}`"))
+            .field(field)
+            .mend(format!("`tandem {kind}s` lists them"))
+    };
+    let account = |field: &str, name: &str| match tables.accounts().get(name) {
+        Some(_) => Ok(timezone(tables, Some(name))),
+        None => Err(unknown(field, "account", name)),
+    };
+    let (zone, party) = match (query.payer, query.vendor, query.carrier) {
+        (Some(name), None, None) => (account("payer", &name)?, Party::Payer(name)),
+        (None, Some(name), None) => (account("vendor", &name)?, Party::Vendor(name)),
+        (None, None, Some(name)) => {
+            let trunk = tables.trunks().get(name.as_str()).ok_or_else(|| unknown("carrier", "trunk", &name))?;
+            (timezone(tables, trunk.account.as_deref()), Party::Carrier(name))
+        }
+        _ => return Err(Problem::new(400, "exactly one of `payer`, `vendor` and `carrier` must name the partner")),
+    };
+    match (&query.since, &query.until) {
+        (None, None) => Ok((party, None)),
+        (Some(_), Some(_)) => {
+            let now = api::now();
+            let range = times(query.since, query.until, now).resolve(&zone, now).map_err(problem)?;
+            Ok((party, Some(range.since..range.until)))
+        }
+        _ => Err(Problem::new(400, "a period needs both `since` and `until`")),
+    }
+}
+
+fn read(file: &Path, profile: Profile, mut upload: Upload) -> Result<CallList, Problem> {
+    let memory = crate::upload_memory();
+    let parse = move |bytes| crate::workbook::parse(bytes, memory);
+    let reading = Reading { profile, memory: Some(memory), workbook: Some(Box::new(parse)), ..Reading::default() };
+    let mut reader = Calls::new(file).with(reading);
+    while !reader.is_hopeless()
+        && let Some(piece) = upload.read()?
+    {
+        reader.feed(&piece);
+    }
+    reader.finish().map_err(|errors| Problem::of_tables(&errors))
+}
+
+fn notes(theirs: &CallList, result: &Reconciliation) -> Vec<String> {
+    let columns = theirs.report.columns.iter().filter_map(|(header, field)| Some(format!("{header}={}", (*field)?)));
+    let mut notes = vec![format!("columns: {}", columns.collect::<Vec<_>>().join(", "))];
+    notes.extend(theirs.report.notes.iter().cloned());
+    if theirs.unanswered > 0 {
+        notes.push(format!("calls skipped because they have no duration and no charge: {}", theirs.unanswered));
+    }
+    if theirs.calls.iter().all(|call| call.amount.is_none()) {
+        notes.push("the file has no column `amount`, so its amounts are estimated at our rates".to_owned());
+    }
+    let seconds = result.offset_ms.unsigned_abs() / 1_000;
+    if seconds > 0 {
+        let direction = if result.offset_ms > 0 { "ahead of" } else { "behind" };
+        let is_zone = seconds >= 1_740 && (seconds + 60) % 900 <= 120;
+        let cause = if is_zone { "its time zone is probably not the given one" } else { "a clock is probably wrong" };
+        let offset = format!("{}:{:02}:{:02}", seconds / 3_600, seconds / 60 % 60, seconds % 60);
+        notes.push(format!("the file's times are {offset} {direction} ours and were corrected; {cause}"));
+    }
+    notes
+}
+
+fn present(result: Reconciliation, notes: Vec<String>) -> api::Reconciliation {
+    let findings = result.subtotals.iter().map(|((finding, cause), subtotal)| ReconciliationFinding {
+        finding: finding.name().to_owned(),
+        cause: cause_name(*cause),
+        calls: subtotal.calls,
+        difference: subtotal.amount.to_string(),
+    });
+    api::Reconciliation {
+        since: show_time(result.period.start),
+        until: show_time(result.period.end),
+        clock_offset_seconds: result.offset_ms / 1_000,
+        their_calls: result.theirs.calls,
+        their_amount: result.theirs.amount.to_string(),
+        our_calls: result.ours.calls,
+        our_amount: result.ours.amount.to_string(),
+        matched: result.matched.calls,
+        rounding: result.matched.amount.to_string(),
+        disputed: result.disputed().to_string(),
+        findings: findings.collect(),
+        currency: result.currency.unwrap_or_default(),
+        differences: result.differences.iter().map(difference).collect(),
+        notes,
+    }
+}
+
+fn cause_name(cause: Option<Cause>) -> String {
+    cause.map_or("unknown", Cause::name).to_owned()
+}
+
+fn difference(difference: &Difference) -> ReconciliationDifference {
+    let (their, our) = (difference.theirs.as_ref(), difference.ours.as_ref());
+    let our_number = || our?.numbers.iter().rfind(|number| !number.is_empty());
+    ReconciliationDifference {
+        finding: difference.finding.name().to_owned(),
+        cause: cause_name(difference.cause),
+        time: their.map(|call| call.time).or(our.map(|call| call.started)).map(show_time).unwrap_or_default(),
+        called: their.map(|call| &call.called).or_else(our_number).map(ToString::to_string).unwrap_or_default(),
+        line: their.map(|call| call.line),
+        id: our.map(|call| call.id.to_string()),
+        their_seconds: their.map(|call| call.duration_ms.div_ceil(1_000)),
+        our_seconds: our.map(|call| call.duration_ms.div_ceil(1_000)),
+        our_billed_seconds: our.map(|call| call.billed_seconds),
+        their_amount: their.and_then(|call| call.amount).map(|amount| Amount(amount).to_string()),
+        our_amount: our.map(|call| call.amount.to_string()),
+        difference: difference.amount.to_string(),
+    }
+}

@@ -1,0 +1,262 @@
+//! Serves reports from the CDR store. The `reports` crate does the calculations.
+
+use crate::ControlPlane;
+use crate::cdr_search::{problem, switched_off};
+use api::{Principal, Problem, ReportQuery, ReportRow, show_time};
+use cdr::{Dimension, Filter, Outcome, Period, Store};
+pub use cdr_reports::Kind;
+use cdr_reports::{Figures, Request, Row, Side, Times};
+use primitives::clock::Wall;
+use schema::Tables;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tokio::sync::Semaphore;
+
+/// The most concurrent reports for the provider's tokens, and for accounts' tokens.
+const JOBS: usize = 4;
+/// How long a request waits for a running job to finish.
+const WAIT: Duration = Duration::from_secs(10);
+/// How far the store may be behind before a result says so.
+const LAG_MS: u64 = 60_000;
+
+static PROVIDER_JOBS: Semaphore = Semaphore::const_new(JOBS);
+/// Separate, so that customers' reports cannot delay the provider's.
+static ACCOUNT_JOBS: Semaphore = Semaphore::const_new(JOBS);
+
+const PERIODS: [(&str, Period); 3] = [("hour", Period::Hour), ("day", Period::Day), ("month", Period::Month)];
+
+/// Computes a report. A token of an account gets only that account's traffic and spend.
+///
+/// # Errors
+/// The query is invalid or not permitted, or the CDR store is unavailable.
+pub async fn report(
+    control: &dyn ControlPlane,
+    tables: &raft_store::Handle,
+    principal: &Principal,
+    kind: Kind,
+    query: ReportQuery,
+) -> Result<api::Report, Problem> {
+    let now = api::now();
+    let request = request(tables.view().tables(), principal, kind, query, now)?;
+    let slots = if principal.account.is_some() { &ACCOUNT_JOBS } else { &PROVIDER_JOBS };
+    with_store(control, slots, move |store| {
+        let report = request.run(store, now).map_err(problem)?;
+        let total = |(currency, sums): (String, Figures)| ReportRow {
+            currency: Some(currency).filter(|currency| !currency.is_empty()),
+            ..figures(kind, &sums)
+        };
+        Ok(api::Report {
+            since: show_time(report.range.since),
+            until: show_time(report.range.until),
+            counts: if request.side() == Side::Vendor { "attempts" } else { "calls" }.to_owned(),
+            columns: columns(&request),
+            rows: report.rows.into_iter().map(|one| row(&request, one)).collect(),
+            totals: report.totals.into_iter().map(total).collect(),
+            complete_until: complete_until(store, report.range.since, report.range.until),
+            timezone: request.timezone,
+            account_timezones: !request.account_zones.is_empty(),
+        })
+    })
+    .await
+}
+
+/// Runs a job with the CDR store on a blocking thread at low priority, once one of the slots is free.
+pub(crate) async fn with_store<T: Send + 'static>(
+    control: &dyn ControlPlane,
+    slots: &'static Semaphore,
+    job: impl FnOnce(&dyn Store) -> Result<T, Problem> + Send + 'static,
+) -> Result<T, Problem> {
+    let store = control.cdr_store().ok_or_else(switched_off)?;
+    let Ok(Ok(slot)) = tokio::time::timeout(WAIT, slots.acquire()).await else {
+        metrics::counter!("tandem_queue_full_total", "queue" => "reports").increment(1);
+        return Err(Problem::new(503, "this node is busy with other reports").mend("try again later"));
+    };
+    let job = tokio::task::spawn_blocking(move || {
+        let _held = (slot, raft_store::LowPriority::begin());
+        job(&*store)
+    });
+    job.await.map_err(|error| Problem::new(500, format!("internal error: {error}")))?
+}
+
+/// The time after which CDRs of a range may be missing from the store, unless it is up to date.
+pub(crate) fn complete_until(store: &dyn Store, since: Wall, until: Wall) -> Option<String> {
+    let complete = store.complete_until().unwrap_or(since);
+    (complete < until && complete.0.saturating_add(LAG_MS) < api::now().0).then(|| show_time(complete.max(since)))
+}
+
+/// Replaces ages such as `7d` by times.
+pub(crate) fn times(since: Option<String>, until: Option<String>, now: Wall) -> Times {
+    let time = |text: String| api::span_ms(&text).map_or(text, |age| show_time(Wall(now.0.saturating_sub(age))));
+    Times { since: since.map(time), until: until.map(time) }
+}
+
+/// The time zone of an account; UTC if it has none.
+pub(crate) fn timezone(tables: &Tables, account: Option<&str>) -> String {
+    let account = account.and_then(|name| tables.accounts().get(name));
+    account.and_then(|account| account.timezone.as_deref()).unwrap_or("UTC").to_owned()
+}
+
+/// The dimensions by name. A customer's trunk is the one that its calls come from.
+const fn dimensions(is_customer: bool) -> &'static [(&'static str, Dimension)] {
+    use Dimension::{Destination, EgressTrunk, IngressTrunk, Payer, Vendor};
+    if is_customer {
+        &[("account", Payer), ("trunk", IngressTrunk), ("destination", Destination)]
+    } else {
+        &[
+            ("account", Payer),
+            ("ingress_trunk", IngressTrunk),
+            ("vendor", Vendor),
+            ("trunk", EgressTrunk),
+            ("destination", Destination),
+        ]
+    }
+}
+
+fn request(
+    tables: &Tables,
+    principal: &Principal,
+    kind: Kind,
+    query: ReportQuery,
+    now: Wall,
+) -> Result<Request, Problem> {
+    if matches!(kind, Kind::Profit | Kind::Availability) {
+        principal.require_staff("this report")?;
+    }
+    let ReportQuery { by, since, until, timezone: zone, account, ingress_trunk, vendor, trunk, destination } = query;
+    let account = principal.account_filter(account)?;
+    let (by, period) = grouping(by.as_deref().unwrap_or_default(), principal.account.is_some())?;
+    let mut request = Request { kind, times: times(since, until, now), by, period, ..Request::default() };
+    if zone.is_none() && account.is_none() && request.by.contains(&Dimension::Payer) {
+        let zones = tables.accounts().values().filter_map(|it| Some((&it.name, it.timezone.as_deref()?)));
+        request.account_zones = zones.map(|(name, zone)| (name.to_string(), zone.to_owned())).collect();
+    }
+    request.timezone = zone.unwrap_or_else(|| timezone(tables, account.as_deref().or(vendor.as_deref())));
+    let conditions = [
+        ("account", account),
+        ("ingress_trunk", ingress_trunk),
+        ("vendor", vendor),
+        ("trunk", trunk),
+        ("destination", destination),
+    ];
+    request.customer_trunks = principal.account.as_deref().map(|account| {
+        let own = tables.trunks().values().filter(|trunk| trunk.account.as_deref() == Some(account));
+        own.map(|trunk| trunk.name.to_string()).collect()
+    });
+    for (name, value) in conditions.into_iter().filter_map(|(name, value)| Some((name, value?))) {
+        let is_foreign = name == "trunk" && request.customer_trunks.as_ref().is_some_and(|own| !own.contains(&value));
+        match dimensions(principal.account.is_some()).iter().find(|(known, _)| *known == name && !is_foreign) {
+            Some((_, dimension)) => request.only.push((*dimension, value)),
+            None => principal.require_staff("this filter").map_err(|problem| problem.field(name))?,
+        }
+    }
+    Ok(request)
+}
+
+fn grouping(text: &str, is_customer: bool) -> Result<(Vec<Dimension>, Option<Period>), Problem> {
+    let (known, mut by, mut period) = (dimensions(is_customer), Vec::new(), None);
+    for word in text.split(',').map(str::trim).filter(|word| !word.is_empty()) {
+        if let Some((_, dimension)) = known.iter().find(|(name, _)| *name == word) {
+            if !by.contains(dimension) {
+                by.push(*dimension);
+            }
+        } else if let Some((_, named)) = PERIODS.iter().find(|(name, _)| *name == word) {
+            if period.replace(*named).is_some() {
+                return Err(Problem::parameter("by", "a report has one period").mend("choose hour, day or month"));
+            }
+        } else {
+            let names: Vec<&str> = known.iter().map(|(name, _)| *name).chain(PERIODS.map(|(name, _)| name)).collect();
+            let mend = format!("choose from {}", names.join(", "));
+            return Err(Problem::parameter("by", format!("cannot group by `{word}`")).mend(mend));
+        }
+    }
+    Ok((by, period))
+}
+
+fn columns(request: &Request) -> Vec<String> {
+    let period = PERIODS.iter().filter(|(_, period)| request.period == Some(*period)).map(|(name, _)| *name);
+    let known = dimensions(request.customer_trunks.is_some());
+    let name = |dimension| known.iter().find(|(_, known)| *known == dimension).map_or("currency", |(name, _)| *name);
+    let figures: &[&str] = match request.kind {
+        Kind::Traffic => &["attempts", "answered", "asr", "ner", "acd_seconds", "pdd_ms", "mos", "minutes"],
+        Kind::Spend => &["charges", "billed_minutes", "spend"],
+        Kind::Profit => &["charges", "billed_minutes", "revenue", "cost", "profit", "margin"],
+        Kind::Availability => &["attempts", "failures", "availability", "ner", "pdd_ms"],
+    };
+    period.chain(request.dimensions().into_iter().map(name)).chain(figures.iter().copied()).map(Into::into).collect()
+}
+
+fn row(request: &Request, Row { period, key, figures: sums, search }: Row) -> ReportRow {
+    let (grouped, is_customer) = (request.dimensions(), request.customer_trunks.is_some());
+    let value = |dimension| grouped.contains(&dimension).then(|| key.get(dimension).to_owned());
+    let label = |wanted| period.clone().filter(|_| request.period == Some(wanted));
+    ReportRow {
+        hour: label(Period::Hour),
+        day: label(Period::Day),
+        month: label(Period::Month),
+        account: value(Dimension::Payer),
+        ingress_trunk: value(Dimension::IngressTrunk).filter(|_| !is_customer),
+        vendor: value(Dimension::Vendor),
+        trunk: value(if is_customer { Dimension::IngressTrunk } else { Dimension::EgressTrunk }),
+        destination: value(Dimension::Destination),
+        currency: value(Dimension::Currency),
+        search: Some(parameters(search)),
+        ..figures(request.kind, &sums)
+    }
+}
+
+fn figures(kind: Kind, figures: &Figures) -> ReportRow {
+    let (sums, none) = (&figures.sums, ReportRow::default());
+    let attempts = Some(figures.attempts());
+    let (charges, billed_minutes) = (Some(sums.charges), figures.billed_minutes());
+    match kind {
+        Kind::Traffic => ReportRow {
+            attempts,
+            answered: Some(figures.answered()),
+            asr: figures.asr(),
+            ner: figures.ner(),
+            acd_seconds: figures.acd_seconds(),
+            pdd_ms: figures.pdd_ms(),
+            mos: figures.mos(),
+            minutes: figures.minutes(),
+            ..none
+        },
+        Kind::Spend => ReportRow { charges, billed_minutes, spend: Some(sums.revenue.to_string()), ..none },
+        Kind::Profit => ReportRow {
+            charges,
+            billed_minutes,
+            revenue: Some(sums.revenue.to_string()),
+            cost: Some(sums.cost.to_string()),
+            profit: Some(figures.profit().to_string()),
+            margin: figures.margin(),
+            ..none
+        },
+        Kind::Availability => ReportRow {
+            attempts,
+            failures: Some(sums.trunk_failures),
+            availability: figures.availability(),
+            ner: figures.ner(),
+            pdd_ms: figures.pdd_ms(),
+            ..none
+        },
+    }
+}
+
+/// The query parameters of the CDR search with a row's filter.
+fn parameters(filter: Filter) -> BTreeMap<String, String> {
+    let outcome = filter.outcome.map(|outcome| match outcome {
+        Outcome::Answered => "answered",
+        Outcome::Failed => "failed",
+        Outcome::Final => "final",
+    });
+    let all = [
+        ("since", filter.since.map(show_time)),
+        ("until", filter.until.map(show_time)),
+        ("charged_to", filter.payer),
+        ("ingress_trunk", filter.ingress_trunk),
+        ("vendor", filter.vendor),
+        ("egress_trunk", filter.egress_trunk),
+        ("destination", filter.destination),
+        ("outcome", outcome.map(str::to_owned)),
+    ];
+    all.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).collect()
+}

@@ -1,0 +1,184 @@
+//! Metrics sampled at scrape time and never stored, for objects that come and go, such as trunks and nodes. The
+//! recorder keeps every series ever set, so it would report removed objects until the process ends.
+
+use ledger::credit::Money;
+use std::collections::BTreeMap;
+use std::fmt::Write;
+
+/// The most accounts that get their own balance metrics. Accounts with credit control come first.
+pub(crate) const MEASURED: usize = 10_000;
+
+/// Converts to currency units for a gauge, possibly with rounding.
+pub(crate) fn units(money: Money) -> f64 {
+    money.0 as f64 / 1_000_000.0
+}
+
+/// Name, type and description of each sampled metric.
+pub const MEANINGS: &[(&str, &str, &str)] = &[
+    (
+        "tandem_call_attempts_total",
+        "counter",
+        "Calls received from a trunk (ingress) and routing attempts sent to it (egress)",
+    ),
+    ("tandem_calls_answered_total", "counter", "Calls and attempts that were answered"),
+    ("tandem_call_failures_total", "counter", "Unanswered calls and attempts, by SIP status code"),
+    (
+        "tandem_customer_calls_total",
+        "counter",
+        "Authenticated calls from a trunk or from an account's SIP users, by result",
+    ),
+    ("tandem_calls_rejected_total", "counter", "Calls that the switch itself rejected, by reason"),
+    (
+        "tandem_media_one_way_total",
+        "counter",
+        "Answered calls in which this trunk sent no RTP while the other party did",
+    ),
+    ("tandem_media_silent_total", "counter", "Answered calls in which neither party sent RTP"),
+    (
+        "tandem_takeover_failures_total",
+        "counter",
+        "Calls that ended because this trunk did not accept the re-INVITE of a takeover",
+    ),
+    ("tandem_call_duration_seconds", "histogram", "Time from the answer to the end of a call"),
+    (
+        "tandem_post_dial_delay_seconds",
+        "histogram",
+        "Time from the caller's INVITE to the first ringing, labelled with the egress trunk",
+    ),
+    ("tandem_mos", "histogram", "Mean opinion score (MOS) per call leg, estimated with the E-model"),
+    ("tandem_channels_used", "gauge", "The trunk's channels in use on this node, including calls in setup"),
+    (
+        "tandem_account_channels_used",
+        "gauge",
+        "Channels in use on this node by an account that has a channel or CPS limit",
+    ),
+    (
+        "tandem_account_channels_limit",
+        "gauge",
+        "The account's cluster-wide limit of concurrent calls; 0 means unlimited",
+    ),
+    (
+        "tandem_account_registrations",
+        "gauge",
+        "The account's registered addresses of record on this node; absent if none",
+    ),
+    ("tandem_node_drained", "gauge", "1 if this node is drained or draining"),
+    ("tandem_calls_active", "gauge", "Active answered calls"),
+    ("tandem_channels_limit", "gauge", "The trunk's cluster-wide limit of concurrent calls; 0 means unlimited"),
+    ("tandem_gateway_up", "gauge", "1 if the gateway responds or is not pinged; absent until its status is known"),
+    (
+        "tandem_trunk_registered",
+        "gauge",
+        "1 if this node is registered with the carrier; one node registers per cluster, and only for trunks with `register`",
+    ),
+    (
+        "tandem_webhook_lag_seconds",
+        "gauge",
+        "Age of the webhook's oldest undelivered event; exported by the node that delivers it",
+    ),
+    ("tandem_account_balance", "gauge", "Account balance in the account's currency; exported by the Raft leader"),
+    (
+        "tandem_account_left",
+        "gauge",
+        "Remaining credit from the balance and credit limit; absent if the account has no such limit",
+    ),
+    (
+        "tandem_account_left_today",
+        "gauge",
+        "Remaining spend today under `daily_spend_limit`; absent if that is not set",
+    ),
+    ("tandem_vendor_balance", "gauge", "Payments to the vendor minus the cost of its calls; negative while we owe"),
+    ("tandem_vendor_credit_left", "gauge", "Remaining credit under `vendor_credit_limit`; absent if that is not set"),
+    ("tandem_account_charged_total", "counter", "Total amount charged to the account for calls"),
+    (
+        "tandem_account_unbilled",
+        "gauge",
+        "Cost so far of the account's active calls on this node; absent if there are none",
+    ),
+    (
+        "tandem_fraud_incidents",
+        "gauge",
+        "Open fraud incidents in which the action is active; exported by the Raft leader",
+    ),
+    ("tandem_schedules_failed", "gauge", "Scheduled changes that could not be made; exported by the Raft leader"),
+    ("tandem_node_up", "gauge", "1 if this node can reach the peer node"),
+    ("tandem_mesh_detour", "gauge", "Whether traffic to the peer node goes through a third node"),
+    ("tandem_mesh_round_trip_seconds", "gauge", "Round-trip time to the peer node"),
+    ("tandem_clock_ahead_seconds", "gauge", "How far the peer node's clock is ahead of this node's"),
+    ("tandem_relay_cpu_seconds_total", "counter", "CPU time of the media relay threads"),
+    ("tandem_stalled_seconds_total", "counter", "Total time in process stalls of 0.1 s or more"),
+    ("tandem_stalls_total", "counter", "Process stalls of 0.1 s or more"),
+    ("tandem_disk_free_bytes", "gauge", "Free space available to the node on the path's disk"),
+    ("tandem_disk_size_bytes", "gauge", "Size of the path's disk"),
+    (
+        "tandem_certificate_expiry_timestamp_seconds",
+        "gauge",
+        "Expiry of the first certificate in the file as last loaded, in Unix time",
+    ),
+];
+
+/// The current value of one series.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Sample {
+    name: &'static str,
+    suffix: &'static str,
+    labels: Vec<(&'static str, String)>,
+    value: f64,
+}
+
+impl Sample {
+    /// Creates a sample for the object that its labels identify.
+    #[must_use]
+    pub fn new(name: &'static str, labels: &[(&'static str, &str)], value: f64) -> Self {
+        let labels = labels.iter().map(|(key, text)| (*key, (*text).to_owned())).collect();
+        Self { name, suffix: "", labels, value }
+    }
+
+    /// Makes the sample part of a histogram: `_bucket`, `_sum` or `_count`.
+    pub(crate) fn suffixed(self, suffix: &'static str) -> Self {
+        Self { suffix, ..self }
+    }
+}
+
+/// Appends samples in Prometheus format, grouped by name. The `common` labels are added to all of them.
+pub fn render(text: &mut String, common: &[(&'static str, String)], samples: Vec<Sample>) {
+    let mut by_name: BTreeMap<&str, Vec<Sample>> = BTreeMap::new();
+    for sample in samples {
+        by_name.entry(sample.name).or_default().push(sample);
+    }
+    for (name, samples) in by_name {
+        let known = MEANINGS.iter().find(|(known, ..)| *known == name);
+        let (_, kind, meaning) = known.unwrap_or(&("", "untyped", "A metric of a later version"));
+        let _ = writeln!(text, "# HELP {name} {meaning}\n# TYPE {name} {kind}");
+        for Sample { suffix, labels, value, .. } in samples {
+            let labels = common.iter().chain(&labels).map(|(key, label)| format!("{key}=\"{}\"", escaped(label)));
+            let _ = writeln!(text, "{name}{suffix}{{{}}} {value}", labels.collect::<Vec<_>>().join(","));
+        }
+        text.push('\n');
+    }
+}
+
+fn escaped(label: &str) -> String {
+    label.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn samples_of_one_name_stand_together_below_their_meaning() {
+        let mut text = String::new();
+        let up = |peer: &str, value| Sample::new("tandem_node_up", &[("peer", peer)], value);
+        let free = Sample::new("tandem_disk_free_bytes", &[("path", "/odd \"one\"\\")], 5e12);
+        render(&mut text, &[("node", "fra-1".to_owned())], vec![up("lon-1", 1.0), free, up("ams-1", 0.0)]);
+        let want = "# HELP tandem_disk_free_bytes Free space available to the node on the path's disk\n\
+                    # TYPE tandem_disk_free_bytes gauge\n\
+                    tandem_disk_free_bytes{node=\"fra-1\",path=\"/odd \\\"one\\\"\\\\\"} 5000000000000\n\n\
+                    # HELP tandem_node_up 1 if this node can reach the peer node\n\
+                    # TYPE tandem_node_up gauge\n\
+                    tandem_node_up{node=\"fra-1\",peer=\"lon-1\"} 1\n\
+                    tandem_node_up{node=\"fra-1\",peer=\"ams-1\"} 0\n\n";
+        assert_eq!(text, want);
+    }
+}

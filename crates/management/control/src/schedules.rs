@@ -1,0 +1,115 @@
+//! Makes scheduled changes when they are due. The Raft leader does so, by its own clock.
+//!
+//! The revision that makes a schedule's changes also deletes the schedule, on condition that it is unchanged. Two
+//! leaders that both try therefore make the changes once.
+
+use crate::Sample;
+use api::{Problem, show_time};
+use primitives::clock::Wall;
+use raft_store::{EditRequest, Error, Handle, IdempotencyKey, Signature};
+use schema::resource::{Action, Audience, Edit, Edits, Permits};
+use schema::{RowKey, Schedule, Tables};
+use serde_json::{Value, json};
+use std::time::Duration;
+use tokio::time::MissedTickBehavior;
+
+/// The interval at which due schedules are looked for.
+const EVERY: Duration = Duration::from_millis(500);
+/// How late a schedule may run, in milliseconds. A later one probably comes from an old file or backup.
+const LATEST_MS: u64 = 86_400_000;
+/// The author of the revisions.
+const AUTHOR: &str = "scheduler";
+/// The limit of the column `error`, in bytes.
+const ERROR_BYTES: usize = 256;
+
+/// Runs the schedules until the node stops, and removes each `disabled_until` that has passed.
+pub async fn run(tables: Handle) {
+    let mut ticks = tokio::time::interval(EVERY);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        ticks.tick().await;
+        let leads = tables.leadership().borrow().me;
+        if leads
+            && tables.is_whole()
+            && let Err(error) = run_due(&tables, supervise::now().wall).await
+        {
+            tracing::warn!(%error, "scheduler: failed to commit a change; retrying");
+        }
+    }
+}
+
+/// Stops at the first change that cannot be committed, so that schedules keep their order.
+async fn run_due(tables: &Handle, now: Wall) -> Result<(), Error> {
+    let rows = tables.view().tables().clone();
+    if rows.schedules().values().any(|schedule| schedule.at <= now && schedule.error.is_none()) {
+        for schedule in rows.pending_schedules().into_iter().take_while(|schedule| schedule.at <= now) {
+            let name = &*schedule.name;
+            let Some(error) = carry_out(tables, &rows, schedule, now).await? else {
+                tracing::info!(schedule = name, "scheduler: made a scheduled change");
+                continue;
+            };
+            let (key, comment) = (RowKey::Schedule(name.into()), format!("schedule {name} failed"));
+            if patch(tables, &rows, key, json!({ "error": as_column(&error) }), comment).await? {
+                tracing::warn!(schedule = name, error, "scheduler: failed to make a change; see `tandem schedule`");
+            }
+        }
+    }
+    // Routing compares the time itself, so a trunk returns to service without a quorum too.
+    for trunk in rows.trunks().values().filter(|trunk| trunk.disabled_until.is_some_and(|until| until <= now)) {
+        let (key, comment) = (RowKey::Trunk(trunk.name.clone()), "`disabled_until` has passed".to_owned());
+        patch(tables, &rows, key, json!({ "disabled_until": null }), comment).await?;
+    }
+    Ok(())
+}
+
+/// Makes the changes of a schedule in `rows`, or returns why they cannot be made.
+async fn carry_out(tables: &Handle, rows: &Tables, schedule: &Schedule, now: Wall) -> Result<Option<String>, Error> {
+    if now.0 - schedule.at.0 > LATEST_MS {
+        return Ok(Some("it is more than a day overdue".to_owned()));
+    }
+    // A rollback or an old file can bring back a schedule that has run. The key recognises it.
+    let identity = json!([schedule.name, schedule.at.0, schedule.changes]).to_string();
+    let key = IdempotencyKey::new(AUTHOR, &identity, &[]);
+    let by = signed(format!("schedule {}, due at {}", schedule.name, show_time(schedule.at)));
+    let result = match rows.edits_of(schedule) {
+        Ok(edits) => tables.edit(EditRequest { edits, dry_run: false, by }, Some(key)).await,
+        Err(refusals) => Err(Error::Edit(refusals)),
+    };
+    match result {
+        Ok(reply) => Ok(reply.is_replayed.then(|| format!("it has already run, as revision {}", reply.revision))),
+        Err(error @ (Error::Edit(_) | Error::Refused(_))) => Ok(Some(Problem::from(error).error)),
+        Err(error) => Err(error),
+    }
+}
+
+/// Patches a row unless it has changed since `rows`, and returns whether it did.
+async fn patch(tables: &Handle, rows: &Tables, key: RowKey, fields: Value, comment: String) -> Result<bool, Error> {
+    let if_match = rows.show(&key, &Audience::Provider).map(|shown| shown.etag);
+    let edits = Edits {
+        edits: vec![Edit { action: Action::Patch(key, fields), if_match }],
+        permits: Permits { losses: true, ..Permits::default() },
+        ..Edits::default()
+    };
+    match tables.edit(EditRequest { edits, dry_run: false, by: signed(comment) }, None).await {
+        Ok(_) => Ok(true),
+        Err(Error::Edit(_)) => Ok(false),
+        Err(error) => Err(error),
+    }
+}
+
+fn signed(comment: String) -> Signature {
+    Signature { who: AUTHOR.to_owned(), token: String::new(), comment }
+}
+
+/// Shortens an error to one line that the column `error` accepts.
+fn as_column(error: &str) -> String {
+    let line = error.replace(char::is_control, " ");
+    line[..line.floor_char_boundary(ERROR_BYTES)].to_owned()
+}
+
+/// The number of failed schedules. Only the leader reports it, since all nodes have the same.
+pub(crate) fn sample(tables: &Handle) -> Option<Sample> {
+    let failed = tables.view().tables().schedules().values().filter(|schedule| schedule.error.is_some()).count();
+    let leads = tables.leadership().borrow().me;
+    leads.then(|| Sample::new("tandem_schedules_failed", &[], failed as f64))
+}

@@ -1,0 +1,163 @@
+//! Simulates a configuration change on recent calls, read from their CDRs.
+
+use crate::ControlPlane;
+use api::Problem;
+use api::{Cdr, CdrFilter};
+use api::{now, show_time, span_ms};
+use cdr::Column;
+use primitives::clock::Wall;
+use routing::plan::{Made, Tried};
+use routing::{Origin, Quality, View};
+use std::collections::HashSet;
+use std::sync::Arc;
+use trunk::caller::{Presented, is_anonymous, of_origin};
+use trunk::translate;
+
+/// The number of CDRs read per query for a simulation. The next constant limits the number of queries.
+const PAGE: usize = 10_000;
+const PAGES: usize = 10;
+
+const WEEK_MS: u64 = 7 * 24 * 3_600_000;
+
+/// Recent calls as they were dialled, for simulating a configuration change before it is applied.
+#[derive(Clone, Debug)]
+pub struct Past {
+    /// The calls, oldest first.
+    calls: Vec<Made>,
+    /// Recent call quality per trunk.
+    quality: Arc<Quality>,
+    /// Why the list is incomplete, if it is.
+    note: Option<String>,
+}
+
+impl Past {
+    /// Loads the calls from trunks that ended within a span such as `1h`; `None` if no span is given.
+    ///
+    /// # Errors
+    /// Fails if the span is invalid, the request is not a dry run, or the CDRs cannot be read.
+    pub async fn asked(control: &dyn ControlPlane, span: Option<&str>, dry_run: bool) -> Result<Option<Self>, Problem> {
+        let Some(text) = span else { return Ok(None) };
+        let wrong = |what: String, mend: &str| Problem::new(400, what).field("simulate").mend(mend);
+        if !dry_run {
+            return Err(wrong("`simulate` can be used only together with `dry_run`".to_owned(), "add `dry_run`"));
+        }
+        let Some(span) = span_ms(text) else {
+            return Err(wrong(format!("`{text}` is not a valid duration"), "write it as 30m or 1h"));
+        };
+        let since = Wall(now().0.saturating_sub(span));
+        let mut filter = CdrFilter { since: Some(show_time(since)), limit: Some(PAGE), ..CdrFilter::default() };
+        let (mut calls, mut records) = (Vec::new(), 0);
+        for _ in 0..PAGES {
+            let page = control.cdrs(filter.clone()).await?;
+            records += page.cdrs.len();
+            // Keep only a few columns: 100,000 full CDRs would fill the memory of a node that carries calls.
+            calls.extend(page.cdrs.iter().filter_map(dialled));
+            if !page.more || page.next.is_empty() {
+                return Ok(Some(Self { calls, quality: control.quality(), note: None }));
+            }
+            filter = CdrFilter { after: Some(page.next), limit: Some(PAGE), ..CdrFilter::default() };
+        }
+        let note = format!("there were more calls; the first {records} records were simulated");
+        Ok(Some(Self { calls, quality: control.quality(), note: Some(note) }))
+    }
+
+    /// The calls from trunks that these CDRs are attempts of, each call once.
+    #[must_use]
+    pub fn of_attempts(control: &dyn ControlPlane, attempts: &[cdr::Cdr]) -> Self {
+        let mut seen = HashSet::new();
+        let calls = attempts.iter().filter(|row| seen.insert(row.get(Column::CallId)));
+        let calls = calls.filter_map(|row| dialled(&row.with(&[(Column::Final, "true")]).to_map())).collect();
+        Self { calls, quality: control.quality(), note: None }
+    }
+
+    /// Routes the calls with the current tables and with the new ones, which are fully in effect from `begun`, and
+    /// describes the differences.
+    #[must_use]
+    pub fn lines(&self, before: &View, after: &View, begun: Wall) -> Vec<String> {
+        self.compare((before, now()), (after, begun))
+    }
+
+    fn compare(&self, (before, now): (&View, Wall), (after, begun): (&View, Wall)) -> Vec<String> {
+        // Keep the weekday and hour, because routes may be time-dependent.
+        let then = Wall(now.0 + begun.0.saturating_sub(now.0).div_ceil(WEEK_MS) * WEEK_MS);
+        let later = self.quality.later(then.0 - now.0);
+        let tables =
+            [Tried { view: before, at: now, quality: &self.quality }, Tried { view: after, at: then, quality: &later }];
+        let mut lines = routing::plan::replay(tables, self.calls.iter().filter_map(|call| made(before, call)));
+        if then > now {
+            lines.insert(0, format!("simulated for {}, when all changes are in effect", show_time(then)));
+        }
+        lines.extend(self.note.clone());
+        lines
+    }
+}
+
+/// Extracts a call from its final CDR. Calls from SIP users are skipped.
+fn dialled(record: &Cdr) -> Option<Made> {
+    let column = |name: &str| record.get(name).map_or("", String::as_str);
+    let trunk = Some(column("ingress_trunk")).filter(|trunk| !trunk.is_empty() && column("final") == "true")?;
+    let talked_ms = column("duration_ms").parse().unwrap_or(0);
+    // A withheld caller's number appears only in `caller_out`.
+    let caller = column(if is_anonymous(column("caller_in")) { "caller_out" } else { "caller_in" }).to_owned();
+    Some(Made { trunk: trunk.to_owned(), caller, called: column("called_in").to_owned(), talked_ms })
+}
+
+/// Normalises the numbers; `None` if the call's trunk no longer exists.
+fn made(view: &View, call: &Made) -> Option<Made> {
+    let origin = Origin::Trunk(view.trunk(&call.trunk)?);
+    let called = translate::called(view, origin, &call.called).ok()?.number;
+    let presented = Presented { from: &call.caller, asserted: None, privacy: false, notation: view.notation(origin) };
+    let caller = of_origin(view, origin, &presented).asserted.unwrap_or_default();
+    Some(Made { called, caller, ..call.clone() })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use schema::{Document, Scope, Tables};
+
+    #[test]
+    fn a_call_is_known_by_its_last_record() {
+        let record = |is_final: &str, trunk: &str| {
+            let columns = [("final", is_final), ("ingress_trunk", trunk), ("called_in", "0044"), ("duration_ms", "7")];
+            columns.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect::<Cdr>()
+        };
+        let call = Made { trunk: "pbx".into(), caller: String::new(), called: "0044".into(), talked_ms: 7 };
+        assert_eq!(dialled(&record("true", "pbx")), Some(call));
+        assert_eq!([record("false", "pbx"), record("true", "")].iter().find_map(dialled), None);
+    }
+
+    #[test]
+    fn calls_are_tried_at_the_hour_at_which_they_were_made() {
+        let text = "[[trunk]]\nname = \"pbx\"\ningress = { from = [\"192.0.2.1\"], plan = \"p\" }\n\
+                    [[trunk]]\nname = \"day\"\negress = { gateways = [{ address = \"192.0.2.2\" }] }\n\
+                    [[trunk]]\nname = \"night\"\negress = { gateways = [{ address = \"192.0.2.3\" }] }\n\
+                    [[plan]]\nname = \"p\"\n[[plan.route]]\nprefix = \"\"\ntrunks = [\"day\"]\n\
+                    hours = \"Mon-Fri 08:00-18:00 UTC\"\n[[plan.route]]\nprefix = \"\"\ntrunks = [\"night\"]\n";
+        let document = Document::parse(&[("t.toml".into(), text.to_owned())]).expect("it reads");
+        let mut tables = Tables::default();
+        let change = tables.plan_change(&document, Scope::Declare).expect("it is valid");
+        tables.apply(&change).expect("it applies");
+        let view = View::build(&tables, 1);
+        let call = Made { trunk: "pbx".into(), caller: String::new(), called: "+442071230000".into(), talked_ms: 1000 };
+        let past = Past { calls: vec![call], quality: Arc::default(), note: None };
+        // Calls on a Wednesday at 10:00, and rates that take effect on Sunday, 1 March, at midnight.
+        let [wednesday, march] =
+            ["2026-02-18T10:00:00Z", "2026-03-01T00:00:00Z"].map(|time| api::parse_time(time).expect("a time"));
+        let lines = past.compare((&view, wednesday), (&view, march));
+        assert_eq!(
+            lines[..2],
+            [
+                "simulated for 2026-03-04T10:00:00.000Z, when all changes are in effect",
+                "of 1 calls 0 would take another route"
+            ]
+        );
+        assert_eq!(past.compare((&view, wednesday), (&view, Wall(0)))[0], "of 1 calls 0 would take another route");
+    }
+
+    #[test]
+    fn a_span_is_a_number_with_its_unit() {
+        assert_eq!(["90s", "30m", "1h", "2d"].map(span_ms), [90_000, 1_800_000, 3_600_000, 172_800_000].map(Some));
+        assert!(["", "h", "0h", "1", "1w", "-1h", "ü"].into_iter().all(|text| span_ms(text).is_none()));
+    }
+}

@@ -1,0 +1,275 @@
+//! The cluster's events, for streams and webhooks. This crate stores, replicates and delivers them; it does not know
+//! what they mean.
+//!
+//! A node appends its events to its own [log], and every other node [copies](replication) them. A [`Subscription`] or
+//! [webhook] therefore reads all events from the local disk, and its [`Cursor`] is valid on any node. Nothing is
+//! recorded while there is no subscriber.
+
+mod cursor;
+mod event;
+mod log;
+mod replication;
+mod stream;
+#[cfg(test)]
+mod tests;
+mod webhook;
+
+pub use cursor::Cursor;
+pub use event::{Event, Filter, Message};
+pub use replication::{Reply, Request};
+pub use stream::Subscription;
+pub use webhook::attempts::Attempt;
+pub use webhook::post::{Client, basic_credentials, signed_headers};
+
+use futures_util::future::BoxFuture;
+use log::Log;
+use parking_lot::Mutex;
+use schema::Webhook;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::time::Duration;
+use tokio::sync::{Notify, watch};
+use tokio::time::Instant;
+
+/// How long events are kept, and so how long a webhook delivery is retried.
+pub const RETENTION: Duration = Duration::from_secs(24 * 3600);
+/// The most bytes of events that a node keeps.
+const LOG_BYTES: u64 = 2 << 30;
+/// How long events are still recorded after the last event stream has closed, so that its client can resume without a
+/// gap.
+const LINGER: Duration = Duration::from_secs(3600);
+/// How long a restarted node records events unconditionally, because it does not yet know whether other nodes have open
+/// event streams.
+const STARTUP: Duration = Duration::from_secs(10);
+/// The interval for deleting old events and storing the webhooks' positions.
+const SWEEP: Duration = Duration::from_secs(1);
+/// How long a stopping node waits for another to copy its last events.
+const LAST_COPY: Duration = Duration::from_secs(1);
+
+/// A failure of the event log.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// RocksDB failed.
+    #[error("cannot use the event log: {0}; check the disk of data_dir")]
+    Database(#[from] rocksdb::Error),
+    /// The directory cannot be changed.
+    #[error("cannot use the event log: {0}; check the disk of data_dir")]
+    Folder(#[from] std::io::Error),
+    /// A stored value cannot be decoded.
+    #[error("the event log is damaged: {0}; stop the node and delete data_dir/events")]
+    Format(#[from] serde_json::Error),
+    /// A blocking task panicked, or the process is exiting.
+    #[error("the event log has stopped: {0}")]
+    Stopped(#[from] tokio::task::JoinError),
+}
+
+/// What the event log needs from the cluster.
+pub trait Cluster: Send + Sync + 'static {
+    /// The IDs of the other cluster members that have an event log.
+    fn peers(&self) -> Vec<u64>;
+
+    /// Has another node run [`Events::answer`]; `None` if it does not respond within about a second.
+    fn ask(&self, node: u64, request: Request) -> BoxFuture<'_, Option<Reply>>;
+
+    /// Whether this node delivers the named webhook. It should be true on one node at a time.
+    fn delivers(&self, webhook: &str) -> bool;
+}
+
+/// A node's event log.
+pub struct Events {
+    log: Log,
+    is_recording: Arc<AtomicBool>,
+    /// Notified when recording starts.
+    started: Notify,
+    cluster: Box<dyn Cluster>,
+    /// For each node that answered the last poll, the name of its own event log (its origin).
+    reachable: Mutex<BTreeMap<u64, String>>,
+    /// The highest sequence number of this node's events that another node has copied.
+    copied: AtomicU64,
+    webhooks: Mutex<Vec<Arc<Webhook>>>,
+    attempts: webhook::attempts::Attempts,
+    /// Per webhook that this node delivers, the age of its oldest undelivered event.
+    lags: Mutex<BTreeMap<String, Duration>>,
+    streams: AtomicUsize,
+    stopping: watch::Sender<bool>,
+    opened: Instant,
+}
+
+impl Events {
+    /// Opens the log in `folder`, which is created with the first event. Keeps `is_recording` up to date for code that
+    /// reports events. Blocks.
+    ///
+    /// # Errors
+    /// The directory exists but cannot be used.
+    pub fn open(folder: PathBuf, is_recording: Arc<AtomicBool>, cluster: Box<dyn Cluster>) -> Result<Arc<Self>, Error> {
+        let log = Log::open(folder)?;
+        is_recording.store(log.subscriptions().is_recording, Ordering::Relaxed);
+        Ok(Arc::new(Self {
+            log,
+            is_recording,
+            started: Notify::new(),
+            cluster,
+            reachable: Mutex::default(),
+            copied: AtomicU64::new(0),
+            webhooks: Mutex::default(),
+            attempts: webhook::attempts::Attempts::default(),
+            lags: Mutex::default(),
+            streams: AtomicUsize::new(0),
+            stopping: watch::Sender::new(false),
+            opened: Instant::now(),
+        }))
+    }
+
+    /// Replicates, delivers and deletes events until [`Events::stop`].
+    pub async fn run(self: Arc<Self>) {
+        let mut stopping = self.stopping.subscribe();
+        tokio::select! {
+            () = replication::follow(&self) => {}
+            () = webhook::supervise(&self) => {}
+            () = self.sweep() => {}
+            _ = stopping.wait_for(|is_stopping| *is_stopping) => {}
+        }
+    }
+
+    /// Waits briefly until another node has this node's events, then ends all streams and deliveries.
+    pub async fn stop(self: &Arc<Self>) {
+        let (head, until) = (self.log.own_head(), Instant::now() + LAST_COPY);
+        let lacks_copy = || self.copied.load(Ordering::Relaxed) < head && !self.reachable.lock().is_empty();
+        while self.is_recording() && lacks_copy() && Instant::now() < until {
+            tokio::time::sleep(replication::BUSY / 4).await;
+        }
+        self.stopping.send_replace(true);
+        if let Err(error) = self.blocking(|events| events.log.save()).await {
+            tracing::warn!(%error, "events: failed to store the delivery progress of the webhooks; some events will be sent again");
+        }
+    }
+
+    /// Whether events are being recorded, which is the case while the cluster has a subscriber.
+    #[must_use]
+    pub fn is_recording(&self) -> bool {
+        self.is_recording.load(Ordering::Relaxed)
+    }
+
+    fn set_recording(&self, is_recording: bool) {
+        if !self.is_recording.swap(is_recording, Ordering::Relaxed) && is_recording {
+            self.started.notify_waiters();
+        }
+    }
+
+    /// Applies the current webhooks, and starts or stops recording. Call it often, and before [`Events::publish`], so
+    /// that a new webhook gets those events. Blocks if recording stops.
+    ///
+    /// # Errors
+    /// The log cannot be written.
+    pub fn configure(&self, webhooks: Vec<Arc<Webhook>>) -> Result<(), Error> {
+        let (now, head) = (supervise::now().wall, self.log.own_head());
+        if self.streams.load(Ordering::Relaxed) > 0 {
+            self.want(u64::MAX);
+        }
+        let mut subscriptions = self.log.subscriptions();
+        subscriptions.delivered.retain(|name, _| webhooks.iter().any(|webhook| *webhook.name == **name));
+        for webhook in &webhooks {
+            // Each node sets where a new webhook starts in its origin, so that no clocks are compared.
+            let delivered = subscriptions.delivered.entry(webhook.name.to_string()).or_default();
+            if delivered.of(&self.log.origin).is_none() {
+                delivered.advance(&self.log.origin, head);
+            }
+        }
+        let was_recording = subscriptions.is_recording;
+        subscriptions.is_recording = !webhooks.is_empty()
+            || now.0 < subscriptions.wanted_until
+            || was_recording && self.opened.elapsed() < STARTUP;
+        let stops = was_recording && !subscriptions.is_recording;
+        self.set_recording(subscriptions.is_recording);
+        drop(subscriptions);
+        *self.webhooks.lock() = webhooks;
+        if stops { self.log.interrupt(now) } else { Ok(()) }
+    }
+
+    /// Stores the events whose IDs are new. They survive a crash once this returns. Does nothing without a subscriber.
+    /// Blocks.
+    ///
+    /// # Errors
+    /// The log cannot be written; none of the events is stored.
+    pub fn publish(&self, events: &[Event]) -> Result<(), Error> {
+        if events.is_empty() || !self.is_recording() {
+            return Ok(());
+        }
+        self.log.append(events, supervise::now().wall)
+    }
+
+    /// Whether the log has an event with this ID. Blocks.
+    ///
+    /// # Errors
+    /// The log cannot be read.
+    pub fn knows(&self, id: &str) -> Result<bool, Error> {
+        self.log.knows(id)
+    }
+
+    /// The trunks whose latest event is `trunk.down`.
+    #[must_use]
+    pub fn trunks_down(&self) -> BTreeSet<String> {
+        self.log.trunks_down()
+    }
+
+    /// The value of the last [`Events::set_revision`], also from before a restart; 0 without one.
+    #[must_use]
+    pub fn revision(&self) -> u64 {
+        self.log.subscriptions().revision
+    }
+
+    /// Notes the last table revision that has an event.
+    pub fn set_revision(&self, revision: u64) {
+        self.log.subscriptions().revision = revision;
+    }
+
+    /// This node's recent delivery attempts, oldest first per webhook and outcome.
+    #[must_use]
+    pub fn attempts(&self, wanted: impl Fn(&Attempt) -> bool) -> Vec<Attempt> {
+        self.attempts.list(wanted)
+    }
+
+    /// Per webhook that this node delivers, the age of its oldest undelivered event.
+    #[must_use]
+    pub fn lags(&self) -> BTreeMap<String, Duration> {
+        self.lags.lock().clone()
+    }
+
+    /// Runs `work` on a blocking thread.
+    ///
+    /// # Errors
+    /// Returns the error of `work`, or [`Error::Stopped`].
+    pub async fn blocking<T: Send + 'static>(
+        self: &Arc<Self>,
+        work: impl FnOnce(&Self) -> Result<T, Error> + Send + 'static,
+    ) -> Result<T, Error> {
+        let events = Arc::clone(self);
+        tokio::task::spawn_blocking(move || work(&events)).await?
+    }
+
+    /// Keeps events being recorded until this time in Unix milliseconds, but for no more than [`LINGER`] from now.
+    fn want(&self, until: u64) {
+        let now = supervise::now().wall.0;
+        // Whole minutes, so that an open stream does not cause a disk write every second.
+        let until = until.min((now + LINGER.as_secs() * 1000).next_multiple_of(60_000));
+        let mut subscriptions = self.log.subscriptions();
+        if until > now.max(subscriptions.wanted_until) {
+            (subscriptions.wanted_until, subscriptions.is_recording) = (until, true);
+            self.set_recording(true);
+        }
+    }
+
+    #[allow(clippy::cast_precision_loss, reason = "a gauge is a float")]
+    async fn sweep(self: &Arc<Self>) {
+        loop {
+            tokio::time::sleep(SWEEP).await;
+            if let Err(error) = self.blocking(|events| events.log.sweep(supervise::now().wall, LOG_BYTES)).await {
+                tracing::error!(%error, "events: failed to delete old events; retrying");
+            }
+            metrics::gauge!("tandem_event_log_bytes").set(self.log.bytes() as f64);
+            metrics::gauge!("tandem_event_streams").set(self.streams.load(Ordering::Relaxed) as f64);
+        }
+    }
+}

@@ -1,0 +1,94 @@
+//! A reader that keeps its own cursor, for Server-Sent Events.
+
+use crate::cursor::Cursor;
+use crate::event::{Filter, Message};
+use crate::log::Read;
+use crate::{Error, Events};
+use primitives::clock::Wall;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use tokio::sync::watch;
+
+/// The most events read at a time.
+const PAGE: usize = 256;
+
+/// An open stream. Events are recorded while one exists, and for an hour afterwards.
+pub struct Subscription {
+    events: Arc<Events>,
+    filter: Filter,
+    cursor: Cursor,
+    changed: watch::Receiver<()>,
+}
+
+impl Events {
+    /// Opens an event stream after `cursor`, or else at the present. All reachable nodes are recording events once this
+    /// returns.
+    ///
+    /// # Errors
+    /// The log cannot be written.
+    pub async fn subscribe(self: &Arc<Self>, filter: Filter, cursor: Option<Cursor>) -> Result<Subscription, Error> {
+        self.want(u64::MAX);
+        self.poll_all().await;
+        self.blocking(|events| events.log.save()).await?;
+        self.streams.fetch_add(1, Ordering::Relaxed);
+        let cursor = cursor.unwrap_or_else(|| self.log.heads());
+        Ok(Subscription { events: Arc::clone(self), filter, cursor, changed: self.log.changed.subscribe() })
+    }
+}
+
+impl Subscription {
+    /// The position after everything read so far, including events that the filter dropped.
+    #[must_use]
+    pub const fn cursor(&self) -> &Cursor {
+        &self.cursor
+    }
+
+    /// Waits for the next messages, each with the position after it. `None` once the node stops or its log fails; the
+    /// subscriber should then resume on another node. Cancel-safe.
+    pub async fn next(&mut self) -> Option<Vec<(Cursor, Message)>> {
+        let mut stopping = self.events.stopping.subscribe();
+        while !*stopping.borrow_and_update() {
+            self.changed.mark_unchanged();
+            // An origin that is new to the subscriber is read from its start.
+            self.events.log.heads().0.keys().for_each(|origin| self.cursor.advance(origin, 0));
+            let cursor = self.cursor.clone();
+            let entries = match self.events.blocking(move |events| events.log.read(&cursor, PAGE)).await {
+                Ok(Read::Entries(entries)) => entries,
+                Ok(Read::Gap(until)) => {
+                    self.cursor.merge(&until);
+                    return Some(vec![(self.cursor.clone(), gap(&until))]);
+                }
+                Err(error) => {
+                    tracing::error!(%error, "events: failed to read the event log; closing a client's event stream");
+                    return None;
+                }
+            };
+            if entries.is_empty() {
+                tokio::select! {
+                    _ = self.changed.changed() => {}
+                    _ = stopping.changed() => {}
+                }
+            }
+            let mut messages = Vec::new();
+            for entry in entries {
+                self.cursor.advance(&entry.origin, entry.sequence);
+                messages.extend(self.filter.message(&entry.event).map(|message| (self.cursor.clone(), message)));
+            }
+            if !messages.is_empty() {
+                return Some(messages);
+            }
+        }
+        None
+    }
+}
+
+impl Drop for Subscription {
+    fn drop(&mut self) {
+        self.events.streams.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+/// The message for a gap that ends at this position.
+pub(crate) fn gap(until: &Cursor) -> Message {
+    Message::gap(Wall(until.0.values().max().map_or(0, |sequence| sequence / 1000)))
+}

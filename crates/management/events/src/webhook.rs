@@ -1,0 +1,188 @@
+//! Delivers events to the webhooks that this node is responsible for, with one task per webhook.
+//!
+//! A webhook's position is replicated like the events. A node that takes over starts there, so whatever its
+//! predecessor had not finished is sent again.
+
+pub(crate) mod attempts;
+pub(crate) mod post;
+mod window;
+
+use crate::cursor::Cursor;
+use crate::event::{Filter, Message};
+use crate::log::Read;
+use crate::{Error, Events, RETENTION, stream};
+use attempts::Attempt;
+use post::Client;
+use schema::Webhook;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::Semaphore;
+use tokio::task::{AbortHandle, JoinSet};
+use tokio::time::Instant;
+use window::{Pending, Window};
+
+/// The most webhook requests in progress on a node. Each occupies a blocking thread.
+const REQUESTS: usize = 128;
+/// The interval for checking whether a retry is due, a webhook has changed, or its delivery has moved to another node.
+const CHECK: Duration = Duration::from_millis(200);
+/// The most events read at a time.
+const PAGE: usize = 250;
+
+/// Starts and stops the delivery tasks, one per webhook. A changed webhook gets a new task, which retries at once with
+/// the new settings.
+pub(crate) async fn supervise(events: &Arc<Events>) {
+    let (mut tasks, slots) = (JoinSet::new(), Arc::new(Semaphore::new(REQUESTS)));
+    let mut running = BTreeMap::<String, (Arc<Webhook>, AbortHandle)>::new();
+    loop {
+        let all = events.webhooks.lock().clone();
+        let ours: Vec<_> = all.iter().filter(|webhook| events.cluster.delivers(&webhook.name)).collect();
+        running.values().filter(|(webhook, _)| !ours.contains(&webhook)).for_each(|(_, task)| task.abort());
+        running.retain(|_, (_, task)| !task.is_finished());
+        while tasks.try_join_next().is_some() {}
+        for webhook in ours {
+            running.entry(webhook.name.to_string()).or_insert_with(|| {
+                let sender = Sender::new(Arc::clone(events), Arc::clone(webhook), Arc::clone(&slots));
+                (Arc::clone(webhook), tasks.spawn(sender.run()))
+            });
+        }
+        events.lags.lock().retain(|name, _| running.contains_key(name));
+        events.attempts.retain(|name| all.iter().any(|webhook| *webhook.name == *name));
+        tokio::time::sleep(CHECK).await;
+    }
+}
+
+/// The delivery of one webhook.
+struct Sender {
+    events: Arc<Events>,
+    webhook: Arc<Webhook>,
+    filter: Filter,
+    slots: Arc<Semaphore>,
+    /// The event log position after the events that are delivered or are in memory awaiting delivery.
+    read: Cursor,
+    window: Window,
+    requests: JoinSet<(u64, Attempt)>,
+}
+
+impl Sender {
+    fn new(events: Arc<Events>, webhook: Arc<Webhook>, slots: Arc<Semaphore>) -> Self {
+        let account = webhook.account.as_deref().map(str::to_owned);
+        let filter = Filter { types: webhook.events.clone(), account, is_operator: false };
+        let (read, window, requests) = (Cursor::default(), Window::default(), JoinSet::new());
+        Self { events, webhook, filter, slots, read, window, requests }
+    }
+
+    async fn run(mut self) {
+        let (client, mut changed) = (Client::new(&self.webhook.url), self.events.log.changed.subscribe());
+        loop {
+            changed.mark_unchanged();
+            let has_more = self.fill().await.unwrap_or_else(|error| {
+                tracing::error!(%error, webhook = &*self.webhook.name, "events: failed to read the event log; retrying");
+                false
+            });
+            for (number, attempt, message) in self.window.start_due(supervise::now().mono) {
+                let (client, webhook, slots) = (client.clone(), Arc::clone(&self.webhook), Arc::clone(&self.slots));
+                self.requests.spawn(async move { (number, send(&client, &webhook, &slots, message, attempt).await) });
+            }
+            self.report();
+            let mut finished = tokio::select! {
+                Some(finished) = self.requests.join_next() => Some(finished),
+                _ = changed.changed() => None,
+                () = std::future::ready(()), if has_more => None,
+                () = tokio::time::sleep(CHECK) => None,
+            };
+            while let Some(result) = finished.take().or_else(|| self.requests.try_join_next()) {
+                // A request panicked. The supervisor starts over from the stored position.
+                let Ok((number, attempt)) = result else { return };
+                self.finish(number, attempt);
+            }
+        }
+    }
+
+    /// Reads further events into the set awaiting delivery, if it has room, and returns whether there may be more.
+    async fn fill(&mut self) -> Result<bool, Error> {
+        if let Some(delivered) = self.events.log.subscriptions().delivered.get(&*self.webhook.name) {
+            self.read.merge(delivered);
+        }
+        let is_behind = |(origin, head): (&String, &u64)| self.read.of(origin).is_some_and(|read| read < *head);
+        if self.window.room() < PAGE || !self.events.log.heads().0.iter().any(is_behind) {
+            return Ok(false);
+        }
+        let cursor = self.read.clone();
+        match self.events.blocking(move |events| events.log.read(&cursor, PAGE)).await? {
+            Read::Gap(until) => {
+                tracing::error!(
+                    webhook = &*self.webhook.name,
+                    "events: events expired before they were delivered to the webhook; sending it a `gap` event instead"
+                );
+                metrics::counter!("tandem_events_lost_total").increment(1);
+                let positions = until.0.keys().map(|origin| (origin.clone(), self.read.of(origin).unwrap_or(0)));
+                let before = Cursor(positions.collect());
+                self.window.push(Pending::new(before, String::new(), supervise::now().wall, stream::gap(&until)));
+                self.read.merge(&until);
+                Ok(true)
+            }
+            Read::Entries(entries) => {
+                let has_more = entries.len() == PAGE;
+                for entry in entries {
+                    self.read.advance(&entry.origin, entry.sequence);
+                    let Some(message) = self.filter.message(&entry.event) else { continue };
+                    let before = Cursor([(entry.origin, entry.sequence - 1)].into());
+                    let stored = primitives::clock::Wall(entry.sequence / 1000);
+                    self.window.push(Pending::new(before, entry.event.subject, stored, message));
+                }
+                Ok(has_more)
+            }
+        }
+    }
+
+    fn finish(&mut self, number: u64, attempt: Attempt) {
+        let (now, name, was_failing) = (supervise::now(), &*self.webhook.name, self.window.is_failing());
+        let result = if attempt.error.is_none() { "delivered" } else { "failed" };
+        metrics::counter!("tandem_webhook_attempts_total", "result" => result).increment(1);
+        if self.window.finish(number, attempt.error.is_none(), now) {
+            tracing::error!(
+                webhook = name,
+                event = attempt.event,
+                "events: the webhook did not accept an event within {RETENTION:?}; the event is dropped"
+            );
+            metrics::counter!("tandem_events_lost_total").increment(1);
+        }
+        match (was_failing, self.window.is_failing()) {
+            (false, true) => tracing::warn!(webhook = name, error = attempt.error, "events: a webhook fails; retrying"),
+            (true, false) => {
+                tracing::info!(webhook = name, "events: a failing webhook has recovered and accepts events again")
+            }
+            (true, true) | (false, false) => {}
+        }
+        self.events.attempts.add(attempt);
+    }
+
+    /// Publishes the position up to which the webhook's events are delivered, and the age of its oldest undelivered
+    /// event.
+    fn report(&self) {
+        let (name, position) = (&*self.webhook.name, self.window.delivered(&self.read));
+        if let Some(delivered) = self.events.log.subscriptions().delivered.get_mut(name) {
+            delivered.merge(&position);
+        }
+        self.events.lags.lock().insert(name.to_owned(), self.window.lag(supervise::now().wall));
+    }
+}
+
+async fn send(client: &Client, webhook: &Webhook, slots: &Arc<Semaphore>, message: Message, attempt: u32) -> Attempt {
+    let slot = Arc::clone(slots).acquire_owned().await.ok();
+    let (at, began) = (supervise::now().wall, Instant::now());
+    let key = webhook.secret.as_ref().map_or(&[][..], schema::WebhookSecret::key);
+    let headers = post::signed_headers(key, &message, at.0 / 1000);
+    let response = client.post_holding(slot, headers, message.body).await;
+    Attempt {
+        webhook: webhook.name.to_string(),
+        event: message.id,
+        kind: message.kind,
+        at,
+        attempt,
+        duration: began.elapsed(),
+        status: response.as_ref().ok().copied(),
+        error: post::accepted(response).err(),
+    }
+}

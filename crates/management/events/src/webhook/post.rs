@@ -1,0 +1,138 @@
+//! One webhook request, and its signature according to the Standard Webhooks specification 1.0.
+
+use crate::event::Message;
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use percent_encoding::percent_decode_str;
+use ring::hmac;
+use std::io::Read as _;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The timeout for a whole request.
+const TIMEOUT: Duration = Duration::from_secs(15);
+/// The most bytes read of a response. Reading it to its end lets the connection be reused.
+const RESPONSE_BYTES: u64 = 64 << 10;
+
+type Headers = Vec<(&'static str, String)>;
+
+/// Posts JSON to one URL. It follows no redirect and uses no proxy, since the operator has approved only that URL.
+#[derive(Clone)]
+pub struct Client {
+    agent: ureq::Agent,
+    url: Arc<str>,
+}
+
+impl Client {
+    /// A client that trusts the system's CAs.
+    #[must_use]
+    pub fn new(url: &str) -> Self {
+        let config = ureq::Agent::config_builder()
+            .http_status_as_error(false)
+            .timeout_global(Some(TIMEOUT))
+            .max_redirects(0)
+            .max_idle_connections_per_host(super::window::CONCURRENT)
+            .user_agent(concat!("Tandem/", env!("CARGO_PKG_VERSION")))
+            .proxy(None);
+        let is_secure = url.starts_with("https:");
+        let config = if is_secure { config.tls_config(net::certificates::trust::client_config(None)) } else { config };
+        Self { agent: config.build().into(), url: url.into() }
+    }
+
+    /// Posts an unsigned body.
+    ///
+    /// # Errors
+    /// Returns the reason if there was no 2xx response.
+    pub async fn post(&self, body: String) -> Result<(), String> {
+        accepted(self.post_holding((), Vec::new(), body).await)
+    }
+
+    /// Posts a body and returns the response's status. The concurrency permit `slot` is held until the blocking thread
+    /// is free, even if the caller has gone.
+    pub(super) async fn post_holding(
+        &self,
+        slot: impl Send + 'static,
+        mut headers: Headers,
+        body: String,
+    ) -> Result<u16, String> {
+        let Self { agent, url } = self.clone();
+        headers.extend(basic_credentials(&url).map(|credentials| ("authorization", credentials)));
+        let sent = tokio::task::spawn_blocking(move || {
+            let request = agent.post(&*url).header("content-type", "application/json");
+            let request = headers.into_iter().fold(request, |request, (name, value)| request.header(name, value));
+            let mut response = request.send(body).map_err(|error| error.to_string())?;
+            // Only the status matters.
+            let _ = std::io::copy(&mut response.body_mut().as_reader().take(RESPONSE_BYTES), &mut std::io::sink());
+            drop(slot);
+            Ok(response.status().as_u16())
+        });
+        sent.await.map_err(|error| error.to_string())?
+    }
+}
+
+/// The Authorization value for a URL with `user:password@` (RFC 7617). The HTTP client would send both still
+/// percent-encoded.
+#[must_use]
+pub fn basic_credentials(url: &str) -> Option<String> {
+    let url: ureq::http::Uri = url.parse().ok()?;
+    let (userinfo, _) = url.authority()?.as_str().rsplit_once('@')?;
+    let (user, password) = userinfo.split_once(':').unwrap_or((userinfo, ""));
+    let unescape = |text| percent_decode_str(text).decode_utf8().ok();
+    Some(format!("Basic {}", BASE64_STANDARD.encode(format!("{}:{}", unescape(user)?, unescape(password)?))))
+}
+
+pub(super) fn accepted(response: Result<u16, String>) -> Result<(), String> {
+    match response? {
+        200..300 => Ok(()),
+        status => Err(format!("HTTP status {status}")),
+    }
+}
+
+/// The headers for a message that is sent at `timestamp`, in Unix seconds.
+#[must_use]
+pub fn signed_headers(key: &[u8], message: &Message, timestamp: u64) -> Vec<(&'static str, String)> {
+    let signed = format!("{}.{timestamp}.{}", message.id, message.body);
+    let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), signed.as_bytes());
+    vec![
+        ("webhook-id", message.id.clone()),
+        ("webhook-timestamp", timestamp.to_string()),
+        ("webhook-signature", format!("v1,{}", BASE64_STANDARD.encode(tag))),
+    ]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::io::Write as _;
+    use std::net::TcpListener;
+
+    /// The example that the specification's reference libraries test with.
+    #[test]
+    fn signature_matches_the_standard_webhooks_test_vector() {
+        let secret = schema::WebhookSecret::parse("whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw").expect("valid");
+        let (id, body) = ("msg_p5jXN8AQM9LWM0D4loKWxJek".to_owned(), r#"{"test": 2432232314}"#.to_owned());
+        let headers = signed_headers(secret.key(), &Message { id, kind: String::new(), body }, 1_614_265_330);
+        assert_eq!(headers[2], ("webhook-signature", "v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE=".to_owned()));
+    }
+
+    #[tokio::test]
+    async fn credentials_are_percent_decoded_and_a_redirect_is_a_failure() {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+        let client = Client::new(&format!("http://ops%40acme:a%3Ab%25@{}/low", listener.local_addr().expect("bound")));
+        let served = std::thread::spawn(move || {
+            let (mut stream, _) = listener.accept().expect("a connection");
+            let (mut request, mut piece) = (Vec::new(), [0; 1024]);
+            while !request.ends_with(b"}") {
+                let count = stream.read(&mut piece).expect("readable");
+                assert!(count > 0, "the body is complete");
+                request.extend_from_slice(&piece[..count]);
+            }
+            let response = b"HTTP/1.1 307 Moved\r\nLocation: /elsewhere\r\nContent-Length: 0\r\n\r\n";
+            stream.write_all(response).expect("written");
+            String::from_utf8(request).expect("text")
+        });
+        assert_eq!(client.post("{}".to_owned()).await, Err("HTTP status 307".to_owned()));
+        let request = served.join().expect("served");
+        let sent: Vec<_> = request.lines().filter_map(|line| line.strip_prefix("authorization: Basic ")).collect();
+        assert_eq!(sent, [BASE64_STANDARD.encode("ops@acme:a:b%")], "{request}");
+    }
+}

@@ -1,0 +1,192 @@
+//! Decides which of a webhook's undelivered events to send when. Pure: it is given the time.
+//!
+//! Each event has its own back-off, so one that the receiver rejects holds up only later events of the same subject.
+
+use crate::RETENTION;
+use crate::cursor::Cursor;
+use crate::event::Message;
+use primitives::clock::{Instant, Now, Wall};
+use std::collections::{BTreeMap, HashSet};
+use std::time::Duration;
+
+/// The most undelivered events in memory. Later ones wait in the log.
+const WINDOW: usize = 1000;
+/// The most concurrent requests to one webhook.
+pub(super) const CONCURRENT: usize = 16;
+/// The delay before the first retry. It doubles with each further one.
+const FIRST_RETRY: Duration = Duration::from_secs(1);
+/// The longest delay between retries.
+const LONGEST_RETRY: Duration = Duration::from_secs(60);
+/// After this many failures in a row, the receiver gets one request at a time and at most one per second.
+const FAILING: u32 = 5;
+
+/// An undelivered event.
+pub(super) struct Pending {
+    /// The event log position before this event. The webhook's stored position must not pass it until the event is
+    /// delivered.
+    before: Cursor,
+    subject: String,
+    stored: Wall,
+    message: Message,
+    attempts: u32,
+    /// When to send the event next; `None` while a request is in progress.
+    due: Option<Instant>,
+}
+
+impl Pending {
+    pub(super) fn new(before: Cursor, subject: String, stored: Wall, message: Message) -> Self {
+        Self { before, subject, stored, message, attempts: 0, due: Some(Instant::default()) }
+    }
+}
+
+/// A webhook's undelivered events, numbered in the order of reading.
+#[derive(Default)]
+pub(super) struct Window {
+    pending: BTreeMap<u64, Pending>,
+    pushed: u64,
+    in_progress: usize,
+    failures: u32,
+    last_failure: Instant,
+}
+
+impl Window {
+    pub(super) fn room(&self) -> usize {
+        WINDOW.saturating_sub(self.pending.len())
+    }
+
+    pub(super) fn push(&mut self, pending: Pending) {
+        self.pushed += 1;
+        self.pending.insert(self.pushed, pending);
+    }
+
+    pub(super) const fn is_failing(&self) -> bool {
+        self.failures >= FAILING
+    }
+
+    /// The events to send now, each with its number and the number of the attempt.
+    pub(super) fn start_due(&mut self, now: Instant) -> Vec<(u64, u32, Message)> {
+        let is_failing = self.is_failing();
+        let allowed = if is_failing { usize::from(now >= self.last_failure + FIRST_RETRY) } else { CONCURRENT };
+        let free = allowed.saturating_sub(self.in_progress);
+        let mut subjects = HashSet::new();
+        let first_of_subject = self.pending.iter().filter(|(_, pending)| subjects.insert(&pending.subject));
+        let due =
+            first_of_subject.filter_map(|(number, pending)| Some((pending.due.filter(|due| *due <= now)?, *number)));
+        // Probing with the longest-waiting event finds one that the receiver accepts, if there is any.
+        let mut chosen: Vec<_> = if is_failing { due.min().into_iter().collect() } else { due.take(free).collect() };
+        chosen.truncate(free);
+        self.in_progress += chosen.len();
+        let start = |(_, number)| {
+            let pending = self.pending.get_mut(&number)?;
+            (pending.due, pending.attempts) = (None, pending.attempts + 1);
+            Some((number, pending.attempts, pending.message.clone()))
+        };
+        chosen.into_iter().filter_map(start).collect()
+    }
+
+    /// Records the outcome of a request. Returns whether the event is given up because it is too old.
+    pub(super) fn finish(&mut self, number: u64, is_delivered: bool, now: Now) -> bool {
+        let Some(mut pending) = self.pending.remove(&number) else { return false };
+        self.in_progress -= 1;
+        if is_delivered {
+            self.failures = 0;
+            return false;
+        }
+        (self.failures, self.last_failure) = (self.failures.saturating_add(1), now.mono);
+        if age(pending.stored, now.wall) >= RETENTION {
+            return true;
+        }
+        let delay = FIRST_RETRY.saturating_mul(2_u32.saturating_pow(pending.attempts - 1)).min(LONGEST_RETRY);
+        // Up to 15 % less, so that events which failed together are not retried together.
+        let jitter = delay / 100 * u32::try_from(number % 16).unwrap_or(0);
+        pending.due = Some(now.mono + (delay - jitter));
+        self.pending.insert(number, pending);
+        false
+    }
+
+    /// The position up to which everything is delivered, if events were read up to `read`.
+    pub(super) fn delivered(&self, read: &Cursor) -> Cursor {
+        let mut delivered = read.clone();
+        for (origin, before) in self.pending.values().flat_map(|pending| &pending.before.0) {
+            if let Some(position) = delivered.0.get_mut(origin) {
+                *position = (*position).min(*before);
+            }
+        }
+        delivered
+    }
+
+    /// The age of the first undelivered event.
+    pub(super) fn lag(&self, now: Wall) -> Duration {
+        self.pending.values().next().map_or(Duration::ZERO, |pending| age(pending.stored, now))
+    }
+}
+
+fn age(stored: Wall, now: Wall) -> Duration {
+    Duration::from_millis(now.0.saturating_sub(stored.0))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(seconds: u64) -> Now {
+        Now { mono: Instant::default() + Duration::from_secs(seconds), wall: Wall(seconds * 1000) }
+    }
+
+    fn position(sequence: u64) -> Cursor {
+        Cursor([("origin".to_owned(), sequence)].into())
+    }
+
+    /// Events with the sequence numbers 1, 2, … and these subjects.
+    fn window(subjects: impl IntoIterator<Item = impl ToString>) -> Window {
+        let mut window = Window::default();
+        for (before, subject) in (0..).zip(subjects) {
+            window.push(Pending::new(position(before), subject.to_string(), Wall(0), Message::gap(Wall(0))));
+        }
+        window
+    }
+
+    fn started(window: &mut Window, seconds: u64) -> Vec<u64> {
+        window.start_due(at(seconds).mono).into_iter().map(|(number, ..)| number).collect()
+    }
+
+    #[test]
+    fn rejected_event_holds_up_only_its_subject_and_the_position() {
+        let mut window = window(["a", "b", "a", "b"]);
+        assert_eq!(started(&mut window, 0), [1, 2]);
+        window.finish(1, true, at(0));
+        window.finish(2, false, at(0));
+        assert_eq!(started(&mut window, 0), [3]);
+        window.finish(3, true, at(0));
+        assert_eq!((started(&mut window, 0), window.delivered(&position(9))), (vec![], position(1)));
+        for number in [2, 4] {
+            assert_eq!(started(&mut window, 1), [number]);
+            window.finish(number, true, at(1));
+        }
+        assert_eq!(window.delivered(&position(9)), position(9));
+    }
+
+    #[test]
+    fn retries_back_off_to_a_minute_and_end_after_a_day() {
+        let (mut window, mut sent, mut given_up) = (window(["a"]), Vec::new(), None);
+        for second in 0..90_000 {
+            for number in started(&mut window, second) {
+                sent.push(second);
+                given_up = window.finish(number, false, at(second)).then_some(second);
+            }
+        }
+        assert_eq!(sent[..9], [0, 1, 3, 7, 15, 31, 63, 123, 183]);
+        assert!(given_up.is_some_and(|second| (86_400..86_460).contains(&second)), "{given_up:?}");
+    }
+
+    #[test]
+    fn failing_receiver_gets_one_request_per_second_until_it_accepts_one() {
+        let mut window = window(0..100);
+        let first = started(&mut window, 0);
+        assert_eq!(first.len(), CONCURRENT);
+        first.into_iter().for_each(|number| assert!(!window.finish(number, false, at(0))));
+        assert_eq!((started(&mut window, 0), started(&mut window, 1)), (vec![], vec![17]));
+        window.finish(17, true, at(1));
+        assert_eq!(started(&mut window, 1).len(), CONCURRENT);
+    }
+}

@@ -1,0 +1,124 @@
+//! Validates the start of a large tables document while the rest is still uploading, so that a wrong file is rejected
+//! before it fills the memory of a node that carries calls.
+
+use crate::request::is_json;
+use crate::routes::blocking;
+use api::Problem;
+use axum::body::{Body, Bytes, HttpBody as _};
+use axum::extract::Request;
+use axum::http::header::CONTENT_LENGTH;
+use schema::document::Preview;
+use std::future::poll_fn;
+use std::path::Path;
+use std::pin::Pin;
+
+/// The body size in bytes from which the start is validated early.
+const LARGE: usize = 1 << 20;
+
+/// How many bytes are enough to recognise the file and validate its first rows.
+const BEGIN: usize = 3 << 20;
+
+/// Whether the request's Content-Length is large.
+pub(crate) fn is_large(request: &Request) -> bool {
+    length(request).is_some_and(|length| length >= LARGE)
+}
+
+fn length(request: &Request) -> Option<usize> {
+    request.headers().get(CONTENT_LENGTH)?.to_str().ok()?.parse().ok()
+}
+
+/// Reads the request's body, up to `most` bytes. Fails early if its first file is not a valid tables file.
+pub(crate) async fn look(request: Request, most: usize) -> Result<Request, Problem> {
+    let length = length(&request);
+    // A body of another content type is never read.
+    if length.is_some_and(|length| length < LARGE) || !is_json(&request) {
+        return Ok(request);
+    }
+    let (parts, mut body) = request.into_parts();
+    // Allocate the full length up front: a growing buffer is briefly held twice.
+    let (mut whole, mut is_known) = (Vec::with_capacity(length.unwrap_or(BEGIN).min(most)), false);
+    while let Some(piece) = next(&mut body).await? {
+        if whole.len() + piece.len() > most {
+            return Err(Problem::new(413, format!("the body is longer than {most} bytes")).mend("send it in parts"));
+        }
+        whole.extend_from_slice(&piece);
+        if is_known || whole.len() < BEGIN {
+            continue;
+        }
+        is_known = true;
+        let problem;
+        (whole, problem) = blocking(move || {
+            let problem = wrong(&whole);
+            Ok((whole, problem))
+        })
+        .await?;
+        if let Some(problem) = problem {
+            drop(whole);
+            // A client that is disconnected while sending would never see the response.
+            while next(&mut body).await?.is_some() {}
+            return Err(problem);
+        }
+    }
+    Ok(Request::from_parts(parts, Body::from(whole)))
+}
+
+async fn next(body: &mut Body) -> Result<Option<Bytes>, Problem> {
+    loop {
+        match poll_fn(|cx| Pin::new(&mut *body).poll_frame(cx)).await {
+            None => return Ok(None),
+            Some(Err(error)) => return Err(Problem::new(400, error.to_string()).at("the body")),
+            // Ignore frames other than data.
+            Some(Ok(frame)) => {
+                if let Ok(bytes) = frame.into_data() {
+                    return Ok(Some(bytes));
+                }
+            }
+        }
+    }
+}
+
+/// The problem, if any, with the first file of a document that starts with these bytes.
+fn wrong(begin: &[u8]) -> Option<Problem> {
+    let begin = begin.utf8_chunks().next()?.valid();
+    let name = string_of(begin, "name").unwrap_or_default();
+    let text = string_of(begin, "text")?;
+    let wrong = Preview::of(Path::new(&name)).feed(&text).err()?;
+    Some(Problem::of_tables(&wrong.errors))
+}
+
+/// The first value of a JSON key, up to its last complete line.
+fn string_of(json: &str, key: &str) -> Option<String> {
+    let (_, rest) = json.split_once(&format!("\"{key}\""))?;
+    let rest = rest.trim_start().strip_prefix(':')?.trim_start().strip_prefix('"')?;
+    let mut is_escaped = false;
+    let end = rest.bytes().position(|byte| {
+        let ends = byte == b'"' && !is_escaped;
+        is_escaped = byte == b'\\' && !is_escaped;
+        ends
+    });
+    let part = match end {
+        Some(end) => &rest[..end],
+        None => &rest[..rest.rfind("\\n")?],
+    };
+    serde_json::from_str(&format!("\"{part}\"")).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_is_known_by_its_begin() {
+        let body = |text: String| {
+            let whole = serde_json::json!({ "comment": "a \"text\"", "files": [{ "name": "a.toml", "text": text }] });
+            whole.to_string().into_bytes()
+        };
+        let problem = wrong(&body("Code,\"Rate\"\n".repeat(300_000))[..BEGIN]).expect("no table");
+        assert_eq!((problem.status, problem.place.as_deref()), (422, Some("a.toml:1")));
+        let users =
+            |key: &str| (0..100_000).map(|at| format!("[[user]]\nname = \"u{at}\"\n{key} = \"p\\\\n\"\n")).collect();
+        assert!(wrong(&body(users("password"))[..BEGIN]).is_none());
+        assert_eq!(wrong(&body(users("pasword"))[..BEGIN]).expect("rows are wrong").more.len(), 100);
+        assert!(wrong(b"{").is_none() && wrong(b"\xff\xfe").is_none());
+    }
+}

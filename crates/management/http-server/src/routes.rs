@@ -1,0 +1,114 @@
+//! Every route of the API in one table: the router and the OpenAPI document are both made from it.
+
+mod accounts;
+mod bans;
+mod calls;
+mod cluster;
+mod decks;
+mod events;
+mod gate;
+mod health;
+mod imports;
+mod incidents;
+mod invoices;
+mod live;
+mod logins;
+mod operations;
+mod paging;
+mod parameters;
+mod recordings;
+mod reference;
+mod rejections;
+mod reports;
+mod rows;
+mod tables;
+mod tokens;
+
+use crate::auth::Guard;
+use crate::recorder::Recorder;
+use api::Problem;
+use axum::Router;
+use axum::extract::DefaultBodyLimit;
+use axum::middleware::{from_fn, from_fn_with_state};
+use control::ControlPlane;
+use control::Imports;
+use std::sync::Arc;
+use std::time::Duration;
+
+pub(crate) use self::events::Streams;
+pub(crate) use health::ALIVE;
+
+/// The size limit for a tables document, in bytes.
+const TABLES_MAX: usize = 256 << 20;
+/// The size limit for an imported file, in bytes. Enough for over ten million ported numbers.
+const IMPORT_MAX: usize = 1 << 30;
+/// The timeout for exporting the tables, reading their history or rolling back.
+pub(crate) const TIMEOUT_TABLES: Duration = Duration::from_secs(120);
+
+/// The timeout for an import or for applying a tables document, including the upload.
+pub(crate) const TIMEOUT_IMPORT: Duration = Duration::from_secs(900);
+
+/// The state shared by all handlers.
+#[derive(Clone)]
+pub(crate) struct AppState {
+    pub(crate) control: Arc<dyn ControlPlane>,
+    pub(crate) tables: raft_store::Handle,
+    pub(crate) recorder: Recorder,
+    pub(crate) guard: Arc<Guard>,
+    pub(crate) imports: Imports,
+    pub(crate) streams: Streams,
+}
+
+type Route = crate::route::Route<AppState>;
+
+/// All routes.
+pub(crate) fn routes() -> Vec<crate::route::Route<AppState>> {
+    let mut routes = health::routes();
+    routes.extend(calls::routes());
+    routes.extend(recordings::routes());
+    routes.extend(live::routes());
+    routes.extend(operations::routes());
+    routes.extend(bans::routes());
+    routes.extend(rejections::routes());
+    routes.extend(incidents::routes());
+    routes.extend(events::routes());
+    routes.extend(accounts::routes());
+    routes.extend(invoices::routes());
+    routes.extend(tables::routes());
+    routes.extend(imports::routes());
+    routes.extend(decks::routes());
+    routes.extend(reports::routes());
+    routes.extend(cluster::routes());
+    routes.extend(tokens::routes());
+    routes.extend(logins::routes());
+    routes.extend(rows::routes(&routes));
+    routes.extend(reference::routes());
+    routes
+}
+
+/// Builds the router for all routes.
+pub(crate) fn router(state: AppState) -> Router {
+    let mut router = Router::new();
+    for route in routes() {
+        let gate = from_fn_with_state(gate::Gate::new(&route, state.clone()), gate::pass);
+        let handler = route.handler.layer(DefaultBodyLimit::max(route.body_max)).layer(gate);
+        router = router.route(&route.path, handler);
+    }
+    router
+        .fallback(|| async { Problem::new(404, "no such route").mend("see /api/v1/openapi.json") })
+        .method_not_allowed_fallback(|| async {
+            Problem::new(405, "method not allowed").mend("see /api/v1/openapi.json")
+        })
+        .layer(from_fn(crate::error_format::apply))
+        .with_state(state)
+}
+
+/// Runs long, non-network work on a blocking thread.
+pub(crate) async fn blocking<T: Send + 'static>(
+    job: impl FnOnce() -> Result<T, Problem> + Send + 'static,
+) -> Result<T, Problem> {
+    match tokio::task::spawn_blocking(job).await {
+        Ok(result) => result,
+        Err(error) => Err(Problem::new(500, format!("internal error: {error}"))),
+    }
+}

@@ -1,0 +1,230 @@
+//! Routes for importing rates, DIDs, ported numbers and SIP users, and for backup and restore.
+
+mod parameters;
+
+use super::{AppState, IMPORT_MAX, Route, TIMEOUT_IMPORT};
+use crate::request::{Parameters, negotiate, split_parameters};
+use crate::route::{Content, FILE};
+use crate::upload::upload;
+use api::Problem;
+use api::show_time;
+use api::{Imported, Imports};
+use api::{Principal, Scope};
+use axum::Json;
+use axum::body::Body;
+use axum::extract::{FromRequestParts as _, Request, State};
+use axum::http::header::CONTENT_TYPE;
+use axum::http::{HeaderMap, Method};
+use axum::response::IntoResponse;
+use control::Past;
+use control::{Import, ImportOf};
+use importer::{NumberOptions, Profile, UserOptions};
+use parameters::{Columns, OfBackup, OfNumbers, OfPhoneNumbers, OfRates, OfUsers, OfZones, RateProfile};
+use primitives::clock::Wall;
+use schema::resource::Permits;
+use serde::de::DeserializeOwned;
+use std::convert::Infallible;
+use std::fmt::Display;
+use std::str::FromStr;
+use std::time::SystemTime;
+use tokio::sync::{Semaphore, mpsc};
+
+/// The content type of a backup.
+const OF_A_BACKUP: &str = "application/x-tandem-backup";
+/// Limits concurrent backups, because each keeps its revision of the tables in memory.
+static BACKUPS: Semaphore = Semaphore::const_new(2);
+/// The most chunks of a backup that may wait to be sent to the client.
+const PIECES: usize = 4;
+
+pub(super) fn routes() -> Vec<Route> {
+    let import = |route: Route| {
+        let route = route.scope(Scope::Tables).timeout(TIMEOUT_IMPORT).body_max(IMPORT_MAX);
+        route.body_as(Content::binary(FILE)).response::<Imported>()
+    };
+    let sheet = |route: Route| import(route).query::<Columns>();
+    vec![
+        sheet(Route::new(Method::POST, "/api/v1/import/rates", "Imports rates of a deck as one revision", rates))
+            .query::<RateProfile>()
+            .query::<OfRates>(),
+        sheet(Route::new(Method::POST, "/api/v1/import/numbers", "Imports DIDs as one revision", numbers))
+            .query::<OfNumbers>(),
+        sheet(Route::new(Method::POST, "/api/v1/import/ported", "Imports ported numbers as one revision", ported))
+            .query::<OfPhoneNumbers>(),
+        sheet(Route::new(Method::POST, "/api/v1/import/dno", "Imports a do-not-originate list as one revision", dno))
+            .query::<OfPhoneNumbers>(),
+        sheet(Route::new(Method::POST, "/api/v1/import/zones", "Imports origin zones as one revision", zones))
+            .query::<OfZones>(),
+        sheet(Route::new(Method::POST, "/api/v1/import/users", "Imports SIP users as one revision", users))
+            .query::<OfUsers>(),
+        import(Route::new(Method::POST, "/api/v1/restore", "Restores the tables from a backup", restore))
+            .scope(Scope::Secrets)
+            .query::<OfBackup>(),
+        Route::new(
+            Method::GET,
+            "/api/v1/backup",
+            "All tables with their secrets, as a file for /api/v1/restore",
+            backup,
+        )
+        .scope(Scope::Secrets)
+        .response_as(Content::binary(OF_A_BACKUP))
+        .response_as(Content::binary(FILE)),
+        Route::new(Method::GET, "/api/v1/imports", "Running and recent imports on this node", list)
+            .response::<Imports>(),
+    ]
+}
+
+/// The parameters common to all imports.
+struct How {
+    profile: Profile,
+    sheet: Option<String>,
+    replace: bool,
+    dry_run: bool,
+    expect: Option<u64>,
+    file: Option<String>,
+    who: Option<String>,
+    comment: Option<String>,
+    id: Option<String>,
+}
+
+type Answered = Result<Json<Imported>, Problem>;
+
+/// The parameters of an import: the `options` of its profile, which may be repeated, and the others.
+pub(super) fn with_profile<T: DeserializeOwned>(request: &Request, options: &[&str]) -> Result<(Profile, T), Problem> {
+    let (pairs, asked) = split_parameters(request.uri(), options)?;
+    let mut profile = Profile::default();
+    for (option, value) in pairs {
+        profile.set(&option, &value).map_err(|error| Problem::new(400, error.what).field(option).mend(error.mend))?;
+    }
+    Ok((profile, asked))
+}
+
+async fn rates(state: State<AppState>, request: Request) -> Answered {
+    let (profile, mut asked): (_, OfRates) = with_profile(&request, Profile::RATE_OPTIONS)?;
+    asked.dry_run |= asked.preview;
+    let how = asked.how(profile);
+    let OfRates { deck, preview, simulate, dry_run, .. } = asked;
+    let past = Past::asked(&*state.control, simulate.as_deref(), dry_run).await?;
+    import(state, ImportOf::Rates { deck, preview, past }, how, request).await
+}
+
+async fn numbers(state: State<AppState>, request: Request) -> Answered {
+    let (profile, mut asked): (_, OfNumbers) = with_profile(&request, Profile::COLUMN_OPTIONS)?;
+    let how = asked.how(profile);
+    // Allow a space after the colon.
+    let to = asked.to.map(|to| to.split_whitespace().collect::<String>());
+    let (to, country) = (given("to", to)?, given("country", asked.country)?);
+    let options = NumberOptions { replace: how.replace, account: asked.account.map(Into::into), to, country };
+    let permits = Permits { moves: asked.moves, foreign: asked.allow_foreign, ..Permits::default() };
+    import(state, ImportOf::Numbers(options, permits), how, request).await
+}
+
+async fn ported(state: State<AppState>, request: Request) -> Answered {
+    let (profile, mut asked): (_, OfPhoneNumbers) = with_profile(&request, Profile::COLUMN_OPTIONS)?;
+    let how = asked.how(profile);
+    import(state, ImportOf::Ported(given("country", asked.country)?), how, request).await
+}
+
+async fn dno(state: State<AppState>, request: Request) -> Answered {
+    let (profile, mut asked): (_, OfPhoneNumbers) = with_profile(&request, Profile::COLUMN_OPTIONS)?;
+    let how = asked.how(profile);
+    import(state, ImportOf::Dno(given("country", asked.country)?), how, request).await
+}
+
+async fn zones(state: State<AppState>, request: Request) -> Answered {
+    let (profile, mut asked): (_, OfZones) = with_profile(&request, Profile::COLUMN_OPTIONS)?;
+    let how = asked.how(profile);
+    if how.replace {
+        let problem =
+            Problem::parameter("replace", "an import does not delete zones, because other decks may use them");
+        return Err(problem.mend("remove it; each zone in the file gets exactly the file's prefixes"));
+    }
+    import(state, ImportOf::Zones(asked.deck), how, request).await
+}
+
+async fn users(state: State<AppState>, request: Request) -> Answered {
+    let (profile, mut asked): (_, OfUsers) = with_profile(&request, Profile::COLUMN_OPTIONS)?;
+    let how = asked.how(profile);
+    let country = given("country", asked.country)?;
+    let options = UserOptions { replace: how.replace, account: asked.account.map(Into::into), country };
+    let permits = Permits { moves: asked.moves, foreign: asked.allow_foreign, ..Permits::default() };
+    import(state, ImportOf::Users(options, permits), how, request).await
+}
+
+/// Parses a parameter with `FromStr`, using the type's error message as the hint.
+fn given<T>(name: &str, text: Option<String>) -> Result<Option<T>, Problem>
+where
+    T: FromStr,
+    T::Err: Display,
+{
+    let read = |text: String| {
+        text.parse().map_err(|error: T::Err| {
+            Problem::new(400, format!("`{text}` is not valid")).field(name).mend(error.to_string())
+        })
+    };
+    text.map(read).transpose()
+}
+
+async fn restore(state: State<AppState>, Parameters(asked): Parameters<OfBackup>, request: Request) -> Answered {
+    let OfBackup { dry_run, expect, file, who, comment, id } = asked;
+    let how = How { profile: Profile::default(), sheet: None, replace: true, dry_run, expect, file, who, comment, id };
+    import(state, ImportOf::Backup, how, request).await
+}
+
+/// Streams a backup. Rows are serialised on a blocking thread as the client reads, so a slow client buffers only a few
+/// chunks.
+async fn backup(State(state): State<AppState>, headers: HeaderMap) -> Result<impl IntoResponse, Problem> {
+    let place = BACKUPS.try_acquire();
+    let place = place.map_err(|_| {
+        Problem::new(503, "this node is already writing its maximum number of backups")
+            .mend("try again when the running backups have finished")
+    })?;
+    let (view, cluster) = (state.tables.view(), state.tables.cluster());
+    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+    let made = show_time(Wall(u64::try_from(now.as_millis()).unwrap_or(u64::MAX)));
+    let ledger = state.tables.statement().await?;
+    let keys = state.tables.keys().clone();
+    let (to, pieces) = mpsc::channel(PIECES);
+    tokio::task::spawn_blocking(move || {
+        let _place = place;
+        raft_store::backup::write(&view, (&cluster.id, &made), ledger, &keys, |piece| to.blocking_send(piece).is_ok());
+    });
+    let next = |mut pieces: mpsc::Receiver<Vec<u8>>| async move {
+        let piece = pieces.recv().await?;
+        Some((Ok::<_, Infallible>(piece), pieces))
+    };
+    let media_type = negotiate(&headers, OF_A_BACKUP, FILE);
+    Ok(([(CONTENT_TYPE, media_type)], Body::from_stream(futures_util::stream::unfold(pieces, next))))
+}
+
+async fn list(State(state): State<AppState>) -> Json<Imports> {
+    Json(Imports { imports: state.imports.list() })
+}
+
+async fn import(State(state): State<AppState>, what: ImportOf, how: How, request: Request) -> Answered {
+    let kind = if matches!(what, ImportOf::Backup) { OF_A_BACKUP } else { "text/csv" };
+    let (mut parts, body) = request.into_parts();
+    let principal = Principal::from_request_parts(&mut parts, &()).await?;
+    let body = sent_as(Request::from_parts(parts, body), kind)?;
+    let How { profile, sheet, replace, dry_run, expect, file, who, comment, id } = how;
+    let file = file.unwrap_or_else(|| "the body".to_owned());
+    let by = principal.sign(who.unwrap_or_default(), comment.unwrap_or_default());
+    let running = state.imports.begin(&id.unwrap_or_default(), &what, &file, &by)?;
+    let progress = running.progress();
+    let (upload, pump) = upload(body, IMPORT_MAX, progress.clone());
+    let import = Import { what, file, sheet, profile, replace, dry_run, expect, by, upload, progress };
+    // Run both concurrently: the import reads what the pump delivers, and an invalid file is still read to its end.
+    let (moved, imported) = tokio::join!(pump.run(), state.control.import(import));
+    let result = moved.and(imported);
+    running.end(result.as_ref().err());
+    result.map(Json)
+}
+
+/// Checks the content type. A cross-origin page cannot send it without a CORS preflight, which we never allow.
+pub(super) fn sent_as(request: Request, wanted: &str) -> Result<Body, Problem> {
+    let kind = request.headers().get(CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or_default();
+    if ![wanted, FILE].contains(&kind.split(';').next().unwrap_or_default().trim()) {
+        return Err(Problem::new(415, format!("the body is not {wanted}"))
+            .mend(format!("send `Content-Type: {wanted}` or `{FILE}`")));
+    }
+    Ok(request.into_body())
+}

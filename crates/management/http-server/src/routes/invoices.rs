@@ -1,0 +1,135 @@
+//! Statements, invoices and re-rating. Reading needs the same scope as CDRs, and posting the same as payments.
+
+use super::{AppState, Route, TIMEOUT_IMPORT, TIMEOUT_TABLES, paging};
+use crate::request::{Body, Parameters};
+use crate::route::Content;
+use api::{ClosePeriod, ClosedPeriod, Invoices, Principal, Problem, Rerate, Rerated, Scope};
+use axum::Json;
+use axum::extract::{FromRequestParts, Path};
+use axum::http::Method;
+use axum::http::header::{CONTENT_SECURITY_POLICY, CONTENT_TYPE};
+use axum::http::request::Parts;
+use axum::response::{IntoResponse, Response};
+use control::invoices::Invoicing;
+use invoicing::{Invoice, Statement};
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+pub(super) fn routes() -> Vec<Route> {
+    let readable = |route: Route| route.scope(Scope::Records).for_accounts().timeout(TIMEOUT_TABLES);
+    let posting = |route: Route| route.scope(Scope::Accounts).timeout(TIMEOUT_IMPORT);
+    vec![
+        readable(Route::new(
+            Method::GET,
+            "/api/v1/accounts/{name}/statement",
+            "An account's statement for a period",
+            statement,
+        ))
+        .query::<StatementQuery>()
+        .response::<Statement>(),
+        readable(Route::new(Method::GET, "/api/v1/invoices", "Invoices and credit notes, the newest first", list))
+            .query::<InvoicesPage>()
+            .response::<Invoices>(),
+        readable(Route::new(Method::GET, "/api/v1/invoices/{number}", "An invoice or credit note", one))
+            .response::<Invoice>(),
+        readable(Route::new(
+            Method::GET,
+            "/api/v1/invoices/{number}/html",
+            "An invoice or credit note for printing",
+            page,
+        ))
+        .response_as(Content::text("text/html")),
+        readable(Route::new(
+            Method::GET,
+            "/api/v1/invoices/{number}/calls",
+            "An invoice's itemised calls as CSV",
+            calls,
+        ))
+        .response_as(Content::text("text/csv")),
+        posting(Route::new(
+            Method::POST,
+            "/api/v1/invoices",
+            "Closes a period and issues its invoices, at most once",
+            close,
+        ))
+        .body::<ClosePeriod>()
+        .response::<ClosedPeriod>(),
+        posting(Route::new(
+            Method::POST,
+            "/api/v1/rerate",
+            "Rates a period again, and shows or posts the difference",
+            rerate,
+        ))
+        .body::<Rerate>()
+        .response::<Rerated>(),
+    ]
+}
+
+/// The billing operations, limited to what the request's principal may see.
+struct Billing(Invoicing);
+
+impl FromRequestParts<AppState> for Billing {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, state: &AppState) -> Result<Self, Problem> {
+        let principal = Principal::from_request_parts(parts, state).await?;
+        Ok(Self(Invoicing::new(&state.tables, &*state.control, principal)))
+    }
+}
+
+#[derive(Deserialize, JsonSchema)]
+struct StatementQuery {
+    /// A month, a day or a range in the account's time zone, such as `2026-12` or `2026-12-01..2026-12-15`.
+    period: String,
+}
+
+async fn statement(
+    Billing(billing): Billing,
+    Path(name): Path<String>,
+    Parameters(query): Parameters<StatementQuery>,
+) -> Result<Json<Statement>, Problem> {
+    billing.statement(&name, &query.period).await.map(Json)
+}
+
+#[derive(Deserialize, JsonSchema)]
+struct InvoicesPage {
+    /// Only those of this account.
+    account: Option<String>,
+    /// The `next` of the previous page.
+    after: Option<String>,
+    /// Maximum number of rows to return, from 1 to 10,000; 1,000 by default.
+    limit: Option<usize>,
+}
+
+async fn list(
+    Billing(billing): Billing,
+    Parameters(query): Parameters<InvoicesPage>,
+) -> Result<Json<Invoices>, Problem> {
+    let limit = paging::limit(query.limit)?;
+    let found = billing.list(query.account, query.after.as_deref(), limit + 1).await?;
+    let (invoices, next) = paging::page(found.into_iter(), limit, |invoice| invoice.number.clone());
+    Ok(Json(Invoices { invoices, more: next.is_some(), next }))
+}
+
+async fn one(Billing(billing): Billing, Path(number): Path<String>) -> Result<Json<Invoice>, Problem> {
+    billing.get(&number).await.map(Json)
+}
+
+async fn page(Billing(invoicing): Billing, Path(number): Path<String>) -> Result<Response, Problem> {
+    let policy = "default-src 'none'; style-src 'unsafe-inline'";
+    let headers = [(CONTENT_TYPE, "text/html; charset=utf-8"), (CONTENT_SECURITY_POLICY, policy)];
+    Ok((headers, invoicing::html(&invoicing.get(&number).await?)).into_response())
+}
+
+async fn calls(Billing(billing): Billing, Path(number): Path<String>) -> Result<Response, Problem> {
+    let body = billing.itemise(&number).await?;
+    Ok(([(CONTENT_TYPE, "text/csv; charset=utf-8")], axum::body::Body::from_stream(body)).into_response())
+}
+
+async fn close(Billing(billing): Billing, Body(request): Body<ClosePeriod>) -> Result<Json<ClosedPeriod>, Problem> {
+    billing.close(&request).await.map(Json)
+}
+
+async fn rerate(Billing(billing): Billing, Body(request): Body<Rerate>) -> Result<Json<Rerated>, Problem> {
+    billing.rerate(&request).await.map(Json)
+}

@@ -1,0 +1,75 @@
+//! Routes for reports, and for reconciling a partner's CDR file.
+
+use super::imports::{sent_as, with_profile};
+use super::{AppState, Route, TIMEOUT_IMPORT, TIMEOUT_TABLES};
+use crate::request::Parameters;
+use crate::route::{Content, FILE};
+use crate::upload::upload;
+use api::{Principal, Problem, ReconcileQuery, Reconciliation, Report, ReportQuery, Scope};
+use axum::Json;
+use axum::extract::{Request, State};
+use axum::http::Method;
+use control::reports::Kind;
+use importer::Calls;
+use schemars::JsonSchema;
+use std::sync::Arc;
+
+/// The size limit for a partner's CDR file, in bytes.
+const FILE_MAX: usize = 512 << 20;
+
+/// Describes [`Calls::OPTIONS`].
+#[derive(JsonSchema)]
+#[expect(dead_code, reason = "`Profile::set` parses these, in the order in which they are given")]
+struct FileProfile {
+    /// `HEADER=FIELD`: read a column, given by header or number, as a field.
+    column: Option<Vec<String>>,
+    /// Skip a column, given by header or number.
+    ignore_column: Option<Vec<String>>,
+    /// The time zone of the file's times, such as `Europe/Berlin` or `+01:00`.
+    timezone: Option<String>,
+    /// The order in dates such as 03/02/2027: `day-first` or `month-first`.
+    dates: Option<String>,
+    /// The decimal separator: `comma` or `point`.
+    decimal: Option<String>,
+    /// The sheet to read, if a workbook has several.
+    sheet: Option<String>,
+}
+
+pub(super) fn routes() -> Vec<Route> {
+    let route = |kind: Kind, name: &str, summary: &str| {
+        let handler = move |State(state): State<AppState>,
+                            principal: Principal,
+                            Parameters(query): Parameters<ReportQuery>| async move {
+            control::reports::report(&*state.control, &state.tables, &principal, kind, query).await.map(Json)
+        };
+        let route = Route::new(Method::GET, format!("/api/v1/reports/{name}"), summary, handler);
+        route.scope(Scope::Records).timeout(TIMEOUT_TABLES).query::<ReportQuery>().response::<Report>()
+    };
+    vec![
+        route(Kind::Traffic, "traffic", "Attempts, ASR, NER, ACD, PDD, MOS and minutes").for_accounts(),
+        route(Kind::Spend, "spend", "What customers pay for calls").for_accounts(),
+        route(Kind::Profit, "profit", "Revenue, cost, profit and margin of calls"),
+        route(Kind::Availability, "availability", "The availability of each egress trunk"),
+        Route::new(Method::POST, "/api/v1/reconcile", "Compares a partner's CDR file with our CDRs", reconcile)
+            .scope(Scope::Accounts)
+            .timeout(TIMEOUT_IMPORT)
+            .body_max(FILE_MAX)
+            .body_as(Content::binary(FILE))
+            .query::<ReconcileQuery>()
+            .query::<FileProfile>()
+            .response::<Reconciliation>(),
+    ]
+}
+
+async fn reconcile(
+    State(state): State<AppState>,
+    principal: Principal,
+    request: Request,
+) -> Result<Json<Reconciliation>, Problem> {
+    principal.require(Scope::Records)?;
+    let (profile, query) = with_profile(&request, Calls::OPTIONS)?;
+    let (upload, pump) = upload(sent_as(request, "text/csv")?, FILE_MAX, Arc::default());
+    let compare = control::reconciliation::reconcile(&*state.control, &state.tables, query, profile, upload);
+    let (received, compared) = tokio::join!(pump.run(), compare);
+    received.and(compared).map(Json)
+}

@@ -1,0 +1,274 @@
+//! Turns requests into edits for the leader, and its replies into responses.
+
+use super::{JSON, MERGE_PATCH, Table, Target, audience};
+use crate::request::{Body, Parameters};
+use crate::route::Header;
+use crate::routes::AppState;
+use api::{CHANGES_MAX, Changed, ChangedRow, Changes, Entries, Principal, Problem, RowAction, RowChange};
+use axum::Json;
+use axum::extract::{FromRequestParts, State};
+use axum::http::header::{CONTENT_TYPE, ETAG, IF_MATCH, LOCATION};
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, HeaderValue, StatusCode};
+use axum::response::{IntoResponse, Response};
+use raft_store::{EditReply, EditRequest, IdempotencyKey};
+use schema::Kind;
+use schema::resource::{Action, Edit, Edits, Permits, Shown};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+pub(in crate::routes) const IDEMPOTENCY_KEY: Header =
+    ("Idempotency-Key", "A unique string. Repeating the request with it, on any node, returns the first result");
+pub(super) const REVISION: &str = "x-tandem-revision";
+const REPLAYED: &str = "idempotent-replayed";
+
+/// The longest idempotency key, in bytes.
+const KEY_MAX: usize = 255;
+
+#[derive(Deserialize, JsonSchema)]
+pub(super) struct Options {
+    /// Answer as usual, but change nothing.
+    #[serde(default)]
+    dry_run: bool,
+    /// Allow the change to remove a limit or a price.
+    #[serde(default)]
+    confirm: bool,
+    /// Allow a row to move to another account.
+    #[serde(default, rename = "move")]
+    moves: bool,
+    /// Allow a caller ID or destination that does not belong to the row's account.
+    #[serde(default)]
+    allow_foreign: bool,
+    /// Confine the request to this account: its new rows belong to it, and the rows of others are not found.
+    account: Option<String>,
+    /// The person on whose behalf the token acts, for the history.
+    who: Option<String>,
+    /// The reason, for the history.
+    comment: Option<String>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+pub(super) struct Cascade {
+    /// When deleting an account: also delete the rows that belong to it.
+    #[serde(default)]
+    cascade: bool,
+}
+
+/// The parts of a request that changes rows, other than the rows themselves.
+pub(super) struct Writer {
+    principal: Principal,
+    options: Options,
+    headers: HeaderMap,
+}
+
+impl FromRequestParts<AppState> for Writer {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, state: &AppState) -> Result<Self, Problem> {
+        let principal = Principal::from_request_parts(parts, state).await?;
+        let Parameters(options) = Parameters::from_request_parts(parts, state).await?;
+        // A merge patch is parsed like any JSON body.
+        if parts.headers.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(MERGE_PATCH.as_bytes())) {
+            parts.headers.insert(CONTENT_TYPE, HeaderValue::from_static(JSON));
+        }
+        Ok(Self { principal, options, headers: parts.headers.clone() })
+    }
+}
+
+/// The request's idempotency key. Keys of different tokens are unrelated. A repeated request with the same key must
+/// have the same `request` value.
+pub(in crate::routes) fn idempotency_key(
+    headers: &HeaderMap,
+    principal: &Principal,
+    request: &impl Serialize,
+) -> Result<Option<IdempotencyKey>, Problem> {
+    let Some(key) = headers.get(IDEMPOTENCY_KEY.0) else { return Ok(None) };
+    let mend = format!("send 1 to {KEY_MAX} ASCII characters, such as a UUID");
+    let key = key.to_str().ok().filter(|key| (1..=KEY_MAX).contains(&key.len()));
+    let key =
+        key.ok_or_else(|| Problem::new(400, "the idempotency key is not valid").field(IDEMPOTENCY_KEY.0).mend(mend))?;
+    let client = format!("{} {}", principal.token, principal.account.as_deref().unwrap_or_default());
+    Ok(Some(IdempotencyKey::new(&client, key, &serde_json::to_vec(request).unwrap_or_default())))
+}
+
+impl Writer {
+    async fn submit(self, state: &AppState, edits: Vec<Edit>) -> Result<Result<EditReply, raft_store::Error>, Problem> {
+        let Options { dry_run, confirm, moves, allow_foreign, account, who, comment } = self.options;
+        if moves || allow_foreign {
+            self.principal.require_staff("`move` or `allow_foreign`")?;
+        }
+        let permits = Permits { losses: confirm, moves, foreign: allow_foreign };
+        let mut edits = Edits { edits, audience: audience(&self.principal, account)?, permits };
+        let key = idempotency_key(&self.headers, &self.principal, &edits)?;
+        control::rows::add_defaults(&mut edits, &state.tables);
+        let by = self.principal.sign(who.unwrap_or_default(), comment.unwrap_or_default());
+        Ok(state.tables.edit(EditRequest { edits, dry_run, by }, key).await)
+    }
+
+    /// Submits one action, and answers with its row unless `status` is 204.
+    async fn one(
+        self,
+        state: &AppState,
+        table: Table,
+        action: Action,
+        status: StatusCode,
+    ) -> Result<Response, Problem> {
+        let tags: Vec<_> =
+            self.headers.get_all(IF_MATCH).iter().map(|tag| String::from_utf8_lossy(tag.as_bytes())).collect();
+        let if_match = (!tags.is_empty()).then(|| tags.join(","));
+        let mut reply = self.submit(state, vec![Edit { action, if_match }]).await??;
+        let mut headers = headers_of(&reply);
+        let shown = reply.rows.pop().flatten();
+        headers.extend(shown.as_ref().and_then(|shown| Some((ETAG, shown.etag.parse().ok()?))));
+        if status == StatusCode::NO_CONTENT {
+            return Ok((status, headers).into_response());
+        }
+        let gone = || {
+            Problem::new(
+                404,
+                format!(
+                    "this change was already made in revision {}, but the row has since been deleted",
+                    reply.revision
+                ),
+            )
+        };
+        let Shown { key, mut row, .. } = shown.ok_or_else(gone)?;
+        if status == StatusCode::CREATED {
+            let collection = table.path(key.parent().map_or("", |name| name));
+            headers.extend(format!("{collection}/{}", escaped(&key.id())).parse().ok().map(|url| (LOCATION, url)));
+        }
+        table.columns.add_defaults(&mut row);
+        Ok((status, headers, Json(row)).into_response())
+    }
+}
+
+fn headers_of(reply: &EditReply) -> HeaderMap {
+    let mut headers = HeaderMap::new();
+    headers.insert(REVISION, reply.revision.into());
+    if reply.is_replayed {
+        headers.insert(REPLAYED, HeaderValue::from_static("true"));
+    }
+    headers
+}
+
+/// Percent-encodes a path segment (RFC 3986 §3.3).
+fn escaped(segment: &str) -> String {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._+@:".contains(&byte);
+    segment
+        .bytes()
+        .map(|byte| if is_plain(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") })
+        .collect()
+}
+
+pub(super) async fn create(
+    State(state): State<AppState>,
+    Target { table, parent, .. }: Target,
+    writer: Writer,
+    Body(row): Body<Value>,
+) -> Result<Response, Problem> {
+    table.columns.check(&row, "")?;
+    let action = Action::Create { kind: table.kind, parent: parent.map(Into::into), row };
+    writer.one(&state, table, action, StatusCode::CREATED).await
+}
+
+pub(super) async fn patch(
+    State(state): State<AppState>,
+    target: Target,
+    writer: Writer,
+    Body(patch): Body<Value>,
+) -> Result<Response, Problem> {
+    target.table.columns.check(&patch, "")?;
+    writer.one(&state, target.table, Action::Patch(target.key()?, patch), StatusCode::OK).await
+}
+
+pub(super) async fn entries(
+    State(state): State<AppState>,
+    target: Target,
+    writer: Writer,
+    Body(Entries { field, add, remove }): Body<Entries>,
+) -> Result<Response, Problem> {
+    let lists = target.table.columns.lists();
+    if !lists.contains(&field) {
+        let mend = format!("the lists are {}", lists.join(", "));
+        return Err(Problem::new(422, format!("there is no list `{field}`")).field("field").mend(mend));
+    }
+    let action = Action::Entries { key: target.key()?, field, add, remove };
+    writer.one(&state, target.table, action, StatusCode::NO_CONTENT).await
+}
+
+pub(super) async fn delete(
+    State(state): State<AppState>,
+    target: Target,
+    writer: Writer,
+    Parameters(Cascade { cascade }): Parameters<Cascade>,
+) -> Result<Response, Problem> {
+    writer.one(&state, target.table, Action::Delete { key: target.key()?, cascade }, StatusCode::NO_CONTENT).await
+}
+
+pub(super) async fn batch(
+    State(state): State<AppState>,
+    writer: Writer,
+    Body(Changes { changes }): Body<Changes>,
+) -> Result<Response, Problem> {
+    if changes.len() > CHANGES_MAX {
+        let what = format!("the request has more than {CHANGES_MAX} changes");
+        return Err(Problem::new(422, what).field("changes").mend("send them in parts, or import a file"));
+    }
+    let edits = changes.into_iter().enumerate().map(|(index, change)| edit_of(change, &format!("changes[{index}]")));
+    let (edits, dry_run) = (edits.collect::<Result<_, _>>()?, writer.options.dry_run);
+    let reply = writer.submit(&state, edits).await?.map_err(|mut error| {
+        if let raft_store::Error::Edit(refusals) = &mut error {
+            for refusal in refusals {
+                let within = refusal.field.as_ref().map(|field| format!(".row.{field}")).unwrap_or_default();
+                refusal.field = refusal.edit.map(|index| format!("changes[{index}]{within}")).or(refusal.field.take());
+            }
+        }
+        error
+    })?;
+    let result = |Shown { key, mut row, etag }: Shown| {
+        Table::of(key.kind()).inspect(|table| table.columns.add_defaults(&mut row));
+        ChangedRow { key: Some(key.id()), etag: Some(etag), row: serde_json::from_value(row).ok() }
+    };
+    let headers = headers_of(&reply);
+    let results = reply.rows.into_iter().map(|row| row.map(result).unwrap_or_default()).collect();
+    let changed = Changed { revision: reply.revision, dry_run, results, changes: reply.lines, losses: reply.losses };
+    Ok((headers, Json(changed)).into_response())
+}
+
+fn edit_of(change: RowChange, path: &str) -> Result<Edit, Problem> {
+    let RowChange { action, table, parent, key, row, if_match, cascade } = change;
+    let wrong =
+        |field: &str, what: &str| Problem::new(422, format!("`{field}` {what}")).field(format!("{path}.{field}"));
+    let Some(table) = Table::all().find(|known| known.kind.plural() == table) else {
+        let known: Vec<String> = Table::all().map(|known| known.kind.plural()).collect();
+        return Err(wrong("table", "is not a table").mend(format!("the tables are {}", known.join(", "))));
+    };
+    let (is_create, is_delete) = (action == RowAction::Create, action == RowAction::Delete);
+    let expected = [
+        ("parent", parent.is_some(), Some(table.kind.parent().is_some())),
+        ("key", key.is_some(), Some(!is_create)),
+        ("row", row.is_some(), Some(!is_delete)),
+        ("if_match", if_match.is_some(), is_create.then_some(false)),
+        ("cascade", cascade == Some(true), (!is_delete || table.kind != Kind::Account).then_some(false)),
+    ];
+    if let Some((field, is_given, _)) = expected.iter().find(|(_, is_given, must)| *must == Some(!is_given)) {
+        return Err(wrong(
+            field,
+            if *is_given { "does not apply to this change" } else { "is required for this change" },
+        ));
+    }
+    let row = Value::Object(row.unwrap_or_default());
+    table.columns.check(&row, &format!("{path}.row."))?;
+    let key = || {
+        table
+            .key(parent.as_deref(), key.as_deref().unwrap_or_default())
+            .map_err(|problem| problem.field(format!("{path}.key")))
+    };
+    let action = match action {
+        RowAction::Create => Action::Create { kind: table.kind, parent: parent.as_deref().map(Into::into), row },
+        RowAction::Patch => Action::Patch(key()?, row),
+        RowAction::Delete => Action::Delete { key: key()?, cascade: cascade.unwrap_or_default() },
+    };
+    Ok(Edit { action, if_match })
+}

@@ -1,0 +1,365 @@
+//! Routes for exporting and changing the tables, and for their history.
+
+use super::rows::{IDEMPOTENCY_KEY, idempotency_key};
+use super::{AppState, Route, TABLES_MAX, TIMEOUT_IMPORT, TIMEOUT_TABLES, blocking, paging};
+use crate::preview;
+use crate::request::{Body, Parameters, negotiate};
+use crate::route::Content;
+use api::Problem;
+use api::show_time;
+use api::{Applied, Apply, History, Revision, RevisionDetail, Rollback, RouteQuery};
+use api::{Author, Principal, Scope};
+use axum::Json;
+use axum::extract::{FromRequest as _, Path, Request, State};
+use axum::http::header::CONTENT_TYPE;
+use axum::http::{HeaderMap, Method};
+use axum::response::IntoResponse;
+use control::Past;
+use control::explain;
+use control::upload_memory;
+use primitives::clock::Wall;
+use raft_store::RevisionInfo;
+use routing::{Touched, View};
+use schema::Document;
+use schema::document::{Preview, Wrong};
+use schema::resource::Permits;
+use schemars::JsonSchema;
+use serde::Deserialize;
+use std::path::PathBuf;
+use tokio::sync::Semaphore;
+
+type Answered<T> = Result<Json<T>, Problem>;
+
+/// Limits how many large documents are parsed concurrently, because each may be 256 MB.
+static READING: Semaphore = Semaphore::const_new(2);
+/// The size in bytes from which a document is large. Smaller ones are limited only by the tables' queue.
+const LARGE: usize = 1 << 20;
+/// Peak memory per byte of TOML while a document is read and applied.
+const MEMORY_PER_BYTE: u64 = 14;
+
+const TOML: &str = "application/toml";
+/// Response headers of the TOML export: its revision and the digest of its rows.
+const REVISION_HEADER: &str = "x-tandem-revision";
+const DIGEST_HEADER: &str = "x-tandem-digest";
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        Route::new(Method::GET, "/api/v1/tables", "Exports the tables as TOML, including secrets", export)
+            .scope(Scope::Secrets)
+            .timeout(TIMEOUT_TABLES)
+            .response_as(Content::text(TOML))
+            .response_as(Content::text("text/plain"))
+            .response_header(REVISION_HEADER, "The revision of the exported tables")
+            .response_header(DIGEST_HEADER, "Their digest; pass it as `since` when applying the edited file"),
+        Route::new(Method::PUT, "/api/v1/tables", "Applies TOML files to the tables as one revision", apply)
+            .scope(Scope::Tables)
+            // A document may have as many rows as an import.
+            .timeout(TIMEOUT_IMPORT)
+            .body_max(TABLES_MAX)
+            .query::<ApplyOptions>()
+            .header(IDEMPOTENCY_KEY)
+            .body::<Apply>()
+            .response::<Applied>(),
+        Route::new(Method::GET, "/api/v1/history", "The configuration revisions", history)
+            .query::<HistoryPage>()
+            .response::<History>(),
+        Route::new(Method::GET, "/api/v1/history/{revision}", "One revision and what it changed", revision)
+            .timeout(TIMEOUT_TABLES)
+            .response::<RevisionDetail>(),
+        Route::new(
+            Method::POST,
+            "/api/v1/rollback",
+            "Restores the tables to an earlier state, as a new revision",
+            rollback,
+        )
+        .scope(Scope::Tables)
+        .timeout(TIMEOUT_TABLES)
+        .query::<RollbackOptions>()
+        .body::<Rollback>()
+        .response::<Applied>(),
+        Route::new(Method::GET, "/api/v1/route", "Explains how a call would be routed", route)
+            .query::<RouteQuery>()
+            .response::<api::Route>(),
+    ]
+}
+
+async fn export(State(state): State<AppState>, headers: HeaderMap) -> Result<impl IntoResponse, Problem> {
+    let view = state.tables.view();
+    let revision = view.revision.to_string();
+    let digest = state.tables.digest(view.revision).map(written).unwrap_or_default();
+    let text = blocking(move || Ok(view.tables().to_toml())).await?;
+    let kind = (CONTENT_TYPE, negotiate(&headers, TOML, "text/plain").to_owned());
+    Ok(([kind, (REVISION_NAME, revision), (DIGEST_NAME, digest)], text))
+}
+
+const REVISION_NAME: axum::http::HeaderName = axum::http::HeaderName::from_static(REVISION_HEADER);
+const DIGEST_NAME: axum::http::HeaderName = axum::http::HeaderName::from_static(DIGEST_HEADER);
+
+fn written(digest: u64) -> String {
+    format!("{digest:016x}")
+}
+
+/// Parses comma-separated digests.
+fn digests(text: &str) -> Result<Vec<u64>, Problem> {
+    let read = |digest: &str| {
+        let what = || Problem::new(400, format!("`{digest}` is not a valid table digest")).field("since");
+        let whole = || what().mend("use the 16 digits from the x-tandem-digest header of `GET /api/v1/tables`");
+        u64::from_str_radix(digest, 16).ok().filter(|_| digest.len() == 16).ok_or_else(whole)
+    };
+    text.split(',').filter(|digest| !digest.is_empty()).map(read).collect()
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct ApplyOptions {
+    /// Only show what would change.
+    #[serde(default)]
+    dry_run: bool,
+    /// In the tables that the files contain, delete the rows that are not listed.
+    #[serde(default)]
+    prune: bool,
+    /// Fail unless the tables are at this revision.
+    expect: Option<u64>,
+    /// The digest of the tables when the files were exported, or several separated by commas. Fails if the files would
+    /// undo later changes.
+    #[serde(default)]
+    since: String,
+    /// With `dry_run`: show the effect on the calls of the last `30m`, `1h` or `1d`.
+    simulate: Option<String>,
+}
+
+async fn apply(
+    State(state): State<AppState>,
+    principal: Principal,
+    Parameters(how): Parameters<ApplyOptions>,
+    request: Request,
+) -> Answered<Applied> {
+    let place = || {
+        READING
+            .try_acquire()
+            .map_err(|_| Problem::new(503, "the node is busy reading other large TOML documents; try again"))
+    };
+    // Take the permit before reading the body, if its length is declared.
+    let early = preview::is_large(&request).then(place).transpose()?;
+    let (headers, query) = (request.headers().clone(), request.uri().query().map(str::to_owned));
+    let Body(asked) = Body::<Apply>::from_request(preview::look(request, TABLES_MAX).await?, &()).await?;
+    let key = idempotency_key(&headers, &principal, &(query, &asked.files))?;
+    let Apply { files, who, comment } = asked;
+    let bytes = files.iter().map(|file| file.text.len()).sum::<usize>();
+    let is_large = bytes >= LARGE;
+    if is_large && bytes as u64 * MEMORY_PER_BYTE > upload_memory() {
+        let mend = "apply them in parts, use `tandem import` for long lists, or give the node more memory";
+        return Err(Problem::new(413, "the files are too large for the free memory of this node").mend(mend));
+    }
+    let _place = if is_large && early.is_none() { Some(place()?) } else { early };
+    let ApplyOptions { dry_run, prune, expect, since, simulate } = how;
+    let view = state.tables.view();
+    let tables = state.tables.clone();
+    let document = blocking(move || {
+        let files: Vec<_> = files.into_iter().map(|file| (file.name.into(), file.text)).collect();
+        // Find invalid rows before a million others fill the memory.
+        let wrong = files.iter().find_map(|(name, text): &(PathBuf, String)| Preview::whole(name, text).err());
+        if let Some(Wrong { errors, .. }) = wrong {
+            return Err(Problem::of_tables(&errors));
+        }
+        let misfits = view.tables().misfits(&files);
+        if !misfits.is_empty() {
+            return Err(Problem::of_tables(&misfits));
+        }
+        let document = Document::parse(&files).map_err(|errors| Problem::of_tables(&errors))?;
+        drop(files);
+        // Earlier changes may have reached this node while a large document was being parsed.
+        let view = if is_large { tables.view() } else { view };
+        let advice = match Advice::on(&view, &document, prune, &tables) {
+            Ok(advice) => advice,
+            Err(errors) if is_large => return Err(Problem::of_tables(&errors)),
+            // The leader may have a newer revision, so let it report the errors.
+            Err(_) => Advice::default(),
+        };
+        Ok((document, advice))
+    });
+    let since = digests(&since)?;
+    let past = Past::asked(&*state.control, simulate.as_deref(), dry_run).await?;
+    let (document, Advice { mut notes, warnings, losses, after }) = document.await?;
+    if let Some((past, after)) = past.zip(after) {
+        let before = state.tables.view();
+        notes.extend(blocking(move || Ok(past.lines(&before, &after, Wall::default()))).await?);
+    }
+    if since.iter().any(|digest| !state.tables.knows(*digest)) {
+        notes.push(
+            "the files were exported from an unknown revision, so they were not checked against later changes"
+                .to_owned(),
+        );
+    }
+    let apply = raft_store::Apply { prune, dry_run, by: principal.sign(who, comment), expect, since };
+    let applied = state.tables.apply_once(document, apply, key).await?;
+    Ok(Json(Applied { warnings, losses, ..answered(&state, applied, dry_run, notes).await }))
+}
+
+/// Notes and warnings for the operator who applies a document.
+#[derive(Default)]
+struct Advice {
+    notes: Vec<String>,
+    warnings: Vec<String>,
+    losses: Vec<String>,
+    /// The tables with the document applied, if it is valid.
+    after: Option<View>,
+}
+
+impl Advice {
+    /// Collects the notes and warnings for applying a document.
+    ///
+    /// # Errors
+    /// Fails if the document is invalid against these tables.
+    fn on(
+        view: &View,
+        document: &Document,
+        prune: bool,
+        handle: &raft_store::Handle,
+    ) -> Result<Self, Vec<schema::Error>> {
+        let tables = view.tables();
+        let notes = document.not_in_force();
+        let scope = if prune { schema::Scope::Declare } else { schema::Scope::Merge };
+        let change = tables.plan_change(document, scope)?;
+        let mut after = tables.clone();
+        after.apply_unchecked(&change);
+        let (view, now) = (View::rebuild(view, &after, &Touched::by(&change), view.revision), api::now());
+        let prices = routing::plan::advice(&view, document, now);
+        let money = control::accounts::Advice::on(tables, &after, &handle.ledger(), now);
+        // A document may move rows between accounts, but a mistyped name or number does so too.
+        let moves = tables.check_ownership(&after, Permits { foreign: true, ..Permits::default() }, false).err();
+        let moves = moves.into_iter().flatten().map(|moved| format!("{}, and moves to another one", moved.what));
+        let warnings = after.doubts(document).into_iter().chain(moves).chain(prices).chain(money.warnings).collect();
+        let losses =
+            tables.losses(&after).into_iter().chain(money.losses).chain(revoked_tokens(handle, &after)).collect();
+        Ok(Self { notes, warnings, losses, after: Some(view) })
+    }
+}
+
+/// One line for each active token whose account the change deletes.
+fn revoked_tokens(handle: &raft_store::Handle, after: &schema::Tables) -> Vec<String> {
+    let (stored, now) = (handle.tokens(), api::now());
+    let line = |token: &access::tokens::Token| {
+        let account = token.account.as_deref().filter(|account| !after.accounts().contains_key(*account))?;
+        Some(format!("token {} is permanently revoked, because account {account} is deleted", token.name))
+    };
+    stored.after(None).filter(|token| token.is_active(now)).filter_map(line).collect()
+}
+
+/// The most omitted lines of a diff that are read back from the history.
+const DIFF_REST_MAX: usize = 90_000;
+
+async fn answered(state: &AppState, mut applied: raft_store::Applied, dry_run: bool, notes: Vec<String>) -> Applied {
+    // The leader's reply holds only the start of a long diff, while a dry run has all of it.
+    let rest = |last: &String| last.strip_prefix("and ")?.strip_suffix(" more")?.parse::<usize>().ok();
+    if applied.lines.last().and_then(rest).is_some_and(|rest| rest <= DIFF_REST_MAX)
+        && let Ok(lines) = state.tables.show(applied.revision).await
+    {
+        applied.lines = lines;
+    }
+    let digest = state.tables.digest(applied.revision).map(written);
+    Applied { revision: applied.revision, dry_run, changes: applied.lines, notes, digest, ..Applied::default() }
+}
+
+#[derive(Deserialize, JsonSchema)]
+struct HistoryPage {
+    /// Only revisions after this one, the `next` of the previous page.
+    after: Option<String>,
+    /// Maximum number of revisions to return; all by default.
+    #[schemars(range(min = 1, max = api::LIMIT_MAX))]
+    limit: Option<usize>,
+}
+
+async fn history(State(state): State<AppState>, Parameters(page): Parameters<HistoryPage>) -> Answered<History> {
+    let after: u64 = page.after.map_or(Ok(0), |after| after.parse()).map_err(|_| paging::invalid_cursor())?;
+    let later = state.tables.history().into_iter().filter(|info| info.revision > after).map(shown);
+    let (revisions, next) = paging::page(later, paging::limit_or_all(page.limit)?, |one| one.revision.to_string());
+    Ok(Json(History { revisions, more: next.is_some(), next }))
+}
+
+async fn revision(State(state): State<AppState>, Path(number): Path<String>) -> Answered<RevisionDetail> {
+    let none =
+        || Problem::new(404, format!("there is no revision {number}")).mend("`tandem history` lists the revisions");
+    let asked: u64 = number.parse().map_err(|_| none())?;
+    let info = state.tables.history().into_iter().find(|info| info.revision == asked).ok_or_else(none)?;
+    let changes = state.tables.show(asked).await?;
+    Ok(Json(RevisionDetail { revision: shown(info), changes }))
+}
+
+/// Rollback options. They are query parameters because older releases reject unknown keys in the body.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct RollbackOptions {
+    /// Fail unless the tables are at this revision.
+    expect: Option<u64>,
+    /// Undo only this revision and keep later changes.
+    #[serde(default)]
+    only: bool,
+    /// Only report what would change, like `dry_run` in the body.
+    #[serde(default)]
+    dry_run: bool,
+}
+
+async fn rollback(
+    State(state): State<AppState>,
+    principal: Principal,
+    Parameters(RollbackOptions { expect, only, dry_run }): Parameters<RollbackOptions>,
+    Body(asked): Body<Rollback>,
+) -> Answered<Applied> {
+    let dry_run = dry_run || asked.dry_run;
+    let Rollback { revision, who, comment, .. } = asked;
+    if only {
+        let comment = if comment.is_empty() { format!("undoes {revision}") } else { comment };
+        let applied = state.tables.undo(revision, expect, principal.sign(who, comment), dry_run).await?;
+        return Ok(Json(answered(&state, applied, dry_run, Vec::new()).await));
+    }
+    let notes = taken_along(&state.tables.history(), revision);
+    let applied = state.tables.rollback_from(expect, revision, principal.sign(who, comment), dry_run).await?;
+    Ok(Json(answered(&state, applied, dry_run, notes).await))
+}
+
+/// The most revisions listed when a rollback also reverts others.
+const NAMED: usize = 10;
+
+/// A note listing all revisions that a rollback reverts; empty if it reverts only one.
+fn taken_along(history: &[RevisionInfo], to: u64) -> Vec<String> {
+    let since: Vec<&RevisionInfo> = history.iter().filter(|info| info.revision > to).collect();
+    if since.len() < 2 {
+        return Vec::new();
+    }
+    let named = |info: &&RevisionInfo| {
+        let why = if info.comment.is_empty() { String::new() } else { format!(" ({})", info.comment) };
+        let author = Some(info.author()).filter(|author| !author.is_empty());
+        format!("{} by {}{why}", info.revision, author.as_deref().unwrap_or("an unknown author"))
+    };
+    let mut all: Vec<String> = since.iter().rev().take(NAMED).map(named).collect();
+    if since.len() > NAMED {
+        all.push(format!("{} older ones", since.len() - NAMED));
+    }
+    vec![format!("undoes {} revisions: {}; use `--only` to undo a single one", since.len(), all.join(", "))]
+}
+
+async fn route(State(state): State<AppState>, Parameters(query): Parameters<RouteQuery>) -> Answered<api::Route> {
+    let view = state.tables.view();
+    let route = explain::route(&view, &state.control.quality(), &query, state.control.call_settings())?;
+    let route = explain::with_credit(route, &view, &state.tables.ledger());
+    // Use only local state: an explanation should not wait for other nodes.
+    let standing = state.control.own_trunks().await.unwrap_or_default();
+    Ok(Json(explain::with_health(route, &standing)))
+}
+
+fn shown(info: RevisionInfo) -> Revision {
+    let RevisionInfo { revision, at, who, token, comment, added, changed, deleted, rollback_to, digest } = info;
+    let digest = digest.map(written);
+    Revision {
+        revision,
+        at: show_time(at),
+        author: Author::new(&token, &who),
+        comment,
+        added,
+        changed,
+        deleted,
+        rollback_to,
+        digest,
+    }
+}

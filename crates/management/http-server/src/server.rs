@@ -1,0 +1,357 @@
+//! The HTTP server's lifecycle: bind, serve and shut down.
+
+use crate::Error;
+use crate::auth::{Guard, Token};
+use crate::connection::{Asking, BoundedListener, CONNECTIONS, Connection, Guest, HEAD, LongLived, STREAMS};
+use crate::https::{Https, Tls};
+use crate::peer::Peer;
+use crate::recorder::Recorder;
+use crate::routes::{ALIVE, AppState, Streams, TIMEOUT_IMPORT, router};
+use api::Problem;
+use axum::Router;
+use axum::body::{Body, Bytes, HttpBody};
+use axum::http::Request;
+use axum::response::{IntoResponse, Response};
+use control::ControlPlane;
+use control::Imports;
+use http_body::{Frame, SizeHint};
+use hyper::body::Incoming;
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::server::graceful::{GracefulShutdown, Watcher};
+use std::convert::Infallible;
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpListener;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+use tower::ServiceExt as _;
+
+/// How often pending metric samples are aggregated.
+const UPKEEP: Duration = Duration::from_secs(5);
+/// How long in-flight responses may take after shutdown starts.
+const LAST_ANSWERS: Duration = Duration::from_secs(2);
+/// The TLS handshake timeout.
+const HANDSHAKE: Duration = Duration::from_secs(10);
+/// The most concurrent requests, excluding health checks. The remaining connections can be evicted for new ones, so
+/// health checks always get through.
+const REQUESTS: usize = 192;
+const _: () = assert!(REQUESTS + STREAMS < CONNECTIONS, "there must be some that can be given up");
+/// The idle timeout of a connection. It is longer than the slowest response may take.
+const IDLE: Duration = Duration::from_secs(TIMEOUT_IMPORT.as_secs() + 30);
+
+/// `[http]` of node.toml.
+#[derive(Clone, Debug)]
+pub struct Options {
+    /// Where to listen.
+    pub listen: SocketAddr,
+    /// The API tokens. Without any, the listener must be on loopback and every local client has full access.
+    pub tokens: Vec<Token>,
+    /// The certificate, if the server uses HTTPS.
+    pub tls: Option<Tls>,
+}
+
+impl Options {
+    /// Validates everything that can be checked before binding.
+    ///
+    /// # Errors
+    /// Fails for a non-loopback listener without a token, a token that is too short or has invalid scopes, or an
+    /// unusable certificate.
+    pub fn check(&self) -> Result<(), Error> {
+        self.tls.as_ref().map(Https::load).transpose()?;
+        Guard::new(self.listen, &self.tokens).map(drop)
+    }
+}
+
+/// The bound port. It is bound before the rest of the node starts, so a port conflict is reported early.
+pub struct Listener {
+    listener: TcpListener,
+    listen: SocketAddr,
+    access: Access,
+}
+
+/// A handle for reloading the tokens and the certificate while the server runs.
+#[derive(Clone)]
+pub struct Access {
+    guard: Arc<Guard>,
+    https: Option<Arc<Https>>,
+}
+
+impl Access {
+    /// Replaces all tokens.
+    ///
+    /// # Errors
+    /// As [`Options::check`]. The old tokens then remain in use.
+    pub fn renew_tokens(&self, tokens: &[Token]) -> Result<(), Error> {
+        self.guard.renew(tokens)
+    }
+
+    /// Reloads the certificate files, if any. Open connections are unaffected.
+    ///
+    /// # Errors
+    /// As [`Options::check`]. The old certificate then remains in use.
+    pub fn renew_certificate(&self) -> Result<(), Error> {
+        self.https.as_ref().map_or(Ok(()), |https| https.renew())
+    }
+}
+
+impl Listener {
+    /// Binds the port. Clients that connect wait until [`Server::serve`].
+    ///
+    /// # Errors
+    /// As [`Options::check`], or if the port is in use.
+    pub async fn bind(options: &Options) -> Result<Self, Error> {
+        let guard = Arc::new(Guard::new(options.listen, &options.tokens)?);
+        let https = options.tls.as_ref().map(Https::load).transpose()?.map(Arc::new);
+        let bind = |source| Error::Bind { listen: options.listen, source };
+        let listener = TcpListener::bind(options.listen).await.map_err(bind)?;
+        let listen = listener.local_addr().map_err(bind)?;
+        Ok(Self { listener, listen, access: Access { guard, https } })
+    }
+
+    /// The handle for later reloads.
+    #[must_use]
+    pub fn access(&self) -> Access {
+        self.access.clone()
+    }
+
+    /// Creates a server that serves all routes on this port.
+    #[must_use]
+    pub fn server(self, control: Arc<dyn ControlPlane>, tables: raft_store::Handle, recorder: Recorder) -> Server {
+        let (server, opening) = self.early(recorder);
+        opening.open(control, tables, Imports::default(), None);
+        server
+    }
+
+    /// Creates a server that answers liveness checks at once, while API requests wait until the node is up. The node
+    /// may have to wait for its cluster, and must not be killed meanwhile.
+    #[must_use]
+    pub fn early(self, recorder: Recorder) -> (Server, PendingServer) {
+        let Self { listener, listen, access: Access { guard, https } } = self;
+        if guard.is_open() {
+            tracing::warn!(%listen, "http: no token is set, so every local user has full access to the API");
+        }
+        let (opened, open) = watch::channel(None);
+        let opening = PendingServer { opened, recorder: recorder.clone(), guard: Arc::clone(&guard) };
+        let front = Front { open, guard, https, requests: Arc::new(Semaphore::new(REQUESTS)) };
+        (Server { listener, listen, front, recorder }, opening)
+    }
+}
+
+/// The handle that enables the full API on a server that so far answers only liveness checks.
+pub struct PendingServer {
+    opened: watch::Sender<Option<Routers>>,
+    recorder: Recorder,
+    guard: Arc<Guard>,
+}
+
+impl PendingServer {
+    /// Starts serving all routes. `pages` gets the requests outside the API, each with a [`Peer`] as an extension, and
+    /// authenticates them itself.
+    pub fn open(
+        self,
+        control: Arc<dyn ControlPlane>,
+        tables: raft_store::Handle,
+        imports: Imports,
+        pages: Option<Router>,
+    ) {
+        let Self { opened, recorder, guard } = self;
+        let api = router(AppState { control, tables, recorder, guard, imports, streams: Streams::default() });
+        // Sending fails only if the server has already stopped.
+        let _ = opened.send(Some(Routers { api, pages }));
+    }
+}
+
+#[derive(Clone)]
+struct Routers {
+    api: Router,
+    pages: Option<Router>,
+}
+
+/// An HTTP server that is ready to serve.
+pub struct Server {
+    listener: TcpListener,
+    listen: SocketAddr,
+    front: Front,
+    recorder: Recorder,
+}
+
+impl Server {
+    /// The listening address, with the assigned port if 0 was requested.
+    #[must_use]
+    pub const fn address(&self) -> SocketAddr {
+        self.listen
+    }
+
+    /// Serves until `stop` completes, then allows in-flight responses up to two seconds.
+    pub async fn serve(self, stop: impl Future<Output = ()> + Send + 'static) {
+        let Self { listener, front, recorder, .. } = self;
+        let (listener, mut connections, ending) =
+            (BoundedListener::new(listener, IDLE), JoinSet::new(), GracefulShutdown::new());
+        tokio::select! {
+            () = welcome(&listener, &mut connections, &front, &ending) => {}
+            () = upkeep(recorder) => {}
+            () = stop => {}
+        }
+        drop(listener);
+        if timeout(LAST_ANSWERS, ending.shutdown()).await.is_err() {
+            tracing::debug!("http: the node is shutting down; aborting the responses that are still in progress");
+        }
+    }
+}
+
+/// The accept loop.
+async fn welcome(listener: &BoundedListener, connections: &mut JoinSet<()>, front: &Front, ending: &GracefulShutdown) {
+    loop {
+        let connection = listener.accept().await;
+        while connections.try_join_next().is_some() {}
+        connections.spawn(front.clone().answer(connection, ending.watcher()));
+    }
+}
+
+/// The state shared by all connections.
+#[derive(Clone)]
+struct Front {
+    open: watch::Receiver<Option<Routers>>,
+    guard: Arc<Guard>,
+    https: Option<Arc<Https>>,
+    requests: Arc<Semaphore>,
+}
+
+impl Front {
+    /// Serves one connection until it ends or is evicted.
+    async fn answer(self, connection: Connection, ending: Watcher) {
+        let guest = Arc::clone(connection.guest());
+        let answering = async {
+            let Some(https) = self.https.clone() else { return self.serve(connection, &guest, true, ending).await };
+            match timeout(HEAD, connection.begins_tls()).await {
+                Ok(Ok(true)) => match timeout(HANDSHAKE, https.accept(connection)).await {
+                    Ok(Ok(private)) => self.serve(private, &guest, true, ending).await,
+                    Ok(Err(error)) => tracing::debug!(%error, "http: TLS handshake failed"),
+                    Err(_) => {}
+                },
+                Ok(Ok(false)) => self.serve(connection, &guest, false, ending).await,
+                Ok(Err(_)) | Err(_) => {}
+            }
+        };
+        tokio::select! {
+            () = answering => {}
+            () = guest.has_to_leave() => {}
+        }
+    }
+
+    async fn serve(
+        &self,
+        stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+        guest: &Arc<Guest>,
+        is_private: bool,
+        ending: Watcher,
+    ) {
+        let service = service_fn(|request: Request<Incoming>| {
+            let (front, guest) = (self.clone(), Arc::clone(guest));
+            async move {
+                let (response, held) = front.respond(request.map(Body::new), &guest, is_private).await;
+                Ok::<_, Infallible>(response.map(|body| Body::new(Answering { body, held })))
+            }
+        });
+        let mut http = http1::Builder::new();
+        // hyper's header timeout would start while a slow client is still reading the previous response, so
+        // `Connection` has its own.
+        http.timer(TokioTimer::new()).header_read_timeout(None);
+        if let Err(error) = ending.watch(http.serve_connection(TokioIo::new(stream), service)).await {
+            tracing::debug!(%error, "http: a connection ended");
+        }
+    }
+
+    /// Returns the response and the guard to hold until it is sent. Health checks need no request slot, and a
+    /// connection that sends only those is evicted like an idle one.
+    async fn respond(
+        mut self,
+        mut request: Request<Body>,
+        guest: &Arc<Guest>,
+        is_private: bool,
+    ) -> (Response, Option<Held>) {
+        let path = request.uri().path();
+        let is_health = matches!(path, "/healthz" | "/readyz");
+        if !is_private && !is_health {
+            return (
+                Problem::new(400, "this port requires HTTPS").mend("begin the address with https://").into_response(),
+                None,
+            );
+        }
+        let place = Arc::clone(&self.requests).try_acquire_owned().ok().filter(|_| !is_health);
+        if place.is_none() && !is_health {
+            let many = Problem::new(503, format!("{REQUESTS} requests are already in progress")).mend("try again soon");
+            return (many.into_response(), None);
+        }
+        let mut held = place.map(|place| Held { asking: guest.asks(), place: Some(place) });
+        guest.rests();
+        let router = self.open.borrow_and_update().clone();
+        let router = match (router, path) {
+            (Some(router), _) => Some(router),
+            (None, "/healthz") => return (ALIVE.into_response(), held),
+            (None, "/readyz") => None,
+            (None, _) => self.open.wait_for(Option::is_some).await.ok().and_then(|router| router.clone()),
+        };
+        let is_api = is_health || matches!(path, "/metrics" | "/api") || path.starts_with("/api/");
+        let (address, is_trusted) = (guest.address(), self.guard.trusts(request.headers()));
+        request.extensions_mut().insert(Peer { address, is_https: self.https.is_some(), is_trusted });
+        let response = match router.map(|Routers { api, pages }| pages.filter(|_| !is_api).unwrap_or(api)) {
+            Some(router) => router.oneshot(request).await.unwrap_or_else(|never| match never {}),
+            None => Problem::new(503, "the node is starting").into_response(),
+        };
+        if let Some(held) = held.as_mut().filter(|_| response.extensions().get::<LongLived>().is_some()) {
+            held.place = None;
+        }
+        (response, held)
+    }
+}
+
+/// A request slot, and the connection's protection from eviction.
+struct Held {
+    #[allow(dead_code, reason = "held as long as there is something to send")]
+    asking: Asking,
+    #[allow(dead_code, reason = "as above")]
+    place: Option<OwnedSemaphorePermit>,
+}
+
+/// A response body that holds its guard until it is sent.
+struct Answering {
+    body: Body,
+    #[allow(dead_code, reason = "held as long as there is something to send")]
+    held: Option<Held>,
+}
+
+impl HttpBody for Answering {
+    type Data = Bytes;
+    type Error = axum::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Self::Data>, Self::Error>>> {
+        Pin::new(&mut self.body).poll_frame(cx)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}
+
+async fn upkeep(recorder: Recorder) {
+    let mut clock = tokio::time::interval(UPKEEP);
+    loop {
+        clock.tick().await;
+        recorder.upkeep();
+    }
+}

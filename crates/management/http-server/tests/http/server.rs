@@ -1,0 +1,293 @@
+//! A server that runs, and the shortest way to ask it for things.
+
+use api::Problem;
+use control::{Answer, ControlPlane, Import, Sample};
+use http_server::{Access, Listener, Options, Recorder, Tls, Token};
+use ractor::{Actor, ActorCell};
+use schema::Destination;
+use serde_json::Value;
+use std::collections::HashMap;
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+use tokio::runtime::Runtime;
+
+/// One call, one trunk, one registration.
+#[derive(Default)]
+pub(crate) struct FakeControl {
+    pub(crate) ready: AtomicBool,
+    pub(crate) hung_up: AtomicBool,
+    pub(crate) history: parking_lot::Mutex<cdr::MemoryStore>,
+}
+
+pub(crate) const CALL: &str = "1.1.42";
+
+fn answer<'a, T: Send + 'a>(value: T) -> Answer<'a, T> {
+    Box::pin(async move { Ok(value) })
+}
+
+fn call() -> api::Call {
+    api::Call {
+        id: CALL.into(),
+        state: "connected".into(),
+        ingress_trunk: "beta".into(),
+        ingress_account: Some("acme".into()),
+        egress_trunk: "carrier-trunk".into(),
+        egress_account: Some("carrier".into()),
+        called_out: Some("carrier-prefix-44".into()),
+        reason: Some("carrier too dear".into()),
+        ..api::Call::default()
+    }
+}
+
+impl ControlPlane for FakeControl {
+    fn ready(&self) -> Result<(), String> {
+        if self.ready.load(Ordering::Relaxed) { Ok(()) } else { Err("the relay is starting".into()) }
+    }
+
+    fn cdr_store(&self) -> Option<Arc<dyn cdr::Store>> {
+        Some(Arc::new(self.history.lock().clone()))
+    }
+
+    fn bans(&self) -> Vec<api::Ban> {
+        Vec::new()
+    }
+
+    fn lift_ban(&self, _: &str) -> Result<(), api::Problem> {
+        Ok(())
+    }
+
+    fn samples(&self) -> Vec<Sample> {
+        vec![Sample::new("tandem_node_up", &[("peer", "n2")], 1.0)]
+    }
+
+    fn calls(&self, filter: api::CallFilter) -> Answer<'_, api::Calls> {
+        assert!(filter.limit.is_some());
+        let fits = filter.trunk.is_none_or(|trunk| trunk == "beta");
+        answer(api::Calls { calls: if fits { vec![call()] } else { vec![] }, ..api::Calls::default() })
+    }
+
+    fn call(&self, asked: api::CallQuery) -> Answer<'_, Option<api::Call>> {
+        let message = asked.messages.then(|| "BYE sip:h SIP/2.0".to_owned());
+        let end = Some("192.0.2.1:5060".to_owned());
+        let ladder = vec![api::Step {
+            way: "out".into(),
+            what: "to carrier-trunk".into(),
+            local: end.clone(),
+            remote: end,
+            message,
+            ..api::Step::default()
+        }];
+        answer((asked.id == CALL).then(|| api::Call { ladder, ..call() }))
+    }
+
+    fn subscribe(&self, _: events::Filter, _: Option<events::Cursor>) -> Answer<'_, events::Subscription> {
+        Box::pin(async { Err(api::Problem::new(503, "this server has no event log")) })
+    }
+
+    fn deliveries(&self, _: api::DeliveryFilter) -> Answer<'_, api::Deliveries> {
+        answer(api::Deliveries::default())
+    }
+
+    fn hangup(&self, id: String) -> Answer<'_, bool> {
+        if id == "panics" {
+            panic!("as a handler may");
+        }
+        self.hung_up.store(id == CALL, Ordering::Relaxed);
+        answer(id == CALL)
+    }
+
+    fn trunks(&self) -> Answer<'_, api::Trunks> {
+        let gateways =
+            vec![api::Gateway { address: "192.0.2.1:5060".into(), state: "up".into(), ..api::Gateway::default() }];
+        let of = |name: &str, account: &str| api::Trunk {
+            name: name.into(),
+            account: Some(account.into()),
+            ..api::Trunk::default()
+        };
+        let trunks = vec![
+            api::Trunk { name: "alpha".into(), gateways, ..api::Trunk::default() },
+            of("carrier-trunk", "carrier"),
+            of("pbx", "acme"),
+        ];
+        let missing = vec![api::Missing { node: "n2".into(), site: "s2".into(), why: "down".into() }];
+        answer(api::Trunks { trunks, missing, ..api::Trunks::default() })
+    }
+
+    fn unregister(&self, party: Destination) -> Answer<'_, bool> {
+        answer(party.to_string() == "user:alice")
+    }
+
+    fn registrations(&self, _: api::Listing) -> Answer<'_, api::Registrations> {
+        let registrations = vec![api::Registration {
+            name: "alice".into(),
+            account: Some("acme".into()),
+            ..api::Registration::default()
+        }];
+        answer(api::Registrations { registrations, ..api::Registrations::default() })
+    }
+
+    /// Nobody can say anything of `carol`.
+    fn registered(&self, whom: Vec<Destination>) -> Answer<'_, HashMap<Destination, bool>> {
+        let known = whom.into_iter().filter(|one| one.to_string() != "user:carol");
+        answer(known.map(|one| (one.clone(), one.to_string() == "user:alice")).collect())
+    }
+
+    fn nodes(&self) -> Answer<'_, api::Nodes> {
+        let nodes = vec![api::Node { name: "n1".into(), ..api::Node::default() }];
+        answer(api::Nodes { nodes, ..api::Nodes::default() })
+    }
+
+    fn cluster(&self) -> Answer<'_, api::Cluster> {
+        let member =
+            api::Member { name: "n1".into(), state: "up".into(), shards_owned: 1024, ..api::Member::default() };
+        answer(api::Cluster { id: "c".into(), quorum: true, nodes: vec![member], ..api::Cluster::default() })
+    }
+
+    fn drain(&self, asked: api::Drain) -> Answer<'_, ()> {
+        Box::pin(async move {
+            let api::Drain { node, draining } = asked;
+            if node == "n1" && draining { Ok(()) } else { Err(Problem::new(404, format!("there is no node `{node}`"))) }
+        })
+    }
+
+    fn rescue(&self, _: api::Rescue) -> Answer<'_, ()> {
+        Box::pin(async { Ok(()) })
+    }
+
+    fn remove(&self, name: String) -> Answer<'_, ()> {
+        Box::pin(async move {
+            if name == "n2" { Ok(()) } else { Err(Problem::new(404, format!("there is no node `{name}`"))) }
+        })
+    }
+
+    /// Counts lines; one that says `wrong` is a mistake in the place where it stands.
+    fn import(&self, mut import: Import) -> Answer<'_, api::Imported> {
+        Box::pin(async move {
+            let read = tokio::task::spawn_blocking(move || {
+                let (mut rows, mut rest) = (0, Vec::new());
+                while let Some(piece) = import.upload.read()? {
+                    rest.extend_from_slice(&piece);
+                    let whole = rest.iter().rposition(|byte| *byte == b'\n').map_or(0, |at| at + 1);
+                    let lines: Vec<u8> = rest.drain(..whole).collect();
+                    for line in lines.split_inclusive(|byte| *byte == b'\n') {
+                        rows += 1;
+                        if line.starts_with(b"wrong") {
+                            return Err(Problem::new(422, "wrong").at(format!("{}:{rows}", import.file)));
+                        }
+                    }
+                }
+                import.progress.checking(rows);
+                let summary = format!("{:?} by {} replace {}", import.what, import.by.who, import.replace);
+                Ok(api::Imported { rows, dry_run: import.dry_run, summary, ..api::Imported::default() })
+            });
+            read.await.unwrap()
+        })
+    }
+
+    fn cdrs(&self, filter: api::CdrFilter) -> Answer<'_, api::Cdrs> {
+        let text = |name: &str, value: Option<String>| (name.to_owned(), value.unwrap_or_default());
+        let asked =
+            [("since", filter.since), ("until", filter.until), ("trunk", filter.trunk), ("after", filter.after)];
+        // Like the real export, it has the carrier's columns unless it is for a customer.
+        let carrier = (!filter.customer_view).then(|| "carrier-trunk".to_owned());
+        let parties = [("account", filter.account), ("egress_trunk", carrier)];
+        let row = asked.into_iter().chain(parties).map(|(name, value)| text(name, value)).collect();
+        answer(api::Cdrs { cdrs: vec![row], next: "there".into(), ..api::Cdrs::default() })
+    }
+}
+
+/// A running server. It ends with its runtime.
+pub(crate) struct TestServer {
+    pub(crate) address: SocketAddr,
+    pub(crate) control: Arc<FakeControl>,
+    pub(crate) tables: raft_store::Handle,
+    pub(crate) token: Option<&'static str>,
+    /// Sent as `Tandem-Account`.
+    pub(crate) account: Option<&'static str>,
+    pub(crate) access: Access,
+    service: ActorCell,
+    runtime: Runtime,
+    _dir: tempfile::TempDir,
+}
+
+/// The tables end before the test does: RocksDB's threads outlive no static of its library.
+impl Drop for TestServer {
+    fn drop(&mut self) {
+        let ended = self.runtime.block_on(self.service.stop_and_wait(None, Some(Duration::from_secs(20))));
+        if !std::thread::panicking() {
+            ended.expect("the tables end");
+        }
+    }
+}
+
+pub(crate) fn recorder() -> Recorder {
+    static RECORDER: OnceLock<Recorder> = OnceLock::new();
+    RECORDER.get_or_init(|| Recorder::install("n1", "s1").unwrap()).clone()
+}
+
+impl TestServer {
+    pub(crate) fn new() -> Self {
+        Self::with(vec![])
+    }
+
+    pub(crate) fn with(tokens: Vec<Token>) -> Self {
+        Self::serving(tokens, None)
+    }
+
+    pub(crate) fn serving(tokens: Vec<Token>, tls: Option<Tls>) -> Self {
+        let (dir, runtime) = (tempfile::tempdir().unwrap(), Runtime::new().unwrap());
+        let control = Arc::new(FakeControl::default());
+        // Before the tables are opened: what is set without a recorder is set nowhere.
+        let recorder = recorder();
+        let (service, tables) =
+            raft_store::Tables::open(&raft_store::Options::new(dir.path()), Arc::new(raft_store::Alone)).unwrap();
+        let options = Options { listen: "127.0.0.1:0".parse().unwrap(), tokens, tls };
+        let (service, access, server) = runtime.block_on(async {
+            let (service, _) = Actor::spawn(None, service, ()).await.unwrap();
+            let listener = Listener::bind(&options).await.unwrap();
+            (service.get_cell(), listener.access(), listener.server(control.clone(), tables.clone(), recorder))
+        });
+        let address = server.address();
+        runtime.spawn(server.serve(std::future::pending()));
+        Self { address, control, tables, token: None, account: None, access, service, runtime, _dir: dir }
+    }
+
+    /// Status and body.
+    pub(crate) fn ask(&self, method: &str, path: &str, body: Option<Value>) -> (u16, String) {
+        let agent: ureq::Agent = ureq::Agent::config_builder().http_status_as_error(false).build().into();
+        let mut request = ureq::http::Request::builder().method(method).uri(format!("http://{}{path}", self.address));
+        if let Some(token) = self.token {
+            request = request.header("authorization", format!("Bearer {token}"));
+        }
+        if let Some(account) = self.account {
+            request = request.header("tandem-account", account);
+        }
+        let response = match body {
+            None => agent.run(request.body(()).unwrap()),
+            Some(body) => agent.run(request.header("content-type", "application/json").body(body.to_string()).unwrap()),
+        };
+        let mut response = response.unwrap();
+        if response.body().mime_type() == Some("text/event-stream") {
+            // It has no end.
+            return (response.status().as_u16(), String::new());
+        }
+        (response.status().as_u16(), String::from_utf8_lossy(&response.body_mut().read_to_vec().unwrap()).into_owned())
+    }
+
+    pub(crate) fn get(&self, path: &str) -> (u16, String) {
+        self.ask("GET", path, None)
+    }
+
+    /// The body of a success.
+    pub(crate) fn json(&self, path: &str) -> Value {
+        let (status, text) = self.get(path);
+        assert_eq!(status, 200, "{path}: {text}");
+        serde_json::from_str(&text).unwrap()
+    }
+}
+
+pub(crate) fn problem(text: &str) -> Problem {
+    serde_json::from_str(text).unwrap_or_else(|error| panic!("{error}: {text}"))
+}

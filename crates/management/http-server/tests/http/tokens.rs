@@ -1,0 +1,101 @@
+//! The life of a run-time token, and the audit trail.
+
+use crate::roles::{server, token};
+use crate::server::{TestServer, problem};
+use api::Role;
+use serde_json::{Value, json};
+
+fn works(server: &mut TestServer, token: &'static str) -> bool {
+    server.token = Some(token);
+    let status = server.get("/api/v1/accounts").0;
+    server.token = None;
+    assert!(matches!(status, 200 | 401), "{status}");
+    status == 200
+}
+
+fn apply(server: &TestServer, query: &str, text: &str) -> Value {
+    let body = json!({ "files": [{ "name": "t.toml", "text": text }], "who": "mallory" });
+    let (status, text) = server.ask("PUT", &format!("/api/v1/tables{query}"), Some(body));
+    assert_eq!(status, 200, "{text}");
+    serde_json::from_str(&text).unwrap()
+}
+
+fn rollback(server: &TestServer, revision: u64) {
+    assert_eq!(server.ask("POST", "/api/v1/rollback", Some(json!({ "revision": revision }))).0, 200);
+}
+
+const ONE: &str = "[[account]]\nname = \"one\"\ncurrency = \"EUR\"\n";
+
+#[test]
+fn rollback_export_and_backup_neither_revive_remove_nor_reveal_a_token() {
+    let mut server = server();
+    let revoked = token(&server, "revoked-token", Role::Viewer, None);
+    apply(&server, "", ONE);
+    let kept = token(&server, "kept-token", Role::Customer, Some("acme"));
+    assert!(works(&mut server, revoked));
+    assert_eq!(server.ask("DELETE", "/api/v1/tokens/revoked-token", None).0, 204);
+    rollback(&server, 1);
+    assert!(works(&mut server, kept) && !works(&mut server, revoked));
+    for path in ["tables", "backup", "history/3", "tokens?revoked=true"] {
+        let (status, text) = server.get(&format!("/api/v1/{path}"));
+        assert!(
+            status == 200 && !text.contains(kept) && !text.contains(&access::tokens::hash(kept.as_bytes())),
+            "{path}"
+        );
+        assert_eq!(text.contains("-token"), path.starts_with("tokens"), "{path}: {text}");
+    }
+}
+
+#[test]
+fn token_ends_with_its_account_and_does_not_serve_the_next_one_of_that_name() {
+    let mut server = TestServer::new();
+    apply(&server, "", ONE);
+    let portal = token(&server, "portal", Role::Customer, Some("one"));
+    let pruned = apply(&server, "?prune=True", &ONE.replace("one", "two"));
+    assert!(pruned["losses"].to_string().contains("token portal is permanently revoked"), "{pruned}");
+    rollback(&server, 1);
+    assert!(!works(&mut server, portal));
+    assert_eq!(server.json("/api/v1/tokens?revoked=1")["tokens"][0]["state"], "revoked");
+    let successor = token(&server, "portal", Role::Customer, Some("one"));
+    assert!(works(&mut server, successor) && !works(&mut server, portal));
+}
+
+#[test]
+fn audit_trail_names_the_token_whatever_the_client_states() {
+    let mut server = server();
+    server.token = Some(token(&server, "billing", Role::Commercial, None));
+    apply(&server, "", ONE);
+    let payment = json!({ "amount": "1", "reference": "second", "who": "mallory" });
+    assert_eq!(server.ask("POST", "/api/v1/accounts/one/payments", Some(payment)).0, 200);
+    let import = ureq::post(format!("http://{}/api/v1/import/ported?who=mallory", server.address))
+        .header("authorization", format!("Bearer {}", server.token.unwrap()));
+    import.content_type("text/csv").send("number,lrn\n").unwrap();
+    for (path, record) in
+        [("history", "/revisions/1"), ("accounts/one/payments", "/payments/0"), ("imports", "/imports/0")]
+    {
+        let answer = server.json(&format!("/api/v1/{path}"));
+        let author = ["who", "token", "on_behalf_of"].map(|field| answer.pointer(record).unwrap()[field].as_str());
+        assert_eq!(author, [Some("billing"), Some("billing"), Some("mallory")], "{path}");
+    }
+}
+
+#[test]
+fn invalid_token_requests_name_the_field_and_create_nothing() {
+    let server = server();
+    token(&server, "taken", Role::Viewer, None);
+    for (body, status, field) in [
+        (json!({ "name": "taken", "role": "admin" }), 409, "name"),
+        (json!({ "name": "a/b", "role": "admin" }), 422, "name"),
+        (json!({ "role": "admin" }), 400, "name"),
+        (json!({ "name": "a", "role": "root" }), 400, "role"),
+        (json!({ "name": "a", "role": "customer" }), 422, "account"),
+        (json!({ "name": "a", "role": "customer", "account": "absent" }), 422, "account"),
+        (json!({ "name": "a", "role": "admin", "acount": "acme" }), 400, "acount"),
+        (json!({ "name": "a", "role": "admin", "expires": "2020-01-01" }), 422, "expires"),
+        (json!({ "name": "a", "role": "admin", "expires": "4000000000d" }), 422, "expires"),
+    ] {
+        let (found, text) = server.ask("POST", "/api/v1/tokens", Some(body));
+        assert_eq!((found, problem(&text).field.as_deref()), (status, Some(field)), "{text}");
+    }
+    assert_eq!(server.tables.tokens().len(), 1);
+}

@@ -1,0 +1,239 @@
+//! One call's stream: exchanges audio with the service, and reconnects when the connection fails.
+
+use crate::messages::{CONNECTED, Request, Writer};
+use crate::{Client, Connection, Error, Identity, count_connection, count_dropped};
+use schema::{Destination, Stream};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::mpsc;
+use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, timeout_at};
+use tokio_tungstenite::tungstenite::Message;
+use transcoder::{FRAME_SAMPLES, Playout};
+
+/// The most frames of 20 ms, and the most digits, that wait to be sent.
+const MAX_WAITING: usize = 64;
+const FRAME: Duration = Duration::from_millis(20);
+const PING_INTERVAL: Duration = Duration::from_secs(2);
+/// A connection is dead if nothing has arrived after this many pings.
+const UNANSWERED_PINGS: u32 = 3;
+/// An outage is over once a connection has lasted this long, so a service that accepts and then fails stays down.
+/// It is longer than a hung service takes to miss its pings.
+const STABLE: Duration = Duration::from_secs(12);
+/// The pause before the second attempt to connect, and the longest pause. It doubles in between.
+const FIRST_PAUSE: Duration = Duration::from_millis(250);
+const LONGEST_PAUSE: Duration = Duration::from_secs(2);
+/// The wait after the service's last audio, so that the caller's jitter buffer plays all of it.
+const MARGIN: Duration = Duration::from_millis(300);
+
+/// How a session ends.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Outcome {
+    /// The service has closed the connection normally, and its audio has been played.
+    Finished,
+    /// The service has been unreachable for `reconnect_seconds`. This is the stream's `on_disconnect`.
+    Unreachable(Destination),
+}
+
+/// Passes a caller's audio and digits to its session, without blocking.
+#[derive(Clone)]
+pub struct Inputs {
+    stream: Arc<Stream>,
+    audio: mpsc::Sender<(u32, [i16; FRAME_SAMPLES])>,
+    frames: u32,
+    digits: mpsc::Sender<char>,
+}
+
+impl Inputs {
+    /// Queues the next 20 ms of audio at 8 kHz.
+    pub fn send_audio(&mut self, samples: &[i16; FRAME_SAMPLES]) {
+        self.frames += 1;
+        self.count_if_full(self.audio.try_send((self.frames, *samples)));
+    }
+
+    /// Queues a DTMF key. Unlike audio, it waits for a lost connection to return.
+    pub fn send_digit(&self, key: char) {
+        self.count_if_full(self.digits.try_send(key));
+    }
+
+    fn count_if_full<T>(&self, queued: Result<(), mpsc::error::TrySendError<T>>) {
+        if let Err(mpsc::error::TrySendError::Full(_)) = queued {
+            count_dropped(&self.stream, "unsent");
+        }
+    }
+}
+
+/// A connection on which the stream has started.
+struct Link {
+    connection: Connection,
+    writer: Writer,
+}
+
+/// A period without a working connection.
+struct Outage {
+    since: Instant,
+    /// The pause before the next attempt to connect.
+    pause: Duration,
+}
+
+/// The stream of one call.
+pub struct Session {
+    client: Arc<Client>,
+    stream: Arc<Stream>,
+    identity: Identity,
+    playout: Arc<Playout>,
+    audio: mpsc::Receiver<(u32, [i16; FRAME_SAMPLES])>,
+    digits: mpsc::Receiver<char>,
+    /// A connection that was opened before the call was answered.
+    unused: Option<Connection>,
+    link: Option<Link>,
+    outage: Option<Outage>,
+}
+
+impl Session {
+    /// Creates a session that uses `connection` first, if there is one, and writes the service's audio to `playout`.
+    #[must_use]
+    pub fn new(
+        client: Arc<Client>,
+        stream: Arc<Stream>,
+        identity: Identity,
+        connection: Option<Connection>,
+        playout: Arc<Playout>,
+    ) -> (Self, Inputs) {
+        let (audio, digits) = (mpsc::channel(MAX_WAITING), mpsc::channel(MAX_WAITING));
+        let inputs = Inputs { stream: Arc::clone(&stream), audio: audio.0, frames: 0, digits: digits.0 };
+        let (audio, digits, unused) = (audio.1, digits.1, connection);
+        (Self { client, stream, identity, playout, audio, digits, unused, link: None, outage: None }, inputs)
+    }
+
+    /// Runs the session. It may be cancelled at any time, and is followed by [`Self::close`].
+    pub async fn run(&mut self) -> Outcome {
+        loop {
+            let connection = match self.connect().await {
+                Ok(connection) => connection,
+                Err(fallback) => return Outcome::Unreachable(fallback),
+            };
+            let opened = Instant::now();
+            let result = self.exchange(connection).await;
+            let link = self.link.take();
+            let Err(error) = result else {
+                let played = sleep(self.playout.buffered() + MARGIN);
+                self.audio.close();
+                if let Some(link) = link {
+                    link.connection.close(true).await;
+                }
+                played.await;
+                return Outcome::Finished;
+            };
+            count_connection(&self.stream, "lost");
+            tracing::warn!(stream = %self.stream.name, %error, "stream: a call lost its connection; reconnecting");
+            self.outage.take_if(|_| opened.elapsed() >= STABLE);
+        }
+    }
+
+    /// Ends the session. The service gets `stop` only if the stream `is_over`, and not if it continues on another node.
+    pub async fn close(self, is_over: bool) {
+        let Some(Link { mut connection, mut writer }) = self.link else { return };
+        if !is_over || connection.send(writer.stop()).await.is_ok() {
+            connection.close(is_over).await;
+        }
+    }
+
+    /// Returns a connection, or the stream's `on_disconnect` if it has one and the outage is too long.
+    async fn connect(&mut self) -> Result<Connection, Destination> {
+        if let Some(connection) = self.unused.take() {
+            return Ok(connection);
+        }
+        let Self { client, stream, identity, outage, .. } = self;
+        let (patience, seed) = (Duration::from_secs(stream.reconnect_seconds.into()), identity.call as u64);
+        let Outage { since, pause } = outage.get_or_insert(Outage { since: Instant::now(), pause: Duration::ZERO });
+        let attempts = async {
+            loop {
+                // The calls of a restarted service must not all return at the same moment.
+                sleep(*pause * (50 + (seed % 50) as u32) / 100).await;
+                *pause = (*pause * 2).clamp(FIRST_PAUSE, LONGEST_PAUSE);
+                match client.connect(stream, seed).await {
+                    Ok(connection) => return connection,
+                    Err(error) => tracing::debug!(stream = %stream.name, %error, "stream: failed to reconnect a call"),
+                }
+            }
+        };
+        match &stream.on_disconnect {
+            Some(fallback) => timeout_at(*since + patience, attempts).await.map_err(|_| fallback.clone()),
+            None => Ok(attempts.await),
+        }
+    }
+
+    /// Starts the stream on a connection, and runs it until the service closes it normally.
+    async fn exchange(&mut self, connection: Connection) -> Result<(), Error> {
+        let (writer, start) = Writer::start(&self.identity);
+        let Self { stream, playout, audio, digits, link, .. } = self;
+        let Link { connection, writer } = link.insert(Link { connection, writer });
+        // The service starts afresh, so what is left of the previous connection would only confuse it.
+        playout.clear();
+        while playout.poll_mark().is_some() || audio.try_recv().is_ok() {}
+        connection.send(CONNECTED).await?;
+        connection.send(start).await?;
+        let (mut first_frame, mut unanswered) = (None, 0);
+        let mut pings = interval_at(Instant::now() + PING_INTERVAL, PING_INTERVAL);
+        pings.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            let outgoing: Option<Message> = tokio::select! {
+                message = connection.receive() => {
+                    let Some(message) = message? else { return Ok(()) };
+                    unanswered = 0;
+                    apply(&message, playout).unwrap_or_else(|reason| count_dropped(stream, reason));
+                    None
+                }
+                Some((frame, samples)) = audio.recv() => {
+                    let offset = FRAME * (frame - *first_frame.get_or_insert(frame));
+                    Some(writer.media(offset, &transcoder::to_ulaw(&samples)).into())
+                }
+                Some(key) = digits.recv() => Some(writer.dtmf(key).into()),
+                _ = pings.tick() => {
+                    unanswered += 1;
+                    if unanswered > UNANSWERED_PINGS {
+                        return Err(Error::Timeout);
+                    }
+                    Some(Message::Ping("".into()))
+                }
+            };
+            // The caller's audio arrives every 20 ms, so marks need no timer.
+            let marks = std::iter::from_fn(|| playout.poll_mark()).map(|name| writer.mark(&name).into());
+            for message in outgoing.into_iter().chain(marks) {
+                if let Err(error) = connection.send(message).await {
+                    return closure_or(error, connection, playout).await;
+                }
+            }
+        }
+    }
+}
+
+/// Handles a failed send. A service that sends its last audio, closes and leaves at once resets the connection, while
+/// its normal closure is still waiting to be read.
+async fn closure_or(error: Error, connection: &mut Connection, playout: &Playout) -> Result<(), Error> {
+    let deadline = Instant::now() + FRAME;
+    while let Ok(Ok(message)) = timeout_at(deadline, connection.receive()).await {
+        let Some(message) = message else { return Ok(()) };
+        // The connection is over, so a dropped message is not worth an alert.
+        let _ = apply(&message, playout);
+    }
+    Err(error)
+}
+
+/// Applies a message from the service. The error is the reason why it was dropped.
+fn apply(message: &Message, playout: &Playout) -> Result<(), &'static str> {
+    let request = match message {
+        Message::Text(text) => Request::parse(text),
+        Message::Binary(_) => None,
+        Message::Ping(_) | Message::Pong(_) | Message::Close(_) | Message::Frame(_) => return Ok(()),
+    };
+    let fits = match request.ok_or("invalid")? {
+        Request::Media(ulaw) => playout.push(&ulaw),
+        Request::Mark(name) => playout.mark(name),
+        Request::Clear => {
+            playout.clear();
+            true
+        }
+    };
+    fits.then_some(()).ok_or("overflow")
+}

@@ -1,0 +1,83 @@
+//! Recordings on this node's disk, as `CALL/NAME`. All methods block.
+
+use crate::object::is_call;
+use crate::{Name, Object};
+use primitives::clock::Wall;
+use std::fs::{self, DirBuilder, DirEntry};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, UNIX_EPOCH};
+
+/// The directory of recordings. It is created with the first one.
+pub(crate) struct Directory {
+    pub(crate) root: PathBuf,
+    /// The space that is left free, because the node cannot take calls without room for CDRs.
+    pub(crate) reserve_mb: u32,
+}
+
+impl Directory {
+    /// Writes an object without syncing it: its copy on another node covers a power failure.
+    pub(crate) fn put(&self, object: &Object) -> io::Result<()> {
+        let folder = self.folder(&object.call)?;
+        DirBuilder::new().recursive(true).mode(0o700).create(&folder)?;
+        let disk = rustix::fs::statvfs(&folder)?;
+        if disk.f_bavail.saturating_mul(disk.f_frsize) >> 20 < u64::from(self.reserve_mb) {
+            return Err(io::Error::other(format!("less than `reserve_mb`, {} MB, is free", self.reserve_mb)));
+        }
+        let (temporary, path) = (folder.join(format!("{}.new", object.name)), folder.join(object.name.to_string()));
+        fs::write(&temporary, &object.content).inspect_err(|_| drop(fs::remove_file(&temporary)))?;
+        fs::rename(temporary, path)
+    }
+
+    /// Reads an object. Audio that a power failure has truncated is an error, so that its copy is used.
+    pub(crate) fn get(&self, call: &str, name: &Name) -> io::Result<Vec<u8>> {
+        let content = fs::read(self.folder(call)?.join(name.to_string()))?;
+        let is_short = matches!(name, Name::Audio(_, ms) if content.len() < *ms as usize * 16);
+        if is_short { Err(ErrorKind::UnexpectedEof.into()) } else { Ok(content) }
+    }
+
+    pub(crate) fn names(&self, call: &str) -> io::Result<Vec<Name>> {
+        Ok(entries(&self.folder(call)?)?.filter_map(|entry| Name::parse(entry.file_name().to_str()?)).collect())
+    }
+
+    pub(crate) fn calls(&self) -> io::Result<impl Iterator<Item = String>> {
+        Ok(entries(&self.root)?.filter_map(|entry| entry.file_name().into_string().ok()).filter(|name| is_call(name)))
+    }
+
+    /// Deletes an object, and its call's folder if that is then empty.
+    pub(crate) fn remove(&self, call: &str, name: &Name) -> io::Result<()> {
+        let folder = self.folder(call)?;
+        fs::remove_file(folder.join(name.to_string()))?;
+        let _ = fs::remove_dir(folder);
+        Ok(())
+    }
+
+    /// Deletes the recordings that were last written before `cutoff`. Files that are not ours are left alone.
+    pub(crate) fn expire(&self, cutoff: Wall) -> io::Result<()> {
+        let cutoff = UNIX_EPOCH + Duration::from_millis(cutoff.0);
+        for folder in self.calls()?.map(|call| self.root.join(call)) {
+            if fs::metadata(&folder).is_ok_and(|it| it.is_dir() && it.modified().is_ok_and(|at| at < cutoff)) {
+                let is_ours = |entry: &DirEntry| {
+                    Name::parse(entry.file_name().to_string_lossy().trim_end_matches(".new")).is_some()
+                };
+                entries(&folder)?.filter(is_ours).try_for_each(|entry| fs::remove_file(entry.path()))?;
+                let _ = fs::remove_dir(folder);
+            }
+        }
+        Ok(())
+    }
+
+    fn folder(&self, call: &str) -> io::Result<PathBuf> {
+        if is_call(call) { Ok(self.root.join(call)) } else { Err(ErrorKind::InvalidInput.into()) }
+    }
+}
+
+/// The entries of a folder; none if it does not exist.
+fn entries(folder: &Path) -> io::Result<impl Iterator<Item = DirEntry> + use<>> {
+    let entries = match fs::read_dir(folder) {
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => None,
+        read => Some(read?),
+    };
+    Ok(entries.into_iter().flatten().flatten())
+}

@@ -1,0 +1,251 @@
+//! Decides where each object goes: to the bucket or else to two nodes' disks. It never blocks a call.
+
+use crate::bucket::{Bucket, CONNECTIONS};
+use crate::directory::Directory;
+use crate::object::is_call;
+use crate::{Config, Name, Object, Recorder};
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use primitives::clock::Wall;
+use std::io::{self, ErrorKind};
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+use tokio::sync::Semaphore;
+
+/// The most objects that wait to be stored: about 130 MB.
+const WAITING: usize = 2048;
+/// How often a failed bucket is tried again, and how many objects are then uploaded at the same time.
+const RETRY: Duration = Duration::from_secs(5);
+const UPLOADS: usize = 16;
+const EXPIRY: Duration = Duration::from_secs(6 * 3600);
+/// The shortest time between two warnings in the log.
+const WARNING_MS: u64 = 60_000;
+const DAY_MS: u64 = 86_400_000;
+
+/// Stores an object on another node. The result is `None` if the cluster has no other node, and otherwise whether one
+/// has stored it.
+pub type Copier = Box<dyn Fn(Object) -> BoxFuture<'static, Option<bool>> + Send + Sync>;
+
+/// The recordings of one node, and its access to the bucket.
+pub struct Store {
+    directory: Directory,
+    bucket: Option<Bucket>,
+    copier: Copier,
+    keep_days: u32,
+    /// The last upload failed, so new objects do not wait for the bucket.
+    is_bucket_down: AtomicBool,
+    waiting: Arc<Semaphore>,
+    threads: Semaphore,
+    /// When the last warning was logged.
+    warned: AtomicU64,
+}
+
+impl Config {
+    /// Checks the settings without connecting.
+    ///
+    /// # Errors
+    /// The key of node.toml, and what is wrong with it.
+    pub fn check(&self) -> Result<(), (&'static str, String)> {
+        self.s3.as_ref().map(Bucket::new).transpose().map(drop)
+    }
+}
+
+impl Store {
+    /// Creates the store. It touches neither the disk nor the bucket.
+    ///
+    /// # Errors
+    /// As [`Config::check`].
+    pub fn new(config: &Config, data_dir: &Path, copier: Copier) -> Result<Arc<Self>, (&'static str, String)> {
+        // An alert on an increase needs the series to exist before it.
+        for storage in ["disk", "bucket", "copy"] {
+            metrics::counter!("tandem_recording_failures_total", "storage" => storage).increment(0);
+        }
+        metrics::counter!("tandem_recording_lost_seconds_total").increment(0);
+        let root = config.directory.clone().unwrap_or_else(|| data_dir.join("recordings"));
+        Ok(Arc::new(Self {
+            directory: Directory { root, reserve_mb: config.reserve_mb },
+            bucket: config.s3.as_ref().map(Bucket::new).transpose()?,
+            copier,
+            keep_days: config.keep_days,
+            is_bucket_down: AtomicBool::new(false),
+            waiting: Arc::new(Semaphore::new(WAITING)),
+            threads: Semaphore::new(CONNECTIONS),
+            warned: AtomicU64::new(0),
+        }))
+    }
+
+    /// Creates the recorder of a call, which may run on any thread. `on_loss` is called whenever an object could not be
+    /// stored anywhere.
+    ///
+    /// # Panics
+    /// Outside a tokio runtime.
+    pub fn recorder(
+        self: Arc<Self>,
+        call: String,
+        accounts: Vec<String>,
+        on_loss: Arc<dyn Fn() + Send + Sync>,
+    ) -> Recorder {
+        let runtime = tokio::runtime::Handle::current();
+        let emit = move |object: Object| {
+            let (store, on_loss) = (Arc::clone(&self), Arc::clone(&on_loss));
+            let place = Arc::clone(&self.waiting).try_acquire_owned();
+            runtime.spawn(async move {
+                let ms = if let Name::Audio(_, ms) = object.name { ms } else { 0 };
+                if place.is_err() || !store.put(object).await {
+                    metrics::counter!("tandem_recording_lost_seconds_total").increment(ms.div_ceil(1000).into());
+                    on_loss();
+                }
+                drop(place);
+            });
+        };
+        Recorder::new(call, accounts, Box::new(emit))
+    }
+
+    /// Returns whether the object was stored anywhere.
+    async fn put(self: &Arc<Self>, object: Object) -> bool {
+        if self.bucket.is_some() && !self.is_bucket_down.load(Ordering::Relaxed) {
+            let object = object.clone();
+            if self.upload(move |bucket| bucket.put(&object)).await.is_ok() {
+                return true;
+            }
+        }
+        let (here, elsewhere) = tokio::join!(self.put_here(object.clone()), (self.copier)(object));
+        if elsewhere == Some(false) {
+            self.note_failure("copy", &io::Error::other("no other node has stored a copy"));
+        }
+        here.is_ok() || elsewhere == Some(true)
+    }
+
+    /// Writes an object to this node's disk.
+    ///
+    /// # Errors
+    /// The disk is full or failing.
+    pub async fn put_here(self: &Arc<Self>, object: Object) -> io::Result<()> {
+        let result = self.blocking(move |store| store.directory.put(&object)).await;
+        result.inspect_err(|error| self.note_failure("disk", error))
+    }
+
+    /// The objects of a call on this node's disk.
+    ///
+    /// # Errors
+    /// The disk cannot be read.
+    pub async fn names_here(self: &Arc<Self>, call: String) -> io::Result<Vec<Name>> {
+        self.blocking(move |store| store.directory.names(&call)).await
+    }
+
+    /// Reads an object from this node's disk.
+    ///
+    /// # Errors
+    /// It is not there, or cannot be read.
+    pub async fn get_here(self: &Arc<Self>, call: String, name: Name) -> io::Result<Bytes> {
+        self.blocking(move |store| store.directory.get(&call, &name).map(Bytes::from)).await
+    }
+
+    /// The objects of a call in the bucket; none without a bucket.
+    ///
+    /// # Errors
+    /// The bucket cannot be read.
+    pub async fn names_in_bucket(self: &Arc<Self>, call: String) -> io::Result<Vec<Name>> {
+        self.blocking(move |store| match &store.bucket {
+            Some(bucket) if is_call(&call) => bucket.names(&call),
+            Some(_) | None => Ok(Vec::new()),
+        })
+        .await
+    }
+
+    /// Reads an object from the bucket.
+    ///
+    /// # Errors
+    /// It is not there, or cannot be read.
+    pub async fn get_from_bucket(self: &Arc<Self>, call: String, name: Name) -> io::Result<Bytes> {
+        self.blocking(move |store| match &store.bucket {
+            Some(bucket) if is_call(&call) => bucket.get(&call, &name).map(Bytes::from),
+            Some(_) | None => Err(ErrorKind::NotFound.into()),
+        })
+        .await
+    }
+
+    /// Uploads what waits on the disk, and deletes expired recordings. It never returns.
+    pub async fn maintain(self: Arc<Self>) {
+        let uploads = async {
+            // Wrong credentials raise the alert before the first call.
+            let mut needs_probe = true;
+            while self.bucket.is_some() {
+                if !needs_probe || self.upload(Bucket::probe).await.is_ok() {
+                    self.is_bucket_down.store(false, Ordering::Relaxed);
+                    // A failure has been counted, and the objects stay for the next round.
+                    let _ = self.upload_backlog().await;
+                }
+                tokio::time::sleep(RETRY).await;
+                needs_probe = self.is_bucket_down.load(Ordering::Relaxed);
+            }
+        };
+        let expiry = async {
+            loop {
+                self.expire(supervise::now().wall).await;
+                tokio::time::sleep(EXPIRY).await;
+            }
+        };
+        tokio::join!(uploads, expiry);
+    }
+
+    /// Deletes the recordings that are older than `keep_days` at `now`.
+    pub async fn expire(self: &Arc<Self>, now: Wall) {
+        if self.keep_days == 0 {
+            return;
+        }
+        let cutoff = Wall(now.0.saturating_sub(u64::from(self.keep_days) * DAY_MS));
+        if let Err(error) = self.blocking(move |store| store.directory.expire(cutoff)).await {
+            self.note_failure("disk", &error);
+        }
+        if let Err(error) = self.blocking(move |store| store.bucket.iter().try_for_each(|it| it.expire(cutoff))).await {
+            self.note_failure("bucket", &error);
+        }
+    }
+
+    async fn upload_backlog(self: &Arc<Self>) -> io::Result<()> {
+        for call in self.blocking(|store| store.directory.calls().map(Vec::from_iter)).await? {
+            let upload = |name: Name| {
+                let call = call.clone();
+                async move {
+                    // An unreadable object must not hold up the others. Retention deletes it.
+                    let Ok(content) = self.get_here(call.clone(), name.clone()).await else { return Ok(()) };
+                    let object = Object { call: call.clone(), name: name.clone(), content };
+                    self.upload(move |bucket| bucket.put(&object)).await?;
+                    self.blocking(move |store| store.directory.remove(&call, &name)).await
+                }
+            };
+            let names = self.names_here(call.clone()).await?;
+            stream::iter(names).map(upload).buffer_unordered(UPLOADS).try_collect::<()>().await?;
+        }
+        Ok(())
+    }
+
+    async fn upload(self: &Arc<Self>, job: impl FnOnce(&Bucket) -> io::Result<()> + Send + 'static) -> io::Result<()> {
+        let result = self.blocking(|store| job(store.bucket.as_ref().ok_or(ErrorKind::NotFound)?)).await;
+        result.inspect_err(|error| {
+            self.is_bucket_down.store(true, Ordering::Relaxed);
+            self.note_failure("bucket", error);
+        })
+    }
+
+    async fn blocking<T: Send + 'static>(
+        self: &Arc<Self>,
+        job: impl FnOnce(&Self) -> io::Result<T> + Send + 'static,
+    ) -> io::Result<T> {
+        let (_thread, store) = (self.threads.acquire().await, Arc::clone(self));
+        tokio::task::spawn_blocking(move || job(&store)).await?
+    }
+
+    fn note_failure(&self, storage: &'static str, error: &io::Error) {
+        metrics::counter!("tandem_recording_failures_total", "storage" => storage).increment(1);
+        let now = supervise::now().wall.0;
+        let is_due = |last: u64| (now.abs_diff(last) >= WARNING_MS).then_some(now);
+        if self.warned.fetch_update(Ordering::Relaxed, Ordering::Relaxed, is_due).is_ok() {
+            tracing::warn!(storage, %error, "recording: storage failed; audio is lost unless another storage has it");
+        }
+    }
+}

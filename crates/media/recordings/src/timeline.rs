@@ -1,0 +1,153 @@
+//! Puts the objects of a recording in order, and renders them as a WAV file without holding it in memory.
+
+use crate::{Name, SEGMENT_MS};
+use bytes::Bytes;
+use futures_util::{Stream, StreamExt as _, stream};
+use primitives::clock::Wall;
+use std::collections::BTreeSet;
+use std::io;
+use std::ops::Range;
+
+/// Two channels at 8 kHz.
+const SAMPLES_PER_MS: u64 = 16;
+const BYTES_PER_MS: u64 = 2 * SAMPLES_PER_MS;
+const HEADER_BYTES: u64 = 44;
+/// The longest audio that a WAV header can describe: 37 hours.
+const LONGEST_MS: u64 = (u32::MAX as u64 - HEADER_BYTES) / BYTES_PER_MS;
+/// How many objects a download fetches at the same time.
+const READ_AHEAD: usize = 8;
+
+/// Why a part of a recording is silent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum GapReason {
+    /// Recording was paused.
+    Paused,
+    /// Another node took the call over.
+    Takeover,
+    /// The audio could not be stored or read, or the call had none, as during a fax.
+    Missing,
+}
+
+/// A part of a recording without audio.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Gap {
+    /// The milliseconds from the start of the recording.
+    pub span: Range<u64>,
+    /// The reason.
+    pub reason: GapReason,
+}
+
+/// The objects of one recording.
+#[derive(Clone, Debug)]
+pub struct Timeline {
+    /// When the recording begins.
+    pub started: Wall,
+    /// Its length, including the gaps.
+    pub duration_ms: u64,
+    /// The gaps, in order.
+    pub gaps: Vec<Gap>,
+    /// The accounts that may listen.
+    pub accounts: Vec<String>,
+    /// The audio objects and their spans, by start.
+    audio: Vec<(Range<u64>, Name)>,
+}
+
+impl Timeline {
+    /// Arranges a recording's objects; `None` if there is no recording.
+    #[must_use]
+    pub fn new(names: impl IntoIterator<Item = Name>) -> Option<Self> {
+        let (mut spans, mut starts, mut accounts) = (Vec::new(), Vec::new(), Vec::new());
+        for name in BTreeSet::from_iter(names) {
+            match name {
+                Name::Audio(at, ms) | Name::Paused(at, ms) => spans.push((at.0, ms.min(SEGMENT_MS), name)),
+                Name::Start(at) => starts.push(at.0),
+                Name::Account(account) => accounts.push(account),
+            }
+        }
+        spans.sort();
+        let first = spans.first().map(|(at, ..)| *at).into_iter().chain(starts.first().copied()).min()?;
+        let mut all = Self { started: Wall(first), duration_ms: 0, gaps: Vec::new(), accounts, audio: Vec::new() };
+        for (at, ms, name) in spans.into_iter().take_while(|(at, ..)| at - first < LONGEST_MS) {
+            let span = at - first..(at - first + u64::from(ms)).min(LONGEST_MS);
+            let reason = if starts.contains(&at) { GapReason::Takeover } else { GapReason::Missing };
+            all.extend_with_gap(span.start, reason);
+            if let Name::Paused(..) = name {
+                all.extend_with_gap(span.end, GapReason::Paused);
+            } else {
+                all.duration_ms = all.duration_ms.max(span.end);
+                all.audio.push((span, name));
+            }
+        }
+        Some(all)
+    }
+
+    fn extend_with_gap(&mut self, end: u64, reason: GapReason) {
+        let start = self.duration_ms;
+        match self.gaps.last_mut() {
+            _ if end <= start => return,
+            Some(last) if last.reason == reason && last.span.end == start => last.span.end = end,
+            Some(_) | None => self.gaps.push(Gap { span: start..end, reason }),
+        }
+        self.duration_ms = end;
+    }
+
+    /// The size of the WAV file in bytes.
+    #[must_use]
+    pub const fn wav_bytes(&self) -> u64 {
+        HEADER_BYTES + self.duration_ms * BYTES_PER_MS
+    }
+
+    /// These `bytes` of the recording as a stereo WAV file with 16-bit samples. `fetch` reads an object.
+    pub fn wav<F, R>(self, bytes: Range<u64>, fetch: F) -> impl Stream<Item = io::Result<Bytes>> + Send
+    where
+        F: Fn(Name) -> R + Send,
+        R: Future<Output = io::Result<Bytes>> + Send,
+    {
+        let header = part(self.header(), 0, &bytes);
+        let to_ms = |offset: u64| offset.saturating_sub(HEADER_BYTES) / BYTES_PER_MS;
+        let blocks = self.blocks(to_ms(bytes.start)..to_ms(bytes.end + BYTES_PER_MS - 1).min(self.duration_ms));
+        let render = move |block: Range<u64>| {
+            let first = self.audio.partition_point(|(span, _)| span.start + u64::from(SEGMENT_MS) <= block.start);
+            let near = self.audio[first..].iter().take_while(|(span, _)| span.start <= block.start);
+            let overlapping = near.filter(|(span, _)| span.end > block.start);
+            let sources: Vec<_> = overlapping.map(|(span, name)| (span.start, fetch(name.clone()))).collect();
+            let bytes = bytes.clone();
+            async move {
+                let mut samples = vec![0_i16; ((block.end - block.start) * SAMPLES_PER_MS) as usize];
+                // Two nodes record for a moment while a call moves. Each has the parties that send to it.
+                for (start, source) in sources {
+                    let decoded = transcoder::from_ulaw(&source.await?);
+                    let decoded = decoded.into_iter().skip(((block.start - start) * SAMPLES_PER_MS) as usize);
+                    samples.iter_mut().zip(decoded).for_each(|(sum, sample)| *sum = sum.saturating_add(sample));
+                }
+                let rendered = samples.into_iter().flat_map(i16::to_le_bytes).collect();
+                Ok(part(rendered, HEADER_BYTES + block.start * BYTES_PER_MS, &bytes))
+            }
+        };
+        stream::iter([Ok(header)]).chain(stream::iter(blocks).map(render).buffered(READ_AHEAD))
+    }
+
+    /// Cuts a span of milliseconds into blocks, within which no object begins or ends.
+    fn blocks(&self, wanted: Range<u64>) -> Vec<Range<u64>> {
+        let edges = self.audio.iter().flat_map(|(span, _)| [span.start, span.end]);
+        let in_gaps = self.gaps.iter().flat_map(|gap| gap.span.clone().step_by(SEGMENT_MS as usize));
+        let cuts: BTreeSet<u64> =
+            edges.chain(in_gaps).filter(|cut| wanted.contains(cut)).chain([wanted.start, wanted.end]).collect();
+        cuts.iter().zip(cuts.iter().skip(1)).map(|(start, end)| *start..*end).collect()
+    }
+
+    fn header(&self) -> Vec<u8> {
+        const PCM_STEREO: u32 = 1 | 2 << 16;
+        const FOUR_BYTES_OF_16_BITS: u32 = 4 | 16 << 16;
+        let word = u32::to_le_bytes;
+        let data = (self.duration_ms * BYTES_PER_MS) as u32;
+        let format = [16, PCM_STEREO, 8000, 1000 * BYTES_PER_MS as u32, FOUR_BYTES_OF_16_BITS].map(word);
+        [&[*b"RIFF", word(data + 36), *b"WAVE", *b"fmt "][..], &format, &[*b"data", word(data)]].concat().concat()
+    }
+}
+
+/// The part of `content`, which begins at `offset` in the file, that lies within `wanted`.
+fn part(content: Vec<u8>, offset: u64, wanted: &Range<u64>) -> Bytes {
+    let [start, end] = [wanted.start, wanted.end].map(|at| (at.saturating_sub(offset) as usize).min(content.len()));
+    Bytes::from(content).slice(start..end)
+}

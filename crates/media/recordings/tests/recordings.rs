@@ -1,0 +1,231 @@
+//! Recordings from frames to a WAV file, on disk and in a bucket.
+//!
+//! The bucket is a stand-in. To test a real server, set `TANDEM_TEST_BUCKET` to the URL of an empty bucket that accepts
+//! the access key `tandem` with the secret `tandem-secret`.
+
+use bytes::Bytes;
+use futures_util::TryStreamExt as _;
+use primitives::clock::Wall;
+use recordings::{Config, Gap, GapReason, Name, Object, Recorder, S3Config, Store, Timeline};
+use std::collections::BTreeMap;
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::net::{TcpListener, TcpStream};
+use std::ops::Range;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, mpsc};
+use std::time::Duration;
+use transcoder::{FRAME_SAMPLES, Frame};
+
+const CALL: &str = "1f.1.abc";
+const DAY_MS: u64 = 86_400_000;
+/// Sample values that µ-law reproduces exactly.
+const LEFT: i16 = 988;
+const RIGHT: i16 = -1980;
+
+fn feed(recorder: &mut Recorder, ms: Range<u64>, levels: [i16; 2], is_paused: bool) {
+    for at in ms.step_by(20) {
+        recorder.hear(&Frame { at: Wall(at), samples: levels.map(|level| [level; FRAME_SAMPLES]), is_paused });
+    }
+}
+
+/// A time span in milliseconds, with the level of each channel and whether it is paused.
+type Span = (Range<u64>, [i16; 2], bool);
+
+/// The objects of nodes that each record these spans.
+fn objects(nodes: &[&[Span]]) -> BTreeMap<Name, Bytes> {
+    let (sender, emitted) = mpsc::channel::<Object>();
+    for spans in nodes {
+        let sender = sender.clone();
+        let mut recorder = Recorder::new(CALL.into(), vec!["a+b".into()], Box::new(move |it| drop(sender.send(it))));
+        spans.iter().for_each(|(ms, levels, is_paused)| feed(&mut recorder, ms.clone(), *levels, *is_paused));
+    }
+    let reread = |object: Object| (Name::parse(&object.name.to_string()).expect("a name"), object.content);
+    emitted.try_iter().map(reread).collect()
+}
+
+async fn wav(objects: &BTreeMap<Name, Bytes>, bytes: Range<u64>) -> Vec<u8> {
+    let timeline = Timeline::new(objects.keys().cloned()).expect("a recording");
+    let chunks = timeline.wav(bytes, |name| std::future::ready(Ok(objects[&name].clone())));
+    chunks.try_collect::<Vec<_>>().await.expect("all objects").concat()
+}
+
+#[tokio::test]
+async fn parts_of_several_nodes_form_one_file_with_marked_gaps() {
+    let both = [LEFT, RIGHT];
+    let objects = objects(&[
+        &[(1000..5000, both, false), (5000..9000, both, true), (9000..10_000, both, false)],
+        // After a crash, and with a fax.
+        &[(12_007..13_007, both, false), (14_007..16_007, [LEFT, 0], false)],
+        // A drain, during which each node has one party.
+        &[(15_007..17_007, [0, RIGHT], false)],
+    ]);
+    let timeline = Timeline::new(objects.keys().cloned()).expect("a recording");
+    let gaps =
+        [(4000..8000, GapReason::Paused), (9000..11_007, GapReason::Takeover), (12_007..13_007, GapReason::Missing)];
+    assert_eq!(timeline.gaps, gaps.map(|(span, reason)| Gap { span, reason }));
+    assert_eq!(
+        (timeline.started, timeline.duration_ms, &timeline.accounts[..]),
+        (Wall(1000), 16_007, &["a+b".into()][..])
+    );
+    assert_eq!(objects.values().map(Bytes::len).sum::<usize>(), 10 * 16_000, "paused audio is not stored");
+
+    let size = timeline.wav_bytes();
+    let file = wav(&objects, 0..size).await;
+    assert_eq!(
+        (file.len() as u64, &file[..4], &file[40..44]),
+        (size, &b"RIFF"[..], &(16_007 * 32_u32).to_le_bytes()[..])
+    );
+    let level = |at: usize| i16::from_le_bytes([file[at], file[at + 1]]);
+    let mut heard: Vec<_> = (0..16_007).map(|ms| (ms, [level(44 + ms * 32), level(46 + ms * 32)])).collect();
+    heard.dedup_by_key(|(_, levels)| *levels);
+    let starts = [0, 4000, 8000, 9000, 11_007, 12_007, 13_007, 14_007, 15_007];
+    let levels = [both, [0; 2], both, [0; 2], both, [0; 2], [LEFT, 0], both, [0, RIGHT]];
+    assert_eq!(heard, Vec::from_iter(starts.into_iter().zip(levels)));
+    for range in [0..1, 7..45, 44..44 + 96_000, 95_999..300_001, size - 3..size] {
+        assert!(wav(&objects, range.clone()).await == file[range.start as usize..range.end as usize], "{range:?}");
+    }
+}
+
+/// A stand-in for S3 that lists two keys per page.
+#[derive(Default)]
+struct Bucket {
+    objects: Mutex<BTreeMap<String, Vec<u8>>>,
+    is_down: AtomicBool,
+}
+
+impl Bucket {
+    /// Starts the server, and returns its URL.
+    fn serve(self: &Arc<Self>) -> String {
+        let (listener, bucket) = (TcpListener::bind("127.0.0.1:0").expect("a port"), Arc::clone(self));
+        let url = format!("http://{}/bucket/site", listener.local_addr().expect("an address"));
+        std::thread::spawn(move || listener.incoming().flatten().for_each(|stream| _ = bucket.answer(&stream)));
+        url
+    }
+
+    fn answer(&self, mut stream: &TcpStream) -> Option<()> {
+        let mut reader = BufReader::new(stream);
+        let head: Vec<String> = (&mut reader).lines().map_while(Result::ok).take_while(|it| !it.is_empty()).collect();
+        let length = head.iter().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
+        let mut body = vec![0; length.unwrap_or(0)];
+        reader.read_exact(&mut body).ok()?;
+        let mut words = head.first()?.split(' ');
+        let (method, target) = (words.next()?, words.next()?.replace("%2F", "/"));
+        let is_up = !self.is_down.load(Ordering::Relaxed);
+        let content = is_up.then(|| self.perform(method, target.strip_prefix("/bucket")?, body)).flatten();
+        let (status, content) = content.map_or((503, Vec::new()), |content| (200, content));
+        write!(stream, "HTTP/1.1 {status} X\r\nconnection: close\r\ncontent-length: {}\r\n\r\n", content.len()).ok()?;
+        stream.write_all(&content).ok()
+    }
+
+    fn perform(&self, method: &str, target: &str, body: Vec<u8>) -> Option<Vec<u8>> {
+        let mut objects = self.objects.lock().ok()?;
+        match (method, target.split_at(1)) {
+            ("GET", ("/", key)) => return objects.get(key).cloned(),
+            ("GET", (_, query)) => {
+                let value = |name| query.split('&').find_map(|pair| pair.strip_prefix(name)).unwrap_or_default();
+                let keys =
+                    objects.keys().filter(|key| key.starts_with(value("prefix=")) && ***key > *value("start-after="));
+                let keys: Vec<_> = keys.map(|key| format!("<Key>{key}</Key>")).collect();
+                let page = keys[..keys.len().min(2)].concat();
+                return Some(format!("<IsTruncated>{}</IsTruncated>{page}", keys.len() > 2).into());
+            }
+            ("PUT", (_, key)) => drop(objects.insert(key.to_owned(), body)),
+            ("DELETE", (_, key)) => drop(objects.remove(key)),
+            _ => objects.retain(|key, _| !String::from_utf8_lossy(&body).contains(&format!("<Key>{key}</Key>"))),
+        }
+        Some(Vec::new())
+    }
+}
+
+fn store(folder: &tempfile::TempDir, url: Option<String>, reserve_mb: u32) -> Arc<Store> {
+    let (access_key, secret_key) = ("tandem".into(), "tandem-secret".into());
+    let s3 = url.map(|url| S3Config { url, region: "us-east-1".into(), access_key, secret_key, ca: None });
+    let config = Config { s3, reserve_mb, keep_days: 2, directory: None };
+    Store::new(&config, folder.path(), Box::new(|_| Box::pin(async { None }))).expect("valid settings")
+}
+
+/// Records seven seconds as five objects, and returns the count of those that are lost.
+fn record(store: &Arc<Store>, call: &str, at: u64) -> Arc<AtomicUsize> {
+    let lost = Arc::new(AtomicUsize::new(0));
+    let count = Arc::clone(&lost);
+    let on_loss = Arc::new(move || _ = count.fetch_add(1, Ordering::Relaxed));
+    feed(
+        &mut Arc::clone(store).recorder(call.into(), vec!["acme".into()], on_loss),
+        at..at + 7000,
+        [LEFT, RIGHT],
+        false,
+    );
+    lost
+}
+
+/// Waits until a call has this many objects on the disk and in the bucket.
+async fn wait_for(store: &Arc<Store>, call: &str, wanted: [usize; 2]) {
+    let count = |names: std::io::Result<Vec<Name>>| names.map_or(0, |names| names.len());
+    let counts = async || [store.names_here(call.into()).await, store.names_in_bucket(call.into()).await].map(count);
+    let reached = async {
+        while counts().await != wanted {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    let reached = tokio::time::timeout(Duration::from_secs(20), reached).await;
+    assert!(
+        reached.is_ok(),
+        "{call}: {:?} instead of {wanted:?}: {:?}",
+        counts().await,
+        store.names_in_bucket(call.into()).await
+    );
+}
+
+#[tokio::test]
+async fn bucket_keeps_recordings_until_they_expire() {
+    let (folder, now) = (tempfile::tempdir().expect("a folder"), supervise::now().wall);
+    let url = std::env::var("TANDEM_TEST_BUCKET").unwrap_or_else(|_| Arc::new(Bucket::default()).serve());
+    let store = store(&folder, Some(url), 0);
+    for (call, age_days) in [("1.1.1", 3), ("1.1.11", 2)] {
+        record(&store, call, now.0 - age_days * DAY_MS);
+        wait_for(&store, call, [0, 5]).await;
+    }
+    store.expire(now).await;
+    wait_for(&store, "1.1.1", [0, 0]).await;
+    wait_for(&store, "1.1.11", [0, 5]).await;
+    let audio = store.get_from_bucket("1.1.11".into(), Name::Audio(Wall(now.0 - 2 * DAY_MS), 3000)).await;
+    assert!(transcoder::from_ulaw(&audio.expect("stored")) == [LEFT, RIGHT].repeat(24_000));
+}
+
+#[tokio::test]
+async fn disk_holds_objects_until_the_bucket_is_back() {
+    let (folder, bucket) = (tempfile::tempdir().expect("a folder"), Arc::new(Bucket::default()));
+    bucket.is_down.store(true, Ordering::Relaxed);
+    let store = store(&folder, Some(bucket.serve()), 0);
+    let lost = record(&store, CALL, supervise::now().wall.0);
+    wait_for(&store, CALL, [5, 0]).await;
+    bucket.is_down.store(false, Ordering::Relaxed);
+    tokio::spawn(Arc::clone(&store).maintain());
+    wait_for(&store, CALL, [0, 5]).await;
+    assert_eq!(lost.load(Ordering::Relaxed), 0);
+}
+
+#[tokio::test]
+async fn disk_keeps_recordings_until_they_expire_and_other_files_for_ever() {
+    let (folder, now) = (tempfile::tempdir().expect("a folder"), supervise::now().wall);
+    let store = store(&folder, None, 0);
+    record(&store, CALL, now.0);
+    wait_for(&store, CALL, [5, 0]).await;
+    let foreign = folder.path().join("recordings").join(CALL).join("notes.txt");
+    std::fs::write(&foreign, "").expect("written");
+    store.expire(Wall(now.0 + DAY_MS)).await;
+    wait_for(&store, CALL, [5, 0]).await;
+    store.expire(Wall(now.0 + 3 * DAY_MS)).await;
+    wait_for(&store, CALL, [0, 0]).await;
+    assert!(foreign.exists() && store.names_here("..".into()).await.is_err());
+}
+
+#[test]
+fn invalid_bucket_url_is_refused_without_repeating_it() {
+    for url in ["s3://bucket", "https://host", "https://key:hidden@host/b", "https://host/b?x", "https://host/b/../c"] {
+        let (region, access_key, secret_key) = Default::default();
+        let s3 = Some(S3Config { url: url.into(), region, access_key, secret_key, ca: None });
+        let (key, what) = Config { s3, ..Config::default() }.check().expect_err(url);
+        assert!(key == "recording.s3.url" && !what.contains("hidden"), "{what}");
+    }
+}

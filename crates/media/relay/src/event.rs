@@ -1,0 +1,168 @@
+//! Events from a session to its call: media started or stopped, and final statistics. Also the optional tap for
+//! forwarded RTCP.
+
+use crate::{Drops, Side};
+use dtls::Failure;
+use primitives::clock::Instant;
+use smallvec::SmallVec;
+use srtp::{Keys, Progress};
+use std::net::SocketAddr;
+use std::time::Duration;
+
+/// A media event for the call.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Event {
+    /// The first valid media packet from a side arrived. Sent once per session, side and stream.
+    FirstPacket {
+        /// The sending side.
+        side: Side,
+        /// The index of the stream's `m=` line.
+        stream: u8,
+    },
+    /// Media timeout: no side that should send has sent RTP or RTCP for [`crate::Options::silence`]. The event repeats
+    /// at that interval, in case the call ignored it while ringing.
+    Silence {
+        /// Time since the last packet, or since the answer or the end of a hold if that was later.
+        quiet: Duration,
+    },
+    /// One-way or no audio: both sides should have sent media, but at least one sent none for
+    /// [`crate::Options::unheard`], or for all of a shorter call. Sent at most once after [`crate::Handle::watch`] has
+    /// started the detection.
+    Unheard {
+        /// The side that sent media, if either did.
+        heard: Option<Side>,
+    },
+    /// A side sends packets but none can be decrypted, because it uses other keys than it signalled, or no encryption.
+    /// Sent instead of [`Event::Unheard`].
+    Unreadable {
+        /// The side whose packets cannot be decrypted.
+        side: Side,
+    },
+    /// A DTLS handshake produced a side's keys, which are now in use: see [`crate::Protection::Keys`].
+    Secured {
+        /// The side whose handshake completed.
+        side: Side,
+        /// The index of the stream's `m=` line.
+        stream: u8,
+        /// The keys for packets sent to the side.
+        ours: Keys,
+        /// The keys for packets received from the side.
+        theirs: Keys,
+    },
+    /// A side whose SRTP keys were negotiated with another node has started a new DTLS handshake. The handshake can
+    /// proceed once the party has been sent this node's certificate fingerprint and the relay has received an update
+    /// without keys. The event repeats until then.
+    Renews {
+        /// The side that started a new handshake.
+        side: Side,
+        /// The index of the stream's `m=` line.
+        stream: u8,
+    },
+    /// A side's DTLS handshake or ICE connectivity failed, so no media flows to or from it.
+    Insecure {
+        /// The side whose handshake or connectivity failed.
+        side: Side,
+        /// The index of the stream's `m=` line.
+        stream: u8,
+        /// The failure reason.
+        reason: Failure,
+    },
+    /// The SRTP packet indices of an encrypted side, which another node needs to continue with the same keys. Sent a
+    /// few seconds after the first packet, then every five minutes.
+    Progress {
+        /// The encrypted side.
+        side: Side,
+        /// The index of the stream's `m=` line.
+        stream: u8,
+        /// The SRTP packet indices for sent and for received packets.
+        progress: Box<[Progress; 2]>,
+    },
+    /// The media engine has a digit for a side that receives digits in SIP INFO.
+    Digit {
+        /// The receiving side.
+        to: Side,
+        /// The digit.
+        digit: transcoder::Digit,
+    },
+    /// The session is gone and its ports are free. The last event.
+    Released(Box<Stats>),
+}
+
+/// The receiver of a session's events. It runs on the packet thread, so it must hand off the event and return
+/// immediately.
+pub type Events = Box<dyn Fn(Event) + Send + Sync>;
+
+/// An RTCP packet received from a party and forwarded, decrypted if it was encrypted. Its lengths are validated (RFC
+/// 3550 §6), but its content is not.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Rtcp<'a> {
+    /// The source address.
+    pub from: SocketAddr,
+    /// The local address on which the RTCP packet arrived.
+    pub to: SocketAddr,
+    /// The compound packet, at most 2,047 bytes.
+    pub packet: &'a [u8],
+}
+
+/// The receiver of copies of a session's RTCP. It runs on the packet thread, so it must copy what it needs and return
+/// immediately, even if the consumer is not ready.
+pub type Tap = Box<dyn Fn(Rtcp<'_>) + Send + Sync>;
+
+/// A session's final statistics.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Stats {
+    /// The statistics of the packets received from side A and from side B, for each stream.
+    pub streams: SmallVec<[[SideStats; 2]; 1]>,
+    /// The session was lost in a worker crash; the statistics are the last known, or missing.
+    pub failed: bool,
+}
+
+impl Stats {
+    /// A side's statistics for the first stream that was used, which is the audio in a voice call. Some peers offer
+    /// audio twice, with and without SRTP, and there may also be a fax stream.
+    #[must_use]
+    pub fn side(&self, side: Side) -> Option<&SideStats> {
+        let is_used = |sides: &&[SideStats; 2]| sides.iter().any(|side| side.packets > 0);
+        self.streams.iter().find(is_used).or(self.streams.first()).map(|sides| &sides[side.index()])
+    }
+
+    /// When media last arrived from any side.
+    #[must_use]
+    pub fn last_media(&self) -> Option<Instant> {
+        self.streams.iter().flatten().filter_map(|side| side.last_media).max()
+    }
+}
+
+/// Receive statistics for one side of one stream.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct SideStats {
+    /// Valid media packets received, whether forwarded or not.
+    pub packets: u64,
+    /// The bytes of the received media packets, including their headers.
+    pub bytes: u64,
+    /// Packets missing by sequence number (RFC 3550 A.3).
+    pub lost: u64,
+    /// The lost packets as a percentage of the expected packets.
+    pub loss_percent: f32,
+    /// Interarrival jitter (RFC 3550 A.8) in milliseconds, the mean over the session.
+    pub jitter_ms: f32,
+    /// Estimated listening quality of what this side sent, 1.0–4.5 (ITU-T G.107, simplified); 0.0 without packets.
+    pub mos: f32,
+    /// The round-trip time between the relay and this side as measured by RTCP, in milliseconds; `None` if the side
+    /// sends no reports.
+    pub round_trip_ms: Option<f32>,
+    /// The loss in percent that this side reported for our packets in its last RTCP report.
+    pub reported_loss_percent: Option<f32>,
+    /// Changes of the SSRC, which restart the sequence.
+    pub ssrc_changes: u32,
+    /// RTCP packets received.
+    pub rtcp_packets: u32,
+    /// The packets from this side that were dropped, by reason.
+    pub dropped: Drops,
+    /// When the last media packet from this side arrived.
+    pub last_media: Option<Instant>,
+    /// The last audio payload type, for the CDR's codec.
+    pub payload: Option<u8>,
+    /// The number of DTMF digits (RFC 4733 events) that this side sent.
+    pub digits: u32,
+}

@@ -1,0 +1,106 @@
+//! Sends a session's tapped audio to an external recorder: one RTP stream per leg, each from a port pair of its own.
+//!
+//! The streams are a listener of the session, so they run on its engine worker and end with it. Their sockets are never
+//! read.
+
+use crate::handle::{ForkTargets, Handle};
+use crate::slots::Endpoint;
+use crate::{Component, Error, ForkTarget, Purpose, SessionId};
+use srtp::{Keys, Sealer};
+use std::hash::{BuildHasher, RandomState};
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use transcoder::{Frame, Output};
+
+struct Stream {
+    endpoint: Endpoint,
+    fork: transcoder::Fork,
+    sealer: Option<Sealer>,
+}
+
+/// The listener's state. Dropping it frees the ports.
+struct Forked {
+    handle: Handle,
+    id: SessionId,
+    streams: Vec<Stream>,
+    targets: ForkTargets,
+    packet: Vec<u8>,
+}
+
+impl Handle {
+    /// Allocates ports for streams to a recorder at `peer`, instead of any that the session has. Returns the RTP address
+    /// of the streams of legs A and B, for use in SDP. They are silent until [`Self::aim_fork`].
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::allocate_for`].
+    pub fn open_fork(&self, id: SessionId, peer: IpAddr, keys: Option<&[Keys; 2]>) -> Result<[SocketAddr; 2], Error> {
+        let (endpoints, local) = self.bind_two(peer)?;
+        let stream = |(leg, endpoint): (usize, Endpoint)| Stream {
+            endpoint,
+            fork: transcoder::Fork::new(leg, RandomState::new().hash_one((id, leg))),
+            sealer: keys.map(|keys| Sealer::new(&keys[leg])),
+        };
+        let (streams, targets) = (endpoints.enumerate().map(stream).collect(), ForkTargets::default());
+        self.shared.forks.lock().insert(id, Arc::clone(&targets));
+        let mut forked = Forked { handle: self.clone(), id, streams, targets, packet: Vec::new() };
+        self.listen(id, Purpose::Siprec, Some(Box::new(move |frame| forked.send(frame))));
+        Ok(local)
+    }
+
+    /// Sets where the audio of legs A and B is sent; `None` stops a stream.
+    pub fn aim_fork(&self, id: SessionId, targets: [Option<ForkTarget>; 2]) {
+        if let Some(known) = self.shared.forks.lock().get(&id) {
+            *known.lock() = targets;
+        }
+    }
+
+    /// Ends a session's forked streams and frees their ports.
+    pub fn close_fork(&self, id: SessionId) {
+        self.listen(id, Purpose::Siprec, None);
+    }
+}
+
+impl Forked {
+    fn send(&mut self, frame: &Frame) {
+        let targets = *self.targets.lock();
+        for (Stream { endpoint, fork, sealer }, target) in self.streams.iter_mut().zip(targets) {
+            let Some(target) = target else { continue };
+            fork.send(frame, target.encoding, |output| {
+                let (is_rtcp, packet) = match output {
+                    Output::Rtp(packet) => (false, packet),
+                    Output::Rtcp(packet) => (true, packet),
+                    Output::Digit(_) | Output::Undecodable => return,
+                };
+                let packet = match target.is_encrypted {
+                    true => sealer.as_mut().and_then(|sealer| seal(sealer, is_rtcp, packet, &mut self.packet)),
+                    false => Some(packet),
+                };
+                if let Some(packet) = packet {
+                    // A recorder that is gone is detected by SIP.
+                    let component = if is_rtcp { Component::Rtcp } else { Component::Rtp };
+                    let _ = endpoint.send_to(component, packet, target.addresses[component as usize]);
+                }
+            });
+        }
+    }
+}
+
+fn seal<'b>(sealer: &mut Sealer, is_rtcp: bool, packet: &[u8], buffer: &'b mut Vec<u8>) -> Option<&'b [u8]> {
+    packet.clone_into(buffer);
+    buffer.resize(packet.len() + srtp::TRAILER, 0);
+    let length = if is_rtcp { sealer.seal_rtcp(buffer, packet.len()) } else { sealer.seal_rtp(buffer, packet.len()) };
+    buffer.get(..length.ok()?)
+}
+
+impl Drop for Forked {
+    fn drop(&mut self) {
+        let shared = &self.handle.shared;
+        shared.give_back(self.streams.drain(..).map(|stream| stream.endpoint));
+        let mut forks = shared.forks.lock();
+        // The session may have newer streams already.
+        if forks.get(&self.id).is_some_and(|targets| Arc::ptr_eq(targets, &self.targets)) {
+            forks.remove(&self.id);
+        }
+    }
+}

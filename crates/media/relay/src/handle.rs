@@ -1,0 +1,444 @@
+//! The switch's handle to the relay: allocates ports and passes on SDP parameters.
+
+use crate::command::{Change, Changes, Command, Found, Opening, Queue};
+use crate::counters::{Counters, Gauges};
+use crate::event::{Event, Events, Tap};
+use crate::interfaces::Faces;
+use crate::lease::Lease;
+use crate::null_relay::{Pairs, Still, StillSession};
+use crate::port_pool::{Pair, PortPool};
+use crate::session::MAX_STREAMS;
+use crate::slots::{Endpoint, Endpoints};
+use crate::socket::open_pair;
+use crate::sys::reserve_descriptors;
+use crate::{
+    EngineCommand, Error, ForkTarget, Listener, Options, Port, Purpose, Remote, SessionId, Side, Update, strays,
+};
+use dtls::Identity;
+use parking_lot::Mutex;
+use rustc_hash::FxHashMap;
+use smallvec::SmallVec;
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+use transcoder::Budget;
+
+/// The most port pairs that are tried for one allocation, when binding fails because another process uses them.
+const BIND_ATTEMPTS: usize = 16;
+
+/// A session with its ports bound.
+#[derive(Clone, Debug)]
+pub struct Allocation {
+    /// The session ID for later requests.
+    pub id: SessionId,
+    /// The session's local RTP addresses, for use in SDP.
+    pub local: Ports,
+}
+
+/// For each stream the RTP address to put into the SDP sent to side A and to side B; RTCP is on the next port.
+pub type Ports = SmallVec<[[SocketAddr; 2]; 1]>;
+
+/// The newly allocated port pair or sockets for each side of each stream; `None` where the existing ones are kept.
+type Taken<T> = SmallVec<[[Option<T>; 2]; 1]>;
+
+/// The targets of a session's forked streams, which the call sets and the engine worker reads.
+pub(crate) type ForkTargets = Arc<Mutex<[Option<ForkTarget>; 2]>>;
+
+/// State shared between one worker and the handle.
+pub(crate) struct ShardState {
+    pub(crate) queue: Queue,
+    pub(crate) counters: Counters,
+    /// The values already reported to the metrics recorder. They are kept here so that they survive a restart of the
+    /// worker's actor.
+    pub(crate) published: Mutex<Gauges>,
+    /// The sessions that have moved from this worker to an engine worker, with that worker's index.
+    pub(crate) moved: Mutex<FxHashMap<SessionId, usize>>,
+}
+
+pub(crate) struct Shared {
+    pub(crate) options: Options,
+    faces: Faces,
+    pub(crate) pool: Mutex<PortPool>,
+    /// The relay workers, followed by the engine workers.
+    pub(crate) shards: Vec<ShardState>,
+    /// The sessions that have streams to an external recorder.
+    pub(crate) forks: Mutex<FxHashMap<SessionId, ForkTargets>>,
+    pub(crate) lease: Lease,
+    sequence: AtomicU64,
+    exhausted: AtomicU64,
+    /// The null relay, which forwards nothing and replaces the worker threads in simulations.
+    still: Option<Still>,
+}
+
+/// A cheaply cloneable handle to the relay.
+#[derive(Clone)]
+pub struct Handle {
+    pub(crate) shared: Arc<Shared>,
+}
+
+impl Handle {
+    /// Creates the relay without its threads, which [`crate::spawn_shard`] starts under supervision. Earlier requests
+    /// are queued.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Options`] for invalid options, [`Error::Io`] if file descriptors cannot be created.
+    pub fn prepare(options: Options) -> Result<Self, Error> {
+        options.check()?;
+        let shard = |_| {
+            let (counters, published) = (Counters::default(), Mutex::new(Gauges::default()));
+            Ok(ShardState { queue: Queue::new(options.queue)?, counters, published, moved: Mutex::default() })
+        };
+        let workers = if options.still { 0 } else { options.workers + options.engine_workers };
+        let shards = (0..workers).map(shard).collect::<Result<Vec<_>, Error>>()?;
+        if let Some(first) = shards.first() {
+            reserve_descriptors(options.descriptors(), first.queue.wakeup.fd());
+        }
+        let faces = Faces::new(&options);
+        let mut pool = PortPool::new(&options, &faces);
+        if !options.still && !options.listens.is_zero() {
+            let strays = strays::find(&options, &pool.pairs());
+            if !strays.is_empty() {
+                tracing::info!(
+                    ports = strays.len(),
+                    "relay: peers of ended calls still send to some media ports; those ports are allocated last"
+                );
+                pool.put_last(&strays);
+            }
+        }
+        let (pool, forks) = (Mutex::new(pool), Mutex::default());
+        let (sequence, exhausted) = (AtomicU64::new(0), AtomicU64::new(0));
+        let still = options.still.then(Still::default);
+        let shared =
+            Shared { options, faces, pool, shards, forks, lease: Lease::default(), sequence, exhausted, still };
+        Ok(Self { shared: Arc::new(shared) })
+    }
+
+    /// Allocates ports for a session of `streams` streams whose parties' addresses are not known. Otherwise the same as
+    /// [`Self::allocate_for`].
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::allocate_for`].
+    pub fn allocate(&self, streams: usize, events: Events) -> Result<Allocation, Error> {
+        let port = Port { peer: self.shared.options.addresses[0], held: None };
+        self.allocate_for(&vec![[port; 2]; streams], events, None)
+    }
+
+    /// Allocates and binds an even RTP port and the following RTCP port (RFC 3550 §11) for each stream and side, on
+    /// addresses that the peers can reach. It makes about a dozen system calls and never blocks. `tap` gets a copy of
+    /// both sides' RTCP and adds no cost to RTP.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::PortsExhausted`], [`Error::DescriptorsExhausted`], [`Error::Streams`], [`Error::Busy`] or
+    /// [`Error::Io`]. Nothing stays allocated, and `events` and `tap` are never called.
+    pub fn allocate_for(&self, ports: &[[Port; 2]], events: Events, tap: Option<Tap>) -> Result<Allocation, Error> {
+        if ports.is_empty() || ports.len() > MAX_STREAMS {
+            return Err(Error::Streams(ports.len()));
+        }
+        if let Some(still) = &self.shared.still {
+            let (pairs, local) = self.take_pairs(ports)?;
+            let id = SessionId::new(0, self.shared.sequence.fetch_add(1, Ordering::Relaxed));
+            still.open(id, pairs, local[0], events);
+            return Ok(Allocation { id, local });
+        }
+        let (changes, local) = self.bind(ports)?;
+        let endpoints: Endpoints = changes.into_iter().filter_map(|[a, b]| Some([a?, b?])).collect();
+        let shard = self.shared.least_loaded(0..self.shared.options.workers);
+        let id = SessionId::new(shard, self.shared.sequence.fetch_add(1, Ordering::Relaxed));
+        let state = &self.shared.shards[shard];
+        state.counters.sessions.fetch_add(1, Ordering::Relaxed);
+        let opening = Box::new(Opening { id, endpoints, hosts: hosts(ports), events, tap });
+        if let Err(refused) = state.queue.push(Command::Open(opening)) {
+            state.counters.sessions.fetch_sub(1, Ordering::Relaxed);
+            if let Command::Open(opening) = refused {
+                self.shared.give_back(opening.endpoints.into_iter().flatten());
+            }
+            return Err(Error::Busy);
+        }
+        Ok(Allocation { id, local })
+    }
+
+    /// Whether the new ports among `ports` are available without those reserved for emergency calls. Allocation itself
+    /// ignores the reserve, so ask this first for any other call.
+    #[must_use]
+    pub fn has_spare(&self, ports: &[[Port; 2]]) -> bool {
+        let pool = self.shared.pool.lock();
+        ports.iter().flatten().all(|port| self.shared.keeps(port) || pool.has_spare(&self.shared.faces, port.peer))
+    }
+
+    /// Adds streams to a session, and allocates new ports for sides whose party has moved to another network or address
+    /// family. Existing ports are kept if still suitable. Returns the addresses of all streams.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::allocate_for`]; the session is then unchanged.
+    pub fn reallocate(&self, id: SessionId, ports: &[[Port; 2]]) -> Result<Ports, Error> {
+        if ports.is_empty() || ports.len() > MAX_STREAMS {
+            return Err(Error::Streams(ports.len()));
+        }
+        if let Some(still) = &self.shared.still {
+            let (pairs, local) = self.take_pairs(ports)?;
+            still.extend(id, pairs, local[0]);
+            return Ok(local);
+        }
+        let (endpoints, local) = self.bind(ports)?;
+        let Some(shard) = self.shared.shards.get(id.shard()) else { return Ok(local) };
+        match shard.queue.push(Command::Change(id, Box::new(Change { endpoints, hosts: hosts(ports) }))) {
+            Ok(()) => Ok(local),
+            Err(Command::Change(_, change)) => {
+                self.shared.give_back(change.endpoints.into_iter().flatten().flatten());
+                Err(Error::Busy)
+            }
+            Err(_) => Err(Error::Busy),
+        }
+    }
+
+    /// Applies the SDP parameters for one side of one stream.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Busy`] if the worker is overloaded; the update was not applied and may be retried.
+    pub fn update(&self, id: SessionId, mut update: Update) -> Result<(), Error> {
+        if let Some(still) = &self.shared.still {
+            still.update(id, &update);
+        }
+        let faces = &self.shared.faces;
+        if let Remote::At(address) = &mut update.remote {
+            *address = faces.own(*address);
+        }
+        update.rtcp = update.rtcp.map(|rtcp| faces.own(rtcp));
+        match self.shared.shards.get(id.shard()) {
+            Some(shard) => shard.queue.push(Command::Update(id, Box::new(update))).map_err(|_| Error::Busy),
+            None => Ok(()),
+        }
+    }
+
+    /// Supplies the resolved addresses, best first, of a host named in [`Remote::Unknown`]. Ignored if the side has
+    /// since named another host.
+    pub fn locate(&self, id: SessionId, side: Side, host: Arc<str>, addresses: SmallVec<[IpAddr; 2]>) {
+        if let Some(shard) = self.shared.shards.get(id.shard()) {
+            // If rejected, the relay latches onto the party's packets instead. The rejection is counted.
+            let _ = shard.queue.push(Command::Locate(id, Box::new(Found { side, host, addresses })));
+        }
+    }
+
+    /// Starts one-way audio detection when the call is answered. Skipped if the worker is overloaded.
+    pub fn watch(&self, id: SessionId) {
+        if let Some(shard) = self.shared.shards.get(id.shard()) {
+            // A rejection only affects a statistic, and is counted.
+            let _ = shard.queue.push(Command::Watch(id));
+        }
+    }
+
+    /// Sends a request to a session's media engine. It is dropped, and counted, if the worker is overloaded.
+    pub fn command_engine(&self, id: SessionId, command: EngineCommand) {
+        if let Some(shard) = self.shared.shards.get(id.shard()) {
+            let _ = shard.queue.push(Command::Engine(id, Box::new(command)));
+        }
+    }
+
+    /// Sets or removes a listener to a session's audio. It receives frames while the session has an engine, and is
+    /// dropped with the session.
+    pub fn listen(&self, id: SessionId, purpose: Purpose, listener: Option<Listener>) {
+        if let Some(shard) = self.shared.shards.get(id.shard()) {
+            let _ = shard.queue.push(Command::Listen(id, Box::new((purpose, listener))));
+        }
+    }
+
+    /// Tells the relay how long the node's lease still lasts; `remaining` returns `None` on a standalone node. Call
+    /// this from one task, at least ten times per second. The kernel forwards nothing before the first call, nor after
+    /// the lease ends.
+    pub fn follow_lease(&self, remaining: impl FnOnce() -> Option<Duration>) {
+        if self.shared.still.is_none() {
+            self.shared.lease.follow(self.shared.options.kernel.as_deref(), remaining);
+        }
+    }
+
+    /// The bound address behind one of the relay's advertised media addresses. Any other address is returned unchanged.
+    #[must_use]
+    pub fn bound_address(&self, advertised: SocketAddr) -> SocketAddr {
+        self.shared.faces.own(advertised)
+    }
+
+    /// The CPU budget of the media engine.
+    #[must_use]
+    pub fn budget(&self) -> &Arc<Budget> {
+        &self.shared.options.budget
+    }
+
+    /// The number of sessions on the engine workers.
+    #[must_use]
+    pub fn engine_sessions(&self) -> u64 {
+        let engines = self.shared.shards.iter().skip(self.shared.options.workers);
+        engines.map(|shard| shard.counters.sessions.load(Ordering::Relaxed)).sum()
+    }
+
+    /// Ends a session: closes its sockets, frees its ports and emits [`crate::Event::Released`]. An unknown ID is
+    /// ignored.
+    pub fn release(&self, id: SessionId) {
+        if let Some(still) = &self.shared.still {
+            still.release(id, |pairs| self.shared.put_back(pairs));
+        } else if let Some(shard) = self.shared.shards.get(id.shard()) {
+            // A release is never rejected.
+            let _ = shard.queue.push(Command::Release(id));
+        }
+    }
+
+    /// The open sessions of a null relay ([`Options::still`]); empty for a real relay.
+    #[must_use]
+    pub fn still_sessions(&self) -> Vec<StillSession> {
+        self.shared.still.as_ref().map(Still::list).unwrap_or_default()
+    }
+
+    /// Makes a session of a null relay ([`Options::still`]) emit an event, as a worker would.
+    pub fn tell_still(&self, id: SessionId, event: Event) {
+        if let Some(still) = &self.shared.still {
+            still.tell(id, event);
+        }
+    }
+
+    /// The certificate and key that the relay uses for DTLS ([`Options::identity`]). Its fingerprint goes into our SDP.
+    #[must_use]
+    pub fn identity(&self) -> Option<&Identity> {
+        self.shared.options.identity.as_deref()
+    }
+
+    /// The current totals over all workers.
+    #[must_use]
+    pub fn gauges(&self) -> Gauges {
+        let mut sum = Gauges {
+            free_pairs: self.shared.pool.lock().len() as u64,
+            exhausted: self.shared.exhausted.load(Ordering::Relaxed),
+            ..Gauges::default()
+        };
+        sum.sessions += self.shared.still.as_ref().map_or(0, Still::sessions);
+        for shard in &self.shared.shards {
+            shard.counters.add_to(&mut sum);
+            sum.refused += shard.queue.refused();
+        }
+        sum
+    }
+
+    /// The number of shards (workers), each of which needs one [`crate::spawn_shard`].
+    #[must_use]
+    pub fn shards(&self) -> usize {
+        self.shared.shards.len()
+    }
+
+    /// Allocates ports without binding sockets.
+    fn take_pairs(&self, ports: &[[Port; 2]]) -> Result<(Pairs, Ports), Error> {
+        let take = |peer| self.shared.take(peer).map(|pair| (pair, pair)).ok_or(Error::PortsExhausted);
+        let give_back = |pairs: Taken<Pair>| self.shared.put_back(pairs.into_iter().flatten().flatten());
+        let (pairs, local) = self.fill(ports, take, give_back)?;
+        Ok((pairs.into_iter().flatten().flatten().collect(), local))
+    }
+
+    /// Binds two port pairs that `peer` can reach, and returns them with their RTP addresses. A null relay has none.
+    pub(crate) fn bind_two(&self, peer: IpAddr) -> Result<(impl Iterator<Item = Endpoint>, [SocketAddr; 2]), Error> {
+        if self.shared.still.is_some() {
+            return Err(Error::PortsExhausted);
+        }
+        let (endpoints, local) = self.bind(&[[Port { peer, held: None }; 2]])?;
+        Ok((endpoints.into_iter().flatten().flatten(), local[0]))
+    }
+
+    fn bind(&self, ports: &[[Port; 2]]) -> Result<(Changes, Ports), Error> {
+        let take = |peer| self.bind_endpoint(peer).map(|endpoint| (endpoint.pair, endpoint));
+        self.fill(ports, take, |taken| self.shared.give_back(taken.into_iter().flatten().flatten()))
+    }
+
+    /// Allocates a port pair with `take` for each request whose current port cannot be kept. If one fails, those
+    /// already allocated are passed to `give_back`.
+    fn fill<T>(
+        &self,
+        ports: &[[Port; 2]],
+        take: impl Fn(IpAddr) -> Result<(Pair, T), Error>,
+        give_back: impl FnOnce(Taken<T>),
+    ) -> Result<(Taken<T>, Ports), Error> {
+        let (mut taken, mut local) = (Taken::new(), Ports::new());
+        for sides in ports {
+            taken.push([None, None]);
+            local.push(sides.map(|port| port.held.unwrap_or(SocketAddr::new(port.peer, 0))));
+            for (side, port) in sides.iter().enumerate().filter(|(_, port)| !self.shared.keeps(port)) {
+                let (pair, new) = match take(port.peer) {
+                    Ok(new) => new,
+                    Err(error) => {
+                        self.shared.exhausted.fetch_add(1, Ordering::Relaxed);
+                        give_back(taken);
+                        return Err(error);
+                    }
+                };
+                let last = taken.len() - 1;
+                taken[last][side] = Some(new);
+                local[last][side] = SocketAddr::new(self.shared.faces.told(pair.address, port.peer), pair.port);
+            }
+        }
+        Ok((taken, local))
+    }
+
+    /// Tries port pairs until one binds. A pair in use elsewhere goes to the back of the pool.
+    fn bind_endpoint(&self, peer: IpAddr) -> Result<Endpoint, Error> {
+        let options = &self.shared.options;
+        for _ in 0..BIND_ATTEMPTS {
+            let pair = self.shared.take(peer).ok_or(Error::PortsExhausted)?;
+            let opened = open_pair(options.addresses[usize::from(pair.address)], pair.port, options.dscp);
+            match opened {
+                Ok([rtp, rtcp]) => return Ok(Endpoint { offloaded: None, rtp, rtcp: Some(rtcp), pair }),
+                Err(error) => {
+                    self.shared.pool.lock().put(pair);
+                    if !is_taken(&error) {
+                        return Err(error);
+                    }
+                }
+            }
+        }
+        Err(Error::PortsExhausted)
+    }
+}
+
+/// The IP addresses of parties A and B in a port request. They are the same for all streams.
+fn hosts(ports: &[[Port; 2]]) -> [IpAddr; 2] {
+    ports[0].map(|port| port.peer)
+}
+
+/// Whether a bind error means that the port is already in use, so that another port may work.
+fn is_taken(error: &Error) -> bool {
+    matches!(error, Error::Io(io) if io.kind() == io::ErrorKind::AddrInUse)
+}
+
+impl Shared {
+    /// Closes the endpoints' sockets, and only then returns their ports to the pool.
+    pub(crate) fn give_back(&self, endpoints: impl IntoIterator<Item = Endpoint>) {
+        let pairs: SmallVec<[Pair; 4]> = endpoints.into_iter().map(|endpoint| endpoint.pair).collect();
+        self.put_back(pairs);
+    }
+
+    fn put_back(&self, pairs: impl IntoIterator<Item = Pair>) {
+        let mut pool = self.pool.lock();
+        pairs.into_iter().for_each(|pair| pool.put(pair));
+    }
+
+    pub(crate) fn take(&self, peer: IpAddr) -> Option<Pair> {
+        self.pool.lock().take(&self.faces, peer)
+    }
+
+    /// Whether a side can keep the port that it already has, because that port's address is one that the party would
+    /// still be given.
+    fn keeps(&self, port: &Port) -> bool {
+        let is_told = |held: SocketAddr| {
+            let mut suiting = self.faces.suiting(port.peer).into_iter();
+            suiting.any(|index| self.faces.told(index, port.peer) == held.ip())
+        };
+        port.held.is_some_and(is_told)
+    }
+
+    pub(crate) fn least_loaded(&self, shards: Range<usize>) -> usize {
+        let load = |shard: &usize| self.shards[*shard].counters.sessions.load(Ordering::Relaxed);
+        shards.min_by_key(load).unwrap_or(0)
+    }
+}

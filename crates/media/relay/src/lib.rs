@@ -1,0 +1,50 @@
+//! The media relay: sessions that connect the audio, video and fax streams of two call legs, and the worker threads
+//! that forward packets.
+//!
+//! [`session`] is pure: it routes packets, latches onto addresses and measures quality, without sockets or a clock. The
+//! workers own the sockets and carry out its decisions. The switch uses a [`Handle`] to allocate ports, pass on each
+//! side's negotiated SDP parameters, and get statistics when the call ends.
+//!
+//! The packet path has no actors, locks or allocations; tapped RTCP adds only the cost of the tap. Sessions that
+//! need transcoding or another media service run the `engine` crate on separate threads. Plain RTP can be handed to
+//! the kernel through the `fastpath` crate. This crate never parses SDP or depends on calls.
+
+mod command;
+mod counters;
+mod dtls_timers;
+mod error;
+mod event;
+mod fork;
+mod handle;
+mod interfaces;
+mod lease;
+mod listeners;
+mod media;
+mod null_relay;
+mod options;
+mod port_pool;
+mod reason;
+pub mod session;
+mod shard;
+mod slots;
+mod socket;
+mod start;
+mod strays;
+mod sys;
+mod worker;
+
+pub use counters::Gauges;
+pub use error::Error;
+pub use event::{Event, Events, Rtcp, SideStats, Stats, Tap};
+pub use handle::{Allocation, Handle, Ports};
+pub use listeners::{Listener, Purpose};
+pub use media::{
+    Component, EngineCommand, ForkTarget, Payload, PayloadKind, Port, Protection, Protocol, Remote, SessionId, Side,
+    Stage, Update,
+};
+pub use null_relay::StillSession;
+pub use options::{Options, monotonic};
+pub use primitives::ip::Network;
+pub use reason::{Drops, Reason};
+pub use shard::{ShardMessage, spawn_shard};
+pub use start::Relay;

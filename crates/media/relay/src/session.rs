@@ -1,0 +1,474 @@
+//! The pure core of a media session, which decides where each packet goes. No sockets, no clock, and no allocation on
+//! the packet path.
+
+mod dtmf;
+mod guard;
+mod handshake;
+mod hearing;
+mod keepalive;
+mod learn;
+mod mos;
+mod quality;
+mod report;
+mod rtcp;
+mod rtcp_dtls;
+mod rtp;
+mod stream;
+
+use crate::{Component, Event, Reason, Side, Stats, Update};
+use dtls::Identity;
+use handshake::Outcome;
+use hearing::{Come, Hearing};
+use primitives::clock::{Instant, Wall};
+use smallvec::SmallVec;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+use stream::Stream;
+
+/// The most streams (`m=` lines) of one session.
+pub const MAX_STREAMS: usize = 8;
+
+/// What to do with a received packet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    /// Forward the packet to the other side.
+    Forward {
+        /// The socket of the opposite side to send from.
+        component: Component,
+        /// The destination address.
+        to: SocketAddr,
+        /// A second destination address, used while it is unknown which of two addresses the party listens on.
+        also: Option<SocketAddr>,
+        /// Whether the packet is readable RTCP, regardless of the port it arrived on.
+        is_rtcp: bool,
+        /// The RTP payload type to write before sending; `None` leaves it unchanged.
+        payload_type: Option<u8>,
+    },
+    /// Drop the packet; it is already counted.
+    Drop(Reason),
+}
+
+/// Where to send a packet that the relay has produced itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Route {
+    /// The socket to send from.
+    pub(crate) component: Component,
+    pub(crate) to: SocketAddr,
+    /// A second destination, as in [`Verdict::Forward`].
+    pub(crate) also: Option<SocketAddr>,
+}
+
+/// RTP that is forwarded unchanged from one address to another, until the session's state changes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Direct {
+    pub(crate) source: SocketAddr,
+    pub(crate) to: SocketAddr,
+    /// The payload types that this applies to, one bit each.
+    pub(crate) payload_types: u128,
+}
+
+/// An outgoing ICE or DTLS datagram for one side.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Transmit {
+    /// The destination side.
+    pub side: Side,
+    /// The index of the stream's `m=` line.
+    pub stream: u8,
+    /// The port to send it from.
+    pub component: Component,
+    /// The destination address.
+    pub to: SocketAddr,
+    /// The datagram, at most 1,200 bytes.
+    pub bytes: Vec<u8>,
+}
+
+/// The data that all streams of a session share: the node's clock, DTLS identity and latching networks, and the call's
+/// state.
+#[derive(Default)]
+struct Own {
+    /// The wall time at the monotonic clock's origin.
+    origin: Wall,
+    identity: Option<Arc<Identity>>,
+    /// The networks from which media is accepted from unknown hosts; see [`crate::Options::latch_from`].
+    latch_from: Arc<[crate::Network]>,
+    /// The call was answered, on this or another node, so both parties have our SDP and act on it.
+    is_answered: bool,
+    /// The call was taken over: any of its keys may have been used on another node.
+    is_resumed: bool,
+}
+
+impl Own {
+    const fn wall(&self, now: Instant) -> Wall {
+        Wall(self.origin.0.saturating_add(now.as_micros() / 1000))
+    }
+}
+
+/// The media session of one call: two sides, connected by between one and [`MAX_STREAMS`] streams.
+pub struct Session {
+    streams: SmallVec<[Stream; 1]>,
+    silence: Duration,
+    /// The start of the current silence. Updated only by the timeout check, to keep it off the packet path.
+    quiet_since: Instant,
+    /// When [`Event::Silence`] was last reported.
+    silence_told: Instant,
+    lost_told: u64,
+    /// One-way audio detection since the answer; `None` once it has reached a result.
+    hearing: Option<Hearing>,
+    /// The hosts from which the two parties are expected to send media.
+    hosts: Option<[IpAddr; 2]>,
+    /// Whether the relay terminates encryption for any side.
+    is_guarded: bool,
+    own: Own,
+}
+
+impl Session {
+    /// Creates a session with unconfigured sides, and between one and [`MAX_STREAMS`] streams.
+    #[must_use]
+    pub fn new(now: Instant, streams: usize, silence: Duration) -> Self {
+        let streams = (0..streams.clamp(1, MAX_STREAMS)).map(|_| Stream::default()).collect();
+        let (hearing, hosts, own) = (None, None, Own::default());
+        Self {
+            streams,
+            silence,
+            quiet_since: now,
+            silence_told: now,
+            lost_told: 0,
+            hearing,
+            hosts,
+            is_guarded: false,
+            own,
+        }
+    }
+
+    /// Supplies the context for encrypted sides: the wall time, because monotonic clocks differ between nodes, and our
+    /// DTLS identity.
+    pub fn introduce(&mut self, now: Instant, wall: Wall, identity: Option<Arc<Identity>>) {
+        let origin = Wall(wall.0.saturating_sub(now.as_micros() / 1000));
+        self.own = Own { origin, identity, ..std::mem::take(&mut self.own) };
+    }
+
+    /// Sets the networks from which media is accepted even if the source host is not known to be a party's. Takes
+    /// effect with the next SDP update.
+    pub fn latch_from(&mut self, networks: Arc<[crate::Network]>) {
+        self.own.latch_from = networks;
+    }
+
+    /// Appends an unconfigured stream, unless there are already [`MAX_STREAMS`].
+    pub fn add_stream(&mut self) {
+        if self.streams.len() < MAX_STREAMS {
+            let mut stream = Stream::default();
+            self.hosts.into_iter().for_each(|hosts| stream.expect(hosts));
+            self.streams.push(stream);
+        }
+    }
+
+    /// Sets the IP addresses from which parties A and B are expected to send media. They apply until a later update
+    /// gives a party's SIP source address.
+    pub fn expect(&mut self, hosts: [IpAddr; 2]) {
+        self.hosts = Some(hosts);
+        self.streams.iter_mut().for_each(|stream| stream.expect(hosts));
+    }
+
+    /// Supplies the resolved address of a host named in [`crate::Remote::Unknown`]. Ignored if the side has since named
+    /// another host.
+    ///
+    /// Call [`Self::poll_transmit`] afterwards.
+    pub fn locate(&mut self, now: Instant, side: Side, name: &str, address: IpAddr) {
+        self.streams.iter_mut().for_each(|stream| stream.locate(now, side, name, address));
+    }
+
+    /// Applies SDP parameters. An unknown stream is ignored.
+    pub fn handle_update(&mut self, now: Instant, update: Update) {
+        let expected = self.is_expecting();
+        let (both, audio) = (self.expects_both(), self.audio());
+        self.own.is_answered |= update.resumes;
+        self.own.is_resumed |= update.resumes;
+        if let Some(stream) = self.streams.get_mut(usize::from(update.stream)) {
+            stream.update(now, &self.own, update);
+            self.is_guarded = self.streams.iter().any(Stream::is_guarded);
+        }
+        // Restart one-way audio detection, so that time on hold does not count.
+        if self.hearing.is_some() && !(both && self.expects_both() && audio == self.audio()) {
+            self.watch(now);
+        }
+        // The media timeout counts from when media is first expected, not from allocation.
+        if !expected {
+            self.quiet_since = now;
+        }
+    }
+
+    /// Handles a non-media datagram (ICE or DTLS, RFC 7983) received from a side, and returns whether it was one. If
+    /// so, call [`Self::poll_transmit`] and then [`Self::poll_event`].
+    pub fn handle_handshake(
+        &mut self,
+        now: Instant,
+        side: Side,
+        stream: u8,
+        component: Component,
+        source: SocketAddr,
+        datagram: &[u8],
+    ) -> bool {
+        self.guarded(stream).is_some_and(|stream| stream.handle_handshake(now, side, component, source, datagram))
+    }
+
+    /// Runs due handshake timers. Poll afterwards as for [`Self::handle_handshake`].
+    pub fn drive_handshakes(&mut self, now: Instant) {
+        if self.is_guarded {
+            self.streams.iter_mut().for_each(|stream| stream.drive_handshakes(now));
+        }
+    }
+
+    /// The next handshake deadline, if any.
+    #[must_use]
+    pub fn next_handshake(&self) -> Option<Instant> {
+        if self.is_guarded { self.streams.iter().filter_map(Stream::next_handshake).min() } else { None }
+    }
+
+    /// The next handshake datagram to send.
+    pub fn poll_transmit(&mut self, now: Instant) -> Option<Transmit> {
+        let own = &self.own;
+        let take = |(index, stream): (usize, &mut Stream)| {
+            let (side, component, to, bytes) = stream.poll_transmit(now, own)?;
+            Some(Transmit { side, stream: u8::try_from(index).unwrap_or(u8::MAX), component, to, bytes })
+        };
+        self.streams.iter_mut().enumerate().find_map(take)
+    }
+
+    /// Decrypts an incoming packet in place if we terminate SRTP for that side, and returns its new length. Must
+    /// precede all other processing.
+    ///
+    /// # Errors
+    /// Returns the reason if the packet is dropped. The drop is already counted.
+    pub fn open(
+        &mut self,
+        now: Instant,
+        side: Side,
+        stream: u8,
+        component: Component,
+        packet: &mut [u8],
+    ) -> Result<usize, Reason> {
+        match self.guarded(stream) {
+            Some(stream) => stream.open(now, side, component, packet),
+            None => Ok(packet.len()),
+        }
+    }
+
+    /// Encrypts the first `length` bytes of `buffer` if we terminate SRTP for that side, and returns the new length.
+    /// The buffer needs [`srtp::TRAILER`] spare bytes.
+    ///
+    /// # Errors
+    /// Returns the reason if the packet must not be sent.
+    pub fn seal(
+        &mut self,
+        side: Side,
+        stream: u8,
+        is_rtcp: bool,
+        buffer: &mut [u8],
+        length: usize,
+    ) -> Result<usize, Reason> {
+        match self.guarded(stream) {
+            Some(stream) => stream.seal(side, is_rtcp, buffer, length),
+            None => Ok(length),
+        }
+    }
+
+    /// Decides whether and where to forward one packet that arrived from `source` at our socket for that side, stream
+    /// and component.
+    ///
+    /// Call [`Self::poll_event`] afterwards.
+    pub fn handle_packet(
+        &mut self,
+        now: Instant,
+        side: Side,
+        stream: u8,
+        component: Component,
+        source: SocketAddr,
+        packet: &[u8],
+    ) -> Verdict {
+        match self.streams.get_mut(usize::from(stream)) {
+            Some(stream) => stream.handle_packet(now, side, component, source, packet),
+            None => Verdict::Drop(Reason::Early),
+        }
+    }
+
+    /// Whether an accepted packet is RTCP rather than RTP (RFC 5761 §4).
+    pub(crate) fn is_rtcp(packet: &[u8]) -> bool {
+        rtcp::is_muxed(packet)
+    }
+
+    /// Parses an RTP packet for the media engine.
+    pub(crate) fn parse(packet: &[u8]) -> Option<transcoder::Packet<'_>> {
+        let header = rtp::Header::parse(packet)?;
+        let rtp::Header { payload_type, sequence, timestamp, ssrc, .. } = header;
+        let (marker, payload) = (packet[1] & 0x80 != 0, header.payload_of(packet));
+        Some(transcoder::Packet { payload_type, marker, sequence, timestamp, ssrc, payload })
+    }
+
+    /// Where to send a packet of the media engine; `None` if the side does not receive it at present.
+    pub(crate) fn route(&self, side: Side, stream: u8, is_rtcp: bool) -> Option<Route> {
+        self.streams.get(usize::from(stream))?.route(side, is_rtcp)
+    }
+
+    /// The side's RTP that [`Self::handle_packet`] would forward unchanged to a single address.
+    pub(crate) fn direct(&self, side: Side, stream: u8) -> Option<Direct> {
+        self.streams.get(usize::from(stream)).filter(|_| !self.is_guarded)?.direct(side)
+    }
+
+    /// Whether the side has agreed to rtcp-mux.
+    pub(crate) fn is_muxed(&self, side: Side, stream: u8) -> bool {
+        self.streams.get(usize::from(stream)).is_some_and(|stream| stream.is_muxed(side))
+    }
+
+    /// The arrival time, code and timestamp of the last RFC 4733 packet from a side.
+    pub(crate) fn last_event(&self, side: Side, stream: u8) -> Option<(Instant, u8, u32)> {
+        self.streams.get(usize::from(stream))?.last_event(side)
+    }
+
+    /// The highest sequence number of the side's current RTP stream.
+    pub(crate) fn last_sequence(&self, side: Side, stream: u8) -> Option<u16> {
+        self.streams.get(usize::from(stream))?.last_sequence(side)
+    }
+
+    /// Records that a packet from `source` could not be decrypted with the side's keys.
+    pub fn handle_foreign(&mut self, side: Side, stream: u8, source: SocketAddr) {
+        if let Some(stream) = self.streams.get_mut(usize::from(stream)) {
+            stream.note_foreign(side, source);
+        }
+    }
+
+    /// Counts a packet from that side that the worker dropped, because it was truncated or sending failed.
+    pub fn handle_drop(&mut self, side: Side, stream: u8, reason: Reason) {
+        if let Some(stream) = self.streams.get_mut(usize::from(stream)) {
+            stream.drop_packet(side, reason);
+        }
+    }
+
+    /// The next pending event, if any.
+    pub fn poll_event(&mut self) -> Option<Event> {
+        let take = |(index, stream): (usize, &mut Stream)| {
+            let number = u8::try_from(index).unwrap_or(u8::MAX);
+            if let Some(side) = stream.take_first() {
+                return Some(Event::FirstPacket { side, stream: number });
+            }
+            Some(match stream.take_outcome()? {
+                (side, Outcome::Secured([ours, theirs])) => Event::Secured { side, stream: number, ours, theirs },
+                (side, Outcome::Renews) => Event::Renews { side, stream: number },
+                (side, Outcome::Failed(reason)) => Event::Insecure { side, stream: number, reason },
+            })
+        };
+        self.streams.iter_mut().enumerate().find_map(take)
+    }
+
+    /// The next `Event::Progress` that is due, which reports a side's SRTP packet indices. Call this until it returns
+    /// `None`.
+    pub fn poll_progress(&mut self, now: Instant) -> Option<Event> {
+        if !self.is_guarded {
+            return None;
+        }
+        let wall = self.own.wall(now);
+        let take = |(index, stream): (usize, &mut Stream)| {
+            let (side, progress) = stream.poll_progress(now, wall)?;
+            Some(Event::Progress { side, stream: u8::try_from(index).unwrap_or(u8::MAX), progress })
+        };
+        self.streams.iter_mut().enumerate().find_map(take)
+    }
+
+    /// Checks the media timeout, and returns [`Event::Silence`] if no expected sender has sent within it.
+    pub fn handle_timeout(&mut self, now: Instant) -> Option<Event> {
+        if !self.is_expecting() {
+            self.quiet_since = now;
+            return None;
+        }
+        if let Some(last) = self.streams.iter().filter_map(Stream::last_sign).max() {
+            self.quiet_since = self.quiet_since.max(last);
+        }
+        if now < self.silence_due() {
+            return None;
+        }
+        self.silence_told = now;
+        Some(Event::Silence { quiet: now.since(self.quiet_since) })
+    }
+
+    /// When [`Self::handle_timeout`] is due, if nothing arrives before then.
+    #[must_use]
+    pub fn poll_timeout(&self) -> Option<Instant> {
+        self.is_expecting().then(|| self.silence_due())
+    }
+
+    fn silence_due(&self) -> Instant {
+        self.quiet_since.max(self.silence_told) + self.silence
+    }
+
+    /// Records that the call was answered. Media is expected from both sides from now on, however long it rang.
+    ///
+    /// Call [`Self::poll_transmit`] afterwards.
+    pub fn handle_answer(&mut self, now: Instant) {
+        self.quiet_since = now;
+        self.own.is_answered = true;
+        self.streams.iter_mut().for_each(|stream| stream.reopen(now));
+        self.watch(now);
+    }
+
+    /// Starts one-way audio detection on the first stream in use, which is the audio in a voice call.
+    pub fn watch(&mut self, now: Instant) {
+        self.hearing = self.streams.get(self.audio()).map(|stream| Hearing::new(now, come(stream)));
+    }
+
+    /// Checks for one-way audio. Returns [`Event::Unheard`] or [`Event::Unreadable`], at most once, if a side that
+    /// should send has delivered no media in the time `patience` since detection started.
+    pub fn poll_unheard(&mut self, now: Instant, patience: Duration) -> Option<Event> {
+        let hearing = self.hearing?;
+        if now.since(hearing.since()) < patience {
+            return None;
+        }
+        if !self.expects_both() {
+            self.watch(now);
+            return None;
+        }
+        self.hearing = None;
+        hearing.verdict(come(self.streams.get(self.audio())?))
+    }
+
+    /// The number of packets lost since this method last ran.
+    pub fn take_lost(&mut self) -> u64 {
+        let lost: u64 = self.streams.iter().map(Stream::lost).sum();
+        let new = lost.saturating_sub(self.lost_told);
+        self.lost_told = self.lost_told.max(lost);
+        new
+    }
+
+    /// The statistics so far.
+    #[must_use]
+    pub fn stats(&self) -> Stats {
+        Stats { streams: self.streams.iter().map(Stream::stats).collect(), failed: false }
+    }
+
+    /// The stream with this index, but only if the relay terminates encryption for some side of the session. This one
+    /// check is the only cost of encryption for unencrypted calls.
+    fn guarded(&mut self, stream: u8) -> Option<&mut Stream> {
+        if self.is_guarded { self.streams.get_mut(usize::from(stream)) } else { None }
+    }
+
+    /// Whether both sides of the audio stream are known and should send, so neither is on hold.
+    fn expects_both(&self) -> bool {
+        self.streams.get(self.audio()).is_some_and(Stream::expects_both)
+    }
+
+    /// The index of the first stream that is in use, which is the audio in a voice call.
+    fn audio(&self) -> usize {
+        self.streams.iter().position(Stream::is_live).unwrap_or(0)
+    }
+
+    /// Whether both sides should send in any stream.
+    fn is_expecting(&self) -> bool {
+        self.streams.iter().any(Stream::expects_both)
+    }
+}
+
+fn come(stream: &Stream) -> Come {
+    Come { heard: stream.received(), foreign: stream.foreign() }
+}
+
+#[cfg(test)]
+mod tests;

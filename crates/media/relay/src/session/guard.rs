@@ -1,0 +1,224 @@
+//! SRTP state for one side of a stream. Blocks packets while keys are pending.
+
+use crate::{Protection, Reason};
+use primitives::clock::{Instant, Wall};
+use smallvec::SmallVec;
+use srtp::{Keys, Opener, Progress, Refused, Sealer};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How long the previous keys are still accepted after a rekey.
+const LATE: Duration = Duration::from_secs(3);
+/// The delay after new SRTP keys are installed until the packet indices are first reported to the call for replication.
+/// By then the stream's sequence numbers are known.
+const FIRST_TOLD: Duration = Duration::from_secs(3);
+/// The interval between reports of the SRTP packet indices to the call, after the first. A reported [`Progress`] can be
+/// used for a takeover for ten minutes.
+const TOLD: Duration = Duration::from_secs(300);
+
+/// The SRTP state of one side.
+#[derive(Default)]
+pub(super) struct Guard {
+    state: State,
+    /// How many SRTP sending contexts this side has had.
+    sealers: u64,
+    /// The next keys may already have encrypted packets, so their streams need new SSRCs.
+    may_reuse_keys: bool,
+}
+
+#[derive(Default)]
+enum State {
+    /// We do not encrypt; packets pass unchanged.
+    #[default]
+    Open,
+    /// Encryption is negotiated but there are no keys yet; all packets are dropped.
+    Shut,
+    /// Incoming packets are decrypted and outgoing ones encrypted.
+    Keyed(Box<Keyed>),
+}
+
+/// The active SRTP contexts of one side.
+struct Keyed {
+    ours: Keys,
+    theirs: Keys,
+    sealer: Sealer,
+    opener: Opener,
+    /// The packet indices that the SRTP sending context had reached on the call's previous node. They are passed on
+    /// unchanged, because a node of protocol 7 or older that takes the call over continues the original SSRCs from
+    /// them.
+    inherited: Option<Progress>,
+    /// The context for packets under the previous keys, and the time of the rekey.
+    former: Option<(Opener, Instant)>,
+    /// Whether the last packet was decrypted with the current keys.
+    is_current: bool,
+    /// When the next report of the SRTP packet indices is due.
+    tells: Instant,
+}
+
+impl Guard {
+    /// Records that the next SRTP keys may already have been used on another node or stream, so that sending with them
+    /// must use new SSRCs.
+    pub(super) const fn expect_used_keys(&mut self) {
+        self.may_reuse_keys = true;
+    }
+
+    /// Applies the negotiated encryption. If the keys are unchanged, their SRTP packet indices are kept.
+    pub(super) fn set(
+        &mut self,
+        now: Instant,
+        wall: Wall,
+        protection: Protection,
+        progress: Option<Arc<[Progress; 2]>>,
+    ) {
+        let former = std::mem::take(&mut self.state);
+        // A key can come back: after T.38, after a failed transfer, or when an earlier fork answers.
+        self.may_reuse_keys |= matches!(&former, State::Keyed(keyed) if keyed.sealer.is_used());
+        self.state = match (protection, former) {
+            (Protection::Clear | Protection::Passed, _) => State::Open,
+            (Protection::Awaited, _) => State::Shut,
+            (Protection::Keys { ours, theirs }, State::Keyed(mut keyed)) => {
+                // A peer with a new key may have reset its receiving context too. A new SSRC works either way.
+                if ours != keyed.ours || (theirs != keyed.theirs && keyed.sealer.has_rolled_over()) {
+                    keyed.sealer = self.sealer(now, wall, &ours);
+                    keyed.inherited.take_if(|_| ours != keyed.ours);
+                    (keyed.ours, keyed.tells) = (ours, now + FIRST_TOLD);
+                }
+                keyed.expect(now, theirs);
+                State::Keyed(keyed)
+            }
+            (Protection::Keys { ours, theirs }, State::Open | State::Shut) => {
+                let [sealed, opened] = progress.map_or_else(Default::default, |progress| (*progress).clone());
+                State::Keyed(Box::new(Keyed {
+                    sealer: self.sealer(now, wall, &ours),
+                    opener: Opener::new(&theirs, &opened, wall),
+                    inherited: Some(sealed).filter(|sealed| !sealed.is_empty()),
+                    ours,
+                    theirs,
+                    former: None,
+                    is_current: false,
+                    tells: now + FIRST_TOLD,
+                }))
+            }
+        };
+    }
+
+    /// Creates an SRTP sending context that never repeats an earlier one's SSRC and index. The wall and monotonic times
+    /// distinguish it from those of other nodes.
+    fn sealer(&mut self, now: Instant, wall: Wall, keys: &Keys) -> Sealer {
+        self.sealers += 1;
+        match self.may_reuse_keys {
+            true => Sealer::with_new_ssrcs(keys, &[wall.0, now.as_micros(), self.sealers]),
+            false => Sealer::new(keys),
+        }
+    }
+
+    pub(super) const fn has_keys(&self) -> bool {
+        matches!(self.state, State::Keyed(_))
+    }
+
+    pub(super) const fn is_open(&self) -> bool {
+        matches!(self.state, State::Open)
+    }
+
+    /// Whether the last packet was decrypted with the current keys, which proves that it came from the party in the
+    /// current SDP.
+    pub(super) fn proves(&self) -> bool {
+        matches!(&self.state, State::Keyed(keyed) if keyed.is_current)
+    }
+
+    /// Decrypts a packet in place and returns its new length.
+    pub(super) fn open(&mut self, now: Instant, is_rtcp: bool, packet: &mut [u8]) -> Result<usize, Reason> {
+        match &mut self.state {
+            State::Open => Ok(packet.len()),
+            State::Shut => Err(Reason::Keyless),
+            State::Keyed(keyed) => {
+                let length = keyed.open(now, is_rtcp, packet).map_err(reason)?;
+                if is_rtcp {
+                    keyed.sealer.restore_ssrcs(&mut packet[..length]);
+                }
+                Ok(length)
+            }
+        }
+    }
+
+    /// Encrypts the first `length` bytes and returns the new length.
+    pub(super) fn seal(&mut self, is_rtcp: bool, buffer: &mut [u8], length: usize) -> Result<usize, Reason> {
+        match &mut self.state {
+            State::Open => Ok(length),
+            State::Shut => Err(Reason::Keyless),
+            State::Keyed(keyed) if is_rtcp => keyed.sealer.seal_rtcp(buffer, length).map_err(reason),
+            State::Keyed(keyed) => keyed.sealer.seal_rtp(buffer, length).map_err(reason),
+        }
+    }
+
+    /// Restarts our stream under a new SSRC after the peer has reset its own roll-over counter, because it has then
+    /// also reset the one for our stream.
+    pub(super) fn follow_reset(&mut self, now: Instant, wall: Wall) {
+        let State::Keyed(keyed) = &mut self.state else { return };
+        if keyed.opener.take_reset() && keyed.sealer.has_rolled_over() {
+            self.sealers += 1;
+            keyed.sealer = Sealer::with_new_ssrcs(&keyed.ours, &[wall.0, now.as_micros(), self.sealers]);
+            self.may_reuse_keys = true;
+        }
+    }
+
+    /// The SRTP indices for sent and received packets, if a report is due.
+    pub(super) fn poll_progress(&mut self, now: Instant, wall: Wall) -> Option<Box<[Progress; 2]>> {
+        let State::Keyed(keyed) = &mut self.state else { return None };
+        // A new source has appeared, which a node taking over would need to know.
+        if keyed.sealer.has_news() || keyed.opener.has_news() {
+            keyed.tells = keyed.tells.min(now + FIRST_TOLD);
+        }
+        if now < keyed.tells {
+            return None;
+        }
+        let sealed = keyed.sealer.progress(wall);
+        let progress = [keyed.inherited.clone().unwrap_or(sealed), keyed.opener.progress(wall)];
+        let has_begun = !progress.iter().all(Progress::is_empty);
+        keyed.tells = now + if has_begun { TOLD } else { FIRST_TOLD };
+        has_begun.then(|| Box::new(progress))
+    }
+}
+
+impl Keyed {
+    /// Applies the peer's keys from a new SDP. If they have changed, the previous keys are still accepted for a short
+    /// while.
+    fn expect(&mut self, now: Instant, theirs: Keys) {
+        if theirs == self.theirs {
+            self.opener.renew();
+        } else {
+            let opener = self.opener.rekeyed(&theirs);
+            self.former = Some((std::mem::replace(&mut self.opener, opener), now));
+            (self.theirs, self.tells) = (theirs, now + FIRST_TOLD);
+        }
+    }
+
+    fn open(&mut self, now: Instant, is_rtcp: bool, packet: &mut [u8]) -> Result<usize, Refused> {
+        let open = |opener: &mut Opener, packet: &mut [u8]| match is_rtcp {
+            true => opener.open_rtcp(packet),
+            false => opener.open_rtp(packet),
+        };
+        self.is_current = true;
+        let Some((former, since)) = &mut self.former else { return open(&mut self.opener, packet) };
+        let sealed: SmallVec<[u8; 512]> = SmallVec::from_slice(packet);
+        let opened = open(&mut self.opener, packet);
+        if now.since(*since) >= LATE {
+            self.former = None;
+            return opened;
+        }
+        opened.or_else(|_| {
+            self.is_current = false;
+            packet.copy_from_slice(&sealed);
+            open(former, packet)
+        })
+    }
+}
+
+const fn reason(refused: Refused) -> Reason {
+    match refused {
+        Refused::Malformed => Reason::Malformed,
+        Refused::Forged => Reason::Forged,
+        Refused::Repeated => Reason::Repeated,
+        Refused::Full => Reason::Keyless,
+    }
+}

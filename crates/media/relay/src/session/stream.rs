@@ -1,0 +1,591 @@
+//! One media stream between two sides: the packet path.
+
+mod direct;
+
+use super::dtmf::Digits;
+use super::guard::Guard;
+use super::handshake::{Handshake, Outcome};
+use super::learn::{Learn, Numbers, Places, Probation, Reports};
+use super::quality::Reception;
+use super::report::{Reported, Sent};
+use super::rtcp_dtls::RtcpDtls;
+use super::rtp::Header;
+use super::{Own, Route, Verdict, keepalive, mos, rtcp};
+use crate::{
+    Component, Drops, Payload, PayloadKind, Protection, Protocol, Reason, Remote, Side, SideStats, Stage, Update,
+};
+use primitives::clock::{Instant, Wall};
+use smallvec::SmallVec;
+use srtp::Progress;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+
+/// The clock rate assumed if the SDP lists no payloads; all narrowband codecs use it.
+const DEFAULT_CLOCK_HZ: u32 = 8000;
+
+/// Counters for a side's non-RTP datagrams.
+#[derive(Clone, Copy, Default)]
+struct Datagrams {
+    packets: u64,
+    bytes: u64,
+    last: Option<Instant>,
+}
+
+/// The state of one side of a stream: its SDP parameters, latched addresses, encryption and statistics.
+#[derive(Default)]
+struct Party {
+    rtp: Learn,
+    rtcp: Reports,
+    probation: Probation,
+    /// Whether this side's offer/answer exchange is complete.
+    is_described: bool,
+    /// The host and port in this side's SDP, if the host was unresolved at the time.
+    host: Option<(Option<Arc<str>>, u16)>,
+    /// This side's SDP has no address, so nothing is sent to it, not even RTCP.
+    is_deaf: bool,
+    rtcp_mux: bool,
+    receives: bool,
+    sends: bool,
+    /// The format of this side's packets after decryption.
+    protocol: Protocol,
+    guard: Guard,
+    handshake: Handshake,
+    rtcp_dtls: Option<Box<RtcpDtls>>,
+    payloads: SmallVec<[Payload; 8]>,
+    reception: Reception,
+    datagrams: Datagrams,
+    digits: Digits,
+    sent: Sent,
+    reported: Reported,
+    dropped: Drops,
+    /// The number of packets from this party's known hosts that failed to decrypt.
+    foreign: u32,
+    payload: Option<u8>,
+    last_sign: Option<Instant>,
+}
+
+/// A stream of a session.
+#[derive(Default)]
+pub(super) struct Stream {
+    parties: [Party; 2],
+    /// The side whose first packet is waiting to be reported.
+    first: Option<Side>,
+}
+
+impl Stream {
+    pub(super) fn update(&mut self, now: Instant, own: &Own, mut update: Update) {
+        self.parties.iter_mut().for_each(|party| party.probation = Probation::new(&own.latch_from));
+        let (party, other) = self.of(update.side);
+        // DTLS keys that did not come from this stream's own handshake have been used before.
+        let has_dtls_keys = update.handshake.is_some() && matches!(update.protection, Protection::Keys { .. });
+        if own.is_resumed || has_dtls_keys {
+            party.guard.expect_used_keys();
+        }
+        update.protocol = readable(update.protocol, &update.protection);
+        if let Stage::Offered { to_new } = update.stage {
+            if to_new {
+                other.leave(now, own, update.protocol);
+            }
+            other.sends |= update.receives;
+            if party.is_described {
+                party.receives |= update.receives;
+                return;
+            }
+        }
+        party.update(now, own, update);
+    }
+
+    /// Whether we terminate, or will terminate, encryption for either party.
+    pub(super) fn is_guarded(&self) -> bool {
+        self.parties.iter().any(|party| party.handshake.is_some() || !party.guard.is_open())
+    }
+
+    /// Handles a DTLS or ICE datagram and returns whether it was one.
+    pub(super) fn handle_handshake(
+        &mut self,
+        now: Instant,
+        side: Side,
+        component: Component,
+        source: SocketAddr,
+        datagram: &[u8],
+    ) -> bool {
+        let party = &mut self.parties[side.index()];
+        // A handshake costs a key pair and is answered with a larger flight. ICE authenticates its sender first.
+        let has_ice = component == Component::Rtp && party.handshake.has_ice();
+        if !has_ice && !party.rtp.is_at(source) && !party.probation.permits(source) {
+            return false;
+        }
+        let host = party.rtp.host();
+        match component {
+            Component::Rtp => party.handshake.handle_datagram(now, host, source, datagram),
+            Component::Rtcp => {
+                party.rtcp_dtls.as_mut().is_some_and(|dtls| dtls.handle_datagram(now, host, source, datagram))
+            }
+        }
+    }
+
+    /// Runs due handshake timers.
+    pub(super) fn drive_handshakes(&mut self, now: Instant) {
+        for party in &mut self.parties {
+            party.handshake.handle_timeout(now, party.last_sign);
+            party.rtcp_dtls.iter_mut().for_each(|dtls| dtls.handle_timeout(now));
+        }
+    }
+
+    /// The next handshake deadline.
+    pub(super) fn next_handshake(&self) -> Option<Instant> {
+        let timers = |party: &Party| {
+            [party.handshake.poll_timeout(), party.rtcp_dtls.as_ref().and_then(|dtls| dtls.poll_timeout())]
+        };
+        self.parties.iter().flat_map(timers).flatten().min()
+    }
+
+    /// The next handshake datagram for a side, and the port to send it from.
+    pub(super) fn poll_transmit(&mut self, now: Instant, own: &Own) -> Option<(Side, Component, SocketAddr, Vec<u8>)> {
+        let mut parties = Side::BOTH.into_iter().zip(&mut self.parties);
+        parties.find_map(|(side, party)| {
+            if let Some((to, bytes)) = party.handshake.poll_transmit(now, own, &mut party.guard, &mut party.rtp) {
+                return Some((side, Component::Rtp, to, bytes));
+            }
+            let (to, bytes) = party.rtcp_dtls.as_mut()?.poll_transmit(now, own)?;
+            Some((side, Component::Rtcp, to, bytes))
+        })
+    }
+
+    /// Takes a handshake's result, if there is one.
+    pub(super) fn take_outcome(&mut self) -> Option<(Side, Outcome)> {
+        let mut parties = Side::BOTH.into_iter().zip(&mut self.parties);
+        parties.find_map(|(side, party)| Some((side, party.handshake.take_outcome()?)))
+    }
+
+    /// Decrypts a packet from a side.
+    pub(super) fn open(
+        &mut self,
+        now: Instant,
+        side: Side,
+        component: Component,
+        packet: &mut [u8],
+    ) -> Result<usize, Reason> {
+        let opened = self.parties[side.index()].open(now, component, packet);
+        opened.inspect_err(|reason| self.drop_packet(side, *reason))
+    }
+
+    /// Encrypts a packet for a side.
+    pub(super) fn seal(
+        &mut self,
+        side: Side,
+        is_rtcp: bool,
+        buffer: &mut [u8],
+        length: usize,
+    ) -> Result<usize, Reason> {
+        let party = &mut self.parties[side.index()];
+        party.guard_of(is_rtcp).seal(is_rtcp, buffer, length)
+    }
+
+    pub(super) fn poll_progress(&mut self, now: Instant, wall: Wall) -> Option<(Side, Box<[Progress; 2]>)> {
+        let mut parties = Side::BOTH.into_iter().zip(&mut self.parties);
+        parties.find_map(|(side, party)| {
+            party.guard.follow_reset(now, wall);
+            Some((side, party.guard.poll_progress(now, wall)?))
+        })
+    }
+
+    /// Sets the parties' expected hosts before any media arrives.
+    pub(super) fn expect(&mut self, hosts: [IpAddr; 2]) {
+        self.parties.iter_mut().zip(hosts).for_each(|(party, host)| party.rtp.expect(host));
+    }
+
+    /// Supplies the resolved address of a host in a side's SDP.
+    pub(super) fn locate(&mut self, now: Instant, side: Side, name: &str, address: IpAddr) {
+        let party = &mut self.parties[side.index()];
+        if let Some((Some(host), port)) = &party.host
+            && **host == *name
+        {
+            let remote = SocketAddr::new(address, *port);
+            party.signal(now, remote, None);
+            party.handshake.find(now, remote);
+        }
+    }
+
+    /// Reopens latching on answer, because the callee's gateway may replace the early media source.
+    pub(super) fn reopen(&mut self, now: Instant) {
+        for party in &mut self.parties {
+            party.rtp.reopen(now);
+            party.handshake.expect(now);
+            party.rtcp_dtls.iter_mut().for_each(|dtls| dtls.expect(now));
+        }
+    }
+
+    pub(super) fn handle_packet(
+        &mut self,
+        now: Instant,
+        side: Side,
+        component: Component,
+        source: SocketAddr,
+        packet: &[u8],
+    ) -> Verdict {
+        let (from, to) = self.of(side);
+        let decided = if from.protocol == Protocol::Srtp && !to.guard.is_open() {
+            // An end-to-end encrypted packet cannot be re-encrypted for the other side.
+            Err(Reason::Keyless)
+        } else if component == Component::Rtcp || from.multiplexes(packet) {
+            from.handle_rtcp(now, component, source, packet, to)
+        } else {
+            let first = from.received() == 0;
+            let decided = match from.protocol {
+                Protocol::Rtp | Protocol::Srtp => from.handle_rtp(now, source, packet, to),
+                Protocol::Datagrams => from.handle_datagram(now, source, packet, to),
+            };
+            if first && from.received() > 0 {
+                self.first = Some(side);
+            }
+            decided
+        };
+        decided.unwrap_or_else(|reason| {
+            self.drop_packet(side, reason);
+            Verdict::Drop(reason)
+        })
+    }
+
+    pub(super) fn route(&self, side: Side, is_rtcp: bool) -> Option<Route> {
+        let party = Some(&self.parties[side.index()]).filter(|party| party.protocol == Protocol::Rtp)?;
+        let (component, places) = if is_rtcp { party.rtcp_places() } else { (Component::Rtp, party.places().ok()) };
+        places.map(|(to, also)| Route { component, to, also })
+    }
+
+    pub(super) const fn last_event(&self, side: Side) -> Option<(Instant, u8, u32)> {
+        self.parties[side.index()].digits.last()
+    }
+
+    pub(super) fn last_sequence(&self, side: Side) -> Option<u16> {
+        self.parties[side.index()].reception.highest()
+    }
+
+    /// The given side's state and the opposite side's.
+    fn of(&mut self, side: Side) -> (&mut Party, &mut Party) {
+        let [a, b] = &mut self.parties;
+        if side == Side::A { (a, b) } else { (b, a) }
+    }
+
+    pub(super) fn drop_packet(&mut self, side: Side, reason: Reason) {
+        self.parties[side.index()].dropped.count(reason);
+    }
+
+    pub(super) fn take_first(&mut self) -> Option<Side> {
+        self.first.take()
+    }
+
+    /// Whether both sides are known and should send. Neither side of a hold needs to send.
+    pub(super) fn expects_both(&self) -> bool {
+        self.parties.iter().all(|party| party.is_described && party.sends && party.receives)
+    }
+
+    /// Whether either side may send.
+    pub(super) fn is_live(&self) -> bool {
+        self.parties.iter().any(|party| party.sends)
+    }
+
+    /// Media packets received from each side so far.
+    pub(super) fn received(&self) -> [u64; 2] {
+        self.parties.each_ref().map(Party::received)
+    }
+
+    /// The number of packets from each party's known hosts that failed to decrypt. Packets from other sources are not
+    /// counted, because they show nothing about the party's keys.
+    pub(super) fn foreign(&self) -> [u32; 2] {
+        self.parties.each_ref().map(|party| party.foreign)
+    }
+
+    pub(super) fn note_foreign(&mut self, side: Side, source: SocketAddr) {
+        let party = &mut self.parties[side.index()];
+        party.foreign = party.foreign.saturating_add(u32::from(party.rtp.knows(source)));
+    }
+
+    /// When RTP or RTCP last arrived from either side. RTCP counts because a silent party that sends no comfort noise
+    /// is still connected.
+    pub(super) fn last_sign(&self) -> Option<Instant> {
+        self.parties.iter().filter_map(|party| party.last_sign).max()
+    }
+
+    pub(super) fn lost(&self) -> u64 {
+        self.parties.iter().map(|party| party.reception.lost()).sum()
+    }
+
+    pub(super) fn stats(&self) -> [SideStats; 2] {
+        let round_trip = |party: &Party| party.reported.round_trip_ms().unwrap_or(0.0);
+        let one_way_ms = self.parties.iter().map(round_trip).sum::<f32>() / 2.0;
+        self.parties.each_ref().map(|party| party.stats(one_way_ms))
+    }
+}
+
+/// The packet format after any decryption by the relay: RTP if the relay terminates SRTP, and SRTP if the keys pass end
+/// to end.
+const fn readable(protocol: Protocol, protection: &Protection) -> Protocol {
+    match (protocol, protection) {
+        (Protocol::Srtp, Protection::Awaited | Protection::Keys { .. }) => Protocol::Rtp,
+        (Protocol::Rtp, Protection::Passed) => Protocol::Srtp,
+        (protocol, _) => protocol,
+    }
+}
+
+impl Party {
+    fn update(&mut self, now: Instant, own: &Own, update: Update) {
+        let has_shaken = self.handshake.is_some() && self.guard.has_keys();
+        self.handshake.update(now, own, &update);
+        self.rtcp_dtls = RtcpDtls::updated(self.rtcp_dtls.take(), now, own, &update);
+        let is_found = self.handshake.is_some() && update.handshake.as_ref().is_some_and(|terms| terms.ice.is_some());
+        if let Some(host) = update.host {
+            self.rtp.meet(host);
+        }
+        let flows = (update.sends, update.receives);
+        if flows != (self.sends, self.receives) || update.payloads != self.payloads || update.protocol != self.protocol
+        {
+            self.rtp.reopen(now);
+        }
+        // An ICE party often signals no address.
+        self.is_deaf = update.remote == Remote::Nowhere && !is_found;
+        self.is_described = update.stage == Stage::Agreed;
+        self.rtcp_mux = update.rtcp_mux;
+        (self.sends, self.receives) = flows;
+        self.protocol = update.protocol;
+        // Keep the handshake's keys, which the call may not know about yet.
+        if !(has_shaken && self.handshake.is_some() && update.protection == Protection::Awaited) {
+            self.guard.set(now, own.wall(now), update.protection, update.progress);
+        }
+        self.payloads = update.payloads;
+        if is_found {
+            return;
+        }
+        self.rtp.choose(None);
+        match update.remote {
+            Remote::At(address) => {
+                self.host = None;
+                self.signal(now, address, update.rtcp);
+            }
+            Remote::Nowhere => {}
+            Remote::Unknown { host, port } => {
+                let named = Some((host, port));
+                if self.host != named {
+                    self.rtp.search(now, port);
+                    self.host = named;
+                }
+            }
+        }
+    }
+
+    fn signal(&mut self, now: Instant, rtp: SocketAddr, rtcp: Option<SocketAddr>) {
+        let after = || Some(SocketAddr::new(rtp.ip(), rtp.port().checked_add(1)?));
+        self.rtp.signal(now, Some(rtp));
+        self.rtcp.signal(if self.rtcp_mux { Some(rtp) } else { rtcp.or_else(after) });
+    }
+
+    /// Resets this side for a new party, keeping its statistics.
+    fn leave(&mut self, now: Instant, own: &Own, protocol: Protocol) {
+        self.rtp.forget();
+        self.rtcp = Reports::default();
+        (self.probation, self.host) = (Probation::new(&own.latch_from), None);
+        (self.is_described, self.is_deaf, self.rtcp_mux) = (false, false, false);
+        (self.sends, self.receives) = (false, false);
+        (self.protocol, self.handshake, self.rtcp_dtls) = (protocol, Handshake::default(), None);
+        self.guard.set(now, own.wall(now), Protection::Clear, None);
+        self.payloads.clear();
+    }
+
+    /// Decrypts a packet. NAT keepalives are never encrypted.
+    fn open(&mut self, now: Instant, component: Component, packet: &mut [u8]) -> Result<usize, Reason> {
+        if self.protocol != Protocol::Datagrams && keepalive::is_one(packet) {
+            return Ok(packet.len());
+        }
+        let is_rtcp = component == Component::Rtcp || self.multiplexes(packet);
+        self.guard_of(component == Component::Rtcp).open(now, is_rtcp, packet)
+    }
+
+    /// The SRTP state for packets on the RTP port or, with `is_rtcp_port`, on the RTCP port. The latter has its own
+    /// keys if it had its own DTLS handshake.
+    fn guard_of(&mut self, is_rtcp_port: bool) -> &mut Guard {
+        let own = self.rtcp_dtls.as_mut().filter(|_| is_rtcp_port).and_then(|dtls| dtls.guard());
+        own.unwrap_or(&mut self.guard)
+    }
+
+    /// Handles an RTP packet. Latching comes before the other checks, because a party that is on hold or sends an
+    /// unnegotiated payload still reveals its address.
+    fn handle_rtp(&mut self, now: Instant, source: SocketAddr, packet: &[u8], to: &Self) -> Result<Verdict, Reason> {
+        let Some(header) = Header::parse(packet) else {
+            if keepalive::is_one(packet) && self.is_awaited() {
+                self.rtp.accept_sign(source, &mut self.probation);
+            }
+            return Err(Reason::Malformed);
+        };
+        if !self.is_awaited() {
+            return Err(Reason::Early);
+        }
+        let numbers = Numbers { ssrc: header.ssrc, sequence: header.sequence };
+        if self.guard.proves() {
+            self.rtp.prove(numbers);
+        }
+        if !self.rtp.accept_rtp(now, source, numbers, &mut self.probation) {
+            return Err(Reason::Source);
+        }
+        self.last_sign = Some(now);
+        if !self.sends {
+            self.reception.skip();
+            return Err(Reason::Held);
+        }
+        // Unnegotiated payloads pass as they would without a relay: comfort noise, a codec that was offered but not
+        // answered, or a modem codec that two gateways switch to between themselves.
+        let payload = self.payload(header.payload_type);
+        let kind = payload.map_or(PayloadKind::Other, |payload| payload.kind);
+        let jitter_clock_hz = payload.filter(|_| kind == PayloadKind::Audio).map_or(0, |payload| payload.clock_hz);
+        self.reception.record(now, &header, packet.len(), jitter_clock_hz);
+        match kind {
+            PayloadKind::Audio => self.payload = Some(header.payload_type),
+            PayloadKind::TelephoneEvent => self.digits.record(now, header.timestamp, header.payload_of(packet)),
+            PayloadKind::Other => {}
+        }
+        let (to, also) = to.places()?;
+        let known_as = payload.map(|payload| payload.forward_as);
+        let payload_type = known_as.filter(|known| self.protocol == Protocol::Rtp && *known != header.payload_type);
+        Ok(Verdict::Forward { component: Component::Rtp, to, also, is_rtcp: false, payload_type })
+    }
+
+    fn handle_datagram(
+        &mut self,
+        now: Instant,
+        source: SocketAddr,
+        packet: &[u8],
+        to: &Self,
+    ) -> Result<Verdict, Reason> {
+        if packet.is_empty() {
+            return Err(Reason::Malformed);
+        }
+        if !self.is_awaited() {
+            return Err(Reason::Early);
+        }
+        // Drop late audio after a switch to fax; the receiver would read it as a fax packet with a wrong sequence
+        // number.
+        let is_late = |header: Header| Some(header.ssrc) == self.reception.ssrc();
+        if self.reception.ssrc().is_some() && Header::parse(packet).is_some_and(is_late) {
+            return Err(Reason::Payload);
+        }
+        if !self.rtp.accept_datagram(now, source, &mut self.probation) {
+            return Err(Reason::Source);
+        }
+        self.last_sign = Some(now);
+        if !self.sends {
+            return Err(Reason::Held);
+        }
+        self.datagrams.packets += 1;
+        self.datagrams.bytes += packet.len() as u64;
+        self.datagrams.last = Some(now);
+        let (to, also) = to.places()?;
+        Ok(Verdict::Forward { component: Component::Rtp, to, also, is_rtcp: false, payload_type: None })
+    }
+
+    /// Whether packets are expected from this side: its SDP is negotiated, or it may answer an offer.
+    const fn is_awaited(&self) -> bool {
+        self.is_described || self.sends
+    }
+
+    /// This side's media destinations, if it receives media.
+    fn places(&self) -> Result<Places, Reason> {
+        if !self.receives {
+            return Err(Reason::Held);
+        }
+        self.rtp.places().ok_or(Reason::NoRemote)
+    }
+
+    /// The socket from which this side gets RTCP, and its destinations.
+    fn rtcp_places(&self) -> (Component, Option<Places>) {
+        let (component, places) = match self.rtcp_mux {
+            true => (Component::Rtp, self.rtp.places()),
+            false => (Component::Rtcp, self.rtcp.places(&self.rtp)),
+        };
+        (component, places.filter(|_| !self.is_deaf))
+    }
+
+    fn received(&self) -> u64 {
+        self.reception.received() + self.datagrams.packets
+    }
+
+    /// Handles an RTCP packet. RTCP is forwarded on hold too (RFC 3264 §5.1), but not to a side without an address
+    /// (§8.4).
+    fn handle_rtcp(
+        &mut self,
+        now: Instant,
+        component: Component,
+        source: SocketAddr,
+        packet: &[u8],
+        to: &mut Self,
+    ) -> Result<Verdict, Reason> {
+        let is_readable = self.protocol != Protocol::Srtp;
+        let reports = match is_readable {
+            true => rtcp::parse(packet).ok_or(Reason::Malformed)?,
+            false if rtcp::is_encrypted(packet) => rtcp::Reports::default(),
+            false => return Err(Reason::Malformed),
+        };
+        if !self.is_awaited() {
+            return Err(Reason::Early);
+        }
+        let is_its = match component {
+            Component::Rtp => self.rtp.accept_sign(source, &mut self.probation),
+            Component::Rtcp => self.rtcp.accept(now, source, &self.rtp),
+        };
+        if !is_its {
+            return Err(Reason::Source);
+        }
+        self.last_sign = Some(now);
+        self.reported.count();
+        if let Some(heard) = reports.heard {
+            self.reported.record(now, heard, &to.sent);
+            // Discount duplicates that reached the relay, which the party receives twice wherever it listens.
+            let repeated = i32::try_from(to.reception.repeated()).unwrap_or(i32::MAX);
+            self.rtp.note_lost(heard.lost.saturating_add(repeated));
+        }
+        let (component, places) = to.rtcp_places();
+        let (to, also) = places.ok_or(Reason::NoRemote)?;
+        if let Some(ntp_middle) = reports.sent {
+            self.sent.record(now, ntp_middle);
+        }
+        Ok(Verdict::Forward { component, to, also, is_rtcp: is_readable, payload_type: None })
+    }
+
+    /// Whether a packet on the RTP port is RTCP: rtcp-mux was negotiated, or its type matches no payload (RFC 5761 §4).
+    /// Some peers multiplex without negotiating, and may send nothing else while muted.
+    fn multiplexes(&self, packet: &[u8]) -> bool {
+        let is_payload = || packet.get(1).is_some_and(|second| self.payload(second & 0x7f).is_some());
+        self.protocol != Protocol::Datagrams && rtcp::is_muxed(packet) && (self.rtcp_mux || !is_payload())
+    }
+
+    /// Looks up a negotiated payload type. Without a list, every type is treated as audio.
+    fn payload(&self, number: u8) -> Option<Payload> {
+        if self.payloads.is_empty() {
+            let (kind, clock_hz) = (PayloadKind::Audio, DEFAULT_CLOCK_HZ);
+            return Some(Payload { number, forward_as: number, kind, clock_hz });
+        }
+        self.payloads.iter().find(|payload| payload.number == number).copied()
+    }
+
+    fn stats(&self, one_way_ms: f32) -> SideStats {
+        let jitter_ms = self.reception.jitter_ms();
+        let mos = match self.reception.received() {
+            0 => 0.0,
+            _ => mos::estimate(self.payload.unwrap_or(0), self.reception.missed_percent(), jitter_ms, one_way_ms),
+        };
+        SideStats {
+            packets: self.received(),
+            bytes: self.reception.bytes() + self.datagrams.bytes,
+            lost: self.reception.lost(),
+            loss_percent: self.reception.loss_percent(),
+            jitter_ms,
+            mos,
+            round_trip_ms: self.reported.round_trip_ms(),
+            reported_loss_percent: self.reported.loss_percent(),
+            ssrc_changes: self.reception.ssrc_changes(),
+            rtcp_packets: self.reported.packets(),
+            dropped: self.dropped,
+            last_media: self.reception.last().max(self.datagrams.last),
+            payload: self.payload,
+            digits: self.digits.count(),
+        }
+    }
+}

@@ -1,0 +1,517 @@
+//! Behaviour of a session, packet by packet, without a socket.
+
+mod silence;
+
+use super::rtcp::tests::{block, report};
+use super::{Session, Verdict};
+use crate::{Component, Event, Payload, PayloadKind, Protocol, Reason, Remote, Side, SideStats, Stage, Update};
+use primitives::clock::Instant;
+use proptest::prelude::*;
+use smallvec::SmallVec;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+const A: &str = "192.0.2.1:4000";
+const B: &str = "198.51.100.1:6000";
+const STRANGER: &str = "203.0.113.66:4000";
+const SILENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_secs(10);
+
+fn address(text: &str) -> SocketAddr {
+    text.parse().expect("an address")
+}
+
+fn at(ms: u64) -> Instant {
+    Instant::from_micros(ms * 1000)
+}
+
+const fn payload(number: u8, kind: PayloadKind) -> Payload {
+    Payload { number, forward_as: number, kind, clock_hz: 8000 }
+}
+
+fn update(side: Side) -> Update {
+    let remote = if side == Side::A { A } else { B };
+    let mut update = Update::new(0, side, Some(address(remote)));
+    update.payloads.push(payload(8, PayloadKind::Audio));
+    update.payloads.push(payload(101, PayloadKind::TelephoneEvent));
+    update
+}
+
+/// Both sides have sent their SDP.
+fn session() -> Session {
+    let mut session = Session::new(at(0), 1, SILENCE);
+    session.handle_update(at(0), update(Side::A));
+    session.handle_update(at(0), update(Side::B));
+    session
+}
+
+/// The same, but side A names an address that means nothing here.
+fn behind_nat() -> Session {
+    let mut session = Session::new(at(0), 1, SILENCE);
+    session.latch_from(nat_pool());
+    session.handle_update(at(0), Update { remote: Remote::At(address("10.0.0.5:4000")), ..update(Side::A) });
+    session.handle_update(at(0), update(Side::B));
+    session
+}
+
+/// The addresses of a NAT that may give a party's SIP and media different ones. [`STRANGER`] is not among them.
+fn nat_pool() -> Arc<[crate::Network]> {
+    Arc::from([crate::Network { address: address("203.0.113.0:0").ip(), bits: 28 }])
+}
+
+fn rtp(payload_type: u8, sequence: u16, ssrc: u32) -> Vec<u8> {
+    let mut packet = vec![0x80, payload_type];
+    packet.extend_from_slice(&sequence.to_be_bytes());
+    packet.extend_from_slice(&(u32::from(sequence) * 160).to_be_bytes());
+    packet.extend_from_slice(&ssrc.to_be_bytes());
+    packet.extend_from_slice(&[0x55; 160]);
+    packet
+}
+
+/// The end of the digit 5 (RFC 4733 §2.3).
+fn digit(payload_type: u8, sequence: u16) -> Vec<u8> {
+    let mut packet = rtp(payload_type, sequence, 7)[..12].to_vec();
+    packet.extend_from_slice(&[5, 0x80, 0, 160]);
+    packet
+}
+
+/// Delivers to the RTP port of side A.
+fn to_a(session: &mut Session, ms: u64, source: &str, packet: &[u8]) -> Verdict {
+    session.handle_packet(at(ms), Side::A, 0, Component::Rtp, address(source), packet)
+}
+
+fn to_b(session: &mut Session, ms: u64, source: &str, packet: &[u8]) -> Verdict {
+    session.handle_packet(at(ms), Side::B, 0, Component::Rtp, address(source), packet)
+}
+
+const fn forward(component: Component, to: SocketAddr) -> Verdict {
+    Verdict::Forward { component, to, also: None, is_rtcp: false, payload_type: None }
+}
+
+const fn forward_rtcp(component: Component, to: SocketAddr) -> Verdict {
+    Verdict::Forward { component, to, also: None, is_rtcp: true, payload_type: None }
+}
+
+fn side(session: &Session, side: Side) -> SideStats {
+    session.stats().side(side).expect("one stream").clone()
+}
+
+#[test]
+fn audio_goes_from_each_side_to_the_other() {
+    let mut session = session();
+    assert_eq!(to_a(&mut session, 1, A, &rtp(8, 1, 7)), forward(Component::Rtp, address(B)));
+    assert_eq!(session.poll_event(), Some(Event::FirstPacket { side: Side::A, stream: 0 }));
+    assert_eq!(to_b(&mut session, 2, B, &rtp(8, 1, 8)), forward(Component::Rtp, address(A)));
+    assert_eq!(session.poll_event(), Some(Event::FirstPacket { side: Side::B, stream: 0 }));
+    assert_eq!(to_a(&mut session, 21, A, &rtp(8, 2, 7)), forward(Component::Rtp, address(B)));
+    assert_eq!(session.poll_event(), None);
+    let a = side(&session, Side::A);
+    assert_eq!((a.packets, a.bytes, a.lost, a.payload), (2, 344, 0, Some(8)));
+    assert_eq!(session.stats().last_media(), Some(at(21)));
+    assert!(a.mos > 4.0);
+}
+
+#[test]
+fn a_party_behind_a_nat_is_answered_where_it_was_heard() {
+    let mut session = behind_nat();
+    let outside = "203.0.113.9:31000";
+    assert_eq!(to_a(&mut session, 4_980, outside, &rtp(8, 0, 7)), Verdict::Drop(Reason::Source), "not proven yet");
+    assert_eq!(to_a(&mut session, 5_000, outside, &rtp(8, 1, 7)), forward(Component::Rtp, address(B)));
+    assert_eq!(to_b(&mut session, 5_001, B, &rtp(8, 1, 8)), forward(Component::Rtp, address(outside)));
+}
+
+#[test]
+fn rtcp_behind_a_nat_comes_from_the_host_of_the_rtp() {
+    let mut session = behind_nat();
+    to_a(&mut session, 0, "203.0.113.9:31000", &rtp(8, 1, 7));
+    to_a(&mut session, 20, "203.0.113.9:31000", &rtp(8, 2, 7));
+    let (rtcp, outside) = (report(201, 0, &[]), address("203.0.113.9:31055"));
+    let verdict = session.handle_packet(at(30), Side::A, 0, Component::Rtcp, outside, &rtcp);
+    assert_eq!(verdict, forward_rtcp(Component::Rtcp, address("198.51.100.1:6001")));
+    let verdict = session.handle_packet(at(40), Side::B, 0, Component::Rtcp, address("198.51.100.1:6001"), &rtcp);
+    assert_eq!(verdict, forward_rtcp(Component::Rtcp, outside));
+}
+
+#[test]
+fn a_stranger_can_neither_inject_nor_draw_audio() {
+    let mut session = session();
+    assert!(matches!(to_a(&mut session, 1, A, &rtp(8, 1, 7)), Verdict::Forward { .. }));
+    for n in 2..50 {
+        assert_eq!(to_a(&mut session, u64::from(n) * 20, STRANGER, &rtp(8, n, 66)), Verdict::Drop(Reason::Source));
+    }
+    assert_eq!(to_b(&mut session, 2_000, B, &rtp(8, 1, 8)), forward(Component::Rtp, address(A)));
+    assert_eq!(side(&session, Side::A).dropped.of(Reason::Source), 48);
+    assert_eq!(side(&session, Side::A).packets, 1);
+}
+
+#[test]
+fn what_is_no_media_passes_not_and_teaches_nothing() {
+    let mut session = session();
+    for _ in 0..2 {
+        assert_eq!(to_a(&mut session, 1, STRANGER, &[0x80; 5]), Verdict::Drop(Reason::Malformed));
+        assert_eq!(to_a(&mut session, 1, STRANGER, b"OPTIONS sip:you SIP/2.0"), Verdict::Drop(Reason::Malformed));
+    }
+    assert_eq!(to_b(&mut session, 2, B, &rtp(8, 1, 8)), forward(Component::Rtp, address(A)));
+    assert_eq!(session.poll_event(), Some(Event::FirstPacket { side: Side::B, stream: 0 }));
+    assert_eq!(session.poll_event(), None);
+    let a = side(&session, Side::A);
+    assert_eq!((a.packets, a.dropped.total(), a.dropped.of(Reason::Malformed)), (0, 4, 4));
+}
+
+#[test]
+fn what_only_keeps_a_nat_open_tells_where_a_party_is() {
+    let stun = b"\x00\x11\x00\x00\x21\x12\xa4\x42123456789012";
+    let outside = "203.0.113.9:31000";
+    let (comfort_noise, unknown, report) = (rtp(13, 1, 7), rtp(20, 1, 7)[..12].to_vec(), report(201, 0, &[]));
+    for packet in [&b""[..], b"\r\n", stun, &comfort_noise, &unknown, &report] {
+        let mut session = behind_nat();
+        session.expect([address(outside).ip(), address(B).ip()]);
+        to_a(&mut session, 1, outside, packet);
+        assert_eq!(to_b(&mut session, 2, B, &rtp(8, 1, 8)), forward(Component::Rtp, address(outside)), "{packet:?}");
+    }
+}
+
+#[test]
+fn what_was_not_negotiated_passes_from_where_the_party_is() {
+    let mut session = session();
+    assert_eq!(to_a(&mut session, 1, A, &rtp(13, 1, 7)), forward(Component::Rtp, address(B)), "noise in a pause");
+    assert_eq!(to_a(&mut session, 2, A, &rtp(0, 2, 7)), forward(Component::Rtp, address(B)));
+    let a = side(&session, Side::A);
+    assert_eq!((a.packets, a.payload), (2, None), "it counts, and says nothing of the codec");
+}
+
+#[test]
+fn digits_with_a_number_of_the_senders_own_get_the_one_that_the_other_side_knows() {
+    let mut session = session();
+    let mut own = update(Side::A);
+    own.payloads.push(Payload { forward_as: 101, ..payload(96, PayloadKind::TelephoneEvent) });
+    session.handle_update(at(0), own.clone());
+    let as_101 = |payload_type| {
+        let to = address(B);
+        Verdict::Forward { component: Component::Rtp, to, also: None, is_rtcp: false, payload_type }
+    };
+    assert_eq!(to_a(&mut session, 1, A, &digit(96, 1)), as_101(Some(101)));
+    assert_eq!(to_a(&mut session, 2, A, &digit(101, 2)), as_101(None));
+    assert_eq!(side(&session, Side::A).digits, 2);
+    own.protocol = Protocol::Srtp;
+    session.handle_update(at(3), own);
+    assert_eq!(to_a(&mut session, 4, A, &rtp(96, 3, 7)), as_101(None), "the header is authenticated");
+}
+
+/// Switches the audio stream to fax, with each side on the port in `ports`.
+fn fax(session: &mut Session, ports: [u16; 2]) {
+    for side in Side::BOTH {
+        let mut fax = update(side);
+        let host = address(if side == Side::A { A } else { B }).ip();
+        fax.remote = Remote::At(SocketAddr::new(host, ports[side.index()]));
+        (fax.protocol, fax.payloads) = (Protocol::Datagrams, SmallVec::new());
+        session.handle_update(at(10_000), fax);
+    }
+}
+
+/// UDPTL: sequence number, length of the primary packet, a T.30 indicator, no redundancy.
+const fn udptl(sequence: u8) -> [u8; 6] {
+    [0, sequence, 1, 2, 0, 0]
+}
+
+#[test]
+fn a_call_goes_over_to_fax_and_back() {
+    let mut session = session();
+    to_a(&mut session, 1, A, &rtp(8, 1, 7));
+    to_b(&mut session, 1, B, &rtp(8, 1, 8));
+    assert_eq!(to_a(&mut session, 2, A, &udptl(0)), Verdict::Drop(Reason::Malformed), "not before it was agreed");
+    fax(&mut session, [4000, 6002]);
+    for n in 0..5 {
+        assert_eq!(to_a(&mut session, 10_001, A, &udptl(n)), forward(Component::Rtp, address("198.51.100.1:6002")));
+        assert_eq!(to_b(&mut session, 10_001, "198.51.100.1:6002", &udptl(n)), forward(Component::Rtp, address(A)));
+    }
+    assert_eq!(to_a(&mut session, 10_002, A, &rtp(8, 2, 7)), Verdict::Drop(Reason::Payload), "audio that comes late");
+    assert_eq!(to_a(&mut session, 10_003, STRANGER, &udptl(9)), Verdict::Drop(Reason::Source));
+    assert_eq!(side(&session, Side::A).packets, 6);
+    assert_eq!(session.handle_timeout(at(69_000)), None, "fax is a sign of life");
+    assert!(matches!(session.handle_timeout(at(71_000)), Some(Event::Silence { quiet }) if quiet.as_secs() == 60));
+    session.handle_update(at(72_000), update(Side::A));
+    session.handle_update(at(72_000), update(Side::B));
+    assert_eq!(to_a(&mut session, 72_001, A, &rtp(8, 3, 7)), forward(Component::Rtp, address(B)));
+}
+
+#[test]
+fn who_sends_fax_from_the_start_is_heard() {
+    let mut session = Session::new(at(0), 1, SILENCE);
+    fax(&mut session, [4000, 6000]);
+    session.watch(at(10_000));
+    to_a(&mut session, 10_001, A, &udptl(0));
+    assert_eq!(session.poll_event(), Some(Event::FirstPacket { side: Side::A, stream: 0 }));
+    to_b(&mut session, 10_001, B, &udptl(0));
+    assert_eq!(session.poll_unheard(at(30_000), PATIENCE), None);
+}
+
+#[test]
+fn a_stream_may_come_later() {
+    let mut session = session();
+    let mut video = update(Side::A);
+    video.stream = 1;
+    session.handle_update(at(1), video.clone());
+    let packet = rtp(8, 1, 9);
+    let second = |session: &mut Session| session.handle_packet(at(2), Side::A, 1, Component::Rtp, address(A), &packet);
+    assert_eq!(second(&mut session), Verdict::Drop(Reason::Early));
+    session.add_stream();
+    session.handle_update(at(3), video);
+    session.handle_update(at(3), Update { stream: 1, ..update(Side::B) });
+    assert_eq!(second(&mut session), forward(Component::Rtp, address(B)));
+    assert_eq!(session.poll_event(), Some(Event::FirstPacket { side: Side::A, stream: 1 }));
+    (0..20).for_each(|_| session.add_stream());
+    assert_eq!(session.stats().streams.len(), super::MAX_STREAMS);
+}
+
+#[test]
+fn nothing_is_taken_before_an_offer() {
+    let mut session = Session::new(at(0), 1, SILENCE);
+    assert_eq!(to_a(&mut session, 1, A, &rtp(8, 1, 7)), Verdict::Drop(Reason::Early));
+    session.handle_update(at(2), update(Side::A));
+    assert_eq!(to_a(&mut session, 3, A, &rtp(8, 2, 7)), Verdict::Drop(Reason::Held), "B cannot receive yet");
+    assert_eq!(to_b(&mut session, 3, B, &rtp(8, 1, 8)), Verdict::Drop(Reason::Early));
+}
+
+/// Side A has offered, and takes what it is sent.
+fn offered(to_new: bool) -> Update {
+    Update { stage: Stage::Offered { to_new }, sends: false, ..update(Side::A) }
+}
+
+#[test]
+fn who_has_offered_hears_what_overtakes_the_answer() {
+    let mut session = Session::new(at(0), 1, SILENCE);
+    session.expect([address(A).ip(), address(B).ip()]);
+    session.handle_update(at(0), offered(true));
+    assert_eq!(to_a(&mut session, 1, A, &rtp(8, 1, 7)), Verdict::Drop(Reason::Early), "nobody has said where B is");
+    assert_eq!(to_b(&mut session, 1, B, &rtp(8, 1, 8)), forward(Component::Rtp, address(A)));
+    assert_eq!(session.poll_timeout(), None, "nobody is missed yet");
+    session.handle_update(at(20), update(Side::A));
+    session.handle_update(at(20), update(Side::B));
+    assert_eq!(to_b(&mut session, 21, B, &rtp(8, 2, 8)), forward(Component::Rtp, address(A)));
+    assert_eq!(to_a(&mut session, 21, A, &rtp(8, 2, 7)), forward(Component::Rtp, address(B)));
+    // The carrier gave up, and the next one is called.
+    session.handle_update(at(1_000), offered(true));
+    assert_eq!(to_a(&mut session, 1_001, A, &rtp(8, 3, 7)), Verdict::Drop(Reason::Held));
+    to_b(&mut session, 1_001, STRANGER, &rtp(8, 1, 9));
+    assert_eq!(to_b(&mut session, 1_002, STRANGER, &rtp(8, 2, 9)), Verdict::Drop(Reason::Source));
+    session.expect([address(A).ip(), address(STRANGER).ip()]);
+    assert_eq!(to_b(&mut session, 1_003, STRANGER, &rtp(8, 3, 9)), forward(Component::Rtp, address(A)));
+}
+
+#[test]
+fn the_first_word_after_a_hold_is_heard() {
+    let mut session = session();
+    to_b(&mut session, 1, B, &rtp(8, 1, 8));
+    session.handle_update(at(2), Update { receives: false, ..update(Side::A) });
+    session.handle_update(at(2), Update { sends: false, ..update(Side::B) });
+    assert_eq!(to_b(&mut session, 3, B, &rtp(8, 2, 8)), Verdict::Drop(Reason::Held));
+    session.handle_update(at(4), offered(false));
+    assert_eq!(to_b(&mut session, 5, B, &rtp(8, 3, 8)), forward(Component::Rtp, address(A)));
+    assert!(matches!(to_a(&mut session, 5, A, &rtp(8, 1, 7)), Verdict::Forward { .. }), "its music goes on");
+}
+
+#[test]
+fn who_wants_nothing_sent_may_still_play_music() {
+    let mut session = session();
+    to_a(&mut session, 1, A, &rtp(8, 1, 7));
+    let held = Update { remote: Remote::Nowhere, receives: false, ..update(Side::A) };
+    session.handle_update(at(2), held);
+    assert_eq!(to_a(&mut session, 3, A, &rtp(8, 2, 7)), forward(Component::Rtp, address(B)));
+    let from_b = |session: &mut Session, component, packet: &[u8]| {
+        let port = 6000 + component as u16;
+        session.handle_packet(at(4), Side::B, 0, component, SocketAddr::new(address(B).ip(), port), packet)
+    };
+    assert_eq!(from_b(&mut session, Component::Rtp, &rtp(8, 1, 8)), Verdict::Drop(Reason::Held));
+    assert_eq!(from_b(&mut session, Component::Rtcp, &report(201, 0, &[])), Verdict::Drop(Reason::NoRemote));
+    session.handle_update(at(5), update(Side::A));
+    assert_eq!(from_b(&mut session, Component::Rtp, &rtp(8, 2, 8)), forward(Component::Rtp, address(A)));
+}
+
+#[test]
+fn a_host_by_name_is_learnt_until_it_is_found() {
+    let mut session = Session::new(at(0), 1, SILENCE);
+    session.latch_from(nat_pool());
+    let named = |host: Option<&str>| Update {
+        remote: Remote::Unknown { host: host.map(Into::into), port: 4000 },
+        ..update(Side::A)
+    };
+    session.handle_update(at(0), named(Some("media-0.pbx.example")));
+    session.handle_update(at(0), update(Side::B));
+    assert_eq!(to_b(&mut session, 1, B, &rtp(8, 1, 8)), Verdict::Drop(Reason::NoRemote));
+    to_a(&mut session, 2, "203.0.113.9:4000", &rtp(8, 1, 7));
+    assert!(matches!(to_a(&mut session, 3, "203.0.113.9:4000", &rtp(8, 2, 7)), Verdict::Forward { .. }));
+    assert_eq!(to_b(&mut session, 4, B, &rtp(8, 2, 8)), forward(Component::Rtp, address("203.0.113.9:4000")));
+    session.locate(at(5), Side::A, "other.example", address(STRANGER).ip());
+    assert_eq!(to_b(&mut session, 6, B, &rtp(8, 3, 8)), forward(Component::Rtp, address("203.0.113.9:4000")));
+    session.locate(at(7), Side::A, "media-0.pbx.example", address(A).ip());
+    assert!(matches!(to_a(&mut session, 8, A, &rtp(8, 1, 9)), Verdict::Forward { .. }));
+    assert_eq!(to_b(&mut session, 9, B, &rtp(8, 4, 8)), forward(Component::Rtp, address(A)));
+    // A refresh repeats the same SDP.
+    session.handle_update(at(10), named(Some("media-0.pbx.example")));
+    assert_eq!(to_b(&mut session, 11, B, &rtp(8, 5, 8)), forward(Component::Rtp, address(A)));
+}
+
+#[test]
+fn on_hold_no_audio_passes_but_rtcp_does() {
+    let mut session = session();
+    let mut hold = update(Side::B);
+    hold.receives = false;
+    session.handle_update(at(1), hold.clone());
+    assert_eq!(to_a(&mut session, 2, A, &rtp(8, 1, 7)), Verdict::Drop(Reason::Held));
+    assert!(matches!(to_b(&mut session, 2, B, &rtp(8, 1, 8)), Verdict::Forward { .. }), "sendonly");
+    hold.sends = false;
+    session.handle_update(at(3), hold);
+    assert_eq!(to_b(&mut session, 4, B, &rtp(8, 2, 8)), Verdict::Drop(Reason::Held));
+    let rtcp = report(201, 0, &[]);
+    let verdict = session.handle_packet(at(5), Side::A, 0, Component::Rtcp, address("192.0.2.1:4001"), &rtcp);
+    assert_eq!(verdict, forward_rtcp(Component::Rtcp, address("198.51.100.1:6001")));
+    session.handle_update(at(6), update(Side::B));
+    assert!(matches!(to_a(&mut session, 7, A, &rtp(8, 2, 7)), Verdict::Forward { .. }), "resumed");
+    assert_eq!(side(&session, Side::A).packets, 2, "what came on hold is counted");
+}
+
+#[test]
+fn a_reinvite_to_another_address_opens_learning_again() {
+    let mut session = session();
+    assert!(matches!(to_a(&mut session, 1, A, &rtp(8, 1, 7)), Verdict::Forward { .. }));
+    session.handle_update(at(9_000), Update { remote: Remote::At(address(STRANGER)), ..update(Side::A) });
+    assert!(matches!(to_a(&mut session, 9_001, STRANGER, &rtp(8, 1, 9)), Verdict::Forward { .. }));
+    assert_eq!(to_a(&mut session, 9_002, A, &rtp(8, 2, 7)), Verdict::Drop(Reason::Source));
+    assert_eq!(side(&session, Side::A).ssrc_changes, 1);
+}
+
+#[test]
+fn a_new_ssrc_is_counted_and_is_no_loss() {
+    let mut session = session();
+    for n in 1..=10 {
+        to_a(&mut session, u64::from(n) * 20, A, &rtp(8, n, 7));
+    }
+    for n in 5_001..=5_010 {
+        to_a(&mut session, u64::from(n) * 20, A, &rtp(8, n, 70));
+    }
+    let a = side(&session, Side::A);
+    assert_eq!((a.packets, a.lost, a.ssrc_changes), (20, 0, 1));
+}
+
+#[test]
+fn digits_are_counted_and_keep_out_of_the_codec() {
+    let mut session = session();
+    to_a(&mut session, 0, A, &rtp(8, 1, 7));
+    for _ in 0..3 {
+        assert!(matches!(to_a(&mut session, 20, A, &digit(101, 2)), Verdict::Forward { .. }));
+    }
+    let a = side(&session, Side::A);
+    assert_eq!((a.digits, a.payload), (1, Some(8)));
+}
+
+#[test]
+fn round_trip_and_reported_loss_come_from_rtcp() {
+    let mut session = session();
+    let sender = report(200, 0xaabb_ccdd, &[]);
+    let verdict = session.handle_packet(at(0), Side::B, 0, Component::Rtcp, address("198.51.100.1:6001"), &sender);
+    assert_eq!(verdict, forward_rtcp(Component::Rtcp, address("192.0.2.1:4001")));
+    let answer = report(201, 0, &[block(26, 0xaabb_ccdd, 65_536)]);
+    session.handle_packet(at(1_120), Side::A, 0, Component::Rtcp, address("192.0.2.1:4001"), &answer);
+    let a = side(&session, Side::A);
+    assert!((a.round_trip_ms.expect("measured") - 120.0).abs() < 0.1);
+    assert!((a.reported_loss_percent.expect("reported") - 10.16).abs() < 0.1);
+}
+
+/// It sends from a port other than the one in its SDP, so only its RTCP reports show where it listens.
+#[test]
+fn who_hears_twice_what_was_said_twice_is_still_sent_to_at_both_of_its_ports() {
+    for times in [1, 2] {
+        let mut session = session();
+        to_b(&mut session, 1, "198.51.100.1:6100", &rtp(8, 1, 8));
+        let reports = |session: &mut Session, ms: u64, lost: i32| {
+            let mut heard = block(0, 0, 0);
+            heard[5..8].copy_from_slice(&lost.to_be_bytes()[1..]);
+            let (from, packet) = (address("198.51.100.1:6001"), report(201, 0, &[heard]));
+            session.handle_packet(at(ms), Side::B, 0, Component::Rtcp, from, &packet)
+        };
+        reports(&mut session, 2, 0);
+        for n in 1..=300 {
+            for _ in 0..times {
+                to_a(&mut session, u64::from(n) * 20, A, &rtp(8, n, 7));
+            }
+        }
+        reports(&mut session, 6_010, -300);
+        let Verdict::Forward { also, .. } = to_a(&mut session, 6_020, A, &rtp(8, 301, 7)) else { panic!("it passes") };
+        assert_eq!(also, (times == 2).then(|| address(B)), "{times}");
+    }
+}
+
+#[test]
+fn pauses_that_a_listener_hears_lower_the_score_and_are_no_loss() {
+    let mut session = session();
+    for n in 0..900 {
+        // A host that gives half of the processor: what came in the first half of every 0.9 s is read at its end.
+        let waits = 450_u64.saturating_sub(u64::from(n % 45) * 20);
+        to_a(&mut session, u64::from(n) * 20 + waits, A, &rtp(8, n, 7));
+    }
+    let a = side(&session, Side::A);
+    assert_eq!((a.packets, a.lost), (900, 0));
+    assert!(a.mos > 1.0 && a.mos < 3.0, "{}", a.mos);
+}
+
+#[test]
+fn multiplexed_rtcp_goes_to_the_port_that_each_side_wants() {
+    let mut session = session();
+    let mut muxed = update(Side::A);
+    muxed.rtcp_mux = true;
+    session.handle_update(at(0), muxed);
+    let rtcp = report(201, 0, &[]);
+    assert_eq!(to_a(&mut session, 1, A, &rtcp), forward_rtcp(Component::Rtcp, address("198.51.100.1:6001")));
+    let verdict = session.handle_packet(at(2), Side::B, 0, Component::Rtcp, address("198.51.100.1:6001"), &rtcp);
+    assert_eq!(verdict, forward_rtcp(Component::Rtp, address(A)));
+    assert_eq!(to_a(&mut session, 3, STRANGER, &rtcp), Verdict::Drop(Reason::Source));
+    let rtcp = report(201, 0, &[block(0, 0, 0)]);
+    assert_eq!(to_b(&mut session, 3, B, &rtcp), forward_rtcp(Component::Rtp, address(A)), "B does so unasked");
+}
+
+#[test]
+fn what_is_encrypted_or_no_rtcp_is_not_taken_for_it() {
+    let mut session = session();
+    let mut from_a =
+        |packet: &[u8]| session.handle_packet(at(1), Side::A, 0, Component::Rtcp, address("192.0.2.1:4001"), packet);
+    let clear = report(200, 7, &[block(0, 0, 0)]);
+    assert_eq!(from_a(&clear), forward_rtcp(Component::Rtcp, address("198.51.100.1:6001")));
+    // SRTCP (RFC 3711 §3.4): only the first eight bytes are clear; E and an index stand behind the packet, then a tag.
+    let mut encrypted = clear;
+    encrypted[8..].iter_mut().for_each(|byte| *byte ^= 0x5a);
+    encrypted.extend_from_slice(&[0x80, 0, 0, 1]);
+    encrypted.extend_from_slice(&[0xa5; 10]);
+    assert_eq!(from_a(&encrypted), Verdict::Drop(Reason::Malformed));
+    assert_eq!(from_a(&rtp(8, 1, 7)), Verdict::Drop(Reason::Malformed));
+    assert_eq!(from_a(&[0xff; 40]), Verdict::Drop(Reason::Malformed));
+}
+
+#[test]
+fn of_encrypted_streams_rtcp_passes_unread() {
+    let mut session = session();
+    for side in Side::BOTH {
+        session.handle_update(at(0), Update { protocol: Protocol::Srtp, ..update(side) });
+    }
+    let mut encrypted = report(200, 7, &[block(64, 7, 9)]);
+    encrypted[8..].iter_mut().for_each(|byte| *byte ^= 0x5a);
+    encrypted.extend_from_slice(&[0xa5; 14]);
+    let mut from_a = |packet: &[u8]| {
+        session.handle_packet(at(50_000), Side::A, 0, Component::Rtcp, address("192.0.2.1:4001"), packet)
+    };
+    // The tap could not read it.
+    assert_eq!(from_a(&encrypted), forward(Component::Rtcp, address("198.51.100.1:6001")));
+    assert_eq!(from_a(&rtp(8, 1, 7)), Verdict::Drop(Reason::Malformed));
+    assert_eq!(from_a(&[0x80, 200]), Verdict::Drop(Reason::Malformed));
+    assert_eq!(session.handle_timeout(at(100_000)), None, "a muted party is there");
+    assert_eq!(side(&session, Side::A).reported_loss_percent, None);
+}
+
+#[test]
+fn rtcp_from_another_host_is_refused() {
+    let mut session = session();
+    let rtcp = report(201, 0, &[]);
+    let verdict = session.handle_packet(at(2), Side::A, 0, Component::Rtcp, address(STRANGER), &rtcp);
+    assert_eq!(verdict, Verdict::Drop(Reason::Source));
+}

@@ -1,0 +1,182 @@
+//! One worker's sessions, indexed by their sockets' epoll tokens.
+
+use crate::event::{Events, Tap};
+use crate::listeners::Listeners;
+use crate::port_pool::Pair;
+use crate::session::Session;
+use crate::socket::MediaSocket;
+use crate::{Component, SessionId, Side};
+use primitives::clock::Instant;
+use rustc_hash::FxHashMap;
+use smallvec::SmallVec;
+use std::io;
+use std::net::SocketAddr;
+use transcoder::Engine;
+
+/// The sockets of one side of one stream.
+pub(crate) struct Endpoint {
+    /// The kernel's rule for the RTP that arrives here.
+    pub(crate) offloaded: Option<Box<Offloaded>>,
+    pub(crate) rtp: MediaSocket,
+    /// Closed while the party multiplexes RTCP with RTP (RFC 5761).
+    pub(crate) rtcp: Option<MediaSocket>,
+    /// The port pair, returned to the pool when the sockets are closed.
+    pub(crate) pair: Pair,
+}
+
+impl Endpoint {
+    pub(crate) const fn socket(&self, component: Component) -> Option<&MediaSocket> {
+        match component {
+            Component::Rtp => Some(&self.rtp),
+            Component::Rtcp => self.rtcp.as_ref(),
+        }
+    }
+
+    /// The open sockets.
+    pub(crate) fn sockets(&self) -> impl Iterator<Item = (Component, &MediaSocket)> {
+        [Component::Rtp, Component::Rtcp].into_iter().filter_map(|component| Some((component, self.socket(component)?)))
+    }
+
+    pub(crate) fn send_to(&self, component: Component, packet: &[u8], to: SocketAddr) -> io::Result<usize> {
+        self.socket(component).ok_or(io::ErrorKind::NotConnected)?.send_to(packet, to)
+    }
+
+    /// See [`MediaSocket::confirm`].
+    pub(crate) fn confirm(&self, component: Component) {
+        self.socket(component).into_iter().for_each(MediaSocket::confirm);
+    }
+}
+
+/// A rule that was handed to the kernel. Dropping it removes the rule.
+pub(crate) struct Offloaded {
+    pub(crate) rule: fastpath::Rule,
+    /// `None` if the kernel had no room. The rule is then not tried again for every packet.
+    pub(crate) _flow: Option<fastpath::Flow>,
+}
+
+/// The endpoints of every stream, side A then side B.
+pub(crate) type Endpoints = SmallVec<[[Endpoint; 2]; 1]>;
+
+/// A session's engine.
+pub(crate) struct Service {
+    pub(crate) engine: Engine,
+    /// The deadline under which the session is in its worker's timers.
+    pub(crate) armed: Option<Instant>,
+    /// The buffer in which outgoing packets are encrypted.
+    pub(crate) packet: Vec<u8>,
+}
+
+/// A session and its sockets.
+pub(crate) struct Slot {
+    pub(crate) id: SessionId,
+    pub(crate) session: Session,
+    pub(crate) endpoints: Endpoints,
+    pub(crate) events: Events,
+    /// The receiver of RTCP copies, if any.
+    pub(crate) tap: Option<Tap>,
+    /// For each RTP and RTCP socket, the low bits of the loop iteration in which it was last readable. A socket that is
+    /// readable in consecutive iterations is read in a burst.
+    pub(crate) ready: SmallVec<[[[u16; 2]; 2]; 1]>,
+    /// The next handshake deadline, as of the last handshake step.
+    pub(crate) due: Option<Instant>,
+    /// The media engine, if the call uses a media service.
+    pub(crate) service: Option<Box<Service>>,
+    /// The receivers of the engine's tap. They outlive an engine that is stopped, as during a fax.
+    pub(crate) listeners: Option<Box<Listeners>>,
+}
+
+/// An epoll token that identifies one socket by slot, stream, side and component.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Token {
+    pub(crate) slot: u32,
+    pub(crate) stream: u8,
+    pub(crate) side: Side,
+    pub(crate) component: Component,
+}
+
+impl Token {
+    /// The token of the eventfd, which no socket can have.
+    pub(crate) const WAKEUP: u64 = u64::MAX;
+
+    pub(crate) const fn pack(self) -> u64 {
+        (self.slot as u64) << 32 | (self.stream as u64) << 8 | (self.side as u64) << 1 | self.component as u64
+    }
+
+    pub(crate) const fn unpack(token: u64) -> Self {
+        Self {
+            slot: (token >> 32) as u32,
+            stream: (token >> 8) as u8,
+            side: if token & 2 == 0 { Side::A } else { Side::B },
+            component: if token & 1 == 0 { Component::Rtp } else { Component::Rtcp },
+        }
+    }
+}
+
+/// A worker's sessions, stored in a slab so that each keeps its index as long as it lives.
+#[derive(Default)]
+pub(crate) struct Slots {
+    slots: Vec<Option<Box<Slot>>>,
+    free: Vec<u32>,
+    by_id: FxHashMap<SessionId, u32>,
+}
+
+impl Slots {
+    pub(crate) fn insert(&mut self, slot: Box<Slot>) -> u32 {
+        let index = self.free.pop().unwrap_or_else(|| {
+            self.slots.push(None);
+            u32::try_from(self.slots.len() - 1).unwrap_or(u32::MAX)
+        });
+        self.by_id.insert(slot.id, index);
+        self.slots[index as usize] = Some(slot);
+        index
+    }
+
+    pub(crate) fn remove(&mut self, id: SessionId) -> Option<Box<Slot>> {
+        let index = self.by_id.remove(&id)?;
+        self.free.push(index);
+        self.slots.get_mut(index as usize)?.take()
+    }
+
+    pub(crate) fn at(&mut self, index: u32) -> Option<&mut Slot> {
+        self.slots.get_mut(index as usize)?.as_deref_mut()
+    }
+
+    pub(crate) fn index_of(&self, id: SessionId) -> Option<u32> {
+        self.by_id.get(&id).copied()
+    }
+
+    pub(crate) fn by_id(&mut self, id: SessionId) -> Option<&mut Slot> {
+        let index = *self.by_id.get(&id)?;
+        self.at(index)
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.by_id.is_empty()
+    }
+
+    pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Slot> {
+        self.slots.iter_mut().flatten().map(|slot| &mut **slot)
+    }
+
+    /// Removes all sessions.
+    pub(crate) fn drain(&mut self) -> impl Iterator<Item = Box<Slot>> {
+        self.by_id.clear();
+        self.free.clear();
+        std::mem::take(&mut self.slots).into_iter().flatten()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_token_survives_packing() {
+        for side in Side::BOTH {
+            for component in [Component::Rtp, Component::Rtcp] {
+                let token = Token { slot: 0xfedc_ba98, stream: 7, side, component };
+                assert_eq!(Token::unpack(token.pack()), token);
+            }
+        }
+    }
+}

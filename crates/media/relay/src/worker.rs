@@ -1,0 +1,399 @@
+//! The packet thread: waits on its sockets, passes each packet to the session core, carries out the verdict, and sleeps
+//! briefly.
+//!
+//! A round is one epoll wait and the handling of its events. A wakeup costs as much as forwarding a packet, so a busy
+//! worker sleeps between rounds to batch packets, while an idle one blocks in epoll. Sockets are level-triggered and
+//! read once per round: most have a single packet, and a second read just to find the socket empty costs more than
+//! epoll's own check. A socket that was also ready in the previous round is read repeatedly, up to a limit that keeps a
+//! flooded port from starving the others.
+//!
+//! The worker never logs or allocates per packet; only an RTCP tap or a media engine might.
+
+mod offload;
+mod packets;
+mod services;
+
+use crate::command::{Change, Command, Found, Opening};
+use crate::counters::Tally;
+use crate::dtls_timers::Dues;
+use crate::handle::{Handle, ShardState};
+use crate::session::Session;
+use crate::slots::{Endpoint, Endpoints, Slot, Slots, Token};
+use crate::sys::{Poller, Ready, thread_cpu, yield_to_other_threads};
+use crate::{Component, Event, Events, SessionId, Side, Stats, Update, socket};
+use primitives::clock::{Instant, Wall};
+use services::Timers;
+use smallvec::{SmallVec, smallvec};
+use std::collections::VecDeque;
+use std::io;
+use std::net::SocketAddr;
+use std::os::fd::AsFd;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::Ordering;
+use std::time::{Duration, SystemTime};
+
+/// The shortest call that is checked for one-way audio when it ends. People who hear nothing hang up within seconds.
+const SHORTEST_JUDGED: Duration = Duration::from_secs(2);
+
+/// A gap between two rounds that exceeds the longest tick. The process was then paused, for as long as other nodes wait
+/// before they take over its calls.
+const STALL: Duration = Duration::from_millis(1100);
+
+/// The most sockets reported per epoll wait.
+const BATCH: usize = 512;
+/// The size of the receive buffer, which is larger than any Ethernet packet. A packet that fills the buffer was
+/// truncated and is dropped.
+const PACKET_BYTES: usize = 2048;
+
+pub(crate) struct Worker {
+    handle: Handle,
+    index: usize,
+    poller: Poller,
+    slots: Slots,
+    commands: VecDeque<Command>,
+    tally: Tally,
+    cpu: Duration,
+    next_tick: Instant,
+    /// The ICE and DTLS handshake deadlines that fall before `next_tick`.
+    dues: Dues,
+    timers: Timers,
+    /// This worker's part of the engine's CPU budget, in microseconds per second, and when it was last measured.
+    load: u32,
+    measured: Instant,
+}
+
+impl Worker {
+    pub(crate) fn new(handle: Handle, index: usize) -> io::Result<Self> {
+        let poller = Poller::new()?;
+        poller.add(handle.shared.shards[index].queue.wakeup.fd(), Token::WAKEUP)?;
+        let (slots, commands, tally) = (Slots::default(), VecDeque::new(), Tally::default());
+        let (next_tick, dues) = (Instant::ORIGIN, Dues::default());
+        let (cpu, timers, measured) = (Duration::ZERO, Timers::default(), Instant::ORIGIN);
+        Ok(Self { handle, index, poller, slots, commands, tally, cpu, next_tick, dues, timers, load: 0, measured })
+    }
+
+    /// Runs until stopped.
+    pub(crate) fn run(&mut self) -> io::Result<()> {
+        let (clock, nap) = (self.handle.shared.options.clock, self.handle.shared.options.nap);
+        let mut ready = Ready::with_capacity(BATCH);
+        let mut buffer = [0; PACKET_BYTES + srtp::TRAILER];
+        let (mut round, mut last_round) = (0_u16, clock());
+        if self.is_engine_worker() {
+            yield_to_other_threads();
+        }
+        // A previous thread may have died between clearing the wakeup and draining the queue.
+        self.handle_commands(clock());
+        while !self.shard().queue.is_stopped() {
+            let before = clock();
+            self.poller.wait(&mut ready, self.patience(before))?;
+            let now = clock();
+            round = round.wrapping_add(1);
+            self.drain_kernel();
+            if now.since(std::mem::replace(&mut last_round, now)) > STALL && self.handle.shared.lease.has_ended() {
+                self.skip_backlog(now, &mut buffer);
+            }
+            // Commands first, so that a packet sent after an update was queued sees that update.
+            if ready.tokens().any(|token| token == Token::WAKEUP) {
+                self.shard().queue.wakeup.clear();
+                self.handle_commands(now);
+            }
+            self.handle_ready(now, round, &ready, &mut buffer);
+            if now >= self.next_tick {
+                self.handle_tick(now);
+            }
+            self.handle_dues(now);
+            self.handle_timers(now);
+            self.handle.shared.shards[self.index].counters.publish(&mut self.tally);
+            // Sleeping costs an extra wakeup, so it only pays off if several packets will accumulate.
+            if now.since(before) < nap / 2 && !ready.is_full() {
+                std::thread::sleep(nap);
+            }
+        }
+        // Sessions that were opened a moment before the stop are released like all others.
+        self.handle_commands(clock());
+        Ok(())
+    }
+
+    /// Releases every session with its statistics so far. `failed` means that the worker crashed.
+    pub(crate) fn abandon(&mut self, failed: bool) {
+        // A panicking event sink must not prevent the other sessions from being released.
+        let end = |endpoints, events, stats| {
+            let _ = catch_unwind(AssertUnwindSafe(|| release(&self.handle, self.index, endpoints, &events, stats)));
+        };
+        for slot in self.slots.drain() {
+            let stats = Stats { failed, ..slot.session.stats() };
+            end(slot.endpoints, slot.events, stats);
+        }
+        for command in self.commands.drain(..) {
+            match command {
+                Command::Open(opening) => end(opening.endpoints, opening.events, Stats { failed, ..Stats::default() }),
+                Command::Change(_, change) => {
+                    self.handle.shared.give_back(change.endpoints.into_iter().flatten().flatten());
+                }
+                Command::Adopt(slot) => end(slot.endpoints, slot.events, Stats { failed, ..slot.session.stats() }),
+                Command::Update(..) | Command::Locate(..) | Command::Engine(..) | Command::Listen(..) => {}
+                Command::Watch(_) | Command::Release(_) => {}
+            }
+        }
+        self.report_load(0);
+        self.handle.shared.shards[self.index].counters.publish(&mut self.tally);
+    }
+
+    fn shard(&self) -> &ShardState {
+        &self.handle.shared.shards[self.index]
+    }
+
+    /// The epoll timeout: none without sessions, otherwise until the next tick or deadline.
+    fn patience(&self, now: Instant) -> Option<Duration> {
+        let dues = [self.dues.first(), self.timers.first(), self.next_drain(now)];
+        let next = dues.into_iter().flatten().fold(self.next_tick, Instant::min);
+        (!self.slots.is_empty()).then(|| next.since(now))
+    }
+
+    /// Forwards packets from all ready sockets. A token may predate the commands just handled; its slot is then empty
+    /// or reused, and reading the new session's socket early is harmless.
+    fn handle_ready(&mut self, now: Instant, round: u16, ready: &Ready, buffer: &mut [u8]) {
+        for token in ready.tokens().filter(|token| *token != Token::WAKEUP).map(Token::unpack) {
+            if let Some(slot) = self.slots.at(token.slot) {
+                slot.read(now, round, token, buffer, &mut self.tally);
+                slot.offload(&self.handle.shared, self.index, token);
+                self.timers.arm(slot);
+                self.dues.note((now, self.next_tick), slot.id, slot.due.take());
+            }
+        }
+    }
+
+    /// Reads what has queued up during a pause without forwarding it. The calls may have moved to another node, and
+    /// the audio is too old to be played anyway.
+    fn skip_backlog(&mut self, now: Instant, buffer: &mut [u8]) {
+        self.slots.iter_mut().for_each(|slot| slot.skip_backlog(now, buffer));
+    }
+
+    fn handle_commands(&mut self, now: Instant) {
+        self.handle.shared.shards[self.index].queue.take(&mut self.commands);
+        // Pop one at a time, so that the remaining commands can still be released if an event sink panics.
+        while let Some(command) = self.commands.pop_front() {
+            command.session().into_iter().for_each(|id| self.withdraw(id));
+            let Some(command) = self.redirect(command) else { continue };
+            match command {
+                Command::Open(opening) => self.open(now, *opening),
+                Command::Change(id, change) => self.change(id, *change),
+                Command::Update(id, update) => self.update(now, id, *update),
+                Command::Locate(id, found) => self.locate(now, id, &found),
+                Command::Watch(id) => self.listen(now, id),
+                Command::Engine(id, command) => self.command_engine(now, id, *command),
+                Command::Listen(id, listener) => self.set_listener(now, id, *listener),
+                Command::Adopt(slot) => self.adopt(now, slot),
+                Command::Release(id) => self.close(now, id),
+            }
+        }
+    }
+
+    fn open(&mut self, now: Instant, opening: Opening) {
+        if self.slots.is_empty() {
+            self.next_tick = now + self.tick();
+        }
+        let Opening { id, endpoints, hosts, events, tap } = opening;
+        let mut session = Session::new(now, endpoints.len(), self.handle.shared.options.silence);
+        session.introduce(now, calendar(), self.handle.shared.options.identity.clone());
+        session.latch_from(self.handle.shared.options.latch_from.clone());
+        session.expect(hosts);
+        let ready = smallvec![[[0; 2]; 2]; endpoints.len()];
+        self.insert(Box::new(Slot {
+            id,
+            session,
+            endpoints,
+            events,
+            tap,
+            ready,
+            due: None,
+            service: None,
+            listeners: None,
+        }));
+    }
+
+    fn watch(&mut self, index: u32) -> io::Result<()> {
+        let Some(slot) = self.slots.at(index) else { return Ok(()) };
+        for (stream, sides) in (0_u8..).zip(&slot.endpoints) {
+            for (side, endpoint) in Side::BOTH.into_iter().zip(sides) {
+                hear(&self.poller, index, stream, side, endpoint)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Replaces a session's sockets, or adds those of new streams. If the session no longer exists, the new sockets are
+    /// closed and their ports freed.
+    fn change(&mut self, id: SessionId, change: Change) {
+        let Change { endpoints: changes, hosts } = change;
+        if let Some(slot) = self.slots.by_id(id) {
+            slot.session.expect(hosts);
+        }
+        let mut old: SmallVec<[Endpoint; 2]> = SmallVec::new();
+        match self.slots.index_of(id) {
+            Some(index) => {
+                for (stream, sides) in (0_u8..).zip(changes) {
+                    self.change_stream(index, stream, sides, &mut old);
+                }
+            }
+            None => old.extend(changes.into_iter().flatten().flatten()),
+        }
+        self.handle.shared.give_back(old);
+    }
+
+    fn change_stream(
+        &mut self,
+        index: u32,
+        stream: u8,
+        sides: [Option<Endpoint>; 2],
+        old: &mut SmallVec<[Endpoint; 2]>,
+    ) {
+        let Some(slot) = self.slots.at(index) else { return };
+        // The previous stream failed to register with epoll, so this one's tokens would have the wrong index.
+        if usize::from(stream) > slot.endpoints.len() {
+            return old.extend(sides.into_iter().flatten());
+        }
+        let mut new =
+            Side::BOTH.into_iter().zip(&sides).filter_map(|(side, endpoint)| Some((side, endpoint.as_ref()?)));
+        if let Err(error) = new.try_for_each(|(side, endpoint)| hear(&self.poller, index, stream, side, endpoint)) {
+            tracing::error!(%error, "relay: failed to poll a media stream's sockets");
+            return old.extend(sides.into_iter().flatten());
+        }
+        match (slot.endpoints.get_mut(usize::from(stream)), sides) {
+            (Some(held), sides) => {
+                for (held, new) in held.iter_mut().zip(sides) {
+                    old.extend(new.map(|new| std::mem::replace(held, new)));
+                }
+            }
+            (None, [Some(a), Some(b)]) => {
+                slot.endpoints.push([a, b]);
+                slot.ready.push([[0; 2]; 2]);
+                slot.session.add_stream();
+            }
+            (None, sides) => old.extend(sides.into_iter().flatten()),
+        }
+    }
+
+    fn update(&mut self, now: Instant, id: SessionId, update: Update) {
+        let stream = update.stream;
+        if let Some(slot) = self.slots.by_id(id) {
+            slot.session.handle_update(now, update);
+        }
+        Side::BOTH.into_iter().for_each(|side| self.fit_rtcp_socket(id, stream, side));
+        if let Some(slot) = self.slots.by_id(id) {
+            slot.answer(now);
+            self.dues.note((now, self.next_tick), slot.id, slot.due.take());
+        }
+    }
+
+    /// Closes a side's RTCP socket while it has agreed to rtcp-mux, and opens it again otherwise. The port stays
+    /// reserved, because a later offer may drop rtcp-mux and our RTP port must not change (RFC 5761 §5.1.1).
+    fn fit_rtcp_socket(&mut self, id: SessionId, stream: u8, side: Side) {
+        let Some(index) = self.slots.index_of(id) else { return };
+        let Some(slot) = self.slots.at(index) else { return };
+        let Some(sides) = slot.endpoints.get_mut(usize::from(stream)) else { return };
+        let (Endpoint { rtcp, pair, .. }, options) = (&mut sides[side.index()], &self.handle.shared.options);
+        if slot.session.is_muxed(side, stream) {
+            *rtcp = None;
+        } else if rtcp.is_none() {
+            let local = SocketAddr::new(options.addresses[usize::from(pair.address)], pair.port | 1);
+            let token = Token { slot: index, stream, side, component: Component::Rtcp }.pack();
+            let opened = socket::open(local, options.dscp).and_then(|socket| {
+                self.poller.add(socket.as_fd(), token)?;
+                Ok(socket)
+            });
+            *rtcp = opened.inspect_err(|error| tracing::warn!(%error, "relay: failed to reopen an RTCP port")).ok();
+        }
+    }
+
+    /// Passes the DNS result for a host name in a side's SDP to its session, using the first address of the same family
+    /// as that side's socket.
+    fn locate(&mut self, now: Instant, id: SessionId, found: &Found) {
+        let Some(slot) = self.slots.by_id(id) else { return };
+        let local = slot.endpoints.first().and_then(|sides| sides[found.side.index()].rtp.local_addr().ok());
+        let is_ipv4 = local.is_none_or(|local| local.is_ipv4());
+        if let Some(address) = found.addresses.iter().find(|address| address.is_ipv4() == is_ipv4) {
+            slot.session.locate(now, found.side, &found.host, *address);
+            slot.answer(now);
+            self.dues.note((now, self.next_tick), slot.id, slot.due.take());
+        }
+    }
+
+    fn listen(&mut self, now: Instant, id: SessionId) {
+        if let Some(slot) = self.slots.by_id(id) {
+            slot.session.handle_answer(now);
+            slot.answer(now);
+            self.dues.note((now, self.next_tick), slot.id, slot.due.take());
+        }
+    }
+
+    fn close(&mut self, now: Instant, id: SessionId) {
+        if let Some(mut slot) = self.slots.remove(id) {
+            self.tally.lost += slot.session.take_lost();
+            if let Some(event) = slot.session.poll_unheard(now, SHORTEST_JUDGED) {
+                (slot.events)(event);
+            }
+            let stats = slot.session.stats();
+            release(&self.handle, self.index, slot.endpoints, &slot.events, stats);
+        }
+        // An idle worker has no ticks that would correct its load.
+        if self.load > 0 && self.slots.is_empty() {
+            self.report_load(0);
+        }
+    }
+
+    /// Checks the timers of all sessions. A periodic sweep is cheaper than a per-session timer reset by every packet.
+    fn handle_tick(&mut self, now: Instant) {
+        self.next_tick = now + self.tick();
+        self.dues.clear();
+        for slot in self.slots.iter_mut() {
+            self.tally.lost += slot.session.take_lost();
+            let unheard = slot.session.poll_unheard(now, self.handle.shared.options.unheard);
+            for event in slot.session.handle_timeout(now).into_iter().chain(unheard) {
+                (slot.events)(event);
+            }
+            while let Some(event) = slot.session.poll_progress(now) {
+                (slot.events)(event);
+            }
+            slot.shake(now);
+            self.dues.note((now, self.next_tick), slot.id, slot.due.take());
+        }
+        let cpu = thread_cpu();
+        self.shard().counters.add_cpu(cpu.saturating_sub(self.cpu));
+        self.measure_load(now, cpu.saturating_sub(self.cpu));
+        self.cpu = cpu;
+    }
+
+    /// Advances the handshakes that are due.
+    fn handle_dues(&mut self, now: Instant) {
+        while let Some(id) = self.dues.take(now) {
+            if let Some(slot) = self.slots.by_id(id) {
+                slot.shake(now);
+                self.dues.note((now, self.next_tick), slot.id, slot.due.take());
+            }
+        }
+    }
+
+    fn tick(&self) -> Duration {
+        (self.handle.shared.options.silence / 8).clamp(Duration::from_millis(10), Duration::from_secs(1))
+    }
+}
+
+/// The wall time, used for timestamps exchanged between nodes.
+fn calendar() -> Wall {
+    let since = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+    Wall(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
+}
+
+/// Registers an endpoint's sockets with epoll. Closing them deregisters them.
+fn hear(poller: &Poller, slot: u32, stream: u8, side: Side, endpoint: &Endpoint) -> io::Result<()> {
+    let token = |component| Token { slot, stream, side, component }.pack();
+    endpoint.sockets().try_for_each(|(component, socket)| poller.add(socket.as_fd(), token(component)))
+}
+
+/// Ends a session: closes its sockets and frees its ports, and then emits `Released` with its statistics.
+fn release(handle: &Handle, index: usize, endpoints: Endpoints, events: &Events, stats: Stats) {
+    handle.shared.give_back(endpoints.into_iter().flatten());
+    handle.shared.shards[index].counters.sessions.fetch_sub(1, Ordering::Relaxed);
+    events(Event::Released(Box::new(stats)));
+}

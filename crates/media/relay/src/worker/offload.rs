@@ -1,0 +1,79 @@
+//! Hands latched streams to the kernel fast path, and accounts for the packets that it forwards.
+//!
+//! The session stays in charge. Every command takes its streams back, and the next packet that the session forwards
+//! itself hands them over again. The kernel's record of each packet runs through the same session code as a packet
+//! from the socket, so statistics, latching and timeouts do not depend on the path.
+
+use super::{PACKET_BYTES, Worker};
+use crate::handle::Shared;
+use crate::slots::{Endpoint, Offloaded, Slot, Token};
+use crate::{Component, SessionId, Side};
+use fastpath::{Ends, Rule};
+use primitives::clock::Instant;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+impl Worker {
+    /// When the kernel's records must next be read; `None` if it forwards nothing for this worker.
+    pub(super) fn next_drain(&self, now: Instant) -> Option<Instant> {
+        let kernel = self.handle.shared.options.kernel.as_ref()?;
+        (kernel.flows(self.index) > 0).then(|| now + fastpath::DRAIN_EVERY)
+    }
+
+    /// Passes the packets that the kernel has forwarded to their sessions.
+    pub(super) fn drain_kernel(&mut self) {
+        let Self { handle, slots, tally, index, .. } = self;
+        let Some(kernel) = &handle.shared.options.kernel else { return };
+        let mut started = None;
+        kernel.drain(*index, |forwarded| {
+            let (ours, kernels, packet) =
+                started.get_or_insert_with(|| ((handle.shared.options.clock)(), fastpath::now(), [0; PACKET_BYTES]));
+            tally.forwarded_by_kernel(forwarded.length);
+            let token = Token::unpack(forwarded.cookie[1]);
+            let Some(slot) = slots.at(token.slot).filter(|slot| slot.id.bits() == forwarded.cookie[0]) else { return };
+            let at = (Duration::from_micros(ours.as_micros()) + forwarded.time).saturating_sub(*kernels);
+            packet[..forwarded.prefix.len()].copy_from_slice(&forwarded.prefix);
+            let (at, packet) = (Instant::ORIGIN + at, &packet[..forwarded.length]);
+            slot.session.handle_packet(at, token.side, token.stream, Component::Rtp, forwarded.source, packet);
+        });
+    }
+
+    /// Takes a session's streams back from the kernel, and brings its statistics up to date.
+    pub(super) fn withdraw(&mut self, id: SessionId) {
+        let Some(slot) = self.slots.by_id(id) else { return };
+        if slot.endpoints.iter_mut().flatten().filter_map(|endpoint| endpoint.offloaded.take()).count() > 0 {
+            self.drain_kernel();
+        }
+    }
+}
+
+impl Slot {
+    /// Updates the kernel's rules for the stream of `token`, after a packet that may have latched one of its sides.
+    pub(super) fn offload(&mut self, shared: &Shared, worker: usize, token: Token) {
+        let Some(kernel) = &shared.options.kernel else { return };
+        for side in Side::BOTH {
+            let rule = self.rule(shared, token.stream, side);
+            let Some(sides) = self.endpoints.get_mut(usize::from(token.stream)) else { return };
+            let offloaded = &mut sides[side.index()].offloaded;
+            if offloaded.as_ref().map(|offloaded| &offloaded.rule) != rule.as_ref() {
+                // The old flow may have the same keys, so it goes first.
+                *offloaded = None;
+                let cookie = [self.id.bits(), Token { side, ..token }.pack()];
+                *offloaded = rule.map(|rule| Box::new(Offloaded { rule, _flow: kernel.insert(&rule, worker, cookie) }));
+            }
+        }
+    }
+
+    /// How the kernel may forward the RTP from `side`, if at all.
+    fn rule(&self, shared: &Shared, stream: u8, side: Side) -> Option<Rule> {
+        let direct = self.session.direct(side, stream).filter(|_| self.service.is_none())?;
+        let ends = |Endpoint { rtp, pair, .. }: &Endpoint, remote| {
+            let bound = shared.options.addresses[usize::from(pair.address)];
+            let ip = if bound.is_unspecified() { rtp.confirmed()? } else { bound };
+            Some(Ends { local: SocketAddr::new(ip, pair.port), remote })
+        };
+        let sides = self.endpoints.get(usize::from(stream))?;
+        let (from, to) = (ends(&sides[side.index()], direct.source)?, ends(&sides[side.other().index()], direct.to)?);
+        (from.local.is_ipv4() == to.local.is_ipv4()).then_some(Rule { from, to, payload_types: direct.payload_types })
+    }
+}

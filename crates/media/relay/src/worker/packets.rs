@@ -1,0 +1,155 @@
+//! The packet path of one session: reads its sockets, asks the session core, and sends.
+
+use super::PACKET_BYTES;
+use crate::counters::Tally;
+use crate::session::{Session, Transmit, Verdict};
+use crate::slots::{Slot, Token};
+use crate::{Reason, Rtcp, Side};
+use primitives::clock::Instant;
+use std::net::SocketAddr;
+
+/// The most packets read from one socket in one iteration of the worker's loop.
+const BURST: usize = 16;
+/// The most packets skipped on one socket after a pause: over a minute of audio. It keeps a flood from holding the worker.
+const BACKLOG: usize = 4096;
+
+impl Slot {
+    /// Reads a ready socket once, or in a burst if it was also ready in the previous round.
+    pub(super) fn read(&mut self, now: Instant, round: u16, token: Token, buffer: &mut [u8], tally: &mut Tally) {
+        let (stream, side) = (usize::from(token.stream), token.side.index());
+        let Some(sides) = self.ready.get_mut(stream) else { return };
+        let last = std::mem::replace(&mut sides[side][token.component as usize], round);
+        let burst = if last == round.wrapping_sub(1) { BURST } else { 1 };
+        for _ in 0..burst {
+            let Some(socket) = self.endpoints[stream][side].socket(token.component) else { break };
+            match socket.recv_from(&mut buffer[..PACKET_BYTES]) {
+                Ok((PACKET_BYTES, _)) => {
+                    self.session.handle_drop(token.side, token.stream, Reason::Malformed);
+                    tally.dropped(Reason::Malformed);
+                }
+                Ok((length, source)) => self.pass(now, token, source, buffer, length, tally),
+                Err(_) => break,
+            }
+        }
+    }
+
+    /// Empties all sockets. The session sees the packets, so that the pause does not count as silence or loss.
+    pub(super) fn skip_backlog(&mut self, now: Instant, buffer: &mut [u8]) {
+        for (stream, sides) in (0_u8..).zip(&self.endpoints) {
+            for (side, endpoint) in Side::BOTH.into_iter().zip(sides) {
+                for (component, socket) in endpoint.sockets() {
+                    for _ in 0..BACKLOG {
+                        let Ok((length, source)) = socket.recv_from(&mut buffer[..PACKET_BYTES]) else { break };
+                        let session = &mut self.session;
+                        if !session.handle_handshake(now, side, stream, component, source, &buffer[..length])
+                            && let Ok(length) = session.open(now, side, stream, component, &mut buffer[..length])
+                        {
+                            session.handle_packet(now, side, stream, component, source, &buffer[..length]);
+                        }
+                    }
+                }
+            }
+        }
+    }
+
+    /// Processes one packet, held in the first `length` bytes of `buffer`.
+    fn pass(
+        &mut self,
+        now: Instant,
+        token: Token,
+        source: SocketAddr,
+        buffer: &mut [u8],
+        length: usize,
+        tally: &mut Tally,
+    ) {
+        let Token { stream, side, component, .. } = token;
+        if self.session.handle_handshake(now, side, stream, component, source, &buffer[..length]) {
+            self.endpoints[usize::from(stream)][side.index()].confirm(component);
+            return self.answer(now);
+        }
+        let length = match self.session.open(now, side, stream, component, &mut buffer[..length]) {
+            Ok(length) => length,
+            Err(reason) => {
+                if reason == Reason::Forged {
+                    self.session.handle_foreign(side, stream, source);
+                }
+                return tally.dropped(reason);
+            }
+        };
+        match self.session.handle_packet(now, side, stream, component, source, &buffer[..length]) {
+            Verdict::Forward { is_rtcp, .. }
+                if self.service.is_some() && self.serve(now, token, &buffer[..length], is_rtcp, tally) =>
+            {
+                self.endpoints[usize::from(stream)][side.index()].confirm(component);
+                if is_rtcp {
+                    self.tell(token, source, &buffer[..length]);
+                }
+            }
+            Verdict::Forward { component, to, also, is_rtcp, payload_type } => {
+                self.endpoints[usize::from(stream)][side.index()].confirm(token.component);
+                if let (Some(number), Some(byte)) = (payload_type, buffer.get_mut(1)) {
+                    // Preserve the marker bit (RFC 3550 §5.1).
+                    *byte = *byte & 0x80 | number;
+                }
+                if is_rtcp {
+                    self.tell(token, source, &buffer[..length]);
+                }
+                let sealed = self.session.seal(side.other(), stream, is_rtcp, buffer, length);
+                let sent = sealed.and_then(|length| {
+                    let from = &self.endpoints[usize::from(stream)][side.other().index()];
+                    if let Some(also) = also {
+                        // The party listens on one of the two destinations.
+                        let _ = from.send_to(component, &buffer[..length], also);
+                    }
+                    from.send_to(component, &buffer[..length], to).map_err(|_| Reason::Send)
+                });
+                match sent {
+                    Ok(bytes) => tally.forwarded(bytes),
+                    Err(reason) => {
+                        self.session.handle_drop(side, stream, reason);
+                        tally.dropped(reason);
+                    }
+                }
+            }
+            // The other side is an announcement, which has no address.
+            Verdict::Drop(Reason::NoRemote)
+                if self.service.is_some()
+                    && self.serve(now, token, &buffer[..length], Session::is_rtcp(&buffer[..length]), tally) =>
+            {
+                self.endpoints[usize::from(stream)][side.index()].confirm(component);
+            }
+            Verdict::Drop(reason) => tally.dropped(reason),
+        }
+        if let Some(event) = self.session.poll_event() {
+            (self.events)(event);
+        }
+    }
+
+    /// Runs due handshake timers.
+    pub(super) fn shake(&mut self, now: Instant) {
+        self.session.drive_handshakes(now);
+        self.answer(now);
+    }
+
+    /// Sends pending handshake datagrams and emits the resulting events.
+    pub(super) fn answer(&mut self, now: Instant) {
+        while let Some(Transmit { side, stream, component, to, bytes }) = self.session.poll_transmit(now) {
+            let endpoint = &self.endpoints[usize::from(stream)][side.index()];
+            // Lost datagrams are retransmitted.
+            let _ = endpoint.send_to(component, &bytes, to);
+        }
+        while let Some(event) = self.session.poll_event() {
+            (self.events)(event);
+        }
+        self.due = self.session.next_handshake();
+    }
+
+    /// Copies an RTCP packet, with its original addresses, to the session's RTCP receiver (tap), if it has one.
+    fn tell(&self, token: Token, from: SocketAddr, packet: &[u8]) {
+        let Some(tap) = &self.tap else { return };
+        let endpoint = &self.endpoints[usize::from(token.stream)][token.side.index()];
+        if let Some(to) = endpoint.socket(token.component).and_then(|socket| socket.local_addr().ok()) {
+            tap(Rtcp { from, to, packet });
+        }
+    }
+}

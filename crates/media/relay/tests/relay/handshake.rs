@@ -1,0 +1,302 @@
+//! A side that gets its keys by a handshake of DTLS on the port of its audio.
+
+use dtls::{Endpoint, Failure, Identity, Output, Terms};
+use primitives::clock::{Instant, Wall};
+use relay::session::{Session, Transmit, Verdict};
+use relay::{Component, Event, Options, Protection, Reason, Relay, Remote, Side, Update};
+use srtp::{Keys, Sealer, TRAILER};
+use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
+use std::sync::Arc;
+use std::time::Duration;
+
+const PHONE: &str = "192.0.2.1:4000";
+const PORT: &str = "192.0.2.200:30000";
+const OTHER: &str = "198.51.100.1:6000";
+
+fn address(text: &str) -> SocketAddr {
+    text.parse().expect("an address")
+}
+
+fn identity() -> Arc<Identity> {
+    Arc::new(Identity::generate(std::time::Instant::now()).expect("a certificate"))
+}
+
+fn terms(active: bool, theirs: &Identity) -> Terms {
+    Terms { active, theirs: vec![theirs.fingerprint().clone()], ice: None }
+}
+
+/// Both ends, and what is between them.
+struct Call {
+    session: Session,
+    ours: Arc<Identity>,
+    phone: Endpoint,
+    now: Instant,
+    /// The keys that the phone has derived.
+    keys: Option<dtls::Keys>,
+}
+
+impl Call {
+    /// `said` selects the certificate whose fingerprint is in the phone's SDP.
+    fn new(phone: &Arc<Identity>, said: &Identity) -> Self {
+        let (ours, now) = (identity(), Instant::from_micros(1_000_000));
+        let mut session = Session::new(now, 1, Duration::from_secs(60));
+        session.introduce(now, Wall::default(), Some(Arc::clone(&ours)));
+        let secured = Update {
+            protection: Protection::Awaited,
+            handshake: Some(Arc::new(terms(false, said))),
+            ..Update::new(0, Side::A, Some(address(PHONE)))
+        };
+        session.handle_update(now, secured);
+        session.handle_update(now, Update::new(0, Side::B, Some(address(OTHER))));
+        let mut phone = Endpoint::new(phone, &terms(true, &ours), Some(address(PORT)));
+        phone.expect(now);
+        Self { session, ours, phone, now, keys: None }
+    }
+
+    /// Relays datagrams until the relay emits an event.
+    fn shake(&mut self) -> Event {
+        for _ in 0..400 {
+            while let Some(output) = self.phone.poll_output() {
+                match output {
+                    Output::Send { to, bytes } => {
+                        assert_eq!(to, address(PORT));
+                        assert!(self.session.handle_handshake(
+                            self.now,
+                            Side::A,
+                            0,
+                            Component::Rtp,
+                            address(PHONE),
+                            &bytes
+                        ));
+                    }
+                    Output::Keys(keys) => self.keys = Some(keys),
+                    Output::Selected(_) | Output::Renews | Output::Failed(_) => {}
+                }
+            }
+            while let Some(Transmit { side: Side::A, to, bytes, .. }) = self.session.poll_transmit(self.now) {
+                assert_eq!(to, address(PHONE));
+                self.phone.handle_datagram(self.now, address(PORT), &bytes);
+            }
+            if let Some(event) = self.session.poll_event() {
+                return event;
+            }
+            self.now = self.now + Duration::from_millis(50);
+            self.phone.handle_timeout(self.now);
+            self.session.drive_handshakes(self.now);
+        }
+        panic!("nothing came of the handshake");
+    }
+
+    fn pass(&mut self, packet: &[u8]) -> Result<Vec<u8>, Reason> {
+        let mut packet = packet.to_vec();
+        let length = self.session.open(self.now, Side::A, 0, Component::Rtp, &mut packet)?;
+        packet.truncate(length);
+        match self.session.handle_packet(self.now, Side::A, 0, Component::Rtp, address(PHONE), &packet) {
+            Verdict::Forward { .. } => Ok(packet),
+            Verdict::Drop(reason) => Err(reason),
+        }
+    }
+}
+
+fn rtp() -> Vec<u8> {
+    plain(1)
+}
+
+fn plain(sequence: u8) -> Vec<u8> {
+    [&[0x80, 0, 0, sequence, 0, 0, 0, 160, 0, 0, 0, 7], &[0x55; 160][..]].concat()
+}
+
+#[test]
+fn a_handshake_from_an_unknown_host_is_not_answered() {
+    let phone = identity();
+    let mut call = Call::new(&phone, &phone);
+    let Some(Output::Send { bytes: hello, .. }) = call.phone.poll_output() else { panic!("no ClientHello") };
+    for (source, is_answered) in [("203.0.113.66:4000", false), (PHONE, true)] {
+        call.session.handle_handshake(call.now, Side::A, 0, Component::Rtp, address(source), &hello);
+        assert_eq!(call.session.poll_transmit(call.now).is_some(), is_answered, "{source}");
+    }
+}
+
+#[test]
+fn a_handshake_on_the_port_of_the_audio_gives_its_keys() {
+    let phone = identity();
+    let mut call = Call::new(&phone, &phone);
+    assert_eq!(call.pass(&rtp()), Err(Reason::Keyless), "nothing passes before");
+    let Event::Secured { side: Side::A, stream: 0, ours, theirs } = call.shake() else { panic!("keys") };
+    let keys = std::iter::from_fn(|| call.phone.poll_output()).find_map(|output| match output {
+        Output::Keys(keys) => Some(keys),
+        Output::Send { .. } | Output::Selected(_) | Output::Renews | Output::Failed(_) => None,
+    });
+    let keys = call.keys.take().or(keys).expect("the phone has them too");
+    let suite = keys.suite.name().parse().expect("one of ours");
+    assert_eq!(Keys::from_bytes(suite, &keys.ours).as_ref(), Ok(&theirs));
+    assert_eq!(Keys::from_bytes(suite, &keys.theirs).as_ref(), Ok(&ours));
+    let (mut sealer, mut buffer) = (Sealer::new(&theirs), rtp());
+    buffer.extend_from_slice(&[0; TRAILER]);
+    let length = sealer.seal_rtp(&mut buffer, rtp().len()).expect("sealed");
+    assert_eq!(call.pass(&buffer[..length]), Ok(rtp()));
+    assert_eq!(call.pass(&plain(2)), Err(Reason::Forged), "and nothing plain after");
+    // A refresh that arrives before the call knows the keys does not remove them.
+    let refresh = Update {
+        protection: Protection::Awaited,
+        handshake: Some(Arc::new(terms(false, &phone))),
+        ..Update::new(0, Side::A, Some(address(PHONE)))
+    };
+    call.session.handle_update(call.now, refresh);
+    assert_eq!(call.pass(&buffer[..length]), Err(Reason::Repeated));
+}
+
+#[test]
+fn a_second_handshake_on_the_rtcp_port_gives_the_keys_of_rtcp() {
+    let phone = identity();
+    let mut call = Call::new(&phone, &phone);
+    assert!(matches!(call.shake(), Event::Secured { .. }));
+    let (now, source) = (call.now, address("192.0.2.1:4001"));
+    let mut second = Endpoint::new(&phone, &terms(true, &call.ours), Some(address(PORT)));
+    second.expect(now);
+    let keys = loop {
+        match second.poll_output().expect("the handshake goes on") {
+            Output::Send { bytes, .. } => {
+                assert!(call.session.handle_handshake(now, Side::A, 0, Component::Rtcp, source, &bytes));
+            }
+            Output::Keys(keys) => break keys,
+            Output::Selected(_) | Output::Renews | Output::Failed(_) => panic!("no keys"),
+        }
+        while let Some(Transmit { component, to, bytes, .. }) = call.session.poll_transmit(now) {
+            assert_eq!((component, to), (Component::Rtcp, source));
+            second.handle_datagram(now, address(PORT), &bytes);
+        }
+    };
+    assert_eq!(call.session.poll_event(), None, "the keys of RTP stay");
+    let keys = Keys::from_bytes(keys.suite.name().parse().expect("a known suite"), &keys.ours).expect("valid");
+    let mut report = [&[0x80, 201, 0, 1, 0, 0, 0, 7][..], &[0; TRAILER]].concat();
+    let length = Sealer::new(&keys).seal_rtcp(&mut report, 8).expect("sealed");
+    assert_eq!(call.session.open(now, Side::A, 0, Component::Rtcp, &mut report[..length]), Ok(8));
+}
+
+#[test]
+fn whoever_is_not_the_one_of_the_description_gets_no_keys() {
+    let (phone, somebody) = (identity(), identity());
+    let mut call = Call::new(&phone, &somebody);
+    call.session.handle_answer(call.now);
+    let Event::Insecure { side: Side::A, reason, .. } = call.shake() else { panic!("a failure") };
+    assert_eq!(reason, Failure::WrongCertificate);
+    assert_eq!(call.pass(&rtp()), Err(Reason::Keyless));
+}
+
+#[test]
+fn a_party_that_begins_no_handshake_is_told() {
+    let phone = identity();
+    let mut call = Call::new(&phone, &phone);
+    call.now = call.now + dtls::SETUP_TIME;
+    call.session.drive_handshakes(call.now);
+    assert_eq!(call.session.poll_event(), None, "a browser heeds no description while the call rings");
+    call.session.handle_answer(call.now);
+    call.now = call.now + dtls::SETUP_TIME;
+    call.session.drive_handshakes(call.now);
+    assert_eq!(call.session.poll_transmit(call.now), None);
+    let told = call.session.poll_event();
+    assert_eq!(told, Some(Event::Insecure { side: Side::A, stream: 0, reason: Failure::NoHandshake }));
+}
+
+#[test]
+fn after_a_takeover_a_party_that_begins_once_more_gets_keys_once_it_was_told_our_certificate() {
+    let phone = identity();
+    let mut call = Call::new(&phone, &phone);
+    let Event::Secured { ours, theirs, .. } = call.shake() else { panic!("keys") };
+    // Another node goes on with them, and the phone does not.
+    let (node, now) = (identity(), call.now);
+    call.session = Session::new(now, 1, Duration::from_secs(60));
+    call.session.introduce(now, Wall::default(), Some(Arc::clone(&node)));
+    let update = |protection| Update {
+        protection,
+        handshake: Some(Arc::new(terms(false, &phone))),
+        resumes: true,
+        ..Update::new(0, Side::A, Some(address(PHONE)))
+    };
+    call.session.handle_update(now, update(Protection::Keys { ours: ours.clone(), theirs }));
+    call.session.handle_update(now, Update::new(0, Side::B, Some(address(OTHER))));
+    let begin = |call: &mut Call| {
+        call.phone = Endpoint::new(&phone, &terms(true, &node), Some(address(PORT)));
+        call.phone.expect(call.now);
+        call.shake()
+    };
+    assert_eq!(begin(&mut call), Event::Renews { side: Side::A, stream: 0 });
+    call.session.handle_update(call.now, update(Protection::Awaited));
+    let Event::Secured { side: Side::A, ours: others, .. } = begin(&mut call) else { panic!("other keys") };
+    assert_ne!(others, ours);
+}
+
+#[test]
+fn after_a_takeover_a_party_without_keys_is_late_as_well() {
+    let (ours, phone, now) = (identity(), identity(), Instant::from_micros(1_000_000));
+    let mut session = Session::new(now, 1, Duration::from_secs(60));
+    session.introduce(now, Wall::default(), Some(ours));
+    // The call was answered on another node, so there is no answer here.
+    let goes_on = Update {
+        protection: Protection::Awaited,
+        handshake: Some(Arc::new(terms(false, &phone))),
+        resumes: true,
+        ..Update::new(0, Side::A, Some(address(PHONE)))
+    };
+    session.handle_update(now, goes_on);
+    let late = now + dtls::SETUP_TIME;
+    assert_eq!(session.next_handshake(), Some(late));
+    session.drive_handshakes(late);
+    assert_eq!(session.poll_transmit(late), None);
+    let told = session.poll_event();
+    assert_eq!(told, Some(Event::Insecure { side: Side::A, stream: 0, reason: Failure::NoHandshake }));
+}
+
+#[test]
+fn a_party_that_names_its_host_is_asked_there_once_that_is_found() {
+    let (phone, now) = (identity(), Instant::from_micros(1_000_000));
+    let mut session = Session::new(now, 1, Duration::from_secs(60));
+    session.introduce(now, Wall::default(), Some(identity()));
+    let named = Update {
+        protection: Protection::Awaited,
+        handshake: Some(Arc::new(terms(true, &phone))),
+        remote: Remote::Unknown { host: Some("phone.example".into()), port: 4000 },
+        ..Update::new(0, Side::A, None)
+    };
+    session.handle_update(now, named);
+    session.handle_answer(now);
+    assert_eq!(session.poll_transmit(now), None, "nobody knows where it is");
+    session.locate(now, Side::A, "phone.example", address(PHONE).ip());
+    assert_eq!(session.poll_transmit(now).map(|asked| asked.to), Some(address(PHONE)));
+}
+
+/// On real sockets, an unanswered flight is retransmitted after a third of a second, not at the next sweep of all
+/// sessions.
+#[test]
+fn a_handshake_that_nobody_answers_is_repeated_in_time() {
+    let mut options = Options::new(vec![Ipv4Addr::new(127, 0, 7, 31).into()], 30000..=30099);
+    (options.workers, options.identity) = (1, Some(identity()));
+    let relay = Relay::start(options).expect("started");
+    let phone = UdpSocket::bind("127.0.0.1:0").expect("a free port");
+    phone.set_read_timeout(Some(Duration::from_secs(10))).expect("a timeout");
+    let pause = || {
+        let call = relay.handle().allocate(1, Box::new(|_| {})).expect("ports");
+        let begins = Update {
+            protection: Protection::Awaited,
+            handshake: Some(Arc::new(terms(true, &identity()))),
+            rtcp_mux: true,
+            ..Update::new(0, Side::A, Some(phone.local_addr().expect("bound")))
+        };
+        relay.handle().update(call.id, begins).expect("queued");
+        relay.handle().watch(call.id);
+        phone.recv(&mut [0; 2048]).expect("asked");
+        let asked = std::time::Instant::now();
+        phone.recv(&mut [0; 2048]).expect("asked again");
+        let pause = asked.elapsed();
+        relay.handle().release(call.id);
+        // Packets in transit belong to this call.
+        phone.set_read_timeout(Some(Duration::from_millis(50))).expect("a timeout");
+        while phone.recv(&mut [0; 2048]).is_ok() {}
+        phone.set_read_timeout(Some(Duration::from_secs(10))).expect("a timeout");
+        pause
+    };
+    // A busy machine may be late once.
+    let pauses: Vec<Duration> = (0..4).map(|_| pause()).collect();
+    assert!(pauses.iter().any(|pause| *pause < Duration::from_millis(800)), "{pauses:?}");
+}

@@ -1,0 +1,6 @@
+//! The relay on real sockets.
+
+mod encrypted;
+mod handshake;
+mod kernel;
+mod sockets;

@@ -1,0 +1,212 @@
+//! DTMF digits: collects them from all methods, each once, and paces them for the receiving party.
+
+use crate::Packet;
+use primitives::clock::Instant;
+use std::collections::VecDeque;
+use std::time::Duration;
+
+/// The keys in the order of their RFC 4733 event codes.
+const KEYS: &[u8; 16] = b"0123456789*#ABCD";
+/// A digit ends after this time without a packet, in case its end was lost.
+const END_TIMEOUT: Duration = Duration::from_millis(300);
+/// The same digit by another method within this time is a copy. Some phones send both INFO and RFC 4733.
+const COPY_WINDOW: Duration = Duration::from_secs(1);
+/// The most digits that wait to be sent to a party. Further ones are dropped.
+const MAX_WAITING: usize = 64;
+/// The limits of a sent digit's duration, and the pause after it, in milliseconds. Q.24 requires at least 40.
+const SHORTEST_MS: u32 = 60;
+const LONGEST_MS: u32 = 10_000;
+const PAUSE_MS: u32 = 60;
+
+/// A complete DTMF digit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Digit {
+    /// The RFC 4733 event code, 0–15.
+    pub code: u8,
+    /// How long the key was pressed, in milliseconds.
+    pub duration_ms: u32,
+}
+
+impl Digit {
+    /// The event code of a key: `0`–`9`, `*`, `#` or `A`–`D` in either case.
+    #[must_use]
+    pub fn code_of(key: u8) -> Option<u8> {
+        KEYS.iter().position(|known| *known == key.to_ascii_uppercase()).map(|code| code as u8)
+    }
+
+    /// The digit's key; `None` for an event that is not a digit.
+    #[must_use]
+    pub fn key(self) -> Option<char> {
+        KEYS.get(usize::from(self.code)).copied().map(char::from)
+    }
+}
+
+/// How a digit arrived.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Source {
+    Events,
+    Info,
+    Tones,
+}
+
+/// A key press that has not been sent completely.
+struct Press {
+    digit: Digit,
+    source: Source,
+    /// When its last packet arrived; `None` once it has ended.
+    heard: Option<Instant>,
+}
+
+/// The next thing to send for the first waiting digit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Step {
+    pub(crate) code: u8,
+    /// The part of the digit that was sent before, in milliseconds.
+    pub(crate) offset_ms: u32,
+    pub(crate) phase: Phase,
+}
+
+/// The part of a digit that a [`Step`] belongs to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Phase {
+    Pressed,
+    /// The last step of the digit.
+    Released,
+    /// The silence that separates the digit from the next.
+    Pause,
+}
+
+/// The digits on their way from one party to the other.
+#[derive(Default)]
+pub(crate) struct Digits {
+    presses: VecDeque<Press>,
+    /// Recent digits whose copy by another method may still arrive.
+    recent: VecDeque<(u8, Source, Instant)>,
+    /// The timestamp, code and duration of the last RFC 4733 packet, and whether its event is still open.
+    event: Option<(u32, u8, u16, bool)>,
+    /// The progress of the first press: when its next step is due, the milliseconds sent, and where its pause began.
+    sending: Option<(Instant, u32, Option<u32>)>,
+}
+
+impl Digits {
+    /// Records the start of a digit, unless it is a copy of one that arrived by another method.
+    pub(crate) fn start(&mut self, now: Instant, source: Source, code: u8) {
+        self.end(source);
+        self.recent.retain(|(_, _, at)| now.since(*at) < COPY_WINDOW);
+        if let Some(at) = self.recent.iter().position(|(known, by, _)| *known == code && *by != source) {
+            self.recent.remove(at);
+        } else if self.presses.len() < MAX_WAITING && self.recent.len() < MAX_WAITING {
+            self.recent.push_back((code, source, now));
+            self.presses.push_back(Press { digit: Digit { code, duration_ms: 0 }, source, heard: Some(now) });
+        }
+    }
+
+    /// Records that the current digit from `source` has lasted `duration_ms` so far.
+    pub(crate) fn extend(&mut self, now: Instant, source: Source, duration_ms: u32) {
+        let Some(press) = self.presses.iter_mut().find(|press| press.source == source && press.heard.is_some()) else {
+            return;
+        };
+        (press.heard, press.digit.duration_ms) = (Some(now), press.digit.duration_ms.max(duration_ms));
+        if let Some(recent) = self.recent.iter_mut().rfind(|(code, by, _)| (*code, *by) == (press.digit.code, source)) {
+            recent.2 = now;
+        }
+    }
+
+    /// Records the end of the current digit from `source`.
+    pub(crate) fn end(&mut self, source: Source) {
+        self.presses.iter_mut().filter(|press| press.source == source).for_each(|press| press.heard = None);
+    }
+
+    /// Processes an RFC 4733 packet. All packets of an event have the same timestamp (§2.5.1).
+    pub(crate) fn handle_event(&mut self, now: Instant, packet: &Packet<'_>, clock_hz: u32) {
+        let Some(&[code, flags, high, low]) = packet.payload.first_chunk() else { return };
+        let (duration, is_end) = (u16::from_be_bytes([high, low]), flags & 0x80 != 0);
+        let is_new = match self.event {
+            None => true,
+            // A retransmitted end may arrive after the next event has begun.
+            Some((timestamp, ..)) if (1..=2 * clock_hz).contains(&timestamp.wrapping_sub(packet.timestamp)) => return,
+            Some((timestamp, known, ..)) if timestamp == packet.timestamp => known != code,
+            // A long event continues in a new segment (§2.5.1.3), and some senders advance the timestamp by mistake.
+            Some((timestamp, known, before, is_open)) => {
+                let is_segment = packet.timestamp.wrapping_sub(timestamp) == u32::from(u16::MAX);
+                !(is_open && known == code && !packet.marker && (is_segment || duration > before))
+            }
+        };
+        let is_open = !is_end && (is_new || self.event.is_some_and(|(.., is_open)| is_open));
+        self.event = Some((packet.timestamp, code, duration, is_open));
+        if is_new {
+            self.start(now, Source::Events, code);
+        }
+        self.extend(now, Source::Events, u32::from(duration) * 1000 / clock_hz.max(1));
+        if is_end {
+            self.end(Source::Events);
+        }
+    }
+
+    /// Forgets the timestamps of a stream that has been replaced.
+    pub(crate) fn restart_stream(&mut self) {
+        self.event = None;
+    }
+
+    /// Records an event that has reached the receiver by other means.
+    pub(crate) fn note_relayed_event(&mut self, at: Instant, code: u8, timestamp: u32) {
+        self.event = Some((timestamp, code, 0, false));
+        self.recent.push_back((code, Source::Events, at));
+    }
+
+    /// Ends the digits whose sender has gone silent.
+    pub(crate) fn expire(&mut self, now: Instant) {
+        for press in &mut self.presses {
+            press.heard.take_if(|heard| now.since(*heard) >= END_TIMEOUT);
+        }
+    }
+
+    /// Takes the first digit if it is complete, for a receiver of INFO.
+    pub(crate) fn take_complete(&mut self) -> Option<Digit> {
+        self.sending = None;
+        let Digit { code, duration_ms } = self.presses.pop_front_if(|press| press.heard.is_none())?.digit;
+        Some(Digit { code, duration_ms: duration_ms.clamp(SHORTEST_MS, LONGEST_MS) })
+    }
+
+    /// The next step of `step_ms` milliseconds that is due, for a receiver of events or tones. A digit is sent while
+    /// its key is still pressed.
+    pub(crate) fn poll_step(&mut self, now: Instant, step_ms: u32) -> Option<Step> {
+        let press = self.presses.front()?;
+        let (due, offset_ms, mut paused) = *self.sending.get_or_insert((now, 0, None));
+        if now < due {
+            return None;
+        }
+        let sent_ms = offset_ms + step_ms;
+        let is_complete = press.heard.is_none() && sent_ms >= press.digit.duration_ms.max(SHORTEST_MS);
+        let phase = match paused {
+            Some(since_ms) if offset_ms - since_ms >= PAUSE_MS => {
+                self.presses.pop_front();
+                self.sending = None;
+                return self.poll_step(now, step_ms);
+            }
+            Some(_) => Phase::Pause,
+            None if is_complete || sent_ms >= LONGEST_MS => {
+                paused = Some(sent_ms);
+                Phase::Released
+            }
+            None => Phase::Pressed,
+        };
+        self.sending = Some((due + Duration::from_millis(step_ms.into()), sent_ms, paused));
+        Some(Step { code: press.digit.code, offset_ms, phase })
+    }
+
+    /// Whether a digit is being sent as events or tones, which replace the audio.
+    pub(crate) const fn is_sending(&self) -> bool {
+        self.sending.is_some()
+    }
+
+    /// Whether a digit is being sent and has not reached its pause.
+    pub(crate) const fn is_pressed(&self) -> bool {
+        matches!(self.sending, Some((_, _, None)))
+    }
+
+    pub(crate) fn poll_timeout(&self) -> Option<Instant> {
+        let expiry = || self.presses.front()?.heard.map(|heard| heard + END_TIMEOUT);
+        self.sending.map(|(due, ..)| due).or_else(expiry)
+    }
+}

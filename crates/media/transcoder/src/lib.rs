@@ -1,0 +1,200 @@
+//! The media engine: transcoding, DTMF conversion and playback for the audio stream of one call.
+//!
+//! Decrypted packets and the time go in; RTP, RTCP and digits come out. The engine has no sockets, threads or clock.
+//! It sends one RTP stream of its own to each party, whatever the source of the audio, so a party never sees a change of
+//! SSRC or a jump in sequence numbers. None of its state is replicated: after a takeover a new engine starts new
+//! streams from the same [`Plan`].
+
+mod amr;
+mod budget;
+mod clip;
+mod codec;
+mod conceal;
+mod digits;
+mod fork;
+mod g729;
+mod native;
+mod opus;
+mod packetizer;
+mod path;
+mod plan;
+mod playout;
+mod reception;
+mod resample;
+mod sender;
+mod tap;
+mod tones;
+mod transcoder;
+
+pub use amr::{AmrFormat, Band};
+pub use budget::Budget;
+pub use clip::{Clip, Playback};
+pub use codec::{Codec, Encoding};
+pub use digits::Digit;
+pub use fork::Fork;
+pub use plan::{Content, DigitMethod, EventFormat, Format, Leg, Plan};
+pub use playout::Playout;
+pub use tap::{FRAME_SAMPLES, Frame, from_ulaw, to_ulaw};
+
+use path::Path;
+use primitives::clock::{Instant, Now};
+use reception::Reception;
+use std::sync::Arc;
+use tap::Tap;
+
+/// An RTP packet received from a party.
+#[derive(Clone, Copy, Debug)]
+pub struct Packet<'a> {
+    /// The payload type, 0–127.
+    pub payload_type: u8,
+    /// The marker bit.
+    pub marker: bool,
+    /// The sequence number.
+    pub sequence: u16,
+    /// The RTP timestamp.
+    pub timestamp: u32,
+    /// The synchronisation source.
+    pub ssrc: u32,
+    /// The payload, without header extensions and padding.
+    pub payload: &'a [u8],
+}
+
+/// Something for one party.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Output<'a> {
+    /// An unencrypted RTP packet.
+    Rtp(&'a [u8]),
+    /// An unencrypted compound RTCP packet.
+    Rtcp(&'a [u8]),
+    /// A digit to send in a SIP INFO request.
+    Digit(Digit),
+    /// A packet for this party was dropped, because its payload is corrupt or in a codec that cannot be converted.
+    Undecodable,
+}
+
+/// The receiver of one party's output.
+type Sink<'s> = dyn FnMut(Output<'_>) + 's;
+
+/// The engine of one call. Parties are identified by their index in [`Plan::legs`], 0 or 1. Each method that takes
+/// `out` calls it with the index of the receiving party and its output.
+pub struct Engine {
+    plan: Plan,
+    /// The statistics of the stream received from each party.
+    receptions: [Reception; 2],
+    /// The processing towards each party.
+    paths: [Path; 2],
+    /// A moment on both clocks, from which the wall time in RTCP is derived.
+    origin: Now,
+    tap: Option<Box<Tap>>,
+}
+
+impl Engine {
+    /// Creates an engine. `seed` determines the SSRCs and initial numbers, and must differ between calls and nodes.
+    #[must_use]
+    pub fn new(now: Now, seed: u64, plan: Plan) -> Self {
+        let paths = [0, 1].map(|to| Path::new(now.mono, primitives::splitmix::mix(seed) ^ to as u64, &plan, to));
+        Self { plan, receptions: Default::default(), paths, origin: now, tap: None }
+    }
+
+    /// The current plan.
+    #[must_use]
+    pub const fn plan(&self) -> &Plan {
+        &self.plan
+    }
+
+    /// Applies a new plan. The streams to the parties continue.
+    pub fn set_plan(&mut self, plan: Plan) {
+        if plan != self.plan {
+            self.tap.iter_mut().filter(|_| self.plan.is_paused).for_each(|tap| tap.resume());
+        }
+        if plan.legs != self.plan.legs {
+            self.paths.iter_mut().enumerate().for_each(|(to, path)| path.set_plan(&plan, to));
+        }
+        self.plan = plan;
+    }
+
+    /// Processes an RTP packet from party `from`.
+    pub fn handle_packet(
+        &mut self,
+        now: Instant,
+        from: usize,
+        packet: &Packet<'_>,
+        mut out: impl FnMut(usize, Output<'_>),
+    ) {
+        let format = self.plan.legs[from].format(packet.payload_type);
+        let order = self.receptions[from].record(now, packet, format);
+        if let Some(tap) = self.tap.as_mut().filter(|_| !self.paths[1 - from].is_playing()) {
+            tap.hear(now, from, packet, &self.plan.legs[from]);
+        }
+        if let Some(Format { content: Content::Audio(Codec::Amr(_)), .. }) = format {
+            self.paths[from].follow_mode_request(packet.payload);
+        }
+        self.paths[1 - from].handle_packet(now, packet, format, order, &mut |output| out(1 - from, output));
+    }
+
+    /// Processes a compound RTCP packet from party `from`. It describes our stream, so it is not forwarded.
+    pub fn handle_rtcp(&mut self, now: Instant, from: usize, packet: &[u8]) {
+        self.receptions[from].record_rtcp(now, packet);
+    }
+
+    /// Processes a digit that party `from` sent in a SIP INFO request.
+    pub fn handle_info(&mut self, now: Instant, from: usize, digit: Digit, mut out: impl FnMut(usize, Output<'_>)) {
+        self.paths[1 - from].handle_info(now, digit, &mut |output| out(1 - from, output));
+    }
+
+    /// Records that an RFC 4733 event of party `from` was relayed before this engine existed, so that the rest of its
+    /// packets and a copy of it in INFO are dropped. `at` is when its last packet arrived.
+    pub fn note_relayed_event(&mut self, at: Instant, from: usize, code: u8, timestamp: u32) {
+        self.paths[1 - from].note_relayed_event(at, code, timestamp);
+    }
+
+    /// Records the last sequence number of party `from` that was relayed before this engine existed. The stream to the
+    /// other party continues after it.
+    pub const fn note_relayed_sequence(&mut self, from: usize, sequence: u16) {
+        self.paths[1 - from].sender.start_at(sequence.wrapping_add(1));
+    }
+
+    /// Plays a clip to party `to` instead of the other party's audio, or stops playing. Call [`Self::handle_timeout`]
+    /// when it is due.
+    pub fn play(&mut self, now: Instant, to: usize, playback: Option<Playback>) {
+        self.paths[to].play(now, playback);
+    }
+
+    /// Like [`Self::play`], for live audio. The party gets a frame every 20 ms, which is silent if `playout` is empty.
+    /// A clip interrupts it.
+    pub fn play_live(&mut self, now: Instant, to: usize, playout: Option<Arc<Playout>>) {
+        self.paths[to].play_live(now, playout);
+    }
+
+    /// Sends the packets that are due.
+    pub fn handle_timeout(&mut self, now: Instant, mut out: impl FnMut(usize, Output<'_>)) {
+        let wall = self.origin.after(now.since(self.origin.mono)).wall;
+        for (to, (path, reception)) in self.paths.iter_mut().zip(&mut self.receptions).enumerate() {
+            let mut tap = self.tap.as_mut().filter(|_| path.is_playing());
+            let sink = &mut |output: Output<'_>| {
+                tap.iter_mut().for_each(|tap| tap.hear_played(now, to, output, &self.plan.legs[to]));
+                out(to, output);
+            };
+            path.handle_timeout(now, sink);
+            path.sender.report_if_due(now, wall, reception, sink);
+        }
+    }
+
+    /// Starts or stops decoding both legs for [`Self::poll_frame`].
+    pub fn set_tapped(&mut self, now: Instant, is_tapped: bool) {
+        let origin = self.origin.after(now.since(self.origin.mono));
+        self.tap = is_tapped.then(|| self.tap.take().unwrap_or_else(|| Box::new(Tap::new(origin))));
+    }
+
+    /// The tap's next frame, if it is due.
+    pub fn poll_frame(&mut self, now: Instant) -> Option<Frame> {
+        self.tap.as_mut()?.poll_frame(now, self.plan.is_paused)
+    }
+
+    /// When [`Self::handle_timeout`] or [`Self::poll_frame`] is due.
+    #[must_use]
+    pub fn poll_timeout(&self) -> Instant {
+        let due = self.paths[0].poll_timeout().min(self.paths[1].poll_timeout());
+        self.tap.as_ref().map_or(due, |tap| due.min(tap.poll_timeout()))
+    }
+}

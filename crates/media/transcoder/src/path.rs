@@ -1,0 +1,357 @@
+//! Everything that is sent to one party: the other party's audio, forwarded or transcoded, its digits, and clips.
+//!
+//! One source feeds the stream at a time. In order of precedence they are digits, a clip, live audio and the other
+//! party's audio.
+
+use crate::clip::{MAX_LAG, Playback, Player};
+use crate::codec::{Encoder, NARROWBAND, WIDEBAND};
+use crate::digits::{Digits, Phase, Source, Step};
+use crate::packetizer::Packetizer;
+use crate::reception::Order;
+use crate::sender::{Header, Position, Sender};
+use crate::tones::{self, Detected};
+use crate::transcoder::{Gap, Transcoder};
+use crate::{Codec, Content, Digit, DigitMethod, EventFormat, Format, Output, Packet, Plan, Playout, Sink};
+use primitives::clock::Instant;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The interval between the packets of an RFC 4733 event, and the assumed length of a forwarded packet.
+const USUAL_PTIME_MS: u32 = 20;
+/// The level of sent events, in -dBm0.
+const EVENT_VOLUME: u8 = 10;
+
+/// The source of the last packet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Feed {
+    Idle,
+    /// The other party's packets, whose timestamps and sequence numbers are shifted by these offsets. The latter is
+    /// unknown after a packet that was not forwarded.
+    Forwarded {
+        timestamp: u32,
+        sequence: Option<u16>,
+    },
+    Transcoded,
+    /// An RFC 4733 event with this timestamp.
+    Event(u32),
+    Tones,
+    Clip,
+    Live,
+}
+
+/// The processing towards one party.
+pub(crate) struct Path {
+    pub(crate) sender: Sender,
+    feed: Feed,
+    method: DigitMethod,
+    /// The RTP clock rate of the receiver's audio.
+    clock_hz: u32,
+    detects_tones: bool,
+    /// `None` if audio cannot be encoded for the receiver.
+    packetizer: Option<Packetizer>,
+    transcoder: Option<Transcoder>,
+    digits: Digits,
+    player: Option<Player>,
+    /// Live audio, and when its next frame is due.
+    live: Option<(Arc<Playout>, Instant)>,
+}
+
+impl Path {
+    pub(crate) fn new(now: Instant, seed: u64, plan: &Plan, to: usize) -> Self {
+        let mut path = Self {
+            sender: Sender::new(now, seed),
+            feed: Feed::Idle,
+            method: DigitMethod::default(),
+            clock_hz: 0,
+            detects_tones: false,
+            packetizer: None,
+            transcoder: None,
+            digits: Digits::default(),
+            player: None,
+            live: None,
+        };
+        path.set_plan(plan, to);
+        path.sender.position.clock_hz = path.clock_hz;
+        path
+    }
+
+    pub(crate) fn set_plan(&mut self, plan: &Plan, to: usize) {
+        let (receiver, source) = (&plan.legs[to], &plan.legs[1 - to]);
+        let source_rate = source.encoding.map_or(NARROWBAND, |encoding| encoding.codec.sample_rate(WIDEBAND));
+        self.packetizer = receiver.encoding.map(|encoding| Packetizer::new(encoding, source_rate));
+        (self.method, self.clock_hz, self.detects_tones) = (receiver.digits, receiver.clock_hz(), source.detects_tones);
+        self.transcoder = None;
+        self.feed = match self.feed {
+            // An event keeps its timestamp, or the receiver would count it twice.
+            Feed::Event(_) => self.feed,
+            // A new offset would turn the jitter of the next packet into a hole in the audio.
+            Feed::Forwarded { timestamp, .. } if self.sender.position.clock_hz == self.clock_hz => {
+                Feed::Forwarded { timestamp, sequence: None }
+            }
+            Feed::Idle | Feed::Forwarded { .. } | Feed::Transcoded | Feed::Tones | Feed::Clip | Feed::Live => {
+                Feed::Idle
+            }
+        };
+    }
+
+    pub(crate) fn handle_packet(
+        &mut self,
+        now: Instant,
+        packet: &Packet<'_>,
+        format: Option<Format>,
+        order: Order,
+        out: &mut Sink<'_>,
+    ) {
+        if order == Order::First {
+            self.sender.start_at(packet.sequence);
+            self.digits.restart_stream();
+            if let Feed::Forwarded { .. } = self.feed {
+                self.feed = Feed::Idle;
+            }
+        }
+        self.transcoder.iter_mut().for_each(|transcoder| transcoder.note(order));
+        let Some(format) = format else { return self.skip_sequence(order) };
+        let can_encode = self.packetizer.is_some();
+        match (format.content, format.forward_as) {
+            (Content::Events, _) => {
+                self.skip_sequence(order);
+                self.digits.handle_event(now, packet, format.clock_hz);
+                self.send_digits(now, out);
+            }
+            (Content::Audio(codec), forward_as) if can_encode && (forward_as.is_none() || self.detects_tones) => {
+                if order != Order::Late {
+                    self.transcode(now, packet, codec, out);
+                }
+            }
+            (Content::Auxiliary, _) if self.feed == Feed::Transcoded => {}
+            (_, Some(number)) => self.forward(now, packet, (number, format.clock_hz), order, out),
+            (Content::Auxiliary, None) => self.skip_sequence(order),
+            (Content::Audio(_) | Content::Opaque, None) => out(Output::Undecodable),
+        }
+    }
+
+    /// Applies the request in an AMR payload that this path's receiver has sent.
+    pub(crate) fn follow_mode_request(&mut self, payload: &[u8]) {
+        if let Some(Packetizer { encoder: Some(Encoder::Amr(encoder)), .. }) = &mut self.packetizer {
+            encoder.follow_request(payload);
+        }
+    }
+
+    pub(crate) fn handle_info(&mut self, now: Instant, digit: Digit, out: &mut Sink<'_>) {
+        self.digits.start(now, Source::Info, digit.code);
+        self.digits.extend(now, Source::Info, digit.duration_ms);
+        self.digits.end(Source::Info);
+        self.send_digits(now, out);
+    }
+
+    pub(crate) fn note_relayed_event(&mut self, at: Instant, code: u8, timestamp: u32) {
+        self.digits.note_relayed_event(at, code, timestamp);
+    }
+
+    pub(crate) fn play(&mut self, now: Instant, playback: Option<Playback>) {
+        if let Some((playback, packetizer)) = playback.as_ref().zip(self.packetizer.as_ref()) {
+            self.sender.start_at((playback.offset.as_millis() / u128::from(packetizer.encoding.frame_ms())) as u16);
+        }
+        self.player = playback.map(|playback| Player::new(now, playback));
+        if self.feed == Feed::Clip {
+            self.feed = Feed::Idle;
+        }
+    }
+
+    pub(crate) fn handle_timeout(&mut self, now: Instant, out: &mut Sink<'_>) {
+        self.digits.expire(now);
+        self.send_digits(now, out);
+        while self.player.as_ref().is_some_and(|player| player.due <= now) {
+            if self.send_clip_frame(now, out).is_none() {
+                self.player = None;
+            }
+        }
+        self.send_live_frames(now, out);
+    }
+
+    pub(crate) fn poll_timeout(&self) -> Instant {
+        let live = self.live.as_ref().map(|(_, due)| *due);
+        let timers = [self.digits.poll_timeout(), self.player.as_ref().map(|player| player.due), live];
+        timers.into_iter().flatten().fold(self.sender.report_due, Instant::min)
+    }
+
+    pub(crate) fn play_live(&mut self, now: Instant, playout: Option<Arc<Playout>>) {
+        self.live = playout.map(|playout| (playout, now));
+        if self.feed == Feed::Live {
+            self.feed = Feed::Idle;
+        }
+    }
+
+    /// Whether Tandem's own audio replaces the other party's.
+    pub(crate) fn is_playing(&self) -> bool {
+        self.player.is_some() || self.live.is_some()
+    }
+
+    /// Whether a digit replaces the audio. The pause after a tone must be silent, but not that after an event.
+    fn is_dialling(&self) -> bool {
+        if self.method == DigitMethod::Tones { self.digits.is_sending() } else { self.digits.is_pressed() }
+    }
+
+    /// Closes the gap that a packet leaves in the sequence numbers if it is not forwarded.
+    fn skip_sequence(&mut self, order: Order) {
+        if let (Feed::Forwarded { sequence, .. }, false) = (&mut self.feed, order == Order::Late) {
+            *sequence = None;
+        }
+    }
+
+    fn forward(&mut self, now: Instant, packet: &Packet<'_>, format: (u8, u32), order: Order, out: &mut Sink<'_>) {
+        let (payload_type, clock_hz) = format;
+        if self.is_dialling() || self.is_playing() {
+            return self.skip_sequence(order);
+        }
+        let (timestamp, sequence, is_new) = match self.feed {
+            Feed::Forwarded { timestamp, sequence } => (timestamp, sequence, false),
+            Feed::Idle | Feed::Transcoded | Feed::Event(_) | Feed::Tones | Feed::Clip | Feed::Live => {
+                (self.sender.resume_at(now).wrapping_sub(packet.timestamp), None, true)
+            }
+        };
+        let offset = sequence.unwrap_or_else(|| self.sender.sequence.wrapping_sub(packet.sequence));
+        let number = packet.sequence.wrapping_add(offset);
+        if order == Order::Late && (sequence.is_none() || !self.sender.may_fill(number)) {
+            return;
+        }
+        if sequence.is_none() {
+            self.sender.close_gaps();
+        }
+        self.feed = Feed::Forwarded { timestamp, sequence: Some(offset) };
+        let timestamp = packet.timestamp.wrapping_add(timestamp);
+        if order != Order::Late {
+            self.sender.position = Position { at: now, timestamp, length_ms: USUAL_PTIME_MS, clock_hz };
+        }
+        self.sender.send_as(
+            number,
+            Header { payload_type, marker: packet.marker || is_new, timestamp },
+            packet.payload,
+            out,
+        );
+    }
+
+    fn transcode(&mut self, now: Instant, packet: &Packet<'_>, codec: Codec, out: &mut Sink<'_>) {
+        let is_replaced = self.is_dialling() || self.is_playing();
+        let Some(packetizer) = &mut self.packetizer else { return };
+        if self.transcoder.as_ref().is_none_or(|transcoder| transcoder.codec != codec) {
+            self.transcoder = Transcoder::new(codec, packetizer.rate, self.detects_tones);
+        }
+        let Some(transcoder) = &mut self.transcoder else { return out(Output::Undecodable) };
+        let (rate, digits) = (transcoder.rate, &mut self.digits);
+        let found = &mut |detected| match detected {
+            Detected::Start(code) => digits.start(now, Source::Tones, code),
+            Detected::Continues(duration_ms) => digits.extend(now, Source::Tones, duration_ms),
+            Detected::End => digits.end(Source::Tones),
+        };
+        let Some((gap, samples)) = transcoder.decode(packet, found) else { return out(Output::Undecodable) };
+        if !is_replaced {
+            match gap {
+                Gap::Pause(0) if self.feed == Feed::Transcoded => {}
+                Gap::Pause(pause) if self.feed == Feed::Transcoded => {
+                    packetizer.skip(now, rate, pause, &mut self.sender, out);
+                }
+                Gap::Pause(_) | Gap::Restart => packetizer.restart(self.sender.resume_at(now)),
+            }
+            self.feed = Feed::Transcoded;
+            packetizer.push(now, rate, samples, &mut self.sender, out);
+        }
+        if self.detects_tones {
+            self.send_digits(now, out);
+        }
+    }
+
+    /// Sends whatever is due of the waiting digits.
+    fn send_digits(&mut self, now: Instant, out: &mut Sink<'_>) {
+        match (self.method, self.packetizer.as_ref().map(|packetizer| packetizer.encoding.frame_ms())) {
+            (DigitMethod::Events(format), _) => {
+                while let Some(step) = self.digits.poll_step(now, USUAL_PTIME_MS) {
+                    self.send_event(now, step, format, out);
+                }
+            }
+            (DigitMethod::Tones, Some(frame_ms)) => {
+                while let Some(step) = self.digits.poll_step(now, frame_ms) {
+                    self.send_tone(now, step, out);
+                }
+            }
+            // Tones cannot be generated in this party's codec, which leaves INFO.
+            (DigitMethod::Info, _) | (DigitMethod::Tones, None) => {
+                while let Some(digit) = self.digits.take_complete() {
+                    digit.key().into_iter().for_each(|_| out(Output::Digit(digit)));
+                }
+            }
+        }
+    }
+
+    fn send_event(&mut self, now: Instant, step: Step, format: EventFormat, out: &mut Sink<'_>) {
+        // The final packet is sent three times (RFC 4733 §2.5.1.4).
+        let (end, copies) = match step.phase {
+            Phase::Pressed => (0, 1),
+            Phase::Released => (0x80, 3),
+            Phase::Pause => return,
+        };
+        let timestamp = match self.feed {
+            Feed::Event(timestamp) if step.offset_ms > 0 => timestamp,
+            Feed::Event(_)
+            | Feed::Idle
+            | Feed::Forwarded { .. }
+            | Feed::Transcoded
+            | Feed::Tones
+            | Feed::Clip
+            | Feed::Live => self.sender.resume_at(now),
+        };
+        self.feed = Feed::Event(timestamp);
+        let ticks = |ms: u32, clock_hz: u32| u64::from(ms) * u64::from(clock_hz) / 1000;
+        let duration = u16::try_from(ticks(step.offset_ms + USUAL_PTIME_MS, format.clock_hz)).unwrap_or(u16::MAX);
+        let [high, low] = duration.to_be_bytes();
+        let reached = timestamp.wrapping_add(ticks(step.offset_ms, self.clock_hz) as u32);
+        self.sender.position =
+            Position { at: now, timestamp: reached, length_ms: USUAL_PTIME_MS, clock_hz: self.clock_hz };
+        let header = Header { payload_type: format.number, marker: step.offset_ms == 0, timestamp };
+        for _ in 0..copies {
+            self.sender.send(header, &[step.code, end | EVENT_VOLUME, high, low], out);
+        }
+    }
+
+    fn send_tone(&mut self, now: Instant, step: Step, out: &mut Sink<'_>) {
+        let Some(packetizer) = &mut self.packetizer else { return };
+        if std::mem::replace(&mut self.feed, Feed::Tones) != Feed::Tones || step.offset_ms == 0 {
+            packetizer.restart(self.sender.resume_at(now));
+        }
+        let (rate, mut samples) = (packetizer.rate, vec![0; packetizer.frame()]);
+        if step.phase != Phase::Pause {
+            tones::generate(step.code, rate, (step.offset_ms * rate / 1000) as usize, &mut samples);
+        }
+        packetizer.push(now, rate, &samples, &mut self.sender, out);
+    }
+
+    fn send_live_frames(&mut self, now: Instant, out: &mut Sink<'_>) {
+        let is_interrupted = self.is_dialling() || self.player.is_some();
+        let Some((playout, due)) = &mut self.live else { return };
+        if now.since(*due) > MAX_LAG {
+            (*due, self.feed) = (now, Feed::Idle);
+        }
+        while *due <= now {
+            *due = *due + Duration::from_millis(USUAL_PTIME_MS.into());
+            let Some(packetizer) = self.packetizer.as_mut().filter(|_| !is_interrupted) else { continue };
+            if std::mem::replace(&mut self.feed, Feed::Live) != Feed::Live {
+                packetizer.restart(self.sender.resume_at(now));
+            }
+            packetizer.push(now, NARROWBAND, &crate::from_ulaw(&playout.next_frame()), &mut self.sender, out);
+        }
+    }
+
+    /// Sends the clip's next frame. Returns `None` if the playback is over.
+    fn send_clip_frame(&mut self, now: Instant, out: &mut Sink<'_>) -> Option<()> {
+        let is_dialling = self.is_dialling();
+        let (player, packetizer) = (self.player.as_mut()?, self.packetizer.as_mut()?);
+        let payload = player.next_frame(now, &packetizer.encoding)?;
+        if !is_dialling {
+            if std::mem::replace(&mut self.feed, Feed::Clip) != Feed::Clip {
+                packetizer.restart(self.sender.resume_at(now));
+            }
+            packetizer.send(now, payload, &mut self.sender, out);
+        }
+        Some(())
+    }
+}

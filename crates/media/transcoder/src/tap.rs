@@ -1,0 +1,164 @@
+//! The tap: the decoded audio of both legs on one timeline, for recorders and other listeners.
+//!
+//! A channel is a leg, not an RTP stream. Timestamps order the audio within a stream, but the clock places each stream,
+//! so hold, transfer and SSRC changes leave the channels in step.
+
+use crate::codec::NARROWBAND;
+use crate::reception::{Order, Reception};
+use crate::resample::Resampler;
+use crate::transcoder::{Gap, Transcoder};
+use crate::{Content, Leg, Output, Packet};
+use audio_codec::pcmu::{PcmuDecoder, PcmuEncoder};
+use audio_codec::{Decoder as _, Encoder as _};
+use primitives::clock::{Instant, Now, Wall};
+use std::collections::VecDeque;
+use std::time::Duration;
+
+/// The samples per channel in a [`Frame`]: 20 ms at 8 kHz.
+pub const FRAME_SAMPLES: usize = 160;
+const SAMPLE_MICROS: u64 = 1_000_000 / NARROWBAND as u64;
+/// How long a frame waits for late packets, from its start.
+const DELAY: Duration = Duration::from_millis(60);
+/// After a burst of packets, a channel runs ahead of the clock. Beyond this many samples it catches up by skipping
+/// quiet packets, and beyond `MAX_LEAD` by skipping any.
+const USUAL_LEAD: u64 = 800;
+const MAX_LEAD: u64 = 8000;
+/// The highest sample of a quiet packet, about -42 dBFS.
+const QUIET: u16 = 256;
+
+/// 20 ms of a call's audio at 8 kHz.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Frame {
+    /// When the frame begins.
+    pub at: Wall,
+    /// The audio of legs A and B. What Tandem plays to a party replaces the other leg's audio.
+    pub samples: [[i16; FRAME_SAMPLES]; 2],
+    /// The audio was received while recording was paused.
+    pub is_paused: bool,
+}
+
+/// Encodes samples as G.711 µ-law.
+#[must_use]
+pub fn to_ulaw(samples: &[i16]) -> Vec<u8> {
+    let mut encoded = vec![0; samples.len()];
+    // The output has the required length.
+    let _ = PcmuEncoder::new().encode_into(samples, &mut encoded);
+    encoded
+}
+
+/// Decodes G.711 µ-law.
+#[must_use]
+pub fn from_ulaw(encoded: &[u8]) -> Vec<i16> {
+    let mut samples = vec![0; encoded.len()];
+    let _ = PcmuDecoder::new().decode_into(encoded, &mut samples);
+    samples
+}
+
+/// The jitter buffer of one leg. Positions are samples since the tap's origin.
+#[derive(Default)]
+struct Channel {
+    reception: Reception,
+    transcoder: Option<Transcoder>,
+    resampler: Resampler,
+    decoded: Vec<i16>,
+    /// The audio from the start of the next frame.
+    waiting: VecDeque<i16>,
+    /// The position after the last packet's audio.
+    end: u64,
+}
+
+impl Channel {
+    /// Decodes a packet into `decoded`, and returns what precedes it, with a pause in samples at 8 kHz.
+    fn decode(&mut self, now: Instant, packet: &Packet<'_>, leg: &Leg) -> Option<Gap> {
+        let format = leg.format(packet.payload_type);
+        let order = self.reception.record(now, packet, format);
+        self.transcoder.iter_mut().for_each(|transcoder| transcoder.note(order));
+        let Content::Audio(codec) = format.filter(|_| order != Order::Late)?.content else { return None };
+        if self.transcoder.as_ref().is_none_or(|transcoder| transcoder.codec != codec) {
+            (self.transcoder, self.resampler) = (Transcoder::new(codec, NARROWBAND, false), Resampler::default());
+        }
+        let transcoder = self.transcoder.as_mut()?;
+        let rate = transcoder.rate;
+        let (gap, samples) = transcoder.decode(packet, &mut |_| {})?;
+        self.decoded.clear();
+        self.resampler.convert((rate, NARROWBAND), samples, &mut self.decoded);
+        Some(match gap {
+            Gap::Pause(samples) => Gap::Pause(samples * NARROWBAND as usize / rate as usize),
+            Gap::Restart => Gap::Restart,
+        })
+    }
+
+    /// Buffers the decoded audio, which arrived at position `now`. `next` is the position of the next frame.
+    fn place(&mut self, gap: Gap, now: u64, next: u64) {
+        let latest = now.max(self.end);
+        let follows = match gap {
+            Gap::Pause(pause) => (self.end + pause as u64).min(latest),
+            Gap::Restart => latest,
+        };
+        // Audio that has missed its frame is delayed, unless that is only the concealment of a loss.
+        let concealed = self.transcoder.as_ref().map_or(0, Transcoder::concealed_ms) * NARROWBAND as usize / 1000;
+        let start = if follows + concealed as u64 >= next { follows } else { latest.max(next) };
+        let (lead, is_quiet) = (start.saturating_sub(now), || self.decoded.iter().all(|s| s.unsigned_abs() < QUIET));
+        if lead > MAX_LEAD || (lead > USUAL_LEAD && is_quiet()) {
+            return;
+        }
+        self.waiting.resize(start.saturating_sub(next) as usize, 0);
+        self.waiting.extend(self.decoded.iter().skip(next.saturating_sub(start) as usize));
+        self.end = start + self.decoded.len() as u64;
+    }
+}
+
+/// The tap of one call.
+pub(crate) struct Tap {
+    origin: Now,
+    channels: [Channel; 2],
+    /// The position of the next frame.
+    next: u64,
+    /// The end of the audio that was received during a pause.
+    paused_until: u64,
+}
+
+impl Tap {
+    pub(crate) fn new(origin: Now) -> Self {
+        Self { origin, channels: Default::default(), next: 0, paused_until: 0 }
+    }
+
+    /// Adds a packet in one of `leg`'s formats to a channel.
+    pub(crate) fn hear(&mut self, now: Instant, channel: usize, packet: &Packet<'_>, leg: &Leg) {
+        let channel = &mut self.channels[channel];
+        if let Some(gap) = channel.decode(now, packet, leg) {
+            channel.place(gap, now.since(self.origin.mono).as_micros() as u64 / SAMPLE_MICROS, self.next);
+        }
+    }
+
+    /// Adds what is played to party `to`, whose leg is `leg`, to the other party's channel.
+    pub(crate) fn hear_played(&mut self, now: Instant, to: usize, output: Output<'_>, leg: &Leg) {
+        let Output::Rtp(bytes) = output else { return };
+        let Some((&[_, kind, s0, s1, t0, t1, t2, t3, ..], payload)) = bytes.split_first_chunk::<12>() else { return };
+        let (sequence, timestamp) = (u16::from_be_bytes([s0, s1]), u32::from_be_bytes([t0, t1, t2, t3]));
+        let packet = Packet { payload_type: kind & 0x7f, marker: false, sequence, timestamp, ssrc: 0, payload };
+        self.hear(now, 1 - to, &packet, leg);
+    }
+
+    /// Ends a pause. The audio in the buffers still belongs to it.
+    pub(crate) fn resume(&mut self) {
+        self.paused_until = self.channels[0].end.max(self.channels[1].end);
+    }
+
+    pub(crate) fn poll_timeout(&self) -> Instant {
+        self.origin.mono + self.elapsed() + DELAY
+    }
+
+    pub(crate) fn poll_frame(&mut self, now: Instant, is_paused: bool) -> Option<Frame> {
+        (self.poll_timeout() <= now).then(|| {
+            let (at, is_paused) = (self.origin.after(self.elapsed()).wall, is_paused || self.next < self.paused_until);
+            self.next += FRAME_SAMPLES as u64;
+            let take = |channel: &mut Channel| std::array::from_fn(|_| channel.waiting.pop_front().unwrap_or(0));
+            Frame { at, samples: self.channels.each_mut().map(take), is_paused }
+        })
+    }
+
+    fn elapsed(&self) -> Duration {
+        Duration::from_micros(self.next * SAMPLE_MICROS)
+    }
+}

@@ -1,0 +1,37 @@
+//! Connects CDR storage to the account ledger, so that call charges are posted.
+
+use crate::calls::Calls;
+use crate::credit::settling;
+use cdr_log::{Booked, Heard, Ledger, Scale};
+use ledger::credit::Run;
+use ledger::{Booking, Change};
+use placement::NodeId;
+
+impl Ledger for Calls {
+    fn run(&self) -> Option<Run> {
+        self.effects.credit.run()
+    }
+
+    fn is_open(&self) -> bool {
+        self.contexts.tables.keeps_ledger().is_ok()
+    }
+
+    fn place(&self, outbox: u64) -> Option<u64> {
+        self.contexts.tables.ledger().place(outbox)
+    }
+
+    fn scale(&self) -> Scale {
+        cdr_log::scale(self.contexts.tables.view().tables().clone())
+    }
+
+    fn has_heard_of_heirs<'a>(&'a self, due: &'a [(NodeId, u64)]) -> Heard<'a> {
+        Box::pin(settling::is_told(self, due))
+    }
+
+    fn book(&self, booking: Booking) -> Booked<'_> {
+        Box::pin(async move {
+            let change = Change::Book(booking);
+            self.contexts.tables.change_ledger(change).await.map_err(|error| error.to_string())
+        })
+    }
+}

@@ -1,0 +1,360 @@
+//! Calls: the directory that finds them, one actor per call, and their supervisors. A "turn" is the processing of one
+//! input by a call; only one runs at a time per call.
+//!
+//! A call is never restarted in place. If its actor panics, its supervisor restores the last checkpoint only to clear
+//! both legs, free its resources and close its CDR with `internal_error`.
+
+mod actor;
+pub(crate) mod between;
+mod crash;
+pub(crate) mod dependents;
+pub mod directory;
+mod lingering;
+pub mod message;
+pub mod place;
+pub(crate) mod recording;
+mod redirect;
+mod shard;
+pub mod slot;
+pub mod span;
+mod turn;
+mod voice;
+
+use crate::alarm::Alarms;
+use crate::chance;
+use crate::cluster::Cluster;
+use crate::contexts::Contexts;
+use crate::effects::CallEffects;
+use crate::error::Error;
+use crate::forward_invite::Elsewhere;
+use crate::overload::Overload;
+use crate::replication::Replication;
+use crate::replication::store::Store;
+use crate::supervise::{Child, Plan, Strategy};
+use crate::takeover::Takeover;
+use crate::transport::Handling;
+use crate::transport::stall::Stall;
+use ::call::{CallId, Engaged};
+use actor::{Beginning, CallActor, Whose};
+use bytes::Bytes;
+use directory::{Directory, InviteKey, Keys, Vacant};
+use message::CallMessage;
+use parking_lot::Mutex;
+use place::{CallRef, Place};
+use primitives::clock::Instant;
+use ractor::{ActorCell, ActorRuntime, RpcReplyPort};
+use sip::Flow;
+use slot::{CallSlot, Stage};
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+use tokio::task::coop::unconstrained;
+use trace::{CallTrace, Ladder, LiveCalls};
+
+/// The number of call supervisors per node.
+const SHARDS: usize = 16;
+
+/// All calls of this node, and the components that they use. Code that works on calls refers to it as `here`.
+pub struct Calls {
+    /// Maps messages to calls.
+    pub directory: Directory,
+    /// The timers of all calls on this node.
+    pub(crate) alarms: Alarms<CallId>,
+    pub(crate) cluster: Arc<Cluster>,
+    pub(crate) contexts: Arc<Contexts>,
+    pub(crate) effects: Arc<CallEffects>,
+    /// Checkpoints sent to standby nodes, and those held for other nodes.
+    pub(crate) replication: Replication,
+    pub(crate) takeover: Takeover,
+    /// New calls that were passed to other nodes.
+    pub(crate) elsewhere: Arc<Elsewhere>,
+    /// Detects whether the process has just stalled.
+    pub(crate) stall: Arc<Stall>,
+    /// Decides which new requests to reject while the node is overloaded.
+    pub(crate) overload: Overload,
+    /// The node is shutting down and accepts no new calls.
+    pub(crate) stopping: AtomicBool,
+    /// The node is about to close its SIP connections. New calls that arrive over them are therefore no longer passed
+    /// to other nodes.
+    pub(crate) closing: AtomicBool,
+    shards: Vec<Mutex<Option<ActorCell>>>,
+    limit: usize,
+}
+
+/// Why an INVITE does not create a call.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum NoCall {
+    /// The node's call limit is reached.
+    Full,
+    /// The call's supervisor is restarting.
+    NoSupervisor,
+    /// This node owns no shard of the cluster (not yet, or no longer), so it cannot generate a call ID.
+    NoShard,
+}
+
+impl Calls {
+    /// The cluster-wide call settings; `None` until the node has joined its cluster.
+    #[must_use]
+    pub fn settings(&self) -> Option<&::call::Settings> {
+        self.contexts.settings.get()
+    }
+
+    /// Creates a node's call state, for at most `limit` concurrent calls. `kept` stores the checkpoints held for other
+    /// nodes.
+    pub(crate) fn new(
+        limit: usize,
+        contexts: Arc<Contexts>,
+        effects: Arc<CallEffects>,
+        (kept, stall): (Arc<Store>, Arc<Stall>),
+    ) -> Self {
+        Self {
+            directory: Directory::default(),
+            alarms: Alarms::new(supervise::now().mono),
+            cluster: Arc::clone(&effects.outlet.cluster),
+            contexts,
+            effects,
+            replication: Replication::new(kept),
+            takeover: Takeover::default(),
+            elsewhere: Arc::default(),
+            stall,
+            overload: Overload::default(),
+            stopping: AtomicBool::new(false),
+            closing: AtomicBool::new(false),
+            shards: (0..SHARDS).map(|_| Mutex::new(None)).collect(),
+            limit,
+        }
+    }
+
+    /// Checks whether this node accepts new calls. It does not while it is stopping, has no shard, has incomplete
+    /// configuration tables or cannot store CDRs.
+    ///
+    /// # Errors
+    ///
+    /// Returns the reason, as a label for `tandem_sip_rejected_total{reason}`.
+    pub fn takes_new(&self) -> Result<(), &'static str> {
+        if self.stopping.load(Ordering::Relaxed) {
+            return Err("stopping");
+        }
+        if !self.cluster.names_calls() {
+            return Err("no_shard");
+        }
+        if !self.contexts.tables.is_whole() {
+            return Err("tables_astray");
+        }
+        if self.effects.records.stores() { Ok(()) } else { Err("no_records") }
+    }
+
+    /// The number of active calls, including moved calls whose media is still relayed here.
+    #[must_use]
+    pub fn carried(&self) -> usize {
+        let in_part = |part| self.directory.part(part).iter().filter(|(_, call)| call.slot.holds_any()).count();
+        (0..self.directory.parts()).map(in_part).sum()
+    }
+
+    /// Counts other nodes' calls that signal through this node's sockets. `None` if a node that is up does not respond,
+    /// or runs a release without this query.
+    pub async fn dependents(&self) -> Option<u64> {
+        let (dependents, is_complete) = dependents::ask(self).await;
+        is_complete.then_some(dependents.calls)
+    }
+
+    /// The number of a trunk's channels held by calls that this node took over and whose parties have not yet confirmed
+    /// the takeover. Some of those calls may have ended when their node failed.
+    #[must_use]
+    pub fn unsure(&self, trunk: &str) -> usize {
+        self.takeover.unsure(self, trunk)
+    }
+
+    /// Removes a call and releases anything that it still holds, which is nothing unless it failed. Must not be called
+    /// while any call is processing an input on this thread.
+    pub(crate) fn forget(self: &Arc<Self>, id: CallId, slot: &CallSlot) {
+        self.forget_in_turn(id, slot, &mut slot.turn().memory.trace);
+    }
+
+    /// Removes a failed call that cannot be cleared. Its CDR ends now; otherwise it would be charged until the next
+    /// restart.
+    fn give_up(self: &Arc<Self>, id: CallId, slot: &CallSlot) {
+        // Remove the call first, because the CDR of a call in the directory counts as live.
+        self.forget(id, slot);
+        self.effects.records.abandon(id);
+    }
+
+    /// Removes a call and releases what it holds, like [`Self::forget`], for use while that call is processing an
+    /// input.
+    fn forget_in_turn(self: &Arc<Self>, id: CallId, slot: &CallSlot, trace: &mut CallTrace) {
+        self.directory.remove(id);
+        self.replication.release(self, id, slot);
+        self.effects.give_back(slot);
+        self.effects.traces.over(id, trace, supervise::now().mono);
+    }
+
+    /// Creates the call for an initial INVITE. `request` identifies the INVITE regardless of its path.
+    ///
+    /// # Errors
+    /// [`NoCall`].
+    pub(crate) fn invite(
+        self: &Arc<Self>,
+        (place, request): (Vacant<'_>, InviteKey),
+        (bytes, flow): (Bytes, Flow),
+        handling: Handling,
+    ) -> Result<(), NoCall> {
+        if self.directory.len() >= self.limit {
+            return Err(NoCall::Full);
+        }
+        let (id, call) = place.begin::<NoCall>(request, |keys| {
+            let id = chance::with(|random| self.cluster.mint(random)).ok_or(NoCall::NoShard)?;
+            Ok((id, self.spawn(id, keys)?))
+        })?;
+        // A dropped message is retransmitted.
+        call.hand(self, id, CallMessage::Sip { bytes, flow }, handling);
+        Ok(())
+    }
+
+    fn spawn(self: &Arc<Self>, id: CallId, keys: Keys) -> Result<CallRef, NoCall> {
+        let supervisor = self.shards[shard_of(id)].lock().clone().ok_or(NoCall::NoSupervisor)?;
+        let call = ::call::Call::new(id, chance::seed(), supervise::now());
+        let slot = Arc::new(CallSlot::beginning(keys, call));
+        let whose = Whose { id, slot: Arc::clone(&slot), here: Arc::clone(self) };
+        // The actor's startup never waits, so it is polled inline instead of in a task.
+        let begun =
+            pin!(unconstrained(ActorRuntime::spawn_linked(None, CallActor, (whose, Beginning::Invite), supervisor)));
+        match begun.poll(&mut Context::from_waker(Waker::noop())) {
+            Poll::Ready(Ok((actor, _))) => Ok(CallRef { actor, slot }),
+            Poll::Ready(Err(_)) | Poll::Pending => Err(NoCall::NoSupervisor),
+        }
+    }
+
+    /// Starts the actor for a call taken over from a failed node. `alive` is when that node was last known to carry the
+    /// call. Returns the call's `slot` as the error if the actor cannot start, or if the call already exists here; the
+    /// existing call is left unchanged.
+    pub(crate) fn adopt(
+        self: &Arc<Self>,
+        id: CallId,
+        slot: Arc<CallSlot>,
+        call: Box<::call::Call>,
+        alive: Instant,
+    ) -> Result<(), Arc<CallSlot>> {
+        let Some(supervisor) = self.shards[shard_of(id)].lock().clone() else { return Err(slot) };
+        let whose = Whose { id, slot: Arc::clone(&slot), here: Arc::clone(self) };
+        let arguments = (whose, Beginning::TakeOver { call, alive });
+        let adopted = self.directory.adopt(id, slot.key, || {
+            let spawned = ActorRuntime::spawn_linked_instant(None, CallActor, arguments, supervisor);
+            spawned.map(|(actor, _)| CallRef { actor, slot: Arc::clone(&slot) })
+        });
+        match adopted {
+            Ok(Some(_)) => Ok(()),
+            Ok(None) | Err(_) => Err(slot),
+        }
+    }
+
+    /// Runs `see` with the name and BLF state of each SIP user in a call on this node. Waits for calls that are
+    /// processing an input, so use a thread that may block.
+    pub(crate) fn lines(&self, mut see: impl FnMut(&str, Engaged)) {
+        for (_, call) in (0..self.directory.parts()).flat_map(|part| self.directory.part(part)) {
+            if matches!(call.slot.stage(), Stage::Live | Stage::Leaving) {
+                let lines = call.slot.turn().lines();
+                lines.iter().for_each(|(line, engaged)| see(line, *engaged));
+            }
+        }
+    }
+
+    /// Summaries of up to `limit` calls. A call that does not respond in time is omitted.
+    pub async fn show(&self, limit: usize) -> Vec<::call::Summary> {
+        let mut out = Vec::new();
+        for (_, call) in self.directory.some(limit) {
+            if let Some(summary) = ask(&call).await {
+                out.push(summary);
+            }
+        }
+        out
+    }
+
+    /// The current summary of one call.
+    pub async fn show_one(&self, id: CallId) -> Option<::call::Summary> {
+        ask(self.directory.find(id)?.actor()?).await
+    }
+
+    /// The SIP trace of a local call, if one is kept.
+    #[must_use]
+    pub fn ladder(&self, id: CallId) -> Option<Ladder> {
+        self.effects.traces.live(&self.directory.find(id)?.slot().turn().memory.trace)
+    }
+
+    /// Whether this node controls the call.
+    #[must_use]
+    pub fn is_here(&self, id: CallId) -> bool {
+        self.directory.find(id).is_some_and(|place| !place.slot().has_left())
+    }
+
+    /// Ends a call; returns `false` if there is none with this ID.
+    pub fn hangup(&self, id: CallId, reason: &'static str) -> bool {
+        let place = self.directory.find(id);
+        let call = place.as_ref().and_then(Place::actor);
+        call.is_some_and(|call| call.tell(CallMessage::Input(Box::new(::call::Input::Hangup { reason }))))
+    }
+}
+
+impl LiveCalls for Calls {
+    fn parts(&self) -> usize {
+        self.directory.parts()
+    }
+
+    fn each(&self, part: usize, see: &mut dyn FnMut(&mut CallTrace)) {
+        for (_, call) in self.directory.part(part) {
+            // A call that is processing an input is not idle, so skip it.
+            if let Some(mut turn) = call.slot.try_turn() {
+                see(&mut turn.memory.trace);
+            }
+        }
+    }
+}
+
+async fn ask(call: &CallRef) -> Option<::call::Summary> {
+    let (reply, answer) = tokio::sync::oneshot::channel();
+    let port: RpcReplyPort<::call::Summary> = reply.into();
+    if !call.tell(CallMessage::Show(port)) {
+        return None;
+    }
+    tokio::time::timeout(Duration::from_secs(1), answer).await.ok()?.ok()
+}
+
+fn shard_of(id: CallId) -> usize {
+    usize::try_from(id.call >> 32).unwrap_or(0) % SHARDS
+}
+
+/// The supervision plan: the timer task and the call supervisors.
+pub(crate) fn plan(here: &Arc<Calls>) -> Plan {
+    let mut children = Vec::new();
+    let shared = Arc::clone(here);
+    children.push(Child::new("alarms", move |supervisor| shard::spawn_clock(Arc::clone(&shared), supervisor)));
+    let shared = Arc::clone(here);
+    children.push(Child::new("ladders", move |supervisor| {
+        let calls: Arc<dyn LiveCalls> = Arc::clone(&shared) as _;
+        trace::sweep(Arc::clone(&shared.effects.traces), calls, supervisor)
+    }));
+    for index in 0..SHARDS {
+        let here = Arc::clone(here);
+        children.push(Child::new("calls", move |supervisor| {
+            let here = Arc::clone(&here);
+            async move { shard::spawn(here, index, supervisor).await }
+        }));
+    }
+    Plan { name: "calls", strategy: Strategy::OneForOne, children }
+}
+
+/// Registers one of the call supervisors, so that new calls can be started under it.
+fn install(calls: &Calls, index: usize, cell: ActorCell) {
+    *calls.shards[index].lock() = Some(cell);
+}
+
+/// Ends every call for an orderly shutdown; each gets its BYE and its CDR.
+pub(crate) fn hangup_all(calls: &Calls, reason: &'static str) {
+    for (_, call) in calls.directory.some(usize::MAX) {
+        call.tell(CallMessage::Input(Box::new(::call::Input::Hangup { reason })));
+    }
+}
+
+/// The result of starting a call supervisor.
+type Spawned = Result<ActorCell, Error>;

@@ -1,0 +1,94 @@
+//! The actor of one call. It represents the call in the supervision tree and processes the messages in its mailbox.
+//!
+//! The call itself lives in its slot ([`super::slot`]), and a message that finds it idle is handled on the receiving
+//! thread. A panic fails the actor regardless of which thread ran the turn.
+
+use super::Calls;
+use super::message::{CallMessage, Mail};
+use super::place::CallRef;
+use super::slot::CallSlot;
+use super::turn::{Taken, Turn, Turns};
+use ::call::{Call, CallId, Input};
+use bytes::Bytes;
+use primitives::clock::Instant;
+use ractor::{Actor, ActorProcessingErr, ActorRef};
+use std::sync::Arc;
+
+/// A call's identity and the context for processing its inputs.
+pub(super) struct Whose {
+    pub(super) id: CallId,
+    pub(super) slot: Arc<CallSlot>,
+    pub(super) here: Arc<Calls>,
+}
+
+/// How a call begins.
+pub(super) enum Beginning {
+    /// A new call. Its INVITE follows as the actor's first message.
+    Invite,
+    /// A call that has panicked. It is restored from its last checkpoint, taken at `written`, only to be ended.
+    Clear { checkpoint: Bytes, written: Instant },
+    /// A call taken over from a failed node. `alive` is when that node was last known to carry it. The channels that
+    /// the call holds are already recorded in its `CallSlot`.
+    TakeOver { call: Box<Call>, alive: Instant },
+}
+
+/// The actor that processes one call's mailbox.
+pub(super) struct CallActor;
+
+/// The state of a call's actor: a reference to the call.
+pub(super) struct Held {
+    id: CallId,
+    me: CallRef,
+    here: Arc<Calls>,
+}
+
+impl Actor for CallActor {
+    type Msg = Mail;
+    type State = Held;
+    type Arguments = (Whose, Beginning);
+
+    async fn pre_start(
+        &self,
+        myself: ActorRef<Mail>,
+        (whose, how): Self::Arguments,
+    ) -> Result<Held, ActorProcessingErr> {
+        let (now, Whose { id, slot, here }) = (supervise::now(), whose);
+        let held = Held { id, me: CallRef { actor: myself, slot }, here };
+        match how {
+            // The call was created before its actor, so its INVITE does not wait for this.
+            Beginning::Invite => Ok(held),
+            Beginning::TakeOver { call, alive } => held.begin(call, |turn| turn.take_over(now, alive)),
+            Beginning::Clear { checkpoint, written } => {
+                let restored = held.here.contexts.restore(&checkpoint, now.mono.since(written), now);
+                let call = restored.inspect_err(|_| held.here.give_up(id, &held.me.slot))?;
+                let hangup = CallMessage::Input(Box::new(Input::Hangup { reason: "internal_error" }));
+                held.begin(Box::new(call), |turn| turn.take(now, hangup))
+            }
+        }
+    }
+
+    async fn handle(&self, _: ActorRef<Mail>, mail: Mail, held: &mut Held) -> Result<(), ActorProcessingErr> {
+        let taken = match mail {
+            Mail::Call(message) => held.turns().take(message),
+            Mail::Failed(why) => Taken::Failed(why),
+        };
+        held.me.slot.taken();
+        match taken {
+            Taken::Failed(why) => Err(why.into()),
+            Taken::Done | Taken::Vacant(_) => Ok(()),
+        }
+    }
+}
+
+impl Held {
+    /// Lets `take` process the first input of a restored call. If that panics, the call is simply removed, because its
+    /// supervisor has not seen it yet.
+    fn begin(self, call: Box<Call>, take: impl FnOnce(&mut Turn<'_>)) -> Result<Self, ActorProcessingErr> {
+        self.turns().begin(call, take).inspect_err(|_| self.here.give_up(self.id, &self.me.slot))?;
+        Ok(self)
+    }
+
+    fn turns(&self) -> Turns<'_> {
+        Turns { id: self.id, slot: &self.me.slot, actor: Some(&self.me.actor), here: &self.here }
+    }
+}

@@ -1,0 +1,525 @@
+//! This node's state for one call: the call itself, and the data that outlives its actor or a panic.
+//!
+//! There are two locks. One is held for a whole turn (the processing of one input) and must not be acquired while
+//! holding any other lock. The other guards data that other threads access during a turn, when a trunk grants a
+//! channel, an account grants credit or a standby confirms a checkpoint. It is held briefly, and only a standby's queue
+//! and the unconfirmed releases may be locked under it. Values needed for every message are atomics.
+
+use super::crash::CrashState;
+use super::directory::{InviteKey, Keys};
+use crate::credit::{Stakes, Unbilled};
+use crate::replication::Replica;
+use ::call::record::Row;
+use ::call::{Call, Dependence, Effect, Lines};
+use bytes::Bytes;
+use ledger::credit::Stake;
+use parking_lot::{Mutex, MutexGuard};
+use primitives::clock::{Instant, Now};
+use routing::View;
+use schema::Name;
+use smallvec::SmallVec;
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+use trace::CallTrace;
+use tracing::Span;
+
+/// Maximum queued messages per call. More are dropped and counted, and SIP retransmits them.
+const PENDING: u32 = 64;
+/// How long after it was written a call's serialised checkpoint is dropped from this node's memory. By then the call is
+/// most likely established and idle, and the checkpoint can be recreated from it.
+const QUIET: Duration = Duration::from_secs(4);
+
+/// A call's lifecycle stage on this node.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Stage {
+    /// The call has not processed any input yet.
+    #[default]
+    New,
+    /// The call is active on this node.
+    Live,
+    /// The call has ended and only answers retransmissions. The same INVITE over another path starts a new call.
+    Ended,
+    /// The call has ended and only answers retransmissions, and its actor has already stopped.
+    Lingering,
+    /// The call's checkpoint is being handed to another node. The call sends nothing until that node responds.
+    Leaving,
+    /// Another node controls the call. This node relays its media until the parties have switched over.
+    Left,
+    /// The call has panicked.
+    Failed,
+}
+
+impl Stage {
+    const ALL: [Self; 7] =
+        [Self::New, Self::Live, Self::Ended, Self::Lingering, Self::Leaving, Self::Left, Self::Failed];
+}
+
+/// The per-call state on this node.
+#[derive(Default)]
+pub struct CallSlot {
+    /// The number of messages queued or being handled.
+    pending: AtomicU32,
+    /// The index of the call's [`Stage`] in [`Stage::ALL`]; changed only while the call processes an input.
+    stage: AtomicU8,
+    /// Whether the call was ever replicated to a standby. If not, the checks of its replication state, which run
+    /// several times per input, are skipped.
+    is_replicated: AtomicBool,
+    turn: Mutex<TurnState>,
+    shared: Mutex<Shared>,
+    /// The key of the initial INVITE.
+    pub(super) key: Option<InviteKey>,
+    /// The key that identifies the initial INVITE even if a proxy sends it again over another path.
+    pub(super) request: Option<InviteKey>,
+}
+
+/// State accessed only while the call processes an input.
+#[derive(Default)]
+pub(crate) struct TurnState {
+    /// The call's state machine. Absent before the call has begun, after it has failed, and once it is over.
+    pub(super) call: Option<Box<Call>>,
+    /// The call's tracing span, created at its first input if per-call spans are used.
+    pub(super) span: Option<Span>,
+    pub(crate) memory: Memory,
+}
+
+/// The node's data about a call that is kept from one of its inputs to the next.
+#[derive(Default)]
+pub(crate) struct Memory {
+    /// An effect held back while this node has no lease (permission from the cluster to act for its calls). All later
+    /// effects wait behind it.
+    pub(super) stash: Option<Box<Effect>>,
+    /// Finished CDR rows that another node may write as well. They are held until the call is known to belong to this
+    /// node.
+    pub(super) held_rows: Vec<Row>,
+    /// The revision of the configuration tables that the call uses throughout its setup.
+    pub(super) view: Option<Weak<View>>,
+    /// Until when this node relays the media of a call that has moved to another node.
+    pub(super) carries_until: Instant,
+    /// The call's SIP trace.
+    pub(crate) trace: CallTrace,
+}
+
+impl TurnState {
+    /// The call, unless it has not begun or is over.
+    pub(crate) fn call(&self) -> Option<&Call> {
+        self.call.as_deref()
+    }
+
+    /// The SIP users in the call.
+    pub(super) fn lines(&self) -> Lines {
+        self.call.as_ref().map_or_else(Lines::new, |call| call.lines())
+    }
+
+    /// How the call depends on the sockets of another node.
+    pub(crate) fn dependence_on(&self, node: placement::NodeId) -> Option<Dependence> {
+        self.call.as_ref()?.dependence_on(node)
+    }
+
+    /// Takes the snapshot from which the call is restored if it panics on its next input. `written` is the time of its
+    /// last checkpoint.
+    ///
+    /// The snapshot replaces that checkpoint, and restoring it adds the time since `written`. So its durations must be
+    /// measured up to `written`, not up to `now`.
+    fn crash_state(&self, written: Instant, now: Now) -> CrashState {
+        let state = self.call.as_ref().and_then(|call| call.snapshot(now.back_to(written)));
+        state.map_or(CrashState::Nothing, |state| CrashState::Snapshot(Box::new(state), written))
+    }
+}
+
+/// The part of a call's state that other threads may access while the call processes an input.
+#[derive(Default)]
+struct Shared {
+    crash: CrashState,
+    /// The trunks on which the call holds a channel, one entry per channel. A channel not listed here is never
+    /// released.
+    channels: SmallVec<[Arc<str>; 2]>,
+    /// The call has been removed, so a channel or credit reservation recorded now would never be released.
+    is_forgotten: bool,
+    /// The credit reserved by the call's legs.
+    stakes: Stakes,
+    /// The call's answered, chargeable legs that have no final CDR yet.
+    unbilled: Unbilled,
+    is_watched: bool,
+    /// The relay session, once there is one.
+    media: Option<relay::SessionId>,
+    alarm: Alarm,
+    replica: Replica,
+}
+
+/// A call's deadline and the state of its timer in the wheel.
+#[derive(Default)]
+struct Alarm {
+    /// The call's current deadline.
+    deadline: Option<Instant>,
+    /// When the earliest of the call's timers in the timing wheel fires.
+    armed: Option<Instant>,
+}
+
+/// What a call's timer means when it fires, given the call's current deadline.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Rung {
+    /// The deadline has passed.
+    Due,
+    /// The deadline has moved to this time.
+    Later(Instant),
+    /// The call no longer has a deadline.
+    Never,
+}
+
+impl CallSlot {
+    /// Creates the per-call state for a call that started on another node. `key` identifies its initial INVITE.
+    #[must_use]
+    pub fn new(key: Option<InviteKey>) -> Self {
+        Self { key, ..Self::default() }
+    }
+
+    /// Creates the per-call state for a new call that is about to receive the INVITE with these keys.
+    pub(super) fn beginning(keys: Keys, call: Call) -> Self {
+        let turn = TurnState { call: Some(Box::new(call)), ..TurnState::default() };
+        Self { key: Some(keys.invite), request: Some(keys.request), turn: Mutex::new(turn), ..Self::default() }
+    }
+
+    /// The call's lifecycle stage on this node.
+    #[must_use]
+    pub fn stage(&self) -> Stage {
+        Stage::ALL.get(usize::from(self.stage.load(Ordering::Acquire))).copied().unwrap_or_default()
+    }
+
+    /// Sets the call's lifecycle stage. Use it only while holding the lock under which the call processes inputs.
+    pub(super) fn set_stage(&self, stage: Stage) {
+        self.stage.store(stage as u8, Ordering::Release);
+    }
+
+    /// Whether another node now controls the call.
+    pub(crate) fn has_left(&self) -> bool {
+        self.stage() == Stage::Left
+    }
+
+    /// Whether the call has ended.
+    pub(crate) fn has_ended(&self) -> bool {
+        matches!(self.stage(), Stage::Ended | Stage::Lingering)
+    }
+
+    /// Locks the call to process one input (a turn). The caller must not hold a lock or be in any call's turn.
+    pub(crate) fn turn(&self) -> MutexGuard<'_, TurnState> {
+        self.turn.lock()
+    }
+
+    /// Locks the call to process one input, like `turn`, but returns `None` instead of waiting if the call is already
+    /// locked.
+    pub(super) fn try_turn(&self) -> Option<MutexGuard<'_, TurnState>> {
+        self.turn.try_lock()
+    }
+
+    /// Counts a message that is about to be queued for the call. Returns `false` if the message is subject to the queue
+    /// limit (`is_bounded`) and the queue is full.
+    pub(super) fn expect(&self, is_bounded: bool) -> bool {
+        let fits = self.pending.fetch_add(1, Ordering::Relaxed) < PENDING || !is_bounded;
+        if !fits {
+            self.taken();
+        }
+        fits
+    }
+
+    /// Claims the call for handling a message on the current thread, and counts that message as pending. Returns
+    /// `false`, counting nothing, if another message is queued or being handled.
+    pub(super) fn expect_none_before(&self) -> bool {
+        self.pending.compare_exchange(0, 1, Ordering::AcqRel, Ordering::Relaxed).is_ok()
+    }
+
+    /// Decrements the call's count of pending messages, after one was handled or dropped.
+    pub(super) fn taken(&self) {
+        self.pending.fetch_sub(1, Ordering::AcqRel);
+    }
+
+    /// Accesses the call's replication state.
+    pub(crate) fn replica<R>(&self, work: impl FnOnce(&mut Replica) -> R) -> R {
+        let mut shared = self.shared.lock();
+        let result = work(&mut shared.replica);
+        self.is_replicated.store(shared.replica.life().is_some(), Ordering::Release);
+        result
+    }
+
+    /// Runs `work` on the call's replication state. Returns `None` if the call was never replicated.
+    fn replicated<R>(&self, work: impl FnOnce(&mut Replica) -> Option<R>) -> Option<R> {
+        if self.is_replicated.load(Ordering::Acquire) { self.replica(work) } else { None }
+    }
+
+    /// This node's incarnation (membership period) at the time when the call was replicated, if it ever was.
+    pub(crate) fn replicated_in(&self) -> Option<u64> {
+        self.replicated(|replica| replica.life())
+    }
+
+    /// Whether the call was replicated in an incarnation (membership period) of this node other than `life`.
+    pub(crate) fn is_of_former_life(&self, life: u64) -> bool {
+        self.replicated_in().is_some_and(|then| then != life)
+    }
+
+    /// Whether another node may have taken this call over: it is still active here, but was replicated before this node
+    /// was fenced (excluded from the cluster) and rejoined as incarnation `life`. The other nodes must then confirm
+    /// that none of them has the call.
+    pub(crate) fn is_in_doubt(&self, life: u64) -> bool {
+        matches!(self.stage(), Stage::New | Stage::Live | Stage::Ended) && self.is_of_former_life(life)
+    }
+
+    /// Until when the call's effects are held back to wait for the standby's acknowledgement of a checkpoint.
+    pub(super) fn held_until(&self) -> Option<Instant> {
+        self.replicated(|replica| replica.held_until())
+    }
+
+    /// Stops holding back the call's effects once the wait for the standby has timed out. Returns whether they proceed
+    /// although the checkpoint is unacknowledged.
+    pub(super) fn lose_patience(&self, now: Instant) -> bool {
+        self.replicated(|replica| replica.lose_patience(now).then_some(())).is_some()
+    }
+}
+
+/// Recovery after a panic.
+impl CallSlot {
+    /// Stores the state from which the call is restored after a panic.
+    pub(super) fn set_crash(&self, crash: CrashState) {
+        self.shared.lock().crash = crash;
+    }
+
+    /// Removes and returns the state from which the call is restored after a panic.
+    pub(super) fn take_crash(&self) -> CrashState {
+        std::mem::take(&mut self.shared.lock().crash)
+    }
+
+    /// The initial INVITE and its flow, as long as the call has written no checkpoint.
+    pub(super) fn fresh_invite(&self) -> Option<(Bytes, sip::Flow)> {
+        let CrashState::Invite(bytes, flow) = &self.shared.lock().crash else { return None };
+        Some((bytes.clone(), *flow))
+    }
+
+    /// Whether no separate snapshot is kept for recovery from a panic, because the idle call itself serves as one.
+    #[must_use]
+    pub fn is_whole(&self) -> bool {
+        matches!(self.shared.lock().crash, CrashState::Whole(_))
+    }
+
+    /// The call's restorable checkpoint and its time; `None` if it has none yet or has ended. The caller must not hold
+    /// a lock or be processing any call's input.
+    pub(crate) fn checkpoint(&self, now: Now) -> Option<(Bytes, Instant)> {
+        let is_whole = |shared: &Shared| matches!(shared.crash, CrashState::Whole(_));
+        if let Some(mut shared) = Some(self.shared.lock()).filter(|shared| !is_whole(shared)) {
+            return shared.crash.checkpoint();
+        }
+        let turn = self.turn.lock();
+        let mut shared = self.shared.lock();
+        // The call may have processed an input meanwhile.
+        if let CrashState::Whole(written) = shared.crash {
+            shared.crash = turn.crash_state(written, now);
+        }
+        shared.crash.checkpoint()
+    }
+
+    /// Frees the memory of a long-idle call's serialised checkpoint, which can be recreated from the call itself.
+    pub(crate) fn let_go(&self, now: Instant) {
+        // Skip a call that is processing an input, since its state may be inconsistent.
+        let Some(_idle) = self.try_turn() else { return };
+        let mut shared = self.shared.lock();
+        if let CrashState::Checkpoint(_, written) = shared.crash
+            && now.since(written) > QUIET
+        {
+            shared.crash = CrashState::Whole(written);
+        }
+    }
+
+    /// Takes a snapshot for recovery from a panic before the call processes an input, unless one already exists.
+    /// Returns the time of the last checkpoint if it took one.
+    pub(super) fn rise(&self, turn: &TurnState) -> Option<Instant> {
+        let mut shared = self.shared.lock();
+        let CrashState::Whole(written) = shared.crash else { return None };
+        shared.crash = turn.crash_state(written, supervise::now());
+        Some(written)
+    }
+
+    /// Drops the recovery snapshot after the call has processed an input successfully. A checkpoint of this same state
+    /// that was serialised meanwhile is kept for a while ([`Self::let_go`]).
+    pub(super) fn rest(&self, since: Instant) {
+        let mut shared = self.shared.lock();
+        if !matches!(shared.crash, CrashState::Checkpoint(_, written) if written == since) {
+            shared.crash = CrashState::Whole(since);
+        }
+    }
+
+    /// Whether a snapshot or checkpoint exists from which the call can be restored after a panic, even if it is
+    /// slightly out of date.
+    pub(super) fn is_restorable(&self) -> bool {
+        matches!(self.shared.lock().crash, CrashState::Snapshot(..) | CrashState::Checkpoint(..))
+    }
+}
+
+/// The resources that the call holds.
+impl CallSlot {
+    /// Records that the call has acquired a channel of `trunk`; returns `false` if the call was already removed.
+    pub(crate) fn took(&self, trunk: &Arc<str>) -> bool {
+        let mut shared = self.shared.lock();
+        if !shared.is_forgotten {
+            shared.channels.push(Arc::clone(trunk));
+        }
+        !shared.is_forgotten
+    }
+
+    /// Whether the call holds a channel or media. One that has ended and only awaits an ACK or retransmission has
+    /// released everything.
+    pub(crate) fn holds_any(&self) -> bool {
+        let shared = self.shared.lock();
+        shared.media.is_some() || !shared.channels.is_empty()
+    }
+
+    /// How many channels of a trunk the call holds.
+    pub(crate) fn holds(&self, trunk: &str) -> usize {
+        self.shared.lock().channels.iter().filter(|held| ***held == *trunk).count()
+    }
+
+    /// The trunks and SIP users on which the call holds channels, one entry per channel.
+    pub(crate) fn held(&self) -> SmallVec<[Arc<str>; 2]> {
+        self.shared.lock().channels.clone()
+    }
+
+    /// Removes one channel of `trunk` from those that the call holds; returns `false` if it holds none.
+    #[must_use]
+    pub(crate) fn gave(&self, trunk: &str) -> bool {
+        let mut shared = self.shared.lock();
+        let place = shared.channels.iter().position(|held| **held == *trunk);
+        place.map(|place| shared.channels.swap_remove(place)).is_some()
+    }
+
+    /// Returns all channels that the call still holds, for the caller to release, and marks the call as removed.
+    #[must_use]
+    pub(crate) fn gave_all(&self) -> SmallVec<[Arc<str>; 2]> {
+        let mut shared = self.shared.lock();
+        shared.is_forgotten = true;
+        std::mem::take(&mut shared.channels)
+    }
+
+    /// Adds `stake` to the credit that the leg of `attempt` has reserved from `account`. If the call was already
+    /// removed, returns `stake` so that it can be released.
+    pub(crate) fn stake(&self, attempt: u32, account: &Name, stake: Stake) -> Option<Stake> {
+        let mut shared = self.shared.lock();
+        if shared.is_forgotten {
+            return Some(stake);
+        }
+        shared.stakes.add(attempt, account, stake);
+        None
+    }
+
+    /// Accesses the legs' credit reservations.
+    pub(crate) fn stakes<R>(&self, work: impl FnOnce(&mut Stakes) -> R) -> R {
+        work(&mut self.shared.lock().stakes)
+    }
+
+    /// Runs `work` on the call's answered, chargeable legs that have no final CDR yet.
+    pub(crate) fn unbilled<R>(&self, work: impl FnOnce(&mut Unbilled) -> R) -> R {
+        work(&mut self.shared.lock().unbilled)
+    }
+
+    /// Whether fraud control counts a leg of the call.
+    pub(crate) fn is_watched(&self) -> bool {
+        self.shared.lock().is_watched
+    }
+
+    pub(crate) fn set_watched(&self) {
+        self.shared.lock().is_watched = true;
+    }
+
+    /// The call's media relay session, if it has one.
+    pub(crate) fn media(&self) -> Option<relay::SessionId> {
+        self.shared.lock().media
+    }
+
+    /// Records the call's media relay session.
+    pub(crate) fn set_media(&self, session: relay::SessionId) {
+        self.shared.lock().media = Some(session);
+    }
+
+    /// Removes and returns the call's media relay session.
+    pub(crate) fn take_media(&self) -> Option<relay::SessionId> {
+        self.shared.lock().media.take()
+    }
+}
+
+/// The call's timer.
+impl CallSlot {
+    /// Sets the call's deadline. Returns the time to arm in the timing wheel if no earlier timer is armed.
+    ///
+    /// Postponing a deadline does not touch the wheel, and costs the call nothing when the old timer fires.
+    #[must_use]
+    pub(super) fn wants(&self, deadline: Option<Instant>) -> Option<Instant> {
+        let alarm = &mut self.shared.lock().alarm;
+        alarm.deadline = deadline;
+        let sooner = deadline.filter(|deadline| alarm.armed.is_none_or(|armed| *deadline < armed))?;
+        alarm.armed = Some(sooner);
+        Some(sooner)
+    }
+
+    /// Handles the firing of the call's timer: returns whether its deadline has passed, has been postponed or no longer
+    /// exists.
+    pub(super) fn rung(&self, now: Instant) -> Rung {
+        let alarm = &mut self.shared.lock().alarm;
+        alarm.armed = alarm.deadline.filter(|deadline| *deadline > now);
+        match (alarm.armed, alarm.deadline) {
+            (Some(later), _) => Rung::Later(later),
+            (None, Some(_)) => Rung::Due,
+            (None, None) => Rung::Never,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(seconds: u64) -> Instant {
+        Instant::from_micros(seconds * 1_000_000)
+    }
+
+    #[test]
+    fn what_is_written_of_a_quiet_call_is_let_go_and_of_one_in_its_turn_never() {
+        let slot = CallSlot::default();
+        let is_written = || matches!(slot.shared.lock().crash, CrashState::Checkpoint(..));
+        slot.set_crash(CrashState::Checkpoint(Bytes::from_static(b"state"), at(10)));
+        slot.let_go(at(14));
+        assert!(is_written(), "it has not been quiet for long");
+        let turn = slot.turn();
+        slot.let_go(at(15));
+        assert!(is_written(), "it may break in this turn");
+        drop(turn);
+        slot.let_go(at(15));
+        assert!(matches!(slot.shared.lock().crash, CrashState::Whole(written) if written == at(10)));
+        assert!(slot.checkpoint(supervise::now()).is_none(), "there is no call any more");
+        assert!(matches!(slot.shared.lock().crash, CrashState::Nothing));
+    }
+
+    #[test]
+    fn nothing_more_is_noted_of_a_call_that_is_forgotten_and_what_it_had_is_given_back() {
+        let (slot, trunk, account) = (CallSlot::default(), Arc::from("trunk"), Name::from("account"));
+        assert!(slot.took(&trunk) && slot.stake(1, &account, Stake::default()).is_none());
+        assert_eq!(slot.gave_all().len(), 1);
+        assert!(!slot.took(&trunk) && slot.stake(2, &account, Stake::default()).is_some());
+        assert_eq!(slot.stakes(Stakes::take_all).len(), 1);
+    }
+
+    #[test]
+    fn each_stage_is_read_as_it_was_noted() {
+        let slot = CallSlot::default();
+        assert_eq!(slot.stage(), Stage::New);
+        for stage in Stage::ALL {
+            slot.set_stage(stage);
+            assert_eq!(slot.stage(), stage);
+        }
+    }
+
+    #[test]
+    fn only_so_many_messages_of_peers_wait_and_what_the_call_has_asked_for_always_passes() {
+        let slot = CallSlot::default();
+        assert!(slot.expect_none_before() && !slot.expect_none_before(), "one is being handled");
+        assert_eq!((0..100).filter(|_| slot.expect(true)).count(), 63);
+        assert!(slot.expect(false));
+        (0..65).for_each(|_| slot.taken());
+        assert!(slot.expect_none_before());
+    }
+}

@@ -1,0 +1,533 @@
+//! A turn, one processing step of a call: the state machine handles an input, its effects are executed in order, and
+//! one timer is set.
+//!
+//! Turns run one at a time, on whichever thread delivers the message ([`super::place`]). A panic is caught here and
+//! passed to the call's actor, which then fails, so supervision works as usual. Log lines within a turn carry the
+//! call's ID ([`super::span`]).
+
+mod storing;
+
+use super::Calls;
+use super::between;
+use super::crash::CrashState;
+use super::message::{CallMessage, Mail, Move};
+use super::place::CallRef;
+use super::redirect;
+use super::slot::{CallSlot, Memory, Stage, TurnState};
+use super::span;
+use super::voice::Voice;
+use crate::counters;
+use crate::effects::{Performed, Waited};
+use crate::feed::Report;
+use crate::takeover::reclaim::Farewell;
+use ::call::effect::{Event, MediaSide, Point};
+use ::call::record::Record;
+use ::call::{Call, CallId, Effect, Input};
+use bytes::Bytes;
+use primitives::clock::{Instant, Now};
+use ractor::{ActorRef, ActorStatus};
+use sip::{Builder, Flow, Message, Method, Outline};
+use std::any::Any;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How often a call that may not send, for example while this node has no lease, checks whether it may again. Meanwhile
+/// its peers retransmit and its timers wait.
+const LOOK: Duration = Duration::from_millis(100);
+/// How long this node keeps relaying a moved call's media while its parties switch over.
+const FOLLOW: Duration = Duration::from_secs(3);
+
+/// The result of delivering a message to a call.
+pub(super) enum Taken {
+    /// The call has handled the message.
+    Done,
+    /// The call has not begun or is already over, so the message is returned.
+    Vacant(CallMessage),
+    /// The call panicked with this message. It is gone, and its actor must fail.
+    Failed(String),
+}
+
+/// Processes the inputs of one call, one at a time.
+#[derive(Clone, Copy)]
+pub(super) struct Turns<'a> {
+    pub(super) id: CallId,
+    pub(super) slot: &'a Arc<CallSlot>,
+    /// The mailbox of the call's actor; `None` if the call no longer has an actor.
+    pub(super) actor: Option<&'a ActorRef<Mail>>,
+    pub(super) here: &'a Arc<Calls>,
+}
+
+impl Turns<'_> {
+    /// Puts a restored call into its slot and lets `take` process its first input.
+    ///
+    /// # Errors
+    /// Returns the panic message if the call panics.
+    pub(super) fn begin(&self, call: Box<Call>, take: impl FnOnce(&mut Turn<'_>)) -> Result<(), String> {
+        let mut state = self.slot.turn();
+        let trace = std::mem::take(&mut state.memory.trace);
+        *state = TurnState { call: Some(call), span: state.span.take(), memory: Memory { trace, ..Memory::default() } };
+        self.slot.set_stage(Stage::Live);
+        self.guarded(&mut state, take)
+    }
+
+    /// Processes one message.
+    pub(super) fn take(&self, message: CallMessage) -> Taken {
+        let mut state = self.slot.turn();
+        if state.call.is_none() {
+            return Taken::Vacant(message);
+        }
+        match self.guarded(&mut state, |turn| turn.take(supervise::now(), message)) {
+            Ok(()) => Taken::Done,
+            Err(why) => Taken::Failed(why),
+        }
+    }
+
+    /// Processes an input, catching panics, and cleans up if the call has ended.
+    fn guarded(&self, state: &mut TurnState, take: impl FnOnce(&mut Turn<'_>)) -> Result<(), String> {
+        state.memory.trace.fetch();
+        let whole = self.slot.rise(state);
+        let TurnState { call: Some(call), span, memory } = state else { return Ok(()) };
+        let within = span::enter(span, self.id);
+        let done = catch_unwind(AssertUnwindSafe(|| {
+            let Turns { id, slot, actor, here } = *self;
+            let mut turn = Turn { id, call, slot, actor, here, memory, whole, asked: false, over: false };
+            take(&mut turn);
+            (turn.over, turn.whole)
+        }));
+        drop(within);
+        match done {
+            Ok((over, whole)) => {
+                if let Some(since) = whole {
+                    self.slot.rest(since);
+                }
+                self.end(state, over);
+                Ok(())
+            }
+            Err(panic) => {
+                (state.call, state.memory.stash) = (None, None);
+                state.memory.held_rows.clear();
+                self.fail(state);
+                Err(words(panic.as_ref()))
+            }
+        }
+    }
+
+    /// Marks the call as failed after a panic. In two cases it is also removed at once, without sending its parties
+    /// anything. One is an ended call that only answers retransmissions, because it holds nothing and its CDR is
+    /// closed. The other is a call that another node may have, because this node must not contact its parties.
+    fn fail(&self, state: &mut TurnState) {
+        let stage = self.slot.stage();
+        let is_elsewhere = matches!(stage, Stage::Leaving | Stage::Left);
+        if is_elsewhere || stage == Stage::Lingering {
+            state.span = None;
+            self.here.forget_in_turn(self.id, self.slot, &mut state.memory.trace);
+        }
+        if is_elsewhere {
+            self.here.effects.records.abandon(self.id);
+        }
+        self.slot.set_stage(Stage::Failed);
+    }
+
+    /// Removes a finished call, or stops the actor of one that only has retransmissions left to answer.
+    fn end(&self, state: &mut TurnState, over: bool) {
+        if over {
+            (state.call, state.span) = (None, None);
+            self.here.forget_in_turn(self.id, self.slot, &mut state.memory.trace);
+            if let Some(actor) = self.actor {
+                actor.stop(None);
+            }
+            return;
+        }
+        let Some(call) = &state.call else { return };
+        if self.slot.stage() == Stage::Live && call.has_ended() {
+            self.slot.set_stage(Stage::Ended);
+        }
+        if let Some(actor) = self.actor
+            && self.slot.stage() == Stage::Ended
+            && state.memory.stash.is_none()
+            && state.memory.held_rows.is_empty()
+            && call.is_lingering()
+        {
+            self.slot.set_stage(Stage::Lingering);
+            self.here.directory.linger(self.id, Arc::clone(self.slot));
+            // Queued messages are handled first, and new ones find the call in the directory. An actor that has not
+            // started reading its mailbox cannot be drained, but its mailbox is empty, because every message found the
+            // call idle.
+            if actor.get_status() < ActorStatus::Running {
+                actor.stop(None);
+            } else {
+                // It can fail only where the actor has ended already.
+                let _ = actor.get_cell().drain();
+            }
+        }
+    }
+}
+
+/// Extracts a panic's message.
+fn words(panic: &(dyn Any + Send)) -> String {
+    let text = panic.downcast_ref::<&str>().map(|text| (*text).to_owned());
+    text.or_else(|| panic.downcast_ref::<String>().cloned()).unwrap_or_else(|| "a panic without a message".to_owned())
+}
+
+/// The context in which a call processes one input (a turn): its state machine, its slot and the node's components.
+pub(super) struct Turn<'a> {
+    id: CallId,
+    call: &'a mut Call,
+    slot: &'a Arc<CallSlot>,
+    actor: Option<&'a ActorRef<Mail>>,
+    here: &'a Arc<Calls>,
+    memory: &'a mut Memory,
+    /// Set if no snapshot for recovery from a panic has to be kept after this input, because the idle call itself can
+    /// serve as one. Holds the time of the last checkpoint.
+    whole: Option<Instant>,
+    /// Whether the input being processed is a SIP message from one of the call's parties.
+    asked: bool,
+    over: bool,
+}
+
+impl Turn<'_> {
+    /// Processes one message for the call, and executes the resulting effects.
+    pub(super) fn take(&mut self, now: Now, message: CallMessage) {
+        match self.voice(now) {
+            Voice::Gone => return self.abandon(),
+            Voice::Mute if matches!(message, CallMessage::Sip { .. } | CallMessage::Alarm) => {
+                return self.arm(Some(now.mono + LOOK));
+            }
+            // Timers are suspended while an effect is held back.
+            Voice::Curbed if self.memory.stash.is_some() && matches!(message, CallMessage::Alarm) => {
+                return self.arm(Some(now.mono + LOOK));
+            }
+            Voice::Mute | Voice::Curbed | Voice::Free => {}
+        }
+        if self.call.takeovers() > 0
+            && let Some(call_ids) = self.call.call_ids()
+        {
+            // Any input may end the call, and its former owner may query this node only afterwards.
+            self.here.takeover.reclaim.note_connected(self.id, call_ids);
+        }
+        match message {
+            CallMessage::Sip { bytes, flow } => {
+                self.asked = true;
+                self.receive(now, bytes, flow);
+            }
+            CallMessage::Alarm => self.alarm(now),
+            CallMessage::Input(input) => {
+                if let Input::MediaHeard(side) = *input {
+                    self.heard(now, side);
+                }
+                if let Some((side, reason)) = input.undecipherable() {
+                    self.tell_undecipherable(now, side, reason);
+                }
+                self.input(now, *input);
+            }
+            CallMessage::Show(reply) => {
+                let _ = reply.send(self.call.summary(now));
+            }
+            CallMessage::Channel(waited) => self.channel(now, *waited),
+            // The held effects resume below.
+            CallMessage::Kept => {}
+            CallMessage::Move(Move::GiveUp) if self.is_in_doubt() => return self.give_up(now),
+            CallMessage::Move(step) => self.move_on(now, step),
+            CallMessage::Fail => panic!("a test asked for it"),
+        }
+        self.settle(now);
+    }
+
+    /// Drops the call without signalling its parties, because another node has or may have it.
+    fn abandon(&mut self) {
+        self.over = true;
+        self.carried(false);
+        // Remove the call first, because the CDR of a call in the directory counts as live.
+        self.here.directory.remove(self.id);
+        self.here.effects.records.abandon(self.id);
+        metrics::counter!("tandem_calls_abandoned_total").increment(1);
+        self.say_over();
+    }
+
+    /// Drops a call that another node took over while this node was fenced (excluded from the cluster). The BYEs and
+    /// other messages that would end the call are stored, to be sent to any party that the other node does not reach.
+    fn give_up(&mut self, now: Now) {
+        let mut unsent = Vec::from_iter(self.memory.stash.take().map(|effect| *effect));
+        unsent.extend(std::iter::from_fn(|| self.call.poll_effect()));
+        for effect in &unsent {
+            if let Effect::Event(event) = effect {
+                self.here.effects.trunks.count(event);
+            }
+        }
+        self.abandon();
+        self.here.contexts.with(|cx| self.call.give_up(cx, now));
+        unsent.extend(std::iter::from_fn(|| self.call.poll_effect()));
+        let farewell = |effect| {
+            let Effect::Send { bytes, to, outline, .. } = effect else { return None };
+            let ends = match outline.code {
+                Some(code) => outline.method == Method::Invite && code >= 300,
+                None => matches!(outline.method, Method::Bye | Method::Cancel),
+            };
+            (ends && !to.is_between_calls()).then_some(Farewell { bytes, to })
+        };
+        let farewells = unsent.into_iter().filter_map(farewell).collect();
+        self.here.takeover.reclaim.keep(self.id, self.call.takeovers(), farewells);
+    }
+
+    /// Notifies the other nodes if a party has hung up here, because a node that took the call over cannot know that.
+    /// Other endings, such as a media timeout, are not reported: they may only mean that the parties have moved to that
+    /// node.
+    fn say_over(&self) {
+        if self.call.is_ended_by_party() {
+            self.here.takeover.say_over(self.here, self.id, true);
+        }
+    }
+
+    fn input(&mut self, now: Now, input: Input) {
+        if self.slot.stage() == Stage::New {
+            self.slot.set_stage(Stage::Live);
+        }
+        if let Input::MediaFreed(stats) = &input {
+            self.here.effects.traces.figures(&mut self.memory.trace, now, stats);
+        }
+        let is_set_up = self.call.is_set_up();
+        self.here.contexts.with_pinned(&mut self.memory.view, is_set_up, |cx| self.call.handle_input(cx, now, input));
+    }
+
+    /// Resumes the call with the result of its wait for a channel.
+    fn channel(&mut self, now: Now, waited: Waited) {
+        // Without an actor the call has ended, and the resources in its slot are released with it.
+        let Some(me) = self.me() else { return };
+        if let Performed::Answer(input) = self.here.effects.waited(&me, now, waited) {
+            self.input(now, input);
+        }
+    }
+
+    /// A reference to this call, if it has an actor.
+    fn me(&self) -> Option<CallRef> {
+        self.actor.map(|actor| CallRef { actor: actor.clone(), slot: Arc::clone(self.slot) })
+    }
+
+    /// Logs which party's audio cannot be decrypted, since an operator must fix that at one end.
+    fn tell_undecipherable(&self, now: Now, side: MediaSide, reason: &str) {
+        let call = self.call.summary(now);
+        let trunk = if side == MediaSide::A { call.ingress_trunk } else { call.egress_trunk };
+        if reason == ::call::record::UNREADABLE {
+            tracing::info!(%trunk, ?side, reason, "call: failed to decrypt a party's audio");
+        } else {
+            tracing::info!(%trunk, ?side, reason, "media: ICE or DTLS with a party failed; ending the call");
+        }
+    }
+
+    /// Records the first audio received from `side` on this node in the SIP trace and, after a takeover, in the media
+    /// gap metric.
+    fn heard(&mut self, now: Now, side: MediaSide) {
+        self.here.effects.traces.heard(&mut self.memory.trace, now, side);
+        if let Some(gap) = self.slot.replica(|replica| replica.heard(now.mono)) {
+            metrics::histogram!("tandem_media_gap_seconds").record(gap.as_secs_f64());
+        }
+    }
+
+    fn receive(&mut self, now: Now, bytes: Bytes, flow: Flow) {
+        self.here.effects.traces.received(self.id, &mut self.memory.trace, now, &bytes, &flow);
+        let is_new = self.slot.stage() == Stage::New;
+        let Ok(message) = Message::parse(bytes) else {
+            counters::reject("unparsable");
+            // The first message can only be the initial INVITE, so without it there is no call.
+            self.over |= is_new;
+            return;
+        };
+        if is_new {
+            self.slot.set_crash(CrashState::Invite(message.bytes().clone(), flow));
+        }
+        let names = || self.here.effects.outlet.transports.names(&flow);
+        let message = if message.is_request() { message.from_source(flow.remote).proven_by(names()) } else { message };
+        if let Err(refusal) = message.check() {
+            counters::reject("malformed");
+            let wants_answer = message.is_request() && message.method() != sip::Method::Ack;
+            if wants_answer {
+                let bytes = Builder::response(&message, refusal.code, Some(refusal.reason), "").finish();
+                let outline = Outline::response(message.method(), refusal.code, &bytes);
+                let sent = trace::Sent { bytes: &bytes, to: &flow, outline, handed: true };
+                self.here.effects.traces.sent(self.id, &mut self.memory.trace, now, sent);
+                self.here.effects.outlet.send_back(bytes, &message, &flow);
+            }
+            self.over |= is_new;
+            return;
+        }
+        self.input(now, Input::Message { message, flow });
+    }
+
+    /// Runs the takeover of the restored call on this node. `alive` is when its previous node was last known to carry
+    /// it.
+    pub(super) fn take_over(&mut self, now: Now, alive: Instant) {
+        let silent = now.mono.since(alive);
+        self.carried(true);
+        self.here.contexts.with(|cx| self.call.take_over(cx, now, silent));
+        self.settle(now);
+    }
+
+    /// Updates the trunk metrics after the call has moved to this node (`here`) or away from it.
+    fn carried(&mut self, here: bool) {
+        let call = &mut *self.call;
+        // Still count events that already happened, although this node must not execute the other effects.
+        let ended = std::iter::from_fn(|| if here { None } else { call.poll_effect() });
+        ended
+            .filter_map(|effect| if let Effect::Event(event) = effect { Some(event) } else { None })
+            .for_each(|event| self.here.effects.trunks.count(&event));
+        call.carried(here).iter().for_each(|event| self.here.effects.trunks.count(event));
+    }
+
+    /// Handles a step of moving the call to another node.
+    fn move_on(&mut self, now: Now, step: Move) {
+        match step {
+            Move::Pack(reply) => {
+                let free = self.voice(now) == Voice::Free && self.slot.held_until().is_none();
+                // Without an uplink, pending transactions cannot finish here, so move the call as after a crash.
+                let is_stranded =
+                    || self.here.cluster.reach.is_deaf(self.here.cluster.me()) && self.call.snapshot(now).is_some();
+                let packed =
+                    (free && self.memory.stash.is_none() && (self.call.is_quiet() || is_stranded())).then(|| {
+                        // The new owner does this too, unless it runs a release before protocol 8.
+                        let mut leaving = self.call.clone();
+                        leaving.leave_node(self.here.cluster.me(), true);
+                        let state = Bytes::from(leaving.checkpoint(now));
+                        self.slot.set_stage(Stage::Leaving);
+                        state
+                    });
+                // If the requester is gone, undo the move.
+                let is_packed = packed.is_some();
+                if reply.send(packed).is_err() && is_packed {
+                    self.slot.set_stage(Stage::Live);
+                }
+            }
+            Move::Stay => self.slot.set_stage(Stage::Live),
+            Move::Resume { life } if self.is_in_doubt() => {
+                self.slot.replica(|replica| replica.resume(life));
+                metrics::counter!("tandem_calls_resumed_total").increment(1);
+                self.checkpoint(now, Point::C4);
+            }
+            // The call's owner was decided meanwhile.
+            Move::Resume { .. } | Move::GiveUp => {}
+            Move::Left => {
+                self.memory.carries_until = now.mono + FOLLOW;
+                self.slot.set_stage(Stage::Left);
+                // A recorder must not get this node's streams besides those of the new owner.
+                if let Some(session) = self.slot.media() {
+                    self.here.effects.media.relay.close_fork(session);
+                }
+                self.here.effects.records.abandon(self.id);
+                let owner = self.here.cluster.replicated().shard(self.id.shard).owner;
+                self.here.effects.traces.went(&mut self.memory.trace, now, owner);
+                self.here.replication.release(self.here, self.id, self.slot);
+                // A party may have ended the call here during the move.
+                self.say_over();
+            }
+        }
+    }
+
+    fn alarm(&mut self, now: Now) {
+        if self.slot.lose_patience(now.mono) {
+            metrics::counter!("tandem_checkpoints_late_total").increment(1);
+        }
+        let is_set_up = self.call.is_set_up();
+        self.here.contexts.with_pinned(&mut self.memory.view, is_set_up, |cx| self.call.handle_timeout(cx, now));
+    }
+
+    fn voice(&self, now: Now) -> Voice {
+        Voice::of(self.here, self.slot, now.mono, self.memory.carries_until)
+    }
+
+    fn is_in_doubt(&self) -> bool {
+        self.slot.is_in_doubt(self.here.cluster.incarnation())
+    }
+
+    fn arm(&self, deadline: Option<Instant>) {
+        if let Some(at) = self.slot.wants(deadline) {
+            self.here.alarms.arm(at, self.id);
+        }
+    }
+
+    /// Executes the call's effects, up to the first that must be held back, then arms the timer.
+    fn settle(&mut self, now: Now) {
+        let voice = self.voice(now);
+        if voice == Voice::Free {
+            for row in std::mem::take(&mut self.memory.held_rows) {
+                self.close_row(now, Box::new(row));
+            }
+        }
+        while voice != Voice::Mute && self.slot.held_until().is_none() {
+            let stashed = self.memory.stash.take();
+            let is_new = stashed.is_none();
+            let Some(effect) = stashed.map(|effect| *effect).or_else(|| self.call.poll_effect()) else { break };
+            // Once a party has hung up here, the call is over on every node.
+            let asked = self.asked && is_new || self.call.is_ended_by_party();
+            let outlives_rows = matches!(effect, Effect::Ended) && !self.memory.held_rows.is_empty();
+            if voice.holds_back(&effect, asked) || outlives_rows {
+                self.memory.stash = Some(Box::new(effect));
+                break;
+            }
+            if redirect::passes_on(self.here, self.id, self.slot, self.call, &effect) {
+                self.over = true;
+                break;
+            }
+            match effect {
+                Effect::Ended => self.over = true,
+                Effect::Record(Record::Close(row)) if voice != Voice::Free && self.may_be_written_twice(&row) => {
+                    self.hold_row(*row);
+                }
+                Effect::Record(Record::Close(row)) => self.close_row(now, row),
+                Effect::Checkpoint(point) => self.checkpoint(now, point),
+                Effect::Send { bytes, to, outline, .. } if to.is_between_calls() => {
+                    let sent = trace::Sent { bytes: &bytes, to: &to, outline, handed: true };
+                    self.here.effects.traces.sent(self.id, &mut self.memory.trace, now, sent);
+                    between::send(self.here, bytes);
+                }
+                Effect::Event(Event::Moved { remote, outcome }) => {
+                    self.here.effects.traces.followed(&mut self.memory.trace, now, remote, outcome);
+                    self.here.takeover.moved(self.slot, now.mono, remote, outcome);
+                }
+                other @ (Effect::Send { .. }
+                | Effect::AcquireIngress { .. }
+                | Effect::Watch { .. }
+                | Effect::Delivered(_)
+                | Effect::CheckDelivery(_)
+                | Effect::Inquire { .. }
+                | Effect::ExpectCallback { .. }
+                | Effect::AcquireEgress { .. }
+                | Effect::Reserve { .. }
+                | Effect::AwaitReconnect(_)
+                | Effect::ReleaseIngress { .. }
+                | Effect::ReleaseEgress { .. }
+                | Effect::Outcome { .. }
+                | Effect::Anchor { .. }
+                | Effect::UpdateMedia(_)
+                | Effect::Engine(_)
+                | Effect::StartRecording { .. }
+                | Effect::Siprec(_)
+                | Effect::Stream(_)
+                | Effect::FreeMedia
+                | Effect::Record(_)
+                | Effect::Event(_)
+                | Effect::Note(_)) => match self.perform(now, other) {
+                    Performed::Done => {}
+                    Performed::Answer(input) => self.input(now, input),
+                },
+            }
+        }
+        if !self.over {
+            self.arm_next(now, voice);
+        }
+    }
+
+    fn arm_next(&self, now: Now, voice: Voice) {
+        let waits = voice == Voice::Mute || self.memory.stash.is_some();
+        let look = (waits || !self.memory.held_rows.is_empty()).then(|| now.mono + LOOK);
+        let own = self.call.poll_timeout().filter(|_| !waits);
+        self.arm(own.into_iter().chain(look).chain(self.slot.held_until()).min());
+    }
+
+    fn perform(&mut self, now: Now, effect: Effect) -> Performed {
+        if let Effect::Event(Event::Attempt { direction: ::call::effect::Direction::Egress, .. }) = effect {
+            let row = || self.here.contexts.with(|cx| self.call.offered_row(cx, now));
+            self.here.effects.feed.report(|| row().map(Box::new).map(Report::Offered));
+        }
+        self.here.effects.perform(self.id, (self.slot, &mut self.memory.trace), self.actor, now, self.call, effect)
+    }
+}

@@ -1,0 +1,85 @@
+//! The effects of a turn that store the call's state: checkpoints and finished CDR rows.
+
+use super::Turn;
+use crate::calls::crash::CrashState;
+use ::call::Effect;
+use ::call::effect::Point;
+use ::call::record::{Record, Row};
+use bytes::Bytes;
+use primitives::clock::Now;
+
+impl Turn<'_> {
+    /// Stores a finished CDR row. The final row of a replicated call is not finalised until no standby can take the
+    /// call over.
+    pub(super) fn close_row(&mut self, now: Now, row: Box<Row>) {
+        let (replicated_in, record) = (self.slot.replicated_in().filter(|_| row.is_final), Record::Close(row));
+        let Some(incarnation) = replicated_in else { return drop(self.perform(now, Effect::Record(record))) };
+        self.here.effects.account((self.slot, &mut self.memory.trace), now, &record);
+        if let Record::Close(row) = record {
+            self.here.replication.releases.close(self.here, incarnation, row);
+        }
+    }
+
+    /// Whether a node that takes the call over would write a CDR row with the same `id`. That does not apply to a leg
+    /// replaced by a transfer: the parties were on this node then, and later checkpoints no longer have the leg.
+    pub(super) fn may_be_written_twice(&self, row: &Row) -> bool {
+        row.answered.is_none() || self.call.has_ended()
+    }
+
+    /// Stores a finished CDR row until it is known which node writes it. If a party has ended the call, the other nodes
+    /// are notified at once, because this node may fail before that is decided.
+    pub(super) fn hold_row(&mut self, row: Row) {
+        if let Err(error) = self.here.effects.records.hold(&row) {
+            tracing::error!(%error, "call: failed to store the call's end time");
+        }
+        if row.is_final && self.call.is_ended_by_party() {
+            self.here.takeover.say_over(self.here, self.id, false);
+        }
+        self.memory.held_rows.push(row);
+    }
+
+    /// Whether a standalone node must take a snapshot of the call at this checkpoint. It uses snapshots only to end a
+    /// call after a panic. None is needed if the call is idle after this input, or if it is ringing and an earlier
+    /// snapshot exists.
+    fn needs_state(&self, point: Point) -> bool {
+        match point {
+            Point::C0 | Point::C2 => true,
+            Point::C1 => !self.slot.is_restorable(),
+            Point::C3 | Point::C4 | Point::C6 => false,
+        }
+    }
+
+    /// Checkpoints the call: stores its state for cleaning up after a panic, and sends that state to the standby node.
+    pub(super) fn checkpoint(&mut self, now: Now, point: Point) {
+        let replication = &self.here.replication;
+        let has_backup = replication.has_backup(self.id) && !self.is_in_doubt();
+        // In a cluster, a standby may be assigned later and is then sent this state as the latest.
+        let is_alone = !has_backup && self.here.cluster.parts() == 1;
+        if is_alone && !self.call.has_ended() && !self.needs_state(point) {
+            self.whole = (!point.is_passing()).then_some(now.mono);
+            return replication.note(self.slot, point, now);
+        }
+        let Some(state) = self.call.snapshot(now) else {
+            self.whole = None;
+            self.slot.set_crash(CrashState::Nothing);
+            return replication.release(self.here, self.id, self.slot);
+        };
+        if !has_backup {
+            self.whole = (!point.is_passing()).then_some(now.mono);
+            self.slot.set_crash(CrashState::Snapshot(Box::new(state), now.mono));
+            return replication.note(self.slot, point, now);
+        }
+        self.whole = None;
+        // An ACK is replicated without its state. Any other state is sent before it is replaced, so serialise it now
+        // while it is in the CPU cache.
+        let bytes = if self.actor.is_some() && point == Point::C3 {
+            self.slot.set_crash(CrashState::Snapshot(Box::new(state), now.mono));
+            None
+        } else {
+            let bytes = Bytes::from(state.encode());
+            self.slot.set_crash(CrashState::Checkpoint(bytes.clone(), now.mono));
+            Some(bytes)
+        };
+        replication.write(self.here, self.id, (self.slot, self.me()), (bytes, point), now);
+    }
+}

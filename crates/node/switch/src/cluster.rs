@@ -1,0 +1,417 @@
+//! This node's view of the cluster: which shards it serves, which node has a call, and how to reach that node.
+//!
+//! A node without a mesh is a cluster of one and uses the same code paths. Decisions that belong to `routing` or `mesh`
+//! are not made here, and only queries to other nodes wait.
+
+mod absence;
+mod auth_events;
+pub(crate) mod body;
+pub(crate) mod callbacks;
+pub(crate) mod carried;
+pub(crate) mod deliveries;
+mod follower;
+mod minting;
+mod parcel_receiver;
+pub(crate) mod reach;
+mod sip_probe;
+mod solitude;
+
+pub(crate) use carried::Carried;
+pub(crate) use follower::spawn as spawn_follower;
+pub(crate) use parcel_receiver::ParcelReceiver;
+pub use parcel_receiver::QueryHandler;
+pub(crate) use sip_probe::Probe as SipProbe;
+
+use arc_swap::ArcSwap;
+use bytes::Bytes;
+use call::CallId;
+use mesh::liveness::State;
+use mesh::{Kind, Parcel};
+use minting::Minting;
+use parking_lot::Mutex;
+use placement::{Cluster as Replicated, Liveness, Member, NodeId, SHARDS};
+use primitives::clock::Instant;
+use rand::Rng;
+use rustc_hash::FxHasher;
+use sip::Flow;
+use solitude::Solitude;
+use std::hash::Hasher;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+
+/// The cluster as this node's actors see it.
+pub struct Cluster {
+    tables: raft_store::Handle,
+    mesh: Option<mesh::Handle>,
+    /// The shards that this node owns, in which it may generate IDs for new calls.
+    minting: ArcSwap<Minting>,
+    /// The last non-empty value of `minting`: the shards in which this node last generated call IDs. An isolated node
+    /// keeps using them, which is safe because no other node ever generates IDs with those shards' epochs.
+    minted: ArcSwap<Minting>,
+    /// When this view of the cluster was created, at node startup.
+    began: Instant,
+    epochs: absence::Epochs,
+    /// This node's ID and the version of the cluster state when the shards for new call IDs were last computed.
+    refreshed: Mutex<Option<(NodeId, u64)>>,
+    /// Whether the node has served a shard since it started.
+    settled: AtomicBool,
+    /// Until when this node treats its lease as invalid after the machine may have been paused, in microseconds of the
+    /// monotonic clock.
+    doubtful_until: AtomicU64,
+    solitude: Solitude,
+    pub(crate) reach: reach::Reach,
+}
+
+/// The state of this node's lease: its time-limited permission from the Raft leader to serve its shards.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Lease {
+    /// The lease is held, so the node serves its shards.
+    Held,
+    /// The lease was lost a moment ago. Work that can be deferred waits for it to return.
+    Lost,
+    /// The lease has been lost for a long time, so the node is isolated and continues alone.
+    Alone,
+}
+
+/// How long this node treats its lease (its permission to serve shards) as invalid after the machine may have been
+/// paused. No lease lasts longer than this.
+const DOUBT: Duration = Duration::from_secs(1);
+
+/// How long a starting node waits for its lease (its permission to serve shards). After that it finishes starting
+/// anyway, and continues with its last configuration tables.
+pub(crate) const SETTLE: Duration = Duration::from_secs(10);
+
+/// Which node handles a call, registration or trunk, according to its shard.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Whose {
+    /// This node serves the shard, or is isolated and serves all requests.
+    Ours,
+    /// Another node owns the shard.
+    Of(NodeId),
+    /// This node owns the shard but may not serve it right now, or the shard has no owner.
+    Nobody,
+}
+
+impl Cluster {
+    /// Creates this node's view of the cluster. Without a mesh (connections to other nodes), the node is standalone.
+    pub(crate) fn new(tables: raft_store::Handle, mesh: Option<mesh::Handle>) -> Self {
+        let (replicated, began) = (tables.cluster(), supervise::now().mono);
+        let returned = replicated.members().len() > 1;
+        let cluster = Self {
+            tables,
+            mesh,
+            epochs: absence::Epochs::new(&replicated, returned, began),
+            minting: ArcSwap::default(),
+            minted: ArcSwap::default(),
+            refreshed: Mutex::default(),
+            began,
+            settled: AtomicBool::new(false),
+            doubtful_until: AtomicU64::new(0),
+            solitude: Solitude::default(),
+            reach: reach::Reach::default(),
+        };
+        cluster.refresh();
+        cluster
+    }
+
+    /// The connections to the other nodes; `None` if this node is standalone.
+    #[must_use]
+    pub const fn mesh(&self) -> Option<&mesh::Handle> {
+        self.mesh.as_ref()
+    }
+
+    /// The cluster's members and shard assignments, as replicated through Raft.
+    #[must_use]
+    pub fn replicated(&self) -> Arc<Replicated> {
+        self.tables.cluster()
+    }
+
+    /// This node's ID; 0 before it has one.
+    #[must_use]
+    pub fn me(&self) -> NodeId {
+        self.mesh.as_ref().map_or(1, mesh::Handle::me)
+    }
+
+    /// This node's incarnation, a number that changes whenever it rejoins the cluster; 0 before it has started.
+    #[must_use]
+    pub fn incarnation(&self) -> u64 {
+        self.mesh.as_ref().map_or(1, mesh::Handle::incarnation)
+    }
+
+    /// Generates an unguessable ID for a new call, in a current or former shard of this node. `None` if it never had
+    /// one.
+    pub(crate) fn mint(&self, random: &mut impl Rng) -> Option<CallId> {
+        let now = supervise::now().mono;
+        let picked = self.minting.load().pick(random, now);
+        let (shard, epoch) = picked.or_else(|| self.minted.load().pick(random, now))?;
+        Some(CallId { shard, epoch, call: random.random() })
+    }
+
+    /// Whether this node may generate IDs for new calls. It may if it owns shards, or if it used to own some and no
+    /// other node that could take the calls is reachable.
+    #[must_use]
+    pub fn names_calls(&self) -> bool {
+        !self.minting.load().shards().is_empty() || (!self.minted.load().shards().is_empty() && !self.has_others())
+    }
+
+    /// Recomputes the shards in which this node generates call IDs. An isolated node continues with the shards that it
+    /// had, since no other node can generate the same IDs.
+    pub(crate) fn refresh(&self) {
+        let (now, me) = (supervise::now().mono, self.me());
+        let mut refreshed = self.refreshed.lock();
+        // Read under the lock, or a slower thread could restore an older version that would never be refreshed.
+        let replicated = self.replicated();
+        if *refreshed != Some((me, replicated.version)) {
+            self.follow_shards(me, &replicated, now);
+            *refreshed = Some((me, replicated.version));
+        }
+        drop(refreshed);
+        self.solitude.look(now, self.holds_lease(now));
+    }
+
+    fn follow_shards(&self, me: NodeId, replicated: &Replicated, now: Instant) {
+        let carries =
+            replicated.member(me).is_none_or(|member| !member.witness && member.liveness != Liveness::Draining);
+        let own = |number: u16| {
+            let shard = replicated.shard(number);
+            (carries && shard.owner == Some(me)).then_some((shard.backup, (number, shard.epoch)))
+        };
+        let minting = Arc::new(Minting::new((0..SHARDS).filter_map(own).collect()));
+        if !minting.shards().is_empty() {
+            self.minted.store(Arc::clone(&minting));
+        } else if self.minted.load().shards().is_empty() {
+            let had = |number: u16| {
+                let (epoch, _) = replicated.shard(number).past.iter().rfind(|(_, owner)| *owner == me)?;
+                Some((None, (number, *epoch)))
+            };
+            self.minted.store(Arc::new(Minting::new((0..SHARDS).filter_map(had).collect())));
+        }
+        self.minting.store(minting);
+        self.epochs.follow(replicated, now);
+    }
+
+    /// Whether this node has finished starting: it has served a shard, or its wait for one has timed out. Before that
+    /// it would have to reject requests.
+    #[must_use]
+    pub fn is_settled(&self) -> bool {
+        if !self.settled.load(Ordering::Relaxed) {
+            let (now, minting) = (supervise::now().mono, self.minting.load());
+            let acts = minting.shards().iter().any(|(shard, _)| self.acts_for(*shard, now));
+            let settled = acts || (now.since(self.began) > SETTLE && self.names_calls());
+            self.settled.store(settled, Ordering::Relaxed);
+        }
+        self.settled.load(Ordering::Relaxed) || self.rests()
+    }
+
+    /// Whether this node is still in its startup period and has not served a shard yet.
+    pub(crate) fn is_starting(&self) -> bool {
+        !self.is_settled() && supervise::now().mono.since(self.began) <= SETTLE
+    }
+
+    /// Whether this node is drained and its startup period is over. It then counts as started although it has no
+    /// shards, so that the calls from before its restart are still closed and charged.
+    fn rests(&self) -> bool {
+        let is_drained = |member: &Member| member.liveness == Liveness::Draining;
+        self.replicated().member(self.me()).is_some_and(is_drained) && supervise::now().mono.since(self.began) > SETTLE
+    }
+
+    /// The next node to try for a call that is not in this node's directory: each node that may have it, and finally
+    /// the shard's owner, which can confirm its absence. `None` if that is this node or is unreachable.
+    pub(crate) fn next_holder(&self, id: CallId, tried: &[NodeId]) -> Option<NodeId> {
+        let (me, replicated) = (self.me(), self.replicated());
+        let shard = replicated.shard(id.shard);
+        let other = |node: &NodeId| *node != me && self.is_up(*node);
+        let is_untried = |node: &NodeId| other(node) && !tried.contains(node);
+        // The last hop is kept for the owner.
+        let host = || self.reach.hosts().into_iter().find(is_untried).filter(|_| tried.len() + 1 < Carried::MAX_TRIED);
+        shard.owners_since(id.epoch).find(is_untried).or_else(host).or_else(|| shard.owner.filter(other))
+    }
+
+    /// Whether a call that no reachable node has may still exist: its shard belongs to an unreachable node, or came to
+    /// this one so recently that the call may still be handed over.
+    pub(crate) fn may_be_somewhere(&self, id: CallId) -> bool {
+        let now = supervise::now().mono;
+        self.mesh.is_some() && !(self.acts_for(id.shard, now) && self.epochs.is_complete(id.shard, id.epoch, now))
+    }
+
+    /// Which node serves a shard.
+    pub(crate) fn whose(&self, shard: u16, now: Instant) -> Whose {
+        if self.acts_for(shard, now) {
+            return Whose::Ours;
+        }
+        let is_alone = self.is_alone();
+        match self.replicated().shard(shard).owner {
+            Some(node) if node != self.me() && (!is_alone || self.is_up(node)) => Whose::Of(node),
+            Some(_) | None if is_alone => Whose::Ours,
+            Some(_) | None => Whose::Nobody,
+        }
+    }
+
+    /// The current state of this node's lease.
+    pub(crate) fn lease(&self, now: Instant) -> Lease {
+        match self.holds_lease(now) {
+            true => Lease::Held,
+            false if self.is_alone() => Lease::Alone,
+            false => Lease::Lost,
+        }
+    }
+
+    /// Whether this node is isolated and continuing without the others.
+    #[must_use]
+    pub fn is_alone(&self) -> bool {
+        // A node that is re-fetching its tables has no configuration to continue with.
+        self.solitude.is_long() && self.mesh.as_ref().is_none_or(mesh::Handle::is_whole)
+    }
+
+    /// The number of cluster members that share each trunk's limits: all except witnesses, including failed nodes.
+    pub(crate) fn parts(&self) -> u32 {
+        let carriers = self.replicated().members().values().filter(|member| !member.witness).count();
+        u32::try_from(carriers).unwrap_or(u32::MAX).max(1)
+    }
+
+    /// Whether this node may serve `shard` right now, which requires that it owns the shard and holds a valid lease.
+    /// Always `true` for a standalone node.
+    #[must_use]
+    pub fn acts_for(&self, shard: u16, now: Instant) -> bool {
+        self.mesh.as_ref().is_none_or(|mesh| mesh.acts_for(shard, now) && !self.is_doubtful(now))
+    }
+
+    /// A hash of the set of shards that this node currently serves, for detecting changes. The set changes with the
+    /// node's lease, with shard ownership, and when the wait for a previous owner ends.
+    pub(crate) fn acting(&self, now: Instant) -> u64 {
+        let mut sum = FxHasher::default();
+        (0..SHARDS).filter(|shard| self.acts_for(*shard, now)).for_each(|shard| sum.write_u16(shard));
+        sum.finish()
+    }
+
+    /// A predicate for the shards that this node currently owns.
+    pub fn owned(&self) -> impl Fn(u16) -> bool + use<> {
+        let (me, replicated) = (self.me(), self.replicated());
+        move |shard| replicated.shard(shard).owner == Some(me)
+    }
+
+    /// Whether a node still owns any shard.
+    #[must_use]
+    pub fn owns_any(&self, node: NodeId) -> bool {
+        self.replicated().shards().iter().any(|shard| shard.owner == Some(node))
+    }
+
+    /// Whether a node is reachable.
+    #[must_use]
+    pub fn is_up(&self, node: NodeId) -> bool {
+        self.mesh.as_ref().map_or(node == 1, |mesh| mesh.is_up(node))
+    }
+
+    /// Whether another node that carries calls is up.
+    pub(crate) fn has_others(&self) -> bool {
+        let (me, replicated) = (self.me(), self.replicated());
+        replicated.members().values().any(|member| member.id != me && member.carries() && self.is_up(member.id))
+    }
+
+    /// The nodes that can be given a call now, possibly including this one.
+    pub(crate) fn in_service(&self) -> Vec<NodeId> {
+        let (replicated, peers) = (self.replicated(), self.mesh.as_ref().map(mesh::Handle::peers).unwrap_or_default());
+        let reached = peers.iter().filter(|peer| peer.is_up() && peer.linked).map(|peer| peer.id).chain([self.me()]);
+        reached.filter(|node| replicated.member(*node).is_some_and(Member::carries)).collect()
+    }
+
+    /// Whether this node is out of service because it receives no traffic from its SIP peers, or has only just started
+    /// to again.
+    #[must_use]
+    pub fn has_lost_uplink(&self) -> bool {
+        self.reach.says(self.me(), |report| report.is_lost)
+    }
+
+    /// Whether this node is still starting and would reject every request: it is waiting for its shards or, if it is
+    /// drained, for a link to the nodes that take its calls.
+    pub(crate) fn is_entering(&self) -> bool {
+        let is_due =
+            |member: &Member| !member.witness && (member.liveness != Liveness::Draining || !self.reaches_others());
+        self.replicated().member(self.me()).is_some_and(is_due) && !self.is_settled()
+    }
+
+    /// Whether a call can be forwarded to another node that carries calls.
+    fn reaches_others(&self) -> bool {
+        let (replicated, peers) = (self.replicated(), self.mesh.as_ref().map(mesh::Handle::peers).unwrap_or_default());
+        let carries = |node: NodeId| replicated.member(node).is_some_and(Member::carries);
+        peers.iter().any(|peer| peer.is_up() && peer.linked && carries(peer.id))
+    }
+
+    /// Whether a node is considered dead. A node that has not been reached yet, or is only briefly silent, is not.
+    #[must_use]
+    pub fn is_dead(&self, node: NodeId) -> bool {
+        let Some(mesh) = &self.mesh else { return node != 1 };
+        mesh.peers().iter().any(|peer| peer.id == node && peer.state == State::Dead)
+    }
+
+    /// Sends a message to node `to` without waiting; returns `false` if it could not be queued.
+    pub(crate) fn tell(&self, to: NodeId, kind: Kind, body: Bytes) -> bool {
+        self.mesh.as_ref().is_some_and(|mesh| mesh.tell(to, Parcel { kind, body }).is_ok())
+    }
+
+    /// Queries another node's live state, which its [`QueryHandler`] answers. Query and response are each at most
+    /// [`mesh::LARGEST`] bytes.
+    ///
+    /// # Errors
+    /// Returns the reason if there is no response. After [`mesh::Error::TimedOut`], the query may still have been
+    /// processed.
+    pub async fn question(&self, to: NodeId, body: Bytes, patience: Duration) -> Result<Bytes, mesh::Error> {
+        let mesh = self.mesh.as_ref().ok_or(mesh::Error::Unreachable(to))?;
+        mesh.ask(to, Parcel { kind: Kind::Query, body }, patience).await
+    }
+
+    /// Sends a query to another node and waits for the response.
+    pub(crate) async fn ask(&self, to: NodeId, kind: Kind, body: Bytes, patience: Duration) -> Option<Bytes> {
+        self.mesh.as_ref()?.ask(to, Parcel { kind, body }, patience).await.ok()
+    }
+
+    /// Forwards a SIP message to a node that may have its call; returns `false` if it cannot be sent or has been
+    /// forwarded too often.
+    pub(crate) fn carry(&self, to: NodeId, bytes: &[u8], flow: Flow, tried: &[NodeId]) -> bool {
+        let edge = if flow.edge == 0 { self.me() } else { flow.edge };
+        let tried: Vec<NodeId> = tried.iter().copied().chain([self.me()]).collect();
+        let again = tried.len() <= Carried::MAX_TRIED;
+        let carried = Carried { bytes: Bytes::copy_from_slice(bytes), flow: Flow { edge, ..flow }, tried };
+        again && self.tell(to, Kind::Sip, carried.encode())
+    }
+
+    /// Whether a flow uses another node's socket.
+    #[must_use]
+    pub(crate) fn is_elsewhere(&self, flow: &Flow) -> bool {
+        flow.edge != 0 && flow.edge != self.me()
+    }
+
+    /// Sends a message through another node's socket. Returns `false` if that node is unreachable or has no uplink.
+    pub(crate) fn send_through(&self, bytes: Bytes, flow: Flow) -> bool {
+        !self.reach.is_deaf(flow.edge)
+            && self.tell(flow.edge, Kind::SipReply, Carried { bytes, flow, tried: Vec::new() }.encode())
+    }
+
+    /// The remaining lease time; `None` for a standalone node, which needs no lease.
+    #[must_use]
+    pub fn lease_remaining(&self, now: Instant) -> Option<Duration> {
+        self.mesh.as_ref().map(|mesh| mesh.lease_remaining(now))
+    }
+
+    /// Like [`Self::lease_remaining`], but zero while the lease is in doubt.
+    pub(crate) fn trusted_lease(&self, now: Instant) -> Option<Duration> {
+        self.lease_remaining(now).map(|remaining| if self.is_doubtful(now) { Duration::ZERO } else { remaining })
+    }
+
+    /// Whether this node holds its lease, without which it may not serve any shard.
+    #[must_use]
+    pub fn holds_lease(&self, now: Instant) -> bool {
+        self.mesh.as_ref().is_none_or(|mesh| mesh.holds_lease(now) && !self.is_doubtful(now))
+    }
+
+    /// Treats this node's lease as invalid for a while. The machine and its clock may have been paused, so the other
+    /// nodes may already consider the lease expired.
+    pub(crate) fn doubt_lease(&self, now: Instant) {
+        self.doubtful_until.store((now + DOUBT).as_micros(), Ordering::Release);
+    }
+
+    fn is_doubtful(&self, now: Instant) -> bool {
+        now.as_micros() < self.doubtful_until.load(Ordering::Acquire)
+    }
+}

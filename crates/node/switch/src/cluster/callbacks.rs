@@ -1,0 +1,68 @@
+//! Shares the DIDs that expect an emergency callback, because the callback may arrive at any node.
+//!
+//! Emergency calls are rare, so every node regularly sends its whole list to all others. The list thereby survives the
+//! loss of any node, and reaches a node that has restarted.
+
+use super::{Cluster, body};
+use ::call::Callbacks;
+use mesh::Kind;
+use primitives::clock::Instant;
+use schema::E164;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The first inter-node protocol version that supports the list.
+const PROTOCOL: u32 = 12;
+/// The interval at which a list that is not empty is sent.
+const INTERVAL: Duration = Duration::from_secs(5);
+
+/// This node's list.
+#[derive(Default)]
+pub(crate) struct SharedCallbacks {
+    pub(crate) list: Arc<Callbacks>,
+    next_round: parking_lot::Mutex<Instant>,
+}
+
+impl SharedCallbacks {
+    /// Adds a DID here and on the other nodes.
+    pub(crate) fn expect(&self, cluster: &Cluster, now: Instant, number: E164, period: Duration) {
+        count(self.list.expect(now, [(number, period)]));
+        send(cluster, &[(number, period)]);
+    }
+
+    /// Sends the whole list if that is due.
+    pub(super) fn follow(&self, cluster: &Cluster) {
+        let (now, mut next_round) = (supervise::now().mono, self.next_round.lock());
+        if now >= *next_round {
+            *next_round = now + INTERVAL;
+            send(cluster, &self.list.all(now));
+        }
+    }
+
+    /// Merges another node's list; `false` if it cannot be decoded.
+    pub(super) fn receive(&self, message: &[u8]) -> bool {
+        let Some(list) = body::decode::<Vec<(E164, u32)>>(message) else { return false };
+        let list = list.into_iter().map(|(number, seconds)| (number, Duration::from_secs(seconds.into())));
+        count(self.list.expect(supervise::now().mono, list));
+        true
+    }
+}
+
+fn send(cluster: &Cluster, list: &[(E164, Duration)]) {
+    if list.is_empty() {
+        return;
+    }
+    // One second less makes up for the time in transit, so that nodes do not keep extending each other's periods.
+    let seconds = |left: &Duration| u32::try_from(left.as_secs().saturating_sub(1)).unwrap_or(u32::MAX);
+    let message = body::encode(&list.iter().map(|(number, left)| (*number, seconds(left))).collect::<Vec<_>>());
+    let peers = cluster.mesh().map(mesh::Handle::peers).unwrap_or_default();
+    for peer in peers.iter().filter(|peer| peer.is_up() && peer.protocol >= PROTOCOL) {
+        cluster.tell(peer.id, Kind::Callbacks, message.clone());
+    }
+}
+
+fn count(dropped: u64) {
+    if dropped > 0 {
+        metrics::counter!("tandem_queue_full_total", "queue" => "callbacks").increment(dropped);
+    }
+}

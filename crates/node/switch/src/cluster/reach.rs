@@ -1,0 +1,123 @@
+//! Which SIP peers this node and the others can reach. The state is shared by dispatch, takeover and the uplink
+//! monitor.
+
+use ::call::CallId;
+use ::trunk::reach::{Report, Reports};
+use arc_swap::{ArcSwap, Guard};
+use parking_lot::Mutex;
+use placement::NodeId;
+use primitives::clock::Instant;
+use rustc_hash::FxHashSet;
+use sip::Flow;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use tokio::sync::Notify;
+
+/// How long a node's reachability report stays valid.
+const REPORT_TTL: Duration = Duration::from_secs(6);
+
+/// The reachability reports of all nodes, and this node's recent SIP activity.
+#[derive(Default)]
+pub(crate) struct Reach {
+    is_heard: AtomicBool,
+    /// The flow of the SIP message that set `is_heard`, if its sender may be probed with OPTIONS.
+    sample: Mutex<Option<Flow>>,
+    reports: ArcSwap<Reports>,
+    /// When each node's reachability report arrived. This lock also orders the writers of `reports`.
+    received: Mutex<BTreeMap<NodeId, Instant>>,
+    /// Calls taken over here although another node owns their shard.
+    guests: Mutex<FxHashSet<CallId>>,
+    /// Signalled when this node's reachability report should be sent at once.
+    pub(crate) changed: Notify,
+    /// An operator has drained this node, so the return of its uplink must not end the drain.
+    pub(crate) is_kept_drained: AtomicBool,
+}
+
+impl Reach {
+    /// Records that a SIP message arrived, as evidence that SIP peers can reach this node. After one has been recorded,
+    /// further ones cost a single atomic load until the next [`Self::take_heard`].
+    pub(crate) fn hear(&self, classify: impl FnOnce() -> Sender) {
+        if self.is_heard.load(Ordering::Relaxed) {
+            return;
+        }
+        match classify() {
+            Sender::Irrelevant => return,
+            Sender::Unknown => {}
+            Sender::Partner(flow) => *self.sample.lock() = Some(flow),
+        }
+        self.is_heard.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether a SIP message has arrived since this method last ran, and the flow of one peer that sent one.
+    pub(crate) fn take_heard(&self) -> (bool, Option<Flow>) {
+        let sample = self.sample.lock().take();
+        (self.is_heard.swap(false, Ordering::Relaxed), sample)
+    }
+
+    /// The current reachability reports of all nodes, including this node's.
+    pub(crate) fn reports(&self) -> Guard<Arc<Reports>> {
+        self.reports.load()
+    }
+
+    /// Whether a node's reachability report satisfies a predicate; `false` if it has no report.
+    pub(crate) fn says(&self, node: NodeId, what: impl FnOnce(&Report) -> bool) -> bool {
+        self.reports.load().0.get(&node).is_some_and(|report| what(report))
+    }
+
+    /// Whether a node reports that no SIP peer reaches its sockets.
+    pub(crate) fn is_deaf(&self, node: NodeId) -> bool {
+        self.says(node, |report| report.is_deaf)
+    }
+
+    /// When `node` last received SIP or media, if it reports that no SIP peer reaches it; otherwise `None`.
+    pub(crate) fn deaf_since(&self, node: NodeId) -> Option<Instant> {
+        let received = self.received.lock();
+        let quiet_ms = self.reports.load().0.get(&node).filter(|report| report.is_deaf)?.quiet_ms;
+        Some(Instant::from_micros(received.get(&node)?.as_micros().saturating_sub(u64::from(quiet_ms) * 1000)))
+    }
+
+    /// Stores a node's reachability report and drops the expired reports.
+    pub(crate) fn store(&self, now: Instant, node: NodeId, report: Arc<Report>) {
+        let mut received = self.received.lock();
+        received.insert(node, now);
+        received.retain(|_, at| now.since(*at) < REPORT_TTL);
+        let mut reports = Reports::clone(&self.reports.load());
+        reports.0.insert(node, report);
+        reports.0.retain(|node, _| received.contains_key(node));
+        self.reports.store(Arc::new(reports));
+    }
+
+    /// Records a call that this node took over in place of its shard's owner (a guest call).
+    pub(crate) fn add_guest(&self, call: CallId) {
+        let mut guests = self.guests.lock();
+        if guests.insert(call) && guests.len() == 1 {
+            self.changed.notify_one();
+        }
+    }
+
+    /// Forgets the ended calls among those that this node took over in place of their shard's owner, and returns
+    /// whether any remain.
+    pub(crate) fn has_guests(&self, is_here: impl Fn(CallId) -> bool) -> bool {
+        let mut guests = self.guests.lock();
+        guests.retain(|call| is_here(*call));
+        !guests.is_empty()
+    }
+
+    /// The nodes that carry calls of shards that they do not own.
+    pub(crate) fn hosts(&self) -> Vec<NodeId> {
+        self.reports.load().0.iter().filter(|(_, report)| report.has_guests).map(|(node, _)| *node).collect()
+    }
+}
+
+/// What an incoming SIP message proves about the uplink, this node's connectivity to its SIP peers.
+pub(crate) enum Sender {
+    /// The message does not prove that SIP peers reach this node: it is an OPTIONS from outside any trunk, which is
+    /// usually a health check from within the site.
+    Irrelevant,
+    /// The message proves that SIP peers reach this node, but its sender is not a probe target.
+    Unknown,
+    /// The message proves that SIP peers reach this node, and this flow is a good probe target if traffic stops.
+    Partner(Flow),
+}

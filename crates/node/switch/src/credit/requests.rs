@@ -1,0 +1,158 @@
+//! The task that submits this node's credit requests to the ledger, reads the results and runs the accounts' timers.
+
+use super::{Credit, Purse};
+use crate::error::Error;
+use ledger::credit::{Entry, Wish};
+use primitives::clock::Instant;
+use ractor::ActorCell;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+
+/// The longest that the task that submits credit requests sleeps when nothing wakes it.
+const LOOK: Duration = Duration::from_secs(5);
+
+/// The most accounts whose credit requests share one Raft log entry, which must fit in one inter-node message. The rest
+/// go in the next entry.
+const TOGETHER: usize = 4_096;
+
+/// The credit requests currently being proposed to the ledger, and the pending result.
+struct Entering {
+    wishes: Vec<(Arc<Purse>, Wish)>,
+    ended: JoinHandle<Result<(), raft_store::Error>>,
+}
+
+/// Starts the task that submits this node's credit requests to the ledger.
+///
+/// # Errors
+/// [`Error::Spawn`].
+pub(crate) async fn spawn(credit: Arc<Credit>, supervisor: ActorCell) -> Result<ActorCell, Error> {
+    Ok(supervise::tasked(Box::pin(serve(credit)), supervisor).await?)
+}
+
+async fn serve(credit: Arc<Credit>) -> String {
+    let mut changes = credit.tables.books_watch();
+    let mut seen = credit.tables.books().version();
+    let mut entering: Option<Entering> = None;
+    credit.begin_anew();
+    loop {
+        let next = credit.tick();
+        if entering.is_none() {
+            entering = credit.enter();
+        }
+        let pause = next.map_or(LOOK, |next| next.since(supervise::now().mono).min(LOOK));
+        tokio::select! {
+            () = credit.wake.notified() => {}
+            is_there = changed(&mut changes) => {
+                if !is_there {
+                    return "the table store has stopped".to_owned();
+                }
+                seen = credit.read_changed(seen);
+            }
+            entered = ended(&mut entering) => {
+                if let Some(Entering { wishes, .. }) = entering.take() {
+                    credit.entered(&wishes, entered);
+                }
+            }
+            () = tokio::time::sleep(pause + Duration::from_millis(1)) => {}
+        }
+    }
+}
+
+async fn changed(changes: &mut watch::Receiver<u64>) -> bool {
+    changes.changed().await.is_ok()
+}
+
+/// Waits for the result of the credit requests being proposed to the ledger; never returns if there are none.
+async fn ended(entering: &mut Option<Entering>) -> Result<(), raft_store::Error> {
+    match entering {
+        Some(entering) => match (&mut entering.ended).await {
+            Ok(entered) => entered,
+            Err(stopped) => Err(raft_store::Error::Fault(stopped.to_string())),
+        },
+        None => std::future::pending().await,
+    }
+}
+
+impl Credit {
+    /// Marks all outstanding credit requests as failed, because after a restart this task does not know which of them
+    /// were already submitted.
+    fn begin_anew(&self) {
+        let purses: Vec<Arc<Purse>> = self.purses.read().values().map(Arc::clone).collect();
+        self.wishes.lock().clear();
+        let now = supervise::now();
+        for purse in purses {
+            self.work(&purse, now, |state| state.member.failed(now.mono, state.member.sequence()));
+        }
+    }
+
+    /// Handles the expired timers of the accounts' credit state, and returns the next deadline.
+    fn tick(&self) -> Option<Instant> {
+        let busy: Vec<Arc<Purse>> = self.busy.lock().values().map(Arc::clone).collect();
+        let now = supervise::now();
+        let next = busy.into_iter().filter_map(|purse| {
+            self.work(&purse, now, |state| {
+                state.member.handle_timeout(now.mono);
+                state.member.poll_timeout()
+            })
+        });
+        next.min()
+    }
+
+    /// Submits the pending credit requests to the ledger, if there are any.
+    fn enter(&self) -> Option<Entering> {
+        let wishes: Vec<(Arc<Purse>, Wish)> = {
+            let mut waiting = self.wishes.lock();
+            let some = waiting.len().min(TOGETHER);
+            waiting.drain(..some).collect()
+        };
+        let entry = |(purse, wish): &(Arc<Purse>, Wish)| Entry::Lend { account: purse.name.clone(), wish: *wish };
+        let entries: Vec<Entry> = wishes.iter().map(entry).collect();
+        if entries.is_empty() {
+            return None;
+        }
+        let tables = self.tables.clone();
+        Some(Entering { wishes, ended: tokio::spawn(async move { tables.money(entries).await }) })
+    }
+
+    fn entered(&self, wishes: &[(Arc<Purse>, Wish)], entered: Result<(), raft_store::Error>) {
+        match entered {
+            Ok(()) => self.read(wishes.iter().map(|(purse, _)| Arc::clone(purse)).collect()),
+            Err(error) => {
+                tracing::warn!(%error, "credit: failed to get credit from the ledger; calls continue on the credit that this node holds");
+                metrics::counter!("tandem_credit_unreachable_total").increment(1);
+            }
+        }
+        let now = supervise::now();
+        for (purse, wish) in wishes {
+            // This has no effect on a request that reached the ledger and was answered.
+            self.work(purse, now, |state| state.member.failed(now.mono, wish.sequence));
+        }
+    }
+
+    /// Reads the ledger state of the accounts that changed since version `seen`, and returns the new version.
+    fn read_changed(&self, seen: u64) -> u64 {
+        let (version, changed) = {
+            let books = self.tables.books();
+            let purses = self.purses.read();
+            let changed: Vec<Arc<Purse>> = match books.changed_since(seen) {
+                Some(names) => names.filter_map(|name| purses.get(name)).map(Arc::clone).collect(),
+                None => purses.values().map(Arc::clone).collect(),
+            };
+            (books.version(), changed)
+        };
+        self.read(changed);
+        version
+    }
+
+    fn read(&self, purses: Vec<Arc<Purse>>) {
+        let now = supervise::now();
+        for purse in purses {
+            self.work(&purse, now, |state| self.refresh(state, now));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

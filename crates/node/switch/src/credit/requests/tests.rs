@@ -1,0 +1,106 @@
+//! A node alone and its books, without the task that brings them together: the tests do that step by step.
+
+use super::*;
+use crate::cluster::Cluster;
+use crate::credit::{Reserved, Waiter};
+use ledger::credit::{Funds, Money, Refusal, Stake, Want};
+use parking_lot::Mutex;
+use placement::Member;
+use ractor::Actor;
+use raft_store::{Alone, Apply, Options, Tables};
+use schema::{Document, Name};
+
+const ACME: &str = "[[account]]\nname = \"acme\"\ncurrency = \"EUR\"\nbilling = \"prepaid\"\nbalance = \"10\"\n";
+const OTHER: &str = "[[account]]\nname = \"other\"\ncurrency = \"EUR\"\n";
+
+struct Desk {
+    credit: Credit,
+    _dir: tempfile::TempDir,
+}
+
+impl Desk {
+    async fn open() -> Self {
+        Self::speaking(placement::PROTOCOL).await
+    }
+
+    /// Of a node that counts as one of the release with this protocol.
+    async fn speaking(protocol: u32) -> Self {
+        let dir = tempfile::tempdir().expect("a folder");
+        let me = Member { protocol, ..raft_store::member("node", "here", "") };
+        let options = Options { alone: Some(me), ..Options::new(dir.path()) };
+        let (service, tables) = Tables::open(&options, Arc::new(Alone)).expect("opens");
+        Actor::spawn(None, service, ()).await.expect("starts");
+        let desk = Self { credit: Credit::new(tables.clone(), Arc::new(Cluster::new(tables, None))), _dir: dir };
+        desk.apply(ACME).await;
+        desk
+    }
+
+    async fn apply(&self, text: &str) {
+        let document = Document::parse(&[("tables.toml".into(), text.to_owned())]).expect("it reads");
+        self.credit.tables.apply(document, Apply { prune: true, ..Apply::default() }).await.expect("applied");
+    }
+
+    fn acme(&self) -> Arc<Purse> {
+        let row = self.credit.held("acme").expect("it is held to its money");
+        self.credit.purse(&row).expect("the node keeps some")
+    }
+}
+
+/// A waiter that reports the result of its credit request.
+struct Asker(Arc<Mutex<Option<bool>>>);
+
+impl Waiter for Asker {
+    fn granted(self: Box<Self>, _: &Name, _: Stake) -> Option<Stake> {
+        *self.0.lock() = Some(true);
+        None
+    }
+
+    fn refused(self: Box<Self>, _: Refusal) {
+        *self.0.lock() = Some(false);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_account_that_is_deleted_while_its_money_is_asked_for_ends_the_question() {
+    let (desk, heard) = (Desk::open().await, Arc::new(Mutex::new(None)));
+    let want = Want { least: Money(10), most: Money(20) };
+    let asked = desk.credit.reserve("acme", want, || Box::new(Asker(Arc::clone(&heard))));
+    assert!(matches!(asked, Reserved::Later), "the node has nothing yet");
+    desk.apply(OTHER).await;
+    let entering = desk.credit.enter().expect("there is something to enter");
+    let entered = entering.ended.await.expect("it ends");
+    assert!(entered.is_ok(), "{entered:?}");
+    desk.credit.entered(&entering.wishes, entered);
+    assert_eq!(*heard.lock(), Some(true), "an account that is not there is held to nothing");
+    assert!(desk.credit.tick().is_none() && desk.credit.enter().is_none(), "it is asked again");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn many_wishes_are_entered_one_part_after_the_other() {
+    const WISHES: u64 = 10_000;
+    let desk = Desk::open().await;
+    let (purse, run) = (desk.acme(), desk.credit.run().expect("it is a member"));
+    let wish = |sequence| Wish { run, sequence, uses: Funds::both(Money(1)), ..Wish::default() };
+    desk.credit.wishes.lock().extend((1..=WISHES).map(|sequence| (Arc::clone(&purse), wish(sequence))));
+    let mut last = 0;
+    while let Some(entering) = desk.credit.enter() {
+        let entry = |(purse, wish): &(Arc<Purse>, Wish)| Entry::Lend { account: purse.name.clone(), wish: *wish };
+        let entries: Vec<Entry> = entering.wishes.iter().map(entry).collect();
+        assert!(entries.len() < 5_000, "{} accounts would be one message", entries.len());
+        assert_eq!(entering.wishes[0].1.sequence, last + 1, "in their order");
+        last = entering.wishes.last().expect("no part is empty").1.sequence;
+        assert!(entering.ended.await.expect("it ends").is_ok());
+    }
+    assert_eq!(last, WISHES);
+}
+
+/// Nothing may be posted until all members support the ledger, so no account's remaining credit is known.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_call_is_held_to_money_while_a_member_runs_a_release_without_books() {
+    let desk = Desk::speaking(5).await;
+    let want = Want { least: Money(10_000_001), most: Money(20_000_000) };
+    let asked = desk.credit.reserve("acme", want, || Box::new(Asker(Arc::default())));
+    assert!(matches!(asked, Reserved::Uncounted), "more than it has");
+    assert_eq!(desk.credit.adopt("acme", Money(5)), Stake::default(), "nor one that such a node had");
+    assert!(desk.credit.enter().is_none() && desk.credit.tick().is_none());
+}

@@ -1,0 +1,73 @@
+//! The accrued cost of established calls. CDRs only show it when a call ends, which may take hours and is too late for
+//! fraud detection.
+
+use crate::calls::Calls;
+use ::call::record::Record;
+use ledger::credit::Money;
+use primitives::clock::Instant;
+use rating::Deal;
+use schema::Name;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// A call's chargeable legs, from their answer until their final CDR.
+#[derive(Default)]
+pub(crate) struct Unbilled(Vec<Leg>);
+
+struct Leg {
+    /// The attempt that created the leg.
+    attempt: u32,
+    deal: Arc<Deal>,
+    /// When the leg's CDR was opened on this node, and the leg's duration at that time.
+    opened: Instant,
+    lasted: Duration,
+}
+
+impl Leg {
+    fn lasts_ms(&self, now: Instant) -> u64 {
+        u64::try_from((self.lasted + now.since(self.opened)).as_millis()).unwrap_or(u64::MAX)
+    }
+}
+
+impl Unbilled {
+    /// Updates the list of chargeable legs when the call opens, ends or closes a CDR row.
+    pub(crate) fn follow(&mut self, record: &Record, now: Instant) {
+        match record {
+            Record::Open(row) => {
+                let Some(deal) = row.deal.as_ref().filter(|deal| deal.payers().next().is_some()) else { return };
+                let lasted = Duration::from_millis(row.duration_ms);
+                let leg = Leg { attempt: row.attempt, deal: Arc::clone(deal), opened: now, lasted };
+                // A leg that stays while the other is transferred has its CDR opened again.
+                self.0.retain(|known| known.attempt != row.attempt);
+                self.0.push(leg);
+            }
+            Record::End(_) => {}
+            Record::Close(row) => self.0.retain(|leg| leg.attempt != row.attempt),
+        }
+    }
+}
+
+impl Calls {
+    /// The accrued cost of this node's established calls per payer, in the payer's currency. Scans all calls.
+    #[must_use]
+    pub fn unbilled(&self) -> BTreeMap<Name, Money> {
+        let (view, now) = (self.contexts.tables.view(), supervise::now());
+        let mut all = BTreeMap::<Name, Money>::new();
+        let life = self.cluster.incarnation();
+        self.directory.each(|slot| {
+            // The call's current owner counts it.
+            if slot.has_left() || slot.is_of_former_life(life) {
+                return;
+            }
+            slot.unbilled(|unbilled| {
+                for leg in &unbilled.0 {
+                    for (payer, cost) in ledger::costs(view.tables(), &leg.deal, leg.lasts_ms(now.mono), now.wall) {
+                        *all.entry(Arc::clone(payer)).or_default() += cost;
+                    }
+                }
+            });
+        });
+        all
+    }
+}

@@ -1,0 +1,520 @@
+//! Executes the effects that calls request: messages, channels, gateways, media and CDRs.
+//!
+//! Results that are available immediately are fed back at once; others are sent to the call as messages. Channels and
+//! media are recorded in the call's slot, so they are released even if the call fails.
+
+use crate::calls::message::{CallMessage, Mail};
+use crate::calls::place::CallRef;
+use crate::calls::slot::CallSlot;
+use crate::cluster::deliveries::{self, Deliveries};
+use crate::credit::Credit;
+use crate::feed::{Feed, Report};
+use crate::fraud_feed::FraudFeed;
+use crate::hops::{self, Hops};
+use crate::media::Media;
+use crate::outlet::Outlet;
+use crate::pools::Refusal;
+use crate::registrations::{self, Registrar, trunk_aor, user_aor};
+use crate::transport::{Sender, Sent};
+use crate::trunks::{self, Acquired, Trunks, Waiter};
+use ::call::effect::Delivery;
+use ::call::effect::{Absent, AttemptFlags, Direction, Event, Reservations};
+use ::call::input::{Hop, Refused};
+use ::call::inquiry::{Inquiry, Reply};
+use ::call::record::Record;
+use ::call::{CallId, Effect, Input};
+use bytes::Bytes;
+use memchr::memmem;
+use primitives::clock::Now;
+use ractor::ActorRef;
+use routing::Target;
+use routing::view::pool_of;
+use schema::Trunk;
+use sip::{Flow, Outline};
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use trace::{CallTrace, Traces};
+
+/// The executor of call effects, with the components it needs.
+pub(crate) struct CallEffects {
+    pub(crate) outlet: Arc<Outlet>,
+    pub(crate) trunks: Arc<Trunks>,
+    pub(crate) registrar: Arc<Registrar>,
+    pub(crate) media: Media,
+    pub(crate) credit: Arc<Credit>,
+    pub(crate) records: cdr_log::Handle,
+    pub(crate) feed: Arc<Feed>,
+    pub(crate) fraud: Arc<FraudFeed>,
+    pub(crate) deliveries: Deliveries,
+    pub(crate) lookups: crate::lookups::Lookups,
+    pub(crate) streams: Arc<crate::streams::Streams>,
+    pub(crate) repositories: Arc<crate::repositories::Repositories>,
+    pub(crate) callbacks: crate::cluster::callbacks::SharedCallbacks,
+    /// The SIP traces.
+    pub(crate) traces: Arc<Traces>,
+}
+
+/// The channel request of a call: which leg it is for, and what is needed to continue once it is granted.
+#[derive(Clone)]
+pub(crate) enum Purpose {
+    /// The channel is for the ingress leg.
+    Admit {
+        /// The ingress trunk or SIP user.
+        from: Target,
+    },
+    /// The channel is for an egress attempt.
+    Seize {
+        /// The attempt number.
+        attempt: u32,
+        /// The destination.
+        target: Target,
+        /// The seed for shuffling gateways.
+        seed: u64,
+        /// The attempt's flags: emergency, and whether other attempts remain.
+        urge: AttemptFlags,
+        /// The credit that is still to be reserved from the payers.
+        wants: Reservations,
+    },
+}
+
+/// The resources that a call may have to wait for, in the order in which it acquires them.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Step {
+    /// A channel of its trunk or SIP user.
+    Channel,
+    /// A channel within the limit that an account's trunks and SIP users share.
+    Pool,
+    /// The credit of one paying account.
+    Money,
+}
+
+/// The result of a request for a channel or credit that a call had to wait for.
+pub struct Waited {
+    pub(crate) purpose: Purpose,
+    /// The resource that the call waited for. It has already acquired all earlier ones.
+    pub(crate) step: Step,
+    pub(crate) result: Result<(), Refused>,
+}
+
+/// The result of executing an effect.
+#[allow(
+    clippy::large_enum_variant,
+    reason = "it lives on the stack for one turn; boxing would cost an allocation an effect"
+)]
+pub(crate) enum Performed {
+    /// The effect is done, or its result comes later.
+    Done,
+    /// The result is available immediately.
+    Answer(Input),
+}
+
+/// A call that waits for a channel.
+struct Waiting {
+    call: CallRef,
+    purpose: Purpose,
+}
+
+impl Waiting {
+    fn tell(call: &CallRef, purpose: Purpose, trunk: &str, result: Result<(), Refused>) -> bool {
+        let step = if pool_of(trunk).is_some() { Step::Pool } else { Step::Channel };
+        let waited = Waited { purpose, step, result };
+        call.tell(CallMessage::Channel(Box::new(waited)))
+    }
+}
+
+impl Waiter for Waiting {
+    fn granted(self: Box<Self>, trunk: &Arc<str>) -> bool {
+        let Self { call, purpose } = *self;
+        // Record it before notifying the call, so that it is released if the call is removed.
+        call.slot.took(trunk) && (Self::tell(&call, purpose, trunk, Ok(())) || !call.slot.gave(trunk))
+    }
+
+    fn refused(self: Box<Self>, trunk: &Arc<str>, why: Refused) {
+        Self::tell(&self.call, self.purpose, trunk, Err(why));
+    }
+}
+
+/// Logs and counts a CDR that could not be stored.
+pub(crate) fn check_stored(result: Result<(), cdr_log::Error>) {
+    if let Err(error) = result {
+        tracing::error!(%error, "cdr: failed to store a CDR; it is lost");
+        metrics::counter!("tandem_cdr_failed_total").increment(1);
+    }
+}
+
+impl CallEffects {
+    /// Executes one effect of a call.
+    ///
+    /// A call without an actor has ended and holds nothing; any resource it still requests is refused.
+    pub(crate) fn perform(
+        self: &Arc<Self>,
+        id: CallId,
+        (slot, trace): (&Arc<CallSlot>, &mut CallTrace),
+        actor: Option<&ActorRef<Mail>>,
+        now: Now,
+        call: &::call::Call,
+        effect: Effect,
+    ) -> Performed {
+        match effect {
+            Effect::Send { bytes, to, mark, outline } => self.send(id, trace, now, (bytes, outline), &to, mark),
+            Effect::AcquireIngress { from } => match me(slot, actor) {
+                Some(me) => self.admit(&me, &from, now),
+                None => Performed::Answer(Input::Admitted(Err(Refused::Gone))),
+            },
+            Effect::AcquireEgress { attempt, target, seed, urge, wants } => match me(slot, actor) {
+                Some(me) => self.seize(&me, now, Purpose::Seize { attempt, target, seed, urge, wants }),
+                None => Performed::Answer(Input::Seized { attempt, result: Err(Refused::Gone) }),
+            },
+            Effect::Watch { attempt, leg } => self.done(|| {
+                slot.set_watched();
+                self.fraud.attempted(now.mono, (id, attempt), leg);
+            }),
+            Effect::Delivered(delivery) => self.done(|| self.deliveries.remember(now.mono, delivery)),
+            Effect::CheckDelivery(delivery) => self.check_delivery(me(slot, actor), now, delivery),
+            Effect::Inquire { id, inquiry } => self.inquire(me(slot, actor), id, *inquiry),
+            Effect::ExpectCallback { number, period } => {
+                self.done(|| self.callbacks.expect(&self.outlet.cluster, now.mono, number, period))
+            }
+            Effect::Reserve { attempt, wants } => self.reserve(slot, me(slot, actor), attempt, &wants),
+            Effect::AwaitReconnect(absent) => self.done(|| {
+                if let Some(me) = me(slot, actor) {
+                    self.seek(me, *absent);
+                }
+            }),
+            Effect::ReleaseIngress { from } => self.done(|| self.leave(slot, &from, true)),
+            Effect::ReleaseEgress { target } => self.done(|| self.leave(slot, &target, false)),
+            Effect::Outcome { trunk, gateway, outcome } => {
+                self.traces.learnt(trace, now, (&trunk, &gateway), outcome);
+                self.done(|| self.trunks.outcome(&trunk, &gateway, outcome, now.mono))
+            }
+            Effect::Anchor { ports } => {
+                let tap = || self.traces.hep().and_then(|hep| hep.tap(id, trace.correlation()));
+                let given = me(slot, actor).and_then(|me| self.media.anchor(&me, &ports, call.is_emergency(), tap));
+                Performed::Answer(Input::Anchored(given))
+            }
+            Effect::UpdateMedia(steer) => self.done(|| self.media.steer(slot, &steer)),
+            Effect::Engine(request) => self.done(|| self.media.command_engine(slot, *request)),
+            Effect::StartRecording { accounts } => {
+                self.done(|| me(slot, actor).map_or((), |me| self.media.record(id, me, accounts)))
+            }
+            Effect::Siprec(request) => self.siprec(me(slot, actor), now, *request),
+            Effect::Stream(request) => self.done(|| self.streams.perform(id, me(slot, actor), *request)),
+            Effect::FreeMedia => match self.media.free(slot) {
+                // The result follows when the worker has closed the session.
+                true => Performed::Done,
+                false => Performed::Answer(Input::MediaFreed(Box::default())),
+            },
+            Effect::Record(record) => {
+                check_stored(self.records.put(&record));
+                self.done(|| self.account((slot, trace), now, &record))
+            }
+            Effect::Event(Event::TooManyTransactions) => {
+                metrics::counter!("tandem_queue_full_total", "queue" => "transactions").increment(1);
+                Performed::Done
+            }
+            Effect::Event(event) => {
+                if let Event::Answered { direction: Direction::Ingress, .. } = event {
+                    self.media.watch(slot);
+                }
+                self.done(|| self.trunks.count(&event))
+            }
+            Effect::Note(note) => self.done(|| self.traces.decided(trace, now, note)),
+            // These two are handled by the calling code.
+            Effect::Checkpoint(_) | Effect::Ended => Performed::Done,
+        }
+    }
+
+    fn done(&self, act: impl FnOnce()) -> Performed {
+        act();
+        Performed::Done
+    }
+
+    /// Applies a CDR operation to the call's SIP trace, the trunk statistics, the event log and the call's credit.
+    pub(crate) fn account(&self, (slot, trace): (&CallSlot, &mut CallTrace), now: Now, record: &Record) {
+        self.traces.recorded(trace, now, record);
+        self.trunks.measure(record);
+        if let Record::Open(row) = record {
+            self.feed.report(|| row.is_final.then(|| Report::Answered(row.clone())));
+        }
+        slot.unbilled(|legs| legs.follow(record, now.mono));
+        if self.fraud.follow(now.mono, record, slot.is_watched()) {
+            slot.set_watched();
+        }
+        self.charge(slot, record);
+    }
+
+    fn send(
+        &self,
+        id: CallId,
+        trace: &mut CallTrace,
+        now: Now,
+        (bytes, outline): (Bytes, Outline),
+        to: &Flow,
+        mark: u32,
+    ) -> Performed {
+        // The only other secret is a digest response, which need not be hidden in transit.
+        if outline.has_secret && !to.transport.is_secure() && memmem::find(&bytes, b"a=crypto:").is_some() {
+            metrics::counter!("tandem_keys_readable_total").increment(1);
+            self.outlet.transports.warn_of_keys(to);
+        }
+        let copy = self.traces.listens().then(|| bytes.clone());
+        let sent = self.outlet.send_for(Sender { who: id.to_bits(), mark }, bytes, outline, to);
+        if let Some(bytes) = copy {
+            self.traces.sent(id, trace, now, trace::Sent { bytes: &bytes, to, outline, handed: sent == Sent::Handed });
+        }
+        match sent {
+            Sent::Handed => Performed::Done,
+            Sent::Unreachable => Performed::Answer(Input::Unreachable { mark, tls: None }),
+        }
+    }
+
+    fn check_delivery(&self, me: Option<CallRef>, now: Now, delivery: Delivery) -> Performed {
+        if self.deliveries.contains(now.mono, &delivery) {
+            return Performed::Answer(Input::DeliveryChecked(Some(delivery.caller)));
+        }
+        let Some(me) = me else { return Performed::Answer(Input::DeliveryChecked(None)) };
+        let cluster = Arc::clone(&self.outlet.cluster);
+        tokio::spawn(async move {
+            let original = deliveries::query_peers(cluster, &delivery).await.then_some(delivery.caller);
+            me.tell(CallMessage::Input(Box::new(Input::DeliveryChecked(original))));
+        });
+        Performed::Done
+    }
+
+    /// Starts an inquiry. Its reply is returned at once if it is known, and otherwise sent to the call later.
+    fn inquire(&self, me: Option<CallRef>, id: u32, inquiry: Inquiry) -> Performed {
+        let Some(me) = me else { return Performed::Done };
+        let input = move |reply| Input::Replied { id, reply: Box::new(reply) };
+        let later = move |reply| _ = me.tell(CallMessage::Input(Box::new(input(reply))));
+        let known = match inquiry {
+            Inquiry::Certificates(urls) => {
+                self.repositories.fetch(urls, move || later(Reply::Certificates));
+                None
+            }
+            Inquiry::Lookup(request) => {
+                self.lookups.start(request, move |outcome| later(Reply::Lookup(outcome))).map(Reply::Lookup)
+            }
+        };
+        known.map_or(Performed::Done, |reply| Performed::Answer(input(reply)))
+    }
+
+    fn admit(self: &Arc<Self>, me: &CallRef, from: &Target, now: Now) -> Performed {
+        let purpose = Purpose::Admit { from: from.clone() };
+        let trunk = match from {
+            Target::Trunk(trunk) | Target::Registered(trunk) => trunk,
+            Target::User(user) => {
+                if !self.trunks.acquire_line(user) {
+                    return Performed::Answer(Input::Admitted(Err(Refused::Channels)));
+                }
+                me.slot.took(&trunks::noted(user));
+                return self.seized(me, now, purpose);
+            }
+        };
+        match self.acquire(me, trunk, now, &purpose) {
+            Acquired::Now => self.seized(me, now, purpose),
+            Acquired::Refused(refused) => Performed::Answer(Input::Admitted(Err(refused))),
+            Acquired::Later => Performed::Done,
+        }
+    }
+
+    /// Requests a channel of `trunk` for the call. A granted channel is recorded in the call's slot, so that it is
+    /// released even if the call's actor fails.
+    pub(crate) fn acquire(&self, me: &CallRef, trunk: &Trunk, now: Now, purpose: &Purpose) -> Acquired {
+        let wait = || -> Box<dyn Waiter> { Box::new(Waiting { call: me.clone(), purpose: purpose.clone() }) };
+        let acquired = self.trunks.acquire(trunk, now.mono, wait);
+        if let Acquired::Now = acquired {
+            me.slot.took(&trunk.name);
+        }
+        acquired
+    }
+
+    /// Releases one channel of `trunk`, if the call's slot records that it holds one.
+    pub(crate) fn release(&self, slot: &CallSlot, trunk: &str) {
+        if slot.gave(trunk) {
+            self.trunks.release(trunk);
+        }
+    }
+
+    /// Releases all channels, credit reservations and relay ports that a call still holds, when the call is removed.
+    pub(crate) fn give_back(&self, slot: &CallSlot) {
+        slot.gave_all().iter().for_each(|trunk| self.trunks.release(trunk));
+        self.return_stakes(slot);
+        self.media.free(slot);
+    }
+
+    /// Acquires an attempt's egress channel and credit, then resolves its next hops. The result is returned at once if
+    /// it is known locally, and otherwise sent to the call later.
+    fn seize(self: &Arc<Self>, me: &CallRef, now: Now, purpose: Purpose) -> Performed {
+        let trunk = match purpose.leg() {
+            Target::User(_) => return self.seized(me, now, purpose),
+            // A local party takes no channel.
+            Target::Trunk(trunk) if trunk.is_local_party() => return self.admitted(me, now, purpose),
+            Target::Trunk(trunk) if purpose.has_others() && self.trunks.is_down(trunk, now.mono) => {
+                return Performed::Answer(purpose.refusal().input(Refused::Down));
+            }
+            Target::Trunk(trunk) | Target::Registered(trunk) => Arc::clone(trunk),
+        };
+        if purpose.is_emergency() {
+            // An emergency call is counted, but never waits for quota.
+            self.trunks.adopt(&trunk);
+            me.slot.took(&trunk.name);
+            return self.seized(me, now, purpose);
+        }
+        match self.acquire(me, &trunk, now, &purpose) {
+            Acquired::Now => self.seized(me, now, purpose),
+            Acquired::Refused(refused) => Performed::Answer(purpose.refusal().input(refused)),
+            Acquired::Later => Performed::Done,
+        }
+    }
+
+    /// Continues after a call's wait for a channel or credit.
+    pub(crate) fn waited(self: &Arc<Self>, me: &CallRef, now: Now, waited: Waited) -> Performed {
+        let Waited { purpose, step, result } = waited;
+        match result {
+            Ok(()) if step == Step::Channel => self.seized(me, now, purpose),
+            Ok(()) => self.admitted(me, now, purpose),
+            Err(why) => {
+                if step != Step::Channel {
+                    self.leave(&me.slot, purpose.leg(), matches!(purpose, Purpose::Admit { .. }));
+                }
+                Performed::Answer(purpose.refusal().input(why))
+            }
+        }
+    }
+
+    /// Continues a call's admission after it has the channel of its trunk or SIP user, by acquiring the account's
+    /// channel.
+    fn seized(self: &Arc<Self>, me: &CallRef, now: Now, purpose: Purpose) -> Performed {
+        match self.enter_pool(me, now, purpose) {
+            ControlFlow::Continue(purpose) => self.admitted(me, now, purpose),
+            ControlFlow::Break(performed) => performed,
+        }
+    }
+
+    /// Continues a call's admission after it has all its channels, by reserving credit from the remaining paying
+    /// accounts.
+    fn admitted(self: &Arc<Self>, me: &CallRef, now: Now, purpose: Purpose) -> Performed {
+        match self.enter_credit(me, purpose) {
+            ControlFlow::Continue(purpose) => self.placed(me, now, purpose),
+            ControlFlow::Break(performed) => performed,
+        }
+    }
+
+    /// Resolves an attempt's next hops, once it has its channels and credit.
+    fn placed(self: &Arc<Self>, me: &CallRef, now: Now, purpose: Purpose) -> Performed {
+        let Purpose::Seize { attempt, target, seed, urge, .. } = purpose else {
+            return Performed::Answer(Input::Admitted(Ok(())));
+        };
+        let trunk = match &target {
+            Target::User(user) => return self.at_contacts(me, attempt, target.clone(), user_aor(user)),
+            Target::Registered(trunk) => return self.at_contacts(me, attempt, target.clone(), trunk_aor(trunk)),
+            Target::Trunk(trunk) if let Some(name) = trunk.stream() => return self.at_stream(me, attempt, name.into()),
+            Target::Trunk(trunk) if trunk.is_local_party() => {
+                return Performed::Answer(Input::Seized { attempt, result: Ok([Hop::to_announcement()].into()) });
+            }
+            Target::Trunk(trunk) => Arc::clone(trunk),
+        };
+        let gateways = self.trunks.candidates(&trunk, now.mono, seed, urge.is_emergency);
+        if let Some(hops) = hops::literal(&gateways, hops::proxy_of(&trunk)) {
+            let hops = self.trunks.guide(&trunk, hops);
+            let result = self.or_release(&me.slot, &target, hops, Refused::Unresolvable);
+            return Performed::Answer(Input::Seized { attempt, result });
+        }
+        let (effects, me) = (Arc::clone(self), me.clone());
+        tokio::spawn(async move {
+            let (hops, why) = match effects.trunks.locate(&trunk, &gateways, seed).await {
+                Ok(hops) => (hops, Refused::Unresolvable),
+                Err(why) => (Hops::new(), why),
+            };
+            effects.answer(&me, attempt, &target, hops, why);
+        });
+        Performed::Done
+    }
+
+    /// Resolves an attempt's next hops to the contacts registered for `aor`. If there are none, the attempt is refused
+    /// and its channel is released.
+    fn at_contacts(self: &Arc<Self>, me: &CallRef, attempt: u32, target: Target, aor: String) -> Performed {
+        if let Some(hops) = registrations::known(&self.registrar, &aor) {
+            let result = self.or_release(&me.slot, &target, hops, Refused::NotRegistered);
+            return Performed::Answer(Input::Seized { attempt, result });
+        }
+        let (effects, me) = (Arc::clone(self), me.clone());
+        tokio::spawn(async move {
+            let hops = registrations::find(&effects.registrar, &aor).await;
+            effects.answer(&me, attempt, &target, hops, Refused::NotRegistered);
+        });
+        Performed::Done
+    }
+
+    /// Connects an attempt to the service of a stream. The call answers the leg itself once that has succeeded.
+    fn at_stream(&self, me: &CallRef, attempt: u32, name: schema::Name) -> Performed {
+        let (streams, me) = (Arc::clone(&self.streams), me.clone());
+        tokio::spawn(async move {
+            let is_connected = streams.connect(&me, attempt, &name).await;
+            let result = is_connected.then(|| [Hop::to_announcement()].into()).ok_or(Refused::NoService);
+            me.tell(CallMessage::Input(Box::new(Input::Seized { attempt, result })));
+        });
+        Performed::Done
+    }
+
+    /// Starts a task that waits for an unreachable party to register again, and then reports the party's new flow to
+    /// its call.
+    fn seek(&self, me: CallRef, absent: Absent) {
+        let registrar = Arc::clone(&self.registrar);
+        tokio::spawn(async move {
+            if let Some(flow) = registrations::returned(&registrar, &absent).await {
+                me.tell(CallMessage::Input(Box::new(Input::Returned { mark: absent.mark, flow })));
+            }
+        });
+    }
+
+    /// Sends a call the next hops resolved for its attempt. If there are none, releases the attempt's channel and sends
+    /// the refusal `why` instead.
+    fn answer(&self, me: &CallRef, attempt: u32, target: &Target, hops: Hops, why: Refused) {
+        let result = self.or_release(&me.slot, target, hops, why);
+        me.tell(CallMessage::Input(Box::new(Input::Seized { attempt, result })));
+    }
+
+    /// Returns the resolved next hops of an attempt if there are any. If `hops` is empty, releases the channel acquired
+    /// on `target` and returns `Err(why)`.
+    fn or_release(&self, slot: &CallSlot, target: &Target, hops: Hops, why: Refused) -> Result<Hops, Refused> {
+        if hops.is_empty() {
+            self.leave(slot, target, false);
+            return Err(why);
+        }
+        Ok(hops)
+    }
+}
+
+/// A reference to the call, if it has an actor.
+fn me(slot: &Arc<CallSlot>, actor: Option<&ActorRef<Mail>>) -> Option<CallRef> {
+    Some(CallRef { actor: actor?.clone(), slot: Arc::clone(slot) })
+}
+
+impl Purpose {
+    /// The trunk or SIP user whose channel is needed.
+    pub(crate) const fn leg(&self) -> &Target {
+        match self {
+            Self::Admit { from } => from,
+            Self::Seize { target, .. } => target,
+        }
+    }
+
+    /// Which input reports to the call that this channel request was refused.
+    pub(crate) const fn refusal(&self) -> Refusal {
+        match self {
+            Self::Admit { .. } => Refusal::Admit,
+            Self::Seize { attempt, .. } => Refusal::Seize(*attempt),
+        }
+    }
+
+    /// Whether the call has other attempts left to try.
+    const fn has_others(&self) -> bool {
+        matches!(self, Self::Seize { urge, .. } if urge.has_others)
+    }
+
+    /// Whether the channel is for an emergency call or its callback, which bypass all limits.
+    pub(crate) const fn is_emergency(&self) -> bool {
+        matches!(self, Self::Seize { urge, .. } if urge.is_emergency || urge.is_callback)
+    }
+}

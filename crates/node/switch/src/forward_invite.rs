@@ -1,0 +1,127 @@
+//! Forwards new calls from a node that cannot take them because it is draining, stopping, starting or unable to store
+//! CDRs. Another node handles the call through this node's socket, so maintenance loses no calls.
+//!
+//! The call gets its ID only on the node that takes it. Retransmissions of the INVITE and its CANCEL are therefore
+//! routed by the INVITE's key, for as long as a call may ring.
+
+use crate::calls::directory::InviteKey;
+use crate::cluster::Cluster;
+use parking_lot::Mutex;
+use placement::NodeId;
+use primitives::clock::Instant;
+use rustc_hash::FxHashMap;
+use sip::Flow;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+/// The first inter-node protocol version that accepts forwarded new calls. Nodes with earlier versions respond 481.
+const PROTOCOL: u32 = 4;
+/// Maximum forwarded calls remembered: a few minutes' worth on a busy node.
+const MOST: usize = 200_000;
+/// How long a forwarded call is remembered; no call rings longer.
+const REMEMBERED: Duration = Duration::from_secs(300);
+/// The interval for removing expired entries from the table of forwarded calls.
+const SWEEP: Duration = Duration::from_secs(10);
+
+/// Forwards new calls to other nodes, and remembers which node took each INVITE so that its retransmissions and CANCEL
+/// follow it.
+#[derive(Default)]
+pub(crate) struct Elsewhere {
+    ways: Mutex<Ways>,
+    /// The number of forwarded calls remembered, so that lookups can skip the lock when there are none.
+    len: AtomicUsize,
+    next: AtomicUsize,
+}
+
+#[derive(Default)]
+struct Ways {
+    of: FxHashMap<InviteKey, Way>,
+    /// When expired entries were last removed.
+    swept: Option<Instant>,
+}
+
+struct Way {
+    node: NodeId,
+    since: Instant,
+}
+
+impl Ways {
+    fn sweep(&mut self, now: Instant) {
+        if self.swept.is_none_or(|swept| now.since(swept) >= SWEEP) {
+            self.of.retain(|_, way| now.since(way.since) < REMEMBERED);
+            self.swept = Some(now);
+        }
+    }
+}
+
+impl Elsewhere {
+    /// Forwards a new call to a node that is not listed in `tried`; `false` if no node can take it.
+    pub(crate) fn pass(&self, cluster: &Cluster, key: InviteKey, bytes: &[u8], flow: Flow, tried: &[NodeId]) -> bool {
+        let takers = takers(cluster, tried);
+        let turn = self.next.fetch_add(1, Ordering::Relaxed);
+        let Some(node) = takers.get(turn % takers.len().max(1)).copied() else { return false };
+        self.pass_to(cluster, node, key, bytes, flow, tried)
+    }
+
+    /// Forwards a new call to the given node; `false` if it cannot be sent.
+    pub(crate) fn pass_to(
+        &self,
+        cluster: &Cluster,
+        node: NodeId,
+        key: InviteKey,
+        bytes: &[u8],
+        flow: Flow,
+        tried: &[NodeId],
+    ) -> bool {
+        let now = supervise::now().mono;
+        {
+            let mut ways = self.ways.lock();
+            ways.sweep(now);
+            if ways.of.len() >= MOST {
+                metrics::counter!("tandem_queue_full_total", "queue" => "calls_elsewhere").increment(1);
+                return false;
+            }
+            ways.of.insert(key, Way { node, since: now });
+            self.len.store(ways.of.len(), Ordering::Relaxed);
+        }
+        let is_passed = cluster.carry(node, bytes, flow, tried);
+        if is_passed {
+            metrics::counter!("tandem_calls_passed_total").increment(1);
+        }
+        is_passed
+    }
+
+    /// Forwards a retransmitted INVITE or a CANCEL to the node that the INVITE with this `key` was forwarded to.
+    /// Returns `false` if that INVITE was not forwarded or the message cannot be sent.
+    pub(crate) fn follow(&self, cluster: &Cluster, key: InviteKey, bytes: &[u8], flow: Flow) -> bool {
+        if self.len.load(Ordering::Relaxed) == 0 {
+            return false;
+        }
+        let node = {
+            let mut ways = self.ways.lock();
+            ways.sweep(supervise::now().mono);
+            self.len.store(ways.of.len(), Ordering::Relaxed);
+            ways.of.get(&key).map(|way| way.node)
+        };
+        node.is_some_and(|node| cluster.carry(node, bytes, flow, &[]))
+    }
+}
+
+/// The nodes that can take a call, preferring this site. The call's trunks are not known yet, so a node comes last if
+/// it cannot reach a trunk that another one can.
+fn takers(cluster: &Cluster, tried: &[NodeId]) -> Vec<NodeId> {
+    let replicated = cluster.replicated();
+    let site = replicated.member(cluster.me()).map(|member| &*member.site);
+    let peers = cluster.mesh().map(mesh::Handle::peers).unwrap_or_default();
+    let carries = |node: NodeId| replicated.member(node).is_some_and(placement::Member::carries);
+    let mut takers: Vec<_> = peers
+        .iter()
+        .filter(|peer| peer.is_up() && peer.linked && peer.protocol >= PROTOCOL && carries(peer.id))
+        .filter(|peer| !tried.contains(&peer.id))
+        .collect();
+    let (reports, all): (_, Vec<NodeId>) = (cluster.reach.reports(), takers.iter().map(|peer| peer.id).collect());
+    let rank = |peer: &mesh::Peer| (reports.is_shut_out(peer.id, &all), site != Some(&*peer.site));
+    let best = takers.iter().map(|peer| rank(peer)).min();
+    takers.retain(|peer| Some(rank(peer)) == best);
+    takers.into_iter().map(|peer| peer.id).collect()
+}

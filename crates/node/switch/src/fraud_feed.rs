@@ -1,0 +1,73 @@
+//! Hands the events of the legs that fraud control counts to the control plane. Other legs never get here.
+
+use ::call::CallId;
+use ::call::record::{Record, Row};
+use fraud::{Leg, Observation};
+use parking_lot::Mutex;
+use primitives::clock::Instant;
+use routing::View;
+use schema::Prefix;
+use std::time::Duration;
+
+/// The most events that may wait for fraud control. Further ones are dropped and counted.
+const WAITING: usize = 100_000;
+
+/// An event of a leg, with its time, call and attempt number.
+pub type Observed = (Instant, (CallId, u32), Observation);
+
+/// The queue between call processing and fraud control.
+pub struct FraudFeed {
+    tables: raft_store::Handle,
+    waiting: Mutex<Vec<Observed>>,
+}
+
+impl FraudFeed {
+    pub(crate) fn new(tables: raft_store::Handle) -> Self {
+        Self { tables, waiting: Mutex::default() }
+    }
+
+    /// Removes and returns the waiting events, oldest first.
+    #[must_use]
+    pub fn take(&self) -> Vec<Observed> {
+        std::mem::take(&mut self.waiting.lock())
+    }
+
+    fn push(&self, observed: Observed) {
+        let mut waiting = self.waiting.lock();
+        if waiting.len() < WAITING {
+            waiting.push(observed);
+        } else {
+            metrics::counter!("tandem_queue_full_total", "queue" => "fraud").increment(1);
+        }
+    }
+
+    /// Reports that a counted leg is being set up.
+    pub(crate) fn attempted(&self, now: Instant, key: (CallId, u32), leg: Box<Leg>) {
+        self.push((now, key, Observation::Attempted(leg)));
+    }
+
+    /// Reports the answer or the end of a leg if its call `is_watched`, that is, has a counted leg. Returns whether the
+    /// record resumes a counted leg, which makes the call a watched one.
+    pub(crate) fn follow(&self, now: Instant, record: &Record, is_watched: bool) -> bool {
+        let (Record::Open(row) | Record::End(row) | Record::Close(row)) = record;
+        let (key, talked) = ((row.call, row.attempt), Duration::from_millis(row.duration_ms));
+        let is_open = matches!(record, Record::Open(_));
+        if is_watched {
+            self.push((now, key, if is_open { Observation::Answered } else { Observation::Ended(talked) }));
+        }
+        let has_moved = is_open && (row.takeovers > 0 || !talked.is_zero());
+        let Some(leg) = has_moved.then(|| resumed(&self.tables.load(), row)).flatten() else { return false };
+        self.push((now, key, Observation::Resumed(Box::new(leg), talked)));
+        true
+    }
+}
+
+/// Classifies a leg that was set up on another node or in another call, from its CDR. A number in a carrier's own format
+/// is known only as far as the prefix of its rate.
+fn resumed(view: &View, row: &Row) -> Option<Leg> {
+    let deal = row.deal.as_deref()?;
+    let rated = deal.sold.iter().chain(&deal.bought).map(|tariff| tariff.prefix).max_by_key(|prefix| prefix.len())?;
+    let number = row.called_out.strip_prefix('+').map_or(rated, Prefix::leading);
+    let account = view.account(&deal.payer).filter(|_| row.called_out.len() >= 7)?;
+    Leg::classify(view.tables(), account, number, Some(deal), row.started)
+}

@@ -1,0 +1,261 @@
+//! Resolves configured gateways to next hops, and finds the names by which a peer is known. Only host names need DNS.
+
+use ::call::input::Hop;
+use schema::{Gateway, Name, Trunk};
+use sip::Transport;
+use sip::locate::Target;
+use smallvec::SmallVec;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::task::{JoinHandle, JoinSet};
+use tokio::time::timeout;
+use transport::resolver::{Resolver, Unresolved};
+
+/// After one configured host name is found to resolve to a peer's address, how long to wait for the lookups of other
+/// names. Other carriers' DNS zones may not respond.
+const OTHERS: Duration = Duration::from_millis(100);
+
+/// The next hops to which an attempt's INVITE can be sent, best first.
+pub(crate) type Hops = SmallVec<[Hop; 1]>;
+
+/// The lookup of one gateway's next hops.
+enum Search {
+    Known(Hop),
+    Asked(JoinHandle<Result<Vec<Hop>, Unresolved>>),
+}
+
+/// Resolves all gateways, in order. The transport is configured, so NAPTR is not queried (RFC 3263 §4.1); `seed`
+/// spreads the load over SRV records of equal priority. With an outbound `proxy`, that is resolved instead.
+///
+/// # Errors
+/// Returns the first gateway's error if none resolves.
+pub(crate) async fn find(
+    resolver: &Resolver,
+    gateways: &[Gateway],
+    proxy: Option<&Name>,
+    seed: u64,
+) -> Result<Hops, Unresolved> {
+    let search = |gateway: &Gateway| match literal_hop(gateway, proxy) {
+        Some(hop) => Search::Known(hop),
+        None => {
+            let (resolver, gateway, proxy) = (resolver.clone(), gateway.clone(), proxy.cloned());
+            // Resolve concurrently, so that a dead name server costs the call only one timeout.
+            Search::Asked(tokio::spawn(async move { look_up(&resolver, &gateway, proxy.as_ref(), seed).await }))
+        }
+    };
+    let searches: Vec<Search> = gateways.iter().map(search).collect();
+    let (mut hops, mut first) = (Hops::new(), None);
+    for search in searches {
+        match search {
+            Search::Known(hop) => hops.push(hop),
+            Search::Asked(found) => match found.await.unwrap_or(Err(Unresolved::Unanswered)) {
+                Ok(found) => hops.extend(found),
+                Err(why) => first = first.or(Some(why)),
+            },
+        }
+    }
+    if hops.is_empty() { Err(first.unwrap_or(Unresolved::Nowhere)) } else { Ok(hops) }
+}
+
+async fn look_up(
+    resolver: &Resolver,
+    gateway: &Gateway,
+    proxy: Option<&Name>,
+    seed: u64,
+) -> Result<Vec<Hop>, Unresolved> {
+    let first = first_hop(gateway, proxy);
+    let (host, port) = first.host_port();
+    let targets = resolver.targets(host, port, Some(transport_of(gateway)), seed).await?;
+    Ok(targets.into_iter().map(|target| hop(gateway, proxy, target)).collect())
+}
+
+/// The next hops for these gateways, if none of them needs a DNS lookup.
+#[must_use]
+pub(crate) fn literal(gateways: &[Gateway], proxy: Option<&Name>) -> Option<Hops> {
+    gateways.iter().map(|gateway| literal_hop(gateway, proxy)).collect()
+}
+
+fn literal_hop(gateway: &Gateway, proxy: Option<&Name>) -> Option<Hop> {
+    let first = first_hop(gateway, proxy);
+    let (host, port) = first.host_port();
+    let (ip, transport) = (host.parse().ok()?, transport_of(gateway));
+    let address = SocketAddr::new(ip, port.unwrap_or(transport.default_port()));
+    Some(hop(gateway, proxy, Target { transport, address }))
+}
+
+/// The outbound proxy of a trunk.
+pub(crate) fn proxy_of(trunk: &Trunk) -> Option<&Name> {
+    trunk.egress.as_ref()?.proxy.as_ref()
+}
+
+/// The host that receives the requests for a gateway: the outbound proxy, or the gateway itself.
+pub(crate) fn first_hop(gateway: &Gateway, proxy: Option<&Name>) -> Gateway {
+    Gateway { address: Arc::clone(proxy.unwrap_or(&gateway.address)), ..*gateway }
+}
+
+/// The [`first_hop`] of each gateway of a trunk.
+pub(crate) fn first_hops(trunk: &Trunk) -> impl Iterator<Item = Gateway> {
+    trunk.egress.iter().flat_map(|egress| &egress.gateways).map(|gateway| first_hop(gateway, proxy_of(trunk)))
+}
+
+fn hop(gateway: &Gateway, proxy: Option<&Name>, target: Target) -> Hop {
+    Hop {
+        gateway: Some(Arc::clone(&gateway.address)),
+        host: Arc::clone(&gateway.address),
+        uri: None,
+        route: proxy.map(|proxy| Hop::route_through(proxy, target.transport)),
+        transport: target.transport,
+        remote: target.address,
+        flow: None,
+        q: 0,
+    }
+}
+
+/// Describes the registrar of `trunk`, or its outbound proxy, as a gateway, so that it can be resolved like one. It uses
+/// TLS if all the trunk's gateways do. `None` if we do not register.
+pub(crate) fn registrar(trunk: &Trunk) -> Option<Gateway> {
+    let egress = trunk.egress.as_ref()?;
+    let address = Arc::clone(egress.proxy.as_ref().unwrap_or(&egress.register.as_ref()?.registrar));
+    let is_secure = !egress.gateways.is_empty() && egress.gateways.iter().all(is_secure);
+    let transport = if is_secure { schema::Transport::Tls } else { schema::Transport::Udp };
+    Some(Gateway { address, transport, priority: 1, weight: 1, ping_seconds: 0 })
+}
+
+fn is_secure(gateway: &Gateway) -> bool {
+    gateway.transport == schema::Transport::Tls
+}
+
+/// The host names that the TLS certificate of `peer` is expected to have, according to the configuration of `trunks`.
+/// Only configured names count, because names from DNS or from the peer itself prove nothing (RFC 5922 §4).
+pub(crate) async fn names_of(trunks: &[Arc<Trunk>], resolver: &Resolver, peer: SocketAddr) -> Vec<Box<str>> {
+    let mut names = names_of_gateways(trunks, resolver, peer).await;
+    // Use this only if no gateway matches; otherwise any authorised caller could impersonate a carrier.
+    if names.is_empty() {
+        names.extend(trunks.iter().filter_map(|trunk| name_of_caller(trunk, peer)));
+    }
+    names
+}
+
+/// The certificate name configured for `trunk`, if that trunk may call us from the address `peer`. A node needs this
+/// name to open its own TLS connection to the peer, for example after a takeover.
+fn name_of_caller(trunk: &Trunk, peer: SocketAddr) -> Option<Box<str>> {
+    let ingress = trunk.ingress.as_ref()?;
+    let may_be_there = ingress.from.is_empty() || ingress.from.iter().any(|block| block.holds(peer.ip()));
+    ingress.certificate.as_deref().filter(|_| may_be_there).map(Box::from)
+}
+
+async fn names_of_gateways(trunks: &[Arc<Trunk>], resolver: &Resolver, peer: SocketAddr) -> Vec<Box<str>> {
+    let gateways = trunks.iter().flat_map(|trunk| first_hops(trunk));
+    // DNS may select TLS for a registrar, regardless of the gateways' transport.
+    let registrars = trunks.iter().filter_map(|trunk| registrar(trunk));
+    let registrars = registrars.map(|registrar| Gateway { transport: schema::Transport::Tls, ..registrar });
+    let secure = gateways.filter(is_secure).chain(registrars);
+    let mut searches = JoinSet::new();
+    for gateway in secure {
+        let resolver = resolver.clone();
+        searches.spawn(async move {
+            let hops = find(&resolver, std::slice::from_ref(&gateway), None, 0).await.unwrap_or_default();
+            let leads_there = hops.iter().any(|hop| hop.remote.ip() == peer.ip());
+            leads_there.then(|| Box::<str>::from(gateway.host_port().0))
+        });
+    }
+    let mut names = Vec::new();
+    loop {
+        let next = searches.join_next();
+        let found = if names.is_empty() { next.await } else { timeout(OTHERS, next).await.unwrap_or_default() };
+        match found {
+            Some(Ok(Some(name))) if !names.contains(&name) => names.push(name),
+            Some(_) => {}
+            None => return names,
+        }
+    }
+}
+
+/// A gateway's configured transport.
+fn transport_of(gateway: &Gateway) -> Transport {
+    match gateway.transport {
+        schema::Transport::Udp => Transport::Udp,
+        schema::Transport::Tcp => Transport::Tcp,
+        schema::Transport::Tls => Transport::Tls,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::time::Instant;
+    use tokio::net::UdpSocket;
+
+    fn gateway(address: &str) -> Gateway {
+        Gateway {
+            address: Arc::from(address),
+            transport: schema::Transport::Udp,
+            priority: 1,
+            weight: 1,
+            ping_seconds: 0,
+        }
+    }
+
+    fn remotes(hops: &Hops) -> Vec<String> {
+        hops.iter().map(|hop| hop.remote.to_string()).collect()
+    }
+
+    #[test]
+    fn addresses_need_nobody_who_knows_names() {
+        let gateways = [gateway("127.0.54.9:5070"), gateway("[::1]"), gateway("127.0.54.8")];
+        let hops = literal(&gateways, None).expect("all are addresses");
+        assert_eq!(remotes(&hops), ["127.0.54.9:5070", "[::1]:5060", "127.0.54.8:5060"]);
+        assert_eq!(literal(&[gateway("127.0.54.9"), gateway("carrier.test")], None), None);
+    }
+
+    #[tokio::test]
+    async fn silent_names_cost_a_call_their_patience_once_and_take_nothing_from_the_others() {
+        // A name server that never answers.
+        let silent = UdpSocket::bind("127.0.53.3:0").await.expect("a free port");
+        let listener = "127.0.53.2:5060".parse().expect("an address");
+        let resolver = Resolver::new(&[silent.local_addr().expect("bound")], [(Transport::Udp, listener)]);
+        let begun = Instant::now();
+        let gateways = ["one.test", "two.test", "three.test:5060", "127.0.54.2"].map(gateway);
+        let hops = find(&resolver, &gateways, None, 1).await.expect("one is an address");
+        assert_eq!(remotes(&hops), ["127.0.54.2:5060"]);
+        assert!(begun.elapsed() < Duration::from_secs(5), "{:?}", begun.elapsed());
+        assert_eq!(find(&resolver, &gateways[..1], None, 1).await, Err(Unresolved::Unanswered));
+    }
+    #[tokio::test]
+    async fn a_peer_has_the_names_that_the_tables_give_its_address_over_tls() {
+        let silent = UdpSocket::bind("127.0.53.4:0").await.expect("a free port");
+        let listener = "127.0.53.2:5061".parse().expect("an address");
+        let resolver = Resolver::new(&[silent.local_addr().expect("bound")], [(Transport::Tls, listener)]);
+        let tls = |address: &str| Gateway { transport: schema::Transport::Tls, ..gateway(address) };
+        let trunk = |name: &str, gateways: &[Gateway]| {
+            let egress = schema::Egress { gateways: gateways.to_vec(), ..schema::Egress::default() };
+            Arc::new(Trunk { egress: Some(egress), ..Trunk::named(name) })
+        };
+        let trunks = [
+            trunk("plain", &[gateway("127.0.54.5")]),
+            trunk("one", &[tls("127.0.54.2:5071"), tls("silent.test")]),
+            trunk("other", &[tls("127.0.54.3")]),
+        ];
+        let names = async |peer: &str| names_of(&trunks, &resolver, peer.parse().expect("an address")).await;
+        let begun = Instant::now();
+        assert_eq!(names("127.0.54.2:5061").await.join(" "), "127.0.54.2", "whatever its port");
+        assert!(begun.elapsed() < Duration::from_secs(1), "nobody waits for the silent one: {:?}", begun.elapsed());
+        assert!(names("127.0.54.5:5061").await.is_empty(), "it is known without TLS alone");
+        let named = |from: &str| {
+            let from = vec![from.parse().expect("a block")];
+            let ingress = schema::Ingress { from, certificate: Some("pbx.test".into()), ..schema::Ingress::default() };
+            Arc::new(Trunk { ingress: Some(ingress), ..Trunk::named("pbx") })
+        };
+        let callers = [named("127.0.54.0/24")];
+        let peer = |address: &str| address.parse().expect("an address");
+        assert_eq!(names_of(&callers, &resolver, peer("127.0.54.9:5061")).await.join(" "), "pbx.test");
+        assert!(names_of(&callers, &resolver, peer("127.0.55.9:5061")).await.is_empty());
+        let both = [named("127.0.54.0/24"), trunk("carrier", &[tls("127.0.54.9")])];
+        assert_eq!(
+            names_of(&both, &resolver, peer("127.0.54.9:5061")).await.join(" "),
+            "127.0.54.9",
+            "no caller stands in"
+        );
+    }
+}

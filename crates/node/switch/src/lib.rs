@@ -1,0 +1,50 @@
+//! The switch: actors around the pure state machines, and all network access.
+//!
+//! It never duplicates the decisions of the pure SIP, routing and call crates, and never keeps per-call state in the
+//! tables. [`node::Node`] is the entry point.
+
+pub mod alarm;
+mod booking;
+pub mod calls;
+mod chance;
+mod clients;
+pub mod cluster;
+mod contexts;
+mod counters;
+pub mod credit;
+mod data_dir;
+mod destinations;
+mod dialog_events;
+mod dispatch;
+mod effects;
+pub mod error;
+pub mod feed;
+mod forward_invite;
+pub mod fraud_feed;
+mod hops;
+mod lookups;
+mod media;
+pub mod node;
+mod outlet;
+mod overload;
+mod parts;
+mod pools;
+pub mod registrations;
+mod replication;
+mod repositories;
+mod shutdown;
+mod siprec;
+mod streams;
+mod takeover;
+pub mod trunks;
+mod uplink;
+
+pub use calls::recording::PauseOutcome;
+pub use error::Error;
+pub use node::{Node, Options, Shelves, Surroundings};
+pub use parts::Parts;
+pub use protection::destinations::Destinations;
+pub use repositories::StirOptions;
+pub use supervise;
+pub use trace;
+pub use transport;

@@ -1,0 +1,62 @@
+//! Sends the GET request of a lookup by HTTP.
+
+use ::lookup::http::{self, LONGEST_BODY};
+use ::lookup::{Answer, Failure, Request};
+use schema::Lookup;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::Semaphore;
+
+/// The most concurrent requests per lookup, each on a blocking thread. Further ones wait within their timeout.
+const CONCURRENT: usize = 64;
+
+/// The connections to one server. It follows no redirect and uses no proxy, since the operator has approved only that
+/// URL.
+pub(super) struct Pool {
+    agent: ureq::Agent,
+    slots: Arc<Semaphore>,
+}
+
+impl Pool {
+    pub(super) fn new(row: &Lookup) -> Self {
+        let config = ureq::Agent::config_builder()
+            .http_status_as_error(false)
+            .timeout_global(Some(Duration::from_millis(row.timeout_ms.into())))
+            .max_redirects(0)
+            .max_idle_connections(CONCURRENT)
+            .max_idle_connections_per_host(CONCURRENT)
+            .user_agent(concat!("Tandem/", env!("CARGO_PKG_VERSION")))
+            .proxy(None);
+        let is_secure = row.url.starts_with("https:");
+        let config = if is_secure { config.tls_config(net::certificates::trust::client_config(None)) } else { config };
+        Self { agent: config.build().into(), slots: Arc::new(Semaphore::new(CONCURRENT)) }
+    }
+
+    pub(super) async fn query(&self, request: &Request) -> Result<Answer, Failure> {
+        let slot = Arc::clone(&self.slots).acquire_owned().await;
+        let (agent, request) = (self.agent.clone(), request.clone());
+        let sent = tokio::task::spawn_blocking(move || {
+            // The slot is held until the thread is free, even after the call's deadline.
+            let _slot = slot;
+            let mut get = agent.get(http::url(&request)).header("accept", "application/json, text/plain");
+            if let Some(authorization) = http::authorization(&request) {
+                get = get.header("authorization", authorization);
+            }
+            let mut response = get.call().map_err(|error| failure(&error))?;
+            let body = response.body_mut().with_config().limit(LONGEST_BODY).read_to_vec();
+            http::answer(&request, response.status().as_u16(), &body.map_err(|error| failure(&error))?)
+        });
+        sent.await.unwrap_or(Err(Failure::Unreachable))
+    }
+}
+
+/// Classifies an error. Its text is not logged, because it may contain the URL with a number or the password.
+const fn failure(error: &ureq::Error) -> Failure {
+    if matches!(error, ureq::Error::Timeout(_)) {
+        Failure::Timeout
+    } else if matches!(error, ureq::Error::BodyExceedsLimit(_) | ureq::Error::Protocol(_)) {
+        Failure::Invalid
+    } else {
+        Failure::Unreachable
+    }
+}

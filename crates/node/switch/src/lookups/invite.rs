@@ -1,0 +1,132 @@
+//! Sends the INVITE of a lookup by SIP, and completes its transaction even if the call has stopped waiting.
+
+use crate::clients::Clients;
+use crate::transport::Sent;
+use crate::{chance, hops};
+use ::lookup::{Answer, Failure, Request, redirect};
+use bytes::Bytes;
+use schema::Gateway;
+use sip::transaction::{Action, ClientInvite};
+use sip::{Builder, Flow, Message, Method, Name, Transport};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::oneshot;
+use tokio::time::{Instant, sleep_until};
+use transport::resolver::Resolver;
+
+/// How long after the deadline a response is still acknowledged.
+const GRACE: Duration = Duration::from_secs(2);
+
+/// Queries a redirect server. The caller enforces the deadline `until`.
+pub(super) async fn query(
+    clients: &Arc<Clients>,
+    resolver: &Resolver,
+    server: &Gateway,
+    request: &Request,
+    until: Instant,
+) -> Result<Answer, Failure> {
+    let hops = hops::find(resolver, std::slice::from_ref(server), None, chance::seed()).await.unwrap_or_default();
+    let hop = hops.first().ok_or(Failure::Unreachable)?;
+    let local = clients.outlet.locals.pick(hop.transport, hop.remote).ok_or(Failure::Unreachable)?;
+    let flow = Flow::new(hop.transport, local.bound, hop.remote);
+    let transaction = Transaction { clients: Arc::clone(clients), flow, branch: clients.branch(chance::seed()), until };
+    let (invite, (reply, response)) = (transaction.invite(server, request), oneshot::channel());
+    tokio::spawn(transaction.run(invite, reply));
+    redirect::answer(request, &response.await.map_err(|_| Failure::Unreachable)?)
+}
+
+struct Transaction {
+    clients: Arc<Clients>,
+    flow: Flow,
+    branch: String,
+    until: Instant,
+}
+
+impl Transaction {
+    fn head(&self, method: Method, uri: &str, branch: &str) -> Builder {
+        let (transport, here) = (self.flow.transport.via_token(), self.clients.outlet.locals.told(&self.flow));
+        Builder::request(method, uri)
+            .header(Name::Via, format_args!("SIP/2.0/{transport} {here};branch={branch};rport"))
+            .header(Name::MaxForwards, 70)
+            .header(Name::UserAgent, "Tandem")
+    }
+
+    fn invite(&self, server: &Gateway, request: &Request) -> Bytes {
+        let here = self.clients.outlet.locals.told(&self.flow);
+        let uri = format!("sip:{}@{};user=phone", request.called, server.address);
+        let from = match request.caller {
+            Some(caller) => format!("<sip:{caller}@{here};user=phone>"),
+            None => "<sip:anonymous@anonymous.invalid>".to_owned(),
+        };
+        let transport = Some(self.flow.transport).filter(|transport| *transport != Transport::Udp);
+        let transport = transport.map(|transport| format!(";transport={}", transport.param())).unwrap_or_default();
+        self.head(Method::Invite, &uri, &self.branch)
+            .header(Name::From, format_args!("{from};tag={:x}", chance::seed()))
+            .header(Name::To, format_args!("<{uri}>"))
+            .header(Name::CallId, format_args!("{:016x}", chance::seed()))
+            .header(Name::CSeq, "1 INVITE")
+            .header(Name::Contact, format_args!("<sip:lookup@{here}{transport}>"))
+            .finish()
+    }
+
+    fn send(&self, bytes: Bytes) -> Sent {
+        self.clients.outlet.send(bytes, &self.flow)
+    }
+
+    /// Runs the transaction (RFC 3261 §17.1.1) until its final response, which goes to `reply`. After the deadline the
+    /// INVITE is not retransmitted, and is cancelled if the server is processing it.
+    async fn run(self, invite: Bytes, reply: oneshot::Sender<Message>) {
+        let (mut responses, _waiting) = self.clients.listen(&self.branch);
+        let is_reliable = self.flow.transport.is_reliable();
+        let mut machine = ClientInvite::new(supervise::now().mono, invite.clone(), is_reliable, self.clients.timers());
+        if self.send(invite) == Sent::Unreachable {
+            return;
+        }
+        let mut is_cancelled = false;
+        loop {
+            let (now, mono) = (Instant::now(), supervise::now().mono);
+            let is_late = now >= self.until;
+            if is_late
+                && !is_cancelled
+                && let Some(cancel) = machine.cancel(mono, None)
+            {
+                is_cancelled = true;
+                self.send(cancel);
+            }
+            let resend = machine.poll_timeout().map_or(self.until, |at| self.until.min(now + at.since(mono)));
+            tokio::select! {
+                Some(response) = responses.recv() => {
+                    // The response to our CANCEL has the same branch.
+                    let is_of_invite = response.get(Name::CSeq).is_some_and(|cseq| cseq.ends_with("INVITE"));
+                    if is_of_invite && self.is_final(&mut machine, &response) {
+                        let _ = reply.send(response);
+                        return;
+                    }
+                }
+                () = sleep_until(if is_late { self.until + GRACE } else { resend }) => {
+                    if is_late {
+                        return;
+                    }
+                    if let Action::Send(again) = machine.handle_timeout(supervise::now().mono) {
+                        self.send(again);
+                    }
+                }
+            }
+        }
+    }
+
+    /// Whether a response is final. If so it is acknowledged, and a session that the server wrongly accepted is ended.
+    fn is_final(&self, machine: &mut ClientInvite, response: &Message) -> bool {
+        if let Action::SendAndDeliver(ack) = machine.handle_response(supervise::now().mono, response) {
+            self.send(ack);
+        }
+        let code = response.code().unwrap_or_default();
+        if let (200..300, Some(contact)) = (code, response.contact()) {
+            for (method, cseq) in [(Method::Ack, "1 ACK"), (Method::Bye, "2 BYE")] {
+                let head = self.head(method, contact.uri, &self.clients.branch(chance::seed()));
+                self.send(head.copy(response, &[Name::From, Name::To, Name::CallId]).header(Name::CSeq, cseq).finish());
+            }
+        }
+        code >= 200
+    }
+}

@@ -1,0 +1,292 @@
+//! Manages the relay sessions of calls, and converts between call and relay types.
+
+use crate::calls::message::CallMessage;
+use crate::calls::place::CallRef;
+use crate::calls::slot::CallSlot;
+use crate::chance;
+use crate::destinations::Guard;
+use crate::transport::resolver::Resolver;
+use ::call::Input;
+use ::call::effect::{self, EngineRequest, MediaSide, MediaUpdate, Wanted};
+use ::call::input::{MediaStats, SideStats};
+use dtls::Failure;
+use parking_lot::Mutex;
+use prompts::Sound;
+use relay::{
+    EngineCommand, Event, Events, Payload, PayloadKind, Port, Protection, Protocol, Remote, Side, Stage, Stats, Update,
+};
+use sip::{Transport, sdp};
+use smallvec::SmallVec;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use transcoder::{Clip, Playback};
+
+/// An arbitrary port for DNS lookups of media hosts. With a port, only address records are queried: see
+/// [`Media::locate`].
+const PORT: u16 = 9;
+
+/// The interface through which calls use the media relay.
+#[derive(Clone)]
+pub(crate) struct Media {
+    pub(crate) relay: relay::Handle,
+    pub(crate) resolver: Resolver,
+    pub(crate) guard: Arc<Guard>,
+    /// Whether SRTP keys may be sent over unencrypted signalling.
+    pub(crate) clear_keys: bool,
+    pub(crate) clips: Arc<Clips>,
+    pub(crate) recordings: Arc<tokio::sync::SetOnce<Arc<recordings::Store>>>,
+    /// The second in which a failed allocation was last logged. Under a flood every call fails the same way.
+    refusal_logged: Arc<AtomicU64>,
+}
+
+/// The engine's clip of each sound that has been played, so that all calls share its encoded frames.
+#[derive(Default)]
+pub(crate) struct Clips(Mutex<Vec<(Sound, Arc<Clip>)>>);
+
+impl Clips {
+    fn of(&self, sound: Sound) -> Arc<Clip> {
+        let mut clips = self.0.lock();
+        if let Some((_, clip)) = clips.iter().find(|(known, _)| Arc::ptr_eq(known.ulaw(), sound.ulaw())) {
+            return Arc::clone(clip);
+        }
+        // Samples that only their entry and its clip refer to belong to a replaced or deleted announcement.
+        clips.retain(|(known, _)| Arc::strong_count(known.ulaw()) > 2);
+        let clip = Arc::new(Clip::new(Arc::clone(sound.ulaw()), sound.is_wideband()));
+        clips.push((sound, Arc::clone(&clip)));
+        clip
+    }
+}
+
+impl Media {
+    /// Creates the interface. The store for recordings is set later, once it is open.
+    pub(crate) fn new(relay: relay::Handle, resolver: Resolver, guard: Arc<Guard>, clear_keys: bool) -> Self {
+        let (clips, recordings, refusal_logged) = Default::default();
+        Self { relay, resolver, guard, clear_keys, clips, recordings, refusal_logged }
+    }
+
+    /// Allocates the `wanted` relay ports for a call, in its existing relay session or in a new one. `tap` supplies the
+    /// packet capture for a new session. Only an emergency call gets the relay's reserved ports. Returns `None` if the
+    /// allocation fails.
+    pub(crate) fn anchor(
+        &self,
+        me: &CallRef,
+        wanted: &Wanted,
+        is_emergency: bool,
+        tap: impl FnOnce() -> Option<relay::Tap>,
+    ) -> Option<relay::Ports> {
+        let ports = ports(wanted);
+        let holds_some = ports.iter().flatten().any(|port| port.held.is_some());
+        let given = match me.slot.media().filter(|_| holds_some) {
+            _ if !is_emergency && !self.relay.has_spare(&ports) => Err(relay::Error::PortsExhausted),
+            Some(session) => self.relay.reallocate(session, &ports),
+            None => {
+                let allocated = self.relay.allocate_for(&ports, events(me.clone()), tap());
+                allocated.map(|allocation| {
+                    me.slot.set_media(allocation.id);
+                    allocation.local
+                })
+            }
+        };
+        match given {
+            Ok(local) => Some(local),
+            Err(error) => {
+                let second = supervise::now().wall.0 / 1_000;
+                if self.refusal_logged.swap(second, Relaxed) != second {
+                    tracing::warn!(%error, "media: failed to allocate ports for a call");
+                }
+                metrics::counter!("tandem_relay_refused_total").increment(1);
+                None
+            }
+        }
+    }
+
+    /// Passes a call's negotiated or offered SDP parameters to the relay.
+    pub(crate) fn steer(&self, slot: &CallSlot, steer: &MediaUpdate) {
+        let Some(session) = slot.media() else { return };
+        let mut update = update(steer);
+        self.guard.restrict(&mut update);
+        if self.relay.update(session, update).is_err() {
+            metrics::counter!("tandem_queue_full_total", "queue" => "relay").increment(1);
+        }
+        if let Some(effect::Unknown { host: Some(host), port }) = steer.unknown.clone() {
+            let (media, side, source) = (self.clone(), side(steer.side), steer.host);
+            tokio::spawn(async move { media.locate(session, side, (host, port), source).await });
+        }
+    }
+
+    /// Passes a call's request to its media engine.
+    pub(crate) fn command_engine(&self, slot: &CallSlot, request: EngineRequest) {
+        let Some(session) = slot.media() else { return };
+        let command = match request {
+            EngineRequest::Configure(plan) => EngineCommand::Configure(plan),
+            EngineRequest::Info { from, digit } => EngineCommand::Info { from: side(from), digit },
+            EngineRequest::Play { to, playback } => {
+                let with_clip = |effect::Playback { sound, offset, repeats }| Playback {
+                    clip: self.clips.of(sound),
+                    offset,
+                    repeats,
+                };
+                EngineCommand::Play { to: side(to), playback: playback.map(with_clip) }
+            }
+        };
+        self.relay.command_engine(session, command);
+    }
+
+    /// Resolves a host name from an SDP (RFC 8866 §5.7). If that fails, the relay latches onto the party's audio.
+    async fn locate(
+        &self,
+        session: relay::SessionId,
+        side: Side,
+        (host, port): (Arc<str>, u16),
+        source: Option<IpAddr>,
+    ) {
+        // With a port, only address records are queried.
+        let targets = self.resolver.targets(&host, Some(PORT), Some(Transport::Udp), chance::seed()).await;
+        match targets {
+            Ok(targets) => {
+                let addresses = targets.iter().map(|target| target.address.ip());
+                let addresses = addresses.filter(|ip| self.guard.permits_media((*ip, port), source)).collect();
+                self.relay.locate(session, side, host, addresses);
+            }
+            Err(why) => tracing::debug!(%host, %why, "media: failed to resolve an address in SDP"),
+        }
+    }
+
+    /// Starts one-way audio detection when the call is answered.
+    pub(crate) fn watch(&self, slot: &CallSlot) {
+        if let Some(session) = slot.media() {
+            self.relay.watch(session);
+        }
+    }
+
+    /// Releases a call's ports and returns whether it had any.
+    pub(crate) fn free(&self, slot: &CallSlot) -> bool {
+        let Some(session) = slot.take_media() else { return false };
+        self.relay.release(session);
+        true
+    }
+}
+
+/// The sink that forwards a session's events to its call. It runs on the packet thread, so it only queues them.
+fn events(call: CallRef) -> Events {
+    Box::new(move |event| {
+        let input = match event {
+            // The first stream is the audio; the call ignores the others.
+            Event::FirstPacket { side, stream: 0 } => Input::MediaHeard(media_side(side)),
+            Event::FirstPacket { .. } => return,
+            Event::Silence { quiet } => Input::MediaSilent { quiet },
+            Event::Unheard { heard } => Input::MediaUnheard { heard: heard.map(media_side) },
+            Event::Unreadable { side } => Input::MediaUnreadable(media_side(side)),
+            Event::Progress { side, stream, progress } => {
+                Input::MediaProgress { side: media_side(side), stream: stream.into(), progress }
+            }
+            Event::Secured { side, stream, ours, theirs } => {
+                Input::MediaSecured { side: media_side(side), stream: stream.into(), ours, theirs }
+            }
+            Event::Renews { side, stream } => Input::MediaRenews { side: media_side(side), stream: stream.into() },
+            Event::Insecure { side, reason, .. } => {
+                tracing::info!(%reason, "media: ICE or DTLS failed");
+                Input::MediaInsecure { side: media_side(side), reason: insecure(&reason) }
+            }
+            Event::Digit { to, digit } => Input::MediaDigit { to: media_side(to), digit },
+            Event::Released(stats) => Input::MediaFreed(Box::new(figures(&stats))),
+        };
+        call.tell(CallMessage::Input(Box::new(input)));
+    })
+}
+
+/// Why a DTLS handshake produced no keys, for the CDR.
+const fn insecure(reason: &Failure) -> &'static str {
+    match reason {
+        Failure::Unreachable => "no ICE check has arrived",
+        Failure::WrongPassword => "ICE checks with another password",
+        Failure::NoHandshake | Failure::Stalled | Failure::Refused(_) => "no DTLS handshake",
+        Failure::WrongCertificate => "another certificate than in the SDP",
+        Failure::NoSuite => "no SRTP in the DTLS handshake",
+        Failure::Gone => "the ICE checks have ended",
+        Failure::Closed => "the DTLS connection was closed",
+    }
+}
+
+fn media_side(side: Side) -> MediaSide {
+    match side {
+        Side::A => MediaSide::A,
+        Side::B => MediaSide::B,
+    }
+}
+
+/// Converts a call's side to the relay's type.
+pub(crate) const fn side(side: MediaSide) -> Side {
+    match side {
+        MediaSide::A => Side::A,
+        MediaSide::B => Side::B,
+    }
+}
+
+/// Converts a call's port requests to the relay's type.
+fn ports(wanted: &Wanted) -> SmallVec<[[Port; 2]; 1]> {
+    wanted.iter().map(|sides| sides.map(|port| Port { peer: port.peer, held: port.held })).collect()
+}
+
+/// Converts one side of one stream to a relay update.
+fn update(steer: &MediaUpdate) -> Update {
+    let payload = |p: &::call::effect::Payload| Payload {
+        number: p.number,
+        forward_as: p.forward_as,
+        kind: if p.is_event { PayloadKind::TelephoneEvent } else { PayloadKind::Audio },
+        clock_hz: p.clock_rate,
+    };
+    Update {
+        stream: u8::try_from(steer.stream).unwrap_or(u8::MAX),
+        side: side(steer.side),
+        stage: match steer.stage {
+            effect::Stage::Agreed => Stage::Agreed,
+            effect::Stage::Offered { to_new } => Stage::Offered { to_new },
+        },
+        // A dual-stack socket shows IPv4 as `::ffff:192.0.2.1`.
+        host: steer.host.map(|host| host.to_canonical()),
+        remote: match &steer.unknown {
+            Some(unknown) => Remote::Unknown { host: unknown.host.clone(), port: unknown.port },
+            None => steer.remote.into(),
+        },
+        rtcp: steer.rtcp,
+        rtcp_mux: steer.rtcp_mux,
+        receives: steer.receives,
+        sends: steer.sends,
+        protocol: match steer.protocol {
+            sdp::Protocol::Rtp => Protocol::Rtp,
+            sdp::Protocol::Srtp => Protocol::Srtp,
+            // The relay forwards all other protocols, including those with a handshake, as opaque datagrams.
+            sdp::Protocol::Datagrams | sdp::Protocol::DtlsSrtp | sdp::Protocol::Connection => Protocol::Datagrams,
+        },
+        protection: match &steer.protection {
+            effect::Protection::Clear => Protection::Clear,
+            effect::Protection::Passed => Protection::Passed,
+            effect::Protection::Awaited => Protection::Awaited,
+            effect::Protection::Keys { ours, theirs } => {
+                Protection::Keys { ours: ours.clone(), theirs: theirs.clone() }
+            }
+        },
+        handshake: steer.handshake.clone(),
+        resumes: steer.resumes,
+        progress: steer.progress.clone(),
+        payloads: steer.payloads.iter().map(payload).collect(),
+    }
+}
+
+fn figures(stats: &Stats) -> MediaStats {
+    let side = |side: Side| stats.side(side).map(side_figures).unwrap_or_default();
+    MediaStats { a: side(Side::A), b: side(Side::B) }
+}
+
+fn side_figures(side: &relay::SideStats) -> SideStats {
+    SideStats {
+        packets: side.packets,
+        bytes: side.bytes,
+        lost: side.lost,
+        jitter_ms: side.jitter_ms,
+        mos: side.mos,
+        payload_type: side.payload,
+    }
+}

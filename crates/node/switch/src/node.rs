@@ -1,0 +1,571 @@
+//! One node: the supervision tree of ARCHITECTURE.md, built bottom up and stopped top down.
+
+use crate::calls::{self, Calls};
+use crate::chance;
+use crate::clients::Clients;
+use crate::cluster::{self, Cluster, ParcelReceiver, QueryHandler, SipProbe};
+use crate::contexts::Contexts;
+use crate::credit::{self, Credit};
+use crate::data_dir::Claim;
+use crate::destinations::Guard;
+use crate::dialog_events::DialogEvents;
+use crate::dispatch::Dispatcher;
+use crate::effects::CallEffects;
+use crate::error::Error;
+use crate::media::Media;
+use crate::outlet::Outlet;
+use crate::parts::Parts;
+use crate::registrations::{self, Contacts, Registrar, Registrations};
+use crate::replication::store::Store;
+use crate::shutdown;
+use crate::supervise::{Child, Plan, Strategy, Supervisor};
+use crate::transport::resolver::Resolver;
+use crate::transport::stall::Stall;
+use crate::transport::{self, Inbox, Transports};
+use crate::trunks::{self, Trunks};
+use crate::uplink;
+use ::call::{KeySecret, Local, Locals, Settings};
+use mesh::Mesh;
+use placement::NodeId;
+use protection::destinations::Destinations;
+use ractor::{Actor, ActorCell, ActorRef};
+use rand::Rng;
+use schema::Cidr;
+use sip::digest::Challenger;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use tokio::task::JoinHandle;
+use trace::{Traces, hep, otlp};
+
+/// Maximum live calls per node; beyond it, INVITEs get 503.
+const CALLS: usize = 200_000;
+
+/// The lifetime of a digest nonce. Phones reuse it from one REGISTER to the next.
+const NONCE: Duration = Duration::from_secs(3600);
+
+/// A node's configuration.
+#[derive(Clone)]
+pub struct Options {
+    /// The node name, unique in the cluster.
+    pub name: String,
+    /// The failure domain.
+    pub site: String,
+    /// The directory for the tables, outbox and CDRs.
+    pub data_dir: PathBuf,
+    /// The keys for the secrets in the tables on disk and in backups.
+    pub keys: raft_store::Keyring,
+    /// SIP listeners.
+    pub sip: transport::Options,
+    /// The media relay.
+    pub media: relay::Options,
+    /// Whether SRTP keys may be sent over unencrypted signalling.
+    pub clear_keys: bool,
+    /// The rules for where SIP and media may be sent: the management listeners to exclude, and the allowed networks.
+    /// The node adds its own SIP and media addresses.
+    pub destinations: Destinations,
+    /// Name servers; empty for those of the system.
+    pub name_servers: Vec<SocketAddr>,
+    /// SIP trace settings.
+    pub ladder: trace::Options,
+    /// The CDR export interval.
+    pub file_every: Duration,
+    /// The HEP collector for captured messages, if any.
+    pub hep: Option<hep::Options>,
+    /// The OpenTelemetry collector for call traces, if any.
+    pub otlp: Option<otlp::Options>,
+    /// STIR/SHAKEN settings.
+    pub stir: crate::StirOptions,
+    /// Cluster settings; `None` for a standalone node. The node fills in its SIP addresses and clock.
+    pub mesh: Option<mesh::Options>,
+    /// The network, storage and random seed that the node uses. Only simulations change them from the default.
+    pub surroundings: Surroundings,
+}
+
+/// The parts of a node's environment that a simulation replaces: SIP network, storage and random seed. The inter-node
+/// network is set in the mesh options.
+#[derive(Clone)]
+pub struct Surroundings {
+    /// The network for SIP datagrams.
+    pub net: Arc<dyn transport::net::Net>,
+    /// In-memory storage for the tables and outbox, instead of `data_dir`.
+    pub shelves: Option<Shelves>,
+    /// The random seed for the tables.
+    pub seed: Option<u64>,
+}
+
+/// In-memory storage that preserves a simulated node's state while it is down.
+#[derive(Clone, Debug, Default)]
+pub struct Shelves {
+    /// The storage for the configuration tables.
+    pub tables: raft_store::MemoryStore,
+    /// The storage for CDRs.
+    pub records: cdr_log::MemoryFolder,
+}
+
+impl Default for Surroundings {
+    fn default() -> Self {
+        Self { net: Arc::new(transport::System), shelves: None, seed: None }
+    }
+}
+
+/// A running node.
+pub struct Node {
+    parts: Arc<Parts>,
+    root: ActorRef<crate::supervise::Never>,
+    ended: JoinHandle<()>,
+    /// Background tasks outside the supervision tree: undraining after a restart, and draining while CDRs cannot be
+    /// stored or the uplink is lost.
+    beside: [JoinHandle<()>; 3],
+    options: Options,
+    registrations: Registrations,
+    events: Arc<DialogEvents>,
+    receiver: Arc<ParcelReceiver>,
+    #[allow(dead_code, reason = "held as long as the node runs")]
+    claim: Claim,
+}
+
+impl Node {
+    /// Binds every port, opens every store, then starts the actors. If any step fails, nothing keeps running. Returns
+    /// once the node is an active cluster member; a joining node waits indefinitely.
+    ///
+    /// # Errors
+    /// [`Error`] names the component and the cause.
+    pub async fn start(options: Options) -> Result<Self, Error> {
+        let claim = Claim::new(&options.data_dir)?;
+        let transports = Transports::bind(options.sip.clone(), &*options.surroundings.net)?;
+        let locals = locals(&transports, &options.media.local);
+        let mut media = options.media.clone();
+        media.clock = || supervise::now().mono;
+        if !media.still {
+            media.identity = Some(Arc::new(dtls::Identity::generate(std::time::Instant::now())?));
+        }
+        let relay = relay::Handle::prepare(media)?;
+        let receiver = Arc::new(ParcelReceiver::default());
+        let others = Others::open(&options, &locals, &receiver).await?;
+        let cdr = cdr_log::Handle::open(cdr_log::Options {
+            data_dir: options.data_dir.clone(),
+            node: options.name.clone(),
+            site: options.site.clone(),
+            alone: options.mesh.is_none(),
+            file_every: options.file_every,
+            shelf: options.surroundings.shelves.as_ref().map(|shelves| shelves.records.clone()),
+        })?;
+        let contacts = contacts(&options).await?;
+        let (parts, registrations, dispatcher) =
+            assemble(&options, &others, transports, locals, (relay, contacts, cdr));
+        registrations.trust_stored();
+        receiver.open(Arc::clone(&parts.calls), Arc::clone(&dispatcher), registrations.clone());
+        let events = Arc::clone(&dispatcher.events);
+        let names = (options.name.clone(), options.site.clone());
+        let plan = tree(&parts, names, &registrations, dispatcher, others);
+        // The cluster's refusal surfaces as a generic actor failure, so report the refusal itself.
+        let refusal = || parts.cluster.mesh().and_then(mesh::Handle::refusal);
+        let spawned = Actor::spawn(None, Supervisor, plan).await;
+        let (root, ended) = spawned.map_err(|error| refusal().map_or_else(|| error.into(), Error::Mesh))?;
+        let is_witness = options.mesh.as_ref().is_some_and(|mesh| mesh.witness);
+        let beside = [
+            tokio::spawn(uplink::watch(Arc::clone(&parts.calls), options.data_dir.clone(), is_witness)),
+            tokio::spawn(shutdown::take_part(Arc::clone(&parts.calls), options.data_dir.clone())),
+            tokio::spawn(shutdown::yield_unrecorded(Arc::clone(&parts.calls), options.data_dir.clone())),
+        ];
+        Ok(Self { parts, root, ended, beside, options, registrations, events, receiver, claim })
+    }
+
+    /// Sets the handler for other nodes' queries about this node's live state.
+    pub fn answer_with(&self, handler: Arc<dyn QueryHandler>) {
+        self.receiver.answer_with(handler);
+    }
+
+    /// The node's components.
+    #[must_use]
+    pub const fn parts(&self) -> &Arc<Parts> {
+        &self.parts
+    }
+
+    /// The registrar's entry point for REGISTERs.
+    #[must_use]
+    pub fn registrations(&self) -> &Registrations {
+        &self.registrations
+    }
+
+    /// The root supervisor.
+    #[cfg(test)]
+    pub(crate) fn root(&self) -> ActorCell {
+        self.root.get_cell()
+    }
+
+    /// The options that the node was started with.
+    #[must_use]
+    pub fn options(&self) -> &Options {
+        &self.options
+    }
+
+    /// Returns when the node cannot continue: with `None` if its supervision tree has failed and the process should be
+    /// restarted, or with the error if the cluster has permanently rejected it.
+    pub async fn failed(&mut self) -> Option<Error> {
+        let mesh = self.parts.cluster.mesh().cloned();
+        let expelled = async {
+            match mesh {
+                Some(mesh) => mesh.expelled().await,
+                None => std::future::pending().await,
+            }
+        };
+        tokio::select! {
+            _ = &mut self.ended => None,
+            error = expelled => Some(error.into()),
+        }
+    }
+
+    /// The number of active calls.
+    #[must_use]
+    pub fn calls(&self) -> usize {
+        self.parts.calls.carried()
+    }
+
+    /// Stops accepting calls and drains the node for at most `patience`. Calls move to other nodes or, if there are
+    /// none, are left to end. Returns the number remaining, which [`Node::stop`] then ends.
+    pub fn drain(&self, patience: Duration) -> impl Future<Output = usize> + Send + use<> {
+        shutdown::empty(Arc::clone(&self.parts.calls), self.options.data_dir.clone(), patience)
+    }
+
+    /// Ends every call with a BYE and a CDR, waits at most `patience` for them, and stops the supervision tree.
+    pub async fn stop(self, patience: Duration) {
+        self.beside.iter().for_each(JoinHandle::abort);
+        self.parts.calls.stopping.store(true, Ordering::Relaxed);
+        calls::hangup_all(&self.parts.calls, "shutdown");
+        let deadline = tokio::time::Instant::now() + patience;
+        let is_busy = || !self.parts.calls.directory.is_empty() || self.parts.cdr.deferred_len() > 0;
+        while is_busy() && tokio::time::Instant::now() < deadline {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+        self.events.end();
+        self.parts.trunks.leave().await;
+        // Do this while the mesh is still running; otherwise the others would wait until they declare this node dead.
+        match self.parts.cluster.mesh() {
+            Some(mesh) => mesh.retire().await,
+            None => self.parts.tables.hand_over().await,
+        }
+        self.parts.calls.replication.stop();
+        if self.parts.cluster.mesh().and_then(mesh::Handle::refusal).is_some() {
+            self.parts.cdr.disown();
+        }
+        self.parts.contacts.written().await;
+        self.root.stop(Some("shutdown".to_owned()));
+        let _ = self.ended.await;
+    }
+}
+
+/// Loads the registrations that the node stored before its restart. It reads all of them from disk, so it uses a
+/// blocking thread.
+async fn contacts(options: &Options) -> Result<Contacts, Error> {
+    if options.surroundings.shelves.is_some() {
+        return Ok(Contacts::default());
+    }
+    let folder = options.data_dir.join("registrations");
+    let opened = tokio::task::spawn_blocking(move || Contacts::open(&folder)).await;
+    opened.unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic()))
+}
+
+/// The node's configuration tables, and the mesh (connections to the other nodes) that replicates them.
+struct Others {
+    keeper: raft_store::Tables,
+    tables: raft_store::Handle,
+    mesh: Option<mesh::Service>,
+}
+
+impl Others {
+    /// Opens the tables and the mesh. This reads every row of the tables, which may take seconds, so it uses a blocking
+    /// thread.
+    async fn open(options: &Options, locals: &Locals, receiver: &Arc<ParcelReceiver>) -> Result<Self, Error> {
+        let Surroundings { net, shelves, seed } = &options.surroundings;
+        let storage = match shelves {
+            Some(shelves) => raft_store::Storage::MemoryStore(shelves.tables.clone()),
+            None => raft_store::Storage::Disk(options.data_dir.join("tables")),
+        };
+        let mesh = options.mesh.clone().map(|options| Mesh::new(surrounded(options, locals, net))).transpose()?;
+        let (alone, transport) = match &mesh {
+            Some(mesh) => (None, mesh.transport()),
+            None => {
+                let alone = Some(raft_store::member(&options.name, &options.site, ""));
+                (alone, Arc::new(raft_store::Alone) as Arc<dyn raft_store::Transport>)
+            }
+        };
+        let stored = raft_store::Options {
+            alone,
+            seed: *seed,
+            keys: options.keys.clone(),
+            ..raft_store::Options::meshed(storage)
+        };
+        let (keeper, tables) = raft_store::Tables::open_apart(stored, transport).await?;
+        let mesh = mesh.map(|mesh| mesh.service(tables.clone(), Arc::clone(receiver) as Arc<dyn mesh::Receiver>));
+        Ok(Self { keeper, tables, mesh })
+    }
+}
+
+/// Completes the mesh options with the clock that the actors use, and with this node's SIP addresses, which other nodes
+/// probe when they cannot reach it over the mesh.
+fn surrounded(mut options: mesh::Options, locals: &Locals, net: &Arc<dyn transport::net::Net>) -> mesh::Options {
+    let udp = locals.sip.iter().filter(|local| local.transport == sip::Transport::Udp);
+    options.sip = udp.map(|local| local.advertised.to_string()).collect();
+    options.clock = Arc::new(|| supervise::now().mono);
+    options.sip_probe = Arc::new(SipProbe(Arc::clone(net)));
+    options
+}
+
+fn locals(transports: &Transports, networks: &[primitives::ip::Network]) -> Locals {
+    let local = |(transport, bound, told): (sip::Transport, SocketAddr, SocketAddr)| Local {
+        transport,
+        bound,
+        advertised: transports.host(transport, told).into(),
+    };
+    let network = |network: &primitives::ip::Network| Cidr::holding(network.address, network.bits);
+    Locals {
+        sip: transports.locals().into_iter().map(local).collect(),
+        networks: networks.iter().filter_map(network).collect(),
+    }
+}
+
+/// Sets the call settings once the cluster is known. All nodes sign challenges with the same secret, so any can verify
+/// another's. SRTP keys come from a secret private to this node.
+fn settle(calls: &Calls) {
+    let secret = calls.cluster.replicated().secret;
+    let media = &calls.effects.media;
+    calls.contexts.settle(Settings {
+        challenger: Challenger::new(secret, schema::REALM, NONCE),
+        auth: Arc::clone(&calls.contexts.auth),
+        callbacks: Arc::clone(&calls.effects.callbacks.list),
+        test_calls: Arc::clone(&calls.contexts.test_calls),
+        stir: Arc::clone(&calls.effects.repositories.service),
+        quality: Arc::clone(&calls.effects.trunks.quality),
+        key_secret: Some(KeySecret::new(chance::with(|random| random.random()))),
+        clear_keys: media.clear_keys,
+        engine_budget: Arc::clone(media.relay.budget()),
+        fingerprint: media.relay.identity().map(|identity| identity.fingerprint().to_string().into()),
+        ..Settings::default()
+    });
+    calls.cluster.refresh();
+}
+
+/// Waits until the cluster is known. A previous member continues immediately with its last tables, even if the others
+/// are unreachable; a new node waits until it is admitted.
+async fn enter(calls: &Calls) -> Result<(), Error> {
+    let mut changes = calls.contexts.tables.cluster_watch();
+    while calls.cluster.replicated().id.is_empty() {
+        let changed = async { changes.changed().await.map_err(|_| Error::Tables(raft_store::Error::Stopped)) };
+        match calls.cluster.mesh() {
+            Some(mesh) => tokio::select! {
+                error = mesh.expelled() => return Err(error.into()),
+                changed = changed => changed?,
+            },
+            None => changed.await?,
+        }
+    }
+    settle(calls);
+    Ok(())
+}
+
+/// Constructs the node's components and connects them to each other, without starting any.
+fn assemble(
+    options: &Options,
+    others: &Others,
+    transports: Arc<Transports>,
+    locals: Locals,
+    (relay, contacts, cdr): (relay::Handle, Contacts, cdr_log::Handle),
+) -> (Arc<Parts>, Registrations, Arc<Dispatcher>) {
+    let (tables, locals) = (others.tables.clone(), Arc::new(locals));
+    let cluster = Arc::new(Cluster::new(tables.clone(), others.mesh.as_ref().map(mesh::Service::handle)));
+    let listeners = locals.sip.iter().map(|local| (local.transport, local.bound));
+    let resolver = Resolver::new(&options.name_servers, listeners);
+    let contexts = Arc::new(Contexts::new(tables.clone(), Arc::clone(&locals)));
+    let listeners: Vec<_> = transports.locals().into_iter().flat_map(|(_, bound, told)| [bound, told]).collect();
+    let guard = Arc::new(Guard::new(options.destinations.clone(), &listeners, &options.media));
+    let outlet = Arc::new(Outlet {
+        guard: Arc::clone(&guard),
+        tables: tables.clone(),
+        transports: Arc::clone(&transports),
+        cluster: Arc::clone(&cluster),
+        locals,
+        messages: Arc::default(),
+    });
+    let clients = Arc::new(Clients::new(Arc::clone(&outlet), Arc::clone(&contexts)));
+    let (kept, stall) = (Arc::new(Store::default()), Arc::new(Stall::default()));
+    let asking = (Arc::clone(&clients), resolver.clone());
+    let trunks = Arc::new(Trunks::new(tables.clone(), Arc::clone(&cluster), Arc::clone(&kept), asking));
+    let registrar = Arc::new(Registrar {
+        contacts: contacts.clone(),
+        cluster: Arc::clone(&cluster),
+        contexts: Arc::clone(&contexts),
+        outlet: Arc::clone(&outlet),
+    });
+    let credit = Arc::new(Credit::new(tables.clone(), Arc::clone(&cluster)));
+    let collectors = (options.hep.clone().map(hep::Queue::new), options.otlp.clone().map(otlp::Queue::new));
+    let traces = Arc::new(Traces::new(options.ladder, collectors.0, collectors.1));
+    let media = Media::new(relay.clone(), resolver.clone(), guard, options.clear_keys);
+    let effects = CallEffects {
+        lookups: crate::lookups::Lookups::new(tables.clone(), Arc::clone(&clients), resolver.clone()),
+        callbacks: crate::cluster::callbacks::SharedCallbacks::default(),
+        outlet: Arc::clone(&outlet),
+        trunks: Arc::clone(&trunks),
+        registrar: Arc::clone(&registrar),
+        streams: crate::streams::Streams::new(tables.clone(), &media),
+        media,
+        credit: Arc::clone(&credit),
+        records: cdr.clone(),
+        feed: Arc::clone(&contacts.feed),
+        fraud: Arc::new(crate::fraud_feed::FraudFeed::new(tables.clone())),
+        deliveries: crate::cluster::deliveries::Deliveries::default(),
+        repositories: crate::repositories::Repositories::new(options.stir.clone()),
+        traces: Arc::clone(&traces),
+    };
+    let calls = Arc::new(Calls::new(CALLS, contexts, Arc::new(effects), (kept, Arc::clone(&stall))));
+    let registrations = Registrations::new(registrar);
+    let dispatcher = Arc::new(Dispatcher::new(Arc::clone(&calls), registrations.clone(), clients));
+    let parts = Parts {
+        fraud: Arc::clone(&calls.effects.fraud),
+        test_calls: Arc::clone(&calls.contexts.test_calls),
+        locals: Arc::clone(&calls.contexts.locals),
+        auth: Arc::clone(&calls.contexts.auth),
+        feed: Arc::clone(&contacts.feed),
+        calls,
+        trunks,
+        credit,
+        contacts,
+        registrations: registrations.clone(),
+        cdr,
+        traces,
+        relay,
+        tables,
+        cluster,
+        transports,
+        messages: Arc::clone(&outlet.messages),
+        stall,
+    };
+    (Arc::new(parts), registrations, dispatcher)
+}
+
+type Started = Result<ActorCell, Error>;
+
+/// The tables run on the mesh's runtime, because the leader's lease depends on Raft's heartbeats.
+fn tables_child(keeper: raft_store::Tables, mesh: Option<mesh::Service>) -> Child {
+    Child::new("tables", move |up| {
+        let (keeper, mesh) = (keeper.clone(), mesh.clone());
+        async move {
+            Ok::<_, Error>(match mesh {
+                Some(mesh) => mesh.spawn_actor(keeper, (), up).await?,
+                None => Actor::spawn_linked(None, keeper, (), up).await?.0.get_cell(),
+            })
+        }
+    })
+}
+
+/// The supervision tree. Children start in dependency order, and a failure restarts all later ones.
+fn tree(
+    parts: &Arc<Parts>,
+    names: (String, String),
+    registrations: &Registrations,
+    inbox: Arc<Dispatcher>,
+    others: Others,
+) -> Plan {
+    let Others { keeper, mesh, .. } = others;
+    let tables = tables_child(keeper, mesh.clone());
+    let mesh = mesh.map(|service| {
+        Child::new("mesh", move |up| {
+            let service = service.clone();
+            async move { Ok::<_, Error>(service.spawn(up).await?) }
+        })
+    });
+    let relay = child(parts, "relay", |parts, up| async move { supervised(relay_plan(&parts), up).await });
+    let shared = registrations.clone();
+    let followed = registrations.clone();
+    let follower = child(parts, "cluster", move |parts, up| {
+        let registrations = followed.clone();
+        async move {
+            enter(&parts.calls).await?;
+            cluster::spawn_follower(Arc::clone(&parts.calls), registrations, up).await
+        }
+    });
+    let registrations_child = Child::new("registrations", move |up| {
+        let shared = shared.clone();
+        async move { supervised(registrations::plan(&shared), up).await }
+    });
+    let trunks = child(parts, "trunks", |parts, up| async move { trunks::spawn(Arc::clone(&parts.trunks), up).await });
+    let credit = child(parts, "credit", |parts, up| async move { credit::spawn(Arc::clone(&parts.credit), up).await });
+    let copying =
+        parts.cluster.mesh().map(|_| {
+            child(parts, "cdr_copies", |parts, up| async move {
+                Ok(parts.cdr.spawn_copying(parts.calls.clone(), up).await?)
+            })
+        });
+    let cdrs =
+        child(parts, "cdrs", |parts, up| async move { Ok(parts.cdr.spawn(Some(parts.calls.clone()), up).await?) });
+    let hep = parts.traces.hep().cloned();
+    let hep = hep.map(|queue| Child::new("hep", move |up| hep::spawn(queue.clone(), up)));
+    let otlp = parts.traces.otlp().cloned().map(|queue| traces(parts, names, queue));
+    let calls = child(parts, "calls", |parts, up| async move { supervised(calls::plan(&parts.calls), up).await });
+    let events = Arc::clone(&inbox.events);
+    let events = Child::new("dialog_events", move |up| {
+        let work = Box::pin(Arc::clone(&events).follow());
+        async move { Ok::<_, Error>(supervise::tasked(work, up).await?) }
+    });
+    let inbox: Arc<dyn Inbox> = inbox;
+    let transports = child(parts, "transports", move |parts, up| {
+        let inbox = Arc::clone(&inbox);
+        async move {
+            // Leave early requests unanswered, because a rejected phone only retries after a minute.
+            let until = supervise::now().mono + cluster::SETTLE;
+            while parts.cluster.is_entering() && supervise::now().mono < until {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+            parts.transports.discard_queued();
+            supervised(transport::plan(&parts.transports, &inbox), up).await
+        }
+    });
+    let first = std::iter::once(tables).chain(mesh);
+    let former = first.chain([follower, relay, registrations_child, trunks, credit]).chain(copying);
+    let children = former.chain([cdrs]).chain(hep).chain(otlp).chain([calls, events, transports]).collect();
+    Plan { name: "node", strategy: Strategy::RestForOne, children }
+}
+
+fn child<F, R>(parts: &Arc<Parts>, name: &'static str, start: F) -> Child
+where
+    F: Fn(Arc<Parts>, ActorCell) -> R + Send + Sync + 'static,
+    R: Future<Output = Started> + Send + 'static,
+{
+    let parts = Arc::clone(parts);
+    Child::new(name, move |up| start(Arc::clone(&parts), up))
+}
+
+async fn supervised(plan: Plan, up: ActorCell) -> Started {
+    let (actor, _) = Actor::spawn_linked(None, Supervisor, plan, up).await?;
+    Ok(actor.get_cell())
+}
+
+/// Builds the supervision tree entry for the actor that exports this node's call traces over OTLP.
+fn traces(parts: &Arc<Parts>, (node, site): (String, String), queue: otlp::Queue) -> Child {
+    child(parts, "otlp", move |parts, up| {
+        let (queue, node, site) = (queue.clone(), node.clone(), site.clone());
+        async move {
+            let origin = otlp::Origin { node, site, number: parts.cluster.me() };
+            let name_of = move |node: NodeId| {
+                let replicated = parts.cluster.replicated();
+                replicated.member(node).map_or_else(|| node.to_string(), |member| member.name.to_string())
+            };
+            Ok(otlp::spawn(queue, origin, Arc::new(name_of), up).await?)
+        }
+    })
+}
+
+/// The supervision plan for the media relay: one actor per packet worker.
+fn relay_plan(parts: &Arc<Parts>) -> Plan {
+    let shards = (0..parts.relay.shards()).map(|index| {
+        let relay = parts.relay.clone();
+        Child::new("relay_shard", move |up| {
+            let relay = relay.clone();
+            async move { Ok::<_, Error>(relay::spawn_shard(&relay, index, up).await?.get_cell()) }
+        })
+    });
+    Plan { name: "relay", strategy: Strategy::OneForOne, children: shards.collect() }
+}

@@ -1,0 +1,158 @@
+//! Connects the overload controller to the node: measures the scheduler's delay, remembers rejected requests, and
+//! publishes the metrics.
+
+use parking_lot::Mutex;
+use primitives::clock::Instant;
+use protection::overload::{Controller, Decision, Request, Source, TARGET};
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
+
+/// The size of the hash table that remembers requests rejected for overload. A new entry replaces the one in its slot.
+const REJECTED: usize = 262_144;
+/// The interval for publishing metrics.
+const PUBLISH: Duration = Duration::from_millis(500);
+
+/// The node's overload state.
+#[derive(Default)]
+pub(crate) struct Overload {
+    controller: Mutex<Controller>,
+    /// Mirrors [`Controller::is_engaged`], so that requests normally take no lock.
+    is_engaged: AtomicBool,
+    /// Whether a new request has arrived since the last measurement.
+    has_requests: AtomicBool,
+    /// When the next measurement of the scheduler's delay is due, in microseconds; 0 before the first.
+    due: AtomicU64,
+    /// How late the last measurement tick ran, in microseconds.
+    lag: AtomicU64,
+    /// The longest delay measured since the metrics were last published, in microseconds.
+    longest: AtomicU64,
+    /// Hashes of rejected requests; allocated at the first rejection.
+    rejected: OnceLock<Box<[AtomicU64]>>,
+    published: Mutex<Published>,
+}
+
+#[derive(Default)]
+struct Published {
+    at: Instant,
+    is_overloaded: bool,
+}
+
+impl Overload {
+    /// Decides whether to admit a new request that has `waited` in its socket. `key` is a hash that its retransmissions
+    /// share. `classify` is only called while the node is falling behind; it returns `None` for a request that must be
+    /// admitted.
+    pub(crate) fn decide(
+        &self,
+        key: u64,
+        waited: Duration,
+        classify: impl FnOnce(Duration) -> Option<Request>,
+    ) -> Decision {
+        let now = supervise::now().mono;
+        self.has_requests.store(true, Relaxed);
+        let delay = waited.max(self.overdue(now)).max(Duration::from_micros(self.lag.load(Relaxed)));
+        let slot = (key % REJECTED as u64) as usize;
+        // A retransmission that has crossed its 503 must not start a call that the caller has given up.
+        if self.rejected.get().is_some_and(|rejected| rejected[slot].load(Relaxed) == key) {
+            return Decision::Reject { loss_percent: (self.controller.lock().level() * 100.0) as u8 };
+        }
+        if delay < TARGET && !self.is_engaged.load(Relaxed) {
+            return Decision::Admit;
+        }
+        self.longest.fetch_max(micros(delay), Relaxed);
+        let Some(request) = classify(delay) else { return Decision::Admit };
+        let mut controller = self.controller.lock();
+        let decision = controller.decide(now, request);
+        self.is_engaged.store(controller.is_engaged(), Relaxed);
+        drop(controller);
+        if matches!(decision, Decision::Reject { .. }) {
+            let rejected = self.rejected.get_or_init(|| (0..REJECTED).map(|_| AtomicU64::new(0)).collect());
+            rejected[slot].store(key, Relaxed);
+        }
+        decision
+    }
+
+    /// Sets when [`Self::tick`] should run next.
+    pub(crate) fn expect_tick(&self, due: Instant) {
+        self.due.store(due.as_micros(), Relaxed);
+    }
+
+    /// Measures how long work waits for a thread. A task that is scheduled like any other must run this when it is due;
+    /// how late it runs is the measurement. Returns whether new requests are arriving, which need frequent measurements.
+    pub(crate) fn tick(&self, now: Instant) -> bool {
+        let lag = micros(self.overdue(now));
+        self.lag.store(lag, Relaxed);
+        self.longest.fetch_max(lag, Relaxed);
+        let mut published = self.published.lock();
+        if now.since(published.at) >= PUBLISH {
+            *published = Published { at: now, is_overloaded: self.publish(now, published.is_overloaded) };
+        }
+        self.has_requests.swap(false, Relaxed)
+    }
+
+    fn overdue(&self, now: Instant) -> Duration {
+        match self.due.load(Relaxed) {
+            0 => Duration::ZERO,
+            due => now.since(Instant::from_micros(due)),
+        }
+    }
+
+    /// Publishes the overload metrics, and returns whether the node is overloaded.
+    fn publish(&self, now: Instant, was_overloaded: bool) -> bool {
+        let mut controller = self.controller.lock();
+        controller.advance(now);
+        self.is_engaged.store(controller.is_engaged(), Relaxed);
+        let (level, is_overloaded) = (controller.level(), controller.is_overloaded());
+        let heaviest = controller.heaviest().cloned();
+        drop(controller);
+        let delay = Duration::from_micros(self.longest.swap(0, Relaxed));
+        metrics::gauge!("tandem_overload_level").set(level);
+        metrics::gauge!("tandem_queue_delay_seconds").set(delay);
+        if is_overloaded && !was_overloaded {
+            let heaviest = match &heaviest {
+                Some(Source::Trunk(name)) => format!("trunk {name}"),
+                Some(Source::Registrations) => "registrations".to_owned(),
+                Some(Source::Unidentified) | None => "calls from addresses without a trunk".to_owned(),
+            };
+            tracing::warn!(?delay, heaviest, "overload: requests wait too long; rejecting new ones with 503");
+        } else if was_overloaded && !is_overloaded {
+            tracing::info!("overload: ended; all new requests are admitted again");
+        }
+        is_overloaded
+    }
+}
+
+fn micros(duration: Duration) -> u64 {
+    u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_rejected_request_stays_rejected_and_an_exempt_one_never_is() {
+        let (overload, late) = (Overload::default(), Duration::from_millis(300));
+        let call = |delay| {
+            Some(Request { source: Source::Unidentified, delay, needs_challenge: false, is_retransmitted: false })
+        };
+        for key in 1..=200 {
+            tokio::time::advance(Duration::from_millis(10)).await;
+            overload.decide(key, late, call);
+        }
+        assert_ne!(overload.decide(201, late, call), Decision::Admit);
+        assert_eq!(overload.decide(202, late, |_| None), Decision::Admit);
+        assert_eq!(overload.decide(203, Duration::ZERO, call), Decision::Admit);
+        assert_ne!(overload.decide(201, Duration::ZERO, call), Decision::Admit);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_deferred_request_is_admitted_when_it_is_retransmitted() {
+        let (overload, late) = (Overload::default(), Duration::from_millis(400));
+        let call = |delay| {
+            Some(Request { source: Source::Unidentified, delay, needs_challenge: false, is_retransmitted: true })
+        };
+        let deferred = (1..100).find(|key| overload.decide(*key, late, call) == Decision::Defer).unwrap();
+        assert_eq!(overload.decide(deferred, Duration::ZERO, call), Decision::Admit);
+    }
+}

@@ -1,0 +1,55 @@
+//! A node's components, listed for startup, status reporting and shutdown. They reference each other directly.
+
+use crate::calls::Calls;
+use crate::cluster::Cluster;
+use crate::counters::Messages;
+use crate::credit::Credit;
+use crate::feed::Feed;
+use crate::fraud_feed::FraudFeed;
+use crate::registrations::{Contacts, Registrations};
+use crate::transport::Transports;
+use crate::transport::stall::Stall;
+use crate::trunks::Trunks;
+use std::sync::Arc;
+use trace::Traces;
+
+/// Handles to all of a node's components.
+#[derive(Clone)]
+pub struct Parts {
+    /// The calls.
+    pub calls: Arc<Calls>,
+    /// The authentication monitor, which tracks banned sources and the digest responses already used.
+    pub auth: Arc<protection::auth::Monitor>,
+    /// Capacity and gateways of trunks.
+    pub trunks: Arc<Trunks>,
+    /// Account credit.
+    pub credit: Arc<Credit>,
+    /// The registered contacts.
+    pub contacts: Contacts,
+    /// The registrar, which updates the registered contacts.
+    pub registrations: Registrations,
+    /// The CDR storage.
+    pub cdr: cdr_log::Handle,
+    /// Reports for the event log.
+    pub feed: Arc<Feed>,
+    /// Events of the legs that fraud control counts.
+    pub fraud: Arc<FraudFeed>,
+    /// The test calls that this node is placing.
+    pub test_calls: Arc<::call::TestCalls>,
+    /// The SIP listeners.
+    pub locals: Arc<::call::Locals>,
+    /// SIP traces.
+    pub traces: Arc<Traces>,
+    /// The media relay.
+    pub relay: relay::Handle,
+    /// The tables.
+    pub tables: raft_store::Handle,
+    /// The view of the cluster.
+    pub cluster: Arc<Cluster>,
+    /// Sockets and connections.
+    pub transports: Arc<Transports>,
+    /// Counters of SIP messages, by method and status code.
+    pub messages: Arc<Messages>,
+    /// Detects whether the process has just stalled.
+    pub stall: Arc<Stall>,
+}

@@ -1,0 +1,294 @@
+//! Registrations: digest authentication, bindings and expiry.
+//!
+//! An address of record (AoR) is an actor while it receives messages and a compact row while idle, since a million
+//! phones only fit as rows. Rows outlive the actors and, on disk, the process. Calls read them directly while this node
+//! owns them.
+
+mod aor_actor;
+mod connections;
+mod contacts;
+mod disk;
+mod grant;
+mod keepalive;
+mod keeper;
+mod pending;
+mod placed;
+mod reader;
+mod returning;
+mod shard;
+#[cfg(test)]
+mod tests;
+mod wire;
+mod work;
+
+use crate::cluster::{Carried, Cluster, Whose};
+use crate::contexts::Contexts;
+use crate::error::Error;
+use crate::outlet::Outlet;
+use crate::supervise::{ActorHandle, Child, Plan, Strategy};
+use crate::{chance, counters};
+use bytes::Bytes;
+pub use contacts::{Address, Contacts, Listed};
+pub(crate) use keepalive::is_answer;
+use keeper::Keeper;
+use mesh::{Kind, Reply};
+use pending::{Pending, Waiting};
+pub(crate) use placed::{find, known};
+use placement::{NodeId, shard_of};
+pub(crate) use returning::returned;
+use schema::{Trunk, User};
+use shard::Ask;
+use sip::{Builder, Flow, Message, Name};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+/// The number of registration supervisors per node.
+const SHARDS: usize = 16;
+/// Maximum queued REGISTERs per registration supervisor.
+const WAITING: usize = 2_000;
+
+/// The AoR of a SIP user.
+#[must_use]
+pub fn user_aor(user: &User) -> String {
+    format!("sip:{}@user.invalid", user.name)
+}
+
+/// The AoR of a PBX that registers.
+#[must_use]
+pub fn trunk_aor(trunk: &Trunk) -> String {
+    format!("sip:{}@trunk.invalid", trunk.name)
+}
+
+/// This node's registrar (RFC 3261 §10.3): the bindings and the components needed to process REGISTERs.
+pub(crate) struct Registrar {
+    pub(crate) contacts: Contacts,
+    pub(crate) cluster: Arc<Cluster>,
+    pub(crate) contexts: Arc<Contexts>,
+    pub(crate) outlet: Arc<Outlet>,
+}
+
+/// The entry point for REGISTERs.
+#[derive(Clone)]
+pub struct Registrations {
+    registrar: Arc<Registrar>,
+    doors: Arc<Vec<(ActorHandle<Ask>, Arc<AtomicUsize>)>>,
+    keeper: Arc<Keeper>,
+    waiting: Arc<Waiting>,
+    connections: Arc<connections::Connections>,
+}
+
+impl Registrations {
+    /// Creates the entry point that distributes REGISTERs over the registration supervisors.
+    pub(crate) fn new(registrar: Arc<Registrar>) -> Self {
+        let doors = Arc::new((0..SHARDS).map(|_| Default::default()).collect());
+        Self { registrar, doors, keeper: Arc::default(), waiting: Arc::default(), connections: Arc::default() }
+    }
+
+    /// Exempts the users and addresses of the registrations loaded from disk from authentication bans, as if they had
+    /// just authenticated.
+    pub(crate) fn trust_stored(&self) {
+        let (Registrar { contacts, contexts, .. }, now) = (&*self.registrar, supervise::now());
+        let view = contexts.tables.view();
+        for aor in contacts.names().iter().filter_map(|name| contacts.find(name, now)) {
+            let owner = ::registrar::owner_of(aor.name());
+            let user = match aor.name().ends_with("@trunk.invalid") {
+                true => view.trunk(owner).and_then(|trunk| trunk.ingress.as_ref()?.username.as_deref()),
+                false => Some(owner),
+            };
+            let Some(user) = user else { continue };
+            for binding in aor.contacts(now.mono) {
+                contexts.auth.trust(now.mono, binding.flow.remote.ip(), user);
+            }
+        }
+    }
+
+    /// Routes a validated REGISTER to the node that owns its AoR.
+    pub(crate) fn register(&self, request: Message, flow: Flow) {
+        let Some(aor) = reader::aor(&self.registrar, &request) else {
+            counters::reject("register_without_user");
+            let response = Builder::response(&request, 400, Some("To names no user"), "").finish();
+            return self.registrar.outlet.send_back(response, &request, &flow);
+        };
+        if flow.connection != 0 && flow.edge == 0 {
+            self.connections.add(flow.connection, &aor);
+        }
+        self.place(Pending { aor, request, flow, at: supervise::now().mono, with: None, is_carried: false });
+    }
+
+    /// Reports a closed connection to the nodes that own the AoRs that registered over it. If a report is lost, the
+    /// binding expires as usual.
+    pub(crate) fn closed(&self, flow: Flow) {
+        let cluster = &self.registrar.cluster;
+        for aor in self.connections.remove(flow.connection) {
+            match cluster.whose(shard_of(&aor), supervise::now().mono) {
+                Whose::Ours => self.take_closed(aor, cluster.me(), flow.connection),
+                Whose::Of(owner) if cluster.replicated().member(owner).is_some_and(|owner| owner.protocol >= 8) => {
+                    cluster.tell(
+                        owner,
+                        Kind::Registration,
+                        wire::Message::Closed((&*aor).into(), flow.connection).encode(),
+                    );
+                }
+                Whose::Of(_) | Whose::Nobody => {}
+            }
+        }
+    }
+
+    /// Removes all bindings of an address of record and returns whether it had any; `None` if this node does not serve
+    /// that address's shard.
+    pub async fn unregister(&self, aor: &str) -> Option<bool> {
+        let shard = shard_of(aor);
+        if self.registrar.cluster.whose(shard, supervise::now().mono) != Whose::Ours {
+            return None;
+        }
+        let (reply, had_bindings) = tokio::sync::oneshot::channel();
+        self.doors[usize::from(shard) % SHARDS].0.tell(Ask::Unregister(aor.into(), reply));
+        had_bindings.await.ok()
+    }
+
+    fn take_closed(&self, aor: Arc<str>, edge: NodeId, connection: u64) {
+        if self.registrar.cluster.whose(shard_of(&aor), supervise::now().mono) == Whose::Ours {
+            self.doors[usize::from(shard_of(&aor)) % SHARDS].0.tell(Ask::Closed(aor, edge, connection));
+        }
+    }
+
+    /// Routes a REGISTER to the node that serves its AoR.
+    fn place(&self, pending: Pending) {
+        let cluster = &self.registrar.cluster;
+        match cluster.whose(shard_of(&pending.aor), supervise::now().mono) {
+            Whose::Ours => self.take(pending.aor, pending.request, pending.flow),
+            Whose::Of(owner) => {
+                let flow = placed::absolute(cluster, pending.flow);
+                let carried = Carried { bytes: pending.request.bytes().clone(), flow, tried: vec![cluster.me()] };
+                let is_told = cluster.tell(owner, Kind::Registration, wire::Message::Register(carried).encode());
+                self.keep(Pending { with: is_told.then_some(owner), flow, ..pending });
+            }
+            Whose::Nobody => self.keep(Pending { with: None, ..pending }),
+        }
+    }
+
+    /// Holds a REGISTER that arrived over a connection until the node that owns its AoR has processed it, because the
+    /// phone will not retransmit it. One that can be neither held nor forwarded is treated as having no owner.
+    fn keep(&self, pending: Pending) {
+        let refused = match pending.flow.transport.is_reliable() {
+            true => self.waiting.keep(pending).err(),
+            false => Some(Box::new(pending)),
+        };
+        if let Some(pending) = refused.filter(|pending| pending.with.is_none()) {
+            self.not_now(&pending.request, &pending.flow);
+        }
+    }
+
+    /// Handles a REGISTER for an AoR that this node serves. If its supervisor's queue is full, the request is dropped
+    /// and counted, and the phone retransmits.
+    fn take(&self, aor: Arc<str>, request: Message, flow: Flow) {
+        let (door, waiting) = &self.doors[usize::from(shard_of(&aor)) % SHARDS];
+        if waiting.fetch_add(1, Ordering::Relaxed) >= WAITING {
+            waiting.fetch_sub(1, Ordering::Relaxed);
+            metrics::counter!("tandem_queue_full_total", "queue" => "registrations").increment(1);
+            return;
+        }
+        let permit = shard::Permit(Arc::clone(waiting));
+        door.tell(Ask::Register(Box::new(shard::Registering { aor, request, flow, permit })));
+    }
+
+    /// Handles a REGISTER while no node may serve its AoR. A rejected phone waits a minute or more, so over UDP we do
+    /// not respond, and the phone retransmits for half a minute (RFC 3261 §17.1.2.2).
+    fn not_now(&self, request: &Message, flow: &Flow) {
+        counters::reject("no_owner");
+        if !flow.transport.is_reliable() {
+            return;
+        }
+        let tag = format!("s{:x}", chance::seed());
+        let response = Builder::response(request, 503, None, &tag).header(Name::RetryAfter, 5).finish();
+        self.registrar.outlet.send_back(response, request, flow);
+    }
+
+    /// Handles a registration message from another node; returns `false` if it cannot be decoded.
+    pub(crate) fn receive(&self, from: NodeId, body: &[u8], reply: Option<Reply>) -> bool {
+        let Some(message) = wire::Message::decode(body) else { return false };
+        let (contacts, now) = (&self.registrar.contacts, supervise::now());
+        match (message, reply) {
+            (wire::Message::Register(carried), _) => return self.carried(carried),
+            (wire::Message::Closed(aor, connection), _) => self.take_closed(aor.into(), from, connection),
+            (wire::Message::Copy(copies), Some(reply)) => {
+                self.keeper.expect(&copies, self.registrar.cluster.me());
+                if let Ok(news) = contacts.adopt(&copies, now) {
+                    placed::pass_on(&self.registrar, &copies, &news);
+                    reply.send(Bytes::new());
+                }
+            }
+            (wire::Message::Fetch { shards, after }, Some(reply)) => {
+                reply.send(contacts.page(&shards, after.as_deref(), now).encode());
+            }
+            (wire::Message::Lookup(aor), Some(reply)) if self.is_incomplete(&aor) => {
+                let registrar = Arc::clone(&self.registrar);
+                tokio::spawn(async move {
+                    placed::gather(&registrar, &aor).await;
+                    reply.send(registrar.contacts.copies([&*aor], supervise::now()).encode());
+                });
+            }
+            (wire::Message::Lookup(aor) | wire::Message::Held(aor), Some(reply)) => {
+                reply.send(contacts.copies([&*aor], now).encode())
+            }
+            (
+                wire::Message::Copy(_)
+                | wire::Message::Fetch { .. }
+                | wire::Message::Lookup(_)
+                | wire::Message::Held(_),
+                None,
+            ) => return false,
+        }
+        true
+    }
+
+    /// Whether this node owns an AoR but may not have received its bindings yet.
+    fn is_incomplete(&self, aor: &str) -> bool {
+        let (cluster, shard) = (&self.registrar.cluster, shard_of(aor));
+        cluster.replicated().shard(shard).owner == Some(cluster.me()) && !placed::is_whole(&self.registrar, shard)
+    }
+
+    /// Handles a REGISTER forwarded by another node. It is not forwarded again, because shard moves settle within a
+    /// second.
+    fn carried(&self, carried: Carried) -> bool {
+        let Ok(request) = Message::parse(carried.bytes) else { return false };
+        let Some(aor) = reader::aor(&self.registrar, &request) else { return false };
+        match self.registrar.cluster.whose(shard_of(&aor), supervise::now().mono) {
+            Whose::Ours => self.take(aor, request, carried.flow),
+            Whose::Of(_) | Whose::Nobody => {
+                let at = supervise::now().mono;
+                self.keep(Pending { aor, request, flow: carried.flow, at, with: None, is_carried: true });
+            }
+        }
+        true
+    }
+
+    /// Starts transferring registrations between nodes if shards have changed owner or standby.
+    pub(crate) fn follow(&self) {
+        self.keeper.follow(&self.registrar);
+        let now = supervise::now().mono;
+        let [due, late] = self.waiting.sort(now, |shard| self.registrar.cluster.whose(shard, now));
+        due.into_iter().for_each(|pending| self.place(pending));
+        late.iter().for_each(|pending| self.not_now(&pending.request, &pending.flow));
+    }
+}
+
+/// The supervision plan: the registration supervisors and the disk writer.
+pub(crate) fn plan(registrations: &Registrations) -> Plan {
+    let shards = (0..SHARDS).map(|index| {
+        let shared = registrations.clone();
+        Child::new("registrations", move |up| {
+            let shared = shared.clone();
+            async move { shard::spawn(shared.registrar, shared.doors[index].0.clone(), index, up).await }
+        })
+    });
+    let registrar = Arc::clone(&registrations.registrar);
+    let disk = registrar.contacts.disk().cloned().map(|disk| {
+        Child::new("registrations_disk", move |up| {
+            let (disk, registrar) = (Arc::clone(&disk), Arc::clone(&registrar));
+            let work = async move { disk.keep(registrar.contacts.clone(), || registrar.cluster.me()).await };
+            async move { Ok::<_, Error>(supervise::tasked(Box::pin(work), up).await?) }
+        })
+    });
+    Plan { name: "registrations", strategy: Strategy::OneForOne, children: shards.chain(disk).collect() }
+}

@@ -1,0 +1,529 @@
+//! This node's registration bindings: the rows of the AoRs that it owns or is standby for. Calls read them, and the AoR
+//! actors write them.
+
+use super::disk::Disk;
+use super::keepalive;
+use super::wire::{Copies, PAGE, PAGE_BYTES, UNSTAMPED};
+use crate::error::Error;
+use crate::feed::{Feed, Report};
+use crate::hops::Hops;
+use ::call::input::Hop;
+use ::registrar::{Aor, Binding, Registrar, Row, Stamp};
+use parking_lot::Mutex;
+use placement::{NodeId, shard_of};
+use primitives::clock::{Now, Wall};
+use sip::uri::Uri;
+use sip::{Flow, Transport};
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
+use std::net::SocketAddr;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+
+/// Maximum AoRs per cluster shard.
+const ROWS: usize = 8_000;
+/// Maximum AoRs waiting to be replicated; any beyond are replicated at their next REGISTER. Half of this capacity is
+/// reserved for updates to standbys and owners.
+const LACKING: usize = 100_000;
+
+/// A pending replication update: the node that lacks an AoR's latest state, and the AoR. The node is one that the AoR's
+/// phones registered through, or `None` for the standby or owner of the AoR's shard.
+pub(super) type Lack = (Option<NodeId>, Box<str>);
+
+/// This node's registration bindings.
+#[derive(Clone)]
+pub struct Contacts {
+    /// One store per cluster shard, so that taking over or dropping a shard touches no other.
+    shards: Arc<Vec<Mutex<Registrar>>>,
+    /// For each cluster shard, the epoch (ownership period) in which this node finished fetching the shard's
+    /// registrations from all other nodes.
+    whole: Arc<Vec<AtomicU32>>,
+    /// The AoRs whose latest state must still be sent to other nodes, each with a counter that increases on every
+    /// change.
+    lacking: Arc<Mutex<BTreeMap<Lack, u64>>>,
+    /// Persistent storage; `None` in simulations.
+    disk: Option<Arc<Disk>>,
+    /// Where added and lost bindings are reported.
+    pub(crate) feed: Arc<Feed>,
+}
+
+/// The values that version a write to an AoR: the epoch (ownership period) of its shard and the incarnation (membership
+/// period) of the shard's owner.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Turn {
+    pub(super) epoch: u32,
+    pub(super) life: u64,
+}
+
+impl Default for Contacts {
+    fn default() -> Self {
+        let now = steady(supervise::now());
+        let shards = (0..placement::SHARDS).map(|_| Mutex::new(Registrar::new(now, ROWS))).collect();
+        let whole = (0..placement::SHARDS).map(|_| AtomicU32::new(0)).collect();
+        Self {
+            shards: Arc::new(shards),
+            whole: Arc::new(whole),
+            lacking: Arc::default(),
+            disk: None,
+            feed: Arc::default(),
+        }
+    }
+}
+
+/// An address of record with its bindings, for listings.
+#[derive(Clone, Debug)]
+pub struct Address {
+    /// The address of record.
+    pub aor: Arc<str>,
+    /// The address's bindings, preferred ones first; empty if they have just expired.
+    pub bindings: Vec<Listed>,
+}
+
+/// One binding, for listings.
+#[derive(Clone, Debug)]
+pub struct Listed {
+    /// The SIP user or PBX.
+    pub name: String,
+    /// The registered Contact.
+    pub contact: String,
+    /// Seconds until the binding expires.
+    pub expires: u32,
+    /// The transport over which the REGISTER arrived.
+    pub transport: &'static str,
+    /// The User-Agent header.
+    pub user_agent: String,
+    /// The source address of the binding's last REGISTER.
+    pub source: SocketAddr,
+    /// Seconds since the binding's last REGISTER; at most the uptime of this node.
+    pub age: u64,
+}
+
+/// The clock for stored registrations. Its wall time follows the monotonic clock, so a jump of the real clock neither
+/// ends nor extends a registration.
+fn steady(now: Now) -> Now {
+    Now { wall: Wall(now.mono.as_micros() / 1000), ..now }
+}
+
+impl Contacts {
+    /// Loads the registrations that an earlier process stored in `folder`. Reads every row, which may take seconds.
+    ///
+    /// # Errors
+    /// [`Error::DataDir`].
+    pub(crate) fn open(folder: &Path) -> Result<Self, Error> {
+        let disk = Arc::new(Disk::open(folder)?);
+        let contacts = Self { disk: Some(Arc::clone(&disk)), ..Self::default() };
+        disk.load(&contacts);
+        Ok(contacts)
+    }
+
+    /// The persistent storage, if any.
+    pub(super) const fn disk(&self) -> Option<&Arc<Disk>> {
+        self.disk.as_ref()
+    }
+
+    fn note(&self, name: &Arc<str>) {
+        if let Some(disk) = &self.disk {
+            disk.note(name);
+        }
+    }
+
+    /// Waits until all changes so far would survive a process crash.
+    pub(crate) async fn written(&self) {
+        if let Some(disk) = &self.disk {
+            disk.written().await;
+        }
+    }
+
+    /// Restores an AoR's bindings from disk after a restart, and returns whether any remain. `passed` is the time since
+    /// they were written, in milliseconds, and `edge` is the ID that this node had then.
+    pub(super) fn bring_back(&self, copies: &Copies, passed: u64, edge: NodeId, now: Now) -> bool {
+        let (here, sent) = (steady(now), Now { wall: Wall(copies.at.0.saturating_add(passed)), ..now });
+        copies.iter().any(|(name, row, stamp)| {
+            let name = Arc::<str>::from(name);
+            let Some(Ok(mut aor)) = row.map(|row| Aor::wake(Arc::clone(&name), row, sent)) else { return false };
+            aor.handle_timeout(now);
+            aor.handle_restart(edge);
+            let row = aor.checkpoint(here);
+            row.is_some() && self.rows(&name).lock().write(here, &name, row, stamp).is_ok()
+        })
+    }
+
+    /// The bindings of phones behind NAT that are due for a keepalive in round `round` out of `rounds`. Only every
+    /// `of`-th shard is searched, starting at index `share`, and only if `acts` returns `true` for it.
+    pub(super) fn behind_nat(
+        &self,
+        (share, of): (usize, usize),
+        (round, rounds): (usize, usize),
+        now: Now,
+        acts: impl Fn(u16) -> bool,
+    ) -> Vec<Binding> {
+        let shards = self.shards.iter().zip(0_u16..).skip(share).step_by(of).skip(round).step_by(rounds);
+        let mut found = Vec::new();
+        for (rows, _) in shards.filter(|(_, shard)| acts(*shard)) {
+            let rows = rows.lock();
+            let aors = rows.rows().filter_map(|(name, row)| Aor::wake(Arc::clone(name), row, steady(now)).ok());
+            let bindings = aors.flat_map(|aor| aor.contacts(now.mono).into_iter().cloned().collect::<Vec<_>>());
+            found.extend(bindings.filter(keepalive::is_behind_nat));
+        }
+        found
+    }
+
+    fn rows(&self, aor: &str) -> &Mutex<Registrar> {
+        &self.shards[usize::from(shard_of(aor))]
+    }
+
+    /// Where calls to `aor` go, preferred contacts first; empty if nothing is registered here.
+    #[must_use]
+    pub fn hops(&self, aor: &str, now: Now) -> Hops {
+        self.find(aor, now).map_or_else(Hops::new, |aor| hops_of(&aor, now, |_| true))
+    }
+
+    /// The bindings that this node stores for an address of record, if any.
+    pub(super) fn find(&self, aor: &str, now: Now) -> Option<Aor> {
+        self.rows(aor).lock().peek(steady(now), aor)
+    }
+
+    /// The AoRs whose bindings were made with a credential that is no longer valid, according to `holds`. Only every
+    /// `of`-th shard is searched, starting at index `share`.
+    pub(super) fn revoked(&self, share: usize, of: usize, holds: impl Fn(&str, u32) -> bool) -> Vec<Arc<str>> {
+        let shards = self.shards.iter().skip(share).step_by(of);
+        let of_shard = |rows: &Mutex<Registrar>| {
+            let rows = rows.lock();
+            let revoked = rows.rows().filter(|(name, row)| !holds(name, row.grant));
+            revoked.map(|(name, _)| Arc::clone(name)).collect::<Vec<_>>()
+        };
+        shards.flat_map(of_shard).collect()
+    }
+
+    /// All AoRs stored on this node.
+    pub(super) fn names(&self) -> Vec<Arc<str>> {
+        let of_shard =
+            |rows: &Mutex<Registrar>| rows.lock().rows().map(|(name, _)| Arc::clone(name)).collect::<Vec<_>>();
+        self.shards.iter().flat_map(of_shard).collect()
+    }
+
+    /// Records that a shard's registrations have been fetched from all other nodes in this epoch.
+    pub(super) fn set_whole(&self, shard: u16, epoch: u32) {
+        self.whole[usize::from(shard)].store(epoch, Ordering::Relaxed);
+    }
+
+    /// Whether this node has fetched a shard's registrations from all other nodes in this epoch (ownership period).
+    pub(super) fn is_whole(&self, shard: u16, epoch: u32) -> bool {
+        self.whole[usize::from(shard)].load(Ordering::Relaxed) == epoch
+    }
+
+    /// Queues an AoR for replication to its shard's standby or owner, as soon as that node is reachable.
+    pub(super) fn lacks_copy(&self, aor: &str) {
+        self.lacks((None, aor.into()));
+    }
+
+    /// Records that another node lacks an AoR's latest state.
+    pub(super) fn lacks(&self, lack: Lack) {
+        let mut lacking = self.lacking.lock();
+        let is_full = lacking.len() >= if lack.0.is_none() { LACKING } else { LACKING / 2 };
+        match lacking.entry(lack) {
+            Entry::Occupied(mut known) => *known.get_mut() += 1,
+            Entry::Vacant(new) if !is_full => {
+                new.insert(0);
+            }
+            Entry::Vacant(_) => {}
+        }
+    }
+
+    /// The AoRs whose latest state must still be sent to other nodes, each with its change counter.
+    pub(super) fn lacking(&self) -> BTreeMap<Lack, u64> {
+        self.lacking.lock().clone()
+    }
+
+    /// Removes a pending replication update that was delivered or is unnecessary. It stays if the AoR has changed since
+    /// its change counter was `number`.
+    pub(super) fn lacks_nothing(&self, lack: &Lack, number: u64) {
+        let mut lacking = self.lacking.lock();
+        if lacking.get(lack) == Some(&number) {
+            lacking.remove(lack);
+        }
+    }
+
+    /// Loads the bindings of `aor` into a state machine.
+    pub(super) fn wake(&self, aor: &Arc<str>, now: Now) -> Aor {
+        self.rows(aor).lock().peek(steady(now), aor).unwrap_or_else(|| Aor::new(Arc::clone(aor)))
+    }
+
+    /// Stores the current bindings of an AoR's state machine.
+    pub(super) fn store(&self, aor: &Aor, turn: Turn, now: Now) -> Result<(), ::registrar::Error> {
+        let (at, now, mut rows) = (now.wall, steady(now), self.rows(aor.name()).lock());
+        let row = aor.checkpoint(now);
+        if row.is_none() && !rows.contains(aor.name()) {
+            return Ok(());
+        }
+        let stamp = rows.stamp(aor.name()).next(turn.epoch, turn.life);
+        rows.write(now, aor.name(), row, stamp)?;
+        drop(rows);
+        self.note(aor.name());
+        let report = |change: &_| Report::Binding { aor: Arc::clone(aor.name()), change: Clone::clone(change), at };
+        self.feed.report(|| aor.effects().map(report));
+        Ok(())
+    }
+
+    /// Drops expired bindings in every `of`-th shard from index `share`. Standbys drop them too, so an expiry is
+    /// reported to the event log only for shards for which `acts` is true.
+    pub(super) fn expire(&self, share: usize, of: usize, now: Now, acts: impl Fn(u16) -> bool) {
+        for rows in self.shards.iter().skip(share).step_by(of) {
+            let mut rows = rows.lock();
+            rows.handle_timeout(steady(now));
+            while let Some((aor, change)) = rows.poll_effect() {
+                self.note(&aor);
+                self.feed.report(|| acts(shard_of(&aor)).then_some(Report::Binding { aor, change, at: now.wall }));
+            }
+        }
+    }
+
+    /// The state of these AoRs, for sending to another node.
+    pub(super) fn copies<'a>(&self, aors: impl IntoIterator<Item = &'a str>, now: Now) -> Copies {
+        let now = steady(now);
+        let mut copies = Copies { at: now.wall, ..Copies::default() };
+        for aor in aors {
+            let rows = self.rows(aor).lock();
+            copies.push(aor, rows.peek(now, aor).and_then(|aor| aor.checkpoint(now)), rows.stamp(aor));
+        }
+        copies
+    }
+
+    /// Merges registration rows from another node where they are newer than ours. Returns the shards that changed. A
+    /// row that fails does not block the others.
+    pub(super) fn adopt(&self, copies: &Copies, now: Now) -> Result<BTreeSet<u16>, ::registrar::Error> {
+        let (mut news, mut all) = (BTreeSet::new(), Ok(()));
+        for (name, row, stamp) in copies.iter() {
+            match self.adopt_one(name, row, stamp, copies.at, now) {
+                Ok(true) => {
+                    news.insert(shard_of(name));
+                }
+                Ok(false) => {}
+                Err(error) => all = Err(error),
+            }
+        }
+        all.map(|()| news)
+    }
+
+    /// Merges one AoR's row from another node, and returns whether it was newer than the local row.
+    fn adopt_one(
+        &self,
+        name: &str,
+        row: Option<&Row>,
+        stamp: Stamp,
+        sent: Wall,
+        now: Now,
+    ) -> Result<bool, ::registrar::Error> {
+        let (here, aor) = (steady(now), Arc::<str>::from(name));
+        // A row's times are on the sender's clock, so count the remaining time from now.
+        let woken = row.map(|row| Aor::wake(Arc::clone(&aor), row, Now { wall: sent, ..now })).transpose()?;
+        let mut rows = self.rows(name).lock();
+        let before = rows.stamp(name);
+        let is_news = stamp > before || stamp == UNSTAMPED && before == UNSTAMPED;
+        if is_news {
+            rows.write(here, &aor, woken.and_then(|aor| aor.checkpoint(here)), stamp)?;
+            drop(rows);
+            self.note(&aor);
+        }
+        Ok(is_news)
+    }
+
+    /// The next page of this node's registrations in these cluster shards, ordered by shard and name.
+    pub(super) fn page(&self, shards: &[u16], after: Option<&str>, now: Now) -> Copies {
+        let mut page = Copies { at: steady(now).wall, ..Copies::default() };
+        let first = after.map(shard_of);
+        let asked: BTreeSet<u16> = shards.iter().map(|shard| shard % placement::SHARDS).collect();
+        let mut bytes = 0;
+        for shard in asked.range(first.unwrap_or(0)..) {
+            let after = after.filter(|_| first == Some(*shard));
+            let rows = self.shards[usize::from(*shard)].lock();
+            let mut found: Vec<_> =
+                rows.writings().filter(|(name, ..)| after.is_none_or(|after| &***name > after)).collect();
+            found.sort_unstable_by(|a, b| a.0.cmp(b.0));
+            for (name, row, stamp) in found {
+                if page.rows.len() == PAGE || bytes > PAGE_BYTES {
+                    page.more = true;
+                    return page;
+                }
+                bytes += name.len() + row.map_or(0, Row::bytes);
+                page.push(name, row.cloned(), stamp);
+            }
+        }
+        page
+    }
+
+    /// Drops a cluster shard's registrations, except for AoRs with phones registered through this node.
+    pub(super) fn forget(&self, shard: u16, me: NodeId) {
+        let now = steady(supervise::now());
+        let mut rows = self.shards[usize::from(shard)].lock();
+        let is_kept = |name: &str, row: Option<&Row>| row.is_some_and(|row| is_over(me, name, row, now));
+        let gone: BTreeSet<Arc<str>> =
+            rows.writings().filter(|(name, row, _)| !is_kept(name, *row)).map(|(name, ..)| Arc::clone(name)).collect();
+        if gone.is_empty() {
+            return;
+        }
+        let former = std::mem::replace(&mut *rows, Registrar::new(now, ROWS));
+        for (name, row, stamp) in former.writings().filter(|(name, ..)| !gone.contains(*name)) {
+            // Cannot be full: the row was already stored.
+            let _ = rows.write(now, name, row.cloned(), stamp);
+        }
+        drop(rows);
+        gone.iter().for_each(|name| self.note(name));
+    }
+
+    /// Updates the metrics. Each AoR is counted once by its shard's owner and once by its standby. Leftover rows of
+    /// shards that have moved are not counted.
+    pub(super) fn publish(&self, cluster: &placement::Cluster, me: NodeId) {
+        let (mut owned, mut backed_up) = (0, 0);
+        for (shard, rows) in cluster.shards().iter().zip(self.shards.iter()) {
+            if shard.owner.is_none_or(|owner| owner == me) {
+                owned += rows.lock().len();
+            } else if shard.backup == Some(me) {
+                backed_up += rows.lock().len();
+            }
+        }
+        #[allow(clippy::cast_precision_loss, reason = "gauges are floats")]
+        let set = |gauge: metrics::Gauge, count: usize| gauge.set(count as f64);
+        set(metrics::gauge!("tandem_registrations"), owned);
+        set(metrics::gauge!("tandem_registrations_backed_up"), backed_up);
+        let lacking = self.lacking.lock().keys().filter(|(edge, _)| edge.is_none()).count();
+        set(metrics::gauge!("tandem_registrations_lacking"), lacking);
+    }
+
+    /// The number of AoRs with a binding, including those held as standby.
+    #[must_use]
+    pub fn len(&self) -> usize {
+        self.count(|_| true)
+    }
+
+    /// Whether nothing is registered.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// The number of AoRs in the selected cluster shards.
+    #[must_use]
+    pub fn count(&self, shows: impl Fn(u16) -> bool) -> usize {
+        (0..placement::SHARDS)
+            .filter(|shard| shows(*shard))
+            .map(|shard| self.shards[usize::from(shard)].lock().len())
+            .sum()
+    }
+
+    /// Calls `visit` with each AoR in the selected cluster shards.
+    pub fn each_name(&self, shows: impl Fn(u16) -> bool, mut visit: impl FnMut(&str)) {
+        for shard in (0..placement::SHARDS).filter(|shard| shows(*shard)) {
+            self.shards[usize::from(shard)].lock().rows().for_each(|(name, _)| visit(name));
+        }
+    }
+
+    /// The first `limit` AoRs after `after`, by name, in the selected cluster shards. A full page means that more may
+    /// follow. Scans every row of those shards.
+    #[must_use]
+    pub fn list(&self, after: Option<&str>, limit: usize, now: Now, shows: impl Fn(u16) -> bool) -> Vec<Address> {
+        self.list_matching(after, limit, now, shows, |_| true)
+    }
+
+    /// Lists one page of AoRs like [`Contacts::list`], but only those for which `matches` is true.
+    #[must_use]
+    pub fn list_matching(
+        &self,
+        after: Option<&str>,
+        limit: usize,
+        now: Now,
+        shows: impl Fn(u16) -> bool,
+        matches: impl Fn(&str) -> bool,
+    ) -> Vec<Address> {
+        // A max-heap, so the greatest name is evicted for a smaller one.
+        let mut first: BinaryHeap<Arc<str>> = BinaryHeap::new();
+        for shard in (0..placement::SHARDS).filter(|shard| shows(*shard)) {
+            let rows = self.shards[usize::from(shard)].lock();
+            for (name, _) in rows.rows() {
+                let full = first.len() >= limit;
+                let fits = !full || first.peek().is_some_and(|greatest| name < greatest);
+                if fits && after.is_none_or(|after| &**name > after) && matches(name) {
+                    first.push(Arc::clone(name));
+                    if full {
+                        first.pop();
+                    }
+                }
+            }
+        }
+        first.into_sorted_vec().into_iter().map(|aor| self.address(aor, now)).collect()
+    }
+
+    fn address(&self, aor: Arc<str>, now: Now) -> Address {
+        let found = self.rows(&aor).lock().peek(steady(now), &aor);
+        let contacts = found.as_ref().map_or_else(Vec::new, |found| found.contacts(now.mono));
+        let bindings = contacts.into_iter().map(|one| listed(&aor, one, now)).collect();
+        Address { aor, bindings }
+    }
+}
+
+/// Decodes the AoR in another node's response.
+pub(super) fn aor_in(copies: &Copies, now: Now) -> Option<Aor> {
+    let (name, Some(row), _) = copies.iter().next()? else { return None };
+    Aor::wake(Arc::from(name), row, Now { wall: copies.at, ..now }).ok()
+}
+
+/// Whether any phone of this AoR registered through the node `me`. The wall time in `now` must be on the same clock as
+/// the times in `row`.
+pub(super) fn is_over(me: NodeId, name: &str, row: &Row, now: Now) -> bool {
+    let aor = Aor::wake(name, row, now);
+    aor.is_ok_and(|aor| aor.contacts(now.mono).iter().any(|binding| binding.flow.edge == me))
+}
+
+/// The next hops for a call to an AoR: one binding per device, preferring those whose flow passes `is_usable`.
+pub(super) fn hops_of(aor: &Aor, now: Now, is_usable: impl Fn(&sip::Flow) -> bool) -> Hops {
+    aor.targets(now.mono, is_usable).into_iter().filter_map(hop).collect()
+}
+
+fn listed(aor: &str, binding: &Binding, now: Now) -> Listed {
+    Listed {
+        name: ::registrar::owner_of(aor).to_owned(),
+        contact: binding.contact.to_string(),
+        expires: binding.seconds_left(now.mono),
+        transport: binding.flow.transport.param(),
+        user_agent: binding.user_agent.as_deref().unwrap_or("").to_owned(),
+        source: SocketAddr::new(binding.flow.remote.ip().to_canonical(), binding.flow.remote.port()),
+        age: now.mono.since(binding.refreshed_at).as_secs(),
+    }
+}
+
+/// Builds the next hop for calling a binding, on the flow of its REGISTER so that it passes the phone's NAT or uses its
+/// connection. A PBX that registered all its numbers with one Contact (RFC 6140 §7.1) is addressed by the called
+/// number.
+fn hop(binding: &Binding) -> Option<Hop> {
+    let uri = Uri::parse(&binding.contact)?;
+    let holds_numbers = uri.user.is_none() && uri.params.has("bnc");
+    let host = uri.port.map_or_else(|| uri.host.to_owned(), |port| format!("{}:{port}", uri.host));
+    let remote = listens_at(binding).unwrap_or(binding.flow.remote);
+    Some(Hop {
+        gateway: None,
+        host: host.into(),
+        uri: (!holds_numbers).then(|| Arc::from(&*binding.contact)),
+        route: binding.path.as_deref().map(Arc::from),
+        transport: binding.flow.transport,
+        remote,
+        flow: Some(Flow { remote, ..binding.flow }),
+        q: binding.q,
+    })
+}
+
+/// The address for a new connection to a phone once the connection of its REGISTER has closed. It uses the port of the
+/// next hop, which is the first Path entry or else the Contact (RFC 3261 §18.1.1). The host is always the one that
+/// registered, because any other address is behind NAT or belongs to someone else.
+fn listens_at(binding: &Binding) -> Option<SocketAddr> {
+    let Flow { transport, remote, .. } = binding.flow;
+    if !matches!(transport, Transport::Tcp | Transport::Tls) {
+        return None;
+    }
+    let next = match binding.path.as_deref() {
+        Some(path) => Uri::parse(path.split_once('<')?.1.split_once('>')?.0)?,
+        None => Uri::parse(&binding.contact)?,
+    };
+    let is_own = next.ip().is_none_or(|ip| ip == remote.ip().to_canonical());
+    is_own.then(|| SocketAddr::new(remote.ip(), next.port.unwrap_or(transport.default_port())))
+}

@@ -1,0 +1,251 @@
+//! Persists registrations on this node's disk, so that a phone registered for an hour can still be called after a
+//! restart, even with no other node to ask.
+//!
+//! Changed AoRs are recorded by name and written in batches in the background, with their state at that time. A caller
+//! that needs its change to survive a process crash waits for the write. A machine crash loses the last second.
+//!
+//! After a failed write or sync, the files' content is unknown: RocksDB accepts no further writes, and Linux has
+//! discarded the unwritten data. The database is therefore reopened and all registrations are rewritten.
+
+use super::contacts::Contacts;
+use super::wire::Copies;
+use crate::cluster::body;
+use crate::error::Error;
+use parking_lot::Mutex;
+use placement::NodeId;
+use primitives::clock::Wall;
+use rocksdb::ErrorKind::{Aborted, Busy, IOError};
+use rocksdb::{DB, IteratorMode, LogLevel, WriteBatch};
+use rustc_hash::FxHashSet;
+use serde::{Deserialize, Serialize};
+use std::fmt::Display;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+use std::{fs, io};
+use tokio::sync::{Notify, watch};
+
+/// The most AoRs written to disk in one batch.
+const TOGETHER: usize = 1_000;
+/// The longest that the 200 to a REGISTER waits for the binding to be written to disk. The wait for the standby's
+/// confirmation has the same limit.
+const PATIENCE: Duration = Duration::from_millis(500);
+/// The backoff after a failed disk operation.
+const PAUSE: Duration = Duration::from_secs(1);
+/// The disk sync interval.
+const SYNC: Duration = Duration::from_secs(1);
+
+/// The on-disk store of registrations.
+pub(super) struct Disk {
+    folder: PathBuf,
+    /// The database; `None` after a failure, until it is reopened.
+    db: Mutex<Option<DB>>,
+    noted: Mutex<Noted>,
+    wake: Notify,
+    /// The sequence number of the last registration change that has been written to disk.
+    written: watch::Sender<u64>,
+    /// Since when there has been unsynced data.
+    unsynced: Mutex<Option<Instant>>,
+    fails: AtomicBool,
+}
+
+#[derive(Default)]
+struct Noted {
+    names: FxHashSet<Arc<str>>,
+    /// The sequence number of the last registration change.
+    number: u64,
+}
+
+/// The stored form of one AoR.
+#[derive(Serialize, Deserialize)]
+struct Kept {
+    /// The wall time of the write, needed because the row's monotonic clock restarts with the machine.
+    written: Wall,
+    /// This node's ID when the row was written. The connections of the process that wrote it no longer exist.
+    edge: NodeId,
+    /// The AoR's bindings, in the inter-node format.
+    copies: Copies,
+}
+
+impl Disk {
+    /// Opens the store. An unreadable one is moved aside, and phones register again.
+    ///
+    /// # Errors
+    /// [`Error::DataDir`] if it cannot be opened and no new one can be created.
+    pub(super) fn open(folder: &Path) -> Result<Self, Error> {
+        let (folder, db) = (folder.to_owned(), Mutex::new(Some(Self::open_db(folder)?)));
+        let (noted, wake, written) = (Mutex::default(), Notify::new(), watch::Sender::new(0));
+        Ok(Self { folder, db, noted, wake, written, unsynced: Mutex::default(), fails: AtomicBool::new(false) })
+    }
+
+    fn open_db(folder: &Path) -> Result<DB, Error> {
+        let failed = |source| Error::DataDir { path: folder.to_owned(), source };
+        match db(folder) {
+            Ok(db) => Ok(db),
+            // A full disk or another process; the data is not damaged.
+            Err(error) if matches!(error.kind(), IOError | Aborted | Busy) => Err(failed(io::Error::other(error))),
+            Err(error) => {
+                let aside = folder.with_extension("damaged");
+                tracing::error!(%error, aside = %aside.display(), "registrar: the stored registrations are unreadable and were set aside");
+                if aside.exists() {
+                    fs::remove_dir_all(&aside).map_err(failed)?;
+                }
+                fs::rename(folder, &aside).map_err(failed)?;
+                db(folder).map_err(|error| failed(io::Error::other(error)))
+            }
+        }
+    }
+
+    /// Reopens the database after a failure and marks all stored and current AoRs for rewriting. Returns whether that
+    /// succeeded.
+    fn renew(&self, contacts: &Contacts) -> bool {
+        let mut db = self.db.lock();
+        // Release its directory lock first.
+        *db = None;
+        let opened = match Self::open_db(&self.folder) {
+            Ok(opened) => opened,
+            Err(error) => return self.tell(Err(error)),
+        };
+        let keys =
+            opened.iterator(IteratorMode::Start).filter_map(|entry| String::from_utf8(entry.ok()?.0.into()).ok());
+        // Collect before locking `noted`, which is also locked while a shard's rows are held.
+        let names: Vec<Arc<str>> = keys.map(Arc::from).chain(contacts.names()).collect();
+        self.noted.lock().names.extend(names);
+        *db = Some(opened);
+        self.tell(Ok::<(), Error>(()))
+    }
+
+    /// Runs `work` on the database and returns whether it succeeded.
+    fn with_db(&self, work: impl FnOnce(&DB) -> Result<(), rocksdb::Error>) -> bool {
+        match &*self.db.lock() {
+            Some(db) => self.tell(work(db)),
+            None => false,
+        }
+    }
+
+    /// Loads an earlier process's registrations and deletes those that have expired.
+    pub(super) fn load(&self, contacts: &Contacts) {
+        let now = supervise::now();
+        let (db, mut gone) = (self.db.lock(), WriteBatch::default());
+        for entry in db.iter().flat_map(|db| db.iterator(IteratorMode::Start)) {
+            let (key, value) = match entry {
+                Ok(entry) => entry,
+                Err(error) => {
+                    tracing::error!(%error, "registrar: some stored registrations are unreadable; their phones must register again");
+                    break;
+                }
+            };
+            let kept: Option<Kept> = body::decode(&value);
+            let taken = kept.is_some_and(|kept| {
+                let passed = now.wall.0.saturating_sub(kept.written.0);
+                contacts.bring_back(&kept.copies.complete(), passed, kept.edge, now)
+            });
+            if !taken {
+                gone.delete(&key);
+            }
+        }
+        drop(db);
+        self.with_db(|db| db.write(gone));
+    }
+
+    /// Marks an AoR as changed.
+    pub(super) fn note(&self, name: &Arc<str>) {
+        let mut noted = self.noted.lock();
+        noted.names.insert(Arc::clone(name));
+        noted.number += 1;
+        drop(noted);
+        self.wake.notify_one();
+    }
+
+    /// Waits until all changes so far would survive a process crash, or until the timeout.
+    pub(super) async fn written(&self) {
+        let number = self.noted.lock().number;
+        let mut written = self.written.subscribe();
+        let _ = tokio::time::timeout(PATIENCE, written.wait_for(|written| *written >= number)).await;
+    }
+
+    /// Writes changed AoRs to disk for as long as this future runs.
+    pub(super) async fn keep(self: Arc<Self>, contacts: Contacts, me: impl Fn() -> NodeId) -> String {
+        loop {
+            // Wake up even when idle, so that the last writes are synced within a second or so.
+            let _ = tokio::time::timeout(SYNC, self.wake.notified()).await;
+            let (disk, contacts, edge) = (Arc::clone(&self), contacts.clone(), me());
+            let is_written = tokio::task::spawn_blocking(move || disk.write(&contacts, edge) && disk.sync());
+            if !is_written.await.unwrap_or(false) {
+                tokio::time::sleep(PAUSE).await;
+                self.wake.notify_one();
+            }
+        }
+    }
+
+    /// Syncs written data, at most once per [`SYNC`]. Returns whether that succeeded.
+    fn sync(&self) -> bool {
+        let mut unsynced = self.unsynced.lock();
+        if unsynced.is_none_or(|since| since.elapsed() < SYNC) {
+            return true;
+        }
+        *unsynced = None;
+        drop(unsynced);
+        self.with_db(|db| db.flush_wal(true))
+    }
+
+    /// Writes the changed AoRs and returns whether that succeeded. Unwritten ones stay marked.
+    pub(super) fn write(&self, contacts: &Contacts, edge: NodeId) -> bool {
+        if self.fails.load(Ordering::Relaxed) && !self.renew(contacts) {
+            return false;
+        }
+        let Noted { names, number } = {
+            let mut noted = self.noted.lock();
+            Noted { names: std::mem::take(&mut noted.names), number: noted.number }
+        };
+        let names: Vec<Arc<str>> = names.into_iter().collect();
+        for (at, some) in names.chunks(TOGETHER).enumerate() {
+            let mut batch = WriteBatch::default();
+            for name in some {
+                let now = supervise::now();
+                let copies = contacts.copies([&**name], now);
+                if copies.rows.iter().all(|(_, row)| row.is_none()) {
+                    batch.delete(name.as_bytes());
+                } else {
+                    batch.put(name.as_bytes(), body::encode(&Kept { written: now.wall, edge, copies }));
+                }
+            }
+            self.unsynced.lock().get_or_insert_with(Instant::now);
+            if !self.with_db(|db| db.write(batch)) {
+                self.noted.lock().names.extend(names[at * TOGETHER..].iter().cloned());
+                return false;
+            }
+        }
+        self.written.send_replace(number);
+        true
+    }
+
+    /// Logs the result of a disk operation if it is the first failure or the first success after one. Returns whether
+    /// the operation succeeded.
+    fn tell(&self, done: Result<(), impl Display>) -> bool {
+        let had_failed = self.fails.swap(done.is_err(), Ordering::Relaxed);
+        match &done {
+            Err(error) if !had_failed => {
+                tracing::error!(%error, "registrar: failed to store registrations; phones would have to register again after a restart");
+            }
+            Ok(()) if had_failed => tracing::info!("registrar: storing registrations works again"),
+            Err(_) | Ok(()) => {}
+        }
+        done.is_ok()
+    }
+}
+
+fn db(folder: &Path) -> Result<DB, rocksdb::Error> {
+    let mut settings = rocksdb::Options::default();
+    settings.create_if_missing(true);
+    settings.set_write_buffer_size(8 << 20);
+    settings.set_max_background_jobs(1);
+    settings.set_max_total_wal_size(32 << 20);
+    settings.set_keep_log_file_num(1);
+    // A RocksDB built with assertions, such as Debian's, aborts on its second write to its info log after the disk was
+    // full.
+    settings.set_log_level(LogLevel::Header);
+    settings.set_stats_dump_period_sec(0);
+    DB::open(&settings, folder)
+}

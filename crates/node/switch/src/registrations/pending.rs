@@ -1,0 +1,117 @@
+//! Holds REGISTERs received over a connection until the AoR's owner has certainly processed them. There are no
+//! retransmissions over a connection, so one forwarded to a dying node would leave its phone waiting half a minute (RFC
+//! 3261 §17.1.2.2). Also, when a site fails, all its phones reach the other nodes before the new owners are known.
+
+use crate::cluster::Whose;
+use parking_lot::Mutex;
+use placement::{NodeId, shard_of};
+use primitives::clock::Instant;
+use sip::{Flow, Message};
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How long a REGISTER is held while waiting for its AoR's owner. A failed owner has been replaced by then.
+const PATIENCE: Duration = Duration::from_secs(4);
+/// Maximum held REGISTERs; further ones are asked to retry.
+const MOST: usize = 20_000;
+
+/// A REGISTER received over a connection, held until its AoR's owner has processed it.
+pub(super) struct Pending {
+    pub(super) aor: Arc<str>,
+    pub(super) request: Message,
+    pub(super) flow: Flow,
+    /// When the REGISTER was received.
+    pub(super) at: Instant,
+    /// The node to which the REGISTER was forwarded, if any.
+    pub(super) with: Option<NodeId>,
+    /// Whether another node forwarded the REGISTER here, in which case it is not forwarded again.
+    pub(super) is_carried: bool,
+}
+
+impl Pending {
+    /// Whether the REGISTER can be dispatched, given its AoR's current owner.
+    fn is_due(&self, whose: Whose) -> bool {
+        match whose {
+            Whose::Ours => true,
+            Whose::Of(owner) => !self.is_carried && self.with != Some(owner),
+            Whose::Nobody => false,
+        }
+    }
+}
+
+/// The held REGISTERs, oldest first.
+#[derive(Default)]
+pub(super) struct Waiting(Mutex<VecDeque<Pending>>);
+
+impl Waiting {
+    /// Holds a REGISTER, or returns it if the queue is full.
+    pub(super) fn keep(&self, pending: Pending) -> Result<(), Box<Pending>> {
+        let mut waiting = self.0.lock();
+        if waiting.len() >= MOST {
+            return Err(Box::new(pending));
+        }
+        waiting.push_back(pending);
+        Ok(())
+    }
+
+    /// Removes and returns the REGISTERs whose AoR has a new owner, and those that timed out without one.
+    pub(super) fn sort(&self, now: Instant, whose: impl Fn(u16) -> Whose) -> [Vec<Pending>; 2] {
+        let (mut due, mut late) = (Vec::new(), Vec::new());
+        let mut waiting = self.0.lock();
+        for pending in std::mem::take(&mut *waiting) {
+            if now.since(pending.at) >= PATIENCE {
+                late.extend(Some(pending).filter(|pending| pending.with.is_none()));
+            } else if pending.is_due(whose(shard_of(&pending.aor))) {
+                due.push(pending);
+            } else {
+                waiting.push_back(pending);
+            }
+        }
+        [due, late]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use bytes::Bytes;
+    use sip::Transport;
+
+    fn pending(with: Option<NodeId>, is_carried: bool) -> Pending {
+        let request = "REGISTER sip:example.net SIP/2.0\r\nVia: SIP/2.0/TCP 192.0.2.1;branch=z9hG4bK1\r\nFrom: <sip:a@example.net>;tag=1\r\n\
+                       To: <sip:a@example.net>\r\nCall-ID: c\r\nCSeq: 1 REGISTER\r\nMax-Forwards: 70\r\nContent-Length: 0\r\n\r\n";
+        let address = "192.0.2.1:5060".parse().expect("an address");
+        Pending {
+            aor: "sip:a@user.invalid".into(),
+            request: Message::parse(Bytes::from_static(request.as_bytes())).expect("valid"),
+            flow: Flow::new(Transport::Tcp, address, address),
+            at: Instant::ORIGIN,
+            with,
+            is_carried,
+        }
+    }
+
+    fn sorted(pending: Pending, after: Duration, whose: Whose) -> [usize; 3] {
+        let waiting = Waiting::default();
+        assert!(waiting.keep(pending).is_ok());
+        let [due, late] = waiting.sort(Instant::ORIGIN + after, |_| whose);
+        [due.len(), late.len(), waiting.0.lock().len()]
+    }
+
+    #[test]
+    fn it_goes_to_whoever_takes_the_place_of_a_node_that_has_died() {
+        let soon = Duration::from_secs(1);
+        assert_eq!(sorted(pending(Some(2), false), soon, Whose::Of(2)), [0, 0, 1], "it is there");
+        assert_eq!(sorted(pending(Some(2), false), soon, Whose::Of(3)), [1, 0, 0]);
+        assert_eq!(sorted(pending(Some(2), false), soon, Whose::Ours), [1, 0, 0]);
+        assert_eq!(sorted(pending(None, false), soon, Whose::Nobody), [0, 0, 1]);
+        assert_eq!(sorted(pending(None, true), soon, Whose::Of(3)), [0, 0, 1], "it does not go round");
+    }
+
+    #[test]
+    fn only_one_that_nobody_has_taken_is_refused_in_the_end() {
+        assert_eq!(sorted(pending(None, false), PATIENCE, Whose::Nobody), [0, 1, 0]);
+        assert_eq!(sorted(pending(Some(2), false), PATIENCE, Whose::Of(2)), [0, 0, 0], "it was answered long ago");
+    }
+}

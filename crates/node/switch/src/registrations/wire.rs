@@ -1,0 +1,106 @@
+//! Inter-node messages about registrations.
+
+use crate::cluster::{Carried, body};
+use ::registrar::{Row, Stamp};
+use bytes::Bytes;
+use primitives::clock::Wall;
+use serde::{Deserialize, Deserializer, Serialize};
+
+/// The most AoRs in one response to [`Message::Fetch`]. Its size in bytes is limited too, because an inter-node message
+/// holds 1 MB.
+pub(super) const PAGE: usize = 500;
+pub(super) const PAGE_BYTES: usize = 256 << 10;
+
+/// The version assumed for a registration row from an older node that sends no versions. Such a row replaces a missing
+/// row, and another row without a version.
+pub(super) const UNSTAMPED: Stamp = Stamp { epoch: 0, life: 0, number: 1 };
+
+/// An inter-node message about registrations.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum Message {
+    /// A REGISTER for an address of record that the other node owns.
+    Register(Carried),
+    /// The current state of some AoRs, for their standby. The response is empty.
+    Copy(Copies),
+    /// A request from a shard's new owner for the receiver's registrations in these shards, one page at a time.
+    Fetch {
+        /// The shards whose registrations are requested.
+        shards: Vec<u16>,
+        /// The last AoR of the previous page; `None` for the first page.
+        after: Option<Box<str>>,
+    },
+    /// Looks up an AoR. The AoR's owner queries other nodes if it has not fetched all of the shard's registrations yet.
+    /// The response has one row.
+    Lookup(Box<str>),
+    /// An owner's query for the receiver's own row of an AoR. The response has one row.
+    Held(Box<str>),
+    /// A connection of the sender, over which this address of record registered, has closed. Since protocol 8.
+    Closed(Box<str>, u64),
+}
+
+/// AoRs with their rows. The times in a row are on the sender's clock.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(super) struct Copies {
+    /// The sender's wall clock time when it built this message.
+    pub(super) at: Wall,
+    /// Each AoR with its row of bindings; `None` marks a deleted AoR.
+    pub(super) rows: Vec<(Box<str>, Option<Row>)>,
+    /// Whether more AoRs follow after the last one in this page.
+    pub(super) more: bool,
+    /// Each row's version. Older nodes send none and ignore the fields from here on.
+    #[serde(deserialize_with = "or_none")]
+    pub(super) stamps: Vec<Stamp>,
+    /// The credential hash ([`Row::grant`]) of each row; nodes on the previous release send none.
+    #[serde(deserialize_with = "or_none")]
+    pub(super) grants: Vec<u32>,
+}
+
+fn or_none<'de, D: Deserializer<'de>, T: Deserialize<'de>>(from: D) -> Result<Vec<T>, D::Error> {
+    Ok(Vec::deserialize(from).unwrap_or_default())
+}
+
+impl Message {
+    pub(super) fn encode(&self) -> Bytes {
+        body::encode(self)
+    }
+
+    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
+        match body::decode(bytes)? {
+            Self::Copy(copies) => Some(Self::Copy(copies.complete())),
+            message @ (Self::Register(_) | Self::Fetch { .. } | Self::Lookup(_) | Self::Held(_) | Self::Closed(..)) => {
+                Some(message)
+            }
+        }
+    }
+}
+
+impl Copies {
+    /// Appends a row.
+    pub(super) fn push(&mut self, name: &str, row: Option<Row>, stamp: Stamp) {
+        self.grants.push(row.as_ref().map_or(0, |row| row.grant));
+        self.rows.push((name.into(), row));
+        self.stamps.push(stamp);
+    }
+
+    /// Iterates over names, rows and versions.
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&str, Option<&Row>, Stamp)> {
+        let stamps = self.stamps.iter().copied().chain(std::iter::repeat(UNSTAMPED));
+        self.rows.iter().zip(stamps).map(|((name, row), stamp)| (&**name, row.as_ref(), stamp))
+    }
+
+    pub(super) fn encode(&self) -> Bytes {
+        body::encode(self)
+    }
+
+    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
+        body::decode(bytes).map(Self::complete)
+    }
+
+    /// Copies the credential hashes, which are sent separately in `grants`, into their rows.
+    pub(super) fn complete(mut self) -> Self {
+        for ((_, row), grant) in self.rows.iter_mut().zip(&self.grants) {
+            row.iter_mut().for_each(|row| row.grant = *grant);
+        }
+        self
+    }
+}

@@ -1,0 +1,311 @@
+//! Call replication: sends each call's checkpoint to a standby in another site, and stores other nodes' checkpoints.
+//!
+//! Failure detection and shard ownership are decided by the mesh, and takeovers by [`crate::takeover`]. A call never
+//! waits here beyond its timeout: without a responding standby, it continues unreplicated and is counted.
+
+mod backups;
+mod releases;
+mod replica;
+pub(crate) mod store;
+mod stream;
+pub(crate) mod wire;
+
+use crate::calls::Calls;
+use crate::calls::place::CallRef;
+use crate::calls::slot::CallSlot;
+use ::call::CallId;
+use ::call::effect::Point;
+use arc_swap::ArcSwap;
+use backups::{Backup, Backups, backups};
+use bytes::Bytes;
+use parking_lot::Mutex;
+use placement::NodeId;
+use primitives::clock::{Instant, Now};
+use releases::Releases;
+pub(crate) use replica::Replica;
+use replica::{Wants, Written, is_awaited};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+use store::{Entry, Store};
+use stream::{Item, Sent, Stream, Urgency};
+use tokio::task::AbortHandle;
+
+/// The number of passes in which the periodic replication scan covers all calls. Each visit sends the call's standby a
+/// keepalive.
+const LOOKS: usize = 10;
+
+/// The checkpoint streams to the standby nodes, each with the task that drains it.
+type Streams = BTreeMap<NodeId, (Arc<Stream>, AbortHandle)>;
+
+/// This node's call replication state.
+pub(crate) struct Replication {
+    /// The checkpoints held for other nodes' calls.
+    pub(crate) kept: Arc<Store>,
+    /// The checkpoints of this node's calls that other nodes have yet to delete.
+    pub(crate) releases: Releases,
+    /// The checkpoint stream to each standby node. It is read without a lock, because each call looks up a stream
+    /// several times.
+    streams: ArcSwap<Streams>,
+    /// Held while starting the checkpoint stream to a standby.
+    beginning: Mutex<()>,
+    backups: ArcSwap<Backups>,
+    /// This node's incarnation (membership period) when it received the checkpoints that it holds for other nodes.
+    life: Mutex<u64>,
+    /// The partition of the call directory that the periodic replication scan visits next.
+    next: AtomicUsize,
+    /// The number of unreplicated calls in each partition of the call directory.
+    unprotected: Mutex<Vec<usize>>,
+}
+
+/// A checkpoint to send: its sequence number, its time, and its bytes if already serialised.
+type State = (u32, Instant, Option<Bytes>);
+
+impl Replication {
+    /// Creates the state for a node without calls. `kept` stores other nodes' checkpoints.
+    pub(crate) fn new(kept: Arc<Store>) -> Self {
+        Self {
+            kept,
+            releases: Releases::default(),
+            streams: ArcSwap::default(),
+            beginning: Mutex::default(),
+            backups: ArcSwap::default(),
+            life: Mutex::default(),
+            next: AtomicUsize::new(0),
+            unprotected: Mutex::default(),
+        }
+    }
+
+    fn backup(&self, id: CallId) -> Option<Backup> {
+        self.backups.load().get(usize::from(id.shard)).copied().flatten()
+    }
+
+    /// Whether the call has a standby.
+    pub(crate) fn has_backup(&self, id: CallId) -> bool {
+        self.backup(id).is_some()
+    }
+
+    /// Records that a call's state changed while it has no standby, so that a standby assigned later is sent that
+    /// state.
+    pub(crate) fn note(&self, slot: &CallSlot, point: Point, now: Now) {
+        slot.replica(|replica| replica.write(None, point, now.mono, |_| ()));
+    }
+
+    /// Sends a call's changed state to its standby node. If `bytes` is `None`, the latest state is serialised at the
+    /// time of sending. Empty `bytes` mean that the standby can delete the checkpoint.
+    pub(crate) fn write(
+        &self,
+        here: &Arc<Calls>,
+        id: CallId,
+        (slot, whose): (&CallSlot, Option<CallRef>),
+        (bytes, point): (Option<Bytes>, Point),
+        now: Now,
+    ) {
+        if bytes.as_ref().is_some_and(Bytes::is_empty) {
+            return self.release(here, id, slot);
+        }
+        let backup = self.backup(id);
+        let to = backup.map(|backup| (backup.node, here.cluster.incarnation()));
+        let until = now.mono + backup.map_or(Duration::ZERO, |backup| backup.patience);
+        let again =
+            (whose.as_ref().filter(|_| backup.is_some_and(|backup| backup.second.is_some())).cloned(), bytes.clone());
+        let put = |Written { number, former, is_known }| {
+            let Some(backup) = backup else { return };
+            let is_known = point == Point::C3 && backup.acknowledges && is_known;
+            let what = Sent::at(point, is_known, (number, now.mono, bytes));
+            let urgency = if is_awaited(point) { Urgency::Awaited } else { Urgency::Gathered };
+            self.put(here, backup.node, id, Item { whose, what, since: now.mono, urgency });
+            self.forget_at(here, id, former.filter(|former| Some(*former) != backup.second));
+        };
+        let number = slot.replica(|replica| replica.write(to, point, until, put));
+        if let Some(backup) = backup {
+            // A 2xx sent to the caller cannot be undone, so this replica must have it in case both other nodes fail
+            // now.
+            let urgency = if point == Point::C2 { Urgency::Awaited } else { Urgency::Gathered };
+            self.write_second(here, id, (slot, again.0.as_ref()), backup, (number, now.mono, again.1), urgency);
+        }
+    }
+
+    /// Sends a call's state to its second standby, if any, and asks a previous second standby to drop it.
+    fn write_second(
+        &self,
+        here: &Arc<Calls>,
+        id: CallId,
+        (slot, whose): (&CallSlot, Option<&CallRef>),
+        backup: Backup,
+        (number, written, bytes): State,
+        urgency: Urgency,
+    ) {
+        let put = |former| {
+            self.forget_at(here, id, former);
+            if let Some(second) = backup.second {
+                let what = Sent::Second { first: backup.node, number, written, bytes };
+                let (whose, since) = (whose.cloned(), supervise::now().mono);
+                self.put(here, second, id, Item { whose, what, since, urgency });
+            }
+        };
+        slot.replica(|replica| replica.send_second(backup.second, number, put));
+    }
+
+    /// Asks a node to drop a call's checkpoint.
+    fn forget_at(&self, here: &Arc<Calls>, id: CallId, node: Option<NodeId>) {
+        let Some(node) = node else { return };
+        let (since, ticket) = (supervise::now().mono, self.releases.expect(here, id, node));
+        let item = Item { whose: None, what: Sent::Forget(ticket), since, urgency: Urgency::Gathered };
+        self.put(here, node, id, item);
+    }
+
+    /// Records that `node` has stored checkpoint `number` of a call. Returns whether the call was waiting for that.
+    fn confirm(&self, here: &Arc<Calls>, id: CallId, slot: &CallSlot, node: NodeId, number: u32) -> bool {
+        slot.replica(|replica| {
+            let was_awaited = replica.confirm(node, number);
+            replica.dismiss_outgoing(|outgoing| self.forget_at(here, id, outgoing));
+            was_awaited
+        })
+    }
+
+    /// Asks the standbys of an ended call to drop its checkpoint.
+    pub(crate) fn release(&self, here: &Arc<Calls>, id: CallId, slot: &CallSlot) {
+        slot.replica(|replica| replica.release(|node| self.forget_at(here, id, Some(node))));
+    }
+
+    /// Sends a taken-over call's checkpoint, unchanged, to its new standby.
+    pub(crate) fn renew(&self, here: &Arc<Calls>, id: CallId, slot: &CallSlot, entry: &Entry) {
+        let (backup, now) = (self.backup(id), supervise::now().mono);
+        let to = backup.map(|backup| (backup.node, here.cluster.incarnation()));
+        let put = |Written { number, .. }| {
+            if let Some(Backup { node, .. }) = backup {
+                let what = Sent::State { number, written: entry.written, bytes: Some(entry.state()) };
+                self.put(here, node, id, Item { whose: None, what, since: now, urgency: Urgency::Awaited });
+            }
+        };
+        slot.replica(|replica| replica.write(to, Point::C4, now, put));
+    }
+
+    /// Brings call replication up to date with the cluster. Runs periodically and when members, shards or liveness may
+    /// have changed.
+    pub(crate) fn follow(&self, here: &Arc<Calls>) {
+        let Some(mesh) = here.cluster.mesh() else { return };
+        let (now, incarnation) = (supervise::now().mono, here.cluster.incarnation());
+        if std::mem::replace(&mut *self.life.lock(), incarnation) != incarnation {
+            self.kept.clear();
+        }
+        let peers = mesh.peers();
+        self.releases.follow(here, &peers);
+        let backups = backups(&here.cluster, &peers);
+        let moved = **self.backups.load() != backups;
+        if moved {
+            self.backups.store(Arc::new(backups));
+        }
+        let lost = self.streams.load().values().fold(false, |lost, (stream, _)| stream.has_lost() | lost);
+        self.look(here, now, moved || lost);
+        let count = |number: usize| f64::from(u32::try_from(number).unwrap_or(u32::MAX));
+        metrics::gauge!("tandem_calls_unprotected").set(count(self.unprotected.lock().iter().sum()));
+        metrics::gauge!("tandem_checkpoints_kept").set(count(self.kept.len()));
+    }
+
+    /// Scans the next share of this node's calls, or all of them with `at_all`, and sends their standbys any missing
+    /// state.
+    fn look(&self, here: &Arc<Calls>, now: Instant, at_all: bool) {
+        let parts = here.directory.parts();
+        let count = if at_all { parts } else { parts.div_ceil(LOOKS) };
+        let first = self.next.fetch_add(count, Ordering::Relaxed);
+        for part in (first..first + count).map(|part| part % parts) {
+            let calls = here.directory.part(part);
+            let unprotected = calls.iter().filter(|(id, call)| !self.look_at(here, now, *id, call)).count();
+            let mut counts = self.unprotected.lock();
+            counts.resize(parts, 0);
+            counts[part] = unprotected;
+        }
+    }
+
+    /// Sends a call's standby any missing state. Returns whether the call is already replicated.
+    fn look_at(&self, here: &Arc<Calls>, now: Instant, id: CallId, call: &CallRef) -> bool {
+        let slot = &call.slot;
+        if slot.is_of_former_life(here.cluster.incarnation()) {
+            // Do not replicate the call until its owner is known.
+            here.takeover.reclaim.wake();
+            return false;
+        }
+        // Any previous standby is gone too, or carries no calls.
+        let Some(backup) = self.backup(id) else { return slot.replica(|replica| replica.newest()) == Wants::Nothing };
+        self.look_at_second(here, now, id, call, backup);
+        let node = backup.node;
+        let (wants, urgency) = slot.replica(|replica| (replica.wants(node), replica.urgency()));
+        match wants {
+            Wants::Nothing => true,
+            Wants::Alive => {
+                slot.let_go(now);
+                let whose = Some(call.clone());
+                self.put(here, node, id, Item { whose, what: Sent::Alive, since: now, urgency });
+                true
+            }
+            Wants::State(number) => {
+                let Some((bytes, written)) = slot.checkpoint(supervise::now()) else { return true };
+                let put = |former: Option<NodeId>| {
+                    let what = Sent::State { number, written, bytes: Some(bytes) };
+                    self.put(here, node, id, Item { whose: Some(call.clone()), what, since: now, urgency });
+                    self.forget_at(here, id, former.filter(|former| Some(*former) != backup.second));
+                };
+                slot.replica(|replica| replica.send(node, here.cluster.incarnation(), number, put));
+                false
+            }
+        }
+    }
+
+    /// Sends a call's second standby any missing state.
+    fn look_at_second(&self, here: &Arc<Calls>, now: Instant, id: CallId, call: &CallRef, backup: Backup) {
+        let slot = &call.slot;
+        let Wants::State(number) = slot.replica(|replica| replica.newest()) else { return };
+        match backup.second {
+            None => {
+                let put = |former| self.forget_at(here, id, former);
+                slot.replica(|replica| replica.send_second(None, number, put));
+            }
+            Some(second) if slot.replica(|replica| replica.has_second(second)) => {
+                let (whose, urgency) = (Some(call.clone()), Urgency::Gathered);
+                self.put(here, second, id, Item { whose, what: Sent::Alive, since: now, urgency });
+            }
+            Some(_) => {
+                if let Some((bytes, written)) = slot.checkpoint(supervise::now()) {
+                    let state = (number, written, Some(bytes));
+                    self.write_second(here, id, (slot, Some(call)), backup, state, Urgency::Gathered);
+                }
+            }
+        }
+    }
+
+    /// Queues an update for a call on the checkpoint stream to a standby.
+    fn put(&self, here: &Arc<Calls>, node: NodeId, id: CallId, item: Item) {
+        if let Some((stream, _)) = self.streams.load().get(&node).filter(|(_, task)| !task.is_finished()) {
+            stream.put(id, item);
+        } else {
+            self.begin(here, node).put(id, item);
+        }
+    }
+
+    /// Starts the checkpoint stream to a standby, unless another thread just did.
+    fn begin(&self, here: &Arc<Calls>, node: NodeId) -> Arc<Stream> {
+        let _one_at_a_time = self.beginning.lock();
+        let mut streams = Streams::clone(&self.streams.load());
+        let stream = match streams.get(&node) {
+            Some((stream, task)) if !task.is_finished() => return Arc::clone(stream),
+            // The task only ends by panicking; its successor sends the queued items.
+            Some((stream, _)) => Arc::clone(stream),
+            None => Arc::new(Stream::new(node)),
+        };
+        let task = tokio::spawn(stream::run(Arc::clone(here), Arc::clone(&stream)));
+        streams.insert(node, (Arc::clone(&stream), task.abort_handle()));
+        self.streams.store(Arc::new(streams));
+        stream
+    }
+
+    /// Stops the background tasks.
+    pub(crate) fn stop(&self) {
+        let _none_begins = self.beginning.lock();
+        for (_, task) in self.streams.swap(Arc::default()).values() {
+            task.abort();
+        }
+    }
+}

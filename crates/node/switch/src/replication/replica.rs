@@ -1,0 +1,442 @@
+//! Replication state of one call. It is stored in the call's slot and outlives the call's actor.
+//!
+//! The call writes checkpoints and releases (requests to delete them) as it processes inputs, while a periodic scan of
+//! all calls sends a new standby whatever it lacks. Every message for a standby is therefore queued under the lock that
+//! guards this state, so no checkpoint is sent after the call's release, and no older checkpoint after a newer one.
+
+use super::stream::Urgency;
+use ::call::effect::Point;
+use placement::NodeId;
+use primitives::clock::Instant;
+use std::time::Duration;
+
+/// Tracks which nodes hold which checkpoint of one call.
+#[derive(Default)]
+pub(crate) struct Replica {
+    /// The number of the latest checkpoint, and whether the call still has one.
+    number: u32,
+    has_checkpoint: bool,
+    /// The standby node, once anything has been sent to it. `kept` is the checkpoint number that it has acknowledged.
+    backup: Option<NodeId>,
+    kept: u32,
+    /// The previous standby. It keeps its checkpoint until the new standby has acknowledged one, so that the call has a
+    /// replica throughout the change.
+    outgoing: Option<NodeId>,
+    /// The node that holds the secondary replica, and the checkpoint number it has acknowledged.
+    second: Option<(NodeId, u32)>,
+    /// This node's incarnation (membership period) when it first replicated the call; once that incarnation ends,
+    /// another node may own the call. Only [`Self::resume`] changes it later. It is kept after the call ends, because a
+    /// standby that misses the end notification may still take the call over.
+    life: Option<u64>,
+    /// Effects are held back until this checkpoint is acknowledged or the deadline passes.
+    hold: Option<(u32, Instant)>,
+    /// Set after a takeover: when the previous node last served the call, and how many legs have moved since.
+    taken: Option<(Instant, u8)>,
+    /// Set after a takeover: when the previous node last served the call, and the number of sides from which media has
+    /// arrived since.
+    silent: Option<(Instant, u8)>,
+}
+
+/// What must be sent to the standby for it to have a call's latest checkpoint.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Wants {
+    /// The standby already has the latest checkpoint, so a keepalive is enough.
+    Alive,
+    /// The latest checkpoint must be resent. Holds its number.
+    State(u32),
+    /// There is no checkpoint.
+    Nothing,
+}
+
+/// A checkpoint that was just written.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Written {
+    pub(super) number: u32,
+    /// A previous standby that must delete its checkpoint now.
+    pub(super) former: Option<NodeId>,
+    /// The standby has acknowledged the preceding checkpoint.
+    pub(super) is_known: bool,
+}
+
+/// Whether the effects that follow a checkpoint at this point of the call must wait until the standby has acknowledged
+/// it.
+pub(super) const fn is_awaited(point: Point) -> bool {
+    matches!(point, Point::C0 | Point::C2)
+}
+
+impl Replica {
+    /// Whether the standby has acknowledged the checkpoint that precedes `number`.
+    fn has_before(&self, backup: NodeId, number: u32) -> bool {
+        self.backup == Some(backup) && self.kept.wrapping_add(1) == number && self.kept > 0
+    }
+
+    /// Sets the standby. If it changes again before it has acknowledged anything, returns the node in between, which
+    /// must delete its checkpoint.
+    fn go_to(&mut self, backup: NodeId, life: u64) -> Option<NodeId> {
+        self.life.get_or_insert(life);
+        let former = self.backup.replace(backup).filter(|former| *former != backup)?;
+        self.kept = 0;
+        if self.outgoing.is_none() {
+            self.outgoing = Some(former);
+            return None;
+        }
+        self.outgoing.take_if(|outgoing| *outgoing == backup);
+        Some(former)
+    }
+
+    /// Runs `put` for the previous standby, which may delete its checkpoint once the new one has acknowledged its own.
+    pub(super) fn dismiss_outgoing(&mut self, put: impl FnOnce(Option<NodeId>)) {
+        let outgoing = self.outgoing.take_if(|_| self.kept > 0);
+        put(outgoing.filter(|node| self.second.is_none_or(|(second, _)| second != *node)));
+    }
+
+    /// Records a new checkpoint, queues it through `put` and returns its number. `to` is the standby and this node's
+    /// incarnation. If `point` requires it, effects are held back until `until` at the latest.
+    pub(super) fn write(
+        &mut self,
+        to: Option<(NodeId, u64)>,
+        point: Point,
+        until: Instant,
+        put: impl FnOnce(Written),
+    ) -> u32 {
+        self.number += 1;
+        self.has_checkpoint = true;
+        let number = self.number;
+        let (mut former, mut is_known) = (None, false);
+        if let Some((backup, life)) = to {
+            is_known = self.has_before(backup, number);
+            former = self.go_to(backup, life);
+            if is_awaited(point) {
+                self.hold = Some((number, until));
+            }
+        }
+        put(Written { number, former, is_known });
+        number
+    }
+
+    /// Resends checkpoint `number` to the same or a new standby by running `put`, whose argument is a previous
+    /// standby that must delete its checkpoint. Does nothing if the call is no longer replicated, or if a newer checkpoint exists,
+    /// which has already been sent.
+    pub(super) fn send(&mut self, backup: NodeId, life: u64, number: u32, put: impl FnOnce(Option<NodeId>)) {
+        if self.has_checkpoint && self.number == number {
+            let former = self.go_to(backup, life);
+            put(former);
+        }
+    }
+
+    /// Sends checkpoint `number` to `to`, the node for the secondary replica, by running `put`. Its argument is the
+    /// node that held that replica before and must delete it, if any. Does nothing if the call is no longer replicated
+    /// or a newer checkpoint exists.
+    pub(super) fn send_second(&mut self, to: Option<NodeId>, number: u32, put: impl FnOnce(Option<NodeId>)) {
+        if !self.has_checkpoint || self.number != number {
+            return;
+        }
+        let former = self.second.map(|(node, _)| node);
+        if former != to {
+            self.second = to.map(|node| (node, 0));
+        }
+        put(former.filter(|former| Some(*former) != to && Some(*former) != self.backup));
+    }
+
+    /// Whether `at` holds the secondary replica and has the latest checkpoint.
+    pub(super) fn has_second(&self, at: NodeId) -> bool {
+        self.second == Some((at, self.number))
+    }
+
+    /// Records an acknowledgement from the standby or the secondary replica. Returns whether effects were waiting for
+    /// it.
+    pub(super) fn confirm(&mut self, at: NodeId, number: u32) -> bool {
+        if let Some((_, kept)) = self.second.as_mut().filter(|(node, _)| *node == at) {
+            *kept = (*kept).max(number);
+            return false;
+        }
+        if self.backup != Some(at) {
+            return false;
+        }
+        self.kept = self.kept.max(number);
+        self.hold.take_if(|(awaited, _)| *awaited <= number).is_some()
+    }
+
+    /// The number of the latest checkpoint.
+    pub(crate) const fn number(&self) -> u32 {
+        self.number
+    }
+
+    /// Whether the latest checkpoint is newer than `number`, and every standby has acknowledged it.
+    pub(crate) fn is_kept_after(&self, number: u32) -> bool {
+        self.number > number && self.kept == self.number && self.second.is_none_or(|(_, kept)| kept == self.number)
+    }
+
+    /// Records that node `by` has lost its replica.
+    pub(super) fn lost(&mut self, by: NodeId) {
+        match self.second.as_mut().filter(|(node, _)| *node == by) {
+            Some((_, kept)) => *kept = 0,
+            None => self.kept = 0,
+        }
+    }
+
+    /// Stops replicating a call that has ended or no longer needs it. Runs `put` for each node that must delete its
+    /// checkpoint.
+    pub(super) fn release(&mut self, put: impl FnMut(NodeId)) {
+        (self.hold, self.has_checkpoint) = (None, false);
+        let second = self.second.take().map(|(node, _)| node);
+        let known = [self.backup.take(), second, self.outgoing.take().filter(|node| Some(*node) != second)];
+        known.into_iter().flatten().for_each(put);
+    }
+
+    /// How urgently the call's checkpoint must be resent: at once if a SIP message is still waiting for a standby's
+    /// acknowledgement.
+    pub(super) fn urgency(&self) -> Urgency {
+        if self.hold.is_some() { Urgency::Awaited } else { Urgency::Gathered }
+    }
+
+    /// Until when the call's effects are held back to wait for the standby's acknowledgement.
+    pub(crate) fn held_until(&self) -> Option<Instant> {
+        self.hold.map(|(_, until)| until)
+    }
+
+    /// Stops holding back the call's effects once the wait for the standby has timed out. Returns whether they proceed
+    /// without an acknowledgement.
+    pub(crate) fn lose_patience(&mut self, now: Instant) -> bool {
+        self.hold.take_if(|(_, until)| *until <= now).is_some()
+    }
+
+    /// This node's incarnation (membership period) at the time when the call was replicated, if it ever was.
+    pub(crate) const fn life(&self) -> Option<u64> {
+        self.life
+    }
+
+    /// Assigns the call to this node's current incarnation, once it is known that no other node has taken it over or
+    /// holds its checkpoint.
+    pub(crate) fn resume(&mut self, life: u64) {
+        (self.life, self.kept) = (Some(life), 0);
+        self.second = self.second.map(|(node, _)| (node, 0));
+    }
+
+    /// What the periodic replication scan must send for this call, given that `backup` is the intended standby.
+    pub(super) fn wants(&self, backup: NodeId) -> Wants {
+        match self.newest() {
+            Wants::State(_) if self.backup == Some(backup) && self.kept == self.number => Wants::Alive,
+            newest @ (Wants::Nothing | Wants::Alive | Wants::State(_)) => newest,
+        }
+    }
+
+    /// The latest checkpoint, regardless of which nodes hold it.
+    pub(super) fn newest(&self) -> Wants {
+        if self.has_checkpoint { Wants::State(self.number) } else { Wants::Nothing }
+    }
+
+    /// Records that this node has taken the call over, from a node that was last known to serve it at `alive`.
+    pub(crate) fn came(&mut self, alive: Instant) {
+        (self.taken, self.silent) = (Some((alive, 0)), Some((alive, 0)));
+    }
+
+    /// Records that media has arrived from one side. Returns the media gap if the call was taken over.
+    pub(crate) fn heard(&mut self, now: Instant) -> Option<Duration> {
+        let (alive, sides) = self.silent.as_mut()?;
+        *sides += 1;
+        let gap = now.since(*alive);
+        if *sides == 2 {
+            self.silent = None;
+        }
+        Some(gap)
+    }
+
+    /// Records that a leg has moved to this node after a takeover. Once both have, returns the time since the previous
+    /// node last served the call.
+    pub(crate) fn moved(&mut self, now: Instant) -> Option<Duration> {
+        let (alive, legs) = self.taken.as_mut()?;
+        *legs += 1;
+        let took = now.since(*alive);
+        let both = *legs == 2;
+        if both {
+            self.taken = None;
+        }
+        both.then_some(took)
+    }
+
+    /// Whether the call was taken over and its parties have not yet confirmed that it is still up.
+    pub(crate) const fn is_unsure(&self) -> bool {
+        self.taken.is_some()
+    }
+
+    /// Records that the takeover failed. Returns `true` only the first time.
+    pub(crate) fn gone(&mut self) -> bool {
+        self.taken.take().is_some()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn ms(ms: u64) -> Instant {
+        Instant::from_micros(1_000_000 + ms * 1_000)
+    }
+
+    /// Writes a checkpoint and returns the result.
+    fn written(replica: &mut Replica, to: Option<(NodeId, u64)>, point: Point, until: Instant) -> Written {
+        let mut written = None;
+        let number = replica.write(to, point, until, |what| written = Some(what));
+        let written = written.expect("it goes on its way");
+        assert_eq!(written.number, number);
+        written
+    }
+
+    /// Sends the newest state.
+    fn send(replica: &mut Replica, to: NodeId, life: u64) {
+        let Wants::State(number) = replica.newest() else { panic!("there is none") };
+        let mut is_sent = false;
+        replica.send(to, life, number, |_| is_sent = true);
+        assert!(is_sent);
+    }
+
+    #[test]
+    fn only_the_awaited_state_or_time_lets_effects_go() {
+        let mut replica = Replica::default();
+        assert_eq!(written(&mut replica, Some((2, 1)), Point::C1, ms(20)).number, 1);
+        assert_eq!(replica.held_until(), None, "nobody waits for a ringing to be kept");
+        assert_eq!(written(&mut replica, Some((2, 1)), Point::C2, ms(21)).number, 2);
+        assert!(!replica.confirm(2, 1) && !replica.confirm(3, 2), "an older state, and another node");
+        assert_eq!(replica.held_until(), Some(ms(21)));
+        assert!(replica.confirm(2, 2) && replica.held_until().is_none() && replica.wants(2) == Wants::Alive);
+        written(&mut replica, Some((2, 1)), Point::C0, ms(22));
+        assert!(!replica.lose_patience(ms(21)) && replica.lose_patience(ms(22)) && !replica.lose_patience(ms(23)));
+        assert_eq!(replica.wants(2), Wants::State(3));
+        assert!(!replica.confirm(2, 3) && replica.wants(2) == Wants::Alive, "it came late");
+    }
+
+    #[test]
+    fn a_state_that_is_sent_to_another_backup_is_in_a_hurry_as_long_as_a_message_waits_for_it() {
+        let mut replica = Replica::default();
+        written(&mut replica, Some((2, 1)), Point::C1, ms(20));
+        send(&mut replica, 3, 1);
+        assert_eq!(replica.urgency(), Urgency::Gathered, "nobody waits for a ringing to be kept");
+        written(&mut replica, Some((3, 1)), Point::C2, ms(21));
+        send(&mut replica, 2, 1);
+        assert!(!replica.confirm(3, 2), "the former backup");
+        assert_eq!(replica.urgency(), Urgency::Awaited);
+        assert!(replica.confirm(2, 2));
+        assert_eq!(replica.urgency(), Urgency::Gathered);
+        written(&mut replica, Some((2, 1)), Point::C0, ms(22));
+        send(&mut replica, 3, 1);
+        assert_eq!((replica.urgency(), replica.lose_patience(ms(22))), (Urgency::Awaited, true));
+        assert_eq!(replica.urgency(), Urgency::Gathered, "it has gone without");
+    }
+
+    #[test]
+    fn a_backup_has_the_state_before_once_it_has_said_so_and_until_it_has_lost_it() {
+        let mut replica = Replica::default();
+        let has_before = |replica: &mut Replica, to| written(replica, Some((to, 1)), Point::C4, ms(0)).is_known;
+        assert!(!has_before(&mut replica, 2), "there is none before the first");
+        assert!(!has_before(&mut replica, 2));
+        replica.confirm(2, 2);
+        assert!(has_before(&mut replica, 2) && !has_before(&mut replica, 2));
+        replica.confirm(2, 4);
+        assert!(!has_before(&mut replica, 3));
+        replica.confirm(3, 5);
+        replica.lost(3);
+        assert!(!has_before(&mut replica, 3));
+    }
+
+    #[test]
+    fn without_a_backup_nothing_waits_and_the_next_one_gets_the_state() {
+        let mut replica = Replica::default();
+        written(&mut replica, None, Point::C2, ms(20));
+        assert!(replica.held_until().is_none() && replica.life().is_none());
+        assert_eq!(replica.wants(2), Wants::State(1));
+        send(&mut replica, 2, 7);
+        replica.confirm(2, 1);
+        assert_eq!((replica.wants(2), replica.wants(3), replica.life()), (Wants::Alive, Wants::State(1), Some(7)));
+        send(&mut replica, 3, 7);
+        assert_eq!(replica.wants(3), Wants::State(1), "the new backup has not said so yet");
+        assert_eq!(released(&mut replica), [3, 2]);
+        assert_eq!(
+            (replica.wants(2), replica.backup, replica.life()),
+            (Wants::Nothing, None, Some(7)),
+            "it may not hear it"
+        );
+    }
+
+    #[test]
+    fn a_call_of_a_former_life_belongs_to_the_new_one_only_when_it_resumes() {
+        let mut replica = Replica::default();
+        written(&mut replica, Some((2, 1)), Point::C0, ms(20));
+        written(&mut replica, Some((2, 2)), Point::C2, ms(20));
+        replica.confirm(2, 2);
+        assert_eq!(replica.life(), Some(1));
+        replica.resume(2);
+        assert_eq!((replica.life(), replica.wants(2)), (Some(2), Wants::State(2)));
+    }
+
+    fn released(replica: &mut Replica) -> Vec<NodeId> {
+        let mut told = Vec::new();
+        replica.release(|node| told.push(node));
+        told
+    }
+
+    fn dismissed(replica: &mut Replica) -> Option<NodeId> {
+        let mut dismissed = None;
+        replica.dismiss_outgoing(|node| dismissed = node);
+        dismissed
+    }
+
+    #[test]
+    fn previous_standby_keeps_its_checkpoint_until_the_new_one_has_acknowledged() {
+        let mut replica = Replica::default();
+        written(&mut replica, Some((2, 1)), Point::C0, ms(20));
+        replica.confirm(2, 1);
+        assert_eq!(written(&mut replica, Some((3, 1)), Point::C1, ms(20)).former, None);
+        replica.confirm(2, 1);
+        assert_eq!(dismissed(&mut replica), None, "node 2 has the only replica");
+        replica.confirm(3, 2);
+        assert_eq!([dismissed(&mut replica), dismissed(&mut replica)], [Some(2), None]);
+        assert_eq!(released(&mut replica), [3]);
+    }
+
+    #[test]
+    fn standby_that_is_replaced_before_it_acknowledged_is_asked_to_delete_at_once() {
+        let mut replica = Replica::default();
+        written(&mut replica, Some((2, 1)), Point::C0, ms(20));
+        replica.confirm(2, 1);
+        let mut former = |to| written(&mut replica, to, Point::C1, ms(20)).former;
+        assert_eq!([former(Some((3, 1))), former(None), former(Some((4, 1)))], [None, None, Some(3)]);
+        let mut former = None;
+        replica.send(2, 1, 4, |node| former = node);
+        replica.confirm(2, 4);
+        assert_eq!((former, dismissed(&mut replica)), (Some(4), None), "node 2 is the standby again");
+        assert_eq!(released(&mut replica), [2]);
+    }
+
+    #[test]
+    fn what_a_look_has_found_does_not_leave_behind_a_newer_state_or_the_end() {
+        let mut replica = Replica::default();
+        written(&mut replica, Some((2, 1)), Point::C0, ms(20));
+        let Wants::State(found) = replica.wants(3) else { panic!("3 lacks it") };
+        written(&mut replica, Some((2, 1)), Point::C2, ms(20));
+        replica.send(3, 1, found, |_| panic!("an older state"));
+        replica.send_second(Some(3), found, |_| panic!("an older state"));
+        assert_eq!(replica.backup, Some(2));
+        let Wants::State(found) = replica.wants(3) else { panic!("3 lacks it") };
+        assert_eq!(released(&mut replica), [2]);
+        replica.send(3, 1, found, |_| panic!("it is over"));
+        replica.send_second(Some(3), found, |_| panic!("it is over"));
+        assert_eq!((replica.backup, released(&mut replica)), (None, vec![]));
+    }
+
+    #[test]
+    fn whoever_keeps_it_a_second_time_is_told_when_it_does_no_more() {
+        let mut replica = Replica::default();
+        written(&mut replica, Some((2, 1)), Point::C1, ms(20));
+        let mut second = |to| {
+            let mut former = None;
+            replica.send_second(to, 1, |told| former = told);
+            former
+        };
+        assert_eq!([second(Some(3)), second(Some(3)), second(Some(4))], [None, None, Some(3)]);
+        assert_eq!(second(Some(2)), Some(4));
+        assert_eq!(second(None), None, "it is the backup");
+        assert_eq!(second(Some(4)), None);
+        assert_eq!(released(&mut replica), [2, 4]);
+    }
+}

@@ -1,0 +1,348 @@
+//! In-memory replicas of other nodes' calls: each call's latest checkpoint, and when its node was last known to serve
+//! it.
+
+use super::wire::{Life, Piece, What};
+use crate::cluster::Cluster;
+use ::call::{CallId, Checkpoint};
+use bytes::Bytes;
+use parking_lot::Mutex;
+use placement::NodeId;
+use primitives::clock::Instant;
+use rustc_hash::FxHashMap;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// The most calls whose checkpoints this node stores for other nodes: the capacity of two nodes.
+const CALLS: usize = 400_000;
+/// Maximum total size of the checkpoints, in bytes.
+const BYTES: usize = 2 << 30;
+
+/// The replica of one call.
+#[derive(Clone, Debug)]
+pub(crate) struct Entry {
+    number: u32,
+    /// When the checkpoint was taken.
+    pub(crate) written: Instant,
+    /// When the call's node was last known to serve it.
+    pub(crate) alive: Instant,
+    bytes: Bytes,
+    /// The caller's ACK has arrived since `bytes` was written.
+    acknowledged: bool,
+    /// For a secondary replica, the node that holds the primary one.
+    pub(crate) first: Option<NodeId>,
+}
+
+/// The longest that the reallocation of a failed node's trunk channels and credit is delayed while its calls are being
+/// taken over.
+const SHARING: Duration = Duration::from_secs(3);
+
+/// All checkpoints that this node holds for other nodes' calls, grouped by owning node and its incarnation (membership
+/// period).
+#[derive(Default)]
+pub(crate) struct Store {
+    inside: Mutex<Inside>,
+    /// The ended incarnations (membership periods) of other nodes that still have calls stored here, and when each was
+    /// first seen to have ended.
+    over: Mutex<BTreeMap<Life, Instant>>,
+}
+
+#[derive(Default)]
+struct Inside {
+    lives: BTreeMap<Life, FxHashMap<CallId, Entry>>,
+    calls: usize,
+    bytes: usize,
+}
+
+impl Inside {
+    fn remove(&mut self, life: Life, call: CallId) -> Option<Entry> {
+        let calls = self.lives.get_mut(&life)?;
+        let entry = calls.remove(&call)?;
+        if calls.is_empty() {
+            self.lives.remove(&life);
+        }
+        self.calls -= 1;
+        self.bytes -= entry.bytes.len();
+        Some(entry)
+    }
+
+    fn keep(&mut self, life: Life, call: CallId, entry: Entry) -> bool {
+        let known = self.lives.get(&life).and_then(|calls| calls.get(&call));
+        if known.is_some_and(|known| known.number > entry.number) {
+            return true;
+        }
+        let before = known.map(|known| known.bytes.len());
+        let (calls, bytes) = (self.calls + usize::from(before.is_none()), self.bytes + entry.bytes.len());
+        if calls > CALLS || bytes > BYTES {
+            metrics::counter!("tandem_queue_full_total", "queue" => "checkpoints_kept").increment(1);
+            return false;
+        }
+        (self.calls, self.bytes) = (calls, bytes - before.unwrap_or(0));
+        self.lives.entry(life).or_default().insert(call, entry);
+        true
+    }
+}
+
+impl Store {
+    /// Applies a batch of checkpoint updates from a node. Returns the calls for which no checkpoint is stored
+    /// afterwards.
+    pub(crate) fn take(&self, now: Instant, life: Life, pieces: Vec<Piece>) -> Vec<CallId> {
+        let mut inside = self.inside.lock();
+        let mut not = Vec::new();
+        for Piece { call, what } in pieces {
+            let kept = match what {
+                What::State { .. } | What::Second { .. } => {
+                    Entry::read(what, now).is_some_and(|entry| inside.keep(life, call, entry))
+                }
+                What::Alive => {
+                    let entry = inside.lives.get_mut(&life).and_then(|calls| calls.get_mut(&call));
+                    entry.is_some_and(|entry| {
+                        entry.alive = now;
+                        true
+                    })
+                }
+                What::Acknowledged { number } => {
+                    let entry = inside.lives.get_mut(&life).and_then(|calls| calls.get_mut(&call));
+                    entry.is_some_and(|entry| entry.acknowledge(number, now))
+                }
+                What::Forget => {
+                    inside.remove(life, call);
+                    true
+                }
+            };
+            if !kept {
+                not.push(call);
+            }
+        }
+        not
+    }
+
+    /// Removes a call's checkpoint, regardless of which node sent it.
+    pub(crate) fn drop_call(&self, call: CallId) {
+        let mut inside = self.inside.lock();
+        let lives: Vec<Life> = inside.lives.keys().copied().collect();
+        for life in lives {
+            inside.remove(life, call);
+        }
+    }
+
+    /// Removes all stored checkpoints, after this node was fenced (excluded from the cluster). It has received no
+    /// deletion requests since then, so the checkpoints may belong to calls that ended long ago, and live calls are
+    /// replicated elsewhere by now.
+    pub(crate) fn clear(&self) {
+        *self.inside.lock() = Inside::default();
+    }
+
+    /// The node incarnations (membership periods) whose calls have checkpoints stored here.
+    pub(crate) fn lives(&self) -> Vec<Life> {
+        self.inside.lock().lives.keys().copied().collect()
+    }
+
+    /// The stored calls of one incarnation (membership period) of a node. Secondary replicas come with the node that
+    /// holds the primary one.
+    pub(crate) fn of(&self, life: Life) -> Vec<(CallId, Option<NodeId>)> {
+        let inside = self.inside.lock();
+        let calls = inside.lives.get(&life).into_iter().flatten();
+        calls.map(|(call, entry)| (*call, entry.first)).collect()
+    }
+
+    /// Whether this node is responsible for handing on any call of the node incarnation `life`: it holds the call's
+    /// primary replica, or a secondary one while the node with the primary `is_gone`.
+    fn is_first_of(&self, life: Life, is_gone: impl Fn(NodeId) -> bool) -> bool {
+        let inside = self.inside.lock();
+        inside.lives.get(&life).is_some_and(|calls| calls.values().any(|entry| entry.first.is_none_or(&is_gone)))
+    }
+
+    /// Whether calls of failed nodes may be about to be taken over here or handed from here to their new owners.
+    /// Ignores calls that could not be handed over within [`SHARING`], and those whose primary replica is elsewhere.
+    pub(crate) fn is_sharing_out(&self, cluster: &Cluster, now: Instant) -> bool {
+        let (replicated, is_gone) = (cluster.replicated(), |node| !cluster.is_up(node));
+        let lives = self.lives().into_iter().filter(|life| life.is_over(&replicated));
+        let lives: Vec<Life> = lives.filter(|life| self.is_first_of(*life, is_gone)).collect();
+        self.waits_for(&lives, now)
+    }
+
+    /// Whether any of these ended node incarnations was first seen to have ended less than `SHARING` ago, so that its
+    /// calls may still be in the middle of a takeover.
+    fn waits_for(&self, lives: &[Life], now: Instant) -> bool {
+        let mut over = self.over.lock();
+        over.retain(|life, _| lives.contains(life));
+        for life in lives {
+            over.entry(*life).or_insert(now);
+        }
+        over.values().any(|since| now.since(*since) < SHARING)
+    }
+
+    /// Removes and returns one replica.
+    pub(crate) fn remove(&self, life: Life, call: CallId) -> Option<Entry> {
+        self.inside.lock().remove(life, call)
+    }
+
+    /// Returns copies of the given calls' replicas without removing them.
+    pub(crate) fn some(&self, life: Life, calls: &[CallId]) -> Vec<(CallId, Entry)> {
+        let inside = self.inside.lock();
+        let Some(kept) = inside.lives.get(&life) else { return Vec::new() };
+        calls.iter().filter_map(|call| Some((*call, kept.get(call)?.clone()))).collect()
+    }
+
+    /// Whether the call's checkpoint is stored for any node incarnation other than `but`. The call's own node uses this
+    /// to ask whether others could take the call over.
+    pub(crate) fn knows(&self, call: CallId, but: Life) -> bool {
+        self.inside.lock().lives.iter().any(|(life, calls)| *life != but && calls.contains_key(&call))
+    }
+
+    /// Whether a checkpoint of this call is stored.
+    pub(crate) fn has(&self, call: CallId) -> bool {
+        self.inside.lock().lives.values().any(|calls| calls.contains_key(&call))
+    }
+
+    /// The number of stored calls.
+    pub(crate) fn len(&self) -> usize {
+        self.inside.lock().calls
+    }
+}
+
+impl Entry {
+    /// Builds an entry from one update sent by another node. Returns `None` if the update has no checkpoint.
+    pub(crate) fn read(what: What, now: Instant) -> Option<Self> {
+        match what {
+            What::State { number, age_ms, silent_ms, bytes } => {
+                let (written, alive) = (before(now, age_ms), before(now, silent_ms));
+                Some(Self { number, written, alive, bytes, acknowledged: false, first: None })
+            }
+            What::Second { first, number, age_ms, bytes } => {
+                let written = before(now, age_ms);
+                Some(Self { number, written, alive: now, bytes, acknowledged: false, first: Some(first) })
+            }
+            What::Alive | What::Forget | What::Acknowledged { .. } => None,
+        }
+    }
+
+    /// Records the caller's ACK as checkpoint `number`, and returns whether the entry is now up to date. The update
+    /// applies only to the directly preceding checkpoint.
+    fn acknowledge(&mut self, number: u32, now: Instant) -> bool {
+        if number == self.number.wrapping_add(1) {
+            (self.number, self.acknowledged) = (number, true);
+        }
+        self.alive = now;
+        self.number >= number
+    }
+
+    /// The serialised checkpoint, with the ACK applied if one was recorded.
+    pub(crate) fn state(&self) -> Bytes {
+        let acknowledged = || Checkpoint::acknowledged(&self.bytes).ok();
+        // An unreadable checkpoint is reported when it is restored.
+        let acknowledged = if self.acknowledged { acknowledged() } else { None };
+        acknowledged.map_or_else(|| self.bytes.clone(), Bytes::from)
+    }
+
+    /// Size of the stored checkpoint, in bytes.
+    pub(crate) fn size(&self) -> usize {
+        self.bytes.len()
+    }
+
+    /// Converts the stored checkpoint to the update message that forwards it to another node.
+    pub(crate) fn piece(&self, call: CallId, now: Instant) -> Piece {
+        let what = What::State {
+            number: self.number,
+            age_ms: millis(now.since(self.written)),
+            silent_ms: millis(now.since(self.alive)),
+            bytes: self.state(),
+        };
+        Piece { call, what }
+    }
+}
+
+/// Converts a duration to milliseconds for the wire format.
+pub(crate) fn millis(time: Duration) -> u32 {
+    u32::try_from(time.as_millis()).unwrap_or(u32::MAX)
+}
+
+fn before(now: Instant, ms: u32) -> Instant {
+    Instant::from_micros(now.as_micros().saturating_sub(u64::from(ms) * 1_000))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LIFE: Life = Life { node: 2, incarnation: 3 };
+
+    fn at(ms: u64) -> Instant {
+        Instant::from_micros(10_000_000 + ms * 1_000)
+    }
+
+    fn id(call: u64) -> CallId {
+        CallId { shard: 1, epoch: 1, call }
+    }
+
+    fn state(call: u64, number: u32, bytes: &'static [u8]) -> Piece {
+        let what = What::State { number, age_ms: 100, silent_ms: 50, bytes: Bytes::from_static(bytes) };
+        Piece { call: id(call), what }
+    }
+
+    #[test]
+    fn the_last_state_counts_however_they_arrive() {
+        let store = Store::default();
+        assert!(store.take(at(0), LIFE, vec![state(1, 2, b"new"), state(1, 1, b"old")]).is_empty());
+        let kept = store.some(LIFE, &[id(1), id(2)]);
+        assert_eq!(kept.len(), 1);
+        assert_eq!(
+            (&kept[0].1.bytes[..], kept[0].1.written, kept[0].1.alive),
+            (&b"new"[..], before(at(0), 100), before(at(0), 50))
+        );
+        assert!(store.take(at(9), LIFE, vec![Piece { call: id(1), what: What::Alive }]).is_empty());
+        assert_eq!(store.some(LIFE, &[id(1)])[0].1.alive, at(9));
+    }
+
+    #[test]
+    fn that_an_answer_was_acknowledged_is_added_to_the_state_before_and_to_no_other() {
+        let store = Store::default();
+        let acknowledged = |number| vec![Piece { call: id(1), what: What::Acknowledged { number } }];
+        let kept =
+            || store.some(LIFE, &[id(1)]).pop().map(|(_, entry)| (entry.number, entry.acknowledged, entry.alive));
+        assert_eq!(store.take(at(0), LIFE, acknowledged(2)), [id(1)], "without a state before");
+        store.take(at(0), LIFE, vec![state(1, 2, b"answered")]);
+        assert_eq!(store.take(at(1), LIFE, acknowledged(4)), [id(1)], "there is one in between");
+        assert!(store.take(at(2), LIFE, acknowledged(2)).is_empty(), "it is in there");
+        assert_eq!(kept(), Some((2, false, at(2))));
+        assert!(store.take(at(3), LIFE, acknowledged(3)).is_empty());
+        assert_eq!(kept(), Some((3, true, at(3))));
+        store.take(at(4), LIFE, vec![state(1, 2, b"answered")]);
+        assert_eq!(kept(), Some((3, true, at(3))), "an older state comes too late");
+        store.take(at(5), LIFE, vec![state(1, 4, b"changed")]);
+        assert_eq!(kept(), Some((4, false, before(at(5), 50))));
+    }
+
+    #[test]
+    fn lives_that_end_together_have_their_time_together() {
+        let (store, other) = (Store::default(), Life { node: 3, ..LIFE });
+        let late = Life { node: 4, ..LIFE };
+        assert!(store.waits_for(&[LIFE, other], at(0)) && store.waits_for(&[LIFE, other], at(2_999)));
+        assert!(!store.waits_for(&[LIFE, other], at(3_000)), "none begins when the one before it is done");
+        assert!(store.waits_for(&[LIFE, other, late], at(3_100)), "one that ends later has a time of its own");
+        assert!(!store.waits_for(&[], at(3_200)));
+    }
+
+    #[test]
+    fn what_is_not_known_is_asked_for_and_what_is_over_is_gone() {
+        let store = Store::default();
+        let unknown = store.take(at(0), LIFE, vec![Piece { call: id(5), what: What::Alive }]);
+        assert_eq!(unknown, [id(5)], "a state is wanted first");
+        store.take(at(0), LIFE, vec![state(1, 1, b"a"), state(2, 1, b"bcd"), state(2, 2, b"b")]);
+        assert_eq!((store.len(), store.inside.lock().bytes), (2, 2));
+        let other = Life { incarnation: 4, ..LIFE };
+        store.take(at(0), other, vec![Piece { call: id(1), what: What::Forget }]);
+        assert!(store.knows(id(1), other), "another life says nothing about it");
+        assert!(!store.knows(id(1), LIFE), "nobody else can have it");
+        store.take(at(0), LIFE, vec![Piece { call: id(1), what: What::Forget }]);
+        assert!(!store.knows(id(1), other) && store.remove(LIFE, id(2)).is_some());
+        let rest = |store: &Store| {
+            let bytes = store.inside.lock().bytes;
+            (store.len(), bytes, store.lives().len())
+        };
+        assert_eq!(rest(&store), (0, 0, 0));
+        store.take(at(0), LIFE, vec![state(1, 1, b"a")]);
+        store.clear();
+        assert_eq!(rest(&store), (0, 0, 0));
+    }
+}

@@ -1,0 +1,516 @@
+//! The checkpoint stream to one standby: the latest checkpoint of each call, in batches, several of which may be in
+//! flight. Awaited checkpoints are sent almost immediately. Others are batched for longer, and most are superseded
+//! before they are sent.
+//!
+//! A slow standby costs only the memory of one checkpoint per call, because a newer checkpoint replaces a queued one.
+
+use super::releases::Ticket;
+use super::store::millis;
+use super::wire::{Kept, Life, Message, Piece, What};
+use crate::calls::Calls;
+use crate::calls::message::CallMessage;
+use crate::calls::place::CallRef;
+use crate::transport::Handling;
+use ::call::CallId;
+use ::call::effect::Point;
+use bytes::Bytes;
+use mesh::Kind;
+use parking_lot::Mutex;
+use placement::NodeId;
+use primitives::clock::Instant;
+use rustc_hash::FxHashMap;
+use std::collections::VecDeque;
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::Poll;
+use std::time::Duration;
+use tokio::sync::Notify;
+use tokio::task::JoinSet;
+
+/// The most calls that may have an update queued for one standby.
+const WAITING: usize = 200_000;
+/// The size limit of a batch of checkpoints, in bytes, well below the limit of an inter-node message.
+const BATCH: usize = 256 << 10;
+/// Assumed size of a checkpoint that is not serialised yet.
+const TYPICAL: usize = 2_048;
+/// Maximum number of items preallocated for a batch.
+const TOGETHER: usize = 64;
+/// The most unacknowledged batches of checkpoints in flight to one standby.
+const FLIGHTS: usize = 4;
+/// When a standby acknowledges a batch, this many of the waiting calls are resumed on the current thread instead of
+/// through their actors.
+const DRIVEN: usize = 8;
+/// Timeout after which a batch is assumed not to be stored by the standby.
+pub(super) const PATIENCE: Duration = Duration::from_secs(1);
+
+/// The longest that a checkpoint update is held for batching if no SIP message waits for it. Batching pays because a
+/// batch costs each side about as much as a checkpoint. A batch sent for another reason also includes updates that have
+/// waited half this time.
+const GATHER: Duration = Duration::from_millis(50);
+/// The minimum interval after a batch of checkpoints before an urgent batch (one that a SIP message waits for) is sent.
+/// Callers do not notice this delay, and at 1,000 CPS it saves several batches.
+const BRIEF: Duration = Duration::from_micros(2_500);
+
+/// How much longer a batch of checkpoints that timed out counts against the limit of batches in flight. This slows down
+/// retries.
+const AGAIN: Duration = Duration::from_millis(200);
+
+/// The queue of checkpoints for one standby.
+pub(super) struct Stream {
+    node: NodeId,
+    waiting: Mutex<Waiting>,
+    wake: Notify,
+    /// A batch has been lost since the flag was last read.
+    lost: AtomicBool,
+    /// The histogram of the longest replication delay in each batch.
+    lag: metrics::Histogram,
+    /// The histogram of the replication delays of checkpoints that a SIP message waits for.
+    waits: metrics::Histogram,
+}
+
+#[derive(Default)]
+struct Waiting {
+    items: FxHashMap<CallId, Item>,
+    /// The calls with a queued checkpoint that a SIP message waits for, oldest first.
+    brief: VecDeque<CallId>,
+    /// When the urgent checkpoints listed in `brief` must be sent.
+    brief_due: Option<Instant>,
+    /// The calls whose queued updates are not urgent, with their due times. Entries that have since been sent or become
+    /// urgent are skipped.
+    soon: VecDeque<(CallId, Instant)>,
+    /// When the last batch was sent.
+    left: Option<Instant>,
+}
+
+/// The queued update for one call.
+pub(super) struct Item {
+    /// The call to notify on acknowledgement, if any.
+    pub(super) whose: Option<CallRef>,
+    /// The update to send to the standby.
+    pub(super) what: Sent,
+    /// When the update was queued.
+    pub(super) since: Instant,
+    /// How soon the update must be sent.
+    pub(super) urgency: Urgency,
+}
+
+/// How soon an update must be sent.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Urgency {
+    /// The update is sent as soon as [`BRIEF`] has passed since the last batch, because a SIP message waits for the
+    /// acknowledgement.
+    Awaited,
+    /// The update is batched with others and sent within [`GATHER`].
+    Gathered,
+}
+
+/// An update for a standby.
+pub(super) enum Sent {
+    /// A checkpoint with its number and time. Without `bytes`, the call's latest state is serialised at send time.
+    State { number: u32, written: Instant, bytes: Option<Bytes> },
+    /// A checkpoint for the secondary replica. `first` holds the primary one.
+    Second { first: NodeId, number: u32, written: Instant, bytes: Option<Bytes> },
+    /// The caller's ACK, as a delta to the preceding checkpoint, which has been sent.
+    Acknowledged { number: u32, written: Instant },
+    /// Keepalive: the call is unchanged.
+    Alive,
+    /// Delete the replica.
+    Forget(Ticket),
+}
+
+impl Sent {
+    /// The update for a checkpoint written at `point`. `is_known` means that the standby has the preceding checkpoint
+    /// and can apply a delta.
+    pub(super) fn at(point: Point, is_known: bool, (number, written, bytes): (u32, Instant, Option<Bytes>)) -> Self {
+        if is_known && point == Point::C3 && bytes.is_none() {
+            Self::Acknowledged { number, written }
+        } else {
+            Self::State { number, written, bytes }
+        }
+    }
+
+    fn bytes(&self) -> usize {
+        match self {
+            Self::State { bytes, .. } | Self::Second { bytes, .. } => bytes.as_ref().map_or(TYPICAL, Bytes::len),
+            Self::Acknowledged { .. } | Self::Alive | Self::Forget(_) => 0,
+        }
+    }
+}
+
+impl Stream {
+    pub(super) fn new(node: NodeId) -> Self {
+        Self {
+            node,
+            waiting: Mutex::default(),
+            wake: Notify::new(),
+            lost: AtomicBool::new(false),
+            lag: metrics::histogram!("tandem_checkpoint_lag_seconds"),
+            waits: metrics::histogram!("tandem_checkpoint_wait_seconds"),
+        }
+    }
+
+    /// Queues an update. Returns `false` if the queue is full.
+    pub(super) fn put(&self, call: CallId, mut item: Item) -> bool {
+        let mut waiting = self.waiting.lock();
+        let before = waiting.due();
+        // The runtime's timers fire up to a millisecond late, so an update that arrives after the due time wakes the
+        // sender.
+        let is_due = item.urgency == Urgency::Awaited && waiting.brief_due.is_some_and(|due| due <= item.since);
+        let known = waiting.items.get(&call).map(|known| (known.urgency, known.since));
+        if known.is_some() && matches!(item.what, Sent::Alive) {
+            return true;
+        }
+        // A CDR may be waiting for a release, and releases have their own limit.
+        let is_expected = matches!(item.what, Sent::Forget(ticket) if ticket != Ticket::default());
+        if known.is_none() && waiting.items.len() >= WAITING && !is_expected {
+            metrics::counter!("tandem_queue_full_total", "queue" => "checkpoints").increment(1);
+            return false;
+        }
+        if let (Some(_), Sent::Acknowledged { number, written }) = (known, &item.what) {
+            // The preceding checkpoint may still be queued, so merge both into a full one.
+            item.what = Sent::State { number: *number, written: *written, bytes: None };
+        }
+        match (known, item.urgency) {
+            // Effects that waited for an earlier checkpoint now wait for this one.
+            (Some((Urgency::Awaited, since)), _) => (item.urgency, item.since) = (Urgency::Awaited, since),
+            (_, Urgency::Awaited) => {
+                let due = waiting.left.map_or(item.since, |left| item.since.max(left + BRIEF));
+                waiting.brief_due = waiting.brief_due.or(Some(due));
+                waiting.brief.push_back(call);
+            }
+            (Some((Urgency::Gathered, _)), Urgency::Gathered) => {}
+            (None, Urgency::Gathered) => waiting.soon.push_back((call, item.since + GATHER)),
+        }
+        waiting.items.insert(call, item);
+        let is_sooner = waiting.due().is_some_and(|due| before.is_none_or(|before| due < before));
+        drop(waiting);
+        if is_sooner || is_due {
+            self.wake.notify_one();
+        }
+        true
+    }
+
+    /// When the next batch is due, or `None` if the queue is empty.
+    fn due(&self) -> Option<Instant> {
+        self.waiting.lock().due()
+    }
+
+    /// Takes the next batch: the urgent updates, which SIP messages wait for, and other updates that have been queued
+    /// long enough. If none is urgent, takes the others regardless of age.
+    fn batch(&self, now: Instant) -> Vec<(CallId, Item)> {
+        let mut waiting = self.waiting.lock();
+        let (mut batch, mut bytes) = (Vec::with_capacity(waiting.items.len().min(TOGETHER)), 0);
+        let mut add = |call, item: Item| {
+            bytes += 24 + item.what.bytes();
+            batch.push((call, item));
+            bytes < BATCH
+        };
+        let mut has_room = true;
+        let takes_all = waiting.brief.is_empty();
+        while has_room && let Some(call) = waiting.brief.pop_front() {
+            has_room = waiting.items.remove(&call).is_none_or(|item| add(call, item));
+        }
+        if waiting.brief.is_empty() {
+            waiting.brief_due = None;
+        }
+        while has_room
+            && let Some((call, _)) = waiting.soon.pop_front_if(|(_, due)| takes_all || *due <= now + GATHER / 2)
+        {
+            has_room = waiting.items.remove(&call).is_none_or(|item| add(call, item));
+        }
+        if !batch.is_empty() {
+            waiting.left = Some(now);
+        }
+        batch
+    }
+
+    /// Returns and clears the flag that a batch was lost.
+    pub(super) fn has_lost(&self) -> bool {
+        self.lost.swap(false, Ordering::Relaxed)
+    }
+}
+
+impl Waiting {
+    fn due(&self) -> Option<Instant> {
+        self.brief_due.into_iter().chain(self.soon.front().map(|(_, due)| *due)).min()
+    }
+}
+
+/// Sends queued updates for as long as the stream is needed.
+pub(super) async fn run(here: Arc<Calls>, stream: Arc<Stream>) {
+    let mut flights = JoinSet::new();
+    let alarm = tokio::time::sleep(Duration::ZERO);
+    tokio::pin!(alarm);
+    // The timer's current deadline, which most iterations leave unchanged.
+    let mut rings = None;
+    loop {
+        let is_free = flights.len() < FLIGHTS;
+        let (now, due) = (supervise::now().mono, stream.due());
+        if is_free && due.is_some_and(|due| due <= now) {
+            let batch = stream.batch(now);
+            if !batch.is_empty() {
+                launch(&mut flights, carry(Arc::clone(&here), Arc::clone(&stream), batch)).await;
+            }
+            continue;
+        }
+        if let Some(at) = due.filter(|_| due != rings) {
+            alarm.as_mut().reset(tokio::time::Instant::now() + at.since(now));
+            rings = due;
+        }
+        tokio::select! {
+            () = stream.wake.notified(), if is_free => {}
+            () = alarm.as_mut(), if is_free && due.is_some() => rings = None,
+            Some(_) = flights.join_next() => {}
+        }
+    }
+}
+
+/// Starts sending a batch of checkpoints, and polls that future once so that the batch is queued ahead of later ones.
+/// Spawned tasks may run out of order. A checkpoint could then arrive after the request to delete it, and the ended
+/// call could later be taken over.
+async fn launch(flights: &mut JoinSet<()>, flight: impl Future<Output = ()> + Send + 'static) {
+    let mut flight = Box::pin(flight);
+    let begun = poll_fn(|context| Poll::Ready(flight.as_mut().poll(context))).await;
+    if begun.is_pending() {
+        flights.spawn(flight);
+    }
+}
+
+async fn carry(here: Arc<Calls>, stream: Arc<Stream>, mut batch: Vec<(CallId, Item)>) {
+    let (now, mut pieces) = (supervise::now().mono, Vec::with_capacity(batch.len()));
+    batch.retain(|(call, item)| {
+        let what = told(item, now);
+        let is_told = what.is_some();
+        pieces.extend(what.map(|what| Piece { call: *call, what }));
+        is_told
+    });
+    if batch.is_empty() {
+        return;
+    }
+    let said = Message::Keep { life: Life::of(&here.cluster), pieces };
+    let answer = here.cluster.ask(stream.node, Kind::Checkpoint, said.encode(), PATIENCE).await;
+    let Some(Kept { not }) = answer.as_deref().and_then(Kept::decode) else {
+        return lose(&here, &stream, batch).await;
+    };
+    let kept = supervise::now().mono;
+    let waited = |item: &Item| kept.since(item.since).as_secs_f64();
+    if let Some(lag) = batch.iter().map(|(_, item)| waited(item)).reduce(f64::max) {
+        stream.lag.record(lag);
+    }
+    // No SIP message waits for a secondary replica, whatever its urgency.
+    let awaited = |item: &Item| item.urgency == Urgency::Awaited && !matches!(item.what, Sent::Second { .. });
+    let awaited = batch.iter().filter(|(_, item)| awaited(item));
+    awaited.for_each(|(_, item)| stream.waits.record(waited(item)));
+    let mut driven = 0;
+    for (call, item) in batch {
+        if let Sent::Forget(ticket) = item.what
+            && !not.contains(&call)
+        {
+            here.replication.releases.confirm(&here, call, ticket);
+        }
+        let Some(whose) = item.whose else { continue };
+        match item.what {
+            Sent::State { number, .. } | Sent::Second { number, .. } | Sent::Acknowledged { number, .. }
+                if !not.contains(&call) =>
+            {
+                if here.replication.confirm(&here, call, &whose.slot, stream.node, number) {
+                    go_on(&here, call, &whose, &mut driven);
+                }
+            }
+            // The standby has lost the call or is full. The next scan resends it.
+            Sent::State { .. } | Sent::Second { .. } | Sent::Acknowledged { .. } | Sent::Alive
+                if not.contains(&call) =>
+            {
+                whose.slot.replica(|replica| replica.lost(stream.node));
+                stream.lost.store(true, Ordering::Relaxed);
+            }
+            Sent::State { .. } | Sent::Second { .. } | Sent::Acknowledged { .. } | Sent::Alive | Sent::Forget(_) => {}
+        }
+    }
+}
+
+/// Resumes a call whose checkpoint the standby has acknowledged. The first few calls of a batch (counted in `driven`)
+/// run on this thread, because waking an actor costs more than processing the input. The rest go to their actors to
+/// spread the work.
+fn go_on(here: &Arc<Calls>, call: CallId, whose: &CallRef, driven: &mut usize) {
+    *driven += 1;
+    match here.directory.find(call) {
+        Some(place) if *driven <= DRIVEN => drop(place.hand(here, call, CallMessage::Kept, Handling::Inline)),
+        Some(_) | None => drop(whose.tell(CallMessage::Kept)),
+    }
+}
+
+/// Handles a batch that the standby did not acknowledge. The next periodic scan resends its checkpoints. Deletion
+/// requests are requeued until acknowledged, or the standby could later take over a call that has ended.
+async fn lose(here: &Calls, stream: &Stream, batch: Vec<(CallId, Item)>) {
+    metrics::counter!("tandem_checkpoint_batches_lost_total").increment(1);
+    stream.lost.store(true, Ordering::Relaxed);
+    for (call, item) in batch.into_iter().filter(|(_, item)| matches!(item.what, Sent::Forget(_))) {
+        // This replaces any later release in the queue, so it must carry the latest ticket.
+        if let Some(ticket) = here.replication.releases.expected(here, call, stream.node) {
+            stream.put(call, Item { what: Sent::Forget(ticket), ..item });
+        }
+    }
+    tokio::time::sleep(AGAIN).await;
+}
+
+/// Converts an update to its wire form. Returns `None` if the call no longer has a checkpoint, in which case another
+/// update follows.
+fn told(item: &Item, now: Instant) -> Option<What> {
+    let newest = || item.whose.as_ref()?.slot.checkpoint(supervise::now());
+    // The age must be that of the bytes that are sent, because the standby adds it to the talk time.
+    let state = |bytes: &Option<Bytes>, written: Instant| {
+        let (bytes, written) = bytes.clone().map(|bytes| (bytes, written)).or_else(newest)?;
+        (!bytes.is_empty()).then(|| (bytes, millis(now.since(written))))
+    };
+    Some(match &item.what {
+        Sent::State { number, written, bytes } => {
+            let (bytes, age_ms) = state(bytes, *written)?;
+            What::State { number: *number, age_ms, silent_ms: 0, bytes }
+        }
+        Sent::Second { first, number, written, bytes } => {
+            let (bytes, age_ms) = state(bytes, *written)?;
+            What::Second { first: *first, number: *number, age_ms, bytes }
+        }
+        Sent::Acknowledged { number, .. } => What::Acknowledged { number: *number },
+        Sent::Alive => What::Alive,
+        Sent::Forget(_) => What::Forget,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn id(call: u64) -> CallId {
+        CallId { shard: 0, epoch: 0, call }
+    }
+
+    fn item(what: Sent) -> Item {
+        Item { whose: None, what, since: Instant::ORIGIN, urgency: Urgency::Gathered }
+    }
+
+    fn state(number: u32, bytes: usize) -> Item {
+        item(Sent::State { number, written: Instant::ORIGIN, bytes: Some(vec![0; bytes].into()) })
+    }
+
+    #[test]
+    fn a_newer_state_takes_the_place_of_one_that_waits() {
+        let stream = Stream::new(2);
+        assert!(stream.put(id(1), state(1, 10)) && stream.put(id(2), state(1, 10)));
+        assert!(stream.put(id(1), state(2, 10)) && stream.put(id(1), item(Sent::Alive)));
+        let batch = stream.batch(Instant::ORIGIN);
+        let numbers: Vec<_> =
+            batch.iter().map(|(call, item)| (call.call, matches!(item.what, Sent::State { number: 2, .. }))).collect();
+        assert_eq!(numbers, [(1, true), (2, false)], "in the order in which they came, each once");
+        assert!(stream.batch(Instant::ORIGIN).is_empty());
+        stream.put(id(1), state(3, 10));
+        stream.put(id(1), item(Sent::Forget(Ticket::default())));
+        assert!(
+            matches!(stream.batch(Instant::ORIGIN)[..], [(_, Item { what: Sent::Forget(_), .. })]),
+            "an end is never taken back"
+        );
+    }
+
+    #[test]
+    fn only_an_acknowledgement_is_told_without_its_state_and_only_to_who_knows_the_one_before() {
+        let whole = |point, is_known, bytes| {
+            let sent = Sent::at(point, is_known, (3, Instant::ORIGIN, bytes));
+            assert!(matches!(sent, Sent::State { number: 3, .. } | Sent::Acknowledged { number: 3, .. }));
+            matches!(sent, Sent::State { .. })
+        };
+        assert!(!whole(Point::C3, true, None));
+        assert!(whole(Point::C3, false, None), "it speaks an older protocol, or lacks the state before");
+        assert!(whole(Point::C3, true, Some(Bytes::from_static(b"state"))), "it is written down already");
+        let others = [Point::C0, Point::C1, Point::C2, Point::C4];
+        assert!(others.into_iter().all(|point| whole(point, true, None)));
+    }
+
+    #[test]
+    fn an_acknowledgement_behind_a_state_that_waits_goes_as_one_with_it() {
+        let stream = Stream::new(2);
+        let acknowledged = || item(Sent::Acknowledged { number: 2, written: Instant::ORIGIN });
+        assert!(
+            stream.put(id(1), acknowledged()) && stream.put(id(2), state(1, 10)) && stream.put(id(2), acknowledged())
+        );
+        let batch = stream.batch(Instant::ORIGIN);
+        assert!(matches!(batch[0].1.what, Sent::Acknowledged { number: 2, .. }));
+        assert!(matches!(batch[1].1.what, Sent::State { number: 2, bytes: None, .. }), "the newest, as it leaves");
+        assert_eq!(batch.len(), 2);
+    }
+
+    #[test]
+    fn what_somebody_waits_for_goes_at_once_or_almost_and_takes_along_what_has_waited() {
+        let stream = Stream::new(2);
+        let at = |ms: u64| Instant::from_micros(ms * 1_000);
+        let put = |call, ms, urgency| {
+            let what = Sent::State { number: 1, written: at(ms), bytes: None };
+            stream.put(id(call), Item { whose: None, what, since: at(ms), urgency })
+        };
+        let calls = |ms| stream.batch(at(ms)).iter().map(|(id, item)| (id.call, item.since)).collect::<Vec<_>>();
+        assert_eq!(stream.due(), None);
+        assert!(put(1, 0, Urgency::Gathered) && put(2, 35, Urgency::Gathered) && put(1, 36, Urgency::Gathered));
+        assert_eq!(stream.due(), Some(at(0) + GATHER), "the oldest decides");
+        assert!(put(3, 37, Urgency::Awaited) && put(3, 38, Urgency::Gathered));
+        assert_eq!(stream.due(), Some(at(37)), "a newer state of that call is waited for as much");
+        assert_eq!(calls(38), [(3, at(37)), (1, at(36))], "what came a moment ago stays");
+        assert_eq!(stream.due(), Some(at(35) + GATHER));
+        assert!(put(1, 39, Urgency::Awaited) && put(2, 39, Urgency::Awaited));
+        assert_eq!(stream.due(), Some(at(38) + BRIEF), "behind the last batch it gathers others");
+        assert_eq!((calls(40), stream.due()), (vec![(1, at(39)), (2, at(39))], Some(at(35) + GATHER)));
+        assert!(put(2, 42, Urgency::Gathered) && put(4, 60, Urgency::Gathered));
+        assert_eq!(calls(85), [(2, at(42)), (4, at(60))], "where nobody waits all go together");
+        assert_eq!((calls(86), stream.due()), (vec![], None));
+        assert!(put(1, 160, Urgency::Awaited));
+        assert_eq!(stream.due(), Some(at(160)), "long behind the last one nothing waits");
+    }
+
+    #[tokio::test]
+    async fn a_batch_whose_time_has_come_is_seen_to_by_whoever_comes_then() {
+        let stream = Stream::new(2);
+        let put = |call, us| {
+            let what = Sent::State { number: 1, written: Instant::from_micros(us), bytes: None };
+            stream.put(id(call), Item { whose: None, what, since: Instant::from_micros(us), urgency: Urgency::Awaited })
+        };
+        let is_woken = async || tokio::time::timeout(Duration::ZERO, stream.wake.notified()).await.is_ok();
+        assert!(put(1, 0) && is_woken().await && stream.batch(Instant::ORIGIN).len() == 1);
+        assert!(put(2, 1_000) && is_woken().await, "to be on time");
+        assert!(put(3, 2_000) && !is_woken().await, "it is not time yet");
+        assert!(put(4, 2_500) && is_woken().await);
+    }
+
+    #[test]
+    fn a_batch_is_bounded_and_nothing_is_left_behind() {
+        for urgency in [Urgency::Gathered, Urgency::Awaited] {
+            let stream = Stream::new(2);
+            (0..100).for_each(|call| assert!(stream.put(id(call), Item { urgency, ..state(1, 10_000) })));
+            let (mut batches, mut calls) = (0, 0);
+            while let Some(due) = stream.due() {
+                let batch = stream.batch(due);
+                assert!(batch.len() <= BATCH / 10_000 + 1);
+                (batches, calls) = (batches + 1, calls + batch.len());
+            }
+            assert_eq!((batches, calls), (4, 100), "{urgency:?}");
+            assert!(stream.batch(Instant::ORIGIN).is_empty(), "nothing waits");
+        }
+    }
+
+    #[tokio::test]
+    async fn what_leaves_first_is_on_its_way_first_whenever_its_task_runs() {
+        let (said, mut heard) = tokio::sync::mpsc::unbounded_channel();
+        let mut flights = JoinSet::new();
+        for number in 0..3 {
+            let said = said.clone();
+            let flight = async move {
+                said.send(number).expect("it is heard");
+                if number > 0 {
+                    std::future::pending::<()>().await;
+                }
+            };
+            launch(&mut flights, flight).await;
+            assert_eq!(heard.try_recv(), Ok(number), "nothing else has run");
+        }
+        assert_eq!(flights.len(), 2, "the first is there already");
+    }
+}

@@ -1,0 +1,80 @@
+//! Executes the requests of a call's recording session (SIPREC): finds the recorder, and forks the audio to it.
+
+use crate::calls::message::CallMessage;
+use crate::calls::place::CallRef;
+use crate::effects::{CallEffects, Performed};
+use crate::hops;
+use ::call::Input;
+use ::call::effect::siprec::{Failure, Request, Target};
+use ::call::input::SiprecReply as Reply;
+use primitives::clock::Now;
+use relay::ForkTarget;
+use schema::Trunk;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+
+impl CallEffects {
+    /// Executes one request. A call without an actor has ended, and its ports are already released.
+    pub(crate) fn siprec(self: &Arc<Self>, me: Option<CallRef>, now: Now, request: Request) -> Performed {
+        let Some(me) = me else { return Performed::Done };
+        let (relay, session) = (&self.media.relay, me.slot.media());
+        let reply = match request {
+            Request::Locate { trunk, seed } => self.locate_recorder(me, now, trunk, seed),
+            Request::Open { peer, keys } => {
+                Some(Reply::Opened(session.and_then(|session| relay.open_fork(session, peer, keys.as_ref()).ok())))
+            }
+            Request::Aim { host, targets } if targets.iter().flatten().any(|to| !self.permits(to, host)) => {
+                Some(Reply::Forbidden)
+            }
+            Request::Aim { targets, .. } => {
+                if let Some(session) = session {
+                    relay.aim_fork(session, targets.map(|to| to.map(fork_target)));
+                }
+                None
+            }
+            Request::Close => {
+                if let Some(session) = session {
+                    relay.close_fork(session);
+                }
+                None
+            }
+            Request::Report { recorder, failure } => {
+                report(&recorder, failure);
+                None
+            }
+        };
+        reply.map_or(Performed::Done, |reply| Performed::Answer(Input::Siprec(Box::new(reply))))
+    }
+
+    /// Returns the recorder's hops if they need no DNS lookup, and otherwise sends them to the call later.
+    fn locate_recorder(self: &Arc<Self>, me: CallRef, now: Now, trunk: Arc<Trunk>, seed: u64) -> Option<Reply> {
+        let gateways = self.trunks.candidates(&trunk, now.mono, seed, false);
+        if let Some(hops) = hops::literal(&gateways, hops::proxy_of(&trunk)) {
+            return Some(Reply::Located(self.trunks.guide(&trunk, hops).into_vec()));
+        }
+        let effects = Arc::clone(self);
+        tokio::spawn(async move {
+            let hops = effects.trunks.locate(&trunk, &gateways, seed).await.unwrap_or_default();
+            me.tell(CallMessage::Input(Box::new(Input::Siprec(Box::new(Reply::Located(hops.into_vec()))))));
+        });
+        None
+    }
+
+    /// Whether the destination rules allow a stream to a recorder whose SIP address is `host`.
+    fn permits(&self, target: &Target, host: IpAddr) -> bool {
+        let permits = |to: SocketAddr| self.media.guard.permits_media((to.ip(), to.port()), Some(host));
+        permits(target.rtp) && permits(target.rtcp)
+    }
+}
+
+const fn fork_target(Target { rtp, rtcp, encoding, is_encrypted }: Target) -> ForkTarget {
+    ForkTarget { addresses: [rtp, rtcp], encoding, is_encrypted }
+}
+
+fn report(recorder: &str, failure: Option<Failure>) {
+    if let Some(reason) = failure {
+        tracing::warn!(recorder, ?reason, "siprec: recording session failed; the call is not being recorded");
+    }
+    metrics::counter!("tandem_siprec_sessions_total", "result" => failure.map_or("started", Failure::label))
+        .increment(1);
+}

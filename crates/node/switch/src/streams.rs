@@ -1,0 +1,150 @@
+//! Connects calls to the WebSocket services of streams, with one task per call.
+//!
+//! The connection is opened while the attempt acquires its channel, so an unreachable service fails over like an
+//! unreachable trunk. It then waits here until the call is answered.
+
+use crate::calls::message::CallMessage;
+use crate::calls::place::CallRef;
+use crate::chance;
+use crate::media::{Media, side};
+use ::call::effect::{MediaSide, StreamRequest, StreamStart};
+use ::call::input::StreamEnd;
+use ::call::{CallId, Input};
+use audio_stream::{Client, Connection, Identity, Inputs, Outcome, Session};
+use parking_lot::Mutex;
+use ractor::ActorId;
+use relay::{EngineCommand, Purpose, SessionId};
+use schema::Stream;
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::oneshot;
+use transcoder::Playout;
+
+/// How long a connection waits for its call's answer to be acknowledged. A later start connects again.
+const UNUSED_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The streams of this node's calls.
+pub(crate) struct Streams {
+    tables: raft_store::Handle,
+    relay: relay::Handle,
+    client: Arc<Client>,
+    /// The connections of attempts that are not answered yet, by the call's actor and the attempt.
+    unused: Mutex<HashMap<(ActorId, u32), Connection>>,
+    running: Mutex<HashMap<CallId, Running>>,
+}
+
+/// A call's handle to its task. Dropping it closes the connection without ending the stream.
+struct Running {
+    media: SessionId,
+    party: MediaSide,
+    inputs: Inputs,
+    stop: oneshot::Sender<()>,
+}
+
+impl Streams {
+    pub(crate) fn new(tables: raft_store::Handle, media: &Media) -> Arc<Self> {
+        let guard = Arc::clone(&media.guard);
+        let client = Client::new(media.resolver.clone(), move |to, is_named| guard.permits_service(to, is_named));
+        let (unused, running) = Default::default();
+        Arc::new(Self { tables, relay: media.relay.clone(), client: Arc::new(client), unused, running })
+    }
+
+    fn row(&self, name: &str) -> Option<Arc<Stream>> {
+        self.tables.view().tables().streams().get(name).cloned()
+    }
+
+    /// Opens the connection for an attempt, and returns whether that succeeded.
+    pub(crate) async fn connect(self: &Arc<Self>, me: &CallRef, attempt: u32, name: &str) -> bool {
+        let Some(stream) = self.row(name) else { return false };
+        let connected = self.client.connect(&stream, chance::seed()).await;
+        let warn = |error: &_| tracing::warn!(stream = name, %error, "stream: failed to connect; the call fails over");
+        let Ok(connection) = connected.inspect_err(warn) else { return false };
+        let (this, actor, key) = (Arc::clone(self), me.actor.clone(), (me.actor.get_id(), attempt));
+        self.unused.lock().insert(key, connection);
+        tokio::spawn(async move {
+            let _timed_out = actor.wait(Some(UNUSED_TIMEOUT)).await;
+            let unused = this.unused.lock().remove(&key);
+            if let Some(connection) = unused {
+                connection.close(true).await;
+            }
+        });
+        true
+    }
+
+    /// Executes a call's request.
+    pub(crate) fn perform(self: &Arc<Self>, id: CallId, me: Option<CallRef>, request: StreamRequest) {
+        match request {
+            StreamRequest::Start(start) => me.into_iter().for_each(|me| self.start(id, me, &start)),
+            StreamRequest::Digit(key) => self.running.lock().get(&id).iter().for_each(|it| it.inputs.send_digit(key)),
+            StreamRequest::Stop => {
+                let Some(Running { media, party, stop, .. }) = self.running.lock().remove(&id) else { return };
+                self.relay.listen(media, Purpose::Stream, None);
+                self.relay.command_engine(media, EngineCommand::PlayLive { to: side(party), playout: None });
+                // The task may have finished.
+                let _ = stop.send(());
+            }
+        }
+    }
+
+    fn start(self: &Arc<Self>, id: CallId, me: CallRef, start: &StreamStart) {
+        let &StreamStart { attempt, party, .. } = start;
+        let (Some(stream), Some(media)) = (self.row(&start.name), me.slot.media()) else {
+            return report(&me, attempt, StreamEnd::Deleted);
+        };
+        let connection = self.unused.lock().remove(&(me.actor.get_id(), attempt));
+        let (identity, playout) = (identity(id, &stream, start), Arc::new(Playout::default()));
+        let (mut session, inputs) =
+            Session::new(Arc::clone(&self.client), stream, identity, connection, Arc::clone(&playout));
+        let (mut tap, (stop, mut stopped)) = (inputs.clone(), oneshot::channel());
+        let listener = move |frame: &transcoder::Frame| tap.send_audio(&frame.samples[party.index()]);
+        self.relay.listen(media, Purpose::Stream, Some(Box::new(listener)));
+        self.relay.command_engine(media, EngineCommand::PlayLive { to: side(party), playout: Some(playout) });
+        self.running.lock().insert(id, Running { media, party, inputs, stop });
+        let this = Arc::clone(self);
+        tokio::spawn(async move {
+            let run = async {
+                let end = match session.run().await {
+                    Outcome::Finished => StreamEnd::Finished,
+                    Outcome::Unreachable(fallback) => StreamEnd::Unreachable(fallback),
+                };
+                report(&me, attempt, end);
+                std::future::pending().await
+            };
+            // An actor that ends without stopping its stream has handed the call to another node, or has failed.
+            let is_over = tokio::select! {
+                biased;
+                stopped = &mut stopped => stopped.is_ok(),
+                _ = me.actor.wait(None) => false,
+                never = run => never,
+            };
+            drop(stopped);
+            this.forget(id);
+            session.close(is_over).await;
+        });
+    }
+
+    /// Removes a call's handle if its task has ended. The call may already have a new one.
+    fn forget(&self, id: CallId) {
+        let mut running = self.running.lock();
+        if running.get(&id).is_some_and(|running| running.stop.is_closed()) {
+            running.remove(&id);
+        }
+    }
+}
+
+fn report(me: &CallRef, attempt: u32, end: StreamEnd) {
+    me.tell(CallMessage::Input(Box::new(Input::Stream { attempt, end })));
+}
+
+fn identity(id: CallId, stream: &Stream, start: &StreamStart) -> Identity {
+    let (call_id, [caller, called, call]) = (id.to_string(), Stream::PLACEHOLDERS);
+    let fill =
+        |value: &str| value.replace(call, &call_id).replace(called, &start.called).replace(caller, &start.caller);
+    Identity {
+        account: start.account.to_string(),
+        call: id.to_bits(),
+        number: start.attempt as u16,
+        parameters: stream.parameters.iter().map(|(name, value)| (name.to_string(), fill(value))).collect(),
+    }
+}

@@ -1,0 +1,231 @@
+//! Takeover: moves the calls of a failed or draining node to other nodes.
+//!
+//! A node that holds a call's checkpoint passes it to the owner of the call's shard, which takes the call over
+//! ([`claim`]). So a call never runs on two nodes, wherever its replicas are. The call decides what to send to its
+//! peers, and the mesh decides which nodes have failed.
+
+mod claim;
+mod drain;
+mod heirs;
+pub(crate) mod reclaim;
+mod records;
+mod second_copies;
+
+use crate::calls::Calls;
+use crate::calls::place::Place;
+use crate::calls::slot::CallSlot;
+use crate::credit::settling;
+use crate::replication::store::Entry;
+use crate::replication::wire::{Kept, Known, Life, Located, Message, Piece};
+use ::call::CallId;
+use ::call::effect::Moved;
+use claim::Claims;
+use drain::Drain;
+use mesh::{Kind, Reply};
+use parking_lot::Mutex;
+use placement::NodeId;
+use primitives::clock::Instant;
+use reclaim::Reclaim;
+use records::Records;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The timeout for a takeover request or query to another node.
+const PATIENCE: Duration = Duration::from_secs(1);
+/// The most attempts to notify the other nodes that a party has hung up a call on this node.
+const OVER_TRIES: usize = 15;
+/// How long after its last message a node stops counting as up. Used to estimate when a failed node last served its
+/// calls.
+const UNHEARD: Duration = Duration::from_millis(600);
+
+/// This node's takeover and drain state.
+#[derive(Default)]
+pub(crate) struct Takeover {
+    claims: Claims,
+    records: Records,
+    drain: Drain,
+    pub(crate) reclaim: Reclaim,
+    /// When each peer was last up.
+    heard: Mutex<BTreeMap<NodeId, Instant>>,
+}
+
+impl Takeover {
+    /// Notifies all other nodes that a party has ended a call here, because one of them may have taken it over or may
+    /// still do so. Retries for a while if any node is unreachable; after that the parties must end the call there
+    /// themselves. With `has_left`, the call is no longer here, and a copy that this node has taken over again since is
+    /// ended too.
+    pub(crate) fn say_over(&self, here: &Arc<Calls>, id: CallId, has_left: bool) {
+        let here = Arc::clone(here);
+        tokio::spawn(async move {
+            let said = Message::Over { calls: vec![id] }.encode();
+            let (me, mut told) = (here.cluster.me(), BTreeSet::new());
+            for _ in 0..OVER_TRIES {
+                let not = if has_left { here.takeover.claims.end(&here, &[id]) } else { Vec::new() };
+                let replicated = here.cluster.replicated();
+                let others = replicated.members().values().filter(|member| member.id != me && !member.witness);
+                let (mut all, others) = (not.is_empty(), others.map(|member| member.id).collect::<Vec<_>>());
+                for node in others {
+                    if !told.contains(&node) {
+                        let answer = here.cluster.ask(node, Kind::Checkpoint, said.clone(), PATIENCE).await;
+                        let kept = answer.as_deref().and_then(Kept::decode);
+                        if kept.is_some_and(|kept| kept.not.is_empty()) {
+                            told.insert(node);
+                        } else {
+                            all = false;
+                        }
+                    }
+                }
+                if all {
+                    return;
+                }
+                tokio::time::sleep(PATIENCE).await;
+            }
+        });
+    }
+
+    /// Number of a trunk's channels held by taken-over calls that the parties have not confirmed yet. Some of these
+    /// calls may have ended when their node failed.
+    pub(crate) fn unsure(&self, here: &Calls, trunk: &str) -> usize {
+        let calls = here.directory.some(usize::MAX).into_iter().map(|(_, call)| call.slot);
+        let unsure = calls.filter(|slot| slot.replica(|replica| replica.is_unsure()));
+        unsure.map(|slot| slot.holds(trunk)).sum::<usize>() + self.claims.holds(trunk)
+    }
+
+    /// The number of other nodes' calls that are queued for takeover on this node.
+    pub(crate) fn waiting(&self) -> usize {
+        self.claims.len()
+    }
+
+    /// Records the outcome of moving one leg of a taken-over call.
+    pub(crate) fn moved(&self, slot: &CallSlot, now: Instant, remote: SocketAddr, outcome: Moved) {
+        self.claims.said(now, remote, outcome);
+        match outcome {
+            Moved::Answered => {
+                if let Some(took) = slot.replica(|replica| replica.moved(now)) {
+                    metrics::counter!("tandem_takeover_calls_total", "result" => "kept").increment(1);
+                    metrics::histogram!("tandem_takeover_seconds").record(took.as_secs_f64());
+                }
+            }
+            Moved::Gone | Moved::Silent => {
+                if slot.replica(|replica| replica.gone()) {
+                    let result = if outcome == Moved::Gone { "ended" } else { "silent" };
+                    metrics::counter!("tandem_takeover_calls_total", "result" => result).increment(1);
+                }
+            }
+            Moved::Busy => {}
+        }
+    }
+
+    /// Handles a replication or takeover message from another node. Returns `false` if it cannot be decoded.
+    pub(crate) fn receive(&self, here: &Arc<Calls>, from: NodeId, body: &[u8], reply: Option<Reply>) -> bool {
+        let Some(message) = Message::decode(body) else { return false };
+        let is_over = |life: Life| life.is_over(&here.cluster.replicated());
+        let answer = match message {
+            Message::Keep { life, pieces } if life.node == from && !is_over(life) => {
+                Kept { not: here.replication.kept.take(supervise::now().mono, life, pieces) }.encode()
+            }
+            Message::Inherit { life, pieces } if is_over(life) => self.inherit(here, life, pieces, false).encode(),
+            Message::Hand { life, pieces } if life.node == from && !is_over(life) => {
+                self.inherit(here, life, pieces, false).encode()
+            }
+            Message::Substitute { life, pieces } if (life.node == from) != is_over(life) => {
+                self.inherit(here, life, pieces, true).encode()
+            }
+            Message::Keep { pieces, .. }
+            | Message::Inherit { pieces, .. }
+            | Message::Hand { pieces, .. }
+            | Message::Substitute { pieces, .. } => {
+                Kept { not: pieces.into_iter().map(|piece| piece.call).collect() }.encode()
+            }
+            Message::Over { calls } => Kept { not: self.claims.end(here, &calls) }.encode(),
+            Message::Ask { life, calls } => {
+                let (mut known, replicated) = (self.known(here, life, &calls), here.cluster.replicated());
+                known
+                    .undecided
+                    .extend(calls.iter().copied().filter(|call| here.effects.records.is_in_limbo(&replicated, *call)));
+                known.owes = calls.is_empty() && settling::owes(here);
+                known.encode()
+            }
+            Message::Locate { life, calls } => {
+                Located(calls.into_iter().map(|call| reclaim::holding(here, life, call)).collect()).encode()
+            }
+        };
+        if let Some(reply) = reply {
+            reply.send(answer);
+        }
+        true
+    }
+
+    fn inherit(&self, here: &Arc<Calls>, life: Life, pieces: Vec<Piece>, is_substitute: bool) -> Kept {
+        let now = supervise::now().mono;
+        let entries = pieces.into_iter().filter_map(|piece| Some((piece.call, Entry::read(piece.what, now)?)));
+        Kept { not: self.claims.inherit(here, life, entries.collect(), is_substitute) }
+    }
+
+    /// Whether a call may be about to be taken over, here or from here: it is queued for takeover, or its checkpoint is
+    /// stored.
+    pub(crate) fn may_have(&self, here: &Calls, call: CallId) -> bool {
+        self.claims.has(call) || here.replication.kept.has(call)
+    }
+
+    /// Whether this node again has a call whose earlier CDR rows are pending here, so that new rows will replace them.
+    /// An ended call that only answers retransmissions does not count, because it may be the one that wrote the pending
+    /// rows.
+    fn has_again(&self, here: &Calls, call: CallId) -> bool {
+        let goes_on = || carried(here, call).is_some_and(|place| !place.slot().has_ended());
+        self.claims.has(call) || goes_on() || here.effects.records.has_retaken(call)
+    }
+
+    fn known(&self, here: &Calls, asker: Life, calls: &[CallId]) -> Known {
+        let mut known = Known::default();
+        let records = &here.effects.records;
+        // An ended call lingers here for a while, even if its CDRs were left to another node.
+        let has = |call| carried(here, call).is_some_and(|it| !it.slot().has_ended() || !records.has_passed_on(call));
+        let in_doubt =
+            |call| here.directory.find(call).is_some_and(|it| it.slot().is_in_doubt(here.cluster.incarnation()));
+        for call in calls.iter().copied() {
+            if self.claims.has(call) || has(call) || records.has_taken(call) {
+                known.taken.push(call);
+            } else if here.replication.kept.knows(call, asker) || in_doubt(call) {
+                known.undecided.push(call);
+            }
+        }
+        known
+    }
+
+    /// Starts any takeovers, drain work and CDR recovery that the cluster state requires. Runs periodically and when
+    /// members, shards or liveness may have changed, and must run after [`crate::replication`] is updated.
+    pub(crate) fn follow(&self, here: &Arc<Calls>) {
+        let now = supervise::now().mono;
+        if let Some(mesh) = here.cluster.mesh() {
+            let (peers, mut heard) = (mesh.peers(), self.heard.lock());
+            heard.retain(|node, _| peers.iter().any(|peer| peer.id == *node));
+            heard.extend(
+                peers.iter().filter(|peer| peer.is_heard() && peer.silent < UNHEARD).map(|peer| (peer.id, now)),
+            );
+            drop(heard);
+            self.claims.follow(here);
+            self.reclaim.follow(here, now);
+            self.drain.follow(here);
+        }
+        // A standalone node also abandons calls.
+        self.records.follow(here, now);
+        let waiting = u32::try_from(self.claims.len()).unwrap_or(u32::MAX);
+        metrics::gauge!("tandem_takeover_waiting").set(f64::from(waiting));
+    }
+
+    /// Estimates when the last message from a failed node arrived.
+    fn last_heard(&self, node: NodeId) -> Instant {
+        let heard = self.heard.lock().get(&node).copied().unwrap_or(Instant::ORIGIN);
+        Instant::from_micros(heard.as_micros().saturating_sub(u64::try_from(UNHEARD.as_micros()).unwrap_or(0)))
+    }
+}
+
+/// Finds a call that this node carries and has not handed over. Calls from before this node was fenced (excluded from
+/// the cluster) are not returned, because their owner is still undecided ([`reclaim`]).
+fn carried(here: &Calls, call: CallId) -> Option<Place> {
+    let is_of_now = |slot: &CallSlot| !slot.is_of_former_life(here.cluster.incarnation());
+    here.directory.find(call).filter(|place| !place.slot().has_left() && is_of_now(place.slot()))
+}

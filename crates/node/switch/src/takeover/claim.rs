@@ -1,0 +1,420 @@
+//! Takes over the calls of nodes that were fenced, have restarted or were removed. This node restores the calls in its
+//! own shards and forwards the other checkpoints to their shards' owners.
+//!
+//! Only a shard's owner takes its calls, and Raft moves the shard only after the failed node's lease has expired, so no
+//! call has two owners ([`super::heirs`] has the one exception). Channels are counted at once, before the trunk's
+//! leader releases the failed node's quota; the re-INVITEs are paced.
+
+use super::PATIENCE;
+use super::heirs::{Choices, Chooser, Heir};
+use super::second_copies::{SecondCopies, Verdict, verdict_on_primary};
+use crate::calls::Calls;
+use crate::calls::message::{CallMessage, Move};
+use crate::calls::slot::CallSlot;
+use crate::replication::store::Entry;
+use crate::replication::wire::{Kept, Known, Life, Message, Piece};
+use crate::transport::Handling;
+use ::call::effect::Moved;
+use ::call::{Call, CallId};
+use ::trunk::pacing::{self, Pacer};
+use mesh::Kind;
+use parking_lot::Mutex;
+use placement::{Cluster as Replicated, NodeId};
+use primitives::clock::Instant;
+use rustc_hash::FxHashSet;
+use sip::peek::Peek;
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use trace::Why;
+
+/// The target size of one inter-node message that hands over checkpoints, in bytes.
+const PARCEL: usize = 256 << 10;
+/// The most calls listed in one query to another node.
+const ASKED: usize = 1_024;
+/// The jitter, in milliseconds, that spreads out the first re-INVITEs when several nodes take over one node's calls.
+const JITTER_MS: u64 = 40;
+/// The polling interval of the pacer, which limits the rate of takeover re-INVITEs.
+const PACE: Duration = Duration::from_millis(10);
+
+/// A failed node's call is not taken over if its last checkpoint or keepalive is this much older than that node's last
+/// message. The call has then presumably ended, and the request to delete its checkpoint was lost. In doubtful cases
+/// the parties' responses decide.
+const STALE: Duration = Duration::from_secs(15);
+/// A failed node's unanswered call is not taken over if it has had no update for this long. It may have continued
+/// elsewhere or ended meanwhile, and a takeover would make the callee ring again.
+const STALE_SETUP: Duration = Duration::from_secs(6);
+
+/// The result of trying to take over a call.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Took {
+    /// The call was taken over.
+    Now,
+    /// This node already had the call.
+    Before,
+    /// This node still has an old instance of the call, from a previous incarnation or from before a drain.
+    NotYet,
+    /// No node can take the call over.
+    Never,
+}
+
+/// A taken-over call that is queued until the pacer lets it send its re-INVITEs.
+struct Orphan {
+    id: CallId,
+    call: Box<Call>,
+    slot: Arc<CallSlot>,
+    alive: Instant,
+}
+
+/// A failed node's call whose replica on this node may be redundant, and the nodes to ask whether they have
+/// already taken it over.
+struct Doubtful {
+    call: CallId,
+    /// The epoch of the call's shard.
+    epoch: u32,
+    nodes: Vec<NodeId>,
+}
+
+/// Takeovers in progress on this node.
+pub(super) struct Claims {
+    waiting: Mutex<Pacer<Orphan>>,
+    /// The IDs of the taken-over calls that are queued to send their re-INVITEs.
+    names: Mutex<FxHashSet<CallId>>,
+    is_pacing: AtomicBool,
+    /// The failed nodes, by incarnation, whose calls this node is currently handing to other nodes.
+    handing: Mutex<FxHashSet<Life>>,
+    /// The failed nodes, by incarnation, about whose calls this node is currently querying other nodes.
+    asking: Mutex<FxHashSet<Life>>,
+    second_copies: Mutex<SecondCopies>,
+    choices: Choices,
+}
+
+impl Default for Claims {
+    fn default() -> Self {
+        Self {
+            waiting: Mutex::new(Pacer::new(supervise::now().mono)),
+            names: Mutex::default(),
+            is_pacing: AtomicBool::new(false),
+            handing: Mutex::default(),
+            asking: Mutex::default(),
+            second_copies: Mutex::default(),
+            choices: Choices::default(),
+        }
+    }
+}
+
+impl Claims {
+    /// Whether a call has been taken over and is still queued to send its re-INVITEs.
+    pub(super) fn has(&self, call: CallId) -> bool {
+        self.names.lock().contains(&call)
+    }
+
+    /// Distributes the checkpoints stored for failed or restarted nodes to the nodes that take their calls over.
+    pub(super) fn follow(&self, here: &Arc<Calls>) {
+        let replicated = here.cluster.replicated();
+        self.second_copies.lock().retain(|life| life.is_over(&replicated));
+        let lives = here.replication.kept.lives();
+        self.choices.retain(&lives);
+        for life in lives {
+            if life.is_over(&replicated) {
+                self.share_out(here, &replicated, life);
+            }
+        }
+    }
+
+    /// Passes each stored call of a failed or restarted node to its shard's owner, once the call is due for takeover.
+    fn share_out(&self, here: &Arc<Calls>, replicated: &Replicated, life: Life) {
+        let now = supervise::now().mono;
+        let (mut due, mut doubtful) = (Vec::new(), Vec::new());
+        {
+            let mut second_copies = self.second_copies.lock();
+            for (call, first) in here.replication.kept.of(life) {
+                let shard = replicated.shard(call.shard);
+                let is_up = |node| here.cluster.is_up(node);
+                let verdict = match first {
+                    Some(first) => second_copies.verdict(now, life, (call.shard, shard), first, is_up),
+                    None => {
+                        verdict_on_primary(life, call.epoch, shard, |node| node != here.cluster.me() && is_up(node))
+                    }
+                };
+                match verdict {
+                    Verdict::Wait => {}
+                    Verdict::Give => due.push(call),
+                    Verdict::Ask(mut nodes) => {
+                        nodes.extend(here.cluster.reach.hosts().into_iter().filter(|host| here.cluster.is_up(*host)));
+                        doubtful.push(Doubtful { call, epoch: shard.epoch, nodes });
+                    }
+                }
+            }
+        }
+        self.give(here, replicated, life, due);
+        if !doubtful.is_empty() && self.asking.lock().insert(life) {
+            let here = Arc::clone(here);
+            tokio::spawn(async move {
+                let last = last_copies(&here, life, doubtful).await;
+                here.takeover.claims.give(&here, &here.cluster.replicated(), life, last);
+                here.takeover.claims.asking.lock().remove(&life);
+            });
+        }
+    }
+
+    /// Takes over those of a failed node's `calls` that fall to this node, and hands the others to the nodes chosen for
+    /// them, usually their shards' owners.
+    fn give(&self, here: &Arc<Calls>, replicated: &Replicated, life: Life, calls: Vec<CallId>) {
+        let me = here.cluster.me();
+        let mut others: BTreeMap<Heir, Vec<CallId>> = BTreeMap::new();
+        let (chooser, mut taken) = (Chooser::new(here), 0_u64);
+        for call in calls {
+            match self.choices.heir(&chooser, life, call) {
+                Some(Heir { node, is_substitute }) if node == me => {
+                    let kept = here.replication.kept.some(life, &[call]).pop();
+                    let took =
+                        kept.map_or(Took::Never, |(_, entry)| self.accept(here, life, call, &entry, is_substitute));
+                    if took != Took::NotYet {
+                        here.replication.kept.remove(life, call);
+                    }
+                    taken += u64::from(took == Took::Now);
+                }
+                Some(heir) if here.cluster.is_up(heir.node) => others.entry(heir).or_default().push(call),
+                Some(_) | None => {}
+            }
+        }
+        if taken > 0 {
+            let name = replicated.member(life.node).map_or("", |member| &*member.name);
+            tracing::warn!(node = name, calls = taken, "takeover: taking over the calls of a failed node");
+        }
+        if !others.is_empty() && self.handing.lock().insert(life) {
+            let here = Arc::clone(here);
+            tokio::spawn(async move {
+                for (heir, calls) in others {
+                    hand_on(&here, life, heir, calls).await;
+                }
+                here.takeover.claims.handing.lock().remove(&life);
+            });
+        }
+    }
+
+    /// Takes over calls sent by a standby or a draining node. Returns those that this node cannot accept.
+    pub(super) fn inherit(
+        &self,
+        here: &Arc<Calls>,
+        life: Life,
+        entries: Vec<(CallId, Entry)>,
+        is_substitute: bool,
+    ) -> Vec<CallId> {
+        let mut not = Vec::new();
+        for (call, entry) in entries {
+            // An unreadable checkpoint is not rejected, since resending it would not help.
+            if self.accept(here, life, call, &entry, is_substitute) == Took::NotYet {
+                not.push(call);
+            }
+        }
+        not
+    }
+
+    /// Takes a call over if this node is the owner of its shard or that owner's substitute.
+    fn accept(&self, here: &Arc<Calls>, life: Life, id: CallId, entry: &Entry, is_substitute: bool) -> Took {
+        let now = supervise::now().mono;
+        let may = if is_substitute { here.cluster.holds_lease(now) } else { here.cluster.acts_for(id.shard, now) };
+        let took = if may { self.take(here, life, id, entry) } else { Took::NotYet };
+        if is_substitute && took == Took::Now {
+            here.cluster.reach.add_guest(id);
+            metrics::counter!("tandem_calls_redirected_total", "stage" => "takeover").increment(1);
+        }
+        took
+    }
+
+    /// Takes over a call, unless this node already has it.
+    fn take(&self, here: &Arc<Calls>, life: Life, id: CallId, entry: &Entry) -> Took {
+        let now = supervise::now();
+        if let Some(place) = here.directory.find(id) {
+            // This node's own checkpoint has come back. The call that is still here is newer, and resumes once no
+            // replica remains.
+            if life.node == here.cluster.me() && place.slot().is_in_doubt(here.cluster.incarnation()) {
+                return Took::Before;
+            }
+            // An instance from this node's previous incarnation must be dropped first.
+            if place.slot().is_of_former_life(here.cluster.incarnation()) {
+                place.hand(here, id, CallMessage::Move(Move::GiveUp), Handling::Queued);
+                return Took::NotYet;
+            }
+            // A drained call is returning while this node still relays its media, which will end shortly.
+            return if place.slot().has_left() { Took::NotYet } else { Took::Before };
+        }
+        // A call that has left the directory without being abandoned has ended here, so the checkpoint is outdated.
+        let records = &here.effects.records;
+        if self.has(id) || records.is_deferred(id) || records.has_retaken(id) {
+            return Took::Before;
+        }
+        let mut call = match here.contexts.restore(&entry.state(), now.mono.since(entry.written), now) {
+            Ok(call) => Box::new(call),
+            Err(error) => {
+                tracing::error!(call = %id, %error, "takeover: a checkpoint from a failed node is unreadable; the call is lost");
+                metrics::counter!("tandem_takeover_calls_total", "result" => "unreadable").increment(1);
+                return Took::Never;
+            }
+        };
+        let silent = here.takeover.last_heard(life.node).since(entry.alive);
+        if silent > STALE || !call.is_answered() && now.mono.since(entry.alive) > STALE_SETUP {
+            tracing::debug!(call = %id, ?silent, "takeover: skipping a call of a failed node; its checkpoint is so old that the call has probably ended");
+            metrics::counter!("tandem_takeover_calls_total", "result" => "stale").increment(1);
+            return Took::Never;
+        }
+        let key = call.invite().and_then(Peek::of).map(|peek| here.directory.key(&peek));
+        let slot = Arc::new(CallSlot::new(key));
+        for trunk in call.channels() {
+            slot.took(&trunk.name);
+            here.effects.trunks.adopt(trunk);
+        }
+        here.effects.adopt_pools(&slot, &call);
+        here.effects.adopt_stakes(&slot, &call);
+        let why = if life.is_over(&here.cluster.replicated()) { Why::NodeLost } else { Why::Drain };
+        if life.node != here.cluster.me() {
+            call.leave_node(life.node, matches!(why, Why::Drain));
+        }
+        here.effects.traces.came(&call, &mut slot.turn().memory.trace, now, (life.node, why));
+        // Only this node has the call now, so replicate it to the standby before contacting its peers.
+        here.replication.renew(here, id, &slot, entry);
+        let alive = entry.alive.max(here.takeover.last_heard(life.node)).min(now.mono);
+        // A node without an uplink is still reachable within the cluster, but has carried no audio since losing it.
+        let alive = here.cluster.reach.deaf_since(life.node).map_or(alive, |since| since.min(alive));
+        slot.replica(|replica| replica.came(alive));
+        let not_before = now.mono + Duration::from_millis(id.call % JITTER_MS);
+        let (peers, is_emergency) = (call.peers(), call.is_emergency());
+        self.names.lock().insert(id);
+        self.waiting.lock().push(Orphan { id, call, slot, alive }, peers, is_emergency, not_before);
+        self.pace(here);
+        Took::Now
+    }
+
+    /// Handles calls that the parties have ended on the former owner: drops their replicas and hangs up those already
+    /// taken over. Returns the calls that are still queued and cannot be ended yet.
+    pub(super) fn end(&self, here: &Arc<Calls>, calls: &[CallId]) -> Vec<CallId> {
+        let mut not = Vec::new();
+        for call in calls.iter().copied() {
+            here.replication.kept.drop_call(call);
+            if self.has(call) {
+                not.push(call);
+            } else if here.hangup(call, "ended elsewhere") {
+                metrics::counter!("tandem_takeover_calls_total", "result" => "ended_elsewhere").increment(1);
+            }
+        }
+        not
+    }
+
+    /// Resumes the queued taken-over calls at the rate that the pacer allows, until the queue is empty.
+    fn pace(&self, here: &Arc<Calls>) {
+        if self.is_pacing.swap(true, Ordering::AcqRel) {
+            return;
+        }
+        let here = Arc::clone(here);
+        tokio::spawn(async move {
+            let claims = &here.takeover.claims;
+            loop {
+                let now = supervise::now().mono;
+                let due = claims.waiting.lock().due(now);
+                for orphan in due {
+                    let Orphan { id, call, slot, alive } = orphan;
+                    let is_ringing = !call.is_answered();
+                    if let Err(slot) = here.adopt(id, slot, call, alive) {
+                        metrics::counter!("tandem_takeover_calls_total", "result" => "refused").increment(1);
+                        if here.directory.find(id).is_some() {
+                            // The call is already running here, so leave it in place.
+                            here.effects.give_back(&slot);
+                        } else {
+                            here.forget(id, &slot);
+                        }
+                    } else if is_ringing {
+                        // No re-INVITE is sent, so the outcome is taken from the CDR.
+                        metrics::counter!("tandem_takeover_calls_total", "result" => "ringing").increment(1);
+                    }
+                    claims.names.lock().remove(&id);
+                }
+                if claims.waiting.lock().is_empty() {
+                    claims.is_pacing.store(false, Ordering::Release);
+                    // A call queued between the check and clearing the flag would otherwise wait for the next one.
+                    if claims.waiting.lock().is_empty() || claims.is_pacing.swap(true, Ordering::AcqRel) {
+                        return;
+                    }
+                }
+                tokio::time::sleep(PACE).await;
+            }
+        });
+    }
+
+    /// The number of a trunk's channels held by taken-over calls that are still queued.
+    pub(super) fn holds(&self, trunk: &str) -> usize {
+        self.waiting.lock().iter().map(|orphan| orphan.slot.holds(trunk)).sum()
+    }
+
+    /// Reports a peer's response to a takeover re-INVITE to the pacer, which adapts the rate of further takeovers.
+    pub(super) fn said(&self, now: Instant, peer: SocketAddr, outcome: Moved) {
+        let said = match outcome {
+            Moved::Answered | Moved::Gone => pacing::Said::Well,
+            Moved::Busy | Moved::Silent => pacing::Said::Badly,
+        };
+        self.waiting.lock().said(now, peer, said);
+    }
+
+    /// The number of taken-over calls that are queued to send their re-INVITEs.
+    pub(super) fn len(&self) -> usize {
+        self.waiting.lock().len()
+    }
+}
+
+/// Queries other nodes about calls whose replicas here may be redundant. Drops the calls that a node has taken
+/// over, and returns those that none has. A node that does not reply is queried again on the next scan.
+async fn last_copies(here: &Arc<Calls>, life: Life, doubtful: Vec<Doubtful>) -> Vec<CallId> {
+    let mut questions: BTreeMap<NodeId, Vec<CallId>> = BTreeMap::new();
+    for Doubtful { call, nodes, .. } in &doubtful {
+        nodes.iter().for_each(|node| questions.entry(*node).or_default().push(*call));
+    }
+    let mut stay = FxHashSet::default();
+    for (node, calls) in questions {
+        for calls in calls.chunks(ASKED) {
+            let said = Message::Ask { life: Life::of(&here.cluster), calls: calls.to_vec() };
+            let answer = here.cluster.ask(node, Kind::Checkpoint, said.encode(), PATIENCE).await;
+            let Some(Known { taken, .. }) = answer.as_deref().and_then(Known::decode) else {
+                stay.extend(calls.iter().copied());
+                continue;
+            };
+            for call in taken {
+                here.replication.kept.remove(life, call);
+                stay.insert(call);
+            }
+        }
+    }
+    // If the shard has moved meanwhile, yet another node may have taken the call over.
+    let replicated = here.cluster.replicated();
+    let is_last = |doubtful: &Doubtful| {
+        !stay.contains(&doubtful.call) && replicated.shard(doubtful.call.shard).epoch == doubtful.epoch
+    };
+    doubtful.into_iter().filter(is_last).map(|doubtful| doubtful.call).collect()
+}
+
+/// Hands calls to the node that takes them over. Calls that it does not accept stay here and are retried.
+async fn hand_on(here: &Arc<Calls>, life: Life, heir: Heir, calls: Vec<CallId>) {
+    let mut rest = &calls[..];
+    while !rest.is_empty() {
+        let (mut bytes, mut count) = (0, 0);
+        let (now, mut pieces) = (supervise::now().mono, Vec::new());
+        while bytes < PARCEL && count < rest.len() {
+            for (call, entry) in here.replication.kept.some(life, &rest[count..=count]) {
+                bytes += entry.size();
+                pieces.push(entry.piece(call, now));
+            }
+            count += 1;
+        }
+        let sent: Vec<CallId> = pieces.iter().map(|piece: &Piece| piece.call).collect();
+        let said =
+            if heir.is_substitute { Message::Substitute { life, pieces } } else { Message::Inherit { life, pieces } };
+        let answer = here.cluster.ask(heir.node, Kind::Checkpoint, said.encode(), PATIENCE).await;
+        let Some(Kept { not }) = answer.as_deref().and_then(Kept::decode) else { return };
+        for call in sent.into_iter().filter(|call| !not.contains(call)) {
+            here.replication.kept.remove(life, call);
+        }
+        rest = &rest[count..];
+    }
+}

@@ -1,0 +1,404 @@
+//! Decides what becomes of the calls that this node still has after it was fenced.
+//!
+//! Another node may have taken such a call over, unless its checkpoint never arrived or was too old. So once this node
+//! has a lease again, it queries all members. A call that no other node has resumes here. Any other is dropped, and
+//! only the BYEs that would end it are kept, to be sent to each party that the new owner does not connect. Until then,
+//! a call is restricted as it is without a lease.
+
+use super::PATIENCE;
+use crate::calls::Calls;
+use crate::calls::message::{CallMessage, Move};
+use crate::calls::slot::CallSlot;
+use crate::replication::wire::{Holding, Known, LOCATES, Life, Located, Message};
+use ::call::CallId;
+use bytes::Bytes;
+use mesh::Kind;
+use parking_lot::Mutex;
+use placement::{Liveness, Member, NodeId};
+use primitives::clock::Instant;
+use sip::Flow;
+use siphasher::sip::SipHasher13;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+
+/// The most calls listed in one query to another node.
+const PAGE: usize = 1_024;
+/// The initial pause between query rounds. It doubles up to a maximum.
+const FIRST_PAUSE: Duration = Duration::from_millis(100);
+const LAST_PAUSE: Duration = Duration::from_secs(1);
+/// The most calls for which this node stores BYEs after finding that other nodes took them over. It equals the most
+/// calls that a node carries.
+const MAX_FAREWELLS: usize = 200_000;
+/// How long this node stores the BYEs of a call that another node took over, in case that node does not reach both
+/// parties. No call rings for longer.
+const KEPT: Duration = Duration::from_secs(300);
+/// The intervals for retransmitting a BYE over UDP. Its response goes to the call's new owner, so none is awaited.
+const REPEATS: [Duration; 3] = [Duration::from_millis(500), Duration::from_secs(1), Duration::from_secs(2)];
+
+/// A stored BYE, CANCEL or failure response that would end one leg of a call that another node has taken over.
+pub(crate) struct Farewell {
+    pub(crate) bytes: Bytes,
+    pub(crate) to: Flow,
+}
+
+/// A predicate that selects the cluster members whose response to a query about calls is not required.
+type Excuse<'a> = &'a (dyn Fn(&Member) -> bool + Sync);
+
+struct GivenUp {
+    takeovers: u32,
+    farewells: Vec<Farewell>,
+    since: Instant,
+}
+
+/// What became of a call that another node may have taken over, according to the responses of all cluster members.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Fate {
+    /// Another node has connected the legs whose Call-IDs have these hashes. The call may since have ended there.
+    Connected([u64; 2]),
+    /// A node has the call, and has not connected both parties yet.
+    Unsettled,
+    /// A node on an older release has taken the call over and reports no details.
+    Taken,
+    /// A node took the call over, and it has ended there, possibly without reaching both parties.
+    Over,
+    /// No node has taken the call over, and none can any more.
+    Unclaimed,
+    /// A node holds the call's checkpoint, or has not responded.
+    Undecided,
+}
+
+impl Fate {
+    /// Combines the members' responses. `answers` has `None` for a member that may have the call and has not responded.
+    fn of(answers: &[Option<Holding>]) -> Self {
+        let any = |holding| answers.contains(&Some(holding));
+        let connected =
+            answers.iter().find_map(|it| if let Some(Holding::Connected(legs)) = it { Some(*legs) } else { None });
+        match connected {
+            Some(legs) => Self::Connected(legs),
+            None if any(Holding::Unsettled) => Self::Unsettled,
+            None if any(Holding::Taken) => Self::Taken,
+            None if any(Holding::Checkpoint) || answers.contains(&None) => Self::Undecided,
+            None if any(Holding::Ended) => Self::Over,
+            None => Self::Unclaimed,
+        }
+    }
+
+    /// Whether the status relies on no node having the call. Members are queried in turn, and a call may move from an
+    /// unqueried node to a queried one, so a second round must confirm it.
+    const fn needs_second_round(self) -> bool {
+        matches!(self, Self::Over | Self::Unclaimed)
+    }
+}
+
+/// The Call-ID hashes of the legs of the calls that this node took over and connected. An entry lasts between [`KEPT`]
+/// and twice that after the call's last input.
+#[derive(Default)]
+struct ConnectedLegs {
+    recent: BTreeMap<CallId, [u64; 2]>,
+    older: BTreeMap<CallId, [u64; 2]>,
+    rotated: Option<Instant>,
+}
+
+impl ConnectedLegs {
+    fn get(&self, call: CallId) -> Option<[u64; 2]> {
+        self.recent.get(&call).or_else(|| self.older.get(&call)).copied()
+    }
+
+    fn expire(&mut self, now: Instant) {
+        if self.rotated.is_none_or(|rotated| now.since(rotated) >= KEPT) {
+            self.older = std::mem::take(&mut self.recent);
+            self.rotated = Some(now);
+        }
+    }
+}
+
+/// Determines what became of the calls that this node still has after it was fenced (excluded from the cluster), and
+/// resumes or drops them.
+#[derive(Default)]
+pub(crate) struct Reclaim {
+    /// This node's incarnation (membership period) at the last check.
+    life: AtomicU64,
+    is_due: AtomicBool,
+    is_running: AtomicBool,
+    /// The members that were already fenced (excluded from the cluster) when this node last held its lease and had no
+    /// undecided calls. They cannot have taken its calls over.
+    down: Mutex<Vec<Life>>,
+    given_up: Mutex<BTreeMap<CallId, GivenUp>>,
+    connected: Mutex<ConnectedLegs>,
+}
+
+impl Reclaim {
+    /// Signals that a call from before this node was fenced has been found, so its owner must be determined.
+    pub(crate) fn wake(&self) {
+        self.is_due.store(true, Ordering::Release);
+    }
+
+    /// Stores the messages that would end a call that this node drops.
+    pub(crate) fn keep(&self, call: CallId, takeovers: u32, farewells: Vec<Farewell>) {
+        let mut given_up = self.given_up.lock();
+        if given_up.len() >= MAX_FAREWELLS {
+            metrics::counter!("tandem_queue_full_total", "queue" => "farewells").increment(1);
+        } else if !farewells.is_empty() {
+            given_up.insert(call, GivenUp { takeovers, farewells, since: supervise::now().mono });
+            self.wake();
+        }
+    }
+
+    /// Records that both parties of a taken-over call have moved to this node, so that its former owner sends them no
+    /// BYE.
+    pub(crate) fn note_connected(&self, call: CallId, call_ids: [&str; 2]) {
+        self.connected.lock().recent.insert(call, call_ids.map(leg));
+    }
+
+    /// Starts asking the other members about this node's calls, if the owner of any is undecided and this node has a
+    /// lease.
+    pub(super) fn follow(&self, here: &Arc<Calls>, now: Instant) {
+        let (replicated, is_leased) = (here.cluster.replicated(), here.cluster.holds_lease(now));
+        self.connected.lock().expire(now);
+        let life = here.cluster.incarnation();
+        if self.life.swap(life, Ordering::Relaxed) != life {
+            self.wake();
+        }
+        if !is_leased || self.is_running.load(Ordering::Acquire) {
+            return;
+        }
+        if !self.is_due.load(Ordering::Acquire) {
+            *self.down.lock() = replicated.members().values().filter_map(fenced_life).collect();
+            return;
+        }
+        self.is_running.store(true, Ordering::Release);
+        self.is_due.store(false, Ordering::Release);
+        let here = Arc::clone(here);
+        tokio::spawn(async move {
+            let (reclaim, mut pause) = (&here.takeover.reclaim, FIRST_PAUSE);
+            while reclaim.round(&here).await {
+                tokio::time::sleep(pause).await;
+                pause = (pause * 2).min(LAST_PAUSE);
+            }
+            reclaim.is_running.store(false, Ordering::Release);
+        });
+    }
+
+    /// Whether a member was fenced before this node and has been ever since, so that it cannot have taken over any of
+    /// this node's calls.
+    fn was_down_throughout(&self, member: &Member) -> bool {
+        fenced_life(member).is_some_and(|life| self.down.lock().contains(&life))
+    }
+
+    /// Queries the other members once about all calls whose owner is undecided, and returns whether another round is
+    /// needed.
+    async fn round(&self, here: &Arc<Calls>) -> bool {
+        let (life, now) = (Life::of(&here.cluster), supervise::now().mono);
+        if !here.cluster.holds_lease(now) {
+            self.wake();
+            return false;
+        }
+        let mut in_doubt = here.directory.some(usize::MAX);
+        in_doubt.retain(|(_, call)| call.slot.is_in_doubt(life.incarnation));
+        let replicated = here.cluster.replicated();
+        let waits_for_failed_node =
+            replicated.members().values().any(|it| fenced_life(it).is_some() && !self.was_down_throughout(it));
+        for page in in_doubt.chunks(PAGE) {
+            let calls: Vec<_> = page.iter().map(|(id, call)| (*id, version(&call.slot).0)).collect();
+            for ((_, call), fate) in
+                page.iter().zip(fates(here, life, &calls, &|member| self.was_down_throughout(member)).await)
+            {
+                let step = match fate {
+                    // That node may never answer. An ended call must not hold its channels and ports until then, and
+                    // its CDR can wait without it.
+                    Fate::Undecided if waits_for_failed_node && call.slot.has_ended() => Move::GiveUp,
+                    Fate::Undecided => continue,
+                    Fate::Unclaimed => Move::Resume { life: life.incarnation },
+                    Fate::Connected(_) | Fate::Unsettled | Fate::Taken | Fate::Over => Move::GiveUp,
+                };
+                call.tell(CallMessage::Move(step));
+            }
+        }
+        let given_up: Vec<_> = {
+            let mut given_up = self.given_up.lock();
+            given_up.retain(|_, call| now.since(call.since) < KEPT);
+            given_up.iter().map(|(id, call)| (*id, call.takeovers)).collect()
+        };
+        for page in given_up.chunks(PAGE) {
+            // If a fenced member had the call, its checkpoint is on another node, so do not make the parties wait for
+            // that member.
+            let fates = fates(here, life, page, &|member| fenced_life(member).is_some()).await;
+            let due = page.iter().zip(fates).flat_map(|((id, _), fate)| self.take_due(*id, fate));
+            send(here, due.collect());
+        }
+        !in_doubt.is_empty() || !given_up.is_empty()
+    }
+
+    /// Takes the stored BYEs and other ending messages for those parties of a call that no other node has connected,
+    /// once the call's status shows which they are.
+    fn take_due(&self, call: CallId, fate: Fate) -> Vec<Farewell> {
+        if matches!(fate, Fate::Unsettled | Fate::Undecided) {
+            return Vec::new();
+        }
+        let mut farewells = self.given_up.lock().remove(&call).map(|call| call.farewells).unwrap_or_default();
+        farewells.retain(|farewell| is_due(&farewell.bytes, fate));
+        farewells
+    }
+}
+
+fn fenced_life(member: &Member) -> Option<Life> {
+    (member.liveness == Liveness::Fenced).then_some(Life { node: member.id, incarnation: member.incarnation })
+}
+
+/// Whether a stored `message` that ends one leg of a dropped call must be sent, given the call's `fate`: it must if no
+/// other node has connected that leg.
+fn is_due(message: &Bytes, fate: Fate) -> bool {
+    match fate {
+        Fate::Over | Fate::Unclaimed => true,
+        Fate::Connected(legs) => {
+            sip::Message::parse(message.clone()).is_ok_and(|it| !legs.contains(&leg(it.call_id())))
+        }
+        Fate::Unsettled | Fate::Taken | Fate::Undecided => false,
+    }
+}
+
+/// The hash that identifies a leg between nodes, because a Call-ID may be of any length.
+fn leg(call_id: &str) -> u64 {
+    SipHasher13::new().hash(call_id.as_bytes())
+}
+
+fn send(here: &Arc<Calls>, mut farewells: Vec<Farewell>) {
+    if farewells.is_empty() {
+        return;
+    }
+    let outlet = Arc::clone(&here.effects.outlet);
+    tokio::spawn(async move {
+        for pause in std::iter::once(Duration::ZERO).chain(REPEATS) {
+            tokio::time::sleep(pause).await;
+            for Farewell { bytes, to } in &farewells {
+                outlet.send(bytes.clone(), to);
+            }
+            farewells.retain(|farewell| !farewell.to.transport.is_reliable());
+        }
+    });
+}
+
+/// Returns how many times a local call has been taken over and, if both its parties are connected here, the hashes of
+/// its legs' Call-IDs.
+fn version(slot: &CallSlot) -> (u32, Option<[u64; 2]>) {
+    let turn = slot.turn();
+    turn.call().map_or((0, None), |call| (call.takeovers(), call.call_ids().map(|ids| ids.map(leg))))
+}
+
+/// Builds this node's response to the query of node `asker` about one call. `takeovers` is how many times the call had
+/// been taken over when the asker had it.
+pub(super) fn holding(here: &Calls, asker: Life, (call, takeovers): (CallId, u32)) -> Holding {
+    // If two nodes were both fenced or restarted and each had the call, the one with the later takeover owns it.
+    let is_later = |own: u32| (own, here.cluster.me()) > (takeovers, asker.node);
+    let records = &here.effects.records;
+    // A CDR that is final here cannot yield to the asker's, whichever takeover was later.
+    let has_cdr = || records.waiting_takeovers(call).map_or_else(|| records.has_taken(call), is_later);
+    let has_had = match here.directory.find(call).filter(|place| !place.slot().has_left()) {
+        Some(place) => {
+            let (slot, (own, legs)) = (place.slot(), version(place.slot()));
+            let is_owner =
+                here.cluster.holds_lease(supervise::now().mono) && !slot.is_of_former_life(here.cluster.incarnation());
+            if (is_owner || is_later(own)) && !slot.has_ended() {
+                return legs.filter(|_| is_owner).map_or(Holding::Unsettled, Holding::Connected);
+            }
+            is_later(own) || slot.has_ended() && has_cdr()
+        }
+        None => has_cdr(),
+    };
+    if here.takeover.claims.has(call) {
+        Holding::Unsettled
+    } else if here.replication.kept.knows(call, asker) {
+        Holding::Checkpoint
+    } else if has_had {
+        here.takeover.reclaim.connected.lock().get(call).map_or(Holding::Ended, Holding::Connected)
+    } else {
+        Holding::Nothing
+    }
+}
+
+/// Asks all other members what became of these calls, each given with its takeover count. Unlike with [`fates`], no
+/// member's response is optional.
+pub(super) async fn locate(here: &Arc<Calls>, calls: &[(CallId, u32)]) -> Vec<Fate> {
+    fates(here, Life::of(&here.cluster), calls, &|_| false).await
+}
+
+/// Queries the other members for the status of these calls. Each call is given with the number of times it had been
+/// taken over when this node had it.
+async fn fates(here: &Arc<Calls>, life: Life, calls: &[(CallId, u32)], is_excused: Excuse<'_>) -> Vec<Fate> {
+    let first = ask_all(here, life, calls, is_excused).await;
+    if !first.iter().any(|fate| fate.needs_second_round()) {
+        return first;
+    }
+    let both = first.into_iter().zip(ask_all(here, life, calls, is_excused).await);
+    both.map(|(first, second)| if second.needs_second_round() && first != second { Fate::Undecided } else { second })
+        .collect()
+}
+
+async fn ask_all(here: &Arc<Calls>, life: Life, calls: &[(CallId, u32)], is_excused: Excuse<'_>) -> Vec<Fate> {
+    let mut answers: Vec<_> = calls.iter().map(|call| vec![Some(holding(here, life, *call))]).collect();
+    let replicated = here.cluster.replicated();
+    for member in replicated.members().values().filter(|member| member.id != life.node && !member.witness) {
+        match ask(here, member.id, life, calls).await {
+            Some(said) => answers.iter_mut().zip(said).for_each(|(answers, holding)| answers.push(Some(holding))),
+            None if is_excused(member) => {}
+            None => answers.iter_mut().for_each(|answers| answers.push(None)),
+        }
+    }
+    answers.iter().map(|answers| Fate::of(answers)).collect()
+}
+
+/// Asks one node for its state of these calls. Returns one response per call, in order.
+async fn ask(here: &Calls, node: NodeId, life: Life, calls: &[(CallId, u32)]) -> Option<Vec<Holding>> {
+    let peer = here.cluster.mesh()?.peers().into_iter().find(|peer| peer.id == node && peer.linked)?;
+    if peer.protocol >= LOCATES {
+        let question = Message::Locate { life, calls: calls.to_vec() }.encode();
+        let answer = here.cluster.ask(node, Kind::Checkpoint, question, PATIENCE).await?;
+        return Located::decode(&answer).map(|it| it.0).filter(|holdings| holdings.len() == calls.len());
+    }
+    let question = Message::Ask { life, calls: calls.iter().map(|(call, _)| *call).collect() }.encode();
+    let known = Known::decode(&here.cluster.ask(node, Kind::Checkpoint, question, PATIENCE).await?)?;
+    let holding = |(call, _): &(CallId, u32)| match call {
+        _ if known.taken.contains(call) => Holding::Taken,
+        _ if known.undecided.contains(call) => Holding::Checkpoint,
+        _ => Holding::Nothing,
+    };
+    Some(calls.iter().map(holding).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use Holding::{Checkpoint, Connected, Ended, Nothing, Taken, Unsettled};
+
+    #[test]
+    fn a_call_resumes_only_if_every_member_has_nothing_of_it() {
+        assert_eq!(Fate::of(&[Some(Nothing), Some(Nothing)]), Fate::Unclaimed);
+        assert_eq!(Fate::of(&[Some(Nothing), None]), Fate::Undecided);
+        assert_eq!(Fate::of(&[Some(Checkpoint), Some(Nothing)]), Fate::Undecided);
+        assert_eq!(Fate::of(&[Some(Nothing), Some(Ended)]), Fate::Over);
+    }
+
+    #[test]
+    fn a_call_that_has_ended_on_one_node_may_go_on_at_another() {
+        assert_eq!(Fate::of(&[Some(Ended), Some(Connected([1, 2])), None]), Fate::Connected([1, 2]));
+        assert_eq!(Fate::of(&[Some(Ended), Some(Checkpoint), Some(Unsettled)]), Fate::Unsettled);
+        assert_eq!(Fate::of(&[Some(Ended), Some(Taken)]), Fate::Taken);
+        assert_eq!(Fate::of(&[Some(Ended), Some(Checkpoint)]), Fate::Undecided);
+        assert_eq!(Fate::of(&[Some(Ended), None]), Fate::Undecided);
+    }
+
+    #[test]
+    fn a_bye_goes_only_to_a_leg_that_the_new_owner_does_not_have() {
+        let bye = |call_id: &str| {
+            Bytes::from(format!(
+                "BYE sip:b@192.0.2.2 SIP/2.0\r\nVia: SIP/2.0/UDP 192.0.2.1;branch=z9hG4bK1\r\nFrom: <sip:a@h>;tag=1\r\n\
+                 To: <sip:b@h>;tag=2\r\nCall-ID: {call_id}\r\nCSeq: 2 BYE\r\nContent-Length: 0\r\n\r\n"
+            ))
+        };
+        let called_again = Fate::Connected(["caller", "second callee"].map(leg));
+        assert!(!is_due(&bye("caller"), called_again) && is_due(&bye("first"), called_again));
+        assert!(is_due(&bye("caller"), Fate::Over) && !is_due(&bye("first"), Fate::Taken));
+    }
+}

@@ -1,0 +1,431 @@
+//! Trunks: capacity and gateway health, which calls read without waiting. Each trunk has an actor that pings gateways,
+//! registers with the carrier and tracks configuration changes.
+
+mod customers;
+mod fencings;
+mod leading;
+mod lines;
+mod measuring;
+mod probe;
+pub(crate) mod reach;
+mod service_route;
+mod share;
+mod supervisor;
+mod trouble;
+mod trunk_actor;
+mod trunk_metrics;
+mod wire;
+
+use crate::clients::Clients;
+use crate::cluster::Cluster;
+use crate::hops::{self, Hops};
+use crate::replication::store::Store;
+use crate::supervise::ActorHandle;
+use crate::transport::resolver::{Resolver, Unresolved};
+use ::call::effect::{Event, Outcome};
+use ::call::input::Refused;
+use ::trunk::gateway::{self, GatewaySet};
+use ::trunk::quota::Limits;
+use arc_swap::ArcSwap;
+pub use customers::{CustomerCalls, Customers};
+use fencings::Fencings;
+use leading::Leading;
+use lines::Lines;
+pub(crate) use lines::noted;
+use parking_lot::Mutex;
+use primitives::clock::Instant;
+use probe::Prober;
+use routing::{Quality, View};
+use rustc_hash::FxHashMap;
+use schema::{Trunk, User};
+pub(crate) use share::{Acquired, Waiter};
+use share::{Share, Todo};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+pub(crate) use supervisor::spawn;
+use tokio::task::JoinSet;
+pub use trouble::Trouble;
+use trouble::Troubles;
+use trunk_actor::Ask;
+use trunk_metrics::Figures;
+pub use trunk_metrics::{Histogram, Traffic};
+
+/// How long a trunk's actor may take to stop at shutdown, including unregistering from the carrier.
+const LEAVE: Duration = Duration::from_secs(1);
+
+/// The runtime state of one trunk, shared with calls: its channel quota, gateway health, registration and metrics.
+pub(crate) struct Gate {
+    name: Arc<str>,
+    share: Mutex<Share>,
+    leading: Mutex<Leading>,
+    pub(crate) gateways: Mutex<GatewaySet>,
+    pub(crate) troubles: Mutex<Troubles>,
+    pub(crate) figures: Figures,
+    pub(crate) door: ActorHandle<Ask>,
+    /// Since when we have been registered with the carrier, if we are.
+    pub(crate) registered: Mutex<Option<Instant>>,
+    /// The carrier's service route for calls, as a Route header value.
+    way: Mutex<Option<Arc<str>>>,
+    followed: Followed,
+}
+
+/// The configuration revision from which the trunk's runtime state was last updated.
+struct Followed {
+    revision: AtomicU64,
+    /// The trunk has been removed from the tables.
+    is_gone: AtomicBool,
+    row: Mutex<Option<Arc<Trunk>>>,
+}
+
+impl Default for Followed {
+    /// A value that matches no configuration revision, so that the first check updates the trunk's state.
+    fn default() -> Self {
+        Self { revision: AtomicU64::new(u64::MAX), is_gone: AtomicBool::new(false), row: Mutex::default() }
+    }
+}
+
+/// The runtime state of all trunks on this node. A deleted trunk's state is kept while calls still hold its channels.
+pub struct Trunks {
+    gates: ArcSwap<FxHashMap<Arc<str>, Arc<Gate>>>,
+    adding: Mutex<()>,
+    fencings: Fencings,
+    lines: Lines,
+    tables: raft_store::Handle,
+    cluster: Arc<Cluster>,
+    /// The checkpoints held for other nodes' calls. A failed node's calls must be counted before its channels are
+    /// reallocated.
+    kept: Arc<Store>,
+    prober: Prober,
+    /// Trunk quality statistics, aggregated over all nodes.
+    pub quality: Arc<Quality>,
+    told: measuring::Told,
+    /// How the calls of each customer have ended their setup.
+    pub customers: Customers,
+}
+
+/// The status of a trunk, for listings.
+#[derive(Clone, Debug)]
+pub struct Standing {
+    /// The trunk's name.
+    pub name: Arc<str>,
+    /// Channels in use.
+    pub used: u32,
+    /// The channels that this node may use without asking the trunk's quota coordinator for more; `None` if the trunk
+    /// has no channel limit.
+    pub leased: Option<u32>,
+    /// The trunk's channels that are allocated to this node, in use or free.
+    pub held: u32,
+    /// The incarnation (membership period) of this node to which the channels are allocated.
+    pub incarnation: u64,
+    /// The channels allocated to all nodes together. Set only if this node is the trunk's quota coordinator and has
+    /// finished counting them.
+    pub lent: Option<u32>,
+    /// Channels that this node may use while it is isolated.
+    pub alone: Option<u32>,
+    /// The channel limit.
+    pub channels: Option<u32>,
+    /// The CPS limit.
+    pub cps: Option<u32>,
+    /// Address and state of each gateway.
+    pub gateways: Vec<(Arc<str>, gateway::State)>,
+    /// Gateways whose last attempt failed, with the cause.
+    pub troubles: Vec<(Arc<str>, Trouble)>,
+    /// Whether we are registered with the carrier; `None` if registration is not configured.
+    pub registered: Option<bool>,
+    /// Why registration with the carrier fails, if it does.
+    pub unregistered: Option<Trouble>,
+    /// Ingress and egress traffic on this node.
+    pub traffic: [Traffic; 2],
+}
+
+impl Trunks {
+    /// Creates an empty set of trunks. Each trunk's state is created on first use.
+    pub(crate) fn new(
+        tables: raft_store::Handle,
+        cluster: Arc<Cluster>,
+        kept: Arc<Store>,
+        (clients, resolver): (Arc<Clients>, Resolver),
+    ) -> Self {
+        Self {
+            gates: ArcSwap::default(),
+            adding: Mutex::default(),
+            fencings: Fencings::default(),
+            lines: Lines::default(),
+            tables,
+            cluster,
+            kept,
+            prober: Prober { clients, resolver },
+            quality: Arc::default(),
+            told: measuring::Told::default(),
+            customers: Customers::default(),
+        }
+    }
+
+    /// The current view of the tables.
+    pub(crate) fn view(&self) -> Arc<View> {
+        self.tables.view()
+    }
+
+    /// Returns a trunk's runtime state, creating it on first use.
+    pub(crate) fn gate(&self, trunk: &Trunk) -> Arc<Gate> {
+        if let Some(gate) = self.gates.load().get(&trunk.name) {
+            return Arc::clone(gate);
+        }
+        let _one_at_a_time = self.adding.lock();
+        if let Some(gate) = self.gates.load().get(&trunk.name) {
+            return Arc::clone(gate);
+        }
+        let gate = Arc::new(Gate {
+            name: Arc::clone(&trunk.name),
+            share: Mutex::new(Share::new(trunk, &self.cluster)),
+            leading: Mutex::default(),
+            gateways: Mutex::new(GatewaySet::default()),
+            troubles: Mutex::default(),
+            figures: Figures::default(),
+            door: ActorHandle::default(),
+            registered: Mutex::new(None),
+            way: Mutex::new(None),
+            followed: Followed::default(),
+        });
+        configure(&gate, trunk);
+        let mut gates = FxHashMap::clone(&self.gates.load());
+        gates.insert(Arc::clone(&trunk.name), Arc::clone(&gate));
+        self.gates.store(Arc::new(gates));
+        gate
+    }
+
+    fn known(&self, name: &str) -> Option<Arc<Gate>> {
+        self.gates.load().get(name).map(Arc::clone)
+    }
+
+    /// Returns a trunk's runtime state with its current limits and gateways, or `None` if the trunk was removed. The
+    /// first use after a configuration change updates that state, so no new call uses the old limits once the change is
+    /// acknowledged. Calls in progress are unaffected.
+    pub(crate) fn current(&self, trunk: &Trunk) -> Option<Arc<Gate>> {
+        let gate = self.gate(trunk);
+        if gate.followed.revision.load(Ordering::Acquire) != self.tables.load().revision {
+            let todo = self.renew(&gate);
+            gate.perform(self, todo);
+        }
+        let is_gone = gate.followed.is_gone.load(Ordering::Relaxed);
+        (!is_gone).then_some(gate)
+    }
+
+    /// Acquires a channel of a SIP user, if one is free.
+    pub(crate) fn acquire_line(&self, user: &User) -> bool {
+        self.lines.acquire(user)
+    }
+
+    /// Updates a trunk's runtime state from the tables. Concurrent callers wait.
+    fn renew(&self, gate: &Gate) -> Todo {
+        let mut known = gate.followed.row.lock();
+        let view = self.tables.load();
+        let row = view.limited(&gate.name);
+        let is_same = known.as_ref().zip(row).is_some_and(|(known, row)| Arc::ptr_eq(known, row));
+        let todo = match row {
+            Some(row) if !is_same => {
+                configure(gate, row);
+                self.resize(gate, row)
+            }
+            _ => Todo::default(),
+        };
+        *known = row.map(Arc::clone);
+        gate.followed.is_gone.store(row.is_none(), Ordering::Relaxed);
+        gate.followed.revision.store(view.revision, Ordering::Release);
+        todo
+    }
+
+    /// The gateways that a call should try, in order, from the call's version of the trunk row. `all` includes gateways
+    /// considered down.
+    #[must_use]
+    pub fn candidates(&self, trunk: &Trunk, now: Instant, seed: u64, all: bool) -> Vec<schema::Gateway> {
+        let Some(gate) = self.known(&trunk.name) else { return Vec::new() };
+        let rows = trunk.egress.as_ref().map_or(&[][..], |egress| &egress.gateways);
+        gate.gateways.lock().trial(rows, now, seed, all)
+    }
+
+    /// Whether all gateways of a trunk are known to be unavailable.
+    #[must_use]
+    pub fn is_down(&self, trunk: &Trunk, now: Instant) -> bool {
+        self.known(&trunk.name).is_some_and(|gate| {
+            let gateways = gate.gateways.lock();
+            !gateways.gateways().is_empty() && !gateways.is_usable(now)
+        })
+    }
+
+    /// Records a call's outcome with a gateway.
+    pub fn outcome(&self, trunk: &str, gateway: &str, outcome: Outcome, now: Instant) {
+        let Some(gate) = self.known(trunk) else { return };
+        let learnt = match outcome {
+            Outcome::Alive => gateway::Outcome::Response,
+            Outcome::Unavailable(seconds) => {
+                gateway::Outcome::Unavailable { retry_after: seconds.map(|s| Duration::from_secs(s.into())) }
+            }
+            Outcome::Timeout | Outcome::Unreachable | Outcome::Tls(_) => gateway::Outcome::Silence,
+        };
+        let mut gateways = gate.gateways.lock();
+        let Some(index) = gateways.gateways().iter().position(|g| &*g.row().address == gateway) else { return };
+        let Some(machine) = gateways.gateway_mut(index) else { return };
+        let (before, address) = ((machine.state(), machine.poll_timeout()), Arc::clone(&machine.row().address));
+        machine.handle_call(now, learnt);
+        let moved = before.0 != machine.state() || machine.poll_timeout() < before.1;
+        drop(gateways);
+        gate.troubles.lock().note(&address, Trouble::of_call(outcome));
+        if moved {
+            gate.door.tell(Ask::Look);
+        }
+    }
+
+    /// Resolves the addresses of these gateways. Subsequent calls try the unresolvable gateways after the others.
+    ///
+    /// # Errors
+    /// Returns the reason, for the call to report, if no address is found.
+    pub(crate) async fn locate(&self, trunk: &Trunk, gateways: &[schema::Gateway], seed: u64) -> Result<Hops, Refused> {
+        match hops::find(&self.prober.resolver, gateways, hops::proxy_of(trunk), seed).await {
+            Ok(hops) => Ok(self.guide(trunk, hops)),
+            Err(why) => {
+                self.unresolved(&trunk.name, gateways, why);
+                Err(if why == Unresolved::Unanswered { Refused::Unanswered } else { Refused::Unresolvable })
+            }
+        }
+    }
+
+    /// Records that none of these gateways could be resolved.
+    fn unresolved(&self, trunk: &str, gateways: &[schema::Gateway], why: Unresolved) {
+        let Some(gate) = self.known(trunk) else { return };
+        for gateway in gateways {
+            // Subsequent calls try other gateways first instead of also waiting for DNS.
+            self.outcome(trunk, &gateway.address, Outcome::Unreachable, supervise::now().mono);
+            gate.troubles.lock().note(&gateway.address, Some(Trouble::Unresolved(why)));
+        }
+    }
+
+    /// Stops every trunk's actor while it is still possible to unregister from the carriers.
+    pub(crate) async fn leave(&self) {
+        let mut leaving = JoinSet::new();
+        for actor in self.gates.load().values().filter_map(|gate| gate.door.actor()) {
+            leaving.spawn(async move { actor.stop_and_wait(Some("shutdown".to_owned()), Some(LEAVE)).await });
+        }
+        leaving.join_all().await;
+    }
+
+    /// Updates the metrics for a call event.
+    pub fn count(&self, event: &Event) {
+        let name = match event {
+            Event::Moved { .. } | Event::TooManyTransactions => return,
+            Event::Stir { direction: call::effect::Direction::Ingress, result } => {
+                return metrics::counter!("tandem_stir_verifications_total", "result" => *result).increment(1);
+            }
+            Event::Stir { direction: call::effect::Direction::Egress, result } => {
+                return metrics::counter!("tandem_stir_signatures_total", "result" => *result).increment(1);
+            }
+            Event::SetupEnded { customer, result, rejected } => {
+                return self.customers.count(customer, *result, *rejected);
+            }
+            Event::NotMoved { trunk, outcome, .. } => {
+                tracing::warn!(%trunk, outcome, "takeover: a party did not accept the re-INVITE; its call is ended");
+                trunk
+            }
+            Event::Attempt { trunk, .. }
+            | Event::Answered { trunk, .. }
+            | Event::Rang { trunk, .. }
+            | Event::Carried { trunk, .. }
+            | Event::Heard { trunk, .. }
+            | Event::Unheard { trunk, .. }
+            | Event::Failed { trunk, .. }
+            | Event::Ended { trunk, .. } => trunk,
+        };
+        if &**name == "unknown" {
+            if let Event::Failed { .. } = event {
+                metrics::counter!("tandem_sip_rejected_total", "reason" => "unknown_source").increment(1);
+            }
+            return;
+        }
+        match self.known(name) {
+            Some(gate) => gate.figures.count(event),
+            None if Trunk::names_local_party(name) || name.starts_with(Trunk::TEST) => {}
+            // Phones have no trunk; their calls are counted together.
+            None => Figures::of_phones().count(event),
+        }
+    }
+
+    /// The status of every trunk, and the channels of every account that has a limit.
+    #[must_use]
+    pub fn standings(&self, view: &View) -> Vec<Standing> {
+        self.standings_of(view.trunks().chain(view.pools()))
+    }
+
+    /// The status of these trunks, sorted by name.
+    #[must_use]
+    pub fn standings_of<'v>(&self, trunks: impl Iterator<Item = &'v Arc<Trunk>>) -> Vec<Standing> {
+        let mut all: Vec<_> = trunks.map(|trunk| self.standing(trunk)).collect();
+        all.sort_by(|a, b| a.name.cmp(&b.name));
+        all
+    }
+
+    /// The ingress and egress traffic of each trunk. Phones are listed under an empty name. A removed trunk is listed
+    /// while it has calls.
+    #[must_use]
+    pub fn traffic(&self, view: &View) -> Vec<(Arc<str>, [Traffic; 2])> {
+        let gates = self.gates.load();
+        let named = gates.values().map(|gate| (Arc::clone(&gate.name), gate.figures.traffic()));
+        let has_calls = |traffic: &[Traffic; 2]| traffic.iter().any(|way| way.active != 0);
+        let mut all: Vec<_> =
+            named.filter(|(name, traffic)| view.trunk(name).is_some() || has_calls(traffic)).collect();
+        all.push((Arc::from(""), Figures::of_phones().traffic()));
+        all.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
+        all
+    }
+
+    fn standing(&self, trunk: &Trunk) -> Standing {
+        let gate = self.known(&trunk.name);
+        let (used, held, incarnation, limits) = gate.as_ref().map_or((0, 0, 0, Limits::of(trunk)), |gate| {
+            let share = gate.share.lock();
+            (share.used(), share.held(), share.incarnation(), share.limits())
+        });
+        let wants_registration = trunk.egress.as_ref().is_some_and(|egress| egress.register.is_some());
+        Standing {
+            name: Arc::clone(&trunk.name),
+            used,
+            leased: limits.channels.map(|_| held),
+            held,
+            incarnation,
+            lent: gate.as_ref().and_then(|gate| gate.leading.lock().lent()),
+            alone: gate.as_ref().and_then(|gate| gate.share.lock().alone()),
+            channels: limits.channels,
+            cps: limits.cps,
+            gateways: gate.as_ref().map_or_else(Vec::new, |gate| {
+                let gateways = gate.gateways.lock();
+                gateways.gateways().iter().map(|g| (Arc::clone(&g.row().address), g.state())).collect()
+            }),
+            troubles: gate.as_ref().map_or_else(Vec::new, |gate| gate.troubled()),
+            unregistered: gate.as_ref().and_then(|gate| gate.troubles.lock().registration),
+            traffic: gate.as_ref().map(|gate| gate.figures.traffic()).unwrap_or_default(),
+            registered: wants_registration.then(|| gate.is_some_and(|gate| gate.registered.lock().is_some())),
+        }
+    }
+}
+
+impl Gate {
+    /// Gateways whose last attempt failed, with the cause. A gateway that is down with no recorded cause is reported as
+    /// silent.
+    fn troubled(&self) -> Vec<(Arc<str>, Trouble)> {
+        let (gateways, troubles) = (self.gateways.lock(), self.troubles.lock());
+        let trouble = |gateway: &gateway::Gateway| {
+            let silent = (gateway.state() == gateway::State::Down).then_some(Trouble::Silent);
+            Some((Arc::clone(&gateway.row().address), troubles.of(&gateway.row().address).or(silent)?))
+        };
+        gateways.gateways().iter().filter_map(trouble).collect()
+    }
+}
+
+fn configure(gate: &Gate, trunk: &Trunk) {
+    let rows = trunk.egress.as_ref().map_or(&[][..], |egress| &egress.gateways);
+    gate.gateways.lock().reconfigure(rows, supervise::now().mono, fastrand(trunk));
+}
+
+/// Derives a seed from the trunk's name, to spread the first OPTIONS pings of many trunks over a second.
+fn fastrand(trunk: &Trunk) -> u64 {
+    trunk.name.bytes().fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3))
+}

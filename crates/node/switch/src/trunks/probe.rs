@@ -1,0 +1,266 @@
+//! The two requests that a trunk's actor sends: OPTIONS to a gateway and REGISTER to a carrier.
+
+use super::service_route;
+use super::trouble::Trouble;
+use crate::clients::Clients;
+use crate::transport::resolver::Resolver;
+use crate::{chance, hops};
+use ::call::input::Hop;
+use ::trunk::gateway::Outcome;
+use ::trunk::registration::Answer;
+use schema::{Gateway, Registration, Transport as Wire, Trunk};
+use sip::addr::NameAddr;
+use sip::digest::Challenge;
+use sip::header::expires_seconds;
+use sip::{Builder, Flow, Message, Method, Name, Transport};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::task::JoinSet;
+
+/// The timeout for our REGISTER to one of a carrier's servers, after which the next server is tried.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+/// Registration state kept between REGISTER requests.
+#[derive(Clone, Debug)]
+pub(crate) struct Credentials {
+    call_id: String,
+    cseq: u32,
+    challenge: Option<Challenge>,
+    seed: u64,
+    /// The carrier's service route.
+    pub(super) way: Option<Arc<str>>,
+}
+
+impl Credentials {
+    pub(super) fn new(seed: u64) -> Self {
+        Self { call_id: format!("r{seed:016x}"), cseq: 0, challenge: None, seed, way: None }
+    }
+}
+
+/// The flow and advertised address for an outgoing request.
+struct Way {
+    flow: Flow,
+    advertised: String,
+    /// Our host in Contact.
+    contact: String,
+    /// The Route header for an outbound proxy.
+    route: Option<Arc<str>>,
+}
+
+impl Way {
+    /// The URI `transport` parameter; empty for UDP.
+    fn uri_parameter(&self) -> String {
+        match self.flow.transport {
+            Transport::Udp => String::new(),
+            named @ (Transport::Tcp | Transport::Tls | Transport::Ws | Transport::Wss) => {
+                format!(";transport={}", named.param())
+            }
+        }
+    }
+}
+
+/// The outcome of a ping, and the cause of a failure.
+pub(super) type Shown = (Outcome, Option<Trouble>);
+
+/// Resolves targets and sends OPTIONS and REGISTER requests.
+#[derive(Clone)]
+pub(super) struct Prober {
+    pub(super) clients: Arc<Clients>,
+    pub(super) resolver: Resolver,
+}
+
+impl Prober {
+    fn way(&self, trunk: Option<&Trunk>, transport: Transport, remote: SocketAddr) -> Option<Way> {
+        let locals = self.clients.outlet.locals.for_trunk(trunk);
+        let local = locals.pick(transport, remote)?;
+        let flow = Flow::new(transport, local.bound, remote);
+        let route = trunk.and_then(hops::proxy_of).map(|proxy| Hop::route_through(proxy, transport));
+        Some(Way {
+            advertised: locals.told(&flow).into_owned(),
+            contact: locals.told_to(&flow, trunk).into_owned(),
+            route,
+            flow,
+        })
+    }
+
+    /// Pings a gateway with OPTIONS (RFC 3261 §11). All targets are pinged at once, since a call can use any that
+    /// answers.
+    pub(super) async fn ping(&self, trunk: Option<&Trunk>, gateway: &Gateway) -> Shown {
+        let hops = match hops::find(
+            &self.resolver,
+            std::slice::from_ref(gateway),
+            trunk.and_then(hops::proxy_of),
+            chance::seed(),
+        )
+        .await
+        {
+            Ok(hops) => hops,
+            Err(why) => return (Outcome::Silence, Some(Trouble::Unresolved(why))),
+        };
+        let mut asked = JoinSet::new();
+        for way in hops.iter().filter_map(|hop| self.way(trunk, hop.transport, hop.remote)) {
+            let (prober, gateway) = (self.clone(), gateway.clone());
+            asked.spawn(async move {
+                let shown = prober.unless_tls_fails(way.flow, prober.ping_target(&gateway, way)).await;
+                shown.unwrap_or_else(|trouble| (Outcome::Silence, Some(trouble)))
+            });
+        }
+        let silent = (Outcome::Silence, Some(Trouble::Silent));
+        let mut shown = silent;
+        while let Some(answered) = asked.join_next().await {
+            match answered.unwrap_or(silent) {
+                well @ (Outcome::Response, _) => return well,
+                unavailable @ (Outcome::Unavailable { .. }, _) => shown = unavailable,
+                failed @ (Outcome::Silence, Some(Trouble::Tls(_))) if shown == silent => shown = failed,
+                (Outcome::Silence, _) => {}
+            }
+        }
+        shown
+    }
+
+    /// Runs a request, or returns as soon as TLS to its target fails.
+    async fn unless_tls_fails<T>(&self, to: Flow, request: impl Future<Output = T>) -> Result<T, Trouble> {
+        let fault = self.clients.outlet.transports.tls_fault(to.remote);
+        tokio::select! {
+            biased;
+            result = request => Ok(result),
+            fault = fault, if to.transport == Transport::Tls => Err(Trouble::Tls(fault)),
+        }
+    }
+
+    async fn ping_target(&self, gateway: &Gateway, way: Way) -> Shown {
+        let branch = self.clients.branch(chance::seed());
+        let uri = format!("sip:{}{}", gateway.address, way.uri_parameter());
+        let us = format!("<sip:ping@{}>", way.contact);
+        let bytes = head(Method::Options, &uri, &way, &branch)
+            .header(Name::From, format_args!("{us};tag={:x}", chance::seed()))
+            .header(Name::To, format_args!("<{uri}>"))
+            .header(Name::CallId, format_args!("{:016x}", chance::seed()))
+            .header(Name::CSeq, "1 OPTIONS")
+            .header(Name::Contact, us)
+            .header(Name::Accept, "application/sdp")
+            .finish();
+        match self.clients.request(&branch, bytes, way.flow).await {
+            Ok(response) => {
+                let code = response.code().unwrap_or(0);
+                let outcome = Outcome::of(code, pause(&response));
+                (outcome, (outcome != Outcome::Response).then_some(Trouble::Answers(code)))
+            }
+            Err(_) => (Outcome::Silence, Some(Trouble::Silent)),
+        }
+    }
+
+    /// Registers with the carrier for `expires` seconds, or unregisters with 0. Returns the registrar's answer, and the
+    /// cause to report if that answer is a failure. Transport and address come from NAPTR and SRV; TLS is used if calls
+    /// to the carrier use it. Fails over to the next server on timeout or overload (RFC 3263 §4.3).
+    pub(super) async fn register(
+        &self,
+        trunk: &Trunk,
+        credentials: &mut Credentials,
+        expires: u32,
+    ) -> (Answer, Trouble) {
+        let mut last = (Answer::Silence, Trouble::Silent);
+        let Some(row) = trunk.egress.as_ref().and_then(|egress| egress.register.as_ref()) else { return last };
+        let Some(registrar) = hops::registrar(trunk) else { return last };
+        let transport = (registrar.transport == Wire::Tls).then_some(Transport::Tls);
+        // The same seed every time: a refresh goes to the server that holds the binding.
+        let (host, port) = registrar.host_port();
+        let targets = match self.resolver.targets(host, port, transport, credentials.seed).await {
+            Ok(targets) => targets,
+            Err(why) => return (Answer::Silence, Trouble::Unresolved(why)),
+        };
+        for way in targets.iter().filter_map(|target| self.way(Some(trunk), target.transport, target.address)) {
+            let asked = tokio::time::timeout(PATIENCE, self.register_at(&trunk.name, row, credentials, expires, &way));
+            let asked = match self.unless_tls_fails(way.flow, asked).await {
+                Ok(asked) => asked,
+                Err(trouble) => {
+                    last = (Answer::Silence, trouble);
+                    continue;
+                }
+            };
+            let (answer, code) = asked.unwrap_or((Answer::Silence, 0));
+            last = (answer, if code == 0 { Trouble::Silent } else { Trouble::Answers(code) });
+            if answer != Answer::Silence && code != 503 {
+                break;
+            }
+        }
+        last
+    }
+
+    async fn register_at(
+        &self,
+        trunk: &str,
+        row: &Registration,
+        credentials: &mut Credentials,
+        expires: u32,
+        way: &Way,
+    ) -> (Answer, u16) {
+        let branch = self.clients.branch(chance::seed());
+        let uri = format!("sip:{}", row.registrar);
+        let us = format!("<sip:{}@{}>", row.username, row.registrar);
+        let contact = format!("sip:{trunk}@{}{}", way.contact, way.uri_parameter());
+        credentials.cseq += 1;
+        let mut builder = head(Method::Register, &uri, way, &branch)
+            .header(Name::From, format_args!("{us};tag={:x}", chance::seed()))
+            .header(Name::To, &us)
+            .header(Name::CallId, &credentials.call_id)
+            .header(Name::CSeq, format_args!("{} REGISTER", credentials.cseq))
+            .header(Name::Contact, format_args!("<{contact}>"))
+            .header(Name::Expires, expires);
+        // Once challenged, send credentials pre-emptively, to save a round trip on every refresh.
+        if let Some(challenge) = credentials.challenge.as_mut() {
+            let value = challenge.authorize(&row.username, &row.password, "REGISTER", &uri, chance::seed());
+            builder.add(challenge.header(), value);
+        }
+        match self.clients.request(&branch, builder.finish(), way.flow).await {
+            Ok(response) => (answer(&response, credentials, &contact), response.code().unwrap_or(0)),
+            Err(_) => (Answer::Silence, 0),
+        }
+    }
+}
+
+fn pause(response: &Message) -> Option<Duration> {
+    response.retry_after().map(|seconds| Duration::from_secs(seconds.into()))
+}
+
+fn answer(response: &Message, credentials: &mut Credentials, contact: &str) -> Answer {
+    let refused = || Answer::Refused { retry_after: pause(response) };
+    match response.code().unwrap_or(0) {
+        200..300 => {
+            credentials.way = service_route::in_answer(response);
+            Answer::Accepted { expires: granted(response, contact) }
+        }
+        401 | 407 => Challenge::choose(response).map_or_else(refused, |challenge| {
+            credentials.challenge = Some(challenge);
+            Answer::Challenged
+        }),
+        423 => response
+            .get(Name::MinExpires)
+            .and_then(|seconds| seconds.trim().parse().ok())
+            .map_or_else(refused, |min_expires| Answer::TooBrief { min_expires }),
+        _ => refused(),
+    }
+}
+
+/// The expiry granted to our Contact. The response also lists other bindings (RFC 3261 §10.3). If the registrar rewrote
+/// our Contact, falls back to Expires, then to the shortest expiry.
+fn granted(response: &Message, contact: &str) -> Option<u32> {
+    let listed: Vec<(bool, u32)> = response
+        .values(Name::Contact)
+        .filter_map(NameAddr::parse)
+        .filter_map(|addr| Some((addr.uri == contact, expires_seconds(addr.params.get("expires")?))))
+        .collect();
+    let ours = listed.iter().find(|(ours, _)| *ours).map(|(_, seconds)| *seconds);
+    ours.or_else(|| response.get(Name::Expires).map(expires_seconds)).or_else(|| listed.iter().map(|(_, s)| *s).min())
+}
+
+fn head(method: Method, uri: &str, way: &Way, branch: &str) -> Builder {
+    let via =
+        format_args!("SIP/2.0/{} {};branch={branch};rport", way.flow.transport.via_token(), way.advertised).to_string();
+    let mut builder = Builder::request(method, uri).header(Name::Via, via);
+    if let Some(route) = &way.route {
+        builder.add(Name::Route, route);
+    }
+    builder.header(Name::MaxForwards, 70).header(Name::UserAgent, "Tandem")
+}

@@ -1,0 +1,143 @@
+//! Probes SIP peers for the uplink check, and exchanges reachability reports with the other nodes.
+
+use super::Trunks;
+use super::probe::Prober;
+use crate::cluster::body;
+use ::trunk::gateway::Outcome;
+use ::trunk::reach::Report;
+use ::trunk::uplink::CHECK_TIMEOUT;
+use bytes::Bytes;
+use mesh::{Kind, Reply};
+use placement::NodeId;
+use primitives::clock::Instant;
+use schema::{Gateway, Name, Transport};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use tokio::task::JoinSet;
+
+/// The first inter-node protocol version with [`Kind::Reach`].
+const PROTOCOL: u32 = 8;
+/// The most SIP peers probed in one check of this node's connectivity.
+pub(crate) const MAX_TARGETS: usize = 24;
+/// The most trunks in one reachability report, which keeps it well below the size limit of an inter-node message.
+const MAX_UNREACHABLE: usize = 4096;
+
+/// A SIP peer to send OPTIONS to.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct Target {
+    /// Host and optional port, as in a gateway.
+    pub(crate) address: Name,
+    pub(crate) transport: Transport,
+}
+
+/// The body of a [`Kind::Reach`] message.
+#[derive(PartialEq, Debug, Serialize, Deserialize)]
+enum Message {
+    Report(Report),
+    /// Asks the node to probe these peers. It responds if any of them does, and rejects the request otherwise.
+    Probe(Vec<Target>),
+    /// An operator has drained the node.
+    KeepDrained,
+}
+
+impl Trunks {
+    /// Handles a [`Kind::Reach`] message; `false` if it cannot be decoded.
+    pub(crate) fn receive_reach(&self, from: NodeId, body: &[u8], reply: Option<Reply>) -> bool {
+        match (body::decode(body), reply) {
+            (Some(Message::Report(report)), _) => {
+                self.cluster.reach.store(supervise::now().mono, from, Arc::new(report))
+            }
+            (Some(Message::KeepDrained), _) => self.cluster.reach.is_kept_drained.store(true, Ordering::Relaxed),
+            (Some(Message::Probe(targets)), Some(reply)) => {
+                let prober = self.prober.clone();
+                tokio::spawn(async move {
+                    if any_answers(&prober, targets).await {
+                        reply.send(Bytes::new());
+                    }
+                });
+            }
+            (Some(Message::Probe(_)), None) | (None, _) => return false,
+        }
+        true
+    }
+
+    /// Notifies a node that an operator has drained it, so that it stays drained even if it had drained itself before.
+    pub fn keep_drained(&self, node: NodeId) {
+        if self.speaks_reach(node) {
+            self.cluster.tell(node, Kind::Reach, body::encode(&Message::KeepDrained));
+        }
+    }
+
+    /// Sends this node's reachability report to all other nodes.
+    pub(crate) fn send_report(&self, report: &Report) {
+        let (body, replicated) = (body::encode(&Message::Report(report.clone())), self.cluster.replicated());
+        for node in replicated.members().keys().filter(|node| **node != self.cluster.me() && self.speaks_reach(**node))
+        {
+            self.cluster.tell(*node, Kind::Reach, body.clone());
+        }
+    }
+
+    fn speaks_reach(&self, node: NodeId) -> bool {
+        self.cluster.replicated().member(node).is_some_and(|member| !member.witness && member.protocol >= PROTOCOL)
+    }
+
+    /// The trunks that have no gateway usable from this node.
+    pub(crate) fn unreachable(&self, now: Instant) -> BTreeSet<Name> {
+        let view = self.view();
+        let down = view.trunks().filter(|trunk| self.is_down(trunk, now));
+        down.map(|trunk| Arc::clone(&trunk.name)).take(MAX_UNREACHABLE).collect()
+    }
+
+    /// Whether any of these peers responds to this node within [`CHECK_TIMEOUT`].
+    pub(crate) async fn probe(&self, targets: Vec<Target>) -> bool {
+        any_answers(&self.prober, targets).await
+    }
+
+    /// Whether any of these peers responds to any of these other nodes.
+    pub(crate) async fn probe_from(&self, nodes: &[NodeId], targets: Vec<Target>) -> bool {
+        let (body, mut asked) = (body::encode(&Message::Probe(targets)), JoinSet::new());
+        for &node in nodes {
+            let (cluster, body) = (Arc::clone(&self.cluster), body.clone());
+            asked.spawn(async move { cluster.ask(node, Kind::Reach, body, CHECK_TIMEOUT).await.is_some() });
+        }
+        any(asked).await
+    }
+}
+
+/// Whether any peer responds. Even a 503 counts, because only connectivity matters here.
+async fn any_answers(prober: &Prober, targets: Vec<Target>) -> bool {
+    let mut pings = JoinSet::new();
+    for Target { address, transport } in targets.into_iter().take(MAX_TARGETS) {
+        let (prober, gateway) =
+            (prober.clone(), Gateway { address, transport, priority: 0, weight: 0, ping_seconds: 0 });
+        pings.spawn(async move { prober.ping(None, &gateway).await.0 != Outcome::Silence });
+    }
+    tokio::time::timeout(CHECK_TIMEOUT, any(pings)).await.unwrap_or(false)
+}
+
+/// Returns `true` as soon as one task does, and cancels the other tasks.
+async fn any(mut tasks: JoinSet<bool>) -> bool {
+    while let Some(result) = tasks.join_next().await {
+        if result.unwrap_or(false) {
+            return true;
+        }
+    }
+    false
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn messages_read_back() {
+        let target = Target { address: "sbc.example:5061".into(), transport: Transport::Tls };
+        let partners = vec![([192, 0, 2, 7], 5060).into()];
+        let report = Report { is_lost: true, unreachable: ["north".into()].into(), partners, ..Report::default() };
+        for message in [Message::Probe(vec![target]), Message::Report(report), Message::KeepDrained] {
+            assert_eq!(body::decode(&body::encode(&message)), Some(message));
+        }
+    }
+}

@@ -1,0 +1,443 @@
+//! This node's share of a trunk's limits: the quota that calls use, and requests for more to the trunk's quota
+//! coordinator (`Leader` in the code).
+
+use super::trunk_actor::Ask;
+use super::wire::Message;
+use super::{Gate, Trunks};
+use crate::cluster::{Cluster, Lease};
+use ::call::input::Refused;
+use ::trunk::quota::{self, Acquire, Limits, MAX_WAIT, MAX_WAITING, Member, Refusal, Reply, Term, Ticket};
+use mesh::Kind;
+use placement::shard_of;
+use primitives::clock::Instant;
+use routing::view::pool_of;
+use rustc_hash::FxHashMap;
+use schema::{Trunk, WithoutLeader};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How often calls that wait for a channel are retried while this node has briefly lost its lease (its permission to
+/// use its quota).
+const LEASE_LOOK: Duration = Duration::from_millis(20);
+
+/// A call waiting for a channel of a trunk.
+pub(crate) trait Waiter: Send {
+    /// Delivers the channel. Returns `false` if the waiter is gone and so cannot release it.
+    fn granted(self: Box<Self>, trunk: &Arc<str>) -> bool;
+    /// Reports that no channel is available.
+    fn refused(self: Box<Self>, trunk: &Arc<str>, why: Refused);
+}
+
+type Waiting = Box<dyn Waiter>;
+
+/// The result of a channel request.
+pub(crate) enum Acquired {
+    /// The channel was granted immediately.
+    Now,
+    /// The channel was refused.
+    Refused(Refused),
+    /// More quota was requested from the node that coordinates the trunk's channel limit, and the waiter will be
+    /// notified of the result.
+    Later,
+}
+
+/// This node's quota of one trunk, and the calls waiting for it.
+pub(super) struct Share {
+    member: Member,
+    incarnation: u64,
+    policy: WithoutLeader,
+    waiting: FxHashMap<Ticket, Waiting>,
+    /// Waiting calls to reject because this node has rejoined the cluster and lost its quota.
+    refused: Vec<Waiting>,
+    /// This node's lease state at the last check.
+    lease: Lease,
+    /// The number of nodes that share the trunk's limits.
+    parts: u32,
+    /// The calls waiting for this node to regain its lease or to be declared isolated. If the CPS limit then refuses a
+    /// call, it keeps waiting until the deadline stored with it.
+    parked: Vec<(Instant, Waiting)>,
+    /// The next wake-up of the trunk's actor.
+    armed: Option<Instant>,
+}
+
+/// Work to do after the lock on this node's trunk quota is released.
+#[derive(Default)]
+pub(super) struct Todo {
+    send: Vec<(u64, quota::Request)>,
+    granted: Vec<Waiting>,
+    denied: Vec<(Waiting, Refusal)>,
+    look: bool,
+}
+
+impl Share {
+    pub(super) fn new(trunk: &Trunk, cluster: &Cluster) -> Self {
+        let incarnation = cluster.incarnation();
+        let member = Member::new(cluster.me(), incarnation, Limits::of(trunk), trunk.without_leader);
+        let mut share = Self {
+            member,
+            incarnation,
+            policy: trunk.without_leader,
+            waiting: FxHashMap::default(),
+            refused: Vec::new(),
+            lease: Lease::Held,
+            parts: 1,
+            parked: Vec::new(),
+            armed: None,
+        };
+        share.follow(&trunk.name, cluster, supervise::now().mono);
+        share
+    }
+
+    /// The trunk's channels in use on this node.
+    pub(super) const fn used(&self) -> u32 {
+        self.member.used()
+    }
+
+    /// The incarnation (membership period) of this node to which the channels are allocated.
+    pub(super) const fn incarnation(&self) -> u64 {
+        self.incarnation
+    }
+
+    /// The trunk's channels allocated to this node, in use or free.
+    pub(super) const fn held(&self) -> u32 {
+        self.member.granted()
+    }
+
+    /// Channels that this node may use while isolated.
+    pub(super) fn alone(&self) -> Option<u32> {
+        self.member.alone()
+    }
+
+    /// The trunk's cluster-wide channel and CPS limits.
+    pub(super) const fn limits(&self) -> Limits {
+        self.member.limits()
+    }
+
+    /// Applies the limits of a changed trunk to this node's quota.
+    pub(super) fn resize(&mut self, trunk: &Trunk, now: Instant) {
+        self.policy = trunk.without_leader;
+        self.member.resize(now, Limits::of(trunk), trunk.without_leader);
+    }
+
+    /// Updates this node's quota after the trunk's quota coordinator may have changed, or after this node has rejoined
+    /// the cluster. Active calls keep their channels.
+    pub(super) fn follow(&mut self, trunk: &str, cluster: &Cluster, now: Instant) {
+        if self.incarnation != cluster.incarnation() {
+            self.begin_anew(cluster, now);
+        }
+        let replicated = cluster.replicated();
+        let shard = replicated.shard(shard_of(trunk));
+        let Some(owner) = shard.owner.and_then(|owner| replicated.member(owner)) else { return };
+        let term = Term { epoch: shard.epoch.into(), incarnation: owner.incarnation };
+        // The quota state machine detects an unresponsive leader itself.
+        self.member.handle_input(now, quota::member::Input::Leader { node: owner.id, term });
+    }
+
+    /// Resets this node's quota of the trunk, which was reclaimed when the node was fenced. Active calls keep their
+    /// channels, and waiting calls are rejected.
+    fn begin_anew(&mut self, cluster: &Cluster, now: Instant) {
+        let (used, limits, policy) = (self.member.used(), self.member.limits(), self.policy);
+        self.incarnation = cluster.incarnation();
+        self.member = Member::new(cluster.me(), self.incarnation, limits, policy);
+        (0..used).for_each(|_| self.member.adopt(now));
+        self.armed = None;
+        self.refused.extend(self.waiting.drain().map(|(_, waited)| waited));
+    }
+
+    fn go_by(&mut self, lease: Lease, cluster: &Cluster) {
+        if self.lease != lease {
+            (self.lease, self.parts) = (lease, cluster.parts());
+        }
+    }
+
+    fn acquire(&mut self, now: Instant, wait: impl FnOnce() -> Waiting) -> Acquired {
+        match self.try_acquire(now) {
+            Some(Acquire::Taken) => Acquired::Now,
+            Some(Acquire::Refused(refusal)) => Acquired::Refused(refused(refusal)),
+            Some(Acquire::Ask(ticket)) => {
+                self.waiting.insert(ticket, wait());
+                Acquired::Later
+            }
+            None if self.parked.len() >= MAX_WAITING => Acquired::Refused(Refused::NoLeader),
+            None => {
+                self.parked.push((now + MAX_WAIT, wait()));
+                Acquired::Later
+            }
+        }
+    }
+
+    /// Tries to acquire a channel from this node's quota. Returns `None` while the node's lease is briefly lost,
+    /// because the quota may have been reallocated, or may soon be confirmed again, as after a Raft leader change.
+    fn try_acquire(&mut self, now: Instant) -> Option<Acquire> {
+        match self.lease {
+            Lease::Held => Some(self.member.try_acquire(now)),
+            Lease::Lost => None,
+            Lease::Alone => Some(self.member.try_alone(now, self.parts)),
+        }
+    }
+
+    /// Retries the channel requests that were waiting because this node had briefly lost its lease.
+    fn unpark(&mut self, now: Instant) -> Todo {
+        let mut todo = Todo::default();
+        if self.lease == Lease::Lost {
+            return todo;
+        }
+        for (until, waiter) in std::mem::take(&mut self.parked) {
+            match self.try_acquire(now) {
+                Some(Acquire::Taken) => todo.granted.push(waiter),
+                // These calls queued up together, so the CPS limit admits them one by one.
+                Some(Acquire::Refused(Refusal::Rate)) if now < until => self.parked.push((until, waiter)),
+                Some(Acquire::Refused(refusal)) => todo.denied.push((waiter, refusal)),
+                Some(Acquire::Ask(ticket)) => drop(self.waiting.insert(ticket, waiter)),
+                None => self.parked.push((until, waiter)),
+            }
+        }
+        todo
+    }
+
+    fn next_look(&self, now: Instant) -> Option<Instant> {
+        let parked = (!self.parked.is_empty()).then(|| now + LEASE_LOOK);
+        self.member.poll_timeout().into_iter().chain(parked).min()
+    }
+
+    /// Returns and records the next wake-up of the trunk's actor.
+    pub(super) fn arm(&mut self, now: Instant) -> Option<Instant> {
+        self.armed = self.next_look(now);
+        self.armed
+    }
+
+    /// Collects the pending effects of the state machine that manages this node's quota of the trunk.
+    fn todo(&mut self, now: Instant) -> Todo {
+        let mut todo = Todo::default();
+        todo.denied.extend(self.refused.drain(..).map(|waiter| (waiter, Refusal::Leader)));
+        while let Some(effect) = self.member.poll_effect() {
+            match effect {
+                quota::member::Effect::Send { to, request } => todo.send.push((to, request)),
+                quota::member::Effect::Granted(ticket) => todo.granted.extend(self.waiting.remove(&ticket)),
+                quota::member::Effect::Denied(ticket, refusal) => {
+                    let waited = self.waiting.remove(&ticket);
+                    // The leader does not reply and this node has no lease, so wait until the lease is settled.
+                    if refusal == Refusal::Leader && self.lease != Lease::Held {
+                        self.parked.extend(waited.map(|waiter| (now + MAX_WAIT, waiter)));
+                        continue;
+                    }
+                    todo.denied.extend(waited.map(|waiter| (waiter, refusal)));
+                }
+                quota::member::Effect::Reach(true) => {
+                    tracing::debug!(
+                        "trunk: the node that coordinates the trunk's channel and CPS limits responds again"
+                    )
+                }
+                quota::member::Effect::Reach(false) => {
+                    tracing::debug!(
+                        "trunk: the node that coordinates the trunk's channel and CPS limits does not respond"
+                    );
+                    metrics::counter!("tandem_trunk_leader_lost_total").increment(1);
+                }
+            }
+        }
+        let next = self.next_look(now);
+        todo.look = next.is_some_and(|next| self.armed.is_none_or(|armed| next < armed));
+        if todo.look {
+            self.armed = next;
+        }
+        todo
+    }
+}
+
+const fn refused(refusal: Refusal) -> Refused {
+    match refusal {
+        Refusal::Channels => Refused::Channels,
+        Refusal::Rate => Refused::Rate,
+        Refusal::Leader | Refusal::Crowded => Refused::NoLeader,
+    }
+}
+
+impl Trunks {
+    /// Acquires a channel of `trunk` within its CPS limit, from this node's quota if possible. Otherwise it asks the
+    /// trunk's quota coordinator for more, and `wait` creates the waiter to notify.
+    pub(crate) fn acquire(&self, trunk: &Trunk, now: Instant, wait: impl FnOnce() -> Box<dyn Waiter>) -> Acquired {
+        let gate = match self.current(trunk) {
+            Some(gate) => gate,
+            // An account whose limits were removed blocks no calls.
+            None if pool_of(&trunk.name).is_some() => self.gate(trunk),
+            None => return Acquired::Refused(Refused::Gone),
+        };
+        let lease = if Limits::of(trunk).is_none() { Lease::Held } else { self.cluster.lease(now) };
+        let (acquired, todo) = gate.share(now, |share| {
+            share.go_by(lease, &self.cluster);
+            // The lease belongs to this incarnation and does not cover a previous one's quota.
+            if lease == Lease::Held && share.incarnation != self.cluster.incarnation() {
+                share.follow(&trunk.name, &self.cluster, now);
+            }
+            share.acquire(now, wait)
+        });
+        gate.perform(self, todo);
+        acquired
+    }
+
+    /// Counts a channel of `trunk` as in use without checking its limits, for a taken-over or emergency call.
+    pub(crate) fn adopt(&self, trunk: &Trunk) {
+        let (gate, now) = (self.gate(trunk), supervise::now().mono);
+        let ((), todo) = gate.share(now, |share| share.member.adopt(now));
+        gate.perform(self, todo);
+    }
+
+    /// Releases a channel.
+    pub(crate) fn release(&self, name: &str) {
+        let Some(gate) = self.known(name) else { return self.lines.release(name) };
+        let now = supervise::now().mono;
+        let ((), todo) = gate.share(now, |share| share.member.release(now));
+        gate.perform(self, todo);
+    }
+
+    /// Applies the limits of a changed trunk, both to this node's quota and, if this node is the trunk's quota
+    /// coordinator, to its allocations to the other nodes.
+    pub(super) fn resize(&self, gate: &Gate, trunk: &Trunk) -> Todo {
+        let now = supervise::now().mono;
+        let ((), todo) = gate.share(now, |share| share.resize(trunk, now));
+        gate.lead(trunk, self);
+        gate.door.tell(Ask::Look);
+        todo
+    }
+
+    /// Handles a trunk message from another node. Returns `false` if it cannot be decoded.
+    pub(crate) fn receive(&self, body: &[u8]) -> bool {
+        match Message::decode(body) {
+            Some(Message::Request { trunk, request }) => {
+                // If the leader does not have the trunk yet, the member retries.
+                if let Some(gate) = self.known(&trunk) {
+                    gate.door.tell(Ask::Quota(request));
+                }
+                true
+            }
+            Some(Message::Reply { trunk, version, reply }) => {
+                if let Some(gate) = self.known(&trunk) {
+                    gate.answered(self, version, reply);
+                }
+                true
+            }
+            Some(Message::Way { trunk, way }) => {
+                self.heard_way(&trunk, way);
+                true
+            }
+            Some(Message::Quality { node, counts }) => {
+                self.quality.hear(node, counts);
+                true
+            }
+            None => false,
+        }
+    }
+
+    /// Updates each trunk's quota and quota coordinator after members, shards or liveness may have changed.
+    pub(crate) fn follow(&self) {
+        if !self.fencings.follow(&self.cluster) {
+            return;
+        }
+        for gate in self.gates.load().values() {
+            let now = supervise::now().mono;
+            let ((), todo) = gate.share(now, |share| share.follow(&gate.name, &self.cluster, now));
+            gate.perform(self, todo);
+            gate.door.tell(Ask::Follow);
+        }
+    }
+}
+
+impl Gate {
+    /// Runs `work` on this node's quota of the trunk, and returns what to do after the lock is released.
+    fn share<R>(&self, now: Instant, work: impl FnOnce(&mut Share) -> R) -> (R, Todo) {
+        let mut share = self.share.lock();
+        let result = work(&mut share);
+        (result, share.todo(now))
+    }
+
+    /// Handles a message from the trunk's quota coordinator, the node that allocates its channels and CPS: a reply to
+    /// our request, or a query for this node's usage. `version` is the coordinator's version of the cluster state.
+    fn answered(&self, trunks: &Trunks, version: u64, reply: Reply) {
+        let (now, cluster) = (supervise::now().mono, &trunks.cluster);
+        // This node's usage is unknown until failed nodes' calls are redistributed and it knows of every failure that
+        // the leader does. The leader will ask again.
+        let is_early = || version > cluster.replicated().version || trunks.kept.is_sharing_out(cluster, now);
+        if matches!(reply.notice, quota::Notice::Ask { .. }) && is_early() {
+            return;
+        }
+        let ((), todo) = self.share(now, |share| share.member.handle_input(now, quota::member::Input::Reply(reply)));
+        self.perform(trunks, todo);
+    }
+
+    /// Handles the timeouts of this node's quota of the trunk, and returns the next deadline.
+    pub(super) fn tick(&self, trunks: &Trunks) -> Option<Instant> {
+        let (now, cluster) = (supervise::now().mono, &trunks.cluster);
+        let lease = cluster.lease(now);
+        let (unparked, todo) = self.share(now, |share| {
+            share.go_by(lease, cluster);
+            // As in `acquire`: this incarnation's lease does not cover a previous one's quota.
+            if share.incarnation != cluster.incarnation() {
+                share.follow(&self.name, cluster, now);
+            }
+            share.member.handle_timeout(now);
+            share.unpark(now)
+        });
+        self.perform(trunks, unparked);
+        self.perform(trunks, todo);
+        self.share.lock().arm(now)
+    }
+
+    /// Checks again whether this node is the trunk's quota coordinator, and starts or stops that role.
+    pub(super) fn lead(&self, trunk: &Trunk, trunks: &Trunks) {
+        self.leading.lock().follow(supervise::now().mono, trunk, &trunks.cluster, &trunks.fencings);
+    }
+
+    /// Passes a node's request for channel or CPS quota to the trunk's quota coordinator, if that is this node.
+    pub(super) fn asked(&self, request: quota::Request) {
+        self.leading.lock().asked(supervise::now().mono, request);
+    }
+
+    /// If this node is the trunk's quota coordinator, runs its timers and sends its replies. Returns its next deadline.
+    pub(super) fn tick_leader(&self, trunks: &Trunks) -> Option<Instant> {
+        let (replies, next) = self.leading.lock().settle(supervise::now().mono);
+        for (to, reply) in replies {
+            let version = trunks.cluster.replicated().version;
+            if to == trunks.cluster.me() {
+                self.answered(trunks, version, reply);
+            } else {
+                let message = Message::Reply { trunk: Arc::clone(&self.name), version, reply };
+                trunks.cluster.tell(to, Kind::Trunk, message.encode());
+            }
+        }
+        next
+    }
+
+    /// Executes the effects of this node's quota state machine, without holding its lock.
+    pub(super) fn perform(&self, trunks: &Trunks, todo: Todo) {
+        for waiter in todo.granted {
+            self.grant(trunks, waiter);
+        }
+        for (waiter, refusal) in todo.denied {
+            waiter.refused(&self.name, refused(refusal));
+        }
+        for (to, request) in todo.send {
+            if to == trunks.cluster.me() {
+                self.door.tell(Ask::Quota(request));
+            } else {
+                let message = Message::Request { trunk: Arc::clone(&self.name), request };
+                trunks.cluster.tell(to, Kind::Trunk, message.encode());
+            }
+        }
+        if todo.look {
+            self.door.tell(Ask::Look);
+        }
+    }
+
+    /// Gives a waiter its channel, unless the trunk was removed meanwhile. An account whose limit was removed blocks no
+    /// calls.
+    fn grant(&self, trunks: &Trunks, waiter: Waiting) {
+        let is_there = pool_of(&self.name).is_some() || trunks.tables.load().limited(&self.name).is_some();
+        if !is_there {
+            waiter.refused(&self.name, Refused::Gone);
+            trunks.release(&self.name);
+        } else if !waiter.granted(&self.name) {
+            trunks.release(&self.name);
+        }
+    }
+}

@@ -1,0 +1,112 @@
+//! Runs one actor per trunk: starts and stops them as the tables change, and restarts failed ones.
+
+use super::Trunks;
+use super::trunk_actor::{Ask, TrunkActor};
+use crate::error::Error;
+use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, ActorRuntime, SupervisionEvent};
+use rustc_hash::FxHashMap;
+use schema::Trunk;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How often the configuration tables are checked for changed trunks. This bounds the delay until a change reaches the
+/// trunks' actors and the quota that they allocate to other nodes. Local calls see a change immediately
+/// ([`super::Trunks::current`]).
+const FOLLOW: Duration = Duration::from_millis(50);
+
+struct Supervisor;
+
+enum Follow {
+    /// Check whether the configuration tables have a new revision.
+    Look,
+}
+
+struct State {
+    trunks: Arc<Trunks>,
+    revision: Option<u64>,
+    running: FxHashMap<Arc<str>, (Arc<Trunk>, ActorRef<Ask>)>,
+}
+
+/// Starts the supervisor of all trunks.
+///
+/// # Errors
+/// Returns [`Error::Spawn`] if the actor does not start.
+pub(crate) async fn spawn(trunks: Arc<Trunks>, supervisor: ActorCell) -> Result<ActorCell, Error> {
+    let (actor, _) = Actor::spawn_linked(None, Supervisor, trunks, supervisor).await?;
+    Ok(actor.get_cell())
+}
+
+impl Actor for Supervisor {
+    type Msg = Follow;
+    type State = State;
+    type Arguments = Arc<Trunks>;
+
+    async fn pre_start(&self, myself: ActorRef<Follow>, trunks: Arc<Trunks>) -> Result<State, ActorProcessingErr> {
+        let mut state = State { trunks, revision: None, running: FxHashMap::default() };
+        state.follow(&myself)?;
+        myself.send_after(supervise::until_tick(FOLLOW), || Follow::Look);
+        Ok(state)
+    }
+
+    async fn handle(&self, myself: ActorRef<Follow>, _: Follow, state: &mut State) -> Result<(), ActorProcessingErr> {
+        myself.send_after(supervise::until_tick(FOLLOW), || Follow::Look);
+        state.trunks.share_quality();
+        state.follow(&myself)
+    }
+
+    async fn handle_supervisor_evt(
+        &self,
+        _: ActorRef<Follow>,
+        event: SupervisionEvent,
+        state: &mut State,
+    ) -> Result<(), ActorProcessingErr> {
+        let SupervisionEvent::ActorFailed(who, why) = event else { return Ok(()) };
+        let failed = state.running.iter().find(|(_, (_, actor))| actor.get_id() == who.get_id());
+        let Some(name) = failed.map(|(name, _)| Arc::clone(name)) else { return Ok(()) };
+        tracing::error!(trunk = %name, reason = %why, "trunk actor failed, restarting");
+        metrics::counter!("tandem_actor_restarts_total", "actor" => "trunk").increment(1);
+        state.running.remove(&name);
+        // Restart on the next check, so that a row that crashes the actor does not cause a busy loop.
+        state.revision = None;
+        Ok(())
+    }
+}
+
+impl State {
+    /// Starts, updates and stops actors to match the tables.
+    fn follow(&mut self, myself: &ActorRef<Follow>) -> Result<(), ActorProcessingErr> {
+        let view = self.trunks.view();
+        if self.revision == Some(view.revision) {
+            return Ok(());
+        }
+        self.revision = Some(view.revision);
+        self.running.retain(|name, (_, actor)| {
+            let stays = view.limited(name).is_some();
+            if !stays {
+                actor.stop(Some("trunk removed".to_owned()));
+            }
+            stays
+        });
+        for trunk in view.trunks().chain(view.pools()) {
+            match self.running.get_mut(&trunk.name) {
+                Some((known, _)) if Arc::ptr_eq(known, trunk) => {}
+                Some((known, actor)) => {
+                    *known = Arc::clone(trunk);
+                    self.trunks.current(trunk);
+                    // An actor that has just failed is restarted with the new row.
+                    let _ = actor.cast(Ask::Changed(Arc::clone(trunk)));
+                }
+                None => self.start(Arc::clone(trunk), myself)?,
+            }
+        }
+        Ok(())
+    }
+
+    fn start(&mut self, trunk: Arc<Trunk>, myself: &ActorRef<Follow>) -> Result<(), ActorProcessingErr> {
+        self.trunks.current(&trunk);
+        let arguments = (Arc::clone(&self.trunks), Arc::clone(&trunk));
+        let (actor, _) = ActorRuntime::spawn_linked_instant(None, TrunkActor, arguments, myself.get_cell())?;
+        self.running.insert(Arc::clone(&trunk.name), (trunk, actor));
+        Ok(())
+    }
+}

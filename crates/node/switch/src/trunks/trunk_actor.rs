@@ -1,0 +1,260 @@
+//! The actor of one trunk: pings its gateways and keeps our registration with the carrier.
+
+use super::probe::{self, Credentials};
+use super::trouble::Trouble;
+use super::{Gate, Trunks};
+use crate::chance;
+use ::trunk::gateway::{self, State as Health};
+use ::trunk::quota;
+use ::trunk::registration::{self, Registration};
+use placement::shard_of;
+use primitives::clock::Instant;
+use ractor::{Actor, ActorProcessingErr, ActorRef};
+use schema::Trunk;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::task::JoinHandle;
+
+/// A message to a trunk's actor.
+pub(crate) enum Ask {
+    /// A timer of the trunk may have expired.
+    Look,
+    /// The trunk's configuration has changed.
+    Changed(Arc<Trunk>),
+    /// An OPTIONS ping of this gateway has finished.
+    Pinged(Arc<str>, probe::Shown),
+    /// A REGISTER has completed. The [`Trouble`] applies only if it failed.
+    Registered(registration::Answer, Trouble, Box<Credentials>),
+    /// Members, shards or liveness have changed.
+    Follow,
+    /// A node's request for channel or CPS quota, addressed to the trunk's quota coordinator.
+    Quota(quota::Request),
+}
+
+/// Timeout for unregistering from the carrier.
+const FAREWELL: Duration = Duration::from_millis(500);
+
+pub(super) struct TrunkActor;
+
+pub(super) struct State {
+    trunks: Arc<Trunks>,
+    trunk: Arc<Trunk>,
+    gate: Arc<Gate>,
+    /// Whether this node owns the trunk's shard, and therefore allocates the trunk's quota and registers with the
+    /// carrier.
+    leads: bool,
+    registration: Option<Registration>,
+    credentials: Box<Credentials>,
+    alarm: Option<(Instant, JoinHandle<()>)>,
+}
+
+impl Actor for TrunkActor {
+    type Msg = Ask;
+    type State = State;
+    type Arguments = (Arc<Trunks>, Arc<Trunk>);
+
+    async fn pre_start(
+        &self,
+        myself: ActorRef<Ask>,
+        (trunks, trunk): Self::Arguments,
+    ) -> Result<State, ActorProcessingErr> {
+        let gate = trunks.gate(&trunk);
+        gate.door.open(myself.clone());
+        let credentials = Box::new(Credentials::new(chance::seed()));
+        let mut state = State { trunks, trunk, gate, leads: false, registration: None, credentials, alarm: None };
+        state.follow().await;
+        state.settle(&myself);
+        Ok(state)
+    }
+
+    async fn handle(&self, myself: ActorRef<Ask>, ask: Ask, state: &mut State) -> Result<(), ActorProcessingErr> {
+        let now = supervise::now().mono;
+        match ask {
+            Ask::Look => {}
+            Ask::Changed(trunk) => {
+                let row = |trunk: &Trunk| trunk.egress.as_ref().and_then(|egress| egress.register.clone());
+                let moves = row(&state.trunk) != row(&trunk);
+                if moves {
+                    state.leave().await;
+                }
+                state.trunk = trunk;
+                if moves {
+                    state.configure();
+                }
+                state.follow().await;
+            }
+            Ask::Follow => {
+                state.follow().await;
+                if state.leads && state.gate.is_guided() {
+                    state.gate.tell_way(&state.trunks.cluster);
+                }
+            }
+            Ask::Quota(request) => state.gate.asked(request),
+            Ask::Pinged(address, shown) => state.pinged(now, &address, shown),
+            Ask::Registered(answer, trouble, credentials) => {
+                state.credentials = credentials;
+                state.answered(now, answer, trouble);
+            }
+        }
+        state.settle(&myself);
+        Ok(())
+    }
+
+    async fn post_stop(&self, _: ActorRef<Ask>, state: &mut State) -> Result<(), ActorProcessingErr> {
+        if let Some((_, alarm)) = state.alarm.take() {
+            alarm.abort();
+        }
+        state.leave().await;
+        Ok(())
+    }
+}
+
+impl State {
+    /// Starts, changes or ends our registration with the carrier according to the trunk's configuration. Only one node
+    /// registers, since the carrier would fork calls to all registered nodes.
+    fn configure(&mut self) {
+        let row = self.trunk.egress.as_ref().and_then(|egress| egress.register.as_ref()).filter(|_| self.leads);
+        self.registration = row.map(|row| Registration::new(row.expires, supervise::now().mono, chance::seed()));
+        *self.gate.registered.lock() = None;
+        self.gate.troubles.lock().registration = None;
+    }
+
+    /// Handles a registrar's response or timeout. Each failure reason is logged once.
+    fn answered(&mut self, now: Instant, answer: registration::Answer, trouble: Trouble) {
+        let Some(registration) = &mut self.registration else { return };
+        let failures = registration.failures();
+        registration.handle_answer(now, answer);
+        let now_wrong = match registration.failures() {
+            0 => None,
+            more if more > failures => Some(trouble),
+            // The registration is still in progress.
+            _ => return,
+        };
+        let before = std::mem::replace(&mut self.gate.troubles.lock().registration, now_wrong);
+        if let Some(why) = now_wrong.filter(|_| before != now_wrong) {
+            tracing::warn!(trunk = %self.trunk.name, "{}", why.of_registration());
+        }
+    }
+
+    /// Checks whether this node owns the trunk's shard, and accordingly starts or stops allocating the trunk's quota
+    /// and registering with the carrier.
+    async fn follow(&mut self) {
+        // Use the limits from the tables, which may be newer than this actor's row.
+        let row = self.trunks.view().limited(&self.trunk.name).map(Arc::clone);
+        self.gate.lead(row.as_ref().unwrap_or(&self.trunk), &self.trunks);
+        let cluster = &self.trunks.cluster;
+        let leads = cluster.acts_for(shard_of(&self.trunk.name), supervise::now().mono);
+        if leads == self.leads {
+            return;
+        }
+        if !leads && cluster.holds_lease(supervise::now().mono) {
+            // The shard has moved. A partitioned node does not unregister: its binding expires or is replaced.
+            self.leave().await;
+        }
+        self.leads = leads;
+        self.configure();
+    }
+
+    fn pinged(&mut self, now: Instant, address: &Arc<str>, (outcome, trouble): probe::Shown) {
+        self.gate.troubles.lock().note(address, trouble);
+        let mut gateways = self.gate.gateways.lock();
+        let index = gateways.gateways().iter().position(|gateway| gateway.row().address == *address);
+        if let Some(machine) = index.and_then(|index| gateways.gateway_mut(index)) {
+            machine.handle_ping(now, outcome);
+        }
+    }
+
+    /// Performs due work and sets the timer for the next deadline.
+    fn settle(&mut self, myself: &ActorRef<Ask>) {
+        let now = supervise::now().mono;
+        let next = [
+            self.settle_gateways(now, myself),
+            self.settle_registration(now, myself),
+            self.gate.tick_leader(&self.trunks),
+            self.gate.tick(&self.trunks),
+        ];
+        let Some(deadline) = next.into_iter().flatten().min() else { return };
+        if self.alarm.as_ref().is_some_and(|(armed, alarm)| *armed <= deadline && !alarm.is_finished()) {
+            return;
+        }
+        if let Some((_, alarm)) = self.alarm.take() {
+            alarm.abort();
+        }
+        let (pause, myself) = (deadline.since(now) + Duration::from_millis(1), myself.clone());
+        let alarm = tokio::spawn(async move {
+            tokio::time::sleep(pause).await;
+            let _ = myself.cast(Ask::Look);
+        });
+        self.alarm = Some((deadline, alarm));
+    }
+
+    fn settle_gateways(&self, now: Instant, myself: &ActorRef<Ask>) -> Option<Instant> {
+        let mut gateways = self.gate.gateways.lock();
+        gateways.handle_timeout(now);
+        while let Some((index, effect)) = gateways.poll_effect() {
+            let Some(gateway) = gateways.gateways().get(index) else { continue };
+            match effect {
+                gateway::Effect::Ping => {
+                    let (prober, row, myself) = (self.trunks.prober.clone(), gateway.row().clone(), myself.clone());
+                    let trunk = Arc::clone(&self.trunk);
+                    tokio::spawn(async move {
+                        let shown = prober.ping(Some(&trunk), &row).await;
+                        let _ = myself.cast(Ask::Pinged(row.address, shown));
+                    });
+                }
+                gateway::Effect::Changed(health) => self.say(&gateway.row().address, health),
+            }
+        }
+        gateways.poll_timeout()
+    }
+
+    fn say(&self, gateway: &Arc<str>, health: Health) {
+        match health {
+            Health::Down => {
+                let why = self.gate.troubles.lock().of(gateway).unwrap_or(Trouble::Silent);
+                tracing::warn!(trunk = %self.trunk.name, %gateway, "gateway is down: {why}");
+            }
+            Health::Up | Health::Unknown => tracing::info!(trunk = %self.trunk.name, %gateway, "gateway is up"),
+        }
+    }
+
+    fn settle_registration(&mut self, now: Instant, myself: &ActorRef<Ask>) -> Option<Instant> {
+        let registration = self.registration.as_mut()?;
+        registration.handle_timeout(now);
+        while let Some(effect) = registration.poll_effect() {
+            match effect {
+                registration::Effect::Register { expires, .. } => {
+                    let (trunks, trunk, myself) = (Arc::clone(&self.trunks), Arc::clone(&self.trunk), myself.clone());
+                    let (gate, mut credentials) = (Arc::clone(&self.gate), self.credentials.clone());
+                    tokio::spawn(async move {
+                        let (answer, trouble) = trunks.prober.register(&trunk, &mut credentials, expires).await;
+                        if let registration::Answer::Accepted { .. } = answer {
+                            // Do this before notifying the actor, since the next call may already be arriving.
+                            gate.guided(&trunks.cluster, credentials.way.clone());
+                        }
+                        let _ = myself.cast(Ask::Registered(answer, trouble, credentials));
+                    });
+                }
+                registration::Effect::Changed { registered } => {
+                    *self.gate.registered.lock() = registered.then_some(now);
+                    tracing::info!(trunk = %self.trunk.name, registered, "trunk: registration with the carrier changed state");
+                }
+            }
+        }
+        registration.poll_timeout()
+    }
+
+    /// Unregisters on a best-effort basis, retrying only once for an expired nonce.
+    async fn leave(&mut self) {
+        if self.gate.registered.lock().take().is_none() {
+            return;
+        }
+        let (prober, trunk, credentials) = (&self.trunks.prober, &self.trunk, &mut self.credentials);
+        let farewell = async {
+            if prober.register(trunk, credentials, 0).await.0 == registration::Answer::Challenged {
+                prober.register(trunk, credentials, 0).await;
+            }
+        };
+        let _ = tokio::time::timeout(FAREWELL, farewell).await;
+    }
+}

@@ -1,0 +1,81 @@
+//! Local networks: those on this node's side of a NAT, or the private side of a node with both private and public
+//! addresses.
+
+use super::Config;
+use primitives::ip::Realm;
+use schema::Cidr;
+use serde::Deserialize;
+use std::net::IpAddr;
+
+/// Private address ranges (RFC 1918, RFC 6598, RFC 4193).
+const PRIVATE: [&str; 5] = ["10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10", "fc00::/7"];
+
+/// A CIDR block.
+#[derive(Clone, Copy, Debug, Deserialize)]
+#[serde(try_from = "String")]
+pub(crate) struct Block(pub(super) Cidr);
+
+impl TryFrom<String> for Block {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        text.parse().map(Self).map_err(|error| format!("{text:?}: {error}"))
+    }
+}
+
+fn network(Block(block): Block) -> primitives::ip::Network {
+    primitives::ip::Network { address: block.network(), bits: block.length() }
+}
+
+impl Config {
+    /// The networks in `[media] latch_from`, from which a party may send media although neither its SDP nor its SIP
+    /// names them.
+    pub(crate) fn latch_from(&self) -> std::sync::Arc<[primitives::ip::Network]> {
+        self.media.latch_from.iter().copied().map(network).collect()
+    }
+
+    /// The networks in `[sip] proxy_protocol_from`.
+    pub(crate) fn balancers(&self) -> Vec<primitives::ip::Network> {
+        self.sip.proxy_protocol_from.iter().copied().map(network).collect()
+    }
+
+    /// The policy on where peers may direct SIP and media: not to this node's internal listeners, and to special
+    /// networks only if `[node] allow_destinations` lists them.
+    pub(crate) fn destinations(&self) -> switch::Destinations {
+        let listeners = [Some(self.http.listen), self.cluster.listen, self.cluster.advertised()];
+        switch::Destinations {
+            allowed: self.node.allow_destinations.iter().map(|block| block.0).collect(),
+            closed: listeners.into_iter().flatten().collect(),
+            own: Vec::new(),
+        }
+    }
+
+    /// The configured local networks. By default, all private ranges if this node has both private and public
+    /// addresses, so that each peer gets the address on its own side.
+    pub(crate) fn local_networks(&self) -> Vec<primitives::ip::Network> {
+        match &self.node.local_networks {
+            Some(blocks) => blocks.iter().copied().map(network).collect(),
+            None if self.stands_between() => {
+                PRIVATE.iter().filter_map(|block| block.parse().ok().map(Block).map(network)).collect()
+            }
+            None => Vec::new(),
+        }
+    }
+
+    fn stands_between(&self) -> bool {
+        let sip: Vec<IpAddr> = self.sip.udp.iter().chain(&self.sip.tcp).map(|at| at.ip()).collect();
+        let known =
+            [told(&sip, self.sip.advertise.addresses()), told(&self.media.addresses(), &self.media.advertised())]
+                .concat();
+        [true, false].into_iter().any(|is_ipv4| {
+            let has = |realm| known.iter().any(|at| at.is_ipv4() == is_ipv4 && Realm::of(*at) == realm);
+            has(Realm::Private) && has(Realm::Internet)
+        })
+    }
+}
+
+/// The addresses given to peers: per family, the advertised ones, or else the bound ones.
+fn told(bound: &[IpAddr], advertised: &[IpAddr]) -> Vec<IpAddr> {
+    let is_hidden = |at: &&IpAddr| !advertised.iter().any(|shown| shown.is_ipv4() == at.is_ipv4());
+    advertised.iter().chain(bound.iter().filter(is_hidden)).copied().collect()
+}

@@ -1,0 +1,324 @@
+//! Deserialises the sections of node.toml, and reports errors by section, key and value.
+//!
+//! serde's messages are written for programmers, so a custom deserializer tracks each value's position and explains
+//! what was expected. Parsing continues after an error, so that all errors are reported.
+
+use super::wanted::{PORT, article, is_of_library, unfit, usual_port};
+use schema::document::{meant, nearest};
+use serde::de::value::StrDeserializer;
+use serde::de::{DeserializeOwned, DeserializeSeed, Deserializer, Error as _, Expected, MapAccess, SeqAccess, Visitor};
+use serde::forward_to_deserialize_any;
+use std::fmt::{self, Display};
+use std::ops::Range;
+use toml::Spanned;
+use toml::de::{DeString, DeTable, DeValue};
+
+/// Maximum errors reported per section.
+const MOST: usize = 20;
+
+/// A byte offset and an error message.
+pub(super) type Told = (usize, String);
+
+/// The sections of a file.
+pub(super) struct Reader<'t, 'i> {
+    tables: &'t DeTable<'i>,
+    asked: Vec<&'static str>,
+    /// Missing required sections, each with an example.
+    missing: Vec<(&'static str, &'static str)>,
+    told: Vec<Told>,
+}
+
+impl<'t, 'i> Reader<'t, 'i> {
+    pub(super) const fn new(tables: &'t DeTable<'i>) -> Self {
+        Self { tables, asked: Vec::new(), missing: Vec::new(), told: Vec::new() }
+    }
+
+    /// Reads a required section.
+    pub(super) fn need<T: DeserializeOwned>(&mut self, name: &'static str, example: &'static str) -> Option<T> {
+        if self.tables.get(name).is_none() {
+            self.missing.push((name, example));
+        }
+        self.get(name)
+    }
+
+    /// Reads an optional section.
+    pub(super) fn get<T: DeserializeOwned>(&mut self, name: &'static str) -> Option<T> {
+        self.asked.push(name);
+        let tables = self.tables;
+        let section = tables.get(name)?;
+        let Some(table) = section.get_ref().as_table() else {
+            let what = format!("`{name}` is {}, not a section; write [{name}]", article(section.get_ref()));
+            self.told.push((section.span().start, what));
+            return None;
+        };
+        let (mut passed, mut is_misspelt) = (Vec::<String>::new(), false);
+        loop {
+            let keys = Keys::of(table, &passed);
+            match T::deserialize(Table(keys)) {
+                Ok(read) if passed.is_empty() => return Some(read),
+                Ok(_) => return None,
+                Err(mistake) => {
+                    let key = mistake.keys.last().cloned();
+                    // Do not report a key as missing if it was already reported as misspelt or invalid.
+                    let is_told = |key: &str| is_misspelt || passed.iter().any(|passed| passed == key);
+                    let is_known = matches!(&mistake.what, What::Missing(key) if is_told(key));
+                    is_misspelt |= matches!(mistake.what, What::Unknown(..)) && mistake.keys.len() == 1;
+                    if !is_known {
+                        self.told.push(mistake.told(name, section.span().start));
+                    }
+                    match key.filter(|key| !is_known && !passed.contains(key) && passed.len() < MOST) {
+                        Some(key) => passed.push(key),
+                        None => return None,
+                    }
+                }
+            }
+        }
+    }
+
+    /// Returns all errors, including unknown sections.
+    pub(super) fn finish(self) -> Vec<Told> {
+        let Self { tables, asked, mut missing, mut told } = self;
+        for (key, _) in tables.iter().filter(|(key, _)| !asked.contains(&&**key.get_ref())) {
+            let name: &str = key.get_ref();
+            let mend = match nearest(name, &asked) {
+                Some(near) => {
+                    missing.retain(|(name, _)| *name != near);
+                    format!("did you mean [{near}]?")
+                }
+                None if schema::Kind::of_word(name).is_some() => {
+                    "it belongs to the tables, which all nodes share: `tandem apply -f FILE`".to_owned()
+                }
+                None => format!("there are [{}]", asked.join("], [")),
+            };
+            told.push((key.span().start, format!("there is no section [{name}]; {mend}")));
+        }
+        let missing = missing.into_iter();
+        told.extend(missing.map(|(name, example)| (0, format!("there is no [{name}]; write it, with {example}"))));
+        told
+    }
+}
+
+/// A deserialisation error with its position.
+#[derive(Debug)]
+pub(super) struct Mistake {
+    what: What,
+    at: Option<usize>,
+    /// The key path, innermost first.
+    keys: Vec<String>,
+}
+
+#[derive(Debug)]
+enum What {
+    /// A complete message with a hint.
+    Told(String),
+    /// The value has the wrong type or form.
+    Unfit,
+    Unknown(String, &'static [&'static str]),
+    Missing(&'static str),
+}
+
+impl Mistake {
+    const fn new(what: What) -> Self {
+        Self { what, at: None, keys: Vec::new() }
+    }
+
+    fn at(mut self, span: &Range<usize>) -> Self {
+        self.at.get_or_insert(span.start);
+        self
+    }
+
+    fn below(mut self, key: &str) -> Self {
+        self.keys.push(key.to_owned());
+        self
+    }
+
+    fn told(self, section: &str, begin: usize) -> Told {
+        let Self { what, at, mut keys } = self;
+        if let What::Unknown(..) = what {
+            keys.remove(0);
+        }
+        keys.reverse();
+        let below = || std::iter::once(section).chain(keys.iter().map(String::as_str)).collect::<Vec<_>>().join(".");
+        let text = match what {
+            What::Told(text) => format!("[{section}] {}: {}", keys.join("."), text.replace(PORT, usual_port(section))),
+            What::Unfit => format!("[{section}] {}: it cannot be read", keys.join(".")),
+            What::Missing(key) => format!("[{}] has no `{key}`; write it", below()),
+            What::Unknown(key, known) => match meant(&key, known) {
+                Some(near) => format!("[{}] has no key `{key}`; did you mean `{near}`?", below()),
+                None => format!("[{}] has no key `{key}`; it has {}", below(), known.join(", ")),
+            },
+        };
+        (at.unwrap_or(begin), text)
+    }
+}
+
+impl serde::de::Error for Mistake {
+    fn custom<T: Display>(text: T) -> Self {
+        Self::new(What::Told(text.to_string()))
+    }
+
+    fn invalid_type(_: serde::de::Unexpected<'_>, _: &dyn serde::de::Expected) -> Self {
+        Self::new(What::Unfit)
+    }
+
+    fn invalid_value(_: serde::de::Unexpected<'_>, _: &dyn serde::de::Expected) -> Self {
+        Self::new(What::Unfit)
+    }
+
+    fn invalid_length(_: usize, _: &dyn serde::de::Expected) -> Self {
+        Self::new(What::Unfit)
+    }
+
+    fn unknown_field(key: &str, known: &'static [&'static str]) -> Self {
+        Self::new(What::Unknown(key.to_owned(), known))
+    }
+
+    fn missing_field(key: &'static str) -> Self {
+        Self::new(What::Missing(key))
+    }
+}
+
+impl Display for Mistake {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:?}", self.what)
+    }
+}
+
+impl std::error::Error for Mistake {}
+
+/// A section, or a table within one.
+struct Table<'t, 'i>(Keys<'t, 'i>);
+
+impl<'de> Deserializer<'de> for Table<'_, '_> {
+    type Error = Mistake;
+
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Mistake> {
+        visitor.visit_map(self.0)
+    }
+
+    forward_to_deserialize_any! {
+        bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char str string bytes byte_buf option unit unit_struct newtype_struct seq
+        tuple tuple_struct map struct enum identifier ignored_any
+    }
+}
+
+struct Keys<'t, 'i> {
+    rest: Vec<(&'t Spanned<DeString<'i>>, &'t Spanned<DeValue<'i>>)>,
+    /// The value of the last key returned.
+    value: Option<(&'t str, &'t Spanned<DeValue<'i>>)>,
+}
+
+impl<'t, 'i> Keys<'t, 'i> {
+    fn of(table: &'t DeTable<'i>, passed: &[String]) -> Self {
+        let is_left = |key: &Spanned<DeString<'i>>| passed.iter().any(|passed| *passed == **key.get_ref());
+        let mut rest: Vec<_> = table.iter().filter(|(key, _)| !is_left(key)).collect();
+        // Reverse file order, since keys are popped from the end.
+        rest.sort_by_key(|(key, _)| std::cmp::Reverse(key.span().start));
+        Self { rest, value: None }
+    }
+}
+
+impl<'de> MapAccess<'de> for Keys<'_, '_> {
+    type Error = Mistake;
+
+    fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, Mistake> {
+        let Some((key, value)) = self.rest.pop() else { return Ok(None) };
+        let name: &str = key.get_ref();
+        self.value = Some((name, value));
+        let read = seed.deserialize(StrDeserializer::<Mistake>::new(name));
+        read.map(Some).map_err(|mistake| mistake.at(&key.span()).below(name))
+    }
+
+    fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, Mistake> {
+        let Some((key, value)) = self.value.take() else { return Err(Mistake::custom("it has no value")) };
+        seed.deserialize(Value(value)).map_err(|mistake| mistake.at(&value.span()).below(key))
+    }
+}
+
+/// A deserializer for one value.
+struct Value<'t, 'i>(&'t Spanned<DeValue<'i>>);
+
+impl Value<'_, '_> {
+    /// Passes the value to the visitor. On a mismatch, describes what was expected.
+    fn visit<'de, V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Mistake> {
+        let (value, wanted) = (self.0.get_ref(), (&visitor as &dyn Expected).to_string());
+        let read = match value {
+            // Trim addresses, but not other strings: blanks may matter in a password.
+            DeValue::String(text) if is_of_library(&wanted) => visitor.visit_str(text.trim()),
+            DeValue::String(text) => visitor.visit_str(text),
+            DeValue::Integer(number) => match i64::from_str_radix(number.as_str(), number.radix()) {
+                Ok(number) => visitor.visit_i64(number),
+                Err(_) => Err(Mistake::new(What::Unfit)),
+            },
+            DeValue::Float(number) => match number.as_str().parse() {
+                Ok(number) => visitor.visit_f64(number),
+                Err(_) => Err(Mistake::new(What::Unfit)),
+            },
+            DeValue::Boolean(is) => visitor.visit_bool(*is),
+            DeValue::Datetime(_) => Err(Mistake::new(What::Unfit)),
+            DeValue::Array(items) => {
+                let mut items = Items(items.iter());
+                visitor.visit_seq(&mut items).and_then(|read| match items.0.next() {
+                    None => Ok(read),
+                    Some(_) => Err(Mistake::new(What::Unfit)),
+                })
+            }
+            DeValue::Table(table) => visitor.visit_map(Keys::of(table, &[])),
+        };
+        read.map_err(|Mistake { what, at, keys }| {
+            // Keep nested errors, which already have a position, and our own types' messages.
+            let is_foreign = matches!(what, What::Unfit) || matches!(what, What::Told(_)) && is_of_library(&wanted);
+            let what = if at.is_none() && is_foreign { What::Told(unfit(value, &wanted)) } else { what };
+            Mistake { what, at, keys }.at(&self.0.span())
+        })
+    }
+}
+
+impl<'de> Deserializer<'de> for Value<'_, '_> {
+    type Error = Mistake;
+
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Mistake> {
+        self.visit(visitor)
+    }
+
+    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Mistake> {
+        visitor.visit_some(self)
+    }
+
+    fn deserialize_newtype_struct<V: Visitor<'de>>(self, _: &'static str, visitor: V) -> Result<V::Value, Mistake> {
+        visitor.visit_newtype_struct(self)
+    }
+
+    /// Deserialises a list. A list of one item may be written without brackets.
+    fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Mistake> {
+        match self.0.get_ref() {
+            DeValue::String(text) if text.contains(',') => {
+                let what = "one string contains several values; write each in quotes of its own: [\"…\", \"…\"]";
+                Err(Mistake::custom(what).at(&self.0.span()))
+            }
+            DeValue::String(_) => visitor.visit_seq(Items(std::slice::from_ref(self.0).iter())),
+            DeValue::Integer(_)
+            | DeValue::Float(_)
+            | DeValue::Boolean(_)
+            | DeValue::Datetime(_)
+            | DeValue::Array(_)
+            | DeValue::Table(_) => self.visit(visitor),
+        }
+    }
+
+    forward_to_deserialize_any! {
+        bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char str string bytes byte_buf unit unit_struct tuple tuple_struct map
+        struct enum identifier ignored_any
+    }
+}
+
+struct Items<'t, 'i>(std::slice::Iter<'t, Spanned<DeValue<'i>>>);
+
+impl<'de> SeqAccess<'de> for Items<'_, '_> {
+    type Error = Mistake;
+
+    fn next_element_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<Option<T::Value>, Mistake> {
+        let Some(item) = self.0.next() else { return Ok(None) };
+        seed.deserialize(Value(item)).map(Some).map_err(|mistake| mistake.at(&item.span()))
+    }
+}

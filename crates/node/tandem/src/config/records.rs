@@ -1,0 +1,65 @@
+//! `[records]`: where and when CDRs are written, and how long the history keeps them.
+
+use serde::Deserialize;
+use std::path::Path;
+use std::time::Duration;
+
+/// CDR output settings.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub(crate) struct Records {
+    /// Maximum seconds before an ended call's CDR is in a file.
+    pub file_seconds: f64,
+    /// `[[records.sink]]`
+    pub sink: Vec<cdr_sinks::SinkConfig>,
+    /// The sink that answers searches and reports, instead of the embedded store.
+    pub search_sink: Option<String>,
+    /// Whether the node takes part in the embedded CDR history.
+    pub history: bool,
+    /// Days after which the history deletes a CDR; 0 for never.
+    pub keep_days: u32,
+    /// Days after which the history masks a CDR's numbers; 0 for never.
+    pub mask_days: u32,
+}
+
+/// Minimum `file_seconds`, since each file costs two disk syncs.
+const LEAST: f64 = 0.1;
+/// Maximum `file_seconds`, since the CDR backlog alert uses a two-minute window.
+const MOST: f64 = 60.0;
+
+impl Default for Records {
+    fn default() -> Self {
+        Self {
+            file_seconds: cdr_log::FILE_EVERY.as_secs_f64(),
+            sink: Vec::new(),
+            search_sink: None,
+            history: true,
+            keep_days: 400,
+            mask_days: 0,
+        }
+    }
+}
+
+impl Records {
+    pub(super) fn check(&self) -> Result<(), (&'static str, String)> {
+        if !(LEAST..=MOST).contains(&self.file_seconds) {
+            return Err(("records.file_seconds", format!("must be {LEAST} to {MOST}")));
+        }
+        if self.keep_days > 0 && self.mask_days >= self.keep_days {
+            return Err(("records.mask_days", format!("must be less than `keep_days`, which is {}", self.keep_days)));
+        }
+        cdr_sinks::check(&self.sink, self.search_sink.as_deref())
+    }
+
+    /// The settings of the embedded CDR history.
+    pub(crate) fn history_options(&self, data_dir: &Path) -> control::HistoryOptions {
+        let [keep_days, mask_days] = [self.keep_days, self.mask_days].map(|days| Some(days).filter(|days| *days > 0));
+        control::HistoryOptions { folder: data_dir.join("history"), is_on: self.history, keep_days, mask_days }
+    }
+
+    /// `file_seconds` as a duration.
+    #[must_use]
+    pub(crate) fn file_every(&self) -> Duration {
+        Duration::from_secs_f64(self.file_seconds)
+    }
+}

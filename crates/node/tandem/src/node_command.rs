@@ -1,0 +1,420 @@
+//! `tandem node`: the composition root. Everything is checked first, then bound, then started.
+
+use crate::allocator;
+use crate::cluster_runtime::{self, ClusterRuntime};
+use crate::config::{Config, Problem};
+use crate::fast_path;
+use crate::limits;
+use crate::logging;
+use crate::reload::{Hangup, Renewal};
+use crate::watchdog;
+use anyhow::Context as _;
+use clap::Args;
+use cli::output::say;
+use control::Control;
+use control::Machine;
+use http_server::{Listener, PendingServer, Recorder};
+use std::io::ErrorKind;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
+use switch::{Node, transport};
+use tokio::signal::unix::{Signal, SignalKind, signal};
+
+/// `tandem node`
+#[derive(Args)]
+pub(crate) struct Arguments {
+    /// The node's configuration file.
+    #[arg(short, long, default_value = "/etc/tandem/node.toml", value_name = "FILE")]
+    config: PathBuf,
+    /// Validate the configuration and exit.
+    #[arg(long)]
+    check: bool,
+    /// Log format.
+    #[arg(long, value_enum, default_value = "text", value_name = "FORMAT")]
+    log: logging::Format,
+}
+
+/// How long calls may take to clear at shutdown.
+const PATIENCE: Duration = Duration::from_secs(5);
+/// How long a starting node listens for stray RTP sent to the previous process's ports: three typical packet intervals.
+const STRAYS: Duration = Duration::from_millis(60);
+
+/// Runs until SIGTERM or Ctrl-C, then until its calls have moved or ended, for at most `[node] drain_seconds`. Exits
+/// with 1 if the node itself failed.
+///
+/// # Errors
+/// Fails if the file is invalid, a port is in use, a store is damaged, or the cluster rejects the node.
+pub(crate) fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
+    let config = Config::load(&arguments.config)?;
+    config.find_files(&arguments.config)?;
+    let http = http_options(&config);
+    http.check().map_err(|error| Problem::found(&arguments.config, "http.tokens", error.to_string()))?;
+    let warnings = warnings(&arguments.config, &config);
+    if arguments.check {
+        return check(&arguments.config, &config, &warnings);
+    }
+    allocator::keep_huge_pages();
+    let fast_path = fast_path::Outcome::load(config.media.kernel, &media(&config)).map_err(|error| {
+        let text = format!("is \"required\", but the kernel fast path is unavailable: {error}");
+        Problem::found(&arguments.config, "media.kernel", text)
+    })?;
+    // Dropped last, so that all shutdown messages are written.
+    let log = logging::start(arguments.log);
+    warnings.iter().for_each(|line| tracing::warn!("{line}"));
+    check_files(&config);
+    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().thread_name("tandem").build()?;
+    let ended = runtime.block_on(serve(&arguments.config, &config, http, fast_path));
+    // A thread blocked on disk or network must not delay the exit.
+    runtime.shutdown_timeout(PATIENCE);
+    drop(log);
+    limits::leave(ended.unwrap_or_else(|error| crate::failed(&error)))
+}
+
+/// Warnings about settings that are valid but probably unintended.
+fn warnings(path: &Path, config: &Config) -> Vec<String> {
+    let mut all: Vec<String> = config.not_yet().iter().map(|line| format!("{}: {line}", path.display())).collect();
+    all.extend(config.doubts(path).iter().map(ToString::to_string));
+    all.extend(config.stir.warnings());
+    // Only one local address can be used behind one public address; see [`relay::Options::advertise`].
+    let unused = media(config).unused().iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+    if !unused.is_empty() {
+        let why = "the same address would be advertised for all; give `advertise` one public address per media address";
+        all.push(format!("{}: [media] address: {unused} cannot be used, since {why}", path.display()));
+    }
+    all
+}
+
+/// Performs the startup checks with the same exit code, without binding or writing anything.
+fn check(path: &Path, config: &Config, warnings: &[String]) -> anyhow::Result<ExitCode> {
+    // Reads the certificates as well.
+    let mesh = options(config).with_context(|| path.display().to_string())?.mesh;
+    mesh.map_or(Ok(()), |mesh| mesh.check()).with_context(|| format!("{}: [cluster]", path.display()))?;
+    warnings.iter().for_each(|line| say(&format!("warning: {line}")));
+    for ip in config.own_addresses().into_iter().filter(|ip| !is_here(*ip)) {
+        say(&format!(
+            "{}: {ip} is not an address of this machine; the node waits at startup until it is",
+            path.display()
+        ));
+    }
+    say(&format!("{}: valid", path.display()));
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Whether the address is currently assigned to this machine.
+fn is_here(ip: IpAddr) -> bool {
+    let bound = UdpSocket::bind((ip, 0));
+    !bound.is_err_and(|error| error.kind() == ErrorKind::AddrNotAvailable)
+}
+
+fn http_options(config: &Config) -> http_server::Options {
+    let tls = config.http.tls.as_ref().map(|tls| http_server::Tls { cert: tls.cert.clone(), key: tls.key.clone() });
+    http_server::Options { listen: config.http.listen, tokens: tokens(config), tls }
+}
+
+/// The API tokens configured in `[http] tokens`.
+pub(crate) fn tokens(config: &Config) -> Vec<http_server::Token> {
+    let token = |token: &crate::config::Token| http_server::Token {
+        name: token.name.clone(),
+        token: token.token.clone(),
+        scopes: token.scopes.clone(),
+    };
+    config.http.tokens.iter().map(token).collect()
+}
+
+/// Warns at startup about a low descriptor limit, which would otherwise show only later as rejected calls.
+fn check_files(config: &Config) {
+    let allowed = limits::raise_open_files();
+    let needed = media(config).descriptors() + 1_000;
+    if allowed < needed {
+        tracing::warn!(
+            allowed,
+            needed,
+            "the limit of open files is below what the media ports need; raise it (LimitNOFILE=) or narrow [media] ports"
+        );
+    }
+}
+
+fn media(config: &Config) -> relay::Options {
+    let [first, last] = config.media.ports;
+    if config.media.addresses().is_empty() {
+        // A witness without `[media]`: this relay opens no socket and starts no thread.
+        let unused = relay::Options::new(vec![Ipv4Addr::LOCALHOST.into()], first..=first + 3);
+        return relay::Options { still: true, ..unused };
+    }
+    let mut options = relay::Options::new(config.media.addresses(), first..=last);
+    options.advertise = config.media.advertised();
+    options.latch_from = config.latch_from();
+    options.local = config.local_networks();
+    let since_1970 = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
+    options.start = usize::try_from(since_1970.subsec_nanos()).unwrap_or(0);
+    options.listens = STRAYS;
+    if let Some(workers) = config.media.workers {
+        options.workers = workers;
+    }
+    let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
+    let engine_cores = config.media.engine_cores.unwrap_or(cores as f64 / 2.0);
+    // With the budget spent, each thread is then busy at most two thirds of the time and packets do not queue up.
+    options.engine_workers = ((engine_cores * 1.5).ceil() as usize).max(1);
+    options.budget = transcoder::Budget::of_cores(engine_cores).into();
+    if !transcoder::Codec::Opus.is_available() {
+        tracing::info!("media: libopus.so.0 is not installed, so this node cannot transcode Opus");
+    }
+    options
+}
+
+fn options(config: &Config) -> anyhow::Result<switch::Options> {
+    let workers = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
+    Ok(switch::Options {
+        name: config.node.name.clone(),
+        site: config.node.site.clone(),
+        data_dir: config.node.data_dir.clone(),
+        keys: config.node.keys().map_err(anyhow::Error::msg)?,
+        sip: sip_options(config, workers)?,
+        media: media(config),
+        clear_keys: config.media.clear_keys,
+        destinations: config.destinations(),
+        name_servers: Vec::new(),
+        mesh: config.cluster.listen.map(|listen| mesh_options(config, listen)).transpose()?,
+        ladder: config.ladder.options(),
+        file_every: config.records.file_every(),
+        hep: config.hep.as_ref().map(crate::config::Hep::options),
+        otlp: config.otlp.as_ref().map(crate::config::Otlp::options),
+        stir: config.stir.options()?,
+        surroundings: switch::Surroundings::default(),
+    })
+}
+
+/// Builds the SIP transport options, loading the certificates.
+fn sip_options(config: &Config, workers: usize) -> Result<transport::Options, transport::Error> {
+    let (sip, tls) = (&config.sip, config.sip.tls.table());
+    let files = |tls: &crate::config::SipTls| transport::tls::Files {
+        cert: tls.cert.clone(),
+        key: tls.key.clone(),
+        client_ca: tls.client_ca.clone(),
+        gateway_ca: tls.gateway_ca.clone(),
+        pinned: tls.pinned.clone(),
+        request_certificate: tls.request_certificate.clone(),
+        name: tls.name.clone(),
+    };
+    Ok(transport::Options {
+        udp: sip.udp.clone(),
+        tcp: sip.tcp.clone(),
+        tls: tls.map(|tls| tls.listen.clone()).unwrap_or_default(),
+        ws: sip.ws.clone(),
+        wss: sip.wss.clone(),
+        certificates: tls.map(|tls| transport::tls::Certificates::load(files(tls))).transpose()?,
+        advertise: sip.advertise.addresses().to_vec(),
+        balancers: config.balancers(),
+        workers,
+    })
+}
+
+/// Builds the mesh options, loading the certificates.
+fn mesh_options(config: &Config, listen: SocketAddr) -> Result<mesh::Options, mesh::Error> {
+    let read = |tls: &crate::config::ClusterTls| {
+        let files = mesh::Files { ca: tls.ca.clone(), cert: tls.cert.clone(), key: tls.key.clone() };
+        mesh::Certificates::load(files, &config.node.name)
+    };
+    Ok(mesh::Options {
+        join: config.cluster.join.iter().map(ToString::to_string).collect(),
+        tls: config.cluster.tls.as_ref().map(read).transpose()?,
+        witness: config.node.witness,
+        mesh: config.cluster.advertised().unwrap_or(listen).to_string(),
+        http: config.http.listen.to_string(),
+        ..mesh::Options::new(&config.node.name, &config.node.site, listen)
+    })
+}
+
+/// The metrics recorder; a no-op one if `TANDEM_METRICS` is `off`, as in the benchmark.
+fn recorder(node: &str, site: &str) -> anyhow::Result<Recorder> {
+    if std::env::var("TANDEM_METRICS").is_ok_and(|wanted| wanted == "off") {
+        tracing::warn!("TANDEM_METRICS=off: this node records no metrics, so its alerts do not work");
+        return Ok(Recorder::aside(node, site)?);
+    }
+    Ok(Recorder::install(node, site)?)
+}
+
+async fn serve(
+    file: &Path,
+    config: &Config,
+    http: http_server::Options,
+    fast_path: fast_path::Outcome,
+) -> anyhow::Result<u8> {
+    // Install handlers first: as PID 1 in a container, the process gets no signal that it has no handler for
+    // (pid_namespaces(7)).
+    let (mut signals, hangup) = (Signals::new()?, Hangup::new()?);
+    let recorder = recorder(&config.node.name, &config.node.site)?;
+    let (listener, mut options) = (Listener::bind(&http).await?, options(config)?);
+    options.media.kernel = fast_path.report();
+    let cluster = options.mesh.as_ref().map(|_| ClusterRuntime::start(cluster_runtime::HUNG)).transpose()?;
+    if let Some((mesh, cluster)) = options.mesh.as_mut().zip(cluster.as_ref()) {
+        mesh.runtime = cluster.handle();
+    }
+    let machine = Arc::new(Machine::new(&config.node.data_dir));
+    // Reload certificates even while the node waits for its cluster, since an expired one may be the cause.
+    let renewal = Renewal::new(file, config, listener.access(), &options, Arc::clone(&machine))?;
+    let drain_seconds = renewal.drain_seconds();
+    let renewing = tokio::spawn(renewal.run(hangup));
+    let (server, opening) = listener.early(recorder);
+    let address = server.address();
+    let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
+    let server = tokio::spawn(server.serve(async move {
+        let _ = stopped.await;
+    }));
+    let logged = tokio::spawn(logging::watch());
+    let mut node = tokio::select! {
+        started = Node::start(options) => started?,
+        () = signals.next() => {
+            tracing::info!("shutdown: signal received before joining the cluster; exiting");
+            return Ok(0);
+        }
+    };
+    let control = Arc::new(Control::new(&node, machine, config.records.history_options(&config.node.data_dir))?);
+    let recordings = control.start_recordings(&config.recording, &config.node.data_dir);
+    let recordings = recordings.map_err(|(key, what)| anyhow::anyhow!("{key}: {what}"))?;
+    let history = control.start_history(config.records.file_every())?;
+    let sinks = start_sinks(config, &node, &control)?;
+    tokio::spawn(Arc::clone(&control).run_events());
+    let traces = control.keep_traces(config.ladder.disk_options(&config.node.data_dir))?;
+    open_http(opening, config, &control, &node.parts().tables);
+    let publishing = tokio::spawn(control::publish(Arc::clone(node.parts())));
+    let accounts = tokio::spawn(control::balances::watch(node.parts().tables.clone(), Arc::clone(&control)));
+    let fraud = tokio::spawn(Arc::clone(&control).run_fraud());
+    let schedules = tokio::spawn(control::schedules::run(node.parts().tables.clone()));
+    watchdog::start()?;
+    tracing::info!(node = %config.node.name, site = %config.node.site, http = %address, "takes calls");
+    if let Some(ended) = until_told(&mut node, &mut signals, &drain_seconds).await {
+        return ended;
+    }
+    // While the other nodes can still fetch the last events.
+    control.events().stop().await;
+    // Delivers the last CDRs while the other nodes can still be reached.
+    tokio::task::spawn_blocking(move || drop(history)).await?;
+    node.stop(PATIENCE).await;
+    tokio::task::spawn_blocking(move || drop((traces, sinks))).await?;
+    recordings.abort();
+    publishing.abort();
+    accounts.abort();
+    fraud.abort();
+    schedules.abort();
+    logged.abort();
+    renewing.abort();
+    let _ = stop.send(());
+    let _ = server.await;
+    Ok(0)
+}
+
+/// Starts serving the API and the console.
+fn open_http(opening: PendingServer, config: &Config, control: &Arc<Control>, tables: &raft_store::Handle) {
+    let imports = control::Imports::default();
+    let pages = console::router(console::Options {
+        node: config.node.name.clone(),
+        site: config.node.site.clone(),
+        control: Arc::clone(control) as _,
+        tables: tables.clone(),
+        imports: imports.clone(),
+        demo: std::env::var_os("TANDEM_DEMO_DIR").map(PathBuf::from),
+    });
+    opening.open(Arc::clone(control) as _, tables.clone(), imports, Some(pages));
+}
+
+/// Starts the CDR sinks, and points searches and reports at the one that `search_sink` names.
+fn start_sinks(config: &Config, node: &Node, control: &Control) -> anyhow::Result<cdr_sinks::Sinks> {
+    let (parts, own) = (Arc::downgrade(node.parts()), config.node.name.clone());
+    let members = Box::new(move || {
+        let cluster = parts.upgrade().map(|parts| parts.cluster.replicated()).unwrap_or_default();
+        let writers = cluster.members().values().filter(|member| !member.witness);
+        let names: Vec<String> = writers.map(|member| member.name.to_string()).collect();
+        if names.is_empty() { vec![own.clone()] } else { names }
+    });
+    let searched = config.records.search_sink.clone();
+    let searched = searched.map(|sink| cdr_sinks::StoreOptions { sink, node: config.node.name.clone(), members });
+    let sinks =
+        cdr_sinks::Sinks::start(&node.parts().cdr, &config.records.sink, searched).map_err(anyhow::Error::msg)?;
+    if let Some(store) = sinks.store() {
+        control.use_cdr_store(store);
+    }
+    Ok(sinks)
+}
+
+/// Waits for a signal, then for the drain to finish or time out. Returns `Some` if the node itself failed.
+async fn until_told(node: &mut Node, signals: &mut Signals, drain_seconds: &AtomicU32) -> Option<anyhow::Result<u8>> {
+    tokio::select! {
+        why = node.failed() => return Some(gave_up(why)),
+        () = signals.next() => {}
+    }
+    let patience = Duration::from_secs(drain_seconds.load(Ordering::Relaxed).into());
+    tracing::info!(
+        calls = node.calls(),
+        patience_s = patience.as_secs(),
+        "shutdown: waiting for calls to move to other nodes or end; a second signal hangs them up"
+    );
+    let emptied = node.drain(patience);
+    tokio::select! {
+        why = node.failed() => return Some(gave_up(why)),
+        left = emptied => tracing::info!(left, "shutdown: hanging up the remaining calls and exiting"),
+        () = signals.next() => tracing::warn!("shutdown: second signal received; hanging up all calls and exiting"),
+    }
+    None
+}
+
+/// Whether a startup error may be transient: another process still holds the port or directory, an address or disk is
+/// not there yet, the clock is not set, or a certificate is about to be replaced.
+pub(crate) fn may_pass(error: &anyhow::Error) -> bool {
+    let of_node = |cause: &(dyn std::error::Error + 'static)| {
+        cause.is::<switch::Error>() || cause.is::<mesh::Error>() || cause.is::<http_server::Error>()
+    };
+    error.chain().any(of_node)
+        && error.chain().any(|cause| {
+            cause.downcast_ref().is_some_and(|error: &std::io::Error| passes(error))
+                || matches!(cause.downcast_ref(), Some(switch::Error::DataDirTaken { .. } | switch::Error::Records(_)))
+                || matches!(
+                    cause.downcast_ref(),
+                    Some(raft_store::Error::Locked { .. } | raft_store::Error::Database { .. })
+                )
+                || matches!(cause.downcast_ref(), Some(raft_store::Error::Write(_)))
+                || matches!(cause.downcast_ref(), Some(mesh::Error::Listen { taken: true, .. }))
+                || matches!(cause.downcast_ref(), Some(mesh::Error::NotInDate(_)))
+        })
+}
+
+fn passes(error: &std::io::Error) -> bool {
+    let busy =
+        matches!(error.kind(), ErrorKind::AddrInUse | ErrorKind::ResourceBusy | ErrorKind::StaleNetworkFileHandle);
+    let away = matches!(error.kind(), ErrorKind::AddrNotAvailable | ErrorKind::NetworkDown | ErrorKind::TimedOut);
+    let full = matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded | ErrorKind::OutOfMemory);
+    busy || away || full || error.raw_os_error().is_some_and(|code| code == libc::EMFILE || code == libc::ENFILE)
+}
+
+/// The exit code after the node stopped by itself. If it gave a specific error as the reason, the code is that for
+/// invalid input, since a restart would not help.
+fn gave_up(why: Option<switch::Error>) -> anyhow::Result<u8> {
+    if let Some(error) = why {
+        return Err(error).context("the node cannot become an active member of the cluster");
+    }
+    tracing::error!("exiting: the node's actors kept failing and exceeded the restart limit");
+    Ok(1)
+}
+
+/// The shutdown signals: SIGTERM and Ctrl-C.
+struct Signals {
+    terminate: Signal,
+    interrupt: Signal,
+}
+
+impl Signals {
+    fn new() -> std::io::Result<Self> {
+        Ok(Self { terminate: signal(SignalKind::terminate())?, interrupt: signal(SignalKind::interrupt())? })
+    }
+
+    async fn next(&mut self) {
+        tokio::select! {
+            _ = self.terminate.recv() => {}
+            _ = self.interrupt.recv() => {}
+        }
+    }
+}

@@ -1,0 +1,463 @@
+//! The public sans-I/O interface of a call: inputs and time go in, effects come out.
+
+use crate::context::{Context, Env};
+use crate::core::Core;
+use crate::core::event::Event;
+use crate::core::pending::TransferReinvite;
+use crate::dialog::{digits, streaming};
+use crate::effect::{Effect, Event as Count, MediaSide, Point};
+use crate::error::Error;
+use crate::id::CallId;
+use crate::input::Input;
+use crate::local_party;
+use crate::media::NOT_RECORDED;
+use crate::menu;
+use crate::receive;
+use crate::record::{EndedBy, NO_CREDIT, UNREADABLE};
+use crate::records::answered::{Connected, answered_legs};
+use crate::records::charging::Ending;
+use crate::siprec;
+use crate::state::{Clearing, State, Transferring};
+use crate::takeover::checkpoint::{self, Checkpoint};
+use crate::takeover::format::Snapshot;
+use crate::takeover::moving::Moving;
+use crate::takeover::restore::{Parts, restore};
+use crate::takeover::undo::{Restored, Undone};
+use crate::takeover::{ago, restart_setup};
+use crate::transfer::refer;
+use primitives::clock::{Instant, Now};
+use smallvec::SmallVec;
+use std::time::Duration;
+
+/// The state machine of one call.
+#[derive(Clone, Debug)]
+pub struct Call {
+    pub(crate) core: Core,
+    pub(crate) state: State,
+    /// Progress of the re-INVITEs that move both legs to this node after a takeover. Only set in [`State::Connected`].
+    pub(crate) moving: Option<Box<Moving>>,
+    /// The requests and transfers that were in progress at the checkpoint, which the restored call still has to roll
+    /// back.
+    pub(crate) undone: Option<Box<Undone>>,
+}
+
+impl Call {
+    /// Creates a call in its initial state. `seed` determines all its random values.
+    #[must_use]
+    pub fn new(id: CallId, seed: u64, _now: Now) -> Self {
+        Self { core: Core::new(id, seed), state: State::Arriving, moving: None, undone: None }
+    }
+
+    /// Restores a call from the output of [`Self::checkpoint`]. Transactions are not restored: the side waiting for a
+    /// result retransmits. The flows are those of the old node until [`Self::take_over`].
+    ///
+    /// `age` is the checkpoint's age. All durations in it (talk time, session timers, the duration limit) advance by
+    /// that much.
+    ///
+    /// # Errors
+    /// Fails if the bytes are not a checkpoint, or are one of another version.
+    pub fn restore(bytes: &[u8], age: Duration, cx: &Context<'_>, now: Now) -> Result<Self, Error> {
+        let Parts { core, state, undone } = restore(Snapshot::read(bytes)?, age, &Env::new(cx, now));
+        Ok(Self { core, state, moving: None, undone })
+    }
+
+    /// The call's ID.
+    #[must_use]
+    pub const fn id(&self) -> CallId {
+        self.core.id
+    }
+
+    /// Processes one input.
+    pub fn handle_input(&mut self, cx: &Context<'_>, now: Now, input: Input) {
+        let env = Env::new(cx, now);
+        self.core.take_room();
+        self.take_back(&env);
+        let core = &mut self.core;
+        let event = match input {
+            Input::Message { message, flow } => {
+                receive::receive(core, &env, message, &flow).and_then(|event| core.make_room(event))
+            }
+            Input::Admitted(result) => {
+                core.resources.admitted(result.is_ok());
+                Some(Event::Admitted(result))
+            }
+            Input::DeliveryChecked(original) => self.on_delivery_checked(original),
+            Input::Replied { id, reply } => self.on_reply(id, *reply),
+            Input::Seized { attempt, result } => {
+                core.resources.seized(&mut core.out, attempt, result.is_ok());
+                Some(Event::Seized { attempt, result })
+            }
+            Input::Reserved { attempt, account, total } => {
+                self.on_reserved(&env, attempt, &account, total);
+                None
+            }
+            Input::Anchored(ports) => {
+                core.resources.anchored(ports.is_some());
+                core.room_made(ports)
+            }
+            Input::MediaHeard(_) => None,
+            Input::MediaUnheard { heard } => {
+                self.count_unheard(heard);
+                None
+            }
+            Input::MediaUnreadable(side) => self.on_undecryptable(side),
+            Input::MediaSilent { quiet } => Some(Event::MediaSilent { since: ago(env.now, quiet) }),
+            Input::MediaFreed(stats) => {
+                core.resources.freed();
+                Some(Event::MediaFreed(stats))
+            }
+            Input::MediaSecured { side, stream, ours, theirs } => {
+                let has_changed = core.media.note_keys(side, stream, [ours, theirs]);
+                core.out.extend(has_changed.then_some(Effect::Checkpoint(Point::C4)));
+                None
+            }
+            Input::MediaRenews { side, .. } => self.renew_keys(side, now),
+            Input::MediaInsecure { reason, .. } => Some(Event::Hangup { reason }),
+            Input::MediaProgress { side, stream, progress } => {
+                let has_changed = core.media.note_progress(side, stream, *progress);
+                core.out.extend(has_changed.then_some(Effect::Checkpoint(Point::C4)));
+                None
+            }
+            Input::MediaDigit { to, digit } => self.on_digit(&env, to, digit),
+            Input::PauseRecording(is_paused) => self.pause_recording(is_paused),
+            Input::RecordingLost => {
+                core.media.is_recording_required().then_some(Event::Hangup { reason: NOT_RECORDED })
+            }
+            Input::Siprec(reply) => {
+                siprec::on_reply(core, &env, *reply);
+                None
+            }
+            Input::Stream { attempt, end } => streaming::on_end(core, &env, attempt, end),
+            Input::Unreachable { mark, tls } => {
+                receive::unreachable(core, &env, mark, tls);
+                None
+            }
+            Input::Returned { mark, flow } => {
+                core.on_return(mark, flow);
+                None
+            }
+            Input::Hangup { reason } => Some(Event::Hangup { reason }),
+        };
+        self.run(&env, event);
+    }
+
+    fn on_digit(&mut self, env: &Env<'_>, to: MediaSide, digit: transcoder::Digit) -> Option<Event> {
+        if !menu::on_digit(&mut self.core, env, to, digit) {
+            digits::queue(&mut self.core, to, digit);
+        }
+        None
+    }
+
+    fn on_reserved(&mut self, env: &Env<'_>, attempt: u32, account: &str, total: ledger::credit::Money) {
+        let (core, Some(call)) = (&mut self.core, self.state.answered_mut()) else { return };
+        let is_running_dry =
+            core.media.services.is_some() && call.is_running_dry(env.now.mono, attempt, account, total);
+        if call.reserved(env.now.mono, attempt, account, total) {
+            // Replicate the reservation, so that a node that takes over reserves the same amount.
+            core.out.push_back(Effect::Checkpoint(Point::C4));
+        }
+        if is_running_dry {
+            let pays = |side: &MediaSide| core.party(*side).is_some_and(|party| *party.account() == *account);
+            if let Some(payer) = [MediaSide::A, MediaSide::B].into_iter().find(pays) {
+                core.media.warn_of_low_balance(&mut core.out, env, payer);
+            }
+        }
+    }
+
+    fn pause_recording(&mut self, is_paused: bool) -> Option<Event> {
+        if self.state.connected().is_some() {
+            self.core.media.pause_recording(&mut self.core.out, is_paused);
+        }
+        None
+    }
+
+    fn on_delivery_checked(&mut self, original: Option<schema::E164>) -> Option<Event> {
+        let is_awaited = matches!(&self.state, State::Admitting(state) if state.is_checking_delivery);
+        let caller = self.core.caller.as_deref_mut().filter(|_| is_awaited)?;
+        if let Some(original) = original {
+            crate::core::forwarded::show(caller, original);
+        }
+        Some(Event::Admitted(Ok(())))
+    }
+
+    fn on_reply(&mut self, id: u32, reply: crate::inquiry::Reply) -> Option<Event> {
+        let State::Inquiring(state) = &mut self.state else { return None };
+        state.accept(id, reply);
+        Some(Event::Alarm)
+    }
+
+    fn on_undecryptable(&mut self, side: MediaSide) -> Option<Event> {
+        self.count_unheard(Some(side.other()));
+        // For an emergency call one-way audio is better than none.
+        let is_emergency = self.core.caller.as_ref().is_some_and(|caller| caller.emergency);
+        (!is_emergency).then_some(Event::Hangup { reason: UNREADABLE })
+    }
+
+    /// Processes expired timers. Does nothing if none is due.
+    pub fn handle_timeout(&mut self, cx: &Context<'_>, now: Now) {
+        let env = Env::new(cx, now);
+        self.core.take_room();
+        self.take_back(&env);
+        receive::tick(&mut self.core, &env);
+        let event = if self.pay(&env) { Event::Hangup { reason: NO_CREDIT } } else { Event::Alarm };
+        self.run(&env, Some(event));
+    }
+
+    /// Reserves more credit when due, and returns whether credit is exhausted. In that case media is stopped and the
+    /// CDR records the end time, so charging ends even if this node has no lease and cannot send BYE.
+    fn pay(&mut self, env: &Env<'_>) -> bool {
+        let (core, state) = (&mut self.core, &mut self.state);
+        let Some(call) = state.answered_mut().filter(|_| !core.has_run_dry) else { return false };
+        core.has_run_dry = call.pay(core, env);
+        if core.has_run_dry {
+            let ending = Ending::new(200, 16, EndedBy::Switch, NO_CREDIT);
+            Clearing::note_end(core, env, call, None, &ending);
+            core.resources.free_media(&mut core.out);
+        }
+        core.has_run_dry
+    }
+
+    /// Takes the call over on this node. Call it once, right after [`Self::restore`] and before any input. The channels
+    /// in [`Self::channels`] must already be acquired here. `silent_for` is the time since the previous owner was last
+    /// known to relay the call's media.
+    pub fn take_over(&mut self, cx: &Context<'_>, now: Now, silent_for: Duration) {
+        let env = Env::new(cx, now);
+        self.core.takeovers += 1;
+        self.core.diverge(&env);
+        siprec::take_over(&mut self.core, &env);
+        self.core.media.pause_playback(now.mono, silent_for);
+        let former = self.core.caller.as_ref().map(|caller| caller.flow);
+        let had_this_address = former.is_some_and(|flow| {
+            env.locals.pick(flow.transport, flow.remote).is_some_and(|local| local.bound == flow.local)
+        });
+        // A checkpoint has the address of the last node only, and the call may be returning to an earlier one.
+        self.core.has_same_address = had_this_address || self.core.takeovers > 1;
+        let undone = self.undone.take();
+        if let Some(call) = self.state.answered_mut() {
+            call.pay_here(now.mono);
+        }
+        let state = std::mem::replace(&mut self.state, State::Over);
+        self.state = if let State::Connected(call) = state {
+            self.moving = Moving::begin(&mut self.core, &env, &call, undone, ago(now, silent_for));
+            State::Connected(call)
+        } else if let State::Admitting(state) = state {
+            restart_setup::begin(&mut self.core, &env, state, undone)
+        } else {
+            state
+        };
+        self.run(&env, None);
+    }
+
+    /// Ends a call that another node has taken over. Unlike [`Input::Hangup`] it waits for no ACK, so the messages that
+    /// end both legs are among the next effects.
+    pub fn give_up(&mut self, cx: &Context<'_>, now: Now) {
+        self.core.tx.answers.clear();
+        // The other node continues or ends the recording session.
+        self.core.siprec = None;
+        self.handle_input(cx, now, Input::Hangup { reason: "ended elsewhere" });
+    }
+
+    /// Schedules a re-INVITE with this node's certificate fingerprint to the party on `side`, which wants to replace
+    /// the DTLS keys that it negotiated with another node. Returns the event that triggers the re-INVITE, if one was
+    /// scheduled.
+    fn renew_keys(&mut self, side: MediaSide, now: Now) -> Option<Event> {
+        let core = &mut self.core;
+        // If another re-INVITE is pending, skip this one: the request will be repeated.
+        let is_free = core.reinvite.is_none() && self.moving.is_none();
+        let is_told = is_free && core.media.forget_keys(side);
+        core.reinvite = core.reinvite.or_else(|| is_told.then(|| TransferReinvite::news(side, now.mono)));
+        is_told.then_some(Event::Alarm)
+    }
+
+    /// Emits a no-audio metrics event for each answered leg except `heard`, the side from which media was received.
+    fn count_unheard(&mut self, heard: Option<MediaSide>) {
+        let legs: SmallVec<[_; 2]> = if let State::Clearing(clearing) = &self.state {
+            // A short call is judged when the relay releases it.
+            clearing.legs().into_iter().flatten().collect()
+        } else {
+            let call = self.state.connected().filter(|_| !self.core.media.has_local_party());
+            call.into_iter().flat_map(|call| answered_legs(&self.core, call)).collect()
+        };
+        for (side, trunk, direction) in legs.into_iter().filter(|(side, ..)| Some(*side) != heard) {
+            self.core.unheard = heard.map(|_| side);
+            self.core.out.push_back(Effect::Event(Count::Unheard { trunk, direction, both: heard.is_none() }));
+        }
+    }
+
+    /// Rolls back the operations that were in progress at the checkpoint, for a call that is restored on the same node.
+    fn take_back(&mut self, env: &Env<'_>) {
+        if let Some(undone) = self.undone.take() {
+            undone.take_back(&mut self.core, env, Restored::Here);
+        }
+    }
+
+    /// Feeds the queued events to the call's current state, then `last`, then any events that they produce.
+    fn run(&mut self, env: &Env<'_>, last: Option<Event>) {
+        // Fast path: usually `last` is the only event and needs no queue.
+        let mut next = last;
+        if !self.core.events.is_empty() {
+            self.core.events.extend(next.take());
+        }
+        while let Some(event) = next.take().or_else(|| self.next_event(env)) {
+            let state = std::mem::replace(&mut self.state, State::Over);
+            self.state = match (state, &mut self.moving) {
+                (State::Connected(call), Some(moving)) => moving.on_event(&mut self.core, env, call, event),
+                (state, _) => state.on_event(&mut self.core, env, event),
+            };
+            if std::mem::take(&mut self.core.must_move_caller) {
+                self.moving = Some(Moving::of_caller(&mut self.core, env));
+            }
+            let is_connected = matches!(self.state, State::Connected(_));
+            self.moving.take_if(|moving| !is_connected || moving.is_done());
+        }
+        // Clearing can complete without an event of its own, so poll the state once more.
+        if let State::Clearing(_) = &self.state {
+            let state = std::mem::replace(&mut self.state, State::Over);
+            self.state = state.on_event(&mut self.core, env, Event::Alarm);
+        }
+    }
+
+    /// The next event that the call has raised itself.
+    fn next_event(&mut self, env: &Env<'_>) -> Option<Event> {
+        let (core, call) = (&mut self.core, self.state.connected());
+        let is_connected = call.is_some();
+        if core.events.is_empty() && self.state.answered().is_some() {
+            siprec::update(core, env);
+        }
+        let event = core.events.pop_front().or_else(|| core.let_on()).or_else(|| {
+            digits::send_next(core, env);
+            local_party::respond(core, env).or_else(|| {
+                if core.media.update_recording(&mut core.out, env, is_connected) {
+                    return Some(Event::Hangup { reason: NOT_RECORDED });
+                }
+                streaming::update(core, call);
+                let is_over = core.media.update_playback(&mut core.out, env, is_connected);
+                is_over.then_some(Event::Hangup { reason: "announcement ended" })
+            })
+        });
+        event.or_else(|| self.go_onward(env))
+    }
+
+    /// Whether the local party could be replaced now.
+    fn may_go_onward(&self) -> bool {
+        matches!(&self.state, State::Connected(call) if call.left.is_none())
+            && self.moving.is_none()
+            && !refer::is_busy(&self.core)
+    }
+
+    /// Calls the chosen destination, or lets the menu take its next step. Returns an event if anything has changed.
+    fn go_onward(&mut self, env: &Env<'_>) -> Option<Event> {
+        let onward = self.core.onward.as_deref()?;
+        if self.core.paths.first().is_none_or(|path| path.leg(onward.side).attempt != onward.attempt) {
+            self.core.onward = None;
+            return None;
+        }
+        if !self.may_go_onward() {
+            return None;
+        }
+        if !onward.is_under_way() {
+            return menu::advance(&mut self.core, env).then_some(Event::Alarm);
+        }
+        if let State::Connected(call) = std::mem::replace(&mut self.state, State::Over) {
+            self.state = Transferring::begin_onward(call, &mut self.core, env);
+        }
+        Some(Event::Alarm)
+    }
+
+    /// When [`Self::go_onward`] is due.
+    fn onward_timeout(&self) -> Option<Instant> {
+        let onward = self.core.onward.as_deref().filter(|_| self.may_go_onward())?;
+        if onward.is_under_way() { Some(Instant::ORIGIN) } else { onward.menu.as_ref()?.poll_timeout() }
+    }
+
+    /// When [`Self::handle_timeout`] is due.
+    #[must_use]
+    pub fn poll_timeout(&self) -> Option<Instant> {
+        if self.is_over() {
+            return None;
+        }
+        let undone = self.undone.as_ref().map(|_| Instant::ORIGIN);
+        let own = match (&self.state, &self.moving) {
+            (State::Connected(call), Some(moving)) => Some(moving.poll_timeout(call)),
+            (state, _) => state.poll_timeout(&self.core),
+        };
+        let pays = self.state.answered().and_then(Connected::pays_at);
+        self.core
+            .tx
+            .poll_timeout()
+            .into_iter()
+            .chain(undone)
+            .chain(own)
+            .chain(pays)
+            .chain(self.onward_timeout())
+            .chain(self.state.answered().and_then(|_| siprec::poll_timeout(&self.core)))
+            .chain(self.core.media.playback_timeout())
+            .chain(self.core.media.recording_timeout())
+            .min()
+    }
+
+    /// Returns the next effect to execute, in order.
+    pub fn poll_effect(&mut self) -> Option<Effect> {
+        let mut effect = self.core.out.pop_front().or_else(|| self.core.media.poll_early());
+        if let Some(Effect::UpdateMedia(steer)) = &mut effect {
+            steer.host = self.core.host_of(steer.side);
+        }
+        if effect.is_none() {
+            self.core.leave_room();
+            // While a port allocation is pending, keep the offer that is waiting for it.
+            if self.core.delayed.is_none() {
+                self.core.media.put_away();
+            }
+            // A long-lived call must not retain its peak buffer capacity.
+            if matches!(self.state, State::Answering(_) | State::Connected(_) | State::Clearing(_)) {
+                self.core.shrink();
+            }
+        }
+        effect
+    }
+
+    /// Serialises the call. Returns no bytes if the call has no state to replicate yet, or is clearing.
+    #[must_use]
+    pub fn checkpoint(&self, now: Now) -> Vec<u8> {
+        self.snapshot(now).map_or_else(Vec::new, |checkpoint| checkpoint.encode())
+    }
+
+    /// The checkpoint before encoding; `None` where [`Self::checkpoint`] would be empty.
+    #[must_use]
+    pub fn snapshot(&self, now: Now) -> Option<Checkpoint> {
+        checkpoint::of(&self.core, &self.state, self.moving.as_deref(), now)
+    }
+
+    /// Whether the call only remains to answer retransmissions: it holds no resources and no response is outstanding in
+    /// either direction. The driver may then move it to cheaper storage.
+    #[must_use]
+    pub fn is_lingering(&self) -> bool {
+        matches!(&self.state, State::Clearing(clearing) if !clearing.waits(&self.core))
+            && self.core.resources.is_balanced()
+    }
+
+    /// Whether the call was ended, by a party or by the switch.
+    #[must_use]
+    pub const fn has_ended(&self) -> bool {
+        matches!(self.state, State::Clearing(_) | State::Over)
+    }
+
+    /// Whether call setup is over, because the call was answered or has failed. All decisions that depend on the
+    /// configuration tables have then been made.
+    #[must_use]
+    pub const fn is_set_up(&self) -> bool {
+        match self.state {
+            State::Arriving | State::PagerMessage(_) | State::Admitting(_) | State::Seizing(_) => false,
+            State::Inquiring(_) | State::Anchoring(_) | State::Trying(_) | State::Announcing(_) => false,
+            State::Ringing(_) => false,
+            State::Answering(_) | State::Connected(_) | State::Transferring(_) => true,
+            State::Clearing(_) | State::Over => true,
+        }
+    }
+
+    /// Whether [`Effect::Ended`] has been or is about to be polled.
+    #[must_use]
+    pub const fn is_over(&self) -> bool {
+        matches!(self.state, State::Over)
+    }
+}

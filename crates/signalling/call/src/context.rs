@@ -1,0 +1,186 @@
+//! A call's read-only view of its node while it processes an input: tables, settings, local addresses and the time.
+
+use crate::settings::Settings;
+use primitives::clock::{Instant, Now};
+use schema::{Cidr, Trunk};
+use sip::{Flow, Transport};
+use std::borrow::Cow;
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+/// A local SIP listener.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Local {
+    /// The listener's transport.
+    pub transport: Transport,
+    /// The bound address, as in [`sip::Flow::local`].
+    pub bound: SocketAddr,
+    /// The advertised host and port, used in our Via and Contact. IPv6 addresses are in brackets.
+    pub advertised: Box<str>,
+}
+
+impl Local {
+    /// Whether a host name is advertised. A name is valid on both sides of a NAT and appears in the certificate.
+    fn is_named(&self) -> bool {
+        self.advertised.parse::<SocketAddr>().is_err()
+    }
+}
+
+/// The node's SIP listeners.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Locals {
+    /// The listeners, in order of preference.
+    pub sip: Vec<Local>,
+    /// Local networks: those on our side of a NAT, or one of two networks that we bridge. Peers there reach our bound
+    /// addresses directly.
+    pub networks: Vec<Cidr>,
+}
+
+impl Locals {
+    /// Picks the listener for reaching `remote`, among those with the same transport and address family. Prefers the
+    /// first that is in a local network exactly when `remote` is, and falls back to the first.
+    #[must_use]
+    pub fn pick(&self, transport: Transport, remote: SocketAddr) -> Option<&Local> {
+        let is_local = self.is_local(remote.ip());
+        let fits = |local: &&Local| local.transport == transport && local.bound.is_ipv4() == remote.is_ipv4();
+        let mut fitting = self.sip.iter().filter(fits);
+        let beside = fitting.clone().find(|local| self.is_local(local.bound.ip()) == is_local);
+        beside.or_else(|| fitting.next())
+    }
+
+    /// Returns our `host:port` as advertised in Via and Contact to the remote end of `flow`.
+    #[must_use]
+    pub fn told(&self, flow: &Flow) -> Cow<'_, str> {
+        let is_itself = self.is_local(flow.remote.ip()) && !flow.local.ip().is_unspecified();
+        // The internal flow between calls has no listener, so any of our addresses serves as its name.
+        let any = || self.sip.first().filter(|_| flow.is_between_calls());
+        match self.at(flow.transport, flow.local).or_else(any).filter(|local| !is_itself || local.is_named()) {
+            Some(local) => Cow::Borrowed(&*local.advertised),
+            None => Cow::Owned(flow.local.to_string()),
+        }
+    }
+
+    /// Like [`Self::told`], with the trunk's `tenant` before a host name.
+    #[must_use]
+    pub fn told_to(&self, flow: &Flow, trunk: Option<&Trunk>) -> Cow<'_, str> {
+        let here = self.told(flow);
+        match trunk.and_then(|trunk| trunk.tenant.as_ref()).filter(|_| here.parse::<SocketAddr>().is_err()) {
+            Some(tenant) => Cow::Owned(format!("{tenant}.{here}")),
+            None => here,
+        }
+    }
+
+    /// The listeners from which requests to a trunk may be sent. There may be none on this node.
+    #[must_use]
+    pub fn for_trunk(&self, trunk: Option<&Trunk>) -> Cow<'_, Self> {
+        let Some(allowed) = trunk.map(|trunk| &trunk.local_address).filter(|allowed| !allowed.is_empty()) else {
+            return Cow::Borrowed(self);
+        };
+        let is_allowed = |local: &&Local| allowed.iter().any(|block| block.holds(local.bound.ip()));
+        Cow::Owned(Self { sip: self.sip.iter().filter(is_allowed).cloned().collect(), networks: self.networks.clone() })
+    }
+
+    fn is_local(&self, address: IpAddr) -> bool {
+        self.networks.iter().any(|network| network.holds(address))
+    }
+
+    /// The listener bound to `bound`, or to the wildcard address with that port. Falls back to one with the same
+    /// transport and address family.
+    #[must_use]
+    pub fn at(&self, transport: Transport, bound: SocketAddr) -> Option<&Local> {
+        let exact = self.sip.iter().find(|local| local.transport == transport && local.bound == bound);
+        let any = || {
+            let has_all = |local: &&Local| local.bound.ip().is_unspecified() && local.bound.port() == bound.port();
+            self.sip.iter().filter(has_all).find(|l| l.transport == transport && l.bound.is_ipv4() == bound.is_ipv4())
+        };
+        exact.or_else(any).or_else(|| self.pick(transport, bound))
+    }
+}
+
+/// The configuration and listeners of the node, which are passed to a call with every input.
+#[derive(Clone, Copy, Debug)]
+pub struct Context<'a> {
+    /// The configuration tables.
+    pub view: &'a routing::View,
+    /// The settings of this node.
+    pub settings: &'a Settings,
+    /// The listeners of this node.
+    pub locals: &'a Locals,
+}
+
+/// The node's `Context` together with the current time, as seen while a call processes one input.
+#[derive(Clone, Copy)]
+pub(crate) struct Env<'a> {
+    pub(crate) view: &'a routing::View,
+    pub(crate) settings: &'a Settings,
+    pub(crate) locals: &'a Locals,
+    pub(crate) now: Now,
+}
+
+impl<'a> Env<'a> {
+    pub(crate) const fn new(cx: &Context<'a>, now: Now) -> Self {
+        Self { view: cx.view, settings: cx.settings, locals: cx.locals, now }
+    }
+}
+
+/// The instant `ago` before `now`, saturating at the clock's origin.
+pub(crate) fn past(now: Instant, ago: Duration) -> Instant {
+    let micros = u64::try_from(ago.as_micros()).unwrap_or(u64::MAX);
+    Instant::from_micros(now.as_micros().saturating_sub(micros))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn address(text: &str) -> SocketAddr {
+        text.parse().expect("an address")
+    }
+
+    /// Builds listeners from pairs of bound and advertised address.
+    fn locals(listeners: &[(&str, &str)], network: &str) -> Locals {
+        let local = |(bound, told): &(&str, &str)| Local {
+            transport: Transport::Udp,
+            bound: address(bound),
+            advertised: (*told).into(),
+        };
+        Locals { sip: listeners.iter().map(local).collect(), networks: vec![network.parse().expect("a network")] }
+    }
+
+    /// The address advertised to a peer, and the local address from which it is reached.
+    fn told(locals: &Locals, remote: &str) -> (String, String) {
+        let remote = address(remote);
+        let local = locals.pick(Transport::Udp, remote).expect("a listener").bound;
+        (locals.told(&Flow::new(Transport::Udp, local, remote)).into_owned(), local.to_string())
+    }
+
+    #[test]
+    fn between_two_networks_each_partner_knows_the_address_on_its_own_side() {
+        let own = |address: &str| (address.to_owned(), address.to_owned());
+        let listeners = [("203.0.113.5:5060", "203.0.113.5:5060"), ("10.0.0.5:5060", "10.0.0.5:5060")];
+        let locals = locals(&listeners, "10.0.0.0/8");
+        assert_eq!(told(&locals, "10.9.9.9:5060"), own("10.0.0.5:5060"));
+        assert_eq!(told(&locals, "198.51.100.9:5060"), own("203.0.113.5:5060"));
+    }
+
+    #[test]
+    fn a_name_is_the_same_on_both_sides_of_a_nat() {
+        let locals = locals(&[("10.0.0.5:5061", "sip.own.test:5061")], "10.0.0.0/8");
+        for partner in ["10.9.9.9:5061", "198.51.100.9:5061"] {
+            assert_eq!(told(&locals, partner).0, "sip.own.test:5061");
+        }
+    }
+
+    #[test]
+    fn behind_a_nat_the_local_network_knows_the_address_itself() {
+        let locals = locals(&[("10.0.0.5:5060", "203.0.113.5:5060")], "10.0.0.0/8");
+        assert_eq!(told(&locals, "10.9.9.9:5060").0, "10.0.0.5:5060");
+        assert_eq!(told(&locals, "198.51.100.9:5060").0, "203.0.113.5:5060");
+    }
+
+    #[test]
+    fn between_calls_a_node_has_a_name_without_ipv4_too() {
+        let locals = locals(&[("[2001:db8::5]:5060", "[2001:db8::5]:5060")], "10.0.0.0/8");
+        assert_eq!(locals.told(&Flow::between_calls()), "[2001:db8::5]:5060");
+    }
+}

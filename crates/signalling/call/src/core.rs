@@ -1,0 +1,529 @@
+//! State shared by all call states: ID, transactions, pairs of legs (paths), media and the effect queue.
+
+pub(crate) mod attempt;
+pub(crate) mod caller;
+pub(crate) mod chance;
+pub(crate) mod credentials;
+pub(crate) mod encryption;
+pub(crate) mod event;
+pub(crate) mod forwarded;
+pub(crate) mod leg;
+pub(crate) mod onward;
+pub(crate) mod peer;
+pub(crate) mod pending;
+pub(crate) mod recovery;
+pub(crate) mod resources;
+pub(crate) mod siprec;
+pub(crate) mod transactions;
+pub(crate) mod trunk_rules;
+
+use crate::context::Env;
+use crate::core::attempt::{Route, trunk_of};
+use crate::core::caller::Caller;
+use crate::core::chance::Chance;
+use crate::core::credentials::Credentials;
+use crate::core::encryption::Unfit;
+use crate::core::event::Event;
+use crate::core::leg::{Leg, Path};
+use crate::core::onward::Onward;
+use crate::core::pending::{AttendedTransfer, TransferReinvite, Transferor};
+use crate::core::resources::Resources;
+use crate::core::transactions::{Client, Purpose, Server, Transactions};
+use crate::effect::{Effect, MediaSide, Point};
+use crate::id::{CallId, hex};
+use crate::identity::source::Source;
+use crate::media::{Codecs, Media};
+use crate::note::Note;
+use crate::record::RecordedHeader;
+use bytes::Bytes;
+use schema::Trunk;
+use sip::sdp::Session;
+use sip::transaction::Action;
+use sip::via::MAGIC_COOKIE;
+use sip::{Builder, Flow, Message, Method, Name, Outline};
+use smallvec::SmallVec;
+use std::borrow::Cow;
+use std::cell::Cell;
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The upper limit on how many CSeq numbers and SDP versions a node skips when it takes a call over. It skips more the
+/// older the checkpoint is, to avoid numbers that another node may have used since. The limit keeps CSeq numbers below
+/// 2^31 (RFC 3261 §8.1.1.5).
+const MOST_SPARE: u32 = 1_000_000;
+
+/// How many branch and transaction numbers a takeover skips, because the previous owner may have used them.
+const NUMBER_GAP: u32 = 1_000;
+
+/// The largest capacity, in effects, at which the thread's effect buffer is kept for the next input. A larger buffer is
+/// freed.
+const USUAL_EFFECTS: usize = 64;
+
+thread_local! {
+    /// The effect buffer, which a call borrows while it processes one input. Reuse keeps it in the CPU cache and avoids
+    /// reallocation.
+    static ROOM: Cell<VecDeque<Effect>> = const { Cell::new(VecDeque::new()) };
+}
+
+/// The data that a call keeps in every state: its ID, transactions, legs, media and queued effects.
+#[derive(Clone, Debug)]
+pub(crate) struct Core {
+    pub(crate) id: CallId,
+    /// The ID as text, cached because every message that we send contains it.
+    name: Box<str>,
+    pub(crate) chance: Chance,
+    pub(crate) out: VecDeque<Effect>,
+    /// Events raised while processing the current input that are still to be handled.
+    pub(crate) events: VecDeque<Event>,
+    /// The last number used for a branch or transaction.
+    last_number: u32,
+    pub(crate) tx: Transactions,
+    pub(crate) resources: Resources,
+    pub(crate) caller: Option<Box<Caller>>,
+    /// The caller's INVITE, until its final response.
+    pub(crate) invite: Option<Arc<Message>>,
+    /// The SDP offer of the caller's INVITE, parsed on first use and cached because every attempt needs it.
+    offer: Option<Arc<Session>>,
+    /// The routes left to try; kept until the call is answered.
+    pub(crate) route: Option<Box<Route>>,
+    /// The number of attempts so far. Numbering is continuous and includes transfers.
+    pub(crate) attempts: u32,
+    /// The pairs of caller and callee legs: one per early dialog, and exactly one after the answer.
+    pub(crate) paths: SmallVec<[Box<Path>; 1]>,
+    pub(crate) media: Media,
+    /// The codecs that may be offered to each side.
+    pub(crate) codecs_to: [Codecs; 2],
+    /// Why no destination with compatible media could be called.
+    pub(crate) unfit: Option<Unfit>,
+    /// The headers that trunk rules have copied for the CDR.
+    pub(crate) recorded: Vec<RecordedHeader>,
+    /// The number of takeovers by another node.
+    pub(crate) takeovers: u32,
+    /// The age of the checkpoint from which the call was restored, in tenths of a second.
+    staleness: u32,
+    /// The transferor's leg, until its dialog ends.
+    pub(crate) transferor: Option<Box<Transferor>>,
+    /// The pending re-INVITE that sends one party the SDP of its new peer, for example after a transfer.
+    pub(crate) reinvite: Option<TransferReinvite>,
+    /// The attended transfer in progress, which asks another call for one of its parties.
+    pub(crate) attended: Option<Box<AttendedTransfer>>,
+    /// What is needed to send the call onward, while one party is a menu or a stream.
+    pub(crate) onward: Option<Box<Onward>>,
+    /// The session with an external recorder.
+    pub(crate) siprec: Option<Box<siprec::Session>>,
+    /// The leg that was replaced while processing the current input, and its side.
+    pub(crate) replaced: Option<(MediaSide, Box<Leg>)>,
+    /// An event with an SDP offer, deferred until the relay ports for that offer are allocated.
+    pub(crate) delayed: Option<Box<Event>>,
+    /// A party's request, deferred until the pending ACK of our 2xx has arrived.
+    pub(crate) held: Option<Box<Event>>,
+    /// The call has ended and freed its state, and only remains to answer retransmissions.
+    pub(crate) rests: bool,
+    /// The side that sent no audio after the answer while the other side did.
+    pub(crate) unheard: Option<MediaSide>,
+    /// The call was ended because credit ran out.
+    pub(crate) has_run_dry: bool,
+    /// A party ended the call by BYE or CANCEL, or reported that it no longer knows the call.
+    pub(crate) is_ended_by_party: bool,
+    /// The call's previous node may already have sent the caller a 2xx, so the caller needs a re-INVITE from this node.
+    pub(crate) must_move_caller: bool,
+    /// After a takeover: one of the call's previous nodes may have had this node's SIP address, so an ACK does not show
+    /// which node's 2xx the caller received.
+    pub(crate) has_same_address: bool,
+}
+
+impl Core {
+    pub(crate) fn new(id: CallId, seed: u64) -> Self {
+        let mut chance = Chance::new(seed);
+        let media = Media::new([chance.next(), chance.next()]);
+        Self {
+            id,
+            name: id.to_string().into(),
+            chance,
+            out: VecDeque::new(),
+            events: VecDeque::new(),
+            last_number: 0,
+            tx: Transactions::default(),
+            resources: Resources::default(),
+            caller: None,
+            invite: None,
+            offer: None,
+            route: None,
+            attempts: 0,
+            paths: SmallVec::new(),
+            media,
+            codecs_to: [None, None],
+            unfit: None,
+            recorded: Vec::new(),
+            takeovers: 0,
+            staleness: 0,
+            transferor: None,
+            reinvite: None,
+            attended: None,
+            onward: None,
+            siprec: None,
+            replaced: None,
+            delayed: None,
+            held: None,
+            rests: false,
+            unheard: None,
+            has_run_dry: false,
+            is_ended_by_party: false,
+            must_move_caller: false,
+            has_same_address: false,
+        }
+    }
+
+    /// Allocates the call's next number for a Via branch, a send effect or a transaction ID. Never returns 0.
+    pub(crate) fn number(&mut self) -> u32 {
+        self.last_number = self.last_number.wrapping_add(1).max(1);
+        self.last_number
+    }
+
+    /// After a restore, continues the numbering of branches and transactions from `last`.
+    pub(crate) fn continue_numbers(&mut self, last: u32) {
+        self.last_number = last;
+    }
+
+    /// After a takeover, avoids the numbers and random values that the previous owner may have used since its
+    /// checkpoint.
+    pub(crate) fn diverge(&mut self, env: &Env<'_>) {
+        self.last_number = self.last_number.saturating_add(NUMBER_GAP).saturating_add(self.staleness);
+        self.chance.diverge(env.now.wall.0.rotate_left(20) ^ env.now.mono.as_micros());
+        if self.media.is_secured()
+            && let Some(maker) = self.key_maker(env)
+        {
+            self.media.make_keys_by(maker);
+        }
+    }
+
+    /// Records the age of the checkpoint that the call was restored from.
+    pub(crate) fn note_age(&mut self, age: Duration) {
+        self.staleness = u32::try_from(age.as_millis() / 100).unwrap_or(u32::MAX).min(MOST_SPARE);
+    }
+
+    /// How many CSeq numbers and SDP versions this node skips when it takes the call over. Another node may have taken
+    /// the call over from the same checkpoint, used further numbers and then failed too. The count grows with the
+    /// checkpoint's age, so a later takeover always skips more than an earlier one.
+    pub(crate) const fn spare(&self) -> u32 {
+        self.staleness
+    }
+
+    /// How many CSeq numbers to skip in a dialog that no checkpoint contains. This is [`Self::spare`] summed over all
+    /// takeovers, because each node that took the call over skipped ahead of its predecessor.
+    pub(crate) const fn spare_of_all(&self) -> u32 {
+        self.last_number.saturating_sub(NUMBER_GAP)
+    }
+
+    pub(crate) const fn last_number(&self) -> u32 {
+        self.last_number
+    }
+
+    /// Generates a local tag for a leg.
+    pub(crate) fn tag(&mut self, side: MediaSide) -> Arc<str> {
+        let leg = match side {
+            MediaSide::A => "-a",
+            MediaSide::B => "-b",
+        };
+        let mut tag = String::with_capacity(self.name.len() + 18);
+        tag.push_str(&self.name);
+        tag.push_str(leg);
+        push_hex(&mut tag, self.chance.next());
+        tag.into()
+    }
+
+    /// Builds our Via header value, with a branch that ends in `number`.
+    pub(crate) fn via(&self, env: &Env<'_>, flow: &Flow, number: u32) -> String {
+        let token = flow.transport.via_token();
+        let rport = if flow.transport.is_reliable() { "" } else { ";rport" };
+        let here = advertised(env, flow);
+        // Concatenate instead of formatting: this runs for every request.
+        let mut via = String::with_capacity(64 + here.len() + self.name.len());
+        for piece in ["SIP/2.0/", token, " ", &here, ";branch=", MAGIC_COOKIE, &self.name, "-"] {
+            via.push_str(piece);
+        }
+        push_hex(&mut via, number.into());
+        via.push_str(rport);
+        via
+    }
+
+    /// Our Contact on one side's leg. A dialog set up with `sips:`, in either direction, needs a `sips:` Contact (RFC
+    /// 3261 §8.1.1.8, §12.1.1).
+    pub(crate) fn contact(&self, env: &Env<'_>, flow: &Flow, side: MediaSide) -> String {
+        let is_sips = match (self.paths.first(), &self.invite) {
+            (Some(path), _) => path.leg(side).dialog.is_secure(),
+            (None, Some(invite)) if side == MediaSide::A => is_sips(invite.uri()),
+            (None, _) => false,
+        };
+        self.contact_as(env, flow, is_sips, self.trunk_at(side).map(|trunk| &**trunk))
+    }
+
+    /// Builds our Contact header value for `flow`, without needing a leg. It is a `sips:` URI if `is_sips` is set and
+    /// the transport is secure.
+    pub(crate) fn contact_as(&self, env: &Env<'_>, flow: &Flow, is_sips: bool, trunk: Option<&Trunk>) -> String {
+        let here = env.locals.told_to(flow, trunk);
+        let is_sips = is_sips && flow.transport.is_secure();
+        let mut contact = String::with_capacity(32 + here.len() + self.name.len());
+        for piece in [if is_sips { "<sips:" } else { "<sip:" }, &self.name, "@", &here] {
+            contact.push_str(piece);
+        }
+        // `sips:` implies TLS, so it needs no transport parameter (RFC 3261 §26.2.2).
+        if flow.transport != sip::Transport::Udp && !(is_sips && flow.transport == sip::Transport::Tls) {
+            contact.push_str(";transport=");
+            contact.push_str(flow.transport.param());
+        }
+        contact.push('>');
+        contact
+    }
+
+    /// The SDP offer in the caller's INVITE.
+    ///
+    /// # Errors
+    /// Fails if the SDP cannot be parsed.
+    pub(crate) fn callers_offer(&mut self) -> Result<Option<Arc<Session>>, sip::sdp::Error> {
+        if self.offer.is_none()
+            && let Some(body) = self.invite.as_ref().and_then(|invite| invite.sdp())
+        {
+            self.offer = Some(Arc::new(Session::from_bytes(body)?));
+        }
+        Ok(self.offer.clone())
+    }
+
+    /// Drops the INVITE once the caller has its final response.
+    pub(crate) fn forget_invite(&mut self) {
+        self.invite = None;
+        self.offer = None;
+    }
+
+    /// Frees the unused capacity of the event queue and the transaction lists. The queue is freed without waiting for
+    /// the transactions to end, because they outlive the answer by half a minute and most calls are in that phase.
+    pub(crate) fn shrink(&mut self) {
+        self.events = VecDeque::new();
+        self.tx.shrink();
+    }
+
+    /// Borrows this thread's reusable effect buffer, which all calls share.
+    pub(crate) fn take_room(&mut self) {
+        if self.out.capacity() == 0 {
+            self.out = ROOM.take();
+        }
+    }
+
+    /// Gives the borrowed effect buffer back to this thread for reuse, once all effects have been polled.
+    pub(crate) fn leave_room(&mut self) {
+        let room = std::mem::take(&mut self.out);
+        if (1..=USUAL_EFFECTS).contains(&room.capacity()) {
+            ROOM.set(room);
+        }
+    }
+
+    /// Frees the INVITE and SDP state of a call that is ending.
+    pub(crate) fn shed(&mut self) {
+        self.forget_invite();
+        self.route = None;
+        self.held = None;
+        self.onward = None;
+        self.codecs_to = [None, None];
+        self.media.set_stream(&mut self.out, None);
+        self.media = Media::new([0, 0]);
+    }
+
+    /// Frees all state of an ended call except its transactions, which answer retransmissions. At 1,000 CPS there are
+    /// 10,000 such calls, and new calls reuse the freed memory while it is still cached.
+    pub(crate) fn rest(&mut self) {
+        if !std::mem::replace(&mut self.rests, true) {
+            self.caller = None;
+            self.recorded = Vec::new();
+            self.paths = SmallVec::new();
+            self.transferor = None;
+            self.tx.rest();
+        }
+    }
+
+    /// Records a decision for the SIP trace.
+    pub(crate) fn note(&mut self, note: Note) {
+        self.out.push_back(Effect::Note(note));
+    }
+
+    pub(crate) fn send(&mut self, outline: Outline, bytes: Bytes, to: Flow, mark: u32) {
+        self.out.push_back(Effect::Send { bytes, to, mark, outline });
+    }
+
+    /// Adds the client transaction `client` to the call and sends its request, `bytes`.
+    pub(crate) fn begin(&mut self, client: Client, bytes: Bytes) {
+        let (outline, to, id) = (client.outline, client.to, client.id);
+        self.tx.clients.push(Box::new(client));
+        self.send(outline, bytes, to, id);
+    }
+
+    /// Sends the message that a transaction's action contains, if any.
+    pub(crate) fn perform(&mut self, action: Action, outline: Outline, to: Flow) {
+        match action {
+            Action::Send(bytes) | Action::SendAndDeliver(bytes) => self.send(outline, bytes, to, 0),
+            Action::Nothing | Action::Deliver | Action::Timeout | Action::Over => {}
+        }
+    }
+
+    /// Creates the server transaction for a new request and returns its number.
+    pub(crate) fn serve(&mut self, env: &Env<'_>, side: MediaSide, flow: &Flow, request: &Arc<Message>) -> u32 {
+        let id = self.number();
+        let to = response_flow(flow, request);
+        self.tx.servers.push(Box::new(Server::new(id, side, to, request.clone(), &env.settings.timers)));
+        id
+    }
+
+    /// Starts building a response to the request of transaction `server`. Returns `None` once the final response has
+    /// been sent.
+    pub(crate) fn reply(&mut self, server: u32, code: u16, tag: &str) -> Option<Builder> {
+        self.reply_as(server, code, b"", tag)
+    }
+
+    /// Starts building a response with a custom reason phrase. An empty phrase selects the default.
+    pub(crate) fn reply_as(&mut self, server: u32, code: u16, phrase: &[u8], tag: &str) -> Option<Builder> {
+        let request = self.tx.server(server)?.request.as_ref()?;
+        let phrase = std::str::from_utf8(phrase).ok().filter(|phrase| !phrase.is_empty());
+        if tag.is_empty() && code > 100 && request.to_tag().is_none() {
+            // The tag routes the ACK back to this call.
+            return Some(Builder::response(request, code, phrase, &format!("{}-r", self.name)));
+        }
+        Some(Builder::response(request, code, phrase, tag))
+    }
+
+    /// Sends a serialised response, after applying the rules of the caller's trunk.
+    pub(crate) fn respond(&mut self, env: &Env<'_>, server: u32, code: u16, bytes: Bytes) {
+        let (code, bytes) = trunk_rules::sent_response(self, server, code, bytes);
+        self.respond_as_is(env, server, code, bytes);
+    }
+
+    /// Sends a response to which the rules have been applied, because it is kept for retransmission.
+    pub(crate) fn respond_as_is(&mut self, env: &Env<'_>, server: u32, code: u16, bytes: Bytes) {
+        let Some(server) = self.tx.server(server) else { return };
+        let action = server.respond(env.now.mono, code, bytes);
+        let (outline, to) = (server.outline, server.to);
+        self.perform(action, outline, to);
+    }
+
+    /// Answers the request of transaction `server` with status `code`, without a body or extra headers. Despite the
+    /// name, `code` may be a 2xx.
+    pub(crate) fn refuse(&mut self, env: &Env<'_>, server: u32, code: u16) {
+        let Some(reply) = self.reply(server, code, "") else { return };
+        self.respond(env, server, code, reply.finish());
+    }
+
+    /// Builds and sends an in-dialog request on the leg of `side`, and returns its client transaction's ID. `fill` adds
+    /// extra headers; the body may be empty.
+    pub(crate) fn request(
+        &mut self,
+        env: &Env<'_>,
+        side: MediaSide,
+        request: Request<'_>,
+        fill: impl FnOnce(&mut Builder),
+    ) -> Option<u32> {
+        let number = self.number();
+        let path = self.paths.get(request.path)?;
+        let flow = path.leg(side).flow;
+        let via = self.via(env, &flow, number);
+        let targets = matches!(request.method, "INVITE" | "UPDATE" | "REFER" | "SUBSCRIBE" | "NOTIFY");
+        let contact = targets.then(|| self.contact(env, &flow, side));
+        let attempt = self.paths[request.path].attempt;
+        let credentials = self.credentials_for(self.paths[request.path].leg(side));
+        let is_away = self.paths[request.path].leg(side).is_away() && !self.is_certified(side);
+        let offers = matches!(request.method, "INVITE" | "UPDATE");
+        let body = if offers { self.offer_to(side, request.body) } else { Cow::Borrowed(request.body) };
+        let dialog = &mut self.paths[request.path].leg_mut(side).dialog;
+        let reserved = dialog.ceiling();
+        let mut builder = dialog.request_as(request.method, via, contact.as_deref(), request.max_forwards);
+        fill(&mut builder);
+        let bytes = builder.finish_with(request.content_type, &body);
+        let method = Method::of(request.method.as_bytes());
+        let timers = &env.settings.timers;
+        let mut client = if method == Method::Invite {
+            Client::invite(env.now.mono, number, side, flow, bytes.clone(), timers)
+        } else {
+            Client::other(env.now.mono, number, method, side, flow, bytes.clone(), timers)
+        };
+        if let Purpose::Bridge { .. } = request.purpose {
+            client.hurry(timers);
+        }
+        client.purpose = request.purpose;
+        client.attempt = attempt;
+        client.credentials = credentials;
+        self.prepare_recovery(env, request.path, &mut client);
+        client.outline = client.outline.within();
+        let outline = client.outline;
+        self.tx.clients.push(Box::new(client));
+        // A node that takes over must use higher CSeq numbers than this one.
+        if self.paths[request.path].leg(side).dialog.ceiling() != reserved && request.purpose != Purpose::Farewell {
+            self.out.push_back(Effect::Checkpoint(Point::C4));
+        }
+        // Connecting anyway would take seconds and report a misleading handshake failure.
+        if !is_away || !self.seek(env.now.mono, number) {
+            self.send(outline, bytes, flow, number);
+        }
+        Some(number)
+    }
+
+    /// The party on one side of an answered call.
+    pub(crate) fn party(&self, side: MediaSide) -> Option<Source> {
+        let attempt = self.paths.first()?.leg(side).attempt;
+        if attempt == 0 {
+            return self.caller.as_ref().map(|caller| caller.source.clone());
+        }
+        self.resources.seized_target(attempt).map(Source::at)
+    }
+
+    /// Adds the `User-Agent` or `Server` header.
+    pub(crate) fn sign(env: &Env<'_>, builder: &mut Builder, name: Name) {
+        if !env.settings.user_agent.is_empty() {
+            builder.add(name, &env.settings.user_agent);
+        }
+    }
+}
+
+/// An outgoing in-dialog request.
+pub(crate) struct Request<'a> {
+    pub(crate) path: usize,
+    pub(crate) method: &'a str,
+    pub(crate) purpose: Purpose,
+    pub(crate) max_forwards: u8,
+    pub(crate) content_type: &'a str,
+    pub(crate) body: &'a [u8],
+}
+
+/// Whether a URI has the `sips:` scheme, which requires TLS.
+pub(crate) fn is_sips(uri: &str) -> bool {
+    uri.get(..5).is_some_and(|scheme| scheme.eq_ignore_ascii_case("sips:"))
+}
+
+/// Appends a number in hexadecimal, without leading zeros.
+pub(crate) fn push_hex(out: &mut String, number: u64) {
+    out.extend(hex(number).map(char::from));
+}
+
+/// Our advertised host and port on a flow.
+pub(crate) fn advertised<'a>(env: &Env<'a>, flow: &Flow) -> Cow<'a, str> {
+    env.locals.told(flow)
+}
+
+/// Where responses to a request go (RFC 3261 §18.2.2, RFC 3581 §4).
+pub(crate) fn response_flow(flow: &Flow, request: &Message) -> Flow {
+    let mut to = *flow;
+    if !flow.transport.is_reliable()
+        && let Some(via) = request.top_via()
+        && !via.params.has("rport")
+    {
+        to.remote.set_port(via.port.unwrap_or(5060));
+    }
+    to
+}
+
+impl Core {
+    /// The credentials for answering digest challenges from a leg's peer.
+    pub(crate) fn credentials_for(&self, leg: &Leg) -> Option<Box<Credentials>> {
+        match leg.attempt {
+            0 => Credentials::of(self.caller.as_ref().and_then(|caller| caller.source.trunk())),
+            attempt => Credentials::of(self.resources.seized_target(attempt).and_then(trunk_of)),
+        }
+    }
+}

@@ -1,0 +1,317 @@
+//! One attempt to reach the callee, and the routes left to try.
+
+use crate::context::Env;
+use crate::core::credentials::{Credentials, Headers};
+use crate::core::encryption::{Unfit, is_read};
+use crate::effect::AttemptFlags;
+use crate::identity::source::Source;
+use crate::input::{Hop, Refused};
+use crate::media::Way;
+use crate::record::NO_CREDIT;
+use primitives::clock::{Instant, Now};
+use routing::{Attempt, Target};
+use schema::{Egress, Srtp, Trunk};
+use serde::{Deserialize, Serialize};
+use sip::Message;
+use sip::session_timer::Policy;
+use smallvec::SmallVec;
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+use trunk::Failure;
+
+/// The two timeouts after which an emergency call fails over to its next route: for any response, and for ringing after
+/// a 100. A live peer sends 100 within 200 ms (RFC 3261 §17.2.1), and a lost INVITE is retransmitted once within the
+/// first timeout.
+const URGENT: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(6)];
+
+/// The attempts that routing has planned for a call and that are still to be tried, and the results of those made so
+/// far.
+#[derive(Clone, Debug)]
+pub(crate) struct Route {
+    pub(crate) attempts: VecDeque<Attempt>,
+    /// How many of the last alternatives in the list were deferred because their trunks were unavailable. They run after all
+    /// others have failed, and are not deferred again.
+    pub(crate) put_off: usize,
+    /// The number of attempts started.
+    pub(crate) made: u32,
+    /// How many redirections were followed.
+    pub(crate) redirects: u32,
+    /// Attempts that were redirected.
+    pub(crate) redirected: Vec<Attempt>,
+    /// Identity headers obtained from signing services so far.
+    pub(crate) signatures: Vec<Signature>,
+    /// The last rejection that concerned the callee or the called number.
+    pub(crate) refusal: Option<(Failure, Box<Message>)>,
+    /// When the caller started waiting.
+    pub(crate) since: Instant,
+    /// The party that requested these attempts with a REFER; `None` if they serve the caller's original INVITE.
+    pub(crate) transferor: Option<Source>,
+}
+
+/// An Identity header (RFC 8224) that a signing service created for a call to one number.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct Signature {
+    /// The called number in the switch's normalised form.
+    pub(crate) called: Box<str>,
+    /// The value of the header.
+    pub(crate) identity: Box<str>,
+}
+
+impl Route {
+    /// Creates a route list with no attempt started.
+    pub(crate) fn new(attempts: impl IntoIterator<Item = Attempt>, since: Instant) -> Self {
+        Self {
+            attempts: attempts.into_iter().collect(),
+            put_off: 0,
+            made: 0,
+            redirects: 0,
+            redirected: Vec::new(),
+            signatures: Vec::new(),
+            refusal: None,
+            since,
+            transferor: None,
+        }
+    }
+
+    /// How many of the next attempts may go before `attempt` if its trunk is unavailable. A member of a ring group keeps
+    /// its turn.
+    fn alternatives(&self, attempt: &Attempt) -> usize {
+        self.attempts.iter().take_while(|next| attempt.member.is_none() || next.member == attempt.member).count()
+    }
+
+    /// Defers an attempt until after its alternatives.
+    pub(crate) fn put_off(&mut self, attempt: Attempt) {
+        self.attempts.insert(self.alternatives(&attempt), attempt);
+        self.put_off += 1;
+    }
+
+    /// Removes and returns the next attempt. The flag says whether it may be deferred if its trunk is unavailable,
+    /// which requires that it was not deferred before and that other attempts remain.
+    pub(crate) fn next(&mut self) -> Option<(Attempt, bool)> {
+        let next = self.attempts.pop_front()?;
+        let others = self.alternatives(&next);
+        let is_spared = others >= self.put_off;
+        self.put_off = self.put_off.min(others);
+        Some((next, is_spared && others > 0))
+    }
+}
+
+/// The state of one attempt to reach the callee through one trunk or SIP user.
+#[derive(Clone, Debug)]
+pub(crate) struct Try {
+    /// The attempt number, starting at 1.
+    pub(crate) number: u32,
+    pub(crate) plan: Attempt,
+    /// The next hops, best first. The first is in use.
+    pub(crate) hops: VecDeque<Hop>,
+    /// When the attempt started: when its INVITE was sent or, for the first attempt, when the caller's INVITE arrived.
+    pub(crate) started: Now,
+    /// When the caller started waiting, across all attempts.
+    pub(crate) since: Instant,
+    pub(crate) ringing: Option<Now>,
+    /// The caller has received ringing or an announcement.
+    pub(crate) rang: bool,
+    /// Whether other attempts remain, and whether this is an emergency call.
+    pub(crate) urge: AttemptFlags,
+    /// The attempt has been counted in the metrics.
+    pub(crate) is_counted: bool,
+    /// The call is to be recorded, so its media cannot bypass the relay.
+    pub(crate) is_recorded: bool,
+    pub(crate) caller_out: Arc<str>,
+    pub(crate) called_out: Arc<str>,
+    /// Parameters of the called number in the Request-URI, each with its `;`.
+    pub(crate) ported: Arc<str>,
+    /// The egress rules that rewrote the numbers, until the SIP trace has them.
+    pub(crate) renumbered: Vec<rules::Acted>,
+    pub(crate) call_id: Arc<str>,
+    /// Our tag in the attempt's dialogs.
+    pub(crate) tag: Arc<str>,
+    /// The INVITE's client transaction.
+    pub(crate) client: u32,
+    /// The CSeq number of the attempt's INVITE.
+    pub(crate) seq: u32,
+    /// Our session timer policy for this attempt.
+    pub(crate) session: Policy,
+    /// Whether the attempt's INVITE requests a session timer (RFC 4028) on our own initiative.
+    pub(crate) asks_session: bool,
+    /// The digest challenges received from the current hop. `credentials` holds the headers that answer them in the
+    /// next INVITE.
+    pub(crate) login: Option<Box<Credentials>>,
+    pub(crate) credentials: Headers,
+    /// The session interval was raised after a 422.
+    pub(crate) raised: bool,
+    /// The target's configured SRTP policy.
+    pub(crate) srtp: Srtp,
+    /// The next hop rejected an offer of optional SRTP (SDES keys on plain RTP), so SRTP is now offered as mandatory.
+    pub(crate) insists: bool,
+    /// The next hop rejected both optional and mandatory SDES-keyed SRTP, so it is now offered DTLS-SRTP.
+    pub(crate) offers_handshake: bool,
+    /// The hop rejected DTLS-SRTP with the feedback profile (SAVPF), so SAVP is offered instead.
+    pub(crate) refuses_feedback: bool,
+    /// The hop is connected over WebSocket but rejected DTLS-SRTP, so it is not a WebRTC client.
+    pub(crate) is_plain: bool,
+    /// The claims that we signed in the attempt's INVITE.
+    pub(crate) signed: Option<Box<crate::record::StirRecord>>,
+}
+
+/// The target's trunk; `None` for a SIP user.
+pub(crate) fn trunk_of(target: &Target) -> Option<&Arc<Trunk>> {
+    match target {
+        Target::Trunk(trunk) | Target::Registered(trunk) => Some(trunk),
+        Target::User(_) => None,
+    }
+}
+
+/// The name of the account that owns the target; empty if it has none.
+pub(crate) fn account_of(target: &Target) -> Arc<str> {
+    let account = match target {
+        Target::Trunk(trunk) | Target::Registered(trunk) => trunk.account.clone(),
+        Target::User(user) => user.account.clone(),
+    };
+    account.unwrap_or_else(|| Arc::from(""))
+}
+
+/// The name of a target that is a SIP user.
+pub(crate) fn user_of(target: &Target) -> Option<Arc<str>> {
+    if let Target::User(user) = target { Some(user.name.clone()) } else { None }
+}
+
+impl Try {
+    /// Creates an attempt that has no channel yet.
+    pub(crate) fn new(number: u32, plan: Attempt, started: Now, since: Instant) -> Self {
+        Self {
+            number,
+            plan,
+            hops: VecDeque::new(),
+            started,
+            since,
+            ringing: None,
+            rang: false,
+            urge: AttemptFlags::default(),
+            is_counted: false,
+            is_recorded: false,
+            caller_out: Arc::default(),
+            called_out: Arc::default(),
+            ported: Arc::default(),
+            renumbered: Vec::new(),
+            call_id: Arc::default(),
+            tag: Arc::default(),
+            client: 0,
+            seq: 1,
+            session: Policy::default(),
+            asks_session: false,
+            login: None,
+            credentials: Headers::new(),
+            raised: false,
+            srtp: Srtp::Off,
+            insists: false,
+            offers_handshake: false,
+            refuses_feedback: false,
+            is_plain: false,
+            signed: None,
+        }
+    }
+
+    /// Whether the current hop is offered DTLS-SRTP.
+    pub(crate) fn shakes(&self) -> bool {
+        self.offers_handshake || (!self.is_plain && self.hops.front().is_some_and(Hop::is_web))
+    }
+
+    /// The properties of the connection to the current hop that determine the SRTP key exchange.
+    pub(crate) fn way(&self, env: &Env<'_>) -> Way {
+        let hop = self.hops.front();
+        Way {
+            shakes: self.shakes(),
+            is_read: hop.is_some_and(|hop| is_read(env, hop.carrier())),
+            is_web: hop.is_some_and(Hop::is_web),
+            refuses_feedback: self.refuses_feedback,
+        }
+    }
+
+    /// Returns why SRTP keys cannot be negotiated with the current hop although its policy requires SRTP; `None` if
+    /// there is no such problem. `is_secured` says whether this node can terminate SRTP for the call.
+    pub(crate) fn unfit(&self, env: &Env<'_>, is_secured: bool) -> Option<Unfit> {
+        let way = self.way(env);
+        let why = match is_secured {
+            true if way.shakes || !way.is_read => return None,
+            true => Unfit::Read,
+            false => Unfit::Said(sip::sdp::Error::NoKeys),
+        };
+        (self.srtp == Srtp::Required).then_some(why)
+    }
+
+    /// The SRTP policy for the attempt's next INVITE.
+    pub(crate) const fn wish(&self) -> Srtp {
+        if self.insists { Srtp::Required } else { self.srtp }
+    }
+
+    /// The value of the `trunk` metrics label for this attempt: the trunk's name, or `user` for a SIP user.
+    pub(crate) fn metric(&self) -> Arc<str> {
+        trunk_of(&self.plan.target).map_or_else(|| Arc::from("user"), |trunk| trunk.name.clone())
+    }
+
+    /// The egress settings, if the target is a trunk.
+    pub(crate) fn egress(&self) -> Option<&Egress> {
+        trunk_of(&self.plan.target).and_then(|trunk| trunk.egress.as_ref())
+    }
+
+    /// The name of the current hop's gateway, for health tracking; `None` for a registered contact.
+    pub(crate) fn gateway(&self) -> Option<Arc<str>> {
+        self.hops.front().and_then(|hop| hop.gateway.clone())
+    }
+
+    /// Sets the next hops.
+    pub(crate) fn set_hops(&mut self, hops: SmallVec<[Hop; 1]>) {
+        self.hops = VecDeque::with_capacity(hops.len());
+        self.hops.extend(hops);
+    }
+
+    /// Whether a failure causes failover to the next attempt instead of being returned to the caller.
+    pub(crate) fn reroutes(&self, failure: Failure) -> bool {
+        let usual: &[u16] = &Egress::REROUTE;
+        failure.reroutes(self.egress().map_or(usual, |egress| &egress.reroute), self.rang)
+    }
+
+    /// The timeouts for any response and for progress after 100. They are shorter for an emergency call that has other
+    /// routes.
+    pub(crate) fn patience(&self, env: &Env<'_>) -> [Duration; 2] {
+        let seconds = |seconds: u32| Duration::from_secs(u64::from(seconds));
+        let own = self.egress().map_or([env.settings.max_wait, seconds(Egress::PROGRESS_SECONDS)], |egress| {
+            [seconds(egress.timeout_seconds), seconds(egress.progress_seconds)]
+        });
+        if self.urge.is_emergency && self.urge.has_others {
+            return [own[0].min(URGENT[0]), own[1].min(URGENT[1])];
+        }
+        own
+    }
+}
+
+/// Maps a refused channel request to a failure.
+pub(crate) const fn failure_of(refused: Refused) -> Failure {
+    match refused {
+        Refused::Channels | Refused::Rate | Refused::NoLeader => Failure::Capacity,
+        Refused::Credit => Failure::Response { code: 402, q850: Some(21) },
+        Refused::NoBooks => Failure::Capacity,
+        Refused::NotRegistered => Failure::Absent,
+        Refused::Unresolvable | Refused::Unanswered | Refused::Gone | Refused::Down | Refused::NoService => {
+            Failure::Transport
+        }
+    }
+}
+
+/// The CDR reason for a refused channel request.
+pub(crate) const fn reason_of(refused: Refused) -> &'static str {
+    match refused {
+        Refused::Channels | Refused::Rate => Failure::Capacity.reject().reason,
+        Refused::NoLeader => "the trunk's limits cannot be asked",
+        Refused::Credit => NO_CREDIT,
+        Refused::NoBooks => "the payer's balance cannot be asked",
+        Refused::NotRegistered => Failure::Absent.reject().reason,
+        Refused::Unresolvable => "the carrier's name does not resolve",
+        Refused::Unanswered => "no name server answers",
+        Refused::Down => Failure::Transport.reject().reason,
+        Refused::NoService => "stream unreachable",
+        Refused::Gone => "trunk or user is gone",
+    }
+}

@@ -1,0 +1,165 @@
+//! The caller and the called number, as determined at admission. Kept for the whole call, so it must be small.
+
+use crate::capabilities::TRANSPARENT_OPTIONS;
+use crate::context::Env;
+use crate::identity::numbers;
+use crate::identity::source::Source;
+use crate::media::{Codecs, codecs_of};
+use crate::record::{EmergencyRole, Findings, StirRecord};
+use primitives::clock::Wall;
+use schema::{E164, Ported};
+use sip::session_timer::Policy;
+use sip::{Flow, Message, Name};
+use smallvec::SmallVec;
+use std::sync::Arc;
+use trunk::Identity;
+use trunk::translate::Unread;
+
+/// The details of a call's caller and its INVITE: source, numbers, identity and supported options.
+#[derive(Clone, Debug)]
+pub(crate) struct Caller {
+    pub(crate) source: Source,
+    /// The INVITE's server transaction.
+    pub(crate) server: u32,
+    /// The flow on which the INVITE arrived.
+    pub(crate) flow: Flow,
+    /// The caller is digest-authenticated, so it may be at any address, including behind NAT.
+    pub(crate) roams: bool,
+    pub(crate) started: Wall,
+    pub(crate) caller_in: Arc<str>,
+    pub(crate) called_in: Arc<str>,
+    /// The called number in the switch's normalised form.
+    pub(crate) called: Box<str>,
+    /// The caller ID presented to the callee.
+    pub(crate) identity: Identity,
+    /// The claims of the caller's STIR/SHAKEN signature, and the result of its verification.
+    pub(crate) stir: Option<Box<StirRecord>>,
+    pub(crate) lrn: Arc<str>,
+    /// The results of lookups, and the details of an emergency call.
+    pub(crate) findings: Option<Box<Findings>>,
+    pub(crate) call_id: Arc<str>,
+    /// Our tag towards the caller. An early dialog for an additional fork gets a different tag.
+    pub(crate) tag: Arc<str>,
+    /// Option tags that the caller supports and that we pass through.
+    pub(crate) options: SmallVec<[&'static str; 2]>,
+    /// Option tags that the caller requires.
+    pub(crate) required: SmallVec<[&'static str; 1]>,
+    /// Our session timer policy. `None`: no timer unless the caller requests one.
+    pub(crate) session: Option<Policy>,
+    pub(crate) codecs: Codecs,
+    pub(crate) emergency: bool,
+    /// The caller requested privacy, which also applies towards parties that a transfer connects later.
+    pub(crate) hidden: bool,
+    /// Our To tags of the early dialogs that we have ended without notifying the caller, which may still send requests
+    /// in them. They belong to failed attempts or to the call's previous node.
+    pub(crate) told: Box<[Box<str>]>,
+}
+
+impl Caller {
+    /// Builds the caller from its INVITE.
+    pub(crate) fn of_invite(
+        env: &Env<'_>,
+        source: Source,
+        server: u32,
+        invite: &Message,
+        flow: &Flow,
+        tag: Arc<str>,
+    ) -> Self {
+        let dialled = numbers::wanted(env, &source, invite);
+        // Empty if the dialled string is not a valid number for this caller. Such a call is rejected before anything is
+        // reserved.
+        let called = numbers::called(env, &source, &dialled).unwrap_or_default();
+        let (caller_in, identity) = numbers::identity(env, &source, invite);
+        let seconds = source.trunk().map_or(env.settings.session_expires, |trunk| trunk.session_expires);
+        let options = |name| -> SmallVec<[&'static str; 2]> {
+            let known = |tag: &str| TRANSPARENT_OPTIONS.into_iter().find(|option| option.eq_ignore_ascii_case(tag));
+            invite.values(name).filter_map(known).collect()
+        };
+        let required: SmallVec<[&'static str; 2]> = options(Name::Require);
+        let mut supported = options(Name::Supported);
+        for tag in &required {
+            if !supported.contains(tag) {
+                supported.push(tag);
+            }
+        }
+        Self {
+            codecs: codecs_of(source.trunk().map(|trunk| &**trunk)),
+            stir: None,
+            roams: source.roams(),
+            source,
+            server,
+            flow: *flow,
+            started: env.now.wall,
+            caller_in: caller_in.into(),
+            called_in: dialled.into(),
+            called: called.into(),
+            hidden: identity.privacy || identity.from.is_none(),
+            identity,
+            lrn: Arc::default(),
+            findings: None,
+            call_id: invite.call_id().into(),
+            tag,
+            options: supported,
+            required: required.into_iter().collect(),
+            session: (seconds > 0).then_some(Policy { seconds, min_seconds: env.settings.min_se }),
+            emergency: false,
+            told: Box::default(),
+        }
+    }
+
+    /// The number that is presented to the callee, even if it is withheld.
+    pub(crate) fn number(&self) -> Option<E164> {
+        self.identity.asserted.as_ref().or(self.identity.from.as_ref())?.parse().ok()
+    }
+
+    /// The dialled number with its LRN, if that comes from a lookup or a trusted peer.
+    pub(crate) fn ported(&self) -> Option<Ported> {
+        Some(Ported { lrn: self.findings.as_ref()?.lrn()?, number: self.called.parse().ok()? })
+    }
+
+    /// Whether the call may be a callback from an emergency service, and so passes blocks and limits.
+    pub(crate) fn is_callback(&self) -> bool {
+        self.findings.as_ref().is_some_and(|findings| findings.emergency() == EmergencyRole::Callback)
+    }
+
+    /// Whether an attempt delivers a callback to one of our customers. A leg that forwards it elsewhere is an ordinary
+    /// one.
+    pub(crate) fn is_callback_to(&self, attempt: &routing::Attempt) -> bool {
+        attempt.plan.is_none() && self.is_callback()
+    }
+
+    /// Whether the call needs an ingress channel. Emergency calls and their callbacks never wait for one.
+    pub(crate) fn needs_channel(&self, env: &Env<'_>) -> bool {
+        !env.view.is_emergency(&self.called) && !self.is_callback()
+    }
+
+    /// Records the To tags of early dialogs that we have ended without notifying the caller.
+    pub(crate) fn remember<'t>(&mut self, tags: impl Iterator<Item = &'t str>) {
+        let mut told = std::mem::take(&mut self.told).into_vec();
+        told.extend(tags.map(Box::from));
+        self.told = told.into_boxed_slice();
+    }
+
+    /// Frees the data that only further attempts need, once the call is answered.
+    pub(crate) fn forget_setup(&mut self) {
+        self.called = Box::default();
+        self.identity = Identity::default();
+        self.options = SmallVec::new();
+        self.required = SmallVec::new();
+        self.codecs = None;
+        self.findings = self.findings.take().map(|known| known.for_cdr().into());
+        self.told = Box::default();
+    }
+}
+
+/// Returns why the string that the caller dialled could not be read as a number; `None` if it is valid or empty.
+pub(crate) fn unread(env: &Env<'_>, caller: &Caller) -> Option<Unread> {
+    let is_unread = caller.called.is_empty() && !caller.called_in.is_empty();
+    if is_unread { numbers::called(env, &caller.source, &caller.called_in).err() } else { None }
+}
+
+/// Whether a request belongs to an early dialog that we have ended without notifying the caller.
+pub(crate) fn was_told(caller: &Caller, request: &Message) -> bool {
+    let tag = request.to_tag().unwrap_or("");
+    request.call_id() == &*caller.call_id && caller.told.iter().any(|told| **told == *tag)
+}

@@ -1,0 +1,74 @@
+//! Answers a carrier's digest challenges (RFC 3261 §22) with the trunk's password, for requests both in
+//! and outside a dialog.
+
+use schema::{Egress, Trunk};
+use sip::digest::Challenge;
+use sip::{Message, Name};
+use smallvec::SmallVec;
+use std::sync::Arc;
+
+/// The most challenges answered per request: one from a proxy and one from the far end, each repeated once for a stale
+/// nonce.
+const MOST: u8 = 4;
+
+/// Authorization and Proxy-Authorization headers.
+pub(crate) type Headers = SmallVec<[(Name, String); 1]>;
+
+/// The digest authentication state of one outgoing request: the challenges received, and the trunk whose password
+/// answers them.
+#[derive(Clone, Debug)]
+pub(crate) struct Credentials {
+    trunk: Arc<Trunk>,
+    /// The latest challenge per realm.
+    challenges: SmallVec<[Challenge; 1]>,
+    answered: u8,
+}
+
+impl Credentials {
+    /// Credentials for a request to this trunk; `None` if it has no password.
+    pub(crate) fn of(trunk: Option<&Arc<Trunk>>) -> Option<Box<Self>> {
+        let trunk = trunk.filter(|trunk| trunk.egress.as_ref().is_some_and(|egress| egress.credentials().is_some()))?;
+        Some(Box::new(Self { trunk: Arc::clone(trunk), challenges: SmallVec::new(), answered: 0 }))
+    }
+
+    /// Fresh credentials for another request to the same trunk.
+    pub(crate) fn renewed(&self) -> Option<Box<Self>> {
+        Self::of(Some(&self.trunk))
+    }
+
+    /// Whether the request carries credentials.
+    pub(crate) const fn is_given(&self) -> bool {
+        self.answered > 0
+    }
+
+    /// Processes a 401 or 407 and returns whether to retry the request. A challenge that repeats the answered nonce
+    /// means a wrong password. A new nonce does not, even without `stale`, which many servers omit.
+    pub(crate) fn accept(&mut self, response: &Message) -> bool {
+        let asked = Challenge::all(response);
+        let refused = |challenge: &Challenge| {
+            !challenge.is_stale() && self.challenges.iter().any(|former| former.same_nonce(challenge))
+        };
+        if asked.is_empty() || self.answered >= MOST || asked.iter().any(refused) {
+            return false;
+        }
+        self.answered += 1;
+        for challenge in asked {
+            self.challenges.retain(|former| !former.same_realm(&challenge));
+            self.challenges.push(challenge);
+        }
+        true
+    }
+
+    /// Builds the authorization headers that answer all challenges.
+    pub(crate) fn headers(&mut self, method: &str, uri: &str, seed: u64) -> Headers {
+        let Some((username, password)) = self.trunk.egress.as_ref().and_then(Egress::credentials) else {
+            return Headers::new();
+        };
+        let mut seed = seed;
+        let mut answer = |challenge: &mut Challenge| {
+            seed = seed.rotate_left(1);
+            (challenge.header(), challenge.authorize(username, password, method, uri, seed))
+        };
+        self.challenges.iter_mut().map(&mut answer).collect()
+    }
+}

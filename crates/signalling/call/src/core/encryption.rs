@@ -1,0 +1,132 @@
+//! Applies the parties' configured SRTP policies, and reports unacceptable SDP to its sender.
+
+use crate::context::Env;
+use crate::core::{Core, advertised};
+use crate::effect::MediaSide;
+use crate::identity::numbers;
+use crate::identity::source::Source;
+use crate::media::{KeyMaker, Profile, Way};
+use bytes::Bytes;
+use schema::Srtp;
+use sip::sdp::Error;
+use sip::{Builder, Flow, Name, Sent, Transport};
+
+/// Why the media of two parties is incompatible.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Unfit {
+    /// A party's SDP cannot be forwarded, because of this error.
+    Said(Error),
+    /// The callee rejects SRTP although it is required.
+    Called,
+    /// The callee requires SRTP, but its signalling is unencrypted, so SDES keys must not be sent to it.
+    Read,
+    /// The parties share no codec, and the media engine has no CPU time left to transcode.
+    NoBudget,
+    /// The caller made no offer, and the callee needs one.
+    LateOffer,
+}
+
+impl Unfit {
+    /// The text for the CDR's `reason` column.
+    pub(crate) const fn reason(self) -> &'static str {
+        match self {
+            Self::Said(Error::NoKeys) => "no keys for encrypted media",
+            Self::Said(_) => "offer cannot be passed on",
+            Self::Called => "encrypted media refused",
+            Self::Read => "keys only over TLS",
+            Self::NoBudget => "no capacity to transcode",
+            Self::LateOffer => "the trunk needs an offer",
+        }
+    }
+
+    /// Adds a Warning header for the peer's operator (RFC 3261 §20.43).
+    pub(crate) fn warn(self, env: &Env<'_>, builder: &mut Builder, to: &Flow) {
+        let here = advertised(env, to);
+        match self {
+            Self::Said(Error::NoKeys) => builder.add(Name::Warning, format_args!("302 {here} \"{}\"", Error::NoKeys)),
+            Self::Said(error) => builder.add(Name::Warning, format_args!("399 {here} \"{error}\"")),
+            Self::NoBudget | Self::LateOffer => {
+                builder.add(Name::Warning, format_args!("399 {here} \"{}\"", self.reason()))
+            }
+            Self::Called => {
+                builder.add(Name::Warning, format_args!("302 {here} \"the called side takes no encrypted media\""));
+            }
+            Self::Read => {
+                builder.add(
+                    Name::Warning,
+                    format_args!("302 {here} \"the called side is not reached over TLS, and keys need that\""),
+                );
+            }
+        }
+    }
+}
+
+/// A party's configured SRTP policy. SRTP is never mandatory for an emergency call.
+pub(crate) fn wish_of(party: &Source, is_emergency: bool) -> Srtp {
+    match party.srtp() {
+        Srtp::Required if is_emergency => Srtp::Optional,
+        wish @ (Srtp::Off | Srtp::Optional | Srtp::Required) => wish,
+    }
+}
+
+/// Whether SDES keys sent over `transport` could be read by an eavesdropper and must be withheld: the transport is
+/// unencrypted, and the `clear_keys` setting does not allow keys in clear text.
+pub(crate) const fn is_read(env: &Env<'_>, transport: Transport) -> bool {
+    !env.settings.clear_keys && !transport.is_secure()
+}
+
+impl Core {
+    /// Sets the SRTP policies of an attempt's parties. WebRTC clients use DTLS-SRTP regardless of their configuration.
+    pub(crate) fn secure(&mut self, env: &Env<'_>, wishes: [Srtp; 2], ways: [Way; 2]) {
+        let shakes = ways.iter().any(|way| way.shakes) && env.settings.fingerprint.is_some();
+        // Keys passed through end to end would be exposed as well.
+        let wants_keys =
+            wishes != [Srtp::Off; 2] || shakes || !env.settings.clear_keys || self.media.needs_clear_audio();
+        let maker = if wants_keys { self.key_maker(env) } else { None };
+        self.media.secure(wishes, maker);
+        self.media.reach(MediaSide::A, ways[0]);
+        self.media.reach(MediaSide::B, ways[1]);
+    }
+
+    /// Creates the generator of our SRTP keys, if this node has a key secret.
+    pub(crate) fn key_maker(&mut self, env: &Env<'_>) -> Option<KeyMaker> {
+        let secret = env.settings.key_secret.as_ref()?;
+        let maker = KeyMaker::new(secret, self.id, self.chance.next(), env.now.wall);
+        Some(maker.known_by(env.settings.fingerprint.clone()))
+    }
+
+    /// Makes the SDP offer in the INVITE of transaction `client` the one that the callee's answer is matched against.
+    /// With forking, several INVITEs are outstanding, each with its own offer.
+    pub(crate) fn recall_offer(&mut self, client: u32) {
+        // A later negotiation takes precedence.
+        if !self.media.is_secured() || self.media.open_offer() != Some(MediaSide::A) {
+            return;
+        }
+        if let Some(offer) = self.offered(client) {
+            self.media.recall(MediaSide::B, &offer);
+        }
+    }
+
+    /// The SDP offer in a pending request of ours.
+    pub(crate) fn offered(&mut self, client: u32) -> Option<Bytes> {
+        self.tx.client(client)?.request.as_ref().and_then(Sent::message)?.sdp()
+    }
+
+    /// Resets the SRTP policy and media settings of `side` to those configured for its party, after an attempt to
+    /// replace that party has failed.
+    pub(crate) fn restore_wish(&mut self, env: &Env<'_>, side: MediaSide) {
+        let is_emergency = self.caller.as_ref().is_some_and(|caller| caller.emergency);
+        if let Some(party) = self.party(side) {
+            self.media.wish(side, wish_of(&party, is_emergency));
+            self.media.set_profile(side, || Profile::of(env, numbers::origin(&party), is_emergency));
+        }
+    }
+
+    /// Rejects a request with unacceptable SDP, giving the reason in a Warning.
+    pub(crate) fn refuse_description(&mut self, env: &Env<'_>, server: u32, error: Error) {
+        let Some(to) = self.tx.server(server).map(|server| server.to) else { return };
+        let Some(mut reply) = self.reply(server, 488, "") else { return };
+        Unfit::Said(error).warn(env, &mut reply, &to);
+        self.respond(env, server, 488, reply.finish());
+    }
+}

@@ -1,0 +1,90 @@
+//! Events that states handle: inputs already matched to their transactions, and expired timers.
+
+use crate::core::transactions::{Client, Purpose};
+use crate::effect::MediaSide;
+use crate::input::{Hop, MediaStats, Refused};
+use sip::{Flow, Message};
+use smallvec::SmallVec;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+/// Identifies the outgoing request that a response or failure belongs to.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct About {
+    pub(crate) client: u32,
+    pub(crate) purpose: Purpose,
+    pub(crate) attempt: u32,
+}
+
+/// Why an outgoing request got no response.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Loss {
+    Timeout,
+    /// The message could not be sent. Holds the cause if TLS failed.
+    Unreachable(Option<sip::TlsFault>),
+}
+
+/// An event for the state machine.
+#[derive(Clone, Debug)]
+pub(crate) enum Event {
+    /// The initial INVITE, or an out-of-dialog MESSAGE.
+    Invite {
+        message: Arc<Message>,
+        flow: Flow,
+    },
+    /// A request within a dialog, in order and seen for the first time.
+    Request {
+        server: u32,
+        side: MediaSide,
+        path: usize,
+        message: Arc<Message>,
+    },
+    /// A response that is not a retransmission.
+    Response {
+        about: About,
+        message: Box<Message>,
+    },
+    /// An outgoing request got no response.
+    Lost {
+        about: About,
+        loss: Loss,
+    },
+    /// The ACK of our 2xx arrived. If the ACK carries the SDP answer to a late offer, `late` is the ID of our INVITE
+    /// transaction on the other leg, whose ACK must forward that answer.
+    Acknowledged {
+        side: MediaSide,
+        late: Option<u32>,
+        message: Arc<Message>,
+    },
+    /// A 2xx of ours was never acknowledged.
+    Unacknowledged {
+        side: MediaSide,
+    },
+    /// A CANCEL for an INVITE without a final response. The CANCEL itself has been answered.
+    Cancelled {
+        server: u32,
+        reason: Option<Box<str>>,
+    },
+    Admitted(Result<(), Refused>),
+    Seized {
+        attempt: u32,
+        result: Result<SmallVec<[Hop; 1]>, Refused>,
+    },
+    Anchored(Option<SmallVec<[[SocketAddr; 2]; 1]>>),
+    MediaSilent {
+        since: primitives::clock::Now,
+    },
+    MediaFreed(Box<MediaStats>),
+    Hangup {
+        reason: &'static str,
+    },
+    /// A timer may have expired.
+    Alarm,
+}
+
+impl Client {
+    /// Identifies this client transaction in an event for the state machine.
+    pub(crate) const fn about(&self) -> About {
+        About { client: self.id, purpose: self.purpose, attempt: self.attempt }
+    }
+}

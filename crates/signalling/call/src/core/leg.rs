@@ -1,0 +1,410 @@
+//! A leg (a dialog and its network flow), and a path (the pair of legs that the B2BUA connects).
+
+use crate::context::Locals;
+use crate::effect::MediaSide;
+use bytes::Bytes;
+use primitives::clock::Instant;
+use sip::dialog::Dialog;
+use sip::session_timer::{Policy, SessionTimer};
+use sip::uri::{Scheme, Uri};
+use sip::{Flow, Message, Method, Name, Realm, Transport};
+use std::net::{IpAddr, SocketAddr};
+
+/// The placeholder attempt number of a party that joined the call through an INVITE with Replaces (RFC 3891). Such a
+/// party holds no channel, has no CDR row and is not counted in metrics. Its actions are charged to the call that it
+/// joined.
+pub(crate) const GUEST: u32 = u32::MAX;
+
+/// One leg of a call: the SIP dialog with one party, the flow that reaches it, and its session timer.
+#[derive(Clone, Debug)]
+pub(crate) struct Leg {
+    pub(crate) dialog: Dialog,
+    /// The flow for outgoing requests.
+    pub(crate) flow: Flow,
+    /// The flow to the party through the call's previous node, kept as a fallback until the party has responded to this
+    /// node.
+    pub(crate) previous: Option<Box<Flow>>,
+    /// The peer is behind NAT, so `flow` follows the source address of its messages instead of its Contact.
+    pub(crate) pinned: bool,
+    pub(crate) timer: Option<SessionTimer>,
+    /// When the session timer started.
+    pub(crate) timer_since: Instant,
+    /// Whether the peer allows UPDATE (RFC 3311).
+    pub(crate) updates: bool,
+    /// The number of consecutive unanswered session refreshes.
+    pub(crate) unanswered: u8,
+    /// The attempt that created the leg: 0 for the caller, and [`GUEST`] for a party that joined through Replaces.
+    pub(crate) attempt: u32,
+    /// The peer has sent BYE, but the call continues because its transfer is in progress.
+    pub(crate) gone: bool,
+}
+
+impl Leg {
+    /// Creates the leg for a dialog established by `message`, received on `flow`. `roams`: the peer is authenticated by
+    /// digest, not by address.
+    pub(crate) fn new(dialog: Dialog, flow: Flow, roams: bool, message: &Message, locals: &Locals) -> Self {
+        let updates = message.lists(Name::Allow, Method::Update.token());
+        let timer_since = Instant::ORIGIN;
+        let (timer, attempt, gone) = (None, 0, false);
+        let mut leg = Self {
+            dialog,
+            flow,
+            previous: None,
+            pinned: roams,
+            timer,
+            timer_since,
+            updates,
+            unanswered: 0,
+            attempt,
+            gone,
+        };
+        leg.aim(&flow, via_of(message), locals);
+        leg
+    }
+
+    /// Sets the attempt that created the leg.
+    pub(crate) const fn of_attempt(mut self, attempt: u32) -> Self {
+        self.attempt = attempt;
+        self
+    }
+
+    /// Starts or clears the session timer.
+    pub(crate) fn start_timer(&mut self, now: Instant, timer: Option<SessionTimer>) {
+        self.timer = timer;
+        self.timer_since = now;
+    }
+
+    /// The session timer policy for answering a `request` that has no Session-Expires: the interval of the running
+    /// timer. Otherwise the timer would stop at the peer but not here (RFC 4028 §7.2). `None` if the request has that
+    /// header or no timer runs.
+    pub(crate) fn session(&self, request: &Message, min_seconds: u32) -> Option<Policy> {
+        let timer = self.timer.filter(|_| request.session_expires().is_none())?;
+        Some(Policy { seconds: timer.seconds(), min_seconds })
+    }
+
+    /// Updates the remote target and allowed methods from a 2xx to our request.
+    pub(crate) fn refresh(&mut self, answer: &Message, locals: &Locals) {
+        self.note_allowed(answer);
+        if self.dialog.refresh_target(answer) && !self.pinned {
+            let heard = self.flow;
+            self.aim(&heard, None, locals);
+        }
+    }
+
+    /// Confirms the leg's dialog with `answer`, the 2xx to our initial INVITE. `heard` is the flow that the INVITE was
+    /// sent on.
+    pub(crate) fn confirm(&mut self, answer: &Message, heard: &Flow, locals: &Locals) {
+        self.dialog.confirm_as_uac(answer);
+        if !self.pinned {
+            self.aim(heard, None, locals);
+        }
+    }
+
+    /// Updates the leg from an incoming request. A peer that changed networks signals it with INVITE or UPDATE. For a
+    /// peer behind NAT, any request updates the address.
+    pub(crate) fn hear(&mut self, request: &Message, flow: &Flow, locals: &Locals) {
+        if !matches!(
+            request.method(),
+            Method::Invite | Method::Update | Method::Refer | Method::Subscribe | Method::Notify
+        ) {
+            if self.pinned {
+                self.flow = *flow;
+            }
+            return;
+        }
+        self.note_allowed(request);
+        self.dialog.refresh_target(request);
+        self.aim(flow, via_of(request), locals);
+    }
+
+    fn note_allowed(&mut self, message: &Message) {
+        if message.get(Name::Allow).is_some() {
+            self.updates = message.lists(Name::Allow, Method::Update.token());
+        }
+    }
+
+    /// Adapts the leg after a takeover: skips the CSeq numbers that earlier owners may have used, plus `spare`, and
+    /// sends further requests from this node. A flow through another node's socket is unaffected by the takeover and
+    /// stays in use. `returns` means that the party reconnects by itself.
+    pub(crate) fn take_over(&mut self, locals: &Locals, spare: u32, returns: bool) {
+        self.dialog.take_over(spare);
+        if self.flow.edge == 0 {
+            self.detach(locals, returns);
+        }
+    }
+
+    /// Resets the flow to a listener of this node, without an existing connection.
+    fn detach(&mut self, locals: &Locals, returns: bool) {
+        if self.flow.is_between_calls() {
+            return;
+        }
+        // Keep the lost connection's remote address: it distinguishes the party's old registration from its next one.
+        let remote = if returns && self.takes_no_connection() { self.flow.remote } else { self.reachable_at() };
+        let transport = self.flow.transport;
+        let local = locals.pick(transport, remote).map_or(self.flow.local, |local| local.bound);
+        self.flow = Flow::new(transport, local, remote);
+    }
+
+    /// A flow directly from this node to the party, bypassing the node that holds the leg's socket. `None` if the party
+    /// cannot be reached that way.
+    pub(crate) fn direct_flow(&self, locals: &Locals, is_certified: bool) -> Option<Flow> {
+        let (transport, remote) = (self.flow.transport, self.listens_at());
+        let is_reachable = self.accepts_connections(is_certified) && !Realm::hides(remote.ip(), self.flow.remote.ip());
+        let local = locals.pick(transport, remote).map_or(self.flow.local, |local| local.bound);
+        is_reachable.then(|| Flow::new(transport, local, remote))
+    }
+
+    /// Whether the transport lets another node open a flow to the party. Over TLS the name in the party's certificate
+    /// must be known.
+    pub(crate) fn accepts_connections(&self, is_certified: bool) -> bool {
+        !self.takes_no_connection() || (is_certified && self.flow.transport == Transport::Tls)
+    }
+
+    /// Whether the leg's transport keeps us from opening a new connection to the party. A WebRTC client does not
+    /// listen, and a phone has no TLS server certificate, although a proxy in the route set may have one.
+    fn takes_no_connection(&self) -> bool {
+        match self.flow.transport {
+            Transport::Udp | Transport::Tcp => false,
+            Transport::Tls => self.dialog.route_set().next().is_none(),
+            Transport::Ws | Transport::Wss => true,
+        }
+    }
+
+    /// Whether the party is unreachable until it reconnects: it has no connection to us, and we cannot open one. Always
+    /// `false` for WebSocket, where the transport reports a missing connection itself.
+    pub(crate) fn is_away(&self) -> bool {
+        let has_way = self.flow.connection != 0 || self.flow.edge != 0 || self.flow.transport.is_web();
+        !has_way && self.takes_no_connection()
+    }
+
+    /// The address at which another node reaches the party. UDP keeps the old remote address. A new connection goes to
+    /// the dialog's next hop, if that is an IP address.
+    pub(crate) fn reachable_at(&self) -> SocketAddr {
+        if self.flow.edge == 0 { self.listens_at() } else { self.flow.remote }
+    }
+
+    fn listens_at(&self) -> SocketAddr {
+        let transport = self.flow.transport;
+        if !transport.is_reliable() {
+            return self.flow.remote;
+        }
+        let next = Uri::parse(self.dialog.next_hop()).and_then(|uri| address_of(&uri, transport));
+        next.filter(|(meant, _)| *meant == transport).map_or(self.flow.remote, |(_, address)| address)
+    }
+
+    /// Sets the leg's flow so that requests go to the dialog's next hop (RFC 3261 §12.2.1.1). Falls back to `heard`,
+    /// the flow that the peer's message arrived on, if the hop is a host name (not resolved here) or behind NAT. An
+    /// existing connection to the hop's host is used while it lasts; after that a new one is opened to the hop.
+    pub(crate) fn aim(&mut self, heard: &Flow, via: Option<IpAddr>, locals: &Locals) {
+        if heard.is_between_calls() {
+            (self.flow, self.pinned) = (*heard, true);
+            return;
+        }
+        let hop = Uri::parse(self.dialog.next_hop()).and_then(|uri| address_of(&uri, heard.transport));
+        let Some((transport, remote)) = hop else {
+            self.flow = *heard;
+            return;
+        };
+        self.pinned = is_natted(remote.ip(), heard.remote.ip(), via, self.pinned);
+        if self.pinned {
+            self.flow = *heard;
+        } else if transport == heard.transport && remote.is_ipv4() == heard.local.is_ipv4() {
+            let connection = if remote.ip() == heard.remote.ip() { heard.connection } else { 0 };
+            self.flow = Flow { remote, connection, ..*heard };
+        } else {
+            self.flow =
+                locals.pick(transport, remote).map_or(*heard, |local| Flow::new(transport, local.bound, remote));
+        }
+    }
+}
+
+/// The transport and IP address that a URI specifies.
+fn address_of(uri: &Uri<'_>, usual: Transport) -> Option<(Transport, SocketAddr)> {
+    let transport = match (uri.transport().unwrap_or(usual), usual) {
+        // With `sips:` the parameter names the transport under TLS (RFC 3261 §26.2.2), and secure WebSocket is also
+        // written `ws`.
+        (Transport::Tcp, Transport::Tls) if uri.scheme == Scheme::Sips => Transport::Tls,
+        (Transport::Ws, Transport::Wss) => Transport::Wss,
+        (named, _) => named,
+    };
+    Some((transport, SocketAddr::new(uri.ip()?, uri.port.unwrap_or(transport.default_port()))))
+}
+
+/// The address that a request's sender advertises in its Via.
+fn via_of(message: &Message) -> Option<IpAddr> {
+    message.top_via().filter(|_| message.is_request()).and_then(|via| sip::uri::host_ip(via.host))
+}
+
+/// Whether a peer appears to be behind NAT, so that it must be reached at its source address (`heard`) instead of the
+/// address that it advertises (`hop`). A digest-authenticated peer (`roams`) is assumed to be behind NAT unless its Via
+/// has its source address.
+fn is_natted(hop: IpAddr, heard: IpAddr, via: Option<IpAddr>, roams: bool) -> bool {
+    let is_elsewhere = hop != heard && via == Some(hop) && !heard.is_loopback();
+    is_elsewhere || hop.is_unspecified() || (roams && via != Some(heard)) || Realm::hides(hop, heard)
+}
+
+/// A pair of legs that the B2BUA connects: a dialog with the callee, and the corresponding dialog with the caller.
+#[derive(Clone, Debug)]
+pub(crate) struct Path {
+    pub(crate) legs: [Leg; 2],
+    /// The SDP from the callee's provisional response.
+    pub(crate) early: Option<Bytes>,
+    /// The attempt that created this pair of dialogs.
+    pub(crate) attempt: u32,
+    /// The INVITE transaction that created this pair of dialogs; 0 once it is no longer relevant.
+    pub(crate) invite: u32,
+    /// The caller has received a response in this dialog.
+    pub(crate) is_told: bool,
+}
+
+impl Path {
+    pub(crate) fn leg(&self, side: MediaSide) -> &Leg {
+        &self.legs[side.index()]
+    }
+
+    pub(crate) fn leg_mut(&mut self, side: MediaSide) -> &mut Leg {
+        &mut self.legs[side.index()]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::context::Local;
+    use sip::Transport;
+
+    fn local(transport: Transport, address: &str) -> Local {
+        Local { transport, bound: address.parse().expect("an address"), advertised: address.into() }
+    }
+
+    fn here() -> Locals {
+        Locals {
+            sip: vec![
+                local(Transport::Udp, "203.0.113.2:5060"),
+                local(Transport::Tcp, "203.0.113.2:5062"),
+                local(Transport::Udp, "[2001:db8::2]:5060"),
+            ],
+            ..Locals::default()
+        }
+    }
+
+    /// The leg of a caller with source address `remote` and this Contact.
+    fn leg(transport: Transport, remote: &str, contact: &str, edge: u64, pinned: bool) -> Leg {
+        let invite = format!(
+            "INVITE sip:b@us SIP/2.0\r\nVia: SIP/2.0/UDP 192.0.2.1;branch=z9hG4bK1\r\nFrom: <sip:a@h>;tag=1\r\n\
+             To: <sip:b@us>\r\nCall-ID: c\r\nCSeq: 1 INVITE\r\nContact: <{contact}>\r\n\r\n"
+        );
+        let invite = Message::parse(Bytes::from(invite)).expect("valid");
+        let local = "198.51.100.1:5060".parse().expect("an address");
+        let flow = Flow { edge, connection: 7, ..Flow::new(transport, local, remote.parse().expect("an address")) };
+        let dialog = Dialog::uas(&invite, "near").expect("a dialog");
+        Leg::new(dialog, flow, pinned, &invite, &Locals::default())
+    }
+
+    /// The destination of requests to a caller with source address `heard` and these Via and Contact addresses.
+    fn way(heard: &str, via: &str, contact: &str, roams: bool) -> String {
+        let heard = heard.parse::<SocketAddr>().expect("an address");
+        let via = sip::uri::host_ip(via);
+        let mut leg = leg(Transport::Udp, "192.0.2.1:5060", contact, 0, false);
+        leg.pinned = roams;
+        leg.aim(&Flow::new(Transport::Udp, "198.51.100.1:5060".parse().expect("an address"), heard), via, &here());
+        leg.flow.remote.to_string()
+    }
+
+    #[test]
+    fn requests_go_where_the_contact_says_unless_only_its_own_network_knows_that_place() {
+        for (heard, via, contact, goes) in [
+            // Redundant SBCs, a load balancer, or a host name in Via.
+            ("192.0.2.1:5060", "192.0.2.1", "sip:a@192.0.2.9:5070", "192.0.2.9:5070"),
+            ("192.0.2.1:40000", "10.0.0.5", "sip:a@192.0.2.1:5070", "192.0.2.1:5070"),
+            ("192.0.2.1:5060", "sbc.example.com", "sip:a@192.0.2.9", "192.0.2.9:5060"),
+            ("10.0.0.1:5060", "10.0.0.1", "sip:a@10.0.0.2", "10.0.0.2:5060"),
+            // Behind NAT, on the Internet or within a company network.
+            ("192.0.2.1:1024", "192.168.1.5", "sip:a@192.168.1.5", "192.0.2.1:1024"),
+            ("192.0.2.1:1024", "192.0.2.1", "sip:a@100.64.1.5", "192.0.2.1:1024"),
+            ("10.0.0.1:1024", "192.168.1.5", "sip:a@192.168.1.5", "10.0.0.1:1024"),
+            ("127.0.0.1:1024", "127.0.0.1", "sip:a@10.0.0.9", "127.0.0.1:1024"),
+            ("192.0.2.1:1024", "192.0.2.1", "sip:a@0.0.0.0", "192.0.2.1:1024"),
+            // Host names are not resolved here.
+            ("192.0.2.1:1024", "192.0.2.1", "sip:a@pbx.example.com", "192.0.2.1:1024"),
+        ] {
+            assert_eq!(way(heard, via, contact, false), goes, "{heard} {via} {contact}");
+        }
+        // A digest-authenticated peer behind NAT may advertise a wrong public address.
+        assert_eq!(way("192.0.2.1:1024", "192.168.1.5", "sip:a@192.0.2.1:5060", true), "192.0.2.1:1024");
+        assert_eq!(way("192.0.2.1:1024", "192.0.2.1", "sip:a@192.0.2.1:5070", true), "192.0.2.1:5070");
+    }
+
+    #[test]
+    fn a_connection_is_the_way_to_its_own_host_and_another_one_follows_it() {
+        let own = leg(Transport::Tcp, "192.0.2.1:40000", "sip:a@192.0.2.1:5070;transport=tcp", 0, false);
+        assert_eq!((own.flow.remote.to_string(), own.flow.connection), ("192.0.2.1:5070".into(), 7));
+        let other = leg(Transport::Tcp, "192.0.2.1:40000", "sip:a@192.0.2.9:5070;transport=tcp", 0, false);
+        assert_eq!((other.flow.remote.to_string(), other.flow.connection), ("192.0.2.9:5070".into(), 0));
+        let natted = leg(Transport::Tcp, "192.0.2.1:40000", "sip:a@10.0.0.1;transport=tcp", 0, false);
+        assert_eq!((natted.flow.remote.to_string(), natted.flow.connection), ("192.0.2.1:40000".into(), 7));
+    }
+
+    #[test]
+    fn who_is_heard_over_tls_stays_there_unless_it_asks_for_less() {
+        for (contact, expected) in [
+            ("sip:a@192.0.2.1:5071", Transport::Tls),
+            ("sip:a@192.0.2.1:5071;transport=tls", Transport::Tls),
+            ("sips:a@192.0.2.1:5071", Transport::Tls),
+            ("sips:a@192.0.2.1:5071;transport=tcp", Transport::Tls),
+        ] {
+            let leg = leg(Transport::Tls, "192.0.2.1:40000", contact, 0, false);
+            let way = (leg.flow.transport, leg.flow.remote.to_string(), leg.flow.connection);
+            assert_eq!(way, (expected, "192.0.2.1:5071".into(), 7), "{contact}");
+        }
+        let browser = leg(Transport::Wss, "192.0.2.1:40000", "sip:a@192.0.2.1:443;transport=ws", 0, false);
+        assert_eq!((browser.flow.transport, browser.flow.connection), (Transport::Wss, 7));
+    }
+
+    fn moved(mut leg: Leg) -> (String, String, u64, u64) {
+        let promised = leg.reachable_at();
+        leg.take_over(&here(), 0, false);
+        assert_eq!(promised, leg.flow.remote, "what the pace goes by is where it goes");
+        (leg.flow.local.to_string(), leg.flow.remote.to_string(), leg.flow.connection, leg.flow.edge)
+    }
+
+    #[test]
+    fn datagrams_find_their_old_way_from_a_listener_of_this_node() {
+        let pinned = leg(Transport::Udp, "192.0.2.9:1024", "sip:a@10.0.0.1", 0, true);
+        assert_eq!(moved(pinned), ("203.0.113.2:5060".into(), "192.0.2.9:1024".into(), 0, 0));
+        let wide = leg(Transport::Udp, "[2001:db8::9]:5060", "sip:a@[2001:db8::9]", 0, false);
+        assert_eq!(moved(wide), ("[2001:db8::2]:5060".into(), "[2001:db8::9]:5060".into(), 0, 0));
+    }
+
+    #[test]
+    fn a_connection_of_the_former_node_is_replaced_by_one_to_the_next_hop() {
+        let leg_of = |contact| leg(Transport::Tcp, "192.0.2.1:40000", contact, 0, true);
+        let next = leg_of("sip:a@192.0.2.1:5070;transport=tcp");
+        assert_eq!(moved(next), ("203.0.113.2:5062".into(), "192.0.2.1:5070".into(), 0, 0));
+        // Host names are not resolved here, and a different transport means a different hop.
+        for contact in ["sip:a@carrier.example", "sip:a@192.0.2.1;transport=udp"] {
+            assert_eq!(moved(leg_of(contact)).1, "192.0.2.1:40000", "{contact}");
+        }
+    }
+
+    #[test]
+    fn whoever_takes_a_connection_is_met_at_its_contact_and_others_keep_their_former_end() {
+        let moved = |transport, returns| {
+            let mut leg = leg(transport, "192.0.2.1:40000", "sip:a@192.0.2.1:5070", 0, false);
+            leg.flow.remote = "192.0.2.1:40000".parse().expect("an address");
+            assert!(!leg.is_away(), "{transport:?}: it has a connection");
+            leg.take_over(&here(), 0, returns);
+            (leg.flow.remote.port(), leg.is_away())
+        };
+        assert_eq!(moved(Transport::Tls, true), (40000, true), "a phone");
+        assert_eq!(moved(Transport::Wss, true), (40000, false), "a browser, of which the transport tells");
+        assert_eq!(moved(Transport::Tcp, true), (5070, false));
+        assert_eq!(moved(Transport::Tls, false).0, 5070, "a gateway");
+    }
+
+    #[test]
+    fn a_connection_of_a_third_node_stays_the_way() {
+        let held = leg(Transport::Tcp, "192.0.2.1:40000", "sip:a@10.0.0.1;transport=tcp", 9, true);
+        assert_eq!(moved(held), ("198.51.100.1:5060".into(), "192.0.2.1:40000".into(), 7, 9));
+    }
+}

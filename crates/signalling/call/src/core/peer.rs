@@ -1,0 +1,68 @@
+//! Adapts our messages on a leg to the options of that leg's trunk.
+
+use crate::capabilities;
+use crate::core::Core;
+use crate::core::attempt::trunk_of;
+use crate::core::caller::Caller;
+use crate::effect::MediaSide;
+use schema::{EarlyMedia, Hold, LateOffer, Prack, Trunk};
+use std::borrow::Cow;
+use std::sync::Arc;
+
+impl Core {
+    /// The trunk of the party on one side, in an early or confirmed dialog.
+    pub(crate) fn trunk_at(&self, side: MediaSide) -> Option<&Arc<Trunk>> {
+        match self.paths.first().map(|path| path.leg(side).attempt) {
+            None if side == MediaSide::B => None,
+            None | Some(0) => self.caller.as_ref()?.source.trunk(),
+            Some(attempt) => trunk_of(self.resources.seized_target(attempt)?),
+        }
+    }
+
+    /// Our Allow header for the party on one side.
+    pub(crate) fn allow(&self, side: MediaSide) -> &'static str {
+        capabilities::allow(self.trunk_at(side))
+    }
+
+    /// [`is_prack_per_leg`] for this call's caller.
+    pub(crate) fn is_prack_per_leg(&self, callee: Option<&Arc<Trunk>>) -> bool {
+        self.caller.as_ref().is_some_and(|caller| is_prack_per_leg(caller, callee))
+    }
+
+    /// Whether the party on one side must not get an INVITE without SDP.
+    pub(crate) fn needs_offer(&self, side: MediaSide) -> bool {
+        needs_offer(self.trunk_at(side))
+    }
+
+    /// The body of an INVITE or UPDATE, with a hold signalled as the party on one side needs it. Its answer is then
+    /// `a=inactive`, which is also a valid answer to the other party's `a=sendonly` (RFC 3264 §6.1).
+    pub(crate) fn offer_to<'b>(&self, side: MediaSide, body: &'b [u8]) -> Cow<'b, [u8]> {
+        if self.trunk_at(side).is_none_or(|trunk| trunk.hold == Hold::Pass) {
+            return Cow::Borrowed(body);
+        }
+        let lines = body.split_inclusive(|byte| *byte == b'\n');
+        let line = |line: &'b [u8]| if line.trim_ascii_end() == b"a=sendonly" { b"a=inactive\r\n" } else { line };
+        Cow::Owned(lines.flat_map(line).copied().collect())
+    }
+}
+
+pub(crate) fn needs_offer(trunk: Option<&Arc<Trunk>>) -> bool {
+    trunk.is_some_and(|trunk| trunk.late_offer == LateOffer::Never)
+}
+
+pub(crate) fn prack_of(trunk: Option<&Arc<Trunk>>) -> Prack {
+    trunk.map_or(Prack::Pass, |trunk| trunk.prack)
+}
+
+/// Whether this callee's early media is kept from the caller. An emergency caller must hear every announcement.
+pub(crate) fn suppresses_early_media(caller: &Caller, callee: Option<&Arc<Trunk>>) -> bool {
+    let egress = callee.and_then(|trunk| trunk.egress.as_ref());
+    !caller.emergency && egress.is_some_and(|egress| egress.early_media == EarlyMedia::Suppress)
+}
+
+/// Whether each leg acknowledges provisional responses on its own. The caller cannot acknowledge an SDP answer that is
+/// suppressed.
+pub(crate) fn is_prack_per_leg(caller: &Caller, callee: Option<&Arc<Trunk>>) -> bool {
+    [caller.source.trunk(), callee].into_iter().any(|trunk| prack_of(trunk) != Prack::Pass)
+        || suppresses_early_media(caller, callee)
+}

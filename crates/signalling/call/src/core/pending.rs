@@ -1,0 +1,81 @@
+//! Signalling that is still pending during and after a transfer.
+
+use crate::core::credentials::Credentials;
+use crate::core::leg::Leg;
+use crate::effect::MediaSide;
+use crate::media::Handover;
+use primitives::clock::Instant;
+use serde::{Deserialize, Serialize};
+
+/// The transferor's leg, detached from the call.
+#[derive(Clone, Debug)]
+pub(crate) struct Transferor {
+    /// The side of the call that the transferor was on.
+    pub(crate) side: MediaSide,
+    pub(crate) leg: Leg,
+    /// Digest credentials for the BYE. They are stored because the leg's trunk is no longer known by then.
+    pub(crate) credentials: Option<Box<Credentials>>,
+}
+
+/// A pending re-INVITE that sends a party the SDP of its new peer after a transfer, or reports a change in the peer's
+/// media.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct TransferReinvite {
+    /// The side to which the re-INVITE is sent.
+    pub(crate) side: MediaSide,
+    /// When to send the re-INVITE; `None` while it awaits its response.
+    pub(crate) at: Option<Instant>,
+    pub(crate) tries: u8,
+    /// The other party was already re-invited, and this re-INVITE carries its answer.
+    pub(crate) answers: bool,
+    /// The parties have no media without this re-INVITE. If this is `false` and the re-INVITE fails, the call continues
+    /// unchanged.
+    pub(crate) vital: bool,
+    /// The party's audio works without this re-INVITE, so it may reject the offer, but it must respond. Not
+    /// checkpointed.
+    pub(crate) may_be_rejected: bool,
+}
+
+impl TransferReinvite {
+    /// A re-INVITE for a party that was joined with a new peer.
+    pub(crate) const fn new(side: MediaSide, at: Instant) -> Self {
+        Self { side, at: Some(at), tries: 0, answers: false, vital: true, may_be_rejected: false }
+    }
+
+    /// An optional re-INVITE, which reports that the other party changed its address or the media that it accepts.
+    pub(crate) const fn news(side: MediaSide, at: Instant) -> Self {
+        Self { vital: false, ..Self::new(side, at) }
+    }
+
+    /// Creates the follow-up re-INVITE that carries the SDP answer to this re-INVITE to the other party. There is at
+    /// most one follow-up.
+    pub(crate) const fn back(self, at: Instant) -> Self {
+        Self { answers: true, ..Self::news(self.side.other(), at) }
+    }
+}
+
+/// An attended transfer that is waiting for the transferor's other call to accept our INVITE with Replaces.
+#[derive(Clone, Debug)]
+pub(crate) struct AttendedTransfer {
+    /// The transferor's side, which will be replaced.
+    pub(crate) by: MediaSide,
+    pub(crate) client: u32,
+    pub(crate) handover: Handover,
+    pub(crate) subscription: Option<Subscription>,
+    pub(crate) until: Instant,
+}
+
+/// The implicit subscription of a REFER: the side that receives the NOTIFYs, and the last status sent.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Subscription {
+    pub(crate) side: MediaSide,
+    /// The REFER's CSeq number, which distinguishes several REFERs in one dialog.
+    pub(crate) id: u32,
+    pub(crate) told: u16,
+}
+
+impl Subscription {
+    pub(crate) const fn new(side: MediaSide, id: u32) -> Self {
+        Self { side, id, told: 0 }
+    }
+}

@@ -1,0 +1,248 @@
+//! Flow recovery for in-dialog requests.
+//!
+//! The flow to a party breaks when the node that holds its socket stops or dies, or when its NAT mapping is lost, and
+//! nothing reports that. So a request that gets no response is also sent over every other flow that may reach the
+//! party: directly from this node, through the call's previous node, and over the party's current registration. The
+//! copies share one branch, so the party treats them as retransmissions. The leg keeps the flow that brings the
+//! response.
+
+use crate::context::Env;
+use crate::core::Core;
+use crate::core::transactions::{Client, Purpose, Recovery};
+use crate::effect::{Absent, Effect, MediaSide};
+use crate::identity::source::Source;
+use primitives::clock::Instant;
+use routing::Target;
+use sip::{Flow, Message, Method};
+use smallvec::{SmallVec, smallvec};
+use std::time::Duration;
+
+/// How long a re-INVITE or session refresh waits for a party to reconnect. PBXs commonly retry a failed registration
+/// after 60 s, and RFC 5626 §4.5 lets a phone wait as long.
+const ABSENCE: Duration = Duration::from_secs(90);
+/// How long a BYE waits for its recipient to reconnect: long enough for two registration retries. The wait delays no
+/// other party, and is shorter than the timeout for clearing a call.
+const BYE_ABSENCE: Duration = Duration::from_secs(140);
+/// The shortest and longest interval between resending a request over all alternative flows.
+const INTERVALS: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(2)];
+/// How long one [`Effect::AwaitReconnect`] watches the registrar. It is repeated while the request is unanswered.
+const SEARCH: Duration = Duration::from_secs(8);
+/// The most flows that one request is sent over.
+const MAX_FLOWS: usize = 8;
+
+impl Core {
+    /// The SIP user or registered trunk on one side, which the registrar can locate. `None` for a gateway.
+    pub(crate) fn registrant(&self, path: usize, side: MediaSide) -> Option<Source> {
+        let leg = self.paths.get(path).map(|path| path.leg(side)).filter(|leg| !leg.flow.is_between_calls())?;
+        let is_gateway = matches!(self.resources.seized_target(leg.attempt), Some(Target::Trunk(_)));
+        self.party(side).filter(|party| leg.flow.transport.is_web() || (party.registers() && !is_gateway))
+    }
+
+    /// Whether the party on `side` has a known TLS certificate name, so that any node can open a TLS connection to it.
+    pub(crate) fn is_certified(&self, side: MediaSide) -> bool {
+        self.party(side).is_some_and(|party| party.is_certified())
+    }
+
+    /// Prepares a new in-dialog request to be resent over alternative flows if it gets no response, unless the leg's
+    /// flow is the only one to its party.
+    pub(crate) fn prepare_recovery(&self, env: &Env<'_>, path: usize, client: &mut Client) {
+        let (side, now, timers) = (client.side, env.now.mono, &env.settings.timers);
+        let Some(leg) = self.paths.get(path).map(|path| path.leg(side)) else { return };
+        let party = self.registrant(path, side);
+        let mut fallbacks: SmallVec<[Flow; 1]> = leg.previous.as_deref().copied().into_iter().collect();
+        let mut reconnects = party.is_some();
+        if leg.flow.edge != 0 && !leg.flow.is_between_calls() {
+            let is_certified = self.is_certified(side);
+            fallbacks.extend(leg.direct_flow(env.locals, is_certified));
+            // A trunk that is authenticated by its address alone is identified by any connection from that address.
+            let is_by_address = party.is_none() && !is_certified && self.party(side).is_some_and(|it| !it.roams());
+            if is_by_address && leg.flow.transport.is_reliable() {
+                fallbacks.push(Flow { connection: Flow::ANY_CONNECTION, ..leg.flow });
+                reconnects = true;
+            }
+        }
+        if party.is_none() && fallbacks.is_empty() {
+            return;
+        }
+        // Only the loss or restart of a node justifies a longer wait. Otherwise silence means that the party is gone.
+        let may_be_cut_off = reconnects && (self.takeovers > 0 || leg.flow.edge != 0);
+        let patience = absence(client.purpose).filter(|_| may_be_cut_off).unwrap_or_default().max(timers.give_up());
+        client.prolong(patience.saturating_sub(timers.give_up()));
+        // Retry sooner during a takeover, because the party may have no audio until it responds.
+        let first = if leg.previous.is_some() { timers.t1() } else { INTERVALS[0] };
+        client.recovery = Some(Box::new(Recovery {
+            party,
+            fallbacks,
+            tried: smallvec![client.to],
+            began: now,
+            until: now + patience,
+            due: now + first,
+            searches_until: Instant::ORIGIN,
+        }));
+    }
+
+    /// Resends unanswered requests over their alternative flows when due, and keeps watching the registrar for their
+    /// parties.
+    pub(crate) fn recover_due(&mut self, now: Instant) {
+        let is_due = |client: &Client| client.recovery.as_ref().is_some_and(|recovery| recovery.due <= now);
+        let due: SmallVec<[u32; 2]> =
+            self.tx.clients.iter().filter(|client| is_due(client)).map(|client| client.id).collect();
+        for mark in due {
+            self.send_copies(now, mark);
+            self.seek(now, mark);
+        }
+    }
+
+    fn send_copies(&mut self, now: Instant, mark: u32) {
+        let Some(client) = self.tx.client(mark) else { return };
+        let Some(request) = client.sent().filter(|_| client.is_calling() && client.is_needed()) else {
+            client.recovery = None;
+            return;
+        };
+        let (current, outline, is_invite) = (client.to, client.outline, client.method == Method::Invite);
+        let Some(recovery) = client.recovery.as_deref_mut() else { return };
+        let waited = now.since(recovery.began);
+        recovery.due = now + (waited / 4).clamp(INTERVALS[0], INTERVALS[1]);
+        // The transaction retransmits over its current flow, but timer A soon grows too long to notice a reopened NAT.
+        let is_covered = |flow: &Flow| *flow == current && !(is_invite && waited > 2 * INTERVALS[1]);
+        let is_repeated = |flow: &Flow| match flow.transport.is_reliable() {
+            // The connection is reliable, but the hop to its edge node is not, for example just after a partition.
+            true => flow.connection == Flow::ANY_CONNECTION || flow.edge != 0,
+            false => !is_covered(flow),
+        };
+        let mut flows: SmallVec<[Flow; 2]> = recovery.tried.iter().copied().filter(is_repeated).collect();
+        flows.extend(recovery.next_fallback());
+        for flow in flows {
+            // No send mark, so that a copy that cannot be sent does not fail the transaction.
+            self.send(outline, request.clone(), flow, 0);
+        }
+    }
+
+    /// Starts watching the registrar for a new registration by the recipient of the request with ID `mark`. Returns
+    /// `false` if the recipient does not register.
+    pub(crate) fn seek(&mut self, now: Instant, mark: u32) -> bool {
+        let Some(client) = self.tx.client(mark) else { return false };
+        let Some((request, recovery)) = client.sent().zip(client.recovery.as_deref_mut()) else { return false };
+        let party = match &recovery.party {
+            Some(Source::User(user)) => Target::User(user.clone()),
+            Some(Source::Trunk(trunk)) => Target::Registered(trunk.clone()),
+            None => return false,
+        };
+        if now < recovery.searches_until || recovery.tried.len() >= MAX_FLOWS {
+            return true;
+        }
+        let Ok(request) = Message::parse(request) else { return false };
+        recovery.searches_until = now + SEARCH;
+        let (contact, tried, waited) = (request.uri().into(), recovery.tried.to_vec(), now.since(recovery.began));
+        self.out.push_back(Effect::AwaitReconnect(Box::new(Absent {
+            mark,
+            party,
+            contact,
+            tried,
+            waited,
+            patience: SEARCH,
+        })));
+        true
+    }
+
+    /// Handles a request that the transport could not send. Returns whether the request may still reach its party over
+    /// another flow.
+    pub(crate) fn recover_unsent(&mut self, now: Instant, mark: u32) -> bool {
+        let Some(client) = self.tx.client(mark) else { return false };
+        let failed = client.to;
+        let Some(recovery) = client.recovery.as_deref_mut() else { return false };
+        if let Some(flow) = recovery.next_fallback() {
+            self.resend_over(mark, flow);
+            return true;
+        }
+        // A UDP send error on this node does not suggest that the party will register again.
+        let may_return = failed.transport.is_reliable() || failed.edge != 0;
+        let awaits_connection = recovery.tried.iter().any(|flow| flow.connection == Flow::ANY_CONNECTION);
+        awaits_connection || (may_return && self.seek(now, mark))
+    }
+
+    /// Resends the unanswered request with ID `mark` over `flow`, a new flow on which its recipient has just registered
+    /// or sent a request.
+    pub(crate) fn on_return(&mut self, mark: u32, flow: Flow) {
+        let Some(recovery) = self.tx.client(mark).and_then(|client| client.recovery.as_deref_mut()) else { return };
+        recovery.searches_until = Instant::ORIGIN;
+        if recovery.tried.contains(&flow) || recovery.tried.len() >= MAX_FLOWS {
+            return;
+        }
+        recovery.tried.push(flow);
+        self.resend_over(mark, flow);
+        // Keep sending to this source address, regardless of the party's Contact.
+        let Some(side) = self.tx.client(mark).map(|client| client.side) else { return };
+        let legs = self.paths.iter_mut().map(|path| path.leg_mut(side));
+        legs.filter(|leg| leg.flow == flow).for_each(|leg| leg.pinned = true);
+    }
+
+    /// Redirects pending requests to the new flow after the party on one side has sent a request over it.
+    pub(crate) fn on_moved(&mut self, side: MediaSide, flow: Flow) {
+        let waiting = self.tx.clients.iter().filter(|client| client.side == side && client.recovery.is_some());
+        let waiting: SmallVec<[u32; 2]> = waiting.map(|client| client.id).collect();
+        waiting.into_iter().for_each(|mark| self.on_return(mark, flow));
+    }
+
+    /// Ends flow recovery when a request gets its first response, over `heard`. The leg keeps the flow that worked.
+    pub(crate) fn end_recovery(&mut self, mark: u32, heard: &Flow) {
+        let Some(recovery) = self.tx.client(mark).and_then(|client| client.recovery.take()) else { return };
+        if recovery.tried.len() == 1 {
+            return;
+        }
+        let is_same_connection = |flow: &Flow| flow.connection != 0 && flow.connection == heard.connection;
+        // Some user agents respond from another port than they listen on, so only the edge node has to match.
+        let candidates = recovery.tried.iter().filter(|flow| flow.edge == heard.edge || is_same_connection(flow));
+        match candidates.max_by_key(|flow| (is_same_connection(flow), flow.remote == heard.remote)) {
+            Some(flow) if flow.connection == Flow::ANY_CONNECTION => self.switch_flow(mark, *heard),
+            Some(flow) => self.switch_flow(mark, *flow),
+            None => {}
+        }
+    }
+
+    fn resend_over(&mut self, mark: u32, flow: Flow) {
+        let Some(client) = self.tx.client(mark).filter(|client| client.is_calling()) else { return };
+        let Some(request) = client.sent() else { return };
+        let outline = client.outline;
+        self.switch_flow(mark, flow);
+        self.send(outline, request, flow, mark);
+    }
+
+    /// Moves a request to another flow, together with its leg and the responses that its party still waits for.
+    fn switch_flow(&mut self, mark: u32, flow: Flow) {
+        let Some(client) = self.tx.client(mark).filter(|client| client.to != flow) else { return };
+        let (former, side) = (std::mem::replace(&mut client.to, flow), client.side);
+        for leg in self.paths.iter_mut().map(|path| path.leg_mut(side)).filter(|leg| leg.flow == former) {
+            leg.flow = flow;
+            leg.previous.take_if(|previous| **previous == flow);
+        }
+        // Ignore the port, which may differ between the party's Via and Contact.
+        let host = |way: &Flow| (way.transport, way.remote.ip(), way.connection, way.edge);
+        let is_lost = |way: &Flow| host(way) == host(&former);
+        let servers = self.tx.servers.iter_mut().filter(|server| server.side == side && is_lost(&server.to));
+        servers.for_each(|server| server.to = flow);
+        let answers = self.tx.answers.iter_mut().filter(|answer| answer.side == side && is_lost(&answer.to));
+        answers.for_each(|answer| answer.to = flow);
+        if let Some(caller) = self.caller.as_mut().filter(|caller| side == MediaSide::A && is_lost(&caller.flow)) {
+            caller.flow = flow;
+        }
+    }
+}
+
+/// How long a request may wait for its party to reconnect. `None` if it must time out as usual, for example because the
+/// other party waits for its result.
+const fn absence(purpose: Purpose) -> Option<Duration> {
+    match purpose {
+        Purpose::Farewell => Some(BYE_ABSENCE),
+        Purpose::AfterTakeover(_) | Purpose::Refresh(_) => Some(ABSENCE),
+        Purpose::Setup
+        | Purpose::Abandoned
+        | Purpose::Bridge { .. }
+        | Purpose::Notify
+        | Purpose::Digit
+        | Purpose::Siprec
+        | Purpose::Page
+        | Purpose::StillWaits
+        | Purpose::AfterTransfer(_) => None,
+    }
+}

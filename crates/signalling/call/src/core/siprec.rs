@@ -1,0 +1,101 @@
+//! The state of a call's session with an external recorder. Its actions are in [`crate::siprec`].
+
+use crate::core::leg::Leg;
+use crate::input::Hop;
+use primitives::clock::Instant;
+use schema::Trunk;
+use sip::transaction::AnswerRetransmit;
+use sip::{Flow, Outline};
+use srtp::Keys;
+use std::collections::VecDeque;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use transcoder::Codec;
+
+/// What a session is waiting for before it can take its next step.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Awaited {
+    /// The time in [`Session::due`].
+    Time,
+    Hops,
+    Ports,
+    /// The final response to the request of this client transaction, until [`Session::due`].
+    Response(u32),
+}
+
+/// The recording session of an answered call, including the attempts to establish it.
+#[derive(Clone, Debug)]
+pub(crate) struct Session {
+    pub(crate) trunk: Arc<Trunk>,
+    pub(crate) participants: Participants,
+    /// The hops of the current attempt that have not failed yet.
+    pub(crate) hops: VecDeque<Hop>,
+    /// The established dialog.
+    pub(crate) leg: Option<Leg>,
+    pub(crate) origin: Origin,
+    pub(crate) streams: Option<Streams>,
+    pub(crate) awaited: Awaited,
+    pub(crate) due: Instant,
+    pub(crate) is_paused: bool,
+    /// The recorder has not been sent the current ports, direction or participants.
+    pub(crate) is_outdated: bool,
+    /// The failures since the recorder last answered a probe.
+    pub(crate) failures: u32,
+    /// Our 2xx to the recorder's re-INVITE, until its ACK.
+    pub(crate) answer: Option<Answer>,
+}
+
+/// A 2xx to a re-INVITE. It is not in [`crate::core::transactions::Transactions::answers`], where a missing ACK would
+/// end the call.
+#[derive(Clone, Debug)]
+pub(crate) struct Answer {
+    pub(crate) machine: AnswerRetransmit,
+    pub(crate) outline: Outline,
+    pub(crate) to: Flow,
+}
+
+/// The session ID and the last version in the `o=` line of our SDP.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Origin {
+    pub(crate) id: u32,
+    pub(crate) version: u32,
+}
+
+/// Our end of both streams, on this node.
+#[derive(Clone, Debug)]
+pub(crate) struct Streams {
+    pub(crate) ports: [SocketAddr; 2],
+    /// A node that takes over draws new keys, so that no key stream is used twice.
+    pub(crate) keys: Option<[Keys; 2]>,
+    pub(crate) requires_srtp: bool,
+    pub(crate) codecs: Vec<Codec>,
+}
+
+/// The parties of a call. It is stored in checkpoints as it is.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct Participants {
+    /// When the recording began, in milliseconds since the Unix epoch.
+    #[prost(uint64, tag = "1")]
+    pub(crate) started_ms: u64,
+    /// The present party of each side, and at most one that it has replaced.
+    #[prost(message, repeated, tag = "2")]
+    pub(crate) all: Vec<Participant>,
+}
+
+/// A party in the SIPREC metadata.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct Participant {
+    /// Our tag in the party's dialog.
+    #[prost(string, tag = "1")]
+    pub(crate) tag: String,
+    #[prost(uint32, tag = "2")]
+    pub(crate) side: u32,
+    #[prost(string, tag = "3")]
+    pub(crate) aor: String,
+    #[prost(string, tag = "4")]
+    pub(crate) name: String,
+    #[prost(uint64, tag = "5")]
+    pub(crate) joined_ms: u64,
+    #[prost(uint64, optional, tag = "6")]
+    pub(crate) left_ms: Option<u64>,
+}

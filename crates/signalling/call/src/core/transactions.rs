@@ -1,0 +1,581 @@
+//! A call's SIP transactions: matching of messages, retransmissions and timeouts. Makes no call control decisions; it
+//! only reports events to the state machine.
+
+use crate::core::attempt::Try;
+use crate::core::credentials::Credentials;
+use crate::effect::MediaSide;
+use crate::identity::source::Source;
+use bytes::Bytes;
+use primitives::clock::Instant;
+use rustc_hash::FxHasher;
+use sip::transaction::{
+    Action, AnswerRetransmit, ClientInvite, ClientNonInvite, ServerInvite, ServerNonInvite, Timers,
+};
+use sip::{Flow, Message, Method, Outline, Sent};
+use smallvec::SmallVec;
+use std::hash::{Hash as _, Hasher as _};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// A server transaction.
+#[derive(Clone, Debug)]
+pub(crate) struct Server {
+    /// The transaction's ID, unique within the call.
+    pub(crate) id: u32,
+    key: u64,
+    pub(crate) method: Method,
+    /// The leg that the request arrived on.
+    pub(crate) side: MediaSide,
+    /// Where responses go.
+    pub(crate) to: Flow,
+    /// The request, kept until its final response is built.
+    pub(crate) request: Option<Arc<Message>>,
+    machine: ServerMachine,
+    /// A summary of the last response sent, which accompanies its send effects.
+    pub(crate) outline: Outline,
+    /// A failure response is still waiting for its ACK.
+    unacknowledged: bool,
+}
+
+#[derive(Clone, Debug)]
+enum ServerMachine {
+    Invite(ServerInvite),
+    Other(ServerNonInvite),
+}
+
+impl Server {
+    /// Creates the transaction for a new request.
+    pub(crate) fn new(id: u32, side: MediaSide, to: Flow, request: Arc<Message>, timers: &Timers) -> Self {
+        let method = request.method();
+        let reliable = to.transport.is_reliable();
+        let machine = if method == Method::Invite {
+            ServerMachine::Invite(ServerInvite::new(reliable, timers))
+        } else {
+            ServerMachine::Other(ServerNonInvite::new(reliable, timers))
+        };
+        let key = key_of(&request);
+        let outline = Outline::response(method, 100, b"");
+        Self { id, key, method, side, to, request: Some(request), machine, outline, unacknowledged: false }
+    }
+
+    /// Handles a retransmission of the request, or the ACK of its failure response.
+    pub(crate) fn handle_request(&mut self, now: Instant, method: Method) -> Action {
+        match &mut self.machine {
+            ServerMachine::Invite(machine) => {
+                self.unacknowledged &= method != Method::Ack;
+                machine.handle_request(now, method)
+            }
+            ServerMachine::Other(machine) => machine.handle_request(),
+        }
+    }
+
+    /// Sends a response, if the transaction's state allows it.
+    pub(crate) fn respond(&mut self, now: Instant, code: u16, bytes: Bytes) -> Action {
+        if code >= 200 {
+            self.request = None;
+        }
+        let outline = Outline::response(self.method, code, &bytes);
+        let action = match &mut self.machine {
+            ServerMachine::Invite(machine) => machine.respond(now, code, bytes),
+            ServerMachine::Other(machine) => machine.respond(now, code, bytes),
+        };
+        if matches!(action, Action::Send(_)) {
+            self.unacknowledged |= code >= 300 && self.method == Method::Invite;
+            self.outline = outline;
+        }
+        action
+    }
+
+    /// Whether no final response was sent.
+    pub(crate) fn is_open(&self) -> bool {
+        match &self.machine {
+            ServerMachine::Invite(machine) => machine.is_proceeding(),
+            ServerMachine::Other(machine) => machine.is_open(),
+        }
+    }
+
+    /// Whether dropping the transaction now could leave the peer waiting.
+    pub(crate) fn is_needed(&self) -> bool {
+        self.is_open() || self.unacknowledged
+    }
+
+    fn poll_timeout(&self) -> Option<Instant> {
+        match &self.machine {
+            ServerMachine::Invite(machine) => machine.poll_timeout(),
+            ServerMachine::Other(machine) => machine.poll_timeout(),
+        }
+    }
+
+    fn handle_timeout(&mut self, now: Instant) -> Action {
+        let action = match &mut self.machine {
+            ServerMachine::Invite(machine) => machine.handle_timeout(now),
+            ServerMachine::Other(machine) => machine.handle_timeout(now),
+        };
+        self.unacknowledged &= !matches!(action, Action::Timeout | Action::Over);
+        action
+    }
+
+    fn is_over(&self) -> bool {
+        match &self.machine {
+            ServerMachine::Invite(machine) => machine.is_over(),
+            ServerMachine::Other(machine) => machine.is_over(),
+        }
+    }
+}
+
+/// The purpose of an outgoing request.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Purpose {
+    /// The INVITE of the current attempt.
+    Setup,
+    /// An INVITE that the call has given up on. A 2xx to it gets ACK and BYE.
+    Abandoned,
+    /// A request whose outcome is ignored: CANCEL, BYE or our own PRACK.
+    Farewell,
+    /// A request forwarded from the other leg.
+    Bridge {
+        /// The server transaction that the response is forwarded to.
+        server: u32,
+    },
+    /// Our own session refresh (RFC 4028) on this leg.
+    Refresh(MediaSide),
+    /// NOTIFY of a transfer's progress.
+    Notify,
+    /// An INFO with a digit from the media engine.
+    Digit,
+    /// A request to an external recorder. The call's states never see its result.
+    Siprec,
+    /// An out-of-dialog MESSAGE.
+    Page,
+    /// A request that checks whether the caller is still waiting for the call to be answered.
+    StillWaits,
+    /// The re-INVITE that sends this leg its new peer's SDP after a transfer.
+    AfterTransfer(MediaSide),
+    /// The re-INVITE that moves this leg to the node that has taken the call over.
+    AfterTakeover(MediaSide),
+}
+
+impl Purpose {
+    /// Whether the request belongs to an answered call's dialogs, so that its result is irrelevant once the call ends.
+    pub(crate) const fn is_within(self) -> bool {
+        matches!(self, Self::Bridge { .. } | Self::Refresh(_) | Self::AfterTransfer(_) | Self::AfterTakeover(_))
+    }
+}
+
+/// The cancellation state of an INVITE.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Cancelling {
+    /// Cancellation was not requested.
+    No,
+    /// Requested, but waiting for the first provisional response (RFC 3261 §9.1).
+    Wanted,
+    /// CANCEL was sent.
+    Sent,
+}
+
+/// The ACK of a 2xx, resent for each retransmission of that 2xx.
+#[derive(Clone, Debug)]
+pub(crate) struct Acked {
+    pub(crate) tag: Box<str>,
+    pub(crate) ack: Bytes,
+    pub(crate) outline: Outline,
+    pub(crate) to: Flow,
+    /// The number of 2xx retransmissions received.
+    pub(crate) repeated: u8,
+}
+
+impl Acked {
+    pub(crate) const fn new(tag: Box<str>, ack: Bytes, outline: Outline, to: Flow) -> Self {
+        Self { tag, ack, outline, to, repeated: 0 }
+    }
+}
+
+/// The state of resending one unanswered request over alternative flows (`core/recovery.rs`). Kept until the first
+/// response.
+#[derive(Clone, Debug)]
+pub(crate) struct Recovery {
+    /// The request's recipient, if it can be found by its registration.
+    pub(crate) party: Option<Source>,
+    /// Flows that were not tried yet, best first.
+    pub(crate) fallbacks: SmallVec<[Flow; 1]>,
+    /// Flows that were tried, starting with the one that the leg was using.
+    pub(crate) tried: SmallVec<[Flow; 1]>,
+    pub(crate) began: Instant,
+    /// When the transaction times out.
+    pub(crate) until: Instant,
+    /// When the request is next resent over its alternative flows.
+    pub(crate) due: Instant,
+    /// When the current search for a new registration by the recipient expires.
+    pub(crate) searches_until: Instant,
+}
+
+impl Recovery {
+    pub(crate) fn next_fallback(&mut self) -> Option<Flow> {
+        let flow = (!self.fallbacks.is_empty()).then(|| self.fallbacks.remove(0))?;
+        self.tried.push(flow);
+        Some(flow)
+    }
+}
+
+/// A client transaction.
+#[derive(Clone, Debug)]
+pub(crate) struct Client {
+    /// The transaction's ID, unique within the call. It also identifies the transaction's send effects.
+    pub(crate) id: u32,
+    /// The branch suffix: the transaction's own number or, for a CANCEL, that of its INVITE.
+    pub(crate) branch: u32,
+    pub(crate) method: Method,
+    pub(crate) purpose: Purpose,
+    /// The leg that the request was sent on.
+    pub(crate) side: MediaSide,
+    pub(crate) to: Flow,
+    /// The attempt that the request belongs to.
+    pub(crate) attempt: u32,
+    /// Summary of the request.
+    pub(crate) outline: Outline,
+    /// The request, if it is an INVITE. Kept for creating dialogs.
+    pub(crate) request: Option<Sent>,
+    /// The To tag of the accepted 2xx.
+    pub(crate) won: Option<Box<str>>,
+    pub(crate) acked: SmallVec<[Acked; 1]>,
+    pub(crate) cancelling: Cancelling,
+    /// The Reason header values for the CANCEL, one per line.
+    pub(crate) reason: Option<Box<str>>,
+    /// The request went to a registered contact, which may be behind NAT.
+    pub(crate) roams: bool,
+    /// Credentials for answering challenges; `None` if we have no password.
+    pub(crate) credentials: Option<Box<Credentials>>,
+    /// Alternative flows to the recipient, kept until the first response.
+    pub(crate) recovery: Option<Box<Recovery>>,
+    /// For an abandoned INVITE to a carrier that charges us: its attempt, kept until the final response so that a late
+    /// answer still gets a CDR.
+    pub(crate) abandoned: Option<Box<Try>>,
+    machine: ClientMachine,
+    answered: bool,
+}
+
+#[derive(Clone, Debug)]
+enum ClientMachine {
+    Invite(ClientInvite),
+    Other(ClientNonInvite),
+}
+
+impl Client {
+    /// Creates the transaction for an INVITE sent now.
+    pub(crate) fn invite(now: Instant, id: u32, side: MediaSide, to: Flow, bytes: Bytes, timers: &Timers) -> Self {
+        let request = Sent::of(bytes.clone());
+        let outline = Outline::request(Method::Invite, &bytes);
+        let machine = ClientMachine::Invite(ClientInvite::new(now, bytes, to.transport.is_reliable(), timers));
+        Self { request, ..Self::with(id, outline, side, to, machine) }
+    }
+
+    /// Creates the transaction for a non-INVITE request sent now.
+    pub(crate) fn other(
+        now: Instant,
+        id: u32,
+        method: Method,
+        side: MediaSide,
+        to: Flow,
+        bytes: Bytes,
+        timers: &Timers,
+    ) -> Self {
+        let outline = Outline::request(method, &bytes);
+        let machine = ClientMachine::Other(ClientNonInvite::new(now, bytes, to.transport.is_reliable(), timers));
+        Self::with(id, outline, side, to, machine)
+    }
+
+    /// Shortens the timeout of a forwarded request. Its originator has the same timeout as we do and would then end its
+    /// dialog (RFC 3261 §12.2.1.2), so our failure response must arrive earlier.
+    pub(crate) fn hurry(&mut self, timers: &Timers) {
+        match &mut self.machine {
+            ClientMachine::Invite(_) => {}
+            ClientMachine::Other(machine) => machine.hurry(timers.t2()),
+        }
+    }
+
+    /// Extends the transaction timeout beyond that of RFC 3261 §17.1.
+    pub(crate) fn prolong(&mut self, by: Duration) {
+        match &mut self.machine {
+            ClientMachine::Invite(machine) => machine.prolong(by),
+            ClientMachine::Other(machine) => machine.prolong(by),
+        }
+    }
+
+    fn with(id: u32, outline: Outline, side: MediaSide, to: Flow, machine: ClientMachine) -> Self {
+        Self {
+            id,
+            branch: id,
+            method: outline.method,
+            purpose: Purpose::Farewell,
+            side,
+            to,
+            attempt: 0,
+            outline,
+            request: None,
+            won: None,
+            acked: SmallVec::new(),
+            cancelling: Cancelling::No,
+            reason: None,
+            roams: false,
+            credentials: None,
+            recovery: None,
+            abandoned: None,
+            machine,
+            answered: false,
+        }
+    }
+
+    /// Returns the sent request if it can be repeated with credentials after a digest challenge, without involving the
+    /// state machine. That excludes the setup INVITE, whose failures call setup handles, and abandoned requests. A
+    /// CANCEL is never resubmitted (RFC 3261 §22.1).
+    pub(crate) fn repeatable(&self) -> Option<Bytes> {
+        let apart = matches!(self.purpose, Purpose::Setup | Purpose::Abandoned) || self.method == Method::Cancel;
+        if apart || self.cancelling != Cancelling::No || self.credentials.is_none() {
+            return None;
+        }
+        self.sent()
+    }
+
+    /// The serialised request, while it may still need retransmission.
+    pub(crate) fn sent(&self) -> Option<Bytes> {
+        match &self.machine {
+            ClientMachine::Invite(_) => self.request.as_ref().map(|request| request.bytes().clone()),
+            ClientMachine::Other(machine) => machine.request().cloned(),
+        }
+    }
+
+    pub(crate) fn handle_response(&mut self, now: Instant, response: &Message) -> Action {
+        let code = response.code().unwrap_or(0);
+        self.answered |= code >= 200;
+        match &mut self.machine {
+            ClientMachine::Invite(machine) => machine.handle_response(now, response),
+            ClientMachine::Other(machine) => machine.handle_response(now, code),
+        }
+    }
+
+    /// Summary of the ACK for a failure response, which carries the INVITE's credentials.
+    pub(crate) const fn ack_outline(&self) -> Outline {
+        Outline { method: Method::Ack, is_within: false, ..self.outline }
+    }
+
+    /// Builds the CANCEL, if it may be sent now.
+    pub(crate) fn cancel(&mut self, now: Instant, reason: Option<&str>) -> Option<Bytes> {
+        match &mut self.machine {
+            ClientMachine::Invite(machine) => machine.cancel(now, reason),
+            ClientMachine::Other(_) => None,
+        }
+    }
+
+    /// Whether no response has been received.
+    pub(crate) fn is_calling(&self) -> bool {
+        match &self.machine {
+            ClientMachine::Invite(machine) => machine.is_calling(),
+            ClientMachine::Other(machine) => !machine.is_answered(),
+        }
+    }
+
+    /// Ends the transaction after a transport failure.
+    pub(crate) fn abandon(&mut self) {
+        (self.answered, self.recovery) = (true, None);
+        match &mut self.machine {
+            ClientMachine::Invite(machine) => machine.abandon(),
+            ClientMachine::Other(machine) => machine.abandon(),
+        }
+    }
+
+    /// Whether the final response is still outstanding.
+    pub(crate) fn is_needed(&self) -> bool {
+        !self.answered && !self.is_over()
+    }
+
+    fn poll_timeout(&self) -> Option<Instant> {
+        let own = match &self.machine {
+            ClientMachine::Invite(machine) => machine.poll_timeout(),
+            ClientMachine::Other(machine) => machine.poll_timeout(),
+        };
+        own.into_iter().chain(self.recovery.as_ref().map(|recovery| recovery.due)).min()
+    }
+
+    fn handle_timeout(&mut self, now: Instant) -> Action {
+        match &mut self.machine {
+            ClientMachine::Invite(machine) => machine.handle_timeout(now),
+            ClientMachine::Other(machine) => machine.handle_timeout(now),
+        }
+    }
+
+    pub(crate) fn is_over(&self) -> bool {
+        match &self.machine {
+            ClientMachine::Invite(machine) => machine.is_over(),
+            ClientMachine::Other(machine) => machine.is_over(),
+        }
+    }
+}
+
+/// Our 2xx to an INVITE, retransmitted until its ACK arrives.
+#[derive(Clone, Debug)]
+pub(crate) struct Answer {
+    pub(crate) side: MediaSide,
+    pub(crate) outline: Outline,
+    pub(crate) to: Flow,
+    pub(crate) machine: AnswerRetransmit,
+    /// For a late offer: the ID of our INVITE transaction on the other leg. Its ACK must wait for the ACK of this 2xx,
+    /// which carries the SDP answer.
+    pub(crate) late: Option<u32>,
+}
+
+/// The result of an expired transaction timer.
+#[derive(Debug)]
+pub(crate) enum Due {
+    /// Retransmit this message.
+    Send(Outline, Bytes, Flow, u32),
+    /// The client transaction with this ID timed out without a final response.
+    Silence(u32),
+    /// A 2xx of ours was never acknowledged by this leg.
+    Unacknowledged(MediaSide),
+}
+
+/// All transactions of a call.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Transactions {
+    pub(crate) servers: SmallVec<[Box<Server>; 2]>,
+    pub(crate) clients: SmallVec<[Box<Client>; 2]>,
+    pub(crate) answers: SmallVec<[Box<Answer>; 1]>,
+}
+
+impl Transactions {
+    /// The server transaction that a request belongs to; an ACK belongs to its INVITE.
+    pub(crate) fn server_of(&mut self, request: &Message) -> Option<&mut Server> {
+        let key = key_of(request);
+        let method = if request.method() == Method::Ack { Method::Invite } else { request.method() };
+        self.servers.iter_mut().find(|server| server.key == key && server.method == method).map(|server| &mut **server)
+    }
+
+    /// The INVITE transaction that a CANCEL refers to.
+    pub(crate) fn cancelled_by(&mut self, cancel: &Message) -> Option<&mut Server> {
+        let key = key_of(cancel);
+        self.servers
+            .iter_mut()
+            .find(|server| server.key == key && server.method == Method::Invite)
+            .map(|server| &mut **server)
+    }
+
+    pub(crate) fn server(&mut self, id: u32) -> Option<&mut Server> {
+        self.servers.iter_mut().find(|server| server.id == id).map(|server| &mut **server)
+    }
+
+    pub(crate) fn client(&mut self, id: u32) -> Option<&mut Client> {
+        self.clients.iter_mut().find(|client| client.id == id).map(|client| &mut **client)
+    }
+
+    /// Saves memory once the INVITE of transaction `client` is answered, by keeping only the parts of it that are
+    /// needed if another fork answers too. An INVITE with credentials is kept whole, because each ACK repeats them.
+    pub(crate) fn answered(&mut self, client: u32) {
+        let Some(client) = self.client(client).filter(|client| client.credentials.is_none()) else { return };
+        client.request = client.request.as_ref().map(Sent::condensed);
+    }
+
+    /// The client transaction that a response belongs to.
+    pub(crate) fn client_of(&mut self, branch: u32, method: Method) -> Option<&mut Client> {
+        let found = self.clients.iter_mut().find(|client| client.branch == branch && client.method == method);
+        found.map(|client| &mut **client)
+    }
+
+    /// Resends a request with a new branch but the same transaction ID, so the code waiting for the response is
+    /// unaffected. The old INVITE transaction is kept under the ID `spare`, to acknowledge retransmissions of its
+    /// failure response.
+    pub(crate) fn renew(&mut self, now: Instant, id: u32, (branch, spare): (u32, u32), bytes: Bytes, timers: &Timers) {
+        let Some(former) = self.client(id) else { return };
+        let (method, side, to) = (former.method, former.side, former.to);
+        let next = if method == Method::Invite {
+            Client::invite(now, id, side, to, bytes, timers)
+        } else {
+            Client::other(now, id, method, side, to, bytes, timers)
+        };
+        let credentials = former.credentials.take();
+        let (purpose, attempt, roams) = (former.purpose, former.attempt, former.roams);
+        let outline = Outline { is_within: former.outline.is_within, ..next.outline.proving(true) };
+        let next = Client { branch, purpose, attempt, outline, roams, credentials, ..next };
+        let former = std::mem::replace(former, next);
+        if method == Method::Invite {
+            self.clients.push(Box::new(Client { id: spare, purpose: Purpose::Farewell, ..former }));
+        }
+    }
+
+    pub(crate) fn poll_timeout(&self) -> Option<Instant> {
+        let servers = self.servers.iter().filter_map(|server| server.poll_timeout());
+        let clients = self.clients.iter().filter_map(|client| client.poll_timeout());
+        let answers = self.answers.iter().filter_map(|answer| answer.machine.poll_timeout());
+        servers.chain(clients).chain(answers).min()
+    }
+
+    /// Processes the expired timers of all transactions.
+    pub(crate) fn handle_timeout(&mut self, now: Instant, mut due: impl FnMut(Due)) {
+        for server in &mut self.servers {
+            if let Action::Send(bytes) = server.handle_timeout(now) {
+                due(Due::Send(server.outline, bytes, server.to, 0));
+            }
+        }
+        for client in &mut self.clients {
+            match client.handle_timeout(now) {
+                Action::Send(bytes) => due(Due::Send(client.outline, bytes, client.to, client.id)),
+                Action::Timeout => due(Due::Silence(client.id)),
+                Action::Nothing | Action::Deliver | Action::SendAndDeliver(_) | Action::Over => {}
+            }
+        }
+        for answer in &mut self.answers {
+            match answer.machine.handle_timeout(now) {
+                Action::Send(bytes) => due(Due::Send(answer.outline, bytes, answer.to, 0)),
+                Action::Timeout => due(Due::Unacknowledged(answer.side)),
+                Action::Nothing | Action::Deliver | Action::SendAndDeliver(_) | Action::Over => {}
+            }
+        }
+    }
+
+    /// Removes terminated transactions.
+    pub(crate) fn sweep(&mut self) {
+        self.servers.retain(|server| !server.is_over());
+        self.clients.retain(|client| !client.is_over());
+        self.answers.retain(|answer| !answer.machine.is_over());
+    }
+
+    /// Drops the non-INVITE client transactions of an ended call, keeping only the transactions that answer
+    /// retransmissions.
+    pub(crate) fn rest(&mut self) {
+        self.clients.retain(|client| matches!(client.machine, ClientMachine::Invite(_)));
+        self.shrink();
+    }
+
+    /// Frees the unused capacity of the transaction lists.
+    pub(crate) fn shrink(&mut self) {
+        self.servers.shrink_to_fit();
+        self.clients.shrink_to_fit();
+        self.answers.shrink_to_fit();
+    }
+
+    /// Whether there are no transactions.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.servers.is_empty() && self.clients.is_empty() && self.answers.is_empty()
+    }
+
+    /// Whether any transaction, client or server, is still unfinished.
+    pub(crate) fn is_needed(&self) -> bool {
+        self.servers.iter().any(|server| server.is_needed())
+            || self.clients.iter().any(|client| client.is_needed())
+            || self.answers.iter().any(|answer| !answer.machine.is_over())
+    }
+}
+
+/// The key that identifies a server transaction (RFC 3261 §17.2.3): branch, sent-by and, for older peers, the CSeq
+/// number.
+///
+/// A hash is enough because only messages of the same call are compared.
+fn key_of(request: &Message) -> u64 {
+    let mut hasher = FxHasher::default();
+    if let Some(via) = request.top_via() {
+        via.branch().hash(&mut hasher);
+        via.host.hash(&mut hasher);
+        via.port.hash(&mut hasher);
+    }
+    request.cseq().map(|cseq| cseq.number).hash(&mut hasher);
+    hasher.finish()
+}

@@ -1,0 +1,175 @@
+//! Session timers on both legs (RFC 4028): sends our refreshes and detects expired sessions.
+
+use crate::context::Env;
+use crate::core::leg::Path;
+use crate::core::transactions::Purpose;
+use crate::core::{Core, Request};
+use crate::effect::MediaSide;
+use primitives::clock::Instant;
+use sip::header::Refresher;
+use sip::session_timer::{Agreed, Expiry, Policy, SessionTimer};
+use sip::{Builder, Message, Name};
+use std::time::Duration;
+
+const SIDES: [MediaSide; 2] = [MediaSide::A, MediaSide::B];
+
+/// The limit on consecutive unanswered refreshes. Signalling to a party may be blocked for a minute while its media
+/// still flows.
+const MOST_UNANSWERED: u8 = 3;
+
+/// The minimum delay before retrying a failed refresh. For a long session the delay is a tenth of the interval.
+const PAUSE: Duration = Duration::from_secs(10);
+
+/// When the next session timer is due.
+pub(crate) fn poll_timeout(core: &Core) -> Option<Instant> {
+    core.paths.first()?.legs.iter().filter_map(|leg| leg.timer.as_ref()?.poll_timeout()).min()
+}
+
+/// Sends the refreshes that are due. Returns the side whose session has expired, if any.
+pub(crate) fn on_alarm(core: &mut Core, env: &Env<'_>) -> Option<MediaSide> {
+    for side in SIDES {
+        let leg = core.paths.first_mut()?.leg_mut(side);
+        let Some(timer) = leg.timer.as_mut() else { continue };
+        match timer.handle_timeout(env.now.mono) {
+            Expiry::Expired if timer.we_refresh() && leg.unanswered > 0 => return Some(side),
+            Expiry::Expired => {
+                // The peer may have forgotten its refresh, or in a short session ours may still be pending. Either way
+                // the call ends with the full interval at the latest (RFC 4028 §10).
+                let is_asked = timer.we_refresh();
+                if !timer.allow_grace(env.now.mono) {
+                    return Some(side);
+                }
+                if !is_asked {
+                    refresh(core, env, side);
+                }
+            }
+            Expiry::Refresh => refresh(core, env, side),
+            Expiry::Nothing => {}
+        }
+    }
+    None
+}
+
+/// Refreshes the session on `side` with an UPDATE or, if the peer does not allow UPDATE, with a re-INVITE that repeats
+/// our SDP.
+fn refresh(core: &mut Core, env: &Env<'_>, side: MediaSide) {
+    let body = core.media.last(side);
+    let Some(leg) = core.paths.first_mut().map(|path| path.leg_mut(side)) else { return };
+    let Some(timer) = leg.timer.as_mut() else { return };
+    let updates = leg.updates;
+    if !updates && core.media.open_offer().is_some() {
+        // Wait for the parties' pending offer/answer exchange.
+        timer.retry_after(env.now.mono, Duration::from_secs(2));
+        return;
+    }
+    let seconds = timer.seconds();
+    let body = body.filter(|_| !updates).unwrap_or_default();
+    let request = Request {
+        path: 0,
+        method: if updates { "UPDATE" } else { "INVITE" },
+        purpose: Purpose::Refresh(side),
+        max_forwards: env.settings.max_forwards,
+        content_type: "application/sdp",
+        body: &body,
+    };
+    let min_se = env.settings.min_se;
+    let allow = core.allow(side);
+    core.request(env, side, request, |builder| {
+        builder.add(Name::Supported, crate::capabilities::SUPPORTED);
+        builder.add(Name::SessionExpires, format_args!("{seconds};refresher=uac"));
+        builder.add(Name::MinSe, min_se);
+        builder.add(Name::Allow, allow);
+        Core::sign(env, builder, Name::UserAgent);
+    });
+}
+
+/// Adds a leg's session timer to an outgoing request. Omitting it would turn the timer off (RFC 4028 §7.4).
+pub(crate) fn write(builder: &mut Builder, timer: &SessionTimer, min_se: u32) {
+    let refresher = if timer.we_refresh() { "uac" } else { "uas" };
+    builder.add(Name::SessionExpires, format_args!("{};refresher={refresher}", timer.seconds()));
+    builder.add(Name::MinSe, min_se);
+}
+
+/// Handles a 2xx to our refresh.
+pub(crate) fn refreshed(core: &mut Core, env: &Env<'_>, side: MediaSide, message: &Message) {
+    refreshed_at(core, env, (0, side), message);
+}
+
+/// Handles a 2xx to an INVITE or UPDATE by updating that leg's session timer.
+pub(crate) fn refreshed_at(core: &mut Core, env: &Env<'_>, (path, side): (usize, MediaSide), message: &Message) {
+    let Some(path) = core.paths.get_mut(path) else { return };
+    let leg = path.leg_mut(side);
+    leg.unanswered = 0;
+    leg.refresh(message, env.locals);
+    let policy = Policy { seconds: env.settings.min_se, min_seconds: env.settings.min_se };
+    // A peer without session timer support omits the header. Keep refreshing anyway.
+    let again = leg.timer.map(|timer| SessionTimer::new(env.now.mono, timer.seconds(), true));
+    leg.start_timer(env.now.mono, policy.answered(env.now.mono, message).or(again));
+}
+
+/// Handles a rejected refresh. The peer is alive, so the timer restarts and the refresh is retried shortly.
+pub(crate) fn refused(core: &mut Core, env: &Env<'_>, side: MediaSide, message: &Message) {
+    let code = message.code().unwrap_or(0);
+    // RFC 3261 §14.1: 2.1–4 s for the owner of the Call-ID, up to 2 s for the other side.
+    let jitter = core.chance.next() % 1_900;
+    let Some(path) = core.paths.first_mut() else { return };
+    let leg = path.leg_mut(side);
+    leg.unanswered = 0;
+    let has_no_update = matches!(code, 405 | 501) && std::mem::take(&mut leg.updates);
+    let Some(timer) = leg.timer else { return };
+    let policy = Policy { seconds: timer.seconds(), min_seconds: env.settings.min_se };
+    let longer = if code == 422 { policy.after_422(message) } else { None };
+    let wait = match (code, leg.attempt) {
+        _ if longer.is_some() || has_no_update => Duration::ZERO,
+        (491, 0) => Duration::from_millis(jitter),
+        (491, _) => Duration::from_millis(2_100 + jitter),
+        _ => PAUSE.max(Duration::from_secs(u64::from(timer.seconds() / 10))),
+    };
+    let seconds = longer.map_or(timer.seconds(), |policy| policy.seconds);
+    let mut timer = SessionTimer::new(env.now.mono, seconds, true);
+    timer.retry_after(env.now.mono, wait);
+    leg.start_timer(env.now.mono, Some(timer));
+}
+
+/// Handles an unanswered refresh and returns whether it will be retried. Some user agents ignore UPDATE although they
+/// allow it.
+pub(crate) fn unanswered(core: &mut Core, env: &Env<'_>, side: MediaSide) -> bool {
+    let Some(leg) = core.paths.first_mut().map(|path| path.leg_mut(side)) else { return false };
+    leg.updates = false;
+    leg.unanswered += 1;
+    if let Some(timer) = leg.timer.as_mut() {
+        timer.retry_after(env.now.mono, PAUSE);
+    }
+    leg.unanswered < MOST_UNANSWERED
+}
+
+/// Writes the session timer into a 2xx of ours and starts it (RFC 4028 §9).
+pub(crate) fn agree_session(
+    env: &Env<'_>,
+    reply: &mut Builder,
+    path: &mut Path,
+    side: MediaSide,
+    agreed: Option<&Agreed>,
+) {
+    let Some(agreed) = agreed else { return };
+    let refresher = match agreed.session_expires.refresher {
+        Some(Refresher::Uac) => ";refresher=uac",
+        Some(Refresher::Uas) => ";refresher=uas",
+        None => "",
+    };
+    reply.add(Name::SessionExpires, format_args!("{}{refresher}", agreed.session_expires.seconds));
+    if agreed.require {
+        reply.add(Name::Require, "timer");
+    }
+    path.leg_mut(side).start_timer(env.now.mono, Some(agreed.timer));
+}
+
+/// Negotiates the session timer from a request and our policy. `None` if neither side wants one.
+pub(crate) fn session_of(env: &Env<'_>, wishes: Option<Policy>, request: &Message) -> Option<Agreed> {
+    if wishes.is_none() && request.session_expires().is_none() {
+        return None;
+    }
+    let seconds = env.settings.session_expires.max(env.settings.min_se);
+    let policy = wishes.unwrap_or(Policy { seconds, min_seconds: env.settings.min_se });
+    policy.answer(env.now.mono, request).ok()
+}

@@ -1,0 +1,570 @@
+//! All effects that a call can ask its driver to execute, in order.
+
+pub mod siprec;
+
+use crate::note::Note;
+use crate::record::Record;
+use crate::rejection::SetupResult;
+use bytes::Bytes;
+use dtls::Terms;
+use ledger::credit::Money;
+use protection::rejections::Customer;
+use routing::Target;
+use serde::{Deserialize, Serialize};
+use sip::sdp::Protocol;
+use sip::{Flow, Outline, Realm};
+use smallvec::SmallVec;
+use srtp::{Keys, Progress};
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// An action for the driver. Effects are executed in order; each variant names the input that answers it.
+#[derive(Clone, Debug)]
+pub enum Effect {
+    /// Send a message. `to.connection == 0` on a stream transport means: open or re-use a connection to `to.remote`.
+    /// May be answered by [`crate::Input::Unreachable`] with the same mark.
+    Send {
+        /// The serialised message.
+        bytes: Bytes,
+        /// The flow to send it on.
+        to: Flow,
+        /// An ID chosen by the call, to match a send failure.
+        mark: u32,
+        /// Summary of the message.
+        outline: Outline,
+    },
+    /// Acquire a channel of the ingress trunk, within its CPS limit, or of the calling SIP user. Answered by
+    /// [`crate::Input::Admitted`].
+    AcquireIngress {
+        /// The trunk or SIP user.
+        from: Target,
+    },
+    /// Record that a call was offered to a customer's PBX, so that the PBX may forward it with the original caller ID.
+    Delivered(Delivery),
+    /// Find out whether any node recently reported this [`Effect::Delivered`]. Answered by
+    /// [`crate::Input::DeliveryChecked`].
+    CheckDelivery(Delivery),
+    /// Query an external server before routing. Answered by [`crate::Input::Replied`]. The call has its own deadline.
+    Inquire {
+        /// An ID chosen by the call, to match the reply.
+        id: u32,
+        /// The question.
+        inquiry: Box<crate::inquiry::Inquiry>,
+    },
+    /// Add a DID that has placed an emergency call to the [`crate::Callbacks`] of all nodes.
+    ExpectCallback {
+        /// The DID.
+        number: schema::E164,
+        /// For how long.
+        period: Duration,
+    },
+    /// Acquire an egress channel for an attempt and resolve its next hops. Answered by [`crate::Input::Seized`].
+    AcquireEgress {
+        /// The attempt number.
+        attempt: u32,
+        /// Trunk, registered trunk or user.
+        target: Target,
+        /// The seed for the weighted shuffle of the trunk's gateways.
+        seed: u64,
+        /// Whether other attempts remain, and whether this is an emergency call.
+        urge: AttemptFlags,
+        /// The credit that each paying account must have. Otherwise the result is
+        /// [`crate::input::Refused::Credit`].
+        wants: Reservations,
+    },
+    /// Count an attempt for fraud control. Its answer and its end follow from its CDR. Ordinary legs are not counted.
+    Watch {
+        /// The attempt number.
+        attempt: u32,
+        /// The paying account and the destination.
+        leg: Box<fraud::Leg>,
+    },
+    /// Reserve more credit for an answered leg. Answered by [`crate::Input::Reserved`]. The leg's CDR releases the
+    /// unused part.
+    Reserve {
+        /// The attempt that created the leg.
+        attempt: u32,
+        /// The total amount to reserve.
+        wants: Reservation,
+    },
+    /// Watch the registrations of a party that does not respond, at any node. [`crate::Input::Returned`] reports a flow
+    /// that was not tried yet. Nothing is reported if there is none within [`Absent::patience`].
+    AwaitReconnect(Box<Absent>),
+    /// Release the ingress channel.
+    ReleaseIngress {
+        /// The trunk or SIP user.
+        from: Target,
+    },
+    /// Release an attempt's egress channel.
+    ReleaseEgress {
+        /// The trunk or SIP user on which the channel was acquired.
+        target: Target,
+    },
+    /// Report the outcome of a request to a gateway, for health tracking.
+    Outcome {
+        /// The trunk's name.
+        trunk: Arc<str>,
+        /// The gateway's name in the tables.
+        gateway: Arc<str>,
+        /// How the gateway responded, or why it did not.
+        outcome: Outcome,
+    },
+    /// Allocate relay ports for each stream towards leg A and leg B, unless suitable ones are already held. Answered by
+    /// [`crate::Input::Anchored`].
+    Anchor {
+        /// The ports to allocate, with one entry per `m=` line.
+        ports: Wanted,
+    },
+    /// Configure the relay for one side of one stream.
+    UpdateMedia(Box<MediaUpdate>),
+    /// Configure or use the media engine of the relay session. Digits for INFO come as [`crate::Input::MediaDigit`].
+    Engine(Box<EngineRequest>),
+    /// Store the audio of the relay session until it is freed. May be answered by [`crate::Input::RecordingLost`].
+    StartRecording {
+        /// The accounts that may listen to the recording.
+        accounts: Vec<String>,
+    },
+    /// Act for the session with an external recorder. May be answered by [`crate::Input::Siprec`].
+    Siprec(Box<siprec::Request>),
+    /// Exchange the call's audio with a WebSocket service. [`crate::Input::Stream`] reports when that cannot continue.
+    Stream(Box<StreamRequest>),
+    /// Release the relay's ports. Answered by [`crate::Input::MediaFreed`].
+    FreeMedia,
+    /// Write a CDR. [`Record::Open`] must be able to survive a process crash before the next effect is executed.
+    Record(Record),
+    /// Replicated state has changed. The driver calls [`crate::Call::checkpoint`] if it has a standby.
+    Checkpoint(Point),
+    /// Update metrics.
+    Event(Event),
+    /// Record a decision in the SIP trace.
+    Note(Note),
+    /// The last effect. All channels and ports have been released.
+    Ended,
+}
+
+/// A request to a call's media engine.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum EngineRequest {
+    /// Start or reconfigure the engine. With `None` it stops, and packets are relayed unchanged.
+    Configure(Option<transcoder::Plan>),
+    /// Send the other party a digit that arrived in INFO.
+    Info {
+        /// The side that sent the digit.
+        from: MediaSide,
+        /// The digit.
+        digit: transcoder::Digit,
+    },
+    /// Play a sound to a party instead of the other party's audio.
+    Play {
+        /// The side that hears it.
+        to: MediaSide,
+        /// What to play; `None` stops the playback.
+        playback: Option<Playback>,
+    },
+}
+
+/// A request about a call's stream. A call has at most one at a time.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum StreamRequest {
+    /// Start the stream, on the attempt's connection or on a new one.
+    Start(StreamStart),
+    /// Send the service a DTMF key.
+    Digit(char),
+    /// End the stream.
+    Stop,
+}
+
+/// The stream to start, and the call details for its service.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct StreamStart {
+    /// The name of the stream's row.
+    pub name: Arc<str>,
+    /// The number of the attempt that led to the stream.
+    pub attempt: u32,
+    /// The side that talks to the service.
+    pub party: MediaSide,
+    /// The account of the called number; empty if it has none.
+    pub account: Arc<str>,
+    /// The caller ID, or `anonymous`.
+    pub caller: Arc<str>,
+    /// The called number.
+    pub called: Arc<str>,
+}
+
+/// A sound to play.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Playback {
+    /// The audio.
+    pub sound: prompts::Sound,
+    /// The time that has already been played.
+    pub offset: Duration,
+    /// Whether the sound starts again when it ends.
+    pub repeats: bool,
+}
+
+/// Describes a registered party that does not respond to an in-dialog request, so that the driver can watch for its
+/// next registration.
+#[derive(Clone, Debug)]
+pub struct Absent {
+    /// The ID (`mark`) that the request had in its [`Effect::Send`].
+    pub mark: u32,
+    /// The SIP user or registered trunk.
+    pub party: Target,
+    /// The party's Contact in the call, which it also registers.
+    pub contact: Box<str>,
+    /// The flows that the request was sent over, starting with the one that the leg was using.
+    pub tried: Vec<Flow>,
+    /// How long the request has been unanswered.
+    pub waited: Duration,
+    /// How long to watch for a new registration.
+    pub patience: Duration,
+}
+
+/// One reservation per paying account that is under credit control.
+pub type Reservations = SmallVec<[Reservation; 1]>;
+
+/// The total credit to reserve from an account for an attempt.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Reservation {
+    /// The paying account.
+    pub account: Arc<str>,
+    /// The minimum credit that the call needs to continue.
+    pub least: Money,
+    /// The preferred amount, which is reserved if the account has that much credit.
+    pub most: Money,
+}
+
+/// Flags that describe how an attempt relates to the other attempts of its call.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct AttemptFlags {
+    /// Other attempts remain, so a trunk known to be unavailable is skipped with [`crate::input::Refused::Down`].
+    pub has_others: bool,
+    /// An emergency call: trunk limits do not apply, and gateways marked as down are tried too.
+    pub is_emergency: bool,
+    /// A callback from an emergency service: the limits of the called trunk and account do not apply.
+    pub is_callback: bool,
+}
+
+/// The relay ports that a call requests, for each stream towards leg A and leg B.
+pub type Wanted = SmallVec<[[Port; 2]; 1]>;
+
+/// The port request for one side of one stream.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Port {
+    /// The party's address, which is used to select a local address that the party can reach.
+    pub peer: IpAddr,
+    /// Our media address already advertised to the party. It is kept if it is still suitable.
+    pub held: Option<SocketAddr>,
+}
+
+impl Port {
+    /// Whether the party can reach the address already advertised, as far as the call can determine.
+    #[must_use]
+    pub fn fits(&self) -> bool {
+        self.held
+            .is_some_and(|held| held.is_ipv6() == self.peer.is_ipv6() && Realm::of(held.ip()) == Realm::of(self.peer))
+    }
+}
+
+/// Which side of the relay.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Hash, Serialize, Deserialize)]
+pub enum MediaSide {
+    /// Towards the caller's leg.
+    A,
+    /// Towards the callee's leg.
+    B,
+}
+
+impl MediaSide {
+    /// The other side of the call.
+    #[must_use]
+    pub const fn other(self) -> Self {
+        match self {
+            Self::A => Self::B,
+            Self::B => Self::A,
+        }
+    }
+
+    /// 0 for the caller's side, 1 for the callee's.
+    #[must_use]
+    pub const fn index(self) -> usize {
+        match self {
+            Self::A => 0,
+            Self::B => 1,
+        }
+    }
+}
+
+/// The new relay configuration for one side of one stream.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct MediaUpdate {
+    /// Index of the m= line.
+    pub stream: usize,
+    /// The side of the call that this configuration applies to.
+    pub side: MediaSide,
+    /// The offer/answer stage of the side's SDP.
+    pub stage: Stage,
+    /// The source IP address of the party's SIP messages. Behind NAT, its media usually comes from there too. `None`
+    /// while several forks might answer.
+    pub host: Option<IpAddr>,
+    /// The RTP destination from the side's SDP; `None` if it is unknown or the stream is rejected.
+    pub remote: Option<SocketAddr>,
+    /// The media host name and port, set instead of `remote` if the SDP does not give an IP address.
+    pub unknown: Option<Unknown>,
+    /// The RTCP destination; `None` for the RTP port plus one.
+    pub rtcp: Option<SocketAddr>,
+    /// RTP and RTCP on one port (RFC 5761).
+    pub rtcp_mux: bool,
+    /// Media may be sent to this side.
+    pub receives: bool,
+    /// Media is accepted from this side.
+    pub sends: bool,
+    /// The media transport protocol.
+    pub protocol: Protocol,
+    /// How the packets are encrypted.
+    pub protection: Protection,
+    /// The DTLS-SRTP parameters. The handshake supplies the keys and then the peer's address. `None` without DTLS-SRTP.
+    pub handshake: Option<Arc<Terms>>,
+    /// The stream continues one that another node relayed. Set right after the takeover of an answered call.
+    pub resumes: bool,
+    /// After a takeover: the previous node's SRTP state for the packets sent to this side and for those received from
+    /// it.
+    pub progress: Option<Arc<[Progress; 2]>>,
+    /// The negotiated payload types; empty allows any.
+    pub payloads: SmallVec<[Payload; 8]>,
+}
+
+/// How the packets of a stream are encrypted between us and a side.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Protection {
+    /// Unencrypted.
+    Clear,
+    /// End-to-end SRTP with keys that the two parties share (RFC 4568).
+    Passed,
+    /// SRTP is required but there are no keys yet, so no packets are accepted or sent.
+    Awaited,
+    /// SRTP terminated by the relay.
+    Keys {
+        /// The keys that protect packets sent to the side.
+        ours: Keys,
+        /// The keys that protect packets received from the side.
+        theirs: Keys,
+    },
+}
+
+/// The offer/answer stage of a side's SDP.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Stage {
+    /// Offer and answer agree.
+    #[default]
+    Agreed,
+    /// The side has made an offer and must now be able to receive media (RFC 3264 §5.1).
+    Offered {
+        /// The other side is a new party that has sent no SDP yet, rather than a party that was on hold.
+        to_new: bool,
+    },
+}
+
+/// A media destination whose IP address is not in the SDP, so it must be resolved by DNS or found by latching.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Unknown {
+    /// The host name; `None` if the SDP has no address at all.
+    pub host: Option<Arc<str>>,
+    /// The RTP port from the SDP.
+    pub port: u16,
+}
+
+/// One negotiated payload type.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Payload {
+    /// The payload type that the side sends, 0–127.
+    pub number: u8,
+    /// The payload type that the other side expects. It differs if the sender uses its own numbering, contrary to RFC
+    /// 3264 §5.1.
+    pub forward_as: u8,
+    /// The clock rate in Hz.
+    pub clock_rate: u32,
+    /// RFC 4733 events rather than audio.
+    pub is_event: bool,
+}
+
+/// The record that a call with a given caller ID was offered to an account. It lets the account's PBX forward the call
+/// with that caller ID.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, serde::Serialize, serde::Deserialize)]
+pub struct Delivery {
+    /// The called account.
+    pub account: Arc<str>,
+    /// The caller ID presented to the account.
+    pub caller: schema::E164,
+}
+
+/// The outcome of a request to a gateway.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Outcome {
+    /// Any response that does not indicate that the gateway is down.
+    Alive,
+    /// A 503, with its Retry-After in seconds if present.
+    Unavailable(Option<u32>),
+    /// No response.
+    Timeout,
+    /// A transport error.
+    Unreachable,
+    /// TLS failed.
+    Tls(sip::TlsFault),
+}
+
+/// The points in a call's life at which its state is checkpointed for the standby node.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Point {
+    /// An INVITE is about to be sent on leg B.
+    C0,
+    /// A provisional response with a To tag or SDP was forwarded, or the call failed over to the next attempt.
+    C1,
+    /// The answer is about to go to the caller.
+    C2,
+    /// The caller's ACK arrived without changing the session. The checkpoint differs only in that the 2xx is no longer
+    /// pending ([`Checkpoint::acknowledged`]).
+    ///
+    /// [`Checkpoint::acknowledged`]: crate::Checkpoint::acknowledged
+    C3,
+    /// The session changed through a re-INVITE, an UPDATE, a refresh or the answer to a late offer.
+    C4,
+    /// The call has ended.
+    C6,
+}
+
+impl Point {
+    /// Whether this checkpoint is taken during call setup, so that another one will soon supersede it.
+    #[must_use]
+    pub const fn is_passing(self) -> bool {
+        matches!(self, Self::C0 | Self::C1 | Self::C2)
+    }
+}
+
+/// The direction of a call on a trunk.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
+pub enum Direction {
+    /// From the trunk.
+    Ingress,
+    /// To the trunk.
+    Egress,
+}
+
+/// An event for metrics. Labels are trunk names only, never phone numbers or Call-IDs.
+#[derive(Clone, PartialEq, Debug)]
+pub enum Event {
+    /// A call was offered by, or an attempt was sent to, a trunk (or `user` for phones).
+    Attempt {
+        /// The trunk's name.
+        trunk: Arc<str>,
+        /// Ingress or egress.
+        direction: Direction,
+    },
+    /// A leg was answered.
+    Answered {
+        /// The trunk's name.
+        trunk: Arc<str>,
+        /// Ingress or egress.
+        direction: Direction,
+    },
+    /// The callee is ringing. Reports the time from the INVITE to the first 180 or 183, or to the answer.
+    Rang {
+        /// The egress trunk's name.
+        trunk: Arc<str>,
+        /// Post-dial delay.
+        delay: Duration,
+    },
+    /// The STIR/SHAKEN signature of an incoming call was verified, or an outgoing INVITE was to be signed.
+    Stir {
+        /// Ingress for verification, egress for signing.
+        direction: Direction,
+        /// The `result` label.
+        result: &'static str,
+    },
+    /// A call or attempt failed.
+    Failed {
+        /// The trunk's name.
+        trunk: Arc<str>,
+        /// Ingress or egress.
+        direction: Direction,
+        /// The final status, 0 for none.
+        code: u16,
+    },
+    /// The caller was sent its final response.
+    SetupEnded {
+        /// The caller's trunk and account.
+        customer: Customer,
+        /// How the setup ended.
+        result: SetupResult,
+        /// The reason, if the switch itself rejected the call.
+        rejected: Option<&'static str>,
+    },
+    /// An answered leg ended.
+    Ended {
+        /// The trunk's name.
+        trunk: Arc<str>,
+        /// Ingress or egress.
+        direction: Direction,
+        /// The time from answer to end.
+        duration: Duration,
+    },
+    /// The quality of the audio received from a side over the whole call.
+    Heard {
+        /// The trunk's name.
+        trunk: Arc<str>,
+        /// Ingress or egress.
+        direction: Direction,
+        /// Listening quality, 1.0–4.5 (ITU-T G.107).
+        mos: f32,
+    },
+    /// No media was received from a leg since the answer, although neither party was on hold.
+    Unheard {
+        /// The trunk's name.
+        trunk: Arc<str>,
+        /// Ingress or egress.
+        direction: Direction,
+        /// No media was received from the other leg either.
+        both: bool,
+    },
+    /// An answered leg moved to or from this node.
+    Carried {
+        /// The trunk's name.
+        trunk: Arc<str>,
+        /// Ingress or egress.
+        direction: Direction,
+        /// `true` if the leg moved to this node, and `false` if it moved away.
+        here: bool,
+    },
+    /// A call ends because the party of this leg did not accept the takeover re-INVITE.
+    NotMoved {
+        /// The trunk's name.
+        trunk: Arc<str>,
+        /// Ingress or egress.
+        direction: Direction,
+        /// `silent`, `refused`, or `gone` if the party no longer knows the call.
+        outcome: &'static str,
+    },
+    /// A request was dropped because its call has too many open transactions.
+    TooManyTransactions,
+    /// A party was sent a takeover re-INVITE.
+    Moved {
+        /// The party's address.
+        remote: SocketAddr,
+        /// The party's response.
+        outcome: Moved,
+    },
+}
+
+/// A party's response to a takeover re-INVITE. The node uses it to pace further takeovers.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
+pub enum Moved {
+    /// The party accepted.
+    Answered,
+    /// The party responded with 503.
+    Busy,
+    /// No response.
+    Silent,
+    /// The party no longer knows the call (408, 481), or rejects the move.
+    Gone,
+}

@@ -1,0 +1,348 @@
+//! Asserted identity and privacy (RFC 3323, RFC 3325), and the format of user addresses: with our host, without a port,
+//! and with `user=phone` for telephone numbers (RFC 3261 §19.1.1, §19.1.6).
+
+use schema::{Identity, Notation};
+use sip::addr::NameAddr;
+use sip::param::Params;
+use sip::uri::{Scheme, Uri, split_host_port};
+use sip::{Builder, Message, Name};
+use smallvec::SmallVec;
+use std::borrow::Cow;
+use std::fmt::Write as _;
+
+/// Most identities that a message may assert: one `sip:` and one `tel:` (RFC 3325 §9.1).
+const MAX_ASSERTED: usize = 2;
+
+/// The details of an incoming INVITE that are copied to the outgoing one: the caller's display names and category, and
+/// the called number's parameters.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Said<'a> {
+    /// The display name in From, as written.
+    pub(crate) from: &'a str,
+    /// The display name in P-Asserted-Identity.
+    pub(crate) asserted: &'a str,
+    /// The calling party's category, such as `;cpc=payphone` or `;isup-oli=62`. Toll-free billing depends on it.
+    pub(crate) category: String,
+    /// The caller's number was also asserted as a `tel:` URI.
+    pub(crate) has_tel: bool,
+    /// Parameters of the called number, such as `;npdi;rn=+12025550000`.
+    pub(crate) parameters: String,
+    /// The verification result for the caller's number, such as `;verstat=TN-Validation-Passed`.
+    pub(crate) verstat: String,
+    pub(crate) signature: Carried,
+}
+
+/// The signature that an outgoing INVITE carries before we add any.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) enum Carried {
+    #[default]
+    Nothing,
+    /// The caller's Identity headers are forwarded.
+    Callers,
+    /// A signing service returned one in a redirection.
+    Redirected,
+}
+
+impl<'a> Said<'a> {
+    pub(crate) fn of(invite: &'a Message) -> Self {
+        let from = invite.from().map_or("", |from| from.display);
+        // Copy the name from From, because some carriers read only the asserted identity.
+        let known = if wants_privacy(invite) { "" } else { from };
+        let asserted = asserted(invite);
+        let named = asserted.iter().map(|identity| identity.display).find(|name| !name.is_empty());
+        let has_tel = asserted.len() > 1 && asserted.iter().any(|identity| scheme_of(identity) == Some(Scheme::Tel));
+        let uris = asserted.iter().copied().chain(invite.from()).filter_map(|address| address.parsed_uri());
+        let category =
+            uris.map(|uri| parameters(&uri, &CATEGORIES)).find(|found| !found.is_empty()).unwrap_or_default();
+        let parameters = Uri::parse(invite.uri()).map(|uri| parameters(&uri, &NUMBER_PARAMETERS)).unwrap_or_default();
+        Self { from, asserted: named.unwrap_or(known), category, has_tel, parameters, ..Self::default() }
+    }
+}
+
+fn scheme_of(address: &NameAddr<'_>) -> Option<Scheme> {
+    address.parsed_uri().map(|uri| uri.scheme)
+}
+
+/// The sender's asserted identities: P-Asserted-Identity, or the headers that older user agents use instead.
+pub(crate) fn asserted(message: &Message) -> SmallVec<[NameAddr<'_>; MAX_ASSERTED]> {
+    for name in [Name::PAssertedIdentity, Name::PPreferredIdentity] {
+        let found: SmallVec<_> = message.values(name).filter_map(NameAddr::parse).take(MAX_ASSERTED).collect();
+        if !found.is_empty() {
+            return found;
+        }
+    }
+    remote_party(message).into_iter().collect()
+}
+
+/// The Remote-Party-ID value that describes the message's sender (draft-ietf-sip-privacy-04). Cisco and older Asterisk
+/// use this header in place of P-Asserted-Identity.
+fn remote_party(message: &Message) -> Option<NameAddr<'_>> {
+    let other = if message.is_request() { "called" } else { "calling" };
+    let is_sender = |address: &NameAddr<'_>| {
+        address.params.get("party").is_none_or(|party| !party.trim_matches('"').eq_ignore_ascii_case(other))
+    };
+    message.values(Name::RemotePartyId).filter_map(NameAddr::parse).find(is_sender)
+}
+
+/// The asserted number: the first one that is a valid international number, or else the first identity's user part.
+pub(crate) fn asserted_number(message: &Message, notation: &Notation) -> Option<String> {
+    let asserted = asserted(message);
+    let users = || asserted.iter().filter_map(|identity| identity.parsed_uri()?.number());
+    users().find(|user| trunk::translate::shown(user, notation).is_some()).or_else(|| users().next())
+}
+
+/// Whether the sender requests privacy.
+pub(crate) fn wants_privacy(message: &Message) -> bool {
+    let asks = |value: &str| {
+        ["id", "user", "header", "full", "uri"].iter().any(|known| value.trim_matches('"').eq_ignore_ascii_case(known))
+    };
+    let by_header =
+        message.lines(Name::Privacy).flat_map(|line| line.split([';', ','])).any(|value| asks(value.trim()));
+    // Treat `full-network` as `full`.
+    let by_party = |address: NameAddr<'_>| {
+        address.params.get("privacy").is_some_and(|value| value.split(['-', ',']).next().is_some_and(asks))
+    };
+    let by_name = |from: NameAddr<'_>| {
+        let Some(uri) = from.parsed_uri() else { return false };
+        let name = from.display_text();
+        match uri.user {
+            _ if uri.host.eq_ignore_ascii_case("anonymous.invalid") => true,
+            // Some carriers leave out the number and give the reason in the display name.
+            None => trunk::caller::is_anonymous(&name),
+            // Asterisk with `from_user` keeps its account name there (RFC 3323 §4.1.1.3 defines the display name).
+            Some(user) => {
+                let user = user.split(';').next().unwrap_or(user);
+                name.eq_ignore_ascii_case("anonymous") && user.bytes().any(|byte| byte.is_ascii_alphabetic())
+            }
+        }
+    };
+    by_header
+        || remote_party(message).is_some_and(by_party)
+        || message.is_request() && message.from().is_some_and(by_name)
+}
+
+/// Adds `address` to a message in each identity header that the recipient (`reader`) is configured to read besides
+/// From. `party` is the Remote-Party-ID role: `calling` or `called`.
+pub(crate) fn assert_identity(builder: &mut Builder, reader: &Notation, address: &str, party: &str, hidden: bool) {
+    if reader.reads(Identity::Asserted) {
+        builder.add_pieces(Name::PAssertedIdentity, &[address]);
+    }
+    // RFC 3325 §9.2: only the caller sends a preferred identity.
+    if reader.reads(Identity::Preferred) && party == "calling" {
+        builder.add_pieces(Name::PPreferredIdentity, &[address]);
+    }
+    if reader.reads(Identity::RemoteParty) {
+        let privacy = if hidden { "full" } else { "off" };
+        builder.add_pieces(Name::RemotePartyId, &[address, ";party=", party, ";screen=yes;privacy=", privacy]);
+    }
+}
+
+/// Parameters of the called number for number portability (RFC 4694) and trunk groups (RFC 4904).
+const NUMBER_PARAMETERS: [&str; 7] = ["npdi", "rn", "rn-context", "cic", "cic-context", "tgrp", "trunk-context"];
+
+/// The parameter names that gateways use for the ISUP calling party's category.
+const CATEGORIES: [&str; 3] = ["cpc", "oli", "isup-oli"];
+
+/// The `known` parameters of a URI's number, each with its `;`. Some peers put them after the host.
+pub(crate) fn parameters(uri: &Uri<'_>, known: &[&str]) -> String {
+    let of_number = uri.user.and_then(|user| user.split_once(';')).map_or("", |(_, params)| params);
+    let mut out = String::new();
+    for (name, value) in Params::new(of_number).iter().chain(uri.params.iter()) {
+        if known.iter().any(|known| known.eq_ignore_ascii_case(name)) {
+            let (sign, value) = value.map_or(("", ""), |value| ("=", value));
+            out.extend([";", name, sign, value]);
+        }
+    }
+    out
+}
+
+/// The host of `host:port`. From, To and similar headers have no port (RFC 3261 §19.1.1, table 1).
+pub(crate) fn host_of(address: &str) -> &str {
+    split_host_port(address).map_or(address, |(host, _)| host)
+}
+
+/// Returns `;user=phone` if `user` is a global number, and otherwise an empty string. A number without `+` would need a
+/// context (RFC 3966 §5.1.4).
+pub(crate) fn phone_mark(user: &str) -> &'static str {
+    let number = user.split(';').next().and_then(|user| user.strip_prefix('+')).unwrap_or("");
+    if !number.is_empty() && number.bytes().all(|byte| byte.is_ascii_digit()) { ";user=phone" } else { "" }
+}
+
+/// Formats a display name with its trailing space. It is quoted unless it consists of tokens (RFC 3261 §25.1).
+pub(crate) fn name_before(display: &str) -> Cow<'_, str> {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b" -.!%*_+`'~".contains(&byte);
+    match display {
+        "" | "\"\"" => Cow::Borrowed(""),
+        _ if display.starts_with('"') || display.bytes().all(is_plain) => Cow::Owned([display, " "].concat()),
+        _ => Cow::Owned(["\"", &display.replace('\\', "\\\\").replace('"', "\\\""), "\" "].concat()),
+    }
+}
+
+/// Escapes text for the user part of a URI, where characters such as `#` are not allowed (RFC 3261 §25.1).
+pub(crate) fn escaped(user: &str) -> Cow<'_, str> {
+    if user.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'+') {
+        return Cow::Borrowed(user);
+    }
+    let mut out = String::with_capacity(user.len());
+    for byte in user.bytes() {
+        if byte.is_ascii_alphanumeric() || b"-_.!~*'()&=+$,;?/".contains(&byte) {
+            out.push(char::from(byte));
+        } else {
+            let _ = write!(out, "%{byte:02X}");
+        }
+    }
+    Cow::Owned(out)
+}
+
+/// How user addresses are rewritten for a recipient: with our host, and with numbers in the recipient's notation.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Retold<'a> {
+    /// Our host, which replaces the other network's host names.
+    pub(crate) host: &'a str,
+    /// The sender's number notation.
+    pub(crate) from: Notation,
+    /// The recipient's number notation.
+    pub(crate) to: Notation,
+}
+
+impl Retold<'_> {
+    /// Converts the number in a URI's user part to the recipient's notation, keeping its parameters.
+    fn user(&self, user: &str) -> String {
+        let (number, parameters) = user.split_at(user.find(';').unwrap_or(user.len()));
+        [&*trunk::translate::restated(number, &self.from, &self.to), parameters].concat()
+    }
+}
+
+/// Rewrites an address with our host, keeping its header parameters. `None` if it cannot be parsed.
+pub(crate) fn at_host(address: &NameAddr<'_>, to: &Retold<'_>) -> Option<String> {
+    let uri = address.parsed_uri()?;
+    let name = name_before(address.display);
+    let params = address.params.as_str();
+    // An anonymous address stays anonymous.
+    if uri.scheme == Scheme::Tel && uri.user.is_some_and(|number| !number.starts_with('+')) {
+        // A local number means nothing outside its sender's network (RFC 3966 §5.1.5).
+        let user = to.user(&uri.number()?);
+        return Some([&name, "<sip:", &escaped(&user), "@", to.host, phone_mark(&user), ">", params].concat());
+    }
+    if uri.scheme == Scheme::Tel || uri.host.ends_with(".invalid") {
+        return Some([&name, "<", address.uri, ">", params].concat());
+    }
+    if !matches!(uri.scheme, Scheme::Sip | Scheme::Sips) {
+        return None;
+    }
+    let user = to.user(uri.user.unwrap_or(""));
+    let user = &*user;
+    let at = if user.is_empty() { "" } else { "@" };
+    // Keep `cause`, the redirection reason (RFC 4458). Other parameters concern routing to the host that was removed.
+    let cause = uri.params.get("cause").map(|cause| [";cause=", cause].concat()).unwrap_or_default();
+    let mark = if uri.is_phone() && uri.user == Some(user) { ";user=phone" } else { phone_mark(user) };
+    let sign = if uri.headers.is_empty() { "" } else { "?" };
+    Some([&name, "<sip:", user, at, to.host, mark, &cause, sign, uri.headers, ">", params].concat())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use bytes::Bytes;
+
+    fn invite(uri: &str, headers: &str) -> Message {
+        let text = format!("INVITE {uri} SIP/2.0\r\nFrom: \"A\" <sip:anonymous@h>;tag=1\r\n{headers}\r\n\r\n");
+        Message::parse(Bytes::from(text)).expect("valid")
+    }
+
+    fn number(headers: &str) -> Option<String> {
+        asserted_number(&invite("sip:b@h", headers), &Notation::default())
+    }
+
+    #[test]
+    fn the_asserted_number_is_found_wherever_user_agents_write_it() {
+        for headers in [
+            "P-Asserted-Identity: \"A, B\" <sip:+4420@h>",
+            "P-Asserted-Identity: sip:+4420@h;user=phone",
+            "P-Asserted-Identity: <sip:alice@h>, <tel:+4420>\r\nRemote-Party-ID: <sip:+4930@h>",
+            "P-Preferred-Identity: <sip:+4420@h>\r\nRemote-Party-ID: <sip:+4930@h>",
+            "Remote-Party-ID: <sip:+4930@h>;party=called, \"A\" <sip:+4420@h>;party=calling;screen=yes",
+        ] {
+            assert_eq!(number(headers).as_deref(), Some("+4420"), "{headers}");
+        }
+        assert_eq!(number("P-Asserted-Identity: <sip:alice@h>").as_deref(), Some("alice"));
+        assert_eq!(number("Subject: x"), None);
+    }
+
+    #[test]
+    fn privacy_is_asked_for_in_several_ways() {
+        for (headers, wanted) in [
+            ("Privacy: id", true),
+            ("Privacy: critical; ID", true),
+            ("Privacy: none", false),
+            ("Privacy: history", false),
+            ("Remote-Party-ID: <sip:1@h>;party=calling;privacy=full;screen=yes", true),
+            ("Remote-Party-ID: <sip:1@h>;privacy=uri-network", true),
+            ("Remote-Party-ID: <sip:1@h>;privacy=off", false),
+            ("Remote-Party-ID: <sip:1@h>;privacy=full;party=called", false),
+        ] {
+            assert_eq!(wants_privacy(&invite("sip:b@h", headers)), wanted, "{headers}");
+        }
+    }
+
+    #[test]
+    fn who_leaves_out_the_number_and_is_called_anonymous_hides() {
+        let hides = |from: &str| {
+            let text = format!("INVITE sip:b@h SIP/2.0\r\nFrom: {from};tag=1\r\n\r\n");
+            wants_privacy(&Message::parse(Bytes::from(text)).expect("valid"))
+        };
+        assert!(hides("\"Anonymous\" <sip:@h>") && hides("\"anonymous\" <sip:h>"));
+        assert!(hides("\"Anonymous\" <sip:office-pbx@h>") && hides("<sip:+4420@anonymous.invalid>"));
+        assert!(!hides("\"Unknown\" <sip:office-pbx@h>"));
+        assert!(!hides("\"PBX\" <sip:h>") && !hides("\"Anonymous\" <sip:+4420@h>"));
+    }
+
+    #[test]
+    fn what_is_known_of_the_called_number_goes_on() {
+        let parameters = |uri| Said::of(&invite(uri, "x: y")).parameters;
+        assert_eq!(parameters("sip:+1202;npdi;rn=+1201;isub=1@h;user=phone"), ";npdi;rn=+1201");
+        assert_eq!(parameters("sip:+1202@h;user=phone;npdi;rn=+1201"), ";npdi;rn=+1201");
+        assert_eq!(parameters("tel:+1202;tgrp=a;trunk-context=b.example"), ";tgrp=a;trunk-context=b.example");
+        assert_eq!(parameters("sip:+1202@h;transport=tcp"), "");
+    }
+
+    #[test]
+    fn the_category_of_the_callers_line_is_found_with_its_number() {
+        let category = |headers| Said::of(&invite("sip:b@h", headers)).category;
+        assert_eq!(
+            category("P-Asserted-Identity: <sip:+1202@h;user=phone;cpc=ordinary>, <tel:+1202;cpc=x>"),
+            ";cpc=ordinary"
+        );
+        assert_eq!(category("P-Asserted-Identity: <tel:+1202;isup-oli=62>"), ";isup-oli=62");
+        assert_eq!(category("Subject: x"), "");
+    }
+
+    #[test]
+    fn addresses_lose_their_host_and_the_way_to_it() {
+        let usual = Notation::default();
+        let moved = |text: &str| at_host(&NameAddr::parse(text)?, &Retold { host: "us", from: usual, to: usual });
+        for (text, written) in [
+            ("<sip:+4420@pbx:5070;transport=tcp>;reason=user-busy", "<sip:+4420@us;user=phone>;reason=user-busy"),
+            ("sip:101@pbx;privacy=full", "<sip:101@us>;privacy=full"),
+            ("M\u{fc}ller <sips:anna@pbx>", "\"M\u{fc}ller\" <sip:anna@us>"),
+            (
+                "<sip:+44@pbx;cause=302?Privacy=history>;index=1.1",
+                "<sip:+44@us;user=phone;cause=302?Privacy=history>;index=1.1",
+            ),
+            ("<sip:pbx>", "<sip:us>"),
+            ("\"A\" <tel:+4420>;x", "\"A\" <tel:+4420>;x"),
+            ("<sip:anonymous@anonymous.invalid>", "<sip:anonymous@anonymous.invalid>"),
+        ] {
+            assert_eq!(moved(text).as_deref(), Some(written), "{text}");
+        }
+        assert_eq!(moved("<http://pbx/a>"), None);
+    }
+
+    #[test]
+    fn only_international_numbers_are_marked_as_numbers() {
+        assert_eq!(
+            ["+4420", "+4420;npdi", "4420", "+", "alice", "112"].map(phone_mark).map(|mark| !mark.is_empty()),
+            [true, true, false, false, false, false]
+        );
+    }
+}

@@ -1,0 +1,262 @@
+//! Identifies the sender of an INVITE by source address, certificate name or digest. Nothing is reserved here.
+//!
+//! Responses must not reveal whether a user name exists. If any user or trunk may call from any address, every unknown
+//! address is challenged, and an unknown name is treated like a wrong password.
+
+use crate::context::Env;
+use crate::identity::numbers::{account_called, dialled};
+use crate::identity::rejected;
+use crate::identity::source::Source;
+use crate::note::By;
+use protection::auth::Exchange;
+use protection::rejections::Reason;
+use routing::View;
+use routing::view::AuthDomain;
+use schema::Trunk;
+use sip::digest::{Credentials, Verdict};
+use sip::uri::Uri;
+use sip::{Flow, Message, Transport};
+use std::borrow::Cow;
+use std::sync::Arc;
+use trunk::translate;
+
+/// The result of authenticating an INVITE.
+#[derive(Clone, Debug)]
+pub(crate) enum Verdicted {
+    /// The sender is authenticated. Holds its trunk or SIP user, and how it was identified.
+    Known(Source, By),
+    /// A digest challenge is required, with this WWW-Authenticate value.
+    Challenge(String),
+    /// The INVITE is rejected with this status, for example for a malformed digest or a missing tech prefix.
+    Refused(u16),
+    /// A wrong password or an unknown user name.
+    Wrong,
+    /// The sender matches no trunk or SIP user and is not challenged.
+    Stranger,
+}
+
+/// Identifies the sender of an INVITE by source address, certificate or digest, or by the combination that the trunk
+/// requires.
+pub(crate) fn identify_source(env: &Env<'_>, invite: &Message, flow: &Flow) -> Verdicted {
+    if let Some(origin) = env.settings.test_calls.origin(invite, flow) {
+        return Verdicted::Known(Source::Trunk(origin), By::Address);
+    }
+    let trunks = without_other_accounts(env.view, invite, by_connection(env, invite, flow));
+    let dialled = dialled(invite).unwrap_or_default();
+    let fits = |trunk: &&Arc<Trunk>| {
+        trunk.ingress.as_ref().is_some_and(|ingress| translate::has_tech_prefix(&dialled, &ingress.tech_prefix))
+    };
+    // Among trunks that share an address, prefer the one whose carrier account name was called, then the longest tech
+    // prefix.
+    let belongs = |trunk: &&Arc<Trunk>| {
+        let prefix = trunk.ingress.as_ref().map_or(0, |ingress| ingress.tech_prefix.len());
+        (account_called(trunk, &dialled).is_some(), prefix)
+    };
+    let open = |trunk: &&Arc<Trunk>| trunk.ingress.as_ref().is_some_and(|ingress| ingress.ha1.is_none());
+    if let Some(trunk) = trunks.iter().filter(fits).filter(open).max_by_key(belongs) {
+        let by = match trunk.ingress.as_ref().is_some_and(|ingress| ingress.certificate.is_some()) {
+            true => By::Certificate,
+            false if trunks.len() > 1 => By::TechPrefix,
+            false => By::Address,
+        };
+        return Verdicted::Known(Source::Trunk(trunk.clone()), by);
+    }
+    let domain = domain_of(env.view, invite, &trunks);
+    let exchange = &env.settings.authenticate(env.view, env.now, invite, flow.remote.ip(), domain.realm());
+    let credentials = exchange.credentials();
+    let verdict = match &credentials {
+        Some(credentials) => by_digest(env, exchange, flow, credentials, domain),
+        None if trunks.iter().any(|trunk| !open(&trunk)) => asked(env, exchange, &trunks, domain),
+        None if !trunks.is_empty() && !claims_known_name(env, invite, domain) => Verdicted::Refused(403),
+        // A caller from an unknown address is identified only by its credentials: From may hold a number, and the
+        // response must not reveal whether a name exists.
+        None if knows_roamers(env) => asked(env, exchange, &[], domain),
+        None => Verdicted::Stranger,
+    };
+    if matches!(verdict, Verdicted::Stranger) {
+        exchange.monitor.unauthenticated(env.now.mono, exchange.peer);
+    }
+    let login = credentials.as_ref().map(Credentials::username);
+    let name = domain.qualify(login.as_deref().unwrap_or_else(|| from_user(invite)));
+    record(env, exchange, (&name, &trunks), &verdict, login.is_some());
+    verdict
+}
+
+/// Updates the list of rejected sources. `claim` is the sender's user name, and the trunks with its address.
+fn record(env: &Env<'_>, exchange: &Exchange<'_>, claim: (&str, &[Arc<Trunk>]), verdict: &Verdicted, has_digest: bool) {
+    let rejections = &exchange.monitor.rejections;
+    let described = |reason| rejected::describe(env.view, exchange, claim, reason);
+    if has_digest {
+        rejections.answer(env.now, exchange.call_id_hash());
+    }
+    let reason = match verdict {
+        Verdicted::Known(..) => return,
+        Verdicted::Challenge(_) => {
+            return rejections.challenge(env.now, exchange.call_id_hash(), described(Reason::NoCredentials));
+        }
+        Verdicted::Stranger => Reason::UnknownSource,
+        Verdicted::Wrong => Reason::WrongPassword,
+        Verdicted::Refused(403) if has_digest => Reason::WrongAddress,
+        Verdicted::Refused(403) => Reason::WrongPrefix,
+        Verdicted::Refused(_) => Reason::UnknownUser,
+    };
+    rejections.reject(env.now, described(reason));
+}
+
+/// The SIP domain in which the sender is authenticated. It comes from the From header or, because From may be
+/// anonymous, from the Request-URI. A trunk may pass on calls with any From, so at a trunk's address the default domain
+/// applies unless From names an existing SIP user.
+fn domain_of<'v>(view: &'v View, invite: &Message, trunks: &[Arc<Trunk>]) -> AuthDomain<'v> {
+    let uris = [invite.from().and_then(|from| from.parsed_uri()), Uri::parse(invite.uri())];
+    let domain = view.auth_domain(from_user(invite), uris.iter().flatten().map(|uri| uri.host));
+    let is_user = || view.user(&domain.qualify(from_user(invite))).is_some();
+    if trunks.is_empty() || is_user() { domain } else { AuthDomain::default() }
+}
+
+fn from_user(invite: &Message) -> &str {
+    invite.from().and_then(|from| from.parsed_uri()).and_then(|uri| uri.user).unwrap_or("")
+}
+
+/// The candidate trunks for a connection: those named by its certificate, or else those with its address that require
+/// no certificate.
+fn by_connection<'v>(env: &Env<'v>, invite: &Message, flow: &Flow) -> Cow<'v, [Arc<Trunk>]> {
+    let named = by_certificate(env.view, invite.proven()).into_iter().filter(|trunk| allows_address(trunk, flow));
+    let named = of_tenant(invite, named.collect());
+    if !named.is_empty() {
+        return Cow::Owned(named);
+    }
+    let trunks = env.view.trunks_from(flow.remote.ip());
+    // Any web page can make a browser open a WebSocket from a customer's address (RFC 6455 §10.2).
+    let is_web = matches!(flow.transport, Transport::Ws | Transport::Wss);
+    let has_password = |trunk: &Trunk| trunk.ingress.as_ref().is_some_and(|ingress| ingress.ha1.is_some());
+    let is_proven = |trunk: &&Arc<Trunk>| {
+        has_certificate(trunk, invite.proven()) && (!is_web || has_password(trunk)) && !is_tenant(trunk)
+    };
+    if trunks.iter().all(|trunk| is_proven(&trunk)) {
+        return Cow::Borrowed(trunks);
+    }
+    Cow::Owned(trunks.iter().filter(is_proven).cloned().collect())
+}
+
+/// Whether a trunk shares its certificate with other tenants, so that only [`of_tenant`] may select it.
+fn is_tenant(trunk: &Trunk) -> bool {
+    trunk.tenant.is_some() && trunk.ingress.as_ref().is_some_and(|ingress| ingress.certificate.is_some())
+}
+
+/// Among the trunks with the sender's certificate, those whose `tenant` begins the host of the Request-URI, or else
+/// those without a tenant.
+fn of_tenant(invite: &Message, mut trunks: Vec<&Arc<Trunk>>) -> Vec<Arc<Trunk>> {
+    if trunks.iter().any(|trunk| trunk.tenant.is_some()) {
+        let label = Uri::parse(invite.uri()).and_then(|uri| uri.host.split('.').next()).unwrap_or("");
+        let is_named = |trunk: &Trunk| trunk.tenant.as_ref().is_some_and(|tenant| tenant.eq_ignore_ascii_case(label));
+        let is_known = trunks.iter().any(|trunk| is_named(trunk));
+        trunks.retain(|trunk| if is_known { is_named(trunk) } else { trunk.tenant.is_none() });
+    }
+    trunks.into_iter().cloned().collect()
+}
+
+/// Drops the trunks that only the source address identifies if From is in another account's SIP domain. Customers may
+/// share a NAT address or list each other's addresses, so the address must not decide whose call that is.
+///
+/// The user part and the Request-URI do not count: a carrier's caller ID may equal any user name, and a carrier may
+/// call a DID in its customer's domain.
+fn without_other_accounts<'v>(view: &View, invite: &Message, trunks: Cow<'v, [Arc<Trunk>]>) -> Cow<'v, [Arc<Trunk>]> {
+    if trunks.is_empty() || !view.has_domains() {
+        return trunks;
+    }
+    let from = invite.from().and_then(|from| from.parsed_uri());
+    let Some(owner) = from.and_then(|uri| view.domain_owner(uri.host)) else { return trunks };
+    let needs_proof = |trunk: &Trunk| {
+        trunk.ingress.as_ref().is_some_and(|ingress| ingress.ha1.is_some() || ingress.certificate.is_some())
+    };
+    let stays = |trunk: &&Arc<Trunk>| trunk.account.as_ref() == Some(&owner.name) || needs_proof(trunk);
+    Cow::Owned(trunks.iter().filter(stays).cloned().collect())
+}
+
+/// Whether a TLS certificate with the names `proven` belongs to a configured trunk.
+#[must_use]
+pub fn is_partner(view: &View, proven: &[Box<str>]) -> bool {
+    !by_certificate(view, proven).is_empty()
+}
+
+/// The trunks whose configured certificate name matches one of the `proven` names. A name in a certificate may begin
+/// with a wildcard for one label. RFC 5922 §7.2 forbids that, but large carriers do it.
+fn by_certificate<'v>(view: &'v View, proven: &[Box<str>]) -> Vec<&'v Arc<Trunk>> {
+    let exact: Vec<_> = proven.iter().flat_map(|name| view.trunks_by_certificate(name)).collect();
+    if !exact.is_empty() || !proven.iter().any(|name| name.starts_with("*.")) {
+        return exact;
+    }
+    let is_named = |trunk: &&Arc<Trunk>| {
+        trunk.ingress.as_ref().is_some_and(|ingress| ingress.certificate.is_some()) && has_certificate(trunk, proven)
+    };
+    view.trunks().filter(is_named).collect()
+}
+
+/// Whether the sender's certificate names include the one that the trunk requires, if any.
+fn has_certificate(trunk: &Trunk, proven: &[Box<str>]) -> bool {
+    let Some(name) = trunk.ingress.as_ref().and_then(|ingress| ingress.certificate.as_deref()) else { return true };
+    let domain = name.split_once('.').map(|(_, domain)| domain);
+    let covers = |proven: &str| proven == name || proven.strip_prefix("*.").is_some_and(|of| Some(of) == domain);
+    proven.iter().any(|proven| covers(proven))
+}
+
+/// Builds the first digest challenge for an INVITE. Its algorithm comes from the user name in From, if known, or else
+/// from the trunks with this address. A sender that turns out to need a stronger algorithm is challenged again.
+fn asked(env: &Env<'_>, exchange: &Exchange<'_>, trunks: &[Arc<Trunk>], domain: AuthDomain<'_>) -> Verdicted {
+    let from = &*domain.qualify(from_user(exchange.request));
+    let by_address = || trunks.iter().filter_map(|trunk| trunk.ingress.as_ref()).map(|ingress| ingress.digest).max();
+    let algorithm = env.view.digest_of(from).or_else(by_address).unwrap_or_default();
+    Verdicted::Challenge(exchange.challenge(algorithm, false))
+}
+
+/// Whether calls from any address are possible: there is a SIP user, or a trunk authenticated only by password.
+fn knows_roamers(env: &Env<'_>) -> bool {
+    let roams = |trunk: &Arc<Trunk>| {
+        trunk.ingress.as_ref().is_some_and(|ingress| ingress.from.is_empty() && ingress.ha1.is_some())
+    };
+    !env.view.tables().users().is_empty() || env.view.trunks().any(roams)
+}
+
+/// Whether the user name in From belongs to a party that authenticates by digest, such as a phone at the same address
+/// as a trunk's gateway.
+fn claims_known_name(env: &Env<'_>, invite: &Message, domain: AuthDomain<'_>) -> bool {
+    let from = &*domain.qualify(from_user(invite));
+    env.view.user(from).is_some() || env.view.trunk_by_username(from).is_some()
+}
+
+fn by_digest(
+    env: &Env<'_>,
+    exchange: &Exchange<'_>,
+    flow: &Flow,
+    credentials: &Credentials<'_>,
+    domain: AuthDomain<'_>,
+) -> Verdicted {
+    let login = credentials.username();
+    let name = domain.qualify(&login);
+    let least = env.view.digest_of(&name).unwrap_or_default();
+    let (source, ha1) = match (env.view.user(&name), env.view.trunk_by_username(&name)) {
+        (_, Some(trunk)) => {
+            (Some(Source::Trunk(trunk.clone())), trunk.ingress.as_ref().and_then(|ingress| ingress.ha1.as_ref()))
+        }
+        (Some(user), None) => (Some(Source::User(user.clone())), Some(&user.ha1)),
+        (None, None) if !knows_roamers(env) => return Verdicted::Stranger,
+        (None, None) => (None, None),
+    };
+    match (exchange.verify(credentials, ha1.map(|ha1| (&*name, ha1)), least), source) {
+        (Verdict::Malformed, _) => Verdicted::Refused(400),
+        (Verdict::Wrong, _) | (_, None) => Verdicted::Wrong,
+        (Verdict::Stale, Some(_)) => Verdicted::Challenge(exchange.challenge(least, true)),
+        (Verdict::Valid { .. }, Some(Source::Trunk(trunk)))
+            if !allows_address(&trunk, flow) || !has_certificate(&trunk, exchange.request.proven()) =>
+        {
+            Verdicted::Refused(403)
+        }
+        (Verdict::Valid { .. }, Some(source)) => Verdicted::Known(source, By::Digest),
+    }
+}
+
+/// Whether the source address is allowed. A trunk with both addresses and a password requires both.
+fn allows_address(trunk: &Trunk, flow: &Flow) -> bool {
+    let from = trunk.ingress.as_ref().map_or(&[][..], |ingress| &ingress.from);
+    from.is_empty() || from.iter().any(|block| block.holds(flow.remote.ip()))
+}

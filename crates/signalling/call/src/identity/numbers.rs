@@ -1,0 +1,102 @@
+//! Interprets numbers in a party's notation: the called number, the caller ID, and other identities that it may assert.
+
+use crate::context::Env;
+use crate::identity::asserted::{asserted_number, wants_privacy};
+use crate::identity::source::Source;
+use routing::Origin;
+use schema::{CallerPolicy, E164, Notation, Registration, Trunk};
+use sip::Message;
+use sip::addr::NameAddr;
+use sip::uri::Uri;
+use smallvec::SmallVec;
+use trunk::Identity;
+use trunk::caller::{Names, Presented};
+use trunk::translate::{self, Unread};
+
+/// The target of the Request-URI: a number, a name or an emergency service.
+pub(crate) fn dialled(invite: &Message) -> Option<String> {
+    let uri = Uri::parse(invite.uri())?;
+    if uri.is_emergency() { Some(invite.uri().to_owned()) } else { uri.number() }
+}
+
+/// Returns the trunk's outbound registration if `dialled` is its user name or Contact, meaning that the carrier called
+/// our account name instead of a number.
+pub(crate) fn account_called<'a>(trunk: &'a Trunk, dialled: &str) -> Option<&'a Registration> {
+    let register = trunk.egress.as_ref()?.register.as_ref()?;
+    (*trunk.name == *dialled || *register.username == *dialled).then_some(register)
+}
+
+/// The number that `source` is calling, which is usually [`dialled`]. A carrier that we register with calls our
+/// account name, and puts the DID in P-Called-Party-ID (RFC 7315 §4.2) or To.
+pub(crate) fn wanted(env: &Env<'_>, source: &Source, invite: &Message) -> String {
+    let dialled = dialled(invite).unwrap_or_default();
+    let Some(register) = source.trunk().and_then(|trunk| account_called(trunk, &dialled)) else { return dialled };
+    let party = invite.get_other("P-Called-Party-ID").and_then(NameAddr::parse);
+    let named = party.into_iter().chain(invite.to()).filter_map(|address| address.parsed_uri()?.number());
+    let notation = notation(env, source);
+    let number = |text: &String| translate::shown(text, &notation).and_then(|number| number.parse::<E164>().ok());
+    let numbers = named.chain([register.username.to_string()]).filter(|text| number(text).is_some());
+    let numbers: SmallVec<[String; 3]> = numbers.collect();
+    // To may hold the number of a party that forwarded the call to us.
+    let served = numbers.iter().find(|text| number(text).is_some_and(|number| env.view.number(number).is_some()));
+    served.or(numbers.first()).cloned().unwrap_or(dialled)
+}
+
+/// The number notation that a party sends and expects.
+pub(crate) fn notation(env: &Env<'_>, party: &Source) -> Notation {
+    env.view.notation(origin(party))
+}
+
+/// The called number in the switch's normalised form.
+///
+/// # Errors
+/// Returns [`Unread`] if the number matches none of the caller's dialling rules.
+pub(crate) fn called(env: &Env<'_>, source: &Source, dialled: &str) -> Result<String, Unread> {
+    translate::called(env.view, origin(source), dialled).map(|read| read.number)
+}
+
+/// Returns the caller ID received in the INVITE, and the identity to present to the callee under the caller ID policy.
+pub(crate) fn identity(env: &Env<'_>, source: &Source, invite: &Message) -> (String, Identity) {
+    let from = invite.from().and_then(|from| from.parsed_uri()).and_then(|uri| uri.number()).unwrap_or_default();
+    let notation = notation(env, source);
+    let asserted = asserted_number(invite, &notation);
+    // An account name may be all digits, which `wants_privacy` cannot tell from a number.
+    let is_account = source.trunk().and_then(|trunk| trunk.ingress.as_ref()?.username.as_deref()) == Some(&*from);
+    let is_anonymous = || invite.from().is_some_and(|from| from.display_text().eq_ignore_ascii_case("anonymous"));
+    let privacy = wants_privacy(invite) || is_account && is_anonymous();
+    let presented = Presented { from: &from, asserted: asserted.as_deref(), privacy, notation };
+    let identity = trunk::caller::of_origin(env.view, origin(source), &presented);
+    (asserted.filter(|_| from.is_empty()).unwrap_or(from), identity)
+}
+
+/// The number that an INVITE presents, before the caller ID policy is applied.
+pub(crate) fn presented(env: &Env<'_>, source: &Source, invite: &Message) -> Option<String> {
+    let notation = notation(env, source);
+    let number = asserted_number(invite, &notation).or_else(|| invite.from()?.parsed_uri()?.number())?;
+    translate::shown(&number, &notation)
+}
+
+/// The identity that `source` may assert when it answers or forwards a call; `None` if it may not present the number.
+pub(crate) fn claimed(env: &Env<'_>, source: &Source, number: &str) -> Option<Identity> {
+    let believed = source
+        .trunk()
+        .is_some_and(|trunk| trunk.ingress.as_ref().is_none_or(|ingress| ingress.caller_policy == CallerPolicy::Pass));
+    if believed {
+        return Some(Identity { asserted: Some(number.to_owned()), names: Names::All, ..Identity::default() });
+    }
+    let shown = translate::shown(number, &notation(env, source));
+    let is_owned = shown
+        .as_ref()
+        .and_then(|number| number.parse().ok())
+        .is_some_and(|number| env.view.owns(&source.account(), number));
+    let is_line = matches!(source, Source::User(user) if *user.login() == *number);
+    (is_owned || is_line).then(|| Identity { asserted: shown, names: Names::WithoutNumbers, ..Identity::default() })
+}
+
+/// The source as a routing origin.
+pub(crate) fn origin(source: &Source) -> Origin<'_> {
+    match source {
+        Source::Trunk(trunk) => Origin::Trunk(trunk),
+        Source::User(user) => Origin::User(user),
+    }
+}

@@ -1,0 +1,53 @@
+//! Describes a request that failed authentication, for the list of rejected sources.
+
+use crate::identity::source::Source;
+use protection::auth::Exchange;
+use protection::rejections::{self, Customer, Reason};
+use routing::View;
+use schema::{E164, Trunk};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+/// Records a request whose credentials for the user `name` were wrong.
+pub fn record_wrong_credentials(view: &View, exchange: &Exchange<'_>, name: &str) {
+    exchange.monitor.rejections.reject(exchange.now, describe(view, exchange, (name, &[]), Reason::WrongPassword));
+}
+
+/// Describes a request that failed authentication. Its customer is that of the user `name` if that exists, or else the
+/// first of `trunks`, which have its address, or else the account whose DID is its caller ID.
+pub(super) fn describe(
+    view: &View,
+    exchange: &Exchange<'_>,
+    (name, trunks): (&str, &[Arc<Trunk>]),
+    reason: Reason,
+) -> rejections::Rejection {
+    let request = exchange.request;
+    let trunk = view.trunk_by_username(name).cloned().map(Source::Trunk);
+    let named = trunk.or_else(|| view.user(name).cloned().map(Source::User));
+    let user = named.is_some().then(|| name.into());
+    let sender = named.or_else(|| trunks.first().cloned().map(Source::Trunk));
+    let reason = if reason == Reason::WrongPassword && user.is_none() {
+        Reason::UnknownUser
+    } else if exchange.failed_by_ban.load(Ordering::Relaxed) {
+        Reason::Banned
+    } else if reason == Reason::NoCredentials && sender.is_none() {
+        Reason::UnknownSource
+    } else {
+        reason
+    };
+    let caller = request.from().and_then(|from| from.parsed_uri()?.number()).filter(|text| is_number(text));
+    let by_did = || {
+        let number: E164 = format!("+{}", caller.as_deref()?.trim_start_matches(['+', '0'])).parse().ok()?;
+        Some(Customer { account: view.number(number)?.account.clone(), trunk: None })
+    };
+    let customer = sender.map(|sender| sender.customer()).or_else(by_did).unwrap_or_default();
+    let (address, method) = (exchange.peer.address.to_canonical(), request.method().token());
+    let source = rejections::Source { address, method, reason, user, customer };
+    rejections::Rejection { source, caller: caller.map(Into::into), request: exchange.request_hash() }
+}
+
+/// Whether a caller ID is a phone number, and so is safe to keep and to show.
+fn is_number(text: &str) -> bool {
+    let digits = text.strip_prefix('+').unwrap_or(text);
+    (1..=20).contains(&digits.len()) && digits.bytes().all(|byte| byte.is_ascii_digit())
+}

@@ -1,0 +1,120 @@
+//! A party that places or receives a call: a trunk or a SIP user.
+
+use crate::note::Party;
+use protection::rejections::Customer;
+use routing::{Target, View};
+use schema::{Egress, Srtp, Transport, Trunk, User};
+use std::sync::Arc;
+
+/// The origin of a call.
+#[derive(Clone, Debug)]
+pub(crate) enum Source {
+    /// A trunk.
+    Trunk(Arc<Trunk>),
+    /// A SIP user.
+    User(Arc<User>),
+}
+
+impl Source {
+    /// The trunk or SIP user, as identified in the SIP trace.
+    pub(crate) fn party(&self) -> Party {
+        match self {
+            Self::Trunk(trunk) => Party::Trunk(trunk.name.clone()),
+            Self::User(user) => Party::Line(user.name.clone()),
+        }
+    }
+
+    /// The name of the SIP user; `None` for a trunk.
+    pub(crate) fn user_name(&self) -> Option<&str> {
+        match self {
+            Self::Trunk(_) => None,
+            Self::User(user) => Some(&user.name),
+        }
+    }
+
+    /// Creates the `Source` for the trunk or SIP user of an attempt's `target`.
+    pub(crate) fn at(target: &Target) -> Self {
+        match target {
+            Target::Trunk(trunk) | Target::Registered(trunk) => Self::Trunk(trunk.clone()),
+            Target::User(user) => Self::User(user.clone()),
+        }
+    }
+
+    /// The party's trunk; `None` for a SIP user.
+    pub(crate) fn trunk(&self) -> Option<&Arc<Trunk>> {
+        match self {
+            Self::Trunk(trunk) => Some(trunk),
+            Self::User(_) => None,
+        }
+    }
+
+    /// The trunk or SIP user against which the party's channels are counted. `None` for a SIP user that has no channel
+    /// limit of its own and shares none with its account, and for the origin of a test call.
+    pub(crate) fn place(&self, view: &View) -> Option<Target> {
+        let shares = |user: &User| user.account.as_ref().is_some_and(|account| view.pool(account).is_some());
+        match self {
+            Self::Trunk(trunk) => trunk.tested().is_none().then(|| Target::Trunk(trunk.clone())),
+            Self::User(user) => (user.channels > 0 || shares(user)).then(|| Target::User(user.clone())),
+        }
+    }
+
+    /// The trunk's name for the CDR; empty for a SIP user.
+    pub(crate) fn trunk_name(&self) -> Arc<str> {
+        self.trunk().map_or_else(|| Arc::from(""), |trunk| trunk.name.clone())
+    }
+
+    /// The party's `trunk` label in metrics.
+    pub(crate) fn metric(&self) -> Arc<str> {
+        self.trunk().map_or_else(|| Arc::from("user"), |trunk| trunk.name.clone())
+    }
+
+    /// The party in the metrics per customer.
+    pub(crate) fn customer(&self) -> Customer {
+        match self {
+            Self::Trunk(trunk) => Customer { account: trunk.account.clone(), trunk: Some(trunk.name.clone()) },
+            Self::User(user) => Customer { account: user.account.clone(), trunk: None },
+        }
+    }
+
+    /// Whether the party is authenticated by digest, from any address.
+    pub(crate) fn roams(&self) -> bool {
+        match self {
+            Self::Trunk(trunk) => trunk.ingress.as_ref().is_some_and(|ingress| ingress.from.is_empty()),
+            Self::User(_) => true,
+        }
+    }
+
+    /// Whether the party registers with us, and therefore reconnects by itself after losing its connection.
+    pub(crate) fn registers(&self) -> bool {
+        match self {
+            Self::Trunk(trunk) => trunk.registers(),
+            Self::User(_) => true,
+        }
+    }
+
+    /// Whether the party is a trunk with a known TLS certificate name (configured, or that of a TLS gateway), so that
+    /// any node can open a TLS connection to it.
+    pub(crate) fn is_certified(&self) -> bool {
+        let Some(trunk) = self.trunk() else { return false };
+        let is_secure = |egress: &Egress| egress.gateways.iter().any(|gateway| gateway.transport == Transport::Tls);
+        trunk.ingress.as_ref().is_some_and(|ingress| ingress.certificate.is_some())
+            || trunk.egress.as_ref().is_some_and(is_secure)
+    }
+
+    /// The party's SRTP policy.
+    pub(crate) fn srtp(&self) -> Srtp {
+        match self {
+            Self::Trunk(trunk) => trunk.srtp,
+            Self::User(user) => user.srtp,
+        }
+    }
+
+    /// The name of the party's account; empty if it has none.
+    pub(crate) fn account(&self) -> Arc<str> {
+        let account = match self {
+            Self::Trunk(trunk) => trunk.account.clone(),
+            Self::User(user) => user.account.clone(),
+        };
+        account.unwrap_or_else(|| Arc::from(""))
+    }
+}

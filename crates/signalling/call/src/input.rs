@@ -1,0 +1,302 @@
+//! All inputs to a call. The time and the context are passed separately.
+
+use crate::effect::MediaSide;
+use crate::record::UNREADABLE;
+use ledger::credit::Money;
+use serde::{Deserialize, Serialize};
+use sip::{Flow, Message, Transport};
+use smallvec::SmallVec;
+use srtp::{Keys, Progress};
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+
+/// The pseudo-flow to an announcement. Like the one between calls, it has no socket and no address.
+pub(crate) const LOCAL_FLOW: Flow = Flow { connection: 1, ..Flow::between_calls() };
+/// The host in an announcement's URIs.
+pub(crate) const LOCAL_HOST: &str = "announcement.invalid";
+
+/// One input to a call.
+#[derive(Clone, Debug)]
+pub enum Input {
+    /// A validated SIP message for this call.
+    Message {
+        /// The message. It has passed [`sip::Message::check`], and a request has its source address recorded
+        /// ([`sip::Message::from_source`]).
+        message: Message,
+        /// The flow on which it arrived.
+        flow: Flow,
+    },
+    /// The result of the ingress channel request, [`crate::Effect::AcquireIngress`].
+    Admitted(Result<(), Refused>),
+    /// The result of [`crate::Effect::CheckDelivery`]: the original caller's number if the delivery is confirmed,
+    /// otherwise `None`.
+    DeliveryChecked(Option<schema::E164>),
+    /// The reply to [`crate::Effect::Inquire`]. It is ignored after the deadline.
+    Replied {
+        /// The inquiry's ID.
+        id: u32,
+        /// The reply.
+        reply: Box<crate::inquiry::Reply>,
+    },
+    /// The result of an egress channel request, [`crate::Effect::AcquireEgress`].
+    Seized {
+        /// The attempt number.
+        attempt: u32,
+        /// The next hops, best first and never empty, or the reason for refusal.
+        result: Result<SmallVec<[Hop; 1]>, Refused>,
+    },
+    /// The result of a credit reservation, [`crate::Effect::Reserve`].
+    Reserved {
+        /// The attempt number.
+        attempt: u32,
+        /// The paying account.
+        account: Arc<str>,
+        /// The total credit reserved from the account for the attempt.
+        total: Money,
+    },
+    /// Answers [`crate::Effect::Anchor`]: our media address for each stream towards leg A and leg B, or `None` if no
+    /// ports were free.
+    Anchored(Option<SmallVec<[[SocketAddr; 2]; 1]>>),
+    /// The first media packet from a side was received.
+    MediaHeard(MediaSide),
+    /// One-way or no audio: both sides should have sent media since the answer, but at most one did.
+    MediaUnheard {
+        /// The side that sent media, if any.
+        heard: Option<MediaSide>,
+    },
+    /// This side sends media that cannot be decrypted. Reported instead of [`Input::MediaUnheard`].
+    MediaUnreadable(MediaSide),
+    /// RTP timeout: no side that should send has done so within the relay's limit.
+    MediaSilent {
+        /// The time since the last media packet, which is not billed.
+        quiet: std::time::Duration,
+    },
+    /// Answers [`crate::Effect::FreeMedia`] with the final statistics.
+    MediaFreed(Box<MediaStats>),
+    /// A DTLS handshake has produced the SRTP keys for a stream.
+    MediaSecured {
+        /// The side of the handshake.
+        side: MediaSide,
+        /// Index of the m= line.
+        stream: usize,
+        /// The keys for packets that we send.
+        ours: Keys,
+        /// The keys for packets that we receive.
+        theirs: Keys,
+    },
+    /// A party discards the keys negotiated with another node and starts a new DTLS handshake, so it needs this node's
+    /// certificate fingerprint.
+    MediaRenews {
+        /// The party's side.
+        side: MediaSide,
+        /// Index of the m= line.
+        stream: usize,
+    },
+    /// A DTLS handshake failed, so the call has no audio.
+    MediaInsecure {
+        /// The side of the handshake.
+        side: MediaSide,
+        /// The reason for the CDR.
+        reason: &'static str,
+    },
+    /// The SRTP state of a side's outgoing and incoming streams. A node that takes over continues from it.
+    MediaProgress {
+        /// The side of the call whose SRTP state is reported.
+        side: MediaSide,
+        /// Index of the m= line.
+        stream: usize,
+        /// The SRTP state for sending and for receiving.
+        progress: Box<[Progress; 2]>,
+    },
+    /// The media engine has a digit for a party that receives digits in INFO.
+    MediaDigit {
+        /// The receiving side.
+        to: MediaSide,
+        /// The digit.
+        digit: transcoder::Digit,
+    },
+    /// Pauses (`true`) or resumes the call's recording, including that by an external recorder.
+    PauseRecording(bool),
+    /// A part of the recording could not be stored.
+    RecordingLost,
+    /// Answers [`crate::Effect::Siprec`].
+    Siprec(Box<SiprecReply>),
+    /// The service of a stream ([`crate::Effect::Stream`]) no longer takes part in the call.
+    Stream {
+        /// The number of the attempt that led to the stream.
+        attempt: u32,
+        /// The reason.
+        end: StreamEnd,
+    },
+    /// A message could not be handed to the network (ICMP, connection refused or broken).
+    Unreachable {
+        /// The ID (`mark`) that the message had in its [`crate::Effect::Send`].
+        mark: u32,
+        /// The cause, if TLS failed.
+        tls: Option<sip::TlsFault>,
+    },
+    /// A party awaited with [`crate::Effect::AwaitReconnect`] has registered over a new flow.
+    Returned {
+        /// The ID (`mark`) of the request that is waiting for the party to reconnect.
+        mark: u32,
+        /// The party's new flow.
+        flow: Flow,
+    },
+    /// An operator, a drain or a shutdown ends the call.
+    Hangup {
+        /// The reason for the CDR, such as `operator` or `shutdown`.
+        reason: &'static str,
+    },
+}
+
+/// Why a stream does not continue.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum StreamEnd {
+    /// The service has closed the connection normally.
+    Finished,
+    /// The service has been unreachable for `reconnect_seconds`. This is the stream's `on_disconnect`.
+    Unreachable(schema::Destination),
+    /// The stream is no longer in the tables.
+    Deleted,
+}
+
+/// The driver's answer to a [`crate::Effect::Siprec`].
+#[derive(Clone, Debug)]
+pub enum SiprecReply {
+    /// The recorder's next hops, best first; empty if none is known to work.
+    Located(Vec<Hop>),
+    /// The RTP address of each stream for our SDP; `None` if no ports were free.
+    Opened(Option<[SocketAddr; 2]>),
+    /// The destination rules do not allow media to an address in the recorder's SDP.
+    Forbidden,
+}
+
+/// Why a channel request was refused.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum Refused {
+    /// All channels are in use.
+    Channels,
+    /// The CPS limit is reached.
+    Rate,
+    /// The node that coordinates the trunk's cluster-wide limits is unreachable.
+    NoLeader,
+    /// The target has no registration.
+    NotRegistered,
+    /// The target's host name does not resolve.
+    Unresolvable,
+    /// The trunk or user no longer exists.
+    Gone,
+    /// No DNS server responds.
+    Unanswered,
+    /// The trunk's gateways are down or have requested a pause, and other routes remain.
+    Down,
+    /// The paying account has insufficient credit.
+    Credit,
+    /// The paying account's credit is currently unknown on this node.
+    NoBooks,
+    /// The stream's service accepts no connection.
+    NoService,
+}
+
+/// One next hop to which an attempt can be sent.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Hop {
+    /// The gateway's name in the tables, for health tracking; `None` for a registered contact.
+    pub gateway: Option<Arc<str>>,
+    /// The host part of the Request-URI, with its port if one was written.
+    pub host: Arc<str>,
+    /// The complete Request-URI, for a registered contact. It overrides `host`.
+    pub uri: Option<Arc<str>>,
+    /// The Path header of a registration, to be sent as the Route header.
+    pub route: Option<Arc<str>>,
+    /// The transport.
+    pub transport: Transport,
+    /// The resolved address.
+    pub remote: SocketAddr,
+    /// The flow of a registration, to be used instead of a new one.
+    pub flow: Option<Flow>,
+    /// A registered contact's q-value, in thousandths. Contacts with equal values are called in parallel (RFC 3261
+    /// §16.6). A node that takes over looks the contacts up again.
+    #[serde(skip)]
+    pub q: u16,
+}
+
+impl Hop {
+    /// The hop to an announcement. The call answers that leg itself, and no message is sent.
+    #[must_use]
+    pub fn to_announcement() -> Self {
+        let (flow, host) = (LOCAL_FLOW, LOCAL_HOST.into());
+        Self {
+            gateway: None,
+            host,
+            uri: None,
+            route: None,
+            transport: flow.transport,
+            remote: flow.remote,
+            flow: Some(flow),
+            q: 0,
+        }
+    }
+
+    /// The Route header value that sends a request through an outbound proxy (RFC 3261 §8.1.2).
+    #[must_use]
+    pub fn route_through(proxy: &str, transport: Transport) -> Arc<str> {
+        let parameter = if transport == Transport::Udp { ["", ""] } else { [";transport=", transport.param()] };
+        ["<sip:", proxy, parameter[0], parameter[1], ";lr>"].concat().into()
+    }
+
+    /// The address for which relay ports are chosen. An announcement has none, so it uses the `other` party's.
+    pub(crate) fn media_peer(&self, other: IpAddr) -> IpAddr {
+        if self.flow == Some(LOCAL_FLOW) { other } else { self.remote.ip() }
+    }
+
+    /// The transport actually used to reach the hop.
+    pub(crate) fn carrier(&self) -> Transport {
+        self.flow.map_or(self.transport, |flow| flow.transport)
+    }
+
+    /// Whether the hop is reached over WebSocket, like a WebRTC client.
+    pub(crate) fn is_web(&self) -> bool {
+        self.carrier().is_web()
+    }
+}
+
+/// Media statistics for the first audio stream of one side.
+#[derive(Clone, Copy, PartialEq, Debug, Default, Serialize, Deserialize)]
+pub struct SideStats {
+    /// Packets received from this side.
+    pub packets: u64,
+    /// The payload bytes received from this side.
+    pub bytes: u64,
+    /// Packets lost on the way to us.
+    pub lost: u64,
+    /// Interarrival jitter in milliseconds (RFC 3550 §6.4.1).
+    pub jitter_ms: f32,
+    /// Estimated listening quality, 1.0–4.5 (ITU-T G.107), 0 if unknown.
+    pub mos: f32,
+    /// The payload type last seen.
+    pub payload_type: Option<u8>,
+}
+
+/// Media statistics of a call.
+#[derive(Clone, Copy, PartialEq, Debug, Default, Serialize, Deserialize)]
+pub struct MediaStats {
+    /// Statistics of the media received from leg A.
+    pub a: SideStats,
+    /// Statistics of the media received from leg B.
+    pub b: SideStats,
+}
+
+impl Input {
+    /// The side whose audio cannot be decrypted and the reason, if this input reports that.
+    #[must_use]
+    pub const fn undecipherable(&self) -> Option<(MediaSide, &'static str)> {
+        if let Self::MediaInsecure { side, reason } = self {
+            Some((*side, *reason))
+        } else if let Self::MediaUnreadable(side) = self {
+            Some((*side, UNREADABLE))
+        } else {
+            None
+        }
+    }
+}

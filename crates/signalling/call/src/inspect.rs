@@ -1,0 +1,122 @@
+//! Read-only queries that the node makes on a call.
+
+use crate::call::Call;
+use crate::effect::Event;
+use crate::identity::source::Source;
+use crate::records::answered::{Connected, answered_legs};
+use crate::state::State;
+use ledger::credit::Money;
+use routing::Target;
+use schema::Trunk;
+use smallvec::SmallVec;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+impl Call {
+    /// The trunks on which the call holds channels, ingress and egress, with one entry per channel.
+    pub fn channels(&self) -> impl Iterator<Item = &Arc<Trunk>> {
+        self.core.resources.channels()
+    }
+
+    /// The caller, and every callee that holds a channel.
+    #[must_use]
+    pub fn parties(&self) -> Vec<Target> {
+        let caller = self.core.caller.as_ref().map(|caller| match &caller.source {
+            Source::Trunk(trunk) => Target::Trunk(trunk.clone()),
+            Source::User(user) => Target::User(user.clone()),
+        });
+        let callees = self.core.resources.seized_targets().iter().map(|(_, target)| target.clone());
+        caller.into_iter().chain(callees.filter(|target| !target.is_local_party())).collect()
+    }
+
+    /// The credit reserved for each leg: attempt number, paying account and amount.
+    #[must_use]
+    pub fn reservations(&self) -> Vec<(u32, Arc<str>, Money)> {
+        let callees = self.state.answered().into_iter().flat_map(Connected::callees);
+        let meters = callees.flat_map(|callee| callee.meters.iter().map(|meter| (callee.attempt, meter)));
+        meters.map(|(attempt, meter)| (attempt, meter.account().clone(), meter.reserved())).collect()
+    }
+
+    /// The caller's INVITE, until its final response. Messages of its transaction belong to this call.
+    #[must_use]
+    pub fn invite(&self) -> Option<&[u8]> {
+        self.core.invite.as_ref().map(|invite| &**invite.bytes())
+    }
+
+    /// Whether this is an emergency call.
+    #[must_use]
+    pub fn is_emergency(&self) -> bool {
+        self.core.caller.as_ref().is_some_and(|caller| caller.emergency)
+    }
+
+    /// Whether the call is established with no transaction or re-INVITE in progress, so that its checkpoint is
+    /// complete. This is unrelated to call hold.
+    #[must_use]
+    pub fn is_held(&self) -> bool {
+        self.is_connected() && self.core.tx.is_empty() && self.core.reinvite.is_none()
+    }
+
+    /// Whether the call is answered and no response is outstanding, so that it can move to another node now.
+    #[must_use]
+    pub fn is_quiet(&self) -> bool {
+        let core = &self.core;
+        let settled = core.reinvite.is_none()
+            && core.transferor.is_none()
+            && core.attended.is_none()
+            && core.media.open_offer().is_none();
+        self.is_connected() && settled && !core.tx.is_needed()
+    }
+
+    /// The Call-IDs of both legs, while the call [is quiet](Self::is_quiet).
+    #[must_use]
+    pub fn call_ids(&self) -> Option<[&str; 2]> {
+        let path = self.core.paths.first().filter(|_| self.is_quiet())?;
+        Some(path.legs.each_ref().map(|leg| leg.dialog.call_id()))
+    }
+
+    /// How many times the call has been taken over by another node.
+    #[must_use]
+    pub const fn takeovers(&self) -> u32 {
+        self.core.takeovers
+    }
+
+    /// Whether a party ended the call, rather than a timeout or a limit.
+    #[must_use]
+    pub const fn is_ended_by_party(&self) -> bool {
+        self.core.is_ended_by_party
+    }
+
+    /// Whether the call is connected and no takeover is in progress.
+    const fn is_connected(&self) -> bool {
+        matches!(self.state, State::Connected(_)) && self.moving.is_none()
+    }
+
+    /// Whether the call is answered and has not ended.
+    #[must_use]
+    pub const fn is_answered(&self) -> bool {
+        matches!(self.state, State::Answering(_) | State::Connected(_) | State::Transferring(_))
+    }
+
+    /// Returns the metrics events for a call that moved to this node (`here`) or away from it: one per active answered
+    /// leg.
+    pub fn carried(&self, here: bool) -> SmallVec<[Event; 2]> {
+        let core = &self.core;
+        let legs = self.state.connected().into_iter().flat_map(move |call| answered_legs(core, call));
+        legs.map(|(_, trunk, direction)| Event::Carried { trunk, direction, here }).collect()
+    }
+
+    /// The addresses of the parties that [`Self::take_over`] will send SIP messages to.
+    #[must_use]
+    pub fn peers(&self) -> SmallVec<[SocketAddr; 2]> {
+        match self.core.paths.first() {
+            Some(path) => {
+                let legs = path.legs.iter().filter(|leg| !leg.gone && !leg.flow.is_between_calls());
+                legs.map(|leg| leg.reachable_at()).collect()
+            }
+            None => {
+                let invites = self.undone.iter().flat_map(|undone| &undone.invites).map(|out| out.flow.remote);
+                self.core.caller.iter().map(|caller| caller.flow.remote).chain(invites).collect()
+            }
+        }
+    }
+}

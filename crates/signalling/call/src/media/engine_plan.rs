@@ -1,0 +1,192 @@
+//! Derives the media engine's configuration from the SDP of both legs, and decides whether the engine is needed.
+//!
+//! Nothing about the formats is stored separately, so a node that takes the call over derives the same plan.
+
+use crate::effect::{Effect, EngineRequest, MediaSide, Payload as RelayPayload};
+use crate::media::recoding::{USUAL_PTIME, is_live_audio, lists};
+use crate::media::services::{Profile, Services, is_event, same_format};
+use crate::media::{Media, handshake, steering};
+use schema::Dtmf;
+use sip::sdp::{Media as Stream, Payload, Protocol, Session};
+use smallvec::SmallVec;
+use std::collections::VecDeque;
+use std::mem::discriminant;
+use transcoder::{Content, Digit, DigitMethod, Encoding, EventFormat, Format, Leg, Plan};
+
+/// The audio of a call with services.
+pub(super) struct Audio {
+    pub(super) plan: Plan,
+    /// The codecs of legs A and B, such as `PCMA/opus`, if they differ.
+    pub(super) transcoded: Option<String>,
+    /// The party that the other has put on hold with music.
+    pub(super) held: Option<MediaSide>,
+    /// Whether the parties of legs A and B accept audio from us.
+    pub(super) receives: [bool; 2],
+    /// Whether relaying the packets unchanged would not do.
+    needs_engine: bool,
+}
+
+impl Audio {
+    /// Whether a party prefers a codec that the engine cannot decode.
+    pub(super) fn is_opaque(&self) -> bool {
+        self.plan.legs.iter().filter_map(|leg| leg.formats.first()).any(|format| match format.content {
+            Content::Audio(codec) => !codec.is_available(),
+            Content::Events | Content::Auxiliary | Content::Opaque => true,
+        })
+    }
+
+    /// The payload types of a side, for the relay's statistics and renumbering.
+    pub(super) fn payloads(&self, side: MediaSide) -> SmallVec<[RelayPayload; 8]> {
+        let payload = |format: &Format| RelayPayload {
+            number: format.number,
+            forward_as: format.forward_as.unwrap_or(format.number),
+            clock_rate: format.clock_hz,
+            is_event: format.content == Content::Events,
+        };
+        self.plan.legs[side.index()].formats.iter().map(payload).collect()
+    }
+}
+
+/// One leg's audio stream in the SDP that we sent and in the party's.
+struct Negotiation<'a> {
+    told: Stream<'a>,
+    said: Stream<'a>,
+    /// The party's formats that we also listed, its preferred codec first.
+    accepted: Vec<Payload<'a>>,
+}
+
+impl<'a> Negotiation<'a> {
+    fn new(told: Stream<'a>, said: Stream<'a>) -> Option<Self> {
+        let ours: Vec<_> = told.payloads().collect();
+        let mut accepted: Vec<_> = said.payloads().filter(|payload| lists(&ours, payload)).collect();
+        accepted.sort_by_key(Payload::is_auxiliary);
+        accepted.first().is_some_and(|first| !first.is_auxiliary()).then_some(Self { told, said, accepted })
+    }
+
+    fn codec(&self) -> &Payload<'a> {
+        &self.accepted[0]
+    }
+
+    /// What the party may send. It should use our payload types (RFC 3264 §5.1), but some peers use their own.
+    fn formats(&self, other: &Self, profile: &Profile) -> Vec<Format> {
+        let preferred = self.told.payloads().filter(|payload| same_format(payload, self.codec()));
+        let mut formats: Vec<Format> = Vec::new();
+        for payload in preferred.chain(self.told.payloads()).chain(self.said.payloads()) {
+            let content = match profile.convertible(&payload) {
+                Some(codec) => Content::Audio(codec),
+                None if is_event(&payload) => Content::Events,
+                None if payload.is_auxiliary() => Content::Auxiliary,
+                None => Content::Opaque,
+            };
+            let same =
+                || other.accepted.iter().filter(|theirs| same_format(theirs, &payload)).map(|theirs| theirs.number);
+            let forward_as = same().min_by_key(|number| *number != payload.number);
+            if formats.iter().all(|known| known.number != payload.number) {
+                formats.push(Format { number: payload.number, clock_hz: payload.clock, content, forward_as });
+            }
+        }
+        formats
+    }
+
+    fn encoding(&self, profile: &Profile) -> Option<Encoding> {
+        let (payload, codec) =
+            self.accepted.iter().find_map(|payload| Some((payload, profile.convertible(payload)?)))?;
+        let requested = self.said.ptime().filter(|ms| *ms > 0).unwrap_or(USUAL_PTIME);
+        let ptime_ms = requested.min(self.said.maxptime().filter(|ms| *ms > 0).unwrap_or(u16::MAX));
+        Some(Encoding { codec, number: payload.number, ptime_ms, max_bitrate: codec.max_bitrate(payload.fmtp) })
+    }
+
+    /// The configured method or, failing that, the best that the party supports.
+    fn digits(&self, profile: &Profile) -> DigitMethod {
+        let events = self.said.payloads().filter(is_event).min_by_key(|events| events.clock != self.codec().clock);
+        match (profile.dtmf, events) {
+            (Some(Dtmf::Info), _) => DigitMethod::Info,
+            (Some(Dtmf::Inband), _) => DigitMethod::Tones,
+            (Some(Dtmf::Rfc4733) | None, Some(Payload { number, clock, .. })) => {
+                DigitMethod::Events(EventFormat { number, clock_hz: clock })
+            }
+            (Some(Dtmf::Rfc4733) | None, None) if profile.sends_info => DigitMethod::Info,
+            (Some(Dtmf::Rfc4733) | None, None) => DigitMethod::Tones,
+        }
+    }
+}
+
+impl Media {
+    /// The audio between the parties with this SDP, leg A's first; `None` if there is none that the engine could read.
+    pub(super) fn audio(&self, services: &Services, said: [&Session; 2]) -> Option<Audio> {
+        let live = |stream: usize| Some([said[0].media(stream)?, said[1].media(stream)?]);
+        let mut streams = (0..self.ports.len()).filter_map(|stream| Some((stream, live(stream)?)));
+        let (stream, [a, b]) = streams.find(|(_, both)| both.iter().all(is_live_audio))?;
+        if self.security.is_none() && steering::protocol(Some(a), Some(b)) != Protocol::Rtp {
+            return None;
+        }
+        let told = [self.told(MediaSide::A)?, self.told(MediaSide::B)?];
+        let [to_a, to_b] = told.each_ref().map(|told| handshake::section(told, stream, Some(stream)));
+        let legs = [Negotiation::new(to_a?, a)?, Negotiation::new(to_b?, b)?];
+        let digits = [0, 1].map(|index| legs[index].digits(&services.profiles[index]));
+        let converts = services.converts_digits() && discriminant(&digits[0]) != discriminant(&digits[1]);
+        let leg = |index: usize| Leg {
+            formats: legs[index].formats(&legs[1 - index], &services.profiles[index]),
+            encoding: legs[index].encoding(&services.profiles[index]),
+            digits: digits[index],
+            detects_tones: converts && digits[index] == DigitMethod::Tones,
+        };
+        let differ = !lists(&legs[0].accepted, legs[1].codec()) || !lists(&legs[1].accepted, legs[0].codec());
+        let transcoded = differ.then(|| format!("{}/{}", legs[0].codec().name, legs[1].codec().name));
+        let has_two_clocks =
+            matches!(digits, [DigitMethod::Events(a), DigitMethod::Events(b)] if a.clock_hz != b.clock_hz);
+        let has_info = services.profiles.iter().any(|profile| profile.sends_info) && digits != [DigitMethod::Info; 2];
+        let hears_music = |to: &MediaSide| {
+            let (listener, holder) = (&legs[to.index()], &legs[to.other().index()]);
+            let is_held = listener.said.direction().receives() && !holder.said.direction().receives();
+            is_held && services.profile(to.other()).hold.is_some() && listener.encoding(services.profile(*to)).is_some()
+        };
+        let held = [MediaSide::A, MediaSide::B].into_iter().find(hears_music);
+        let plays = held.is_some() || services.has_local_party() || services.player.is_warning();
+        let needs_engine =
+            plays || services.is_tapped() || differ || converts || has_info || (has_two_clocks && services.recodes());
+        let is_paused = services.recording.as_ref().is_some_and(|recording| recording.is_paused());
+        let plan = Plan { stream: u8::try_from(stream).ok()?, legs: [leg(0), leg(1)], is_paused };
+        let receives = legs.each_ref().map(|leg| leg.said.direction().receives() && leg.told.direction().sends());
+        Some(Audio { plan, transcoded, held, receives, needs_engine })
+    }
+
+    /// The audio of the negotiated session.
+    pub(super) fn current_audio(&self, services: &Services) -> Option<Audio> {
+        self.audio(services, [&self.said(MediaSide::A)?, &self.said(MediaSide::B)?])
+    }
+
+    /// Switches the engine on or off for this audio.
+    pub(super) fn configure_engine(out: &mut VecDeque<Effect>, audio: Option<&Audio>) {
+        let plan = audio.filter(|audio| audio.needs_engine).map(|audio| audio.plan.clone());
+        out.push_back(Effect::Engine(Box::new(EngineRequest::Configure(plan))));
+    }
+
+    /// Has the engine send a digit that `from` sent in INFO. Returns `false`, and changes nothing, if the request should
+    /// be handled like any other. `was_rejected` means that the other party has rejected the forwarded request; the
+    /// digit is then converted even without a configured method, if that party receives RFC 4733.
+    pub(crate) fn convert_info(
+        &mut self,
+        out: &mut VecDeque<Effect>,
+        from: MediaSide,
+        digit: Digit,
+        was_rejected: bool,
+    ) -> bool {
+        let is_configured = |services: &Services| services.converts_digits() || services.profile(from).sends_info;
+        if !was_rejected && !self.services.as_deref().is_some_and(is_configured) {
+            return false;
+        }
+        let mut services = self.services.clone().unwrap_or_default();
+        let is_first = !std::mem::replace(&mut services.profiles[from.index()].sends_info, true);
+        let receives_events =
+            |audio: &Audio| matches!(audio.plan.legs[from.other().index()].digits, DigitMethod::Events(_));
+        let audio = self.current_audio(&services).filter(|audio| audio.needs_engine);
+        let Some(audio) = audio.filter(|audio| !was_rejected || receives_events(audio)) else { return false };
+        self.services = Some(services);
+        if is_first {
+            Self::configure_engine(out, Some(&audio));
+        }
+        out.push_back(Effect::Engine(Box::new(EngineRequest::Info { from, digit })));
+        true
+    }
+}

@@ -1,0 +1,579 @@
+//! Decides which legs use SRTP, and with which keys (RFC 4568, RFC 8643). A party's keys are not forwarded; the other
+//! party gets ours. Keys pass end to end only if neither party is configured for encryption.
+//!
+//! Negotiated keys are not stored separately. Ours are in the last SDP sent to a party, and the party's are in the last
+//! SDP received from it. Both therefore reflect the last successful negotiation, even after rejected offers, and both
+//! are in every checkpoint.
+
+mod dtls_srtp;
+
+use crate::effect::{MediaSide, Protection};
+use crate::media::key_lines::{Line, agreed, keying, lines};
+use crate::media::key_maker::KeyMaker;
+use crate::media::{Handover, Media, compact, handshake};
+use bytes::Bytes;
+use dtls::{Fingerprint, Terms};
+use schema::Srtp;
+use serde::{Deserialize, Serialize};
+use sip::sdp::{Error, Keying, Media as Stream, Protocol, Session, without_keys};
+use smallvec::SmallVec;
+use srtp::{Keys, Progress, Suite};
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+/// The SRTP crypto suites offered to a new party, in order. Most peers pick the first that they support, so the
+/// universally supported one comes first. The last is only for old phones.
+const OFFERED: [Suite; 4] =
+    [Suite::AesCm128HmacSha1_80, Suite::AeadAes256Gcm, Suite::AeadAes128Gcm, Suite::AesCm128HmacSha1_32];
+
+/// The limit on re-INVITEs per call that offer this node's certificate fingerprint to a party that wants new DTLS keys.
+/// A limit is needed because a party may reject or ignore the offer and then ask again.
+const MOST_TOLD_ANEW: u8 = 6;
+
+/// A call's encryption state, if SRTP may terminate on this node.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Security {
+    /// The configured SRTP policy of each party.
+    wishes: [Srtp; 2],
+    maker: KeyMaker,
+    /// For each side, whether the next offer to it needs a new SRTP key: the party has a new peer, and the key used
+    /// with its previous peer must not be reused.
+    renews: [bool; 2],
+    /// The latest SRTP packet indices that the relay reported for each side of each stream, from which a takeover
+    /// continues.
+    reached: Vec<Reached>,
+    ways: [Way; 2],
+    /// The keys from completed DTLS handshakes.
+    shaken: Vec<Shaken>,
+    /// How many times this node's certificate fingerprint was offered to a party that wanted a new DTLS handshake.
+    #[serde(skip)]
+    told_anew: u8,
+    /// The unanswered SDP offer as its sender wrote it, before reordering. Our answer to a DTLS leg copies its `m=`
+    /// line order.
+    #[serde(skip)]
+    pub(super) received: Option<Arc<Session>>,
+}
+
+/// The properties of a party's connection that determine its key exchange.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
+pub(crate) struct Way {
+    /// The party is a WebRTC client and uses DTLS-SRTP.
+    pub(crate) shakes: bool,
+    /// SDES keys must not be exchanged with the party, because an eavesdropper could read them: its signalling is
+    /// unencrypted, and the `clear_keys` setting is off.
+    pub(crate) is_read: bool,
+    /// The party is connected over WebSocket, so it is presumably a browser. Only used until it has sent SDP.
+    #[serde(skip)]
+    pub(crate) is_web: bool,
+    /// The party rejected `UDP/TLS/RTP/SAVPF` and is offered `UDP/TLS/RTP/SAVP`. Only used until it has sent SDP.
+    #[serde(skip)]
+    pub(crate) refuses_feedback: bool,
+}
+
+/// The keys produced by a DTLS handshake.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct Shaken {
+    side: MediaSide,
+    stream: usize,
+    /// The party's certificate fingerprints at the time of the handshake. A change requires a new handshake.
+    with: Vec<Fingerprint>,
+    keys: [Keys; 2],
+}
+
+/// The SRTP packet indices that one side of one stream has reached, for sending and receiving.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct Reached {
+    side: MediaSide,
+    stream: usize,
+    progress: Arc<[Progress; 2]>,
+}
+
+type Streams = SmallVec<[Option<Keying>; 2]>;
+
+/// The SRTP attributes to write into the streams of an outgoing SDP body.
+#[derive(Default)]
+pub(super) struct Keyed {
+    pub(super) streams: Streams,
+    /// Session-level attributes.
+    pub(super) session: SmallVec<[String; 2]>,
+    /// Bit mask of the streams to reject.
+    refused: u16,
+    /// Whether to strip the parties' own SDES keys from forwarded SDP, because unencrypted signalling would expose
+    /// them.
+    hides: bool,
+    /// The DTLS parameters for the SDP; `None` unless the leg uses DTLS-SRTP.
+    pub(super) dtls: Option<DtlsPeer>,
+}
+
+/// The data needed to write SDP for a DTLS-SRTP peer: an owned version of [`sip::sdp::DtlsLeg`].
+pub(super) struct DtlsPeer {
+    pub(super) layout: Option<Session>,
+    pub(super) said: Option<Session>,
+    pub(super) is_webrtc: bool,
+}
+
+impl Keyed {
+    /// The SRTP attributes for media that bypasses the relay. Strips keys that must not be sent over unencrypted
+    /// signalling.
+    fn passing(security: Option<&Security>) -> Self {
+        let hides = security.is_some_and(|security| security.ways.iter().any(|way| way.is_read));
+        Self { hides, ..Self::default() }
+    }
+
+    /// Returns an SDP body for forwarding as it is, except that its SDES keys are removed if `hides` is set.
+    pub(super) fn pass(&self, body: &Bytes) -> Bytes {
+        if self.hides { without_keys(body).into() } else { body.clone() }
+    }
+
+    pub(super) const fn refuses(&self, stream: usize) -> bool {
+        stream < 16 && self.refused >> stream & 1 == 1
+    }
+
+    /// Whether this node terminates a stream's SRTP, rather than passing it end to end.
+    pub(super) fn is_own(&self, stream: usize) -> bool {
+        self.streams.get(stream).is_some_and(Option::is_some)
+    }
+}
+
+/// The protocol and encryption of one side of one stream.
+pub(super) struct Protected {
+    pub(super) protocol: Protocol,
+    pub(super) protection: Protection,
+    pub(super) handshake: Option<Arc<Terms>>,
+}
+
+impl Protected {
+    const fn new(protocol: Protocol, protection: Protection) -> Self {
+        Self { protocol, protection, handshake: None }
+    }
+}
+
+/// Whether an offer has usable SDES keys or DTLS parameters.
+pub(crate) fn is_keyed(offer: &Session) -> bool {
+    let has_keys = |stream: &Stream<'_>| lines(stream).next().is_some() || handshake::is_possible(stream);
+    offer.medias().any(|stream| !stream.is_rejected() && has_keys(&stream))
+}
+
+/// Whether an offer uses DTLS-SRTP.
+pub(crate) fn is_shaken(offer: &Session) -> bool {
+    offer.medias().any(|stream| handshake::is_shaken(&stream))
+}
+
+/// Whether an answer has a certificate fingerprint, as for DTLS-SRTP.
+pub(crate) fn is_certified(answer: &Session) -> bool {
+    answer.medias().any(|stream| !stream.is_rejected() && !stream.fingerprints().is_empty())
+}
+
+/// The SRTP attributes for an offer whose media bypasses the relay. Fails if encryption is mandatory and its keys would
+/// be stripped.
+fn pass_offer(security: Option<&Security>, offer: &Session) -> Result<Keyed, Error> {
+    let passing = Keyed::passing(security);
+    let is_required = security.is_some_and(|security| security.wishes.contains(&Srtp::Required));
+    let needs_keys =
+        |stream: Stream<'_>| stream.cryptos().next().is_some() && (is_required || stream.protocol() != Protocol::Rtp);
+    if passing.hides && offer.medias().any(needs_keys) { Err(Error::NoKeys) } else { Ok(passing) }
+}
+
+impl Security {
+    fn new(wishes: [Srtp; 2], maker: KeyMaker) -> Self {
+        let (reached, ways, shaken) = (Vec::new(), <[Way; 2]>::default(), Vec::new());
+        Self { wishes, maker, renews: [false; 2], reached, ways, shaken, told_anew: 0, received: None }
+    }
+
+    /// Keeps the DTLS keys and SRTP state of the remaining party when its peer is replaced.
+    pub(super) fn inherit(&mut self, former: &Self, stays: MediaSide) {
+        self.ways[stays.index()] = former.ways[stays.index()];
+        self.shaken = former.shaken.iter().filter(|shaken| shaken.side == stays).cloned().collect();
+        self.reached = former.reached.iter().filter(|reached| reached.side == stays).cloned().collect();
+    }
+
+    const fn wish(&self, side: MediaSide) -> Srtp {
+        match self.wishes[side.index()] {
+            Srtp::Optional if self.ways[side.index()].is_read => Srtp::Off,
+            wish @ (Srtp::Off | Srtp::Optional | Srtp::Required) => wish,
+        }
+    }
+
+    /// Whether a party is offered neither SDES nor DTLS-SRTP.
+    fn offers_plain(&self, to: MediaSide) -> bool {
+        self.wish(to) == Srtp::Off && !self.ways[to.index()].shakes
+    }
+
+    /// Returns a bit mask of the streams to reject in a party's offer: encrypted ones without a usable key, unencrypted
+    /// ones if encryption is required, duplicates, and all but the audio in a WebRTC call. Fails if no stream would
+    /// remain.
+    fn refused(&self, from: MediaSide, offer: &Session) -> Result<u16, Error> {
+        let (wish, is_read) = (self.wish(from), self.ways[from.index()].is_read);
+        let has_keys = |stream: &Stream<'_>| !is_read && lines(stream).next().is_some();
+        let fits = |stream: &Stream<'_>| match stream.protocol() {
+            Protocol::Srtp => has_keys(stream),
+            Protocol::Rtp => wish != Srtp::Required || has_keys(stream),
+            Protocol::DtlsSrtp => self.maker.fingerprint().is_some() && handshake::is_possible(stream),
+            Protocol::Datagrams | Protocol::Connection => !self.wishes.contains(&Srtp::Required),
+        };
+        // Some peers offer the same stream twice, encrypted and plain. Only one is accepted.
+        let is_encrypted = |stream: &Stream<'_>| matches!(stream.protocol(), Protocol::Srtp | Protocol::DtlsSrtp);
+        let is_wanted = |stream: &Stream<'_>| is_encrypted(stream) == (wish != Srtp::Off);
+        let has_better = |stream: &Stream<'_>| {
+            let is_better = |other: &Stream<'_>| {
+                other.kind() == stream.kind()
+                    && other.is_rtp()
+                    && !other.is_rejected()
+                    && is_wanted(other)
+                    && fits(other)
+            };
+            stream.is_rtp() && !is_wanted(stream) && offer.medias().any(|other| is_better(&other))
+        };
+        let live = || offer.medias().enumerate().filter(|(_, stream)| !stream.is_rejected());
+        // A WebRTC client sends all media to one port, so only the audio is accepted.
+        let shares = self.ways.iter().any(|way| way.shakes) || is_shaken(offer);
+        let is_relayed = |stream: &Stream<'_>| stream.is_audio() && stream.protocol() != Protocol::Connection;
+        let audio = live()
+            .find(|(_, stream)| is_relayed(stream) && fits(stream) && !has_better(stream))
+            .map(|(index, _)| index);
+        let is_beside = |index: usize| shares && Some(index) != audio;
+        let unfit = live().filter(|(index, stream)| is_beside(*index) || !fits(stream) || has_better(stream));
+        let refused = unfit.fold(0_u16, |refused, (index, _)| refused | 1 << index);
+        let is_empty = live().next().is_some() && live().all(|(index, _)| refused >> index & 1 == 1);
+        match is_empty {
+            true if live().any(|(_, stream)| fits(&stream)) => Err(Error::NoCommonCodec),
+            true => Err(Error::NoKeys),
+            false => Ok(refused),
+        }
+    }
+
+    /// The SRTP attributes of an offer to a party. `told` and `said` are the SDP last sent to and received from it.
+    fn key_offer(
+        &mut self,
+        to: MediaSide,
+        told: Option<&Session>,
+        said: Option<&Session>,
+        offer: &Session,
+        ports: &[[SocketAddr; 2]],
+    ) -> Result<Keyed, Error> {
+        self.ways[to.other().index()].shakes |= is_shaken(offer);
+        let refused = self.refused(to.other(), offer)?;
+        if let Some(keyed) = self.offer_handshake(to, [told, said], (offer, refused), ports) {
+            return Ok(keyed);
+        }
+        let stream = |(index, stream): (usize, Stream<'_>)| {
+            let [told, said] = [told, said].map(|session| session.and_then(|session| session.media(index)));
+            stream.is_rtp().then(|| self.offer(to, told, said, &stream))
+        };
+        Ok(Keyed { streams: offer.medias().enumerate().map(stream).collect(), refused, ..Keyed::default() })
+    }
+
+    /// The SRTP attributes for offering a stream to a party that does not use DTLS-SRTP.
+    fn offer(
+        &mut self,
+        to: MediaSide,
+        told: Option<Stream<'_>>,
+        said: Option<Stream<'_>>,
+        stream: &Stream<'_>,
+    ) -> Keying {
+        let in_force = told.zip(said).and_then(|(told, said)| Some((told, agreed(&told, &said)?)));
+        if let Some((told, [ours, _])) = in_force {
+            // Offer only the key in use: some peers treat additional keys as a new session.
+            let keys = if self.renews[to.index()] { self.maker.draw(ours.suite()) } else { ours };
+            return keying(told.proto(), [Line::new(1, keys)], stream);
+        }
+        let feedback = if matches!(stream.proto(), "RTP/AVPF" | "RTP/SAVPF") { "F" } else { "" };
+        let proto = match self.wish(to) {
+            Srtp::Off => return keying(&format!("RTP/AVP{feedback}"), [], stream),
+            Srtp::Optional => format!("RTP/AVP{feedback}"),
+            Srtp::Required => format!("RTP/SAVP{feedback}"),
+        };
+        // A regenerated offer keeps its keys, because the first one may still be answered.
+        let known: Vec<Line> = told.iter().flat_map(lines).collect();
+        let key = |suite: Suite| known.iter().find(|line| line.keys.suite() == suite).map(|line| line.keys.clone());
+        let maker = &mut self.maker;
+        let offered = OFFERED.into_iter().zip(1..);
+        let line = |(suite, tag)| Line::new(tag, key(suite).unwrap_or_else(|| maker.draw(suite)));
+        keying(&proto, offered.map(line), stream)
+    }
+
+    /// The SRTP attributes of the answer to a party's offered stream. `answered` is the other party's answer; `told`
+    /// and `said` are the SDP last sent to and received from the offerer.
+    fn answer(
+        &mut self,
+        from: MediaSide,
+        [told, said]: [Option<Stream<'_>>; 2],
+        offer: &Stream<'_>,
+        answered: &Stream<'_>,
+    ) -> Keying {
+        // Keys on plain RTP offer opportunistic SRTP (RFC 8643 §3.1).
+        let takes_keys = offer.protocol() == Protocol::Srtp || self.wish(from) != Srtp::Off;
+        let before = told.zip(said).and_then(|(told, said)| agreed(&told, &said));
+        let suite = before.as_ref().map(|[ours, _]| ours.suite());
+        let mut offered: Vec<Line> = lines(offer).filter(|_| takes_keys).collect();
+        let in_use = offered.iter().position(|line| Some(line.keys.suite()) == suite);
+        // Teams lists the suite with the short authentication tag first, but expects the long one.
+        let is_long = |line: &Line| line.keys.suite() != Suite::AesCm128HmacSha1_32;
+        let at = in_use.or_else(|| offered.iter().position(is_long)).unwrap_or(0);
+        if at >= offered.len() {
+            return keying(offer.proto(), [], answered);
+        }
+        let taken = offered.swap_remove(at);
+        // A peer with a new key restarts its SRTP state, and can decrypt our packets only if we restart too.
+        let keys = match before {
+            Some([ours, theirs]) if theirs == taken.keys => ours,
+            Some(_) | None => self.maker.draw(taken.keys.suite()),
+        };
+        keying(offer.proto(), [Line::new(taken.tag, keys)], answered)
+    }
+
+    /// Checks that a party's answer to our offer `told` has the keys that it needs.
+    fn check(&self, from: MediaSide, told: &Session, answer: &Session) -> Result<(), Error> {
+        let lacks_keys = |(told, said): (Stream<'_>, Stream<'_>)| {
+            let is_encrypted = |stream: &Stream<'_>| stream.protocol() == Protocol::Srtp;
+            let needs = is_encrypted(&told) || said.protocol() != Protocol::Rtp || self.wish(from) == Srtp::Required;
+            let takes = || lines(&told).next().is_some() && said.cryptos().next().is_some();
+            let has_keys = || agreed(&told, &said).is_some() || handshake::terms(&told, &said).is_some();
+            said.is_rtp() && !said.is_rejected() && (needs || takes()) && !has_keys()
+        };
+        let audio = answer.live_audio().map(|(index, _)| index);
+        let pair = |(index, said)| Some((handshake::section(told, index, audio)?, said));
+        if answer.medias().enumerate().filter_map(pair).any(lacks_keys) { Err(Error::NoKeys) } else { Ok(()) }
+    }
+}
+
+impl Media {
+    /// Sets both parties' SRTP policies. Without a `maker`, keys pass end to end.
+    pub(crate) fn secure(&mut self, wishes: [Srtp; 2], maker: Option<KeyMaker>) {
+        self.security = maker.map(|maker| Box::new(Security::new(wishes, maker)));
+    }
+
+    /// Whether SRTP may terminate on this node.
+    pub(crate) fn is_secured(&self) -> bool {
+        self.security.is_some() && !self.bypasses()
+    }
+
+    /// Replaces the key generator after a takeover.
+    pub(crate) fn make_keys_by(&mut self, maker: KeyMaker) {
+        if let Some(security) = &mut self.security {
+            security.maker = maker;
+        }
+    }
+
+    /// Makes `offer` the last SDP sent to `side`, so that an answer is matched against it. Needed when several offers
+    /// to that side are outstanding, as with forking.
+    pub(crate) fn recall(&mut self, side: MediaSide, offer: &Bytes) {
+        if self.local[side.index()].last() != Some(offer) {
+            self.local[side.index()].recall(compact(offer));
+        }
+    }
+
+    /// Sets a side's SRTP policy.
+    pub(crate) fn wish(&mut self, side: MediaSide, wish: Srtp) {
+        if let Some(security) = &mut self.security {
+            security.wishes[side.index()] = wish;
+        }
+    }
+
+    /// Sets the properties of a side's connection that determine its SRTP key exchange.
+    pub(crate) fn reach(&mut self, side: MediaSide, way: Way) {
+        if let Some(security) = &mut self.security {
+            security.ways[side.index()] = way;
+        }
+    }
+
+    /// Sets this node's certificate fingerprint after a restore.
+    pub(crate) fn identify(&mut self, fingerprint: Option<Arc<str>>) {
+        if let Some(security) = &mut self.security {
+            security.maker = security.maker.clone().known_by(fingerprint);
+        }
+    }
+
+    /// Stores the keys from a DTLS handshake. Returns `false`, and stores nothing, if the stream does not use DTLS-SRTP
+    /// in the current session.
+    pub(crate) fn note_keys(&mut self, side: MediaSide, stream: usize, keys: [Keys; 2]) -> bool {
+        let [told, said] = self.in_force(side);
+        let (told, said) =
+            (told.as_ref().and_then(handshake::audio), said.as_ref().and_then(|said| said.media(stream)));
+        let terms = told.zip(said).and_then(|(told, said)| handshake::terms(&told, &said));
+        let (Some(security), Some(terms)) = (&mut self.security, terms) else { return false };
+        security.shaken.retain(|shaken| shaken.side != side);
+        security.shaken.push(Shaken { side, stream, with: terms.theirs, keys });
+        true
+    }
+
+    /// Discards the DTLS keys that the party on `side` negotiated with another node and has now dropped. Returns
+    /// whether to offer the party this node's fingerprint, which is done a limited number of times. A party that
+    /// rejects or ignores that offer will start another handshake.
+    pub(crate) fn forget_keys(&mut self, side: MediaSide) -> bool {
+        let Some(security) = &mut self.security else { return false };
+        security.shaken.retain(|shaken| shaken.side != side);
+        let is_told = security.told_anew < MOST_TOLD_ANEW;
+        security.told_anew += u8::from(is_told);
+        is_told
+    }
+
+    /// Stores the SRTP state that the relay reports for one side of a stream. Returns `false`, and stores nothing, if
+    /// the call does not terminate SRTP.
+    pub(crate) fn note_progress(&mut self, side: MediaSide, stream: usize, progress: [Progress; 2]) -> bool {
+        let Some(security) = &mut self.security else { return false };
+        security.reached.retain(|reached| (reached.side, reached.stream) != (side, stream));
+        security.reached.push(Reached { side, stream, progress: progress.into() });
+        true
+    }
+
+    /// The last reported SRTP state of a side in `stream`, or in any stream if that is `None`.
+    pub(super) fn progress(&self, side: MediaSide, stream: Option<usize>) -> Option<Arc<[Progress; 2]>> {
+        let is_its = |reached: &&Reached| reached.side == side && stream.is_none_or(|stream| reached.stream == stream);
+        self.security.as_ref()?.reached.iter().rfind(is_its).map(|reached| reached.progress.clone())
+    }
+
+    /// The last SDP sent to a side.
+    pub(super) fn told(&self, side: MediaSide) -> Option<Session> {
+        Session::from_bytes(self.local[side.index()].last()?.clone()).ok()
+    }
+
+    /// The last SDP sent to each side, from which our SRTP keys are read. Both are `None` if keys pass end to end.
+    pub(super) fn told_keys(&self) -> [Option<Session>; 2] {
+        let told = |side| self.security.as_ref().and_then(|_| self.told(side));
+        [told(MediaSide::A), told(MediaSide::B)]
+    }
+
+    /// The SDP last sent to `side` and the SDP last received from it, which hold the SRTP keys in use. Both are `None`
+    /// unless SRTP may terminate on this node.
+    pub(super) fn in_force(&self, side: MediaSide) -> [Option<Session>; 2] {
+        if self.is_secured() { [self.told(side), self.said(side)] } else { [None, None] }
+    }
+
+    /// The SRTP attributes of an offer to a party.
+    pub(super) fn key_offer(&mut self, to: MediaSide, offer: &Session) -> Result<Keyed, Error> {
+        let ([told, said], is_ours) = (self.in_force(to), self.is_secured());
+        if !is_ours {
+            return pass_offer(self.security.as_deref().filter(|_| self.bypasses()), offer);
+        }
+        match &mut self.security {
+            Some(security) => security.key_offer(to, told.as_ref(), said.as_ref(), offer, &self.ports),
+            None => Ok(Keyed::default()),
+        }
+    }
+
+    /// The SRTP attributes for SDP whose keys pass end to end.
+    pub(super) fn passing(&self) -> Keyed {
+        Keyed::passing(self.security.as_deref().filter(|_| self.bypasses()))
+    }
+
+    /// The SRTP attributes of our answer to `from`'s offer, derived from the other side's `answer`.
+    pub(super) fn key_answer(&mut self, from: MediaSide, offer: &Session, answer: &Session) -> Keyed {
+        let ([told, said], is_ours) = (self.in_force(from), self.is_secured());
+        if !is_ours {
+            return self.passing();
+        }
+        let Some(security) = &mut self.security else { return Keyed::default() };
+        if let Some(keyed) =
+            security.answer_handshake(from, [told.as_ref(), said.as_ref()], [offer, answer], &self.ports)
+        {
+            return keyed;
+        }
+        let stream = |(index, (offered, answered)): (usize, (Stream<'_>, Stream<'_>))| {
+            let before = [&told, &said].map(|session| session.as_ref().and_then(|session| session.media(index)));
+            offered.is_rtp().then(|| security.answer(from, before, &offered, &answered))
+        };
+        Keyed { streams: offer.medias().zip(answer.medias()).enumerate().map(stream).collect(), ..Keyed::default() }
+    }
+
+    /// Checks that an answer from `from` has the keys that it needs.
+    pub(super) fn check_keys(&mut self, from: MediaSide, answer: &Session) -> Result<(), Error> {
+        let [told, _] = self.in_force(from);
+        if let (Some(security), Some(told)) = (&mut self.security, told) {
+            security.check(from, &told, answer)?;
+            security.renews[from.index()] = false;
+        }
+        Ok(())
+    }
+
+    /// The protocol and encryption of a stream on one side, from the SDP sent to it (`told`) and received from it
+    /// (`said`).
+    pub(super) fn protect(
+        &self,
+        side: MediaSide,
+        told: Option<Stream<'_>>,
+        said: Option<Stream<'_>>,
+        protocol: Protocol,
+    ) -> Protected {
+        let Some(security) = &self.security else {
+            let protection = if protocol == Protocol::Srtp { Protection::Passed } else { Protection::Clear };
+            return Protected::new(protocol, protection);
+        };
+        let Some(said) = said.filter(Stream::is_rtp) else { return Protected::new(protocol, Protection::Clear) };
+        if let Some(terms) = told.and_then(|told| handshake::terms(&told, &said)) {
+            let is_its = |shaken: &&Shaken| shaken.side == side && shaken.with == terms.theirs;
+            let keys = security.shaken.iter().find(is_its).map(|shaken| shaken.keys.clone());
+            let protection = keys.map_or(Protection::Awaited, |[ours, theirs]| Protection::Keys { ours, theirs });
+            return Protected { handshake: Some(Arc::new(terms)), ..Protected::new(Protocol::Rtp, protection) };
+        }
+        let protection = match told.and_then(|told| agreed(&told, &said)) {
+            Some([ours, theirs]) => Protection::Keys { ours, theirs },
+            None if security.wish(side) == Srtp::Required || said.protocol() != Protocol::Rtp => Protection::Awaited,
+            None => Protection::Clear,
+        };
+        Protected::new(Protocol::Rtp, protection)
+    }
+
+    /// Whether the media of `offer` is certain to be unencrypted, so that it may be relayed before side `to` answers.
+    pub(super) fn is_plain(&self, to: MediaSide, offer: &Session) -> bool {
+        let has_keys = || is_shaken(offer) || offer.medias().any(|stream| stream.cryptos().next().is_some());
+        self.security.as_ref().is_none_or(|security| security.offers_plain(to) && !has_keys())
+    }
+}
+
+impl Handover {
+    /// Sets the new party's SRTP policy.
+    pub(crate) fn secure(&mut self, wish: Srtp, maker: Option<KeyMaker>) {
+        let mut wishes = self.security.as_ref().map_or([Srtp::Off; 2], |security| security.wishes);
+        wishes[self.side.index()] = wish;
+        let (stays, former) = (self.side.other(), self.security.take());
+        self.security = maker.map(|maker| {
+            let mut security = Box::new(Security::new(wishes, maker));
+            // The remaining party has a new peer, so it needs a new key, which some phones fail to apply. After a menu
+            // or stream it keeps its key: the relay's sending context continues, and never repeats an SSRC and index.
+            let keeps_key = self.replaces_local && former.as_ref().is_some_and(|former| !former.renews[stays.index()]);
+            security.renews[stays.index()] = !keeps_key;
+            if let Some(former) = &former {
+                security.inherit(former, stays);
+            }
+            security
+        });
+    }
+
+    /// Sets the SRTP policy and connection properties for the next hop.
+    pub(crate) fn wish(&mut self, wish: Srtp, way: Way) {
+        if let Some(security) = &mut self.security {
+            security.wishes[self.side.index()] = wish;
+            security.ways[self.side.index()] = way;
+        }
+    }
+
+    /// Makes `offer` the last SDP sent to the new party, so that an answer is matched against it. Each of the party's
+    /// phones may have received a different offer.
+    pub(crate) fn recall(&mut self, offer: &Bytes) {
+        if self.is_secured() && self.local.last() != Some(offer) {
+            self.local.recall(compact(offer));
+        }
+    }
+
+    /// Whether SRTP may terminate on this node.
+    pub(crate) fn is_secured(&self) -> bool {
+        self.security.is_some()
+    }
+
+    /// Whether the new party is offered neither SDES nor DTLS-SRTP.
+    pub(crate) fn is_plain(&self) -> bool {
+        self.security.as_ref().is_none_or(|security| security.offers_plain(self.side))
+    }
+
+    /// The SRTP attributes of the offer to the new party.
+    pub(super) fn key_offer(&mut self) -> Result<Keyed, Error> {
+        let told = self.local.last().and_then(|told| Session::from_bytes(told.clone()).ok());
+        match &mut self.security {
+            Some(security) if !self.ports.is_empty() => {
+                security.key_offer(self.side, told.as_ref(), None, &self.offered, &self.ports)
+            }
+            security => pass_offer(security.as_deref().filter(|_| self.ports.is_empty()), &self.offered),
+        }
+    }
+}

@@ -1,0 +1,50 @@
+//! The SDP of the local party, which stands in for a callee while this node plays audio itself.
+//!
+//! Its address is a placeholder that never reaches the relay or a peer.
+
+use crate::media::recoding::{events_at, is_live_audio, payload_of};
+use crate::media::services::{convertible, is_event};
+use bytes::Bytes;
+use sip::sdp::{Direction, Payload, Session};
+use std::fmt::Write as _;
+use transcoder::Codec;
+
+const SESSION: &str = "v=0\r\no=- 1 1 IN IP4 192.0.2.0\r\ns=-\r\nc=IN IP4 192.0.2.0\r\nt=0 0\r\n";
+
+/// Accepts the first audio stream that has a codec the engine supports; `None` if there is none.
+pub(crate) fn answer(offer: &Session) -> Option<Bytes> {
+    let (mut body, mut has_audio) = (SESSION.to_owned(), false);
+    for stream in offer.medias() {
+        let codec = stream.payloads().find(|payload| convertible(payload).is_some());
+        if let Some(codec) = codec.filter(|_| is_live_audio(&stream) && !has_audio) {
+            has_audio = true;
+            let events = stream.payloads().filter(is_event).min_by_key(|events| events.clock != codec.clock);
+            let payloads: Vec<_> = [Payload { fmtp: None, ..codec }].into_iter().chain(events).collect();
+            write_audio(&mut body, stream.proto(), &payloads, stream.direction().reversed());
+        } else {
+            let _ =
+                write!(body, "m={} 0 {} {}\r\n", stream.kind(), stream.proto(), stream.formats().next().unwrap_or("0"));
+        }
+    }
+    has_audio.then(|| body.into())
+}
+
+/// Offers all codecs that the engine supports.
+pub(crate) fn offer() -> Bytes {
+    let codecs = Codec::STANDARD.into_iter().filter(|codec| codec.is_available()).map(payload_of);
+    let mut body = SESSION.to_owned();
+    write_audio(&mut body, "RTP/AVP", &codecs.chain([events_at(8000)]).collect::<Vec<_>>(), Direction::SendRecv);
+    body.into()
+}
+
+fn write_audio(body: &mut String, proto: &str, payloads: &[Payload<'_>], direction: Direction) {
+    // Writes to a string cannot fail.
+    let numbers: Vec<String> = payloads.iter().map(|payload| payload.number.to_string()).collect();
+    let _ = write!(body, "m=audio 9 {proto} {}\r\na={}\r\n", numbers.join(" "), direction.attribute());
+    for Payload { number, name, clock, channels, fmtp } in payloads {
+        let _ = write!(body, "a=rtpmap:{number} {name}/{clock}{}\r\n", if *channels == 2 { "/2" } else { "" });
+        if let Some(fmtp) = fmtp {
+            let _ = write!(body, "a=fmtp:{number} {fmtp}\r\n");
+        }
+    }
+}

@@ -1,0 +1,225 @@
+//! Chooses the audio formats of each leg, in a call that may transcode or convert digits.
+//!
+//! An offer lists the codecs that both parties allow first, and then those that need transcoding. An answer keeps the
+//! shared codecs if there are any. The call is therefore transcoded only if it has to be.
+
+use crate::effect::MediaSide;
+use crate::media::services::{Services, codec_of, is_event, same_format};
+use crate::media::{Codecs, handshake};
+use schema::Dtmf;
+use sip::sdp::{Media as Stream, NO_DIGITS, Payload, Recoding, Session, recoded};
+use std::sync::Arc;
+use transcoder::Codec;
+
+/// The packet time of a party that does not request one, in milliseconds (RFC 3551 §4.2).
+pub(super) const USUAL_PTIME: u16 = 20;
+
+/// The last SDP sent to a party and received from it, as far as there is any.
+pub(super) struct History {
+    pub(super) told: Option<Session>,
+    pub(super) said: Option<Session>,
+}
+
+impl History {
+    /// The formats of a stream in the sent and in the received SDP.
+    fn formats(&self, stream: usize) -> [Vec<Payload<'_>>; 2] {
+        let told = self.told.as_ref().and_then(|told| handshake::section(told, stream, Some(stream)));
+        let said = self.said.as_ref().and_then(|said| said.media(stream));
+        [told, said].map(|media| media.iter().filter(|media| !media.is_rejected()).flat_map(Stream::payloads).collect())
+    }
+
+    /// The codec in use on a stream.
+    fn codec(&self, stream: usize) -> Option<Codec> {
+        let [told, said] = self.formats(stream);
+        said.iter().find(|payload| !payload.is_auxiliary() && lists(&told, payload)).and_then(codec_of)
+    }
+
+    /// The format of RFC 4733 events in use on a stream.
+    fn events(&self, stream: usize) -> Option<Payload<'static>> {
+        let [told, said] = self.formats(stream);
+        let events = told.iter().find(|payload| is_event(payload) && lists(&said, payload))?;
+        Some(Payload { number: events.number, ..events_at(events.clock) })
+    }
+
+    /// The `source` SDP with the formats that the party was last sent. With `narrow`, only those that it accepted.
+    pub(super) fn repeat(&self, source: &Session, narrow: bool) -> Option<Session> {
+        self.said.as_ref()?;
+        recode(source, |stream, _| {
+            let [mut payloads, said] = self.formats(stream);
+            payloads.retain(|payload| !narrow || lists(&said, payload));
+            let ptime = handshake::section(self.told.as_ref()?, stream, Some(stream))?.ptime();
+            has_codec(&payloads).then_some(Recoding { payloads, ptime })
+        })
+    }
+}
+
+pub(super) fn lists(payloads: &[Payload<'_>], payload: &Payload<'_>) -> bool {
+    payloads.iter().any(|listed| same_format(listed, payload))
+}
+
+fn has_codec(payloads: &[Payload<'_>]) -> bool {
+    payloads.iter().any(|payload| !payload.is_auxiliary())
+}
+
+/// Gives each live audio stream the formats that `choose` returns for it.
+fn recode<'a>(session: &'a Session, choose: impl Fn(usize, Stream<'a>) -> Option<Recoding<'a>>) -> Option<Session> {
+    let live = |(index, stream): (usize, Stream<'a>)| choose(index, Some(stream).filter(is_live_audio)?);
+    recoded(session, &session.medias().enumerate().map(live).collect::<Vec<_>>()).ok()
+}
+
+pub(super) fn is_live_audio(stream: &Stream<'_>) -> bool {
+    stream.is_audio() && !stream.is_rejected()
+}
+
+/// Our description of a codec.
+pub(super) fn payload_of(codec: Codec) -> Payload<'static> {
+    Payload {
+        number: codec.static_number().unwrap_or(111),
+        name: codec.name(),
+        clock: codec.clock_hz(),
+        channels: if codec == Codec::Opus { 2 } else { 1 },
+        fmtp: codec.fmtp(),
+    }
+}
+
+pub(super) const fn events_at(clock: u32) -> Payload<'static> {
+    Payload { number: 101, name: "telephone-event", clock, channels: 1, fmtp: Some("0-15") }
+}
+
+/// The codec list that lets all formats of a recoded offer pass in their order, and applies `codecs` to other streams.
+pub(super) fn widened(codecs: &Codecs, offer: &Session) -> Codecs {
+    let others = codecs.as_deref()?.iter().filter(|name| ***name != *NO_DIGITS).cloned();
+    let audio = offer.live_audio().into_iter().flat_map(|(_, audio)| audio.payloads());
+    Some(audio.map(|payload| Arc::from(payload.name)).chain(others).collect())
+}
+
+impl Services {
+    /// The other party's `offer` with the formats for the party on `to`. `codecs` are those that both allow, in order.
+    /// `None` if its audio has no codec that the party could be offered.
+    pub(super) fn offer(&self, to: MediaSide, offer: &Session, codecs: &Codecs, history: &History) -> Option<Session> {
+        let choose = |stream: usize, source| {
+            let mut payloads = self.offered(to, &source, codecs, history.codec(stream));
+            // Some phones support events only at 8 kHz, whatever the codec, so keep the format that is in use.
+            if self.profile(to.other()).takes_any_digits()
+                && let Some(events) = history.events(stream).filter(|events| !lists(&payloads, events))
+                && let Some(first) = payloads.iter().position(is_event)
+            {
+                payloads.insert(first, events);
+            }
+            let payloads = numbered(payloads, &history.formats(stream).concat());
+            has_codec(&payloads).then_some(Recoding { payloads, ptime: None })
+        };
+        let (stream, audio) = offer.live_audio()?;
+        choose(stream, audio).and_then(|_| recode(offer, choose))
+    }
+
+    fn offered<'a>(
+        &self,
+        to: MediaSide,
+        source: &Stream<'a>,
+        codecs: &Codecs,
+        current: Option<Codec>,
+    ) -> Vec<Payload<'a>> {
+        let (receiver, sender) = (self.profile(to), self.profile(to.other()));
+        let usable = source.payloads().filter(|payload| sender.allows(payload));
+        let (mut events, mut payloads): (Vec<_>, Vec<_>) = usable.partition(is_event);
+        let can_transcode = self.transcodes && payloads.iter().any(|payload| sender.convertible(payload).is_some());
+        let rank = |codecs: &Codecs, name: &str| match codecs {
+            Some(codecs) => codecs.iter().position(|codec| codec.eq_ignore_ascii_case(name)),
+            None => Some(0),
+        };
+        payloads.retain(|payload| receiver.allows(payload) && rank(codecs, payload.name).is_some());
+        payloads.sort_by_key(|payload| rank(codecs, payload.name));
+        let known = Codec::STANDARD.into_iter().chain(Codec::LICENSED);
+        let mut added = Vec::from_iter(known.filter(|_| can_transcode).map(payload_of));
+        added.retain(|payload| {
+            receiver.convertible(payload).is_some() && receiver.allows(payload) && !lists(&payloads, payload)
+        });
+        added.sort_by_key(|payload| (codec_of(payload) != current, rank(&receiver.codecs, payload.name)));
+        let wants_events = self.wants_events(to, !events.is_empty());
+        // Events need the clock rate of their codec (RFC 4733 §2.1). The source's own pairs are left as they are.
+        let unpaired = if events.is_empty() { 0 } else { payloads.len() };
+        payloads.extend(added);
+        for codec in payloads[unpaired..].iter().filter(|payload| !payload.is_auxiliary()) {
+            if !lists(&events, &events_at(codec.clock)) {
+                events.push(events_at(codec.clock));
+            }
+        }
+        payloads.extend(events.into_iter().filter(|_| wants_events));
+        payloads
+    }
+
+    /// Whether RFC 4733 is negotiated with the party on `side`.
+    fn wants_events(&self, side: MediaSide, other_has_events: bool) -> bool {
+        let profile = self.profile(side);
+        let is_useful = other_has_events || self.converts_digits();
+        profile.allows(&events_at(8000)) && profile.dtmf.map_or(is_useful, |dtmf| dtmf == Dtmf::Rfc4733)
+    }
+
+    /// The other party's `answer` with the formats for the party on `to`, which made `offer`.
+    pub(super) fn answer(
+        &self,
+        to: MediaSide,
+        offer: &Session,
+        answer: &Session,
+        history: &History,
+    ) -> Option<Session> {
+        recode(answer, |stream, source| self.answered(to, &offer.media(stream)?, &source, history.codec(stream)))
+    }
+
+    fn answered<'a>(
+        &self,
+        to: MediaSide,
+        offer: &Stream<'a>,
+        answer: &Stream<'a>,
+        current: Option<Codec>,
+    ) -> Option<Recoding<'a>> {
+        let allowed = |side, stream: &Stream<'a>| -> (Vec<_>, Vec<_>) {
+            stream.payloads().filter(|payload| self.profile(side).allows(payload)).partition(is_event)
+        };
+        let ((offered_events, offered), (their_events, theirs)) = (allowed(to, offer), allowed(to.other(), answer));
+        let renumbered = |payload: &Payload<'a>| {
+            let same = || offered.iter().filter(|offered| same_format(offered, payload));
+            let number = same().find(|offered| offered.number == payload.number).or_else(|| same().next())?.number;
+            Some(Payload { number, ..*payload })
+        };
+        let mut recoding = Recoding { payloads: theirs.iter().filter_map(renumbered).collect(), ptime: None };
+        let preferred = theirs.iter().find(|payload| !payload.is_auxiliary())?;
+        let (receiver, sender) = (self.profile(to), self.profile(to.other()));
+        let is_shared =
+            lists(&offered, preferred) || recoding.payloads.iter().any(|shared| sender.convertible(shared).is_some());
+        let own = offered.iter().filter_map(|payload| Some((*payload, receiver.convertible(payload)?)));
+        let own = own.min_by_key(|(_, codec)| Some(*codec) != current);
+        if let Some((payload, codec)) =
+            own.filter(|_| !is_shared && self.transcodes && sender.convertible(preferred).is_some())
+        {
+            // An answer repeats the framing and the modes of AMR (RFC 4867 §8.3.1).
+            let fmtp = if let Codec::Amr(_) = codec { payload.fmtp } else { codec.fmtp() };
+            let payloads = vec![Payload { number: payload.number, fmtp, ..payload_of(codec) }];
+            recoding = Recoding { payloads, ptime: Some(offer.ptime().unwrap_or(USUAL_PTIME)) };
+        }
+        let clock = recoding.payloads.iter().find(|payload| !payload.is_auxiliary())?.clock;
+        // Events in the same format on both legs can be relayed without the engine.
+        let is_relayed = |events: &Payload<'_>| recoding.ptime.is_none() && lists(&their_events, events);
+        let events = offered_events.iter().min_by_key(|events| (!is_relayed(events), events.clock != clock)).copied();
+        recoding.payloads.extend(events.filter(|_| self.wants_events(to, !their_events.is_empty())));
+        Some(recoding)
+    }
+}
+
+/// Assigns payload types that do not contradict those already `known` on the leg (RFC 3264 §8.3.2).
+fn numbered<'a>(wanted: Vec<Payload<'a>>, known: &[Payload<'_>]) -> Vec<Payload<'a>> {
+    let mut payloads: Vec<Payload<'a>> = Vec::with_capacity(wanted.len());
+    for payload in wanted {
+        let same = || known.iter().filter(|known| same_format(known, &payload)).map(|known| known.number);
+        let candidates = same().filter(|number| *number == payload.number).chain(same()).chain([payload.number]);
+        let is_free = |number: &u8| {
+            let means_another = |known: &Payload<'_>| known.number == *number && !same_format(known, &payload);
+            !known.iter().any(means_another) && payloads.iter().all(|taken| taken.number != *number)
+        };
+        if let Some(number) = candidates.chain(96..=127).find(is_free) {
+            payloads.push(Payload { number, ..payload });
+        }
+    }
+    payloads
+}

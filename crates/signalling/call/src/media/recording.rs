@@ -1,0 +1,257 @@
+//! Whether a call is recorded, its pause and its notice.
+//!
+//! The settings are evaluated for each attempt until the call is answered. From then on the recording lasts until the
+//! call ends, including through transfers.
+
+use crate::context::Env;
+use crate::effect::{Effect, EngineRequest, MediaSide, Playback, Point};
+use crate::media::Media;
+use crate::media::player::MARGIN;
+use primitives::clock::Instant;
+use routing::{Attempt, Origin};
+use schema::{E164, Name};
+use std::collections::VecDeque;
+use std::time::Duration;
+
+/// The CDR reason of a call that was ended because its required recording failed.
+pub(crate) const NOT_RECORDED: &str = "recording failed";
+
+/// What a checkpoint keeps of a call's recording.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct StoredRecording {
+    /// Tandem stores the audio itself.
+    #[prost(bool, tag = "1")]
+    is_stored: bool,
+    /// The trunk of the external recorder.
+    #[prost(string, optional, tag = "2")]
+    recorder: Option<String>,
+    #[prost(bool, tag = "3")]
+    is_required: bool,
+    #[prost(string, optional, tag = "4")]
+    notice: Option<String>,
+    /// The accounts whose rows asked for the recording.
+    #[prost(string, repeated, tag = "5")]
+    accounts: Vec<String>,
+    #[prost(bool, tag = "6")]
+    has_started: bool,
+    #[prost(bool, tag = "7")]
+    is_paused: bool,
+    /// The parties that have heard the whole notice, with bit 0 for leg A.
+    #[prost(uint32, tag = "8")]
+    notified: u32,
+}
+
+/// The recording of a call.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Recording {
+    pub(super) stored: StoredRecording,
+    /// This node's relay session has the recorder.
+    is_listening: bool,
+    /// A party uses a codec that the engine cannot decode.
+    pub(super) is_opaque: bool,
+    /// Whether the parties of legs A and B accept no audio at present, so that their notice must wait.
+    pub(super) is_deaf: [bool; 2],
+    notice: Option<Notice>,
+}
+
+/// The notice, while it is about to be played or is playing.
+#[derive(Clone, Copy, Debug)]
+enum Notice {
+    StartsAt(Instant),
+    /// With the parties that it is played to, as in [`StoredRecording::notified`].
+    EndsAt(Instant, u32),
+}
+
+/// The state of a recording that has started.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct RecordingState {
+    /// Whether it is paused.
+    pub is_paused: bool,
+    /// The accounts whose trunks, users or DIDs asked for it.
+    pub accounts: Vec<String>,
+}
+
+impl Recording {
+    /// The recording that an attempt's DIDs, its target and the `other` party ask for.
+    pub(crate) fn of(
+        env: &Env<'_>,
+        other: Option<Origin<'_>>,
+        dialled: &str,
+        attempt: &Attempt,
+        is_emergency: bool,
+    ) -> Option<Self> {
+        let of_parties = other.into_iter().chain([attempt.target.as_origin()]).map(|party| match party {
+            Origin::Trunk(trunk) => (&trunk.recording, &trunk.account),
+            Origin::User(user) => (&user.recording, &user.account),
+        });
+        let dialled = E164::dialled(dialled).and_then(|number| env.view.number(number));
+        let of_numbers = dialled.into_iter().chain(&attempt.forwarded_by).map(|row| (&row.recording, &row.account));
+        let rows = of_numbers.chain(of_parties).filter_map(|(row, account)| Some((row.as_deref()?, account)));
+        let text = |name: &Option<Name>| name.as_deref().map(str::to_owned);
+        let settings = rows.map(|(row, account)| StoredRecording {
+            is_stored: row.record,
+            recorder: text(&row.siprec),
+            // An emergency call is never ended or interrupted for its recording.
+            is_required: row.record_required && !is_emergency,
+            notice: text(&row.record_notice).filter(|_| !is_emergency),
+            accounts: text(account).into_iter().collect(),
+            ..StoredRecording::default()
+        });
+        settings.reduce(StoredRecording::joined).map(Self::from)
+    }
+
+    /// The recording after a call's services are replaced.
+    pub(super) fn continued(old: Option<Box<Self>>, new: Option<Box<Self>>) -> Option<Box<Self>> {
+        let Some(mut old) = old.filter(|old| old.stored.has_started) else { return new };
+        if let Some(new) = new {
+            // An account that joins later must not hear what was said before.
+            old.stored = old.stored.joined(StoredRecording { accounts: Vec::new(), ..new.stored });
+        }
+        Some(old)
+    }
+
+    pub(super) const fn is_paused(&self) -> bool {
+        self.stored.is_paused
+    }
+
+    /// Whether other playback must wait for the notice.
+    pub(super) fn awaits_notice(&self) -> bool {
+        self.stored.notice.is_some() && self.listeners().next().is_some()
+    }
+
+    /// The parties that have not heard the notice, and can hear it now.
+    fn listeners(&self) -> impl Iterator<Item = MediaSide> {
+        let is_due = |side: &MediaSide| self.stored.notified & 1 << side.index() == 0 && !self.is_deaf[side.index()];
+        [MediaSide::A, MediaSide::B].into_iter().filter(is_due)
+    }
+
+    fn update_notice(&mut self, out: &mut VecDeque<Effect>, env: &Env<'_>) {
+        let now = env.now.mono;
+        match self.notice {
+            None => self.notice = self.awaits_notice().then_some(Notice::StartsAt(now + MARGIN)),
+            Some(Notice::StartsAt(at)) if at <= now => {
+                let sound = self.stored.notice.as_deref().and_then(|name| env.view.tables().sound(name));
+                let sound = sound.unwrap_or_default();
+                let mut parties = 0;
+                for to in self.listeners() {
+                    parties |= 1 << to.index();
+                    let playback = Playback { sound: sound.clone(), offset: Duration::ZERO, repeats: false };
+                    out.push_back(Effect::Engine(Box::new(EngineRequest::Play { to, playback: Some(playback) })));
+                }
+                self.notice = Some(Notice::EndsAt(now + sound.duration(), parties));
+            }
+            Some(Notice::EndsAt(at, parties)) if at <= now => {
+                self.stored.notified |= parties;
+                self.notice = self.awaits_notice().then_some(Notice::StartsAt(now + MARGIN));
+                out.push_back(Effect::Checkpoint(Point::C4));
+            }
+            Some(Notice::StartsAt(_) | Notice::EndsAt(..)) => {}
+        }
+    }
+}
+
+impl From<StoredRecording> for Recording {
+    fn from(stored: StoredRecording) -> Self {
+        Self { stored, ..Self::default() }
+    }
+}
+
+impl StoredRecording {
+    /// Adds another row's settings. The first recorder and the first notice apply.
+    fn joined(mut self, other: Self) -> Self {
+        self.is_stored |= other.is_stored;
+        self.is_required |= other.is_required;
+        self.recorder = self.recorder.or(other.recorder);
+        self.notice = self.notice.or(other.notice);
+        self.accounts.extend(other.accounts);
+        self.accounts.sort();
+        self.accounts.dedup();
+        self
+    }
+}
+
+impl Media {
+    fn recording(&self) -> Option<&StoredRecording> {
+        Some(&self.services.as_ref()?.recording.as_ref()?.stored)
+    }
+
+    fn recording_mut(&mut self) -> Option<&mut Recording> {
+        self.services.as_mut()?.recording.as_deref_mut()
+    }
+
+    /// Whether the call is to be recorded, here or by an external recorder.
+    pub(crate) fn has_recording(&self) -> bool {
+        self.recording().is_some()
+    }
+
+    /// Whether Tandem stores the call's audio once it is answered.
+    pub(crate) fn is_stored(&self) -> bool {
+        self.recording().is_some_and(|recording| recording.is_stored)
+    }
+
+    /// The trunk of the call's external recorder.
+    pub(crate) fn recorder(&self) -> Option<&str> {
+        self.recording()?.recorder.as_deref()
+    }
+
+    pub(crate) fn is_recording_paused(&self) -> bool {
+        self.recording().is_some_and(|recording| recording.is_paused)
+    }
+
+    /// Whether the call must end if it cannot be recorded.
+    pub(crate) fn is_recording_required(&self) -> bool {
+        self.recording().is_some_and(|recording| recording.is_required)
+    }
+
+    pub(crate) fn recording_state(&self) -> Option<RecordingState> {
+        let recording = self.recording().filter(|recording| recording.has_started)?;
+        Some(RecordingState { is_paused: recording.is_paused, accounts: recording.accounts.clone() })
+    }
+
+    /// Starts the recording and the notice of an answered call. Returns `true` if the call must end, because its
+    /// required recording cannot be decoded.
+    pub(crate) fn update_recording(&mut self, out: &mut VecDeque<Effect>, env: &Env<'_>, is_connected: bool) -> bool {
+        let Some(services) = self.services.as_deref_mut() else { return false };
+        let Some(recording) = &mut services.recording else { return false };
+        if !is_connected || !services.player.has_audio {
+            recording.notice = None;
+            return false;
+        }
+        if !std::mem::replace(&mut recording.stored.has_started, true) {
+            out.push_back(Effect::Checkpoint(Point::C4));
+        }
+        if recording.stored.is_stored && !std::mem::replace(&mut recording.is_listening, true) {
+            out.push_back(Effect::StartRecording { accounts: recording.stored.accounts.clone() });
+        }
+        // A party that is joining has no audio until its offer is answered.
+        if recording.notice.is_some() || self.offer.is_none() {
+            recording.update_notice(out, env);
+        }
+        std::mem::take(&mut recording.is_opaque) && recording.stored.is_required
+    }
+
+    /// When [`Self::update_recording`] is due.
+    pub(crate) fn recording_timeout(&self) -> Option<Instant> {
+        let (Notice::StartsAt(at) | Notice::EndsAt(at, _)) = self.services.as_ref()?.recording.as_ref()?.notice?;
+        Some(at)
+    }
+
+    /// Has the notice played to the new party on `side`.
+    pub(crate) fn repeat_notice(&mut self, side: MediaSide) {
+        if let Some(recording) = self.recording_mut() {
+            recording.stored.notified &= !(1 << side.index());
+            recording.notice = None;
+        }
+    }
+
+    /// Pauses or resumes a recording that has started.
+    pub(crate) fn pause_recording(&mut self, out: &mut VecDeque<Effect>, is_paused: bool) {
+        let Some(recording) = self.recording_mut().filter(|recording| recording.stored.has_started) else { return };
+        recording.stored.is_paused = is_paused;
+        if self.services.as_ref().is_some_and(|services| services.player.has_audio) {
+            self.reconfigure_engine(out);
+        }
+        // Also if nothing has changed: a repeated request waits for this checkpoint.
+        out.push_back(Effect::Checkpoint(Point::C4));
+    }
+}

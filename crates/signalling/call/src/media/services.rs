@@ -1,0 +1,368 @@
+//! The media services that a call may use, as configured for its two parties: transcoding, DTMF conversion and
+//! playback.
+
+use crate::context::{Env, past};
+use crate::effect::MediaSide;
+use crate::media::player::Player;
+use crate::media::recording::{Recording, StoredRecording};
+use crate::media::{Codecs, Handover, Media};
+use primitives::clock::Instant;
+use routing::Origin;
+use schema::{Announcements, Dtmf, Name, Trunk};
+use sip::sdp::{NO_DIGITS, Payload, codec_name};
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+use transcoder::{Codec, Digit};
+
+/// The codecs that a trunk allows, normalised to their registered names: rows from older releases may use other names.
+pub(crate) fn codecs_of(trunk: Option<&Trunk>) -> Codecs {
+    let codecs = &trunk?.codecs;
+    (!codecs.is_empty()).then(|| codecs.iter().map(|name| Arc::from(codec_name(name).unwrap_or(name))).collect())
+}
+
+/// One party's media settings.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Profile {
+    pub(super) codecs: Codecs,
+    /// The codecs of [`Codec::LICENSED`] that the party's trunk enables.
+    pub(super) licensed: Vec<String>,
+    pub(super) dtmf: Option<Dtmf>,
+    /// The party has sent a digit in INFO that was converted.
+    pub(super) sends_info: bool,
+    /// The announcement, if the party is one, or the prompt that it is playing.
+    pub(super) announcement: Option<Name>,
+    /// `announcement` is repeated until it is replaced.
+    pub(super) repeats: bool,
+    /// The party is a menu, which stays when its prompt is over.
+    pub(super) is_menu: bool,
+    /// The party is a stream.
+    is_stream: bool,
+    /// The announcements of the party's account: see [`Announcements`].
+    pub(super) hold: Option<Name>,
+    pub(super) low_balance: Option<Name>,
+    pub(super) ringback: Option<Name>,
+}
+
+/// The announcements of a party's account.
+fn announcements<'v>(env: &Env<'v>, party: Origin<'_>) -> Option<&'v Announcements> {
+    env.view.account(party.account()?)?.announcements.as_deref()
+}
+
+impl Profile {
+    /// The settings of a party. Codec lists do not restrict emergency calls, and nothing is played into them.
+    pub(crate) fn of(env: &Env<'_>, party: Origin<'_>, is_emergency: bool) -> Self {
+        let (trunk, account) = (party.trunk(), announcements(env, party).filter(|_| !is_emergency));
+        let is_menu = trunk.is_some_and(|trunk| trunk.menu().is_some());
+        let is_stream = trunk.is_some_and(|trunk| trunk.stream().is_some());
+        Self {
+            codecs: codecs_of(trunk.filter(|_| !is_emergency)),
+            licensed: trunk.map(|trunk| trunk.licensed_codecs.clone()).unwrap_or_default(),
+            // The engine hands the call those digits that it would send in INFO.
+            dtmf: trunk.and_then(|trunk| trunk.dtmf).or((is_menu || is_stream).then_some(Dtmf::Info)),
+            is_menu,
+            is_stream,
+            repeats: false,
+            sends_info: false,
+            announcement: trunk.and_then(Trunk::announcement).map(Name::from),
+            hold: account.and_then(|account| account.hold.clone()),
+            low_balance: account.and_then(|account| account.low_balance.clone()),
+            ringback: account.and_then(|account| account.ringback.clone()),
+        }
+    }
+
+    /// The settings of the local party, when it stands in for a callee that has not answered.
+    pub(crate) fn local() -> Self {
+        Self { announcement: Some(Name::default()), ..Self::default() }
+    }
+
+    /// Whether the local party answers for this party.
+    pub(super) const fn is_local(&self) -> bool {
+        self.announcement.is_some() || self.is_menu || self.is_stream
+    }
+
+    /// Whether the party is a menu or a stream, which takes digits however the other party sends them.
+    pub(super) const fn takes_any_digits(&self) -> bool {
+        self.is_menu || self.is_stream
+    }
+
+    /// Whether anything may be played because of this party.
+    fn plays(&self) -> bool {
+        self.is_menu
+            || [&self.announcement, &self.hold, &self.low_balance, &self.ringback].iter().any(|name| name.is_some())
+    }
+
+    /// The codec of a format, if this node can and may decode and encode it for the party.
+    pub(super) fn convertible(&self, payload: &Payload<'_>) -> Option<Codec> {
+        let is_enabled = |codec: &Codec| self.licensed.iter().any(|name| name == codec.name());
+        // The check for a library loads it, so it comes last.
+        convertible(payload).or_else(|| codec_of(payload).filter(|codec| is_enabled(codec) && codec.is_available()))
+    }
+
+    /// Whether the party's codec list allows a format.
+    pub(super) fn allows(&self, payload: &Payload<'_>) -> bool {
+        let lists = |codecs: &[Arc<str>], name: &str| codecs.iter().any(|codec| codec.eq_ignore_ascii_case(name));
+        self.codecs.as_deref().is_none_or(|codecs| match is_event(payload) {
+            true => !lists(codecs, NO_DIGITS),
+            false => lists(codecs, payload.name),
+        })
+    }
+}
+
+/// Whether a format is RFC 4733 events.
+pub(super) fn is_event(payload: &Payload<'_>) -> bool {
+    payload.name.eq_ignore_ascii_case("telephone-event")
+}
+
+/// The codec of a format, if the engine knows it.
+pub(super) fn codec_of(payload: &Payload<'_>) -> Option<Codec> {
+    Codec::described(payload.name, payload.fmtp).filter(|codec| codec.clock_hz() == payload.clock)
+}
+
+/// The codec of a format, if this node can decode and encode it for any party.
+pub(super) fn convertible(payload: &Payload<'_>) -> Option<Codec> {
+    codec_of(payload).filter(|codec| Codec::STANDARD.contains(codec) && codec.is_available())
+}
+
+/// Whether a packet in one format is also valid in the other. The two framings of AMR are not (RFC 4867 §8.3.1).
+pub(super) fn same_format(one: &Payload<'_>, other: &Payload<'_>) -> bool {
+    one.same_codec(other) && codec_of(one) == codec_of(other)
+}
+
+/// The media services of a call. Most calls have none.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Services {
+    pub(super) profiles: [Profile; 2],
+    /// The legs may use different codecs.
+    pub(super) transcodes: bool,
+    /// Transcoding is configured, but the engine's CPU budget was spent when the attempt began.
+    lacks_budget: bool,
+    /// The digits that wait to be sent in INFO, each with its receiver. They are not replicated.
+    pub(crate) outgoing_digits: VecDeque<(MediaSide, Digit)>,
+    pub(super) player: Player,
+    pub(super) recording: Option<Box<Recording>>,
+}
+
+impl Services {
+    /// The services between the parties of legs A and B, if they configure any. An emergency call ignores the budget.
+    pub(crate) fn between(env: &Env<'_>, parties: [Option<Origin<'_>>; 2], is_emergency: bool) -> Option<Self> {
+        let trunks = || parties.iter().flatten().filter_map(|party| party.trunk());
+        let plays = |party: &Origin<'_>| {
+            announcements(env, *party).is_some_and(|account| {
+                account.hold.is_some() || account.low_balance.is_some() || account.ringback.is_some()
+            })
+        };
+        let is_configured = |trunk: &Trunk| trunk.has_media_services() || trunk.is_local_party();
+        (trunks().any(is_configured) || parties.iter().flatten().any(plays)).then(|| {
+            let wants = trunks().any(|trunk| trunk.transcode);
+            let lacks_budget = wants && !is_emergency && env.settings.engine_budget.is_spent();
+            let profiles =
+                parties.map(|party| party.map(|party| Profile::of(env, party, is_emergency)).unwrap_or_default());
+            Self { transcodes: wants && !lacks_budget, lacks_budget, ..Self::of(profiles) }
+        })
+    }
+
+    /// Adds a recording to the services of an attempt.
+    pub(crate) fn recorded(services: Option<Self>, recording: Option<Recording>) -> Option<Self> {
+        match recording {
+            Some(recording) => Some(Self { recording: Some(Box::new(recording)), ..services.unwrap_or_default() }),
+            None => services,
+        }
+    }
+
+    /// The services of parties with these settings, without transcoding.
+    pub(crate) fn of(profiles: [Profile; 2]) -> Self {
+        Self { profiles, ..Self::default() }
+    }
+
+    /// Whether the switch itself is one of the parties.
+    pub(super) fn has_local_party(&self) -> bool {
+        self.profiles.iter().any(Profile::is_local)
+    }
+
+    /// Whether the call is recorded, here or by an external recorder.
+    pub(super) fn is_recorded(&self) -> bool {
+        self.recording.is_some()
+    }
+
+    /// Whether anything listens to the engine's tap.
+    pub(super) fn is_tapped(&self) -> bool {
+        self.is_recorded()
+    }
+
+    fn needs_clear_audio(&self) -> bool {
+        self.recodes() || self.is_tapped() || self.profiles.iter().any(Profile::plays)
+    }
+
+    pub(super) fn profile(&self, side: MediaSide) -> &Profile {
+        &self.profiles[side.index()]
+    }
+
+    /// Whether either party has a configured DTMF method.
+    pub(super) fn converts_digits(&self) -> bool {
+        self.profiles.iter().any(|profile| profile.dtmf.is_some())
+    }
+
+    /// Whether each leg negotiates its own formats.
+    pub(super) fn recodes(&self) -> bool {
+        self.transcodes || self.converts_digits()
+    }
+
+    /// Converts the services to their form in a checkpoint.
+    pub(crate) fn stored(&self, now: Instant) -> StoredServices {
+        let text = |name: &Option<Name>| name.as_deref().map(str::to_owned);
+        let stored = |profile: &Profile| StoredProfile {
+            codecs: profile.codecs.iter().flat_map(|codecs| codecs.iter().map(ToString::to_string)).collect(),
+            licensed: profile.licensed.clone(),
+            dtmf: profile.dtmf.map(|dtmf| dtmf.as_str().to_owned()),
+            sends_info: profile.sends_info,
+            announcement: text(&profile.announcement),
+            repeats: profile.repeats,
+            is_menu: profile.is_menu,
+            is_stream: profile.is_stream,
+            hold: text(&profile.hold),
+            low_balance: text(&profile.low_balance),
+        };
+        StoredServices {
+            profiles: self.profiles.iter().map(stored).collect(),
+            transcodes: self.transcodes,
+            played_ms: self.player.position(now).map(|played| played.as_millis() as u64),
+            has_warned: self.player.has_warned,
+            recording: self.recording.as_ref().map(|recording| recording.stored.clone()),
+        }
+    }
+
+    /// The reverse of [`Self::stored`], for a checkpoint that is `age` old.
+    pub(crate) fn restored(stored: &StoredServices, now: Instant, age: Duration) -> Self {
+        let name = |text: &Option<String>| text.as_deref().map(Name::from);
+        let restored = |stored: &StoredProfile| Profile {
+            codecs: (!stored.codecs.is_empty())
+                .then(|| stored.codecs.iter().map(|name| name.as_str().into()).collect()),
+            licensed: stored.licensed.clone(),
+            dtmf: stored.dtmf.as_deref().and_then(Dtmf::of_word),
+            sends_info: stored.sends_info,
+            announcement: name(&stored.announcement),
+            repeats: stored.repeats,
+            is_menu: stored.is_menu,
+            is_stream: stored.is_stream,
+            hold: name(&stored.hold),
+            low_balance: name(&stored.low_balance),
+            ringback: None,
+        };
+        let mut services = Self::of([0, 1].map(|index| stored.profiles.get(index).map(restored).unwrap_or_default()));
+        services.transcodes = stored.transcodes;
+        services.player.resumed = stored.played_ms.map(|ms| past(now, Duration::from_millis(ms) + age));
+        services.player.has_warned = stored.has_warned;
+        services.recording = stored.recording.clone().map(|stored| Box::new(stored.into()));
+        services
+    }
+}
+
+/// [`Services`] in a checkpoint. The negotiated formats are in the SDP of each leg, and codec state is not replicated.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct StoredServices {
+    /// The settings of legs A and B.
+    #[prost(message, repeated, tag = "1")]
+    profiles: Vec<StoredProfile>,
+    #[prost(bool, tag = "2")]
+    transcodes: bool,
+    /// The position in the announcement or the music on hold.
+    #[prost(uint64, optional, tag = "3")]
+    played_ms: Option<u64>,
+    #[prost(bool, tag = "4")]
+    has_warned: bool,
+    #[prost(message, optional, tag = "228")]
+    recording: Option<StoredRecording>,
+}
+
+/// A [`Profile`] in a checkpoint.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct StoredProfile {
+    /// The allowed codecs; empty allows all.
+    #[prost(string, repeated, tag = "1")]
+    codecs: Vec<String>,
+    #[prost(string, optional, tag = "2")]
+    dtmf: Option<String>,
+    #[prost(bool, tag = "3")]
+    sends_info: bool,
+    #[prost(string, optional, tag = "4")]
+    announcement: Option<String>,
+    #[prost(string, optional, tag = "5")]
+    hold: Option<String>,
+    #[prost(string, optional, tag = "6")]
+    low_balance: Option<String>,
+    #[prost(string, repeated, tag = "250")]
+    licensed: Vec<String>,
+    #[prost(bool, tag = "220")]
+    repeats: bool,
+    #[prost(bool, tag = "221")]
+    is_menu: bool,
+    #[prost(bool, tag = "244")]
+    is_stream: bool,
+}
+
+/// Replaces a call's services. A call that had any keeps its playback and at least an empty set, so that its engine is
+/// still switched off.
+pub(super) fn replace(services: &mut Option<Box<Services>>, new: Option<Services>) {
+    *services = match services.take() {
+        Some(old) => {
+            let mut new = new.unwrap_or_default();
+            let recording = Recording::continued(old.recording, new.recording.take());
+            Some(Box::new(Services { player: old.player, recording, ..new }))
+        }
+        None => new.map(Box::new),
+    };
+}
+
+impl Media {
+    /// Sets the services for the next attempt.
+    pub(crate) fn set_services(&mut self, services: Option<Services>) {
+        replace(&mut self.services, services);
+    }
+
+    /// Returns to an earlier copy of this state. What is playing continues.
+    pub(crate) fn resume(&mut self, mut earlier: Self) {
+        let (mut services, wanted) = (self.services.take(), earlier.services.take());
+        replace(&mut services, wanted.map(|wanted| *wanted));
+        *self = Self { services, ..earlier };
+    }
+
+    /// Sets one party's settings, when the party is replaced.
+    pub(crate) fn set_profile(&mut self, side: MediaSide, profile: impl FnOnce() -> Profile) {
+        if let Some(services) = &mut self.services {
+            services.profiles[side.index()] = profile();
+        }
+    }
+
+    /// The services, if each leg negotiates its own formats.
+    pub(super) fn recoding(&self) -> Option<&Services> {
+        self.services.as_deref().filter(|services| services.recodes() && !self.bypasses())
+    }
+
+    /// Whether the engine may have to read the audio, so that SRTP must terminate on this node.
+    pub(crate) fn needs_clear_audio(&self) -> bool {
+        self.services.as_deref().is_some_and(Services::needs_clear_audio)
+    }
+
+    /// Whether the switch itself is one of the parties.
+    pub(crate) fn has_local_party(&self) -> bool {
+        self.services.as_deref().is_some_and(Services::has_local_party)
+    }
+
+    /// Whether the attempt could have been transcoded if the engine had CPU time left.
+    pub(crate) fn lacks_budget(&self) -> bool {
+        self.services.as_ref().is_some_and(|services| services.lacks_budget)
+    }
+}
+
+impl Handover {
+    /// Sets the services between the remaining party and the new one.
+    pub(crate) fn set_services(&mut self, services: Option<Services>) {
+        replace(&mut self.services, services);
+    }
+
+    /// Like [`Media::needs_clear_audio`].
+    pub(crate) fn needs_clear_audio(&self) -> bool {
+        self.services.as_deref().is_some_and(Services::needs_clear_audio)
+    }
+}

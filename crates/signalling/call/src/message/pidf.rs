@@ -1,0 +1,80 @@
+//! Writes a civic address as PIDF-LO (RFC 4119, RFC 5139, RFC 5491), and adds it to an INVITE's body (RFC 6442).
+
+use primitives::clock::Wall;
+use schema::Location;
+use sip::Builder;
+use sip::param::Params;
+
+/// The header that refers to a location.
+pub(crate) const GEOLOCATION: &str = "Geolocation";
+/// The header that allows routing by the location.
+const ROUTING: &str = "Geolocation-Routing";
+/// The headers that go with a location.
+pub(crate) const HEADERS: [&str; 2] = [GEOLOCATION, ROUTING];
+
+/// An INVITE's body with a location in it.
+pub(crate) struct Attached {
+    pub(crate) content_type: String,
+    pub(crate) body: Vec<u8>,
+    content_id: String,
+}
+
+impl Attached {
+    /// Adds the headers that refer to the location and allow routing by it (RFC 6442 §4.1, §4.2).
+    pub(crate) fn add_headers(&self, builder: &mut Builder) {
+        builder.add_as(GEOLOCATION, format_args!("<cid:{}>", self.content_id));
+        builder.add_as(ROUTING, "yes");
+    }
+}
+
+/// The child elements of `civicAddress`.
+pub(crate) fn civic_address(location: &Location) -> String {
+    let parts = location.parts.iter().map(|(part, text)| (part.element(), &**text));
+    let element = |(name, text): (&str, &str)| {
+        let text = text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
+        format!("<ca:{name}>{text}</ca:{name}>")
+    };
+    [("country", location.country.as_str())].into_iter().chain(parts).map(element).collect()
+}
+
+/// Adds a location to a body, given with its content type. `civic` is from [`civic_address`], and `id` is a random
+/// token.
+pub(crate) fn attach(civic: &str, id: &str, now: Wall, (content_type, body): (&str, &[u8])) -> Attached {
+    let content_id = format!("{id}@location.invalid");
+    let (content_type, boundary, mut body) = match open_multipart(content_type, body) {
+        Some((boundary, parts)) => (content_type.to_owned(), boundary, parts.to_vec()),
+        None => {
+            let head = format!("--{id}\r\nContent-Type: {content_type}\r\n\r\n");
+            let parts = if body.is_empty() { Vec::new() } else { [head.as_bytes(), body, b"\r\n"].concat() };
+            (format!("multipart/mixed;boundary={id}"), id, parts)
+        }
+    };
+    let part = format!(
+        "--{boundary}\r\nContent-Type: application/pidf+xml\r\nContent-ID: <{content_id}>\r\n\
+         Content-Disposition: by-reference;handling=optional\r\n\r\n{}\r\n--{boundary}--\r\n",
+        document(civic, &content_id, now)
+    );
+    body.extend_from_slice(part.as_bytes());
+    Attached { content_type, body, content_id }
+}
+
+/// The boundary of a multipart body, and the body up to its closing delimiter.
+fn open_multipart<'a>(content_type: &'a str, body: &'a [u8]) -> Option<(&'a str, &'a [u8])> {
+    let (kind, parameters) = content_type.split_once(';')?;
+    let boundary = Params::new(parameters).get("boundary")?.trim_matches('"');
+    let closing = format!("--{boundary}--");
+    let end = body.windows(closing.len()).rposition(|window| window == closing.as_bytes())?;
+    kind.trim().eq_ignore_ascii_case("multipart/mixed").then(|| (boundary, &body[..end]))
+}
+
+fn document(civic: &str, entity: &str, now: Wall) -> String {
+    let time = i64::try_from(now.0).ok().and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok()).unwrap_or_default();
+    format!(
+        "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\r\n\
+         <presence xmlns=\"urn:ietf:params:xml:ns:pidf\" xmlns:gp=\"urn:ietf:params:xml:ns:pidf:geopriv10\" \
+         xmlns:ca=\"urn:ietf:params:xml:ns:pidf:geopriv10:civicAddr\" entity=\"pres:{entity}\">\
+         <tuple id=\"location\"><status><gp:geopriv><gp:location-info><ca:civicAddress>{civic}</ca:civicAddress>\
+         </gp:location-info><gp:usage-rules/><gp:method>Manual</gp:method></gp:geopriv></status>\
+         <timestamp>{time:.0}</timestamp></tuple></presence>"
+    )
+}

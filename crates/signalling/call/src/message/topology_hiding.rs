@@ -1,0 +1,332 @@
+//! Forwards headers between legs. Enforces privacy and the caller ID policy, and hides each network's hosts from the
+//! other (RFC 3323 §5, RFC 3325 §5). Everything else passes byte for byte.
+
+use crate::context::Env;
+use crate::core::caller::Caller;
+use crate::core::{Core, advertised};
+use crate::effect::MediaSide;
+use crate::identity::asserted::{Retold, assert_identity, asserted, at_host, host_of, wants_privacy};
+use crate::identity::numbers;
+use crate::identity::source::Source;
+use crate::message::headers::{Treatment, treatment};
+use schema::{Notation, Trunk};
+use sip::addr::NameAddr;
+use sip::param::{Params, split_outside_quotes};
+use sip::uri::{Scheme, Uri, host_ip};
+use sip::{Builder, Flow, Message, Name};
+use smallvec::SmallVec;
+use std::borrow::Cow;
+
+/// How many trailing digits of a withheld number are searched for in forwarded headers, to keep the number from
+/// leaking. These digits are the same in every number format.
+const TELLING_DIGITS: usize = 8;
+
+/// The rules for forwarding one message's headers.
+pub(crate) struct TopologyHiding<'a> {
+    env: Env<'a>,
+    /// Our host, which replaces the sender's hosts in forwarded headers.
+    host: Cow<'a, str>,
+    /// The number notations of the sender and the receiver.
+    notations: [Notation; 2],
+    /// The party whose asserted identities are checked; `None` if there are none or the party is unknown.
+    sender: Option<Source>,
+    /// The sender requests privacy.
+    hidden: bool,
+    /// The receiver honours Privacy, so it may get withheld numbers.
+    trusted: bool,
+    /// The trailing digits of withheld numbers, which must not appear in any forwarded header.
+    secrets: SmallVec<[String; 2]>,
+    /// The presented caller ID is the one covered by the caller's Identity signature.
+    is_signed: bool,
+    /// The message is from the caller of an emergency call. Its URIs for additional caller data (RFC 7852) are then
+    /// forwarded even with privacy.
+    is_emergency: bool,
+    /// The value to send in place of the message's Refer-To header.
+    refer_to: Option<String>,
+    /// Further headers that are not forwarded.
+    omitted: &'static [&'static str],
+}
+
+impl<'a> TopologyHiding<'a> {
+    /// The rules for forwarding the caller's INVITE to a callee. The caller's identity is written separately.
+    pub(crate) fn of_setup(
+        env: &Env<'a>,
+        caller: &Caller,
+        invite: &Message,
+        host: &str,
+        callee: &Source,
+    ) -> TopologyHiding<'a> {
+        let notations = [&caller.source, callee].map(|party| numbers::notation(env, party));
+        let trusted = is_trusted(callee);
+        let from = invite.from().and_then(|from| from.parsed_uri()?.number());
+        let claimed = crate::identity::asserted::asserted_number(invite, &notations[0])
+            .or_else(|| from.clone())
+            .unwrap_or_default();
+        let is_signed = invite.has(Name::Identity) && keeps_signature(env, caller, invite, callee);
+        let hidden = caller.hidden;
+        let secrets = [Some(claimed), from].into_iter().flatten().filter(|_| hidden && !trusted);
+        TopologyHiding {
+            env: *env,
+            host: Cow::Owned(host.to_owned()),
+            notations,
+            sender: Some(caller.source.clone()),
+            hidden,
+            trusted,
+            secrets: secrets.filter_map(|number| telling(&number)).collect(),
+            is_signed,
+            is_emergency: caller.emergency,
+            refer_to: None,
+            omitted: &[],
+        }
+    }
+
+    /// The rules for forwarding any other message to the party on side `to`.
+    pub(crate) fn new(core: &Core, env: &Env<'a>, message: &Message, to: MediaSide) -> TopologyHiding<'a> {
+        let claims = [
+            Name::PAssertedIdentity,
+            Name::PPreferredIdentity,
+            Name::RemotePartyId,
+            Name::Diversion,
+            Name::HistoryInfo,
+            Name::ReferredBy,
+        ];
+        let caller = core.caller.as_deref().filter(|_| is_caller(core, to.other()));
+        let hidden = caller.is_some_and(|caller| caller.hidden) || wants_privacy(message);
+        let receiver = party(core, to);
+        let trusted = receiver.as_ref().is_some_and(is_trusted);
+        let secret = caller.filter(|_| hidden && !trusted).and_then(|caller| telling(&caller.caller_in));
+        let sender = if claims.iter().any(|name| message.has(*name)) { party(core, to.other()) } else { None };
+        let notation = |party: &Option<Source>| {
+            party.as_ref().filter(|_| sender.is_some()).map(|party| numbers::notation(env, party)).unwrap_or_default()
+        };
+        let notations = [&sender, &receiver].map(notation);
+        let flow = core.paths.first().map(|path| path.leg(to).flow).or(core.caller.as_ref().map(|caller| caller.flow));
+        TopologyHiding {
+            env: *env,
+            host: flow.map_or(Cow::Borrowed(""), |flow| {
+                home(env, &flow, receiver.as_ref().and_then(Source::trunk).map(|trunk| &**trunk))
+            }),
+            notations,
+            sender,
+            hidden,
+            trusted,
+            secrets: secret.into_iter().collect(),
+            is_signed: trusted || !hidden,
+            is_emergency: caller.is_some_and(|caller| caller.emergency),
+            refer_to: None,
+            omitted: &[],
+        }
+    }
+
+    /// Writes `refer_to`, if given, in place of the message's Refer-To.
+    pub(crate) fn with_refer_to(self, refer_to: Option<String>) -> Self {
+        Self { refer_to, ..self }
+    }
+
+    /// Leaves out the headers with these names.
+    pub(crate) fn without(self, omitted: &'static [&'static str]) -> Self {
+        Self { omitted, ..self }
+    }
+
+    /// Copies the forwardable headers, except the sender's identity.
+    pub(crate) fn copy(&self, builder: &mut Builder, message: &Message) {
+        for field in message.fields() {
+            let (name, value) = (message.field_name(field), message.field_value(field));
+            if self.omitted.iter().any(|omitted| name.eq_ignore_ascii_case(omitted.as_bytes())) {
+                continue;
+            }
+            if let Some(target) = self.refer_to.as_ref().filter(|_| field.name == Name::ReferTo) {
+                builder.add(Name::ReferTo, target);
+                continue;
+            }
+            let passes = match treatment(field.name, name) {
+                // One carrier is overloaded, not this switch. A peer that got Retry-After from us would stop sending
+                // all calls (RFC 3261 §16.7, step 6).
+                Treatment::Passes if field.name == Name::RetryAfter && matches!(message.code(), Some(500..600)) => {
+                    false
+                }
+                // It refers to a body part or a location server by a name that often contains the caller's host.
+                Treatment::Passes if self.is_emergency && name.eq_ignore_ascii_case(b"Geolocation") => true,
+                Treatment::Passes => !self.tells(value),
+                Treatment::Personal => !self.hidden,
+                Treatment::Signature => self.is_signed,
+                Treatment::Ours | Treatment::Identity => false,
+                Treatment::Places if self.is_emergency => true,
+                Treatment::People if self.hidden => false,
+                Treatment::Places if self.hidden => false,
+                rewritten @ (Treatment::Forwarders | Treatment::People | Treatment::Places | Treatment::Ringing) => {
+                    self.rewrite(builder, name, value, rewritten);
+                    false
+                }
+            };
+            if passes {
+                builder.field_ref(message, field);
+            }
+        }
+    }
+
+    /// Copies the forwardable headers, and the sender's identity as far as the receiver may see it.
+    pub(crate) fn copy_all(&self, builder: &mut Builder, message: &Message) {
+        self.copy(builder, message);
+        if self.hidden && !self.trusted {
+            return;
+        }
+        if let Some(sender) = &self.sender {
+            for identity in asserted(message) {
+                let number = identity.parsed_uri().and_then(|uri| uri.number()).unwrap_or_default();
+                let Some(claimed) = numbers::claimed(&self.env, sender, &number) else { continue };
+                let display = if claimed.shows(&identity.display_text()) { identity.display } else { "" };
+                let identity = NameAddr { display, params: Params::default(), ..identity };
+                if let Some(value) = at_host(&identity, &self.retold()) {
+                    let part = if message.is_request() { "calling" } else { "called" };
+                    assert_identity(builder, &self.notations[1], &value, part, self.hidden);
+                }
+            }
+        }
+        if self.hidden {
+            builder.add(Name::Privacy, "id");
+        }
+    }
+
+    /// Whether a header value would reveal a withheld number.
+    fn tells(&self, value: &[u8]) -> bool {
+        self.secrets.iter().any(|secret| value.windows(secret.len()).any(|part| part == secret.as_bytes()))
+    }
+
+    /// Writes a header's values with their hosts replaced. Unparsable values are dropped, because they might contain a
+    /// host.
+    fn rewrite(&self, builder: &mut Builder, name: &[u8], value: &[u8], how: Treatment) {
+        let (Ok(name), Ok(value)) = (std::str::from_utf8(name), std::str::from_utf8(value)) else { return };
+        let values = split_outside_quotes(value, b',').map(str::trim).filter(|value| !self.tells(value.as_bytes()));
+        let values = values.filter_map(|value| match how {
+            Treatment::Places => place(value, &self.retold(), false),
+            Treatment::Ringing => place(value, &self.retold(), true),
+            Treatment::Forwarders
+            | Treatment::People
+            | Treatment::Passes
+            | Treatment::Ours
+            | Treatment::Identity
+            | Treatment::Signature
+            | Treatment::Personal => self.person(value, how),
+        });
+        let values: Vec<String> = values.collect();
+        if !values.is_empty() {
+            builder.add_as(name, values.join(", "));
+        }
+    }
+
+    fn retold(&self) -> Retold<'_> {
+        Retold { host: &self.host, from: self.notations[0], to: self.notations[1] }
+    }
+
+    fn person(&self, value: &str, how: Treatment) -> Option<String> {
+        let address = NameAddr::parse(value)?;
+        if how == Treatment::Forwarders {
+            if !self.trusted && is_private(&address) {
+                // Keep the order and length of the list (RFC 7044 §10.1).
+                return Some(["<sip:anonymous@anonymous.invalid>", address.params.as_str()].concat());
+            }
+            let number = address.parsed_uri()?.number().unwrap_or_default();
+            numbers::claimed(&self.env, self.sender.as_ref()?, &number)?;
+        }
+        at_host(&address, &self.retold())
+    }
+}
+
+/// Whether the party that forwarded the call requests privacy (RFC 5806 §5, RFC 7044 §10.1).
+fn is_private(address: &NameAddr<'_>) -> bool {
+    let hides = |value: &str| {
+        ["full", "uri", "history", "header", "session", "id"].iter().any(|known| value.eq_ignore_ascii_case(known))
+    };
+    let embedded =
+        address.parsed_uri().map_or("", |uri| uri.headers).split('&').filter_map(|header| header.split_once('='));
+    let mut embedded = embedded.filter(|(name, _)| name.eq_ignore_ascii_case("Privacy"));
+    address.params.get("privacy").is_some_and(|value| hides(value.trim_matches('"')))
+        || embedded.any(|(_, value)| hides(value))
+}
+
+/// Removes the sender's host from a resource or ring tone URI. Phones recognise some ring tones by the path, so it is
+/// kept. A URI with a placeholder or loopback host is kept whole.
+fn place(value: &str, to: &Retold<'_>, rings: bool) -> Option<String> {
+    let (before, uri, after) = match value.split_once('<') {
+        Some((before, rest)) => rest.split_once('>').map(|(uri, after)| (before, uri, after))?,
+        None => ("", value.split(';').next().unwrap_or(value), value.find(';').map_or("", |at| &value[at..])),
+    };
+    if Uri::parse(uri).is_some_and(|uri| matches!(uri.scheme, Scheme::Sip | Scheme::Sips)) {
+        return at_host(&NameAddr::parse(value)?, to);
+    }
+    let Some((scheme, rest)) = uri.split_once("://") else { return Some(value.to_owned()) };
+    let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
+    let named = host_of(authority);
+    let is_nobody = named.ends_with(".invalid")
+        || named.eq_ignore_ascii_case("localhost")
+        || host_ip(named).is_some_and(|ip| ip.is_loopback());
+    if is_nobody {
+        return Some(value.to_owned());
+    }
+    rings.then(|| [before, "<", scheme, "://anonymous.invalid", path, ">", after].concat())
+}
+
+/// Returns the last digits of a withheld `number`, by which it is recognised in headers; `None` if it is too short to
+/// be distinctive.
+fn telling(number: &str) -> Option<String> {
+    let digits: String = number.chars().filter(char::is_ascii_digit).collect();
+    (digits.len() >= trunk::translate::MIN_INTERNATIONAL)
+        .then(|| digits[digits.len().saturating_sub(TELLING_DIGITS)..].to_owned())
+}
+
+/// Whether the party on `side` is the call's original caller, rather than a callee or a party connected by a transfer.
+fn is_caller(core: &Core, side: MediaSide) -> bool {
+    core.paths.first().map_or(side == MediaSide::A, |path| path.leg(side).attempt == 0)
+}
+
+fn party(core: &Core, side: MediaSide) -> Option<Source> {
+    core.party(side)
+        .or_else(|| core.caller.as_ref().filter(|_| side == MediaSide::A).map(|caller| caller.source.clone()))
+}
+
+/// Whether a party is in our trust domain and may therefore receive withheld numbers. RFC 3325 §2.3 uses one trust
+/// domain for both asserting identities and honouring privacy. Here it consists of carriers, and of trunks whose caller
+/// ID is passed unchecked. A party that registers with us is treated as a phone, and is not trusted.
+pub(crate) fn is_trusted(party: &Source) -> bool {
+    match party {
+        Source::User(_) => false,
+        Source::Trunk(trunk) => trunk.is_trusted(),
+    }
+}
+
+/// Whether the caller's Identity headers go to `callee`: the number that they sign is presented, and not withheld from it.
+/// If we sign for `callee`, a signature for another caller gives way to ours, since a verifier may read only the first.
+pub(crate) fn keeps_signature(env: &Env<'_>, caller: &Caller, invite: &Message, callee: &Source) -> bool {
+    let Some(presented) = numbers::presented(env, &caller.source, invite) else { return false };
+    let is_for_another = || {
+        let passports = stir::Passports::parse(invite.lines(Name::Identity));
+        passports.shaken().is_some() && passports.shaken_for(presented.trim_start_matches('+')).is_none()
+    };
+    let is_replaced = callee.trunk().is_some_and(|trunk| trunk.stir().sign.is_some()) && is_for_another();
+    !is_replaced && caller.identity.asserted.as_ref() == Some(&presented) && (is_trusted(callee) || !caller.hidden)
+}
+
+/// The host name that we put in From and similar headers sent to a party. It is the `domain` configured for the party's
+/// trunk or account, else the registrar's host if we register with it, else our advertised host.
+pub(crate) fn home<'a>(env: &Env<'a>, flow: &Flow, trunk: Option<&Trunk>) -> Cow<'a, str> {
+    let of_account = || trunk.and_then(|trunk| env.view.account(trunk.account.as_ref()?)?.numbering.as_deref());
+    let own = trunk.and_then(|trunk| trunk.numbering.as_deref());
+    if let Some(domain) = own.and_then(|own| own.domain.as_ref()).or_else(|| of_account()?.domain.as_ref()) {
+        return Cow::Owned(host_of(domain).to_owned());
+    }
+    if let Some(register) = trunk.and_then(|trunk| trunk.egress.as_ref()?.register.as_ref()) {
+        return Cow::Owned(host_of(&register.registrar).to_owned());
+    }
+    match advertised(env, flow) {
+        Cow::Borrowed(here) => Cow::Borrowed(host_of(here)),
+        Cow::Owned(here) => Cow::Owned(host_of(&here).to_owned()),
+    }
+}
+
+impl Core {
+    /// Copies the end-to-end headers for the party on side `to`.
+    pub(crate) fn pass_headers(&self, env: &Env<'_>, builder: &mut Builder, message: &Message, to: MediaSide) {
+        TopologyHiding::new(self, env, message, to).copy_all(builder, message);
+    }
+}

@@ -1,0 +1,163 @@
+//! Call detail records (CDRs): one row per attempt, and exactly one row per call with `is_final`.
+
+mod destination;
+mod extension;
+mod findings;
+mod stir;
+mod stored_charge;
+
+pub use destination::{CallDirection, Destination};
+pub use extension::{Extension, RecordedHeader};
+pub use findings::{EmergencyRole, Findings};
+pub use stir::StirRecord;
+pub use stored_charge::{DealTerms, StoredCharge};
+
+use crate::id::CallId;
+use primitives::clock::Wall;
+use rating::{Bill, Deal};
+use serde::de::{Deserializer, Error, Visitor};
+use serde::{Deserialize, Serialize};
+use std::fmt;
+use std::sync::Arc;
+
+/// The CDR reason for a call that was rejected or ended because credit ran out.
+pub const NO_CREDIT: &str = "no credit left";
+
+/// The CDR reason for a call that ended because none of a party's media could be decrypted.
+pub const UNREADABLE: &str = "media cannot be decrypted";
+
+/// An operation on a call's CDRs.
+#[derive(Clone, PartialEq, Debug)]
+pub enum Record {
+    /// Opens a row when the call is answered or transferred. If the row is never closed, it is finalised unchanged,
+    /// with `ended_by = switch`. With `is_final` it replaces the previously opened row; otherwise it is an additional
+    /// leg of the call.
+    Open(Box<Row>),
+    /// The call or one of its legs has ended, and only the media statistics are missing. If the open row is never
+    /// closed, this row is used.
+    End(Box<Row>),
+    /// A finished row: of a failed attempt or, with `is_final`, of the call. The latter closes the open row.
+    Close(Box<Row>),
+}
+
+/// Who ended a call.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[allow(missing_docs, reason = "the field's own words")]
+pub enum EndedBy {
+    Caller,
+    Callee,
+    Switch,
+}
+
+/// One CDR row, with fields in CSV column order. Unknown text fields are empty.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct Row {
+    /// The call.
+    pub call: CallId,
+    /// The attempt number, starting at 1. The row's `id` is `call-attempt`.
+    pub attempt: u32,
+    /// Whether this row closes the call.
+    pub is_final: bool,
+    /// When the INVITE was received or, for a later attempt, sent.
+    pub started: Wall,
+    /// When the first 180 or 183 arrived.
+    pub ringing: Option<Wall>,
+    /// When the call was answered (2xx).
+    pub answered: Option<Wall>,
+    /// When the BYE, CANCEL or final failure response ended the attempt or call.
+    pub ended: Wall,
+    /// The time from answer to end, by the monotonic clock, in milliseconds.
+    pub duration_ms: u64,
+    /// The ingress trunk; empty for a SIP user.
+    #[serde(deserialize_with = "text")]
+    pub ingress_trunk: Arc<str>,
+    /// The egress trunk; empty for a SIP user.
+    #[serde(deserialize_with = "text")]
+    pub egress_trunk: Arc<str>,
+    /// The account of the ingress trunk or SIP user.
+    #[serde(deserialize_with = "text")]
+    pub ingress_account: Arc<str>,
+    /// The account of the egress trunk or SIP user.
+    #[serde(deserialize_with = "text")]
+    pub egress_account: Arc<str>,
+    /// The calling number as received.
+    #[serde(deserialize_with = "text")]
+    pub caller_in: Arc<str>,
+    /// The called number as received.
+    #[serde(deserialize_with = "text")]
+    pub called_in: Arc<str>,
+    /// The calling number as sent.
+    #[serde(deserialize_with = "text")]
+    pub caller_out: Arc<str>,
+    /// The called number as sent.
+    #[serde(deserialize_with = "text")]
+    pub called_out: Arc<str>,
+    /// The LRN of a ported number.
+    #[serde(deserialize_with = "text")]
+    pub lrn: Arc<str>,
+    /// The prefix of the matching route.
+    #[serde(deserialize_with = "text")]
+    pub prefix: Arc<str>,
+    /// Post-dial delay in milliseconds, from the INVITE to the first 180 or 183.
+    pub pdd_ms: Option<u64>,
+    /// The final status of the attempt.
+    pub sip_code: u16,
+    /// Q.850 cause.
+    pub q850: u16,
+    /// Which side ended the call.
+    pub ended_by: EndedBy,
+    /// A short text that explains why the attempt or call ended.
+    #[serde(deserialize_with = "text")]
+    pub reason: Arc<str>,
+    /// Encoding name of the audio, such as `PCMA`.
+    #[serde(deserialize_with = "text")]
+    pub codec: Arc<str>,
+    /// The MOS of the worse side; 0 if unknown.
+    pub mos: f32,
+    /// The jitter of the worse side, in milliseconds.
+    pub jitter_ms: f32,
+    /// The packet loss of the worse side, in percent.
+    pub loss_percent: f32,
+    /// The number of takeovers by another node.
+    pub takeovers: u32,
+    /// Call-ID of leg A.
+    #[serde(deserialize_with = "text")]
+    pub ingress_call_id: Arc<str>,
+    /// Call-ID of leg B.
+    #[serde(deserialize_with = "text")]
+    pub egress_call_id: Arc<str>,
+    /// The charges; `None` if the call was not answered or no party has a rate. The stored row has a fixed field order
+    /// that does not include this field, so code that stores a row appends it separately.
+    #[serde(skip)]
+    pub deal: Option<Arc<Deal>>,
+    /// The fields added after the fixed field order of stored rows was frozen. Stored last, after `deal`.
+    #[serde(skip)]
+    pub extension: Extension,
+}
+
+impl Row {
+    /// The values of the CDR's amount columns, and the billed seconds.
+    #[must_use]
+    pub fn bill(&self) -> Bill {
+        Bill::of(self.deal.as_deref(), self.duration_ms)
+    }
+}
+
+/// Deserialises a string with one allocation, or none if it is empty. Rows are read as often as they are written.
+fn text<'de, D: Deserializer<'de>>(from: D) -> Result<Arc<str>, D::Error> {
+    struct Text;
+
+    impl Visitor<'_> for Text {
+        type Value = Arc<str>;
+
+        fn expecting(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
+            to.write_str("a text")
+        }
+
+        fn visit_str<E: Error>(self, text: &str) -> Result<Arc<str>, E> {
+            Ok(if text.is_empty() { Arc::default() } else { text.into() })
+        }
+    }
+
+    from.deserialize_str(Text)
+}

@@ -1,0 +1,99 @@
+//! The CDR state of an answered call: which legs have open rows, and since when.
+
+use crate::context::Env;
+use crate::core::Core;
+use crate::core::leg::{GUEST, Leg};
+use crate::effect::{Direction, Effect, Event as Count, MediaSide};
+use crate::records::charging::Callee;
+use primitives::clock::{Instant, Now};
+use std::sync::Arc;
+
+/// The state of an answered call: its open CDR rows, and its answer and end times.
+#[derive(Clone, Debug)]
+pub(crate) struct Connected {
+    /// The most recently opened CDR row, which becomes the call's final row.
+    pub(crate) callee: Callee,
+    /// The side of the call that `callee` describes.
+    pub(crate) side: MediaSide,
+    /// The CDR row of the other leg, if we called that leg too, as after a transfer.
+    pub(crate) other: Option<Box<Callee>>,
+    /// When the call reaches its maximum duration.
+    pub(crate) until: Instant,
+    /// When the call was first answered.
+    pub(crate) answered: Instant,
+    /// The side that hung up during a transfer, and when.
+    pub(crate) left: Option<(MediaSide, Now)>,
+    /// The actual end time, if the call ended earlier than the switch detected, as with an RTP timeout.
+    pub(crate) over_since: Option<Box<Now>>,
+}
+
+impl Connected {
+    pub(crate) const fn new(callee: Callee, answered: Instant, until: Instant) -> Self {
+        Self { callee, side: MediaSide::B, other: None, until, answered, left: None, over_since: None }
+    }
+
+    /// The CDR row of a side's leg, if we sent that leg's INVITE.
+    pub(crate) fn callee_of(&self, side: MediaSide) -> Option<&Callee> {
+        if side == self.side { Some(&self.callee) } else { self.other.as_deref() }
+    }
+
+    /// Returns the CDR rows of leg A and leg B; `None` for a leg whose INVITE we did not send.
+    pub(crate) fn into_callees(self) -> [Option<Box<Callee>>; 2] {
+        let last = Some(Box::new(self.callee));
+        match self.side {
+            MediaSide::A => [last, self.other],
+            MediaSide::B => [self.other, last],
+        }
+    }
+
+    /// Backdates the end of the call to when its media was last seen, but not to before the answer.
+    pub(crate) fn ended_at(mut self: Box<Self>, at: Now) -> Box<Self> {
+        let answered = self.callee.answered.unwrap_or_default();
+        self.over_since = Some(Box::new(Now { mono: at.mono.max(self.answered), wall: at.wall.max(answered) }));
+        self
+    }
+
+    /// The context for closing a side's CDR row, with its time set to when that leg ended.
+    pub(crate) fn end_of<'a>(&self, side: MediaSide, env: &Env<'a>) -> Env<'a> {
+        let left = self.left.filter(|(left, _)| *left == side).map(|(_, at)| at);
+        Env { now: left.or(self.over_since.as_deref().copied()).unwrap_or(env.now), ..*env }
+    }
+}
+
+impl Core {
+    /// Emits the metrics event for the end of an answered leg.
+    pub(crate) fn count_end(&mut self, env: &Env<'_>, leg: &Leg, side: MediaSide, call: &Connected) {
+        let Some((trunk, direction, callee)) = self.counted(leg, side, call) else { return };
+        let since = env.now.mono.since(call.answered);
+        let duration = callee.map_or(Some(since), |callee| callee.duration(env.now.mono)).unwrap_or_default();
+        self.out.push_back(Effect::Event(Count::Ended { trunk, direction, duration }));
+    }
+
+    /// Returns the `trunk` and direction metrics labels of an answered leg, with its CDR row if we called it. `None`
+    /// for a leg that is not counted.
+    pub(crate) fn counted<'a>(
+        &self,
+        leg: &Leg,
+        side: MediaSide,
+        call: &'a Connected,
+    ) -> Option<(Arc<str>, Direction, Option<&'a Callee>)> {
+        if leg.attempt == GUEST {
+            return None;
+        }
+        if let Some(callee) = call.callee_of(side) {
+            return Some((callee.metric.clone(), Direction::Egress, Some(callee)));
+        }
+        let caller = self.caller.as_ref().filter(|_| leg.attempt == 0)?;
+        Some((caller.source.metric(), Direction::Ingress, None))
+    }
+}
+
+/// The active legs of an answered call, with their metrics labels.
+pub(crate) fn answered_legs(core: &Core, call: &Connected) -> impl Iterator<Item = (MediaSide, Arc<str>, Direction)> {
+    let sides = [MediaSide::A, MediaSide::B].into_iter();
+    let legs = sides.filter_map(move |side| Some((side, core.paths.first()?.leg(side)))).filter(|(_, leg)| !leg.gone);
+    legs.filter_map(move |(side, leg)| {
+        let (trunk, direction, _) = core.counted(leg, side, call)?;
+        Some((side, trunk, direction))
+    })
+}

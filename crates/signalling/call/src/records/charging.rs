@@ -1,0 +1,470 @@
+//! Builds the CDR rows of attempts and calls.
+
+use crate::context::Env;
+use crate::core::Core;
+use crate::core::attempt::{Try, account_of, trunk_of, user_of};
+use crate::core::caller::Caller;
+use crate::effect::{Direction, Effect, Event as Count, MediaSide, Point};
+use crate::input::MediaStats;
+use crate::record::{CallDirection, Destination, EndedBy, Record, Row, StirRecord};
+use crate::records::meter::Meters;
+use primitives::clock::{Instant, Wall};
+use rating::{Charge, Deal, Role, Tariff};
+use routing::{BillTo, Sale};
+use schema::{Breakout, MAX_CHAIN};
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How a call or an attempt ended.
+#[derive(Clone, Debug)]
+pub(crate) struct Ending {
+    pub(crate) code: u16,
+    pub(crate) q850: u16,
+    pub(crate) by: EndedBy,
+    pub(crate) reason: Arc<str>,
+}
+
+impl Ending {
+    pub(crate) fn new(code: u16, q850: u16, by: EndedBy, reason: &str) -> Self {
+        Self { code, q850, by, reason: reason.into() }
+    }
+}
+
+/// The ingress fields of a CDR row, which identify the party that pays. After a transfer this is the transferor, which
+/// originates the attempts to the transfer target.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub(crate) struct Payer {
+    trunk: Arc<str>,
+    account: Arc<str>,
+    caller_in: Arc<str>,
+    called_in: Arc<str>,
+    lrn: Arc<str>,
+    call_id: Arc<str>,
+}
+
+impl Payer {
+    pub(crate) fn of(caller: &Caller) -> Self {
+        Self {
+            trunk: caller.source.trunk_name(),
+            account: caller.source.account(),
+            caller_in: caller.caller_in.clone(),
+            called_in: caller.called_in.clone(),
+            lrn: caller.lrn.clone(),
+            call_id: caller.call_id.clone(),
+        }
+    }
+}
+
+/// The callee's fields of a CDR row. They are all that is kept of an attempt after it is answered.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Callee {
+    pub(crate) attempt: u32,
+    pub(crate) started: Wall,
+    pub(crate) ringing: Option<Wall>,
+    pub(crate) answered: Option<Wall>,
+    /// The answer time on the monotonic clock.
+    pub(crate) answered_mono: Option<Instant>,
+    pub(crate) trunk: Arc<str>,
+    pub(crate) account: Arc<str>,
+    /// The callee's `trunk` label in metrics; empty if nothing was sent to it.
+    pub(crate) metric: Arc<str>,
+    pub(crate) caller_out: Arc<str>,
+    pub(crate) called_out: Arc<str>,
+    pub(crate) prefix: Arc<str>,
+    pub(crate) pdd_ms: Option<u64>,
+    pub(crate) call_id: Arc<str>,
+    /// The transferor that pays; `None` if the caller pays.
+    pub(crate) payer: Option<Box<Payer>>,
+    /// The rates that apply to the leg, looked up when it is answered. A checkpoint stores them after the other fields.
+    #[serde(skip)]
+    pub(crate) deal: Option<Arc<Deal>>,
+    /// The leg's credit reservations from the paying accounts that have a credit limit.
+    #[serde(skip)]
+    pub(crate) meters: Meters,
+    /// The name of the called SIP user, for lists of active calls. Stored in a checkpoint's extension block.
+    #[serde(skip)]
+    pub(crate) user: Option<Arc<str>>,
+    /// The called number and the direction; unknown without an attempt. Stored in a checkpoint's extension block.
+    #[serde(skip)]
+    pub(crate) destination: Destination,
+    /// The STIR/SHAKEN claims that we signed. Stored in a checkpoint's extension block.
+    #[serde(skip)]
+    pub(crate) signed: Option<Box<StirRecord>>,
+    /// The destination names in the sell and buy decks, for a leg that was not answered.
+    #[serde(skip)]
+    pub(crate) unrated: [Breakout; 2],
+}
+
+impl Callee {
+    /// Builds the callee's CDR fields from an attempt.
+    pub(crate) fn of(attempt: &Try) -> Self {
+        Self::paid_by(attempt, None)
+    }
+
+    /// Builds the callee's CDR fields from an attempt, optionally paid by a party other than the caller.
+    pub(crate) fn paid_by(attempt: &Try, payer: Option<Payer>) -> Self {
+        // The PDD includes all earlier attempts.
+        let pdd = attempt.ringing.map(|ringing| ringing.mono.since(attempt.since));
+        Self {
+            attempt: attempt.number,
+            started: attempt.started.wall,
+            ringing: attempt.ringing.map(|ringing| ringing.wall),
+            answered: None,
+            answered_mono: None,
+            trunk: trunk_of(&attempt.plan.target).map_or_else(|| Arc::from(""), |trunk| trunk.name.clone()),
+            account: account_of(&attempt.plan.target),
+            metric: attempt.metric(),
+            caller_out: attempt.caller_out.clone(),
+            called_out: attempt.called_out.clone(),
+            prefix: attempt.plan.prefix.to_string().into(),
+            pdd_ms: pdd.map(|pdd| u64::try_from(pdd.as_millis()).unwrap_or(u64::MAX)),
+            call_id: attempt.call_id.clone(),
+            payer: payer.map(Box::new),
+            deal: None,
+            meters: Meters::default(),
+            user: user_of(&attempt.plan.target),
+            destination: Destination::of(&attempt.plan),
+            signed: attempt.signed.clone(),
+            unrated: [Breakout::NONE; 2],
+        }
+    }
+
+    /// Names the destination of a leg that was not answered, and therefore has no rates. Otherwise every destination
+    /// would seem to answer all its calls. Without an `attempt`, the call was rejected before routing found one.
+    pub(crate) fn unanswered(self, core: &Core, env: &Env<'_>, attempt: Option<&Try>) -> Self {
+        let deal = match attempt {
+            Some(attempt) => self.deal_of(core, env, attempt),
+            None => core.caller.as_deref().and_then(|caller| dialled_deal(env, caller)).map(Arc::new),
+        };
+        let tariffs = deal.map_or([None; 2], |deal| [deal.sold, deal.bought]);
+        Self { unrated: tariffs.map(|tariff| tariff.map_or(Breakout::NONE, |tariff| tariff.destination)), ..self }
+    }
+
+    /// Records the answer. Without earlier ringing, the PDD is the time until the answer. `replaced` is the leg
+    /// that this one replaces in a transfer. If that was a menu, `menu` has the accounts that paid for it and the time
+    /// of its end. [`Self::begin_to_pay`] is then left until the menu's leg has released its credit.
+    pub(crate) fn answer(
+        &mut self,
+        core: &mut Core,
+        env: &Env<'_>,
+        attempt: &Try,
+        replaced: Option<&Self>,
+        menu: Option<(&BillTo, Instant)>,
+    ) {
+        self.answered = Some(env.now.wall);
+        self.answered_mono = Some(env.now.mono);
+        self.deal = self.deal_of(core, env, attempt);
+        let old = replaced.and_then(|replaced| replaced.deal.as_deref());
+        if self.payer.is_some() {
+            self.continue_inbound_charges(old);
+        }
+        if let Some((charged, ended)) = menu {
+            let duration = replaced.and_then(|replaced| replaced.duration(ended)).unwrap_or_default();
+            self.continue_charges(attempt, charged, old, u64::try_from(duration.as_millis()).unwrap_or(u64::MAX));
+        } else {
+            self.begin_to_pay(core, env);
+        }
+        if self.pdd_ms.is_none() {
+            let delay = env.now.mono.since(attempt.since);
+            self.pdd_ms = Some(u64::try_from(delay.as_millis()).unwrap_or(u64::MAX));
+            core.out.push_back(Effect::Event(Count::Rang { trunk: attempt.metric(), delay }));
+        }
+    }
+
+    /// For the accounts that were `charged` for the menu this is still the same call, which the menu's leg has billed
+    /// for `duration_ms`.
+    fn continue_charges(&mut self, attempt: &Try, charged: &BillTo, menu: Option<&Deal>, duration_ms: u64) {
+        let Some(deal) = self.deal.as_mut().map(Arc::make_mut) else { return };
+        let next = |role: Role, account: &str, number: &str, new: Tariff| {
+            let is_same = |old: &&Charge| old.role == role && *old.account == *account && *old.number == *number;
+            let other = menu.and_then(|menu| menu.other_charges.iter().find(is_same)).map(|old| old.tariff);
+            let sold = menu.and_then(|menu| menu.sold).filter(|_| is_party(charged, role, account, number));
+            match other.or(sold) {
+                Some(old) => old.after(duration_ms),
+                None if is_charged(charged, role, account, number) => new.continued(),
+                None => new,
+            }
+        };
+        if let Some(payer) = &attempt.plan.bill_to {
+            deal.sold = deal.sold.map(|new| next(payer.role, &payer.account, &payer.number, new));
+        }
+        for charge in &mut deal.other_charges {
+            charge.tariff = next(charge.role, &charge.account, &charge.number, charge.tariff);
+        }
+    }
+
+    /// After a transfer, the caller is still connected through the same carrier and DID, so their charges move to the
+    /// new leg. The transferor's carrier does not deliver a new call.
+    fn continue_inbound_charges(&mut self, replaced: Option<&Deal>) {
+        let inbound = replaced.iter().flat_map(|deal| &deal.other_charges).filter(|charge| charge.role.is_inbound());
+        // Repeated transfers must not lengthen the list without limit.
+        let continued = inbound.take(MAX_CHAIN + 1).map(|old| Charge { tariff: old.tariff.continued(), ..old.clone() });
+        let mut charges: Vec<Charge> = continued.collect();
+        let is_known = |new: &Charge| charges.iter().any(|old| old.role == new.role && old.number == new.number);
+        let own = self.deal.iter().flat_map(|deal| &deal.other_charges);
+        let own: Vec<Charge> = own.filter(|new| new.role != Role::IngressVendor && !is_known(new)).cloned().collect();
+        charges.extend(own);
+        if self.deal.is_some() || !charges.is_empty() {
+            Arc::make_mut(self.deal.get_or_insert_default()).other_charges = charges.into();
+        }
+    }
+
+    /// The rates in effect when the call began or, after a transfer, when this attempt began.
+    fn deal_of(&self, core: &Core, env: &Env<'_>, attempt: &Try) -> Option<Arc<Deal>> {
+        let caller = core.caller.as_deref()?;
+        let (payer, at) = match &self.payer {
+            Some(payer) => (payer.account.clone(), attempt.started.wall),
+            None if caller.emergency => return None,
+            None => (caller.source.account(), caller.started),
+        };
+        env.view.deal(&attempt.plan.sale(&payer, at)).map(Arc::new)
+    }
+
+    /// Looks up the rates for a call taken over from an older release, whose checkpoint has none. The result is that of
+    /// [`Self::deal_of`], as far as the tables still have those rates. `called` is the called number.
+    pub(crate) fn deal_again(&self, env: &Env<'_>, caller: &Caller, called: &str) -> Option<Arc<Deal>> {
+        if self.payer.is_some() || self.answered.is_none() || caller.emergency {
+            return None;
+        }
+        let trunk = env.view.trunk(&self.trunk).map(|trunk| &**trunk);
+        let (payer, at) = (caller.source.account(), caller.started);
+        let is_ours = trunk.is_none();
+        let taker = &self.account;
+        let sale = Sale {
+            payer: &payer,
+            taker,
+            trunk,
+            called,
+            sold_as: called,
+            at,
+            is_ours,
+            bill_to: None,
+            caller: caller.identity.caller_id(),
+            ported: None,
+        };
+        env.view.deal(&sale).map(Arc::new)
+    }
+
+    /// The time from the answer to `now`.
+    pub(crate) fn duration(&self, now: Instant) -> Option<Duration> {
+        self.answered_mono.map(|answered| now.since(answered))
+    }
+}
+
+fn is_party(party: &BillTo, role: Role, account: &str, number: &str) -> bool {
+    party.role == role && *party.account == *account && *party.number == *number
+}
+
+/// Whether a charge is one of those in the chain `charged`.
+pub(crate) fn is_charged(charged: &BillTo, role: Role, account: &str, number: &str) -> bool {
+    charged.chain().any(|party| is_party(party, role, account, number))
+}
+
+/// The caller's rate for the number that it dialled.
+fn dialled_deal(env: &Env<'_>, caller: &Caller) -> Option<Deal> {
+    let called = Some(&*caller.called).filter(|called| called.starts_with('+'))?;
+    let deck = caller.source.trunk().and_then(|trunk| trunk.sell_deck()).cloned();
+    let bill_to =
+        BillTo { account: caller.source.account(), number: called.into(), role: Role::Caller, deck, previous: None };
+    env.view.deal(&Sale {
+        payer: &bill_to.account,
+        taker: "",
+        trunk: None,
+        called,
+        sold_as: called,
+        at: caller.started,
+        is_ours: false,
+        bill_to: Some(&bill_to),
+        caller: caller.identity.caller_id(),
+        ported: caller.ported(),
+    })
+}
+
+/// The destination in a CDR row. `account` is the one that placed the leg.
+fn destination(env: &Env<'_>, caller: &Caller, callee: &Callee, account: &str) -> Option<Destination> {
+    let mut destination = callee.destination;
+    if destination.direction() == CallDirection::Unknown {
+        // The call was rejected before any attempt.
+        let mut dialled = Destination::new(&caller.called, CallDirection::Outbound);
+        if env.view.number(dialled.number()?).is_some() {
+            dialled.set_direction(CallDirection::Inbound);
+        }
+        return Some(dialled);
+    }
+    if caller.emergency {
+        destination.set_direction(CallDirection::Outbound);
+    } else if destination.direction() == CallDirection::Inbound && !account.is_empty() && *account == *callee.account {
+        destination.set_direction(CallDirection::Internal);
+    }
+    Some(destination)
+}
+
+/// The signature in a CDR row: ours if we signed the leg, or else the caller's. A transfer's leg has nothing of the
+/// caller's.
+fn stir(caller: &Caller, callee: &Callee) -> Option<Box<StirRecord>> {
+    let received = caller.stir.as_ref().filter(|_| callee.payer.is_none());
+    let mut record = callee.signed.as_ref().or(received)?.clone();
+    record.verstat = received.map(|received| received.verstat.clone()).unwrap_or_default();
+    Some(record)
+}
+
+/// Builds a CDR row.
+pub(crate) fn row(
+    core: &Core,
+    env: &Env<'_>,
+    caller: &Caller,
+    callee: &Callee,
+    ending: &Ending,
+    is_final: bool,
+) -> Row {
+    let duration = callee.duration(env.now.mono).unwrap_or_default();
+    let duration_ms = u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
+    // An open row has the time of writing as its end. A closing row adds the duration to the answer time, because
+    // another node's clock, or an adjusted one, could put the end before the answer.
+    let answered = callee.answered.filter(|_| !ending.reason.is_empty());
+    let own = || Payer::of(caller);
+    let payer = callee.payer.as_deref().cloned().unwrap_or_else(own);
+    let destination = destination(env, caller, callee, &payer.account);
+    // After a transfer, the ingress columns describe the transferor and not the caller.
+    let ingress_user = caller.source.user_name().filter(|_| callee.payer.is_none()).unwrap_or_default().to_owned();
+    let egress_user = callee.user.as_deref().unwrap_or_default().to_owned();
+    let headers =
+        core.recorded.iter().filter(|header| [0, callee.attempt].contains(&header.attempt)).cloned().collect();
+    let [unrated_sell_destination, unrated_buy_destination] = callee.unrated.map(|name| name.as_str().to_owned());
+    let findings = caller.findings.as_ref().filter(|_| callee.payer.is_none()).map(|known| known.for_cdr().into());
+    Row {
+        call: core.id,
+        attempt: callee.attempt.max(1),
+        is_final,
+        started: if callee.attempt <= 1 { caller.started } else { callee.started },
+        ringing: callee.ringing,
+        answered: callee.answered,
+        ended: answered.map_or(env.now.wall, |answered| Wall(answered.0.saturating_add(duration_ms))),
+        duration_ms,
+        ingress_trunk: payer.trunk,
+        egress_trunk: callee.trunk.clone(),
+        ingress_account: payer.account,
+        egress_account: callee.account.clone(),
+        caller_in: payer.caller_in,
+        called_in: payer.called_in,
+        caller_out: callee.caller_out.clone(),
+        called_out: callee.called_out.clone(),
+        lrn: payer.lrn,
+        prefix: callee.prefix.clone(),
+        pdd_ms: callee.pdd_ms,
+        sip_code: ending.code,
+        q850: ending.q850,
+        ended_by: ending.by,
+        reason: ending.reason.clone(),
+        codec: core.media.codec().clone(),
+        mos: 0.0,
+        jitter_ms: 0.0,
+        loss_percent: 0.0,
+        takeovers: core.takeovers,
+        ingress_call_id: payer.call_id,
+        egress_call_id: callee.call_id.clone(),
+        deal: callee.deal.clone(),
+        extension: crate::record::Extension {
+            destination,
+            ingress_user,
+            egress_user,
+            findings,
+            stir: stir(caller, callee),
+            is_recorded: callee.answered.is_some() && core.media.is_stored(),
+            headers,
+            unrated_sell_destination,
+            unrated_buy_destination,
+            ..Default::default()
+        },
+    }
+}
+
+/// Adds the media statistics to a CDR row, using the worse of the two sides. A side that was reported as `unheard` and
+/// never sent a packet has the lowest MOS.
+pub(crate) fn add_figures(row: &mut Row, stats: &MediaStats, unheard: Option<MediaSide>) {
+    let sides = [&stats.a, &stats.b];
+    let loss = |side: &crate::input::SideStats| {
+        let sent = side.packets.saturating_add(side.lost);
+        #[allow(clippy::cast_precision_loss, reason = "a percentage for reading")]
+        if sent == 0 { 0.0 } else { side.lost as f32 * 100.0 / sent as f32 }
+    };
+    let known = sides.iter().map(|side| side.mos).filter(|mos| *mos > 0.0);
+    row.mos = known.fold(0.0, |low: f32, mos| if low == 0.0 { mos } else { low.min(mos) });
+    if unheard.is_some_and(|side| sides[side.index()].packets == 0) {
+        row.mos = 1.0;
+    }
+    row.jitter_ms = sides.iter().map(|side| side.jitter_ms).fold(0.0, f32::max);
+    row.loss_percent = sides.iter().map(|side| loss(side)).fold(0.0, f32::max);
+}
+
+fn attempted(attempt: &Try) -> Effect {
+    Effect::Event(Count::Attempt { trunk: attempt.metric(), direction: Direction::Egress })
+}
+
+impl Core {
+    /// Closes the CDR row of an attempt that is followed by another.
+    pub(crate) fn close_attempt(&mut self, env: &Env<'_>, attempt: &Try, ending: &Ending) {
+        let callee = Callee::of(attempt).unanswered(self, env, Some(attempt));
+        self.close_row(env, &callee, ending);
+    }
+
+    /// Records a carrier's 2xx to an INVITE that was already cancelled or timed out. The leg is released at once and no
+    /// account pays for it, but the carrier may bill its first increment, so it gets a row of its own with that cost.
+    pub(crate) fn record_late_answer(&mut self, env: &Env<'_>, attempt: &Try) {
+        let deal = env.view.deal(&attempt.plan.sale("", attempt.started.wall));
+        let Some(bought) = deal.and_then(|deal| deal.bought) else { return };
+        self.attempts += 1;
+        let callee = Callee {
+            attempt: self.attempts,
+            answered: Some(env.now.wall),
+            answered_mono: Some(env.now.mono),
+            deal: Some(Arc::new(Deal { bought: Some(bought), ..Deal::default() })),
+            ..Callee::of(attempt)
+        };
+        // Use a non-zero duration, so that the first billing increment is charged.
+        let released = Env { now: env.now.after(Duration::from_millis(1)), ..*env };
+        // A node that takes the call over must not reuse the row's number.
+        self.out.push_back(Effect::Checkpoint(Point::C4));
+        self.close_row(&released, &callee, &Ending::new(200, 16, EndedBy::Switch, "answered too late"));
+    }
+
+    /// Closes a CDR row that is not the call's final one.
+    pub(crate) fn close_row(&mut self, env: &Env<'_>, callee: &Callee, ending: &Ending) {
+        let Some(caller) = &self.caller else { return };
+        let row = row(self, env, caller, callee, ending, false);
+        self.out.push_back(Effect::Record(Record::Close(Box::new(row))));
+    }
+
+    /// Reports audio quality metrics: the caller's audio for the ingress trunk, and the callee's for the egress trunk.
+    pub(crate) fn count_quality(&mut self, row: &Row, stats: &MediaStats) {
+        let sides = [
+            (&row.ingress_trunk, Direction::Ingress, stats.a.mos),
+            (&row.egress_trunk, Direction::Egress, stats.b.mos),
+        ];
+        for (trunk, direction, mos) in sides.into_iter().filter(|(_, _, mos)| *mos > 0.0) {
+            self.out.push_back(Effect::Event(Count::Heard { trunk: (&**trunk).into(), direction, mos }));
+        }
+    }
+
+    /// Counts an attempt in the metrics, unless it is already counted.
+    pub(crate) fn count_attempt(&mut self, attempt: &mut Try) {
+        if !std::mem::replace(&mut attempt.is_counted, true) {
+            self.out.push_back(attempted(attempt));
+        }
+    }
+
+    /// Counts a failed attempt in the metrics. One that could not even be sent counts too; otherwise an unreachable
+    /// carrier would look healthy.
+    pub(crate) fn count_failed_attempt(&mut self, attempt: &Try, code: u16) {
+        if !attempt.is_counted {
+            self.out.push_back(attempted(attempt));
+        }
+        self.count_failure(attempt.metric(), Direction::Egress, code);
+    }
+
+    /// Counts a failed call or attempt in the metrics.
+    pub(crate) fn count_failure(&mut self, trunk: Arc<str>, direction: Direction, code: u16) {
+        self.out.push_back(Effect::Event(Count::Failed { trunk, direction, code }));
+    }
+}

@@ -1,0 +1,135 @@
+//! Credit control within a call. Credit is reserved for each attempt, and extended during the call before it runs out.
+//! Each paying account has its own reservation, and the call ends at the moment that any of them is exhausted.
+//!
+//! Accounts without a credit limit and free calls are skipped.
+
+use crate::context::Env;
+use crate::core::Core;
+use crate::core::caller::Caller;
+use crate::effect::{Effect, Reservations};
+use crate::record::CallDirection;
+use crate::records::answered::Connected;
+use crate::records::charging::{Callee, is_charged};
+use crate::records::meter::{Meter, Meters, Price};
+use ledger::credit::{Money, Terms};
+use primitives::clock::{Instant, Now, Wall};
+use routing::Attempt;
+
+impl Callee {
+    /// Starts reserving credit for a leg that was just answered. The total includes the attempt's reservation.
+    pub(crate) fn begin_to_pay(&mut self, core: &mut Core, env: &Env<'_>) {
+        let now = env.now.mono;
+        self.meters = self.new_meters(env, core.caller.as_deref());
+        self.meters.iter_mut().for_each(|meter| meter.look(now));
+        self.ask(core, now);
+    }
+
+    /// An emergency callback to one of our customers has none: it is charged, but never ended for lack of credit.
+    fn new_meters(&self, env: &Env<'_>, caller: Option<&Caller>) -> Meters {
+        let is_inbound = self.payer.is_none() && self.destination.direction() == CallDirection::Inbound;
+        if is_inbound && caller.is_some_and(Caller::is_callback) {
+            return Meters::default();
+        }
+        self.deal.iter().flat_map(|deal| Price::all(env, deal, self.started)).map(Meter::new).collect()
+    }
+
+    /// Requests the next reservation from each account for which it is due.
+    fn ask(&mut self, core: &mut Core, now: Instant) {
+        let talked = self.duration(now).unwrap_or_default().as_secs();
+        for meter in self.meters.iter_mut().filter(|meter| meter.is_due(now)) {
+            core.out.push_back(Effect::Reserve { attempt: self.attempt, wants: meter.next(now, talked) });
+        }
+    }
+}
+
+impl Connected {
+    /// The CDR rows of the legs whose INVITE we sent.
+    pub(crate) fn callees(&self) -> impl Iterator<Item = &Callee> {
+        std::iter::once(&self.callee).chain(self.other.as_deref())
+    }
+
+    fn callees_mut(&mut self) -> impl Iterator<Item = &mut Callee> {
+        std::iter::once(&mut self.callee).chain(self.other.as_deref_mut())
+    }
+
+    /// When [`Self::pay`] must next run, to request more credit or because a reservation runs out.
+    pub(crate) fn pays_at(&self) -> Option<Instant> {
+        self.callees().flat_map(|callee| callee.meters.iter()).flat_map(Meter::deadlines).min()
+    }
+
+    /// Sets a leg's total reservation from an account and returns whether it increased.
+    pub(crate) fn reserved(&mut self, now: Instant, attempt: u32, account: &str, total: Money) -> bool {
+        let Some(callee) = self.callees_mut().find(|callee| callee.attempt == attempt) else { return false };
+        let meter = callee.meters.iter_mut().find(|meter| **meter.account() == *account);
+        let (Some(meter), Some(answered)) = (meter, callee.answered_mono) else { return false };
+        let before = meter.reserved();
+        meter.reserve(now, answered, total);
+        total > before
+    }
+
+    /// Whether the call is about to end unless `account` gets more credit. Call it before [`Self::reserved`].
+    pub(crate) fn is_running_dry(&self, now: Instant, attempt: u32, account: &str, total: Money) -> bool {
+        self.callees().filter(|callee| callee.attempt == attempt).any(|callee| {
+            let talked = callee.duration(now).unwrap_or_default().as_secs();
+            callee.meters.iter().any(|meter| **meter.account() == *account && meter.is_running_dry(talked, total))
+        })
+    }
+
+    /// Requests more credit when due, and returns whether a leg's credit is exhausted. The call then counts as ended
+    /// when the credit ran out, so the delay in noticing is not charged.
+    pub(crate) fn pay(&mut self, core: &mut Core, env: &Env<'_>) -> bool {
+        let now = env.now.mono;
+        let ended = self.callees().flat_map(|callee| callee.meters.iter()).filter_map(|meter| meter.ended(now)).min();
+        if let Some(end) = ended {
+            let late = u64::try_from(now.since(end).as_millis()).unwrap_or(u64::MAX);
+            let over = Now { mono: end, wall: Wall(env.now.wall.0.saturating_sub(late)) };
+            self.over_since.get_or_insert_with(|| Box::new(over));
+            return true;
+        }
+        self.callees_mut().for_each(|callee| callee.ask(core, now));
+        false
+    }
+
+    /// Restores the legs' credit reservations from a checkpoint. `reserved` returns the amount, given the index of the
+    /// leg's CDR row and an account.
+    pub(crate) fn resume_paying(&mut self, env: &Env<'_>, caller: &Caller, reserved: impl Fn(usize, &str) -> Money) {
+        for (at, callee) in self.callees_mut().enumerate() {
+            let Some(answered) = callee.answered_mono else { continue };
+            callee.meters = callee.new_meters(env, Some(caller));
+            for meter in callee.meters.iter_mut() {
+                meter.reserve(env.now.mono, answered, reserved(at, meter.account()));
+            }
+        }
+    }
+
+    /// After a takeover, schedules new credit requests from this node. The call is not ended for lack of credit before
+    /// they are answered.
+    pub(crate) fn pay_here(&mut self, now: Instant) {
+        self.callees_mut().flat_map(|callee| callee.meters.iter_mut()).for_each(|meter| meter.look(now));
+    }
+}
+
+/// The credit reservations that an attempt needs before it starts. `payer` is the transferor; without one, the caller
+/// pays.
+pub(crate) fn wanted(core: &Core, env: &Env<'_>, payer: Option<&Caller>, plan: &Attempt) -> Reservations {
+    let pays_first = |caller: &&Caller| !caller.emergency && !caller.is_callback_to(plan);
+    let Some(caller) = payer.or(core.caller.as_deref()).filter(pays_first) else {
+        return Reservations::new();
+    };
+    let at = if payer.is_some() { env.now.wall } else { caller.started };
+    let account = caller.source.account();
+    let sale = plan.sale(&account, at);
+    // Most accounts have no credit limit, so their rates are not looked up before the answer.
+    let is_limited = sale.accounts().filter_map(|name| env.view.account(name)).any(|payer| Terms::may_hold(payer));
+    let mut deal = is_limited.then(|| env.view.deal(&sale)).flatten();
+    // The charges that continue from a menu are covered by the menu's reservation until this attempt is answered.
+    if let Some((deal, onward)) = deal.as_mut().zip(core.onward.as_deref().filter(|onward| onward.is_under_way())) {
+        let charged = &onward.answered.payer;
+        if plan.bill_to.as_ref().is_some_and(|new| is_charged(charged, new.role, &new.account, &new.number)) {
+            deal.sold = None;
+        }
+        let others = deal.other_charges.iter().filter(|new| !is_charged(charged, new.role, &new.account, &new.number));
+        deal.other_charges = others.cloned().collect();
+    }
+    deal.iter().flat_map(|deal| Price::all(env, deal, at)).map(|price| price.wants(0)).collect()
+}

@@ -1,0 +1,35 @@
+//! `603 Network Blocked` (ATIS-1000099): tells a caller that a network blocked its call, and where to object.
+
+use crate::context::Env;
+use crate::core::Core;
+use schema::E164;
+use sip::Message;
+
+/// The reason phrase, which distinguishes the response from a callee's `603 Decline`.
+pub(crate) const NETWORK_BLOCKED: &[u8] = b"Network Blocked";
+
+/// Whether a response says that a network blocked the call. It must reach the caller, and the call must not be routed
+/// around the block.
+pub(crate) fn is_blocked(response: &Message) -> bool {
+    response.code() == Some(603) && response.reason_phrase().trim_ascii().eq_ignore_ascii_case(NETWORK_BLOCKED)
+}
+
+/// The Reason header for our own rejection with `code`, if that blocks the call and a screen has `redress`.
+pub(crate) fn reason(core: &Core, env: &Env<'_>, code: u16) -> Option<String> {
+    // Once a call is routed, a 603 is a callee's.
+    let redress = env.view.redress().filter(|_| code == 603 && core.route.is_none())?;
+    let caller = core.caller.as_deref()?;
+    let is_terminating = E164::dialled(&caller.called).is_some_and(|number| env.view.number(number).is_some());
+    let is_transit = caller.source.trunk().is_some_and(|trunk| trunk.is_trusted());
+    // The locations of Q.850 (RFC 8606).
+    let location = match (is_terminating, is_transit) {
+        (true, _) => "RLN",
+        (false, true) => "TN",
+        (false, false) => "LN",
+    };
+    let tel = redress.tel.map(|tel| tel.to_string());
+    let contacts =
+        [(";url=", redress.url.as_deref()), (";tel=", tel.as_deref()), (";email=", redress.email.as_deref())];
+    let contacts: String = contacts.into_iter().filter_map(|(name, value)| Some([name, value?])).flatten().collect();
+    Some(format!("SIP;cause=603;text=\"v=analytics1{contacts}\";location={location}"))
+}

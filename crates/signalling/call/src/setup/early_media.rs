@@ -1,0 +1,91 @@
+//! Early media that this node plays to the caller itself: ringback, and the announcement before a rejection.
+
+use crate::context::Env;
+use crate::core::Core;
+use crate::effect::{Effect, MediaSide, Point};
+use crate::setup::reliability;
+use prompts::Sound;
+use sip::Name;
+
+/// Whether the caller can be sent early media in an unreliable 183.
+pub(crate) fn is_possible(core: &mut Core) -> bool {
+    core.callers_offer().is_ok_and(|offer| offer.is_some())
+        && core.caller.as_ref().is_some_and(|caller| !caller.required.contains(&"100rel"))
+}
+
+/// Sends the caller a 180 of our own, without SDP.
+pub(crate) fn send_ringing(core: &mut Core, env: &Env<'_>) {
+    if let Some(tag) = core.caller.as_ref().map(|caller| caller.tag.clone()) {
+        send_180(core, env, &tag, false);
+    }
+}
+
+/// Sends a 180 of our own to a caller that requires 100rel (RFC 3262), unless it would have to carry an offer (§5).
+///
+/// It has its own To tag, so that its RSeq and PRACK never concern a callee. It is not retransmitted.
+pub(crate) fn send_reliable_ringing(core: &mut Core, env: &Env<'_>) {
+    if !reliability::has_offer(core) {
+        return;
+    }
+    let tag = core.tag(MediaSide::A);
+    let Some(caller) = &mut core.caller else { return };
+    caller.remember(std::iter::once(&*tag));
+    core.out.push_back(Effect::Checkpoint(Point::C1));
+    send_180(core, env, &tag, true);
+}
+
+fn send_180(core: &mut Core, env: &Env<'_>, tag: &str, is_reliable: bool) {
+    let Some((server, flow)) = core.caller.as_ref().map(|caller| (caller.server, caller.flow)) else { return };
+    let Some(mut reply) = core.reply(server, 180, tag) else { return };
+    if is_reliable {
+        reply.add(Name::Require, reliability::OPTION);
+        reply.add(Name::RSeq, "1");
+    }
+    if let Some(invite) = &core.invite {
+        reply.copy_ref(invite, &[Name::RecordRoute]);
+    }
+    reply.add(Name::Contact, core.contact(env, &flow, MediaSide::A));
+    reply.add(Name::Allow, core.allow(MediaSide::A));
+    Core::sign(env, &mut reply, Name::Server);
+    core.respond(env, server, 180, reply.finish());
+}
+
+/// Starts the caller's ringback, if its account has one and it hears no early media yet.
+pub(crate) fn ring(core: &mut Core, env: &Env<'_>) {
+    if let Some(sound) = core.media.ringback().and_then(|name| env.view.tables().sound(name))
+        && is_possible(core)
+    {
+        play(core, env, sound, true);
+    }
+}
+
+/// Starts the built-in ringback if the caller has had early media from an earlier callee and now has none, because many
+/// phones do not return to their own ringing tone.
+pub(crate) fn ring_after_early_media(core: &mut Core, env: &Env<'_>) {
+    if core.media.has_lost_early_media()
+        && is_possible(core)
+        && let Some(sound) = env.view.tables().sound("ringback")
+    {
+        play(core, env, sound, true);
+    }
+}
+
+/// Plays a sound and sends the 183 with its SDP. Returns `None` if the caller offers no supported codec.
+///
+/// The 183 has its own To tag, like a fork, because a dialog can have only one answer (RFC 3261 §13.2.1).
+pub(crate) fn play(core: &mut Core, env: &Env<'_>, sound: Sound, repeats: bool) -> Option<()> {
+    let (offer, invite) = (core.callers_offer().ok()??, core.invite.clone()?);
+    let (server, flow, codecs) =
+        core.caller.as_ref().map(|caller| (caller.server, caller.flow, caller.codecs.clone()))?;
+    let sdp = core.media.play_early(&mut core.out, env.now.mono, (offer, &codecs), sound, repeats)?;
+    let tag = core.tag(MediaSide::A);
+    core.caller.as_mut()?.remember(std::iter::once(&*tag));
+    let mut reply = core.reply(server, 183, &tag)?;
+    reply.copy_ref(&invite, &[Name::RecordRoute]);
+    reply.add(Name::Contact, core.contact(env, &flow, MediaSide::A));
+    reply.add(Name::Allow, core.allow(MediaSide::A));
+    Core::sign(env, &mut reply, Name::Server);
+    core.out.push_back(Effect::Checkpoint(Point::C1));
+    core.respond(env, server, 183, reply.finish_with("application/sdp", &sdp));
+    Some(())
+}

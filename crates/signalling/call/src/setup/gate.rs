@@ -1,0 +1,117 @@
+//! The checks on every outbound leg (the "outbound gate"). The number is normalised (`trunk::translate`), then
+//! screened, authorised and assigned a paying account (`routing`). Credit is reserved later, when the attempt begins
+//! (`attempts.rs`).
+
+use crate::context::Env;
+use crate::core::Core;
+use crate::core::caller::Caller;
+use crate::identity::numbers;
+use crate::identity::source::Source;
+use routing::{CallerId, Hints, Origin, Plan, Query, Refusal};
+use schema::country::is_american_alone;
+use sip::param::Params;
+use sip::uri::unescape;
+
+impl Core {
+    /// The numbers of the call's original caller.
+    pub(crate) fn caller_id(&self) -> CallerId {
+        self.caller.as_ref().map(|caller| caller.identity.caller_id()).unwrap_or_default()
+    }
+}
+
+/// Routes the call that `caller` dialled or requested by REFER.
+pub(crate) fn plan(env: &Env<'_>, caller: &Caller, seed: u64) -> Result<Plan, Refusal> {
+    let shown = caller.identity.asserted.as_deref().or(caller.identity.from.as_deref()).unwrap_or("");
+    let query = Query { caller: shown, ..query(env, numbers::origin(&caller.source), &caller.called, seed) };
+    let route = caller.findings.as_ref().map_or(&[][..], |findings| &findings.route);
+    let hints = Hints { ported: caller.ported(), route, is_callback: caller.is_callback() };
+    let plan = |hints| env.view.plan_with(caller.identity.caller_id(), hints, &query);
+    match plan(hints) {
+        // A routing number without a route is ignored (RFC 4694 §5.1).
+        Err(Refusal::NoRoute) if hints.ported.is_some() => plan(Hints { ported: None, ..hints }),
+        planned => planned,
+    }
+}
+
+/// Whether the portability and trunk group `parameters` of the number that `caller` dialled may be passed on. The
+/// carrier routes and bills by them, but the sell price follows the dialled number, so a paying customer is not trusted
+/// with them (RFC 4694 §5).
+pub(crate) fn passes_parameters(env: &Env<'_>, caller: &Caller, parameters: &str) -> bool {
+    if parameters.is_empty() {
+        return true;
+    }
+    if env.view.sell_deck_of(numbers::origin(&caller.source)).is_some() {
+        return false;
+    }
+    let Some(parameters) = unescape(parameters) else { return false };
+    let parameters = Params::new(&parameters);
+    let has_portability = parameters.iter().any(|(name, _)| is_portability_parameter(name));
+    if has_portability && !trusts_rn(env, &caller.source) {
+        return false;
+    }
+    let context = parameters.get("rn-context").filter(|context| context.starts_with('+'));
+    let notation = numbers::notation(env, &caller.source);
+    let is_blocked = |rn: &str| {
+        let prefix = context.filter(|_| !rn.starts_with('+')).unwrap_or("");
+        let written = [prefix, rn].concat().replace(['-', '.', '(', ')'], "");
+        // North American carriers send the LRN as ten digits, whatever their format for other numbers.
+        let code = if is_american_alone(&written) { "+1" } else { "" };
+        let number = trunk::translate::shown(&written, &notation).unwrap_or_else(|| format!("{code}{written}"));
+        env.view.blocks_routing_number(numbers::origin(&caller.source), &number)
+    };
+    !parameters.iter().any(|(name, value)| name.eq_ignore_ascii_case("rn") && value.is_some_and(is_blocked))
+}
+
+/// Whether the routing numbers in the INVITEs of `source` are used. By default those of a paying customer are not.
+pub(crate) fn trusts_rn(env: &Env<'_>, source: &Source) -> bool {
+    let by_default = || env.view.sell_deck_of(numbers::origin(source)).is_none();
+    source.trunk().is_some_and(|trunk| trunk.trust_rn.unwrap_or_else(by_default))
+}
+
+/// Whether a parameter of a called number is about its portability.
+pub(crate) fn is_portability_parameter(name: &str) -> bool {
+    ["npdi", "rn", "rn-context"].iter().any(|known| known.eq_ignore_ascii_case(name))
+}
+
+/// A routing query for the normalised number `called`, without a caller ID.
+pub(crate) fn query<'a>(env: &'a Env<'_>, origin: Origin<'a>, called: &'a str, seed: u64) -> Query<'a> {
+    Query { origin, called, caller: "", at: env.now.wall, seed, explain: false, quality: Some(&*env.settings.quality) }
+}
+
+/// Normalises the target `number` of a REFER or redirect from `source`; `None` if it cannot be read. It may be written
+/// as dialled, with any tech prefix, or as a caller ID that the phone received.
+pub(crate) fn target(env: &Env<'_>, source: &Source, number: &str) -> Option<String> {
+    let notation = numbers::notation(env, source);
+    let shown = || trunk::translate::shown(number, &notation);
+    numbers::called(env, source, number).ok().or_else(shown)
+}
+
+/// Normalises the target `number` of a REFER or redirect, and returns it with the routes that `sender` would get by
+/// dialling it.
+pub(crate) fn plan_target(
+    core: &Core,
+    env: &Env<'_>,
+    sender: &Source,
+    number: &str,
+) -> Result<(String, Plan), Refusal> {
+    let called = target(env, sender, number).ok_or(Refusal::UnknownNumber)?;
+    let plan = env.view.plan_from(core.caller_id(), &query(env, numbers::origin(sender), &called, 0))?;
+    Ok((called, plan))
+}
+
+/// Whether a party's calls count against a spending or fraud limit. Such calls must not be placed by a carrier on the
+/// party's behalf.
+pub(crate) fn is_metered(env: &Env<'_>, party: &Source) -> bool {
+    env.view.account(&party.account()).is_some_and(|account| {
+        let has_fraud_limits = account.fraud.as_ref().is_some_and(|fraud| !fraud.limits.is_empty());
+        has_fraud_limits || (account.is_limited() && env.view.sell_deck_of(numbers::origin(party)).is_some())
+    })
+}
+
+/// Whether a party is one of our customers, so that any call that it places is routed through this switch.
+pub(crate) fn dials_through_us(party: &Source) -> bool {
+    party.trunk().is_none_or(|trunk| {
+        trunk.ingress.as_ref().is_some_and(|ingress| ingress.plan.is_some())
+            && trunk.egress.as_ref().is_none_or(|egress| egress.buy_deck.is_none())
+    })
+}

@@ -1,0 +1,526 @@
+//! An attempt with an outstanding INVITE. Handles responses and timeouts, and decides the next step towards the callee:
+//! another INVITE, the trunk's next hop or the next attempt. It never decides what is sent to the caller.
+//!
+//! A SIP user or PBX with several registered contacts is called at all of them in parallel, highest q-value first (RFC
+//! 3261 §16.6). A trunk's gateways are called in sequence.
+
+use crate::context::Env;
+use crate::core::Core;
+use crate::core::attempt::{Try, trunk_of};
+use crate::core::credentials::{Credentials, Headers};
+use crate::core::encryption::Unfit;
+use crate::core::event::Loss;
+use crate::core::transactions::Purpose;
+use crate::core::trunk_rules;
+use crate::dialog::abandoned_invite;
+use crate::effect::{Effect, Outcome};
+use crate::input::Hop;
+use crate::setup::redirect::{self, Followed};
+use primitives::clock::{Instant, Now};
+use routing::Target;
+use schema::Srtp;
+use sip::{Message, Method};
+use smallvec::SmallVec;
+use std::collections::VecDeque;
+use std::time::Duration;
+use trunk::Failure;
+
+/// The CANCEL reason that keeps a SIP user's other phones from logging a missed call (RFC 3326).
+pub(crate) const ELSEWHERE: &str = "SIP;cause=200;text=\"Call completed elsewhere\"";
+
+/// The outstanding INVITEs of one attempt, with the hops not tried yet and the ringing timeouts.
+#[derive(Clone, Debug)]
+pub(crate) struct OutgoingInvite {
+    /// One branch per hop being called. The last one is kept after it ends.
+    branches: SmallVec<[Branch; 1]>,
+    /// The index of the branch that responded last.
+    current: usize,
+    /// The hops to call if no current branch takes the call, best first.
+    rest: VecDeque<Hop>,
+    ring_until: Instant,
+    /// The absolute ringing deadline, which no response extends.
+    latest: Instant,
+    /// The most informative rejection so far.
+    refusal: Option<Refusal>,
+}
+
+/// One INVITE to one hop.
+#[derive(Clone, Debug)]
+struct Branch {
+    /// A copy of the attempt with only this branch's hop.
+    attempt: Try,
+    /// The deadline for the first provisional response or, after 100, for a further one.
+    silent_until: Option<Instant>,
+    /// The deadline for a response other than 100 Trying.
+    progress_until: Instant,
+    /// The hop has sent a response.
+    heard: bool,
+    /// The hop's earlier 480 response, kept while another key exchange is tried because it may have been a rejection of
+    /// the offered SRTP keys.
+    absent: Option<Box<Message>>,
+}
+
+/// Why a hop did not take the call.
+#[derive(Clone, Debug)]
+struct Refusal {
+    failure: Failure,
+    /// The response; `None` if there was none.
+    message: Option<Box<Message>>,
+}
+
+/// What the call must do after a response or timeout of an attempt. If the attempt is over, its channel is either
+/// already released or will be when the abandoned INVITE that holds it ends.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Step {
+    /// Keep waiting for a response.
+    Wait,
+    /// The callee sent a provisional response other than 100 Trying.
+    Rings,
+    /// The callee answered with a 2xx.
+    Answered,
+    /// Resend the INVITE of the updated [`OutgoingInvite::attempt`] with [`OutgoingInvite::again`].
+    Again,
+    /// A 3xx is being followed, and the attempts to its Contacts are tried next.
+    Redirected,
+    /// All hops rejected the call. [`OutgoingInvite::take_refusal`] returns the response to forward.
+    Refused(Failure),
+    /// The attempt failed without a final response, for this reason.
+    Failed(Failure, &'static str),
+}
+
+impl Branch {
+    /// Creates the branch for an INVITE that was just sent.
+    fn called(core: &mut Core, env: &Env<'_>, attempt: Try) -> Self {
+        if let Some(client) = core.tx.client(attempt.client) {
+            client.credentials = attempt.login.clone().or_else(|| Credentials::of(trunk_of(&attempt.plan.target)));
+            client.roams = attempt.hops.front().is_some_and(|hop| hop.flow.is_some());
+        }
+        let [silence, progress] = attempt.patience(env).map(|patience| env.now.mono + patience);
+        Self { attempt, silent_until: Some(silence), progress_until: progress, heard: false, absent: None }
+    }
+
+    /// Handles a carrier's digest challenge (RFC 3261 §22.3) and returns whether we can answer it.
+    fn authorize(&mut self, core: &mut Core, message: &Message) -> bool {
+        let attempt = &mut self.attempt;
+        let seed = core.chance.next();
+        let request = core.tx.client(attempt.client).and_then(|client| client.request.clone());
+        let login = attempt.login.take().or_else(|| Credentials::of(trunk_of(&attempt.plan.target)));
+        let (Some(mut login), Some(request)) = (login, request) else { return false };
+        let answers = login.accept(message);
+        if answers {
+            attempt.credentials = login.headers(Method::Invite.token(), request.uri(), seed);
+        }
+        attempt.login = Some(login);
+        answers
+    }
+
+    /// Adopts the session interval that a 422 response requests (RFC 4028 §7.3). Returns whether the response had a
+    /// usable one.
+    fn lengthen(&mut self, message: &Message) -> bool {
+        let Some(session) = self.attempt.session.after_422(message) else { return false };
+        self.attempt.session = session;
+        self.attempt.raised = true;
+        true
+    }
+
+    /// Whether an immediate 480 may be an unexplained rejection of our SDES keys: the hop requires SRTP, was offered
+    /// SDES, and gave no Q.850 cause.
+    fn is_mute_on_keys(&self, message: &Message) -> bool {
+        let attempt = &self.attempt;
+        attempt.srtp == Srtp::Required && !attempt.shakes() && message.q850().is_none()
+    }
+
+    /// Selects the next SRTP key exchange to offer after the hop rejected the last one, and returns whether one is
+    /// left. A hop that accepts only SRTP rejects keys on plain RTP (RFC 8643 §4), so it is offered mandatory SDES. If
+    /// it rejects that too, it may want DTLS-SRTP. A hop that rejects DTLS-SRTP is offered its configured policy.
+    fn insist(&mut self, env: &Env<'_>) -> bool {
+        let may_shake = env.settings.fingerprint.is_some();
+        let attempt = &mut self.attempt;
+        // Asterisk takes only the exact profile that it is configured for: SAVPF with `use_avpf`, otherwise SAVP.
+        if attempt.offers_handshake && !std::mem::replace(&mut attempt.refuses_feedback, true) {
+            return true;
+        }
+        if may_shake && attempt.shakes() {
+            let was_last = std::mem::take(&mut attempt.offers_handshake);
+            attempt.is_plain = true;
+            return !was_last;
+        }
+        // No keys were offered if they must not be sent over this transport.
+        let may_offer = env.settings.key_secret.is_some() && !attempt.way(env).is_read;
+        if may_offer && attempt.srtp == Srtp::Optional && !attempt.insists {
+            attempt.insists = true;
+            return true;
+        }
+        // A carrier for which SRTP is optional has rejected something else.
+        let wants_keys = attempt.srtp == Srtp::Required || (attempt.insists && attempt.is_registered());
+        attempt.offers_handshake = may_shake && wants_keys && !attempt.is_plain;
+        attempt.offers_handshake
+    }
+}
+
+impl Try {
+    /// Switches the attempt to another hop and resets the per-hop state.
+    fn turn_to(&mut self, hop: Hop) {
+        self.hops = VecDeque::from([hop]);
+        self.login = None;
+        self.credentials = Headers::new();
+        (self.raised, self.insists, self.offers_handshake, self.is_plain) = (false, false, false, false);
+        self.refuses_feedback = false;
+    }
+
+    /// Whether the attempt goes to registered contacts.
+    const fn is_registered(&self) -> bool {
+        !matches!(self.plan.target, Target::Trunk(_))
+    }
+
+    /// The maximum ringing time.
+    fn ring_time(&self, env: &Env<'_>) -> Duration {
+        let own = self.plan.ring_seconds.map(|seconds| Duration::from_secs(u64::from(seconds)));
+        own.map_or(env.settings.max_ring, |own| own.min(env.settings.max_ring))
+    }
+}
+
+impl OutgoingInvite {
+    /// Starts tracking an attempt whose INVITE to the first hop was just sent. `send` sends an INVITE to another hop.
+    pub(crate) fn new(
+        core: &mut Core,
+        env: &Env<'_>,
+        mut attempt: Try,
+        send: impl FnMut(&mut Core, &mut Try) -> Result<(), Failure>,
+    ) -> Self {
+        core.count_attempt(&mut attempt);
+        let rest = attempt.hops.split_off(attempt.hops.len().min(1));
+        let ring_until = env.now.mono + attempt.ring_time(env);
+        let branches = SmallVec::from_iter([Branch::called(core, env, attempt)]);
+        let latest = env.now.mono + env.settings.max_call;
+        let mut outgoing = Self { branches, current: 0, rest, ring_until, latest, refusal: None };
+        outgoing.call_beside(core, env, send);
+        outgoing
+    }
+
+    /// The attempt of the branch that responded last.
+    pub(crate) fn attempt(&self) -> &Try {
+        &self.branches[self.current].attempt
+    }
+
+    /// Returns the attempt of the branch that responded last, discarding the other branches.
+    pub(crate) fn into_attempt(mut self) -> Try {
+        self.branches.swap_remove(self.current).attempt
+    }
+
+    /// Records `now` as the time of first ringing in every branch, because the attempt rings as soon as one branch
+    /// does.
+    pub(crate) fn rings(&mut self, now: Now) {
+        for branch in &mut self.branches {
+            branch.attempt.ringing.get_or_insert(now);
+        }
+    }
+
+    /// The attempt's next hops that have not been sent an INVITE yet.
+    pub(crate) const fn rest(&self) -> &VecDeque<Hop> {
+        &self.rest
+    }
+
+    /// Whether a client transaction is one of this attempt's INVITEs.
+    pub(crate) fn awaits(&self, client: u32) -> bool {
+        self.branches.iter().any(|branch| branch.attempt.client == client)
+    }
+
+    pub(crate) fn poll_timeout(&self) -> Instant {
+        let silences = self.branches.iter().filter_map(|branch| branch.silent_until);
+        silences.fold(self.ring_until, Instant::min)
+    }
+
+    /// Sends the INVITE in parallel to all remaining registered contacts with the same q-value as the current one.
+    fn call_beside(
+        &mut self,
+        core: &mut Core,
+        env: &Env<'_>,
+        mut send: impl FnMut(&mut Core, &mut Try) -> Result<(), Failure>,
+    ) {
+        if self.rest.is_empty() || !self.attempt().is_registered() {
+            return;
+        }
+        let first = self.attempt().clone();
+        let q = first.hops.front().map(|hop| hop.q);
+        while self.rest.front().is_some_and(|hop| Some(hop.q) == q) {
+            let Some(hop) = self.rest.pop_front() else { return };
+            let mut attempt = first.clone();
+            attempt.turn_to(hop);
+            if send(core, &mut attempt).is_ok() {
+                self.branches.push(Branch::called(core, env, attempt));
+            }
+        }
+    }
+
+    /// Sends a new INVITE for the current branch, as requested by [`Step::Again`]: for example with credentials, or to
+    /// the next hop.
+    pub(crate) fn again(
+        &mut self,
+        core: &mut Core,
+        env: &Env<'_>,
+        mut send: impl FnMut(&mut Core, &mut Try) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        let mut attempt = self.attempt().clone();
+        core.forget_fork(env, attempt.client);
+        attempt.seq += 1;
+        send(core, &mut attempt)?;
+        self.ring_until = env.now.mono + attempt.ring_time(env);
+        let absent = self.branches[self.current].absent.take();
+        self.branches[self.current] = Branch { absent, ..Branch::called(core, env, attempt) };
+        self.call_beside(core, env, send);
+        Ok(())
+    }
+
+    /// Handles a response to one of the INVITEs.
+    pub(crate) fn on_response(&mut self, core: &mut Core, env: &Env<'_>, client: u32, message: &Message) -> Step {
+        if !self.turn(client) {
+            return Step::Wait;
+        }
+        let code = message.code().unwrap_or(0);
+        let branch = &mut self.branches[self.current];
+        // A 100 shows that the hop is alive, not that the call is progressing.
+        branch.silent_until = branch.silent_until.filter(|_| code == 100).map(|_| branch.progress_until);
+        let is_first = !branch.heard;
+        if is_first && code > 100 && code != 503 {
+            branch.heard = true;
+            report(core, &branch.attempt, Outcome::Alive);
+        }
+        // The hop rejects DTLS-SRTP too, so its earlier 480 was genuine.
+        let absent = branch.absent.take_if(|_| matches!(code, 415 | 488 | 606));
+        let (message, code) = absent.as_deref().map_or((message, code), |first| (first, first.code().unwrap_or(code)));
+        match code {
+            100 => Step::Wait,
+            101..200 => {
+                self.heard(env, code == 180 || message.has_sdp());
+                Step::Rings
+            }
+            200..300 => {
+                self.leave_others(core, env, Some(ELSEWHERE));
+                Step::Answered
+            }
+            300..=399 => self.on_redirection(core, env, message),
+            401 | 407 if branch.authorize(core, message) => Step::Again,
+            422 if !branch.attempt.raised && branch.lengthen(message) => Step::Again,
+            415 | 488 | 606 if branch.insist(env) => Step::Again,
+            // This is how PJSIP rejects SDES when it wants DTLS-SRTP.
+            480 if is_first && branch.is_mute_on_keys(message) && branch.insist(env) => {
+                branch.absent = Some(Box::new(message.clone()));
+                Step::Again
+            }
+            // Another carrier may support SRTP.
+            415 | 488 | 606 if branch.attempt.srtp == Srtp::Required => {
+                core.unfit = Some(Unfit::Called);
+                let message = Some(Box::new(message.clone()));
+                self.on_refusal(core, env, Refusal { failure: Failure::Unfit, message })
+            }
+            _ => {
+                if code == 503 {
+                    report(core, &branch.attempt, Outcome::Unavailable(message.retry_after()));
+                }
+                // The gateway's health depends on what it really sent.
+                let mapped = trunk_rules::received_failure(core, &branch.attempt, message);
+                self.on_refusal(core, env, Refusal::of(mapped.as_ref().unwrap_or(message)))
+            }
+        }
+    }
+
+    /// Handles a provisional response other than 100. Each one restarts the ringing timer, for example for a call queue
+    /// that responds once a minute (RFC 3261 §16.7 step 2). A DID's own ringing time is a total and is not restarted.
+    fn heard(&mut self, env: &Env<'_>, rang: bool) {
+        if rang {
+            self.branches.iter_mut().for_each(|branch| branch.attempt.rang = true);
+        }
+        if self.attempt().plan.ring_seconds.is_none() {
+            self.ring_until = (env.now.mono + self.attempt().ring_time(env)).min(self.latest);
+        }
+    }
+
+    fn on_redirection(&mut self, core: &mut Core, env: &Env<'_>, message: &Message) -> Step {
+        match redirect::follow(core, env, self.attempt(), message) {
+            // Call forwarding takes precedence over the SIP user's other ringing phones.
+            Followed::Yes => {
+                self.leave_others(core, env, None);
+                core.resources.surrender(&mut core.out, self.attempt().number);
+                Step::Redirected
+            }
+            Followed::No => self.on_refusal(core, env, Refusal::of(message)),
+            // The 3xx is not passed on: the caller would follow it to the number that was just refused.
+            Followed::Refused(failure) => {
+                let step = self.on_refusal(core, env, Refusal { failure, message: None });
+                let is_over = matches!(step, Step::Failed(last, _) if last == failure);
+                if is_over { Step::Failed(failure, "redirect target not allowed") } else { step }
+            }
+            Followed::InCircles => {
+                // Exchange routing error: this carrier cannot complete the call, but another may.
+                let failure = Failure::Response { code: message.code().unwrap_or(302), q850: Some(25) };
+                self.on_refusal(core, env, Refusal { failure, message: Some(Box::new(message.clone())) })
+            }
+        }
+    }
+
+    /// Selects the branch of this INVITE as the current one, and returns whether there is such a branch.
+    fn turn(&mut self, client: u32) -> bool {
+        let found = self.branches.iter().position(|branch| branch.attempt.client == client);
+        self.current = found.unwrap_or(self.current);
+        found.is_some()
+    }
+
+    /// Handles the failure of the current hop. Parallel or later hops may still take the call.
+    fn on_refusal(&mut self, core: &mut Core, env: &Env<'_>, refusal: Refusal) -> Step {
+        let is_registered = self.attempt().is_registered();
+        let is_final = refusal.failure.code() >= 600;
+        if self.refusal.as_ref().is_none_or(|best| !is_registered || refusal.rank() <= best.rank()) {
+            self.refusal = Some(refusal);
+        }
+        if self.branches.len() > 1 && !is_final {
+            let gone = self.branches.remove(self.current);
+            self.current = 0;
+            core.forget_fork(env, gone.attempt.client);
+            return Step::Wait;
+        }
+        // RFC 3261 §16.7 step 5: a 6xx ends all branches.
+        self.leave_others(core, env, None);
+        let Some(Refusal { failure, message }) = &self.refusal else { return Step::Wait };
+        let attempt = &self.branches[self.current].attempt;
+        // Another contact of the SIP user may be reachable, but busy and declined are the user's own responses.
+        let is_personal = matches!(failure.code(), 486 | 487 | 600..=699);
+        let goes_on = attempt.urge.is_emergency
+            || message.is_none()
+            || (is_registered && !is_personal)
+            // One of the carrier's gateways is overloaded; the callee is not busy.
+            || failure.reroutes(&[503], attempt.rang);
+        if let Some(hop) = self.rest.pop_front_if(|_| goes_on) {
+            let branch = &mut self.branches[self.current];
+            branch.attempt.turn_to(hop);
+            // The stored 480 belongs to the previous hop.
+            branch.absent = None;
+            return Step::Again;
+        }
+        // An abandoned INVITE that may still be answered keeps the channel until it completes.
+        let number = attempt.number;
+        let client = core.tx.client(attempt.client);
+        if client.is_none_or(|client| client.purpose != Purpose::Abandoned || client.attempt != number) {
+            core.resources.surrender(&mut core.out, number);
+        }
+        match message {
+            Some(_) => Step::Refused(*failure),
+            None if *failure == Failure::Absent => Step::Failed(Failure::Absent, "no longer reachable"),
+            None => Step::Failed(*failure, failure.reject().reason),
+        }
+    }
+
+    /// Takes the callee's failure response to forward to the caller, after [`Step::Refused`].
+    pub(crate) fn take_refusal(&mut self) -> Option<Box<Message>> {
+        self.refusal.take()?.message
+    }
+
+    /// Handles an INVITE that got no response.
+    pub(crate) fn on_lost(&mut self, core: &mut Core, env: &Env<'_>, client: u32, loss: Loss) -> Step {
+        if !self.turn(client) {
+            return Step::Wait;
+        }
+        let (outcome, failure) = match loss {
+            Loss::Timeout => (Outcome::Timeout, Failure::Timeout),
+            Loss::Unreachable(None) => (Outcome::Unreachable, Failure::Transport),
+            Loss::Unreachable(Some(fault)) => (Outcome::Tls(fault), Failure::Tls(fault.reason())),
+        };
+        report(core, self.attempt(), outcome);
+        self.on_silence(core, env, failure)
+    }
+
+    /// Handles a lack of response from the current hop. An unresponsive phone counts as unregistered, because neither
+    /// the switch nor a carrier is down.
+    fn on_silence(&mut self, core: &mut Core, env: &Env<'_>, failure: Failure) -> Step {
+        let failure = if self.attempt().is_registered() { Failure::Absent } else { failure };
+        self.on_refusal(core, env, Refusal { failure, message: None })
+    }
+
+    /// Processes expired timers.
+    pub(crate) fn on_alarm(&mut self, core: &mut Core, env: &Env<'_>) -> Step {
+        let now = env.now.mono;
+        let is_silent = |branch: &Branch| branch.silent_until.is_some_and(|until| now >= until);
+        if let Some(at) = self.branches.iter().position(is_silent) {
+            self.current = at;
+            report(core, self.attempt(), Outcome::Timeout);
+            // Keep the INVITE as abandoned, to handle a late answer. The attempt keeps its channel if another hop
+            // remains.
+            let goes_on = self.branches.len() > 1 || !self.rest.is_empty();
+            leave(core, env, self.attempt(), goes_on, None);
+            return self.on_silence(core, env, Failure::Timeout);
+        }
+        if now >= self.ring_until {
+            self.give_up(core, env, Some("Q.850;cause=19"));
+            return match self.attempt() {
+                // There is no sign that the callee rang.
+                attempt if !attempt.rang && !attempt.is_registered() => {
+                    Step::Failed(Failure::Timeout, Failure::Timeout.reject().reason)
+                }
+                _ => Step::Failed(Failure::Response { code: 480, q850: Some(19) }, "no answer"),
+            };
+        }
+        Step::Wait
+    }
+
+    /// Abandons all INVITEs of the attempt.
+    pub(crate) fn give_up(&self, core: &mut Core, env: &Env<'_>, reason: Option<&str>) {
+        let current = self.attempt().client;
+        for attempt in self.branches.iter().map(|branch| &branch.attempt) {
+            leave(core, env, attempt, attempt.client != current, reason);
+        }
+    }
+
+    /// Abandons all branches except the current one.
+    fn leave_others(&mut self, core: &mut Core, env: &Env<'_>, reason: Option<&str>) {
+        let current = std::mem::take(&mut self.current);
+        self.branches.swap(0, current);
+        for branch in self.branches.drain(1..) {
+            core.forget_fork(env, branch.attempt.client);
+            leave(core, env, &branch.attempt, true, reason);
+        }
+    }
+}
+
+impl Refusal {
+    fn of(message: &Message) -> Self {
+        // A block holds at every gateway, whatever cause a network on the way has added.
+        let q850 = message.q850().filter(|_| !super::blocking::is_blocked(message));
+        let q850 = q850.and_then(|cause| u8::try_from(cause).ok());
+        let failure = Failure::Response { code: message.code().unwrap_or(500), q850 };
+        Self { failure, message: Some(Box::new(message.clone())) }
+    }
+
+    /// How informative the rejection is to the caller; lower is better (RFC 3261 §16.7 step 6).
+    const fn rank(&self) -> u8 {
+        match self.failure.code() {
+            600.. => 0,
+            486 => 1,
+            // The same phone was reached by another route.
+            482 => 5,
+            408 | 500..=599 => 4,
+            480 => 3,
+            _ => 2,
+        }
+    }
+}
+
+/// Abandons the attempt's current INVITE. With `keeps_channel`, the attempt's egress channel is not released when that
+/// INVITE ends.
+fn leave(core: &mut Core, env: &Env<'_>, attempt: &Try, keeps_channel: bool, reason: Option<&str>) {
+    if let Some(client) = core.tx.client(attempt.client) {
+        if keeps_channel {
+            client.attempt = 0;
+        }
+        if attempt.egress().is_some_and(|egress| egress.buy_deck.is_some()) {
+            client.abandoned = Some(Box::new(attempt.clone()));
+        }
+    }
+    abandoned_invite::give_up(core, env, attempt.client, reason);
+}
+
+/// Reports a request's outcome for gateway health tracking.
+fn report(core: &mut Core, attempt: &Try, outcome: Outcome) {
+    if let (Some(trunk), Some(gateway)) = (trunk_of(&attempt.plan.target), attempt.gateway()) {
+        core.out.push_back(Effect::Outcome { trunk: trunk.name.clone(), gateway, outcome });
+    }
+}

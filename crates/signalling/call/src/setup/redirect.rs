@@ -1,0 +1,238 @@
+//! Redirections (RFC 3261 §8.1.3.4): turns a 3xx into new attempts, if the trunk's policy is to follow it.
+//!
+//! A carrier may redirect only to a number. The new attempt calls the Contact's number through the same trunk, ignoring
+//! the Contact's host, and the paying account is still charged for the original number. A redirect by a customer (a SIP
+//! user or PBX) is routed as that customer's own call. Both are screened and authorised like any outbound leg. Contacts
+//! without a number are not followed.
+//!
+//! No target is tried twice (RFC 3261 §8.1.3.4). The same number counts as a new target if the 3xx adds a routing
+//! number (RFC 4694), as number portability servers do, or an Identity signature (RFC 8224), as STIR signing services
+//! do. The signature may be a header of the 3xx or embedded in its Contact (RFC 3261 §19.1.1). Every later attempt to
+//! that number carries it, on any trunk. A trusted trunk's routing number also replaces the route (`portability.rs`).
+
+use crate::context::Env;
+use crate::core::Core;
+use crate::core::attempt::{Route, Signature, Try, trunk_of};
+use crate::identity::numbers;
+use crate::identity::source::Source;
+use crate::setup::{gate, portability};
+use routing::{Attempt, Origin, Refusal, Target};
+use schema::Redirect;
+use sip::addr::NameAddr;
+use sip::param::Params;
+use sip::uri::{Uri, unescape};
+use sip::{Message, Name};
+use trunk::Failure;
+
+/// The most Contacts followed per response.
+const MOST: usize = 4;
+
+/// The failure for a customer's redirect to a number that it may not call: call rejected.
+const FORBIDDEN: Failure = Failure::Response { code: 403, q850: Some(21) };
+/// The failure for a carrier's forbidden redirect: no route to destination, so that the next carrier is tried with the
+/// original number.
+const UNAVAILABLE: Failure = Failure::Response { code: 503, q850: Some(3) };
+
+/// The outcome of a 3xx.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Followed {
+    /// New attempts were inserted before the remaining ones.
+    Yes,
+    /// The 3xx is forwarded to the caller.
+    No,
+    /// None of the targets is allowed, so the attempt fails with this status.
+    Refused(Failure),
+    /// The redirection is a loop.
+    InCircles,
+}
+
+/// Decides whether a 3xx is followed with new attempts, forwarded to the caller or refused. The targets of a customer's
+/// 3xx are screened even if it is forwarded, as for a forwarded REFER.
+pub(crate) fn follow(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &Message) -> Followed {
+    let is_passed = trunk_of(&attempt.plan.target).is_some_and(|trunk| trunk.redirect != Redirect::Follow);
+    let is_customer = is_customer(env, &attempt.plan, attempt.urge.is_emergency);
+    let sender = Source::at(&attempt.plan.target);
+    // A carrier would place the new call in its own network, without a CDR of ours.
+    let is_for_carrier = core.caller.as_ref().is_some_and(|caller| !gate::dials_through_us(&caller.source));
+    let is_metered = is_customer && is_for_carrier && gate::is_metered(env, &sender);
+    let followed = if is_passed && !is_metered { Followed::No } else { insert(core, env, attempt, message) };
+    if !is_passed && !is_customer {
+        match portability::read_redirect(core, env, attempt, message, followed == Followed::Yes) {
+            Err(refusal) if refusal.is_forbidden() => return Followed::Refused(FORBIDDEN),
+            Err(_) => return Followed::Refused(UNAVAILABLE),
+            Ok(()) => {}
+        }
+    }
+    if followed != Followed::No || !is_customer {
+        return followed;
+    }
+    let is_refused = |dialled: String| {
+        let refusal = gate::plan_target(core, env, &sender, &dialled).err();
+        is_metered || refusal.is_some_and(|refusal| refusal.is_forbidden() || (is_passed && is_for_carrier))
+    };
+    let contacts = message.values(Name::Contact).filter_map(NameAddr::parse);
+    let mut targets = contacts.filter_map(|contact| contact.parsed_uri()?.number());
+    if targets.any(is_refused) { Followed::Refused(FORBIDDEN) } else { Followed::No }
+}
+
+/// Inserts the attempts that a 3xx requests before the remaining ones.
+fn insert(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &Message) -> Followed {
+    let seed = core.chance.next();
+    let (Some(route), Some(caller)) = (core.route.as_mut(), core.caller.as_ref()) else { return Followed::No };
+    if route.redirects >= env.settings.max_redirects {
+        return Followed::No;
+    }
+    let originator = route.transferor.as_ref().unwrap_or(&caller.source).clone();
+    let (redirected, is_emergency) = (&attempt.plan, attempt.urge.is_emergency);
+    let is_customer = is_customer(env, redirected, is_emergency);
+    let (mut found, mut signed, mut refused) = (Vec::new(), Vec::new(), None);
+    let notation = env.view.notation(redirected.target.as_origin());
+    for contact in preferred(message) {
+        let Some(uri) = contact.parsed_uri() else { continue };
+        let Some(dialled) = uri.number() else { continue };
+        // A carrier redirects only to numbers, because names are local to an account.
+        let number = trunk::translate::shown(&dialled, &notation);
+        let is_gateway = matches!(redirected.target, Target::Trunk(_));
+        let is_same_number = is_gateway && number.as_deref() == Some(number_of(&redirected.called));
+        if is_customer && !is_same_number {
+            match plan(env, &originator, &dialled, seed, redirected) {
+                Ok(attempts) => found.extend(attempts),
+                Err(refusal) if refusal.is_forbidden() => refused = Some(FORBIDDEN),
+                Err(_) => {}
+            }
+            continue;
+        }
+        let Some(number) = number else { continue };
+        let next = match is_same_number || is_emergency {
+            true => Ok(redirected.clone()),
+            false => env.view.carrier_redirect(numbers::origin(&originator), redirected, &number, env.now.wall),
+        };
+        let Ok(next) = next else {
+            refused = Some(UNAVAILABLE);
+            continue;
+        };
+        if route.sign(&number, identities(message, &uri)) {
+            signed.push(number.clone());
+        }
+        found.push(Attempt { called: ported(number, &uri).into(), ..next });
+    }
+    if found.is_empty() {
+        return refused.map_or(Followed::No, Followed::Refused);
+    }
+    route.redirected.push(attempt.plan.clone());
+    let is_news = |next: &Attempt| signed.iter().any(|number| **number == *number_of(&next.called));
+    found.retain(|next| is_news(next) || !route.redirected.iter().any(|former| is_same(former, next)));
+    if found.is_empty() {
+        return Followed::InCircles;
+    }
+    // A target that another redirection already added keeps its position.
+    found.retain(|next| !route.attempts.iter().any(|later| is_same(later, next)));
+    route.redirects += 1;
+    found.into_iter().rev().for_each(|next| route.attempts.push_front(next));
+    Followed::Yes
+}
+
+/// The Contacts of a 3xx to follow: at most `MOST`, in descending order of `q` (RFC 3261 §8.1.3.4).
+fn preferred(message: &Message) -> impl Iterator<Item = NameAddr<'_>> {
+    let mut contacts: Vec<_> = message.values(Name::Contact).filter_map(NameAddr::parse).collect();
+    let q = |contact: &NameAddr<'_>| contact.params.get("q").and_then(|q| q.parse().ok()).unwrap_or(1.0_f32);
+    contacts.sort_by(|a, b| q(b).total_cmp(&q(a)));
+    contacts.into_iter().take(MOST)
+}
+
+/// Appends a URI's number portability parameters to a number, in user part syntax.
+fn ported(mut number: String, uri: &Uri<'_>) -> String {
+    let own = uri.user.and_then(|user| user.split_once(';')).map_or("", |(_, params)| params);
+    // Some peers put them after the host, contrary to RFC 4694.
+    let beside = uri.params.iter();
+    let all = Params::new(own);
+    for (name, value) in all.iter().chain(beside) {
+        let is_known = ["npdi", "rn", "rn-context", "cic"].iter().any(|known| known.eq_ignore_ascii_case(name));
+        if is_known && !number.contains(&format!(";{name}")) {
+            number.push(';');
+            number.push_str(name);
+            if let Some(value) = value.filter(|value| !value.is_empty()) {
+                number.push('=');
+                number.push_str(value);
+            }
+        }
+    }
+    number
+}
+
+fn is_same(former: &Attempt, next: &Attempt) -> bool {
+    let name = |target: &Target| match target {
+        Target::Trunk(trunk) | Target::Registered(trunk) => (false, trunk.name.clone()),
+        Target::User(user) => (true, user.name.clone()),
+    };
+    former.called == next.called && name(&former.target) == name(&next.target)
+}
+
+/// Whether an attempt's callee is a customer with its own routing plan, rather than a carrier.
+fn is_customer(env: &Env<'_>, attempt: &Attempt, is_emergency: bool) -> bool {
+    let Target::Trunk(trunk) = &attempt.target else { return true };
+    let has_plan = trunk.ingress.as_ref().is_some_and(|ingress| ingress.plan.is_some());
+    // A route may also lead to a customer's PBX. Unlike a carrier that also sends us calls, it has a sell deck and no
+    // buy deck.
+    let only_buys = || {
+        env.view.sell_deck_of(Origin::Trunk(trunk)).is_some()
+            && trunk.egress.as_ref().is_none_or(|egress| egress.buy_deck.is_none())
+    };
+    has_plan && !is_emergency && (attempt.plan.is_none() || only_buys())
+}
+
+/// Routes a redirection by a SIP user or PBX, which pays for the new call. The resulting attempts name the DID that
+/// forwarded the call (RFC 5806), because carriers would not otherwise let us present the original caller's number.
+fn plan(env: &Env<'_>, originator: &Source, dialled: &str, seed: u64, by: &Attempt) -> Result<Vec<Attempt>, Refusal> {
+    let origin = by.target.as_origin();
+    let called = trunk::translate::called(env.view, origin, dialled).map_err(|_| Refusal::InvalidNumber)?.number;
+    let plan = env.view.customer_redirect(&gate::query(env, origin, &called, seed), by, &originator.account())?;
+    let own = match origin {
+        Origin::User(user) => user.caller.and_then(|number| env.view.number(number).cloned()),
+        Origin::Trunk(_) => None,
+    };
+    let forwarder = by.forwarded_by.clone().or(own);
+    let led = |next: Attempt| Attempt {
+        forwarded_by: next.forwarded_by.or_else(|| forwarder.clone()),
+        ring_seconds: next.ring_seconds.or(by.ring_seconds),
+        member: next.member.or_else(|| by.member.clone()),
+        ..next
+    };
+    Ok(plan.attempts.into_iter().map(led).collect())
+}
+
+/// The Identity headers for one Contact of a 3xx: those embedded in the Contact, or else the response's own.
+fn identities(message: &Message, uri: &Uri<'_>) -> Vec<Box<str>> {
+    let headers = uri.headers.split('&').filter_map(|header| header.split_once('='));
+    let embedded = headers.filter(|(name, _)| name.eq_ignore_ascii_case("Identity"));
+    let found: Vec<_> = embedded.filter_map(|(_, value)| unescape(value)).map(Into::into).take(MOST).collect();
+    if found.is_empty() { message.lines(Name::Identity).take(MOST).map(Into::into).collect() } else { found }
+}
+
+/// A called number without its parameters.
+fn number_of(called: &str) -> &str {
+    called.split_once(';').map_or(called, |(number, _)| number)
+}
+
+/// The stored Identity headers (RFC 8224) for a call to the number `called`. Empty unless `is_known`, which means that
+/// the callee may see the caller ID.
+pub(crate) fn signatures(core: &Core, called: &str, is_known: bool) -> Vec<Box<str>> {
+    let route = core.route.iter().filter(|_| is_known);
+    let all = route.flat_map(|route| &route.signatures).filter(|signature| *signature.called == *number_of(called));
+    all.map(|signature| signature.identity.clone()).collect()
+}
+
+impl Route {
+    /// Stores the Identity headers for the number `called`, replacing earlier ones. Returns whether they are the first
+    /// for that number.
+    fn sign(&mut self, called: &str, identities: Vec<Box<str>>) -> bool {
+        if identities.is_empty() {
+            return false;
+        }
+        let before = self.signatures.len();
+        self.signatures.retain(|signature| *signature.called != *called);
+        let is_first = self.signatures.len() == before;
+        self.signatures.extend(identities.into_iter().map(|identity| Signature { called: called.into(), identity }));
+        is_first
+    }
+}

@@ -1,0 +1,464 @@
+//! Builds leg B's INVITE: a new dialog, the caller's end-to-end headers byte for byte, and the identity according to
+//! policy (RFC 3323, RFC 3325). It reveals nothing of the caller's network to the callee.
+
+use crate::capabilities;
+use crate::context::Env;
+use crate::core::attempt::{Try, trunk_of};
+use crate::core::caller::Caller;
+use crate::core::encryption::{Unfit, is_read, wish_of};
+use crate::core::transactions::{Client, Purpose};
+use crate::core::{Core, is_sips, push_hex};
+use crate::core::{peer, trunk_rules};
+use crate::effect::MediaSide;
+use crate::identity::asserted::{Carried, Said, assert_identity, escaped, host_of, name_before, phone_mark};
+use crate::identity::numbers;
+use crate::identity::source::Source;
+use crate::input::Hop;
+use crate::media::{Codecs, Recording, Services, Way, codecs_of, is_keyed, is_shaken};
+use crate::message::topology_hiding::{TopologyHiding, home, is_trusted, keeps_signature};
+use crate::message::{body, pidf};
+use crate::note::Note;
+use crate::setup::{emergency, gate, lookups, portability, redirect, reliability, shaken};
+use bytes::Bytes;
+use routing::{Missed, Target};
+use rules::Number;
+use schema::{Egress, Identity, Notation, RequestUri, Srtp, Trunk};
+use sip::addr::NameAddr;
+use sip::param::Params;
+use sip::sdp::Session;
+use sip::session_timer::Policy;
+use sip::{Builder, Flow, Message, Method, Name};
+use std::borrow::Cow;
+use std::sync::Arc;
+use trunk::{Failure, translate};
+
+/// Prepares an attempt whose hops are known: numbers, dialog identifiers, session timer and codecs.
+pub(crate) fn prepare(core: &mut Core, env: &Env<'_>, attempt: &mut Try) {
+    let Some(caller) = core.caller.take() else { return };
+    core.codecs_to = prepare_for(core, env, &caller, MediaSide::B, attempt);
+    let recording =
+        Recording::of(env, Some(numbers::origin(&caller.source)), &caller.called, &attempt.plan, caller.emergency);
+    attempt.is_recorded = recording.is_some();
+    attempt.srtp = srtp_between(caller.source.trunk(), attempt, caller.emergency);
+    let parties = [numbers::origin(&caller.source), attempt.plan.target.as_origin()];
+    let is_relayed = is_relayed(caller.source.trunk(), attempt);
+    let services = Services::between(env, parties.map(Some), caller.emergency).filter(|_| is_relayed);
+    core.media.set_services(Services::recorded(services, recording));
+    let mut wish = wish_of(&caller.source, caller.emergency);
+    let has_sdes = |offer: Arc<Session>| is_keyed(&offer) && !is_shaken(&offer);
+    if core.media.needs_clear_audio() && core.callers_offer().ok().flatten().is_some_and(has_sdes) {
+        // The keys cannot pass end to end, so each leg is encrypted separately instead of losing its encryption.
+        (wish, attempt.srtp) = (wish.max(Srtp::Optional), attempt.srtp.max(Srtp::Optional));
+    }
+    let from = way_of_caller(core, env, &caller);
+    let to = Way { shakes: attempt.hops.iter().any(Hop::is_web), ..attempt.way(env) };
+    core.secure(env, [wish, attempt.srtp], [from, to]);
+    core.caller = Some(caller);
+    let seed = core.chance.next();
+    core.media.renew_callee(seed);
+}
+
+/// The properties of the caller's connection that determine its SRTP key exchange.
+pub(crate) fn way_of_caller(core: &mut Core, env: &Env<'_>, caller: &Caller) -> Way {
+    let offers_handshake = match core.callers_offer() {
+        Ok(Some(offer)) => is_shaken(&offer),
+        Ok(None) | Err(_) => caller.flow.transport.is_web(),
+    };
+    Way {
+        shakes: offers_handshake,
+        is_read: is_read(env, caller.flow.transport),
+        is_web: caller.flow.transport.is_web(),
+        refuses_feedback: false,
+    }
+}
+
+/// Prepares an attempt on behalf of `caller` for the leg on `side`. Returns the codecs that may be offered to legs A
+/// and B.
+pub(crate) fn prepare_for(
+    core: &mut Core,
+    env: &Env<'_>,
+    caller: &Caller,
+    side: MediaSide,
+    attempt: &mut Try,
+) -> [Codecs; 2] {
+    write_numbers(env, caller, attempt);
+    let asked = trunk_of(&attempt.plan.target).map_or(env.settings.session_expires, |trunk| trunk.session_expires);
+    attempt.asks_session = asked > 0;
+    let seconds = if asked > 0 { asked } else { env.settings.session_expires.max(env.settings.min_se) };
+    attempt.session = Policy { seconds, min_seconds: env.settings.min_se };
+    // Set the high bits so that the hexadecimal has a fixed length.
+    let mut call_id = String::with_capacity(24);
+    push_hex(&mut call_id, core.chance.next() | 1 << 63);
+    push_hex(&mut call_id, core.chance.next() >> 32 | 1 << 31);
+    attempt.call_id = call_id.into();
+    attempt.tag = core.tag(side);
+    let theirs = codecs_of(trunk_of(&attempt.plan.target).map(|trunk| &**trunk));
+    // Codec lists do not restrict emergency calls.
+    let (ours, theirs) = if caller.emergency { (&None, None) } else { (&caller.codecs, theirs) };
+    let to_caller = common(ours, &theirs);
+    let to_callee = common(&theirs, ours);
+    match side {
+        MediaSide::A => [to_callee, to_caller],
+        MediaSide::B => [to_caller, to_callee],
+    }
+}
+
+/// Formats an attempt's numbers in its target's notation.
+pub(crate) fn write_numbers(env: &Env<'_>, caller: &Caller, attempt: &mut Try) {
+    let notation = notation_of(env, attempt);
+    let prefix = match &attempt.plan.target {
+        Target::Trunk(trunk) => trunk.egress.as_ref().map_or("", |egress| &*egress.tech_prefix),
+        Target::Registered(_) | Target::User(_) => "",
+    };
+    // Portability parameters from a redirection go only in the Request-URI (RFC 4694).
+    let (called, ported) =
+        attempt.plan.called.split_at(attempt.plan.called.find(';').unwrap_or(attempt.plan.called.len()));
+    let called_out = translate::egress(called, prefix, &notation, caller.emergency);
+    let shown = shown_to(caller, attempt).or(caller.identity.asserted.as_deref()).unwrap_or("");
+    let (called_out, called_rule) = trunk_rules::sent_number(attempt, Number::Called, called_out.into());
+    let (caller_out, caller_rule) =
+        trunk_rules::sent_number(attempt, Number::Caller, translate::caller(shown, &notation));
+    attempt.renumbered = called_rule.into_iter().chain(caller_rule).collect();
+    (attempt.called_out, attempt.ported, attempt.caller_out) = (called_out.into(), ported.into(), caller_out.into());
+}
+
+/// A caller ID as an attempt's target gets it.
+fn written_caller<'n>(attempt: &Try, number: &'n str, notation: &Notation) -> Cow<'n, str> {
+    trunk_rules::sent_number(attempt, Number::Caller, translate::caller(number, notation)).0
+}
+
+/// The number notation of an attempt's target.
+fn notation_of(env: &Env<'_>, attempt: &Try) -> Notation {
+    env.view.notation(attempt.plan.target.as_origin())
+}
+
+/// The caller ID to write in From.
+fn shown_to<'a>(caller: &'a Caller, attempt: &Try) -> Option<&'a str> {
+    caller.identity.shown_to(&caller.source.account(), &attempt.plan)
+}
+
+/// The codecs that both trunks allow, in the order of the first.
+pub(crate) fn common(first: &Codecs, second: &Codecs) -> Codecs {
+    match (first, second) {
+        (None, other) | (other, None) => other.clone(),
+        (Some(first), Some(second)) => Some(
+            first.iter().filter(|name| second.iter().any(|other| other.eq_ignore_ascii_case(name))).cloned().collect(),
+        ),
+    }
+}
+
+/// Sends an attempt's INVITE to its first hop, based on the caller's INVITE.
+pub(crate) fn invite(core: &mut Core, env: &Env<'_>, attempt: &mut Try) -> Result<(), Failure> {
+    let refused = |code| Failure::Response { code, q850: None };
+    let (Some(invite), Some(_)) = (core.invite.clone(), attempt.hops.front()) else { return Err(Failure::Transport) };
+    let forwards = invite.max_forwards().unwrap_or(env.settings.max_forwards).checked_sub(1).ok_or(refused(483))?;
+    core.media.wish(MediaSide::B, attempt.wish());
+    core.media.reach(MediaSide::B, attempt.way(env));
+    if let Some(unfit) = attempt.unfit(env, core.media.is_secured()) {
+        core.unfit = Some(unfit);
+        return Err(Failure::Unfit);
+    }
+    let is_emergency = core.caller.as_ref().is_some_and(|caller| caller.emergency);
+    if !is_emergency && !invite.has_sdp() && peer::needs_offer(trunk_of(&attempt.plan.target)) {
+        core.unfit = Some(Unfit::LateOffer);
+        return Err(Failure::Unfit);
+    }
+    let offer = offer_for(core).map_err(|error| {
+        if error == sip::sdp::Error::NoCommonCodec && core.media.lacks_budget() {
+            core.unfit = Some(Unfit::NoBudget);
+            return Failure::Capacity;
+        }
+        core.unfit = Some(Unfit::Said(error));
+        failure_of(&error)
+    })?;
+    let (content_type, body) = if core.caller.as_ref().is_some_and(|caller| emergency::omits_location(caller, attempt))
+    {
+        ("application/sdp", Cow::Borrowed(offer.as_deref().unwrap_or_default()))
+    } else {
+        body::dress(&invite, offer.as_deref())
+    };
+    let content = Content { side: MediaSide::B, forwards, content_type, body: &body };
+    if core.caller.as_ref().is_some_and(|caller| peer::suppresses_early_media(caller, trunk_of(&attempt.plan.target))) {
+        core.media.block_early_media();
+    }
+    forward(core, env, &invite, attempt, &content)
+}
+
+/// Sends an attempt's INVITE with the headers of the caller's `invite`.
+pub(crate) fn forward(
+    core: &mut Core,
+    env: &Env<'_>,
+    invite: &Message,
+    attempt: &mut Try,
+    content: &Content<'_>,
+) -> Result<(), Failure> {
+    let Some(caller) = core.caller.take() else { return Err(Failure::Transport) };
+    let location = emergency::attach(env, &caller, attempt, (content.content_type, content.body));
+    let located =
+        location.as_ref().map(|with| Content { content_type: &with.content_type, body: &with.body, ..*content });
+    let content = located.as_ref().unwrap_or(content);
+    let name = lookups::display_name(&caller);
+    let mut said = Said::of(invite);
+    if let Some(name) = &name {
+        (said.from, said.asserted) = (name, name);
+    }
+    if !gate::passes_parameters(env, &caller, &said.parameters) {
+        said.parameters.clear();
+    }
+    portability::add_parameters(&caller, &attempt.plan, &mut said.parameters);
+    let callee = Source::at(&attempt.plan.target);
+    // A signature contains the caller ID, so omit it if that is withheld from this callee.
+    let signatures = redirect::signatures(core, &attempt.plan.called, is_trusted(&callee) || !caller.hidden);
+    said.verstat = shaken::verstat(env, &caller, invite, &callee);
+    if !signatures.is_empty() {
+        said.signature = Carried::Redirected;
+    } else if caller.stir.is_some() && keeps_signature(env, &caller, invite, &callee) {
+        said.signature = Carried::Callers;
+    }
+    let omitted: &[&str] = if emergency::omits_location(&caller, attempt) { &pidf::HEADERS } else { &[] };
+    let sent = send(core, env, &caller, &said, attempt, content, |builder, host| {
+        TopologyHiding::of_setup(env, &caller, invite, host, &callee).without(omitted).copy(builder, invite);
+        location.iter().for_each(|location| location.add_headers(builder));
+        signatures.iter().for_each(|identity| builder.add(Name::Identity, identity));
+    });
+    core.caller = Some(caller);
+    sent
+}
+
+/// The failure for an offer that cannot be forwarded. Another trunk may support its codecs.
+pub(crate) const fn failure_of(error: &sip::sdp::Error) -> Failure {
+    if let sip::sdp::Error::NoCommonCodec = error {
+        return Failure::Unfit;
+    }
+    Failure::Response { code: error.status(), q850: None }
+}
+
+/// The parts of an outgoing INVITE that do not describe caller or callee: its leg, Max-Forwards and body.
+pub(crate) struct Content<'a> {
+    /// The side of the leg that the INVITE creates.
+    pub(crate) side: MediaSide,
+    /// The Max-Forwards value.
+    pub(crate) forwards: u8,
+    pub(crate) content_type: &'a str,
+    pub(crate) body: &'a [u8],
+}
+
+/// Sends an attempt's INVITE on behalf of `caller`. `fill` adds the forwarded headers, and is given our host for their
+/// addresses.
+pub(crate) fn send(
+    core: &mut Core,
+    env: &Env<'_>,
+    caller: &Caller,
+    said: &Said<'_>,
+    attempt: &mut Try,
+    content: &Content<'_>,
+    fill: impl FnOnce(&mut Builder, &str),
+) -> Result<(), Failure> {
+    let hop = attempt.hops.front().cloned().ok_or(Failure::Transport)?;
+    let flow = flow_to(env, attempt, &hop).ok_or(Failure::Transport)?;
+    let number = core.number();
+    // The called number's parameters do not apply if the call is routed to another number.
+    let is_same = matches!(attempt.plan.target, Target::Trunk(_)) && *attempt.plan.called == *caller.called;
+    let known = if is_same { &*said.parameters } else { &*attempt.ported };
+    let notation = notation_of(env, attempt);
+    let uri = request_uri(&hop, &attempt.called_out, known, &notation);
+    let mut builder = Builder::request(Method::Invite, &uri);
+    builder.add(Name::Via, core.via(env, &flow, number));
+    if let Some(route) = &hop.route {
+        builder.add(Name::Route, route);
+    }
+    builder.add(Name::MaxForwards, content.forwards);
+    let host = home(env, &flow, trunk_of(&attempt.plan.target).map(|trunk| &**trunk));
+    write_from(&mut builder, caller, attempt, said.from, &host, &notation);
+    write_to(&mut builder, attempt, &host, &hop);
+    builder.add_pieces(Name::CallId, &[&attempt.call_id]);
+    builder.add_cseq(attempt.seq, Method::Invite.token());
+    write_identity(&mut builder, caller, attempt, said, &host, &notation);
+    write_forwarders(&mut builder, env, caller, attempt, &host, &notation);
+    builder.add(Name::Contact, core.contact_as(env, &flow, is_sips(&uri), attempt.plan.target.as_origin().trunk()));
+    write_capabilities(&mut builder, env, caller, attempt, reliability::is_offered(core, attempt));
+    fill(&mut builder, &host);
+    shaken::sign(core, env, caller, said, attempt, &mut builder);
+    Core::sign(env, &mut builder, Name::UserAgent);
+    for (name, value) in &attempt.credentials {
+        builder.add(*name, value);
+    }
+    let bytes =
+        trunk_rules::sent_invite(core, caller, attempt, builder.finish_with(content.content_type, content.body))?;
+    let timers = &env.settings.timers;
+    let mut client = Client::invite(env.now.mono, number, content.side, flow, bytes.clone(), timers);
+    client.purpose = Purpose::Setup;
+    client.attempt = attempt.number;
+    client.outline = client.outline.proving(!attempt.credentials.is_empty());
+    attempt.client = number;
+    core.note(Note::Calling { attempt: attempt.number, gateway: hop.gateway });
+    core.begin(client, bytes);
+    Ok(())
+}
+
+/// The flow to a hop: that of its registration, or a new one from a listener that can reach it.
+pub(crate) fn flow_to(env: &Env<'_>, attempt: &Try, hop: &Hop) -> Option<Flow> {
+    if let Some(flow) = hop.flow {
+        return Some(flow);
+    }
+    let locals = env.locals.for_trunk(attempt.plan.target.as_origin().trunk());
+    let local = locals.pick(hop.transport, hop.remote)?;
+    Some(Flow::new(hop.transport, local.bound, hop.remote))
+}
+
+/// The offer for the callee, if the caller makes one.
+fn offer_for(core: &mut Core) -> Result<Option<Bytes>, sip::sdp::Error> {
+    let Some(offer) = core.callers_offer()? else { return Ok(None) };
+    let codecs = core.codecs_to[MediaSide::B.index()].clone();
+    core.media.offer_read(MediaSide::A, offer, &codecs).map(Some)
+}
+
+/// Builds the Request-URI for a hop. `parameters` are appended to the called number.
+pub(crate) fn request_uri(hop: &Hop, called: &str, parameters: &str, notation: &Notation) -> String {
+    match &hop.uri {
+        Some(uri) if notation.request_uri == RequestUri::Number => with_number(uri, called),
+        Some(uri) => uri.to_string(),
+        None if called.starts_with("urn:") => called.to_owned(),
+        None => ["sip:", &*escaped(called), parameters, "@", &*hop.host, phone_mark(called)].concat(),
+    }
+}
+
+/// Replaces a registered contact's user part with the called number, for PBXs that route by the Request-URI.
+fn with_number(contact: &str, called: &str) -> String {
+    let Some((scheme, rest)) = contact.split_once(':') else { return contact.to_owned() };
+    let host = rest.split_once('@').map_or(rest, |(_, host)| host);
+    [scheme, ":", &*escaped(called), "@", host].concat()
+}
+
+/// Writes the From header. For a carrier that does not read the caller ID there, the header holds our account name, as
+/// in our REGISTER.
+pub(crate) fn write_from(
+    builder: &mut Builder,
+    caller: &Caller,
+    attempt: &Try,
+    display: &str,
+    host: &str,
+    notation: &Notation,
+) {
+    let tag = &attempt.tag;
+    let account = attempt.egress().and_then(Egress::credentials);
+    if let Some((username, _)) = account.filter(|_| !notation.reads(Identity::From)) {
+        return builder.add_pieces(Name::From, &["<sip:", &escaped(username), "@", host, ">;tag=", tag]);
+    }
+    match shown_to(caller, attempt) {
+        Some(number) => {
+            let name = name_of(caller, display, notation);
+            let number = written_caller(attempt, number, notation);
+            let (user, mark) = (escaped(&number), phone_mark(&number));
+            builder.add_pieces(Name::From, &[&name, "<sip:", &user, "@", host, mark, ">;tag=", tag]);
+        }
+        None => builder.add_pieces(Name::From, &["\"Anonymous\" <sip:anonymous@anonymous.invalid>;tag=", tag]),
+    }
+}
+
+/// Writes To. A registered contact is addressed by its number at our host, not by its current address.
+pub(crate) fn write_to(builder: &mut Builder, attempt: &Try, host: &str, hop: &Hop) {
+    let called = &attempt.called_out;
+    if called.starts_with("urn:") {
+        return builder.add_pieces(Name::To, &["<", called, ">"]);
+    }
+    let at = if hop.uri.is_some() { host } else { host_of(&hop.host) };
+    builder.add_pieces(Name::To, &["<sip:", &escaped(called), "@", at, phone_mark(called), ">"]);
+}
+
+/// The caller's display name, if its policy allows it and the callee accepts names.
+fn name_of<'a>(caller: &Caller, display: &'a str, notation: &Notation) -> Cow<'a, str> {
+    let text = NameAddr { display, uri: "", params: Params::default() }.display_text();
+    if caller.identity.shows(&text) && !notation.is_nameless { name_before(display) } else { Cow::Borrowed("") }
+}
+
+/// Writes the asserted identity headers. Withheld numbers go only to peers that honour Privacy (RFC 3325 §5).
+fn write_identity(
+    builder: &mut Builder,
+    caller: &Caller,
+    attempt: &Try,
+    said: &Said<'_>,
+    host: &str,
+    notation: &Notation,
+) {
+    let trusted = is_trusted(&Source::at(&attempt.plan.target));
+    if let Some(number) = caller.identity.asserted.as_ref().filter(|_| trusted || !caller.hidden) {
+        let name = name_of(caller, said.asserted, notation);
+        let written = written_caller(attempt, number, notation);
+        let mark = phone_mark(&written);
+        let address =
+            [&*name, "<sip:", &escaped(&written), &said.verstat, "@", host, mark, &said.category, ">"].concat();
+        assert_identity(builder, notation, &address, "calling", caller.hidden);
+        if said.has_tel && !mark.is_empty() && notation.reads(Identity::Asserted) {
+            builder.add_pieces(Name::PAssertedIdentity, &["<tel:", number, &said.verstat, ">"]);
+        }
+    }
+    if caller.identity.privacy && trusted {
+        builder.add(Name::Privacy, "id");
+    }
+}
+
+/// Writes Diversion (RFC 5806), listing only our own DIDs that forwarded the call.
+fn write_forwarders(
+    builder: &mut Builder,
+    env: &Env<'_>,
+    caller: &Caller,
+    attempt: &Try,
+    host: &str,
+    notation: &Notation,
+) {
+    for forwarder in env.view.forwarders(&caller.called, &attempt.plan) {
+        let number = forwarder.number.to_string();
+        let number = translate::caller(&number, notation);
+        let reason = match forwarder.missed {
+            Some(Missed::Busy) => "user-busy",
+            Some(Missed::Unreachable) => "unavailable",
+            Some(Missed::NoAnswer) => "no-answer",
+            None if forwarder.on_failure => "no-answer",
+            None => "unconditional",
+        };
+        let pieces = ["<sip:", &*escaped(&number), "@", host, phone_mark(&number), ">;reason=", reason];
+        builder.add_pieces(Name::Diversion, &pieces);
+    }
+}
+
+fn write_capabilities(builder: &mut Builder, env: &Env<'_>, caller: &Caller, attempt: &Try, offers_prack: bool) {
+    let callee = trunk_of(&attempt.plan.target);
+    builder.add_pieces(Name::Allow, &[capabilities::allow(callee)]);
+    // Preconditions depend on reliable responses from end to end (RFC 3312 §11).
+    // Members that ring at once have no early dialogs, in which their responses could be acknowledged.
+    let is_parallel = attempt.plan.parallel_group().is_some();
+    let (is_per_leg, offers_prack) =
+        (is_parallel || peer::is_prack_per_leg(caller, callee), offers_prack && !is_parallel);
+    let passes = |option: &&&str| !is_per_leg || ![reliability::OPTION, "precondition"].contains(option);
+    let mut supported = String::from(capabilities::SUPPORTED);
+    for option in caller.options.iter().filter(passes).chain(offers_prack.then_some(&reliability::OPTION)) {
+        supported.push_str(", ");
+        supported.push_str(option);
+    }
+    builder.add(Name::Supported, supported);
+    for required in caller.required.iter().filter(|option| !is_per_leg || **option != reliability::OPTION) {
+        builder.add(Name::Require, required);
+    }
+    if attempt.asks_session || attempt.raised {
+        let (expires, min) = attempt.session.offer();
+        builder.add(Name::SessionExpires, expires.seconds);
+        builder.add(Name::MinSe, min.max(env.settings.min_se));
+    }
+}
+
+/// The SRTP policy of an attempt. If the media bypasses the relay, encryption is up to the endpoints.
+pub(crate) fn srtp_between(other: Option<&Arc<Trunk>>, attempt: &Try, is_emergency: bool) -> Srtp {
+    if is_relayed(other, attempt) { wish_of(&Source::at(&attempt.plan.target), is_emergency) } else { Srtp::Off }
+}
+
+/// Whether media between an attempt's target and the `other` party's trunk goes through the relay. It does, unless both
+/// allow bypass and neither requires SRTP or has a media service.
+pub(crate) fn is_relayed(other: Option<&Arc<Trunk>>, attempt: &Try) -> bool {
+    let bypasses = |trunk: Option<&Arc<Trunk>>| {
+        trunk.is_some_and(|trunk| {
+            trunk.media == schema::Media::Bypass && trunk.srtp != Srtp::Required && !trunk.has_media_services()
+        })
+    };
+    attempt.is_recorded || !(bypasses(other) && bypasses(trunk_of(&attempt.plan.target)))
+}

@@ -1,0 +1,229 @@
+//! SIPREC (RFC 7866): the call is the client of a recording session, a third dialog that sends each leg's audio to a
+//! recorder.
+//!
+//! The call's states know nothing of it. After each input, [`update`] compares the session with the call (answered,
+//! paused, who the parties are) and sends whatever request brings it up to date.
+
+mod client;
+mod participants;
+mod server;
+mod stored;
+mod streams;
+
+pub(crate) use stored::{StoredSiprec, take_over};
+
+use crate::context::Env;
+use crate::core::Core;
+use crate::core::event::{Event, Loss};
+use crate::core::siprec::{Answer, Awaited, Origin, Participants, Session, Streams};
+use crate::effect::siprec::{Failure, Request};
+use crate::effect::{Effect, Point};
+use crate::input::SiprecReply as Reply;
+use crate::media::NOT_RECORDED;
+use primitives::clock::Instant;
+use schema::Trunk;
+use sip::{Flow, Message};
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+use streams::Accepted;
+
+/// The interval of the OPTIONS requests that check an established session. RTP does not show that a recorder has died.
+const PROBE_INTERVAL: Duration = Duration::from_secs(20);
+/// The longest pause between attempts to reach a recorder.
+const LONGEST_PAUSE: Duration = Duration::from_secs(30);
+
+/// Runs `act` on the call's session, if it has one.
+fn with_session(core: &mut Core, act: impl FnOnce(&mut Session, &mut Core)) {
+    if let Some(mut session) = core.siprec.take() {
+        act(&mut session, core);
+        core.siprec = Some(session);
+    }
+}
+
+/// Starts the recording session of an answered call that needs one, or takes the session's next step.
+pub(crate) fn update(core: &mut Core, env: &Env<'_>) {
+    if core.siprec.is_none() {
+        let Some(recorder) = core.media.recorder() else { return };
+        core.siprec = Some(Box::new(Session::new(env, recorder, Participants::default())));
+    }
+    with_session(core, |session, core| session.update(core, env));
+}
+
+/// When [`update`] is due.
+pub(crate) fn poll_timeout(core: &Core) -> Option<Instant> {
+    let session = core.siprec.as_ref()?;
+    let is_timed = match session.awaited {
+        Awaited::Time => core.resources.is_anchored(),
+        Awaited::Response(_) => true,
+        Awaited::Hops | Awaited::Ports => false,
+    };
+    let answer = session.answer.as_ref().and_then(Answer::poll_timeout);
+    is_timed.then_some(session.due).into_iter().chain(answer).min()
+}
+
+pub(crate) fn on_reply(core: &mut Core, env: &Env<'_>, reply: Reply) {
+    with_session(core, |session, core| match (reply, session.awaited) {
+        (Reply::Located(hops), Awaited::Hops) => {
+            (session.hops, session.awaited) = (hops.into(), Awaited::Time);
+            if session.hops.is_empty() {
+                session.fail(core, env, Failure::Unreachable);
+            }
+        }
+        (Reply::Opened(Some(ports)), Awaited::Ports) => {
+            if let Some(streams) = &mut session.streams {
+                streams.ports = ports;
+            }
+            session.awaited = Awaited::Time;
+        }
+        (Reply::Opened(None), Awaited::Ports) | (Reply::Forbidden, _) => session.fail(core, env, Failure::Media),
+        (Reply::Located(_) | Reply::Opened(_), _) => {}
+    });
+}
+
+/// Handles a response to a request with [`crate::core::transactions::Purpose::Siprec`].
+pub(crate) fn on_response(core: &mut Core, env: &Env<'_>, client: u32, response: &Message) {
+    with_session(core, |session, core| {
+        if session.awaited == Awaited::Response(client) {
+            session.on_response(core, env, client, response);
+        }
+    });
+}
+
+/// Handles such a request that got no response.
+pub(crate) fn on_lost(core: &mut Core, env: &Env<'_>, client: u32, loss: Loss) {
+    with_session(core, |session, core| {
+        if session.awaited == Awaited::Response(client) {
+            session.on_lost(core, env, client, loss);
+        }
+    });
+}
+
+/// Whether a request belongs to the recording session's dialog.
+pub(crate) fn is_meant(core: &Core, request: &Message) -> bool {
+    core.siprec.as_ref().and_then(|session| session.leg.as_ref()).is_some_and(|leg| leg.dialog.matches(request))
+}
+
+/// Handles a new request, or an ACK, for which [`is_meant`] holds.
+pub(crate) fn on_request(core: &mut Core, env: &Env<'_>, request: &Arc<Message>, flow: &Flow) {
+    with_session(core, |session, core| session.on_request(core, env, request, flow));
+}
+
+/// Ends the recording session of a call that is ending.
+pub(crate) fn end(core: &mut Core, env: &Env<'_>) {
+    if let Some(mut session) = core.siprec.take() {
+        session.hang_up(core, env);
+    }
+}
+
+fn ask(core: &mut Core, request: Request) {
+    core.out.push_back(Effect::Siprec(Box::new(request)));
+}
+
+impl Session {
+    fn new(env: &Env<'_>, recorder: &str, participants: Participants) -> Self {
+        Self {
+            // The trunk of a long call may have been deleted.
+            trunk: env.view.trunk(recorder).cloned().unwrap_or_else(|| Arc::new(Trunk::named(recorder))),
+            participants,
+            hops: VecDeque::new(),
+            leg: None,
+            origin: Origin::default(),
+            streams: None,
+            awaited: Awaited::Time,
+            due: env.now.mono,
+            is_paused: false,
+            is_outdated: true,
+            failures: 0,
+            answer: None,
+        }
+    }
+
+    fn update(&mut self, core: &mut Core, env: &Env<'_>) {
+        let now = env.now.mono;
+        self.repeat_answer(core, now);
+        if let (Awaited::Response(client), true) = (self.awaited, self.due <= now) {
+            self.on_lost(core, env, client, Loss::Timeout);
+        }
+        let has_new_party = self.participants.follow(core, env.now.wall, self.trunk.is_trusted());
+        let is_paused = core.media.is_recording_paused();
+        if std::mem::replace(&mut self.is_paused, is_paused) != is_paused || has_new_party {
+            self.outdate(now);
+        }
+        if has_new_party && self.leg.is_some() {
+            core.out.push_back(Effect::Checkpoint(Point::C4));
+        }
+        // After a takeover, the streams need this node's relay session.
+        while self.awaited == Awaited::Time && self.due <= now && core.resources.is_anchored() {
+            if let Err(failure) = self.step(core, env) {
+                self.fail(core, env, failure);
+            }
+        }
+    }
+
+    /// Schedules a re-INVITE.
+    fn outdate(&mut self, now: Instant) {
+        if !std::mem::replace(&mut self.is_outdated, true) && self.leg.is_some() && self.awaited == Awaited::Time {
+            self.due = now;
+        }
+    }
+
+    fn step(&mut self, core: &mut Core, env: &Env<'_>) -> Result<(), Failure> {
+        let next_hop = self.hops.front().map(|hop| (hop.transport, hop.remote));
+        let Some((transport, remote)) = self.leg.as_ref().map(|leg| (leg.flow.transport, leg.flow.remote)).or(next_hop)
+        else {
+            // The operator may have corrected the trunk since the last attempt.
+            self.trunk = env.view.trunk(&self.trunk.name).unwrap_or(&self.trunk).clone();
+            if self.trunk.is_disabled(env.now.wall) {
+                return Err(Failure::Unreachable);
+            }
+            let seed = core.chance.next();
+            ask(core, Request::Locate { trunk: self.trunk.clone(), seed });
+            self.awaited = Awaited::Hops;
+            return Ok(());
+        };
+        if self.streams.is_none() {
+            let streams = Streams::new(core, env, &self.trunk, transport).ok_or(Failure::Media)?;
+            ask(core, Request::Open { peer: remote.ip(), keys: streams.keys.clone() });
+            (self.streams, self.awaited) = (Some(streams), Awaited::Ports);
+            return Ok(());
+        }
+        if self.leg.is_none() || self.is_outdated { self.invite(core, env) } else { self.probe(core, env) }
+    }
+
+    /// Ends the failed session, and schedules the next attempt: at once if another hop remains or an established
+    /// session has failed for the first time. Otherwise a call whose recording is required ends.
+    fn fail(&mut self, core: &mut Core, env: &Env<'_>, failure: Failure) {
+        let was_established = self.leg.is_some() || failure == Failure::Ended;
+        self.hang_up(core, env);
+        ask(core, Request::Report { recorder: self.trunk.name.clone(), failure: Some(failure) });
+        self.hops.pop_front();
+        (self.awaited, self.due) = (Awaited::Time, env.now.mono);
+        if was_established {
+            core.out.push_back(Effect::Checkpoint(Point::C4));
+        }
+        if !self.hops.is_empty() {
+            return;
+        }
+        self.failures = self.failures.saturating_add(1);
+        if !was_established || self.failures > 1 {
+            self.due = env.now.mono + Duration::from_secs(2_u64.saturating_pow(self.failures)).min(LONGEST_PAUSE);
+            if core.media.is_recording_required() {
+                core.events.push_back(Event::Hangup { reason: NOT_RECORDED });
+            }
+        }
+    }
+
+    /// Reads the streams that the SDP of a message from the recorder accepts; `None` if it accepts neither.
+    fn accept(&self, message: &Message) -> Option<[Option<Accepted>; 2]> {
+        let sdp = sip::sdp::Session::from_bytes(message.sdp()?).ok()?;
+        self.streams.as_ref()?.accepted(&sdp, self.leg.as_ref()?.flow.remote.ip().to_canonical())
+    }
+
+    /// Directs the streams as the recorder's SDP asks.
+    fn aim(&self, core: &mut Core, accepted: &[Option<Accepted>; 2]) {
+        let Some(leg) = &self.leg else { return };
+        let targets = accepted.map(|stream| stream.filter(|stream| stream.receives).map(|stream| stream.target));
+        ask(core, Request::Aim { host: leg.flow.remote.ip().to_canonical(), targets });
+    }
+}

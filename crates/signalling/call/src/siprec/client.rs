@@ -1,0 +1,219 @@
+//! Our requests to the recorder, and their responses.
+
+use super::{PROBE_INTERVAL, ask};
+use crate::context::Env;
+use crate::core::Core;
+use crate::core::credentials::Credentials;
+use crate::core::event::Loss;
+use crate::core::leg::Leg;
+use crate::core::siprec::{Awaited, Origin, Session};
+use crate::core::transactions::{Acked, Client, Purpose};
+use crate::dialog::abandoned_invite;
+use crate::effect::siprec::{Failure, Request};
+use crate::effect::{Effect, MediaSide, Outcome, Point};
+use crate::message::topology_hiding::home;
+use bytes::Bytes;
+use schema::Egress;
+use sip::dialog::Dialog;
+use sip::{Builder, Flow, Message, Method, Name, Outline, Sent, recording};
+use std::time::Duration;
+
+/// The methods that a recorder may send.
+pub(super) const ALLOW: &str = "INVITE, ACK, CANCEL, BYE, OPTIONS, UPDATE";
+/// The wait before a re-INVITE is repeated after 491: the least for the owner of the Call-ID (RFC 3261 §14.1).
+const GLARE_PAUSE: Duration = Duration::from_millis(2_100);
+
+impl Session {
+    /// Our Contact, with the feature tag of a recording client (RFC 7866 §6.1.1).
+    pub(super) fn contact(&self, core: &Core, env: &Env<'_>, flow: &Flow) -> String {
+        core.contact_as(env, flow, false, Some(&self.trunk)) + ";+sip.src"
+    }
+
+    /// Sends the current SDP and metadata, in the dialog or to the next hop.
+    pub(super) fn invite(&mut self, core: &mut Core, env: &Env<'_>) -> Result<(), Failure> {
+        let number = core.number();
+        let (mut invite, flow) = match self.within(core, env, Method::Invite, number) {
+            Some(request) => request,
+            None => self.initial(core, env, number).ok_or(Failure::Unreachable)?,
+        };
+        invite.add(Name::Contact, self.contact(core, env, &flow));
+        invite.add(Name::Require, "siprec");
+        invite.add(Name::Allow, ALLOW);
+        let sdp = self.streams.as_ref().ok_or(Failure::Media)?.offer(&mut self.origin, self.is_paused);
+        let body = recording::body(&sdp, &self.participants.metadata(core.id));
+        let bytes = invite.finish_with(recording::CONTENT_TYPE, body.as_bytes());
+        self.is_outdated = false;
+        self.begin(core, env, (Method::Invite, number), flow, bytes);
+        Ok(())
+    }
+
+    /// Checks that the recorder still has the session.
+    pub(super) fn probe(&mut self, core: &mut Core, env: &Env<'_>) -> Result<(), Failure> {
+        let number = core.number();
+        let (options, flow) = self.within(core, env, Method::Options, number).ok_or(Failure::Unreachable)?;
+        self.begin(core, env, (Method::Options, number), flow, options.finish());
+        Ok(())
+    }
+
+    /// Ends the pending request, the dialog and the streams.
+    pub(super) fn hang_up(&mut self, core: &mut Core, env: &Env<'_>) {
+        if let Awaited::Response(client) = self.awaited
+            && let Some(pending) = core.tx.client(client).filter(|client| client.is_needed())
+        {
+            if pending.method == Method::Invite {
+                abandoned_invite::give_up(core, env, client, None);
+            } else {
+                pending.abandon();
+            }
+        }
+        let number = core.number();
+        if let Some((bye, flow)) = self.within(core, env, Method::Bye, number) {
+            self.begin(core, env, (Method::Bye, number), flow, bye.finish());
+        }
+        (self.leg, self.answer) = (None, None);
+        if self.streams.take().is_some() {
+            ask(core, Request::Close);
+        }
+    }
+
+    /// Begins the INVITE that creates a dialog with the next hop.
+    fn initial(&mut self, core: &mut Core, env: &Env<'_>, number: u32) -> Option<(Builder, Flow)> {
+        let hop = self.hops.front()?;
+        let local = env.locals.for_trunk(Some(&self.trunk)).pick(hop.transport, hop.remote)?.bound;
+        let flow = Flow::new(hop.transport, local, hop.remote);
+        let (uri, tag) = (format!("sip:srs@{}", hop.host), core.tag(MediaSide::B));
+        let mut invite = Builder::request(Method::Invite, &uri);
+        invite.add(Name::Via, core.via(env, &flow, number));
+        if let Some(route) = &hop.route {
+            invite.add(Name::Route, route);
+        }
+        invite.add(Name::MaxForwards, env.settings.max_forwards);
+        invite.add(Name::From, format_args!("<sip:src@{}>;tag={tag}", home(env, &flow, Some(&self.trunk))));
+        invite.add(Name::To, format_args!("<{uri}>"));
+        invite.add(Name::CallId, format_args!("{:016x}{:016x}", core.chance.next(), core.chance.next()));
+        invite.add_cseq(1, Method::Invite.token());
+        Core::sign(env, &mut invite, Name::UserAgent);
+        self.origin = Origin::new(core.chance.next());
+        Some((invite, flow))
+    }
+
+    /// Begins a request in the dialog, if there is one.
+    fn within(&mut self, core: &mut Core, env: &Env<'_>, method: Method, number: u32) -> Option<(Builder, Flow)> {
+        let leg = self.leg.as_mut()?;
+        let reserved = leg.dialog.ceiling();
+        let mut request = leg.dialog.request(method, core.via(env, &leg.flow, number), None, env.settings.max_forwards);
+        Core::sign(env, &mut request, Name::UserAgent);
+        // A node that takes over must use higher CSeq numbers and SDP versions than this one.
+        if method != Method::Bye && leg.dialog.ceiling() != reserved {
+            core.out.push_back(Effect::Checkpoint(Point::C4));
+        }
+        Some((request, leg.flow))
+    }
+
+    fn begin(&mut self, core: &mut Core, env: &Env<'_>, (method, number): (Method, u32), to: Flow, bytes: Bytes) {
+        let (now, timers) = (env.now.mono, &env.settings.timers);
+        let mut client = match method == Method::Invite {
+            true => Client::invite(now, number, MediaSide::B, to, bytes.clone(), timers),
+            false => Client::other(now, number, method, MediaSide::B, to, bytes.clone(), timers),
+        };
+        client.purpose = Purpose::Siprec;
+        client.credentials = Credentials::of(Some(&self.trunk));
+        // A node without a lease holds back in-dialog requests, and all that follows them. A probe changes nothing at
+        // the recorder, so it must not block the call.
+        client.outline.is_within = self.leg.is_some() && method != Method::Options;
+        core.begin(client, bytes);
+        self.awaited = Awaited::Response(number);
+        self.wait(env, |egress| egress.timeout_seconds);
+    }
+
+    /// Sets the deadline of the pending request to one of the trunk's timeouts.
+    fn wait(&mut self, env: &Env<'_>, timeout: fn(&Egress) -> u32) {
+        let seconds = self.trunk.egress.as_ref().map_or(Egress::TIMEOUT_SECONDS, timeout);
+        self.due = env.now.mono + Duration::from_secs(seconds.into());
+    }
+
+    pub(super) fn on_response(&mut self, core: &mut Core, env: &Env<'_>, client: u32, response: &Message) {
+        let (code, now) = (response.code().unwrap_or(0), env.now.mono);
+        if code < 200 {
+            return self.wait(env, |egress| egress.progress_seconds);
+        }
+        self.report_gateway(core, if code == 503 { Outcome::Unavailable(None) } else { Outcome::Alive });
+        self.awaited = Awaited::Time;
+        self.due = if self.is_outdated { now } else { now + PROBE_INTERVAL };
+        let result = match (response.method() == Method::Invite, code) {
+            (true, 200..300) => self.on_accepted(core, env, client, response),
+            (true, 491) if self.leg.is_some() => {
+                (self.is_outdated, self.due) = (true, now + GLARE_PAUSE);
+                Ok(())
+            }
+            // Only these responses to a probe mean that the dialog is gone (RFC 3261 §12.2.1.2).
+            (true, _) | (false, 408 | 481) => Err(Failure::Rejected(code)),
+            (false, _) => {
+                self.failures = 0;
+                Ok(())
+            }
+        };
+        if let Err(failure) = result {
+            self.fail(core, env, failure);
+        }
+    }
+
+    pub(super) fn on_lost(&mut self, core: &mut Core, env: &Env<'_>, client: u32, loss: Loss) {
+        // Retransmitting to a silent recorder would keep the call from being moved off a draining node.
+        if let Some(silent) = core.tx.client(client).filter(|client| client.is_calling()) {
+            silent.abandon();
+        }
+        let (outcome, failure) = match loss {
+            Loss::Timeout => (Outcome::Timeout, Failure::Timeout),
+            Loss::Unreachable(tls) => (tls.map_or(Outcome::Unreachable, Outcome::Tls), Failure::Unreachable),
+        };
+        self.report_gateway(core, outcome);
+        self.fail(core, env, failure);
+    }
+
+    /// Reports the outcome of an initial INVITE, so that other calls try a working gateway first.
+    fn report_gateway(&self, core: &mut Core, outcome: Outcome) {
+        if let Some(gateway) = self.hops.front().and_then(|hop| hop.gateway.clone()) {
+            core.out.push_back(Effect::Outcome { trunk: self.trunk.name.clone(), gateway, outcome });
+        }
+    }
+
+    /// Acknowledges the 2xx to an INVITE, and applies its SDP answer.
+    fn on_accepted(&mut self, core: &mut Core, env: &Env<'_>, client: u32, response: &Message) -> Result<(), Failure> {
+        let sent = core.tx.client(client).and_then(|client| Some((client.request.clone()?, client.to)));
+        let (request, flow) = sent.ok_or(Failure::Unreachable)?;
+        let is_new = self.leg.is_none();
+        if let Some(leg) = &mut self.leg {
+            leg.refresh(response, env.locals);
+        } else {
+            let dialog = Dialog::uac_of(&request, response).ok_or(Failure::Unreachable)?;
+            self.leg = Some(Leg::new(dialog, flow, false, response, env.locals));
+        }
+        self.acknowledge(core, env, client, &request);
+        let targets = self.accept(response).ok_or(Failure::Media)?;
+        if core.media.is_recording_required() && targets.iter().any(Option::is_none) {
+            return Err(Failure::Media);
+        }
+        self.hops.clear();
+        self.aim(core, &targets);
+        if is_new {
+            ask(core, Request::Report { recorder: self.trunk.name.clone(), failure: None });
+        }
+        core.out.push_back(Effect::Checkpoint(Point::C4));
+        Ok(())
+    }
+
+    fn acknowledge(&self, core: &mut Core, env: &Env<'_>, client: u32, invite: &Sent) {
+        let Some(Leg { dialog, flow, .. }) = &self.leg else { return };
+        let number = core.number();
+        let mut ack = dialog.ack(invite.number(), core.via(env, flow, number), env.settings.max_forwards);
+        let proves = core.authorize_ack(client, &mut ack);
+        let ack = ack.finish();
+        let outline = Outline::request(Method::Ack, &ack).proving(proves);
+        core.send(outline, ack.clone(), *flow, 0);
+        if let Some(client) = core.tx.client(client) {
+            client.won = Some(dialog.remote_tag().into());
+            client.acked.push(Acked::new(dialog.remote_tag().into(), ack, outline, *flow));
+        }
+    }
+}

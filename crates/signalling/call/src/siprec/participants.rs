@@ -1,0 +1,81 @@
+//! Who takes part in a recorded call, for the recording session's metadata (RFC 7865).
+//!
+//! All IDs are derived from the call's ID and its legs' tags. Every session of a call therefore has the same IDs, on
+//! any node, and the recorder can join their recordings.
+
+use crate::core::Core;
+use crate::core::leg::Leg;
+use crate::core::siprec::{Participant, Participants};
+use crate::id::CallId;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use primitives::clock::Wall;
+use sha2::{Digest as _, Sha256};
+use sip::addr::NameAddr;
+use sip::recording::{self, Metadata};
+
+/// The URI of a party whose identity is withheld (RFC 3323 §4.1.1.3).
+const ANONYMOUS: &str = "sip:anonymous@anonymous.invalid";
+
+impl Participants {
+    /// Notes the parties that have joined the call, and returns whether there are any. A withheld caller is named only
+    /// to a recorder that `is_trusted`.
+    pub(super) fn follow(&mut self, core: &Core, now: Wall, is_trusted: bool) -> bool {
+        if self.all.is_empty() {
+            self.started_ms = now.0;
+        }
+        let is_withheld = !is_trusted && core.caller.as_ref().is_some_and(|caller| caller.hidden);
+        let mut has_changed = false;
+        for (side, leg) in (0..).zip(core.paths.first().into_iter().flat_map(|path| &path.legs)) {
+            if self.all.iter().all(|known| known.tag != leg.dialog.local_tag()) {
+                self.replace(side, leg, now, is_withheld && leg.attempt == 0);
+                has_changed = true;
+            }
+        }
+        has_changed
+    }
+
+    fn replace(&mut self, side: u32, leg: &Leg, now: Wall, is_withheld: bool) {
+        self.all.retain(|known| known.side != side || known.left_ms.is_none());
+        self.all.iter_mut().filter(|known| known.side == side).for_each(|known| known.left_ms = Some(now.0));
+        let address = NameAddr::parse(leg.dialog.remote()).filter(|_| !is_withheld);
+        self.all.push(Participant {
+            tag: leg.dialog.local_tag().to_owned(),
+            side,
+            aor: address.map_or(ANONYMOUS, |address| address.uri).to_owned(),
+            name: address.map(|address| address.display_text()).unwrap_or_default(),
+            joined_ms: now.0,
+            left_ms: None,
+        });
+    }
+
+    pub(super) fn metadata(&self, call: CallId) -> Metadata<'_> {
+        let participants = self.all.iter().map(|known| recording::Participant {
+            id: id(call, &known.tag),
+            aor: &known.aor,
+            name: &known.name,
+            stream: known.side as usize,
+            joined: time(known.joined_ms),
+            left: known.left_ms.map(time),
+        });
+        Metadata {
+            session: id(call, "session"),
+            started: time(self.started_ms),
+            call: call.to_string(),
+            streams: ["1", "2"].map(|label| id(call, label)),
+            participants: participants.collect(),
+        }
+    }
+}
+
+/// The ID of a part of a call: a name-based UUID (RFC 9562 §5.8) in base64.
+fn id(call: CallId, part: &str) -> String {
+    let mut hash = Sha256::new().chain_update(call.to_bits().to_be_bytes()).chain_update(part).finalize();
+    (hash[6], hash[8]) = (hash[6] & 0x0f | 0x80, hash[8] & 0x3f | 0x80);
+    STANDARD.encode(&hash[..16])
+}
+
+fn time(ms: u64) -> String {
+    let time = i64::try_from(ms).ok().and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok()).unwrap_or_default();
+    format!("{time:.3}")
+}

@@ -1,0 +1,87 @@
+//! The recorder's requests: BYE, a new offer that moves or pauses the streams, and a request for the metadata.
+
+use super::client::ALLOW;
+use crate::context::Env;
+use crate::core::Core;
+use crate::core::siprec::{Answer, Awaited, Session};
+use crate::effect::MediaSide;
+use crate::effect::siprec::Failure;
+use primitives::clock::Instant;
+use sip::transaction::{Action, AnswerRetransmit};
+use sip::{Flow, Message, Method, Name, recording};
+use std::sync::Arc;
+
+impl Answer {
+    pub(super) fn poll_timeout(&self) -> Option<Instant> {
+        self.machine.poll_timeout()
+    }
+}
+
+impl Session {
+    pub(super) fn on_request(&mut self, core: &mut Core, env: &Env<'_>, request: &Arc<Message>, flow: &Flow) {
+        let (Some(leg), Some(cseq)) = (&mut self.leg, request.cseq()) else { return };
+        let method = request.method();
+        if method == Method::Ack {
+            let is_awaited = self.answer.take_if(|answer| answer.machine.acknowledge(cseq.number)).is_some();
+            if let Some(accepted) = self.accept(request).filter(|_| is_awaited) {
+                self.aim(core, &accepted);
+            }
+            return;
+        }
+        let result = leg.dialog.accept(cseq).map(|()| leg.hear(request, flow, env.locals));
+        let result = result.map_err(|reject| reject.code).and_then(|()| self.serve(core, env, request));
+        let (code, sdp) = result.map_or_else(|code| (code, String::new()), |sdp| (200, sdp));
+        let server = core.serve(env, MediaSide::B, flow, request);
+        let Some(mut reply) = core.reply(server, code, "") else { return };
+        reply.add(Name::Allow, ALLOW);
+        if code == 200 && matches!(method, Method::Invite | Method::Update) {
+            reply.add(Name::Contact, self.contact(core, env, flow));
+        }
+        let bytes = reply.finish_with("application/sdp", sdp.as_bytes());
+        core.respond_as_is(env, server, code, bytes.clone());
+        if code == 200 && method == Method::Invite {
+            let machine = AnswerRetransmit::new(env.now.mono, bytes, cseq.number, &env.settings.timers);
+            self.answer = core.tx.server(server).map(|sent| Answer { machine, outline: sent.outline, to: sent.to });
+        } else if code == 200 && method == Method::Bye {
+            self.leg = None;
+            self.fail(core, env, Failure::Ended);
+        }
+    }
+
+    /// Carries out a request, and returns the SDP for its 200, which may be empty, or the status that rejects it.
+    fn serve(&mut self, core: &mut Core, env: &Env<'_>, request: &Message) -> Result<String, u16> {
+        let method = request.method();
+        if !matches!(method, Method::Invite | Method::Update) {
+            return if matches!(method, Method::Bye | Method::Options) { Ok(String::new()) } else { Err(405) };
+        }
+        if request.get(Name::ContentType).is_some_and(|kind| kind.starts_with(recording::SNAPSHOT_REQUEST)) {
+            self.outdate(env.now.mono);
+        }
+        if method == Method::Update && !request.has_sdp() {
+            return Ok(String::new());
+        }
+        let is_offering = match self.awaited {
+            Awaited::Response(client) => core.tx.client(client).is_some_and(|client| client.method == Method::Invite),
+            Awaited::Ports => true,
+            Awaited::Time | Awaited::Hops => false,
+        };
+        let streams = self.streams.as_ref().filter(|_| !is_offering).ok_or(491_u16)?;
+        if !request.has_sdp() {
+            return Ok(streams.offer(&mut self.origin, self.is_paused));
+        }
+        let accepted = self.accept(request).ok_or(488_u16)?;
+        self.aim(core, &accepted);
+        Ok(streams.answer(&mut self.origin, self.is_paused, &accepted))
+    }
+
+    /// Retransmits our 2xx when due. If its ACK never arrives, the next probe decides whether the session is alive.
+    pub(super) fn repeat_answer(&mut self, core: &mut Core, now: Instant) {
+        let Some(answer) = &mut self.answer else { return };
+        match answer.machine.handle_timeout(now) {
+            Action::Timeout | Action::Over => self.answer = None,
+            action @ (Action::Send(_) | Action::SendAndDeliver(_) | Action::Deliver | Action::Nothing) => {
+                core.perform(action, answer.outline, answer.to);
+            }
+        }
+    }
+}

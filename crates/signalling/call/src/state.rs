@@ -1,0 +1,161 @@
+//! The states of a call, one per file. Handling an event consumes the state and returns the next one, so no stale data
+//! survives a transition.
+
+mod admitting;
+mod anchoring;
+mod announcing;
+mod answering;
+pub(crate) mod arriving;
+mod clearing;
+mod connected;
+mod inquiring;
+mod pager_message;
+mod ringing;
+mod seizing;
+mod transferring;
+mod trying;
+
+pub(crate) use admitting::Admitting;
+pub(crate) use anchoring::Anchoring;
+pub(crate) use announcing::Announcing;
+pub(crate) use answering::Answering;
+pub(crate) use clearing::Clearing;
+pub(crate) use inquiring::Inquiring;
+pub(crate) use pager_message::PagerMessage;
+pub(crate) use ringing::Ringing;
+pub(crate) use seizing::Seizing;
+pub(crate) use transferring::Transferring;
+pub(crate) use trying::Trying;
+
+use crate::context::Env;
+use crate::core::Core;
+use crate::core::event::Event;
+use crate::input::Hop;
+use crate::records::answered::Connected;
+use primitives::clock::Instant;
+
+/// The state of a call.
+#[derive(Clone, Debug)]
+pub(crate) enum State {
+    /// No request has been received yet.
+    Arriving,
+    /// An out-of-dialog MESSAGE is being forwarded. It does not create a call.
+    PagerMessage(Box<PagerMessage>),
+    /// Waiting for the ingress channel.
+    Admitting(Admitting),
+    /// Waiting for an external server before routing.
+    Inquiring(Box<Inquiring>),
+    /// Waiting for an attempt's egress channel.
+    Seizing(Box<Seizing>),
+    /// Waiting for relay ports.
+    Anchoring(Box<Anchoring>),
+    /// An INVITE to the callee is outstanding.
+    Trying(Box<Trying>),
+    /// The members of a ring-all group are being called.
+    Ringing(Box<Ringing>),
+    /// The caller hears why its call is about to be rejected.
+    Announcing(Box<Announcing>),
+    /// The 200 was sent to the caller and is waiting for its ACK.
+    Answering(Answering),
+    /// The call is established.
+    Connected(Box<Connected>),
+    /// The call is established and one party is being transferred.
+    Transferring(Box<Transferring>),
+    /// The call has ended and is waiting for transactions and media statistics.
+    Clearing(Box<Clearing>),
+    /// The call is finished.
+    Over,
+}
+
+impl State {
+    /// Handles one event.
+    pub(crate) fn on_event(self, core: &mut Core, env: &Env<'_>, event: Event) -> Self {
+        match self {
+            Self::Arriving => arriving::on_event(core, env, event),
+            Self::PagerMessage(state) => state.on_event(core, env, event),
+            Self::Admitting(state) => state.on_event(core, env, event),
+            Self::Inquiring(state) => state.on_event(core, env, event),
+            Self::Seizing(state) => state.on_event(core, env, event),
+            Self::Anchoring(state) => state.on_event(core, env, event),
+            Self::Trying(state) => state.on_event(core, env, event),
+            Self::Ringing(state) => state.on_event(core, env, event),
+            Self::Announcing(state) => state.on_event(core, env, event),
+            Self::Answering(state) => state.on_event(core, env, event),
+            Self::Connected(state) => state.on_event(core, env, event),
+            Self::Transferring(state) => state.on_event(core, env, event),
+            Self::Clearing(state) => state.on_event(core, env, event),
+            Self::Over => Self::Over,
+        }
+    }
+
+    /// The next hops of the current attempt that have not been sent an INVITE yet. These are not in
+    /// [`crate::core::attempt::Try`].
+    pub(crate) fn rest(&self) -> impl Iterator<Item = &Hop> {
+        let trying = if let Self::Trying(state) = self { Some(state) } else { None };
+        trying.into_iter().flat_map(|state| state.rest())
+    }
+
+    /// The state of the answered call; `None` until the caller has sent its ACK.
+    pub(crate) fn connected(&self) -> Option<&Connected> {
+        match self {
+            Self::Connected(call) => Some(call),
+            Self::Transferring(state) => Some(state.call()),
+            Self::Arriving
+            | Self::PagerMessage(_)
+            | Self::Admitting(_)
+            | Self::Inquiring(_)
+            | Self::Announcing(_)
+            | Self::Seizing(_)
+            | Self::Anchoring(_)
+            | Self::Trying(_)
+            | Self::Ringing(_)
+            | Self::Answering(_)
+            | Self::Clearing(_)
+            | Self::Over => None,
+        }
+    }
+
+    /// The state of the answered call, which is available even before the caller's ACK.
+    pub(crate) fn answered(&self) -> Option<&Connected> {
+        if let Self::Answering(state) = self { Some(&state.call) } else { self.connected() }
+    }
+
+    /// Mutable version of [`Self::answered`].
+    pub(crate) fn answered_mut(&mut self) -> Option<&mut Connected> {
+        match self {
+            Self::Answering(state) => Some(&mut state.call),
+            Self::Connected(call) => Some(call),
+            Self::Transferring(state) => Some(state.call_mut()),
+            Self::Arriving
+            | Self::PagerMessage(_)
+            | Self::Admitting(_)
+            | Self::Inquiring(_)
+            | Self::Announcing(_)
+            | Self::Seizing(_)
+            | Self::Anchoring(_)
+            | Self::Trying(_)
+            | Self::Ringing(_)
+            | Self::Clearing(_)
+            | Self::Over => None,
+        }
+    }
+
+    /// When the current state's next timer expires, so that the state needs an [`Event::Alarm`].
+    pub(crate) fn poll_timeout(&self, core: &Core) -> Option<Instant> {
+        match self {
+            Self::Arriving | Self::Over => None,
+            Self::PagerMessage(state) => Some(state.until),
+            Self::Admitting(state) => Some(state.until),
+            Self::Inquiring(state) => Some(state.until),
+            Self::Announcing(state) => Some(state.until),
+            Self::Seizing(state) => Some(state.until),
+            Self::Anchoring(state) => Some(state.until),
+            Self::Trying(state) => state.poll_timeout(),
+            Self::Ringing(state) => state.poll_timeout(),
+            Self::Answering(state) => state.poll_timeout(core),
+            Self::Connected(state) => state.poll_timeout(core),
+            Self::Transferring(state) => state.poll_timeout(core),
+            Self::Clearing(state) => state.poll_timeout(core),
+        }
+    }
+}

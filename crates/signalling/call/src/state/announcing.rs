@@ -1,0 +1,147 @@
+//! Plays the reason for a rejection to the caller as early media, and then rejects the call. It is never answered, so
+//! it is not charged. A node that takes it over routes it again.
+
+use crate::context::Env;
+use crate::core::Core;
+use crate::core::attempt::Try;
+use crate::core::encryption::wish_of;
+use crate::core::event::Event;
+use crate::effect::Port;
+use crate::media::{MARGIN, Profile, Services, Way, place};
+use crate::record::NO_CREDIT;
+use crate::records::charging::Ending;
+use crate::setup::{early_media, final_response, write_invite};
+use crate::state::{Clearing, State};
+use primitives::clock::Instant;
+use prompts::Sound;
+use routing::Refusal;
+use schema::Srtp;
+use sip::Message;
+use trunk::Failure;
+
+/// Why a call is rejected.
+#[derive(Clone, Debug)]
+pub(super) enum Rejection {
+    /// Routing found no attempt.
+    Unrouted(Refusal),
+    /// The last attempt failed, with the callee's response if there is one to forward.
+    Failed { attempt: Box<Try>, failure: Failure, message: Option<Box<Message>>, ending: Ending },
+}
+
+impl Rejection {
+    /// Sends the final response and writes the CDR.
+    fn send(self, core: &mut Core, env: &Env<'_>) -> State {
+        match self {
+            Self::Unrouted(refusal) => {
+                Clearing::refused(core, env, refusal.sip_code(), u16::from(refusal.q850()), &refusal.to_string())
+            }
+            Self::Failed { attempt, failure, message, ending } => {
+                Clearing::failed(core, env, &attempt, failure, message.as_deref(), ending)
+            }
+        }
+    }
+}
+
+/// The state of a call whose rejection is being announced.
+#[derive(Clone, Debug)]
+pub(crate) struct Announcing {
+    /// When the announcement is over, or the wait for relay ports times out.
+    pub(super) until: Instant,
+    rejection: Rejection,
+    sound: Sound,
+}
+
+impl Announcing {
+    /// Rejects a call that cannot be routed, after an announcement if the caller's account has one.
+    pub(super) fn unrouted(core: &mut Core, env: &Env<'_>, refusal: Refusal) -> State {
+        match sound_for(core, env, refusal.sip_code(), refusal.is_forbidden(), false) {
+            Some(sound) => Self::enter(core, env, Rejection::Unrouted(refusal), sound),
+            None => Rejection::Unrouted(refusal).send(core, env),
+        }
+    }
+
+    /// Like [`Self::unrouted`], for a call whose last attempt failed.
+    pub(super) fn failed(
+        core: &mut Core,
+        env: &Env<'_>,
+        attempt: &Try,
+        failure: Failure,
+        message: Option<&Message>,
+        ending: Ending,
+    ) -> State {
+        let lacks_credit = *ending.reason == *NO_CREDIT;
+        let Some(sound) = sound_for(core, env, failure.reject().code, false, lacks_credit) else {
+            return Clearing::failed(core, env, attempt, failure, message, ending);
+        };
+        core.resources.surrender(&mut core.out, attempt.number);
+        core.forget_paths(env);
+        let (attempt, message) = (Box::new(attempt.clone()), message.cloned().map(Box::new));
+        Self::enter(core, env, Rejection::Failed { attempt, failure, message, ending }, sound)
+    }
+
+    fn enter(core: &mut Core, env: &Env<'_>, rejection: Rejection, sound: Sound) -> State {
+        let (Some(caller), Ok(Some(offer))) = (core.caller.clone(), core.callers_offer()) else {
+            return rejection.send(core, env);
+        };
+        core.media.set_services(Some(Services::of([Profile::default(), Profile::local()])));
+        let way = write_invite::way_of_caller(core, env, &caller);
+        core.secure(env, [wish_of(&caller.source, false), Srtp::Off], [way, Way::default()]);
+        let state = Box::new(Self { until: env.now.mono + env.settings.max_wait, rejection, sound });
+        let ports = core.media.wanted(offer.media_count(), [place(caller.flow.remote.ip(), Some(&offer)); 2]);
+        if core.resources.is_anchored() || ports.iter().flatten().all(Port::fits) {
+            return state.play(core, env);
+        }
+        core.resources.anchor(&mut core.out, ports);
+        State::Announcing(state)
+    }
+
+    fn play(mut self: Box<Self>, core: &mut Core, env: &Env<'_>) -> State {
+        if early_media::play(core, env, self.sound.clone(), false).is_none() {
+            return self.rejection.send(core, env);
+        }
+        self.until = env.now.mono + self.sound.duration() + 2 * MARGIN;
+        State::Announcing(self)
+    }
+
+    pub(super) fn on_event(self: Box<Self>, core: &mut Core, env: &Env<'_>, event: Event) -> State {
+        match event {
+            Event::Anchored(Some(ports)) => {
+                core.media.anchor(ports);
+                self.play(core, env)
+            }
+            // The CDR keeps the reason for the rejection, although the caller did not wait for it.
+            Event::Cancelled { .. } => {
+                core.is_ended_by_party = true;
+                final_response::refuse(core, env, 487, 16);
+                self.rejection.send(core, env)
+            }
+            Event::Anchored(None) | Event::Hangup { .. } => self.rejection.send(core, env),
+            Event::Alarm if env.now.mono >= self.until => self.rejection.send(core, env),
+            Event::Alarm
+            | Event::Invite { .. }
+            | Event::Request { .. }
+            | Event::Response { .. }
+            | Event::Lost { .. }
+            | Event::Acknowledged { .. }
+            | Event::Unacknowledged { .. }
+            | Event::Admitted(_)
+            | Event::Seized { .. }
+            | Event::MediaSilent { .. }
+            | Event::MediaFreed(_) => State::Announcing(self),
+        }
+    }
+}
+
+/// The announcement of the caller's account for a rejection with this status, if it can be played.
+fn sound_for(core: &mut Core, env: &Env<'_>, code: u16, is_forbidden: bool, lacks_credit: bool) -> Option<Sound> {
+    let account = env.view.account(&core.caller.as_ref()?.source.account())?;
+    let occasions = account.announcements.as_deref()?;
+    let name = match code {
+        _ if lacks_credit => &occasions.no_credit,
+        _ if is_forbidden => &occasions.not_allowed,
+        404 | 410 | 484 | 604 => &occasions.unknown_number,
+        _ => return None,
+    };
+    let sound = env.view.tables().sound(name.as_ref()?)?;
+    (early_media::is_possible(core) && !env.settings.engine_budget.is_spent()).then_some(sound)
+}

@@ -1,0 +1,208 @@
+//! The callee has answered: opens the CDR, sends 200 to the caller and waits for its ACK.
+
+use crate::context::Env;
+use crate::core::Core;
+use crate::core::attempt::{Try, trunk_of};
+use crate::core::encryption::Unfit;
+use crate::core::event::Event;
+use crate::core::onward::Origin;
+use crate::dialog::ack;
+use crate::dialog::bye::Why;
+use crate::effect::{Direction, Effect, Event as Count, MediaSide, Point};
+use crate::media::is_certified;
+use crate::record::{EndedBy, Record};
+use crate::records::answered::Connected;
+use crate::records::charging::{self, Callee, Ending};
+use crate::rejection::SetupResult;
+use crate::setup::final_response;
+use crate::setup::still_waits::Doubt;
+use crate::state::{Anchoring, Clearing, Seizing, State};
+use crate::transfer::onward;
+use bytes::Bytes;
+use primitives::clock::Instant;
+use sip::Message;
+use sip::sdp::Session;
+use sip::session_timer::SessionTimer;
+use trunk::Failure;
+
+/// Waiting for the caller's ACK.
+#[derive(Clone, Debug)]
+pub(crate) struct Answering {
+    pub(crate) call: Box<Connected>,
+    /// The number of egress channels held when the answer was checkpointed. If it has changed by the time of the ACK, a
+    /// full checkpoint is needed.
+    channels: usize,
+    doubt: Option<Box<Doubt>>,
+}
+
+impl Answering {
+    /// Handles the callee's 2xx in the dialog with index `path`.
+    pub(super) fn enter(core: &mut Core, env: &Env<'_>, attempt: Try, path: usize, message: &Message) -> State {
+        let kept = core.paths.swap_remove(path);
+        core.paths.clear();
+        core.paths.push(kept);
+        let b = core.paths[0].leg_mut(MediaSide::B);
+        let agreed = attempt.session.answered(env.now.mono, message);
+        // If we want a session timer, refresh even a callee that does not support one (RFC 4028 §7.2).
+        let own = attempt.asks_session.then(|| SessionTimer::new(env.now.mono, attempt.session.seconds, true));
+        b.start_timer(env.now.mono, agreed.or(own));
+        let offered = core.invite.as_ref().is_some_and(|invite| invite.has_sdp());
+        let late = (!offered && message.has_sdp()).then_some(attempt.client);
+        let described = describe(core, offered, message);
+        core.paths[0].early = None;
+        let sdp = match described {
+            Ok(sdp) => sdp,
+            Err(error) => return unusable(core, env, attempt, message, error),
+        };
+        core.route = None;
+        let call = open(core, env, &attempt);
+        if let Some(caller) = core.caller.as_ref().filter(|_| attempt.plan.target.is_local_party()) {
+            let origin = Origin::of(env, caller, core.invite.as_deref());
+            onward::begin(core, env, MediaSide::B, &attempt, origin);
+        }
+        // Send the ACK only after the checkpoint. If this node fails, a callee without an ACK hangs up by itself,
+        // whereas an acknowledged one waits for a BYE.
+        if late.is_none() {
+            ack::acknowledge(core, env, attempt.client, 0, "", b"");
+        }
+        core.tx.answered(attempt.client);
+        final_response::answer(core, env, message, sdp, late);
+        if let Some(caller) = &mut core.caller {
+            caller.forget_setup();
+        }
+        let doubt = Doubt::begin(core, env, late.is_some());
+        State::Answering(Self { call, channels: core.resources.seized_targets().len(), doubt })
+    }
+
+    pub(super) fn poll_timeout(&self, core: &Core) -> Option<Instant> {
+        let doubt = self.doubt.as_deref().and_then(Doubt::poll_timeout);
+        doubt.into_iter().chain(self.call.poll_timeout(core)).min()
+    }
+
+    #[allow(clippy::wildcard_enum_match_arm, reason = "whatever else happens, happens as in a connected call")]
+    pub(super) fn on_event(mut self, core: &mut Core, env: &Env<'_>, event: Event) -> State {
+        if let (Event::Alarm, Some(doubt)) = (&event, &mut self.doubt)
+            && doubt.on_alarm(core, env)
+        {
+            core.must_move_caller = true;
+            return State::Connected(self.call);
+        }
+        match event {
+            Event::Acknowledged { side: MediaSide::A, late, message } => {
+                core.must_move_caller =
+                    self.doubt.is_some() && late.is_none() && !ack::is_for_this_node(core, env, &message);
+                // A full checkpoint is needed if more changed than the ACK: a deferred request proceeds now, the
+                // caller is re-invited, the recording or a prompt starts, or an earlier attempt's channel was released
+                // meanwhile.
+                let has_changed = core.held.is_some()
+                    || core.must_move_caller
+                    || core.media.has_recording()
+                    || core.media.has_local_party()
+                    || core.resources.seized_targets().len() != self.channels;
+                let mut point = if has_changed { Point::C4 } else { Point::C3 };
+                if let Some(client) = late {
+                    crate::dialog::forward::late_answer(core, env, MediaSide::A, client, &message);
+                    point = Point::C4;
+                }
+                core.out.push_back(Effect::Checkpoint(point));
+                State::Connected(self.call)
+            }
+            Event::Unacknowledged { side: MediaSide::A } => {
+                let ending = Ending::new(200, 102, EndedBy::Switch, "no ack");
+                Clearing::release(core, env, &self.call, None, &ending, Why::Unsaid)
+            }
+            Event::Response { about, message }
+                if self.doubt.as_ref().is_some_and(|doubt| doubt.is_confirmed(about.client, message.code())) =>
+            {
+                // The caller does not know the call, so expect no ACK and send no BYE.
+                core.tx.answers.clear();
+                core.paths[0].leg_mut(MediaSide::A).gone = true;
+                let ending = Ending::new(200, 102, EndedBy::Switch, "no ack");
+                Clearing::release(core, env, &self.call, None, &ending, Why::Unsaid)
+            }
+            other => match self.call.on_event(core, env, other) {
+                // Stay in this state until the ACK, whatever else happens in the dialog.
+                State::Connected(call) => State::Answering(Self { call, ..self }),
+                state => state,
+            },
+        }
+    }
+}
+
+/// Rewrites the callee's SDP for the caller.
+fn describe(core: &mut Core, offered: bool, message: &Message) -> Result<Option<Bytes>, sip::sdp::Error> {
+    let offer = core.callers_offer().ok().flatten();
+    if let Some(offer) = offer.filter(|offer| !core.media.awaits_answer(MediaSide::A, offer)) {
+        // An UPDATE followed a fork's reliable answer. If it was this fork, ignore any SDP in its 2xx (RFC 3261
+        // §13.2.1, RFC 6337 §3.1.1).
+        if core.paths[0].early.take().is_some() {
+            return Ok(core.media.last(MediaSide::A));
+        }
+        core.media.reopen(MediaSide::A, offer);
+    }
+    let Some(body) = message.sdp() else {
+        // RFC 3261 §13.2.1: the 2xx need not repeat this fork's early SDP. Apply it again, because the caller may have
+        // missed it and another fork may have reconfigured the relay since.
+        let early = core.paths[0].early.take().filter(|_| offered);
+        if let Some(Ok(sdp)) = early.map(|body| core.media.answer(&mut core.out, MediaSide::B, &body, true, true)) {
+            return Ok(Some(sdp));
+        }
+        core.media.close_offer();
+        return Ok(core.media.last(MediaSide::A).filter(|_| offered && core.media.is_agreed()));
+    };
+    if offered {
+        return core.media.answer(&mut core.out, MediaSide::B, &body, true, true).map(Some);
+    }
+    let codecs = core.codecs_to[MediaSide::A.index()].clone();
+    core.media.offer(MediaSide::B, &body, &codecs).map(Some)
+}
+
+/// Handles an unusable SDP answer: sends ACK and BYE to the callee.
+fn unusable(core: &mut Core, env: &Env<'_>, mut attempt: Try, message: &Message, error: sip::sdp::Error) -> State {
+    ack::acknowledge(core, env, attempt.client, 0, "", b"");
+    core.bye(env, MediaSide::B, &Why::Ours("SIP;cause=488".into()));
+    let is_unkeyed = error == sip::sdp::Error::NoKeys;
+    let has_certificate =
+        || message.sdp().and_then(|said| Session::from_bytes(said).ok()).as_ref().is_some_and(is_certified);
+    if is_unkeyed && env.settings.fingerprint.is_some() && !attempt.shakes() && has_certificate() {
+        // baresip answers SDES this way when it wants DTLS-SRTP, so call it again with that.
+        attempt.offers_handshake = true;
+        core.forget_paths(env);
+        return Anchoring::enter(core, env, attempt);
+    }
+    core.resources.surrender(&mut core.out, attempt.number);
+    if is_unkeyed {
+        // Another carrier may support SRTP.
+        core.unfit = Some(Unfit::Called);
+        return Seizing::after_failure(core, env, &attempt, Failure::Unfit, Unfit::Called.reason());
+    }
+    let code = error.status();
+    let failure = Failure::Response { code: if code < 500 { 488 } else { code }, q850: Some(88) };
+    Seizing::after_failure(core, env, &attempt, failure, "answer cannot be used")
+}
+
+/// Opens the CDR, before the 200 is sent to the caller.
+fn open(core: &mut Core, env: &Env<'_>, attempt: &Try) -> Box<Connected> {
+    let mut callee = Callee::of(attempt);
+    callee.answer(core, env, attempt, None, None);
+    let mut limit = env.settings.max_call;
+    if let Some(caller) = &core.caller {
+        let ending = Ending::new(200, 16, EndedBy::Switch, "");
+        let row = charging::row(core, env, caller, &callee, &ending, true);
+        let trunks = [caller.source.trunk(), trunk_of(&attempt.plan.target)];
+        for seconds in trunks.into_iter().flatten().map(|trunk| trunk.max_call_seconds).filter(|seconds| *seconds > 0) {
+            limit = limit.min(std::time::Duration::from_secs(u64::from(seconds)));
+        }
+        let (ingress, customer) = (caller.source.metric(), caller.source.customer());
+        core.out.push_back(Effect::Record(Record::Open(Box::new(row))));
+        core.out.push_back(Effect::Event(Count::Answered { trunk: ingress, direction: Direction::Ingress }));
+        core.out.push_back(Effect::Event(Count::SetupEnded {
+            customer,
+            result: SetupResult::Answered,
+            rejected: None,
+        }));
+    }
+    core.out.push_back(Effect::Event(Count::Answered { trunk: attempt.metric(), direction: Direction::Egress }));
+    core.out.push_back(Effect::Checkpoint(Point::C2));
+    Box::new(Connected::new(callee, env.now.mono, env.now.mono + limit))
+}

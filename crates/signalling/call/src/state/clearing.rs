@@ -1,0 +1,326 @@
+//! The call has ended. Channels and ports are released at once, the final CDR is written after the media statistics,
+//! and the call remains until no peer can be waiting for a response.
+
+use crate::context::Env;
+use crate::core::Core;
+use crate::core::attempt::Try;
+use crate::core::event::Event;
+use crate::dialog::bye::Why;
+use crate::effect::{Direction, Effect, Event as Count, MediaSide, Point};
+use crate::record::{EndedBy, Record, Row};
+use crate::records::answered::Connected;
+use crate::records::charging::{self, Callee, Ending};
+use crate::rejection::{self, SetupResult};
+use crate::setup::final_response;
+use crate::state::State;
+use crate::transfer::{attended, transferor};
+use primitives::clock::Instant;
+use schema::Trunk;
+use sip::{Message, Method};
+use std::sync::Arc;
+use std::time::Duration;
+use trunk::Failure;
+
+/// How long a finished call keeps answering retransmissions. After T4 plus T2, no message can still be in flight.
+const LINGER: Duration = Duration::from_secs(9);
+
+/// The overall timeout for clearing. It is longer than any chain of transactions.
+const PATIENCE: Duration = Duration::from_secs(150);
+
+/// The state of an ended call that is waiting for its last transactions and media statistics.
+#[derive(Clone, Debug)]
+pub(crate) struct Clearing {
+    /// The final CDR row, held until the media statistics arrive or until `figures_until`.
+    row: Option<Box<Row>>,
+    figures_until: Instant,
+    /// Until when the ended call stays to answer retransmissions, if it still has transactions.
+    linger_until: Instant,
+    patience_until: Instant,
+    /// A BYE to the caller that must wait for the ACK of our 200 (RFC 3261 §15).
+    bye_waits: Option<Why>,
+}
+
+impl Clearing {
+    /// Starts clearing without sending a response or writing a CDR. Used for requests that never became a call, such as
+    /// challenged INVITEs and those from unknown sources.
+    pub(super) fn silent(core: &mut Core, env: &Env<'_>) -> State {
+        Self::enter(core, env, None, None)
+    }
+
+    /// Rejects the call before any attempt.
+    pub(super) fn refused(core: &mut Core, env: &Env<'_>, code: u16, q850: u16, reason: &str) -> State {
+        Self::refused_at(core, env, None, code, q850, reason)
+    }
+
+    /// Rejects the call during an attempt.
+    pub(super) fn refused_at(
+        core: &mut Core,
+        env: &Env<'_>,
+        attempt: Option<&Try>,
+        code: u16,
+        q850: u16,
+        reason: &str,
+    ) -> State {
+        Self::ended_early_at(core, env, attempt, code, q850, EndedBy::Switch, reason)
+    }
+
+    pub(super) fn cancelled(core: &mut Core, env: &Env<'_>) -> State {
+        Self::ended_early(core, env, 487, 16, EndedBy::Caller, "cancelled")
+    }
+
+    pub(super) fn cancelled_at(core: &mut Core, env: &Env<'_>, attempt: &Try) -> State {
+        Self::ended_early_at(core, env, Some(attempt), 487, 16, EndedBy::Caller, "cancelled")
+    }
+
+    pub(super) fn ended_early(
+        core: &mut Core,
+        env: &Env<'_>,
+        code: u16,
+        q850: u16,
+        by: EndedBy,
+        reason: &str,
+    ) -> State {
+        Self::ended_early_at(core, env, None, code, q850, by, reason)
+    }
+
+    /// Ends the call before the answer, responding to the caller with `code`.
+    pub(super) fn ended_early_at(
+        core: &mut Core,
+        env: &Env<'_>,
+        attempt: Option<&Try>,
+        code: u16,
+        q850: u16,
+        by: EndedBy,
+        reason: &str,
+    ) -> State {
+        let ending = Ending::new(code, q850, by, reason);
+        if by == EndedBy::Caller {
+            core.is_ended_by_party = true;
+            // The caller is gone, so checkpoint the end first: no other node may continue the call.
+            conclude(core, env, attempt, &ending, code);
+            final_response::refuse(core, env, code, q850);
+        } else {
+            final_response::refuse(core, env, code, q850);
+            conclude(core, env, attempt, &ending, code);
+        }
+        Self::enter(core, env, None, None)
+    }
+
+    /// Ends the call after its last attempt failed.
+    pub(super) fn failed(
+        core: &mut Core,
+        env: &Env<'_>,
+        attempt: &Try,
+        failure: Failure,
+        message: Option<&Message>,
+        ending: Ending,
+    ) -> State {
+        let reject = failure.reject();
+        match message {
+            Some(message) => final_response::pass_failure(core, env, message, reject.code, u16::from(reject.q850)),
+            None => final_response::refuse(core, env, reject.code, u16::from(reject.q850)),
+        }
+        conclude(core, env, Some(attempt), &ending, reject.code);
+        Self::enter(core, env, None, None)
+    }
+
+    /// Ends an answered call, sending BYE to each party that did not send one.
+    pub(crate) fn release(
+        core: &mut Core,
+        env: &Env<'_>,
+        call: &Connected,
+        from: Option<MediaSide>,
+        ending: &Ending,
+        why: Why,
+    ) -> State {
+        let unacknowledged =
+            core.tx.answers.iter().any(|answer| answer.side == MediaSide::A && !answer.machine.is_over());
+        core.is_ended_by_party = from.is_some();
+        core.cancel_reinvites(env);
+        core.reinvite = None;
+        attended::give_up(core, env);
+        transferor::end_now(core, env);
+        let mut bye_waits = None;
+        for side in [MediaSide::A, MediaSide::B].into_iter().filter(|side| Some(*side) != from) {
+            if side == MediaSide::A && unacknowledged {
+                bye_waits = Some(why.clone());
+            } else {
+                core.bye(env, side, &why);
+            }
+        }
+        if from == Some(MediaSide::A) {
+            // The caller's BYE shows that the 200 arrived, and no ACK will follow.
+            core.tx.answers.clear();
+        }
+        for side in [MediaSide::A, MediaSide::B] {
+            if let Some(leg) = core.paths.first().map(|path| path.leg(side).clone()) {
+                core.count_end(&call.end_of(side, env), &leg, side, call);
+            }
+        }
+        let [other, last] = last_rows(core, env, call, from, ending);
+        core.out.extend(other.map(|row| Effect::Record(Record::Close(row))));
+        Self::enter(core, env, last, bye_waits)
+    }
+
+    /// Stores the end time of an answered call early, before it is certain that this node may close its CDR. Used when
+    /// a party's BYE is about to be answered, and when Tandem ends the call itself.
+    pub(crate) fn note_end(core: &mut Core, env: &Env<'_>, call: &Connected, from: Option<MediaSide>, ending: &Ending) {
+        let rows = last_rows(core, env, call, from, ending);
+        core.out.extend(rows.into_iter().flatten().map(|row| Effect::Record(Record::End(row))));
+    }
+
+    fn enter(core: &mut Core, env: &Env<'_>, row: Option<Box<Row>>, bye_waits: Option<Why>) -> State {
+        core.refuse_open(env);
+        crate::siprec::end(core, env);
+        core.resources.release_channels(&mut core.out);
+        let freeing = core.resources.free_media(&mut core.out);
+        core.shed();
+        let now = env.now.mono;
+        let mut state = Box::new(Self {
+            row,
+            figures_until: now + env.settings.max_figures,
+            linger_until: now + LINGER,
+            patience_until: now + PATIENCE,
+            bye_waits,
+        });
+        if !freeing {
+            state.write_row(core);
+        }
+        state.settle(core, env)
+    }
+
+    pub(super) fn poll_timeout(&self, core: &Core) -> Option<Instant> {
+        let figures = self.row.is_some().then_some(self.figures_until);
+        // An unfinished transaction has its own timer.
+        let linger = (!core.tx.is_needed() && !core.resources.is_waiting()).then_some(self.linger_until);
+        figures.into_iter().chain(linger).chain([self.patience_until]).min()
+    }
+
+    pub(super) fn on_event(mut self: Box<Self>, core: &mut Core, env: &Env<'_>, event: Event) -> State {
+        match event {
+            Event::MediaFreed(stats) => {
+                if let Some(row) = &mut self.row {
+                    charging::add_figures(row, &stats, core.unheard);
+                    core.count_quality(row, &stats);
+                }
+                self.write_row(core);
+            }
+            Event::Acknowledged { side: MediaSide::A, late, .. } => {
+                if let Some(client) = late {
+                    crate::dialog::ack::acknowledge(core, env, client, 0, "", b"");
+                }
+                self.send_waiting_bye(core, env);
+            }
+            Event::Unacknowledged { side: MediaSide::A } => self.send_waiting_bye(core, env),
+            Event::Request { server, message, .. } => {
+                let code = if message.method() == Method::Bye { 200 } else { 481 };
+                core.refuse(env, server, code);
+            }
+            Event::Response { about, message } => core.meet_stray(env, about.client, &message),
+            // A request made before the end was granted late, so release the result at once.
+            Event::Admitted(_) | Event::Seized { .. } => core.resources.release_channels(&mut core.out),
+            Event::Anchored(_) => {
+                core.resources.free_media(&mut core.out);
+            }
+            Event::Alarm if env.now.mono >= self.figures_until => self.write_row(core),
+            Event::Alarm
+            | Event::Acknowledged { .. }
+            | Event::Unacknowledged { .. }
+            | Event::Invite { .. }
+            | Event::Lost { .. }
+            | Event::Cancelled { .. }
+            | Event::MediaSilent { .. }
+            | Event::Hangup { .. } => {}
+        }
+        self.settle(core, env)
+    }
+
+    /// The legs of the ended call, with their metrics labels, while its media statistics are awaited.
+    pub(crate) fn legs(&self) -> Option<[(MediaSide, Arc<str>, Direction); 2]> {
+        // The switch itself sends no audio through the relay.
+        let row = self.row.as_ref().filter(|row| !Trunk::names_local_party(&row.egress_trunk))?;
+        let (ingress, egress) = (row.ingress_trunk.clone(), row.egress_trunk.clone());
+        Some([(MediaSide::A, ingress, Direction::Ingress), (MediaSide::B, egress, Direction::Egress)])
+    }
+
+    fn write_row(&mut self, core: &mut Core) {
+        if let Some(row) = self.row.take() {
+            write_final(core, row);
+        }
+    }
+
+    fn send_waiting_bye(&mut self, core: &mut Core, env: &Env<'_>) {
+        if let Some(why) = self.bye_waits.take() {
+            core.bye(env, MediaSide::A, &why);
+        }
+    }
+
+    /// Whether media statistics, a response or an ACK are still outstanding.
+    pub(crate) fn waits(&self, core: &Core) -> bool {
+        self.row.is_some() || self.bye_waits.is_some() || core.tx.is_needed() || core.resources.is_waiting()
+    }
+
+    /// Moves the call to the `Over` state if it is not waiting for anything more.
+    fn settle(self: Box<Self>, core: &mut Core, env: &Env<'_>) -> State {
+        let waits = self.waits(core);
+        if !waits {
+            core.rest();
+        }
+        let lingers = !core.tx.is_empty() && env.now.mono < self.linger_until;
+        if (waits || lingers) && env.now.mono < self.patience_until {
+            return State::Clearing(self);
+        }
+        debug_assert!(core.resources.is_balanced(), "a call that is over holds nothing");
+        core.out.push_back(Effect::Ended);
+        State::Over
+    }
+}
+
+/// The CDR rows to close when an answered call ends: the other leg's, if we called that leg too, and the final one.
+fn last_rows(
+    core: &Core,
+    env: &Env<'_>,
+    call: &Connected,
+    from: Option<MediaSide>,
+    ending: &Ending,
+) -> [Option<Box<Row>>; 2] {
+    let row = |side: MediaSide, callee: &Callee, is_final| {
+        // Each row describes a called leg, so the party on the other side counts as its caller.
+        let by = match from {
+            Some(from) if from == side => EndedBy::Callee,
+            Some(_) => EndedBy::Caller,
+            None => ending.by,
+        };
+        let (caller, ending) = (core.caller.as_ref()?, Ending { by, ..ending.clone() });
+        Some(Box::new(charging::row(core, &call.end_of(side, env), caller, callee, &ending, is_final)))
+    };
+    let other = call.other.as_deref().and_then(|other| row(call.side.other(), other, false));
+    [other, row(call.side, &call.callee, true)]
+}
+
+/// Ends an unanswered call and writes its final CDR at once, without media statistics. `told` is the status sent to the
+/// caller.
+fn conclude(core: &mut Core, env: &Env<'_>, attempt: Option<&Try>, ending: &Ending, told: u16) {
+    let callee = attempt.map(Callee::of).unwrap_or_default().unanswered(core, env, attempt);
+    if let Some(attempt) = attempt {
+        core.count_failed_attempt(attempt, ending.code);
+    }
+    if let Some(caller) = &core.caller {
+        let (trunk, customer) = (caller.source.metric(), caller.source.customer());
+        core.count_failure(trunk, Direction::Ingress, told);
+        // The caller may be sent an earlier attempt's response instead of the last failure.
+        let is_ours = ending.by == EndedBy::Switch && ending.code == told;
+        let rejected = rejection::reason_of(told, ending.q850, attempt.is_some()).filter(|_| is_ours);
+        let result = SetupResult::of_failure(told);
+        core.out.push_back(Effect::Event(Count::SetupEnded { customer, result, rejected }));
+    }
+    let row = core.caller.as_ref().map(|caller| charging::row(core, env, caller, &callee, ending, true));
+    if let Some(row) = row {
+        write_final(core, Box::new(row));
+    }
+}
+
+fn write_final(core: &mut Core, row: Box<Row>) {
+    core.out.push_back(Effect::Checkpoint(Point::C6));
+    core.out.push_back(Effect::Record(Record::Close(row)));
+}

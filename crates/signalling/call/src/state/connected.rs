@@ -1,0 +1,335 @@
+//! The established call: forwards requests between the legs and runs session timers and limits until the call ends.
+
+use crate::context::Env;
+use crate::core::Core;
+use crate::core::event::{About, Event};
+use crate::core::leg::Leg;
+use crate::core::transactions::Purpose;
+use crate::dialog::bye::Why;
+use crate::dialog::{ack, forward, replaces, session_timers};
+use crate::effect::{Effect, MediaSide, Point};
+use crate::record::EndedBy;
+use crate::records::answered::Connected;
+use crate::records::charging::Ending;
+use crate::state::{Clearing, State, Transferring};
+use crate::transfer::attended::{self, Joined};
+use crate::transfer::{passing, refer, reinvite, transferor};
+use primitives::clock::Instant;
+use schema::Referral;
+use sip::{Message, Method};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How long after the answer an RTP timeout is ignored, because it may stem from silence during ringing.
+const RANG: Duration = Duration::from_secs(10);
+
+impl Connected {
+    /// Whether the call was answered so recently that an RTP timeout may stem from the ringing phase and should be
+    /// ignored. The relay reports the timeout again if it persists.
+    pub(super) fn has_just_begun(&self, env: &Env<'_>) -> bool {
+        env.now.mono.since(self.answered) < RANG
+    }
+
+    pub(super) fn poll_timeout(&self, core: &Core) -> Option<Instant> {
+        let lost = self.is_lost(core).then_some(Instant::ORIGIN);
+        let attended = core.attended.as_ref().map(|attended| attended.until);
+        let reinvite = core.reinvite.as_ref().and_then(|reinvite| reinvite.at);
+        let owed = [lost, attended, reinvite, transferor::poll_timeout(core)].into_iter().flatten();
+        session_timers::poll_timeout(core).into_iter().chain(owed).chain([self.until]).min()
+    }
+
+    /// Whether the call has lost a party and must end: the party hung up because of a transfer, which was then rolled
+    /// back when the call was restored from its checkpoint.
+    pub(crate) fn is_lost(&self, core: &Core) -> bool {
+        self.left.is_none() && core.paths.first().is_some_and(|path| path.legs.iter().any(|leg| leg.gone))
+    }
+
+    pub(crate) fn on_event(self: Box<Self>, core: &mut Core, env: &Env<'_>, event: Event) -> State {
+        match event {
+            Event::Request { server, side, path, message } => self.on_request(core, env, server, side, path, &message),
+            Event::Response { about, message } => {
+                match about.purpose {
+                    Purpose::Bridge { server } => {
+                        let is_gone = forward::is_gone(core, about, &message);
+                        let replaces = replaces::wants(core, server);
+                        forward::response(core, env, about, server, &message);
+                        if is_gone {
+                            return self.end(core, env, 102, "dialog gone");
+                        }
+                        return self.settle(core, env, replaces);
+                    }
+                    Purpose::Setup => {
+                        let joined = attended::on_response(core, env, about.client, &message);
+                        return self.on_joined(core, env, joined);
+                    }
+                    Purpose::Refresh(side) => return self.on_refreshed(core, env, side, about.client, &message),
+                    Purpose::AfterTransfer(side) => {
+                        if let Err(reason) = reinvite::on_response(core, env, side, about.client, &message) {
+                            return self.end(core, env, 88, reason);
+                        }
+                    }
+                    Purpose::Notify => transferor::end(core, env),
+                    Purpose::AfterTakeover(_) => core.meet_stray(env, about.client, &message),
+                    Purpose::Abandoned | Purpose::Farewell | Purpose::Digit | Purpose::Page | Purpose::StillWaits => {}
+                    Purpose::Siprec => {}
+                }
+                State::Connected(self)
+            }
+            Event::Lost { about, .. } => self.on_lost(core, env, about),
+            Event::Acknowledged { side, late, message } => {
+                if let Some(client) = late {
+                    forward::late_answer(core, env, side, client, &message);
+                    core.out.push_back(Effect::Checkpoint(Point::C4));
+                }
+                State::Connected(self)
+            }
+            Event::Unacknowledged { .. } => self.end(core, env, 102, "no ack"),
+            Event::Cancelled { server, reason } => {
+                forward::cancel(core, env, server, reason.as_deref());
+                State::Connected(self)
+            }
+            Event::MediaSilent { .. } if self.has_just_begun(env) => State::Connected(self),
+            Event::MediaSilent { since } => self.ended_at(since).end(core, env, 102, "no media"),
+            Event::Hangup { reason } => self.cut_off(core, env, reason),
+            Event::Alarm => self.on_alarm(core, env),
+            Event::Invite { .. }
+            | Event::Admitted(_)
+            | Event::Seized { .. }
+            | Event::Anchored(_)
+            | Event::MediaFreed(_) => State::Connected(self),
+        }
+    }
+
+    /// Handles an outgoing request that got no response.
+    fn on_lost(self: Box<Self>, core: &mut Core, env: &Env<'_>, about: About) -> State {
+        match about.purpose {
+            Purpose::Bridge { server } => {
+                let replaces = replaces::wants(core, server);
+                forward::lost(core, env, server);
+                self.settle(core, env, replaces)
+            }
+            Purpose::Setup => {
+                let joined = attended::on_lost(core, env, about.client);
+                self.on_joined(core, env, joined)
+            }
+            Purpose::Refresh(side) => self.on_silence(core, env, side),
+            Purpose::AfterTransfer(_) if reinvite::on_lost(core) => State::Connected(self),
+            Purpose::AfterTransfer(_) => self.end(core, env, 102, "party does not answer"),
+            Purpose::Notify => {
+                transferor::end(core, env);
+                State::Connected(self)
+            }
+            Purpose::Abandoned
+            | Purpose::Farewell
+            | Purpose::Digit
+            | Purpose::Siprec
+            | Purpose::Page
+            | Purpose::StillWaits
+            | Purpose::AfterTakeover(_) => State::Connected(self),
+        }
+    }
+
+    fn on_request(
+        self: Box<Self>,
+        core: &mut Core,
+        env: &Env<'_>,
+        server: u32,
+        side: MediaSide,
+        path: usize,
+        message: &Arc<Message>,
+    ) -> State {
+        let method = message.method();
+        match method {
+            Method::Bye => return self.on_bye(core, env, server, side, message),
+            _ if let Some(code) = self.unheard(side, method) => core.refuse(env, server, code),
+            Method::Refer if refer::policy(core, side) == Referral::Refuse => core.refuse(env, server, 603),
+            Method::Refer if replaces::names_dialog(message) => attended::begin(core, env, server, side, message),
+            Method::Refer => {
+                let follows = refer::policy(core, side) == Referral::Follow;
+                if follows || !passing::pass(core, env, server, side, path, message) {
+                    return Transferring::begin(self, core, env, server, side, message);
+                }
+            }
+            Method::Invite
+            | Method::Ack
+            | Method::Cancel
+            | Method::Register
+            | Method::Options
+            | Method::Prack
+            | Method::Update
+            | Method::Info
+            | Method::Message
+            | Method::Subscribe
+            | Method::Notify
+            | Method::Publish
+            | Method::Other => forward::request(core, env, server, side, path, message),
+        }
+        State::Connected(self)
+    }
+
+    fn on_bye(
+        mut self: Box<Self>,
+        core: &mut Core,
+        env: &Env<'_>,
+        server: u32,
+        side: MediaSide,
+        message: &Arc<Message>,
+    ) -> State {
+        let joins = core.attended.as_ref().is_some_and(|attended| attended.by == side);
+        let goes_on = joins || replaces::is_under_way(core, side);
+        // `release` determines `ended_by` for each row.
+        let ending = Ending::new(200, message.q850().unwrap_or(16), EndedBy::Switch, "bye");
+        if !goes_on {
+            // Record the end before the 200, so that charging stops even if this node fails.
+            Clearing::note_end(core, env, &self, Some(side), &ending);
+        }
+        core.refuse(env, server, 200);
+        if goes_on {
+            // A party that is being replaced may hang up before that completes.
+            if joins {
+                core.left(env, side)
+            } else {
+                core.depart(env, side)
+            }
+            self.left = Some((side, env.now));
+            return State::Connected(self);
+        }
+        Clearing::release(core, env, &self, Some(side), &ending, Why::Passed(Arc::clone(message)))
+    }
+
+    /// The status for rejecting a request from `side` while one party has hung up and its replacement is pending;
+    /// `None` if both parties are present.
+    pub(super) fn unheard(&self, side: MediaSide, method: Method) -> Option<u16> {
+        let (gone, _) = self.left?;
+        let asks = matches!(method, Method::Invite | Method::Update | Method::Refer);
+        Some(if gone == side {
+            481
+        } else if asks {
+            491
+        } else {
+            480
+        })
+    }
+
+    /// Handles the outcome of an attended transfer, which the transferor's other call has accepted, rejected or not yet
+    /// answered.
+    fn on_joined(mut self: Box<Self>, core: &mut Core, env: &Env<'_>, joined: Joined) -> State {
+        match joined {
+            Joined::Pending => State::Connected(self),
+            Joined::Done(side, old) => {
+                self.succeeded(core, env, side, &old);
+                State::Connected(self)
+            }
+            Joined::Failed => self.unless_left(core, env),
+        }
+    }
+
+    /// Completes or abandons the replacement of a party after a forwarded request got a response or timed out.
+    /// `replaces` is the side to replace, if the request was an INVITE with Replaces.
+    fn settle(mut self: Box<Self>, core: &mut Core, env: &Env<'_>, replaces: Option<MediaSide>) -> State {
+        let replaced = core.replaced.take();
+        let is_replaced = replaced.is_some();
+        if let Some((side, old)) = replaced {
+            self.succeeded(core, env, side, &old);
+        }
+        match replaces {
+            Some(side) if !replaces::is_under_way(core, side) => {
+                if !is_replaced {
+                    core.restore_wish(env, side);
+                }
+                self.unless_left(core, env)
+            }
+            Some(_) | None => State::Connected(self),
+        }
+    }
+
+    /// Finishes the successful replacement of the party on `side`, by counting the end of its `old` leg in the metrics.
+    fn succeeded(&mut self, core: &mut Core, env: &Env<'_>, side: MediaSide, old: &Leg) {
+        core.count_end(&self.end_of(side, env), old, side, self);
+        self.left = None;
+    }
+
+    /// Handles a failed attempt to replace a party: ends the call if that party has already hung up.
+    fn unless_left(self: Box<Self>, core: &mut Core, env: &Env<'_>) -> State {
+        match self.left {
+            Some((side, _)) => {
+                let ending = Ending::new(200, 16, EndedBy::Switch, "bye");
+                Clearing::release(core, env, &self, Some(side), &ending, Why::Unsaid)
+            }
+            None => State::Connected(self),
+        }
+    }
+
+    /// Handles an unanswered session refresh. RFC 4028 §10 would end the call now, but a single response may have been
+    /// lost.
+    fn on_silence(self: Box<Self>, core: &mut Core, env: &Env<'_>, side: MediaSide) -> State {
+        if session_timers::unanswered(core, env, side) {
+            return State::Connected(self);
+        }
+        self.end(core, env, 102, "session refresh unanswered")
+    }
+
+    /// Handles the response to our session refresh.
+    fn on_refreshed(
+        self: Box<Self>,
+        core: &mut Core,
+        env: &Env<'_>,
+        side: MediaSide,
+        client: u32,
+        message: &Message,
+    ) -> State {
+        match message.code().unwrap_or(0) {
+            0..200 => {}
+            200..300 => {
+                session_timers::refreshed(core, env, side, message);
+                if let Some(entry) = core.tx.client(client).filter(|client| client.method == Method::Invite) {
+                    entry.won = Some(message.to_tag().unwrap_or("").into());
+                    ack::acknowledge(core, env, client, 0, "", b"");
+                    if let Some(body) = message.sdp() {
+                        reinvite::take_answer(core, env, side, &body);
+                    }
+                }
+                core.out.push_back(Effect::Checkpoint(Point::C4));
+            }
+            408 => return self.on_silence(core, env, side),
+            481 => return self.end(core, env, 102, "dialog gone"),
+            _ => session_timers::refused(core, env, side, message),
+        }
+        State::Connected(self)
+    }
+
+    fn on_alarm(self: Box<Self>, core: &mut Core, env: &Env<'_>) -> State {
+        if self.is_lost(core) {
+            return self.end(core, env, 41, "transfer lost");
+        }
+        if env.now.mono >= self.until {
+            return self.end(core, env, 16, "duration limit");
+        }
+        let joined = attended::on_alarm(core, env);
+        if matches!(joined, Joined::Failed) {
+            return self.on_joined(core, env, joined);
+        }
+        transferor::end(core, env);
+        reinvite::on_alarm(core, env);
+        match session_timers::on_alarm(core, env) {
+            Some(_) => self.end(core, env, 102, "session expired"),
+            None => State::Connected(self),
+        }
+    }
+
+    /// Ends the call from the switch. Both legs get a BYE, because a party that seems gone may still be there.
+    pub(crate) fn end(self: Box<Self>, core: &mut Core, env: &Env<'_>, q850: u16, reason: &str) -> State {
+        let ending = Ending::new(200, q850, EndedBy::Switch, reason);
+        // A node without a lease holds back the BYEs and all later effects, and may drop the call without them.
+        Clearing::note_end(core, env, &self, None, &ending);
+        Clearing::release(core, env, &self, None, &ending, Why::cause(q850))
+    }
+
+    /// Ends the call on the switch's initiative, for example at an operator's request. The BYEs carry `reason` as text,
+    /// because neither party caused the end.
+    fn cut_off(self: Box<Self>, core: &mut Core, env: &Env<'_>, reason: &str) -> State {
+        let ending = Ending::new(200, 16, EndedBy::Switch, reason);
+        let why = Why::Ours(format!("Q.850;cause=16;text=\"{reason}\"").into());
+        Clearing::release(core, env, &self, None, &ending, why)
+    }
+}

@@ -1,0 +1,168 @@
+//! Text messages between SIP users (RFC 3428), which produce neither a call nor a CDR. A message is forked to all of
+//! the recipient's phones, and the first 2xx is returned to the sender. Messages are not stored for offline phones.
+
+use crate::capabilities;
+use crate::context::Env;
+use crate::core::Core;
+use crate::core::attempt::{Route, Try, failure_of};
+use crate::core::caller::Caller;
+use crate::core::event::Event;
+use crate::core::transactions::{Client, Purpose};
+use crate::dialog::local;
+use crate::effect::MediaSide;
+use crate::identity::numbers;
+use crate::identity::source::Source;
+use crate::input::Hop;
+use crate::message::topology_hiding::{TopologyHiding, home};
+use crate::setup::gate;
+use crate::setup::write_invite::{flow_to, request_uri, write_from, write_numbers, write_to};
+use crate::state::{Clearing, State};
+use primitives::clock::Instant;
+use routing::Target;
+use sip::{Builder, Flow, Message, Method, Name};
+use std::sync::Arc;
+
+/// A MESSAGE being forwarded.
+#[derive(Clone, Debug)]
+pub(crate) struct PagerMessage {
+    message: Arc<Message>,
+    sender: Box<Caller>,
+    attempt: Try,
+    /// The number of the recipient's phones that have not responded to the MESSAGE.
+    awaited: usize,
+    /// The first failure status received.
+    refused: Option<u16>,
+    /// The deadline for our response, because the sender gives up after half a minute.
+    pub(super) until: Instant,
+}
+
+impl PagerMessage {
+    /// Handles a MESSAGE from an authenticated sender.
+    pub(super) fn begin(core: &mut Core, env: &Env<'_>, source: Source, message: &Arc<Message>, flow: &Flow) -> State {
+        let server = core.serve(env, MediaSide::A, flow, message);
+        let tag = core.tag(MediaSide::A);
+        let sender = Box::new(Caller::of_invite(env, source, server, message, flow, tag));
+        if let Some(unknown) = capabilities::unsupported(message) {
+            local::refuse_extension(core, env, server, unknown);
+            return Clearing::silent(core, env);
+        }
+        if message.max_forwards() == Some(0) {
+            return answer(core, env, &sender, 483);
+        }
+        let attempts = match plan(core, env, &sender) {
+            Ok(attempts) => attempts,
+            Err(code) => return answer(core, env, &sender, code),
+        };
+        core.route = Some(Box::new(attempts));
+        let Some(mut attempt) = core.begin_attempt(env, None) else { return answer(core, env, &sender, 404) };
+        write_numbers(env, &sender, &mut attempt);
+        attempt.tag = core.tag(MediaSide::B);
+        let until = env.now.mono + env.settings.max_wait;
+        State::PagerMessage(Box::new(Self {
+            message: message.clone(),
+            sender,
+            attempt,
+            awaited: 0,
+            refused: None,
+            until,
+        }))
+    }
+
+    pub(super) fn on_event(mut self, core: &mut Core, env: &Env<'_>, event: Event) -> State {
+        match event {
+            Event::Seized { result: Ok(hops), .. } => {
+                self.awaited = hops.iter().filter(|hop| self.send(core, env, hop).is_some()).count();
+                self.settle(core, env)
+            }
+            Event::Seized { result: Err(refused), .. } => {
+                answer(core, env, &self.sender, failure_of(refused).reject().code)
+            }
+            Event::Response { about, message } if about.purpose == Purpose::Page => {
+                match message.code().unwrap_or(0) {
+                    0..200 => return State::PagerMessage(Box::new(self)),
+                    code @ 200..300 => return answer(core, env, &self.sender, code),
+                    code => self.refused = self.refused.or(Some(code)),
+                }
+                self.awaited -= 1;
+                self.settle(core, env)
+            }
+            Event::Lost { about, .. } if about.purpose == Purpose::Page => {
+                self.awaited -= 1;
+                self.settle(core, env)
+            }
+            Event::Alarm if env.now.mono >= self.until => {
+                core.resources.forget_seizing(self.attempt.number);
+                answer(core, env, &self.sender, self.refused.unwrap_or(480))
+            }
+            Event::Hangup { .. } => answer(core, env, &self.sender, 503),
+            Event::Alarm
+            | Event::Invite { .. }
+            | Event::Request { .. }
+            | Event::Response { .. }
+            | Event::Lost { .. }
+            | Event::Acknowledged { .. }
+            | Event::Unacknowledged { .. }
+            | Event::Cancelled { .. }
+            | Event::Admitted(_)
+            | Event::Anchored(_)
+            | Event::MediaSilent { .. }
+            | Event::MediaFreed(_) => State::PagerMessage(Box::new(self)),
+        }
+    }
+
+    /// Responds to the sender with a failure if no phone's response to the MESSAGE is outstanding any more. Otherwise
+    /// keeps waiting.
+    fn settle(self, core: &mut Core, env: &Env<'_>) -> State {
+        match self.awaited {
+            0 => answer(core, env, &self.sender, self.refused.unwrap_or(480)),
+            _ => State::PagerMessage(Box::new(self)),
+        }
+    }
+
+    fn send(&self, core: &mut Core, env: &Env<'_>, hop: &Hop) -> Option<()> {
+        let flow = flow_to(env, &self.attempt, hop)?;
+        let number = core.number();
+        let callee = Source::at(&self.attempt.plan.target);
+        let notation = numbers::notation(env, &callee);
+        let host = home(env, &flow, callee.trunk().map(|trunk| &**trunk));
+        let mut builder = Builder::request(Method::Message, &request_uri(hop, &self.attempt.called_out, "", &notation));
+        builder.add(Name::Via, core.via(env, &flow, number));
+        if let Some(route) = &hop.route {
+            builder.add(Name::Route, route);
+        }
+        let forwards = self.message.max_forwards().unwrap_or(env.settings.max_forwards).saturating_sub(1);
+        builder.add(Name::MaxForwards, forwards);
+        let display = self.message.from().map_or("", |from| from.display);
+        write_from(&mut builder, &self.sender, &self.attempt, display, &host, &notation);
+        write_to(&mut builder, &self.attempt, &host, hop);
+        builder.add(Name::CallId, format_args!("{:016x}{number:x}", core.chance.next()));
+        builder.add_cseq(1, Method::Message.token());
+        TopologyHiding::of_setup(env, &self.sender, &self.message, &host, &callee).copy(&mut builder, &self.message);
+        Core::sign(env, &mut builder, Name::UserAgent);
+        let kind = self.message.get(Name::ContentType).unwrap_or("text/plain");
+        let bytes = builder.finish_with(kind, &self.message.body());
+        let timers = &env.settings.timers;
+        let mut client =
+            Client::other(env.now.mono, number, Method::Message, MediaSide::B, flow, bytes.clone(), timers);
+        client.purpose = Purpose::Page;
+        core.begin(client, bytes);
+        Some(())
+    }
+}
+
+/// Routes a message to a SIP user or registered PBX. Messages are not sent to carriers.
+fn plan(core: &mut Core, env: &Env<'_>, sender: &Caller) -> Result<Route, u16> {
+    let plan = gate::plan(env, sender, core.chance.next()).map_err(|refusal| refusal.sip_code())?;
+    let is_there = |target: &Target| !matches!(target, Target::Trunk(_));
+    let attempts = plan.attempts.into_iter().filter(|attempt| is_there(&attempt.target));
+    Ok(Route::new(attempts, env.now.mono))
+}
+
+/// Sends the final response to the sender of the MESSAGE. After that, only retransmissions are answered.
+fn answer(core: &mut Core, env: &Env<'_>, sender: &Caller, code: u16) -> State {
+    if let Some(mut reply) = core.reply(sender.server, code, &sender.tag) {
+        Core::sign(env, &mut reply, Name::Server);
+        core.respond(env, sender.server, code, reply.finish());
+    }
+    Clearing::silent(core, env)
+}

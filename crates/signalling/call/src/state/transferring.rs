@@ -1,0 +1,255 @@
+//! A transfer in an answered call (RFC 3515, RFC 5589). The call continues while a new leg is called to replace the
+//! transferor, which may also be a menu. Events for the call are handled as in the connected state.
+
+use crate::context::Env;
+use crate::core::Core;
+use crate::core::attempt::{Route, Try};
+use crate::core::event::Event;
+use crate::dialog::bye::Why;
+use crate::effect::MediaSide;
+use crate::record::EndedBy;
+use crate::records::answered::Connected;
+use crate::records::charging::Ending;
+use crate::setup::dialling::{self, Dialler, Dialling, Failed, Progress};
+use crate::setup::gate;
+use crate::state::State;
+use crate::transfer::blind::Transfer;
+use crate::transfer::onward;
+use crate::transfer::refer::{self, Refused};
+use primitives::clock::Instant;
+use sip::{Message, Method};
+use std::sync::Arc;
+use trunk::Failure;
+
+/// A call with a transfer in progress.
+#[derive(Clone, Debug)]
+pub(crate) struct Transferring {
+    call: Box<Connected>,
+    transfer: Transfer,
+    dialling: Dialling<Transfer>,
+}
+
+impl Transferring {
+    /// Handles a REFER that we follow ourselves: sends 202 and the first NOTIFY, or a rejection.
+    pub(super) fn begin(
+        call: Box<Connected>,
+        core: &mut Core,
+        env: &Env<'_>,
+        server: u32,
+        by: MediaSide,
+        message: &Arc<Message>,
+    ) -> State {
+        match accept(core, env, server, by, message) {
+            Ok((transfer, dialling)) => State::Transferring(Box::new(Self { call, transfer, dialling })),
+            Err(refused) => {
+                refer::refuse(core, env, server, refused);
+                State::Connected(call)
+            }
+        }
+    }
+
+    /// Calls the destination to which the local party sends the call.
+    pub(crate) fn begin_onward(call: Box<Connected>, core: &mut Core, env: &Env<'_>) -> State {
+        let begun = Transfer::onward(core, env, &call)
+            .and_then(|transfer| Some((Dialling::begin(core, env, &transfer)?, transfer)));
+        let Some((dialling, transfer)) = begun else {
+            core.route = None;
+            onward::on_failure(core, env);
+            return State::Connected(call);
+        };
+        State::Transferring(Box::new(Self { call, transfer, dialling }))
+    }
+
+    pub(crate) const fn call(&self) -> &Connected {
+        &self.call
+    }
+
+    pub(crate) const fn call_mut(&mut self) -> &mut Connected {
+        &mut self.call
+    }
+
+    pub(crate) const fn transfer(&self) -> &Transfer {
+        &self.transfer
+    }
+
+    pub(super) fn poll_timeout(&self, core: &Core) -> Option<Instant> {
+        self.call.poll_timeout(core).into_iter().chain(self.dialling.poll_timeout()).min()
+    }
+
+    #[allow(clippy::wildcard_enum_match_arm, reason = "whatever else happens, happens as in a connected call")]
+    pub(super) fn on_event(self, core: &mut Core, env: &Env<'_>, event: Event) -> State {
+        match event {
+            event if self.dialling.awaits(&event) => self.dial(core, env, &event),
+            Event::Request { server, side, path, message } => self.on_request(core, env, server, side, path, message),
+            Event::Alarm => match self.dial(core, env, &Event::Alarm) {
+                // The call's limits and session refreshes keep running during a transfer.
+                State::Transferring(state) => state.pass(core, env, Event::Alarm),
+                state => state,
+            },
+            Event::MediaSilent { .. } if self.call.has_just_begun(env) => State::Transferring(Box::new(self)),
+            event @ (Event::Hangup { .. } | Event::MediaSilent { .. }) => self.end_with(core, env, event),
+            other => self.pass(core, env, other),
+        }
+    }
+
+    /// Passes an event to the established call during a transfer. If that ends the call, the leg to the transfer target
+    /// ends too.
+    fn pass(self, core: &mut Core, env: &Env<'_>, event: Event) -> State {
+        let Self { call, transfer, dialling } = self;
+        let before = core.out.len();
+        let state = call.on_event(core, env, event);
+        if let State::Connected(call) = state {
+            return State::Transferring(Box::new(Self { call, transfer, dialling }));
+        }
+        // Write the new leg's CDR row before the final one, without reordering the SIP messages.
+        let end = core.out.split_off(before);
+        dialling.close(core, env, &cancelled());
+        core.out.extend(end);
+        give_up(core, env, &transfer, &dialling);
+        state
+    }
+
+    /// Ends the call with this event. The new leg ends first, so that the transferor is notified before the BYE.
+    fn end_with(self, core: &mut Core, env: &Env<'_>, event: Event) -> State {
+        self.dialling.close(core, env, &cancelled());
+        give_up(core, env, &self.transfer, &self.dialling);
+        self.call.on_event(core, env, event)
+    }
+
+    fn on_request(
+        mut self,
+        core: &mut Core,
+        env: &Env<'_>,
+        server: u32,
+        side: MediaSide,
+        path: usize,
+        message: Arc<Message>,
+    ) -> State {
+        let method = message.method();
+        let gone = self.call.left.map(|(side, _)| side);
+        // Allow one transfer at a time. This includes an INVITE with Replaces.
+        let is_another = method == Method::Refer || message.to_tag().is_none();
+        let code = if method == Method::Bye {
+            (side == self.transfer.by).then_some(200)
+        } else {
+            self.call.unheard(side, method).or_else(|| is_another.then_some(491))
+        };
+        let Some(code) = code else {
+            let event = Event::Request { server, side, path, message };
+            return if method == Method::Bye { self.end_with(core, env, event) } else { self.pass(core, env, event) };
+        };
+        core.refuse(env, server, code);
+        if method == Method::Bye && gone.is_none() {
+            core.left(env, side);
+            self.dialling.diallers().for_each(|transfer| transfer.await_keys(core));
+            self.call.left = Some((side, env.now));
+        }
+        State::Transferring(Box::new(self))
+    }
+
+    /// Handles an event for the new leg.
+    fn dial(mut self, core: &mut Core, env: &Env<'_>, event: &Event) -> State {
+        if let Event::Anchored(Some(ports)) = event {
+            self.transfer.anchor(core, ports.clone());
+        }
+        match (self.dialling.on_event(core, env, event), event) {
+            (Progress::Answered(winner, attempt), Event::Response { message, .. }) => {
+                self.answered(core, env, winner, *attempt, message)
+            }
+            (Progress::Failed(failed), _) => self.failed(core, env, &failed),
+            (Progress::Rings(code), _) => {
+                self.transfer.progress(core, env, code);
+                State::Transferring(Box::new(self))
+            }
+            (Progress::Pending | Progress::Answered(..), _) => State::Transferring(Box::new(self)),
+        }
+    }
+
+    fn answered(self, core: &mut Core, env: &Env<'_>, mut winner: Transfer, attempt: Try, message: &Message) -> State {
+        winner.subscription = self.transfer.subscription;
+        match winner.join(core, env, self.call, &attempt, message) {
+            Ok(call) => State::Connected(call),
+            Err(call) => {
+                core.resources.surrender(&mut core.out, attempt.number);
+                let failure = Failure::Response { code: 488, q850: Some(88) };
+                let failed = Failed { attempt, ending: dialling::ending(failure, "answer cannot be used"), failure };
+                Self { call, ..self }.failed(core, env, &failed)
+            }
+        }
+    }
+
+    /// Closes the failed attempt's CDR row, and calls what is left of the route or ends the transfer.
+    fn failed(self, core: &mut Core, env: &Env<'_>, Failed { attempt, ending, failure }: &Failed) -> State {
+        let goes_on = core.reroute(env, &self.transfer.payer.called, attempt, *failure);
+        self.transfer.close_attempt(core, env, attempt, ending);
+        if goes_on && let Some(dialling) = Dialling::begin(core, env, &self.transfer) {
+            return State::Transferring(Box::new(Self { dialling, ..self }));
+        }
+        self.end(core, env, failure.reject().code)
+    }
+
+    /// Ends a failed transfer and notifies the transferor. The call continues unchanged unless the transferor has hung
+    /// up.
+    fn end(self, core: &mut Core, env: &Env<'_>, code: u16) -> State {
+        core.route = None;
+        core.free_spare_ports();
+        if let Some(subscription) = self.transfer.subscription {
+            subscription.finish(core, env, code);
+        }
+        if self.transfer.is_onward() {
+            onward::on_failure(core, env);
+        }
+        match self.call.left {
+            Some((side, _)) => {
+                let ending = Ending::new(200, 16, EndedBy::Switch, "bye");
+                super::Clearing::release(core, env, &self.call, Some(side), &ending, Why::Unsaid)
+            }
+            None => State::Connected(self.call),
+        }
+    }
+}
+
+/// The end of the attempts to the transfer target if the call ends first.
+fn cancelled() -> Ending {
+    Ending::new(487, 16, EndedBy::Caller, "cancelled")
+}
+
+/// Abandons the new leg because the call has ended.
+fn give_up(core: &mut Core, env: &Env<'_>, transfer: &Transfer, dialling: &Dialling<Transfer>) {
+    dialling.give_up(core, env, None);
+    if let Some(subscription) = transfer.subscription {
+        subscription.finish(core, env, 487);
+    }
+}
+
+/// Parses and routes a REFER, accepts it, and starts the first attempt.
+fn accept(
+    core: &mut Core,
+    env: &Env<'_>,
+    server: u32,
+    by: MediaSide,
+    message: &Message,
+) -> Result<(Transfer, Dialling<Transfer>), Refused> {
+    let asked = refer::read(message)?;
+    if refer::is_busy(core) {
+        return Err(Refused::Code(491));
+    }
+    let mut transfer = Transfer::new(core, env, by, &asked, message).map_err(Refused::Code)?;
+    plan(core, env, &mut transfer)?;
+    let dialling = Dialling::begin(core, env, &transfer).ok_or(Refused::Code(404))?;
+    refer::accept(core, env, server, by, &asked);
+    transfer.progress(core, env, 100);
+    Ok((transfer, dialling))
+}
+
+/// Routes the new leg as a call by the transferor, so that it can transfer only to numbers that it may call.
+fn plan(core: &mut Core, env: &Env<'_>, transfer: &mut Transfer) -> Result<(), Refused> {
+    let seed = core.chance.next();
+    let payer = &mut *transfer.payer;
+    let plan = gate::plan(env, payer, seed).map_err(|refusal| Refused::Code(refusal.sip_code()))?;
+    payer.lrn = plan.lrn.map_or_else(Arc::default, |lrn| lrn.to_string().into());
+    payer.emergency = plan.emergency;
+    let transferor = Some(payer.source.clone());
+    core.route = Some(Box::new(Route { transferor, ..Route::new(plan.attempts, env.now.mono) }));
+    Ok(())
+}

@@ -1,0 +1,171 @@
+//! A summary of one call, for lists of live calls. Computed on demand and never stored.
+
+use crate::call::Call;
+use crate::context::{Context, Env};
+use crate::core::attempt::{Try, account_of, trunk_of, user_of};
+use crate::id::CallId;
+use crate::identity::source::Source;
+use crate::record::{EndedBy, Row};
+use crate::records::charging::{self, Callee, Ending};
+use crate::state::State;
+use primitives::clock::{Now, Wall};
+use rating::Role;
+use routing::plan::is_well_known_emergency;
+use schema::E164;
+use std::sync::Arc;
+
+/// The fields that `tandem calls` shows for a call.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Summary {
+    /// The call's ID.
+    pub id: CallId,
+    /// The Call-ID of the caller's leg.
+    pub ingress_call_id: Arc<str>,
+    /// `setup`, `ringing`, `answered`, `connected` or `clearing`.
+    pub state: &'static str,
+    /// The calling number as received.
+    pub caller: Arc<str>,
+    /// The called number as received.
+    pub called: Arc<str>,
+    /// The ingress trunk; empty for a SIP user.
+    pub ingress_trunk: Arc<str>,
+    /// The egress trunk; empty for a SIP user, or before the first attempt.
+    pub egress_trunk: Arc<str>,
+    /// The account of the calling trunk or SIP user; empty if it has none.
+    pub ingress_account: Arc<str>,
+    /// The account of the called trunk or SIP user; empty if it has none.
+    pub egress_account: Arc<str>,
+    /// The calling SIP user.
+    pub ingress_user: Option<Arc<str>>,
+    /// The called SIP user.
+    pub egress_user: Option<Arc<str>>,
+    /// The caller ID that the callee is shown; empty if it is withheld, and after a transfer.
+    pub caller_out: Arc<str>,
+    /// The called number as sent; empty before the first attempt.
+    pub called_out: Arc<str>,
+    /// When the INVITE was received.
+    pub started: Option<Wall>,
+    /// When the call was answered.
+    pub answered: Option<Wall>,
+    /// Seconds since the answer.
+    pub seconds: u64,
+    /// Encoding name of the audio; empty if not known.
+    pub codec: Arc<str>,
+    /// Attempts so far.
+    pub attempts: u32,
+    /// The number that the current leg calls, if it is an E.164 number.
+    pub destination: Option<E164>,
+    /// The accounts that pay for the current leg, including those that forwarded or transferred the call.
+    pub payers: Vec<Arc<str>>,
+    /// Whether it is an emergency call or may be its callback.
+    pub emergency: bool,
+    /// The recording, once it has started.
+    pub recording: Option<crate::RecordingState>,
+}
+
+impl Call {
+    /// Returns a summary of the call.
+    #[must_use]
+    pub fn summary(&self, now: Now) -> Summary {
+        let core = &self.core;
+        let caller = core.caller.as_deref();
+        let mut summary = Summary {
+            id: core.id,
+            ingress_call_id: caller.map_or_else(Arc::default, |caller| caller.call_id.clone()),
+            state: "setup",
+            caller: caller.map_or_else(Arc::default, |caller| caller.caller_in.clone()),
+            called: caller.map_or_else(Arc::default, |caller| caller.called_in.clone()),
+            ingress_trunk: caller.map_or_else(|| Arc::from(""), |caller| caller.source.trunk_name()),
+            egress_trunk: Arc::from(""),
+            ingress_account: caller.map_or_else(Arc::default, |caller| caller.source.account()),
+            egress_account: Arc::default(),
+            ingress_user: caller.and_then(|caller| match &caller.source {
+                Source::User(user) => Some(user.name.clone()),
+                Source::Trunk(_) => None,
+            }),
+            egress_user: None,
+            caller_out: Arc::default(),
+            called_out: Arc::default(),
+            started: caller.map(|caller| caller.started),
+            answered: None,
+            seconds: 0,
+            codec: core.media.codec().clone(),
+            attempts: core.attempts,
+            destination: None,
+            payers: Vec::new(),
+            recording: core.media.recording_state(),
+            emergency: caller.is_some_and(|caller| {
+                caller.emergency || caller.is_callback() || is_well_known_emergency(&caller.called_in)
+            }),
+        };
+        match &self.state {
+            State::Arriving
+            | State::PagerMessage(_)
+            | State::Admitting(_)
+            | State::Inquiring(_)
+            | State::Announcing(_) => {}
+            State::Seizing(state) => summary.attempted(&state.attempt),
+            State::Anchoring(state) => summary.attempted(&state.attempt),
+            State::Trying(state) => summary.attempted(state.attempt()),
+            State::Ringing(state) => {
+                if let Some(attempt) = state.attempts().min_by_key(|attempt| attempt.ringing.is_none()) {
+                    summary.attempted(attempt);
+                }
+            }
+            State::Answering(state) => summary.established("answered", &state.call.callee, now),
+            State::Connected(state) => summary.established("connected", &state.callee, now),
+            State::Transferring(state) => summary.established("connected", &state.call().callee, now),
+            State::Clearing(_) | State::Over => summary.state = "clearing",
+        }
+        if caller.is_none_or(|caller| caller.hidden) {
+            summary.caller_out = Arc::default();
+        }
+        summary
+    }
+
+    /// The CDR row of the attempt that has just been sent, as far as it is known; `None` in any other state. Its
+    /// `caller_out` is empty if the number is withheld from the callee.
+    #[must_use]
+    pub fn offered_row(&self, cx: &Context<'_>, now: Now) -> Option<Row> {
+        let (State::Trying(state), Some(caller)) = (&self.state, self.core.caller.as_deref()) else { return None };
+        let mut callee = Callee::of(state.attempt());
+        if caller.identity.shown_to(&caller.source.account(), &state.attempt().plan).is_none() {
+            callee.caller_out = Arc::default();
+        }
+        let ending = Ending::new(0, 0, EndedBy::Switch, "");
+        Some(charging::row(&self.core, &Env::new(cx, now), caller, &callee, &ending, true))
+    }
+}
+
+impl Summary {
+    fn attempted(&mut self, attempt: &Try) {
+        self.egress_trunk = trunk_of(&attempt.plan.target).map_or_else(|| Arc::from(""), |trunk| trunk.name.clone());
+        (self.egress_account, self.egress_user) = (account_of(&attempt.plan.target), user_of(&attempt.plan.target));
+        (self.caller_out, self.called_out) = (attempt.caller_out.clone(), attempt.called_out.clone());
+        self.destination = attempt.plan.called.parse().ok();
+        self.emergency |= is_well_known_emergency(&attempt.plan.called);
+        let payers = attempt.plan.bill_to.iter().flat_map(|last| last.chain());
+        self.payers =
+            payers.filter(|payer| payer.role != Role::IngressVendor).map(|payer| payer.account.clone()).collect();
+        if attempt.ringing.is_some() {
+            self.state = "ringing";
+        }
+    }
+
+    fn established(&mut self, state: &'static str, callee: &Callee, now: Now) {
+        self.state = state;
+        self.egress_trunk = callee.trunk.clone();
+        (self.egress_account, self.egress_user) = (callee.account.clone(), callee.user.clone());
+        self.called_out = callee.called_out.clone();
+        // Whether the transferor withheld its number is no longer known.
+        if callee.payer.is_none() {
+            self.caller_out = callee.caller_out.clone();
+        }
+        self.destination = callee.destination.number();
+        self.emergency |= is_well_known_emergency(&callee.called_out);
+        self.payers = callee.deal.iter().flat_map(|deal| deal.payers()).cloned().collect();
+        self.answered = callee.answered;
+        self.attempts = callee.attempt;
+        self.seconds = callee.duration(now.mono).unwrap_or_default().as_secs();
+    }
+}

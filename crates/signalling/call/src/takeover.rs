@@ -1,0 +1,25 @@
+//! Call takeover. A call's owner writes a checkpoint (`checkpoint`) after each significant change; if the owner fails,
+//! another node restores the call from it (`restore`).
+//!
+//! An answered call continues at once (`moving`): a re-INVITE (`reinvite`) moves both parties to the new node. For an
+//! unanswered call the callee is dialled again (`restart_setup`). Other operations in progress are rolled back
+//! (`undo`). A party that only the previous node can reach keeps signalling through that node (`crate::edge`).
+
+pub(crate) mod checkpoint;
+pub(crate) mod extension;
+pub(crate) mod format;
+pub(crate) mod moving;
+pub(crate) mod reinvite;
+pub(crate) mod restart_setup;
+pub(crate) mod restore;
+pub(crate) mod undo;
+
+use crate::context::past;
+use primitives::clock::{Now, Wall};
+use std::time::Duration;
+
+/// The monotonic and wall-clock time `ago` before `now`.
+pub(crate) fn ago(now: Now, ago: Duration) -> Now {
+    let millis = u64::try_from(ago.as_millis()).unwrap_or(u64::MAX);
+    Now { mono: past(now.mono, ago), wall: Wall(now.wall.0.saturating_sub(millis)) }
+}

@@ -1,0 +1,392 @@
+//! Creates checkpoints of a call, for the node that may have to take it over.
+
+use crate::core::Core;
+use crate::core::attempt::{Route, Try};
+use crate::core::caller::Caller;
+use crate::core::leg::Leg;
+use crate::core::transactions::Purpose;
+use crate::effect::MediaSide;
+use crate::error::Error;
+use crate::identity::source::Source;
+use crate::input::Hop;
+use crate::record::{DealTerms, Destination, StirRecord, StoredCharge};
+use crate::records::answered::Connected;
+use crate::records::charging::Callee;
+use crate::records::meter::Meter;
+use crate::siprec::StoredSiprec;
+use crate::state::State;
+use crate::takeover::extension::{Extension, LegCharges, ReservedCredit};
+use crate::takeover::format::{
+    AnswerPart, AttemptPart, CallerPart, Established, LegPart, Out, Progress, RoutePart, Setup, Snapshot, TargetPart,
+    TransferPart, TryPart, VERSION,
+};
+use crate::takeover::moving::Moving;
+use ledger::credit::Money;
+use postcard::ser_flavors::Flavor;
+use primitives::clock::Now;
+use rating::Deal;
+use routing::{Attempt, Target};
+use std::cell::RefCell;
+use std::sync::Arc;
+
+/// A snapshot of a call, not yet serialised, because most are superseded before they are read.
+pub struct Checkpoint(Snapshot);
+
+impl Checkpoint {
+    /// Serialises the checkpoint for [`crate::Call::restore`]. Empty if that fails, which is not known to happen.
+    #[must_use]
+    pub fn encode(&self) -> Vec<u8> {
+        ROOM.with_borrow_mut(|room| {
+            room.clear();
+            let written = postcard::serialize_with_flavor(&self.0, Writer(room));
+            written.map_or_else(|_| Vec::new(), |()| room.as_slice().to_vec())
+        })
+    }
+
+    /// Updates a serialised checkpoint for the caller's ACK of the answer, as [`Point::C3`] specifies.
+    ///
+    /// # Errors
+    /// As [`crate::Call::restore`].
+    ///
+    /// [`Point::C3`]: crate::effect::Point::C3
+    pub fn acknowledged(bytes: &[u8]) -> Result<Vec<u8>, Error> {
+        let mut snapshot = Snapshot::read(bytes)?;
+        if let Progress::Established(held) = &mut snapshot.progress {
+            held.answer = None;
+        }
+        Ok(Self(snapshot).encode())
+    }
+}
+
+thread_local! {
+    /// A reusable buffer for serialising checkpoints of unknown size. Reuse keeps it in the CPU cache and avoids
+    /// reallocation.
+    static ROOM: RefCell<Vec<u8>> = RefCell::default();
+}
+
+/// Writes a serialised checkpoint into a reusable buffer. Optimised for a checkpoint's hundred or so numbers of one or
+/// two bytes.
+struct Writer<'a>(&'a mut Vec<u8>);
+
+impl Flavor for Writer<'_> {
+    type Output = ();
+
+    #[inline]
+    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
+        self.0.push(byte);
+        Ok(())
+    }
+
+    #[inline]
+    fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
+        /// Up to this length, pushing bytes one by one is cheaper than `memcpy`.
+        const FEW: usize = 4;
+        if bytes.len() <= FEW {
+            bytes.iter().for_each(|byte| self.0.push(*byte));
+        } else {
+            self.0.extend_from_slice(bytes);
+        }
+        Ok(())
+    }
+
+    fn finalize(self) -> postcard::Result<()> {
+        Ok(())
+    }
+}
+
+/// Creates the checkpoint of a call, including one that is still `moving` to this node. `None` if the call has no state
+/// to replicate yet, or is clearing.
+pub(crate) fn of(core: &Core, state: &State, moving: Option<&Moving>, now: Now) -> Option<Checkpoint> {
+    snapshot(core, state, moving, now).map(Checkpoint)
+}
+
+fn snapshot(core: &Core, state: &State, moving: Option<&Moving>, now: Now) -> Option<Snapshot> {
+    let caller = core.caller.as_deref()?;
+    let progress = match state {
+        State::Arriving | State::PagerMessage(_) | State::Clearing(_) | State::Over => return None,
+        State::Admitting(_)
+        | State::Inquiring(_)
+        | State::Seizing(_)
+        | State::Anchoring(_)
+        | State::Trying(_)
+        | State::Ringing(_)
+        | State::Announcing(_) => Progress::Setup(Box::new(setup(core, state, now)?)),
+        State::Answering(state) => {
+            let held = held(core, &state.call, None, now)?;
+            Progress::Established(Box::new(Established { answer: answer_out(core), ..held }))
+        }
+        State::Connected(call) => {
+            let answer = moving.and_then(|moving| answer_of(core, moving));
+            Progress::Established(Box::new(Established { answer, ..held(core, call, None, now)? }))
+        }
+        State::Transferring(state) => {
+            let transfer = TransferPart { subscription: state.transfer().subscription };
+            Progress::Established(Box::new(held(core, state.call(), Some(transfer), now)?))
+        }
+    };
+    let security = core.media.security.clone().filter(|_| matches!(progress, Progress::Established(_)));
+    let (deals, reserved) = (deals(&progress), reserved(&progress));
+    let setup = if let Progress::Setup(setup) = &progress { Some(setup) } else { None };
+    let (attempt_payers, attempt_members) = setup.map(|setup| (setup.payers(), setup.members())).unwrap_or_default();
+    let leg_charges = leg_charges(&progress);
+    let (destination, other_destination) = destinations(&progress);
+    let callee_user = callee_user(&progress);
+    let (signed, other_signed) = signed(&progress);
+    let services = core.media.services.as_ref().map(|services| services.stored(now.mono));
+    Some(Snapshot {
+        version: VERSION,
+        id: core.id,
+        chance: core.chance.clone(),
+        last_number: core.last_number(),
+        takeovers: core.takeovers,
+        attempts: core.attempts,
+        caller: caller_part(core, caller),
+        invites: invites(core),
+        progress,
+        signatures: core.route.as_ref().map_or_else(Vec::new, |route| route.signatures.clone()),
+        is_reinvite_news: core.reinvite.is_some_and(|reinvite| !reinvite.vital),
+        deals,
+        security,
+        reserved,
+        extension: Extension {
+            recorded: core.recorded.clone(),
+            services,
+            attempt_payers,
+            attempt_members,
+            is_group_ringing: matches!(state, State::Ringing(_)),
+            onward: core.onward.as_ref().map(|onward| Box::new(onward.stored())),
+            leg_charges,
+            destination,
+            other_destination,
+            callee_user,
+            received_stir: caller.stir.clone(),
+            signed,
+            other_signed,
+            findings: caller.findings.clone(),
+            siprec: core.siprec.as_ref().map(|session| Box::new(StoredSiprec::of(session))),
+        },
+    })
+}
+
+fn caller_part(core: &Core, caller: &Caller) -> CallerPart {
+    let (is_user, name) = match &caller.source {
+        Source::Trunk(trunk) => (false, trunk.name.clone()),
+        Source::User(user) => (true, user.name.clone()),
+    };
+    CallerPart {
+        is_user,
+        name,
+        flow: caller.flow,
+        pinned: caller.roams,
+        started: caller.started,
+        caller_in: caller.caller_in.clone(),
+        called_in: caller.called_in.clone(),
+        lrn: caller.lrn.clone(),
+        call_id: caller.call_id.clone(),
+        tag: caller.tag.clone(),
+        has_channel: core.resources.admitted_trunk().is_some(),
+        hidden: caller.hidden,
+        emergency: caller.emergency,
+    }
+}
+
+fn deals(progress: &Progress) -> Vec<Option<Arc<Deal>>> {
+    match progress {
+        Progress::Setup(_) => Vec::new(),
+        Progress::Established(held) => {
+            std::iter::once(&held.callee).chain(held.other.as_deref()).map(|callee| callee.deal.clone()).collect()
+        }
+    }
+}
+
+fn destinations(progress: &Progress) -> (Option<Destination>, Option<Destination>) {
+    let Progress::Established(held) = progress else { return (None, None) };
+    (Some(held.callee.destination), held.other.as_ref().map(|other| other.destination))
+}
+
+fn signed(progress: &Progress) -> (Option<Box<StirRecord>>, Option<Box<StirRecord>>) {
+    let Progress::Established(held) = progress else { return (None, None) };
+    (held.callee.signed.clone(), held.other.as_ref().and_then(|other| other.signed.clone()))
+}
+
+fn callee_user(progress: &Progress) -> Option<String> {
+    let Progress::Established(held) = progress else { return None };
+    held.callee.user.as_deref().map(str::to_owned)
+}
+
+fn reserved(progress: &Progress) -> Vec<Money> {
+    let Progress::Established(held) = progress else { return Vec::new() };
+    let callees = std::iter::once(&held.callee).chain(held.other.as_deref());
+    let is_held = callees.clone().any(|callee| !callee.meters.is_empty());
+    let reserved = |callee: &Callee| {
+        let payer = &callee.deal.as_ref()?.payer;
+        callee.meters.iter().find(|meter| meter.account() == payer).map(Meter::reserved)
+    };
+    callees.filter(|_| is_held).map(|callee| reserved(callee).unwrap_or_default()).collect()
+}
+
+fn leg_charges(progress: &Progress) -> Vec<LegCharges> {
+    let Progress::Established(held) = progress else { return Vec::new() };
+    let of_leg = |(index, callee): (u32, &Callee)| {
+        let deal = callee.deal.as_deref()?;
+        let terms = DealTerms::of(deal);
+        if terms.is_none() && deal.other_charges.is_empty() {
+            return None;
+        }
+        let credit =
+            |meter: &Meter| ReservedCredit { account: meter.account().to_string(), amount: meter.reserved().0 };
+        let reserved = callee.meters.iter().map(credit).collect();
+        Some(LegCharges { index, charges: StoredCharge::of(deal), reserved, terms })
+    };
+    (0..).zip(std::iter::once(&held.callee).chain(held.other.as_deref())).filter_map(of_leg).collect()
+}
+
+/// Collects the call's INVITEs to callees that have no final response yet, both current and abandoned, for a
+/// checkpoint.
+fn invites(core: &Core) -> Vec<Out> {
+    let out = core.tx.clients.iter().filter_map(|client| {
+        let given_up = match client.purpose {
+            Purpose::Setup => false,
+            Purpose::Abandoned => true,
+            Purpose::Farewell
+            | Purpose::Bridge { .. }
+            | Purpose::Refresh(_)
+            | Purpose::Notify
+            | Purpose::Digit
+            | Purpose::Siprec
+            | Purpose::Page
+            | Purpose::StillWaits
+            | Purpose::AfterTransfer(_)
+            | Purpose::AfterTakeover(_) => return None,
+        };
+        let bytes = client.request.as_ref().filter(|_| client.is_needed())?.bytes().clone();
+        let (branch, flow, side, attempt) = (client.branch, client.to, client.side, client.attempt);
+        Some(Out { branch, given_up, bytes, flow, side, attempt })
+    });
+    out.collect()
+}
+
+/// The unacknowledged 2xx to checkpoint during a takeover: the one that the call's previous node sent to the caller,
+/// whether or not this node has resent it yet. Outside a takeover, see [`answer_out`].
+fn answer_of(core: &Core, moving: &Moving) -> Option<AnswerPart> {
+    let repeated = answer_out(core).and_then(|answer| {
+        let (invite, late) = moving.owed()?;
+        Some(AnswerPart { invite, late, ..answer })
+    });
+    repeated.or_else(|| moving.answer().cloned())
+}
+
+/// The 2xx sent to the caller, while it waits for its ACK.
+fn answer_out(core: &Core) -> Option<AnswerPart> {
+    let answer = core.tx.answers.iter().find(|answer| answer.side == MediaSide::A && !answer.machine.is_over())?;
+    let callee = core.tx.clients.iter().find(|client| client.purpose == Purpose::Setup && client.won.is_some());
+    let invite = callee.and_then(|client| Some(client.request.as_ref()?.number())).unwrap_or(1);
+    Some(AnswerPart { bytes: answer.machine.response()?.clone(), invite, late: answer.late.is_some() })
+}
+
+fn target_part(target: &Target) -> TargetPart {
+    match target {
+        Target::Trunk(trunk) => TargetPart::Trunk(trunk.name.clone()),
+        Target::Registered(trunk) => TargetPart::Registered(trunk.name.clone()),
+        Target::User(user) => TargetPart::User(user.name.clone()),
+    }
+}
+
+fn leg_part(leg: &Leg, now: Now) -> LegPart {
+    LegPart {
+        dialog: leg.dialog.clone(),
+        flow: leg.flow,
+        pinned: leg.pinned,
+        updates: leg.updates,
+        attempt: leg.attempt,
+        gone: leg.gone,
+        timer: leg.timer.map(|timer| (timer.seconds(), timer.we_refresh(), now.mono.since(leg.timer_since))),
+    }
+}
+
+fn held(core: &Core, call: &Connected, transfer: Option<TransferPart>, now: Now) -> Option<Established> {
+    let path = core.paths.first()?;
+    let talked = |callee: Option<&Callee>| callee.and_then(|callee| callee.duration(now.mono)).unwrap_or_default();
+    let timeless = |callee: &Callee| Callee { answered_mono: None, ..callee.clone() };
+    Some(Established {
+        legs: [leg_part(path.leg(MediaSide::A), now), leg_part(path.leg(MediaSide::B), now)],
+        attempt: path.attempt,
+        media: core.media.clone(),
+        anchored: core.resources.is_anchored(),
+        callee: timeless(&call.callee),
+        side: call.side,
+        other: call.other.as_deref().map(|other| Box::new(timeless(other))),
+        talked: [talked(Some(&call.callee)), talked(call.other.as_deref()), now.mono.since(call.answered)],
+        left: call.until.since(now.mono),
+        targets: core.resources.seized_targets().iter().map(|(number, to)| (*number, target_part(to))).collect(),
+        transferor: core.transferor.as_ref().map(|transferor| (transferor.side, leg_part(&transferor.leg, now))),
+        reinvite: core.reinvite.map(|reinvite| reinvite.side),
+        transfer,
+        answer: None,
+    })
+}
+
+pub(super) fn setup(core: &Core, state: &State, now: Now) -> Option<Setup> {
+    let attempt = match state {
+        State::Seizing(state) => Some(&state.attempt),
+        State::Anchoring(state) => Some(&state.attempt),
+        State::Trying(state) => Some(state.attempt()),
+        State::Arriving
+        | State::PagerMessage(_)
+        | State::Admitting(_)
+        | State::Inquiring(_)
+        | State::Ringing(_)
+        | State::Announcing(_)
+        | State::Answering(_)
+        | State::Connected(_)
+        | State::Transferring(_)
+        | State::Clearing(_)
+        | State::Over => None,
+    };
+    let ringing = if let State::Ringing(state) = state { &state.planned[..] } else { &[] };
+    let reliable = core.caller.as_ref().is_some_and(|caller| caller.options.contains(&"100rel"));
+    let former = core.caller.iter().flat_map(|caller| caller.told.iter().cloned());
+    let paths = core.paths.iter().map(|path| Box::from(path.leg(MediaSide::A).dialog.local_tag()));
+    Some(Setup {
+        invite: core.invite.as_ref()?.bytes().clone(),
+        anchored: core.resources.is_anchored(),
+        targets: core.resources.seized_targets().iter().map(|(number, to)| (*number, target_part(to))).collect(),
+        attempt: attempt.map(|attempt| try_part(attempt, state.rest(), now)),
+        route: core.route.as_deref().map_or_else(RoutePart::default, |route| route_part(ringing, route)),
+        told: former.chain(paths).collect(),
+        bound: core.paths.iter().any(|path| path.early.is_some() || reliable),
+        early: core.paths.iter().map(|path| leg_part(path.leg(MediaSide::B), now)).collect(),
+        signatures: Vec::new(),
+        is_group_ringing: false,
+    })
+}
+
+/// The route, with the attempts of a `ringing` group put back at its front.
+fn route_part(ringing: &[Attempt], route: &Route) -> RoutePart {
+    let attempts = ringing.iter().chain(&route.attempts).map(attempt_part).collect();
+    RoutePart { attempts, made: route.made, redirects: route.redirects }
+}
+
+fn try_part<'a>(attempt: &'a Try, rest: impl Iterator<Item = &'a Hop>, now: Now) -> TryPart {
+    let since = |then: Now| (then.wall, now.mono.since(then.mono));
+    TryPart {
+        number: attempt.number,
+        plan: attempt_part(&attempt.plan),
+        hops: attempt.hops.iter().chain(rest).cloned().collect(),
+        started: since(attempt.started),
+        ringing: attempt.ringing.map(since),
+    }
+}
+
+fn attempt_part(attempt: &Attempt) -> AttemptPart {
+    AttemptPart {
+        target: target_part(&attempt.target),
+        called: attempt.called.clone(),
+        plan: attempt.plan.clone(),
+        prefix: attempt.prefix,
+        ring_seconds: attempt.ring_seconds,
+        forwarded_by: attempt.forwarded_by.as_ref().map(|number| number.number),
+        bill_to: attempt.bill_to.clone(),
+        member: attempt.member.clone(),
+    }
+}

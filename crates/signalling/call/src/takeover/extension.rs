@@ -1,0 +1,150 @@
+//! The extension block of a call checkpoint ([`crate::tail`]).
+
+mod onward;
+
+use crate::media::StoredServices;
+use crate::record::{DealTerms, Destination, RecordedHeader, StirRecord, StoredCharge};
+use onward::StoredOnward;
+use rating::Role;
+use routing::BillTo;
+use std::sync::Arc;
+
+/// The checkpoint fields added after the fixed field order of checkpoints was frozen.
+///
+/// A tag is never reused. Each field's default must describe a call from a release that does not write the field.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct Extension {
+    /// The paying accounts of the forwarded and redirected attempts of an unanswered call. An attempt's payers are
+    /// listed latest first, because a node with cluster protocol version 8 reads only the first.
+    #[prost(message, repeated, tag = "25")]
+    pub(crate) attempt_payers: Vec<AttemptPayer>,
+    /// The additional charges of each open CDR of an answered call: those that the checkpoint's fixed-order part has no
+    /// field for. CDRs without any are left out.
+    #[prost(message, repeated, tag = "40")]
+    pub(crate) leg_charges: Vec<LegCharges>,
+    /// The destination in the most recently opened CDR of an answered call.
+    #[prost(message, optional, tag = "70")]
+    pub(crate) destination: Option<Destination>,
+    /// The destination in the other open CDR of a transferred call.
+    #[prost(message, optional, tag = "71")]
+    pub(crate) other_destination: Option<Destination>,
+    /// The SIP user that answered the call.
+    #[prost(string, optional, tag = "50")]
+    pub(crate) callee_user: Option<String>,
+    /// The call's media services.
+    #[prost(message, optional, tag = "100")]
+    pub(crate) services: Option<StoredServices>,
+    /// The caller's STIR/SHAKEN signature and its verification.
+    #[prost(message, optional, boxed, tag = "200")]
+    pub(crate) received_stir: Option<Box<StirRecord>>,
+    /// The claims that we signed for the most recently opened CDR of an answered call.
+    #[prost(message, optional, boxed, tag = "201")]
+    pub(crate) signed: Option<Box<StirRecord>>,
+    /// The claims that we signed for the other open CDR of a transferred call.
+    #[prost(message, optional, boxed, tag = "202")]
+    pub(crate) other_signed: Option<Box<StirRecord>>,
+    /// The headers that trunk rules have copied for the CDR.
+    #[prost(message, repeated, tag = "190")]
+    pub(crate) recorded: Vec<RecordedHeader>,
+    /// The position in a menu, and what is needed to send the call onward.
+    #[prost(message, optional, boxed, tag = "220")]
+    pub(crate) onward: Option<Box<StoredOnward>>,
+    /// The attempts of an unanswered call that are for members of ring groups.
+    #[prost(message, repeated, tag = "221")]
+    pub(crate) attempt_members: Vec<AttemptMember>,
+    /// The first attempts of the unanswered call's route, those of a ring-all group, were being called.
+    #[prost(bool, tag = "222")]
+    pub(crate) is_group_ringing: bool,
+    /// The session with an external recorder.
+    #[prost(message, optional, boxed, tag = "236")]
+    pub(crate) siprec: Option<Box<crate::siprec::StoredSiprec>>,
+    /// The results of lookups, and the details of an emergency call.
+    #[prost(message, optional, boxed, tag = "210")]
+    pub(crate) findings: Option<Box<crate::record::Findings>>,
+}
+
+/// The parts of one open CDR's [`rating::Deal`] that its fixed-order encoding leaves out.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct LegCharges {
+    /// The index of this CDR among the call's open CDRs.
+    #[prost(uint32, tag = "1")]
+    pub(crate) index: u32,
+    #[prost(message, repeated, tag = "2")]
+    pub(crate) charges: Vec<StoredCharge>,
+    /// The credit reserved from each account.
+    #[prost(message, repeated, tag = "3")]
+    pub(crate) reserved: Vec<ReservedCredit>,
+    #[prost(message, optional, boxed, tag = "4")]
+    pub(crate) terms: Option<Box<DealTerms>>,
+}
+
+/// The credit that a leg has reserved from one account.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct ReservedCredit {
+    #[prost(string, tag = "1")]
+    pub(crate) account: String,
+    /// The reserved amount, in the units of [`ledger::credit::Money`].
+    #[prost(int64, tag = "2")]
+    pub(crate) amount: i64,
+}
+
+/// The account that pays for a forwarded or redirected attempt: the stored form of one [`routing::BillTo`].
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct AttemptPayer {
+    /// The index of the attempt in the list of the current attempt followed by the remaining ones.
+    #[prost(uint32, tag = "1")]
+    pub(crate) index: u32,
+    #[prost(string, tag = "2")]
+    pub(crate) account: String,
+    #[prost(string, tag = "3")]
+    pub(crate) number: String,
+    /// `true` if the paying account placed the call, and `false` if it forwarded it.
+    #[prost(bool, tag = "4")]
+    pub(crate) is_caller: bool,
+    /// The name of the account's [`rating::Role`]. Older releases write only `is_caller`.
+    #[prost(string, tag = "5")]
+    pub(crate) role: String,
+    #[prost(string, optional, tag = "6")]
+    pub(crate) deck: Option<String>,
+}
+
+impl AttemptPayer {
+    /// The stored form of one payer of the attempt with this index.
+    pub(crate) fn of(index: u32, payer: &BillTo) -> Self {
+        Self {
+            index,
+            account: payer.account.to_string(),
+            number: payer.number.to_string(),
+            is_caller: payer.role == Role::Caller,
+            role: payer.role.name().to_owned(),
+            deck: payer.deck.as_deref().map(str::to_owned),
+        }
+    }
+
+    /// The payers of the attempt with this index; the reverse of [`Self::of`].
+    pub(crate) fn chain(payers: &[Self], index: u32) -> Option<Arc<BillTo>> {
+        let earliest_first = payers.iter().rev().filter(|payer| payer.index == index);
+        earliest_first.fold(None, |previous, payer| {
+            let (account, number) = (payer.account.as_str().into(), payer.number.as_str().into());
+            let of_older_release = if payer.is_caller { Role::Caller } else { Role::Forwarder };
+            let role = Role::named(&payer.role).unwrap_or(of_older_release);
+            Some(Arc::new(BillTo { account, number, role, deck: payer.deck.as_deref().map(Arc::from), previous }))
+        })
+    }
+}
+
+/// The member of a ring group that an attempt calls: the stored form of a [`routing::Member`].
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct AttemptMember {
+    /// The index of the attempt, as in [`AttemptPayer`].
+    #[prost(uint32, tag = "1")]
+    pub(crate) index: u32,
+    #[prost(string, tag = "2")]
+    pub(crate) group: String,
+    /// The member's position in the group.
+    #[prost(uint32, tag = "3")]
+    pub(crate) position: u32,
+    /// The keyword of the group's [`schema::Ring`].
+    #[prost(string, tag = "4")]
+    pub(crate) ring: String,
+}

@@ -1,0 +1,307 @@
+//! The serialised format of a call checkpoint: enough to keep an answered call up, or to end an unanswered one.
+//!
+//! Times are stored as durations and trunks by name, because the node that takes over has its own clock but the same
+//! tables.
+
+use crate::core::attempt::Signature;
+use crate::core::chance::Chance;
+use crate::core::pending::Subscription;
+use crate::effect::MediaSide;
+use crate::error::Error;
+use crate::id::CallId;
+use crate::input::Hop;
+use crate::media::{Media, Security};
+use crate::record::DealTerms;
+use crate::records::charging::Callee;
+use crate::tail::{Tail, write_block};
+use crate::takeover::extension::{AttemptMember, AttemptPayer, Extension};
+use bytes::Bytes;
+use ledger::credit::Money;
+use primitives::clock::Wall;
+use rating::Deal;
+use routing::{BillTo, Member};
+use schema::{E164, Prefix, Ring};
+use serde::{Deserialize, Serialize};
+use sip::Flow;
+use sip::dialog::Dialog;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Version of the format.
+pub(crate) const VERSION: u16 = 3;
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Snapshot {
+    pub(crate) version: u16,
+    pub(crate) id: CallId,
+    pub(crate) chance: Chance,
+    pub(crate) last_number: u32,
+    pub(crate) takeovers: u32,
+    pub(crate) attempts: u32,
+    pub(crate) caller: CallerPart,
+    /// INVITEs without a final response: the current attempt's and abandoned ones.
+    pub(crate) invites: Vec<Out>,
+    pub(crate) progress: Progress,
+    // The remaining fields were appended to version 3 one by one. A checkpoint of an older release ends before any of
+    // them, which serde cannot tell from corruption, so `Snapshot::read` decodes them.
+    /// The Identity headers (RFC 8224) obtained from signing services for the call's attempts.
+    #[serde(skip_deserializing)]
+    pub(crate) signatures: Vec<Signature>,
+    /// The pending re-INVITE ([`Established::reinvite`]) is optional: the call can continue without it.
+    #[serde(skip_deserializing)]
+    pub(crate) is_reinvite_news: bool,
+    /// Prices of an answered call, one entry per open CDR. Empty in a checkpoint of an older release.
+    #[serde(skip_deserializing)]
+    pub(crate) deals: Vec<Option<Arc<Deal>>>,
+    /// SRTP state of an answered call; absent if keys pass end to end.
+    #[serde(skip_deserializing)]
+    pub(crate) security: Option<Box<Security>>,
+    /// The credit reserved from the `payer` of each open CDR, in the order of `deals`; empty if none is reserved.
+    #[serde(skip_deserializing)]
+    pub(crate) reserved: Vec<Money>,
+    /// The protobuf extension block. It must stay the last field, and new fields go inside it.
+    #[serde(skip_deserializing, serialize_with = "write_block")]
+    pub(crate) extension: Extension,
+}
+
+impl Snapshot {
+    pub(crate) fn read(bytes: &[u8]) -> Result<Self, Error> {
+        // The version comes first: a later format need not be readable beyond it.
+        let (version, _) = postcard::take_from_bytes::<u16>(bytes)?;
+        if version != VERSION {
+            return Err(Error::Version(version));
+        }
+        let (fixed, mut tail) = Tail::after::<Self>(bytes)?;
+        let mut snapshot = Self {
+            signatures: tail.field()?.unwrap_or_default(),
+            is_reinvite_news: tail.field()?.unwrap_or_default(),
+            deals: tail.field()?.unwrap_or_default(),
+            security: tail.field()?.unwrap_or_default(),
+            reserved: tail.field()?.unwrap_or_default(),
+            extension: tail.block()?,
+            ..fixed
+        };
+        for leg in &snapshot.extension.leg_charges {
+            if let Some(Some(deal)) = snapshot.deals.get_mut(leg.index as usize) {
+                DealTerms::restore(Arc::make_mut(deal), leg.terms.as_deref(), &leg.charges)?;
+            }
+        }
+        Ok(snapshot)
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct CallerPart {
+    pub(crate) is_user: bool,
+    pub(crate) name: Arc<str>,
+    pub(crate) flow: Flow,
+    pub(crate) pinned: bool,
+    pub(crate) started: Wall,
+    pub(crate) caller_in: Arc<str>,
+    pub(crate) called_in: Arc<str>,
+    pub(crate) lrn: Arc<str>,
+    pub(crate) call_id: Arc<str>,
+    pub(crate) tag: Arc<str>,
+    pub(crate) has_channel: bool,
+    pub(crate) hidden: bool,
+    pub(crate) emergency: bool,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) enum Progress {
+    /// An unanswered call, with enough state to reject the caller, cancel the callee's INVITE and route the call again.
+    Setup(Box<Setup>),
+    /// An answered call.
+    Established(Box<Established>),
+}
+
+/// An outgoing INVITE without a final response, as stored in a checkpoint.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Out {
+    /// The number at the end of the INVITE's Via branch.
+    pub(crate) branch: u32,
+    /// The INVITE was abandoned.
+    pub(crate) given_up: bool,
+    pub(crate) bytes: Bytes,
+    pub(crate) flow: Flow,
+    pub(crate) side: MediaSide,
+    pub(crate) attempt: u32,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Established {
+    pub(crate) legs: [LegPart; 2],
+    pub(crate) attempt: u32,
+    pub(crate) media: Media,
+    pub(crate) anchored: bool,
+    pub(crate) callee: Callee,
+    /// The side of the call that `callee` describes. `other` is the other leg's CDR row.
+    pub(crate) side: MediaSide,
+    pub(crate) other: Option<Box<Callee>>,
+    /// Three elapsed times: since the leg in `callee` was answered, since the leg in `other` was answered, and since
+    /// the call was first answered.
+    pub(crate) talked: [Duration; 3],
+    /// The time left until the call reaches its maximum duration.
+    pub(crate) left: Duration,
+    /// The trunks and SIP users on which the call holds egress channels, each with its attempt number.
+    pub(crate) targets: Vec<(u32, TargetPart)>,
+    /// The transferor's leg, if it has not been ended yet.
+    pub(crate) transferor: Option<(MediaSide, LegPart)>,
+    /// The side that still needs a re-INVITE with its new peer's SDP.
+    pub(crate) reinvite: Option<MediaSide>,
+    pub(crate) transfer: Option<TransferPart>,
+    /// The 2xx to the caller that was not acknowledged yet.
+    pub(crate) answer: Option<AnswerPart>,
+}
+
+/// A 2xx that waits for its ACK.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct AnswerPart {
+    pub(crate) bytes: Bytes,
+    /// The CSeq number of the INVITE to the callee, whose 2xx may be unacknowledged too.
+    pub(crate) invite: u32,
+    /// The caller's ACK must carry the SDP answer to the callee's offer.
+    pub(crate) late: bool,
+}
+
+/// A transfer in progress: enough to roll it back.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct TransferPart {
+    pub(crate) subscription: Option<Subscription>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct LegPart {
+    pub(crate) dialog: Dialog,
+    pub(crate) flow: Flow,
+    pub(crate) pinned: bool,
+    pub(crate) updates: bool,
+    pub(crate) attempt: u32,
+    pub(crate) gone: bool,
+    /// The session timer: its interval in seconds, whether we refresh, and the time since the last refresh.
+    pub(crate) timer: Option<(u32, bool, Duration)>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum TargetPart {
+    Trunk(Arc<str>),
+    Registered(Arc<str>),
+    User(Arc<str>),
+}
+
+/// The state of an unanswered call, as stored in a checkpoint.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Setup {
+    /// The caller's INVITE, with its Via stack.
+    pub(crate) invite: Bytes,
+    pub(crate) anchored: bool,
+    /// The trunks and SIP users on which the call holds egress channels, each with its attempt number.
+    pub(crate) targets: Vec<(u32, TargetPart)>,
+    /// The current attempt; `None` while waiting for the ingress channel.
+    pub(crate) attempt: Option<TryPart>,
+    pub(crate) route: RoutePart,
+    /// Our tags of the early dialogs with the caller.
+    pub(crate) told: Vec<Box<str>>,
+    /// The early dialogs with the caller carried SDP or reliable responses, so another node cannot continue them.
+    pub(crate) bound: bool,
+    /// The early dialogs with the callee that correspond to those with the caller.
+    pub(crate) early: Vec<LegPart>,
+    /// Identity headers from signing services. Stored separately, at the end of the checkpoint.
+    #[serde(skip)]
+    pub(crate) signatures: Vec<Signature>,
+    /// The ring-all group at the front of `route` was being called. Stored in the extension block.
+    #[serde(skip)]
+    pub(crate) is_group_ringing: bool,
+}
+
+impl Setup {
+    /// Adds `age`, the age of the checkpoint, to the stored times since the attempt started and began ringing.
+    pub(crate) fn grow_older(&mut self, age: Duration) {
+        if let Some(attempt) = &mut self.attempt {
+            attempt.started.1 += age;
+            attempt.ringing.iter_mut().for_each(|(_, ago)| *ago += age);
+        }
+    }
+
+    /// Lists the paying accounts of the forwarded and redirected attempts, for the checkpoint's extension block.
+    pub(crate) fn payers(&self) -> Vec<AttemptPayer> {
+        let attempts = self.attempt.iter().map(|attempt| &attempt.plan).chain(&self.route.attempts);
+        let mut payers = Vec::new();
+        for (index, attempt) in (0..).zip(attempts) {
+            payers.extend(
+                attempt.bill_to.iter().flat_map(|latest| latest.chain()).map(|payer| AttemptPayer::of(index, payer)),
+            );
+        }
+        payers
+    }
+
+    /// Restores the attempts' paying accounts from the extension block; the reverse of [`Self::payers`].
+    pub(crate) fn set_payers(&mut self, payers: &[AttemptPayer]) {
+        let attempts = self.attempt.iter_mut().map(|attempt| &mut attempt.plan).chain(&mut self.route.attempts);
+        for (index, attempt) in (0..).zip(attempts) {
+            attempt.bill_to = AttemptPayer::chain(payers, index);
+        }
+    }
+
+    /// Lists the attempts that are for members of ring groups, for the checkpoint's extension block.
+    pub(crate) fn members(&self) -> Vec<AttemptMember> {
+        let attempts = self.attempt.iter().map(|attempt| &attempt.plan).chain(&self.route.attempts);
+        let stored = |(index, attempt): (u32, &AttemptPart)| {
+            let Member { group, index: position, ring } = attempt.member.as_deref()?;
+            Some(AttemptMember { index, group: group.to_string(), position: *position, ring: ring.to_string() })
+        };
+        (0..).zip(attempts).filter_map(stored).collect()
+    }
+
+    /// The reverse of [`Self::members`].
+    pub(crate) fn set_members(&mut self, members: &[AttemptMember]) {
+        let attempts = self.attempt.iter_mut().map(|attempt| &mut attempt.plan).chain(&mut self.route.attempts);
+        for (index, attempt) in (0..).zip(attempts) {
+            attempt.member = members.iter().find(|member| member.index == index).map(|member| {
+                let ring = Ring::of_word(&member.ring).unwrap_or_default();
+                Arc::new(Member { group: member.group.as_str().into(), index: member.position, ring })
+            });
+        }
+    }
+
+    /// The number of the current attempt.
+    pub(crate) fn attempt(&self) -> Option<u32> {
+        self.attempt.as_ref().map(|attempt| attempt.number)
+    }
+}
+
+/// The routes left to try, as stored in a checkpoint.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct RoutePart {
+    pub(crate) attempts: Vec<AttemptPart>,
+    pub(crate) made: u32,
+    pub(crate) redirects: u32,
+}
+
+/// The current attempt, as stored in a checkpoint.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct TryPart {
+    pub(crate) number: u32,
+    pub(crate) plan: AttemptPart,
+    pub(crate) hops: Vec<Hop>,
+    /// When the attempt started: the wall-clock time, and the monotonic time elapsed since.
+    pub(crate) started: (Wall, Duration),
+    pub(crate) ringing: Option<(Wall, Duration)>,
+}
+
+/// A planned attempt, with its target by name.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct AttemptPart {
+    pub(crate) target: TargetPart,
+    pub(crate) called: Arc<str>,
+    pub(crate) plan: Option<Arc<str>>,
+    pub(crate) prefix: Prefix,
+    pub(crate) ring_seconds: Option<u32>,
+    pub(crate) forwarded_by: Option<E164>,
+    /// The paying account and billed number. Stored in the extension block.
+    #[serde(skip)]
+    pub(crate) bill_to: Option<Arc<BillTo>>,
+    /// The member of a ring group. Stored in the extension block.
+    #[serde(skip)]
+    pub(crate) member: Option<Arc<Member>>,
+}

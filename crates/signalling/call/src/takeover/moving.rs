@@ -1,0 +1,355 @@
+//! Takeover of an answered call from a failed node: allocates ports, then re-invites both legs in parallel. Meanwhile
+//! events are handled as in a connected call, except that new offers are rejected as glare.
+
+use crate::context::Env;
+use crate::core::Core;
+use crate::core::event::Event;
+use crate::core::pending::TransferReinvite;
+use crate::core::transactions::Purpose;
+use crate::dialog::bye::Why;
+use crate::dialog::{ack, forward, replaces};
+use crate::effect::{Effect, Event as Count, MediaSide, Point};
+use crate::record::{EndedBy, Record};
+use crate::records::answered::{Connected, answered_legs};
+use crate::records::charging::{self, Ending};
+use crate::setup::final_response;
+use crate::state::{Clearing, State};
+use crate::takeover::format::AnswerPart;
+use crate::takeover::reinvite::{Step, TakeoverReinvite};
+use crate::takeover::undo::{Restored, Undone};
+use crate::transfer::{refer, transferor};
+use bytes::Bytes;
+use primitives::clock::{Instant, Now, Wall};
+use schema::Referral;
+use sip::{Message, Method};
+use smallvec::SmallVec;
+use std::sync::Arc;
+use std::time::Duration;
+
+const SIDES: [MediaSide; 2] = [MediaSide::A, MediaSide::B];
+
+/// How long to wait for the ACK of a resent 200 before re-inviting the caller.
+const GRACE: Duration = Duration::from_millis(500);
+
+/// The CDR reason for a call that ended while its node was down.
+const ENDED_WHILE_DOWN: &str = "ended_while_down";
+
+/// The progress of moving both legs to this node.
+#[derive(Clone, Debug)]
+pub(crate) struct Moving {
+    /// The deadline for the port allocation, which precedes any re-INVITE.
+    ports_until: Option<Instant>,
+    /// When the call's previous node was last known to relay the media.
+    heard: Now,
+    legs: [TakeoverReinvite; 2],
+    /// The 200 that the call's previous node sent, which the caller may not have received.
+    answer: Option<Box<AnswerPart>>,
+    /// Set if the 200 to the caller was unacknowledged at the checkpoint, so that we may still owe the callee an ACK.
+    /// Holds the CSeq of the INVITE to the callee, and whether that ACK must wait for the caller's SDP answer.
+    owed: Option<(u32, bool)>,
+}
+
+impl Moving {
+    /// Starts the takeover of an answered call. Returns `None` if the call is lost and no leg needs to move.
+    pub(crate) fn begin(
+        core: &mut Core,
+        env: &Env<'_>,
+        call: &Connected,
+        mut undone: Option<Box<Undone>>,
+        heard: Now,
+    ) -> Option<Box<Self>> {
+        open_rows(core, env, call);
+        core.out.push_back(Effect::Checkpoint(Point::C4));
+        let answer = undone.as_mut().and_then(|undone| undone.answer.take());
+        let owed = answer.as_ref().map(|answer| (answer.invite, answer.late));
+        let is_late = owed.is_some_and(|(_, late)| late);
+        let spare = core.spare();
+        let ports = core.media.take_over(is_late, spare);
+        core.resources.forget_ports();
+        let returning = SIDES.map(|side| core.registrant(0, side).is_some_and(|party| !party.is_certified()));
+        // Without the trunk's local address here, another one at least gives the call a chance.
+        let locals = SIDES.map(|side| env.locals.for_trunk(core.trunk_at(side).map(|trunk| &**trunk)));
+        let locals = locals.each_ref().map(|own| if own.sip.is_empty() { env.locals } else { &**own });
+        if let Some(path) = core.paths.first_mut() {
+            let legs = path.legs.iter_mut().zip(returning).zip(locals);
+            legs.for_each(|((leg, returns), locals)| leg.take_over(locals, spare, returns));
+        }
+        if let Some(transferor) = &mut core.transferor {
+            transferor.leg.take_over(env.locals, spare, false);
+        }
+        if let Some(undone) = undone {
+            undone.take_back(core, env, Restored::Elsewhere);
+        }
+        transferor::end_now(core, env);
+        // The takeover re-INVITE makes a pending transfer re-INVITE redundant.
+        core.reinvite = None;
+        if call.is_lost(core) {
+            return None;
+        }
+        let mut legs = SIDES.map(|side| TakeoverReinvite::new(side, env.now.mono));
+        if let Some((invite, late)) = owed {
+            let callee = &mut legs[MediaSide::B.index()];
+            callee.owe(invite, Bytes::new());
+            if late {
+                callee.wait();
+            }
+        }
+        let mut moving = Self { ports_until: None, heard, legs, answer: answer.map(Box::new), owed };
+        if ports.is_empty() {
+            moving.answer_again(core, env);
+            core.events.push_back(Event::Alarm);
+        } else {
+            core.resources.anchor(&mut core.out, ports);
+            moving.ports_until = Some(env.now.mono + env.settings.max_wait);
+        }
+        Some(Box::new(moving))
+    }
+
+    /// Re-invites only the caller, for a call that this node redialled and answered. The call's previous node may also
+    /// have answered it after its last checkpoint, in which case the caller ignores this node's 2xx as a
+    /// retransmission.
+    pub(crate) fn of_caller(core: &mut Core, env: &Env<'_>) -> Box<Self> {
+        core.media.renumber(MediaSide::A, core.spare_of_all());
+        core.events.push_back(Event::Alarm);
+        let legs = [TakeoverReinvite::new(MediaSide::A, env.now.mono), TakeoverReinvite::done(MediaSide::B)];
+        // If the caller does not move, the call ends at its answer time, because no audio has flowed.
+        let heard = Now { mono: Instant::ORIGIN, wall: Wall(0) };
+        Box::new(Self { ports_until: None, heard, legs, answer: None, owed: None })
+    }
+
+    /// The 200 that the call's previous node sent to the caller, if this node has not resent it yet.
+    pub(crate) fn answer(&self) -> Option<&AnswerPart> {
+        self.answer.as_deref()
+    }
+
+    /// The ACK that we may still owe the callee: the CSeq of its INVITE, and whether the ACK must wait for the caller's
+    /// SDP answer.
+    pub(crate) const fn owed(&self) -> Option<(u32, bool)> {
+        self.owed
+    }
+
+    fn is_late(&self) -> bool {
+        self.owed.is_some_and(|(_, late)| late)
+    }
+
+    /// Whether both legs have moved to this node.
+    pub(crate) fn is_done(&self) -> bool {
+        self.ports_until.is_none() && self.legs.iter().all(TakeoverReinvite::is_done)
+    }
+
+    pub(crate) fn poll_timeout(&self, call: &Connected) -> Instant {
+        let own = match self.ports_until {
+            Some(until) => Some(until),
+            None => self.legs.iter().filter_map(TakeoverReinvite::poll_timeout).min(),
+        };
+        own.map_or(call.until, |own| own.min(call.until))
+    }
+
+    /// Handles an event while the legs are still moving.
+    #[allow(clippy::wildcard_enum_match_arm, reason = "whatever else happens, happens as in a connected call")]
+    pub(crate) fn on_event(&mut self, core: &mut Core, env: &Env<'_>, call: Box<Connected>, event: Event) -> State {
+        match event {
+            Event::Anchored(ports) if self.ports_until.is_some() => match ports {
+                Some(ports) => {
+                    self.ports_until = None;
+                    core.media.move_to(&mut core.out, ports);
+                    core.out.push_back(Effect::Checkpoint(Point::C4));
+                    self.answer_again(core, env);
+                    self.on_alarm(core, env, call)
+                }
+                None => self.end(core, env, call, 47, "no media port free"),
+            },
+            Event::Response { about, message } if self.leg(about.purpose, about.client).is_some() => {
+                let step = self.leg(about.purpose, about.client).map(|leg| leg.on_response(core, env, &message));
+                self.follow(core, env, call, about.purpose, step)
+            }
+            Event::Lost { about, loss } if self.leg(about.purpose, about.client).is_some() => {
+                let step = self.leg(about.purpose, about.client).map(|leg| leg.on_lost(core, env, loss));
+                self.follow(core, env, call, about.purpose, step)
+            }
+            // A response to an abandoned re-INVITE.
+            Event::Response { about, message } if matches!(about.purpose, Purpose::AfterTakeover(_)) => {
+                core.meet_stray(env, about.client, &message);
+                State::Connected(call)
+            }
+            Event::Acknowledged { side: MediaSide::A, message, .. } => {
+                let has_read = ack::is_for_this_node(core, env, &message);
+                self.legs[MediaSide::A.index()].acknowledged(core, env.now.mono, has_read);
+                if self.is_late() {
+                    let answer = message.sdp().map(|body| core.media.repeated(&mut core.out, MediaSide::A, &body));
+                    self.pass_answer(env, answer.and_then(Result::ok).flatten().unwrap_or_default());
+                }
+                core.out.push_back(Effect::Checkpoint(Point::C4));
+                self.on_alarm(core, env, call)
+            }
+            Event::Request { server, side, path, message } => {
+                self.on_request(core, env, call, (server, side, path), message)
+            }
+            Event::Alarm => self.on_alarm(core, env, call),
+            other => call.on_event(core, env, other),
+        }
+    }
+
+    /// Resends from this node the 200 that the call's previous node sent to the caller. A caller that missed the
+    /// original moves to this node with this 200; otherwise it is re-invited.
+    fn answer_again(&mut self, core: &mut Core, env: &Env<'_>) {
+        let Some(former) = self.answer.take().and_then(|answer| Message::parse(answer.bytes).ok()) else { return };
+        if let Some(leg) = core.paths.first().map(|path| path.leg(MediaSide::A)) {
+            let flow = leg.flow;
+            let allowed = core.codecs_to[MediaSide::A.index()].clone();
+            let sdp = former.sdp().and_then(|_| core.media.repeat(MediaSide::A, false, &allowed));
+            final_response::answer_again(core, env, &former, flow, sdp);
+            self.legs[MediaSide::A.index()] = TakeoverReinvite::new(MediaSide::A, env.now.mono + GRACE);
+        }
+    }
+
+    /// Passes the caller's SDP answer to the callee in the ACK.
+    fn pass_answer(&mut self, env: &Env<'_>, body: Bytes) {
+        if let Some((invite, late)) = &mut self.owed {
+            *late = false;
+            let callee = &mut self.legs[MediaSide::B.index()];
+            callee.owe(*invite, body);
+            callee.go_on(env.now.mono);
+        }
+    }
+
+    /// The takeover re-INVITE that transaction `client` belongs to; `None` if it is not the outstanding one of either
+    /// leg.
+    fn leg(&mut self, purpose: Purpose, client: u32) -> Option<&mut TakeoverReinvite> {
+        let Purpose::AfterTakeover(side) = purpose else { return None };
+        Some(&mut self.legs[side.index()]).filter(|leg| leg.awaits(client))
+    }
+
+    fn on_request(
+        &self,
+        core: &mut Core,
+        env: &Env<'_>,
+        call: Box<Connected>,
+        (server, side, path): (u32, MediaSide, usize),
+        message: Arc<Message>,
+    ) -> State {
+        let method = message.method();
+        let offers = method == Method::Invite || (method != Method::Ack && message.has_sdp());
+        let is_joined = core.paths.get(path).is_some_and(|path| path.leg(side).flow.is_between_calls());
+        if method == Method::Invite && is_joined && self.ports_until.is_none() && message.to_tag().is_some() {
+            // The other call is being taken over too. Answer locally, or each would wait for the other.
+            forward::renew(core, env, server, path, &message);
+            return State::Connected(call);
+        }
+        let transfers = refer::policy(core, side) == Referral::Follow || replaces::names_dialog(&message);
+        // Both legs have our own offer open, or soon will. A transfer can be requested again later.
+        if offers || (method == Method::Refer && transfers) {
+            core.refuse(env, server, 491);
+            return State::Connected(call);
+        }
+        // The wait for a party to register again is not billed if the other party hangs up first.
+        let is_silent = self.legs[side.other().index()].is_missing(env.now.mono)
+            && core.registrant(0, side.other()).is_some()
+            && core.resources.is_anchored();
+        let call = if method == Method::Bye && is_silent { self.over_since(call) } else { call };
+        call.on_event(core, env, Event::Request { server, side, path, message })
+    }
+
+    /// Processes timers during a takeover. Session timers are suspended: a leg that moves restarts its timer, and one
+    /// that does not ends the call.
+    fn on_alarm(&mut self, core: &mut Core, env: &Env<'_>, call: Box<Connected>) -> State {
+        if env.now.mono >= call.until {
+            return call.end(core, env, 16, "duration limit");
+        }
+        if let Some(until) = self.ports_until {
+            return if env.now.mono >= until {
+                self.end(core, env, call, 47, "relay did not answer")
+            } else {
+                State::Connected(call)
+            };
+        }
+        for side in SIDES {
+            let step = self.legs[side.index()].on_alarm(core, env);
+            if matches!(step, Step::Gone | Step::Silent | Step::Refused) {
+                return self.lose(core, env, call, side, step);
+            }
+        }
+        self.settle(core, call)
+    }
+
+    fn follow(
+        &mut self,
+        core: &mut Core,
+        env: &Env<'_>,
+        call: Box<Connected>,
+        purpose: Purpose,
+        step: Option<Step>,
+    ) -> State {
+        if step == Some(Step::Done) && self.is_late() {
+            let answer = self.legs[MediaSide::A.index()].answered.take();
+            self.pass_answer(env, answer.unwrap_or_default());
+            return self.on_alarm(core, env, call);
+        }
+        match (purpose, step) {
+            (Purpose::AfterTakeover(side), Some(step @ (Step::Gone | Step::Silent | Step::Refused))) => {
+                self.lose(core, env, call, side, step)
+            }
+            _ => self.settle(core, call),
+        }
+    }
+
+    /// Once both legs have moved, re-invites one party if the other's answer changed the session.
+    fn settle(&self, core: &mut Core, call: Box<Connected>) -> State {
+        let legs = core.paths.iter_mut().flat_map(|path| &mut path.legs).zip(&self.legs);
+        legs.filter(|(_, reinvite)| reinvite.is_done()).for_each(|(leg, _)| leg.previous = None);
+        if self.is_done()
+            && let Some(side) = SIDES.into_iter().find(|side| self.legs[side.index()].turned)
+        {
+            core.reinvite = Some(TransferReinvite::news(side.other(), Instant::ORIGIN));
+        }
+        State::Connected(call)
+    }
+
+    /// Ends the call because a party did not move. Its end time is when its media was last seen.
+    fn lose(&self, core: &mut Core, env: &Env<'_>, call: Box<Connected>, side: MediaSide, step: Step) -> State {
+        let call = self.over_since(call);
+        let outcome = match step {
+            Step::Gone => "gone",
+            Step::Refused => "refused",
+            Step::Silent | Step::Wait | Step::Done => "silent",
+        };
+        let leg = answered_legs(core, &call).find(|(of, ..)| *of == side);
+        core.out.extend(leg.map(|(_, trunk, direction)| Effect::Event(Count::NotMoved { trunk, direction, outcome })));
+        let why = Why::cause(41);
+        match step {
+            // The party no longer knows the dialog, so it has hung up.
+            Step::Gone => {
+                let ending = Ending::new(200, 16, EndedBy::Switch, ENDED_WHILE_DOWN);
+                Clearing::release(core, env, &call, Some(side), &ending, why)
+            }
+            Step::Silent | Step::Wait | Step::Done => {
+                let ending = Ending::new(200, 102, EndedBy::Switch, ENDED_WHILE_DOWN);
+                Clearing::release(core, env, &call, None, &ending, why)
+            }
+            Step::Refused => {
+                let ending = Ending::new(200, 41, EndedBy::Switch, "party does not follow");
+                Clearing::release(core, env, &call, None, &ending, why)
+            }
+        }
+    }
+
+    /// Ends a call that cannot continue on this node.
+    fn end(&self, core: &mut Core, env: &Env<'_>, call: Box<Connected>, q850: u16, reason: &str) -> State {
+        self.over_since(call).end(core, env, q850, reason)
+    }
+
+    /// Sets the call's end time to when its media was last seen, but not before the answer.
+    fn over_since(&self, call: Box<Connected>) -> Box<Connected> {
+        call.ended_at(self.heard)
+    }
+}
+
+/// Opens the call's CDR rows on this node too, because those on its previous node may never be closed.
+fn open_rows(core: &mut Core, env: &Env<'_>, call: &Connected) {
+    let Some(caller) = &core.caller else { return };
+    let ending = Ending::new(200, 16, EndedBy::Switch, "");
+    let other = call.other.as_deref().map(|other| charging::row(core, env, caller, other, &ending, false));
+    let last = charging::row(core, env, caller, &call.callee, &ending, true);
+    let rows = other.into_iter().chain([last]).map(|row| Effect::Record(Record::Open(Box::new(row))));
+    core.out.extend(rows.collect::<SmallVec<[_; 2]>>());
+}

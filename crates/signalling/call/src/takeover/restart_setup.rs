@@ -1,0 +1,177 @@
+//! Takeover of an unanswered call: cancels the INVITE to the callee and routes the call again, starting with the same
+//! attempt. The caller's transaction continues on this node, and its INVITE gets one final response.
+
+use crate::context::{Env, past};
+use crate::core::attempt::{Route, Try};
+use crate::core::caller::Caller;
+use crate::core::leg::Leg;
+use crate::core::transactions::Client;
+use crate::core::{Core, response_flow};
+use crate::effect::{Effect, MediaSide, Point};
+use crate::setup::{early_media, emergency, lookups};
+use crate::state::{Admitting, Inquiring, Seizing, State};
+use crate::takeover::format::{AttemptPart, Out, Setup, TryPart};
+use crate::takeover::restore::{restore_leg, restore_target};
+use crate::takeover::undo::{Restored, Undone, moved, recall, surrender_spare};
+use primitives::clock::{Instant, Now, Wall};
+use rating::Role;
+use routing::{Attempt, BillTo, CallerId};
+use schema::Ported;
+use sip::{Flow, Message, Method, Name, Transport};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Restarts the call's setup on this node.
+pub(crate) fn begin(core: &mut Core, env: &Env<'_>, state: Admitting, undone: Option<Box<Undone>>) -> State {
+    let Some(undone) = undone else { return State::Admitting(state) };
+    let Some(setup) = undone.setup else { return State::Admitting(state) };
+    core.resources.forget_ports();
+    core.out.push_back(Effect::Checkpoint(Point::C1));
+    adopt_caller(core, env, &setup);
+    repeat_provisional(core, env, &setup);
+    let current = setup.attempt().unwrap_or(0);
+    // The members of a group are called again at once, and need their channels for that.
+    surrender_spare(core, if setup.is_group_ringing { &[] } else { &undone.invites }, Some(current));
+    for out in undone.invites {
+        // The current attempt keeps its channel.
+        let attempt = if out.attempt == current { 0 } else { out.attempt };
+        recall(core, env, Out { attempt, ..out }, Restored::Elsewhere);
+    }
+    for part in setup.early {
+        end_early(core, env, restore_leg(part, Duration::ZERO, env.now.mono));
+    }
+    let caller = (core.caller_id(), core.caller.as_deref().and_then(Caller::ported));
+    let attempts: Vec<_> = setup.route.attempts.iter().map(|part| restore_attempt(env, part, caller)).collect();
+    let (made, redirects, signatures) = (setup.route.made, setup.route.redirects, setup.signatures);
+    if setup.attempt.is_none() && !setup.is_group_ringing {
+        return admit(core, env, state);
+    }
+    let since = state.since();
+    core.route = Some(Box::new(Route { made, redirects, signatures, ..Route::new(attempts, since) }));
+    match setup.attempt {
+        Some(part) => Seizing::resume(core, env, restore_try(env, part, caller, since)),
+        None => Seizing::next(core, env).unwrap_or_else(|| admit(core, env, state)),
+    }
+}
+
+/// Admits a call for which no attempt had started, like a new call.
+fn admit(core: &mut Core, env: &Env<'_>, state: Admitting) -> State {
+    let caller = core.caller.as_ref().filter(|caller| caller.needs_channel(env));
+    let place = caller.and_then(|caller| caller.source.place(env.view));
+    match place.filter(|_| core.resources.admitted_trunk().is_none()) {
+        Some(place) => {
+            core.resources.admit(&mut core.out, place);
+            State::Admitting(state)
+        }
+        None => Inquiring::enter(core, env, state.since()),
+    }
+}
+
+/// Rebuilds the caller from its INVITE, with a flow to it from this node.
+fn adopt_caller(core: &mut Core, env: &Env<'_>, setup: &Setup) {
+    let (Some(former), Some(invite)) = (core.caller.take(), core.invite.clone()) else { return };
+    // A WebRTC client, or a phone over TLS, is unreachable until it reconnects.
+    let is_met = match former.flow.transport {
+        Transport::Udp | Transport::Tcp => true,
+        Transport::Tls => former.source.is_certified(),
+        Transport::Ws | Transport::Wss => false,
+    };
+    let comes_back = former.source.registers() && !is_met;
+    let flow = if comes_back { moved(former.flow, env.locals) } else { way_back(env, former.flow, &invite) };
+    let tag = if setup.bound { core.tag(MediaSide::A) } else { former.tag };
+    if let Some(server) = core.tx.server(former.server) {
+        server.to = response_flow(&flow, &invite);
+    }
+    let caller = Caller::of_invite(env, former.source, former.server, &invite, &flow, tag);
+    let caller = core.caller.insert(Box::new(Caller {
+        started: former.started,
+        findings: former.findings,
+        lrn: former.lrn,
+        stir: former.stir,
+        emergency: former.emergency,
+        told: setup.told.as_slice().into(),
+        ..caller
+    }));
+    emergency::present_callback(caller);
+    lookups::allow_name(caller);
+}
+
+/// The flow for responses to the caller's INVITE after a takeover. If its connection is gone, a new one is opened to
+/// its source address, at the port in its Via (RFC 3261 §18.2.2).
+fn way_back(env: &Env<'_>, flow: Flow, invite: &Message) -> Flow {
+    let mut flow = moved(flow, env.locals);
+    if flow.transport.is_reliable()
+        && flow.edge == 0
+        && let Some(via) = invite.top_via()
+    {
+        flow.remote = SocketAddr::new(flow.remote.ip(), via.port.unwrap_or(flow.transport.default_port()));
+    }
+    flow
+}
+
+/// Repeats the last provisional response from this node. A caller that requires reliable provisional responses gets
+/// only 100 until the next callee responds.
+fn repeat_provisional(core: &mut Core, env: &Env<'_>, setup: &Setup) {
+    let Some(caller) = &core.caller else { return };
+    let server = caller.server;
+    let rang = setup.attempt.as_ref().is_some_and(|attempt| attempt.ringing.is_some());
+    if !rang || caller.required.contains(&"100rel") {
+        if let Some(reply) = core.reply(server, 100, "") {
+            core.respond(env, server, 100, reply.finish());
+        }
+        return;
+    }
+    early_media::send_ringing(core, env);
+}
+
+/// Sends BYE in an early dialog in addition to the CANCEL, in case the callee has answered and its 2xx went to the
+/// call's previous node.
+fn end_early(core: &mut Core, env: &Env<'_>, mut leg: Leg) {
+    leg.take_over(env.locals, core.spare(), false);
+    let number = core.number();
+    let flow = leg.flow;
+    let mut bye = leg.dialog.request(Method::Bye, core.via(env, &flow, number), None, env.settings.max_forwards);
+    Core::sign(env, &mut bye, Name::UserAgent);
+    let bye = bye.finish();
+    let timers = &env.settings.timers;
+    let mut client = Client::other(env.now.mono, number, Method::Bye, MediaSide::B, flow, bye.clone(), timers);
+    client.credentials = core.credentials_for(&leg);
+    core.begin(client, bye);
+}
+
+fn restore_try(env: &Env<'_>, part: TryPart, caller: (CallerId, Option<Ported>), since: Instant) -> Try {
+    let then = |(wall, ago): (Wall, Duration)| Now { mono: past(env.now.mono, ago), wall };
+    let mut attempt = Try::new(part.number, restore_attempt(env, &part.plan, caller), then(part.started), since);
+    attempt.hops = part.hops.into();
+    attempt.ringing = part.ringing.map(then);
+    attempt.rang = attempt.ringing.is_some();
+    attempt
+}
+
+fn restore_attempt(env: &Env<'_>, part: &AttemptPart, (caller, ported): (CallerId, Option<Ported>)) -> Attempt {
+    let forwarded_by = part.forwarded_by.and_then(|number| env.view.number(number).cloned());
+    // An older release does not store the payer. Its rule was that the account of a forwarding DID pays.
+    let by_forwarder = || {
+        let account = forwarded_by.as_ref().filter(|_| part.plan.is_some())?.account.clone()?;
+        Some(Arc::new(BillTo {
+            account,
+            number: part.called.clone(),
+            role: Role::Forwarder,
+            deck: None,
+            previous: None,
+        }))
+    };
+    Attempt {
+        target: restore_target(&part.target, env),
+        called: part.called.clone(),
+        plan: part.plan.clone(),
+        prefix: part.prefix,
+        ring_seconds: part.ring_seconds,
+        bill_to: part.bill_to.clone().or_else(by_forwarder),
+        forwarded_by,
+        caller,
+        ported,
+        member: part.member.clone(),
+    }
+}

@@ -1,0 +1,244 @@
+//! Restores a call from its checkpoint: on the same node after its actor failed, or on the node that takes over.
+
+use crate::context::{Env, past};
+use crate::core::Core;
+use crate::core::caller::Caller;
+use crate::core::leg::{Leg, Path};
+use crate::core::onward::Onward;
+use crate::core::pending::{TransferReinvite, Transferor};
+use crate::core::resources::Resources;
+use crate::effect::MediaSide;
+use crate::identity::numbers;
+use crate::identity::source::Source;
+use crate::media::{Codecs, Media, Services, codecs_of};
+use crate::records::answered::Connected;
+use crate::records::charging::Callee;
+use crate::setup::write_invite;
+use crate::state::{Admitting, State};
+use crate::takeover::extension::LegCharges;
+use crate::takeover::format::{CallerPart, Established, LegPart, Progress, Snapshot, TargetPart};
+use crate::takeover::undo::Undone;
+use ledger::credit::Money;
+use primitives::clock::Instant;
+use rating::Deal;
+use routing::Target;
+use schema::{CallerPolicy, Ingress, Trunk};
+use sip::Message;
+use sip::session_timer::SessionTimer;
+use smallvec::SmallVec;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The parts of a restored call.
+pub(crate) struct Parts {
+    pub(crate) core: Core,
+    pub(crate) state: State,
+    /// The operations that were in progress at the checkpoint and must be rolled back.
+    pub(crate) undone: Option<Box<Undone>>,
+}
+
+/// Restores a call from a checkpoint that is `age` old.
+pub(crate) fn restore(snapshot: Snapshot, age: Duration, env: &Env<'_>) -> Parts {
+    let mut core = Core::new(snapshot.id, 0);
+    core.chance = snapshot.chance;
+    core.continue_numbers(snapshot.last_number);
+    core.takeovers = snapshot.takeovers;
+    core.note_age(age);
+    core.attempts = snapshot.attempts;
+    core.recorded = snapshot.extension.recorded;
+    core.siprec = snapshot.extension.siprec.map(|stored| Box::new(stored.restore(env)));
+    let has_channel = snapshot.caller.has_channel;
+    let mut caller = restore_caller(snapshot.caller, env);
+    caller.stir = snapshot.extension.received_stir;
+    caller.findings = snapshot.extension.findings;
+    let admitted = caller.source.trunk().filter(|_| has_channel).cloned();
+    let mut undone = Undone { invites: snapshot.invites, transfer: None, setup: None, answer: None };
+    let state = match snapshot.progress {
+        Progress::Setup(mut setup) => {
+            setup.grow_older(age);
+            let targets = setup.targets.iter().map(|(attempt, target)| (*attempt, restore_target(target, env)));
+            core.resources = Resources::restored(admitted, targets, setup.anchored);
+            core.media = Media::new([core.chance.next(), core.chance.next()]);
+            if let Ok(invite) = Message::parse(setup.invite.clone()) {
+                let invite = Arc::new(invite.from_source(caller.flow.remote));
+                caller.server = core.serve(env, MediaSide::A, &caller.flow, &invite);
+                core.invite = Some(invite);
+            }
+            setup.signatures = snapshot.signatures;
+            setup.set_payers(&snapshot.extension.attempt_payers);
+            setup.set_members(&snapshot.extension.attempt_members);
+            setup.is_group_ringing = snapshot.extension.is_group_ringing;
+            undone.setup = Some(setup);
+            // Use the wall clock, which is comparable across nodes.
+            let waited = Duration::from_millis(env.now.wall.0.saturating_sub(caller.started.0));
+            State::Admitting(Admitting::new(env, past(env.now.mono, waited)))
+        }
+        Progress::Established(mut held) => {
+            undone.transfer = held.transfer.take();
+            undone.answer = held.answer.take();
+            held.callee.user = snapshot.extension.callee_user.as_deref().map(Arc::from);
+            held.callee.destination = snapshot.extension.destination.unwrap_or_default();
+            held.callee.signed = snapshot.extension.signed;
+            if let Some(other) = &mut held.other {
+                other.destination = snapshot.extension.other_destination.unwrap_or_default();
+                other.signed = snapshot.extension.other_signed;
+            }
+            restore_deals(&mut held, snapshot.deals, &caller, env);
+            let mut call = restore_held(&mut core, env, *held, age, admitted);
+            let legs = &snapshot.extension.leg_charges;
+            call.resume_paying(env, &caller, |leg, account| reserved(&snapshot.reserved, legs, leg, account));
+            core.media.security = snapshot.security;
+            core.media.set_services(
+                snapshot.extension.services.as_ref().map(|stored| Services::restored(stored, env.now.mono, age)),
+            );
+            core.media.restore_playback();
+            core.media.identify(env.settings.fingerprint.clone());
+            if let Some(reinvite) = &mut core.reinvite {
+                reinvite.vital = !snapshot.is_reinvite_news;
+            }
+            State::Connected(Box::new(call))
+        }
+    };
+    let onward = snapshot.extension.onward;
+    core.onward = onward
+        .and_then(|stored| Onward::restored(*stored, |name, is_user| restore_source(env, name, is_user)))
+        .map(Box::new);
+    core.caller = Some(Box::new(caller));
+    core.codecs_to = codecs_between(&core);
+    let undone = Some(Box::new(undone)).filter(|undone| !undone.is_empty());
+    Parts { core, state, undone }
+}
+
+/// Looks up the credit that the leg with index `leg` had reserved from `account` at the checkpoint. A leg that is not
+/// in `legs` has only one payer, whose amount is in `of_payers`.
+fn reserved(of_payers: &[Money], legs: &[LegCharges], leg: usize, account: &str) -> Money {
+    let reserved = match legs.iter().find(|known| known.index as usize == leg) {
+        Some(leg) => leg.reserved.iter().find(|credit| credit.account == account).map(|credit| Money(credit.amount)),
+        None => of_payers.get(leg).copied(),
+    };
+    reserved.unwrap_or_default()
+}
+
+/// Restores the rates that applied when the call began.
+fn restore_deals(held: &mut Established, deals: Vec<Option<Arc<Deal>>>, caller: &Caller, env: &Env<'_>) {
+    if deals.is_empty() {
+        let called = numbers::called(env, &caller.source, &caller.called_in).unwrap_or_default();
+        held.callee.deal = held.callee.deal_again(env, caller, &called);
+        return;
+    }
+    let callees = std::iter::once(&mut held.callee).chain(held.other.as_deref_mut());
+    callees.zip(deals).for_each(|(callee, deal)| callee.deal = deal);
+}
+
+fn restore_held(
+    core: &mut Core,
+    env: &Env<'_>,
+    held: Established,
+    age: Duration,
+    admitted: Option<Arc<Trunk>>,
+) -> Connected {
+    let now = env.now.mono;
+    let targets = held.targets.into_iter().map(|(attempt, target)| (attempt, restore_target(&target, env)));
+    core.resources = Resources::restored(admitted, targets, held.anchored);
+    let legs = held.legs.map(|part| restore_leg(part, age, now));
+    let path = Path { legs, early: None, attempt: held.attempt, invite: 0, is_told: true };
+    core.paths = SmallVec::from_iter([Box::new(path)]);
+    core.media = held.media;
+    core.transferor = held.transferor.map(|(side, part)| {
+        let leg = restore_leg(part, age, now);
+        Box::new(Transferor { side, credentials: core.credentials_for(&leg), leg })
+    });
+    core.reinvite = held.reinvite.map(|side| TransferReinvite::new(side, now));
+    let since = |callee: Callee, talked| Callee { answered_mono: Some(past(now, talked)), ..callee };
+    let [of_callee, of_other, in_all] = held.talked.map(|talked| talked + age);
+    let until = now + held.left.saturating_sub(age);
+    let mut call = Connected::new(since(held.callee, of_callee), past(now, in_all), until);
+    call.side = held.side;
+    call.other = held.other.map(|other| Box::new(since(*other, of_other)));
+    call
+}
+
+/// The codecs that the trunks of both legs of an answered call allow.
+fn codecs_between(core: &Core) -> [Codecs; 2] {
+    let [a, b] = [MediaSide::A, MediaSide::B].map(|side| {
+        let party = core.party(side);
+        codecs_of(party.as_ref().and_then(Source::trunk).map(|trunk| &**trunk))
+    });
+    [write_invite::common(&a, &b), write_invite::common(&b, &a)]
+}
+
+/// The SIP user or trunk with this name.
+fn restore_source(env: &Env<'_>, name: &Arc<str>, is_user: bool) -> Source {
+    match env.view.user(name).filter(|_| is_user) {
+        Some(user) => Source::User(user.clone()),
+        None => Source::Trunk(trunk_named(env, name)),
+    }
+}
+
+fn restore_caller(part: CallerPart, env: &Env<'_>) -> Caller {
+    let source = restore_source(env, &part.name, part.is_user);
+    Caller {
+        codecs: codecs_of(source.trunk().map(|trunk| &**trunk)),
+        source,
+        server: 0,
+        flow: part.flow,
+        roams: part.pinned,
+        started: part.started,
+        caller_in: part.caller_in,
+        called_in: part.called_in,
+        called: Box::default(),
+        identity: trunk::Identity::default(),
+        stir: None,
+        lrn: part.lrn,
+        findings: None,
+        call_id: part.call_id,
+        tag: part.tag,
+        options: SmallVec::new(),
+        required: SmallVec::new(),
+        session: None,
+        emergency: part.emergency,
+        hidden: part.hidden,
+        told: Box::default(),
+    }
+}
+
+pub(crate) fn restore_leg(part: LegPart, age: Duration, now: Instant) -> Leg {
+    let since = part.timer.map_or(now, |(_, _, ran)| past(now, ran + age));
+    let timer = part.timer.map(|(seconds, we_refresh, _)| SessionTimer::new(since, seconds, we_refresh));
+    Leg {
+        dialog: part.dialog,
+        flow: part.flow,
+        previous: None,
+        pinned: part.pinned,
+        timer,
+        timer_since: since,
+        updates: part.updates,
+        unanswered: 0,
+        attempt: part.attempt,
+        gone: part.gone,
+    }
+}
+
+pub(crate) fn restore_target(part: &TargetPart, env: &Env<'_>) -> Target {
+    match part {
+        TargetPart::Trunk(name) => Target::Trunk(trunk_named(env, name)),
+        TargetPart::Registered(name) => Target::Registered(trunk_named(env, name)),
+        TargetPart::User(name) => match env.view.user(name) {
+            Some(user) => Target::User(user.clone()),
+            None => Target::Registered(trunk_named(env, name)),
+        },
+    }
+}
+
+/// The trunk with this name or, if it has since been deleted, a placeholder with only the name, which the CDR needs.
+fn trunk_named(env: &Env<'_>, name: &Arc<str>) -> Arc<Trunk> {
+    env.view.trunk(name).cloned().unwrap_or_else(|| {
+        Arc::new(Trunk {
+            session_expires: 0,
+            redirect: schema::Redirect::Pass,
+            refer: schema::Referral::Pass,
+            ingress: Some(Ingress { caller_policy: CallerPolicy::Pass, ..Ingress::default() }),
+            ..Trunk::named(name)
+        })
+    })
+}

@@ -1,0 +1,72 @@
+//! The test calls that this node is placing. Their INVITEs come from the node itself, and are identified by a random
+//! Call-ID together with the source address.
+
+use schema::Trunk;
+use sip::{Flow, Message};
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// A test call whose INVITE is expected.
+#[derive(Debug)]
+struct Expected {
+    call_id: Box<str>,
+    source: SocketAddr,
+    origin: Arc<Trunk>,
+}
+
+/// The test calls of a node.
+#[derive(Debug, Default)]
+pub struct TestCalls(Mutex<Vec<Expected>>);
+
+/// Admits the INVITE of one test call until it is dropped.
+#[derive(Debug)]
+pub struct TestTicket {
+    calls: Arc<TestCalls>,
+    call_id: Box<str>,
+}
+
+impl TestCalls {
+    /// The start of the Call-ID of every test call. It spares all other calls the lock.
+    pub const CALL_ID: &str = "tandem-test-";
+    /// The most test calls that a node places at once.
+    pub const MOST: usize = 8;
+
+    fn lock(&self) -> MutexGuard<'_, Vec<Expected>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Expects an INVITE from `source` that tests `trunk`. `random` must be unguessable. `None` if there are
+    /// [`Self::MOST`] test calls already.
+    #[must_use]
+    pub fn expect(self: &Arc<Self>, trunk: &str, source: SocketAddr, random: u128) -> Option<TestTicket> {
+        let call_id: Box<str> = format!("{}{random:032x}", Self::CALL_ID).into();
+        let mut all = self.lock();
+        (all.len() < Self::MOST).then(|| {
+            all.push(Expected { call_id: call_id.clone(), source, origin: Trunk::of_test(trunk).into() });
+            TestTicket { calls: Arc::clone(self), call_id }
+        })
+    }
+
+    /// The stand-in trunk of an expected test call; `None` for any other INVITE.
+    pub(crate) fn origin(&self, invite: &Message, flow: &Flow) -> Option<Arc<Trunk>> {
+        let call_id = Some(invite.call_id()).filter(|id| id.starts_with(Self::CALL_ID))?;
+        let is_source = |source: SocketAddr| {
+            (source.ip().to_canonical(), source.port()) == (flow.remote.ip().to_canonical(), flow.remote.port())
+        };
+        self.lock().iter().find(|one| *one.call_id == *call_id && is_source(one.source)).map(|one| one.origin.clone())
+    }
+}
+
+impl TestTicket {
+    /// The Call-ID that the INVITE must have.
+    #[must_use]
+    pub fn call_id(&self) -> &str {
+        &self.call_id
+    }
+}
+
+impl Drop for TestTicket {
+    fn drop(&mut self) {
+        self.calls.lock().retain(|one| one.call_id != self.call_id);
+    }
+}

@@ -1,0 +1,170 @@
+//! Attended transfer (RFC 5589 §7): a transferor with two calls through this switch asks us to join its peers. Like any
+//! user agent, this call sends the other an INVITE with Replaces. It uses the internal flow ([`Flow::between_calls`]),
+//! so the other call may be on another node. Both calls keep their CDRs, and the party that placed them pays for both,
+//! as if its own phone had bridged them.
+
+use crate::context::Env;
+use crate::core::leg::{GUEST, Leg};
+use crate::core::pending::{AttendedTransfer, Subscription, TransferReinvite};
+use crate::core::transactions::{Client, Purpose};
+use crate::core::{Core, advertised};
+use crate::dialog::abandoned_invite;
+use crate::effect::MediaSide;
+use crate::id::CallId;
+use crate::identity::asserted::escaped;
+use crate::transfer::blind::number_of;
+use crate::transfer::refer::{self, Asked, Refused};
+use crate::transfer::reinvite;
+use bytes::Bytes;
+use schema::Srtp;
+use sip::dialog::Dialog;
+use sip::header::Replaces;
+use sip::session_timer::SessionTimer;
+use sip::{Builder, Flow, Message, Method, Name};
+use std::time::Duration;
+
+/// How long an attended transfer waits for the other call to answer our INVITE with Replaces. That call's party has
+/// about 32 s to answer, and a node that fails meanwhile sends nothing.
+const PATIENCE: Duration = Duration::from_secs(40);
+
+/// The outcome of an attended transfer's INVITE with Replaces to the transferor's other call.
+pub(crate) enum Joined {
+    /// The other call has not responded to the INVITE with Replaces yet.
+    Pending,
+    /// The transfer succeeded. Holds the transferor's side and its leg, which has been removed from the call.
+    Done(MediaSide, Box<Leg>),
+    /// The transfer failed and the call is unchanged.
+    Failed,
+}
+
+/// Handles a REFER that names a dialog of another call.
+pub(crate) fn begin(core: &mut Core, env: &Env<'_>, server: u32, by: MediaSide, message: &Message) {
+    if let Err(refused) = ask(core, env, server, by, message) {
+        refer::refuse(core, env, server, refused);
+    }
+}
+
+fn ask(core: &mut Core, env: &Env<'_>, server: u32, by: MediaSide, message: &Message) -> Result<(), Refused> {
+    let asked = refer::read(message)?;
+    // Only our own dialogs can be reached from here.
+    let replaces = asked.replaces.as_deref().and_then(Replaces::parse);
+    let other = replaces.and_then(|replaces| CallId::in_tag(replaces.to_tag.as_bytes()));
+    let other = other.filter(|other| *other != core.id).ok_or(Refused::Code(603))?;
+    if refer::is_busy(core) {
+        return Err(Refused::Code(491));
+    }
+    let seed = core.chance.next();
+    let mut handover = core.media.hand_over(by, seed).ok_or(Refused::Code(488))?;
+    if core.media.is_secured() {
+        let maker = core.key_maker(env);
+        handover.secure(Srtp::Optional, maker);
+    }
+    let offer = handover.offer(&None).map_err(|error| Refused::Code(error.status()))?;
+    refer::accept(core, env, server, by, &asked);
+    let id = message.cseq().map_or(0, |cseq| cseq.number);
+    let mut subscription = asked.subscribes.then(|| Subscription::new(by, id));
+    if let Some(subscription) = &mut subscription {
+        subscription.progress(core, env, 100);
+    }
+    let client = invite(core, env, by, other, &asked, &offer);
+    let until = env.now.mono + PATIENCE;
+    core.attended = Some(Box::new(AttendedTransfer { by, client, handover, subscription, until }));
+    Ok(())
+}
+
+/// Sends the INVITE with Replaces. From and To have each party's number as the other party knows it.
+fn invite(core: &mut Core, env: &Env<'_>, by: MediaSide, other: CallId, asked: &Asked, offer: &Bytes) -> u32 {
+    let (flow, number) = (Flow::between_calls(), core.number());
+    let here = advertised(env, &flow);
+    let is_hidden = core.caller.as_ref().is_some_and(|caller| caller.hidden);
+    let [from, to] = [by.other(), by].map(|side| {
+        let known = number_of(core, env, side).filter(|_| !is_hidden);
+        known.map_or_else(|| "anonymous".to_owned(), |number| escaped(&number).into_owned())
+    });
+    let (tag, seed) = (core.tag(by), core.chance.next());
+    let mut invite = Builder::request(Method::Invite, &format!("sip:{other}@{here}"))
+        .header(Name::Via, core.via(env, &flow, number))
+        .header(Name::MaxForwards, env.settings.max_forwards)
+        .header(Name::From, format_args!("<sip:{from}@{here}>;tag={tag}"))
+        .header(Name::To, format_args!("<sip:{to}@{here}>"))
+        .header(Name::CallId, format_args!("{seed:016x}"))
+        .header(Name::CSeq, "1 INVITE")
+        .header(Name::Contact, core.contact_as(env, &flow, false, None))
+        .header(Name::Allow, crate::capabilities::ALLOW)
+        .header(Name::Supported, crate::capabilities::SUPPORTED)
+        .header(Name::Replaces, asked.replaces.as_deref().unwrap_or(""));
+    Core::sign(env, &mut invite, Name::UserAgent);
+    let bytes = invite.finish_with("application/sdp", offer);
+    let mut client = Client::invite(env.now.mono, number, by, flow, bytes.clone(), &env.settings.timers);
+    (client.purpose, client.attempt) = (Purpose::Setup, GUEST);
+    core.begin(client, bytes);
+    number
+}
+
+/// Handles the response to an attended transfer's INVITE with Replaces, and on a 2xx replaces the transferor with the
+/// other call.
+pub(crate) fn on_response(core: &mut Core, env: &Env<'_>, client: u32, message: &Message) -> Joined {
+    let code = message.code().unwrap_or(0);
+    let Some(attended) = core.attended.take_if(|attended| code >= 200 && attended.client == client) else {
+        return Joined::Pending;
+    };
+    if code >= 300 {
+        return fail(core, env, *attended, code);
+    }
+    let AttendedTransfer { by, client, handover, subscription, until } = *attended;
+    let accepted = new_leg(core, env, client, message)
+        .and_then(|leg| Some((leg, message.sdp()?)))
+        .and_then(|(leg, body)| core.media.adopt(&mut core.out, handover.clone(), &body).ok().map(|()| leg));
+    let Some(leg) = accepted else {
+        abandoned_invite::end_fork(core, env, client, message);
+        return fail(core, env, AttendedTransfer { by, client, handover, subscription, until }, 488);
+    };
+    let old = core.take_place(env, by, leg, client, subscription);
+    core.reinvite = Some(TransferReinvite::new(by.other(), env.now.mono));
+    reinvite::on_alarm(core, env);
+    Joined::Done(by, Box::new(old))
+}
+
+/// Handles an INVITE to the other call that got no response.
+pub(crate) fn on_lost(core: &mut Core, env: &Env<'_>, client: u32) -> Joined {
+    match core.attended.take_if(|attended| attended.client == client) {
+        Some(attended) => fail(core, env, *attended, 408),
+        None => Joined::Pending,
+    }
+}
+
+/// Fails the transfer if the other call's timeout has expired.
+pub(crate) fn on_alarm(core: &mut Core, env: &Env<'_>) -> Joined {
+    let Some(attended) = core.attended.take_if(|attended| attended.until <= env.now.mono) else {
+        return Joined::Pending;
+    };
+    abandoned_invite::give_up(core, env, attended.client, None);
+    fail(core, env, *attended, 408)
+}
+
+/// Abandons the transfer because this call is ending.
+pub(crate) fn give_up(core: &mut Core, env: &Env<'_>) {
+    if let Some(attended) = core.attended.take() {
+        abandoned_invite::give_up(core, env, attended.client, None);
+        fail(core, env, *attended, 487);
+    }
+}
+
+/// Notifies the transferor of the failure, unless it has hung up.
+fn fail(core: &mut Core, env: &Env<'_>, attended: AttendedTransfer, code: u16) -> Joined {
+    let is_there = core.paths.first().is_some_and(|path| !path.leg(attended.by).gone);
+    if let Some(subscription) = attended.subscription.filter(|_| is_there) {
+        subscription.finish(core, env, code);
+    }
+    Joined::Failed
+}
+
+/// Creates the leg to the other call of an attended transfer. We refresh its session, to detect the loss of that call.
+fn new_leg(core: &mut Core, env: &Env<'_>, client: u32, message: &Message) -> Option<Leg> {
+    let client = core.tx.client(client)?;
+    let dialog = Dialog::uac_of(client.request.as_ref()?, message)?;
+    let mut leg = Leg::new(dialog, client.to, true, message, env.locals).of_attempt(GUEST);
+    let seconds = env.settings.session_expires.max(env.settings.min_se);
+    leg.start_timer(env.now.mono, Some(SessionTimer::new(env.now.mono, seconds, true)));
+    Some(leg)
+}

@@ -1,0 +1,387 @@
+//! A blind transfer that the switch performs itself: the paying account, the offer to the new leg, and the replacement
+//! of the transferor.
+//!
+//! The new party is offered the remaining party's last SDP rather than an offerless INVITE, because every user agent
+//! accepts an offer and many gateways refuse to make one. The remaining party then gets the answer in a re-INVITE.
+
+use crate::context::Env;
+use crate::core::Core;
+use crate::core::attempt::{Try, trunk_of};
+use crate::core::caller::Caller;
+use crate::core::leg::Leg;
+use crate::core::onward::Origin;
+use crate::core::pending::{Subscription, TransferReinvite, Transferor};
+use crate::dialog::bye::Why;
+use crate::dialog::{abandoned_invite, ack};
+use crate::effect::{Direction, Effect, Event as Count, MediaSide, Point, Wanted};
+use crate::identity::asserted::{Retold, Said, at_host};
+use crate::identity::numbers;
+use crate::identity::source::Source;
+use crate::input::Hop;
+use crate::media::{Codecs, Handover, Ports, Recording, Services, codecs_of};
+use crate::record::{EndedBy, Record};
+use crate::records::answered::Connected;
+use crate::records::charging::{self, Callee, Ending, Payer};
+use crate::setup::dialling::Dialler;
+use crate::setup::gate;
+use crate::setup::write_invite::{self, Content};
+use crate::transfer::onward::{self, Continued};
+use crate::transfer::refer::Asked;
+use crate::transfer::reinvite;
+use schema::Srtp;
+use sip::addr::NameAddr;
+use sip::dialog::Dialog;
+use sip::session_timer::SessionTimer;
+use sip::{Message, Name};
+use smallvec::SmallVec;
+use std::sync::Arc;
+use trunk::Failure;
+use trunk::caller::Presented;
+
+/// A transfer in progress.
+#[derive(Clone, Debug)]
+pub(crate) struct Transfer {
+    /// The transferor's side, which will be replaced.
+    pub(crate) by: MediaSide,
+    /// The transferor as the caller of the new leg, which uses its routing plan, identity and account.
+    pub(crate) payer: Box<Caller>,
+    /// Set if a local party sends the call onward. `payer` is then the party that had called it.
+    continued: Option<Box<Continued>>,
+    pub(crate) subscription: Option<Subscription>,
+    referred_by: Option<Box<str>>,
+    pub(crate) handover: Handover,
+    /// The codecs allowed towards each side after the transfer.
+    codecs: [Codecs; 2],
+}
+
+impl Transfer {
+    /// Creates the transfer for a REFER, or returns the status for rejecting it.
+    pub(crate) fn new(
+        core: &mut Core,
+        env: &Env<'_>,
+        by: MediaSide,
+        asked: &Asked,
+        message: &Message,
+    ) -> Result<Self, u16> {
+        let seed = core.chance.next();
+        let handover = core.media.hand_over(by, seed).ok_or(488_u16)?;
+        let payer = payer(core, env, by, asked, message).ok_or(403_u16)?;
+        let id = message.cseq().map_or(0, |cseq| cseq.number);
+        let subscription = asked.subscribes.then(|| Subscription::new(by, id));
+        Ok(Self {
+            by,
+            payer: Box::new(payer),
+            continued: None,
+            subscription,
+            referred_by: asked.referred_by.clone(),
+            handover,
+            codecs: [None, None],
+        })
+    }
+
+    /// Routes and creates the transfer that replaces a local party; `None` if its destination cannot be called.
+    pub(crate) fn onward(core: &mut Core, env: &Env<'_>, call: &Connected) -> Option<Self> {
+        let (by, payer, continued) = onward::plan(core, env, call)?;
+        let seed = core.chance.next();
+        Some(Self {
+            by,
+            payer: Box::new(payer),
+            continued: Some(Box::new(continued)),
+            subscription: None,
+            referred_by: None,
+            handover: core.media.hand_over(by, seed)?,
+            codecs: [None, None],
+        })
+    }
+
+    /// Whether a local party sends the call onward, rather than a party that sent REFER.
+    pub(crate) const fn is_onward(&self) -> bool {
+        self.continued.is_some()
+    }
+
+    /// The ingress fields of the new leg's CDR rows; `None` for those of the caller.
+    fn cdr_payer(&self) -> Option<Payer> {
+        self.continued.as_ref().map_or_else(|| Some(Payer::of(&self.payer)), |continued| continued.payer.clone())
+    }
+
+    /// The ports that the call needs once the new party has joined it.
+    fn ports(&self, core: &Core, attempt: &Try) -> Wanted {
+        let stays = core.paths.first().map(|path| path.leg(self.by.other()).flow.remote.ip());
+        let Some((stays, hop)) = stays.zip(attempt.hops.front()) else { return Wanted::new() };
+        let comes = hop.media_peer(stays);
+        self.handover.wanted(if self.by == MediaSide::A { [comes, stays] } else { [stays, comes] })
+    }
+
+    /// After the transferor has hung up, blocks the new party's early media if it may be encrypted.
+    pub(crate) fn await_keys(&self, core: &mut Core) {
+        if !self.handover.is_plain() {
+            core.media.block_early_media();
+        }
+    }
+
+    /// Notifies the transferor of a provisional response.
+    pub(crate) fn progress(&mut self, core: &mut Core, env: &Env<'_>, code: u16) {
+        if let Some(subscription) = &mut self.subscription {
+            subscription.progress(core, env, code);
+        }
+    }
+
+    /// Replaces the transferor with the new party, which has answered. On error the call is unchanged, and the new leg
+    /// gets ACK and BYE.
+    pub(crate) fn join(
+        self,
+        core: &mut Core,
+        env: &Env<'_>,
+        call: Box<Connected>,
+        attempt: &Try,
+        message: &Message,
+    ) -> Result<Box<Connected>, Box<Connected>> {
+        let mut handover = self.handover.clone();
+        // With parallel forks, check this phone's answer against its own offer.
+        handover.wish(attempt.wish(), attempt.way(env));
+        if let Some(offer) = core.offered(attempt.client) {
+            handover.recall(&offer);
+        }
+        let stays = self.by.other();
+        let told = if self.is_onward() && core.reinvite.is_none() { core.media.last(stays) } else { None };
+        let accepted = new_leg(core, env, attempt, message)
+            .and_then(|leg| Some((leg, message.sdp()?)))
+            .and_then(|(leg, body)| core.media.adopt(&mut core.out, handover, &body).ok().map(|()| leg));
+        let Some(leg) = accepted else {
+            abandoned_invite::end_fork(core, env, attempt.client, message);
+            return Err(call);
+        };
+        core.codecs_to = self.codecs.clone();
+        let old = core.take_place(env, self.by, leg, attempt.client, self.subscription);
+        let call = self.records(core, env, call, &old, attempt);
+        if self.is_onward() || attempt.plan.target.is_local_party() {
+            let origin =
+                self.continued.map_or_else(|| Origin::of(env, &self.payer, None), |continued| continued.origin);
+            onward::begin(core, env, self.by, attempt, origin);
+        }
+        let may_be_rejected = told.is_some_and(|told| core.media.keeps_audio(stays, told));
+        core.reinvite = Some(TransferReinvite { may_be_rejected, ..TransferReinvite::new(stays, env.now.mono) });
+        reinvite::on_alarm(core, env);
+        Ok(call)
+    }
+
+    /// Closes the departing leg's CDR row and opens the new one. If we called the remaining leg, its row stays open
+    /// too, because its carrier keeps charging.
+    fn records(
+        &self,
+        core: &mut Core,
+        env: &Env<'_>,
+        call: Box<Connected>,
+        old: &Leg,
+        attempt: &Try,
+    ) -> Box<Connected> {
+        let mut callee = Callee::paid_by(attempt, self.cdr_payer());
+        let then = call.end_of(self.by, env);
+        let menu = self.continued.as_ref().map(|continued| (&continued.charged, then.now.mono));
+        callee.answer(core, env, attempt, call.callee_of(self.by), menu);
+        core.count_end(&then, old, self.by, &call);
+        let (until, answered) = (call.until, call.answered);
+        let mut legs = call.into_callees();
+        if let Some(leaving) = legs[self.by.index()].take() {
+            core.close_row(&then, &leaving, &Ending::new(200, 16, EndedBy::Callee, "transferred"));
+        }
+        if self.is_onward() {
+            callee.begin_to_pay(core, env);
+        }
+        let stays = legs[self.by.other().index()].take();
+        if let Some(caller) = &core.caller {
+            let ending = Ending::new(200, 16, EndedBy::Switch, "");
+            let opened = stays.iter().map(|stays| charging::row(core, env, caller, stays, &ending, false));
+            let rows: SmallVec<[_; 2]> =
+                opened.chain([charging::row(core, env, caller, &callee, &ending, true)]).collect();
+            core.out.extend(rows.into_iter().map(|row| Effect::Record(Record::Open(Box::new(row)))));
+        }
+        core.out.push_back(Effect::Event(Count::Answered { trunk: attempt.metric(), direction: Direction::Egress }));
+        let trunks = [self.payer.source.trunk(), trunk_of(&attempt.plan.target)];
+        let limits = trunks.into_iter().flatten().map(|trunk| trunk.max_call_seconds).filter(|seconds| *seconds > 0);
+        let until = limits
+            .fold(until, |until, seconds| until.min(env.now.mono + std::time::Duration::from_secs(u64::from(seconds))));
+        Box::new(Connected { callee, side: self.by, other: stays, until, answered, left: None, over_since: None })
+    }
+}
+
+impl Dialler for Transfer {
+    fn payer(&self) -> Option<&Caller> {
+        Some(&self.payer)
+    }
+
+    fn prepare(&mut self, core: &mut Core, env: &Env<'_>, attempt: &mut Try) -> Option<Wanted> {
+        self.codecs = write_invite::prepare_for(core, env, &self.payer, self.by, attempt);
+        let seed = core.chance.next();
+        if let Some(handover) = core.media.hand_over(self.by, seed) {
+            self.handover.renew(handover);
+        }
+        let stays = core.party(self.by.other());
+        let recording = Recording::of(
+            env,
+            stays.as_ref().map(numbers::origin),
+            &self.payer.called,
+            &attempt.plan,
+            self.payer.emergency,
+        );
+        attempt.is_recorded = recording.is_some();
+        let mut parties = [stays.as_ref().map(numbers::origin); 2];
+        parties[self.by.index()] = Some(attempt.plan.target.as_origin());
+        self.handover
+            .set_services(Services::recorded(Services::between(env, parties, self.payer.emergency), recording));
+        let stays = stays.as_ref().and_then(Source::trunk);
+        attempt.srtp = write_invite::srtp_between(stays, attempt, self.payer.emergency);
+        let has_keys = attempt.srtp != Srtp::Off || core.media.is_secured() || attempt.hops.iter().any(Hop::is_web);
+        let wants_keys = has_keys || self.handover.needs_clear_audio();
+        let maker = if wants_keys { core.key_maker(env) } else { None };
+        self.handover.secure(attempt.srtp, maker);
+        (write_invite::is_relayed(stays, attempt) && !core.resources.is_anchored()).then(|| self.ports(core, attempt))
+    }
+
+    fn anchor(&mut self, _: &mut Core, ports: Ports) {
+        self.handover.anchor(ports);
+    }
+
+    fn invite(&mut self, core: &mut Core, env: &Env<'_>, attempt: &mut Try) -> Result<(), Failure> {
+        self.handover.wish(attempt.wish(), attempt.way(env));
+        if attempt.unfit(env, self.handover.is_secured()).is_some() {
+            return Err(Failure::Unfit);
+        }
+        let codecs = &self.codecs[self.by.index()];
+        let offer = self.handover.offer(codecs).map_err(|error| write_invite::failure_of(&error))?;
+        if core.paths.first().is_some_and(|path| path.leg(self.by).gone) {
+            core.media.make_way(self.by);
+            self.await_keys(core);
+        }
+        core.out.push_back(Effect::Checkpoint(Point::C0));
+        let call = self.continued.as_ref().map(|continued| &continued.origin);
+        let name = call.map_or("", |call| &call.name);
+        let said = Said { from: name, asserted: if self.payer.hidden { "" } else { name }, ..Said::default() };
+        let content = Content {
+            side: self.by,
+            forwards: call.map_or(env.settings.max_forwards, |call| call.forwards),
+            content_type: "application/sdp",
+            body: &offer,
+        };
+        let target = attempt.plan.target.clone();
+        write_invite::send(core, env, &self.payer, &said, attempt, &content, |builder, host| {
+            let referred_by = self.referred_by.as_deref().and_then(NameAddr::parse);
+            let from = numbers::notation(env, &self.payer.source);
+            let retold = Retold { host, from, to: env.view.notation(target.as_origin()) };
+            if let Some(referred_by) = referred_by.and_then(|by| at_host(&by, &retold)) {
+                builder.add(Name::ReferredBy, referred_by);
+            }
+        })
+    }
+
+    fn close_attempt(&self, core: &mut Core, env: &Env<'_>, attempt: &Try, ending: &Ending) {
+        let callee = Callee::paid_by(attempt, self.cdr_payer()).unanswered(core, env, Some(attempt));
+        core.count_failed_attempt(attempt, ending.code);
+        // Checkpoint first, so that this row's attempt number is never reused.
+        core.out.push_back(Effect::Checkpoint(Point::C4));
+        core.close_row(env, &callee, ending);
+    }
+}
+
+/// Builds the `Caller` for the new leg of a transfer from the transferor, which pays for that leg. The caller ID is the
+/// remaining party's number, if the transferor's policy allows it.
+fn payer(core: &Core, env: &Env<'_>, by: MediaSide, asked: &Asked, message: &Message) -> Option<Caller> {
+    let source = core.party(by)?;
+    let caller = core.caller.as_ref()?;
+    let stays = core.paths.first()?.leg(by.other());
+    let hidden = stays.attempt == 0 && caller.hidden;
+    let shown = number_of(core, env, by.other())?;
+    let party = core.party(by.other());
+    let notation = party.as_ref().map(|party| numbers::notation(env, party)).unwrap_or_default();
+    let presented = Presented { from: &shown, asserted: None, privacy: hidden, notation };
+    let mut identity = trunk::caller::of_origin(env.view, numbers::origin(&source), &presented);
+    // The extension is the transferor's, so do not present it.
+    identity.extension = None;
+    Some(Caller {
+        called: gate::target(env, &source, &asked.number).unwrap_or_default().into(),
+        codecs: codecs_of(party.as_ref().and_then(Source::trunk).map(|trunk| &**trunk)),
+        source,
+        server: 0,
+        flow: stays.flow,
+        roams: false,
+        started: env.now.wall,
+        caller_in: shown.into(),
+        called_in: asked.number.as_str().into(),
+        identity,
+        lrn: Arc::default(),
+        stir: None,
+        findings: None,
+        call_id: message.call_id().into(),
+        tag: Arc::default(),
+        options: SmallVec::new(),
+        required: SmallVec::new(),
+        session: None,
+        emergency: false,
+        hidden,
+        told: Box::default(),
+    })
+}
+
+/// The phone number of the party on `side`, as the other party knows it.
+pub(crate) fn number_of(core: &Core, env: &Env<'_>, side: MediaSide) -> Option<String> {
+    let leg = core.paths.first()?.leg(side);
+    if leg.attempt == 0 { Some(core.caller.as_ref()?.caller_in.to_string()) } else { called_number(core, env, leg) }
+}
+
+/// A called party's number, converted back from the notation in its dialog's remote address.
+fn called_number(core: &Core, env: &Env<'_>, leg: &Leg) -> Option<String> {
+    let to = sip::addr::NameAddr::parse(leg.dialog.remote())?;
+    let number = to.parsed_uri()?.number()?;
+    let target = core.resources.seized_target(leg.attempt);
+    let prefix = target.and_then(|target| Some(&*trunk_of(target)?.egress.as_ref()?.tech_prefix)).unwrap_or("");
+    let notation = target.map(|target| env.view.notation(target.as_origin())).unwrap_or_default();
+    Some(trunk::translate::sent(&number, prefix, &notation))
+}
+
+/// Creates the leg to the transfer target from its 2xx.
+fn new_leg(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &Message) -> Option<Leg> {
+    let client = core.tx.client(attempt.client)?;
+    let (request, flow, roams) = (client.request.clone()?, client.to, client.roams);
+    let leg = Leg::new(Dialog::uac_of(&request, message)?, flow, roams, message, env.locals);
+    let mut leg = leg.of_attempt(attempt.number);
+    let agreed = attempt.session.answered(env.now.mono, message);
+    let own = attempt.asks_session.then(|| SessionTimer::new(env.now.mono, attempt.session.seconds, true));
+    leg.start_timer(env.now.mono, agreed.or(own));
+    Some(leg)
+}
+
+impl Core {
+    /// Replaces the transferor on `side` with `leg`, which the INVITE of transaction `client` created, and returns the
+    /// transferor's old leg. The transferor is notified, unless it suppressed the subscription, and its dialog is
+    /// ended.
+    pub(crate) fn take_place(
+        &mut self,
+        env: &Env<'_>,
+        side: MediaSide,
+        leg: Leg,
+        client: u32,
+        subscription: Option<Subscription>,
+    ) -> Leg {
+        self.drop_pending(env);
+        match subscription {
+            Some(subscription) => subscription.finish(self, env, 200),
+            None => self.bye(env, side, &Why::Unsaid),
+        }
+        let won = leg.dialog.remote_tag().into();
+        let old = std::mem::replace(self.paths[0].leg_mut(side), leg);
+        if let Some(client) = self.tx.client(client) {
+            client.won = Some(won);
+        }
+        ack::acknowledge(self, env, client, 0, "", b"");
+        self.forget_leg(env, side);
+        if subscription.is_some() && !old.gone {
+            let credentials = self.credentials_for(&old);
+            self.transferor = Some(Box::new(Transferor { side, leg: old.clone(), credentials }));
+        }
+        self.give_back(&old);
+        self.route = None;
+        // Checkpoint, so that after a takeover the parties match the CDR rows.
+        self.out.push_back(Effect::Checkpoint(Point::C4));
+        old
+    }
+}

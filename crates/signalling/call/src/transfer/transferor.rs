@@ -1,0 +1,50 @@
+//! Keeps the transferor's leg while the transferor is notified of the transfer's result. The transferor sends BYE
+//! itself, as user agents do after a successful NOTIFY (RFC 5589 §6), or gets our BYE once that NOTIFY is answered or
+//! times out.
+
+use crate::context::Env;
+use crate::core::Core;
+use crate::core::transactions::{Client, Purpose};
+use primitives::clock::Instant;
+use sip::{Message, Method, Name};
+
+/// Returns whether `message` is a BYE from the detached transferor, and if so drops the transferor's leg.
+pub(crate) fn takes(core: &mut Core, message: &Message) -> bool {
+    let takes = message.method() == Method::Bye
+        && core.transferor.as_ref().is_some_and(|transferor| transferor.leg.dialog.matches(message));
+    if takes {
+        core.transferor = None;
+    }
+    takes
+}
+
+/// When the transferor's leg must be ended: immediately, if it still exists and no NOTIFY is pending.
+pub(crate) fn poll_timeout(core: &Core) -> Option<Instant> {
+    (core.transferor.is_some() && !is_notified(core)).then_some(Instant::ORIGIN)
+}
+
+fn is_notified(core: &Core) -> bool {
+    core.tx.clients.iter().any(|client| client.purpose == Purpose::Notify && client.is_needed())
+}
+
+/// Ends the transferor's leg unless a NOTIFY is pending.
+pub(crate) fn end(core: &mut Core, env: &Env<'_>) {
+    if !is_notified(core) {
+        end_now(core, env);
+    }
+}
+
+/// Ends the transferor's leg, even if a NOTIFY is pending.
+pub(crate) fn end_now(core: &mut Core, env: &Env<'_>) {
+    let Some(mut transferor) = core.transferor.take() else { return };
+    let number = core.number();
+    let flow = transferor.leg.flow;
+    let via = core.via(env, &flow, number);
+    let mut bye = transferor.leg.dialog.request(Method::Bye, via, None, env.settings.max_forwards);
+    Core::sign(env, &mut bye, Name::UserAgent);
+    let bye = bye.finish();
+    let timers = &env.settings.timers;
+    let mut client = Client::other(env.now.mono, number, Method::Bye, transferor.side, flow, bye.clone(), timers);
+    client.credentials = transferor.credentials;
+    core.begin(client, bye);
+}

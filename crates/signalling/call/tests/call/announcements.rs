@@ -1,0 +1,180 @@
+//! What a call plays to its parties, and when.
+
+use call::effect::{EngineRequest, MediaSide, Playback};
+use ledger::credit::Money;
+use std::time::Duration;
+use testkit::tables::view;
+use testkit::{Agent, Faults, Script, World};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+const TABLES: &str = r#"
+[[account]]
+name = "acme"
+currency = "EUR"
+sell_deck = "sell"
+billing = "prepaid"
+balance = "1"
+announcements = { OCCASIONS }
+
+[[trunk]]
+name = "ingress"
+account = "acme"
+ingress = { from = ["192.0.2.1"], plan = "retail", caller_policy = "pass" }
+
+[[trunk]]
+name = "egress"
+egress = { gateways = ["192.0.2.2:5060"] }
+
+[[plan]]
+name = "retail"
+route = [{ prefix = "44", trunks = ["egress"] }]
+
+[[deck]]
+name = "sell"
+currency = "EUR"
+rate = [{ prefix = "4", rate = "0.6000" }]
+
+[[number]]
+number = "+442071230000"
+to = "announcement:ringback-us"
+
+[[number]]
+number = "+442071230002"
+to = "trunk:egress"
+on_busy = "announcement:ringback-us"
+"#;
+
+const MOBILE: &str = "447700900123";
+/// Credit for 100 seconds.
+const CREDIT: i64 = 1_000_000;
+
+fn calling(number: &str, occasions: &str, credit: i64, callee: Script) -> World {
+    let mut world = World::new(5, Faults::default(), Script::default(), vec![callee]);
+    world.node.view = view(&TABLES.replace("OCCASIONS", occasions));
+    world.node.policy.credit = Some(Money(credit));
+    world.call(number);
+    world.run_for(SECOND * 2);
+    world
+}
+
+/// What the engine was last asked to play to a party.
+fn played(world: &World, side: MediaSide) -> Option<&Playback> {
+    world.node.engine.iter().rev().find_map(|request| match request {
+        EngineRequest::Play { to, playback } if *to == side => Some(playback.as_ref()),
+        EngineRequest::Play { .. } | EngineRequest::Configure(_) | EngineRequest::Info { .. } => None,
+    })?
+}
+
+fn hears(world: &World, side: MediaSide, name: &str) -> bool {
+    played(world, side).is_some_and(|playback| Some(&playback.sound) == prompts::built_in(name).as_ref())
+}
+
+fn settle(world: &mut World) {
+    world.run_for(SECOND * 200);
+    world.assert_settled();
+}
+
+#[test]
+fn announcement_answers_and_hangs_up_when_it_is_over() {
+    for number in ["442071230000", "442071230002"] {
+        let mut world = calling(number, "", CREDIT, Script::refuses(486));
+        assert!(world.agents[0].is_talking() && hears(&world, MediaSide::A, "ringback-us"), "{}", world.trace());
+        settle(&mut world);
+        let row = world.node.rows.iter().find(|row| row.duration_ms > 0).expect("an answered call");
+        assert_eq!((&*row.reason, row.duration_ms / 1000), ("announcement ended", 6));
+    }
+}
+
+#[test]
+fn announcement_continues_after_a_takeover() {
+    let mut world = calling("442071230000", "", CREDIT, Script::default());
+    world.node.engine.clear();
+    world.fail_over(SECOND);
+    world.run_for(SECOND * 2);
+    let offset = played(&world, MediaSide::A).map(|playback| playback.offset);
+    assert!(offset.is_some_and(|offset| offset > SECOND / 2 && offset < SECOND * 3), "{offset:?} {}", world.trace());
+    settle(&mut world);
+    let row = world.node.rows.pop().expect("a row");
+    assert_eq!((&*row.reason, row.takeovers), ("announcement ended", 1));
+}
+
+#[test]
+fn rejection_is_announced_as_free_early_media() {
+    let occasions = "no_credit = 'no-credit', unknown_number = 'unknown-number'";
+    for (number, credit, name, code) in [
+        (MOBILE, 1, "no-credit", 402),
+        ("4930123456", CREDIT, "unknown-number", 404),
+        (MOBILE, CREDIT, "unknown-number", 404),
+    ] {
+        let mut world = calling(number, occasions, credit, Script::refuses(404));
+        assert!(hears(&world, MediaSide::A, name), "{number}: {}", world.trace());
+        assert!(world.agents[0].seen.provisionals.contains(&183) && world.agents[0].seen.finals.is_empty());
+        settle(&mut world);
+        assert_eq!(world.agents[0].seen.finals, [code]);
+        assert_eq!(world.node.rows.iter().map(|row| (row.sip_code, row.duration_ms)).collect::<Vec<_>>(), [(code, 0)]);
+    }
+}
+
+#[test]
+fn caller_can_cancel_during_the_announcement() {
+    let caller = Script { cancel: Some(SECOND), ..Script::default() };
+    let mut world = World::new(5, Faults::default(), caller, vec![Script::default()]);
+    world.node.view = view(&TABLES.replace("OCCASIONS", "unknown_number = 'unknown-number'"));
+    world.call("4930123456");
+    settle(&mut world);
+    assert_eq!((world.agents[0].seen.finals.as_slice(), world.node.rows.len()), ([487].as_slice(), 1));
+}
+
+#[test]
+fn ringback_plays_until_the_answer() {
+    let mut callee = Script::default();
+    callee.answers[0].after = SECOND * 3;
+    let mut world = calling(MOBILE, "ringback = 'ringback-uk'", CREDIT, callee);
+    assert!(hears(&world, MediaSide::A, "ringback-uk"), "{}", world.trace());
+    world.run_for(SECOND * 2);
+    assert!(world.agents.iter().all(Agent::is_talking) && played(&world, MediaSide::A).is_none(), "{}", world.trace());
+    settle(&mut world);
+}
+
+#[test]
+fn held_party_hears_music_also_after_a_takeover() {
+    for hold in ["sendonly", "inactive"] {
+        let mut world = calling(MOBILE, "hold = 'hold-music'", CREDIT, Script::default());
+        let reinvite = |world: &mut World, direction| {
+            world.act(0, |agent, now| {
+                let body = agent.describe(direction);
+                agent.request(now, "INVITE", "application/sdp", &body);
+            });
+            world.run_for(SECOND);
+        };
+        reinvite(&mut world, hold);
+        assert!(hears(&world, MediaSide::B, "hold-music"), "{hold}: {}", world.trace());
+        world.node.engine.clear();
+        world.fail_over(SECOND);
+        world.run_for(SECOND * 3);
+        assert!(hears(&world, MediaSide::B, "hold-music"), "{hold}: {}", world.trace());
+        reinvite(&mut world, "sendrecv");
+        assert!(played(&world, MediaSide::B).is_none(), "{hold}: {}", world.trace());
+        settle(&mut world);
+    }
+}
+
+#[test]
+fn small_reservation_that_still_grows_is_no_reason_to_warn() {
+    let mut world = calling(MOBILE, "low_balance = 'low-balance'", CREDIT / 5, Script::default());
+    world.run_for(SECOND * 5);
+    assert!(world.agents.iter().all(Agent::is_talking) && played(&world, MediaSide::A).is_none());
+}
+
+#[test]
+fn payer_is_warned_once_before_the_credit_ends() {
+    let mut world = calling(MOBILE, "low_balance = 'low-balance'", CREDIT, Script::default());
+    world.run_for(SECOND * 40);
+    assert!(played(&world, MediaSide::A).is_none());
+    world.run_for(SECOND * 52);
+    assert!(hears(&world, MediaSide::A, "low-balance"), "{}", world.trace());
+    settle(&mut world);
+    let is_play = |request: &&EngineRequest| matches!(request, EngineRequest::Play { playback: Some(_), .. });
+    assert_eq!(world.node.engine.iter().filter(is_play).count(), 1);
+}

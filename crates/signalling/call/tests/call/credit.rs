@@ -1,0 +1,119 @@
+//! Calls of accounts that are held to their money.
+
+use call::record::EndedBy;
+use ledger::credit::Money;
+use std::time::Duration;
+use testkit::tables::view;
+use testkit::{Agent, Faults, Script, World};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// A tenth of a unit a minute, billed by the minute or, in this price list, by the second.
+const TABLES: &str = r#"
+[[account]]
+name = "acme"
+currency = "EUR"
+sell_deck = "sell"
+BILLING
+
+[[trunk]]
+name = "ingress"
+account = "acme"
+[trunk.ingress]
+from = ["192.0.2.1/32"]
+plan = "retail"
+caller_policy = "pass"
+
+[[trunk]]
+name = "egress"
+[trunk.egress]
+gateways = [ { address = "192.0.2.2:5060" } ]
+
+[[plan]]
+name = "retail"
+[[plan.route]]
+prefix = ""
+trunks = ["egress"]
+
+[[deck]]
+name = "sell"
+currency = "EUR"
+rate = [{ prefix = "44", rate = "0.6000" }, { prefix = "49", rate = "0.6000", initial = 60, next = 60 }, { prefix = "33", rate = "0" }]
+"#;
+
+const PREPAID: &str = "billing = \"prepaid\"\nbalance = \"1\"";
+
+fn calling(number: &str, billing: &str, credit: i64) -> World {
+    let mut world = World::new(5, Faults::default(), Script::default(), vec![Script::default()]);
+    world.node.view = view(&TABLES.replace("BILLING", billing));
+    world.node.policy.credit = Some(Money(credit));
+    world.call(number);
+    world.run_for(SECOND * 2);
+    world
+}
+
+fn is_up(world: &World) -> bool {
+    world.agents.iter().all(Agent::is_talking)
+}
+
+#[test]
+fn without_money_the_caller_hears_that_it_has_to_pay_and_nobody_is_called() {
+    let mut world = calling("447700900123", PREPAID, 9_999);
+    world.run_for(SECOND * 60);
+    world.assert_settled();
+    assert_eq!(world.agents[0].seen.finals, [402], "{}", world.trace());
+    assert!(world.agents[1].seen.requests.is_empty());
+    let row = world.node.rows.pop().expect("a row");
+    assert_eq!((row.sip_code, row.q850, &*row.reason, row.ended_by), (402, 21, "no credit left", EndedBy::Switch));
+}
+
+#[test]
+fn a_call_ends_at_the_very_second_for_which_its_payer_has_money_and_costs_no_more() {
+    for (number, credit, seconds) in [("447700900123", 1_000_000, 100), ("497700900123", 1_300_000, 120)] {
+        let mut world = calling(number, PREPAID, credit);
+        assert!(is_up(&world), "{}", world.trace());
+        world.run_for(SECOND * (seconds - 3));
+        assert!(is_up(&world), "{number}: too early");
+        world.run_for(SECOND * 60);
+        world.assert_settled();
+        let row = world.node.rows.pop().expect("a row");
+        assert_eq!((row.duration_ms, &*row.reason), (u64::from(seconds) * 1_000, "no credit left"), "{number}");
+        assert!(Money::of_charge(row.bill().sell_amount.expect("a price")) <= Money(credit));
+        assert_eq!(world.agents.iter().filter(|agent| agent.is_talking()).count(), 0, "both were told");
+    }
+}
+
+#[test]
+fn who_pays_in_time_talks_on() {
+    let mut world = calling("447700900123", PREPAID, 1_000_000);
+    world.run_for(SECOND * 90);
+    world.node.policy.credit = Some(Money(5_000_000));
+    world.run_for(SECOND * 60);
+    assert!(is_up(&world), "{}", world.trace());
+    world.run_for(SECOND * 400);
+    let row = world.node.rows.pop().expect("a row");
+    assert_eq!(row.duration_ms, 500_000);
+}
+
+#[test]
+fn who_is_held_to_nothing_and_what_costs_nothing_is_not_asked_for_money() {
+    for (number, billing) in [("447700900123", ""), ("337700900123", PREPAID)] {
+        let mut world = calling(number, billing, 0);
+        world.run_for(SECOND * 300);
+        assert!(is_up(&world), "{number}: {}", world.trace());
+        assert_eq!(world.node.reserved.len(), 0);
+    }
+}
+
+#[test]
+fn a_call_that_another_node_takes_over_goes_on_for_the_money_that_is_left() {
+    let mut world = calling("447700900123", PREPAID, 3_000_000);
+    world.run_for(SECOND * 100);
+    world.fail_over(SECOND);
+    world.run_for(SECOND * 100);
+    assert!(is_up(&world), "{}", world.trace());
+    world.run_for(SECOND * 200);
+    let row = world.node.rows.pop().expect("a row");
+    assert_eq!((row.takeovers, &*row.reason), (1, "no credit left"));
+    assert!(row.duration_ms.abs_diff(300_000) < 1_500, "{}", row.duration_ms);
+}

@@ -1,0 +1,225 @@
+//! The location and callback number of emergency calls, and the callbacks that follow them.
+
+use call::input::Refused;
+use call::record::EmergencyRole;
+use ledger::credit::Money;
+use sip::multipart::Multipart;
+use sip::{Message, Name};
+use std::time::Duration;
+use testkit::tables::view;
+use testkit::{Agent, Faults, Script, World};
+
+const SECOND: Duration = Duration::from_secs(1);
+const PBX: usize = 0;
+const CARRIER: usize = 1;
+const OTHER: usize = 2;
+const DESK: &str = "+13035550101";
+const RECEPTION: &str = "+13035550100";
+const FORWARDING: &str = "+13035550199";
+
+/// `ACME` stands for further keys of the account.
+const TABLES: &str = r#"
+account = [{ ACME name = "acme", currency = "USD", inbound_deck = "in", credit_limit = "1", plan = "us" }]
+deck = [{ name = "in", currency = "USD", rate = [{ prefix = "1", rate = "0.01" }] }]
+plan = [{ name = "us", route = [{ prefix = "", trunks = ["other"] }] }]
+trunk = [
+  { name = "pbx", account = "acme", ingress = { from = ["192.0.2.1"] }, egress = { gateways = ["192.0.2.1:5060"] } },
+  { name = "e911", ingress = { from = ["192.0.2.2"] }, egress = { gateways = ["192.0.2.2:5060"] } },
+  { name = "other", ingress = { from = ["192.0.2.3"] }, egress = { gateways = ["192.0.2.3:5060"] } },
+]
+[[screen]]
+name = "e"
+block_caller = ["1911"]
+emergency = [{ number = "933", trunks = ["e911"], test = true }, { number = "911", trunks = ["e911"] }]
+[[number]]
+number = "+13035550100"
+account = "acme"
+to = "trunk:pbx"
+[[number]]
+number = "+13035550199"
+account = "acme"
+to = "number:+8821300000"
+[[number]]
+number = "+13035550101"
+account = "acme"
+to = "trunk:pbx"
+[number.location]
+country = "US"
+state = "CO"
+city = "Denver"
+street = "Main St"
+house_number = "1"
+floor = "2"
+name = "A&B <Inc>"
+postal_code = "80202"
+callback = "+13035550100"
+"#;
+
+fn world(acme: &str, caller: Script) -> World {
+    let mut world = World::new(4, Faults::default(), caller, vec![Script::default(); 2]);
+    world.node.view = view(&TABLES.replace("ACME", acme));
+    world
+}
+
+fn from(user: &'static str) -> Script {
+    Script { user, ..Script::default() }
+}
+
+/// Lets `who` place a new call, and returns its final status.
+fn dial(world: &mut World, who: usize, script: Script, number: &str) -> u16 {
+    world.agents[who].script = script;
+    // An agent has one Call-ID, which is derived from its name.
+    for agent in &mut world.agents {
+        let name = format!("{}x", agent.name);
+        *agent = Agent::new(agent.address, world.node.address, agent.script.clone());
+        agent.name = name;
+    }
+    world.act(who, |agent, now| agent.call(now, number));
+    world.run_for(3 * SECOND);
+    world.agents[who].seen.finals.last().copied().unwrap_or_else(|| panic!("{}", world.trace()))
+}
+
+fn hang_up(world: &mut World, who: usize) {
+    world.act(who, Agent::hang_up);
+    world.run_for(40 * SECOND);
+}
+
+#[track_caller]
+fn sent(world: &World) -> &Message {
+    world.agents[CARRIER].seen.invite.as_ref().unwrap_or_else(|| panic!("{}", world.trace()))
+}
+
+#[track_caller]
+fn assert_located(invite: &Message, parts: usize) {
+    let body = Multipart::parse(invite.get(Name::ContentType).expect("a type"), invite.body()).expect("multipart");
+    assert_eq!((body.len(), body.content_type(parts - 1)), (parts, "application/pidf+xml"));
+    let civic = "<ca:country>US</ca:country><ca:A1>CO</ca:A1><ca:A3>Denver</ca:A3><ca:RD>Main St</ca:RD>\
+                 <ca:HNO>1</ca:HNO><ca:FLR>2</ca:FLR><ca:NAM>A&amp;B &lt;Inc&gt;</ca:NAM><ca:PC>80202</ca:PC>";
+    let text = String::from_utf8_lossy(invite.bytes());
+    let id = invite.get_other("Geolocation").and_then(|uri| uri.strip_prefix("<cid:")).expect("a reference");
+    assert!(text.contains(civic) && text.contains(&format!("Content-ID: <{id}\r\n")), "{text}");
+    for name in [Name::From, Name::PAssertedIdentity] {
+        assert!(invite.get(name).is_some_and(|value| value.contains(RECEPTION)), "{text}");
+    }
+}
+
+#[test]
+fn location_and_callback_number_go_with_any_body() {
+    let withheld = vec![("Privacy", "id".to_owned())];
+    for (script, number, parts, role) in [
+        (from(DESK), "urn:service:sos", 2, EmergencyRole::Call),
+        (Script { sdp: false, ..from(DESK) }, "911", 1, EmergencyRole::Call),
+        (Script { multipart: true, headers: withheld, ..from(DESK) }, "933", 3, EmergencyRole::Test),
+    ] {
+        let mut world = world("", Script::default());
+        assert_eq!(dial(&mut world, PBX, script, number), 200);
+        assert_located(sent(&world), parts);
+        hang_up(&mut world, PBX);
+        let findings = world.node.rows[0].extension.findings.clone().expect("recorded");
+        assert_eq!(
+            (findings.emergency(), &*findings.address),
+            (role, "A&B <Inc>, 1 Main St, floor 2, Denver CO 80202, US")
+        );
+    }
+}
+
+#[test]
+fn location_of_a_user_overrides_that_of_its_caller_id() {
+    for (location, city) in
+        [("", "Denver"), ("location = { country = 'GB', city = 'Bath', street = 'S', house_number = '1' }", "Bath")]
+    {
+        let mut world = world("", Script::default());
+        let user = format!("[[user]]\nname = 'alice'\naccount = 'acme'\npassword = 'p'\ncaller = '{DESK}'\n{location}");
+        world.node.view = view(&(TABLES.replace("ACME", "").replace(r#"["192.0.2.1"]"#, r#"["192.0.2.9"]"#) + &user));
+        assert_eq!(dial(&mut world, PBX, Script { password: Some(("alice", "p")), ..from("alice") }, "911"), 200);
+        assert!(
+            String::from_utf8_lossy(&sent(&world).body()).contains(&format!("<ca:A3>{city}<")),
+            "{}",
+            world.trace()
+        );
+    }
+}
+
+#[test]
+fn location_survives_a_takeover_during_setup() {
+    let mut world = world("", from(DESK));
+    world.call("911");
+    world.run_for(Duration::from_millis(50));
+    world.fail_over(SECOND);
+    world.run_for(3 * SECOND);
+    assert!(sent(&world).contact().is_some_and(|contact| contact.uri.contains("192.0.2.101")));
+    assert_located(sent(&world), 2);
+}
+
+#[test]
+fn no_location_is_added_to_that_of_the_pbx_or_for_another_accounts_number() {
+    let own = "<https://192.0.2.1/location/7>";
+    let supplying = Script { headers: vec![("Geolocation", own.to_owned())], ..from(DESK) };
+    for (who, script, expected) in [(PBX, supplying, Some(own)), (OTHER, from(DESK), None)] {
+        let mut world = world("", Script::default());
+        assert_eq!(dial(&mut world, who, script, "911"), 200);
+        assert_eq!(sent(&world).get_other("Geolocation"), expected);
+        assert_eq!(sent(&world).get(Name::ContentType), Some("application/sdp"));
+    }
+}
+
+#[test]
+fn carrier_that_rejects_the_location_is_called_once_more_without_it() {
+    let mut world = world("", Script::default());
+    world.agents[CARRIER].script = Script::refuses(415);
+    dial(&mut world, PBX, from(DESK), "911");
+    assert_eq!((world.node.rows.len(), sent(&world).get(Name::ContentType)), (2, Some("application/sdp")));
+}
+
+#[test]
+fn carrier_that_rejects_the_location_of_the_pbx_is_called_once_more_without_it() {
+    let mut world = world("", Script::default());
+    world.agents[CARRIER].script = Script::refuses(415);
+    let headers = vec![("Geolocation", "<cid:7@pbx.example>".to_owned())];
+    dial(&mut world, PBX, Script { multipart: true, headers, ..from(DESK) }, "911");
+    assert_eq!((world.node.rows.len(), sent(&world).get(Name::ContentType)), (2, Some("application/sdp")));
+    assert_eq!(sent(&world).get_other("Geolocation"), None);
+}
+
+#[test]
+fn call_without_sdp_is_sent_even_to_a_trunk_that_needs_an_offer() {
+    let mut world = world("", Script::default());
+    let tables = TABLES.replace("ACME", "").replace(r#"name = "e911","#, r#"name = "e911", late_offer = "never","#);
+    world.node.view = view(&tables);
+    assert_eq!(dial(&mut world, PBX, Script { sdp: false, ..from(DESK) }, "911"), 200);
+}
+
+#[test]
+fn callback_passes_suspension_blocks_and_limits_for_an_hour() {
+    let mut world = world("suspended = true,", Script::default());
+    assert_eq!(dial(&mut world, PBX, from(DESK), "933"), 200);
+    hang_up(&mut world, PBX);
+    assert_eq!(dial(&mut world, OTHER, Script::default(), RECEPTION), 480, "a test call expects no callback");
+    assert_eq!(dial(&mut world, PBX, from(DESK), "911"), 200);
+    hang_up(&mut world, PBX);
+    assert_eq!(dial(&mut world, OTHER, Script::default(), DESK), 480, "not the callback number");
+    assert_eq!(dial(&mut world, PBX, from(DESK), RECEPTION), 403, "the account itself stays suspended");
+
+    let policy = &mut world.node.policy;
+    (policy.admit, policy.full, policy.credit) = (Some(Refused::Channels), vec!["pbx"], Some(Money(0)));
+    assert_eq!(dial(&mut world, OTHER, from("+19115550000"), RECEPTION), 200, "{}", world.trace());
+    world.fail_over(SECOND);
+    world.run_for(100 * SECOND);
+    assert!(world.agents[PBX].is_talking(), "{}", world.trace());
+    hang_up(&mut world, OTHER);
+    let row = world.node.rows.last().expect("closed");
+    assert_eq!(row.extension.findings.as_ref().map(|findings| findings.emergency()), Some(EmergencyRole::Callback));
+    assert!(row.deal.as_ref().is_some_and(|deal| deal.other_charges.len() == 1), "it is still charged");
+
+    world.node.policy.admit = None;
+    world.now = world.now.after(3600 * SECOND);
+    assert_eq!(dial(&mut world, OTHER, Script::default(), RECEPTION), 480);
+}
+
+#[test]
+fn only_an_emergency_trunk_may_mark_a_callback_and_a_suspended_account_cannot_forward_it() {
+    let marked = || Script { headers: vec![("Priority", "psap-callback".to_owned())], ..Script::default() };
+    for (who, number, status) in [(CARRIER, DESK, 200), (OTHER, DESK, 480), (CARRIER, FORWARDING, 480)] {
+        assert_eq!(dial(&mut world("suspended = true,", Script::default()), who, marked(), number), status, "{who}");
+    }
+}

@@ -1,0 +1,349 @@
+//! Who pays for forwarded and redirected legs, and what the outbound gate does in particular cases.
+
+use call::record::Row;
+use call::{Call, Context};
+use ledger::credit::Money;
+use sip::{Method, Name};
+use std::time::Duration;
+use testkit::agent::{Answer, Ring};
+use testkit::tables::view;
+use testkit::{Agent, Faults, Script, World};
+
+const SECOND: Duration = Duration::from_secs(1);
+const BRAVO: usize = 1;
+const CAROL: usize = 2;
+const CARRIER: usize = 3;
+
+/// Customers acme, bravo and carol at 192.0.2.1 to .3, and carriers at .4 and .5.
+fn tables(acme: &str, more: &str) -> String {
+    let customer = |name: &str, host: u8, keys: &str| {
+        format!(
+            "[[account]]\nname = \"{name}\"\ncurrency = \"EUR\"\nsell_deck = \"sell\"\nplan = \"world\"\n\
+             numbering = {{ country = \"US\" }}\n{keys}\n[[trunk]]\nname = \"{name}\"\naccount = \"{name}\"\n\
+             ingress = {{ from = [\"192.0.2.{host}\"], plan = \"world\", caller_policy = \"pass\" }}\n\
+             egress = {{ gateways = [\"192.0.2.{host}:5060\"] }}\n"
+        )
+    };
+    let rest = r#"
+[[trunk]]
+name = "first"
+egress = { gateways = ["192.0.2.4:5060"], buy_deck = "buy" }
+[[trunk]]
+name = "second"
+egress = { gateways = ["192.0.2.5:5060"], buy_deck = "buy" }
+[[plan]]
+name = "world"
+route = [{ prefix = "", trunks = ["first", "second"] }, { prefix = "*82", trunks = ["first"] }]
+[[deck]]
+name = "sell"
+currency = "EUR"
+rate = [{ prefix = "1", rate = "0.01" }, { prefix = "1900", rate = "3" }, { prefix = "1976", closed = true }]
+[[deck]]
+name = "buy"
+currency = "EUR"
+rate = [{ prefix = "1", rate = "0.005", initial = 60, next = 60 }]
+[[number]]
+number = "+13125550100"
+account = "bravo"
+to = "trunk:bravo"
+[[number]]
+number = "+19005550100"
+account = "carol"
+to = "trunk:carol"
+"#;
+    [&customer("acme", 1, acme), &customer("bravo", 2, ""), &customer("carol", 3, ""), rest, more].concat()
+}
+
+fn world(tables: &str) -> World {
+    let mut world = World::new(4, Faults::default(), Script::default(), vec![Script::default(); 4]);
+    world.node.view = view(tables);
+    world
+}
+
+fn call(mut world: World, number: &str) -> World {
+    world.call(number);
+    world.run_for(SECOND * 2);
+    world
+}
+
+fn redirect(number: &str) -> Script {
+    Script { headers: vec![("Contact", format!("<sip:{number}@192.0.2.100>"))], ..Script::refuses(302) }
+}
+
+/// Each account that pays for the answered leg with its sell rate, from the caller on.
+#[track_caller]
+pub(crate) fn charged(world: &World) -> String {
+    let deal = world.node.opened.last().and_then(|row| row.deal.as_deref());
+    let deal = deal.unwrap_or_else(|| panic!("no priced leg\n{}", world.trace()));
+    let others = deal.other_charges.iter().map(|charge| (&charge.account, charge.tariff));
+    let all = others.chain(deal.sold.map(|sold| (&deal.payer, sold)));
+    all.map(|(account, tariff)| format!("{account} {}", tariff.rate.normalize())).collect::<Vec<_>>().join(", ")
+}
+
+fn did(number: &str, account: &str, to: &str) -> String {
+    format!("[[number]]\nnumber = \"{number}\"\n{account}\nto = \"number:{to}\"\n")
+}
+
+#[test]
+fn forwarding_to_a_premium_did_never_raises_the_price_of_the_caller() {
+    for (owner, expected) in
+        [("account = \"bravo\"", "acme 0.01, bravo 3"), ("account = \"carol\"", "acme 0.01"), ("", "acme 0.01")]
+    {
+        let world = call(world(&tables("", &did("+13125550101", owner, "+19005550100"))), "3125550101");
+        assert!(world.agents[CAROL].is_talking(), "{}", world.trace());
+        assert_eq!(charged(&world), expected, "{owner}");
+    }
+    let mut world = world(&tables("", ""));
+    world.agents[BRAVO].script = redirect("9005550100");
+    assert_eq!(charged(&call(world, "3125550100")), "acme 0.01, bravo 3");
+}
+
+#[test]
+fn the_payer_of_a_ringing_redirected_leg_survives_a_takeover() {
+    let mut world = world(&tables("", ""));
+    world.agents[BRAVO].script = redirect("9005550100");
+    world.agents[CAROL].script.answers = vec![Answer { after: SECOND * 4, code: 200, fork: 0 }];
+    let mut world = call(world, "3125550100");
+    assert!(world.node.opened.is_empty());
+    world.fail_over(SECOND);
+    world.run_for(SECOND * 10);
+    assert_eq!(charged(&world), "acme 0.01, bravo 3");
+}
+
+/// bravo forwards to a premium DID of carol, which forwards to a DID of acme, which forwards outside.
+fn round_trip(acme: &str) -> World {
+    let hops = [
+        did("+13125550101", "account = \"bravo\"", "+19005550101"),
+        did("+19005550101", "account = \"carol\"", "+13125550102"),
+        did("+13125550102", "account = \"acme\"", "+19005550199"),
+    ];
+    world(&tables(acme, &hops.concat()))
+}
+
+#[test]
+fn every_account_in_a_forwarding_chain_pays_for_its_own_number_also_after_takeovers() {
+    let mut world = round_trip("");
+    world.agents[CARRIER].script.answers = vec![Answer { after: SECOND * 4, code: 200, fork: 0 }];
+    let mut world = call(world, "3125550101");
+    for _ in ["ringing", "answered"] {
+        world.fail_over(SECOND);
+        world.run_for(SECOND * 10);
+        assert_eq!(charged(&world), "acme 0.01, bravo 3, carol 0.01, acme 3");
+    }
+    world.act(0, Agent::hang_up);
+    world.run_for(SECOND * 60);
+    let row = world.node.rows.last().expect("a final CDR");
+    let others = &row.deal.as_deref().expect("charges").other_charges;
+    let parties: Vec<_> = others.iter().map(|charge| (charge.role.name(), &*charge.number, &*charge.deck)).collect();
+    let expected = [("caller", "+13125550101"), ("forwarder", "+19005550101"), ("forwarder", "+13125550102")];
+    assert_eq!((row.takeovers, parties), (2, expected.map(|(role, number)| (role, number, "sell")).to_vec()));
+}
+
+#[test]
+fn an_account_with_two_charges_pays_both_from_one_reservation() {
+    let mut world = round_trip("credit_limit = \"10\"");
+    world.node.policy.credit = Some(Money(6_020_000));
+    let mut world = call(world, "3125550101");
+    world.run_for(SECOND * 200);
+    let row = world.node.rows.last().expect("a final CDR");
+    assert_eq!((row.duration_ms, &*row.reason), (120_000, "no credit left"));
+}
+
+#[test]
+fn a_forwarded_call_ends_when_either_account_runs_out_also_after_a_takeover() {
+    let limit = "credit_limit = \"10\"";
+    let tables = tables(limit, &did("+13125550101", "account = \"bravo\"", "+19005550199"))
+        .replace("name = \"bravo\"\ncurrency", &format!("name = \"bravo\"\n{limit}\ncurrency"));
+    for (account, three_minutes) in [("acme", 30_000), ("bravo", 9_000_000)] {
+        let mut world = world(&tables);
+        (world.node.policy.credit, world.node.policy.credit_account) = (Some(Money(three_minutes)), Some(account));
+        let mut world = call(world, "3125550101");
+        let reserved = [(1, "bravo".into(), Money(3_000_000)), (1, "acme".into(), Money(10_000))];
+        let node = &world.node;
+        let context = Context { view: &node.view, settings: &node.settings, locals: &node.locals };
+        let restored = Call::restore(&node.calls[0].checkpoint(world.now), Duration::ZERO, &context, world.now);
+        assert_eq!(restored.expect("readable").reservations(), reserved);
+        world.fail_over(SECOND);
+        world.run_for(SECOND * 300);
+        let row = world.node.rows.last().expect("a final CDR");
+        assert_eq!((row.takeovers, &*row.reason), (1, "no credit left"), "{account}");
+        assert!(row.duration_ms.abs_diff(180_000) < 1_500, "{account}: {}", row.duration_ms);
+    }
+}
+
+#[test]
+fn a_forbidden_redirect_is_not_handed_to_the_caller() {
+    let mut world = world(&tables("", ""));
+    world.agents[BRAVO].script = redirect("9765550100");
+    let world = call(world, "3125550100");
+    assert_eq!(world.agents[0].seen.finals, [403], "{}", world.trace());
+    assert_eq!(&*world.node.rows[0].reason, "redirect target not allowed");
+}
+
+#[test]
+fn a_redirect_that_is_passed_to_a_carrier_is_screened_or_followed() {
+    let redirected = |limit: &str, number: &str| {
+        // The buy deck makes the caller a carrier.
+        let tables = tables("", "")
+            .replace("192.0.2.1:5060\"]", "192.0.2.1:5060\"], buy_deck = \"buy\"")
+            .replace("name = \"bravo\"\naccount", "name = \"bravo\"\nredirect = \"pass\"\naccount")
+            .replace("name = \"bravo\"\ncurrency", &format!("name = \"bravo\"\n{limit}\ncurrency"));
+        let mut world = world(&tables);
+        world.agents[BRAVO].script = redirect(number);
+        call(world, "3125550100")
+    };
+    assert_eq!(redirected("", "+14155550123").agents[0].seen.finals, [302]);
+    assert_eq!(redirected("", "+19765550100").agents[0].seen.finals, [403]);
+    assert_eq!(charged(&redirected("credit_limit = \"10\"", "+19005550100")), "acme 0.01, bravo 3");
+}
+
+#[test]
+fn a_forbidden_redirect_of_a_carrier_fails_over_with_the_dialled_number() {
+    let mut world = world(&tables("", ""));
+    world.agents[CARRIER].script = redirect("+19765550100");
+    let world = call(world, "4155550123");
+    assert_eq!(world.agents[CARRIER].seen.requests, [Method::Invite]);
+    let row = world.node.opened.last().expect("answered");
+    assert_eq!((&*row.egress_trunk, &*row.called_out), ("second", "+14155550123"));
+}
+
+#[test]
+fn a_limited_account_needs_a_price_except_for_emergency_and_internal_calls() {
+    let more = "[[number]]\nnumber = \"+493012345678\"\naccount = \"carol\"\nto = \"trunk:carol\"\n\
+                [[number]]\nnumber = \"+493012345679\"\naccount = \"acme\"\nto = \"trunk:acme\"\n";
+    let limited = tables("credit_limit = \"10\"", more);
+    for (number, code) in [("411", 403), ("+493012345678", 403), ("+881612345678", 403), ("911", 200)] {
+        assert_eq!(call(world(&limited), number).agents[0].seen.finals, [code], "{number}");
+        assert_eq!(call(world(&tables("", more)), number).agents[0].seen.finals, [200], "{number} without a limit");
+    }
+    let own = call(world(&limited), "+493012345679");
+    assert!(own.agents[0].seen.requests.contains(&Method::Invite), "{}", own.trace());
+}
+
+#[test]
+fn keypad_signs_are_stripped_routed_or_refused() {
+    let sos = "[[screen]]\nname = \"sos\"\nemergency = [{ number = \"911\", trunks = [\"first\"] }]\n";
+    for (dialled, expected) in [
+        ("4155550123%23", Ok("+14155550123")),
+        ("911%23", Ok("911")),
+        ("*67911", Ok("911")),
+        ("*82", Ok("*82")),
+        ("*824155550123", Ok("*82+14155550123")),
+        ("*8241555501", Err(404)),
+        ("*82*4155550123*9765550100", Err(404)),
+        ("*72", Err(404)),
+        ("+14155550123*9", Err(484)),
+        ("+1415555012345678", Err(484)),
+    ] {
+        let world = call(world(&tables("", sos)), dialled);
+        let sent = world.node.opened.last().map(|row| &*row.called_out);
+        assert_eq!(sent.ok_or(world.agents[0].seen.finals[0]), expected, "{dialled}");
+    }
+}
+
+#[test]
+fn a_refer_reaches_the_carrier_with_the_number_that_was_screened() {
+    let mut world = call(world(&tables("", "")), "4155550123");
+    // North Carolina to the PBX, but Somalia to a carrier that reads E.164.
+    world.act(0, |agent, now| agent.refer(now, "<sip:2525550100@pbx.example>"));
+    world.run_for(SECOND);
+    let refer = world.agents[CARRIER].seen.within.iter().find(|message| message.method() == Method::Refer);
+    let targets: Vec<_> = refer.expect("passed on").lines(Name::ReferTo).collect();
+    assert_eq!(targets, ["<sip:+12525550100@192.0.2.4:5060>"]);
+}
+
+#[test]
+fn a_paying_customer_cannot_steer_the_carrier_with_number_parameters() {
+    for parameters in [";npdi;rn=+19005550000", ";cic=+15555", ";tgrp=a;trunk-context=b.example"] {
+        let world = call(world(&tables("", "")), &format!("sip:+14155550123{parameters}@192.0.2.100"));
+        let invite = world.agents[CARRIER].seen.invite.as_ref().expect("called");
+        assert!(invite.uri().starts_with("sip:+14155550123@"), "{}", invite.uri());
+    }
+}
+
+#[test]
+fn an_early_refer_is_gated_too() {
+    let mut world = world(&tables("", ""));
+    world.agents[CARRIER].script.answers.clear();
+    let mut world = call(world, "4155550123");
+    world.act(0, |agent, now| agent.refer(now, "<sip:9765550100@pbx.example>"));
+    world.run_for(SECOND);
+    assert_eq!(world.agents[0].seen.replies, [(Method::Refer, 403)], "{}", world.trace());
+}
+
+#[track_caller]
+fn assert_one_late_answer(rows: &[Row]) {
+    let late: Vec<_> = rows.iter().filter(|row| &*row.reason == "answered too late").collect();
+    let [row] = late[..] else { panic!("{rows:#?}") };
+    let (bill, payer) = (row.bill(), &*row.deal.as_deref().expect("a cost").payer);
+    assert_eq!((&*row.egress_trunk, row.is_final, payer), ("first", false, ""));
+    assert_eq!((bill.sell_amount, bill.buy_billed_seconds), (None, Some(60)));
+    assert_eq!(row.deal.iter().flat_map(|deal| deal.payers()).count(), 0);
+}
+
+#[test]
+fn an_answer_that_crosses_the_cancel_is_recorded_with_its_cost() {
+    let mut world = world(&tables("", ""));
+    world.agents[0].script.cancel = Some(Duration::from_millis(200));
+    world.agents[CARRIER].script.rings = vec![Ring::plain(10, 180)];
+    world.agents[CARRIER].script.answers = vec![Answer { after: Duration::from_millis(199), code: 200, fork: 0 }];
+    let mut world = call(world, "4155550123");
+    world.run_for(SECOND * 60);
+    world.assert_settled();
+    assert_eq!(world.agents[0].seen.finals, [487]);
+    assert_one_late_answer(&world.node.rows);
+}
+
+#[test]
+fn an_answer_that_crosses_the_ring_timeout_is_recorded_with_its_cost() {
+    let more = "[[number]]\nnumber = \"+13125550102\"\naccount = \"bravo\"\nto = \"number:+14155550123\"\n\
+                ring_seconds = 5\non_no_answer = \"trunk:bravo\"\n";
+    let mut world = world(&tables("", more));
+    world.agents[CARRIER].script.answers = vec![Answer { after: Duration::from_millis(4_999), code: 200, fork: 0 }];
+    let mut world = call(world, "3125550102");
+    world.run_for(SECOND * 5);
+    assert!(world.agents[BRAVO].is_talking(), "{}", world.trace());
+    world.act(0, Agent::hang_up);
+    world.run_for(SECOND * 60);
+    world.assert_settled();
+    assert_one_late_answer(&world.node.rows);
+}
+
+/// Tables in which calls to Mexico cost less for French callers.
+fn by_origin() -> String {
+    let rates = "{ prefix = \"52\", rate = \"0.5\" }, { prefix = \"52\", rate = \"0.1\", origin = \"fr\" }, { prefix = \"1900\"";
+    tables("", "[[zone]]\nname = \"fr\"\nprefixes = [\"33\"]\n").replace("{ prefix = \"1900\"", rates)
+}
+
+#[test]
+fn the_origin_is_the_asserted_number_even_if_withheld_or_from_differs() {
+    let asserted = |number: &str| ("P-Asserted-Identity", format!("<sip:{number}@192.0.2.1>"));
+    for (user, headers, expected) in [
+        ("+33142685300", vec![], "acme 0.1"),
+        ("+33142685300", vec![asserted("+233244123456")], "acme 0.5"),
+        ("anonymous", vec![asserted("+33142685300"), ("Privacy", "id".to_owned())], "acme 0.1"),
+        ("anonymous", vec![], "acme 0.5"),
+    ] {
+        let mut world = world(&by_origin());
+        world.agents[0].script = Script { user, headers, ..Script::default() };
+        assert_eq!(charged(&call(world, "+525512345678")), expected, "{user}");
+    }
+}
+
+#[test]
+fn a_redirected_leg_keeps_the_origin_of_the_caller_through_takeovers() {
+    let mut world = world(&by_origin());
+    world.agents[0].script.user = "+33142685300";
+    world.agents[BRAVO].script = redirect("+525512345678");
+    world.agents[CARRIER].script.answers = vec![Answer { after: SECOND * 4, code: 200, fork: 0 }];
+    let mut world = call(world, "3125550100");
+    world.fail_over(SECOND);
+    world.run_for(SECOND * 10);
+    assert_eq!(charged(&world), "acme 0.01, bravo 0.1");
+    world.fail_over(SECOND);
+    world.run_for(SECOND * 5);
+    world.act(0, Agent::hang_up);
+    world.run_for(SECOND * 60);
+    let sold = world.node.rows.last().and_then(|row| row.deal.as_ref()?.sold).expect("a sell rate");
+    assert_eq!(sold.origin_class.map(|class| class.as_str()), Some("fr"));
+}

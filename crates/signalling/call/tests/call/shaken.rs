@@ -1,0 +1,126 @@
+//! STIR/SHAKEN in calls: privacy, the trust in a peer's `verstat`, and takeovers.
+
+use call::record::StirRecord;
+use primitives::clock::Wall;
+use sip::{Message, Name};
+use std::sync::Arc;
+use std::time::Duration;
+use testkit::tables::{PARTNERS, view};
+use testkit::{Faults, Script, World};
+
+const SECOND: Duration = Duration::from_secs(1);
+const VERIFIED: (&str, &str) = ("P-Asserted-Identity", "<sip:+442071239999;verstat=TN-Validation-Passed@a;user=phone>");
+
+fn key() -> stir::Key {
+    let (mut params, pair) = (rcgen::CertificateParams::default(), rcgen::KeyPair::generate().expect("a key"));
+    let list = b"\x30\x08\xa0\x06\x16\x041234".to_vec();
+    params.custom_extensions.push(rcgen::CustomExtension::from_oid_content(&[1, 3, 6, 1, 5, 5, 7, 1, 26], list));
+    let certificate = params.self_signed(&pair).expect("signed").pem();
+    let key = stir::Key::from_pem(pair.serialize_pem().as_bytes(), certificate.as_bytes(), "https://cr.example/1");
+    key.expect("a usable key")
+}
+
+/// A call with these headers to a trunk that signs. `changes` are replacements in the tables.
+fn calling(changes: &[(&str, &str)], headers: &[(&'static str, &str)]) -> World {
+    let headers = headers.iter().map(|(name, value)| (*name, (*value).to_owned())).collect();
+    let mut world = World::new(5, Faults::default(), Script { headers, ..Script::default() }, vec![Script::default()]);
+    let tables = PARTNERS.replace("name = \"egress\"\n", "name = \"egress\"\nstir = { sign = 'k' }\n");
+    world.node.view = view(&changes.iter().fold(tables, |tables, (from, to)| tables.replace(from, to)));
+    world.node.settings.stir.configure([("k".into(), Arc::new(key()))].into(), stir::Trust::default());
+    world.call("442071230000");
+    world
+}
+
+fn invite(world: &World) -> Message {
+    world.agents[1].seen.invite.clone().unwrap_or_else(|| panic!("no INVITE\n{}", world.trace()))
+}
+
+fn sent(changes: &[(&str, &str)], headers: &[(&'static str, &str)]) -> Message {
+    let mut world = calling(changes, headers);
+    world.run_for(SECOND);
+    invite(&world)
+}
+
+/// The attestation and `origid` of an INVITE.
+fn claims(invite: &Message) -> Option<(String, String)> {
+    let passports = stir::Passports::parse(invite.lines(Name::Identity));
+    passports.shaken().map(|shaken| (shaken.attestation().to_owned(), shaken.origid().to_owned()))
+}
+
+#[test]
+fn verstat_passes_only_from_a_trusted_trunk_and_only_with_a_known_value() {
+    let passes = |changes: &[(&str, &str)], header| {
+        sent(changes, &[header]).get(Name::PAssertedIdentity).is_some_and(|value| value.contains("verstat"))
+    };
+    assert!(passes(&[], VERIFIED));
+    assert!(!passes(&[], (VERIFIED.0, "<sip:+442071239999;verstat=TN-Validation-Passed-by-me@a>")));
+    assert!(!passes(&[("\"pass\"", "'owned'\ndefault_caller = '+442071239999'")], VERIFIED));
+    assert!(!passes(&[("sign = 'k'", "verstat = false")], VERIFIED));
+}
+
+#[test]
+fn withheld_number_is_signed_only_towards_a_trusted_trunk() {
+    let withheld = [VERIFIED, ("Privacy", "id")];
+    assert!(sent(&[], &withheld).has(Name::Identity));
+    let untrusted = "sign = 'k' }\ningress = { from = ['192.0.2.2'], caller_policy = 'owned' }";
+    assert!(!sent(&[("sign = 'k' }", untrusted)], &withheld).has(Name::Identity));
+}
+
+#[test]
+fn trunk_sets_the_attestation_of_numbers_that_its_account_does_not_own() {
+    let level = |more: &str| claims(&sent(&[("channels = 10", more)], &[VERIFIED])).expect("signed").0;
+    assert_eq!(["", "stir.attestation = 'A'", "stir.attestation = 'C'"].map(level), ["B", "A", "C"]);
+}
+
+#[test]
+fn signature_and_verstat_reach_the_cdr_after_a_takeover() {
+    // While it rings, and once it is answered.
+    for after in [Duration::from_millis(50), SECOND * 10] {
+        let mut world = calling(&[], &[VERIFIED]);
+        world.run_for(after);
+        let (attestation, origid) = claims(&invite(&world)).expect("signed");
+        world.fail_over(SECOND);
+        world.run_for(SECOND * 10);
+        world.act(0, testkit::Agent::hang_up);
+        world.run_for(SECOND * 120);
+        let row = world.node.rows.iter().find(|row| row.is_final).expect("closed");
+        let (x5u, verstat) = ("https://cr.example/1".into(), "TN-Validation-Passed".into());
+        assert_eq!(row.takeovers, 1);
+        assert_eq!(row.extension.stir.as_deref(), Some(&StirRecord { attestation, origid, x5u, verstat }));
+    }
+}
+
+#[test]
+fn signature_for_another_caller_neither_stops_ours_nor_reaches_the_cdr() {
+    // The attestations in the outgoing INVITE and in the CDR.
+    let levels = |changes: &[(&str, &str)], signed_caller: &str| {
+        let identity = key().shaken(signed_caller, "442071230000", Wall(0), "A", "theirs");
+        let mut world = calling(changes, &[VERIFIED, ("Identity", identity.as_str())]);
+        world.run_for(SECOND * 10);
+        let outgoing = invite(&world);
+        assert_eq!(outgoing.lines(Name::Identity).count(), 1);
+        world.act(0, testkit::Agent::hang_up);
+        world.run_for(SECOND * 120);
+        let row = world.node.rows.iter().find(|row| row.is_final).expect("closed");
+        let recorded = row.extension.stir.as_deref().expect("it has a verstat").attestation.clone();
+        [claims(&outgoing).expect("signed").0, recorded]
+    };
+    assert_eq!(levels(&[], "442071239999"), ["A", "A"]);
+    assert_eq!(levels(&[], "12025550111"), ["B", "B"]);
+    assert_eq!(levels(&[("sign = 'k'", "verstat = false")], "12025550111"), ["A", ""]);
+}
+
+#[test]
+fn emergency_call_needs_no_signature() {
+    let requires = ("channels = 10", "stir.verify = 'require'");
+    let mut world = calling(&[requires], &[]);
+    world.run_for(SECOND);
+    assert_eq!(world.node.rows.iter().map(|row| row.sip_code).collect::<Vec<_>>(), [428]);
+
+    let screen = "[[screen]]\nname = 's'\nemergency = [{ number = '112', trunks = ['egress'] }]\n[[plan]]";
+    let mut world = World::new(5, Faults::default(), Script::default(), vec![Script::default()]);
+    world.node.view = view(&PARTNERS.replace(requires.0, requires.1).replace("[[plan]]", screen));
+    world.call("112");
+    world.run_for(SECOND);
+    assert!(invite(&world).uri().contains("112"));
+}

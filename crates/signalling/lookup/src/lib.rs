@@ -1,0 +1,149 @@
+//! External lookups before routing: the request, the reading of answers in each protocol, and the cache and circuit
+//! breaker that decide whether a server is queried at all.
+//!
+//! Pure: `switch` sends the requests, and `call` decides which lookups apply and uses their answers.
+
+mod breaker;
+mod client;
+pub mod http;
+pub mod naptr;
+mod portability;
+pub mod redirect;
+#[cfg(test)]
+mod tests;
+
+pub use breaker::Transition;
+pub use client::{Client, Decision};
+pub use portability::Portability;
+
+use schema::{E164, Lookup};
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The most characters of a caller name.
+const LONGEST_NAME: usize = 64;
+/// The most targets of a route.
+const MOST_TARGETS: usize = 16;
+
+/// A query about one call.
+#[derive(Clone, Debug)]
+pub struct Request {
+    /// The lookup to query.
+    pub lookup: Arc<Lookup>,
+    /// The called number.
+    pub called: E164,
+    /// The caller ID, if it is an E.164 number.
+    pub caller: Option<E164>,
+}
+
+impl Request {
+    /// The longest wait for the answer.
+    #[must_use]
+    pub fn timeout(&self) -> Duration {
+        Duration::from_millis(self.lookup.timeout_ms.into())
+    }
+}
+
+/// A server's answer. It holds only results that the lookup `provides`, and is empty if the server has no data.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Answer {
+    /// The routing number of the called number, if it is ported.
+    pub lrn: Option<E164>,
+    /// The server does not say whether the number is ported, so the call must not get `npdi` (RFC 4694).
+    pub is_portability_unknown: bool,
+    /// The caller's name, without control characters.
+    pub name: Option<String>,
+    /// Whether the call is to be rejected.
+    pub is_blocked: bool,
+    /// The targets to try, in order: trunk names, or the addresses of their gateways.
+    pub route: Vec<String>,
+}
+
+impl Answer {
+    /// The answer of a server that has no entry for the number.
+    #[must_use]
+    pub fn no_data() -> Self {
+        Self { is_portability_unknown: true, ..Self::default() }
+    }
+}
+
+/// Why a lookup has no answer.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Failure {
+    /// The deadline passed.
+    Timeout,
+    /// The server's name does not resolve, or the connection or the name server failed.
+    Unreachable,
+    /// The server responded with this unexpected SIP or HTTP status.
+    Status(u16),
+    /// The answer cannot be read, or contains a result that cannot be right.
+    Invalid,
+    /// The server was not queried, because the circuit breaker is open.
+    BreakerOpen,
+}
+
+impl Failure {
+    /// The value in CDRs and metrics. Released values never change.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Timeout => "timeout",
+            Self::Unreachable => "unreachable",
+            Self::Status(_) => "error",
+            Self::Invalid => "invalid",
+            Self::BreakerOpen => "breaker_open",
+        }
+    }
+
+    /// Whether the server as a whole is failing. A failure that may concern one number must not open the circuit
+    /// breaker, or a caller could disable a blocking service by dialling that number.
+    const fn is_outage(self) -> bool {
+        matches!(self, Self::Timeout | Self::Unreachable | Self::Status(429 | 502..=504))
+    }
+}
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Timeout => f.write_str("no answer in time"),
+            Self::Unreachable => f.write_str("the server is unreachable"),
+            Self::Status(status) => write!(f, "the server responded with {status}"),
+            Self::Invalid => f.write_str("the answer is invalid"),
+            Self::BreakerOpen => f.write_str("the circuit breaker is open"),
+        }
+    }
+}
+
+/// The result of a [`Request`].
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Outcome {
+    /// The server answered.
+    Answered(Answer),
+    /// An earlier answer was reused.
+    Cached(Answer),
+    /// There is no answer.
+    Failed(Failure),
+}
+
+impl Outcome {
+    /// The value in CDRs and metrics. Released values never change.
+    #[must_use]
+    pub const fn name(&self) -> &'static str {
+        match self {
+            Self::Answered(_) => "answered",
+            Self::Cached(_) => "cached",
+            Self::Failed(failure) => failure.name(),
+        }
+    }
+}
+
+/// Checks a caller name from a server; `None` if it is empty.
+fn caller_name(text: &str) -> Result<Option<String>, Failure> {
+    let text = text.trim();
+    // Angle brackets mean that a web server sent its error page.
+    if text.chars().count() > LONGEST_NAME || text.contains(|sign: char| sign.is_control() || "<>".contains(sign)) {
+        return Err(Failure::Invalid);
+    }
+    Ok((!text.is_empty()).then(|| text.to_owned()))
+}

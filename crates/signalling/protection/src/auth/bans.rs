@@ -1,0 +1,259 @@
+//! Counts failures by source and by user, and bans those that exceed their allowance.
+//!
+//! Anyone can send wrong passwords in a user's name, so a ban of a user applies only to sources that have failed
+//! themselves. A phone with the right password gets in from any new address, while a botnet gets one guess per address.
+
+use super::{Event, Notice, Output, Peer};
+use crate::network;
+use primitives::clock::Instant;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::fmt;
+use std::net::IpAddr;
+use std::time::Duration;
+
+/// The burst of failed authentications allowed per source. A phone that retries an old password every few seconds
+/// never uses it up.
+const ALLOWANCE: u32 = 20;
+/// How many failed authentications of a source get a response. Each further guess costs the sender a SIP timeout.
+const ANSWERED: u32 = 10;
+/// The burst of failed authentications allowed per user, from all sources.
+const USER_ALLOWANCE: u32 = 50;
+/// The time after which one failure is forgiven.
+const REFILL: Duration = Duration::from_secs(5);
+/// The burst of requests without credentials allowed for a source at which no user has authenticated.
+const PROBES: u32 = 100;
+const PROBE_REFILL: Duration = Duration::from_secs(1);
+/// How long requests without credentials must go on before their source is banned. When a large office starts, all its
+/// phones are challenged before one answers.
+const PROBE_TIME: Duration = Duration::from_secs(10);
+const BAN: Duration = Duration::from_secs(600);
+/// The logging interval for a source that keeps failing.
+const LOG_INTERVAL: Duration = Duration::from_secs(3_600);
+/// The most sources and users that are tracked.
+const SUBJECTS: usize = 65_536;
+
+/// What is banned.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub enum Subject {
+    /// An IPv4 address or an IPv6 /64.
+    Source(IpAddr),
+    /// A SIP user, or a trunk's user name.
+    User(Box<str>),
+}
+
+impl Subject {
+    /// Reads the form that [`fmt::Display`] writes. An IPv6 address stands for its /64, and may omit the suffix.
+    #[must_use]
+    pub fn parse(text: &str) -> Option<Self> {
+        match text.strip_prefix("user:") {
+            Some(user) => Some(Self::User(user.into())),
+            None => Some(Self::Source(network(text.strip_suffix("/64").unwrap_or(text).parse().ok()?))),
+        }
+    }
+}
+
+/// `192.0.2.1`, `2001:db8::/64` or `user:alice`.
+impl fmt::Display for Subject {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Source(IpAddr::V4(address)) => write!(f, "{address}"),
+            Self::Source(IpAddr::V6(network)) => write!(f, "{network}/64"),
+            Self::User(user) => write!(f, "user:{user}"),
+        }
+    }
+}
+
+/// Why something is banned.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum Reason {
+    /// Too many wrong passwords or unknown user names.
+    Guessing,
+    /// Many requests, and never a successful authentication.
+    Scanning,
+}
+
+impl Reason {
+    /// The name in metrics and in the API.
+    #[must_use]
+    pub const fn label(self) -> &'static str {
+        match self {
+            Self::Guessing => "guessing",
+            Self::Scanning => "scanning",
+        }
+    }
+}
+
+/// An active ban.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Ban {
+    /// What is banned.
+    pub subject: Subject,
+    /// The reason for the ban.
+    pub reason: Reason,
+    /// The time until the ban expires.
+    pub remaining: Duration,
+}
+
+/// A leaky bucket that counts the recent failures of one source or user.
+#[derive(Clone, Copy, Debug, Default)]
+struct Bucket {
+    level: u32,
+    /// The time up to which the bucket has been drained.
+    at: Instant,
+    /// When the bucket was last empty.
+    since: Instant,
+}
+
+impl Bucket {
+    fn add(&mut self, now: Instant, refill: Duration) -> u32 {
+        let leaked = u32::try_from(now.since(self.at).as_micros() / refill.as_micros()).unwrap_or(u32::MAX);
+        if leaked >= self.level {
+            *self = Self { level: 0, at: now, since: now };
+        } else {
+            (self.level, self.at) = (self.level - leaked, self.at + refill * leaked);
+        }
+        self.level = self.level.saturating_add(1);
+        self.level
+    }
+}
+
+#[derive(Debug, Default)]
+struct Record {
+    failures: Bucket,
+    probes: Bucket,
+    last_failure: Option<Instant>,
+    /// A hash of the request that failed last, so that its retransmissions do not count.
+    last_request: u64,
+    logged: Option<Instant>,
+    ban: Option<(Reason, Instant)>,
+}
+
+impl Record {
+    fn is_banned(&self, now: Instant) -> bool {
+        self.ban.is_some_and(|(_, until)| now < until)
+    }
+
+    fn has_failed(&self, now: Instant) -> bool {
+        self.last_failure.is_some_and(|at| now.since(at) < BAN)
+    }
+
+    fn is_needed(&self, now: Instant) -> bool {
+        self.is_banned(now) || self.has_failed(now) || now.since(self.probes.at) < PROBE_REFILL * self.probes.level
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Bans {
+    records: BTreeMap<Subject, Record>,
+    /// When the table was last searched for records to drop.
+    swept: Instant,
+}
+
+impl Bans {
+    /// Whether a ban keeps this source from authenticating as `user`.
+    pub(super) fn applies(&self, now: Instant, source: IpAddr, user: Option<&str>) -> bool {
+        let Some(record) = self.records.get(&Subject::Source(source)) else { return false };
+        let is_user_banned =
+            |user: &str| self.records.get(&Subject::User(user.into())).is_some_and(|r| r.is_banned(now));
+        record.is_banned(now) || record.has_failed(now) && user.is_some_and(is_user_banned)
+    }
+
+    pub(super) fn is_throttled(&self, source: IpAddr) -> bool {
+        self.records.get(&Subject::Source(source)).is_some_and(|record| record.failures.level > ANSWERED)
+    }
+
+    /// Records a failed authentication on this node.
+    pub(super) fn fail(&mut self, now: Instant, peer: Peer, user: Option<&str>, request: u64, output: &mut Output) {
+        let source = peer.address;
+        if let Some(record) = self.record(now, Subject::Source(source), output) {
+            if std::mem::replace(&mut record.last_request, request) == request {
+                return;
+            }
+            if record.logged.is_none_or(|at| now.since(at) >= LOG_INTERVAL) {
+                record.logged = Some(now);
+                output.note(Notice::Failing { source, user: user.map(Into::into) });
+            }
+        }
+        if peer.is_trunk {
+            return;
+        }
+        self.count(now, source, user, output);
+        output.send(Event::Failed { source, user: user.map(Into::into) });
+        let user = user.map(|user| (Subject::User(user.into()), USER_ALLOWANCE));
+        for (subject, allowance) in [(Subject::Source(source), ALLOWANCE)].into_iter().chain(user) {
+            if self.records.get(&subject).is_some_and(|record| record.failures.level > allowance) {
+                self.begin(now, subject, Reason::Guessing, output);
+            }
+        }
+    }
+
+    /// Counts a failed authentication seen on any node. Only the node that sees the failure that exceeds the allowance
+    /// begins the ban.
+    pub(super) fn count(&mut self, now: Instant, source: IpAddr, user: Option<&str>, output: &mut Output) {
+        for subject in [Subject::Source(source)].into_iter().chain(user.map(|user| Subject::User(user.into()))) {
+            if let Some(record) = self.record(now, subject, output) {
+                record.last_failure = Some(now);
+                // The level must be able to leak away during a ban.
+                record.failures.level = record.failures.level.min(2 * USER_ALLOWANCE);
+                record.failures.add(now, REFILL);
+            }
+        }
+    }
+
+    /// Records a request without credentials from a source at which no user has authenticated.
+    pub(super) fn probe(&mut self, now: Instant, source: IpAddr, output: &mut Output) {
+        let Some(record) = self.record(now, Subject::Source(source), output) else { return };
+        record.probes.level = record.probes.level.min(2 * PROBES);
+        if record.probes.add(now, PROBE_REFILL) > PROBES && now.since(record.probes.since) >= PROBE_TIME {
+            self.begin(now, Subject::Source(source), Reason::Scanning, output);
+        }
+    }
+
+    fn begin(&mut self, now: Instant, subject: Subject, reason: Reason, output: &mut Output) {
+        let Some(record) = self.records.get_mut(&subject).filter(|record| !record.is_banned(now)) else { return };
+        record.ban = Some((reason, now + BAN));
+        let ban = Ban { subject, reason, remaining: BAN };
+        output.note(Notice::Banned(ban.clone()));
+        output.send(Event::Banned(ban));
+    }
+
+    /// Applies another node's ban.
+    pub(super) fn adopt(&mut self, now: Instant, ban: Ban, output: &mut Output) {
+        if let Some(record) = self.record(now, ban.subject, output).filter(|record| !record.is_banned(now)) {
+            record.ban = Some((ban.reason, now + ban.remaining.min(BAN)));
+        }
+    }
+
+    pub(super) fn lift(&mut self, now: Instant, subject: &Subject) -> bool {
+        self.records.remove(subject).is_some_and(|record| record.is_banned(now))
+    }
+
+    pub(super) fn list(&self, now: Instant) -> Vec<Ban> {
+        let ban = |(subject, record): (&Subject, &Record)| {
+            let (reason, until) = record.ban.filter(|_| record.is_banned(now))?;
+            Some(Ban { subject: subject.clone(), reason, remaining: until.since(now) })
+        };
+        self.records.iter().filter_map(ban).collect()
+    }
+
+    /// The record of a subject; `None` if it is new and there is no room.
+    fn record(&mut self, now: Instant, subject: Subject, output: &mut Output) -> Option<&mut Record> {
+        if self.records.len() >= SUBJECTS && !self.records.contains_key(&subject) {
+            // A flood from ever new addresses gets here with every request.
+            if now.since(self.swept) >= REFILL {
+                self.swept = now;
+                self.records.retain(|_, record| record.is_needed(now));
+                if self.records.len() >= SUBJECTS {
+                    // Forged source addresses must not keep real guessers out of the table.
+                    self.records.retain(|_, record| record.is_banned(now) || record.failures.level > 1);
+                }
+            }
+            if self.records.len() >= SUBJECTS {
+                output.overflows += 1;
+                return None;
+            }
+        }
+        Some(self.records.entry(subject).or_default())
+    }
+}

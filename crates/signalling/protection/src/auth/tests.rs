@@ -1,0 +1,219 @@
+//! Guessers, scanners and customers against the monitors of two nodes, in virtual time.
+
+use super::*;
+use primitives::clock::Wall;
+
+const VALID: Verdict = Verdict::Valid { nc: Some(1) };
+const OFFICE: &str = "192.0.2.1";
+const GUESSER: &str = "198.51.100.66";
+
+struct World {
+    nodes: [Monitor; 2],
+    now: Now,
+    serial: u64,
+}
+
+fn peer(address: &str) -> Peer {
+    Peer { address: address.parse().unwrap(), is_trunk: false }
+}
+
+impl World {
+    fn new() -> Self {
+        let now = Now { mono: Instant::from_micros(1 << 40), wall: Wall(1_800_000_000_000) };
+        Self { nodes: [Monitor::new(now), Monitor::new(now)], now, serial: 0 }
+    }
+
+    fn wait(&mut self, seconds: u64) {
+        self.now = self.now.after(Duration::from_secs(seconds));
+    }
+
+    fn exchange(&self) {
+        for (from, to) in [(0, 1), (1, 0)] {
+            self.nodes[to].apply(self.now.mono, self.nodes[from].take_output().events);
+        }
+    }
+
+    /// New credentials with a fresh nonce.
+    fn authorization(&mut self) -> String {
+        self.serial += 1;
+        let (issued, serial) = (self.now.wall.0 / 1_000, self.serial);
+        format!("Digest username=\"u\", realm=\"r\", nonce=\"{issued:010x}00\", uri=\"sip:h\", response=\"ab{serial}\"")
+    }
+
+    fn send(
+        &self,
+        node: usize,
+        peer: Peer,
+        user: &str,
+        [authorization, request]: [&str; 2],
+        verdict: Verdict,
+    ) -> Verdict {
+        let credentials = &Credentials::parse(authorization).unwrap();
+        let attempt = Attempt { user: Some(user), peer, request: request.as_bytes(), credentials };
+        let verdict = self.nodes[node].review(self.now, attempt, verdict);
+        self.exchange();
+        verdict
+    }
+
+    /// One new request; successive ones go to alternate nodes.
+    fn attempt(&mut self, peer: Peer, user: &str, verdict: Verdict) -> Verdict {
+        let authorization = self.authorization();
+        self.send(self.serial as usize % 2, peer, user, [&authorization, &authorization], verdict)
+    }
+
+    fn logs_in(&mut self, address: &str, user: &str) -> bool {
+        self.attempt(peer(address), user, VALID) == VALID
+    }
+
+    fn guess(&mut self, address: &str, user: &str, times: usize) {
+        (0..times).for_each(|_| _ = self.attempt(peer(address), user, Verdict::Wrong));
+    }
+
+    /// The bans, on which both nodes must agree.
+    fn bans(&self) -> Vec<String> {
+        self.exchange();
+        let [first, second] = self.nodes.each_ref().map(|node| node.bans(self.now.mono));
+        assert_eq!(first, second);
+        first.iter().map(|ban| format!("{} {}", ban.subject, ban.reason.label())).collect()
+    }
+
+    fn is_blocked(&self, address: &str) -> bool {
+        self.nodes.iter().all(|node| node.is_blocked(self.now.mono, peer(address).address))
+    }
+}
+
+#[test]
+fn failures_on_all_nodes_add_up_to_one_ban_that_expires() {
+    let mut world = World::new();
+    world.guess(GUESSER, "alice", 10);
+    assert!(!world.nodes[0].is_throttled(peer(GUESSER).address));
+    world.guess(GUESSER, "alice", 10);
+    assert!(world.nodes[0].is_throttled(peer(GUESSER).address) && world.bans().is_empty());
+    world.guess(GUESSER, "alice", 1);
+    assert_eq!(world.bans(), ["198.51.100.66 guessing"]);
+    assert!(world.is_blocked(GUESSER) && !world.is_blocked(OFFICE));
+    assert_eq!(world.attempt(peer(GUESSER), "alice", Verdict::Stale), Verdict::Wrong, "a right guess does not show");
+    world.wait(599);
+    assert!(!world.logs_in(GUESSER, "alice"));
+    world.wait(1);
+    assert!(world.bans().is_empty() && world.logs_in(GUESSER, "alice"));
+}
+
+#[test]
+fn a_banned_address_keeps_its_working_users() {
+    let mut world = World::new();
+    assert!(world.logs_in(OFFICE, "alice"));
+    world.wait(7_200);
+    world.guess(OFFICE, "alice", 200);
+    assert_eq!(world.bans(), ["192.0.2.1 guessing", "user:alice guessing"]);
+    assert!(!world.is_blocked(OFFICE) && world.logs_in(OFFICE, "alice") && world.logs_in(OFFICE, "alice"));
+    assert!(!world.logs_in(OFFICE, "bob"), "one password does not buy guesses at others");
+}
+
+#[test]
+fn the_right_password_from_a_banned_address_does_not_ban_its_user() {
+    let mut world = World::new();
+    world.guess(OFFICE, "alice", 21);
+    assert!((0..60).all(|_| !world.logs_in(OFFICE, "bob")));
+    assert_eq!(world.bans(), ["192.0.2.1 guessing"]);
+}
+
+#[test]
+fn a_banned_user_is_closed_only_to_addresses_that_have_failed() {
+    let mut world = World::new();
+    (1..=51).for_each(|host| world.guess(&format!("203.0.113.{host}"), "alice", 1));
+    assert_eq!(world.bans(), ["user:alice guessing"]);
+    assert!(!world.logs_in("203.0.113.1", "alice") && world.logs_in("203.0.113.2", "bob"));
+    assert!(world.logs_in(OFFICE, "alice"), "from an address that was never seen");
+}
+
+#[test]
+fn a_lifted_ban_ends_on_all_nodes() {
+    let mut world = World::new();
+    (1..=21).for_each(|host| world.guess(&format!("2001:db8::{host}"), "alice", 1));
+    assert_eq!(world.bans(), ["2001:db8::/64 guessing"]);
+    assert!(!world.nodes[1].lift(world.now.mono, Subject::parse("2001:db8:0:1::/64").unwrap()));
+    assert!(world.nodes[1].lift(world.now.mono, Subject::parse("2001:db8::7").unwrap()));
+    assert!(world.bans().is_empty());
+    world.guess("2001:db8::1", "alice", 2);
+    assert!(world.bans().is_empty() && world.logs_in("2001:db8::1", "alice"));
+}
+
+#[test]
+fn old_passwords_retransmissions_and_trunks_cause_no_ban() {
+    let mut world = World::new();
+    let authorization = world.authorization();
+    for _ in 0..500 {
+        world.wait(6);
+        world.guess(OFFICE, "alice", 1);
+    }
+    for _ in 0..100 {
+        world.send(0, peer(GUESSER), "bob", [&authorization, "request"], Verdict::Wrong);
+        world.attempt(Peer { is_trunk: true, ..peer("192.0.2.9") }, "pbx", Verdict::Wrong);
+    }
+    assert!(world.bans().is_empty());
+}
+
+#[test]
+fn a_scanner_is_banned_but_an_office_that_starts_is_not() {
+    let mut world = World::new();
+    for second in 0..=10 {
+        assert!(world.bans().is_empty());
+        for address in [GUESSER, OFFICE] {
+            (0..400).for_each(|_| world.nodes[0].unauthenticated(world.now.mono, peer(address)));
+        }
+        assert!(second != 5 || world.logs_in(OFFICE, "alice"));
+        world.exchange();
+        world.wait(1);
+    }
+    assert_eq!(world.bans(), ["198.51.100.66 scanning"]);
+}
+
+#[test]
+fn a_node_that_was_away_learns_bans_and_trust() {
+    let mut world = World::new();
+    assert!(world.logs_in(OFFICE, "alice"));
+    world.guess(OFFICE, "bob", 21);
+    world.nodes[1] = Monitor::new(world.now);
+    world.nodes[1].apply(world.now.mono, world.nodes[0].snapshot(world.now.mono));
+    assert_eq!(world.bans(), ["192.0.2.1 guessing"]);
+    assert!(world.logs_in(OFFICE, "alice") && world.logs_in(OFFICE, "alice"));
+}
+
+#[test]
+fn forged_addresses_do_not_keep_a_guesser_out_of_the_table() {
+    let mut world = World::new();
+    for host in 0..70_000_u32 {
+        world.nodes[0].unauthenticated(world.now.mono, Peer { address: host.to_be_bytes().into(), is_trunk: false });
+    }
+    assert!(world.nodes[0].take_output().overflows <= 70_000 - 65_536);
+    world.wait(5);
+    world.guess(GUESSER, "alice", 21);
+    assert!(world.is_blocked(GUESSER));
+}
+
+#[test]
+fn credentials_are_valid_for_one_request_and_its_retransmissions() {
+    let mut world = World::new();
+    let used = world.authorization();
+    let send = |world: &World, node, from, request| world.send(node, peer(from), "alice", request, VALID);
+    let other_case = used.replace("\"ab", "\"AB");
+    assert_eq!(send(&world, 0, OFFICE, [&used, "first"]), VALID);
+    for node in 0..2 {
+        assert_eq!(send(&world, node, OFFICE, [&used, "first"]), VALID);
+        assert_eq!(send(&world, node, OFFICE, [&used, "second"]), Verdict::Stale);
+        assert_eq!(send(&world, node, OFFICE, [&other_case, "second"]), Verdict::Stale);
+        assert_eq!(send(&world, node, GUESSER, [&used, "first"]), Verdict::Stale);
+    }
+    world.wait(40);
+    assert_eq!(send(&world, 0, OFFICE, [&used, "first"]), Verdict::Stale);
+    world.nodes[0] = Monitor::new(world.now);
+    assert_eq!(send(&world, 0, OFFICE, [&used, "second"]), Verdict::Stale, "after a restart");
+    for _ in 0..3 {
+        world.wait(3_600);
+        assert!(world.logs_in(OFFICE, "alice"));
+    }
+    assert_eq!(send(&world, 1, OFFICE, [&used, "second"]), Verdict::Stale, "after it was forgotten");
+    world.now.wall.0 -= 5 * 3_600_000;
+    assert!(world.logs_in(OFFICE, "alice") && world.logs_in(OFFICE, "alice"), "after the clock was set back");
+}

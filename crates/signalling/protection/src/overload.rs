@@ -1,0 +1,268 @@
+//! Overload control: decides from measured queue delay which new requests to reject.
+//!
+//! Nothing is rejected until the delay has stayed high for a second. In that second, the UDP requests of the heaviest
+//! source are dropped once the socket's buffer is nearly full, before the kernel would drop everyone's. From then on:
+//!
+//! - A source that offers clearly less than its max-min fair share is never rejected.
+//! - The source with the most admissions is rejected whenever its request has waited for [`TARGET`]. The others are
+//!   allowed a longer delay, so their admissions even out, and the queue settles near `TARGET`.
+//!
+//! There is no rate to tune. The node takes new work whenever its queue is short, so it stays fully used and recovers
+//! as soon as the queue has drained.
+
+use primitives::clock::Instant;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The queue delay at which the source with the most admitted requests is rejected. Below it, every request is
+/// admitted.
+pub const TARGET: Duration = Duration::from_millis(40);
+/// The queue delay that starts overload control if it lasts for [`ONSET_TIME`]. Peers retransmit after 500 ms (T1).
+const ONSET_DELAY: Duration = Duration::from_millis(200);
+const ONSET_TIME: Duration = Duration::from_secs(1);
+/// The queue delay from which a request is deferred before overload control has started. It is also what a UDP buffer
+/// that is three quarters full counts as.
+const DEFER_DELAY: Duration = Duration::from_millis(300);
+/// The longest gap between two delayed requests that still counts as one continuous period of delay.
+const ONSET_GAP: Duration = Duration::from_millis(400);
+/// Overload control ends after this long without a rejection.
+const RELEASE: Duration = Duration::from_secs(2);
+/// The call rate per second that is always admitted. A node that has a long queue delay at a lower rate is short of CPU
+/// for another reason, and rejecting them would not help.
+const FLOOR: f64 = 25.0;
+/// The fraction of its fair share of the throughput below which a source is never rejected.
+const PROTECTED: f64 = 0.8;
+/// The time over which throughput is averaged. It outlasts the pause in admissions while the first backlog drains.
+const THROUGHPUT_TIME: Duration = Duration::from_secs(4);
+/// The weight of a REGISTER or SUBSCRIBE in overload control, relative to a call. It is far above their real cost, so
+/// that they yield to calls without being starved.
+const REGISTRATION_COST: f64 = 4.0;
+/// How much less queue delay a request without credentials may have before it is rejected, so that phones that were
+/// already challenged can finish.
+const UNCHALLENGED: Duration = Duration::from_millis(10);
+/// The interval at which all request counts are multiplied by [`DECAY`]. The counts then equal rates per second,
+/// averaged over a second.
+const STEP: Duration = Duration::from_millis(100);
+const DECAY: f64 = 0.9;
+
+/// A group of requests that gets one fair share.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Source {
+    /// Calls from the address or certificate of this trunk.
+    Trunk(Arc<str>),
+    /// Calls from all other addresses. Their senders are unknown before authentication, so they share.
+    Unidentified,
+    /// REGISTER and SUBSCRIBE requests.
+    Registrations,
+}
+
+/// A request that would start new work.
+#[derive(Clone, Debug)]
+pub struct Request {
+    /// The group of senders that the request is counted under.
+    pub source: Source,
+    /// How long the request has waited in the node's queues.
+    pub delay: Duration,
+    /// Whether the request will only get a digest challenge.
+    pub needs_challenge: bool,
+    /// Whether the sender retransmits the request if it gets no response, as over UDP (RFC 3261 §17.1).
+    pub is_retransmitted: bool,
+}
+
+/// The decision on a [`Request`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Decision {
+    /// Process the request.
+    Admit,
+    /// Drop the request, and decide again when it is retransmitted. By then it is known whether the backlog was a stall
+    /// or an overload.
+    Defer,
+    /// Respond 503.
+    Reject {
+        /// The percentage of the source's requests that are being rejected, from 1 to 100.
+        loss_percent: u8,
+    },
+}
+
+impl Source {
+    /// The weight of one request from this source, relative to a call.
+    fn cost(&self) -> f64 {
+        if *self == Self::Registrations { REGISTRATION_COST } else { 1.0 }
+    }
+}
+
+/// Recent requests per second, weighted by their cost.
+#[derive(Clone, Copy, Debug, Default)]
+struct Rates {
+    admitted: f64,
+    rejected: f64,
+}
+
+impl Rates {
+    fn offered(self) -> f64 {
+        self.admitted + self.rejected
+    }
+
+    fn loss(self) -> f64 {
+        if self.rejected > 0.0 { self.rejected / self.offered() } else { 0.0 }
+    }
+
+    fn count(&mut self, is_admitted: bool, cost: f64) {
+        *if is_admitted { &mut self.admitted } else { &mut self.rejected } += cost;
+    }
+
+    fn scale(&mut self, factor: f64) {
+        self.admitted *= factor;
+        self.rejected *= factor;
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+enum State {
+    #[default]
+    Normal,
+    /// Requests have had a long queue delay from `since` to `last`; the first had waited for `delay`.
+    Late { since: Instant, last: Instant, delay: Duration },
+    /// A request was last rejected at `last`.
+    Overloaded { last: Instant },
+}
+
+/// One node's overload controller. It has at most one entry per trunk.
+#[derive(Debug, Default)]
+pub struct Controller {
+    state: State,
+    sources: BTreeMap<Source, Rates>,
+    /// The highest admission rate among `sources`.
+    most_admitted: f64,
+    /// The admission rate of all sources together, averaged over [`THROUGHPUT_TIME`].
+    throughput: f64,
+    fair_share: f64,
+    calls: Rates,
+    decayed: Instant,
+}
+
+impl Controller {
+    /// Whether requests that have waited less than [`TARGET`] need to be passed to [`Self::decide`].
+    #[must_use]
+    pub const fn is_engaged(&self) -> bool {
+        !matches!(self.state, State::Normal)
+    }
+
+    /// Whether requests are being rejected.
+    #[must_use]
+    pub const fn is_overloaded(&self) -> bool {
+        matches!(self.state, State::Overloaded { .. })
+    }
+
+    /// The share of new calls that were rejected in about the last second, from 0 to 1.
+    #[must_use]
+    pub fn level(&self) -> f64 {
+        self.calls.loss()
+    }
+
+    /// The source that offers the most load.
+    #[must_use]
+    pub fn heaviest(&self) -> Option<&Source> {
+        self.sources.iter().max_by(|a, b| a.1.offered().total_cmp(&b.1.offered())).map(|(source, _)| source)
+    }
+
+    /// Decides on a request. In-dialog requests and emergency calls must not be passed here.
+    pub fn decide(&mut self, now: Instant, request: Request) -> Decision {
+        self.advance(now);
+        self.observe(now, &request);
+        if !self.is_engaged() {
+            return Decision::Admit;
+        }
+        let (is_call, is_overloaded) = (request.source != Source::Registrations, self.is_overloaded());
+        let cost = request.source.cost();
+        let rates = self.sources.entry(request.source).or_default();
+        let weight = rates.admitted / self.most_admitted.max(1.0);
+        let delay = request.delay + if request.needs_challenge { UNCHALLENGED } else { Duration::ZERO };
+        let is_late = delay.mul_f64(weight.powi(3)) >= TARGET;
+        let is_protected = rates.offered() < PROTECTED * self.fair_share || is_call && self.calls.admitted < FLOOR;
+        let is_excess = is_late && !is_protected;
+        let may_defer = request.is_retransmitted && request.delay >= DEFER_DELAY && rates.admitted >= FLOOR * cost;
+        if is_excess && !is_overloaded && may_defer {
+            rates.count(false, cost);
+            return Decision::Defer;
+        }
+        let is_admitted = !is_overloaded || !is_excess;
+        rates.count(is_admitted, cost);
+        if is_call {
+            self.calls.count(is_admitted, cost);
+        }
+        if is_admitted {
+            self.most_admitted = self.most_admitted.max(rates.admitted);
+            return Decision::Admit;
+        }
+        self.state = State::Overloaded { last: now };
+        Decision::Reject { loss_percent: (rates.loss() * 100.0).ceil() as u8 }
+    }
+
+    /// Advances the controller's time, which ages its rates. Call it several times per second while
+    /// [`Self::is_engaged`].
+    pub fn advance(&mut self, now: Instant) {
+        let is_over = match self.state {
+            State::Normal => return,
+            State::Late { last, .. } => now.since(last) > ONSET_GAP,
+            State::Overloaded { last } => now.since(last) > RELEASE,
+        };
+        if is_over {
+            *self = Self::default();
+        } else if now.since(self.decayed) >= STEP {
+            self.step(now.since(self.decayed));
+            self.decayed = now;
+        }
+    }
+
+    /// Ages the rates and recomputes the fair share.
+    fn step(&mut self, elapsed: Duration) {
+        let factor = DECAY.powf(elapsed.div_duration_f64(STEP));
+        self.most_admitted *= factor;
+        self.calls.scale(factor);
+        self.sources.retain(|_, rates| {
+            rates.scale(factor);
+            rates.offered() > 0.01
+        });
+        let admitted: f64 = self.sources.values().map(|rates| rates.admitted).sum();
+        let gain = if self.is_overloaded() { elapsed.div_duration_f64(THROUGHPUT_TIME).min(1.0) } else { 1.0 };
+        self.throughput += gain * (admitted - self.throughput);
+        self.fair_share = fair_share(self.throughput, self.sources.values().map(|rates| rates.offered()).collect());
+    }
+
+    /// Records a request's queue delay, to detect a queue that does not drain. Short delays are ignored, because they
+    /// may come from another socket.
+    fn observe(&mut self, now: Instant, request: &Request) {
+        if request.delay < ONSET_DELAY {
+            return;
+        }
+        // Deferring makes a longer delay fall to this value, even if the overload continues.
+        let delay = if request.is_retransmitted { request.delay.min(DEFER_DELAY) } else { request.delay };
+        let first = State::Late { since: now, last: now, delay };
+        self.state = match self.state {
+            State::Normal => first,
+            State::Late { since, delay, .. } if now.since(since) < ONSET_TIME => {
+                State::Late { since, last: now, delay }
+            }
+            // The queue is draining by itself, as after a stall.
+            State::Late { delay: before, .. } if delay < before.mul_f64(0.9) => first,
+            State::Late { .. } => State::Overloaded { last: now },
+            overloaded @ State::Overloaded { .. } => overloaded,
+        };
+    }
+}
+
+/// The most that one source gets if `capacity` is divided evenly, and what a source does not need goes to the others.
+fn fair_share(mut capacity: f64, mut demands: Vec<f64>) -> f64 {
+    demands.sort_by(f64::total_cmp);
+    let mut share = 0.0;
+    for (served, demand) in demands.iter().enumerate() {
+        share = demand.min(capacity / (demands.len() - served) as f64);
+        capacity -= share;
+    }
+    share
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,20 @@
+//! Routing decisions from the tables: a prefix index, and the planning of a call's attempts.
+//!
+//! Pure: no file access, clock or randomness. Time is passed in as [`primitives::clock::Wall`], and randomness as a seed. Calls
+//! read an immutable, shared [`View`], which is built off the call path.
+
+mod called;
+mod caller_id;
+mod exhausted;
+pub mod index;
+pub mod plan;
+pub mod quality;
+pub mod view;
+
+pub use caller_id::CallerId;
+pub use exhausted::ExhaustedVendors;
+pub use plan::{
+    Answered, Attempt, BillTo, Candidate, Forwarder, Hints, Member, Missed, Origin, Plan, Query, Refusal, Target,
+};
+pub use quality::Quality;
+pub use view::{Sale, Touched, View};

@@ -1,0 +1,447 @@
+//! Route selection: turns a called number into an ordered list of attempts, with the reason for each.
+
+mod advice;
+mod forwarders;
+mod gate;
+mod openings;
+mod order;
+mod planner;
+mod replay;
+mod repriced;
+mod standing;
+mod trade;
+
+pub use advice::advice;
+pub use forwarders::Forwarder;
+pub(crate) use forwarders::forwarders;
+pub use gate::is_well_known_emergency;
+pub(crate) use planner::{onward, plan};
+pub use replay::{Made, Tried, replay};
+pub use repriced::repriced;
+pub use standing::Missed;
+pub(crate) use standing::stands_in;
+
+use crate::CallerId;
+use crate::quality::Quality;
+use crate::view::Sale;
+use primitives::clock::Wall;
+use rating::Role;
+use schema::digits::{E164, Prefix};
+use schema::{Destination, Name, Number, Numbering, Ported, Ring, Trunk, User};
+use smallvec::SmallVec;
+use std::fmt;
+use std::sync::Arc;
+
+/// Maximum DIDs examined per call; each may forward to five others.
+const MAX_NUMBERS: u32 = 256;
+
+/// The source of a call.
+#[derive(Clone, Copy, Debug)]
+pub enum Origin<'a> {
+    /// A trunk.
+    Trunk(&'a Trunk),
+    /// A SIP user.
+    User(&'a User),
+}
+
+impl<'a> Origin<'a> {
+    /// The owning account.
+    #[must_use]
+    pub const fn account(self) -> Option<&'a Name> {
+        match self {
+            Self::Trunk(trunk) => trunk.account.as_ref(),
+            Self::User(user) => user.account.as_ref(),
+        }
+    }
+
+    /// The originating trunk; `None` if the call is from a SIP user.
+    #[must_use]
+    pub const fn trunk(self) -> Option<&'a Trunk> {
+        match self {
+            Self::Trunk(trunk) => Some(trunk),
+            Self::User(_) => None,
+        }
+    }
+
+    /// The originating trunk's or SIP user's own numbering settings, without the account's defaults.
+    #[must_use]
+    pub fn numbering(self) -> Option<&'a Numbering> {
+        match self {
+            Self::Trunk(trunk) => trunk.numbering.as_deref(),
+            Self::User(user) => user.numbering.as_deref(),
+        }
+    }
+}
+
+/// A call to plan.
+#[derive(Clone, Copy, Debug)]
+pub struct Query<'a> {
+    /// The source of the call.
+    pub origin: Origin<'a>,
+    /// The called party: an international number (its `+` may be missing), an emergency number, `urn:service:sos`, or
+    /// the name of a user of the same account. A tech prefix must be stripped first.
+    pub called: &'a str,
+    /// The caller ID; may be empty.
+    pub caller: &'a str,
+    /// The time of the call, for opening hours and rates.
+    pub at: Wall,
+    /// The random seed for choosing between trunks of equal priority.
+    pub seed: u64,
+    /// Whether [`Plan::candidates`] is filled.
+    pub explain: bool,
+    /// Recent trunk quality statistics, if available.
+    pub quality: Option<&'a Quality>,
+}
+
+/// What is known about a call from outside the tables.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Hints<'a> {
+    /// The routing number of the dialled number, from a lookup or a trusted peer. It overrides `[[ported]]`.
+    pub ported: Option<Ported>,
+    /// The trunks that a lookup chose for the dialled number, in order, instead of those of the plan's route.
+    pub route: &'a [String],
+    /// The call may be a callback from an emergency service, so it reaches the dialled DID whatever blocks it.
+    pub is_callback: bool,
+}
+
+/// The attempts for a call, in order. Never empty.
+#[derive(Clone, Debug, Default)]
+pub struct Plan {
+    /// The attempts, in the order in which they are tried.
+    pub attempts: SmallVec<[Attempt; 4]>,
+    /// The routing number of a ported number.
+    pub lrn: Option<E164>,
+    /// The DID that was called.
+    pub number: Option<Arc<Number>>,
+    /// Whether it is an emergency call, which bypasses all limits.
+    pub emergency: bool,
+    /// Whether the emergency number is a test number.
+    pub is_test: bool,
+    /// For how many minutes a callback from the emergency service is expected.
+    pub callback_minutes: u32,
+    /// Every trunk considered, with the reason why it is tried or skipped. Filled only to explain a route, as for
+    /// `tandem route`.
+    pub candidates: Vec<Candidate>,
+}
+
+/// Where an attempt goes.
+#[derive(Clone, Debug)]
+pub enum Target {
+    /// To the gateways of a trunk.
+    Trunk(Arc<Trunk>),
+    /// To the contact that a trunk registered with us.
+    Registered(Arc<Trunk>),
+    /// To the contacts of a SIP user.
+    User(Arc<User>),
+}
+
+impl Target {
+    /// Whether both are the same destination.
+    #[must_use]
+    pub fn same(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Trunk(a), Self::Trunk(b)) | (Self::Registered(a), Self::Registered(b)) => a.name == b.name,
+            (Self::User(a), Self::User(b)) => a.name == b.name,
+            (Self::Trunk(_) | Self::Registered(_) | Self::User(_), _) => false,
+        }
+    }
+
+    /// The memory address of the target's trunk or user row, which identifies the target.
+    fn row(&self) -> usize {
+        match self {
+            Self::Trunk(trunk) | Self::Registered(trunk) => Arc::as_ptr(trunk).addr(),
+            Self::User(user) => Arc::as_ptr(user).addr(),
+        }
+    }
+
+    /// Like [`Target::same`], but compares pointers. Valid for targets from one `View`, which holds each row once.
+    fn is(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Trunk(a), Self::Trunk(b)) | (Self::Registered(a), Self::Registered(b)) => Arc::ptr_eq(a, b),
+            (Self::User(a), Self::User(b)) => Arc::ptr_eq(a, b),
+            (Self::Trunk(_) | Self::Registered(_) | Self::User(_), _) => false,
+        }
+    }
+
+    /// The same trunk or user as a call origin.
+    #[must_use]
+    pub fn as_origin(&self) -> Origin<'_> {
+        match self {
+            Self::Trunk(trunk) | Self::Registered(trunk) => Origin::Trunk(trunk),
+            Self::User(user) => Origin::User(user),
+        }
+    }
+
+    /// Whether the switch answers the call itself.
+    #[must_use]
+    pub fn is_local_party(&self) -> bool {
+        self.trunk().is_some_and(|trunk| trunk.is_local_party())
+    }
+
+    /// The name of the menu, if the target is one.
+    #[must_use]
+    pub fn menu(&self) -> Option<&str> {
+        self.trunk()?.menu()
+    }
+
+    /// The name of the stream, if the target is one.
+    #[must_use]
+    pub fn stream(&self) -> Option<&str> {
+        self.trunk()?.stream()
+    }
+
+    /// The name of the announcement, if the target is one.
+    #[must_use]
+    pub fn announcement(&self) -> Option<&str> {
+        self.trunk()?.announcement()
+    }
+
+    /// The target's trunk; `None` for a SIP user.
+    #[must_use]
+    pub const fn trunk(&self) -> Option<&Arc<Trunk>> {
+        match self {
+            Self::Trunk(trunk) | Self::Registered(trunk) => Some(trunk),
+            Self::User(_) => None,
+        }
+    }
+}
+
+/// Formats the target for messages: `trunk alpha`, `registered acme-pbx`, `user alice`.
+impl fmt::Display for Target {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Trunk(trunk) if let Some(name) = trunk.announcement() => write!(f, "announcement {name}"),
+            Self::Trunk(trunk) if let Some(name) = trunk.stream() => write!(f, "stream {name}"),
+            Self::Trunk(trunk) if let Some(name) = trunk.menu() => write!(f, "menu {name}"),
+            Self::Trunk(trunk) => write!(f, "trunk {}", trunk.name),
+            Self::Registered(trunk) => write!(f, "registered {}", trunk.name),
+            Self::User(user) => write!(f, "user {}", user.name),
+        }
+    }
+}
+
+/// One attempt to route the call.
+#[derive(Clone, Debug)]
+pub struct Attempt {
+    /// The destination.
+    pub target: Target,
+    /// The number to call there, with its `+` if it is an international one; without the trunk's tech prefix.
+    pub called: Arc<str>,
+    /// The routing plan that chose this attempt; `None` if a DID points there directly.
+    pub plan: Option<Name>,
+    /// The routing plan's prefix that matched the called number.
+    pub prefix: Prefix,
+    /// How many seconds this attempt may ring before the next one is tried.
+    pub ring_seconds: Option<u32>,
+    /// The DID that forwarded the call here.
+    pub forwarded_by: Option<Arc<Number>>,
+    /// The accounts that are charged. Absent if the party that placed the call is the only one, and pays for `called`
+    /// by its account's sell deck.
+    pub bill_to: Option<Arc<BillTo>>,
+    /// The caller ID, which qualified rates depend on. Forwarding and redirection keep it.
+    pub caller: CallerId,
+    /// [`Hints::ported`], by which that number is rated.
+    pub ported: Option<Ported>,
+    /// The member of a ring group that this attempt calls.
+    pub member: Option<Arc<Member>>,
+}
+
+/// One member of a ring group. Its attempts are consecutive, and are alternatives to each other.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Member {
+    /// The name of the group.
+    pub group: Name,
+    /// The member's position in the group, from 0.
+    pub index: u32,
+    /// How the group calls its members.
+    pub ring: Ring,
+}
+
+/// The leg to a menu or stream that has answered a call, from which the call can continue to another destination.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Answered {
+    /// The DID that led there. Its owner pays for the onward leg.
+    pub number: E164,
+    /// The accounts that pay for the answered leg. They keep paying for the onward leg.
+    pub payer: BillTo,
+}
+
+/// The account that pays for a leg, and the number that it asked for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BillTo {
+    /// The paying account; empty if there is none.
+    pub account: Name,
+    /// The number that determines the sell price.
+    pub number: Arc<str>,
+    /// Why the account is charged or paid. The first entry of a chain is a caller or a forwarder.
+    pub role: Role,
+    /// The rate deck, if it is not the account's sell deck.
+    pub deck: Option<Name>,
+    /// The leg's further charges: the inbound charges of its DIDs, and the previous payers in the forwarding chain.
+    /// Accounts without a rate deck are left out.
+    pub previous: Option<Arc<BillTo>>,
+}
+
+impl BillTo {
+    /// This payer and all earlier ones, latest first.
+    pub fn chain(&self) -> impl Iterator<Item = &Self> {
+        std::iter::successors(Some(self), |later| later.previous.as_deref())
+    }
+}
+
+impl Attempt {
+    /// The name of the ring group, if this attempt rings at the same time as those of the group's other members.
+    #[must_use]
+    pub fn parallel_group(&self) -> Option<&Name> {
+        self.member.as_deref().filter(|member| member.ring == Ring::All).map(|member| &member.group)
+    }
+
+    /// What is needed to continue the call after this attempt has answered it. `originator` is the account that placed
+    /// the call, or empty. `None` unless a DID led here.
+    #[must_use]
+    pub fn answered(&self, originator: &str) -> Option<Answered> {
+        Some(Answered { number: self.forwarded_by.as_ref()?.number, payer: self.payer(originator) })
+    }
+
+    /// The account that pays for this leg, with the number that it is billed for. `originator` is the account that
+    /// placed the call, or empty.
+    pub(crate) fn payer(&self, originator: &str) -> BillTo {
+        let dialled = || BillTo {
+            account: originator.into(),
+            number: self.called.clone(),
+            role: Role::Caller,
+            deck: None,
+            previous: None,
+        };
+        self.bill_to.as_deref().cloned().unwrap_or_else(dialled)
+    }
+
+    /// The parties and numbers that price this leg. `originator` is the account that placed the call, or empty.
+    #[must_use]
+    pub fn sale<'a>(&'a self, originator: &'a str, at: Wall) -> Sale<'a> {
+        let bill_to = self.bill_to.as_deref();
+        let (payer, sold_as) = match bill_to {
+            Some(BillTo { account, number, .. }) => (&**account, &**number),
+            None => (originator, &*self.called),
+        };
+        let callee = self.target.as_origin();
+        let taker = callee.account().map_or("", |account| account);
+        let is_ours = self.plan.is_none();
+        Sale {
+            payer,
+            taker,
+            trunk: callee.trunk(),
+            called: &self.called,
+            sold_as,
+            at,
+            is_ours,
+            bill_to,
+            caller: self.caller,
+            ported: self.ported,
+        }
+    }
+}
+
+/// A trunk or SIP user considered during routing.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Candidate {
+    /// The candidate's name, such as `trunk alpha`, `user alice` or `plan retail`.
+    pub what: String,
+    /// The plan and prefix that led here.
+    pub by: String,
+    /// Whether the candidate is tried.
+    pub kept: bool,
+    /// Why the candidate is tried or skipped.
+    pub why: String,
+    /// The cost of a three-minute call, with its currency; only if rates affect routing.
+    pub cost: Option<String>,
+    /// The profit on a three-minute call.
+    pub profit: Option<String>,
+}
+
+/// Why a call cannot be planned.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Refusal {
+    /// No prefix of the plan matches, or the matching route has no usable trunk.
+    #[error("no route to the called number")]
+    NoRoute,
+    /// The origin has no plan, and the number is not ours.
+    #[error("no plan for calls from here")]
+    NoPlan,
+    /// The called part is neither a number nor a user's name.
+    #[error("unknown number or user")]
+    UnknownNumber,
+    /// The called digits are longer than a short number and are not an E.164 number.
+    #[error("invalid number")]
+    InvalidNumber,
+    /// The payer has a spending limit, and its sell deck has no price for the called number.
+    #[error("no price for the called number")]
+    Unpriced,
+    /// `allow`, `deny`, a blocklist or the payer's rate deck blocks the called number.
+    #[error("destination not allowed ({0})")]
+    DeniedCalled(&'static str),
+    /// The caller ID is on a blocklist or invalid.
+    #[error("{why}")]
+    DeniedCaller {
+        /// The reason for the CDR.
+        why: &'static str,
+        /// A screen says where to object, so the response is 603 (ATIS-1000099).
+        has_redress: bool,
+    },
+    /// DIDs, groups or menus forward in a loop, or in a chain longer than eight.
+    #[error("numbers forward in a circle")]
+    Loop,
+    /// The caller's account is suspended.
+    #[error("account suspended")]
+    Suspended,
+    /// The account of the called DID, SIP user or extension is suspended.
+    #[error("called account suspended")]
+    CalleeSuspended,
+    /// The trunks that could take the call are disabled, or belong to suspended accounts.
+    #[error("trunks disabled")]
+    Disabled,
+}
+
+impl Refusal {
+    /// Whether the tables forbid the call, as opposed to not knowing where to send it.
+    #[must_use]
+    pub const fn is_forbidden(&self) -> bool {
+        matches!(self, Self::DeniedCalled(_) | Self::DeniedCaller { .. } | Self::Unpriced | Self::Suspended)
+    }
+
+    /// The final response (RFC 3261 §21).
+    #[must_use]
+    pub const fn sip_code(&self) -> u16 {
+        match self {
+            Self::NoRoute | Self::NoPlan | Self::UnknownNumber => 404,
+            Self::DeniedCaller { has_redress: true, .. } => 603,
+            Self::DeniedCalled(_) | Self::DeniedCaller { .. } | Self::Unpriced | Self::Suspended => 403,
+            Self::InvalidNumber => 484,
+            Self::Loop => 482,
+            Self::CalleeSuspended => 480,
+            Self::Disabled => 503,
+        }
+    }
+
+    /// The cause (Q.850 §2.2.7).
+    #[must_use]
+    pub const fn q850(&self) -> u8 {
+        match self {
+            Self::NoRoute | Self::NoPlan => 3,
+            Self::UnknownNumber => 1,
+            Self::DeniedCalled(_) | Self::DeniedCaller { .. } | Self::Unpriced | Self::Suspended => 21,
+            Self::InvalidNumber => 28,
+            Self::Loop => 25,
+            Self::CalleeSuspended => 21,
+            Self::Disabled => 38,
+        }
+    }
+}
+
+impl Plan {
+    /// The `on_failure` of the number that was called.
+    #[must_use]
+    pub fn on_failure(&self) -> Option<&Destination> {
+        self.number.as_ref()?.on_failure.as_ref()
+    }
+}

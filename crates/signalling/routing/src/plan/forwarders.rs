@@ -1,0 +1,95 @@
+//! Finds the DIDs that forwarded a call on its way to an attempt, for Diversion (RFC 5806).
+//!
+//! This is derived from the tables and the attempt, so the call stores nothing for it. A DID that routes to its own SIP
+//! user or trunk does not count as forwarding.
+
+use super::standing::{self, Branch, Missed, branches};
+use super::{Attempt, MAX_NUMBERS};
+use crate::view::View;
+use schema::MAX_CHAIN;
+use schema::digits::E164;
+use schema::{Destination, Number};
+use smallvec::SmallVec;
+
+/// A number that has forwarded a call.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Forwarder {
+    /// The DID that forwarded the call.
+    pub number: E164,
+    /// Whether the DID forwarded the call after a failure rather than unconditionally.
+    pub on_failure: bool,
+    /// The failure reason, if the DID has a destination specific to it.
+    pub missed: Option<Missed>,
+}
+
+/// The forwarding DIDs, most recent first, as Diversion lists them.
+pub(crate) fn forwarders(view: &View, dialled: &str, attempt: &Attempt) -> SmallVec<[Forwarder; 1]> {
+    let mut found = SmallVec::new();
+    let Some(last) = &attempt.forwarded_by else { return found };
+    let first = E164::dialled(dialled).and_then(|number| view.number(number));
+    if first.is_some_and(|first| follow(view, first, attempt, &mut found, MAX_CHAIN, &mut { MAX_NUMBERS })) {
+        return found;
+    }
+    // The tables have changed since planning, or a called party redirected the call.
+    found.clear();
+    if *attempt.called != *last.number.to_string() {
+        found.push(Forwarder { number: last.number, on_failure: false, missed: None });
+    }
+    found
+}
+
+/// Whether the path to the attempt passes through this DID. If so, the forwarding DIDs on it are added to `found`.
+///
+/// `numbers` is the remaining budget of DIDs to examine, the same as in planning.
+fn follow(
+    view: &View,
+    row: &Number,
+    attempt: &Attempt,
+    found: &mut SmallVec<[Forwarder; 1]>,
+    left: usize,
+    numbers: &mut u32,
+) -> bool {
+    let Some(rest) = numbers.checked_sub(1) else { return false };
+    *numbers = rest;
+    for (branch, destination) in branches(view, row) {
+        let next = if let Destination::Number(number) = destination { view.number(*number) } else { None };
+        let leads = match next {
+            Some(next) => left > 0 && follow(view, next, attempt, found, left - 1, numbers),
+            None => is_end(view, row, destination, attempt),
+        };
+        if leads {
+            let on_failure = branch != Branch::To;
+            let leaves = next.is_none() && *attempt.called != *row.number.to_string();
+            if on_failure || leaves || matches!(destination, Destination::Number(_)) {
+                let missed = if let Branch::When(missed) = branch { Some(missed) } else { None };
+                found.push(Forwarder { number: row.number, on_failure, missed });
+            }
+            return true;
+        }
+    }
+    false
+}
+
+/// Whether an attempt results from this destination of a DID.
+fn is_end(view: &View, row: &Number, destination: &Destination, attempt: &Attempt) -> bool {
+    let is_led = attempt.forwarded_by.as_ref().is_some_and(|by| by.number == row.number);
+    let calls = |number: E164| *attempt.called == *number.to_string();
+    is_led
+        && match destination {
+            Destination::Trunk(name) => {
+                calls(row.number)
+                    && attempt.plan.is_none()
+                    && attempt.target.trunk().is_some_and(|trunk| trunk.name == *name)
+            }
+            Destination::User(name) => {
+                calls(row.number) && matches!(&attempt.target, super::Target::User(user) if user.name == *name)
+            }
+            Destination::Stream(name) => calls(row.number) && attempt.target.stream() == Some(name),
+            Destination::Announcement(name) => calls(row.number) && attempt.target.announcement() == Some(name),
+            Destination::Plan(name) => calls(row.number) && attempt.plan.as_ref() == Some(name),
+            Destination::Number(number) => calls(*number),
+            // A menu's choice is not known here, so it is taken to lead anywhere.
+            Destination::Menu(_) => true,
+            Destination::Group(_) => standing::reaches(view, row, destination, attempt),
+        }
+}

@@ -1,0 +1,175 @@
+//! The checks that every outbound leg passes, whether its number was dialled, forwarded, redirected or transferred:
+//! screening, and authorisation by the payer's sell deck. The planner applies them to each number that it follows.
+
+use super::trade::{Buyer, Trade};
+use super::{Attempt, BillTo, Origin, Refusal};
+use crate::CallerId;
+use crate::called::{Called, Kind, NotANumber};
+use crate::view::View;
+use primitives::clock::Wall;
+use rating::{Quote, Role};
+use schema::{Destination, Name, Number, Ported, Prefix, Trunk};
+use std::sync::Arc;
+
+/// Emergency numbers that need no price and no active account even if no screen lists them, so that a gap in the tables
+/// cannot block them.
+const WELL_KNOWN_EMERGENCY: [&str; 6] = ["112", "911", "999", "000", "110", "119"];
+
+/// The refusal of a destination that a fraud incident blocks.
+pub(super) const FRAUD_BLOCK: Refusal = Refusal::DeniedCalled("fraud control");
+
+impl From<NotANumber> for Refusal {
+    fn from(why: NotANumber) -> Self {
+        match why {
+            NotANumber::Name => Self::UnknownNumber,
+            NotANumber::Malformed => Self::InvalidNumber,
+        }
+    }
+}
+
+/// Applies the screens, then `deny` and `allow` of the trunk that asks for the leg.
+pub(super) fn screen(view: &View, trunk: Option<&Trunk>, called: &Called) -> Result<(), Refusal> {
+    for digits in called.screened() {
+        if view.screening().blocks_called(digits) {
+            return Err(Refusal::DeniedCalled("screen"));
+        }
+        let Some(ingress) = trunk.and_then(|trunk| trunk.ingress.as_ref()) else { continue };
+        if ingress.deny.iter().any(|prefix| prefix.begins(digits)) {
+            return Err(Refusal::DeniedCalled("deny"));
+        }
+        if !ingress.allow.is_empty() && !ingress.allow.iter().any(|prefix| prefix.begins(digits)) {
+            return Err(Refusal::DeniedCalled("allow"));
+        }
+    }
+    Ok(())
+}
+
+/// Rejects a destination that a fraud incident or the paying account's sell deck blocks. Also rejects one without a rate
+/// if the account has a spending limit, because unrated calls would bypass the limit.
+pub(super) fn authorize(
+    view: &View,
+    payer: &BillTo,
+    called: &Called,
+    ported: Option<Ported>,
+    caller: CallerId,
+    at: Wall,
+) -> Result<(), Refusal> {
+    if view.fraud_block(&payer.account, called).is_some() {
+        return Err(FRAUD_BLOCK);
+    }
+    let Some(account) = view.account(&payer.account) else { return Ok(()) };
+    let Some(deck) = payer.deck.as_ref().or(account.sell_deck.as_ref()).and_then(|deck| view.tables().deck_chain(deck))
+    else {
+        return Ok(());
+    };
+    if !account.is_limited() && !deck.has_closed() {
+        return Ok(());
+    }
+    match view.quote(&deck, view.rated_digits(called, ported), caller.network(), at) {
+        Quote::Closed(_) => Err(Refusal::DeniedCalled("price list")),
+        Quote::Unknown if called.kind == Kind::Short && is_well_known_emergency(&called.digits.to_string()) => Ok(()),
+        Quote::Unknown if account.is_limited() => Err(Refusal::Unpriced),
+        Quote::Unknown | Quote::Price(_) => Ok(()),
+    }
+}
+
+/// Whether a normalised number is an emergency number in some country, whether or not a screen lists it.
+#[must_use]
+pub fn is_well_known_emergency(called: &str) -> bool {
+    WELL_KNOWN_EMERGENCY.contains(&called)
+}
+
+/// Whether a leg to `callee` stays within the payer's account and uses no paid carrier. Such a leg is free.
+pub(super) fn is_internal(payer: &str, callee: Origin<'_>) -> bool {
+    let is_paid = callee.trunk().and_then(|trunk| trunk.egress.as_ref()).is_some_and(|to| to.buy_deck.is_some());
+    !is_paid && callee.account().is_some_and(|account| **account == *payer)
+}
+
+/// The account that pays when a DID forwards a call: the DID's own account, or else that of its destination.
+pub(super) fn owner<'v>(view: &'v View, row: &'v Number) -> Option<&'v Name> {
+    row.account.as_ref().or_else(|| view.tables().owner_of(&row.to))
+}
+
+/// The destination to which the owner of a DID diverts it. The number that calls are diverted to keeps its own.
+pub(super) fn diversion<'v>(view: &'v View, row: &Number) -> Option<&'v Destination> {
+    let to = view.account(owner(view, row)?)?.divert.as_ref()?;
+    (*to != Destination::Number(row.number)).then_some(to)
+}
+
+/// The charges for reaching a DID: that of the carrier which delivers the call on `ingress`, and that of the DID's
+/// owner, unless the owner itself is the `caller`.
+pub(super) fn inbound_charges(view: &View, ingress: Option<&Trunk>, caller: &str, row: &Number) -> [Option<BillTo>; 2] {
+    let charge = |role, account: Name, deck: &Name| BillTo {
+        account,
+        number: row.number.to_string().into(),
+        role,
+        deck: Some(deck.clone()),
+        previous: None,
+    };
+    let of_carrier = ingress.and_then(|trunk| {
+        let deck = trunk.ingress.as_ref()?.buy_deck.as_ref()?;
+        Some(charge(Role::IngressVendor, trunk.account.clone().unwrap_or_default(), deck))
+    });
+    let of_owner = owner(view, row).filter(|owner| ***owner != *caller).and_then(|owner| {
+        let deck = view.account(owner)?.inbound_deck.as_ref()?;
+        Some(charge(Role::Called, owner.clone(), deck))
+    });
+    [of_carrier, of_owner]
+}
+
+/// The trunk whose `deny` and `allow` lists apply when a DID forwards a call: the trunk to which the DID routes.
+pub(super) fn home_trunk<'v>(view: &'v View, row: &Number) -> Option<&'v Trunk> {
+    let Destination::Trunk(name) = &row.to else { return None };
+    view.trunk(name).map(|trunk| &**trunk)
+}
+
+impl View {
+    /// Whether a screen, or `deny` or `allow` of `origin`, forbids a routing number (RFC 4694). Only its leading digits
+    /// count, because it need not be an E.164 number.
+    #[must_use]
+    pub fn blocks_routing_number(&self, origin: Origin<'_>, number: &str) -> bool {
+        let called = Called { kind: Kind::International, digits: Prefix::leading(number), number: None };
+        screen(self, origin.trunk(), &called).is_err()
+    }
+
+    /// The attempt that follows a carrier's 3xx: `number`, over the same trunk. The payer and the sell price stay those
+    /// of `redirected`, and the new number is checked as if it had been dialled. `origin` placed the call.
+    ///
+    /// # Errors
+    /// Fails if the number is on a blocklist, blocked or unrated. Returns [`Refusal::NoRoute`] if the carrier's buy
+    /// deck blocks it or its cost violates the plan's margin.
+    pub fn carrier_redirect(
+        &self,
+        origin: Origin<'_>,
+        redirected: &Attempt,
+        number: &str,
+        at: Wall,
+    ) -> Result<Attempt, Refusal> {
+        let called = Called::parse(number)?;
+        let originator = origin.account().map_or("", |account| account);
+        let sale = redirected.sale(originator, at);
+        let forwarder = redirected.forwarded_by.as_ref().filter(|_| sale.payer != originator);
+        screen(self, forwarder.map_or(origin.trunk(), |row| home_trunk(self, row)), &called)?;
+        let bill_to = redirected.payer(originator);
+        if let Some(trunk) = redirected.target.trunk()
+            && !is_internal(sale.payer, Origin::Trunk(trunk))
+        {
+            authorize(self, &bill_to, &called, redirected.ported, redirected.caller, at)?;
+            let (digits, is_short) = self.rated_digits(&called, redirected.ported);
+            let sold_as =
+                Called::parse(sale.sold_as).ok().map(|sold_as| self.rated_digits(&sold_as, redirected.ported));
+            let (account, deck) = (Some(&bill_to.account), bill_to.deck.as_ref());
+            let buyer = Buyer { account, deck, number: digits, is_short, sold_as, caller: redirected.caller, at };
+            let plan = redirected.plan.as_deref().and_then(|plan| self.plan_index(plan));
+            let study = || Trade::study(self, buyer, self.classify(redirected.caller.network(), digits, at));
+            let trade = plan.map_or_else(study, |plan| Trade::of(self, plan, buyer));
+            let mut trade = trade.map_err(|_| Refusal::DeniedCalled("price list"))?;
+            let mut offers = trade.offers(&[trunk]);
+            trade.arrange(&mut offers);
+            if offers.iter().any(|(_, offer)| offer.why_not.is_some()) {
+                return Err(Refusal::NoRoute);
+            }
+        }
+        Ok(Attempt { called: number.into(), bill_to: Some(Arc::new(bill_to)), ..redirected.clone() })
+    }
+}

@@ -1,0 +1,573 @@
+//! The routing steps before a plan: emergency numbers, blocklists, DIDs and ported numbers.
+
+mod groups;
+mod routes;
+mod service;
+
+use super::gate;
+use super::standing::{Branch, branches};
+use super::{
+    Answered, Attempt, BillTo, Candidate, Hints, MAX_NUMBERS, Member, Missed, Origin, Plan, Query, Refusal, Target,
+};
+use crate::CallerId;
+use crate::called::Called;
+use crate::view::{Colleague, View};
+use rating::Role;
+use schema::country::Country;
+use schema::digits::{E164, Prefix};
+use schema::{Destination, Emergency, MAX_CHAIN, Name, Number, Trunk};
+use smallvec::SmallVec;
+use std::sync::Arc;
+
+/// Maximum attempts per call, regardless of its DIDs and plans. The members of ring groups have their own limit.
+const MAX_ATTEMPTS: usize = 32;
+/// Default ring time in seconds for a DID that forwards on no answer.
+const RING_SECONDS: u32 = 30;
+
+/// Routes a call. Also returns the candidates, so that they are available when routing fails. `redirected` is the
+/// attempt that `query.origin` answered with a 3xx, with the account that placed that call.
+pub(crate) fn plan(
+    view: &View,
+    query: &Query<'_>,
+    caller: CallerId,
+    hints: Hints<'_>,
+    redirected: Option<(&Attempt, &str)>,
+) -> (Result<Plan, Refusal>, Vec<Candidate>) {
+    let mut planner = Planner { hints, is_redirect: redirected.is_some(), ..Planner::new(view, query, caller) };
+    let dialled: Arc<str> = query.called.into();
+    let deck = query.origin.trunk().and_then(Trunk::sell_deck).cloned();
+    match redirected {
+        None => {
+            let account = query.origin.account().cloned().unwrap_or_default();
+            planner.requests.push(BillTo {
+                account,
+                number: dialled.clone(),
+                role: Role::Caller,
+                deck,
+                previous: None,
+            });
+        }
+        Some((attempt, originator)) => {
+            planner.requests.push(attempt.payer(originator));
+            let of_number = || gate::owner(view, attempt.forwarded_by.as_ref()?);
+            if let Some(account) = query.origin.account().or_else(of_number) {
+                planner.request(account.clone(), dialled.clone(), deck);
+            }
+        }
+    }
+    let outcome = planner.run(&dialled);
+    planner.finish(outcome)
+}
+
+/// Routes the leg to `to` that replaces an `answered` menu or stream.
+pub(crate) fn onward(
+    view: &View,
+    query: &Query<'_>,
+    caller: CallerId,
+    answered: &Answered,
+    to: &Destination,
+) -> Result<Plan, Refusal> {
+    let row = view.number(answered.number).ok_or(Refusal::UnknownNumber)?;
+    let mut planner = Planner { is_redirect: true, ..Planner::new(view, query, caller) };
+    planner.requests.push(answered.payer.clone());
+    let led = Led { by: Some(row), ..Led::default() };
+    let outcome = planner.check_owner(row).and_then(|()| planner.lead_to(row, to, led));
+    planner.finish(outcome).0
+}
+
+/// The context that a forwarding DID adds to an attempt.
+#[derive(Clone, Copy, Default)]
+struct Led<'p> {
+    by: Option<&'p Arc<Number>>,
+    /// The forwarding condition, for explanations.
+    when: &'static str,
+    /// The group or menu that the call passed last, and its role there, for explanations.
+    via: &'p str,
+    ring_seconds: Option<u32>,
+}
+
+struct Planner<'a> {
+    view: &'a View,
+    query: &'a Query<'a>,
+    caller: CallerId,
+    hints: Hints<'a>,
+    /// The DID's own destination is being planned for an emergency callback that would otherwise be rejected.
+    is_calling_back: bool,
+    /// The caller's country, if configured.
+    country: Option<Country>,
+    plan: Plan,
+    chain: SmallVec<[E164; MAX_CHAIN]>,
+    /// The number of DIDs examined.
+    numbers: u32,
+    /// The memory address of each attempt's target row.
+    rows: SmallVec<[usize; MAX_ATTEMPTS]>,
+    /// The chain of accounts and the numbers they requested: the caller, then each account that forwarded the call.
+    /// Never empty.
+    requests: SmallVec<[BillTo; 2]>,
+    /// The inbound charges of the DIDs in `chain`.
+    inbound: Vec<BillTo>,
+    /// The origin is redirecting another party's call.
+    is_redirect: bool,
+    /// Why a target that is out of service was skipped. It is the refusal if no other target remains.
+    skipped: Option<Refusal>,
+    /// The member of a ring group that is being planned.
+    member: Option<Arc<Member>>,
+    /// The most attempts that the plan may have at this point.
+    room: usize,
+    /// The ring groups that have been planned.
+    groups: Vec<&'a Name>,
+}
+
+impl<'a> Planner<'a> {
+    fn new(view: &'a View, query: &'a Query<'a>, caller: CallerId) -> Self {
+        Self {
+            view,
+            query,
+            caller,
+            hints: Hints::default(),
+            is_calling_back: false,
+            country: view.notation(query.origin).country,
+            plan: Plan::default(),
+            chain: SmallVec::new(),
+            numbers: 0,
+            rows: SmallVec::new(),
+            requests: SmallVec::new(),
+            inbound: Vec::new(),
+            is_redirect: false,
+            skipped: None,
+            member: None,
+            room: MAX_ATTEMPTS,
+            groups: Vec::new(),
+        }
+    }
+
+    fn finish(self, outcome: Result<(), Refusal>) -> (Result<Plan, Refusal>, Vec<Candidate>) {
+        match outcome {
+            Ok(()) if !self.plan.attempts.is_empty() => (Ok(self.plan), Vec::new()),
+            Ok(()) | Err(Refusal::NoRoute) => (Err(self.skipped.unwrap_or(Refusal::NoRoute)), self.plan.candidates),
+            Err(refusal) => (Err(refusal), self.plan.candidates),
+        }
+    }
+
+    fn run(&mut self, dialled: &Arc<str>) -> Result<(), Refusal> {
+        let view = self.view;
+        if let Some(trunk) = self.query.origin.trunk().and_then(Trunk::tested) {
+            return self.call_tested(trunk, dialled);
+        }
+        if let Some(emergency) = view.screening().emergency(dialled, self.country) {
+            return self.call_emergency(emergency);
+        }
+        if self.hints.is_callback
+            && let Some(row) = E164::dialled(dialled).and_then(|number| view.number(number))
+        {
+            return self.call_back(row);
+        }
+        if view.is_suspended(self.query.origin.account()) {
+            if let Some(emergency) = view.screening().emergency_here(dialled, self.country) {
+                return self.call_emergency(emergency);
+            }
+            if !gate::is_well_known_emergency(dialled) {
+                return Err(Refusal::Suspended);
+            }
+        }
+        if view.screening().blocks_caller(Prefix::leading(self.query.caller)) {
+            return Err(self.blocked("caller not allowed"));
+        }
+        if let Some(user) = view.user_in(self.query.origin.account().map(|name| &**name), dialled) {
+            return self.push_user(&user.name, dialled, Led::default());
+        }
+        if let Some(colleague) = view.colleague(self.query.origin, dialled) {
+            return self.call_colleague(colleague, dialled);
+        }
+        // A normal route would reach another country's emergency services.
+        if let Some(emergency) = view.screening().emergency_here(dialled, self.country) {
+            return self.call_emergency(emergency);
+        }
+        // Calls within an account are exempt from these two, and so is an emergency number that no screen lists.
+        if !gate::is_well_known_emergency(dialled) {
+            if self.query.caller.parse().is_ok_and(|caller| view.tables().dno().contains(caller)) {
+                return Err(self.blocked("caller is on the do-not-originate list"));
+            }
+            if view.screening().blocks_as_invalid(self.query.caller) {
+                return Err(self.blocked("invalid caller ID"));
+            }
+        }
+        let called = Called::parse(dialled)?;
+        // This also holds for a call to one of our DIDs.
+        gate::screen(view, self.query.origin.trunk(), &called)?;
+        match called.routed_number().and_then(|number| view.number(number)) {
+            Some(row) => {
+                self.plan.number = Some(row.clone());
+                self.through_number(row, None)
+            }
+            None => self.by_plan(self.plan_of_origin().ok_or(Refusal::NoPlan)?, dialled, &called, Led::default()),
+        }
+    }
+
+    /// The refusal of a call because of its caller ID.
+    fn blocked(&self, why: &'static str) -> Refusal {
+        Refusal::DeniedCaller { why, has_redress: self.view.redress().is_some() }
+    }
+
+    /// Routes to an extension within the account. A SIP user with its own DID is called through it, so that its busy
+    /// and no-answer forwarding applies.
+    fn call_colleague(&mut self, colleague: Colleague<'a>, dialled: &Arc<str>) -> Result<(), Refusal> {
+        match colleague {
+            Colleague::User(name) => {
+                let number = self.view.user(name).and_then(|user| self.view.number(user.caller?));
+                match number.filter(|row| matches!(&row.to, Destination::User(user) if user == name)) {
+                    Some(row) => {
+                        self.plan.number = Some(row.clone());
+                        return self.through_number(row, None);
+                    }
+                    None => self.push_user(name, dialled, Led::default())?,
+                }
+            }
+            // A PBX that does not know one of its own extensions would otherwise loop forever.
+            Colleague::Trunk(name) if self.comes_from(name) => {
+                let why = || "it dialled a number in its own range".to_owned();
+                self.note(false, || (format!("trunk {name}"), String::new(), why()));
+                return Err(Refusal::UnknownNumber);
+            }
+            Colleague::Trunk(name) => self.push_trunk(name, dialled, None, Prefix::EMPTY, Led::default()),
+        }
+        Ok(())
+    }
+
+    /// Records that `account` forwards the call to `number`. The previous account in the chain still pays for the
+    /// number that it called, if that number is outside its own account. `deck` is the sell deck of the account's trunk.
+    fn request(&mut self, account: Name, number: Arc<str>, deck: Option<Name>) {
+        let last = self.requester();
+        let has_deck = || self.view.deck_name(last).is_some();
+        let previous =
+            if last.account != account && has_deck() { Some(Arc::new(last.clone())) } else { last.previous.clone() };
+        self.requests.push(BillTo { account, number, role: Role::Forwarder, deck, previous });
+    }
+
+    /// The last account in the forwarding chain and the number that it called. Without forwarding, this is the caller.
+    fn requester(&self) -> &BillTo {
+        &self.requests[self.requests.len() - 1]
+    }
+
+    /// The paying accounts and billed numbers: each account that sent the call outside itself pays for the number that
+    /// it requested. Forwarding or redirecting therefore never changes the caller's price.
+    fn bill_to(&self, target: &Target, called: &str) -> Option<Arc<BillTo>> {
+        let pays = |request: &BillTo| !gate::is_internal(&request.account, target.as_origin());
+        let index = self.requests.iter().rposition(pays).unwrap_or(0);
+        let is_as_dialled = index == 0 && !self.is_redirect && *self.requests[0].number == *called;
+        if is_as_dialled && self.requests[0].deck.is_none() && self.inbound.is_empty() {
+            return None;
+        }
+        let mut payer = self.requests[index].clone();
+        for charge in &self.inbound {
+            payer.previous = Some(Arc::new(BillTo { previous: payer.previous.take(), ..charge.clone() }));
+        }
+        Some(Arc::new(payer))
+    }
+
+    /// Checks the caller's sell deck for a call to another account's DID, which is sold like any other call.
+    fn authorize_on_net(&mut self, row: &Number) -> Result<(), Refusal> {
+        let payer @ BillTo { account, number, .. } = self.requester();
+        if account.is_empty() || gate::owner(self.view, row) == Some(account) {
+            return Ok(());
+        }
+        let verdict = gate::authorize(self.view, payer, &Called::parse(number)?, None, self.caller, self.query.at);
+        verdict.inspect_err(|refusal| {
+            self.note(false, || (format!("number {}", row.number), String::new(), refusal.to_string()));
+        })
+    }
+
+    fn plan_of_origin(&self) -> Option<&'a str> {
+        match self.query.origin {
+            Origin::Trunk(trunk) => trunk.ingress.as_ref()?.plan.as_deref(),
+            Origin::User(user) => user.plan.as_deref().or_else(|| self.plan_of_account(user.account.as_ref())),
+        }
+    }
+
+    fn plan_of_account(&self, account: Option<&Name>) -> Option<&'a str> {
+        self.view.account(account?)?.plan.as_deref()
+    }
+
+    /// The routing plan for a call that a DID forwards to an outside number: the plan of the DID's owner, not the
+    /// caller's.
+    fn plan_of_number(&self, row: &'a Number) -> Option<&'a str> {
+        let of_trunk = || match &row.to {
+            Destination::Trunk(name) => self.view.trunk(name)?.ingress.as_ref()?.plan.as_deref(),
+            Destination::User(name) => self.view.user(name)?.plan.as_deref(),
+            Destination::Group(_) | Destination::Menu(_) => self.plan_of_account(gate::owner(self.view, row)),
+            Destination::Number(_) | Destination::Plan(_) | Destination::Announcement(_) | Destination::Stream(_) => {
+                None
+            }
+        };
+        self.plan_of_account(row.account.as_ref()).or_else(of_trunk).or_else(|| self.plan_of_origin())
+    }
+
+    fn call_emergency(&mut self, emergency: &Emergency) -> Result<(), Refusal> {
+        self.plan.emergency = true;
+        self.plan.is_test = emergency.test;
+        self.plan.callback_minutes = if emergency.test { 0 } else { emergency.callback_minutes };
+        let called: Arc<str> = emergency.number.to_string().into();
+        let view = self.view;
+        let mut trunks: SmallVec<[_; 8]> = emergency.trunks.iter().filter_map(|name| view.trunk(name)).collect();
+        trunks.sort_by_key(|trunk| self.is_out_of_service(trunk));
+        trunks.into_iter().for_each(|trunk| self.push_known(trunk, &called, None, Prefix::EMPTY, Led::default()));
+        if self.plan.attempts.is_empty() { Err(Refusal::NoRoute) } else { Ok(()) }
+    }
+
+    /// Plans `to`, then the DID's fallback destinations. Some may fail to plan while others succeed.
+    fn through_number(&mut self, row: &'a Arc<Number>, ring_seconds: Option<u32>) -> Result<(), Refusal> {
+        self.numbers += 1;
+        if self.chain.len() == MAX_CHAIN || self.chain.contains(&row.number) || self.numbers > MAX_NUMBERS {
+            self.note(false, || (format!("number {}", row.number), String::new(), Refusal::Loop.to_string()));
+            return Err(Refusal::Loop);
+        }
+        self.check_owner(row)?;
+        self.authorize_on_net(row)?;
+        let charged = self.inbound.len();
+        let ingress = self.query.origin.trunk().filter(|_| self.chain.is_empty() && !self.is_redirect);
+        let inbound = gate::inbound_charges(self.view, ingress, &self.requester().account, row);
+        // A menu may lead back to a DID that is charged already.
+        let payer = &self.requests[0];
+        let is_new = |new: &BillTo| payer.chain().all(|old| (old.role, &old.number) != (new.role, &new.number));
+        self.inbound.extend(inbound.into_iter().flatten().filter(is_new));
+        self.chain.push(row.number);
+        if self.member.is_none() {
+            self.plan.number.get_or_insert_with(|| row.clone());
+        }
+        let leads_on = row.by_reason.as_ref().is_some_and(|by| by.no_answer.is_some());
+        let rings = row.ring_seconds.or(ring_seconds).or_else(|| leads_on.then_some(RING_SECONDS));
+        let rings = if self.is_diverted(row) || self.member.is_some() { ring_seconds } else { rings };
+        let mut first = Err(Refusal::NoRoute);
+        let mut leads = false;
+        for (branch, destination) in branches(self.view, row) {
+            // A destination that was not called cannot be busy or unanswered.
+            let may_follow =
+                first.is_ok() || matches!(branch, Branch::To | Branch::Failure | Branch::When(Missed::Unreachable));
+            // A member's own forwarding, for example to voicemail, would take the call from the other members.
+            if !may_follow || (self.member.is_some() && branch != Branch::To) {
+                continue;
+            }
+            let rings = if branch == Branch::To { rings } else { None };
+            let led = Led { by: Some(row), when: when(branch), via: "", ring_seconds: rings };
+            let led = self.lead_to(row, destination, led);
+            leads |= led.is_ok();
+            if branch == Branch::To {
+                first = led;
+            }
+        }
+        self.chain.pop();
+        self.inbound.truncate(charged);
+        if leads { Ok(()) } else { first }
+    }
+
+    fn lead_to(&mut self, row: &'a Arc<Number>, destination: &Destination, led: Led<'_>) -> Result<(), Refusal> {
+        let text = |number: E164| -> Arc<str> { number.to_string().into() };
+        match destination {
+            Destination::Group(_) | Destination::Menu(_) | Destination::Announcement(_) | Destination::Stream(_)
+                if self.member.is_some() =>
+            {
+                let why = || "it cannot be a member of a group".to_owned();
+                self.note(false, || (destination.to_string(), by_words(None, Prefix::EMPTY, led), why()));
+                Err(Refusal::NoRoute)
+            }
+            Destination::Group(name) => self.through_group(row, name, led),
+            Destination::Menu(name) => self.enter_menu(row, name, led),
+            Destination::Trunk(trunk) => {
+                let trunk = self.view.trunk(trunk).ok_or(Refusal::NoRoute)?;
+                self.check_trunk(trunk, None, Prefix::EMPTY, led)?;
+                self.push_known(trunk, &text(row.number), None, Prefix::EMPTY, led);
+                Ok(())
+            }
+            Destination::User(user) => self.push_user(user, &text(row.number), led),
+            Destination::Announcement(name) => {
+                let trunk = Trunk::of_announcement(name, gate::owner(self.view, row).cloned());
+                self.push(Target::Trunk(trunk.into()), &text(row.number), None, Prefix::EMPTY, led);
+                Ok(())
+            }
+            Destination::Stream(name) => {
+                let trunk = Trunk::of_stream(name, gate::owner(self.view, row).cloned());
+                self.push(Target::Trunk(trunk.into()), &text(row.number), None, Prefix::EMPTY, led);
+                Ok(())
+            }
+            Destination::Plan(plan) => self.forward(row, text(row.number), |planner, text| {
+                planner.by_plan(plan, text, &Called::of_number(row.number), led)
+            }),
+            Destination::Number(number) => {
+                let called = Called::of_number(*number);
+                gate::screen(self.view, gate::home_trunk(self.view, row), &called).inspect_err(|refusal| {
+                    let by = || by_words(None, Prefix::EMPTY, led);
+                    self.note(false, || (format!("number {number}"), by(), refusal.to_string()));
+                })?;
+                self.forward(row, text(*number), |planner, text| match planner.view.number(*number) {
+                    Some(next) => planner.through_number(next, led.ring_seconds),
+                    None => planner.by_plan(planner.plan_of_number(row).ok_or(Refusal::NoPlan)?, text, &called, led),
+                })
+            }
+        }
+    }
+
+    /// Routes `onward` as a call by the DID's owner to `number`. If the DID has no owner, the paying account is
+    /// unchanged.
+    fn forward(
+        &mut self,
+        row: &Number,
+        number: Arc<str>,
+        onward: impl FnOnce(&mut Self, &Arc<str>) -> Result<(), Refusal>,
+    ) -> Result<(), Refusal> {
+        let depth = self.requests.len();
+        if let Some(owner) = gate::owner(self.view, row) {
+            let home = gate::home_trunk(self.view, row).filter(|trunk| trunk.account.as_ref() == Some(owner));
+            self.request(owner.clone(), number.clone(), home.and_then(Trunk::sell_deck).cloned());
+        }
+        let planned = onward(self, &number);
+        self.requests.truncate(depth);
+        planned
+    }
+
+    /// Whether a call would hairpin to its source: on the same trunk, or on another trunk of an account that is both
+    /// customer and vendor. A company's PBXs may reach each other and its own carriers, and a call forwarded by a DID
+    /// no longer counts as the caller's.
+    fn returns(&self, trunk: &Trunk, led: Led<'_>) -> bool {
+        let Origin::Trunk(from) = self.query.origin else { return false };
+        if trunk.name == from.name {
+            return true;
+        }
+        let is_own = led.by.is_none() && from.account.is_some() && from.account == trunk.account;
+        let sells = || trunk.egress.as_ref().is_some_and(|egress| egress.buy_deck.is_some());
+        is_own && sells() && self.view.sell_deck_of(self.query.origin).is_some()
+    }
+
+    fn comes_from(&self, name: &str) -> bool {
+        matches!(self.query.origin, Origin::Trunk(trunk) if &*trunk.name == name)
+    }
+
+    /// Adds the attempts for a trunk. A trunk that registers is called at its registered contact first, then at any
+    /// gateways.
+    fn push_trunk(&mut self, name: &Name, called: &Arc<str>, plan: Option<&Name>, prefix: Prefix, led: Led<'_>) {
+        if let Some(trunk) = self.view.trunk(name) {
+            self.push_known(trunk, called, plan, prefix, led);
+        }
+    }
+
+    fn push_known(&mut self, trunk: &Arc<Trunk>, called: &Arc<str>, plan: Option<&Name>, prefix: Prefix, led: Led<'_>) {
+        if let Err(refusal) = self.check_trunk(trunk, plan, prefix, led) {
+            self.skipped = Some(refusal);
+            return;
+        }
+        let name = &trunk.name;
+        // A short number means something else in another country. Emergency numbers have their own trunks.
+        let is_short = !called.starts_with('+') && plan.is_some();
+        if is_short
+            && let Some((here, there)) = self.country.zip(self.view.notation(Origin::Trunk(trunk)).country)
+            && here != there
+        {
+            let why = || format!("{called} is a short number in {here}, but the trunk is in {there}");
+            self.note(false, || (format!("trunk {name}"), by_words(plan, prefix, led), why()));
+            return;
+        }
+        if !trunk.takes_calls() {
+            self.note(false, || {
+                (format!("trunk {name}"), by_words(plan, prefix, led), "it has no gateway and does not register".into())
+            });
+        }
+        if trunk.registers() {
+            self.push(Target::Registered(trunk.clone()), called, plan, prefix, led);
+        }
+        if trunk.egress.as_ref().is_some_and(|egress| !egress.gateways.is_empty()) {
+            self.push(Target::Trunk(trunk.clone()), called, plan, prefix, led);
+        }
+    }
+
+    fn push_user(&mut self, name: &Name, called: &Arc<str>, led: Led<'_>) -> Result<(), Refusal> {
+        if let Some(user) = self.view.user(name) {
+            self.check_callee(user.account.as_ref(), || format!("user {name}"))?;
+            self.push(Target::User(user.clone()), called, None, Prefix::EMPTY, led);
+        }
+        Ok(())
+    }
+
+    fn push(&mut self, target: Target, called: &Arc<str>, plan: Option<&Name>, prefix: Prefix, led: Led<'_>) {
+        let attempts = &self.plan.attempts;
+        if self.is_full() {
+            return;
+        }
+        // Compare row addresses first, because attempts are large and each is checked against all earlier ones.
+        let row = target.row();
+        let is_same = |(attempt, known): (&Attempt, &usize)| {
+            *known == row && attempt.target.is(&target) && attempt.called == *called && attempt.member == self.member
+        };
+        let again = attempts.iter().zip(&self.rows).any(is_same);
+        let why_not = match attempts.len() {
+            count if count == self.room && self.member.is_some() => Some("a member has at most 4 attempts"),
+            count if count == self.room => Some("a call has at most 32 attempts"),
+            _ if again => Some("it is already earlier in the route"),
+            _ => None,
+        };
+        let why = || match why_not {
+            Some(why) => why.to_owned(),
+            None => format!("attempt {}, calling {called}", attempts.len() + 1),
+        };
+        if self.query.explain {
+            let candidate = Candidate {
+                what: target.to_string(),
+                by: by_words(plan, prefix, led),
+                kept: why_not.is_none(),
+                why: why(),
+                cost: None,
+                profit: None,
+            };
+            self.plan.candidates.push(candidate);
+        }
+        if why_not.is_none() {
+            self.rows.push(row);
+            let bill_to = self.bill_to(&target, called);
+            self.plan.attempts.push(Attempt {
+                target,
+                called: called.clone(),
+                plan: plan.cloned(),
+                prefix,
+                ring_seconds: led.ring_seconds,
+                forwarded_by: led.by.cloned(),
+                bill_to,
+                caller: self.caller,
+                ported: self.hints.ported,
+                member: self.member.clone(),
+            });
+        }
+    }
+
+    /// Whether further candidates can be skipped; a route may have many more trunks than a call has attempts.
+    fn is_full(&self) -> bool {
+        self.plan.attempts.len() == self.room && !self.query.explain
+    }
+
+    /// Records the decision on a candidate, if an explanation was requested.
+    fn note(&mut self, kept: bool, words: impl FnOnce() -> (String, String, String)) {
+        if self.query.explain {
+            let (what, by, why) = words();
+            self.plan.candidates.push(Candidate { what, by, kept, why, cost: None, profit: None });
+        }
+    }
+}
+
+/// The forwarding condition, worded like the DID's columns.
+const fn when(branch: Branch) -> &'static str {
+    match branch {
+        Branch::To => "",
+        Branch::When(Missed::Busy) => " on busy",
+        Branch::When(Missed::NoAnswer) => " on no answer",
+        Branch::When(Missed::Unreachable) => " when unreachable",
+        Branch::Failure => " on failure",
+    }
+}
+
+fn by_words(plan: Option<&Name>, prefix: Prefix, led: Led<'_>) -> String {
+    match (plan, led.by) {
+        (Some(plan), None) => format!("plan {plan} prefix {prefix:?}"),
+        (Some(plan), Some(number)) => {
+            format!("number {}{}{} plan {plan} prefix {prefix:?}", number.number, led.when, led.via)
+        }
+        (None, Some(number)) => format!("number {}{}{}", number.number, led.when, led.via),
+        (None, None) => String::new(),
+    }
+}

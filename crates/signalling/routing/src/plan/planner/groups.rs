@@ -1,0 +1,120 @@
+//! Routing through ring groups and menus.
+
+use super::{Led, Planner, by_words};
+use crate::plan::{Member, Origin, Query, Refusal, Target, gate};
+use schema::{Destination, Group, MAX_CHAIN, Menu, Name, Number, OpeningHours, Prefix, Ring, Trunk};
+use std::sync::Arc;
+
+/// Maximum attempts per member of a ring group, such as the carriers for an outside number.
+const MEMBER_ATTEMPTS: usize = 4;
+
+impl<'a> Planner<'a> {
+    /// Plans a group's members, then its fallback. `row` is the DID that leads to it.
+    pub(super) fn through_group(&mut self, row: &'a Arc<Number>, name: &Name, led: Led<'_>) -> Result<(), Refusal> {
+        let group = self.view.tables().groups().get(name).ok_or(Refusal::NoRoute)?;
+        if let Some(planned) = self.if_closed(row, ("group", name), group.opening.as_ref(), led) {
+            return planned;
+        }
+        if self.groups.contains(&&group.name) || self.groups.len() == MAX_CHAIN {
+            let why = || format!("a call rings each group once, and at most {MAX_CHAIN} groups");
+            self.note(false, || (format!("group {name}"), by_words(None, Prefix::EMPTY, led), why()));
+            return Err(Refusal::Loop);
+        }
+        self.groups.push(&group.name);
+        let how = || match group.ring {
+            Ring::All => format!("its members ring at once, for {} s", group.ring_seconds),
+            Ring::InOrder => format!("its members ring in order, for {} s each", group.ring_seconds),
+        };
+        self.note(true, || (format!("group {name}"), by_words(None, Prefix::EMPTY, led), how()));
+        let mut planned = Err(Refusal::NoRoute);
+        for (index, member) in (0..).zip(&group.members) {
+            planned = self.call_member(row, group, (index, member), led).or(planned);
+        }
+        if let Some(to) = &group.on_failure {
+            let via = self.words(|| format!(" group {name} on failure"));
+            planned = self.lead_to(row, to, Led { via: &via, ..led }).or(planned);
+        }
+        planned
+    }
+
+    fn call_member(
+        &mut self,
+        row: &'a Arc<Number>,
+        group: &Group,
+        (index, member): (u32, &Destination),
+        led: Led<'_>,
+    ) -> Result<(), Refusal> {
+        let via = self.words(|| format!(" group {} member {}", group.name, index + 1));
+        let led = Led { via: &via, ring_seconds: Some(group.ring_seconds), ..led };
+        if let (Origin::User(caller), Destination::User(name)) = (self.query.origin, member)
+            && caller.name == *name
+        {
+            let why = || "it is the caller".to_owned();
+            self.note(false, || (format!("user {name}"), by_words(None, Prefix::EMPTY, led), why()));
+            return Err(Refusal::NoRoute);
+        }
+        let (room, before) = (self.room, self.plan.attempts.len());
+        self.member = Some(Arc::new(Member { group: group.name.clone(), index, ring: group.ring }));
+        self.room = before + MEMBER_ATTEMPTS;
+        let planned = self.lead_to(row, member, led);
+        self.member = None;
+        self.room = room + self.plan.attempts.len() - before;
+        planned
+    }
+
+    /// Plans the leg to a menu. Its options are planned once the caller has chosen.
+    pub(super) fn enter_menu(&mut self, row: &'a Arc<Number>, name: &Name, led: Led<'_>) -> Result<(), Refusal> {
+        let menu = self.view.tables().menus().get(name).ok_or(Refusal::NoRoute)?;
+        if let Some(planned) = self.if_closed(row, ("menu", name), menu.opening.as_ref(), led) {
+            return planned;
+        }
+        let trunk = Trunk::of_menu(name, gate::owner(self.view, row).cloned());
+        self.push(Target::Trunk(trunk.into()), &row.number.to_string().into(), None, Prefix::EMPTY, led);
+        if self.query.explain {
+            self.explain_options(menu);
+        }
+        Ok(())
+    }
+
+    /// Notes where each option of the menu that was just planned would lead.
+    fn explain_options(&mut self, menu: &Menu) {
+        let originator = self.query.origin.account().map_or("", |account| account);
+        let Some(answered) = self.plan.attempts.last().and_then(|attempt| attempt.answered(originator)) else { return };
+        let query = Query { explain: false, ..*self.query };
+        let options = menu.options.iter().map(|option| (format!("digits {}", option.digits), &option.to));
+        for (when, to) in options.chain(menu.on_failure.iter().map(|to| ("on failure".to_owned(), to))) {
+            let planned = super::onward(self.view, &query, self.caller, &answered, to);
+            let why = match planned.as_ref().map(|plan| &plan.attempts[..]) {
+                Ok([only]) => format!("{}, calling {}", only.target, only.called),
+                Ok([first, rest @ ..]) => {
+                    format!("{}, calling {}, and {} more", first.target, first.called, rest.len())
+                }
+                Ok([]) => Refusal::NoRoute.to_string(),
+                Err(refusal) => refusal.to_string(),
+            };
+            let what = to.to_string().replacen(':', " ", 1);
+            self.note(planned.is_ok(), || (what, format!("menu {} {when}", menu.name), why));
+        }
+    }
+
+    /// Plans `on_closed` of the group or menu with this table and name; `None` if it is open.
+    fn if_closed(
+        &mut self,
+        row: &'a Arc<Number>,
+        (table, name): (&str, &str),
+        opening: Option<&OpeningHours>,
+        led: Led<'_>,
+    ) -> Option<Result<(), Refusal>> {
+        let opening = opening?;
+        let to = opening.closed_at(self.query.at)?;
+        let why = || format!("closed: open {}", opening.hours);
+        self.note(false, || (format!("{table} {name}"), by_words(None, Prefix::EMPTY, led), why()));
+        let via = self.words(|| format!(" {table} {name} when closed"));
+        Some(self.lead_to(row, to, Led { via: &via, ..led }))
+    }
+
+    /// Text for an explanation; empty if none was requested.
+    fn words(&self, text: impl FnOnce() -> String) -> String {
+        if self.query.explain { text() } else { String::new() }
+    }
+}

@@ -1,0 +1,258 @@
+//! Routing by a plan: finds the route for a number, and orders its trunks by priority, quality or cost.
+
+use super::{Led, MAX_ATTEMPTS, Planner, by_words};
+use crate::called::{Called, Kind};
+use crate::plan::order::order;
+use crate::plan::trade::{Buyer, NotSold, Trade};
+use crate::plan::{BillTo, Origin, Query, Refusal, gate, openings};
+use crate::quality::{Standing, destination, explores};
+use crate::view::PlanIndex;
+use rust_decimal::Decimal;
+use schema::digits::{E164, Prefix};
+use schema::tables::Opening;
+use schema::{Currency, Order, RouteTrunk, Trunk};
+use smallvec::SmallVec;
+use std::sync::Arc;
+
+/// Minimum prefix length of a non-default route for a short number. Shorter prefixes are country codes.
+const SHORTEST: usize = 3;
+
+impl<'a> Planner<'a> {
+    /// Routes by the longest prefix with a route for this time and caller, even if none of its trunks can be tried.
+    pub(super) fn by_plan(
+        &mut self,
+        plan: &str,
+        text: &Arc<str>,
+        called: &Called,
+        led: Led<'_>,
+    ) -> Result<(), Refusal> {
+        let lrn = called.routed_number().and_then(|number| self.view.routing_number(number, self.hints.ported));
+        if self.plan.lrn.is_none() {
+            self.plan.lrn = lrn;
+        }
+        let index = self.view.plan_index(plan).ok_or(Refusal::NoRoute)?;
+        let payer = &self.requester().account;
+        if let Some(incident) = self.view.fraud_block(payer, called) {
+            let (account, fraud::Finding { reason, .. }) = (format!("account {payer}"), &incident.finding);
+            self.note(false, || (account, format!("fraud incident {}", incident.id), reason.clone()));
+            return Err(gate::FRAUD_BLOCK);
+        }
+        if led.by.is_none() && !self.hints.route.is_empty() {
+            return self.by_chosen_route(index, text, called);
+        }
+        let digits = lrn.map_or(called.digits, E164::digits);
+        for (prefix, openings) in index.matches(digits) {
+            if !self.is_meant(prefix, called) {
+                let why = || match called.kind {
+                    Kind::ServiceCode => {
+                        "a number with * or # needs a route whose prefix contains that sign".to_owned()
+                    }
+                    Kind::International | Kind::Short | Kind::Unqualified => "it does not serve this number".to_owned(),
+                };
+                self.note(false, || (format!("route {prefix:?}"), format!("plan {plan}"), why()));
+                continue;
+            }
+            let has_origins = openings.iter().any(|opening| opening.origin.is_some());
+            let origins = if has_origins { self.view.origins(self.caller.network()) } else { &[] };
+            let open = openings.iter().filter(|opening| is_open(opening, self.query));
+            let Some(opening) = openings::closest(open, origins) else {
+                self.note(false, || {
+                    (format!("route {prefix:?}"), format!("plan {plan}"), openings::conditions(openings))
+                });
+                continue;
+            };
+            if let Some(zone) = &opening.origin {
+                self.note(true, || {
+                    (format!("route {prefix:?}"), format!("plan {plan}"), format!("the origin is {zone}"))
+                });
+            }
+            return self.by_route(index, prefix, &opening.trunks, text, called, led);
+        }
+        Err(if called.kind == Kind::Unqualified { Refusal::InvalidNumber } else { Refusal::NoRoute })
+    }
+
+    /// Routes over the trunks that a lookup chose, in its order. The plan's margin and the rate decks still apply.
+    fn by_chosen_route(&mut self, index: &PlanIndex, text: &Arc<str>, called: &Called) -> Result<(), Refusal> {
+        let chosen = self.hints.route;
+        let item =
+            |name: &String| RouteTrunk { trunk: name.as_str().into(), priority: None, weight: 1, hairpin: false };
+        let trunks: Vec<RouteTrunk> = chosen.iter().map(item).collect();
+        self.by_route(index, Prefix::EMPTY, &trunks, text, called, Led::default())?;
+        self.plan.attempts.sort_by_key(|attempt| {
+            attempt.target.trunk().and_then(|trunk| chosen.iter().position(|name| **name == *trunk.name))
+        });
+        Ok(())
+    }
+
+    /// Whether a route applies: an emergency number's route does not match longer numbers, and a country's route
+    /// does not match short numbers. A caller without a configured country is exempt.
+    ///
+    /// Blocklists cannot determine the destination of a service code or an unqualified number, so these need an
+    /// explicit route.
+    fn is_meant(&self, prefix: Prefix, called: &Called) -> bool {
+        match called.kind {
+            Kind::International => !self.view.screening().is_emergency(prefix),
+            Kind::Short => self.country.is_none() || prefix.is_empty() || prefix.len() >= SHORTEST,
+            Kind::Unqualified => !prefix.is_empty(),
+            Kind::ServiceCode => prefix.symbols().any(|symbol| !symbol.is_ascii_digit()),
+        }
+    }
+
+    fn by_route(
+        &mut self,
+        index: &PlanIndex,
+        prefix: Prefix,
+        trunks: &[RouteTrunk],
+        text: &Arc<str>,
+        called: &Called,
+        led: Led<'_>,
+    ) -> Result<(), Refusal> {
+        let before = self.plan.attempts.len();
+        // If a DID without an owner forwards the call, the caller requested a different number, so that leg is at our
+        // cost.
+        let requester @ BillTo { account, number, .. } = self.requester();
+        let deck = requester.deck.clone();
+        let payer = (!account.is_empty() && Called::parse(number).as_ref() == Ok(called)).then(|| account.clone());
+        // Blocked prefixes are left to `by_money`, which reports them.
+        let unpriced = payer.as_deref().filter(|payer| {
+            self.view.account(payer).is_some_and(|account| account.is_limited())
+                && gate::authorize(self.view, requester, called, self.hints.ported, self.caller, self.query.at)
+                    == Err(Refusal::Unpriced)
+        });
+        let mut open: SmallVec<[&'a Arc<Trunk>; 8]> = SmallVec::with_capacity(trunks.len());
+        for item in order(trunks, index.order, self.query.seed) {
+            let Some(trunk) = self.view.trunk(&item.trunk) else { continue };
+            if self.returns(trunk, led) && !item.hairpin {
+                let by = || format!("plan {} prefix {prefix:?}", index.name);
+                let why = || "the call came from it, or from its account; `hairpin = true` would allow it".to_owned();
+                self.note(false, || (format!("trunk {}", item.trunk), by(), why()));
+                continue;
+            }
+            if let Some(payer) = unpriced.filter(|payer| !gate::is_internal(payer, Origin::Trunk(trunk))) {
+                let why = || format!("{payer} has a spending limit, and its sell deck has no price for this number");
+                self.note(false, || (format!("trunk {}", item.trunk), by_words(Some(&index.name), prefix, led), why()));
+                continue;
+            }
+            if !self.lacks_vendor_credit(trunk, || by_words(Some(&index.name), prefix, led)) {
+                open.push(trunk);
+            }
+        }
+        if open.is_empty() && unpriced.is_some() {
+            return Err(Refusal::Unpriced);
+        }
+        if index.order == Order::Quality {
+            self.by_quality(index, destination(prefix, text), &mut open);
+        }
+        if self.is_exempt() {
+            open.sort_by_key(|trunk| self.is_out_of_service(trunk));
+        }
+        if index.order == Order::Cost || index.margin.is_some() || self.view.has_closed_codes() {
+            let (number, is_short) = self.view.rated_digits(called, self.hints.ported);
+            let buyer = Buyer {
+                account: payer.as_ref(),
+                deck: deck.as_ref(),
+                number,
+                is_short,
+                sold_as: None,
+                caller: self.caller,
+                at: self.query.at,
+            };
+            self.by_money(index, prefix, &open, text, buyer, led)?;
+        } else {
+            open.into_iter().for_each(|trunk| self.push_known(trunk, text, Some(&index.name), prefix, led));
+        }
+        if self.plan.attempts.len() > before { Ok(()) } else { Err(Refusal::NoRoute) }
+    }
+
+    /// Whether a trunk is skipped because our credit with its vendor is used up. `by` describes the route.
+    fn lacks_vendor_credit(&mut self, trunk: &Trunk, by: impl FnOnce() -> String) -> bool {
+        let Some(vendor) = self.query.quality.and_then(|known| known.exhausted.of(trunk)) else { return false };
+        let why = || format!("our credit with {vendor} is used up; see its `vendor_credit_limit`");
+        self.note(false, || (format!("trunk {}", trunk.name), by(), why()));
+        true
+    }
+
+    /// Orders trunks by their recent quality for this destination. Occasionally a call tries another trunk first.
+    fn by_quality(&mut self, index: &PlanIndex, there: Prefix, trunks: &mut SmallVec<[&'a Arc<Trunk>; 8]>) {
+        let (now, quality) = (self.query.at, self.query.quality);
+        let of =
+            |trunk: &Arc<Trunk>| quality.map_or(Standing::Unknown, |known| known.standing(&trunk.name, there, now));
+        let mut standings: SmallVec<[(Standing, &'a Arc<Trunk>); 8]> =
+            trunks.iter().map(|trunk| (of(trunk), *trunk)).collect();
+        standings.sort_by_key(|(standing, _)| standing.rank());
+        for (standing, trunk) in &standings {
+            self.note(true, || {
+                (format!("plan {}", index.name), format!("prefix {there:?}"), words(&trunk.name, standing))
+            });
+        }
+        let fit = standings.iter().take_while(|(standing, _)| !matches!(standing, Standing::Rests(..))).count();
+        if let Some(tried) = explores(self.query.seed, fit) {
+            standings[..=tried].rotate_right(1);
+        }
+        trunks.iter_mut().zip(&standings).for_each(|(place, (_, trunk))| *place = *trunk);
+    }
+
+    /// Filters and orders a route's trunks by their rates (LCR, margin and blocked prefixes).
+    fn by_money(
+        &mut self,
+        index: &PlanIndex,
+        prefix: Prefix,
+        trunks: &[&'a Arc<Trunk>],
+        called: &Arc<str>,
+        buyer: Buyer<'_>,
+        led: Led<'_>,
+    ) -> Result<(), Refusal> {
+        let mut trade = Trade::of(self.view, index, buyer).map_err(|NotSold(code)| {
+            let account = || format!("account {}", buyer.account.map_or("", |account| &**account));
+            self.note(false, || (account(), String::new(), format!("its rate deck blocks {code}")));
+            Refusal::DeniedCalled("price list")
+        })?;
+        let mut offers = trade.offers(trunks);
+        let (places, is_meant) = trade.arrange(&mut offers);
+        if !is_meant {
+            let why = || {
+                "order = \"cost\" has nothing to compare: no trunk has a known price; ordering by priority instead"
+                    .to_owned()
+            };
+            self.note(true, || (format!("plan {}", index.name), String::new(), why()));
+        }
+        self.plan.attempts.reserve(offers.len().min(MAX_ATTEMPTS));
+        for (trunk, offer) in places.into_iter().map(|place| &offers[place]) {
+            if self.is_full() {
+                break;
+            }
+            let from = self.plan.candidates.len();
+            match offer.why_not {
+                Some(why) => {
+                    let by = || by_words(Some(&index.name), prefix, led);
+                    self.note(false, || (format!("trunk {}", trunk.name), by(), trade.words(why)));
+                }
+                None => self.push_known(trunk, called, Some(&index.name), prefix, led),
+            }
+            for candidate in &mut self.plan.candidates[from..] {
+                let shown = |(amount, currency): (Decimal, Currency)| format!("{} {currency}", amount.normalize());
+                (candidate.cost, candidate.profit) = (offer.cost.map(shown), offer.profit.map(shown));
+                if let (None, Some(doubt)) = (offer.why_not, offer.doubt) {
+                    candidate.why = format!("{}; {}", candidate.why, trade.words(doubt));
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Describes a trunk's quality, for explanations.
+fn words(trunk: &str, standing: &Standing) -> String {
+    match standing {
+        Standing::Unknown => format!("{trunk}: too few calls to measure its quality"),
+        Standing::Good(points, tally) => format!("{trunk}: {points} points of 100; {tally}"),
+        Standing::Rests(until, tally) => {
+            let minutes = until.0 / 60_000;
+            format!("{trunk} is tried last until {:02}:{:02} UTC; {tally}", minutes / 60 % 24, minutes % 60)
+        }
+    }
+}
+
+fn is_open(opening: &Opening, query: &Query<'_>) -> bool {
+    opening.hours.as_ref().is_none_or(|hours| hours.open_at(query.at))
+}

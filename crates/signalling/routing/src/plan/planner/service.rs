@@ -1,0 +1,91 @@
+//! The operator's interventions in routing: suspended accounts, disabled trunks, diverted DIDs and test calls.
+//! Emergency calls and their callbacks are exempt.
+
+use super::{Led, Planner, by_words};
+use crate::called::Called;
+use crate::plan::{Refusal, gate};
+use schema::{Destination, MAX_CHAIN, Name, Number, Prefix, Trunk};
+use std::sync::Arc;
+
+impl<'a> Planner<'a> {
+    /// Routes an emergency callback to a DID, without screening it. If the DID would still reject the call, it goes to
+    /// the DID's own trunk or SIP user. A suspended account therefore receives the call, but cannot forward it.
+    pub(super) fn call_back(&mut self, row: &'a Arc<Number>) -> Result<(), Refusal> {
+        let view = self.view;
+        self.plan.number = Some(row.clone());
+        let usual = self.through_number(row, None);
+        if !self.plan.attempts.is_empty() {
+            return Ok(());
+        }
+        let next = |row: &&'a Arc<Number>| if let Destination::Number(to) = row.to { view.number(to) } else { None };
+        let is_last = |row: &&'a Arc<Number>| matches!(row.to, Destination::Trunk(_) | Destination::User(_));
+        let Some(last) = std::iter::successors(Some(row), next).take(MAX_CHAIN).find(is_last) else { return usual };
+        let inbound = gate::inbound_charges(view, self.query.origin.trunk(), &self.requester().account, row);
+        self.inbound.extend(inbound.into_iter().flatten());
+        self.is_calling_back = true;
+        self.lead_to(last, &last.to, Led { by: Some(last), ..Led::default() })
+    }
+
+    /// Routes a test call to the trunk under test and nowhere else. The screens still apply.
+    pub(super) fn call_tested(&mut self, trunk: &str, dialled: &Arc<str>) -> Result<(), Refusal> {
+        gate::screen(self.view, None, &Called::parse(dialled)?)?;
+        let trunk = self.view.trunk(trunk).ok_or(Refusal::NoRoute)?;
+        // Only a leg that a plan chose counts as an outbound one, which the carrier charges for.
+        let plan: Option<Name> = self.query.origin.trunk().map(|origin| origin.name.clone());
+        self.push_known(trunk, dialled, plan.as_ref(), Prefix::EMPTY, Led::default());
+        Ok(())
+    }
+
+    /// Whether the call may use trunks that are out of service. An emergency call tries them last, and a test call
+    /// shows whether they work again.
+    pub(super) fn is_exempt(&self) -> bool {
+        self.plan.emergency
+            || self.is_calling_back
+            || gate::is_well_known_emergency(self.query.called)
+            || self.query.origin.trunk().is_some_and(|trunk| trunk.tested().is_some())
+    }
+
+    pub(super) fn is_out_of_service(&self, trunk: &Trunk) -> bool {
+        trunk.is_disabled(self.query.at) || self.view.is_suspended(trunk.account.as_ref())
+    }
+
+    /// Rejects a trunk that is out of service. `plan` and `prefix` are the route that lists it, if any.
+    pub(super) fn check_trunk(
+        &mut self,
+        trunk: &Trunk,
+        plan: Option<&Name>,
+        prefix: Prefix,
+        led: Led<'_>,
+    ) -> Result<(), Refusal> {
+        if !self.is_out_of_service(trunk) || self.is_exempt() {
+            return Ok(());
+        }
+        let is_disabled = trunk.is_disabled(self.query.at);
+        let why = if is_disabled { "it is disabled" } else { "its account is suspended" };
+        self.note(false, || (format!("trunk {}", trunk.name), by_words(plan, prefix, led), why.to_owned()));
+        Err(if is_disabled || plan.is_some() { Refusal::Disabled } else { Refusal::CalleeSuspended })
+    }
+
+    /// Rejects a DID of a suspended account, which must not forward calls at the account's cost either.
+    pub(super) fn check_owner(&mut self, row: &Number) -> Result<(), Refusal> {
+        self.check_callee(gate::owner(self.view, row), || format!("number {}", row.number))
+    }
+
+    /// Rejects a callee of a suspended `account`. `what` names the callee.
+    pub(super) fn check_callee(&mut self, account: Option<&Name>, what: impl Fn() -> String) -> Result<(), Refusal> {
+        if self.is_calling_back || !self.view.is_suspended(account) {
+            return Ok(());
+        }
+        self.note(false, || (what(), String::new(), "its account is suspended".to_owned()));
+        Err(Refusal::CalleeSuspended)
+    }
+
+    /// Whether a DID's account diverts it. An explanation shows this.
+    pub(super) fn is_diverted(&mut self, row: &Number) -> bool {
+        let Some(to) = gate::diversion(self.view, row) else { return false };
+        self.note(true, || {
+            (format!("number {}", row.number), String::new(), format!("its account diverts it to {to}"))
+        });
+        true
+    }
+}

@@ -1,0 +1,164 @@
+//! Simulates a configuration change on past calls by routing each with both the current and the proposed tables.
+
+use super::{Origin, Query, Refusal};
+use crate::quality::Quality;
+use crate::view::View;
+use primitives::clock::Wall;
+use rating::Bill;
+use rust_decimal::Decimal;
+use schema::{Currency, Name};
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+/// Maximum route changes and customers listed, most frequent first.
+const MOST: usize = 10;
+
+/// A past call.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Made {
+    /// The trunk that the call came from.
+    pub trunk: String,
+    /// The normalised called number.
+    pub called: String,
+    /// The normalised caller ID; empty if there was none.
+    pub caller: String,
+    /// Talk time in milliseconds; 0 if unanswered.
+    pub talked_ms: u64,
+}
+
+/// The inputs for replaying calls against one version of the tables, either the current or the proposed one.
+#[derive(Clone, Copy, Debug)]
+pub struct Tried<'t> {
+    /// The tables.
+    pub view: &'t View,
+    /// The simulated time.
+    pub at: Wall,
+    /// The trunk quality statistics up to that time.
+    pub quality: &'t Quality,
+}
+
+/// A call's first routing target and its rating there.
+struct Way {
+    target: String,
+    payer: Name,
+    bill: Bill,
+    /// What other accounts pay for the same call.
+    other_revenue: Vec<(Currency, Decimal)>,
+}
+
+/// The values with the current and with the proposed tables.
+type Both = [Decimal; 2];
+
+/// The totals over all replayed calls.
+#[derive(Default)]
+struct Outcome {
+    calls: u64,
+    moved: BTreeMap<(String, String), u64>,
+    refused: BTreeMap<String, u64>,
+    let_through: u64,
+    costs: BTreeMap<Currency, Both>,
+    profits: BTreeMap<Currency, Both>,
+    /// Customers whose calls would cost more than they pay: call count and total loss.
+    losses: BTreeMap<(Name, Currency), (u64, Decimal)>,
+}
+
+/// Describes how many calls would change route, be newly rejected or be newly allowed, their cost and profit, and which
+/// customers would be sold below cost. Trunks that were busy or down at the time are not taken into account.
+#[must_use]
+pub fn replay(tables: [Tried<'_>; 2], calls: impl IntoIterator<Item = Made>) -> Vec<String> {
+    let mut outcome = Outcome::default();
+    for (call, seed) in calls.into_iter().zip(0..) {
+        // Each call has its own seed for weighted trunks, the same for both tables.
+        outcome.count(tables.map(|tried| way(tried, &call, seed)));
+    }
+    outcome.lines()
+}
+
+fn way(Tried { view, at, quality }: Tried<'_>, call: &Made, seed: u64) -> Result<Way, Refusal> {
+    let origin = Origin::Trunk(view.trunk(&call.trunk).ok_or(Refusal::NoPlan)?);
+    let query =
+        Query { origin, called: &call.called, caller: &call.caller, at, seed, explain: false, quality: Some(quality) };
+    let plan = view.plan(&query)?;
+    let first = plan.attempts.first().ok_or(Refusal::NoRoute)?;
+    let sale = first.sale(origin.account().map_or("", |account| account), at);
+    let deal = view.deal(&sale);
+    let bill = Bill::of(deal.as_ref(), call.talked_ms);
+    let others = deal.iter().flat_map(|deal| &deal.other_charges);
+    let revenue = |charge: &rating::Charge| {
+        let amount = charge.tariff.charge(call.talked_ms).amount;
+        (charge.tariff.currency, if charge.role.pays() { amount } else { -amount })
+    };
+    let other_revenue = others.map(revenue).collect();
+    Ok(Way { target: first.target.to_string(), bill, other_revenue, payer: sale.payer.into() })
+}
+
+/// Adds an amount to the per-currency sums for the current or the proposed tables, as selected by `side`.
+fn add(sums: &mut BTreeMap<Currency, Both>, side: usize, currency: Option<Currency>, amount: Option<Decimal>) {
+    if let Some((currency, amount)) = currency.zip(amount) {
+        let sum = &mut sums.entry(currency).or_default()[side];
+        *sum = sum.saturating_add(amount);
+    }
+}
+
+impl Outcome {
+    fn count(&mut self, ways: [Result<Way, Refusal>; 2]) {
+        self.calls += 1;
+        for (side, way) in ways.iter().enumerate() {
+            let Ok(Way { bill, other_revenue, .. }) = way else { continue };
+            add(&mut self.costs, side, bill.buy_currency, bill.buy_amount);
+            add(&mut self.profits, side, bill.currency, bill.profit);
+            for (currency, amount) in other_revenue {
+                add(&mut self.profits, side, Some(*currency), Some(*amount));
+            }
+        }
+        let [was, is] = ways;
+        if let Ok(Way { bill, payer, .. }) = &is
+            && let (Some(currency), Some(profit)) = (bill.currency, bill.profit)
+            && profit < Decimal::ZERO
+        {
+            let (calls, loss) = self.losses.entry((payer.clone(), currency)).or_default();
+            (*calls, *loss) = (*calls + 1, loss.saturating_sub(profit));
+        }
+        match (was, is) {
+            (Ok(was), Ok(is)) if was.target != is.target => {
+                *self.moved.entry((was.target, is.target)).or_default() += 1;
+            }
+            (Ok(_), Err(refusal)) => *self.refused.entry(refusal.to_string()).or_default() += 1,
+            (Err(_), Ok(_)) => self.let_through += 1,
+            (Ok(_), Ok(_)) | (Err(_), Err(_)) => {}
+        }
+    }
+
+    fn lines(self) -> Vec<String> {
+        if self.calls == 0 {
+            return vec!["there were no calls in this period, so nothing was simulated".to_owned()];
+        }
+        let mut lines = Vec::new();
+        let moved: u64 = self.moved.values().sum();
+        lines.push(format!("of {} calls {moved} would take another route", self.calls));
+        let mut ways: Vec<_> = self.moved.into_iter().collect();
+        ways.sort_by_key(|(_, calls)| Reverse(*calls));
+        lines
+            .extend(ways.into_iter().take(MOST).map(|((was, is), calls)| format!("{calls} via {is} instead of {was}")));
+        lines.extend(self.refused.into_iter().map(|(why, calls)| format!("{calls} would be refused: {why}")));
+        lines.extend(
+            (self.let_through > 0).then(|| format!("{} that are now rejected would be allowed", self.let_through)),
+        );
+        for (what, sums) in [("cost", self.costs), ("profit", self.profits)] {
+            let sum = |(currency, [was, is]): (Currency, Both)| match was == is {
+                true => format!("{what} {} {currency}, as before", is.normalize()),
+                false => format!("{what} {} {currency}, not {}", is.normalize(), was.normalize()),
+            };
+            lines.extend(sums.into_iter().map(sum));
+        }
+        let mut losses: Vec<_> = self.losses.into_iter().collect();
+        losses.sort_by_key(|(_, (calls, _))| Reverse(*calls));
+        lines.extend(losses.into_iter().take(MOST).map(|((payer, currency), (calls, loss))| {
+            format!(
+                "account {payer}: calls sold below cost: {calls}, with a total loss of {} {currency}",
+                loss.normalize()
+            )
+        }));
+        lines
+    }
+}

@@ -1,0 +1,481 @@
+//! The configuration as calls read it: the tables with their indexes, immutable and shared.
+
+mod classes;
+mod deals;
+mod domains;
+mod fraud;
+mod market;
+mod members;
+mod plans;
+mod reasons;
+mod screening;
+mod sources;
+
+use classes::Classes;
+pub(crate) use classes::SampleCall;
+pub use deals::Sale;
+pub use domains::AuthDomain;
+pub(crate) use market::{Cost, Market};
+use members::Accounts;
+pub use members::Colleague;
+pub(crate) use plans::{Margin, PlanIndex};
+pub(crate) use screening::Screening;
+
+use crate::CallerId;
+use crate::plan::{Attempt, Forwarder, Hints, Missed, Origin, Plan, Query, Refusal};
+use primitives::clock::Wall;
+use primitives::secret::Algorithm;
+use rustc_hash::{FxHashMap, FxHashSet};
+use schema::change::Change;
+use schema::digits::{E164, Prefix};
+use schema::notation::Notation;
+use schema::row::{Kind, Row, RowKey};
+use schema::tables::{DeckRows, Tables};
+use schema::{Account, Name, Number, Order, Price, Trunk, User};
+use smallvec::SmallVec;
+use sources::Sources;
+use std::borrow::Cow;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+/// The tables of one revision, ready to route. A clone shares everything.
+#[derive(Clone, Debug, Default)]
+pub struct View {
+    /// The revision of the tables that this view was built from.
+    pub revision: u64,
+    tables: Tables,
+    plans: FxHashMap<Name, Arc<PlanIndex>>,
+    decks: FxHashMap<Name, Arc<DeckRows>>,
+    market: Arc<Market>,
+    /// Whether any rate deck has a blocked prefix.
+    has_closed: bool,
+    /// Whether any rate deck has a qualified rate.
+    has_qualifiers: bool,
+    classes: Arc<Classes>,
+    /// Whether any plan routes by quality.
+    by_quality: bool,
+    trunks: Arc<TrunkIndex>,
+    accounts: Accounts,
+    /// The suspended accounts. Every attempt is checked against them, and usually there are none.
+    suspended: FxHashSet<Name>,
+    screening: Arc<Screening>,
+    blocks: Arc<::fraud::Blocks>,
+}
+
+/// The prefix that distinguishes an account's limits from trunk names, which cannot contain a colon.
+const POOL: &str = "account:";
+
+/// The name under which an account's channel and CPS limits are enforced, as if the account were a trunk.
+fn pool_name(account: &str) -> Name {
+    [POOL, account].concat().into()
+}
+
+/// The inverse of `pool_name`: the account whose channel and CPS limits are enforced under this name.
+#[must_use]
+pub fn pool_of(name: &str) -> Option<&str> {
+    name.strip_prefix(POOL)
+}
+
+fn suspended(tables: &Tables) -> FxHashSet<Name> {
+    tables.accounts().find(schema::tables::Term::Suspended).map(|row| row.name.clone()).collect()
+}
+
+/// Trunks indexed by name and by the ways in which a request identifies them.
+#[derive(Debug, Default)]
+struct TrunkIndex {
+    by_name: FxHashMap<Name, Arc<Trunk>>,
+    by_username: FxHashMap<Name, Arc<Trunk>>,
+    by_certificate: FxHashMap<Name, Vec<Arc<Trunk>>>,
+    by_source: Sources,
+}
+
+impl View {
+    /// Builds a view from scratch.
+    #[must_use]
+    pub fn build(tables: &Tables, revision: u64) -> Self {
+        Self {
+            revision,
+            tables: tables.clone(),
+            plans: tables.plans().iter().map(|(name, rows)| (name.clone(), Arc::new(PlanIndex::build(rows)))).collect(),
+            decks: tables.decks().iter().map(|(name, deck)| (name.clone(), deck.clone())).collect(),
+            market: Market::build(tables),
+            classes: Arc::new(Classes::build(tables)),
+            has_closed: tables.decks().values().any(|deck| deck.has_closed()),
+            has_qualifiers: tables.decks().values().any(|deck| deck.is_qualified()),
+            by_quality: tables.plans().values().any(|plan| plan.head().order == Order::Quality),
+            trunks: Arc::new(TrunkIndex::build(tables)),
+            accounts: Accounts::default().updated(&Tables::default(), tables),
+            suspended: suspended(tables),
+            screening: Arc::new(Screening::build(tables)),
+            blocks: Arc::default(),
+        }
+    }
+
+    /// Builds a view incrementally from `previous`. Untouched indexes are reused, so a trunk change does not rebuild a
+    /// plan of a million prefixes.
+    #[must_use]
+    pub fn rebuild(previous: &Self, tables: &Tables, touched: &Touched, revision: u64) -> Self {
+        let plan = |name: &Name, rows| match previous.plans.get(name) {
+            Some(index) if !touched.plans.contains(name) => index.clone(),
+            Some(_) | None => Arc::new(PlanIndex::build(rows)),
+        };
+        Self {
+            revision,
+            tables: tables.clone(),
+            plans: tables.plans().iter().map(|(name, rows)| (name.clone(), plan(name, rows))).collect(),
+            decks: tables.decks().iter().map(|(name, deck)| (name.clone(), deck.clone())).collect(),
+            classes: match [Kind::Zone, Kind::State, Kind::Band].iter().any(|kind| touched.kinds.contains(kind)) {
+                true => Arc::new(Classes::build(tables)),
+                false => previous.classes.clone(),
+            },
+            market: previous.market.renew(tables, touched.kinds.contains(&Kind::Trunk)),
+            has_closed: tables.decks().values().any(|deck| deck.has_closed()),
+            has_qualifiers: tables.decks().values().any(|deck| deck.is_qualified()),
+            by_quality: tables.plans().values().any(|plan| plan.head().order == Order::Quality),
+            trunks: touched.keep(Kind::Trunk, &previous.trunks, || TrunkIndex::build(tables)),
+            accounts: previous.accounts.updated(&previous.tables, tables),
+            suspended: suspended(tables),
+            screening: touched.keep(Kind::Screen, &previous.screening, || Screening::build(tables)),
+            blocks: Arc::clone(&previous.blocks),
+        }
+    }
+
+    /// The tables that this view was built from.
+    #[must_use]
+    pub const fn tables(&self) -> &Tables {
+        &self.tables
+    }
+
+    /// The trunk with this name.
+    #[must_use]
+    pub fn trunk(&self, name: &str) -> Option<&Arc<Trunk>> {
+        self.trunks.by_name.get(name)
+    }
+
+    /// All trunks by name.
+    pub fn trunks(&self) -> impl Iterator<Item = &Arc<Trunk>> {
+        self.tables.trunks().values()
+    }
+
+    /// An account's limits across all its trunks and SIP users, as a pseudo-trunk with no other settings; `None` if it
+    /// has no limits.
+    #[must_use]
+    pub fn pool(&self, account: &str) -> Option<&Arc<Trunk>> {
+        self.accounts.pools.get(account)
+    }
+
+    /// One pseudo-trunk per account with channel or CPS limits, which holds only those limits.
+    pub fn pools(&self) -> impl Iterator<Item = &Arc<Trunk>> {
+        self.accounts.pools.values()
+    }
+
+    /// The trunk with this name, or the pseudo-trunk that holds an account's channel and CPS limits.
+    #[must_use]
+    pub fn limited(&self, name: &str) -> Option<&Arc<Trunk>> {
+        pool_of(name).map_or_else(|| self.trunk(name), |account| self.pool(account))
+    }
+
+    /// The trunks of the most specific CIDR block containing `source`. Several may share a block and be distinguished
+    /// by digest or tech prefix.
+    #[must_use]
+    pub fn trunks_from(&self, source: IpAddr) -> &[Arc<Trunk>] {
+        self.trunks.by_source.holding(source)
+    }
+
+    /// The trunk whose ingress has this digest user name.
+    #[must_use]
+    pub fn trunk_by_username(&self, username: &str) -> Option<&Arc<Trunk>> {
+        self.trunks.by_username.get(username)
+    }
+
+    /// The first trunk identified by this lowercase TLS certificate name.
+    #[must_use]
+    pub fn trunk_by_certificate(&self, name: &str) -> Option<&Arc<Trunk>> {
+        self.trunks_by_certificate(name).first()
+    }
+
+    /// All trunks with this lowercase TLS certificate name: one per tenant.
+    #[must_use]
+    pub fn trunks_by_certificate(&self, name: &str) -> &[Arc<Trunk>] {
+        self.trunks.by_certificate.get(name).map_or(&[], Vec::as_slice)
+    }
+
+    /// The SIP user with this name.
+    #[must_use]
+    pub fn user(&self, name: &str) -> Option<&Arc<User>> {
+        self.tables.users().get(name)
+    }
+
+    /// The weakest digest algorithm allowed for the SIP user or trunk with this username; `None` if it is unknown.
+    #[must_use]
+    pub fn digest_of(&self, username: &str) -> Option<Algorithm> {
+        let line = self.user(username).map(|user| user.digest);
+        let trunk = self.trunk_by_username(username).and_then(|trunk| trunk.ingress.as_ref());
+        line.max(trunk.map(|ingress| ingress.digest))
+    }
+
+    /// An account's SIP users, ordered by name.
+    #[must_use]
+    pub fn users_of_account(&self, account: &str) -> &[Arc<User>] {
+        self.accounts.members.get(account).map_or(&[], |members| &members.users)
+    }
+
+    /// The account with this name.
+    #[must_use]
+    pub fn account(&self, name: &str) -> Option<&Arc<Account>> {
+        self.tables.accounts().get(name)
+    }
+
+    /// Whether there is an account, and it is suspended.
+    #[must_use]
+    pub fn is_suspended(&self, account: Option<&Name>) -> bool {
+        account.is_some_and(|name| self.suspended.contains(name))
+    }
+
+    /// The DID for this number, if it is ours.
+    #[must_use]
+    pub fn number(&self, number: E164) -> Option<&Arc<Number>> {
+        self.tables.numbers().get(&number)
+    }
+
+    /// Where a blocked caller can object, if a screen says so.
+    #[must_use]
+    pub fn redress(&self) -> Option<&schema::Redress> {
+        self.screening.redress.as_deref()
+    }
+
+    /// The LRN of a ported number.
+    #[must_use]
+    pub fn lrn(&self, number: E164) -> Option<E164> {
+        self.tables.ported().get(number)
+    }
+
+    /// The rate in `deck` or its bases for a call to `number` starting at `at` that matches no qualifier.
+    #[must_use]
+    pub fn price(&self, deck: &str, number: Prefix, at: Wall) -> Option<Price> {
+        self.tables.deck_chain(deck)?.price(number, at, &schema::CallClass::default())
+    }
+
+    /// Whether any plan routes by quality; otherwise quality need not be measured.
+    #[must_use]
+    pub const fn goes_by_quality(&self) -> bool {
+        self.by_quality
+    }
+
+    /// Whether any rate deck has a blocked prefix.
+    pub(crate) const fn has_closed_codes(&self) -> bool {
+        self.has_closed
+    }
+
+    /// The cost cache for all buy decks.
+    pub(crate) fn market(&self) -> &Market {
+        &self.market
+    }
+
+    /// The rate deck with this name.
+    #[must_use]
+    pub fn deck(&self, name: &str) -> Option<&Arc<DeckRows>> {
+        self.decks.get(name)
+    }
+
+    /// Whether `number` is one of the account's DIDs or the caller ID of one of its SIP users.
+    #[must_use]
+    pub fn owns(&self, account: &str, number: E164) -> bool {
+        let served = self.number(number).is_some_and(|row| row.account.as_deref() == Some(account));
+        served || self.users_of_account(account).iter().any(|user| user.caller == Some(number))
+    }
+
+    /// The effective dialling and number formats of a trunk or SIP user.
+    #[must_use]
+    pub fn notation(&self, of: Origin<'_>) -> Notation {
+        let account = of.account().and_then(|account| self.account(account)?.numbering.as_deref());
+        Notation::of(of.numbering(), account)
+    }
+
+    /// The owner of the extension `dialled` within the caller's account.
+    #[must_use]
+    pub fn colleague(&self, of: Origin<'_>, dialled: &str) -> Option<Colleague<'_>> {
+        self.accounts.members.get(of.account()?)?.find(dialled)
+    }
+
+    /// Recognises `dialled` as an emergency number, or as a SIP user or extension of the caller's account, which need
+    /// no normalisation.
+    #[must_use]
+    pub fn short_number<'d>(&self, of: Origin<'_>, dialled: &'d str) -> Option<Cow<'d, str>> {
+        if let Some(emergency) = self.screening.emergency(dialled, self.notation(of).country) {
+            return Some(Cow::Owned(emergency.number.to_string()));
+        }
+        let is_line = || self.user_in(of.account().map(|name| &**name), dialled).is_some();
+        (self.colleague(of, dialled).is_some() || is_line()).then_some(Cow::Borrowed(dialled))
+    }
+
+    /// The DIDs that forwarded a call to `dialled` on its way to an attempt, most recent first.
+    #[must_use]
+    pub fn forwarders(&self, dialled: &str, attempt: &Attempt) -> SmallVec<[Forwarder; 1]> {
+        crate::plan::forwarders(self, dialled, attempt)
+    }
+
+    /// Whether the DIDs on the path of a call to `dialled` make `next` the fallback when `failed` fails for this
+    /// reason; `None` if they do not decide that. `why` is `None` for failures other than busy, no answer and
+    /// unreachable.
+    #[must_use]
+    pub fn stands_in(&self, dialled: &str, failed: &Attempt, next: &Attempt, why: Option<Missed>) -> Option<bool> {
+        crate::plan::stands_in(self, dialled, failed, next, why)
+    }
+
+    /// Whether `dialled` is an emergency number in any country, or `urn:service:sos`.
+    #[must_use]
+    pub fn is_emergency(&self, dialled: &str) -> bool {
+        self.screening.emergency(dialled, None).is_some()
+    }
+
+    /// Like [`Self::is_emergency`], but also true for the well-known numbers that reach a caller's local emergency
+    /// service from any country.
+    #[must_use]
+    pub fn may_be_emergency(&self, dialled: &str) -> bool {
+        screening::KNOWN_ABROAD.contains(&dialled) || self.is_emergency(dialled)
+    }
+
+    /// Plans a call's attempts, in order.
+    ///
+    /// # Errors
+    /// Returns the reason if the call cannot be routed.
+    pub fn plan(&self, query: &Query<'_>) -> Result<Plan, Refusal> {
+        self.plan_from(CallerId::presented(query.caller), query)
+    }
+
+    /// Like [`View::plan`], for a caller whose From is withheld or may differ from the asserted `query.caller`.
+    ///
+    /// # Errors
+    /// As [`View::plan`].
+    pub fn plan_from(&self, caller: CallerId, query: &Query<'_>) -> Result<Plan, Refusal> {
+        self.plan_with(caller, Hints::default(), query)
+    }
+
+    /// Like [`View::plan_from`], with what is known about the call from outside the tables.
+    ///
+    /// # Errors
+    /// As [`View::plan`].
+    pub fn plan_with(&self, caller: CallerId, hints: Hints<'_>, query: &Query<'_>) -> Result<Plan, Refusal> {
+        crate::plan::plan(self, query, caller, hints, None).0
+    }
+
+    /// Routes the leg that a customer, `query.origin`, requests by answering `redirected` with a 3xx. The customer pays
+    /// for it unless it stays within its own account. `originator` is the account that placed the call, or empty.
+    ///
+    /// # Errors
+    /// As [`View::plan`].
+    pub fn customer_redirect(
+        &self,
+        query: &Query<'_>,
+        redirected: &Attempt,
+        originator: &str,
+    ) -> Result<Plan, Refusal> {
+        crate::plan::plan(
+            self,
+            query,
+            redirected.caller,
+            Hints { ported: redirected.ported, ..Hints::default() },
+            Some((redirected, originator)),
+        )
+        .0
+    }
+
+    /// Routes the leg to `to` that replaces an `answered` menu or stream, as if its DID had forwarded the call there.
+    /// `query.origin` placed the call.
+    ///
+    /// # Errors
+    /// As [`View::plan`].
+    pub fn plan_onward(
+        &self,
+        caller: CallerId,
+        query: &Query<'_>,
+        answered: &crate::plan::Answered,
+        to: &schema::Destination,
+    ) -> Result<Plan, Refusal> {
+        crate::plan::onward(self, query, caller, answered, to)
+    }
+
+    /// Plans a call and explains the decision on every trunk considered, even if the call is refused.
+    pub fn explain(&self, query: &Query<'_>) -> (Result<Plan, Refusal>, Vec<crate::Candidate>) {
+        self.explain_from(CallerId::presented(query.caller), query)
+    }
+
+    /// Like [`View::explain`], with the caller ID of [`View::plan_from`].
+    pub fn explain_from(&self, caller: CallerId, query: &Query<'_>) -> (Result<Plan, Refusal>, Vec<crate::Candidate>) {
+        let (result, candidates) =
+            crate::plan::plan(self, &Query { explain: true, ..*query }, caller, Hints::default(), None);
+        match result {
+            Ok(plan) => {
+                let candidates = plan.candidates.clone();
+                (Ok(plan), candidates)
+            }
+            Err(refusal) => (Err(refusal), candidates),
+        }
+    }
+
+    pub(crate) fn plan_index(&self, name: &str) -> Option<&Arc<PlanIndex>> {
+        self.plans.get(name)
+    }
+
+    pub(crate) fn screening(&self) -> &Screening {
+        &self.screening
+    }
+}
+
+impl TrunkIndex {
+    fn build(tables: &Tables) -> Self {
+        let trunks = tables.trunks();
+        let username = |trunk: &Arc<Trunk>| Some((trunk.ingress.as_ref()?.username.clone()?, trunk.clone()));
+        let certificate = |trunk: &Arc<Trunk>| Some((trunk.ingress.as_ref()?.certificate.clone()?, trunk.clone()));
+        let mut by_certificate: FxHashMap<Name, Vec<Arc<Trunk>>> = FxHashMap::default();
+        for (name, trunk) in trunks.values().filter_map(certificate) {
+            by_certificate.entry(name).or_default().push(trunk);
+        }
+        Self {
+            by_name: trunks.iter().map(|(name, trunk)| (name.clone(), trunk.clone())).collect(),
+            by_username: trunks.values().filter_map(username).collect(),
+            by_certificate,
+            by_source: Sources::build(trunks.values()),
+        }
+    }
+}
+
+/// The tables and plans affected by changes, which determine the indexes to rebuild.
+#[derive(Clone, Debug, Default)]
+pub struct Touched {
+    kinds: Vec<Kind>,
+    plans: FxHashSet<Name>,
+}
+
+impl Touched {
+    /// Collects the effects of one change.
+    #[must_use]
+    pub fn by(change: &Change) -> Self {
+        let mut touched = Self::default();
+        touched.add_change(change);
+        touched
+    }
+
+    /// Adds another change.
+    pub fn add_change(&mut self, change: &Change) {
+        change.put.iter().map(Row::key).for_each(|key| self.add(&key));
+        change.delete.iter().for_each(|key| self.add(key));
+    }
+
+    /// Adds a row that is written or deleted.
+    pub fn add(&mut self, key: &RowKey) {
+        if !self.kinds.contains(&key.kind()) {
+            self.kinds.push(key.kind());
+        }
+        if let RowKey::Plan(plan) | RowKey::Route { plan, .. } = key
+            && !self.plans.contains(plan)
+        {
+            self.plans.insert(plan.clone());
+        }
+    }
+
+    fn keep<T>(&self, kind: Kind, before: &Arc<T>, build: impl FnOnce() -> T) -> Arc<T> {
+        if self.kinds.contains(&kind) { Arc::new(build()) } else { before.clone() }
+    }
+}

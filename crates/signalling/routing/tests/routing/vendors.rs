@@ -1,0 +1,41 @@
+//! Many vendors with long price lists: the world of the benchmark of that name, in small.
+
+#[path = "../../benches/vendors/world.rs"]
+mod world;
+
+use rating::{Quote, USUAL_MS};
+use schema::Prefix;
+use world::{AT, CALLERS, Chance, call, qualified, view};
+
+#[test]
+fn of_many_vendors_the_cheapest_come_first() {
+    const VENDORS: u64 = 40;
+    let (view, mut chance) = (view(VENDORS, 3_000), Chance(11));
+    for _ in 0..300 {
+        let called = chance.number();
+        let plan = view.plan(&call(&view, &called, chance.0)).expect("a plan");
+        let cost = |trunk: &str| {
+            let deck = view.deck(&trunk.replace('t', "d")).expect("its list");
+            Quote::of(deck, Prefix::leading(&called), false, AT).tariff().expect("a price").charge(USUAL_MS).amount
+        };
+        let mut costs: Vec<_> = (0..VENDORS).map(|vendor| cost(&format!("t{vendor}"))).collect();
+        costs.sort_unstable();
+        let tried: Vec<_> =
+            plan.attempts.iter().map(|attempt| cost(&attempt.target.trunk().expect("a trunk").name)).collect();
+        assert_eq!(tried, costs[..32], "{called}: a call has 32 attempts");
+    }
+}
+
+#[test]
+fn vendors_with_qualified_rates_are_ordered_by_what_they_will_bill() {
+    let (view, mut chance) = (qualified(&view(8, 3_000)), Chance(11));
+    for caller in CALLERS.into_iter().cycle().take(400) {
+        let called = chance.number();
+        let plan = view.plan(&routing::Query { caller, ..call(&view, &called, 1) }).expect("a plan");
+        let cost = |attempt: &routing::Attempt| {
+            let deal = view.deal(&attempt.sale("acme", AT)).expect("a deal");
+            deal.bought.expect("a cost").charge(USUAL_MS).amount
+        };
+        assert!(plan.attempts.len() == 8 && plan.attempts.iter().map(cost).is_sorted(), "{caller} to {called}");
+    }
+}

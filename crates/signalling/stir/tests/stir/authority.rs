@@ -1,0 +1,81 @@
+//! A certification authority with one intermediate.
+
+use primitives::clock::Wall;
+use rcgen::{
+    BasicConstraints, CertificateParams, CertifiedIssuer, CustomExtension, DistinguishedName, DnType, IsCa, KeyPair,
+    date_time_ymd,
+};
+use stir::{Service, Trust};
+
+/// A time in 2027.
+pub(crate) const NOW: Wall = Wall(1_800_000_000_000);
+pub(crate) const URL: &str = "https://cr.example/1.pem";
+/// A TNAuthList with the service provider code 1234.
+pub(crate) const SPC: &[u8] = b"\x30\x08\xa0\x06\x16\x041234";
+
+pub(crate) struct Authority {
+    root: String,
+    /// Its name is the root's followed by ` intermediate`, and its serial number is 2.
+    intermediate: CertifiedIssuer<'static, KeyPair>,
+}
+
+fn named(name: &str, serial: u8, is_ca: bool) -> CertificateParams {
+    let mut params = CertificateParams::default();
+    params.distinguished_name = DistinguishedName::new();
+    params.distinguished_name.push(DnType::CommonName, name);
+    params.serial_number = Some(vec![serial].into());
+    params.is_ca = if is_ca { IsCa::Ca(BasicConstraints::Unconstrained) } else { IsCa::ExplicitNoCa };
+    params
+}
+
+impl Authority {
+    pub(crate) fn new(name: &str) -> Self {
+        let key = || KeyPair::generate().expect("a key");
+        let root = CertifiedIssuer::self_signed(named(name, 1, true), key()).expect("signed");
+        let intermediate = CertifiedIssuer::signed_by(named(&format!("{name} intermediate"), 2, true), key(), &root);
+        Self { root: root.pem(), intermediate: intermediate.expect("signed") }
+    }
+
+    /// A key, and its certificate followed by the intermediate's.
+    pub(crate) fn issue(&self, serial: u8, tn_auth_list: Option<&[u8]>, expiry_year: i32) -> (String, String) {
+        let (mut params, key) = (named("SHAKEN 1234", serial, false), KeyPair::generate().expect("a key"));
+        params.not_after = date_time_ymd(expiry_year, 1, 1);
+        let extension = |list: &[u8]| CustomExtension::from_oid_content(&[1, 3, 6, 1, 5, 5, 7, 1, 26], list.to_vec());
+        params.custom_extensions.extend(tn_auth_list.map(extension));
+        let certificate = params.signed_by(&key, &self.intermediate).expect("signed");
+        (key.serialize_pem(), certificate.pem() + &self.intermediate.pem())
+    }
+
+    pub(crate) fn trust(&self, crl: Option<&[u8]>) -> Trust {
+        let mut trust = Trust::from_pem(self.root.as_bytes()).expect("a CA");
+        if let Some(crl) = crl {
+            trust.revoke(crl).expect("a CRL");
+        }
+        trust
+    }
+
+    pub(crate) fn service(&self, crl: Option<&[u8]>) -> Service {
+        let service = Service::default();
+        service.configure([].into(), self.trust(crl));
+        service
+    }
+}
+
+/// A policy administrator's CRL, which `rcgen` cannot write. Its first entry names `issuer`, and its second, with
+/// `serial`, inherits that (RFC 5280 §5.3.3).
+pub(crate) fn indirect_crl((issuer, serial): (&str, u8)) -> Vec<u8> {
+    let der = |tag: u8, parts: &[&[u8]]| {
+        let body = parts.concat();
+        let length = u8::try_from(body.len()).expect("a short body");
+        [&[tag][..], if length < 128 { &[] } else { &[0x81] }, &[length], &body].concat()
+    };
+    let sequence = |parts: &[&[u8]]| der(0x30, parts);
+    let name =
+        |name: &str| sequence(&[&der(0x31, &[&sequence(&[b"\x06\x03\x55\x04\x03", &der(0x0c, &[name.as_bytes()])])])]);
+    let (time, algorithm) = (der(0x17, &[b"260101000000Z"]), sequence(&[b"\x06\x08\x2a\x86\x48\xce\x3d\x04\x03\x02"]));
+    let names = der(0x04, &[&sequence(&[&der(0xa4, &[&name(issuer)])])]);
+    let extensions = sequence(&[&sequence(&[b"\x06\x03\x55\x1d\x1d\x01\x01\xff", &names])]);
+    let entries = sequence(&[&sequence(&[&[2, 1, 99], &time, &extensions]), &sequence(&[&[2, 1, serial], &time])]);
+    let list = sequence(&[&[2, 1, 1], &algorithm, &name("administrator"), &time, &entries]);
+    sequence(&[&list, &algorithm, &[3, 1, 0]])
+}

@@ -1,0 +1,175 @@
+//! The SIP traces of ended calls, in memory only. The oldest are evicted by count, size and age.
+
+use crate::entries::{Entries, Ladder};
+use crate::ring::Ring;
+use call::CallId;
+use parking_lot::Mutex;
+use primitives::clock::Instant;
+use rustc_hash::FxHashMap;
+use std::collections::VecDeque;
+use std::time::Duration;
+
+/// Maximum number of calls, however small their traces.
+const CALLS: usize = 200_000;
+/// The most traces kept per call. A call that leaves this node and returns has one per stay.
+const LIVES: u8 = 4;
+
+/// Identifies one stay of a call on this node: the call ID and a counter, since a call may move away and return.
+type Life = (CallId, u8);
+
+#[derive(Default)]
+struct Inside {
+    kept: FxHashMap<Life, (Box<Entries>, usize)>,
+    /// The stored traces with the time at which each was stored, oldest first.
+    order: VecDeque<(Life, Instant)>,
+    bytes: usize,
+}
+
+/// A bounded store of finished traces.
+pub(super) struct Archive {
+    inside: Mutex<Inside>,
+    bytes: usize,
+    time: Duration,
+}
+
+impl Archive {
+    pub(super) fn new(bytes: usize, time: Duration) -> Self {
+        Self { inside: Mutex::default(), bytes, time }
+    }
+
+    /// Stores a trace, evicting others if needed.
+    pub(super) fn keep(&self, ring: &Ring, now: Instant, id: CallId, mut entries: Box<Entries>) {
+        let size = entries.size();
+        let mut gone = Vec::new();
+        {
+            let mut inside = self.inside.lock();
+            let Some(life) = (0..LIVES).map(|life| (id, life)).find(|life| !inside.kept.contains_key(life)) else {
+                entries.leave(ring);
+                return evicted("lives", 1);
+            };
+            inside.bytes += size;
+            inside.kept.insert(life, (entries, size));
+            inside.order.push_back((life, now));
+            while inside.bytes > self.bytes || inside.order.len() > CALLS || inside.is_oldest_hollow(ring) {
+                gone.extend(inside.forget());
+            }
+            ring.taken_elsewhere(inside.bytes);
+        }
+        // Free the evicted traces outside the lock.
+        evicted("room", gone.len());
+        gone.iter_mut().for_each(|entries| entries.leave(ring));
+    }
+
+    /// Evicts expired traces.
+    pub(super) fn expire(&self, ring: &Ring, now: Instant) {
+        let mut gone = Vec::new();
+        {
+            let mut inside = self.inside.lock();
+            while inside.order.front().is_some_and(|(_, since)| now.since(*since) > self.time) {
+                gone.extend(inside.forget());
+            }
+        }
+        evicted("time", gone.len());
+        gone.iter_mut().for_each(|entries| entries.leave(ring));
+    }
+
+    /// A call's traces, one for each time that it was on this node, oldest first.
+    pub(super) fn find(&self, ring: &Ring, id: CallId) -> Vec<Ladder> {
+        let inside = self.inside.lock();
+        let mut lives: Vec<Ladder> =
+            (0..LIVES).filter_map(|life| inside.kept.get(&(id, life))).map(|(entries, _)| entries.show(ring)).collect();
+        lives.sort_by_key(|shown| shown.began.mono);
+        lives
+    }
+
+    /// The number of stored traces, and the bytes that they use outside the shared ring buffer.
+    pub(super) fn size(&self) -> (usize, usize) {
+        let inside = self.inside.lock();
+        (inside.order.len(), inside.bytes)
+    }
+}
+
+impl Inside {
+    /// Whether the shared ring buffer has overwritten all entries of the oldest trace.
+    fn is_oldest_hollow(&self, ring: &Ring) -> bool {
+        let oldest = self.order.front().and_then(|(life, _)| self.kept.get(life));
+        oldest.is_some_and(|(entries, _)| entries.is_hollow(ring))
+    }
+
+    /// Removes the oldest trace.
+    fn forget(&mut self) -> Option<Box<Entries>> {
+        let (life, _) = self.order.pop_front()?;
+        let (entries, size) = self.kept.remove(&life)?;
+        self.bytes -= size;
+        Some(entries)
+    }
+}
+
+fn evicted(reason: &'static str, count: usize) {
+    if count > 0 {
+        metrics::counter!("tandem_ladders_evicted_total", "reason" => reason).increment(count as u64);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::entry::What;
+    use crate::ring::Held;
+    use call::effect::MediaSide;
+    use primitives::clock::Now;
+
+    fn at(seconds: u64) -> Instant {
+        Instant::from_micros(seconds * 1_000_000)
+    }
+
+    fn id(call: u64) -> CallId {
+        CallId { shard: 1, epoch: 1, call }
+    }
+
+    fn entries(ring: &Ring, seconds: u64) -> Box<Entries> {
+        let mut entries = Entries::new(Now { mono: at(seconds), ..Now::default() });
+        entries.note(ring, at(seconds), &What::Heard(MediaSide::A), 8);
+        Box::new(entries)
+    }
+
+    fn large() -> Ring {
+        Ring::new(1 << 20)
+    }
+
+    #[test]
+    fn the_oldest_goes_when_the_room_or_its_time_is_over() {
+        let ring = large();
+        let size = entries(&ring, 0).size();
+        let archive = Archive::new(3 * size, Duration::from_secs(10));
+        (0..5).for_each(|call| archive.keep(&ring, at(call), id(call), entries(&ring, call)));
+        let found = |archive: &Archive| (0..5).map(|call| archive.find(&ring, id(call)).len()).collect::<Vec<_>>();
+        assert_eq!((found(&archive), archive.size()), (vec![0, 0, 1, 1, 1], (3, 3 * size)));
+        archive.expire(&ring, at(13));
+        assert_eq!((found(&archive), archive.size()), (vec![0, 0, 0, 1, 1], (2, 2 * size)));
+        archive.expire(&ring, at(100));
+        assert_eq!(archive.size(), (0, 0));
+    }
+
+    #[test]
+    fn what_the_ring_has_lost_is_not_kept() {
+        let (ring, archive) = (Ring::new(0), Archive::new(1 << 20, Duration::from_secs(10)));
+        (0..3).for_each(|call| archive.keep(&ring, at(call), id(call), entries(&ring, call)));
+        let fill = |room: &mut [u8]| Some(room.len());
+        (0..2).for_each(|_| assert!(ring.append(&mut Held::default(), fill)));
+        archive.keep(&ring, at(3), id(3), entries(&ring, 3));
+        let kept: Vec<_> = (0..4).map(|call| archive.find(&ring, id(call)).len()).collect();
+        assert_eq!((kept, archive.size().0), (vec![0, 0, 0, 1], 1));
+    }
+
+    #[test]
+    fn a_call_that_was_here_twice_is_found_as_often_and_not_for_ever() {
+        let (ring, archive) = (large(), Archive::new(1 << 20, Duration::from_secs(10)));
+        (0..10).for_each(|life| archive.keep(&ring, at(life), id(1), entries(&ring, life)));
+        let began = || -> Vec<_> { archive.find(&ring, id(1)).iter().map(|shown| shown.began.mono).collect() };
+        assert_eq!(began(), [at(0), at(1), at(2), at(3)]);
+        archive.expire(&ring, at(11));
+        archive.keep(&ring, at(11), id(1), entries(&ring, 11));
+        assert_eq!(began(), [at(1), at(2), at(3), at(11)]);
+    }
+}

@@ -1,0 +1,457 @@
+//! One call's SIP trace: bounded, and small while the call is idle.
+//!
+//! New entries go to the ring that all traces share. After four idle seconds they are compressed into a block owned by
+//! the call, since a call's messages are repetitive and most calls are idle most of the time. On overflow, entries are
+//! dropped from the middle, keeping the call's start and its current state.
+
+use crate::encoding::{self, Written};
+use crate::entry::{Entry, Hop, Section, Tick, Way, What};
+use crate::ring::{Held, Ring};
+use call::record::Row;
+use foldhash::fast::FixedState;
+use primitives::clock::{Instant, Now};
+use smallvec::SmallVec;
+use std::hash::BuildHasher;
+use std::time::Duration;
+
+/// Maximum uncompressed bytes of a call's messages.
+const BYTES: usize = 48 << 10;
+/// Maximum bytes stored per message.
+const MESSAGE: usize = 6 << 10;
+/// Idle time after which a trace is compressed. Compression costs a fifth of a call's signalling, so short and failed
+/// calls skip it.
+pub(super) const QUIET: Duration = Duration::from_secs(4);
+/// Estimated serialised size of a section, excluding its messages.
+const WRITTEN: usize = 2 << 10;
+/// Approximate fixed overhead of a trace.
+const FRAME: usize = 256;
+
+/// The compressed part of a trace.
+struct Packed {
+    /// A serialised and compressed [`Section`].
+    block: Box<[u8]>,
+    /// The number of entries in the compressed block.
+    count: usize,
+    /// A hash of each entry's SIP message, for detecting retransmissions; 0 for other entries.
+    marks: Box<[u32]>,
+    /// The retransmissions of these messages that were seen after they were compressed.
+    echoes: Echoes,
+}
+
+/// Retransmissions, one item per entry: its index, the count and the last time.
+#[derive(Default)]
+struct Echoes(Vec<(u16, u16, Tick)>);
+
+/// A call's trace entries that were written to the shared ring buffer since its trace was last compressed.
+#[derive(Default)]
+struct Fresh {
+    held: Held,
+    /// The total size of these entries' SIP messages, in bytes.
+    bytes: usize,
+    /// A hash of each entry's SIP message, for detecting retransmissions; 0 for other entries.
+    marks: SmallVec<[u32; 20]>,
+    echoes: Echoes,
+}
+
+/// The entries of one call's trace.
+pub(super) struct Entries {
+    began: Now,
+    packed: Option<Box<Packed>>,
+    fresh: Fresh,
+    left_out: u32,
+    touched: Tick,
+    /// Whether the call's source was identified as a trunk or SIP user. Only such traces are worth keeping.
+    recognised: bool,
+}
+
+/// A decoded SIP trace.
+#[derive(Clone, Debug)]
+pub struct Ladder {
+    /// The trace's start time, to which the entries' times are relative.
+    pub began: Now,
+    /// The entries in order, each with its transport and addresses if it is a message.
+    pub entries: Vec<(Entry, Option<Hop>)>,
+    /// The number of entries dropped from the middle of the trace to keep it within its limits.
+    pub left_out: u32,
+}
+
+impl Entries {
+    pub(super) fn new(now: Now) -> Self {
+        let (fresh, touched) = (Fresh::default(), Tick::default());
+        Self { began: now, packed: None, fresh, left_out: 0, touched, recognised: false }
+    }
+
+    pub(super) const fn began(&self) -> Now {
+        self.began
+    }
+
+    pub(super) const fn is_recognised(&self) -> bool {
+        self.recognised
+    }
+
+    /// Adds a message. A repeat in the same direction only increments the original's count.
+    pub(super) fn message(&mut self, ring: &Ring, now: Instant, way: Way, hop: Hop, bytes: &[u8], most: usize) {
+        let at = self.touch(now);
+        let mark = mark(way, bytes.len(), bytes);
+        let (fresh, packed) = (&mut self.fresh, self.packed.as_deref_mut());
+        if fresh.echoes.hears(&fresh.marks, mark, at)
+            || packed.is_some_and(|packed| packed.echoes.hears(&packed.marks, mark, at))
+        {
+            return;
+        }
+        let length = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
+        let bytes = &bytes[..bytes.len().min(MESSAGE)];
+        self.make_room(ring, bytes.len(), most);
+        self.fresh.bytes += bytes.len();
+        self.fresh.marks.push(mark);
+        self.write(ring, &Written::Passed { at, way, hop, length, bytes });
+    }
+
+    /// Adds an entry other than a message.
+    pub(super) fn note(&mut self, ring: &Ring, now: Instant, what: &What, most: usize) {
+        self.recognised |= !matches!(what, What::Note(call::note::Note::TurnedAway { .. }));
+        self.add(ring, now, most, |at| Written::Noted { at, what });
+    }
+
+    /// Adds the CDR row of a finished attempt or call.
+    pub(super) fn row(&mut self, ring: &Ring, now: Instant, row: &Row, most: usize) {
+        self.recognised = true;
+        self.add(ring, now, most, |at| Written::Row { at, row });
+    }
+
+    fn add<'e>(&mut self, ring: &Ring, now: Instant, most: usize, entry: impl FnOnce(Tick) -> Written<'e>) {
+        let at = self.touch(now);
+        self.make_room(ring, 0, most);
+        self.fresh.marks.push(0);
+        self.write(ring, &entry(at));
+    }
+
+    fn touch(&mut self, now: Instant) -> Tick {
+        self.touched = Tick::of(self.began.mono, now);
+        self.touched
+    }
+
+    fn write(&mut self, ring: &Ring, entry: &Written<'_>) {
+        // An entry too large for a block is dropped without affecting later ones.
+        ring.append(&mut self.fresh.held, |room| entry.write(room));
+    }
+
+    fn count(&self) -> usize {
+        self.packed.as_ref().map_or(0, |packed| packed.count) + self.fresh.marks.len()
+    }
+
+    /// Compresses the trace to make room, if another entry of `bytes` would exceed its limits.
+    fn make_room(&mut self, ring: &Ring, bytes: usize, most: usize) {
+        if self.count() >= most || self.fresh.bytes + bytes > BYTES {
+            self.pack(ring, most);
+        }
+    }
+
+    /// Compresses new entries if the call is idle or the ring needs the space. Returns whether it did.
+    pub(super) fn settle(&mut self, ring: &Ring, now: Instant, most: usize) -> bool {
+        if self.fresh.held.is_empty() {
+            return false;
+        }
+        let still = Tick::of(self.began.mono, now).span().saturating_sub(self.touched.span());
+        if still < QUIET && !ring.is_pressing(&self.fresh.held) {
+            return false;
+        }
+        self.pack(ring, most);
+        true
+    }
+
+    fn pack(&mut self, ring: &Ring, most: usize) {
+        let (mut all, missing) = self.read(ring);
+        self.left_out = self.left_out.saturating_add(missing);
+        let bytes = |section: &Section| section.message_bytes();
+        // Leave room for new entries.
+        while all.entries.len() > most * 3 / 4 || bytes(&all) > BYTES * 3 / 4 {
+            all.entries.remove((most / 2).min(all.entries.len() - 1));
+            self.left_out = self.left_out.saturating_add(1);
+        }
+        self.packed = Some(Box::new(Packed {
+            count: all.entries.len(),
+            marks: all.entries.iter().map(mark_of).collect(),
+            echoes: Echoes::default(),
+            block: pack(&all),
+        }));
+        self.leave(ring);
+    }
+
+    /// Releases this trace's entries in the shared ring buffer.
+    pub(super) fn leave(&mut self, ring: &Ring) {
+        ring.leave(&std::mem::take(&mut self.fresh).held);
+    }
+
+    /// Whether the trace has no entries left, because the shared ring buffer has overwritten them.
+    pub(super) fn is_hollow(&self, ring: &Ring) -> bool {
+        self.packed.is_none() && ring.has_lost(&self.fresh.held)
+    }
+
+    /// All entries in order, and the number of uncompressed ones that the ring has evicted.
+    fn read(&self, ring: &Ring) -> (Section, u32) {
+        let mut all = self.packed.as_ref().map(|packed| packed.read()).unwrap_or_default();
+        let (fresh, missing) = self.fresh.read(ring);
+        all.append(fresh);
+        (all, missing)
+    }
+
+    /// Decodes the trace for display.
+    pub(super) fn show(&self, ring: &Ring) -> Ladder {
+        let (all, missing) = self.read(ring);
+        let hop = |entry: &Entry| if let What::Passed(passed) = &entry.what { all.hop_of(passed) } else { None };
+        let entries = all.entries.iter().map(|entry| (entry.clone(), hop(entry))).collect();
+        Ladder { began: self.began, entries, left_out: self.left_out.saturating_add(missing) }
+    }
+
+    /// The approximate bytes that this trace uses outside the shared ring buffer.
+    pub(super) fn size(&self) -> usize {
+        FRAME + self.packed.as_ref().map_or(0, |packed| packed.block.len() + packed.marks.len() * size_of::<u32>())
+    }
+}
+
+impl Fresh {
+    /// The entries that are still in the shared ring buffer, and the number that it has overwritten.
+    fn read(&self, ring: &Ring) -> (Section, u32) {
+        let mut section = Section::default();
+        // This process wrote the entries, so they decode.
+        ring.walk(&self.held, |written| {
+            if let Some((entry, hop)) = encoding::read(written) {
+                section.push(entry, hop);
+            }
+        });
+        section.entries.reverse();
+        let missing = self.marks.len().saturating_sub(section.entries.len());
+        self.echoes.count_in(&mut section, missing);
+        (section, u32::try_from(missing).unwrap_or(u32::MAX))
+    }
+}
+
+impl Echoes {
+    /// Counts a retransmission if the message hash `mark` is among `marks`. Returns whether it was.
+    fn hears(&mut self, marks: &[u32], mark: u32, at: Tick) -> bool {
+        let Some(place) = marks.iter().position(|known| *known == mark) else { return false };
+        let place = u16::try_from(place).unwrap_or(u16::MAX);
+        match self.0.iter_mut().find(|(known, _, _)| *known == place) {
+            Some((_, count, last)) => (*count, *last) = (count.saturating_add(1), at),
+            None => self.0.push((place, 1, at)),
+        }
+        true
+    }
+
+    /// Adds the retransmission counts to the messages of a trace section whose first `missing` entries are lost.
+    fn count_in(&self, section: &mut Section, missing: usize) {
+        for (place, count, last) in &self.0 {
+            let entry = usize::from(*place).checked_sub(missing).and_then(|place| section.entries.get_mut(place));
+            if let Some(Entry { what: What::Passed(passed), .. }) = entry {
+                passed.repeats = passed.repeats.saturating_add(*count);
+                passed.last = *last;
+            }
+        }
+    }
+}
+
+impl Packed {
+    fn read(&self) -> Section {
+        let mut section = unpack(&self.block);
+        self.echoes.count_in(&mut section, 0);
+        section
+    }
+}
+
+fn pack(section: &Section) -> Box<[u8]> {
+    // Plain values always serialise.
+    let room = Vec::with_capacity(section.message_bytes() + WRITTEN);
+    let written = postcard::to_extend(section, room).expect("a trace can always be written");
+    lz4_flex::compress_prepend_size(&written).into_boxed_slice()
+}
+
+fn unpack(block: &[u8]) -> Section {
+    let written = lz4_flex::decompress_size_prepended(block).expect("it was packed here");
+    postcard::from_bytes(&written).expect("it was packed here")
+}
+
+/// A non-zero hash that identifies a message within a call, over its retained bytes.
+fn mark(way: Way, length: usize, bytes: &[u8]) -> u32 {
+    let hash = FixedState::default().hash_one((way as u8, length, &bytes[..bytes.len().min(MESSAGE)]));
+    u32::try_from(hash >> 32).unwrap_or(0).max(1)
+}
+
+fn mark_of(entry: &Entry) -> u32 {
+    let What::Passed(passed) = &entry.what else { return 0 };
+    mark(passed.way, passed.length as usize, &passed.bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use bytes::Bytes;
+    use sip::Transport;
+    use std::net::SocketAddr;
+
+    const MOST: usize = 16;
+
+    fn at(ms: u64) -> Instant {
+        Instant::from_micros(1_000_000 + ms * 1_000)
+    }
+
+    /// A trace with a ring of its own.
+    struct Alone(Entries, Ring);
+
+    impl Alone {
+        fn message(&mut self, now: Instant, way: Way, hop: Hop, bytes: &[u8], most: usize) {
+            self.0.message(&self.1, now, way, hop, bytes, most);
+        }
+
+        fn settle(&mut self, now: Instant, most: usize) -> bool {
+            self.0.settle(&self.1, now, most)
+        }
+
+        fn show(&self) -> Ladder {
+            self.0.show(&self.1)
+        }
+    }
+
+    fn entries() -> Alone {
+        Alone(Entries::new(Now { mono: at(0), ..Now::default() }), Ring::new(64 << 20))
+    }
+
+    fn hop(port: u16) -> Hop {
+        let address = |port| SocketAddr::from(([192, 0, 2, 1], port));
+        Hop { transport: Transport::Udp, local: address(5060), remote: address(port) }
+    }
+
+    fn message(number: usize) -> Bytes {
+        Bytes::from(format!("INFO sip:h SIP/2.0\r\nCSeq: {number} INFO\r\nVia: SIP/2.0/UDP h;branch=z9hG4bK\r\n\r\n"))
+    }
+
+    fn messages(entries: &Alone) -> Vec<(String, u16, Option<u16>)> {
+        let message = |(entry, hop): (Entry, Option<Hop>)| {
+            let What::Passed(passed) = entry.what else { return None };
+            let text = String::from_utf8(passed.bytes.to_vec()).expect("text");
+            let number = text.split("CSeq: ").nth(1).and_then(|rest| rest.split(' ').next()).map(str::to_owned);
+            Some((number.unwrap_or_default(), passed.repeats, hop.map(|hop| hop.remote.port())))
+        };
+        entries.show().entries.into_iter().filter_map(message).collect()
+    }
+
+    #[test]
+    fn what_comes_again_is_counted_where_it_stands_before_and_after_it_is_packed() {
+        let mut entries = entries();
+        entries.message(at(0), Way::In, hop(1), &message(1), MOST);
+        entries.message(at(1), Way::Out, hop(2), &message(1), MOST);
+        for ms in [500, 1_500] {
+            entries.message(at(ms), Way::In, hop(1), &message(1), MOST);
+        }
+        assert!(!entries.settle(at(5_000), MOST), "it is not quiet for long enough");
+        assert!(entries.settle(at(5_500), MOST) && !entries.settle(at(19_000), MOST), "once");
+        entries.message(at(19_000), Way::Out, hop(2), &message(1), MOST);
+        entries.message(at(19_001), Way::In, hop(3), &message(2), MOST);
+        let expected = [("1".to_owned(), 2, Some(1)), ("1".to_owned(), 1, Some(2)), ("2".to_owned(), 0, Some(3))];
+        assert_eq!(messages(&entries), expected);
+        assert!(entries.settle(at(30_000), MOST));
+        assert_eq!(messages(&entries), expected, "packing again changes nothing");
+        let What::Passed(passed) = &entries.show().entries[1].0.what else { panic!("a message") };
+        assert_eq!(passed.last.span(), Duration::from_millis(19_000));
+    }
+
+    #[test]
+    fn the_first_and_the_newest_stay_and_the_rest_is_counted() {
+        for pause in [0, 10_500] {
+            let mut entries = entries();
+            for number in 0..100 {
+                let now = at(number * pause);
+                entries.message(now, Way::In, hop(1), &message(usize::try_from(number).expect("small")), MOST);
+                entries.settle(at(number * pause + 10_000), MOST);
+            }
+            let left: Vec<usize> =
+                messages(&entries).iter().map(|(number, ..)| number.parse().expect("a number")).collect();
+            assert!(left.len() <= MOST && left.is_sorted(), "{left:?}");
+            assert_eq!(left[..MOST / 2], (0..MOST / 2).collect::<Vec<_>>());
+            assert_eq!(left[left.len() - 4..], [96, 97, 98, 99]);
+            assert_eq!(entries.0.left_out as usize, 100 - left.len());
+        }
+    }
+
+    #[test]
+    fn a_flood_of_large_messages_keeps_to_its_bytes() {
+        let mut entries = entries();
+        for number in 0..200 {
+            let body = "x".repeat(60_000);
+            let large = Bytes::from(format!("INFO sip:h SIP/2.0\r\nCSeq: {number} INFO\r\n\r\n{body}"));
+            entries.message(at(number), Way::In, hop(1), &large, 96);
+            assert!(entries.0.fresh.bytes <= BYTES, "{}", entries.0.fresh.bytes);
+            assert!(entries.0.size() <= BYTES, "{}", entries.0.size());
+        }
+        let shown = entries.show();
+        assert_eq!(shown.entries.len() + shown.left_out as usize, 200);
+        let What::Passed(passed) = &shown.entries[0].0.what else { panic!("a message") };
+        assert!(passed.bytes.len() == MESSAGE && passed.length > 60_000);
+    }
+
+    #[test]
+    fn the_trace_of_a_quiet_call_is_small() {
+        let mut entries = entries();
+        let sdp = "v=0\r\no=- 1 1 IN IP4 192.0.2.1\r\ns=-\r\nc=IN IP4 192.0.2.1\r\nt=0 0\r\nm=audio 20000 RTP/AVP 8 0 101\r\n\
+                   a=rtpmap:8 PCMA/8000\r\na=rtpmap:0 PCMU/8000\r\na=rtpmap:101 telephone-event/8000\r\na=sendrecv\r\n";
+        let lines = "From: <sip:+442071230000@192.0.2.1>;tag=8f3c\r\nTo: <sip:+447700900123@192.0.2.2>;tag=1f.3.8a77-b9\r\n\
+                     Call-ID: 18b0f0a7c2e94f0a@192.0.2.1\r\nContact: <sip:1f.3.8a77@192.0.2.9>\r\nMax-Forwards: 70\r\n\
+                     Allow: INVITE, ACK, BYE, CANCEL, OPTIONS, PRACK, UPDATE, INFO, REFER, NOTIFY\r\nSupported: timer, 100rel\r\n";
+        let mut whole = 0;
+        for (number, start) in
+            ["INVITE sip:a SIP/2.0", "SIP/2.0 100 Trying", "SIP/2.0 180 Ringing", "SIP/2.0 200 OK", "ACK"]
+                .into_iter()
+                .enumerate()
+        {
+            for (way, port) in [(Way::In, 1), (Way::Out, 2)] {
+                let body = if number % 3 == 0 { sdp } else { "" };
+                let via = format!("Via: SIP/2.0/UDP 192.0.2.{port};branch=z9hG4bK{number}{port}7f\r\n");
+                let text = Bytes::from(format!("{start}\r\n{via}CSeq: {number} INVITE\r\n{lines}\r\n{body}"));
+                whole += text.len();
+                entries.message(at(0), way, hop(port), &text, 96);
+            }
+        }
+        assert!(entries.settle(at(15_000), 96));
+        assert!(entries.0.size() < 2_000, "{} of {whole}", entries.0.size());
+        assert_eq!(entries.1.size(), 256 << 10, "the ring has all its room again");
+    }
+
+    #[test]
+    fn a_flood_of_one_message_takes_no_room() {
+        let mut entries = entries();
+        (0..100_000).for_each(|ms| entries.message(at(ms), Way::In, hop(1), &message(1), MOST));
+        assert_eq!((entries.1.size(), entries.0.fresh.marks.len()), (256 << 10, 1));
+        assert_eq!(messages(&entries), [("1".to_owned(), u16::MAX, Some(1))]);
+    }
+
+    #[test]
+    fn what_the_ring_has_lost_is_counted_and_the_rest_is_shown_in_its_place() {
+        let mut entries = Alone(Entries::new(Now { mono: at(0), ..Now::default() }), Ring::new(0));
+        let large = |number: usize| {
+            let text = format!("INFO sip:h SIP/2.0\r\nCSeq: {number} INFO\r\n\r\n{}", "x".repeat(4_000));
+            Bytes::from(text)
+        };
+        entries.message(at(0), Way::In, hop(1), &large(1), MOST);
+        let mut others = Entries::new(Now { mono: at(0), ..Now::default() });
+        let mut fill = |entries: &Alone, from: usize, count: usize| {
+            (from..from + count).for_each(|number| {
+                others.message(&entries.1, at(0), Way::In, hop(9), &large(number), 1_000);
+                others.fresh.bytes = 0;
+            });
+        };
+        fill(&entries, 1_000, 100);
+        entries.message(at(1), Way::In, hop(1), &large(2), MOST);
+        entries.message(at(2), Way::In, hop(1), &large(3), MOST);
+        fill(&entries, 2_000, 40);
+        entries.message(at(3), Way::In, hop(1), &large(3), MOST);
+        entries.message(at(4), Way::In, hop(1), &large(4), MOST);
+        let left = entries.show();
+        assert_eq!(
+            messages(&entries),
+            [("2".to_owned(), 0, Some(1)), ("3".to_owned(), 1, Some(1)), ("4".to_owned(), 0, Some(1))]
+        );
+        assert_eq!(left.left_out, 1);
+        assert!(entries.settle(at(5), MOST), "what is left is brought into safety before it is quiet");
+        assert_eq!((messages(&entries).len(), entries.show().left_out), (3, 1));
+    }
+}

@@ -1,0 +1,194 @@
+//! Detects process stalls, such as hypervisor pauses, after which queued datagrams are stale. An INVITE's sender has
+//! failed over to another node and would get a second call; in-dialog senders retransmit.
+//!
+//! A paused VM may not see the stall on its monotonic clock, since kvm-clock stops too. It shows once the wall clock is
+//! corrected.
+//!
+//! Shorter pauses lose no calls, but are audible and delay other nodes. They are summed, to identify the machine that
+//! is short of CPU.
+
+use parking_lot::Mutex;
+use primitives::clock::{Instant, Now};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+/// The shortest gap between two timer ticks that counts as a process stall. Load alone cannot cause a gap this long.
+const LONG: Duration = Duration::from_secs(1);
+/// The shortest delay of a timer tick that counts as an audible pause of the process.
+const PAUSE: Duration = Duration::from_millis(100);
+/// The interval at which short pauses are summed and logged.
+const TOLD: Duration = Duration::from_secs(60);
+/// Pauses are logged only if their total in one interval exceeds this.
+const MUCH: Duration = Duration::from_secs(3);
+/// How long after a process stall the queued datagrams are dropped as stale.
+const DEAF: Duration = Duration::from_millis(200);
+/// How long after a process stall a node that has not renewed its cluster lease must assume that other nodes may have
+/// taken over its calls.
+const UNSURE: Duration = Duration::from_secs(15);
+
+/// The stall detector.
+#[derive(Default)]
+pub struct Stall {
+    ticked: AtomicU64,
+    /// The wall clock at the last tick, in milliseconds.
+    wall_ticked: AtomicU64,
+    /// The intended gap before the next tick, in microseconds.
+    expected_gap: AtomicU64,
+    deaf_until: AtomicU64,
+    woken: AtomicU64,
+    pauses: Mutex<Pauses>,
+}
+
+/// The process's stalls since it started, counting pauses of 0.1 s or more.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Stalled {
+    /// The number of pauses.
+    pub times: u64,
+    /// Their total duration.
+    pub total: Duration,
+}
+
+#[derive(Default)]
+struct Pauses {
+    all: Stalled,
+    /// The start of the current logging interval, and the short pauses in it.
+    since: Instant,
+    lately: Stalled,
+}
+
+impl Pauses {
+    /// Records a tick that was `late`. Returns the last minute's pauses if they should be logged.
+    fn note(&mut self, now: Instant, late: Duration) -> Option<Stalled> {
+        if late > PAUSE {
+            self.all.add(late);
+        }
+        if late > PAUSE && late <= LONG {
+            self.lately.add(late);
+        }
+        if now.since(self.since) < TOLD {
+            return None;
+        }
+        self.since = now;
+        Some(std::mem::take(&mut self.lately)).filter(|lately| lately.total > MUCH)
+    }
+}
+
+impl Stalled {
+    fn add(&mut self, pause: Duration) {
+        self.times += 1;
+        self.total += pause;
+    }
+}
+
+impl Stall {
+    /// Records a timer tick; call it many times per second. Returns whether the process may have stalled without the
+    /// monotonic clock advancing, in which case timers have not expired as they should.
+    pub fn tick(&self, now: Now) -> bool {
+        let Now { mono: now, wall } = now;
+        let last = Instant::from_micros(self.ticked.swap(now.as_micros(), Ordering::AcqRel));
+        let wall_since = wall.0.saturating_sub(self.wall_ticked.swap(wall.0, Ordering::AcqRel));
+        if last == Instant::ORIGIN {
+            return false;
+        }
+        let (since, wall_since) = (now.since(last), Duration::from_millis(wall_since));
+        let late = since.saturating_sub(Duration::from_micros(self.expected_gap.load(Ordering::Relaxed)));
+        if let Some(Stalled { times, total }) = self.pauses.lock().note(now, late) {
+            tracing::warn!(
+                stood_still = ?total, times,
+                "this process was starved of CPU in the last minute: the machine is busy, or its container is throttled"
+            );
+        }
+        let by_wall = since <= LONG;
+        if !by_wall {
+            tracing::warn!(stood_still = ?since, "this process stalled; dropping the packets queued in its sockets");
+        } else if wall_since > since + LONG {
+            tracing::warn!(
+                ahead = ?(wall_since - since),
+                "the wall clock jumped ahead, so this machine may have been paused and its calls taken over; dropping the packets queued in its sockets"
+            );
+        } else {
+            return false;
+        }
+        self.woken.store(now.as_micros(), Ordering::Release);
+        self.deaf_until.store((now + DEAF).as_micros(), Ordering::Release);
+        by_wall
+    }
+
+    /// Sets the intended gap before the next tick, which does not count as a pause.
+    pub fn expect_gap(&self, gap: Duration) {
+        self.expected_gap.store(u64::try_from(gap.as_micros()).unwrap_or(u64::MAX), Ordering::Relaxed);
+    }
+
+    /// The stalls so far.
+    #[must_use]
+    pub fn stalled(&self) -> Stalled {
+        self.pauses.lock().all
+    }
+
+    /// Whether the process stalled so recently that the cluster may have fenced this node without the node knowing it
+    /// yet.
+    pub fn has_just_woken(&self, now: Instant) -> bool {
+        let (last, woken) = (self.ticked.load(Ordering::Acquire), self.woken.load(Ordering::Acquire));
+        let sleeps = last > 0 && now.since(Instant::from_micros(last)) > LONG;
+        sleeps || woken > 0 && now.since(Instant::from_micros(woken)) < UNSURE
+    }
+
+    /// Whether a datagram read now may have been queued during a stall.
+    pub fn is_deaf(&self, now: Instant) -> bool {
+        let last = Instant::from_micros(self.ticked.load(Ordering::Acquire));
+        let has_slept = last > Instant::ORIGIN && now.since(last) > LONG;
+        has_slept || now.as_micros() < self.deaf_until.load(Ordering::Acquire)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use primitives::clock::Wall;
+
+    fn ms(ms: u64) -> Instant {
+        Instant::from_micros(1_000_000 + ms * 1_000)
+    }
+
+    /// Both clocks, with the wall clock ahead by the given amount.
+    fn now(at: u64, ahead: u64) -> Now {
+        Now { mono: ms(at), wall: Wall(1_800_000_000_000 + at + ahead) }
+    }
+
+    #[test]
+    fn a_machine_whose_clock_stood_still_with_it_is_seen_when_the_wall_clock_is_set() {
+        let stall = Stall::default();
+        assert!(!stall.tick(now(0, 0)) && !stall.tick(now(10, 0)) && !stall.tick(now(20, 900)), "a small step is none");
+        assert!(stall.tick(now(30, 40_000)), "it was away for 40 s");
+        assert!(stall.is_deaf(ms(100)) && stall.has_just_woken(ms(100)) && !stall.is_deaf(ms(300)));
+        assert!(!stall.tick(now(40, 40_000)) && !stall.tick(now(50, 0)), "back is not ahead");
+    }
+
+    #[test]
+    fn pauses_that_are_too_short_to_lose_a_call_are_summed_up_and_told_of() {
+        let mut pauses = Pauses::default();
+        let told: Vec<Stalled> = (1..=150)
+            .flat_map(|second| [second * 1_000, second * 1_000 + 450])
+            .filter_map(|at| pauses.note(ms(at), Duration::from_millis(if at % 1_000 == 0 { 10 } else { 450 })))
+            .collect();
+        assert_eq!(pauses.all, Stalled { times: 150, total: Duration::from_millis(150 * 450) });
+        assert_eq!(told.len(), 2, "once a minute: {told:?}");
+        let mut pauses = Pauses::default();
+        assert!((1..=150).all(|second| pauses.note(ms(second * 1_000), PAUSE).is_none()), "load is no pause");
+        assert_eq!(pauses.all, Stalled::default());
+        pauses.note(ms(200_000), Duration::from_secs(10));
+        assert_eq!((pauses.all.times, pauses.lately.times), (1, 0), "a long one is told of by itself");
+    }
+
+    #[test]
+    fn who_wakes_is_deaf_for_a_moment_whoever_looks_first() {
+        let stall = Stall::default();
+        assert!(!stall.is_deaf(ms(5_000)), "it has not begun");
+        stall.tick(now(0, 0));
+        stall.tick(now(900, 0));
+        assert!(!stall.is_deaf(ms(1_800)), "a machine under load is no machine that stands still");
+        assert!(stall.is_deaf(ms(2_000)), "the socket is read before the clock");
+        assert!(!stall.tick(now(2_001, 0)), "the clock has seen it");
+        assert!(stall.is_deaf(ms(2_100)) && !stall.is_deaf(ms(2_300)));
+    }
+}

@@ -1,0 +1,178 @@
+//! OS sockets for SIP over UDP.
+
+use crate::net::{Datagrams, Net, Received, Segments};
+use crate::wildcard::Anywhere;
+use crate::{backlog, socket};
+use net::pktinfo;
+use nix::sys::socket::sockopt::UdpGsoSegment;
+use nix::sys::socket::{ControlMessage, MsgFlags, MultiHeaders, SockaddrStorage, getsockopt, recvmmsg};
+use socket2::SockRef;
+use std::io::{self, IoSliceMut};
+use std::net::{Ipv6Addr, SocketAddr};
+use std::os::fd::{AsFd, AsRawFd};
+use std::task::{Context, Poll};
+use std::time::Duration;
+use tokio::io::Interest;
+use tokio::net::UdpSocket;
+
+/// The [`Net`] implementation that uses OS sockets.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct System;
+
+impl Net for System {
+    fn bind(&self, at: SocketAddr, sockets: usize) -> io::Result<Vec<Box<dyn Datagrams>>> {
+        // Bind exclusively first: SO_REUSEPORT would let a second node share the address, and the kernel would split
+        // the traffic.
+        drop(open(at, false)?);
+        let first = open(at, true)?;
+        let local = first.local()?;
+        let mut all = vec![first];
+        for _ in 1..sockets.max(1) {
+            all.push(open(local, true)?);
+        }
+        Ok(all)
+    }
+
+    fn connect(&self, to: SocketAddr) -> io::Result<Box<dyn Datagrams>> {
+        let from: SocketAddr = if to.is_ipv4() { ([0; 4], 0).into() } else { ([0_u16; 8], 0).into() };
+        let socket = std::net::UdpSocket::bind(from)?;
+        socket.connect(to)?;
+        socket.set_nonblocking(true)?;
+        Ok(Box::new(Connected(UdpSocket::from_std(socket)?, to)))
+    }
+}
+
+impl Datagrams for UdpSocket {
+    fn local(&self) -> io::Result<SocketAddr> {
+        self.local_addr()
+    }
+
+    fn has_address(&self) -> bool {
+        self.local_addr().is_ok_and(is_assigned)
+    }
+
+    fn queue_delay(&self) -> Duration {
+        backlog::of_datagrams(self.as_fd())
+    }
+
+    fn poll_readable(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.poll_recv_ready(cx)
+    }
+
+    fn try_receive(&self, buffer: &mut [u8]) -> io::Result<(usize, SocketAddr)> {
+        self.try_recv_from(buffer)
+    }
+
+    fn try_receive_many(&self, buffers: &mut [Vec<u8>], received: &mut Vec<Received>) -> io::Result<()> {
+        if let [only] = buffers {
+            received.push(self.try_receive_at(only)?);
+            return Ok(());
+        }
+        let mut headers = MultiHeaders::<SockaddrStorage>::preallocate(buffers.len(), None);
+        let mut slices: Vec<_> = buffers.iter_mut().map(|buffer| [IoSliceMut::new(buffer)]).collect();
+        self.try_io(Interest::READABLE, || {
+            for message in recvmmsg(self.as_raw_fd(), &mut headers, &mut slices, MsgFlags::empty(), None)? {
+                let source = message.address.as_ref().and_then(internet_address);
+                received.push((message.bytes, source.ok_or(io::ErrorKind::InvalidData)?, None));
+            }
+            Ok(())
+        })
+    }
+
+    fn try_send(&self, bytes: &[u8], to: SocketAddr) -> io::Result<usize> {
+        self.try_send_to(bytes, to)
+    }
+
+    fn try_send_segments(&self, bytes: &[u8], Segments { to, from, length }: Segments) -> io::Result<usize> {
+        // A kernel without this option would ignore the control message and send one long datagram.
+        getsockopt(self, UdpGsoSegment)?;
+        let segments = Some(ControlMessage::UdpGsoSegments(&length));
+        self.try_io(Interest::WRITABLE, || pktinfo::send_with(self, bytes, to, from, segments))
+    }
+}
+
+fn internet_address(address: &SockaddrStorage) -> Option<SocketAddr> {
+    address.as_sockaddr_in().map(|v4| (*v4).into()).or_else(|| address.as_sockaddr_in6().map(|v6| (*v6).into()))
+}
+
+/// A connected UDP socket, on which the OS reports an unreachable peer.
+struct Connected(UdpSocket, SocketAddr);
+
+impl Datagrams for Connected {
+    fn local(&self) -> io::Result<SocketAddr> {
+        self.0.local_addr()
+    }
+
+    fn poll_readable(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.0.poll_recv_ready(cx)
+    }
+
+    fn try_receive(&self, buffer: &mut [u8]) -> io::Result<(usize, SocketAddr)> {
+        self.0.try_recv(buffer).map(|length| (length, self.1))
+    }
+
+    fn try_send(&self, bytes: &[u8], _: SocketAddr) -> io::Result<usize> {
+        // Bypass the runtime, which would first wait for write readiness. A new socket always has buffer space.
+        SockRef::from(&self.0).send(bytes)
+    }
+}
+
+/// Asks the routing table whether an address is one of this machine's. Nothing is sent.
+fn is_assigned(address: SocketAddr) -> bool {
+    // IPv4 has no route from a foreign source address. IPv6 has, but picks a local destination as its own source
+    // (RFC 6724 §5, rule 1).
+    let source = if address.is_ipv4() { address.ip() } else { Ipv6Addr::UNSPECIFIED.into() };
+    match std::net::UdpSocket::bind((source, 0)) {
+        Ok(socket) => socket.connect(address).is_ok() && socket.local_addr().is_ok_and(|own| own.ip() == address.ip()),
+        Err(error) => error.kind() != io::ErrorKind::AddrNotAvailable,
+    }
+}
+
+fn open(address: SocketAddr, shared: bool) -> io::Result<Box<dyn Datagrams>> {
+    let socket = socket::datagrams(address, shared)?;
+    socket.bind(&address.into())?;
+    let socket = UdpSocket::from_std(socket.into())?;
+    if address.ip().is_unspecified() { Ok(Box::new(Anywhere::new(socket)?)) } else { Ok(Box::new(socket)) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_batch_keeps_the_order_and_source_of_its_datagrams() {
+        for host in ["127.0.0.1:0", "[::1]:0"] {
+            let (socket, peer) = (UdpSocket::bind(host).await.unwrap(), std::net::UdpSocket::bind(host).unwrap());
+            for text in ["a", "bb", "ccc"] {
+                peer.send_to(text.as_bytes(), socket.local_addr().unwrap()).unwrap();
+            }
+            socket.readable().await.unwrap();
+            let (mut buffers, mut received) = (vec![vec![0; 4]; 2], Vec::new());
+            socket.try_receive_many(&mut buffers, &mut received).unwrap();
+            assert_eq!(received, [1, 2].map(|length| (length, peer.local_addr().unwrap(), None)));
+            assert_eq!(buffers, [b"a\0\0\0", b"bb\0\0"]);
+        }
+    }
+
+    #[tokio::test]
+    async fn segments_arrive_as_separate_datagrams() {
+        for host in ["127.0.0.1:0", "[::1]:0"] {
+            let (socket, peer) = (UdpSocket::bind(host).await.unwrap(), UdpSocket::bind(host).await.unwrap());
+            let (to, from) = (peer.local_addr().unwrap(), socket.local_addr().unwrap().ip());
+            socket.writable().await.unwrap();
+            assert_eq!(socket.try_send_segments(b"aabbcc", Segments { to, from, length: 2 }).unwrap(), 6);
+            for expected in [b"aa", b"bb", b"cc"] {
+                let mut buffer = [0; 8];
+                let length = peer.recv(&mut buffer).await.unwrap();
+                assert_eq!(&buffer[..length], expected);
+            }
+        }
+    }
+
+    #[test]
+    fn only_addresses_of_this_machine_are_assigned() {
+        let assigned = |address: &str| is_assigned(address.parse().expect("an address"));
+        assert_eq!(["127.0.0.1:5060", "127.0.54.7:5060", "[::1]:5060"].map(assigned), [true; 3]);
+        assert_eq!(["198.51.100.77:5060", "[2001:db8::77]:5060"].map(assigned), [false; 2]);
+    }
+}

@@ -1,0 +1,63 @@
+//! A UDP socket bound to the wildcard address. The kernel would pick the source address by route, but a response must
+//! be sent from the address that received the request (RFC 3581 §4), or the peer's firewall drops it.
+
+use super::backlog;
+use super::net::{Datagrams, Segments};
+use net::pktinfo;
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::os::fd::AsFd;
+use std::task::{Context, Poll};
+use std::time::Duration;
+use tokio::io::Interest;
+use tokio::net::UdpSocket;
+
+/// A wildcard UDP socket that replies from the address that was contacted.
+pub(super) struct Anywhere(UdpSocket);
+
+impl Anywhere {
+    pub(super) fn new(socket: UdpSocket) -> io::Result<Self> {
+        pktinfo::prepare(&socket, socket.local_addr()?.is_ipv4())?;
+        Ok(Self(socket))
+    }
+}
+
+impl Datagrams for Anywhere {
+    fn local(&self) -> io::Result<SocketAddr> {
+        self.0.local_addr()
+    }
+
+    fn queue_delay(&self) -> Duration {
+        backlog::of_datagrams(self.0.as_fd())
+    }
+
+    fn poll_readable(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.0.poll_recv_ready(cx)
+    }
+
+    fn try_receive(&self, buffer: &mut [u8]) -> io::Result<(usize, SocketAddr)> {
+        self.0.try_recv_from(buffer)
+    }
+
+    fn try_receive_at(&self, buffer: &mut [u8]) -> io::Result<(usize, SocketAddr, Option<IpAddr>)> {
+        self.0.try_io(Interest::READABLE, || pktinfo::receive(&self.0, buffer))
+    }
+
+    fn try_send(&self, bytes: &[u8], to: SocketAddr) -> io::Result<usize> {
+        self.0.try_send_to(bytes, to)
+    }
+
+    fn try_send_from(&self, bytes: &[u8], to: SocketAddr, from: IpAddr) -> io::Result<usize> {
+        let sent = self.0.try_io(Interest::WRITABLE, || pktinfo::send(&self.0, bytes, to, from));
+        match sent {
+            Ok(length) => Ok(length),
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => Err(error),
+            // The source address was removed from this machine, or belonged to another node.
+            Err(_) => self.try_send(bytes, to),
+        }
+    }
+
+    fn try_send_segments(&self, bytes: &[u8], segments: Segments) -> io::Result<usize> {
+        self.0.try_send_segments(bytes, segments)
+    }
+}

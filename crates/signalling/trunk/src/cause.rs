@@ -1,0 +1,340 @@
+//! Release causes: maps SIP status codes to and from Q.850 (RFC 3398), and decides whether a failed attempt fails over.
+//! It does not choose the next route.
+//!
+//! Failover depends on the cause, not on the status code alone. Carriers use 480, 500 and 503 for many things, and the
+//! Reason header distinguishes them. A busy or unanswering callee would be the same through the next carrier, whereas a
+//! carrier without free circuits implies nothing about the callee.
+
+use crate::Reject;
+use crate::gateway::Outcome;
+use routing::Missed;
+use std::time::Duration;
+
+/// How an attempt failed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Failure {
+    /// A final response of 300 or more, with the Q.850 cause of its Reason header if it had one (RFC 3326).
+    Response {
+        /// Status code.
+        code: u16,
+        /// The Q.850 cause from the Reason header, if any.
+        q850: Option<u8>,
+    },
+    /// No response in time.
+    Timeout,
+    /// Nothing could be sent: the name does not resolve, the connection is refused, the socket failed.
+    Transport,
+    /// TLS to the gateway failed, for this reason.
+    Tls(&'static str),
+    /// The trunk has no free channel or is over its rate; nothing was sent.
+    Capacity,
+    /// The offer has no codec that the trunk allows; nothing was sent.
+    Unfit,
+    /// The target is not registered, or has disappeared without unregistering.
+    Absent,
+}
+
+impl Failure {
+    /// The equivalent SIP status code (RFC 3261 §8.1.3.1).
+    #[must_use]
+    pub const fn code(self) -> u16 {
+        match self {
+            Self::Response { code, .. } => code,
+            Self::Timeout => 408,
+            Self::Transport | Self::Tls(_) | Self::Capacity => 503,
+            Self::Unfit => 488,
+            Self::Absent => 480,
+        }
+    }
+
+    /// The Q.850 cause: the peer's, or else derived from the code.
+    #[must_use]
+    pub const fn q850(self) -> u8 {
+        match self {
+            Self::Response { q850: Some(cause), .. } => cause,
+            Self::Response { code, q850: None } => q850_of_sip(code),
+            Self::Timeout => 102,
+            Self::Transport | Self::Tls(_) => 38,
+            Self::Capacity => 34,
+            Self::Unfit => 65,
+            Self::Absent => 20,
+        }
+    }
+
+    /// The response to the caller if this was the last attempt. A carrier's rejection of our credentials is our fault
+    /// and is not passed on as a challenge, which the caller could not answer.
+    #[must_use]
+    pub const fn reject(self) -> Reject {
+        let (code, reason) = match self {
+            Self::Response { code: 401 | 407, .. } => (503, "the carrier refused our credentials"),
+            Self::Response { code, .. } => (code, "the carrier refused the call"),
+            Self::Timeout => (408, "the carrier did not answer"),
+            Self::Transport => (503, "the carrier could not be reached"),
+            Self::Tls(reason) => (503, reason),
+            Self::Capacity => (503, "no channel free on the carrier's trunk"),
+            Self::Unfit => (488, "no codec in common"),
+            Self::Absent => (480, "not registered"),
+        };
+        Reject { code, q850: self.q850(), reason }
+    }
+
+    /// The gateway health outcome, given the response's Retry-After; `None` if nothing was sent.
+    #[must_use]
+    pub const fn outcome(self, retry_after: Option<Duration>) -> Option<Outcome> {
+        match self {
+            Self::Response { code, .. } => Some(Outcome::of(code, retry_after)),
+            Self::Timeout | Self::Transport | Self::Tls(_) => Some(Outcome::Silence),
+            Self::Capacity | Self::Unfit | Self::Absent => None,
+        }
+    }
+
+    /// Whether to fail over to the next route: always if the carrier was not reached or rejected our credentials,
+    /// otherwise by the trunk's `reroute` list and the rejection's meaning. `rang` means that the caller has heard
+    /// ringing or an announcement.
+    #[must_use]
+    pub fn reroutes(self, reroute: &[u16], rang: bool) -> bool {
+        match self {
+            Self::Timeout | Self::Transport | Self::Tls(_) | Self::Capacity | Self::Unfit | Self::Absent => true,
+            Self::Response { code: 401 | 407, .. } => true,
+            Self::Response { code, q850 } => meant(code, q850, rang).is_some_and(|code| reroute.contains(&code)),
+        }
+    }
+
+    /// Whether the callee was unreachable or did not answer, which triggers a DID's `on_failure`. Busy and declined
+    /// calls count as reached.
+    #[must_use]
+    pub fn is_missed(self, rang: bool) -> bool {
+        matches!(self.missed(rang), Some(Missed::NoAnswer | Missed::Unreachable))
+    }
+
+    /// Whether the failure concerns the callee or called number, rather than only the carrier.
+    #[must_use]
+    pub fn is_telling(self) -> bool {
+        match self {
+            Self::Response { code, q850 } => {
+                meant(code, q850, false).is_none_or(|code| matches!(code, 402..=406 | 409..=481 | 483..=499 | 600..))
+            }
+            Self::Timeout | Self::Transport | Self::Tls(_) | Self::Capacity | Self::Unfit | Self::Absent => false,
+        }
+    }
+
+    /// Why the callee did not take the call, if the failure indicates that.
+    #[must_use]
+    pub fn missed(self, rang: bool) -> Option<Missed> {
+        match self {
+            Self::Timeout | Self::Transport | Self::Tls(_) | Self::Capacity | Self::Unfit | Self::Absent => {
+                Some(Missed::Unreachable)
+            }
+            // Subscriber absent.
+            Self::Response { q850: Some(20), .. } => Some(Missed::Unreachable),
+            Self::Response { code, q850 } => match meant(code, q850, rang) {
+                None => Some(Missed::NoAnswer),
+                Some(486 | 600 | 603) => Some(Missed::Busy),
+                Some(404 | 408 | 410 | 480 | 500..=599) => Some(Missed::Unreachable),
+                Some(_) => None,
+            },
+        }
+    }
+}
+
+/// The status code by which a rejection is judged for failover, taking its Q.850 cause into account. `None` means that
+/// the callee did not answer the ringing call, which never causes a failover.
+const fn meant(code: u16, q850: Option<u8>, rang: bool) -> Option<u16> {
+    match q850 {
+        // No answer from the user; subscriber absent.
+        Some(19 | 20) => None,
+        // Unallocated, busy, rejected, changed, incomplete: due to the number or callee.
+        Some(cause @ (1 | 17 | 21 | 22 | 28)) => Some(sip_of_q850(cause)),
+        // No route, no circuit, out of order, congestion: due to the carrier.
+        Some(2 | 3 | 34 | 38 | 41 | 42 | 44 | 47) => Some(503),
+        // A redirection loop.
+        Some(25) if code / 100 == 3 => Some(500),
+        // A timeout while ringing.
+        Some(_) | None if rang && matches!(code, 408 | 480 | 487 | 504) => None,
+        Some(_) | None => Some(code),
+    }
+}
+
+/// The cause for a status code (RFC 3398 §8.2.6.1).
+#[must_use]
+pub const fn q850_of_sip(code: u16) -> u8 {
+    match code {
+        401 | 402 | 403 | 407 | 603 => 21,
+        404 | 485 | 604 => 1,
+        405 => 63,
+        406 | 415 | 501 => 79,
+        408 | 504 => 102,
+        410 => 22,
+        480 => 18,
+        482 | 483 => 25,
+        484 => 28,
+        486 | 600 => 17,
+        // The caller has hung up. RFC 3398 gives no cause, and Q.850 calls it normal.
+        487 => 16,
+        // 488 may mean several things, depending on its Warning header. Bearer capability is nearest to "no codec in
+        // common".
+        488 | 606 => 65,
+        400 | 409 | 481 | 491 | 500 | 503 => 41,
+        502 => 38,
+        _ => 127,
+    }
+}
+
+/// The status code for a cause (RFC 3398 §7.2.4.1). Unlisted causes are mapped by their class.
+#[must_use]
+pub const fn sip_of_q850(cause: u8) -> u16 {
+    match cause {
+        1 | 2 | 3 | 26 => 404,
+        17 => 486,
+        18 => 408,
+        19 | 20 | 31 => 480,
+        16 => 487,
+        21 | 55 | 57 | 87 => 403,
+        22 | 23 => 410,
+        27 => 502,
+        28 => 484,
+        29 | 79 => 501,
+        34 | 38 | 41 | 42 | 47 | 58 | 88 => 503,
+        65 | 70 => 488,
+        102 => 504,
+        0..=24 => 480,
+        32..=46 => 503,
+        _ => 500,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use schema::Egress;
+
+    const fn response(code: u16) -> Failure {
+        Failure::Response { code, q850: None }
+    }
+
+    #[test]
+    fn codes_and_causes_map_as_the_rfc_says() {
+        for (code, cause) in [(404, 1), (486, 17), (480, 18), (403, 21), (410, 22), (484, 28), (503, 41), (504, 102)] {
+            assert_eq!(q850_of_sip(code), cause, "SIP {code}");
+        }
+        for (cause, code) in [(1, 404), (17, 486), (19, 480), (21, 403), (34, 503), (65, 488), (102, 504), (111, 500)] {
+            assert_eq!(sip_of_q850(cause), code, "Q.850 {cause}");
+        }
+    }
+
+    #[test]
+    fn every_mapping_is_a_failure_and_a_cause() {
+        assert!((0..=255).map(sip_of_q850).all(|code| (400..700).contains(&code)));
+        assert!((300..700).map(q850_of_sip).all(|cause| (1..=127).contains(&cause)));
+    }
+
+    #[test]
+    fn busy_and_no_such_number_come_back_as_they_went() {
+        for code in [404, 486, 410, 403, 484, 501, 488, 504] {
+            assert_eq!(sip_of_q850(q850_of_sip(code)), code);
+        }
+    }
+
+    /// Whether a response with this cause triggers failover under the default `reroute` list.
+    fn goes_on(code: u16, cause: u8, rang: bool) -> bool {
+        Failure::Response { code, q850: Some(cause) }.reroutes(&Egress::REROUTE, rang)
+    }
+
+    #[test]
+    fn the_list_decides_and_an_unreached_carrier_always_reroutes() {
+        for code in [408, 480, 500, 502, 503, 504] {
+            assert!(response(code).reroutes(&Egress::REROUTE, false), "{code}");
+        }
+        for code in [302, 404, 486, 487, 488, 600, 603] {
+            assert!(!response(code).reroutes(&Egress::REROUTE, false), "{code}");
+        }
+        assert!(response(486).reroutes(&[486], false));
+        let ours =
+            [Failure::Timeout, Failure::Transport, Failure::Capacity, Failure::Unfit, Failure::Absent, response(407)];
+        for failure in ours {
+            assert!(failure.reroutes(&[], false), "{failure:?}");
+        }
+    }
+
+    #[test]
+    fn what_is_true_of_the_person_is_so_through_every_carrier() {
+        for code in [480, 500, 503] {
+            for cause in [1, 17, 19, 20, 21, 22, 28] {
+                assert!(!goes_on(code, cause, false), "{code} with cause {cause}");
+            }
+        }
+        for code in [404, 480, 486, 503, 603] {
+            for cause in [3, 34, 38, 41, 42] {
+                assert!(goes_on(code, cause, true), "{code} with cause {cause} is the carrier's own trouble");
+            }
+        }
+        // If busy is configured to fail over, it does so however the carrier signals it.
+        assert!(Failure::Response { code: 480, q850: Some(17) }.reroutes(&[486], false));
+    }
+
+    #[test]
+    fn whoever_has_rung_in_vain_is_not_rung_again() {
+        for code in [408, 480, 504] {
+            assert!(!response(code).reroutes(&Egress::REROUTE, true), "{code}");
+        }
+        assert!(response(503).reroutes(&Egress::REROUTE, true), "the carrier has failed, not the person");
+        assert!(!goes_on(480, 102, true) && goes_on(480, 102, false));
+        assert!(goes_on(302, 25, false) && !goes_on(482, 25, false));
+    }
+
+    #[test]
+    fn busy_unanswered_and_unreachable_are_told_apart() {
+        let cause = |code, cause| Failure::Response { code, q850: Some(cause) };
+        for (failure, rang, why) in [
+            (response(486), true, Some(Missed::Busy)),
+            (response(603), true, Some(Missed::Busy)),
+            (cause(480, 17), false, Some(Missed::Busy)),
+            (cause(480, 19), false, Some(Missed::NoAnswer)),
+            (response(480), true, Some(Missed::NoAnswer)),
+            (response(480), false, Some(Missed::Unreachable)),
+            (Failure::Absent, false, Some(Missed::Unreachable)),
+            (Failure::Timeout, false, Some(Missed::Unreachable)),
+            (response(403), false, None),
+            (response(488), true, None),
+        ] {
+            assert_eq!(failure.missed(rang), why, "{failure:?} {rang}");
+        }
+    }
+
+    #[test]
+    fn what_tells_of_the_person_is_told_from_trouble_of_a_carrier() {
+        for telling in [response(480), response(404), response(486), Failure::Response { code: 503, q850: Some(17) }] {
+            assert!(telling.is_telling(), "{telling:?}");
+        }
+        let trouble = [Failure::Timeout, Failure::Capacity, response(503), response(408), response(407)];
+        for failure in trouble.into_iter().chain([Failure::Response { code: 404, q850: Some(34) }]) {
+            assert!(!failure.is_telling(), "{failure:?}");
+        }
+    }
+
+    #[test]
+    fn a_fallback_is_for_those_who_are_missed() {
+        for missed in [Failure::Absent, Failure::Response { code: 480, q850: Some(19) }, response(404), response(503)] {
+            assert!(missed.is_missed(true), "{missed:?}");
+        }
+        for reached in [response(486), response(603), Failure::Response { code: 480, q850: Some(17) }] {
+            assert!(!reached.is_missed(true), "{reached:?}");
+        }
+    }
+
+    #[test]
+    fn only_what_was_sent_tells_about_the_gateway() {
+        let pause = Some(Duration::from_secs(5));
+        assert_eq!(response(486).outcome(None), Some(Outcome::Response));
+        assert_eq!(response(503).outcome(pause), Some(Outcome::Unavailable { retry_after: pause }));
+        assert_eq!((Failure::Timeout.outcome(None), Failure::Capacity.outcome(None)), (Some(Outcome::Silence), None));
+    }
+
+    #[test]
+    fn the_caller_sees_the_carriers_answer_but_no_challenge_of_it() {
+        assert_eq!(response(486).reject().code, 486);
+        assert_eq!(Failure::Response { code: 480, q850: Some(19) }.reject().q850, 19);
+        assert_eq!((response(401).reject().code, response(407).reject().code), (503, 503));
+        assert_eq!((Failure::Timeout.reject().code, Failure::Transport.reject().code), (408, 503));
+    }
+}

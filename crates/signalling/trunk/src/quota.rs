@@ -1,0 +1,120 @@
+//! Cluster-wide channel and CPS limits of one trunk.
+//!
+//! One [`Leader`] per trunk, on the owner of the trunk's shard, allocates channels and call starts (CPS tokens) to one
+//! [`Member`] per node. Calls use their node's quota without a request; a member asks only when it has run out. Both
+//! are pure: they return messages to send and read no clock. Their host must guarantee that:
+//!
+//! - A leader is created once per [`Term`]. A restarted node or recreated leader has a greater term.
+//! - Joins, fencings and leader changes are committed in one order, and every node sees them in that order. So a former
+//!   leader does not know members that joined after it was replaced. A member is created once the tables contain its
+//!   own incarnation's join.
+//! - A node is fenced only when it can no longer use any quota. A new leader is notified again of each fencing not
+//!   older than [`SETTLE`], and waits out failed nodes whose usage it does not know.
+
+pub mod leader;
+pub mod member;
+mod message;
+
+pub use leader::Leader;
+pub use member::{Acquire, Member, Ticket};
+pub use message::{Amount, Notice, Reply, Request};
+
+use schema::Trunk;
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+
+/// Retransmission interval of unanswered messages.
+pub const RETRY: Duration = Duration::from_millis(150);
+/// How long calls wait for a response from the node that allocates a trunk's limits (the trunk's leader) before it
+/// counts as unreachable. This allows time to replace a failed leader, whose successor may have to wait 1.2 s before it
+/// grants anything.
+pub const PATIENCE: Duration = Duration::from_secs(2);
+/// The interval at which a node retries an unreachable leader of a trunk's limits.
+pub const PROBE: Duration = Duration::from_secs(1);
+/// The longest that a call waits for its node to be granted a channel or call start on a trunk. It exceeds [`SETTLE`]
+/// plus the time to replace the node that allocates the trunk's limits, so that a node failure alone rejects no call.
+pub const MAX_WAIT: Duration = Duration::from_secs(5);
+/// The most calls on one node that may wait for a trunk's quota at the same time.
+pub const MAX_WAITING: usize = 4096;
+/// How long a node may use the CPS tokens (permissions to start a call) that it was granted, counted from when it
+/// requested them.
+pub const VALID: Duration = Duration::from_millis(500);
+/// The delay between spending a CPS token and reporting it to the leader.
+pub const TELL: Duration = Duration::from_millis(50);
+/// The idle time after which a node returns unused channels.
+pub const IDLE: Duration = Duration::from_secs(5);
+/// How long a node's share of a trunk's limits still counts as in use after the node is declared failed. The trunk's
+/// leader then asks all nodes twice for their usage. It thereby waits for whichever node took over the calls, even if
+/// that node is unreachable.
+pub const SETTLE: Duration = Duration::from_secs(1);
+/// How long a node's request for channels or call starts waits if an unreachable node holds what it needs. In that time
+/// the unreachable node may be declared failed or become reachable again.
+pub const MISSED: Duration = Duration::from_secs(2);
+/// Limits the spare quota that a node holds in order to save requests: at most the trunk's limit divided by this value.
+const STOCK_SHARE: u32 = 16;
+/// The most spare channels or CPS tokens that a node may hold, however high the trunk's limit.
+const MAX_STOCK: u32 = 64;
+
+/// Which limit refused a call.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Hash, Serialize, Deserialize)]
+pub enum Refusal {
+    /// Every channel is in use.
+    Channels,
+    /// The CPS limit is exceeded.
+    Rate,
+    /// The leader of the limits is unreachable, or has not decided within [`MAX_WAIT`].
+    Leader,
+    /// [`MAX_WAITING`] calls are already waiting.
+    Crowded,
+}
+
+/// The limits of a trunk over the whole cluster, `None` for no limit.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Limits {
+    /// Concurrent calls.
+    pub channels: Option<u32>,
+    /// New calls per second.
+    pub cps: Option<u32>,
+}
+
+impl Limits {
+    /// The limits of a trunk row, where 0 means unlimited.
+    #[must_use]
+    pub fn of(trunk: &Trunk) -> Self {
+        let limit = |figure: u32| (figure > 0).then_some(figure);
+        Self { channels: limit(trunk.channels), cps: limit(trunk.cps) }
+    }
+
+    /// Whether the trunk has neither a channel nor a CPS limit, so that no node has to allocate them.
+    #[must_use]
+    pub const fn is_none(&self) -> bool {
+        self.channels.is_none() && self.cps.is_none()
+    }
+
+    /// The most channels and CPS tokens that one node may hold in reserve under these limits.
+    fn stock(self) -> Amount {
+        let share = |limit: Option<u32>| (limit.unwrap_or(0) / STOCK_SHARE).min(MAX_STOCK);
+        Amount { channels: share(self.channels), starts: share(self.cps) }
+    }
+}
+
+/// Identifies one period of leadership over a trunk's limits. A greater term supersedes a smaller one.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Hash, Serialize, Deserialize)]
+pub struct Term {
+    /// The epoch of the trunk's shard, which increases when the shard changes owner.
+    pub epoch: u64,
+    /// The incarnation (restart counter) of the leader's node. It is part of the term because a restarted node has
+    /// forgotten its grants.
+    pub incarnation: u64,
+}
+
+/// One incarnation of a node, that is, one run of its process, as listed in the tables.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Peer {
+    /// The node's ID.
+    pub node: u64,
+    /// The incarnation, which increases with each start of the node's process.
+    pub incarnation: u64,
+    /// False while the node is presumed dead but not yet fenced. Its replies are not waited for.
+    pub alive: bool,
+}

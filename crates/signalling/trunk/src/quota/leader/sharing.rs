@@ -1,0 +1,211 @@
+//! Decides requests, and recalls idle quota when none is left.
+//!
+//! A request that cannot be met is rejected only after all other members have returned their idle quota in a round
+//! started after it arrived. One round serves all waiting requests.
+
+use super::ledger::{Entry, Key};
+use super::{Effect, Leader};
+use crate::bucket::Bucket;
+use crate::quota::{Amount, Notice, RETRY, Refusal, Reply, VALID};
+use primitives::clock::Instant;
+
+/// The decision on one request.
+struct Verdict {
+    key: Key,
+    granted: Amount,
+    short: Option<Refusal>,
+}
+
+impl Leader {
+    /// Decides all queued requests that can be decided now.
+    pub(super) fn share(&mut self, now: Instant) {
+        self.forget(now);
+        if self.superseded {
+            return;
+        }
+        self.close_census(now);
+        self.watch_limit(now);
+        let mut left = Amount { channels: self.pool(), starts: self.startable(now) };
+        let mut verdicts = Vec::new();
+        for key in std::mem::take(&mut self.queue) {
+            match self.judge(key, &mut left) {
+                Some(verdict) => verdicts.push(verdict),
+                None => self.queue.push_back(key),
+            }
+        }
+        if self.queue.is_empty() && !self.counting && !self.over {
+            self.add_stock(&mut verdicts, left);
+        }
+        for verdict in verdicts {
+            self.answer(now, &verdict);
+        }
+        self.ask_for_more(now);
+    }
+
+    fn close_census(&mut self, now: Instant) {
+        let told = |entry: &Entry| entry.fenced_at.is_some() || entry.answered >= self.round;
+        if self.counting && self.unsettled_until.is_none() && self.settling.is_none() && self.members.values().all(told)
+        {
+            self.counting = false;
+        }
+        if !self.counting && self.bucket.is_none() {
+            let make = if self.rested { Bucket::full } else { Bucket::empty };
+            self.bucket = self.limits.cps.map(|cps| make(cps, now));
+        }
+    }
+
+    /// Recalls idle quota, and stops nodes from reusing freed channels, when together they hold more than the trunk's
+    /// limit.
+    fn watch_limit(&mut self, now: Instant) {
+        let held = self.members.values().filter(|entry| entry.fenced_at.is_none()).map(|entry| u64::from(entry.held));
+        let over = !self.counting && self.limits.channels.is_some_and(|limit| held.sum::<u64>() > u64::from(limit));
+        if over && !std::mem::replace(&mut self.over, over) {
+            self.open_round(now, |_, entry| entry.alive && entry.held > 0);
+        }
+        self.over = over;
+    }
+
+    fn pool(&self) -> u32 {
+        self.limits.channels.map_or(u32::MAX, |limit| limit.saturating_sub(self.granted()))
+    }
+
+    fn startable(&mut self, now: Instant) -> u32 {
+        match (&mut self.bucket, self.limits.cps) {
+            (Some(bucket), Some(_)) => bucket.available(now),
+            (None, Some(_)) => 0,
+            (_, None) => u32::MAX,
+        }
+    }
+
+    /// Decides a node's request for channels and call starts, given the unallocated amount `left`; `None` if it cannot
+    /// be decided yet.
+    fn judge(&self, key: Key, left: &mut Amount) -> Option<Verdict> {
+        let entry = self.members.get(&key)?;
+        if entry.need.is_none() {
+            return Some(Verdict { key, granted: Amount::default(), short: None });
+        }
+        if self.counting {
+            return None;
+        }
+        let lack = entry.need.less(*left);
+        if !lack.is_none() && !self.is_exhausted(key, lack, entry.round) {
+            // Reserve the needed quota, so that later requests cannot starve this one.
+            *left = left.less(entry.need);
+            return None;
+        }
+        // A call needs both a channel and a CPS token, so it gets neither if one is lacking.
+        let calls = lack.channels.max(lack.starts);
+        let granted = entry.need.less(Amount { channels: calls, starts: calls });
+        *left = left.less(granted);
+        let refusal = if lack.channels > 0 { Refusal::Channels } else { Refusal::Rate };
+        Some(Verdict { key, granted, short: (!lack.is_none()).then_some(refusal) })
+    }
+
+    /// Whether the trunk's limit is really exhausted: every other node has replied, after the request from node `key`
+    /// arrived, that it has no unused quota of the kind in `lack` (channels or CPS tokens).
+    fn is_exhausted(&self, key: Key, lack: Amount, round: u64) -> bool {
+        let silent = |entry: &Entry| entry.could_give(lack) && (round == 0 || entry.answered < round);
+        let waits_for = |entry: &Entry| lack.channels > 0 && entry.is_uncertain();
+        !self.members.iter().any(|(other, entry)| waits_for(entry) || *other != key && silent(entry))
+    }
+
+    /// Adds spare channels and CPS tokens to the grants in `verdicts`, for nodes that asked for a reserve. They come
+    /// from the unallocated amount `left`, and each node gets at most a fair share of it.
+    fn add_stock(&self, verdicts: &mut [Verdict], mut left: Amount) {
+        let alive = self.members.values().filter(|entry| entry.alive).count();
+        let alive = u32::try_from(alive).unwrap_or(u32::MAX).max(1);
+        for verdict in verdicts.iter_mut().filter(|verdict| verdict.short.is_none()) {
+            let Some(entry) = self.members.get(&verdict.key) else { continue };
+            let share = Amount { channels: left.channels / alive, starts: left.starts / alive };
+            let stock = entry.stock.min(share);
+            verdict.granted = verdict.granted.plus(stock);
+            left = left.less(stock);
+        }
+    }
+
+    fn answer(&mut self, now: Instant, verdict: &Verdict) {
+        let Verdict { key, granted, short } = *verdict;
+        let (round, over) = (self.round, (!self.counting).then_some(self.over));
+        let Some(entry) = self.members.get_mut(&key) else { return };
+        entry.held = entry.held.saturating_add(granted.channels);
+        if let Some(bucket) = &mut self.bucket {
+            bucket.lend(granted.starts);
+            entry.lent += granted.starts;
+            if granted.starts > 0 {
+                entry.lent_until = now + VALID;
+            }
+        }
+        let sequence = entry.sequence;
+        let reply = self.reply(key, Notice::Answer { sequence, granted, short, round, over });
+        if let Some(entry) = self.members.get_mut(&key) {
+            entry.answer = Some(reply.clone());
+        }
+        self.effects.push_back(Effect::Send { to: key.0, reply });
+    }
+
+    /// Asks the nodes to return their unused channels and CPS tokens, for the requests that are waiting. Only one round
+    /// of such queries runs at a time.
+    fn ask_for_more(&mut self, now: Instant) {
+        if self.counting || self.queue.is_empty() {
+            return;
+        }
+        let only = if self.queue.len() == 1 { self.queue.front().copied() } else { None };
+        let holds =
+            |key: &Key, entry: &Entry| entry.alive && (entry.held > 0 || entry.lent > 0) && only.as_ref() != Some(key);
+        let round_of = |key: &Key| self.members.get(key).map_or(0, |entry| entry.round);
+        let under_way = self.members.values().any(|entry| entry.alive && entry.owes());
+        if under_way || self.queue.iter().all(|key| round_of(key) > 0) {
+            // Include members that have received a grant since the round began.
+            self.put(now, self.round, holds);
+            return;
+        }
+        self.open_round(now, holds);
+        for key in &self.queue {
+            if let Some(entry) = self.members.get_mut(key).filter(|entry| entry.round == 0) {
+                entry.round = self.round;
+            }
+        }
+    }
+
+    /// Starts a new round of quota queries to the nodes that `whom` selects.
+    pub(super) fn open_round(&mut self, now: Instant, whom: impl Fn(&Key, &Entry) -> bool) {
+        self.round += 1;
+        self.put(now, self.round, whom);
+    }
+
+    /// Queries the selected members that have not been queried in this round.
+    fn put(&mut self, now: Instant, round: u64, whom: impl Fn(&Key, &Entry) -> bool) {
+        let unasked = |key: &Key, entry: &Entry| entry.fenced_at.is_none() && entry.asked < round && whom(key, entry);
+        let keys: Vec<_> =
+            self.members.iter().filter(|(key, entry)| unasked(key, entry)).map(|(key, _)| *key).collect();
+        for key in keys {
+            if let Some(entry) = self.members.get_mut(&key) {
+                entry.asked = round;
+            }
+            self.ask(now, key);
+        }
+    }
+
+    /// Resends the query to members that have not answered it.
+    pub(super) fn ask_owing(&mut self, now: Instant) {
+        let owing = |entry: &Entry| entry.owes() && (entry.alive || self.counting);
+        let keys: Vec<_> = self.members.iter().filter(|(_, entry)| owing(entry)).map(|(key, _)| *key).collect();
+        for key in keys {
+            self.ask(now, key);
+        }
+    }
+
+    pub(super) fn ask(&mut self, now: Instant, key: Key) {
+        self.retry_at.get_or_insert(now + RETRY);
+        self.send(key, Notice::Ask { round: self.round, recall: self.round > 1 && !self.counting, over: self.over });
+    }
+
+    pub(super) fn send(&mut self, key: Key, notice: Notice) {
+        let reply = self.reply(key, notice);
+        self.effects.push_back(Effect::Send { to: key.0, reply });
+    }
+
+    const fn reply(&self, (_, incarnation): Key, notice: Notice) -> Reply {
+        Reply { term: self.term, leader: self.node, incarnation, notice }
+    }
+}

@@ -1,0 +1,142 @@
+//! Number translation on each side of a trunk. It does not decide whether a number may be called.
+//!
+//! Internally, international numbers are E.164 with `+`. A partner may send and receive them in its country's format
+//! ([`dialled`], [`written`]), with a tech prefix or with visual separators (RFC 3966 §5.1.1). Anything else, such as
+//! `112`, `*21` or a user name, is left unchanged.
+
+mod dialled;
+mod written;
+
+pub use dialled::{Read, Unread};
+
+use routing::{Origin, View};
+use schema::Notation;
+use std::borrow::Cow;
+
+/// The fewest digits of an international number without `+` or `00`. Anything shorter is a short code or an emergency
+/// number.
+pub const MIN_INTERNATIONAL: usize = 7;
+/// Most digits of an international number (E.164 §6.2.1).
+pub const MAX_INTERNATIONAL: usize = 15;
+
+/// Whether the dialled string begins with the trunk's tech prefix.
+#[must_use]
+pub fn has_tech_prefix(dialled: &str, tech_prefix: &str) -> bool {
+    without_prefix(&plain(dialled), tech_prefix).is_some()
+}
+
+/// Normalises a dialled number to the internal format and reports the rule that matched. Strips any tech prefix,
+/// separators and a final `#`, and adds `+` to an international number. A number inside a service code is normalised in
+/// place (`*67+12025550199`). `dialled` is the user part of the Request-URI, or a `tel:` URI.
+///
+/// # Errors
+/// [`Unread`] if the digits are not a valid number under the caller's dialling rules.
+pub fn called(view: &View, origin: Origin<'_>, dialled: &str) -> Result<Read, Unread> {
+    if dialled.get(..4).is_some_and(|scheme| scheme.eq_ignore_ascii_case("urn:")) {
+        return Ok(Read::as_it_is(dialled));
+    }
+    let (plain, rewritten) = (plain(dialled), called_by_rule(view, origin, dialled));
+    let number = rewritten.as_ref().map_or_else(|| without_own_prefix(origin, &plain), |(number, _)| number);
+    let number = dialled::without_terminator(number);
+    // A habit of dialling *67 first must not block an emergency call.
+    let emergency = dialled::behind_code(number).filter(|rest| view.is_emergency(rest));
+    if let Some(known) = view.short_number(origin, emergency.unwrap_or(number)) {
+        return Ok(Read::as_it_is(&known));
+    }
+    let notation = view.notation(origin);
+    if dialled::is_service_code(number) {
+        dialled::service_code(number, &notation)
+    } else {
+        dialled::read(number, &notation)
+    }
+}
+
+/// The dialled number as an ingress rule rewrites it; `None` if no rule applies. A rule cannot divert an emergency call.
+#[must_use]
+pub fn called_by_rule(view: &View, origin: Origin<'_>, dialled: &str) -> Option<(String, rules::Acted)> {
+    let ingress = origin.trunk()?.ingress.as_ref().filter(|ingress| !ingress.rules.is_empty())?;
+    let plain = plain(dialled);
+    let number = without_own_prefix(origin, &plain);
+    let bare = dialled::without_terminator(number);
+    let bare = dialled::behind_code(bare).unwrap_or(bare);
+    let is_emergency = view.is_emergency(view.short_number(origin, bare).as_deref().unwrap_or(bare));
+    ingress.rules.number(rules::Number::Called, number).filter(|_| !is_emergency && !dialled.starts_with("urn:"))
+}
+
+/// Strips the origin's tech prefix. A call without it was authenticated by digest. Emergency calls need no prefix.
+fn without_own_prefix<'n>(origin: Origin<'_>, plain: &'n str) -> &'n str {
+    let ingress = origin.trunk().and_then(|trunk| trunk.ingress.as_ref());
+    ingress.and_then(|ingress| without_prefix(plain, &ingress.tech_prefix)).unwrap_or(plain)
+}
+
+/// Formats the called number for a partner. A tech prefix replaces the `+`.
+#[must_use]
+pub fn egress(number: &str, tech_prefix: &str, notation: &Notation, is_emergency: bool) -> String {
+    let text = if number.starts_with('+') {
+        written::number(number, notation.called, notation)
+    } else if let Some(plus) = number.find('+') {
+        // The number inside a service code.
+        let (code, rest) = number.split_at(plus);
+        let (inner, suffix) = rest.split_at(rest.find(['*', '#']).unwrap_or(rest.len()));
+        Cow::Owned([code, &written::number(inner, notation.called, notation), suffix].concat())
+    } else {
+        let how = if is_emergency { notation.emergency } else { notation.short };
+        written::short(number, how, notation)
+    };
+    if tech_prefix.is_empty() || text.starts_with("urn:") {
+        return text.into_owned();
+    }
+    format!("{tech_prefix}{}", text.strip_prefix('+').unwrap_or(&text))
+}
+
+/// The inverse of [`egress`].
+#[must_use]
+pub fn sent(text: &str, tech_prefix: &str, notation: &Notation) -> String {
+    let rest = text.strip_prefix(tech_prefix).unwrap_or(text);
+    written::back(rest, notation.called, notation).unwrap_or_else(|| rest.to_owned())
+}
+
+/// Formats a caller number for a partner.
+#[must_use]
+pub fn caller<'n>(number: &'n str, notation: &Notation) -> Cow<'n, str> {
+    written::number(number, notation.caller, notation)
+}
+
+/// Normalises a presented caller number; `None` if it is not an international number.
+#[must_use]
+pub fn shown(number: &str, notation: &Notation) -> Option<String> {
+    dialled::shown(&plain(number), notation)
+}
+
+/// Converts a number from one partner's format to another's. Non-international numbers are unchanged.
+#[must_use]
+pub fn restated<'n>(number: &'n str, from: &Notation, to: &Notation) -> Cow<'n, str> {
+    // Leave the number unchanged if neither side configures a format.
+    if *from == Notation::default() && *to == Notation::default() {
+        return Cow::Borrowed(number);
+    }
+    shown(number, from).map_or(Cow::Borrowed(number), |number| Cow::Owned(caller(&number, to).into_owned()))
+}
+
+/// Strips the tech prefix, which some partners precede with `+`.
+fn without_prefix<'n>(plain: &'n str, tech_prefix: &str) -> Option<&'n str> {
+    plain.strip_prefix(tech_prefix).or_else(|| plain.strip_prefix('+')?.strip_prefix(tech_prefix))
+}
+
+/// Strips `tel:` and parameters, and visual separators from numbers.
+fn plain(dialled: &str) -> Cow<'_, str> {
+    let scheme = dialled.get(..4).filter(|scheme| scheme.eq_ignore_ascii_case("tel:"));
+    let dialled = &dialled[scheme.map_or(0, str::len)..];
+    let user = dialled.split_once(';').map_or(dialled, |(user, _)| user);
+    let separator = |sign: char| matches!(sign, '-' | '.' | '(' | ')' | ' ');
+    let number = |sign: char| sign.is_ascii_digit() || matches!(sign, '+' | '*' | '#') || separator(sign);
+    // A user's name may hold a hyphen or a dot that is part of it.
+    if user.contains(separator) && user.chars().all(number) {
+        Cow::Owned(user.chars().filter(|sign| !separator(*sign)).collect())
+    } else {
+        Cow::Borrowed(user)
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,249 @@
+//! Parses dialled numbers by the rules of the caller's country. A number that fits none is rejected, since it could
+//! otherwise become a chargeable call to another country.
+
+use super::{MAX_INTERNATIONAL, MIN_INTERNATIONAL};
+use schema::Dials;
+use schema::country::{Country, has_usual_length, is_american_alone};
+use schema::notation::SHORTEST_LOCAL;
+use schema::{E164, Notation, Prefix};
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::LazyLock;
+
+/// A parsed dialled number.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Read {
+    /// The number in the switch's internal format.
+    pub number: String,
+    /// The dialling rule that matched; `None` for a number with `+`, a short number or a name.
+    pub way: Option<Dials>,
+}
+
+impl Read {
+    pub(super) fn as_it_is(text: &str) -> Self {
+        Self { number: text.to_owned(), way: None }
+    }
+}
+
+/// Why dialled digits are not a valid number for the caller.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum Unread {
+    /// The digits match none of the peer's dialling rules.
+    #[error("{0}")]
+    Rule(Rules),
+    /// No country is configured, and the digits are a number only in North America.
+    #[error("ten digits are a number in North America alone, and no `country` says that the caller stands there")]
+    American,
+    /// A service code contains a long run of digits that is not a valid number, or more than one number.
+    #[error("the service code does not contain exactly one valid number")]
+    ServiceCode,
+}
+
+/// A partner's dialling rules.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Rules(Notation);
+
+/// Formats as in `no number in GB, where +, 00 and 0 are understood (dials = national, international)`.
+impl fmt::Display for Rules {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let ways: Vec<_> = self.0.ways().map(Dials::as_str).collect();
+        let Some(country) = self.0.country else {
+            return write!(f, "no number where digits have a country code (dials = {})", ways.join(", "));
+        };
+        write!(f, "no number in {country}, where + is understood")?;
+        if let Some(exit) = country.exits().next().filter(|_| self.0.understands(Dials::International)) {
+            write!(f, ", {exit} before a foreign number")?;
+        }
+        if self.0.understands(Dials::National) && !country.trunk_prefix().is_empty() {
+            write!(f, ", {} before one of the country", country.trunk_prefix())?;
+        }
+        write!(f, " (dials = {})", ways.join(", "))
+    }
+}
+
+/// Reads a number without separators and tech prefix.
+pub(super) fn read(text: &str, notation: &Notation) -> Result<Read, Unread> {
+    let mut found = by_rules(text, notation)?;
+    while let Some(number) = without_trunk_prefix(&found.number) {
+        found.number = number;
+    }
+    Ok(found)
+}
+
+/// The trunk prefix of each country code that has one.
+static TRUNK_PREFIXES: LazyLock<BTreeMap<&'static str, &'static str>> = LazyLock::new(|| {
+    let letters = ('A'..='Z').flat_map(|first| ('A'..='Z').map(move |second| format!("{first}{second}")));
+    let countries = letters.filter_map(|letters| letters.parse::<Country>().ok());
+    countries.map(|country| (country.code(), country.trunk_prefix())).filter(|(_, trunk)| !trunk.is_empty()).collect()
+});
+
+/// Removes a national dialling prefix that was left in after the country code, like the 0 in `+44 (0)20…`; `None` if
+/// there is none. Carriers would connect such a number, but it would match no blocklist entry or rate.
+fn without_trunk_prefix(number: &str) -> Option<String> {
+    let digits = number.strip_prefix('+').filter(|digits| digits.bytes().all(|byte| byte.is_ascii_digit()))?;
+    let (&code, &trunk) = (1..=3_usize).find_map(|length| TRUNK_PREFIXES.get_key_value(digits.get(..length)?))?;
+    let shorter = ["+", code, digits.strip_prefix(code)?.strip_prefix(trunk)?].concat();
+    let fits = |text: &str| text.parse::<E164>().is_ok_and(has_usual_length);
+    // Real numbers may begin with the digit of the trunk prefix (+7 812…), and in rare cases with 0, so the length
+    // decides.
+    let is_prefix =
+        if trunk.starts_with('0') { fits(&shorter) || !fits(number) } else { fits(&shorter) && !fits(number) };
+    is_prefix.then_some(shorter)
+}
+
+fn by_rules(text: &str, notation: &Notation) -> Result<Read, Unread> {
+    let digits = text.strip_prefix('+').unwrap_or(text);
+    // Names and codes such as *21 are left to the routing plan.
+    if digits.is_empty() || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
+        return Ok(Read::as_it_is(text));
+    }
+    if digits.len() < text.len() {
+        return Ok(Read { number: marked(digits).unwrap_or_else(|| text.to_owned()), way: None });
+    }
+    let Some(country) = notation.country else { return anywhere(text, notation) };
+    let found = international(text, country, notation)
+        .map(|number| (number, Dials::International))
+        .or_else(|| national(text, country, notation).map(|number| (number, Dials::National)))
+        .or_else(|| local(text, country, notation).map(|number| (number, Dials::Local)))
+        .or_else(|| nsn(text, country, notation).map(|number| (number, Dials::Nsn)))
+        .or_else(|| e164(text, notation).map(|number| (number, Dials::E164)));
+    match found {
+        Some((number, way)) => Ok(Read { number, way: Some(way) }),
+        None if text.len() < MIN_INTERNATIONAL => Ok(Read::as_it_is(text)),
+        None => Err(Unread::Rule(Rules(*notation))),
+    }
+}
+
+/// The keypad symbols that are not digits.
+const SIGNS: [char; 2] = ['*', '#'];
+/// Digits of a vertical service code that is directly followed by a number, as in `*67`.
+const CODE_DIGITS: usize = 2;
+
+/// Removes the `#` with which callers end a number. In a service code such as `*21#` it is part of the code.
+pub(super) fn without_terminator(text: &str) -> &str {
+    let number = text.trim_end_matches('#');
+    if number.is_empty() || number.contains(SIGNS) { text } else { number }
+}
+
+/// Whether a dial string consists of keypad symbols and has a `*` or `#`. One that begins with `+` claims to be a
+/// number.
+pub(super) fn is_service_code(text: &str) -> bool {
+    text.contains(SIGNS)
+        && !text.starts_with('+')
+        && text.bytes().all(|byte| byte.is_ascii_digit() || b"+*#".contains(&byte))
+}
+
+/// The digits after a leading service code such as `*67` or `#31#`, without surrounding symbols.
+pub(super) fn behind_code(text: &str) -> Option<&str> {
+    let code = text.strip_prefix(SIGNS)?.trim_start_matches(SIGNS);
+    Some(code.get(CODE_DIGITS..)?.trim_matches(SIGNS))
+}
+
+/// Normalises the number inside a service code, if there is one, so that it is screened and priced like any other.
+pub(super) fn service_code(text: &str, notation: &Notation) -> Result<Read, Unread> {
+    let signs = text.len() - text.trim_start_matches(SIGNS).len();
+    let code_digits = text[signs..].bytes().take(CODE_DIGITS).take_while(u8::is_ascii_digit).count();
+    let (code, rest) = text.split_at(if signs > 0 { signs + code_digits } else { 0 });
+    let (mut normalised, mut has_number) = (code.to_owned(), false);
+    for field in rest.split_inclusive(SIGNS) {
+        let digits = field.trim_end_matches(SIGNS);
+        if digits.len() < MIN_INTERNATIONAL && !digits.contains('+') {
+            normalised.push_str(field);
+            continue;
+        }
+        let Read { number, way } = read(digits, notation)?;
+        // After `*`, bare digits may be a second code and its number (`*82*6700…`) instead of a country code.
+        let is_ambiguous = way == Some(Dials::E164) && normalised.ends_with('*');
+        if is_ambiguous
+            || std::mem::replace(&mut has_number, true)
+            || number.strip_prefix('+').and_then(marked).is_none()
+        {
+            return Err(Unread::ServiceCode);
+        }
+        normalised.extend([&number, &field[digits.len()..]]);
+    }
+    Ok(Read { number: normalised, way: None })
+}
+
+/// Parses digits from a caller without a configured country, assuming that they include the country code.
+fn anywhere(text: &str, notation: &Notation) -> Result<Read, Unread> {
+    if let Some(number) = text.strip_prefix("00").and_then(marked) {
+        return Ok(Read { number, way: Some(Dials::International) });
+    }
+    if is_american_alone(text) && !notation.means_e164() {
+        return Err(Unread::American);
+    }
+    let number = unmarked(text);
+    let way = number.as_ref().map(|_| Dials::E164);
+    Ok(Read { number: number.unwrap_or_else(|| text.to_owned()), way })
+}
+
+/// Converts a calling number to international format. It also accepts a national number without its prefix, as ISDN
+/// presents it. Such guessing is safe here, because no call is placed to this number.
+pub(super) fn shown(text: &str, notation: &Notation) -> Option<String> {
+    let read = read(text, notation).ok().filter(|read| read.number.starts_with('+'));
+    // Anything shorter is an extension.
+    let country = notation.country.filter(|_| text.len() >= MIN_INTERNATIONAL);
+    let bare = || country.and_then(|country| of_country(text, country));
+    read.map(|read| read.number).filter(|number| marked(&number[1..]).is_some()).or_else(bare)
+}
+
+/// Normalises digits that were marked as international. They are accepted even if short, but routing needs at least
+/// three digits.
+fn marked(digits: &str) -> Option<String> {
+    plausible(digits, 3)
+}
+
+fn unmarked(digits: &str) -> Option<String> {
+    plausible(digits, MIN_INTERNATIONAL)
+}
+
+fn plausible(digits: &str, shortest: usize) -> Option<String> {
+    let good = (shortest..=MAX_INTERNATIONAL).contains(&digits.len())
+        && digits.bytes().all(|byte| byte.is_ascii_digit())
+        && !digits.starts_with('0');
+    good.then(|| ["+", digits].concat())
+}
+
+/// Prepends the country code to a national number, if its length is valid in that country.
+fn of_country(nsn: &str, country: Country) -> Option<String> {
+    let good = country.has_length(nsn.len()) && nsn.bytes().all(|byte| byte.is_ascii_digit());
+    good.then(|| ["+", country.code(), nsn].concat())
+}
+
+fn international(text: &str, country: Country, notation: &Notation) -> Option<String> {
+    let exits = country.exits().filter(|_| notation.understands(Dials::International));
+    exits.filter_map(|exit| text.strip_prefix(exit).and_then(unmarked)).next()
+}
+
+/// Parses the national format, or the country's own code without an exit code, which is unambiguous.
+fn national(text: &str, country: Country, notation: &Notation) -> Option<String> {
+    if !notation.understands(Dials::National) {
+        return None;
+    }
+    let trunk = country.trunk_prefix();
+    let prefixed = || text.strip_prefix(trunk).filter(|_| !trunk.is_empty()).and_then(|nsn| of_country(nsn, country));
+    // In countries with an optional trunk prefix, no national number begins with that prefix or with 0.
+    let is_bare = country.dials_openly() && (trunk.is_empty() || !text.starts_with('0') && !text.starts_with(trunk));
+    let bare = || Some(text).filter(|_| is_bare).and_then(|nsn| of_country(nsn, country));
+    let coded = || text.strip_prefix(country.code()).and_then(|nsn| of_country(nsn, country));
+    prefixed().or_else(bare).or_else(coded)
+}
+
+/// Parses a local number. It cannot begin with 0 or 1, which are used for services and long-distance calls.
+fn local(text: &str, country: Country, notation: &Notation) -> Option<String> {
+    let area: Prefix = notation.area_code;
+    let good = notation.understands(Dials::Local)
+        && !area.is_empty()
+        && !text.starts_with(['0', '1'])
+        && area.len() + text.len() >= SHORTEST_LOCAL;
+    good.then(|| format!("{area}{text}")).and_then(|nsn| of_country(&nsn, country))
+}
+
+fn nsn(text: &str, country: Country, notation: &Notation) -> Option<String> {
+    Some(text).filter(|_| notation.understands(Dials::Nsn)).and_then(|nsn| of_country(nsn, country))
+}
+
+fn e164(text: &str, notation: &Notation) -> Option<String> {
+    Some(text).filter(|_| notation.understands(Dials::E164)).and_then(unmarked)
+}

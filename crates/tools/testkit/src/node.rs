@@ -1,0 +1,633 @@
+//! A simulated switch around the call state machine: dispatches messages, executes effects, supplies their results and
+//! tracks resources.
+
+mod failover;
+mod siprec;
+
+use crate::net::Net;
+use crate::wire::Wire;
+use bytes::Bytes;
+use call::effect::{AttemptFlags, Event, MediaUpdate, Moved, Outcome, Point, Port, Reservation, Stage, Wanted};
+use call::input::{Hop, Refused};
+use call::record::{Record, Row};
+use call::{Call, CallId, Checkpoint, Context, Effect, Input, KeySecret, Locals, Settings};
+use ledger::credit::Money;
+use primitives::clock::{Instant, Now, Wall};
+use routing::{Target, View};
+use sip::header::Replaces;
+use sip::uri::Uri;
+use sip::{Flow, Message, Name, Outline, Transport};
+use smallvec::SmallVec;
+use std::collections::{BTreeSet, HashMap};
+use std::net::{Ipv6Addr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Resources acquired and not yet released.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Books {
+    /// Channels of the ingress trunk in use.
+    pub admitted: i64,
+    /// Channels at targets in use.
+    pub seized: i64,
+    /// Calls that hold media ports.
+    pub anchored: i64,
+}
+
+impl Books {
+    /// Whether all resources are released. A takeover does not distinguish ingress from egress channels.
+    #[must_use]
+    pub const fn is_balanced(&self) -> bool {
+        self.admitted + self.seized == 0 && self.anchored == 0
+    }
+}
+
+/// The node's simulated conditions and failures.
+#[derive(Clone, Debug, Default)]
+pub struct Policy {
+    /// The inquiries that calls have made.
+    pub inquiries: Vec<call::inquiry::Inquiry>,
+    /// The replies to the next inquiries; `None` for one that gets none.
+    pub replies: std::collections::VecDeque<Option<call::inquiry::Reply>>,
+    /// The ingress trunk's rejection, if any.
+    pub admit: Option<Refused>,
+    /// Trunks that have no channel.
+    pub full: Vec<&'static str>,
+    /// Trunks whose gateways are known to be down.
+    pub down: Vec<&'static str>,
+    /// Credit available per call to an account with credit control.
+    pub credit: Option<Money>,
+    /// The only account to which `credit` applies; if absent, it applies to all.
+    pub credit_account: Option<&'static str>,
+    /// No media port is free.
+    pub no_ports: bool,
+    /// The relay also has an IPv6 address.
+    pub has_v6: bool,
+    /// Contacts of SIP users and registered trunks, best first.
+    pub contacts: Vec<SocketAddr>,
+    /// Each contact's q-value in thousandths; equal by default.
+    pub preferences: Vec<u16>,
+    /// The contacts' transport, if not UDP.
+    pub over: Option<Transport>,
+    /// The node that holds their connections; 0 for this one.
+    pub edge: u64,
+    /// The node that holds the connections is down.
+    pub is_edge_down: bool,
+    /// A party reachable only through one edge node, as behind NAT: its address and that node. Messages sent to it any
+    /// other way are lost.
+    pub nat: Option<(SocketAddr, u64)>,
+    /// The number of the node that calls are taken over from, and whether it still runs.
+    pub previous: Option<(u64, bool)>,
+    /// Addresses that cannot be reached.
+    pub unreachable: Vec<SocketAddr>,
+    /// The address from which a disconnected party has registered again.
+    pub returned: Option<SocketAddr>,
+    /// Calls that the cluster has delivered to customers.
+    pub deliveries: Vec<call::effect::Delivery>,
+    /// The transport that incoming messages arrive over, if not UDP.
+    pub arrives_over: Option<Transport>,
+}
+
+/// A received BYE.
+#[derive(Clone, Copy, Debug)]
+pub struct Bye {
+    /// The sender.
+    pub from: SocketAddr,
+    /// The arrival time.
+    pub at: Wall,
+    /// The call was answered and not yet ended.
+    pub is_first: bool,
+}
+
+/// A simulated node with its calls.
+pub struct Node {
+    /// Its tables.
+    pub view: View,
+    /// Its settings.
+    pub settings: Settings,
+    /// Its listeners.
+    pub locals: Locals,
+    /// Its address.
+    pub address: SocketAddr,
+    /// Names proven by the sender's certificate; `None` as over UDP.
+    pub proven: Option<Arc<[Box<str>]>>,
+    /// Its simulated conditions.
+    pub policy: Policy,
+    /// The live calls.
+    pub calls: Vec<Call>,
+    /// Initial INVITEs that created a call, keyed by Call-ID, From tag and CSeq number.
+    known: Vec<(String, CallId)>,
+    /// Resources in use.
+    pub books: Books,
+    /// Distinct final responses to each call's initial INVITE: Call-ID with CSeq number, status code and To tag.
+    pub finals: BTreeSet<(String, u16, String)>,
+    /// Opened CDR rows, in order.
+    pub opened: Vec<Row>,
+    /// Checkpoints that were asked for.
+    pub points: Vec<Point>,
+    /// The last checkpoint of each call.
+    kept: HashMap<CallId, Kept>,
+    /// All outputs in order, for tests of ordering.
+    pub done: Vec<String>,
+    /// BYEs as they came, retransmissions included.
+    pub byes: Vec<Bye>,
+    /// Closed rows.
+    pub rows: Vec<Row>,
+    /// The total reserved after each credit reservation for an answered call.
+    pub reserved: Vec<Money>,
+    /// Agreed media updates, in order.
+    pub steers: Vec<MediaUpdate>,
+    /// Media updates for offers not yet answered.
+    pub offers: Vec<MediaUpdate>,
+    /// Requests to the media engine, in order.
+    pub engine: Vec<call::effect::EngineRequest>,
+    /// The accounts of each recording that was started.
+    pub recordings: Vec<Vec<String>>,
+    /// Requests of recording sessions, in order.
+    pub siprec: Vec<call::effect::siprec::Request>,
+    /// Requests about the call's stream, in order.
+    pub streams: Vec<call::effect::StreamRequest>,
+    /// Gateway outcomes.
+    pub outcomes: Vec<(String, Outcome)>,
+    /// Metric events.
+    pub events: Vec<Event>,
+    /// Number of calls created.
+    pub made: u64,
+    /// Calls that reported their end.
+    pub ended: u64,
+    /// The parties' responses to takeovers.
+    pub moved: Vec<(SocketAddr, Moved)>,
+    /// Calls that could not be taken over because they had no checkpoint.
+    pub lost: u64,
+    /// Checks invariants on all sent messages.
+    pub wire: Wire,
+    /// Messages sent through another node.
+    pub through: u64,
+    /// This node's checkpoints are dropped instead of replicated.
+    pub unprotected: bool,
+    /// Checkpoints were lost at some point, so two nodes took over from the same one.
+    pub lapsed: bool,
+    /// The node has failed and does nothing until another replaces it.
+    pub is_dead: bool,
+    /// The node fails after this many more effects, possibly while processing an input.
+    pub fuse: Option<u64>,
+    /// After every input, replace each call with one restored from its checkpoint, if it has one.
+    pub restores: bool,
+    /// Number of calls replaced that way.
+    pub restored: u64,
+    seed: u64,
+}
+
+/// The last checkpoint of a call, and when it was written.
+#[derive(Debug)]
+struct Kept {
+    /// The local copy.
+    own: (Now, Vec<u8>),
+    /// The standby's copy.
+    told: (Now, Vec<u8>),
+    /// The call has requested no checkpoint since.
+    is_newest: bool,
+}
+
+/// Checkpoint bytes before the caller's leg: version, ID, RNG state and counters.
+const HEAD: usize = 20;
+
+impl Node {
+    /// A node with these tables at this address.
+    #[must_use]
+    pub fn new(view: View, address: SocketAddr, seed: u64) -> Self {
+        let local = call::Local { transport: Transport::Udp, bound: address, advertised: address.to_string().into() };
+        Self {
+            view,
+            settings: Settings { key_secret: Some(KeySecret::new([7; 32])), ..Settings::default() },
+            locals: Locals { sip: vec![local], ..Locals::default() },
+            address,
+            proven: None,
+            policy: Policy::default(),
+            calls: Vec::new(),
+            known: Vec::new(),
+            books: Books::default(),
+            finals: BTreeSet::new(),
+            opened: Vec::new(),
+            points: Vec::new(),
+            kept: HashMap::new(),
+            done: Vec::new(),
+            moved: Vec::new(),
+            lost: 0,
+            wire: Wire::default(),
+            through: 0,
+            unprotected: false,
+            lapsed: false,
+            is_dead: false,
+            fuse: None,
+            byes: Vec::new(),
+            rows: Vec::new(),
+            reserved: Vec::new(),
+            steers: Vec::new(),
+            offers: Vec::new(),
+            engine: Vec::new(),
+            recordings: Vec::new(),
+            siprec: Vec::new(),
+            streams: Vec::new(),
+            outcomes: Vec::new(),
+            events: Vec::new(),
+            made: 0,
+            ended: 0,
+            restores: false,
+            restored: 0,
+            seed,
+        }
+    }
+
+    /// Handles a datagram.
+    pub fn receive(&mut self, now: Now, net: &mut Net, from: SocketAddr, bytes: Bytes) {
+        let Ok(message) = Message::parse(bytes) else { return };
+        if self.is_dead || message.check().is_err() {
+            return;
+        }
+        let Some(at) = self.call_of(now, &message) else { return };
+        if message.method() == sip::Method::Bye && message.is_request() {
+            let is_first = matches!(self.calls[at].summary(now).state, "answered" | "connected");
+            self.byes.push(Bye { from, at: now.wall, is_first });
+        }
+        let is_inside = from == self.address;
+        let flow = if is_inside {
+            Flow::between_calls()
+        } else {
+            Flow::new(self.policy.arrives_over.unwrap_or(Transport::Udp), self.address, from)
+        };
+        let flow = Flow { edge: self.edge_of(from).unwrap_or(0), ..flow };
+        let message = if message.is_request() {
+            message.from_source(flow.remote).proven_by(self.proven.clone())
+        } else {
+            message
+        };
+        self.input(now, net, at, Input::Message { message, flow });
+    }
+
+    /// Passes an input to a call.
+    pub fn input(&mut self, now: Now, net: &mut Net, at: usize, input: Input) {
+        let cx = Context { view: &self.view, settings: &self.settings, locals: &self.locals };
+        self.calls[at].handle_input(&cx, now, input);
+        self.perform(now, net, at);
+    }
+
+    fn call_of(&mut self, now: Now, message: &Message) -> Option<usize> {
+        let ours = if message.is_request() {
+            message.to_tag().and_then(|tag| CallId::in_tag(tag.as_bytes()))
+        } else {
+            message.top_via().and_then(|via| CallId::in_branch(via.branch().as_bytes()))
+        };
+        let joined = || {
+            let to = Uri::parse(message.uri())?.user?;
+            CallId::parse(to.as_bytes())
+        };
+        let replaced = || CallId::in_tag(Replaces::parse(message.get(Name::Replaces)?)?.to_tag.as_bytes());
+        if let Some(id) = ours.or_else(|| joined().filter(|_| message.is_request())).or_else(replaced) {
+            return self.calls.iter().position(|call| call.id() == id);
+        }
+        if !message.is_request() {
+            return None;
+        }
+        let key = setup_key(message);
+        if let Some((_, id)) = self.known.iter().find(|(known, _)| *known == key) {
+            let id = *id;
+            return self.calls.iter().position(|call| call.id() == id);
+        }
+        if !matches!(message.method(), sip::Method::Invite | sip::Method::Message) {
+            return None;
+        }
+        self.made += 1;
+        let id = CallId { shard: 1, epoch: 1, call: self.made };
+        self.known.push((key, id));
+        self.calls.push(Call::new(id, self.seed.wrapping_add(self.made), now));
+        Some(self.calls.len() - 1)
+    }
+
+    /// The earliest timer of any call.
+    #[must_use]
+    pub fn poll_timeout(&self) -> Option<Instant> {
+        let live = self.calls.iter().filter(|_| !self.is_dead);
+        live.filter_map(Call::poll_timeout).min()
+    }
+
+    /// Runs the due timers of all calls.
+    pub fn handle_timeout(&mut self, now: Now, net: &mut Net) {
+        if self.is_dead {
+            return;
+        }
+        for at in (0..self.calls.len()).rev() {
+            if self.calls[at].poll_timeout().is_some_and(|due| due <= now.mono) {
+                let cx = Context { view: &self.view, settings: &self.settings, locals: &self.locals };
+                self.calls[at].handle_timeout(&cx, now);
+                self.perform(now, net, at);
+            }
+        }
+    }
+
+    fn perform(&mut self, now: Now, net: &mut Net, at: usize) {
+        let mut ended = false;
+        while let Some(effect) = self.calls[at].poll_effect() {
+            if self.burns(&effect) {
+                return;
+            }
+            if let Effect::Checkpoint(point) = effect {
+                self.points.push(point);
+                self.done.push(format!("{point:?}"));
+                self.keep(now, at, point);
+                continue;
+            }
+            let answer = self.perform_one(now, net, effect, &mut ended);
+            if let Some(input) = answer {
+                let cx = Context { view: &self.view, settings: &self.settings, locals: &self.locals };
+                self.calls[at].handle_input(&cx, now, input);
+            }
+        }
+        if ended {
+            self.ended += 1;
+            self.calls.remove(at);
+        } else if self.restores {
+            self.replace(now, at);
+        }
+    }
+
+    /// Stores a checkpoint locally and on the simulated standby, which gets only a delta if just an ACK was added.
+    fn keep(&mut self, now: Now, at: usize, point: Point) {
+        let id = self.calls[at].id();
+        if self.unprotected {
+            self.kept.entry(id).and_modify(|kept| kept.is_newest = false);
+            return;
+        }
+        let own = (now, self.calls[at].checkpoint(now));
+        let before = self.kept.remove(&id).filter(|kept| kept.is_newest && point == Point::C3);
+        let told = before.map_or_else(
+            || own.clone(),
+            |Kept { told: (written, before), .. }| {
+                let told = (written, Checkpoint::acknowledged(&before).expect("a checkpoint of our own"));
+                let again = |(written, bytes): &(Now, Vec<u8>)| {
+                    let cx = Context { view: &self.view, settings: &self.settings, locals: &self.locals };
+                    let call = Call::restore(bytes, now.mono.since(written.mono), &cx, now);
+                    let mut bytes = call.expect("a checkpoint of our own").checkpoint(now);
+                    // Ignore the counters, which have advanced. A takeover allows for that.
+                    bytes.reverse();
+                    bytes.truncate(bytes.len() - HEAD);
+                    bytes
+                };
+                let since = self.done.iter().rev().skip(1).take_while(|what| *what != "C2");
+                // Other traffic advances sequence numbers, which are not checkpointed each time.
+                if since.into_iter().all(|what| matches!(what.as_str(), "200 INVITE" | "ACK again")) {
+                    assert_eq!(again(&told), again(&own), "an ACK adds nothing else");
+                }
+                told
+            },
+        );
+        self.kept.insert(id, Kept { own, told, is_newest: true });
+    }
+
+    /// Simulates a crash: restores every call from its last requested checkpoint.
+    ///
+    /// # Panics
+    /// Panics if a checkpoint cannot be read.
+    pub fn crash(&mut self, now: Now) {
+        let cx = Context { view: &self.view, settings: &self.settings, locals: &self.locals };
+        for call in &mut self.calls {
+            let (written, bytes) = &self.kept[&call.id()].own;
+            let age = now.mono.since(written.mono);
+            *call = Call::restore(bytes, age, &cx, now).expect("a checkpoint of our own");
+        }
+    }
+
+    fn replace(&mut self, now: Now, at: usize) {
+        if !self.calls[at].is_held() {
+            return;
+        }
+        let bytes = self.calls[at].checkpoint(now);
+        let age = Duration::ZERO;
+        let cx = Context { view: &self.view, settings: &self.settings, locals: &self.locals };
+        self.calls[at] = Call::restore(&bytes, age, &cx, now).expect("a checkpoint of our own");
+        self.restored += 1;
+    }
+
+    fn perform_one(&mut self, now: Now, net: &mut Net, effect: Effect, ended: &mut bool) -> Option<Input> {
+        match effect {
+            Effect::Send { bytes, to, mark, outline } => return self.transmit(now, net, (bytes, outline), to, mark),
+            Effect::AcquireIngress { .. } => {
+                self.books.admitted += i64::from(self.policy.admit.is_none());
+                return Some(Input::Admitted(self.policy.admit.map_or(Ok(()), Err)));
+            }
+            Effect::AcquireEgress { attempt, target, urge, wants, .. } => {
+                let is_paid = wants.iter().all(|wants| self.credit(wants).is_none_or(|credit| wants.least <= credit));
+                let result = if is_paid { self.seize(&target, urge) } else { Err(Refused::Credit) };
+                self.books.seized += i64::from(result.is_ok() && is_counted(&target));
+                return Some(Input::Seized { attempt, result });
+            }
+            Effect::Reserve { attempt, wants } => {
+                return Some(Input::Reserved { attempt, total: self.reserve(&wants), account: wants.account });
+            }
+            Effect::AwaitReconnect(absent) => return self.returned(absent.mark),
+            Effect::ReleaseIngress { .. } => self.books.admitted -= 1,
+            Effect::ReleaseEgress { target } => self.books.seized -= i64::from(is_counted(&target)),
+            Effect::Outcome { trunk, outcome, .. } => self.outcomes.push((trunk.to_string(), outcome)),
+            Effect::Anchor { .. } if self.policy.no_ports => return Some(Input::Anchored(None)),
+            Effect::Anchor { ports } => {
+                self.books.anchored += i64::from(ports.iter().flatten().all(|port| port.held.is_none()));
+                return Some(Input::Anchored(Some(self.anchor(&ports))));
+            }
+            Effect::UpdateMedia(steer) => self.steer(*steer),
+            Effect::Stream(request) => self.streams.push(*request),
+            Effect::Engine(request) => self.engine.push(*request),
+            Effect::Siprec(request) => return self.serve_recording_session(*request),
+            Effect::FreeMedia => {
+                self.books.anchored -= 1;
+                return Some(Input::MediaFreed(Box::default()));
+            }
+            Effect::Record(record) => self.record(record),
+            Effect::Event(event) => self.count(event),
+            Effect::Delivered(delivery) => self.policy.deliveries.push(delivery),
+            Effect::CheckDelivery(claim) => {
+                return Some(Input::DeliveryChecked(self.policy.deliveries.contains(&claim).then_some(claim.caller)));
+            }
+            Effect::Inquire { id, inquiry } => {
+                self.policy.inquiries.push(*inquiry);
+                return self
+                    .policy
+                    .replies
+                    .pop_front()
+                    .flatten()
+                    .map(|reply| Input::Replied { id, reply: reply.into() });
+            }
+            Effect::ExpectCallback { number, period } => {
+                self.settings.callbacks.expect(now.mono, [(number, period)]);
+            }
+            Effect::StartRecording { accounts } => self.recordings.push(accounts),
+            Effect::Watch { .. } | Effect::Checkpoint(_) | Effect::Note(_) => {}
+            Effect::Ended => *ended = true,
+        }
+        None
+    }
+
+    fn transmit(
+        &mut self,
+        now: Now,
+        net: &mut Net,
+        (bytes, outline): (Bytes, Outline),
+        to: Flow,
+        mark: u32,
+    ) -> Option<Input> {
+        let is_cut = to.edge != 0 && self.policy.is_edge_down;
+        if is_cut || self.policy.unreachable.contains(&to.remote) {
+            return Some(Input::Unreachable { mark, tls: None });
+        }
+        if self.edge_of(to.remote).is_some_and(|edge| edge != to.edge) {
+            return None;
+        }
+        self.note_final(&bytes);
+        self.note(&bytes, outline);
+        self.through += u64::from(to.edge != 0);
+        let remote = if to.is_between_calls() { self.address } else { to.remote };
+        net.send(now.mono, self.address, remote, bytes);
+        None
+    }
+
+    fn returned(&self, mark: u32) -> Option<Input> {
+        let flow = Flow::new(self.policy.over.unwrap_or(Transport::Udp), self.address, self.policy.returned?);
+        let (connection, edge) = (2 * u64::from(flow.transport.is_reliable()), self.edge_of(flow.remote).unwrap_or(0));
+        Some(Input::Returned { mark, flow: Flow { connection, edge, ..flow } })
+    }
+
+    fn edge_of(&self, party: SocketAddr) -> Option<u64> {
+        self.policy.nat.filter(|(address, _)| *address == party).map(|(_, edge)| edge)
+    }
+
+    fn credit(&self, wants: &Reservation) -> Option<Money> {
+        self.policy.credit.filter(|_| self.policy.credit_account.is_none_or(|account| *account == *wants.account))
+    }
+
+    fn reserve(&mut self, wants: &Reservation) -> Money {
+        let total = self.credit(wants).map_or(wants.most, |credit| wants.most.min(credit));
+        self.reserved.push(total);
+        total
+    }
+
+    fn steer(&mut self, steer: MediaUpdate) {
+        let told = if steer.stage == Stage::Agreed { &mut self.steers } else { &mut self.offers };
+        told.push(steer);
+    }
+
+    fn record(&mut self, record: Record) {
+        let what = match record {
+            Record::Open(row) => {
+                self.opened.push(*row);
+                "open"
+            }
+            Record::End(_) => "end",
+            Record::Close(row) => {
+                let what = if row.is_final { "final" } else { "close" };
+                self.rows.push(*row);
+                what
+            }
+        };
+        self.done.push(what.to_owned());
+    }
+
+    fn count(&mut self, event: Event) {
+        if let Event::Moved { remote, outcome } = event {
+            self.moved.push((remote, outcome));
+        }
+        self.events.push(event);
+    }
+
+    /// Records a sent message's method or status code.
+    fn note(&mut self, bytes: &Bytes, outline: Outline) {
+        let Ok(message) = Message::parse(bytes.clone()) else { return };
+        self.wire.note(&message, outline);
+        let within = if message.is_request() && message.to_tag().is_some() { " again" } else { "" };
+        let what = match message.code() {
+            Some(code) => format!("{code} {}", message.method().token()),
+            None => format!("{}{within}", message.method().token()),
+        };
+        self.done.push(what);
+    }
+
+    /// Records a final response to a test caller's initial INVITE, whose CSeq number is 1 or 2.
+    fn note_final(&mut self, bytes: &Bytes) {
+        let Ok(message) = Message::parse(bytes.clone()) else { return };
+        let (Some(code), Some(cseq)) = (message.code().filter(|code| *code >= 200), message.cseq()) else { return };
+        let key = format!("{} {}", message.call_id(), cseq.number);
+        if cseq.method == sip::Method::Invite && self.known.iter().any(|(known, _)| *known == setup_key(&message)) {
+            self.finals.insert((key, code, message.to_tag().unwrap_or("").to_owned()));
+        }
+    }
+
+    /// Allocates media ports, keeping those that the call holds and can still use.
+    fn anchor(&self, wanted: &Wanted) -> SmallVec<[[SocketAddr; 2]; 1]> {
+        let port = |stream: usize, side: usize, port: Port| {
+            let is_v6 = self.policy.has_v6 && port.peer.is_ipv6();
+            let ip = if is_v6 { Ipv6Addr::LOCALHOST.into() } else { self.address.ip() };
+            let new = SocketAddr::new(ip, u16::try_from(20_000 + 4 * stream + 2 * side).unwrap_or(0));
+            port.held.filter(|held| held.is_ipv6() == is_v6).unwrap_or(new)
+        };
+        let sides = |(stream, [a, b]): (usize, &[Port; 2])| [port(stream, 0, *a), port(stream, 1, *b)];
+        wanted.iter().enumerate().map(sides).collect()
+    }
+
+    fn registered(&self) -> Result<SmallVec<[Hop; 1]>, Refused> {
+        let preferences = self.policy.preferences.iter().copied().chain(std::iter::repeat(1000));
+        let transport = self.policy.over.unwrap_or(Transport::Udp);
+        let connection = u64::from(transport.is_reliable());
+        let hop = |(remote, q): (&SocketAddr, u16)| Hop {
+            gateway: None,
+            host: remote.to_string().into(),
+            uri: Some(format!("sip:line@{remote};ob").into()),
+            route: None,
+            transport,
+            remote: *remote,
+            flow: Some(Flow { edge: self.policy.edge, connection, ..Flow::new(transport, self.address, *remote) }),
+            q,
+        };
+        let hops: SmallVec<[Hop; 1]> = self.policy.contacts.iter().zip(preferences).map(hop).collect();
+        if hops.is_empty() { Err(Refused::NotRegistered) } else { Ok(hops) }
+    }
+
+    fn seize(&self, target: &Target, urge: AttemptFlags) -> Result<SmallVec<[Hop; 1]>, Refused> {
+        let trunk = match target {
+            Target::Trunk(trunk) if trunk.is_local_party() => return Ok([Hop::to_announcement()].into()),
+            Target::Trunk(trunk) => trunk,
+            Target::Registered(_) | Target::User(_) => return self.registered(),
+        };
+        if urge.has_others && self.policy.down.iter().any(|name| **name == *trunk.name) {
+            return Err(Refused::Down);
+        }
+        if !urge.is_emergency && !urge.is_callback && self.policy.full.iter().any(|name| **name == *trunk.name) {
+            return Err(Refused::Channels);
+        }
+        let gateways = trunk.egress.as_ref().map_or(&[][..], |egress| &egress.gateways);
+        let hops: SmallVec<[Hop; 1]> = gateways
+            .iter()
+            .filter_map(|gateway| {
+                Some(Hop {
+                    gateway: Some(gateway.address.clone()),
+                    host: Arc::clone(&gateway.address),
+                    uri: None,
+                    route: None,
+                    transport: Transport::Udp,
+                    remote: gateway.address.parse().ok()?,
+                    flow: None,
+                    q: 0,
+                })
+            })
+            .collect();
+        if hops.is_empty() { Err(Refused::Unresolvable) } else { Ok(hops) }
+    }
+}
+
+/// The test kit counts no channels for SIP users.
+fn is_counted(target: &Target) -> bool {
+    target.trunk().is_some_and(|trunk| !trunk.is_local_party())
+}
+
+/// The key that identifies an initial INVITE.
+fn setup_key(message: &Message) -> String {
+    let number = message.cseq().map_or(0, |cseq| cseq.number);
+    format!("{} {} {number}", message.call_id(), message.from_tag().unwrap_or(""))
+}
