@@ -14,7 +14,7 @@ use crate::figure::{self, Figure, Limit, Spread};
 use crate::link::{self, Link};
 use crate::node::{self, Node};
 use crate::process::{Process, installed};
-use crate::{Options, What, kamailio};
+use crate::{Benchmark, Options, kamailio};
 
 const SWITCH: SocketAddr = SocketAddr::new(IpAddr::V4(link::SWITCH), 5060);
 const CALLERS: SocketAddr = SocketAddr::new(IpAddr::V4(link::CALLERS), 5060);
@@ -72,7 +72,7 @@ impl MediaPath {
 /// Measures each wanted path, in turns with the peer.
 pub(crate) fn measure(options: &Options) -> Result<Vec<Figure>> {
     let link = match Link::new(options.core).context("capacity needs root, `ip` and `ethtool`") {
-        Err(error) if options.what.contains(&What::All) => {
+        Err(error) if options.what.contains(&Benchmark::All) => {
             eprintln!("skipped: {error:#}");
             return Ok(Vec::new());
         }
@@ -101,7 +101,7 @@ struct Window {
     /// The rate at which the parties received packets.
     delivered: f64,
     /// The rate at which the switch's core received packets.
-    steered: f64,
+    received_rate: f64,
 }
 
 impl Window {
@@ -118,8 +118,8 @@ impl Window {
             return Err(format!("the parties received {:.0} packets/s instead of {nominal}", self.delivered));
         }
         // Fewer packets mean that they bypassed the switch or its core, and more that the core worked for others.
-        if differs(self.steered) {
-            return Err(format!("the switch's core received {:.0} packets/s instead of {nominal}", self.steered));
+        if differs(self.received_rate) {
+            return Err(format!("the switch's core received {:.0} packets/s instead of {nominal}", self.received_rate));
         }
         // The tick and the hypervisor take their share of the switch's time as well as of idle time.
         Ok((self.core.busy - self.baseline) / (1.0 - self.baseline) * 1e6 / self.delivered)
@@ -239,7 +239,7 @@ impl Bench<'_> {
             core,
             charged: (cpu_us() - cpu_before) / 1e6 / seconds,
             delivered: (last.packets_received - first.packets_received) as f64 / generator_seconds,
-            steered: f64::from(received()?.wrapping_sub(received_before)) / seconds,
+            received_rate: f64::from(received()?.wrapping_sub(received_before)) / seconds,
         };
         let [busy, baseline, tasks, charged] = [core.busy, baseline, core.tasks, window.charged].map(|it| it * 100.0);
         eprintln!(
@@ -287,7 +287,7 @@ mod tests {
         core: Load { busy: 0.52, tasks: 0.0 },
         charged: 0.0,
         delivered: 50_000.0,
-        steered: 50_000.0,
+        received_rate: 50_000.0,
     };
 
     #[test]
@@ -303,10 +303,10 @@ mod tests {
             (Window { baseline: 0.3, ..HALF }, "other work uses 30 %"),
             (Window { core: Load { busy: 0.99, tasks: 0.0 }, ..HALF }, "saturated"),
             (Window { delivered: 25_000.0, ..HALF }, "the parties received 25000"),
-            (Window { steered: 0.0, ..HALF }, "core received 0"),
-            (Window { steered: 100_000.0, ..HALF }, "core received 100000"),
+            (Window { received_rate: 0.0, ..HALF }, "core received 0"),
+            (Window { received_rate: 100_000.0, ..HALF }, "core received 100000"),
         ] {
-            assert!(window.cost(500).is_err_and(|said| said.contains(reason)), "{reason}");
+            assert!(window.cost(500).is_err_and(|output| output.contains(reason)), "{reason}");
         }
     }
 }

@@ -43,9 +43,9 @@ pub(crate) fn measure(options: &Options) -> Result<Vec<Figure>> {
             if turned {
                 costs.reverse();
             }
-            let told: Vec<String> =
+            let messages: Vec<String> =
                 NODES.iter().zip(&costs).map(|((name, _), cost)| format!("{name} {cost:.1} µs")).collect();
-            eprintln!("  at {RATE:.0}/s each: {} a call, clean: {clean}", told.join(", "));
+            eprintln!("  at {RATE:.0}/s each: {} a call, clean: {clean}", messages.join(", "));
             samples.iter_mut().zip(costs).for_each(|(samples, cost)| samples.push(cost));
         }
     }

@@ -33,7 +33,7 @@ use std::process::ExitCode;
 
 /// What to measure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum What {
+enum Benchmark {
     /// CPU a call, and the clean peak.
     Signalling,
     /// CPU per call setup and release with relayed media, against Kamailio with rtpengine.
@@ -70,7 +70,7 @@ enum What {
 struct Options {
     /// What to measure: one or more benchmarks.
     #[arg(value_enum, default_value = "all")]
-    what: Vec<What>,
+    what: Vec<Benchmark>,
     /// The binary under test. Defaults to `target/release/tandem`, or the one next to this program.
     #[arg(long)]
     tandem: Option<PathBuf>,
@@ -123,45 +123,45 @@ fn main() -> Result<ExitCode> {
     if options.binary().is_none() {
         eprintln!("no tandem binary (build it with `cargo build --release`, or name it with --tandem): peers alone");
     }
-    let wanted = |what| options.what.contains(&What::All) || options.what.contains(&what);
+    let wanted = |what| options.what.contains(&Benchmark::All) || options.what.contains(&what);
     let mut figures = Vec::new();
-    if wanted(What::Signalling) {
+    if wanted(Benchmark::Signalling) {
         figures.extend(signalling::measure(&options)?);
     }
-    if wanted(What::Setup) {
+    if wanted(Benchmark::Setup) {
         figures.extend(signalling::measure_relayed(&options)?);
     }
-    if wanted(What::Capacity) {
+    if wanted(Benchmark::Capacity) {
         figures.extend(capacity::measure(&options)?);
     }
-    if wanted(What::Services) {
+    if wanted(Benchmark::Services) {
         figures.extend(services::measure(&options)?);
     }
-    if wanted(What::Regression) {
+    if wanted(Benchmark::Regression) {
         figures.extend(services::measure_without(&options)?);
     }
-    if wanted(What::Tls) {
+    if wanted(Benchmark::Tls) {
         figures.extend(tls::measure(&options)?);
     }
-    if wanted(What::Protection) {
+    if wanted(Benchmark::Protection) {
         figures.extend(protection::measure(&options)?);
     }
-    if wanted(What::Ladder) {
+    if wanted(Benchmark::Ladder) {
         figures.extend(ladder::measure(&options)?);
     }
-    if wanted(What::Priced) {
+    if wanted(Benchmark::Priced) {
         figures.extend(priced::measure(&options)?);
     }
-    if wanted(What::Endurance) {
+    if wanted(Benchmark::Endurance) {
         figures.extend(endurance::measure(&options)?);
     }
-    if wanted(What::Memory) {
+    if wanted(Benchmark::Memory) {
         figures.extend(memory::measure(&options)?);
     }
-    if wanted(What::Routing) {
+    if wanted(Benchmark::Routing) {
         figures.extend(routing::measure(&options)?);
     }
-    if wanted(What::Scale) {
+    if wanted(Benchmark::Scale) {
         figures.extend(scale::measure(&options)?);
     }
     if options.json {

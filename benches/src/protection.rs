@@ -165,7 +165,7 @@ pub(crate) fn measure(options: &Options) -> Result<Vec<Figure>> {
         pairs: Spread::of_pairs(ours, &alone),
         limit,
     };
-    let told = |name: &str, unit, ours: &[f64], limit| Figure {
+    let describe = |name: &str, unit, ours: &[f64], limit| Figure {
         name: name.into(),
         unit,
         ours: Spread::of(ours),
@@ -177,8 +177,8 @@ pub(crate) fn measure(options: &Options) -> Result<Vec<Figure>> {
     Ok(vec![
         beside("CPU a protected call, all three nodes", &all, Limit::Ratio(LIMIT)),
         beside("CPU a protected call, its own node", &own, Limit::None),
-        told("a state confirmed by its backup, p99", "ms", &confirmed, Limit::AtMost(CONFIRMED_MS)),
-        told("calls that did not wait for their backup", "calls", &late, Limit::AtMost(0.0)),
+        describe("a state confirmed by its backup, p99", "ms", &confirmed, Limit::AtMost(CONFIRMED_MS)),
+        describe("calls that did not wait for their backup", "calls", &late, Limit::AtMost(0.0)),
     ])
 }
 

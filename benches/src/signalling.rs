@@ -11,7 +11,7 @@ use std::time::Duration;
 use crate::figure::{Figure, Limit, Spread};
 use crate::node::Node;
 use crate::process::Process;
-use crate::{Options, What, beside, kamailio, node};
+use crate::{Benchmark, Options, beside, kamailio, node};
 
 /// A call through ours may cost so many times what it costs through the peer.
 const LIMIT: f64 = 1.4;
@@ -241,7 +241,8 @@ pub(crate) fn measure(options: &Options) -> Result<Vec<Figure>> {
 pub(crate) fn measure_relayed(options: &Options) -> Result<Vec<Figure>> {
     let folder = tempfile::tempdir()?;
     // `all` passes its rates to the comparison without media, for which they may be much higher.
-    let rates = if options.what == [What::Setup] && !options.rate.is_empty() { &options.rate[..] } else { &[RELAYED] };
+    let rates =
+        if options.what == [Benchmark::Setup] && !options.rate.is_empty() { &options.rate[..] } else { &[RELAYED] };
     rates.iter().map(|rate| together(options, folder.path(), *rate, Media::Relay)).collect()
 }
 
@@ -257,9 +258,9 @@ fn together(options: &Options, folder: &Path, rate: f64, media: Media) -> Result
     let mut samples = [Vec::new(), Vec::new()];
     for _ in 0..options.repeat {
         let (costs, clean) = beside::costs(&switches, rate, options.seconds)?;
-        let told: Vec<String> =
+        let messages: Vec<String> =
             switches.iter().zip(&costs).map(|(switch, cost)| format!("{} {cost:.1} µs", switch.name)).collect();
-        eprintln!("  at {rate:.0}/s each: {} a call, clean: {clean}", told.join(", "));
+        eprintln!("  at {rate:.0}/s each: {} a call, clean: {clean}", messages.join(", "));
         samples.iter_mut().skip(missing).zip(costs).for_each(|(samples, cost)| samples.push(cost));
     }
     let (what, peer_name, limit) = match media {

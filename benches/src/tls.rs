@@ -169,7 +169,7 @@ pub(crate) fn measure(options: &Options) -> Result<Vec<Figure>> {
         missing.push(missed);
         spent.push(cpu);
     }
-    let told = |name: String, unit, ours: &[f64], limit| Figure {
+    let describe = |name: String, unit, ours: &[f64], limit| Figure {
         name,
         unit,
         ours: Spread::of(ours),
@@ -180,9 +180,9 @@ pub(crate) fn measure(options: &Options) -> Result<Vec<Figure>> {
     };
     Ok(vec![
         beside,
-        told(format!("calls harmed by {CONNECTIONS} new TLS connections/s"), "calls", &harmed, Limit::AtMost(0.0)),
-        told("of these connections, not made in time".into(), "a second", &missing, Limit::AtMost(0.0)),
-        told("CPU of the node meanwhile, calls included".into(), "% of a core", &spent, Limit::None),
+        describe(format!("calls harmed by {CONNECTIONS} new TLS connections/s"), "calls", &harmed, Limit::AtMost(0.0)),
+        describe("of these connections, not made in time".into(), "a second", &missing, Limit::AtMost(0.0)),
+        describe("CPU of the node meanwhile, calls included".into(), "% of a core", &spent, Limit::None),
     ])
 }
 
@@ -260,7 +260,7 @@ mod tests {
     use super::message;
 
     #[test]
-    fn messages_are_told_apart_by_their_length() {
+    fn messages_are_distinguished_by_their_length() {
         let text = b"SIP/2.0 200 OK\r\nContent-Length: 3\r\n\r\nabcSIP/2.0";
         assert_eq!(message(text), Some(text.len() - 7));
         assert_eq!(message(&text[..text.len() - 8]), None);

@@ -5,6 +5,6 @@ use std::process::Command;
 #[test]
 fn regression_without_an_earlier_build_is_refused() {
     let output = Command::new(env!("CARGO_BIN_EXE_benches")).arg("regression").output().expect("it starts");
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.code() == Some(2) && said.contains("--before"), "{said}");
+    let printed = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.code() == Some(2) && printed.contains("--before"), "{printed}");
 }

@@ -28,7 +28,7 @@ pub(crate) enum Fault {
     /// A rolling restart by SIGTERM alone, so that each node drains itself.
     Ending,
     /// kill -9 of a node, and of the one that takes over the most of its calls, as soon as it has begun. Five nodes.
-    KillHeir,
+    KillSuccessor,
     /// kill -9 of a node, and of another one when all calls have a copy again. Five nodes.
     KillTwo,
     /// kill -9 of a node and of the one that keeps the most of its calls, at once. Three nodes in the one site that is called.
@@ -66,7 +66,7 @@ impl Fault {
             Self::Rolling => "rolling restart by drain",
             Self::Upgrade => "upgrade, and back",
             Self::Ending => "rolling restart by SIGTERM",
-            Self::KillHeir => "kill -9 during a takeover",
+            Self::KillSuccessor => "kill -9 during a takeover",
             Self::KillTwo => "kill -9 of two, one by one",
             Self::KillBoth => "kill -9 of call and copy",
             Self::Storm => "restart storm by kill -9",
@@ -76,7 +76,7 @@ impl Fault {
     /// The topology to use. Three nodes are not enough if more than one fails.
     fn place(self, lab: &Lab) -> Cluster<'_> {
         match self {
-            Self::KillHeir | Self::KillTwo => Cluster::five_nodes(lab),
+            Self::KillSuccessor | Self::KillTwo => Cluster::five_nodes(lab),
             Self::KillBoth => Cluster::large_site(lab),
             Self::Upgrade => {
                 let mut cluster = Cluster::new(lab, local_cluster::bundled::three_sites().expect("valid"));
@@ -96,16 +96,16 @@ impl Fault {
 
     /// Whether registrations may be lost, because both nodes that held one may fail at once.
     const fn forgets_phones(self) -> bool {
-        matches!(self, Self::KillHeir | Self::KillBoth)
+        matches!(self, Self::KillSuccessor | Self::KillBoth)
     }
 
     /// The one site that is called; otherwise all are.
-    fn entrance(self) -> Option<&'static str> {
+    fn ingress(self) -> Option<&'static str> {
         (self == Self::KillBoth).then_some(LARGE)
     }
 
     /// Injects the fault, and returns what it affected.
-    fn happen(self, cluster: &mut Cluster<'_>, partners: &Partners) -> Met {
+    fn happen(self, cluster: &mut Cluster<'_>, partners: &Partners) -> FaultImpact {
         let leader = cluster.leader().expect("somebody leads");
         let follower = cluster.other_than(&leader).name().to_owned();
         match self {
@@ -116,7 +116,7 @@ impl Fault {
                 cluster.pause(&follower);
                 sleep_until(Instant::now() + LASTS);
                 cluster.resume(&follower);
-                Met { carried: calls, ..Met::default() }
+                FaultImpact { carried: calls, ..FaultImpact::default() }
             }
             Self::Cut => {
                 let [one, other] = ["fra", "lon"].map(|site| Target::Site(site.to_owned()));
@@ -124,16 +124,16 @@ impl Fault {
                 cluster.set_cut(&link, true);
                 sleep_until(Instant::now() + LASTS);
                 cluster.set_cut(&link, false);
-                Met::default()
+                FaultImpact::default()
             }
-            Self::Rolling => Met { carried: roll(cluster, None), ..Met::default() },
+            Self::Rolling => FaultImpact { carried: roll(cluster, None), ..FaultImpact::default() },
             Self::Upgrade => {
                 let carried = roll(cluster, None);
                 report("all run the new release");
-                Met { carried: carried + roll(cluster, Some(&former())), ..Met::default() }
+                FaultImpact { carried: carried + roll(cluster, Some(&former())), ..FaultImpact::default() }
             }
-            Self::Ending => Met { carried: end_each(cluster), ..Met::default() },
-            Self::KillHeir => kill_heir(cluster, follower),
+            Self::Ending => FaultImpact { carried: end_each(cluster), ..FaultImpact::default() },
+            Self::KillSuccessor => kill_successor(cluster, follower),
             Self::KillTwo => {
                 let first = kill(cluster, follower);
                 wait_protected(cluster, first.carried);
@@ -141,26 +141,26 @@ impl Fault {
                 first.and(kill(cluster, second))
             }
             Self::KillBoth => kill_both(cluster, &leader),
-            Self::Storm => Met { carried: storm(cluster, partners), ..Met::default() },
+            Self::Storm => FaultImpact { carried: storm(cluster, partners), ..FaultImpact::default() },
         }
     }
 }
 
 /// The nodes and calls that a fault affected.
 #[derive(Default)]
-pub(crate) struct Met {
+pub(crate) struct FaultImpact {
     /// Nodes that are dead now.
     dead: Vec<String>,
     /// Calls that the nodes carried.
     pub(crate) carried: u64,
     /// Of those, calls of which both copies may be gone, at most.
-    pub(crate) doomed: u64,
+    pub(crate) at_risk: u64,
 }
 
-impl Met {
+impl FaultImpact {
     fn and(mut self, other: Self) -> Self {
         self.dead.extend(other.dead);
-        Self { carried: self.carried + other.carried, doomed: self.doomed + other.doomed, ..self }
+        Self { carried: self.carried + other.carried, at_risk: self.at_risk + other.at_risk, ..self }
     }
 }
 
@@ -168,10 +168,10 @@ fn calls(cluster: &Cluster<'_>, name: &str) -> u64 {
     cluster.member(name).sees(name).and_then(|node| node["relay_sessions"].as_u64()).unwrap_or(0)
 }
 
-fn kill(cluster: &mut Cluster<'_>, name: String) -> Met {
+fn kill(cluster: &mut Cluster<'_>, name: String) -> FaultImpact {
     let carried = calls(cluster, &name);
     cluster.kill(&name);
-    Met { dead: vec![name], carried, doomed: 0 }
+    FaultImpact { dead: vec![name], carried, at_risk: 0 }
 }
 
 /// Calls that a node has begun to take over since it was started.
@@ -188,27 +188,27 @@ fn running<'c>(cluster: &'c Cluster<'_>) -> impl Iterator<Item = &'c Member> {
 
 /// Kills a node, and then its main successor during the takeover. The calls that the successor has just taken, and its
 /// own calls whose standby was the first node, may not be replicated yet: at most a quarter of its calls.
-fn kill_heir(cluster: &mut Cluster<'_>, first: String) -> Met {
+fn kill_successor(cluster: &mut Cluster<'_>, first: String) -> FaultImpact {
     let first = kill(cluster, first);
-    let mut heir = None;
+    let mut successor = None;
     wait_until("somebody takes calls over", PROTECT_LIMIT, || {
         let most = running(cluster).map(|member| (taken(member), member.name())).max();
-        heir = most.filter(|(calls, _)| *calls > 0).map(|(calls, name)| (calls, name.to_owned()));
-        heir.is_some()
+        successor = most.filter(|(calls, _)| *calls > 0).map(|(calls, name)| (calls, name.to_owned()));
+        successor.is_some()
     });
-    let (begun, heir) = heir.expect("somebody does");
-    let second = kill(cluster, heir);
+    let (begun, successor) = successor.expect("somebody does");
+    let second = kill(cluster, successor);
     report(&format!(
         "{:?} died with {} calls, and {:?} with {} as it had begun with {begun} of them",
         first.dead, first.carried, second.dead, second.carried
     ));
-    let doomed = second.carried.div_ceil(4);
-    Met { doomed, ..first.and(second) }
+    let at_risk = second.carried.div_ceil(4);
+    FaultImpact { at_risk, ..first.and(second) }
 }
 
 /// Kills a node of the large site and, at the same moment, the remote standby for that site's calls. Half of the first
 /// node's calls then survive only on its neighbours.
-fn kill_both(cluster: &mut Cluster<'_>, leader: &str) -> Met {
+fn kill_both(cluster: &mut Cluster<'_>, leader: &str) -> FaultImpact {
     let is = |member: &&Member, large: bool| member.name() != leader && (member.site() == LARGE) == large;
     let one = running(cluster).find(|member| is(member, true)).expect("three are there").name().to_owned();
     let keeps = |member: &Member| member.metric("tandem_checkpoints_kept", "");
@@ -219,7 +219,7 @@ fn kill_both(cluster: &mut Cluster<'_>, leader: &str) -> Met {
     let (carried, copies) = (calls(cluster, &one), calls(cluster, &other));
     cluster.kill(&one);
     cluster.kill(&other);
-    Met { dead: vec![one, other], carried: carried + copies, doomed: 0 }
+    FaultImpact { dead: vec![one, other], carried: carried + copies, at_risk: 0 }
 }
 
 /// Waits until the calls of a dead node have been led elsewhere and every call has a copy again.
@@ -282,8 +282,8 @@ fn roll(cluster: &mut Cluster<'_>, executable: Option<&Path>) -> u64 {
             if command.contains("--check") {
                 cluster.install(&name, executable);
             }
-            let said = cluster.type_at(&name, command, &instead);
-            report(&format!("{name}: {command}: {}", said.lines().last().unwrap_or_default()));
+            let output = cluster.type_at(&name, command, &instead);
+            report(&format!("{name}: {command}: {}", output.lines().last().unwrap_or_default()));
         }
         cluster.wait_formed();
     }
@@ -296,17 +296,17 @@ fn end_each(cluster: &mut Cluster<'_>) -> u64 {
     let mut moved = 0;
     for name in names {
         moved += calls(cluster, &name);
-        let told = Instant::now();
+        let signalled = Instant::now();
         // It has to end well within the time that it was given.
         cluster.stop(&name);
-        let ended = told.elapsed();
+        let ended = signalled.elapsed();
         cluster.restart(&name);
         cluster.wait_formed();
         let takes_part = |seen: serde_json::Value| seen["state"] == "up" && seen["shards_owned"].as_u64() > Some(0);
         wait_until("it takes part again by itself", PROTECT_LIMIT, || {
             cluster.other_than(&name).sees(&name).is_some_and(takes_part)
         });
-        let whole = told.elapsed().as_secs_f64();
+        let whole = signalled.elapsed().as_secs_f64();
         report(&format!("{name} ended after {:.1} s and took part again after {whole:.1} s", ended.as_secs_f64()));
     }
     moved
@@ -330,12 +330,12 @@ fn bring_back(cluster: &mut Cluster<'_>, names: &[String]) {
 
 /// Each node's tables and registrations.
 fn kept(cluster: &Cluster<'_>) -> Vec<String> {
-    let told = |member: &Member| {
+    let signalled = |member: &Member| {
         let phones = member.json(&["registrations"])["registrations"].as_array().cloned().unwrap_or_default();
         let phones = phones.iter().map(|phone| format!("{} at {}\n", phone["name"], phone["contact"]));
         format!("{}{}", phones.collect::<String>(), member.cli(&["export"]).1)
     };
-    cluster.members().iter().map(told).collect()
+    cluster.members().iter().map(signalled).collect()
 }
 
 /// Lets it happen while calls are up, and holds what was promised.
@@ -350,8 +350,11 @@ pub(crate) fn survive(size: Size, fault: Fault) {
     let sip = cluster.members()[0].sip();
     wait_until("the phone is registered", PROTECT_LIMIT, || phone.register(&sip, "alice", "alice-secret") == 200);
     let before = kept(&cluster);
-    assert!(before.iter().all(|told| told.contains("\"alice\" at ") && *told == before[0]), "{before:?}");
-    let partners = Partners::call(&lab, &cluster, size, fault.entrance());
+    assert!(
+        before.iter().all(|signalled| signalled.contains("\"alice\" at ") && *signalled == before[0]),
+        "{before:?}"
+    );
+    let partners = Partners::call(&lab, &cluster, size, fault.ingress());
     let met = fault.happen(&mut cluster, &partners);
     sleep_until(Instant::now() + SETTLE);
     let heard = partners.end();

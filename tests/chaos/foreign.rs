@@ -3,7 +3,7 @@
 
 mod baresip;
 mod browser;
-mod entrance;
+mod load_balancer;
 mod pjsua;
 mod shaken;
 mod sipp;

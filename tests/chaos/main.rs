@@ -47,7 +47,7 @@ fn a_second_copy_saves_the_calls_of_a_node_that_dies_with_its_backup() {
 }
 
 #[test]
-fn nodes_that_are_told_to_end_drop_no_call() {
+fn nodes_that_are_asked_to_stop_drop_no_call() {
     faults::survive(SMALL, Fault::Ending);
 }
 
@@ -59,7 +59,7 @@ fn calls_outlive_two_nodes_that_are_killed_one_after_the_other() {
 // Calls of which both copies were gone are lost: none to five of 26 in five runs, and of those that rang their records.
 #[test]
 fn a_node_is_killed_while_it_takes_over_calls() {
-    faults::survive(SMALL, Fault::KillHeir);
+    faults::survive(SMALL, Fault::KillSuccessor);
 }
 
 #[test]

@@ -73,9 +73,9 @@ fn tables(text: &str) -> String {
 }
 
 /// From the PBX, with numbers that it may show, to numbers of the carrier.
-fn options(caller: SocketAddr, callee: Option<SocketAddr>, entrances: &[SocketAddr]) -> Options {
-    let mut options = Options::new(caller, callee, entrances[0]);
-    options.more_targets = entrances[1..].to_vec();
+fn options(caller: SocketAddr, callee: Option<SocketAddr>, ingresses: &[SocketAddr]) -> Options {
+    let mut options = Options::new(caller, callee, ingresses[0]);
+    options.more_targets = ingresses[1..].to_vec();
     options.duration = HOLD;
     options.caller_numbers = NumberRange { first: "+442071230100".into(), count: 100 };
     options.called_numbers = NumberRange { first: "+447700900000".into(), count: 10_000 };
@@ -83,7 +83,7 @@ fn options(caller: SocketAddr, callee: Option<SocketAddr>, entrances: &[SocketAd
 }
 
 /// The progress of the takeover of a failed node's calls.
-struct Course {
+struct TakeoverProgress {
     /// From the kill to the first one, and to the last one.
     first: Duration,
     last: Duration,
@@ -93,7 +93,7 @@ struct Course {
 }
 
 /// Watches calls move, until all have or the time is over.
-fn watch(held: &Progress, killed: Instant) -> Course {
+fn watch(held: &Progress, killed: Instant) -> TakeoverProgress {
     let mut samples = vec![(killed, 0)];
     holds_within(LIMIT, || {
         let moved = held.snapshot().moved;
@@ -103,7 +103,12 @@ fn watch(held: &Progress, killed: Instant) -> Course {
     });
     let first = samples.iter().find(|(_, moved)| *moved > 0).map_or(LIMIT, |(at, _)| *at - killed);
     let last = samples.last().map_or(LIMIT, |(at, _)| *at - killed);
-    Course { first, last, moved: samples.last().map_or(0, |(_, moved)| *moved), most: most_in_a_second(&samples) }
+    TakeoverProgress {
+        first,
+        last,
+        moved: samples.last().map_or(0, |(_, moved)| *moved),
+        most: most_in_a_second(&samples),
+    }
 }
 
 /// Answered calls that have a final record, and how many of them have more than one.
@@ -148,7 +153,7 @@ pub(crate) fn storm() {
     let course = watch(&held.progress, killed);
     let meanwhile = fresh.progress.snapshot().answered - before;
     let (fresh, held) = (fresh.end(), held.end());
-    let Course { first, last, moved, most } = course;
+    let TakeoverProgress { first, last, moved, most } = course;
     report(&format!(
         "{CALLS} calls of one node: {moved} led on, the first {:.2} s and the last {:.1} s after the kill; at most {most} in a second, \
          each to two partners",

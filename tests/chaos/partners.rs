@@ -43,13 +43,13 @@ impl Partners {
     /// Calls into every site, or into one alone. Returns when as many calls are open as there will be.
     #[track_caller]
     pub(crate) fn call(lab: &Lab, cluster: &Cluster<'_>, size: Size, site: Option<&str>) -> Self {
-        let entrances = cluster.members().iter().zip(cluster.sip());
-        let entrances = entrances.filter(|(member, _)| site.is_none_or(|site| member.site() == site));
-        let entrances: Vec<SocketAddr> =
-            entrances.map(|(_, sip)| sip.parse().expect("an address and a port")).collect();
+        let ingresses = cluster.members().iter().zip(cluster.sip());
+        let ingresses = ingresses.filter(|(member, _)| site.is_none_or(|site| member.site() == site));
+        let ingresses: Vec<SocketAddr> =
+            ingresses.map(|(_, sip)| sip.parse().expect("an address and a port")).collect();
         let (pbx, carrier) = (SocketAddr::new(lab.host(PBX), 5060), SocketAddr::new(lab.host(ALPHA), CARRIER_PORT));
-        let mut options = Options::new(pbx, Some(carrier), entrances[0]);
-        options.more_targets = entrances[1..].to_vec();
+        let mut options = Options::new(pbx, Some(carrier), ingresses[0]);
+        options.more_targets = ingresses[1..].to_vec();
         options.rate = size.rate.into();
         options.duration = LONGEST;
         options.hold = Duration::from_secs(size.hold_s);

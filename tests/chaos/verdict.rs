@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::faults::{Fault, Met};
+use crate::faults::{Fault, FaultImpact};
 use crate::partners::Size;
 use load::Report;
 use tests::Cluster;
@@ -19,7 +19,7 @@ const RESCUED: u64 = 95;
 /// See the module.
 pub(crate) struct Verdict {
     name: &'static str,
-    met: Met,
+    met: FaultImpact,
     heard: Report,
     /// The callers' Call-IDs that have a final CDR. A call that got a 503 has one from each node that it tried.
     callers: BTreeSet<String>,
@@ -31,7 +31,7 @@ pub(crate) struct Verdict {
 }
 
 impl Verdict {
-    pub(crate) fn of(name: &'static str, met: Met, heard: Report) -> Self {
+    pub(crate) fn of(name: &'static str, met: FaultImpact, heard: Report) -> Self {
         let (callers, finals, answered, refused) = Default::default();
         Self { name, met, heard, callers, finals, answered, refused }
     }
@@ -61,7 +61,7 @@ impl Verdict {
     fn unknown(&self) -> u64 {
         let cancelled = self.heard.failures.get("no response to CANCEL").copied().unwrap_or(0);
         let unanswered = self.heard.failed - self.heard.failed_answered;
-        if self.met.doomed > 0 { unanswered.min(self.heard.failed_ringing + cancelled) } else { 0 }
+        if self.met.at_risk > 0 { unanswered.min(self.heard.failed_ringing + cancelled) } else { 0 }
     }
 
     pub(crate) fn has_all_records(&self) -> bool {
@@ -124,9 +124,9 @@ impl Verdict {
             let twins = self.twins();
             format!("{}: {failures:?}, {callees:?}\n{heard}\n{refused}\n{twins}{}", self.name, cluster.logs())
         };
-        let doomed = self.met.doomed;
-        assert!(heard.answered > 0 && heard.still_open <= doomed, "{}", why());
-        assert!(heard.failed_answered <= doomed, "an established call was lost: {}", why());
+        let at_risk = self.met.at_risk;
+        assert!(heard.answered > 0 && heard.still_open <= at_risk, "{}", why());
+        assert!(heard.failed_answered <= at_risk, "an established call was lost: {}", why());
         assert_eq!(heard.stale, 0, "a former owner was heard: {}", why());
         assert!(self.lost() <= self.unknown() && self.doubled() == 0, "records: {}", why());
         // A call that was placed at two entrances is two calls to the switch, and may be answered twice.
@@ -135,7 +135,7 @@ impl Verdict {
         let bad = heard.audio.as_ref().map_or(0, |audio| audio.bad_samples);
         assert_eq!(bad, 0, "somebody heard something else than was said: {}", why());
         match fault {
-            Fault::KillHeir | Fault::Storm => {}
+            Fault::KillSuccessor | Fault::Storm => {}
             Fault::Cut | Fault::Rolling | Fault::Upgrade | Fault::Ending => assert_eq!(heard.failed, 0, "{}", why()),
             Fault::KillFollower | Fault::KillLeader | Fault::KillTwo | Fault::KillBoth | Fault::Pause => {
                 let ringing = self.met.carried * size.ring_ms / (size.hold_s * 1_000 + size.ring_ms);

@@ -17,13 +17,13 @@ use tonic::{Code, Status};
 use crate::calls::wide;
 use crate::distance::steady;
 use crate::raw::{
-    Answers, Ask, CONTROL, Control, HELLO, Heartbeat, Hello, Identity, PARCELS, Parcels, RAFT, RaftMessage, RaftReply,
-    Raw, Release, ReleasedShard, join, nobody,
+    Answers, Ask, CONTROL, Control, HELLO, Heartbeat, Hello, Identity, MESSAGES, MessageFrame, RAFT, RaftMessage,
+    RaftReply, Raw, Release, ReleasedShard, anonymous, join,
 };
 
 const WAIT: Duration = Duration::from_secs(4);
 /// Whatever has to come by itself comes within this, on a busy machine too.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// A live reader takes the next message within this time.
 const TAKEN: Duration = Duration::from_secs(1);
 /// A connection that sends nothing valid is closed within this time.
@@ -90,8 +90,11 @@ fn no_grpc(node: &Member) {
 }
 
 #[track_caller]
-fn is(told: &Status, code: Code, words: &str) {
-    assert!(told.code() == code && told.message().contains(words), "{code:?} with `{words}` expected: {told:?}");
+fn is(reported: &Status, code: Code, words: &str) {
+    assert!(
+        reported.code() == code && reported.message().contains(words),
+        "{code:?} with `{words}` expected: {reported:?}"
+    );
 }
 
 /// gRPC requests from a client that claims a false identity.
@@ -100,7 +103,7 @@ async fn strangers(raw: &Raw, lon: &Identity) {
     is(&nothing, Code::Unimplemented, "");
     let nothing = raw.ask::<Hello, Hello>("/nobody.v9.Other/Hello", Hello::default()).await.expect_err("no such thing");
     is(&nothing, Code::Unimplemented, "");
-    let long = Identity { name: "x".repeat(TOO_LARGE), ..nobody() };
+    let long = Identity { name: "x".repeat(TOO_LARGE), ..anonymous() };
     let large =
         raw.ask::<Hello, Hello>(HELLO, Hello { from: Some(long), news: Vec::new() }).await.expect_err("too large");
     is(&large, Code::OutOfRange, "too large");
@@ -111,14 +114,14 @@ async fn strangers(raw: &Raw, lon: &Identity) {
         to.send(Control { opening: Some(me), ..Control::default() }).await.expect("room");
         raw.stream::<Control, Control>(path, sent).await.map(drop)
     };
-    for path in [CONTROL, PARCELS] {
+    for path in [CONTROL, MESSAGES] {
         let older = Identity { incarnation: 0, ..lon.clone() };
         is(&open(older, path).await.expect_err("an older life"), Code::FailedPrecondition, "incarnation");
         let renamed = Identity { name: "ams-1".to_owned(), ..lon.clone() };
         is(&open(renamed, path).await.expect_err("another's number"), Code::PermissionDenied, "is lon-1, not ams-1");
         let unknown = Identity { node: 99, name: "x".to_owned(), ..lon.clone() };
         is(&open(unknown, path).await.expect_err("no member"), Code::NotFound, "not known");
-        is(&open(nobody(), path).await.expect_err("of no cluster"), Code::FailedPrecondition, "no cluster");
+        is(&open(anonymous(), path).await.expect_err("of no cluster"), Code::FailedPrecondition, "no cluster");
     }
     for call in 0..8 {
         let message = RaftMessage { from: Some(lon.clone()), call, body: garbage(u64::from(call), 5_000) };
@@ -131,15 +134,15 @@ async fn never_reads(node: &Member, me: &Identity) {
     let full = |queue: &str| node.metric("tandem_queue_full_total", &format!("queue=\"{queue}\""));
     // Do this first, because it is fenced a second after its last heartbeat.
     let raw = Raw::to(node).await.expect("it listens");
-    let (to, sent): (Sender<Parcels>, _) = channel(64);
-    to.send(Parcels { opening: Some(me.clone()), ..Parcels::default() }).await.expect("room");
-    let unread = raw.stream::<_, Answers>(PARCELS, sent).await.expect("it is admitted");
+    let (to, sent): (Sender<MessageFrame>, _) = channel(64);
+    to.send(MessageFrame { opening: Some(me.clone()), ..MessageFrame::default() }).await.expect("room");
+    let unread = raw.stream::<_, Answers>(MESSAGES, sent).await.expect("it is admitted");
     let (mut id, mut is_heard, began) = (0, true, Instant::now());
     while is_heard && full("mesh") < 1.0 {
         for _ in 0..5_000 {
             id += 1;
             let ask = Ask { id, kind: 6, body: garbage(id, 200) };
-            let sent = to.send(Parcels { ask: Some(ask), ..Parcels::default() });
+            let sent = to.send(MessageFrame { ask: Some(ask), ..MessageFrame::default() });
             is_heard = match tokio::time::timeout(TAKEN, sent).await {
                 Ok(sent) => sent.is_ok(),
                 // It sends no heartbeats, so if its requests take three seconds it is fenced meanwhile and the node
@@ -147,7 +150,7 @@ async fn never_reads(node: &Member, me: &Identity) {
                 // responses unread.
                 Err(_) => {
                     let seen = node.sees(&me.name);
-                    assert!(began.elapsed() < PATIENCE, "nobody reads question {id} of a member, seen as {seen:?}");
+                    assert!(began.elapsed() < TIMEOUT, "nobody reads question {id} of a member, seen as {seen:?}");
                     seen.is_some_and(|seen| seen["state"] == "up")
                 }
             };
@@ -176,7 +179,7 @@ async fn never_reads(node: &Member, me: &Identity) {
         }
         assert!(sent_us < 2_000_000, "what is not read is kept somewhere");
         let seen = node.sees(&me.name);
-        assert!(began.elapsed() < PATIENCE, "it is not cut off after {sent_us} heartbeats, and is seen as {seen:?}");
+        assert!(began.elapsed() < TIMEOUT, "it is not cut off after {sent_us} heartbeats, and is seen as {seen:?}");
     }
     drop(unread);
     report(&format!("{sent_us} heartbeats and {id} questions, of which no answer was read"));
@@ -188,15 +191,15 @@ async fn mute_streams(raw: &Raw) {
         let raw = raw.clone();
         tokio::spawn(async move {
             let (held, sent) = channel::<Control>(1);
-            let told = raw.stream::<Control, Control>(CONTROL, sent).await;
+            let reported = raw.stream::<Control, Control>(CONTROL, sent).await;
             drop(held);
-            told.map(drop)
+            reported.map(drop)
         })
     };
     let streams: Vec<_> = (0..STREAMS).map(open).collect();
     for stream in streams {
-        let told = tokio::time::timeout(Duration::from_secs(30), stream).await.expect("it ends").expect("no fault");
-        is(&told.expect_err("it was never opened"), Code::DeadlineExceeded, "identifies its sender");
+        let reported = tokio::time::timeout(Duration::from_secs(30), stream).await.expect("it ends").expect("no fault");
+        is(&reported.expect_err("it was never opened"), Code::DeadlineExceeded, "identifies its sender");
     }
 }
 
@@ -207,7 +210,7 @@ async fn mute_connections(node: &Member) {
     wait_until("some are refused", WAIT, || refused(node, "connections") > full);
     let began = Instant::now();
     loop {
-        let hello = async { Raw::to(node).await.ok()?.hello(nobody()).await.ok() };
+        let hello = async { Raw::to(node).await.ok()?.hello(anonymous()).await.ok() };
         if let Ok(Some(_)) = tokio::time::timeout(Duration::from_secs(1), hello).await {
             break;
         }
@@ -219,7 +222,7 @@ async fn mute_connections(node: &Member) {
 async fn abuse(cluster: &Cluster<'_>, lab: &Lab) {
     let (node, leader) = (cluster.member("fra-1"), cluster.leader().expect("somebody leads"));
     let raw = Raw::to(node).await.expect("it listens");
-    let lon = Raw::to(cluster.member("lon-1")).await.expect("it listens").hello(nobody()).await.expect("who it is");
+    let lon = Raw::to(cluster.member("lon-1")).await.expect("it listens").hello(anonymous()).await.expect("who it is");
     let before = memory(node);
     no_grpc(node);
     strangers(&raw, &lon).await;
@@ -233,7 +236,7 @@ async fn abuse(cluster: &Cluster<'_>, lab: &Lab) {
         node: joined.node,
         name: "rude-1".to_owned(),
         incarnation: joined.incarnation,
-        ..nobody()
+        ..anonymous()
     };
     let began = Instant::now();
     loop {
@@ -241,7 +244,7 @@ async fn abuse(cluster: &Cluster<'_>, lab: &Lab) {
         if greeted.is_ok() && seen.is_some() {
             break;
         }
-        assert!(began.elapsed() < PATIENCE, "a new member is greeted with {greeted:?}, and seen as {seen:?}");
+        assert!(began.elapsed() < TIMEOUT, "a new member is greeted with {greeted:?}, and seen as {seen:?}");
     }
     never_reads(node, &me).await;
     mute_streams(&raw).await;
@@ -275,7 +278,7 @@ fn meanwhile(cluster: &Cluster<'_>, pbx: &Agent, ended: &AtomicBool) -> Waits {
 }
 
 #[test]
-fn whatever_comes_to_the_port_of_the_mesh_harms_nobody() {
+fn garbage_on_the_mesh_port_is_harmless() {
     let lab = Lab::shared();
     let (cluster, pbx, _carrier) = wide(&lab);
     let ended = AtomicBool::new(false);

@@ -235,9 +235,13 @@ fn a_web_hook_is_called_while_a_long_call_spends_the_money() {
     let node = node_with(&lab, &prices);
     let (pbx, _carrier) = (Agent::bind(&lab, CALLER, PORT), Agent::bind(&lab, GATEWAY, PORT));
     let call = pbx.dial(&node.sip(), "4420123456", WAIT).expect("answered");
-    let told = hooked(&billing);
-    assert_eq!((told["event"].as_str(), told["account"].as_str()), (Some("balance_below"), Some("acme")), "{told}");
-    assert!((0..9_500_000).contains(&millionths(told["balance"].as_str().expect("an amount"))), "{told}");
+    let reported = hooked(&billing);
+    assert_eq!(
+        (reported["event"].as_str(), reported["account"].as_str()),
+        (Some("balance_below"), Some("acme")),
+        "{reported}"
+    );
+    assert!((0..9_500_000).contains(&millionths(reported["balance"].as_str().expect("an amount"))), "{reported}");
     let has = || balance(&node.json(&["accounts"]), "acme");
     assert_eq!((pbx.talking(), has()), (1, 10_000_000), "no record says it yet");
     assert_eq!(pbx.ask(&call, "BYE", &node.sip()).map(|(code, _)| code), Some(200));
@@ -247,26 +251,26 @@ fn a_web_hook_is_called_while_a_long_call_spends_the_money() {
 }
 
 #[track_caller]
-fn says(node: &Node<'_>, words: &[&str], status: i32, parts: &[&str]) {
-    let (code, said) = node.cli(words);
-    assert!(code == Some(status) && parts.iter().all(|part| said.contains(part)), "{words:?}: {code:?} {said}");
+fn run_cli(node: &Node<'_>, words: &[&str], status: i32, parts: &[&str]) {
+    let (code, output) = node.cli(words);
+    assert!(code == Some(status) && parts.iter().all(|part| output.contains(part)), "{words:?}: {code:?} {output}");
 }
 
 #[test]
-fn a_payment_is_booked_once_and_what_is_wrong_with_one_is_said() {
+fn a_payment_is_booked_once_and_what_is_wrong_with_one_is_reported() {
     let lab = Lab::shared();
     let node = node(&lab);
     let pay = |words: &[&'static str]| [&["accounts", "pay"][..], words].concat();
-    says(&node, &pay(&["acme", "100.00", "--ref", "SEPA 1"]), 0, &["100.00 posted as `SEPA 1`", "acme has 1100.00"]);
-    says(&node, &pay(&["acme", "100", "--ref", "SEPA 1"]), 0, &[": nothing has changed", "1100.00"]);
-    says(&node, &pay(&["acme", "90", "--ref", "SEPA 1"]), 2, &["SEPA 1", "with the amount 100.00, not 90.00"]);
-    says(&node, &pay(&["acme", "1.005", "--ref", "SEPA 2"]), 2, &["amount", "3 decimals, but EUR has 2"]);
-    says(&node, &pay(&["acme", "12,50", "--ref", "SEPA 2"]), 2, &["`12,50` is not a valid amount"]);
-    says(&node, &pay(&["acne", "5", "--ref", "SEPA 2"]), 2, &["no account `acne`", "did you mean `acme`?"]);
-    says(&node, &pay(&["acme", "-5", "--ref", "SEPA 2"]), 2, &["reduces the balance", "--correction"]);
+    run_cli(&node, &pay(&["acme", "100.00", "--ref", "SEPA 1"]), 0, &["100.00 posted as `SEPA 1`", "acme has 1100.00"]);
+    run_cli(&node, &pay(&["acme", "100", "--ref", "SEPA 1"]), 0, &[": nothing has changed", "1100.00"]);
+    run_cli(&node, &pay(&["acme", "90", "--ref", "SEPA 1"]), 2, &["SEPA 1", "with the amount 100.00, not 90.00"]);
+    run_cli(&node, &pay(&["acme", "1.005", "--ref", "SEPA 2"]), 2, &["amount", "3 decimals, but EUR has 2"]);
+    run_cli(&node, &pay(&["acme", "12,50", "--ref", "SEPA 2"]), 2, &["`12,50` is not a valid amount"]);
+    run_cli(&node, &pay(&["acne", "5", "--ref", "SEPA 2"]), 2, &["no account `acne`", "did you mean `acme`?"]);
+    run_cli(&node, &pay(&["acme", "-5", "--ref", "SEPA 2"]), 2, &["reduces the balance", "--correction"]);
     let correction = pay(&["acme", "-0.000001", "--ref", "note 9", "--correction", "paid twice"]);
-    says(&node, &correction, 0, &["acme has 1099.999999"]);
-    says(&node, &["accounts", "payments", "acme"], 0, &["SEPA 1", "note 9", "paid twice"]);
+    run_cli(&node, &correction, 0, &["acme has 1099.999999"]);
+    run_cli(&node, &["accounts", "payments", "acme"], 0, &["SEPA 1", "note 9", "paid twice"]);
     assert_eq!(balance(&node.json(&["accounts"]), "acme"), 1_099_999_999);
 }
 
@@ -287,9 +291,9 @@ fn no_file_of_tables_changes_what_an_account_has() {
 
     let exported = node.cli(&["export"]).1;
     let exported = lab.write("exported.toml", &exported);
-    says(&node, &["apply", "-f", &exported.to_string_lossy()], 0, &["nothing to change"]);
+    run_cli(&node, &["apply", "-f", &exported.to_string_lossy()], 0, &["nothing to change"]);
     let more = lab.write("more.toml", &PRICES.replace("1000.00", "3000.00"));
-    says(&node, &["apply", "-f", &more.to_string_lossy()], 0, &["the opening balance is already posted"]);
+    run_cli(&node, &["apply", "-f", &more.to_string_lossy()], 0, &["the opening balance is already posted"]);
     node.kill();
     node.restart();
     assert_eq!(has(&node), 1_000_000_000 - cost);
@@ -301,7 +305,7 @@ fn no_file_of_tables_changes_what_an_account_has() {
         let file = lab.write("renamed.toml", &text.replace("\"acme\"", &format!("\"{name}\"")));
         file.to_string_lossy().into_owned()
     };
-    says(
+    run_cli(
         &node,
         &["apply", "--prune", "-f", &called("acme-ltd")],
         0,
@@ -310,8 +314,8 @@ fn no_file_of_tables_changes_what_an_account_has() {
     let listing = node.json(&["accounts"]);
     assert_eq!(account(&listing, "acme")["billing"], "removed");
     assert_eq!((balance(&listing, "acme"), balance(&listing, "acme-ltd")), (1_000_000_000 - cost, 0));
-    says(&node, &["accounts", "pay", "acme", "5", "--ref", "late"], 2, &["has been deleted"]);
-    says(&node, &["apply", "-f", &called("acme")], 0, &["+ account acme"]);
+    run_cli(&node, &["accounts", "pay", "acme", "5", "--ref", "late"], 2, &["has been deleted"]);
+    run_cli(&node, &["apply", "-f", &called("acme")], 0, &["+ account acme"]);
     assert_eq!(has(&node), 1_000_000_000 - cost);
 }
 
@@ -325,29 +329,29 @@ fn a_backup_brings_the_balances_to_another_cluster_once() {
     talk(&pbx, &first);
     let cost = cost(&first.wait_cdrs(1));
     drop((pbx, carrier));
-    says(&first, &["accounts", "pay", "acme", "7.50", "--ref", "SEPA 1"], 0, &["posted"]);
+    run_cli(&first, &["accounts", "pay", "acme", "7.50", "--ref", "SEPA 1"], 0, &["posted"]);
     let has = |node: &Node<'_>| balance(&node.json(&["accounts"]), "acme");
     let left = 1_007_500_000 - cost;
     wait_until("the call is charged", WAIT, || has(&first) == left);
-    says(&first, &["backup", &file], 0, &["rows of revision"]);
+    run_cli(&first, &["backup", &file], 0, &["rows of revision"]);
     // In the backup's own cluster the ledger is unchanged.
-    says(&first, &["accounts", "pay", "acme", "1", "--ref", "SEPA 2"], 0, &["posted"]);
-    says(&first, &["restore", &file], 0, &["nothing to change"]);
+    run_cli(&first, &["accounts", "pay", "acme", "1", "--ref", "SEPA 2"], 0, &["posted"]);
+    run_cli(&first, &["restore", &file], 0, &["nothing to change"]);
     assert_eq!(has(&first), left + 1_000_000);
     first.stop();
     fs::remove_dir_all(lab.path("data")).expect("its disk is lost");
 
     let fresh = Node::start(&lab, &Tables::default().with("[[account]]\nname = \"else\"\ncurrency = \"EUR\""));
     for _ in 0..2 {
-        says(&fresh, &["restore", &file], 0, &["balances of"]);
+        run_cli(&fresh, &["restore", &file], 0, &["balances of"]);
         assert_eq!(has(&fresh), left);
     }
-    says(&fresh, &["accounts", "pay", "acme", "7.50", "--ref", "SEPA 1"], 0, &[": nothing has changed"]);
+    run_cli(&fresh, &["accounts", "pay", "acme", "7.50", "--ref", "SEPA 1"], 0, &[": nothing has changed"]);
 }
 
 /// Those who are asked say which they are.
 #[test]
-fn every_node_tells_the_same_of_accounts() {
+fn every_node_reports_the_same_of_accounts() {
     let lab = Lab::shared();
     let (cluster, _pbx, _carrier) = wide(&lab);
     priced(&cluster);
@@ -376,18 +380,18 @@ fn a_prepaid_carrier_is_used_only_while_we_have_credit_with_it() {
     let is_routed = |node: &Node<'_>| node.cli(&["route", "pbx", "4420123456"]).0 == Some(0);
     let owed = |node: &Node<'_>| account(&node.json(&["accounts"]), "alpha")["vendor"]["balance"].clone();
     wait_until("the unpaid carrier is skipped", WAIT, || !is_routed(&node));
-    says(&node, &["accounts", "pay", "alpha", "1", "--vendor", "--ref", "wire 1"], 0, &["with alpha has 1.00"]);
+    run_cli(&node, &["accounts", "pay", "alpha", "1", "--vendor", "--ref", "wire 1"], 0, &["with alpha has 1.00"]);
     wait_until("the paid carrier is used", WAIT, || is_routed(&node));
     let explained = ["first increment at 1.25", "a call of 6 s loses 1.17757 EUR (sold 1/1, bought 60/60)"];
-    says(&node, &["route", "pbx", "4420123456"], 0, &explained);
+    run_cli(&node, &["route", "pbx", "4420123456"], 0, &explained);
     talk(&pbx, &node);
     assert_eq!(node.wait_cdrs(1)[0].buy_amount, "1.250000");
     wait_until("the carrier runs dry", WAIT, || !is_routed(&node));
     assert_eq!(pbx.dial(&node.sip(), "4420123456", WAIT).err(), Some(404));
-    says(&node, &["route", "pbx", "4420123456"], 1, &["our credit with alpha is used up"]);
+    run_cli(&node, &["route", "pbx", "4420123456"], 1, &["our credit with alpha is used up"]);
     assert_eq!(node.metric("tandem_vendor_balance", "account=\"alpha\""), -0.25);
-    says(&node, &["accounts"], 0, &["-0.25", "skipped: no credit"]);
-    says(&node, &["accounts", "payments", "alpha", "--vendor"], 0, &["wire 1"]);
+    run_cli(&node, &["accounts"], 0, &["-0.25", "skipped: no credit"]);
+    run_cli(&node, &["accounts", "payments", "alpha", "--vendor"], 0, &["wire 1"]);
     drop((pbx, carrier));
 
     node.kill();
@@ -395,10 +399,10 @@ fn a_prepaid_carrier_is_used_only_while_we_have_credit_with_it() {
     wait_until("the carrier is still skipped", WAIT, || !is_routed(&node));
     assert_eq!((owed(&node), balance(&node.json(&["accounts"]), "alpha")), ("-0.25".into(), 0));
     let path = lab.path("vendors.backup");
-    says(&node, &["backup", &path.to_string_lossy()], 0, &["rows of revision"]);
+    run_cli(&node, &["backup", &path.to_string_lossy()], 0, &["rows of revision"]);
     drop(node);
     let lab = Lab::shared();
     let fresh = Node::start(&lab, &Tables::default().with("[[account]]\nname = \"else\"\ncurrency = \"EUR\""));
-    says(&fresh, &["restore", &path.to_string_lossy()], 0, &["balances of"]);
+    run_cli(&fresh, &["restore", &path.to_string_lossy()], 0, &["balances of"]);
     assert_eq!(owed(&fresh), "-0.25");
 }

@@ -63,8 +63,8 @@ fn nodes_get_new_addresses_one_after_the_other_and_then_all_at_once() {
         readdress(&lab, &mut cluster, &[name], NEW[0]);
         cluster.type_at(name, start, &[]);
         cluster.wait_formed();
-        let said = cluster.type_at(name, status, &[]);
-        report(&format!("{name} has moved: {}", said.lines().next().unwrap_or_default()));
+        let output = cluster.type_at(name, status, &[]);
+        report(&format!("{name} has moved: {}", output.lines().next().unwrap_or_default()));
     }
     all_know_where_all_are(&cluster);
     assert!(cluster.members().iter().all(|member| tables(member) == before));

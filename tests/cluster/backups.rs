@@ -43,8 +43,8 @@ fn a_backup_brings_all_tables_back_as_one_revision() {
     let whole = done(node.cli(&["export"]));
     let path = lab.path("tables.backup");
     let file = path.to_string_lossy();
-    let said = done(node.cli(&["backup", &file]));
-    assert!(said.contains("rows of revision"), "{said}");
+    let output = done(node.cli(&["backup", &file]));
+    assert!(output.contains("rows of revision"), "{output}");
     let mode = std::os::unix::fs::MetadataExt::mode(&fs::metadata(&path).expect("it is there"));
     assert_eq!(mode & 0o777, 0o600, "it holds secrets");
     assert_eq!(node.cli(&["backup", &file]).0, Some(2), "nothing is overwritten");
@@ -55,11 +55,11 @@ fn a_backup_brings_all_tables_back_as_one_revision() {
     node.put_tables(other).expect("a change");
     let (changed, revision) = (done(node.cli(&["export"])), node.own_revision());
     assert_ne!(changed, whole);
-    let said = done(node.cli(&["restore", &file, "--dry-run"]));
-    assert!(said.contains("- account new") && said.contains("not made"), "{said}");
+    let output = done(node.cli(&["restore", &file, "--dry-run"]));
+    assert!(output.contains("- account new") && output.contains("not made"), "{output}");
     assert_eq!((node.own_revision(), done(node.cli(&["export"]))), (revision, changed));
-    let said = done(node.cli(&["restore", &file, "-m", "as it was"]));
-    assert!(said.contains("change(s) made"), "{said}");
+    let output = done(node.cli(&["restore", &file, "-m", "as it was"]));
+    assert!(output.contains("change(s) made"), "{output}");
     cluster.wait_revision(revision + 1, EVERYWHERE);
     for member in cluster.members() {
         assert!(done(member.cli(&["export"])) == whole, "{} has other tables", member.name());
@@ -74,9 +74,9 @@ fn a_backup_brings_all_tables_back_as_one_revision() {
     bytes[at] = b'2';
     fs::write(&path, &bytes).expect("writable");
     let revision = node.own_revision();
-    let (status, said) = node.cli(&["restore", &file]);
-    assert_eq!(status, Some(2), "{said}");
-    assert!(said.contains("checksum") && said.contains("tables.backup"), "{said}");
+    let (status, output) = node.cli(&["restore", &file]);
+    assert_eq!(status, Some(2), "{output}");
+    assert!(output.contains("checksum") && output.contains("tables.backup"), "{output}");
     assert_eq!(node.own_revision(), revision);
 }
 
@@ -97,8 +97,9 @@ fn a_backup_is_restored_on_another_cluster() {
         let ours = |word| if word == PRINTED { &*file } else { word };
         done(fresh.cli(&words.into_iter().map(ours).collect::<Vec<_>>()))
     };
-    let said: Vec<String> = Page::read("operate/backup.md").commands("Test your backups").iter().map(type_in).collect();
-    assert_eq!(said.last(), Some(&whole), "secrets included");
+    let output: Vec<String> =
+        Page::read("operate/backup.md").commands("Test your backups").iter().map(type_in).collect();
+    assert_eq!(output.last(), Some(&whole), "secrets included");
 }
 
 #[test]
@@ -118,9 +119,9 @@ fn a_million_rows_come_back() {
     fs::remove_dir_all(lab.path("data")).expect("its disk is lost");
     let fresh = Node::start(&lab, &Tables::default().with(OTHER));
     let began = Instant::now();
-    let said = done(fresh.cli(&["restore", &file]));
+    let output = done(fresh.cli(&["restore", &file]));
     let restored = began.elapsed();
     // The rates and their deck, and the account that goes.
-    assert!(said.contains("1,000,002 change(s) made"), "{}", said.lines().rev().take(9).collect::<String>());
+    assert!(output.contains("1,000,002 change(s) made"), "{}", output.lines().rev().take(9).collect::<String>());
     report(&format!("a million rates: {} MB in {saved:?}, and back in {restored:?}", bytes >> 20));
 }

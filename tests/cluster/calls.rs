@@ -107,16 +107,16 @@ fn new_calls_that_reach_a_drained_node_are_served() {
     let lab = Lab::shared();
     let (cluster, pbx, _carrier) = wide(&lab);
     let (drained, node) = (cluster.member("fra-1"), cluster.member("fra-1").sip());
-    let (status, said) = cluster.member("lon-1").cli(&["cluster", "drain", "fra-1"]);
-    assert_eq!(status, Some(0), "{said}");
+    let (status, output) = cluster.member("lon-1").cli(&["cluster", "drain", "fra-1"]);
+    assert_eq!(status, Some(0), "{output}");
     for number in 0..20 {
         let call = pbx.dial(&node, "4420123456", WAIT);
         let call = call.unwrap_or_else(|code| panic!("call {number} was refused with {code}\n{}", cluster.logs()));
         assert_eq!(pbx.ask(&call, "BYE", &node).map(|(code, _)| code), Some(200));
     }
     assert!(drained.metric("tandem_calls_passed_total", "") >= 20.0);
-    let (status, said) = cluster.member("lon-1").cli(&["cluster", "undrain", "fra-1"]);
-    assert_eq!(status, Some(0), "{said}");
+    let (status, output) = cluster.member("lon-1").cli(&["cluster", "undrain", "fra-1"]);
+    assert_eq!(status, Some(0), "{output}");
 }
 
 /// Calls that are drained away, and how long they may take to come back: their former node carries their media for three seconds first.
@@ -147,8 +147,8 @@ fn drained_calls_go_back_where_they_came_from_when_their_new_node_dies() {
     wait_until("the calls are at the other node", WAIT, || {
         lon.metric("tandem_calls_active", "direction=\"ingress\"") == all
     });
-    let (status, said) = lon.cli(&["cluster", "undrain", "fra-1"]);
-    assert_eq!(status, Some(0), "{said}");
+    let (status, output) = lon.cli(&["cluster", "undrain", "fra-1"]);
+    assert_eq!(status, Some(0), "{output}");
     wait_until("their former node has a copy of each", WAIT, || fra.metric("tandem_checkpoints_kept", "") == all);
     cluster.kill("lon-1");
     for call in &calls {

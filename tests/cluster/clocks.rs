@@ -58,8 +58,8 @@ impl World<'_> {
             for (call, node) in &self.standing {
                 // Packets queued in the sockets when a clock jumps ahead are dropped, because the machine may have been
                 // paused. They are retransmitted.
-                let told = (0..2).find_map(|_| self.pbx.ask(call, "INFO", node)).map(|(code, _)| code);
-                assert_eq!(told, Some(200), "a standing call at {node}\n{}", self.cluster.logs());
+                let reported = (0..2).find_map(|_| self.pbx.ask(call, "INFO", node)).map(|(code, _)| code);
+                assert_eq!(reported, Some(200), "a standing call at {node}\n{}", self.cluster.logs());
                 let called = self.pbx.dial(node, NUMBER, WAIT);
                 let called = called.unwrap_or_else(|code| panic!("{node}: {code}\n{}", self.cluster.logs()));
                 assert_eq!(self.pbx.ask(&called, "BYE", node).map(|(code, _)| code), Some(200), "at {node}");
@@ -129,8 +129,11 @@ fn jumps(world: &World<'_>, clock: &WallClock) {
     assert_eq!(world.pbx.ask(own, "BYE", node).map(|(code, _)| code), Some(200));
     let lasted = u64::try_from(world.began.elapsed().as_millis()).expect("short");
     let record = world.record(own);
-    let told = record.duration_ms.expect("it was answered");
-    assert!(told <= lasted && told + 2_000 >= lasted, "the call lasted {lasted} ms, the record says {record:?}");
+    let reported = record.duration_ms.expect("it was answered");
+    assert!(
+        reported <= lasted && reported + 2_000 >= lasted,
+        "the call lasted {lasted} ms, the record says {record:?}"
+    );
     for ((call, began), ahead) in short {
         let record = world.record(&call);
         let shown = seconds(&record.started) - began;

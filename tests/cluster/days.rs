@@ -33,9 +33,9 @@ const IN_PART: [&str; 6] = [
 fn types(cluster: &mut Cluster<'_>, at: &str, commands: &[String], instead: &[(&str, &str)]) -> String {
     let mut all = String::new();
     for command in commands {
-        let said = cluster.type_at(at, command, instead);
-        report(&format!("{command}: {}", said.lines().last().unwrap_or_default()));
-        all.push_str(&said);
+        let output = cluster.type_at(at, command, instead);
+        report(&format!("{command}: {}", output.lines().last().unwrap_or_default()));
+        all.push_str(&output);
     }
     all
 }
@@ -45,24 +45,24 @@ fn undo(cluster: &mut Cluster<'_>) {
     let revision = cluster.apply(FIRST, WRONG);
     cluster.wait_revision(revision, WAIT);
     let commands = Page::read("operate/backup.md").commands("Undo a configuration change");
-    let said = types(cluster, OTHERS[0], &commands, &[("42", &revision.to_string())]);
-    assert_eq!(said.matches("- account wrong").count(), 2, "shown, and done: {said}");
+    let output = types(cluster, OTHERS[0], &commands, &[("42", &revision.to_string())]);
+    assert_eq!(output.matches("- account wrong").count(), 2, "shown, and done: {output}");
 }
 
 /// Payments, a correction, and another name for an account.
 fn pay(cluster: &mut Cluster<'_>) {
     let page = Page::read("operate/accounts.md");
     let before = balance(&cluster.member(FIRST).json(&["accounts"]), "acme");
-    let said = types(cluster, OTHERS[1], &page.commands("Payments"), &[]);
-    assert!(said.contains("SEPA 2026-12-23/71"), "{said}");
-    let said = types(cluster, FIRST, &page.commands("Vendor balances"), &[]);
-    assert!(said.contains("wire 2026-12/4"), "{said}");
+    let output = types(cluster, OTHERS[1], &page.commands("Payments"), &[]);
+    assert!(output.contains("SEPA 2026-12-23/71"), "{output}");
+    let output = types(cluster, FIRST, &page.commands("Vendor balances"), &[]);
+    assert!(output.contains("wire 2026-12/4"), "{output}");
     types(cluster, FIRST, &page.commands("Rename or delete an account"), &[]);
-    let said = types(cluster, FIRST, &page.commands(""), &[]);
-    assert!(said.contains("acme-ltd"), "{said}");
+    let output = types(cluster, FIRST, &page.commands(""), &[]);
+    assert!(output.contains("acme-ltd"), "{output}");
     let has = |name| balance(&cluster.member(FIRST).json(&["accounts"]), name);
     // Calls that are up cost nothing yet.
-    assert_eq!((has("acme") - before, has("acme-ltd")), (224_300_000, 13_200_000), "{said}");
+    assert_eq!((has("acme") - before, has("acme-ltd")), (224_300_000, 13_200_000), "{output}");
 }
 
 /// Runs the commands that explain a call, and all those that the alert runbooks use for diagnosis.
@@ -71,9 +71,9 @@ fn look(cluster: &mut Cluster<'_>, lab: &Lab) {
     let call = calls["calls"][0]["id"].as_str().expect("calls are up").to_owned();
     let named = format!(" {call}");
     let instead = [("30.2.d316e1980042c201", &*call), ("NAME", "alpha"), (" ID", &*named)];
-    let said = types(cluster, OTHERS[0], &Page::read("operate/read-a-ladder.md").commands(""), &instead);
-    assert!(said.contains("INVITE") && said.contains("alpha"), "{said}");
-    assert!(lab.path("call.pcap").exists(), "{said}");
+    let output = types(cluster, OTHERS[0], &Page::read("operate/read-a-ladder.md").commands(""), &instead);
+    assert!(output.contains("INVITE") && output.contains("alpha"), "{output}");
+    assert!(lab.path("call.pcap").exists(), "{output}");
 
     let mut commands = Page::read("operate/alerts.md").mentions();
     // Other tests run the commands that intervene; these calls must continue.
@@ -102,10 +102,10 @@ fn find(cluster: &mut Cluster<'_>, phone: &Agent) {
     let logger = || cluster.members().iter().find(|member| member.log().contains("wrong passwords"));
     tests::process::wait_until("the failure to be logged", std::time::Duration::from_secs(5), || logger().is_some());
     let owner = logger().expect("logged").name().to_owned();
-    let said = types(cluster, &owner, &Page::read("operate/phones.md").commands(""), &[("anna", "alice")]);
+    let output = types(cluster, &owner, &Page::read("operate/phones.md").commands(""), &[("anna", "alice")]);
     assert!(
-        said.contains("auth: repeated wrong passwords from this address") && said.contains("line=\"alice\""),
-        "{said}"
+        output.contains("auth: repeated wrong passwords from this address") && output.contains("line=\"alice\""),
+        "{output}"
     );
 }
 
@@ -114,8 +114,8 @@ fn drain(cluster: &mut Cluster<'_>) {
     let commands = Page::read("operate/drain.md").commands("");
     let [drain, undrain] = &commands[..] else { panic!("{commands:?}") };
     let asked = cluster.member(FIRST).node().url();
-    let said = cluster.type_at(OTHERS[1], drain, &[("http://198.51.100.11:8060", &asked)]);
-    assert!(said.contains("it can be stopped"), "{said}");
+    let output = cluster.type_at(OTHERS[1], drain, &[("http://198.51.100.11:8060", &asked)]);
+    assert!(output.contains("it can be stopped"), "{output}");
     let carried = || cluster.member(OTHERS[1]).metric("tandem_calls_active", "");
     wait_until("it carries no call", WAIT, || carried() == 0.0);
     cluster.type_at(OTHERS[1], undrain, &[]);
@@ -132,8 +132,8 @@ fn measure(cluster: &mut Cluster<'_>, lab: &Lab) {
         ("192.0.2.92:5080", &*callee),
         ("--rate 50 --seconds 60 --hold 30", "--rate 5 --seconds 2 --hold 1"),
     ];
-    let said = types(cluster, FIRST, &Page::read("operate/capacity.md").commands("Measure"), &instead);
-    assert!(said.contains(" 0 failed"), "{said}");
+    let output = types(cluster, FIRST, &Page::read("operate/capacity.md").commands("Measure"), &instead);
+    assert!(output.contains(" 0 failed"), "{output}");
 }
 
 #[test]

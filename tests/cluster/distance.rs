@@ -124,12 +124,12 @@ fn three_sites_that_are_far_apart_are_one_switch() {
     assert!(longest < VISIBLE, "a change was in force everywhere after {longest:?}");
     let leader = cluster.leader().expect("somebody leads");
     cluster.kill(&leader);
-    let (began, other, mut said) = (Instant::now(), cluster.other_than(&leader), None);
+    let (began, other, mut output) = (Instant::now(), cluster.other_than(&leader), None);
     let taken = holds_within(WRITABLE + TRIP, || {
-        said = other.put_tables(&account("after")).err();
-        said.is_none()
+        output = other.put_tables(&account("after")).err();
+        output.is_none()
     });
     let took = began.elapsed();
     report(&format!("80 ms apart: writable {took:?} after the death of the leader"));
-    assert!(taken && took < WRITABLE + TRIP, "no change was taken within {took:?}: {said:?}\n{}", cluster.logs());
+    assert!(taken && took < WRITABLE + TRIP, "no change was taken within {took:?}: {output:?}\n{}", cluster.logs());
 }

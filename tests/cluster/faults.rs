@@ -124,7 +124,7 @@ fn a_node_that_stood_still_for_ten_seconds_lends_nothing_as_it_wakes_and_comes_b
 }
 
 #[test]
-fn between_two_sites_that_both_reach_the_third_nobody_dies() {
+fn between_two_sites_that_both_reach_the_third_no_node_dies() {
     if !tests::has(Tool::Nft) {
         return;
     }

@@ -17,13 +17,13 @@ const OTHERS: [&str; 2] = ["fra-1", "ams-1"];
 /// Name and number of the two lines of the tables.
 const LINES: [(&str, &str); 2] = [("alice", "442071230001"), ("bob", "442071230002")];
 
-/// Two phones that have registered at [`EDGE`], and a call to each that entered at the node `entrance`.
-fn called(lab: &Lab, cluster: &Cluster<'_>, pbx: &Agent, via: [Via; 2], entrance: &str) -> [(Party, String); 2] {
+/// Two phones that have registered at [`EDGE`], and a call to each that entered at the node `ingress`.
+fn called(lab: &Lab, cluster: &Cluster<'_>, pbx: &Agent, via: [Via; 2], ingress: &str) -> [(Party, String); 2] {
     [0, 1].map(|index| {
         let ((user, number), host) = (LINES[index], 130 + u8::try_from(index).expect("small"));
         let phone = Party::behind_nat(lab.host(host), user, via[index]);
         phone.register(&cluster.member(EDGE).sip());
-        let call = pbx.dial(&cluster.member(entrance).sip(), number, WAIT).expect("answered");
+        let call = pbx.dial(&cluster.member(ingress).sip(), number, WAIT).expect("answered");
         (phone, call)
     })
 }
@@ -44,12 +44,15 @@ fn calls_of_phones_behind_nat_survive_a_drain_and_a_restart() {
     let pbx = Agent::bind(&lab, PBX, 5060);
     let [(udp, first), (tcp, second)] = called(&lab, &cluster, &pbx, [Via::Udp, Via::Tcp], EDGE);
 
-    let (status, said) = drain(&cluster, &[]);
+    let (status, output) = drain(&cluster, &[]);
     gets(&cluster, &udp, "INVITE", 2);
     gets(&cluster, &tcp, "INVITE", 2);
-    assert!(status == Some(0) && said.contains("2 calls on other nodes") && !said.contains("can be stopped"), "{said}");
-    let (status, said) = drain(&cluster, &["--until-unused", "--patience-seconds", "0"]);
-    assert!(status != Some(0) && said.contains("2 calls on other nodes"), "{said}");
+    assert!(
+        status == Some(0) && output.contains("2 calls on other nodes") && !output.contains("can be stopped"),
+        "{output}"
+    );
+    let (status, output) = drain(&cluster, &["--until-unused", "--patience-seconds", "0"]);
+    assert!(status != Some(0) && output.contains("2 calls on other nodes"), "{output}");
 
     cluster.stop(EDGE);
     assert_eq!(pbx.talking(), 2, "{}", cluster.logs());
@@ -60,8 +63,8 @@ fn calls_of_phones_behind_nat_survive_a_drain_and_a_restart() {
     gets(&cluster, &udp, "BYE", 1);
     tcp.register(&cluster.member(EDGE).sip());
     gets(&cluster, &tcp, "BYE", 1);
-    let (status, said) = drain(&cluster, &["--until-unused", "--patience-seconds", "15"]);
-    assert!(status == Some(0) && said.contains("it can be stopped"), "{said}");
+    let (status, output) = drain(&cluster, &["--until-unused", "--patience-seconds", "15"]);
+    assert!(status == Some(0) && output.contains("it can be stopped"), "{output}");
 }
 
 #[test]
@@ -115,17 +118,17 @@ fn a_node_that_stops_waits_for_a_call_that_rings_over_its_connection() {
 /// The calls are at the lost node, or only the phones' flows are.
 #[test]
 fn phones_behind_nat_are_found_at_any_node_after_the_loss_of_theirs() {
-    for entrance in [EDGE, OTHERS[0]] {
+    for ingress in [EDGE, OTHERS[0]] {
         let lab = Lab::shared();
         let mut cluster = Cluster::serving(&lab);
         let pbx = Agent::bind(&lab, PBX, 5060);
-        let phones = called(&lab, &cluster, &pbx, [Via::Udp; 2], entrance);
+        let phones = called(&lab, &cluster, &pbx, [Via::Udp; 2], ingress);
         let kept = || OTHERS.iter().map(|name| cluster.member(name).metric("tandem_checkpoints_kept", "")).sum::<f64>();
-        wait_until("the calls have a backup", WAIT, || entrance != EDGE || kept() >= 2.0);
+        wait_until("the calls have a backup", WAIT, || ingress != EDGE || kept() >= 2.0);
         cluster.kill(EDGE);
         for ((phone, call), node) in phones.iter().zip(OTHERS) {
             phone.register(&cluster.member(node).sip());
-            if entrance == EDGE {
+            if ingress == EDGE {
                 gets(&cluster, phone, "INVITE", 2);
             }
             pbx.hang_up(call, &cluster.member(OTHERS[0]).sip());

@@ -36,7 +36,7 @@ fn three_processes_form_a_cluster() {
 }
 
 #[test]
-fn a_node_that_cannot_join_yet_says_what_it_waits_for_and_joins_when_it_can() {
+fn a_node_that_cannot_join_yet_reports_what_it_waits_for_and_joins_when_it_can() {
     let lab = Lab::shared();
     let mut cluster = Cluster::new(&lab, local_cluster::bundled::three_sites().expect("valid"));
     let founder = cluster.member("fra-1").node().mesh.to_string();
@@ -51,7 +51,7 @@ fn a_node_that_cannot_join_yet_says_what_it_waits_for_and_joins_when_it_can() {
 
 /// A client that gets a 503 stays away for a minute.
 #[test]
-fn a_node_that_is_just_starting_sends_nobody_away() {
+fn a_starting_node_rejects_no_caller() {
     let lab = Lab::shared();
     let (mut cluster, pbx, _carrier) = wide(&lab);
     let phone = Datagrams::bind(&lab, PHONE, 5060);
@@ -97,13 +97,13 @@ fn a_fourth_node_joins_and_gets_its_share_and_is_removed_for_good() {
     assert_eq!(status, Some(0), "{output}");
     cluster.wait_formed();
     fourth.signal("CONT");
-    let (status, said) = fourth.wait_end();
-    assert_eq!(status.code(), Some(2), "while it runs: {said}");
-    assert!(said.contains("tandem: ") && said.contains("removed"), "it says why: {said}");
+    let (status, printed) = fourth.wait_end();
+    assert_eq!(status.code(), Some(2), "while it runs: {printed}");
+    assert!(printed.contains("tandem: ") && printed.contains("removed"), "it says why: {printed}");
     // Nor does it come back under its old number.
     fourth.start();
-    let (status, said) = fourth.wait_end();
-    assert_eq!(status.code(), Some(2), "{said}");
-    assert!(said.contains("removed"), "it says why: {said}");
+    let (status, printed) = fourth.wait_end();
+    assert_eq!(status.code(), Some(2), "{printed}");
+    assert!(printed.contains("removed"), "it says why: {printed}");
     cluster.wait_formed();
 }

@@ -152,6 +152,6 @@ fn existing_account_only_alerts_until_an_operator_stops_it() {
         cluster.type_at("lon-1", &command, &[(" 7", " 1")]);
     }
     assert!(thief.dial(&node, "4930123456", WAIT).is_ok());
-    let (status, said) = cluster.member("lon-1").cli(&["fraud", "stop", "1"]);
-    assert!(status != Some(0) && said.contains("is closed"), "{said}");
+    let (status, output) = cluster.member("lon-1").cli(&["fraud", "stop", "1"]);
+    assert!(status != Some(0) && output.contains("is closed"), "{output}");
 }

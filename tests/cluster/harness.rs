@@ -42,7 +42,7 @@ fn a_cut_link_carries_nothing_in_either_direction_and_others_go_on() {
 
 /// Sends a word over a new connection from one address, and has it echoed twice. Returns both durations; the first
 /// includes connecting.
-async fn says(from: IpAddr, to: SocketAddr) -> [Duration; 2] {
+async fn round_trip(from: IpAddr, to: SocketAddr) -> [Duration; 2] {
     let began = Instant::now();
     let socket = TcpSocket::new_v4().expect("a socket");
     socket.bind((from, 0).into()).expect("free");
@@ -60,7 +60,7 @@ async fn says(from: IpAddr, to: SocketAddr) -> [Duration; 2] {
 async fn shortest(from: IpAddr, to: SocketAddr) -> [Duration; 2] {
     let mut least = [Duration::MAX; 2];
     for _ in 0..5 {
-        let took = says(from, to).await;
+        let took = round_trip(from, to).await;
         least = [least[0].min(took[0]), least[1].min(took[1])];
     }
     least

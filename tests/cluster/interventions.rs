@@ -77,15 +77,15 @@ impl Peers {
 #[track_caller]
 fn follow(cluster: &mut Cluster<'_>, heading: &str, instead: &[(&str, &str)]) -> String {
     let commands = Page::read("operate/interventions.md").commands(heading);
-    let said = commands.iter().map(|command| cluster.type_at("lon-1", command, instead)).collect();
+    let output = commands.iter().map(|command| cluster.type_at("lon-1", command, instead)).collect();
     cluster.wait_revision(cluster.member("lon-1").revision(), WAIT);
-    said
+    output
 }
 
 #[track_caller]
 fn refuses(node: &Member, command: &str, because: &str) {
-    let (status, said) = node.cli(&command.split(' ').collect::<Vec<_>>());
-    assert!(status == Some(2) && said.contains(because), "{command}: {status:?} {said}");
+    let (status, output) = node.cli(&command.split(' ').collect::<Vec<_>>());
+    assert!(status == Some(2) && output.contains(because), "{command}: {status:?} {output}");
 }
 
 #[track_caller]
@@ -106,8 +106,8 @@ fn suspend(cluster: &mut Cluster<'_>, peers: &Peers) {
     peers.pbx.dial(&nodes[2], "999", WAIT).expect("answered");
     peers.carry([4, 2]);
 
-    let said = follow(cluster, "Suspend an account", &[]);
-    assert!(said.contains("4 call(s) of acme") && said.contains("1 emergency call(s) continue"), "{said}");
+    let output = follow(cluster, "Suspend an account", &[]);
+    assert!(output.contains("4 call(s) of acme") && output.contains("1 emergency call(s) continue"), "{output}");
     peers.carry([1, 1]);
     for node in &nodes {
         assert_eq!(peers.pbx.dial(node, LONDON, WAIT), Err(403));
@@ -135,8 +135,8 @@ fn disable(cluster: &mut Cluster<'_>, peers: &Peers) {
     assert!(fra.cli(&["route", "acme-pbx", LONDON]).1.contains("it is disabled"));
 
     let began = Instant::now();
-    let (_, said) = fra.cli(&["trunks", "disable", "beta", "--for", "3s"]);
-    assert!(said.contains("plan retail has no trunk in service"), "{said}");
+    let (_, output) = fra.cli(&["trunks", "disable", "beta", "--for", "3s"]);
+    assert!(output.contains("plan retail has no trunk in service"), "{output}");
     assert_eq!(peers.pbx.dial(&fra.sip(), LONDON, WAIT), Err(503));
     peers.pbx.dial(&fra.sip(), "999", WAIT).expect("an emergency call uses a disabled trunk");
     wait_until("beta to return", WAIT, || peers.pbx.dial(&fra.sip(), LONDON, WAIT).is_ok());
@@ -156,8 +156,11 @@ fn end_calls(cluster: &mut Cluster<'_>, peers: &Peers) {
         peers.pbx.dial(node, number, WAIT).expect("answered");
     }
     peers.inbound.dial(&nodes[0], PREMIUM, WAIT).expect("not a call of acme");
-    let said = follow(cluster, "End calls", &[]);
-    assert!(said.contains("3 call(s) to 882 would be") && said.contains("2 call(s) of acme to 882 are"), "{said}");
+    let output = follow(cluster, "End calls", &[]);
+    assert!(
+        output.contains("3 call(s) to 882 would be") && output.contains("2 call(s) of acme to 882 are"),
+        "{output}"
+    );
     peers.carry([1, 1]);
     let fra = cluster.member("fra-1");
     refuses(fra, "calls hangup --prefix +", "country code");
@@ -192,15 +195,15 @@ fn apply_over_interventions(cluster: &mut Cluster<'_>, peers: &Peers) {
     for heading in ["Suspend an account", "Disable a trunk", "Divert a customer"] {
         follow(cluster, heading, &[]);
     }
-    let (status, said) = cluster.try_apply("lon-1", file);
-    assert_eq!(status, Some(0), "{said}");
+    let (status, output) = cluster.try_apply("lon-1", file);
+    assert_eq!(status, Some(0), "{output}");
     for loss in [
         "account acme: it is no longer suspended, its numbers are no longer diverted",
         "trunk alpha: it is no longer disabled",
     ] {
-        assert!(said.contains(&format!("tandem: warning: {loss}\n")), "{said}");
+        assert!(output.contains(&format!("tandem: warning: {loss}\n")), "{output}");
     }
-    let undo = said.rsplit('`').nth(1).expect("a command");
+    let undo = output.rsplit('`').nth(1).expect("a command");
     cluster.type_at("lon-1", undo, &[]);
     cluster.wait_revision(cluster.member("lon-1").revision(), WAIT);
     assert_eq!(peers.pbx.dial(&cluster.sip()[0], LONDON, WAIT), Err(403));
@@ -242,8 +245,9 @@ fn scheduled_change_is_made_once_although_the_leader_dies() {
     refuses(fra, r#"schedule add a --at 1h --patch accounts/acme {"sell_deck":null}"#, "--confirm");
 
     // This one can be made now, but no longer after the cut-over.
-    let (status, said) = fra.cli(&["schedule", "add", "stale", "--at", "5s", "--delete", &format!("ported/+{PORTED}")]);
-    assert_eq!(status, Some(0), "{said}");
+    let (status, output) =
+        fra.cli(&["schedule", "add", "stale", "--at", "5s", "--delete", &format!("ported/+{PORTED}")]);
+    assert_eq!(status, Some(0), "{output}");
     let began = Instant::now();
     follow(&mut cluster, "Schedule a change", &[("2036-03-01T09:00:00Z", "2s")]);
     let leader = cluster.leader().expect("a leader");
@@ -257,8 +261,8 @@ fn scheduled_change_is_made_once_although_the_leader_dies() {
     peers.inbound.dial(&node.sip(), PORTED, WAIT).expect("answered");
     assert!(peers.pbx.talks(1, WAIT));
 
-    let (status, said) = node.cli(&["calls", "hangup", "--account", "acme"]);
-    assert!(status == Some(1) && said.contains(&format!("no answer from {leader}")), "{said}");
+    let (status, output) = node.cli(&["calls", "hangup", "--account", "acme"]);
+    assert!(status == Some(1) && output.contains(&format!("no answer from {leader}")), "{output}");
     assert!(peers.pbx.talks(0, WAIT), "a failed node keeps no call of another one up");
 
     let errors = |node: &Member| schedules(node).iter().map(|row| row["error"].clone()).collect::<Vec<_>>();
@@ -270,8 +274,8 @@ fn scheduled_change_is_made_once_although_the_leader_dies() {
 
     let node = cluster.member(&leader);
     let [made] = cut_overs(node)[..] else { panic!("{}", node.cli(&["history"]).1) };
-    let (status, said) = node.cli(&["rollback", &made.to_string(), "--only"]);
-    assert_eq!(status, Some(0), "{said}");
+    let (status, output) = node.cli(&["rollback", &made.to_string(), "--only"]);
+    assert_eq!(status, Some(0), "{output}");
     wait_until("the schedule to be refused", WAIT, || {
         errors(node)[0] == format!("it has already run, as revision {made}")
     });
@@ -286,10 +290,10 @@ fn test_call_reports_what_the_carrier_did() {
     let beta = Agent::bind(&lab, BETA, CARRIER_PORT);
     let mut cluster = serving(&lab);
     follow(&mut cluster, "Disable a trunk", &[]);
-    let said = follow(&mut cluster, "Place a test call", &[("--seconds 3", "--seconds 1")]);
-    report(&said);
+    let output = follow(&mut cluster, "Place a test call", &[("--seconds 3", "--seconds 1")]);
+    report(&output);
     for part in ["INVITE", "BYE", "sound: ", "our tone came back", "passed"] {
-        assert!(said.contains(part), "{part}: {said}");
+        assert!(output.contains(part), "{part}: {output}");
     }
     wait_cdr(&cluster, "the CDR", |row| {
         (&*row.ingress_trunk, &*row.egress_trunk) == ("test:alpha", "alpha") && row.called_out.starts_with("9900")
@@ -298,12 +302,13 @@ fn test_call_reports_what_the_carrier_did() {
     let node = cluster.member("ams-1");
     let test = |behaviour: char| {
         let number = format!("+44207946000{behaviour}");
-        let (status, said) = node.cli(&["trunks", "test", "alpha", &number, "--seconds", "3", "--ring", "2", "--json"]);
-        let result: Value = serde_json::from_str(&said).unwrap_or_else(|_| panic!("{said}"));
-        assert_eq!(status, Some(i32::from(result["passed"] != true)), "{said}");
+        let (status, output) =
+            node.cli(&["trunks", "test", "alpha", &number, "--seconds", "3", "--ring", "2", "--json"]);
+        let result: Value = serde_json::from_str(&output).unwrap_or_else(|_| panic!("{output}"));
+        assert_eq!(status, Some(i32::from(result["passed"] != true)), "{output}");
         result
     };
-    let behaviours = [carrier::REPORTS, carrier::DEAF, carrier::MUTE, carrier::BUSY, carrier::RINGS];
+    let behaviours = [carrier::REPORTS, carrier::RECEIVES_NOTHING, carrier::MUTE, carrier::BUSY, carrier::RINGS];
     let results = std::thread::scope(|scope| {
         behaviours.map(|behaviour| scope.spawn(move || test(behaviour))).map(|call| call.join().expect("no panic"))
     });

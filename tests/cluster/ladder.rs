@@ -21,7 +21,7 @@ fn explained(cluster: &Cluster<'_>, node: &str, id: &str) -> Value {
 }
 
 /// The texts and kinds of the trace entries that a node reports.
-fn told<'v>(call: &'v Value, node: &str, way: &str) -> Vec<&'v str> {
+fn reported<'v>(call: &'v Value, node: &str, way: &str) -> Vec<&'v str> {
     let rungs = call["ladder"].as_array().unwrap_or_else(|| panic!("no ladder: {call}")).iter();
     let of = rungs.filter(|rung| rung["node"] == node && (rung["way"] == "note") == (way == "note"));
     of.filter(|rung| way == "note" || rung["way"] == way).filter_map(|rung| rung["what"].as_str()).collect()
@@ -35,7 +35,7 @@ fn only(cluster: &Cluster<'_>, node: &str) -> String {
 }
 
 #[test]
-fn a_call_that_was_moved_twice_is_told_in_parts_and_what_is_lost_is_named() {
+fn a_call_that_was_moved_twice_is_reported_in_parts_and_what_is_lost_is_named() {
     let lab = Lab::shared();
     let (mut cluster, pbx, _carrier) = wide(&lab);
     let fra = cluster.member("fra-1").sip();
@@ -44,50 +44,61 @@ fn a_call_that_was_moved_twice_is_told_in_parts_and_what_is_lost_is_named() {
     let call = explained(&cluster, "ams-1", &id);
     assert!(call["node"] == "fra-1" && call["moves"].is_null() && call["missing"].is_null(), "{call}");
 
-    let (status, said) = cluster.member("lon-1").cli(&["cluster", "drain", "fra-1"]);
-    assert_eq!(status, Some(0), "{said}");
-    let heir = explained(&cluster, "lon-1", &id)["node"].as_str().expect("a node").to_owned();
-    assert_ne!(heir, "fra-1");
+    let (status, output) = cluster.member("lon-1").cli(&["cluster", "drain", "fra-1"]);
+    assert_eq!(status, Some(0), "{output}");
+    let successor = explained(&cluster, "lon-1", &id)["node"].as_str().expect("a node").to_owned();
+    assert_ne!(successor, "fra-1");
     for member in ["fra-1", "lon-1", "ams-1"] {
         let call = explained(&cluster, member, &id);
-        assert!(call["state"] == "connected" && call["node"] == *heir, "asked at {member}: {call}");
+        assert!(call["state"] == "connected" && call["node"] == *successor, "asked at {member}: {call}");
         let moves = call["moves"].as_array().expect("moves");
         assert_eq!(moves.len(), 1, "it is told once: {moves:?}");
         assert_eq!(
             (&moves[0]["from"], &moves[0]["to"], &moves[0]["why"]),
-            (&"fra-1".into(), &(*heir).into(), &"drain".into())
+            (&"fra-1".into(), &(*successor).into(), &"drain".into())
         );
         assert!(call["missing"].is_null(), "{call}");
-        assert_eq!(told(&call, "fra-1", "in")[0], "INVITE", "the former owner tells how it began");
-        assert_eq!(told(&call, &heir, "out")[..2], ["INVITE", "INVITE"], "the new one asks both parties to follow");
+        assert_eq!(reported(&call, "fra-1", "in")[0], "INVITE", "the former owner tells how it began");
+        assert_eq!(
+            reported(&call, &successor, "out")[..2],
+            ["INVITE", "INVITE"],
+            "the new one asks both parties to follow"
+        );
         let legs = call["ladder"].as_array().expect("a ladder").iter().map(|rung| rung["leg"].as_str().unwrap_or(""));
         assert!(legs.clone().all(|leg| ["", "a", "b", "b1"].contains(&leg)), "{:?}", legs.collect::<Vec<_>>());
         assert!(
-            told(&call, &heir, "note").iter().any(|what| what.starts_with("taken over from fra-1, which is drained"))
+            reported(&call, &successor, "note")
+                .iter()
+                .any(|what| what.starts_with("taken over from fra-1, which is drained"))
         );
     }
     wait_until("its parties have followed", MOVED, || {
-        told(&explained(&cluster, &heir, &id), &heir, "note").iter().filter(|what| what.ends_with("follows")).count()
+        reported(&explained(&cluster, &successor, &id), &successor, "note")
+            .iter()
+            .filter(|what| what.ends_with("follows"))
+            .count()
             == 2
     });
 
     cluster.member("lon-1").cli(&["cluster", "undrain", "fra-1"]);
-    cluster.kill(&heir);
-    let asked = if heir == "ams-1" { "lon-1" } else { "ams-1" };
+    cluster.kill(&successor);
+    let asked = if successor == "ams-1" { "lon-1" } else { "ams-1" };
     wait_until("another node has it", MOVED, || {
         let (status, shown) = cluster.member(asked).cli(&["calls", "show", &id, "--json"]);
         let call: Value = serde_json::from_str(&shown).unwrap_or_default();
-        status == Some(0) && call["state"] == "connected" && call["node"] != *heir
+        status == Some(0) && call["state"] == "connected" && call["node"] != *successor
     });
     let call = explained(&cluster, asked, &id);
     let last = call["moves"].as_array().and_then(|moves| moves.last()).expect("a move");
-    assert_eq!((&last["from"], &last["why"]), (&(*heir).into(), &"node_lost".into()), "{call}");
-    assert_eq!(call["missing"][0]["node"], *heir, "its part is gone with it: {call}");
+    assert_eq!((&last["from"], &last["why"]), (&(*successor).into(), &"node_lost".into()), "{call}");
+    assert_eq!(call["missing"][0]["node"], *successor, "its part is gone with it: {call}");
     let (status, drawn) = cluster.member(asked).cli(&["calls", "show", &id]);
     assert_eq!(status, Some(0), "{drawn}");
     assert!(drawn.lines().all(|line| line.chars().count() <= TERMINAL), "{drawn}");
-    let words =
-        [format!("⇄ taken over from {heir}, which is lost"), format!("{heir} also carried it but does not respond")];
+    let words = [
+        format!("⇄ taken over from {successor}, which is lost"),
+        format!("{successor} also carried it but does not respond"),
+    ];
     assert!(words.iter().all(|word| drawn.contains(word)), "{drawn}");
     tests::process::report(&drawn);
 }

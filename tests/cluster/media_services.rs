@@ -205,8 +205,8 @@ fn a_transcoded_call_and_an_announcement_continue_when_their_node_is_killed() {
     let revision = cluster.apply("fra-1", with_scale(&lab, tables(&lab, "", &trunks), STEPS).text());
     cluster.wait_revision(revision, WAIT);
     let caller = Handset::bind(&lab, 10, PORT, Options { srtp: true, ..Options::new(Pcma, tone_of(10)) });
-    let (listener, callee, entrance) = (party(&lab, 11, Pcmu), party(&lab, 20, Pcmu), cluster.member("lon-1").sip());
-    assert_eq!([caller.call(&entrance, &number_of(20)), listener.call(&entrance, MESSAGE)], [200; 2]);
+    let (listener, callee, ingress) = (party(&lab, 11, Pcmu), party(&lab, 20, Pcmu), cluster.member("lon-1").sip());
+    assert_eq!([caller.call(&ingress, &number_of(20)), listener.call(&ingress, MESSAGE)], [200; 2]);
     hear_each_other([(&caller, 10), (&callee, 20)]);
     let kept = || ["fra-1", "ams-1"].map(|name| cluster.member(name).metric("tandem_checkpoints_kept", ""));
     wait_until("both calls have a standby", WAIT, || kept().iter().sum::<f64>() >= 2.0);

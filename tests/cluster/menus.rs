@@ -146,12 +146,12 @@ fn a_menu_keeps_its_digits_and_a_group_rings_again_when_their_node_is_killed() {
     let mut cluster = Cluster::three_sites(&lab);
     let revision = cluster.apply("fra-1", tables(&lab).text());
     cluster.wait_revision(revision, WAIT);
-    let (members, entrance) = (members(&lab), cluster.member("lon-1").sip());
+    let (members, ingress) = (members(&lab), cluster.member("lon-1").sip());
     let [waiting, dialling, listening] =
         [10, 11, 12].map(|host| Handset::bind(&lab, host, PORT, Options::new(Pcma, tone_of(host))));
-    waiting.dial(&entrance, GROUP);
+    waiting.dial(&ingress, GROUP);
     for caller in [&dialling, &listening] {
-        assert_eq!(caller.call(&entrance, MENU), 200);
+        assert_eq!(caller.call(&ingress, MENU), 200);
         caller.wait_tone(MAIN_HZ);
         caller.press("1", &[Dtmf::Events]);
         caller.wait_tone(SUB_HZ);

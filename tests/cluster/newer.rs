@@ -10,8 +10,8 @@ use tokio::sync::mpsc::{Sender, channel};
 use tonic::Streaming;
 
 use crate::raw::{
-    Answers, Ask, CONTROL, Control, Heartbeat, Identity, PARCELS, Parcels, RAFT, RaftMessage, RaftReply, Raw, Tell,
-    join, nobody,
+    Answers, Ask, CONTROL, Control, Heartbeat, Identity, MESSAGES, MessageFrame, OneWay, RAFT, RaftMessage, RaftReply,
+    Raw, anonymous, join,
 };
 
 /// A message kind, a Raft RPC and a protocol version that do not exist yet.
@@ -45,7 +45,7 @@ async fn a_newer_peer_is_heard_as_far_as_it_is_understood() {
     let raw = Raw::to(node).await.expect("it listens");
     wait_until("it leads", SOON, || cluster.leader().as_deref() == Some("fra-1"));
     // It sends unknown identity fields, and supports newer protocols too.
-    let newer = Identity { protocol: PROTOCOL, news: "more of me".to_owned(), ..nobody() };
+    let newer = Identity { protocol: PROTOCOL, news: "more of me".to_owned(), ..anonymous() };
     assert_eq!(raw.hello(newer.clone()).await.expect("it is heard").name, "fra-1");
     let only = Identity { oldest_protocol: PROTOCOL, ..newer.clone() };
     let too_new = raw.hello(only).await.expect_err("nothing is spoken by both");
@@ -63,7 +63,7 @@ async fn a_newer_peer_is_heard_as_far_as_it_is_understood() {
     assert_eq!(strange.code(), tonic::Code::Unimplemented, "{strange}");
     wait_refused(node, "unknown_call", 1.0);
     control(node, &raw, &me).await;
-    parcels(node, &raw, &me).await;
+    messages(node, &raw, &me).await;
 }
 
 /// A frame that is not known is counted and skipped; a field that is not known does not hide the others.
@@ -81,17 +81,21 @@ async fn control(node: &Member, raw: &Raw, me: &Identity) {
 }
 
 /// An unknown message kind is counted, and rejected if it expects a response. The next message is still processed.
-async fn parcels(node: &Member, raw: &Raw, me: &Identity) {
+async fn messages(node: &Member, raw: &Raw, me: &Identity) {
     let before = refused(node, "unknown_frame");
-    let (to, sent): (Sender<Parcels>, _) = channel(16);
+    let (to, sent): (Sender<MessageFrame>, _) = channel(16);
     let body = || br#"{"v":1}"#.to_vec();
-    to.send(Parcels { opening: Some(me.clone()), ..Parcels::default() }).await.expect("room");
-    to.send(Parcels { news: Some(Heartbeat::default()), ..Parcels::default() }).await.expect("room");
-    to.send(Parcels { tell: Some(Tell { kind: KIND, body: body() }), ..Parcels::default() }).await.expect("room");
+    to.send(MessageFrame { opening: Some(me.clone()), ..MessageFrame::default() }).await.expect("room");
+    to.send(MessageFrame { news: Some(Heartbeat::default()), ..MessageFrame::default() }).await.expect("room");
+    to.send(MessageFrame { one_way: Some(OneWay { kind: KIND, body: body() }), ..MessageFrame::default() })
+        .await
+        .expect("room");
     for id in [1, 2] {
-        to.send(Parcels { ask: Some(Ask { id, kind: KIND, body: body() }), ..Parcels::default() }).await.expect("room");
+        to.send(MessageFrame { ask: Some(Ask { id, kind: KIND, body: body() }), ..MessageFrame::default() })
+            .await
+            .expect("room");
     }
-    let mut heard: Streaming<Answers> = raw.stream(PARCELS, sent).await.expect("it is admitted");
+    let mut heard: Streaming<Answers> = raw.stream(MESSAGES, sent).await.expect("it is admitted");
     assert_eq!(next(&mut heard).await.opening.expect("the first").name, "fra-1");
     for id in [1, 2] {
         let answer = next(&mut heard).await.answer.expect("an answer");

@@ -13,7 +13,7 @@ pub(crate) const HELLO: &str = "/tandem.v1.Mesh/Hello";
 pub(crate) const JOIN: &str = "/tandem.v1.Mesh/Join";
 pub(crate) const RAFT: &str = "/tandem.v1.Mesh/Raft";
 pub(crate) const CONTROL: &str = "/tandem.v1.Mesh/Control";
-pub(crate) const PARCELS: &str = "/tandem.v1.Mesh/Parcels";
+pub(crate) const MESSAGES: &str = "/tandem.v1.Mesh/Parcels";
 
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Identity {
@@ -143,11 +143,11 @@ pub(crate) struct ReleasedShard {
 
 /// A frame of the parcels' stream that is sent.
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct Parcels {
+pub(crate) struct MessageFrame {
     #[prost(message, optional, tag = "1")]
     pub(crate) opening: Option<Identity>,
     #[prost(message, optional, tag = "2")]
-    pub(crate) tell: Option<Tell>,
+    pub(crate) one_way: Option<OneWay>,
     #[prost(message, optional, tag = "3")]
     pub(crate) ask: Option<Ask>,
     #[prost(message, optional, tag = "90")]
@@ -155,7 +155,7 @@ pub(crate) struct Parcels {
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct Tell {
+pub(crate) struct OneWay {
     #[prost(uint32, tag = "1")]
     pub(crate) kind: u32,
     #[prost(bytes = "vec", tag = "2")]
@@ -233,20 +233,20 @@ impl Raw {
 
     /// The node's Hello response to a client that sends only its protocol version.
     pub(crate) async fn hello(&self, from: Identity) -> Result<Identity, Status> {
-        let said: Hello = self.ask(HELLO, Hello { from: Some(from), news: b"of tomorrow".to_vec() }).await?;
-        Ok(said.from.expect("it says who it is"))
+        let reply: Hello = self.ask(HELLO, Hello { from: Some(from), news: b"of tomorrow".to_vec() }).await?;
+        Ok(reply.from.expect("it says who it is"))
     }
 }
 
 /// An anonymous identity.
-pub(crate) fn nobody() -> Identity {
+pub(crate) fn anonymous() -> Identity {
     Identity { protocol: 1, oldest_protocol: 1, ..Identity::default() }
 }
 
 /// Joins the cluster as an unreachable witness, so that all its messages are accepted.
 pub(crate) async fn join(at: &Raw, name: &str, mesh: &str) -> JoinReply {
     // A cluster whose tables use recent columns refuses an older protocol.
-    let from = Identity { name: name.to_owned(), protocol: placement::PROTOCOL, ..nobody() };
+    let from = Identity { name: name.to_owned(), protocol: placement::PROTOCOL, ..anonymous() };
     let request = JoinRequest {
         from: Some(from),
         request: name.as_bytes().to_vec(),

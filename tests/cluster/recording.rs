@@ -86,7 +86,7 @@ fn recording_has_each_leg_through_notice_pause_hold_and_transfer() {
 
     let recording = Recording::of_live_call(&node.url());
     recording.type_section(&lab, "Pause and resume");
-    caller.say(&audio::tone(tone_of(21), 500));
+    caller.play_audio(&audio::tone(tone_of(21), 500));
     callee.wait_tone(tone_of(21));
     hear_each_other(both);
     assert_eq!(recording.set_paused(false), 204);
@@ -152,11 +152,11 @@ fn recordings_continue_and_stay_paused_when_their_node_is_killed() {
     let revision = cluster.apply("fra-1", tables(&lab, "", &trunks).text());
     cluster.wait_revision(revision, WAIT);
     let [caller, paying, callee, agent] = [10, 11, 20, 21].map(|host| party(&lab, host, Pcma));
-    let (entrance, api) = (cluster.member("lon-1").sip(), cluster.member("ams-1").node().url());
-    assert_eq!(caller.call(&entrance, &number_of(20)), 200);
+    let (ingress, api) = (cluster.member("lon-1").sip(), cluster.member("ams-1").node().url());
+    assert_eq!(caller.call(&ingress, &number_of(20)), 200);
     let running = Recording::of_live_call(&api);
     let id_of = |call: &Value| call["id"].as_str().map(|id| format!("{api}/api/v1/calls/{id}/recording"));
-    assert_eq!(paying.call(&entrance, &number_of(21)), 200);
+    assert_eq!(paying.call(&ingress, &number_of(21)), 200);
     let calls = cluster.member("ams-1").json(&["calls"]);
     let mut urls = calls["calls"].as_array().expect("calls").iter().filter_map(id_of);
     let paused = Recording(urls.find(|url| *url != running.0).expect("a second call"));
@@ -165,11 +165,11 @@ fn recordings_continue_and_stay_paused_when_their_node_is_killed() {
     assert_eq!(paused.set_paused(true), 204);
     let killed = Instant::now();
     cluster.kill("lon-1");
-    paying.say(&audio::tone(NOTICE_HZ, 30_000));
+    paying.play_audio(&audio::tone(NOTICE_HZ, 30_000));
     agent.wait_tone(NOTICE_HZ);
     hear_each_other([(&caller, 10), (&callee, 20)]);
     let silence = caller.longest_gap(killed);
-    caller.say(&audio::tone(NOTICE_HZ, 1000));
+    caller.play_audio(&audio::tone(NOTICE_HZ, 1000));
     callee.wait_tone(NOTICE_HZ);
     hear_each_other([(&caller, 10), (&callee, 20)]);
     assert_eq!([caller.hang_up(), paying.hang_up()], [200; 2]);

@@ -187,10 +187,10 @@ fn a_node_that_is_emptied_and_removed_while_it_runs_leaves_no_record_twice() {
     // Calls that have not left by then end with it.
     cluster.other_than(LOST).cli(&["cluster", "drain", LOST, "--patience-seconds", "3"]);
     remove(&cluster, LOST);
-    let (_, said) = cluster.wait_end(LOST);
+    let (_, output) = cluster.wait_end(LOST);
     let collected = cluster.member(LOST).cdrs();
     pbx.hang_up_all(WAIT);
     let rows = written(&cluster, &collected, &answered.into_iter().collect());
-    assert_eq!(finals(&rows).len(), ROUND, "{said}");
+    assert_eq!(finals(&rows).len(), ROUND, "{output}");
     assert!(rows.iter().all(|row| row.is_answered()), "{rows:#?}");
 }

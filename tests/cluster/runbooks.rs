@@ -158,8 +158,8 @@ fn all_nodes_lose_their_tables_and_have_those_of_last_night_back() {
     cluster.type_at(FIRST, "systemctl start tandem", &[]);
     let leads = |status: serde_json::Value| status["quorum"] == true;
     wait_until("it is a cluster of one", WAIT, || cluster.member(FIRST).status().is_some_and(leads));
-    let said = cluster.type_at(FIRST, status, &[]);
-    assert!(said.contains("1 of 1 nodes up"), "{said}");
+    let output = cluster.type_at(FIRST, status, &[]);
+    assert!(output.contains("1 of 1 nodes up"), "{output}");
     for name in OTHERS {
         cluster.type_at(name, "systemctl start tandem", &[]);
     }
@@ -168,8 +168,8 @@ fn all_nodes_lose_their_tables_and_have_those_of_last_night_back() {
     let files = std::fs::read_dir(&folder).expect("readable").map(|file| file.expect("readable").file_name());
     let night = files.map(|name| name.to_string_lossy().into_owned()).next().expect("the backup of last night");
     for command in restoring {
-        let said = cluster.type_at(FIRST, command, &[there, ("tables-2026-01-01.backup", &night)]);
-        report(&format!("{command}: {}", said.lines().last().unwrap_or_default()));
+        let output = cluster.type_at(FIRST, command, &[there, ("tables-2026-01-01.backup", &night)]);
+        report(&format!("{command}: {}", output.lines().last().unwrap_or_default()));
     }
     wait_until("each node has the tables", WAIT, || cluster.members().iter().all(|member| tables(member) == before));
     let members: Vec<&Member> = cluster.members().iter().collect();

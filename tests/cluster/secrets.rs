@@ -86,8 +86,8 @@ fn existing_secrets_are_encrypted_node_by_node_and_backups_need_the_key() {
     }
     assert_eq!(cluster.member("lon-1").json(&["backup", &encrypted])["encrypted"], true);
     assert!(!leaks(Path::new(&encrypted)));
-    let (status, said) = cluster.member("fra-1").cli(&["restore", &encrypted, "--yes"]);
-    assert!(status != Some(0) && said.contains("encrypted with key"), "{said}");
+    let (status, output) = cluster.member("fra-1").cli(&["restore", &encrypted, "--yes"]);
+    assert!(status != Some(0) && output.contains("encrypted with key"), "{output}");
 
     type_section(&mut cluster, "Replace the key");
     restart(&mut cluster, "lon-1");

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use primitives::clock::Wall;
 use sip::{Builder, Message, Method, Name};
-use srtp::{Keys, Opener, Progress, Suite};
+use srtp::{Keys, Progress, Suite, Unprotector};
 use tests::audio::G711::{Pcma, Pcmu};
 use tests::audio::{self, G711};
 use tests::handset::Options;
@@ -34,7 +34,7 @@ struct Packet {
 struct Received {
     requests: Vec<Message>,
     streams: [Vec<Packet>; 2],
-    openers: Vec<Opener>,
+    openers: Vec<Unprotector>,
 }
 
 /// A recorder that accepts every session with PCMA, and with SRTP if keys are offered.
@@ -106,8 +106,11 @@ impl Received {
         let answer = if offer.is_empty() { String::new() } else { head + &section(0) + &section(1) };
         if !offer.is_empty() {
             let key = |line: &&str| Keys::from_sdes(Suite::AesCm128HmacSha1_80, line.rsplit(' ').next()?).ok();
-            self.openers =
-                keys.iter().filter_map(key).map(|keys| Opener::new(&keys, &Progress::default(), Wall(0))).collect();
+            self.openers = keys
+                .iter()
+                .filter_map(key)
+                .map(|keys| Unprotector::new(&keys, &Progress::default(), Wall(0)))
+                .collect();
         }
         let response =
             Builder::response(&request, 200, None, "srs").header(Name::Contact, format_args!("<sip:{here}>"));
@@ -120,7 +123,8 @@ impl Received {
     }
 
     fn store(&mut self, stream: usize, packet: &mut [u8]) {
-        let length = self.openers.get_mut(stream).map_or(Some(packet.len()), |opener| opener.open_rtp(packet).ok());
+        let length =
+            self.openers.get_mut(stream).map_or(Some(packet.len()), |unprotector| unprotector.open_rtp(packet).ok());
         let Some((&[_, _, high, low, .., a, b, c, d], payload)) =
             packet[..length.unwrap_or(0)].split_first_chunk::<12>()
         else {

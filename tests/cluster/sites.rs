@@ -25,7 +25,7 @@ const NODES: [[&str; 3]; 3] =
 const FIRST: &str = NODES[0][0];
 const OTHERS: [&str; 2] = [NODES[1][0], NODES[2][0]];
 /// The machine of the second one once more, under another name.
-const ANEW: [&str; 3] = ["lon-2", NODES[1][1], NODES[1][2]];
+const REPLACEMENT: [&str; 3] = ["lon-2", NODES[1][1], NODES[1][2]];
 /// Tokens such as `openssl rand -hex 24` prints.
 const TOKENS: [&str; 2] =
     ["8f14e45fceea167a5a36dedd4bea2543aab3238922bcc25a", "c9f0f895fb98ab9159f51fd0297e236d04d1c4ca4238a0b9"];
@@ -99,8 +99,8 @@ fn install(lab: &Lab, cluster: &mut Cluster<'_>, page: &Page, name: &str) {
             wait_until("it takes part", WAIT, || cluster.member(name).status().is_some_and(leads));
         }
         let instead = [("-g tandem ", ""), ("fra-1", name), ("/etc/tandem", &*etc), ("http://192.0.2.11:8060", &*url)];
-        let said = cluster.type_at(name, &format!("{at_certs}{command}"), &instead);
-        report(&format!("{name}: {command}: {}", said.lines().last().unwrap_or_default()));
+        let output = cluster.type_at(name, &format!("{at_certs}{command}"), &instead);
+        report(&format!("{name}: {command}: {}", output.lines().last().unwrap_or_default()));
     }
 }
 
@@ -109,8 +109,8 @@ fn install(lab: &Lab, cluster: &mut Cluster<'_>, page: &Page, name: &str) {
 fn add(lab: &Lab, cluster: &mut Cluster<'_>, [sites, installing]: [&Page; 2], name: &str) {
     // The last step but one is a call through it, the rest is for Prometheus and partners.
     for command in sites.commands("Add a site").iter().filter(|command| !command.contains('…')) {
-        let said = cluster.type_at(FIRST, command, &[("ams-1", name)]);
-        report(&format!("{command}: {}", said.lines().last().unwrap_or_default()));
+        let output = cluster.type_at(FIRST, command, &[("ams-1", name)]);
+        report(&format!("{command}: {}", output.lines().last().unwrap_or_default()));
         if command.contains("certs") {
             install(lab, cluster, installing, name);
         }
@@ -124,8 +124,8 @@ fn remove(cluster: &mut Cluster<'_>, sites: &Page, name: &str, stays: &str) {
     let stays = cluster.member(stays).node().url();
     for command in sites.commands("Remove a site") {
         let instead = [("http://198.51.100.11:8060", &*stays), ("ams-1", name)];
-        let said = cluster.type_at(name, &command, &instead);
-        report(&format!("{command}: {}", said.lines().last().unwrap_or_default()));
+        let output = cluster.type_at(name, &command, &instead);
+        report(&format!("{command}: {}", output.lines().last().unwrap_or_default()));
     }
 }
 
@@ -186,10 +186,10 @@ fn without_the_package_its_files_are_put_in_place_by_hand() {
     let by_hand = blocks.iter().find(|block| block.contains("deploy/systemd")).expect("the page has them");
     let mut shell = page::world(&format!("{ROOT}{by_hand}id tandem"));
     let output = shell.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/..")).output().expect("it starts");
-    let said = [output.stdout, output.stderr].map(|text| String::from_utf8_lossy(&text).into_owned()).concat();
-    assert!(output.status.success(), "{said}");
+    let printed = [output.stdout, output.stderr].map(|text| String::from_utf8_lossy(&text).into_owned()).concat();
+    assert!(output.status.success(), "{printed}");
     for seen in ["ip_local_reserved_ports", "ExecStart=/usr/bin/tandem", "(tandem)"] {
-        assert!(said.contains(seen), "no {seen}: {said}");
+        assert!(printed.contains(seen), "no {seen}: {printed}");
     }
 }
 
@@ -228,12 +228,12 @@ fn sites_come_and_go_and_beside_a_witness_either_of_two_may_die() {
     // Of the two only one votes, without which the other could decide nothing.
     let voter = cluster.leader().expect("one of them leads");
     let lines = sites.blocks("Two sites").concat();
-    let text = printed(&lab, &installing, ANEW).replacen("[node]\n", &lines, 1);
+    let text = printed(&lab, &installing, REPLACEMENT).replacen("[node]\n", &lines, 1);
     let mut topology = local_cluster::bundled::three_sites().expect("valid");
     let founder = Node::parse("install.md", &printed(&lab, &installing, NODES[0])).expect("valid");
-    topology.nodes = vec![founder, written_down(&lab, ANEW[0], &text)];
+    topology.nodes = vec![founder, written_down(&lab, REPLACEMENT[0], &text)];
     cluster.reinstall(goes, moved(&lab, topology).nodes.pop().expect("two"));
-    add(&lab, &mut cluster, [&sites, &installing], ANEW[0]);
+    add(&lab, &mut cluster, [&sites, &installing], REPLACEMENT[0]);
     wait_until("both sites vote, and the witness", WAIT, || {
         let votes = |name| cluster.member(FIRST).sees(name).is_some_and(|node| node["role"] != "learner");
         votes(FIRST) && votes(comes)
@@ -249,12 +249,12 @@ fn sites_come_and_go_and_beside_a_witness_either_of_two_may_die() {
     let lost = Page::read("operate/lose-a-site.md").commands("");
     let removes = lost.iter().find(|command| command.contains("remove")).expect("the page says how it is removed");
     cluster.type_at(&stays, removes, &[("NODE", &*voter)]);
-    remove(&mut cluster, &sites, ANEW[0], &stays);
+    remove(&mut cluster, &sites, REPLACEMENT[0], &stays);
 
     all_is_well(&cluster, &pbx, &calls);
     assert_eq!(tables(cluster.member(&stays)), before);
-    let said = cluster.type_at(&stays, "tandem cluster status", &[]);
-    assert!(said.contains("1 of 1 nodes up"), "{said}");
+    let output = cluster.type_at(&stays, "tandem cluster status", &[]);
+    assert!(output.contains("1 of 1 nodes up"), "{output}");
     cluster.apply(&stays, "[[account]]\nname = \"new\"\ncurrency = \"EUR\"\n");
 }
 
@@ -302,13 +302,13 @@ fn certificates_and_then_their_authority_are_renewed() {
     cluster.wait_formed();
     let ends = OTHERS[1];
     end_certificate(&lab, &mut cluster, ends);
-    certify_anew(&lab, &mut cluster, &page, (ends, "certs-new"));
+    reissue_certificate(&lab, &mut cluster, &page, (ends, "certs-new"));
     // The unit starts it every two seconds.
     cluster.start(ends);
     cluster.wait_formed();
     let commands = page.commands("Replace an expired certificate");
-    let said: Vec<String> = commands.iter().map(|command| cluster.type_at(FIRST, command, &[])).collect();
-    assert!(said.last().is_some_and(|status| status.contains("3 of 3 nodes up")), "{said:?}");
+    let output: Vec<String> = commands.iter().map(|command| cluster.type_at(FIRST, command, &[])).collect();
+    assert!(output.last().is_some_and(|status| status.contains("3 of 3 nodes up")), "{output:?}");
     assert!(cluster.members().iter().all(|member| tables(member) == before));
     all_is_well(&cluster, &pbx, &calls);
     change_token(&mut cluster, &page);
@@ -353,8 +353,8 @@ fn all_certificates_end_at_once_and_calls_go_on_until_the_last_node_has_its_new_
     }
     cluster.wait_formed();
     let commands = page.commands("Replace an expired certificate");
-    let said: Vec<String> = commands.iter().map(|command| cluster.type_at(FIRST, command, &[])).collect();
-    assert!(said.last().is_some_and(|status| status.contains("3 of 3 nodes up")), "{said:?}");
+    let output: Vec<String> = commands.iter().map(|command| cluster.type_at(FIRST, command, &[])).collect();
+    assert!(output.last().is_some_and(|status| status.contains("3 of 3 nodes up")), "{output:?}");
     all_is_well(&cluster, &pbx, &calls);
 }
 
@@ -374,13 +374,13 @@ fn replace_certificate(lab: &Lab, cluster: &mut Cluster<'_>, page: &Page, name: 
     for file in ["pem", "key"].map(|kind| format!("{name}.{kind}")) {
         fs::rename(lab.path("certs").join(&file), lab.path(&file)).expect("it is moved away");
     }
-    certify_anew(lab, cluster, page, (name, "certs"));
+    reissue_certificate(lab, cluster, page, (name, "certs"));
     renew(lab, cluster, name, &[]);
 }
 
 /// Issues a new certificate for a node from the CA in this directory, and installs it.
 #[track_caller]
-fn certify_anew(lab: &Lab, cluster: &mut Cluster<'_>, page: &Page, (name, folder): (&str, &str)) {
+fn reissue_certificate(lab: &Lab, cluster: &mut Cluster<'_>, page: &Page, (name, folder): (&str, &str)) {
     let etc = etc(lab, name).to_string_lossy().into_owned();
     for command in page.commands("Issue or renew a node certificate") {
         let at_certs = if command.starts_with("install") { format!("cd {folder} && ") } else { String::new() };
@@ -405,8 +405,8 @@ fn end_certificate(lab: &Lab, cluster: &mut Cluster<'_>, name: &str) {
         fs::copy(lab.path("ended").join(&file), etc(lab, name).join(&file)).expect("both are there");
     }
     cluster.start(name);
-    let (status, said) = cluster.wait_end(name);
-    assert!(status.code() == Some(1) && said.contains("is out of date"), "{status}: {said}");
+    let (status, output) = cluster.wait_end(name);
+    assert!(status.code() == Some(1) && output.contains("is out of date"), "{status}: {output}");
 }
 
 /// A node accepts a new token next to the old one, and then only the new one.

@@ -35,10 +35,10 @@ fn is_refused(cluster: &Cluster<'_>, node: Member, reasons: &[&str]) {
 #[track_caller]
 fn ends(code: i32, cluster: &Cluster<'_>, mut node: Member, reasons: &[&str]) {
     node.start();
-    let (status, said) = node.wait_end();
-    assert_eq!(status.code(), Some(code), "{said}");
-    let last: Vec<&str> = said.lines().filter(|line| line.starts_with("tandem: ")).collect();
-    let [reason] = &last[..] else { panic!("one line says why: {said}") };
+    let (status, output) = node.wait_end();
+    assert_eq!(status.code(), Some(code), "{output}");
+    let last: Vec<&str> = output.lines().filter(|line| line.starts_with("tandem: ")).collect();
+    let [reason] = &last[..] else { panic!("one line says why: {output}") };
     for expected in reasons {
         assert!(reason.contains(expected), "no `{expected}` in: {reason}");
     }
@@ -66,17 +66,17 @@ fn the_data_folder_of_another_node_and_a_broken_one() {
     let mut foreign = with_folder("lon-2");
     cluster.kill("ams-1");
     foreign.start();
-    let (status, said) = foreign.wait_end();
-    assert_eq!(status.code(), Some(2), "{said}");
-    assert!(said.contains("belongs to node ams-1, not to lon-2"), "{said}");
+    let (status, output) = foreign.wait_end();
+    assert_eq!(status.code(), Some(2), "{output}");
+    assert!(output.contains("belongs to node ams-1, not to lon-2"), "{output}");
     // A damaged database is not opened, and no new one is created in its place.
     let current = Path::new(&folder).join("tables/db/CURRENT");
     let whole = std::fs::read(&current).expect("a database names its manifest");
     std::fs::write(&current, b"garbage").expect("writable");
     cluster.start("ams-1");
-    let (status, said) = cluster.wait_end("ams-1");
-    assert_eq!(status.code(), Some(2), "{said}");
-    assert!(said.contains("tandem: tables: "), "{said}");
+    let (status, output) = cluster.wait_end("ams-1");
+    assert_eq!(status.code(), Some(2), "{output}");
+    assert!(output.contains("tandem: tables: "), "{output}");
     std::fs::write(&current, whole).expect("writable");
     cluster.restart("ams-1");
     cluster.wait_formed();
@@ -110,8 +110,8 @@ fn a_certificate_of_another_authority_and_one_for_another_name() {
     let names = ["fra-1", "lon-1", "ams-1", "lon-2"];
     for folder in ["certs", "foreign"] {
         let out = lab.path(folder).to_string_lossy().into_owned();
-        let (status, said) = tests::node::run(&[&["cluster", "certs", "--out", &out], &names[..]].concat());
-        assert_eq!(status, Some(0), "{said}");
+        let (status, output) = tests::node::run(&[&["cluster", "certs", "--out", &out], &names[..]].concat());
+        assert_eq!(status, Some(0), "{output}");
     }
     let mut topology: Topology = local_cluster::bundled::three_sites().expect("valid");
     topology.nodes = topology

@@ -55,7 +55,7 @@ fn caller(lab: &Lab) -> Handset {
 }
 
 /// Sends a tone in pieces that are not whole frames, followed by a mark with its frequency as the name.
-fn say(service: &VoiceService, hz: u32, ms: u32) {
+fn play_audio(service: &VoiceService, hz: u32, ms: u32) {
     let ulaw: Vec<u8> = audio::tone(hz, ms as _).into_iter().map(|sample| Pcmu.encode(sample)).collect();
     for piece in ulaw.chunks(3001) {
         service.send(&json!({ "event": "media", "media": { "payload": BASE64_STANDARD.encode(piece) } }));
@@ -94,12 +94,12 @@ fn a_service_exchanges_audio_digits_and_marks_with_a_caller() {
 
     service.send(&"not JSON");
     let began = Instant::now();
-    say(&service, 1000, 600);
+    play_audio(&service, 1000, 600);
     service.wait(0, "the mark", |it| has_mark(it, "1000"));
     assert!(began.elapsed() > Duration::from_millis(560), "the mark returned before its audio had left");
     wait_until("the caller has heard all of it", WAIT, || heard_ms(&caller, 1000) >= 560);
 
-    say(&service, 1500, 30_000);
+    play_audio(&service, 1500, 30_000);
     caller.wait_tone(1500);
     service.send(&json!({ "event": "clear" }));
     service.wait(0, "the mark of the cleared audio", |it| has_mark(it, "1500"));
@@ -146,7 +146,7 @@ fn a_lost_connection_returns_and_only_a_normal_closure_ends_the_call() {
     assert_eq!(hear_caller(&service, 2), start);
     service.wait(2, "the digit that was pressed meanwhile", |it| it.bodies("dtmf").count() == 1);
 
-    say(&service, 1000, 500);
+    play_audio(&service, 1000, 500);
     service.close(1000);
     wait_until("the node hangs up", WAIT, || !caller.is_talking());
     assert!(heard_ms(&caller, 1000) >= 460, "the last words were cut off");
@@ -207,7 +207,7 @@ fn a_menu_option_leads_to_a_stream() {
     caller.wait_audio("the prompt", |samples| audio::peak(samples) > 100);
     caller.press("1", &[Dtmf::Events]);
     assert_eq!(hear_caller(&service, 0)["customParameters"]["to_number"], "+442071230000");
-    say(&service, 1000, 5000);
+    play_audio(&service, 1000, 5000);
     caller.wait_tone(1000);
     caller.press("2", &[Dtmf::Events]);
     let all = service.wait(0, "a digit", |it| it.bodies("dtmf").count() > 0);
@@ -230,7 +230,7 @@ fn a_stream_continues_with_the_same_ids_when_its_node_is_killed() {
     cluster.kill("lon-1");
     assert_eq!(hear_caller(&service, 1), start);
     let unheard = killed.elapsed();
-    say(&service, 1000, 5000);
+    play_audio(&service, 1000, 5000);
     caller.wait_tone(1000);
     let gap = caller.longest_gap(killed);
     report(&format!("the service heard the caller again after {unheard:.2?}; the caller had no RTP for {gap:.2?}"));

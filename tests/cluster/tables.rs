@@ -16,13 +16,13 @@ fn account(name: &str) -> String {
 /// Applies until it is taken; how long that took.
 #[track_caller]
 fn apply_before(cluster: &Cluster<'_>, at: &str, text: &str, limit: Duration) -> Duration {
-    let (began, mut said) = (Instant::now(), String::new());
+    let (began, mut printed) = (Instant::now(), String::new());
     let taken = holds_within(limit, || {
         let (status, output) = cluster.try_apply(at, text);
-        said = output;
+        printed = output;
         status == Some(0)
     });
-    assert!(taken, "no change was taken within {limit:?}: {said}");
+    assert!(taken, "no change was taken within {limit:?}: {printed}");
     began.elapsed()
 }
 
@@ -121,9 +121,9 @@ fn without_a_quorum_no_change_is_taken_and_the_last_tables_stay() {
     cluster.wait_revision(revision, VISIBLE);
     cluster.kill("lon-1");
     cluster.kill("ams-1");
-    let (status, said) = cluster.try_apply("fra-1", &account("never"));
-    assert_eq!(status, Some(1), "the input was fine: {said}");
-    assert!(said.contains("quorum"), "{said}");
+    let (status, output) = cluster.try_apply("fra-1", &account("never"));
+    assert_eq!(status, Some(1), "the input was fine: {output}");
+    assert!(output.contains("quorum"), "{output}");
     let fra = cluster.member("fra-1");
     assert_eq!(fra.status().expect("it answers")["quorum"], false);
     assert_eq!(fra.cli(&["cluster", "status"]).0, Some(1), "who asks is told");

@@ -38,12 +38,12 @@ fn a_call_that_is_taken_over_is_one_trace_with_one_root() {
         let calls = asked.map(|member| member.json(&["calls"])).find(|calls| !calls["calls"][0]["id"].is_null());
         calls.and_then(|calls| calls["calls"][0]["node"].as_str().map(str::to_owned))
     };
-    let mut heir = String::new();
+    let mut successor = String::new();
     wait_until("another node has it", MOVED, || {
-        heir = holder().filter(|node| node != former).unwrap_or_default();
-        !heir.is_empty()
+        successor = holder().filter(|node| node != former).unwrap_or_default();
+        !successor.is_empty()
     });
-    let sip = cluster.member(&heir).sip();
+    let sip = cluster.member(&successor).sip();
     wait_until("its caller ends it there", MOVED, || pbx.ask(&call, "BYE", &sip).is_some_and(|(code, _)| code == 200));
     let mut spans = Vec::new();
     wait_until("the whole call has come", SOON, || {
@@ -54,25 +54,29 @@ fn a_call_that_is_taken_over_is_one_trace_with_one_root() {
     assert_eq!(named(&spans, "call").len(), 1, "{spans:#?}");
     assert_eq!(spans.iter().map(|span| &span.trace).collect::<BTreeSet<_>>().len(), 1, "one trace: {spans:#?}");
     assert!(spans.iter().all(|span| span.name == "call" || span.parent == root.id), "{spans:#?}");
-    assert!(root.parent.is_empty() && root.node == heir && root.get("call.takeovers") == "1", "{root:#?}");
+    assert!(root.parent.is_empty() && root.node == successor && root.get("call.takeovers") == "1", "{root:#?}");
     let nodes = |name: &str| named(&spans, name).iter().map(|span| span.node.clone()).collect::<Vec<_>>();
     assert_eq!((nodes("routing"), nodes("attempt")), (vec![former.to_owned()], vec![former.to_owned()]), "{spans:#?}");
-    assert_eq!((nodes("carried"), nodes("conversation")), (vec![heir.clone()], vec![heir.clone()]), "{spans:#?}");
+    assert_eq!(
+        (nodes("carried"), nodes("conversation")),
+        (vec![successor.clone()], vec![successor.clone()]),
+        "{spans:#?}"
+    );
     let [routing, carried] = ["routing", "carried"].map(|name| named(&spans, name)[0]);
     assert!(root.began.abs_diff(routing.began) < 5_000_000, "it began where the INVITE came: {spans:#?}");
     assert!(root.ended + 50_000_000 >= carried.ended && carried.began > routing.ended, "{spans:#?}");
     assert!(
-        carried.tells("taken over", "from", former) && carried.tells("taken over", "why", "node_lost"),
+        carried.has_event("taken over", "from", former) && carried.has_event("taken over", "why", "node_lost"),
         "{spans:#?}"
     );
-    assert!(carried.tells("asked to follow", "said", "yes"), "{carried:#?}");
+    assert!(carried.has_event("asked to follow", "said", "yes"), "{carried:#?}");
     let sites: BTreeSet<&str> = spans.iter().map(|span| span.site.as_str()).collect();
     assert_eq!(sites.len(), 2, "{sites:?}");
     assert!(!String::from_utf8_lossy(&tracer.bytes()).contains("20123456"));
 }
 
 #[test]
-fn a_call_that_is_drained_away_is_told_by_both_nodes() {
+fn a_call_that_is_drained_away_is_reported_by_both_nodes() {
     let lab = Lab::shared();
     let tracer = Tracer::start(lab.host(COLLECTOR));
     let mut cluster = Cluster::new(&lab, local_cluster::bundled::three_sites().expect("valid"));
@@ -81,14 +85,14 @@ fn a_call_that_is_drained_away_is_told_by_both_nodes() {
     let (cluster, pbx, _carrier) = wide_of(&lab, cluster);
     let former = "fra-1";
     pbx.dial(&cluster.member(former).sip(), "4420123456", WAIT).expect("it is answered");
-    let (status, said) = cluster.member("lon-1").cli(&["cluster", "drain", former]);
-    assert_eq!(status, Some(0), "{said}");
+    let (status, output) = cluster.member("lon-1").cli(&["cluster", "drain", former]);
+    assert_eq!(status, Some(0), "{output}");
     wait_until("the former node has told its part", SOON, || !named(&tracer.spans(), "carried").is_empty());
     let calls = cluster.member("lon-1").json(&["calls"]);
-    let (id, heir) =
+    let (id, successor) =
         (calls["calls"][0]["id"].as_str().expect("a call"), calls["calls"][0]["node"].as_str().expect("a node"));
     wait_until("it is ended by the operator", MOVED, || {
-        cluster.member(heir).cli(&["calls", "hangup", id]).0 == Some(0)
+        cluster.member(successor).cli(&["calls", "hangup", id]).0 == Some(0)
     });
     wait_until("the whole call has come", SOON, || !named(&tracer.spans(), "call").is_empty());
     let spans = tracer.spans();
@@ -96,8 +100,11 @@ fn a_call_that_is_drained_away_is_told_by_both_nodes() {
     let parts = named(&spans, "carried");
     assert_eq!(parts.len(), 2, "{spans:#?}");
     assert!((parts[0].node.as_str(), parts[0].get("call.ended")) == (former, "false"), "{spans:#?}");
-    assert!(parts[0].tells("gone", "to", heir) && parts[1].tells("taken over", "from", former), "{spans:#?}");
-    assert!((parts[1].node.as_str(), parts[1].get("call.ended")) == (heir, "true"), "{spans:#?}");
-    assert!(parts[1].tells("taken over", "why", "drain") && root.node == heir, "{spans:#?}");
+    assert!(
+        parts[0].has_event("gone", "to", successor) && parts[1].has_event("taken over", "from", former),
+        "{spans:#?}"
+    );
+    assert!((parts[1].node.as_str(), parts[1].get("call.ended")) == (successor, "true"), "{spans:#?}");
+    assert!(parts[1].has_event("taken over", "why", "drain") && root.node == successor, "{spans:#?}");
     assert!(spans.iter().all(|span| span.trace == root.trace), "{spans:#?}");
 }

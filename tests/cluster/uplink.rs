@@ -41,7 +41,7 @@ fn all_go_on(cluster: &Cluster<'_>, pbx: &Agent, calls: &[String], node: &Member
 }
 
 #[test]
-fn a_site_without_uplink_hands_its_calls_over_and_says_why() {
+fn a_site_without_uplink_hands_its_calls_over_and_reports_why() {
     if !tests::has(Tool::Nft) {
         return;
     }

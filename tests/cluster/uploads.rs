@@ -51,11 +51,12 @@ fn a_workbook_that_exhausts_its_parser_leaves_the_node_unharmed() {
     // The parser copies the font's name into each of the cell formats: 2 GB, before any cell is read.
     let font = format!("<fonts><font><name val=\"{}\"/></font></fonts>", "x".repeat(1 << 20));
     let before = peak(&node);
-    let (code, said) = import("bomb.xlsx", &format!("{font}<cellXfs>{}</cellXfs>", "<xf fontId=\"0\"/>".repeat(2_000)));
-    assert!(code == Some(2) && said.contains("the workbook cannot be parsed within"), "{said}");
+    let (code, output) =
+        import("bomb.xlsx", &format!("{font}<cellXfs>{}</cellXfs>", "<xf fontId=\"0\"/>".repeat(2_000)));
+    assert!(code == Some(2) && output.contains("the workbook cannot be parsed within"), "{output}");
     assert!(peak(&node) < before + (100 << 10), "from {before} to {} KiB", peak(&node));
-    let (code, said) = import("plain.xlsx", "");
-    assert!(code == Some(0) && said.contains("1 added"), "{said}");
+    let (code, output) = import("plain.xlsx", "");
+    assert!(code == Some(0) && output.contains("1 added"), "{output}");
 }
 
 #[test]
@@ -68,15 +69,15 @@ fn a_sheet_is_imported_once_its_questions_are_answered_and_a_later_notice_supers
     };
     let sheet = "Billing is 30/6\nDestination,Code,Rate,Barred,Start (CET),Promo\n\
                  Poland,48,0.03,N,2099-02-10,1\nPoland premium,4870,1.5,Y,2099-02-10,0\n";
-    let (code, said) = import(sheet, &[]);
-    assert_eq!(code, Some(2), "{said}");
+    let (code, output) = import(sheet, &[]);
+    assert_eq!(code, Some(2), "{output}");
     for option in ["--ignore-note \"Billing is 30/6\"", "--column \"Barred=FIELD\"", "--ignore-column \"Promo\""] {
-        assert!(said.contains(option), "{option}: {said}");
+        assert!(output.contains(option), "{option}: {output}");
     }
     let mapping = ["--column", "Barred=closed", "--column", "Start (CET)=from", "--ignore-column", "Promo"];
     let answers = ["--ignore-note", "Billing is", "--increment", "30/6", "--timezone", "+01:00"];
-    let (code, said) = import(sheet, &[mapping, answers].concat());
-    assert_eq!(code, Some(0), "{said}");
+    let (code, output) = import(sheet, &[mapping, answers].concat());
+    assert_eq!(code, Some(0), "{output}");
     let expected = [
         "columns: Destination=destination, Code=prefix, Rate=rate, Barred=closed, Start (CET)=from",
         "not imported: Promo",
@@ -86,9 +87,9 @@ fn a_sheet_is_imported_once_its_questions_are_answered_and_a_later_notice_supers
         "  48      Poland          0.03     0            30/6       2099-02-09T23:00:00Z",
         "  4870    Poland premium  blocked  -            -          2099-02-09T23:00:00Z",
     ];
-    assert_eq!(said.lines().skip(1).take(6).collect::<Vec<_>>(), expected, "{said}");
-    let (code, said) = import(&sheet.replace("1.5", "1.6"), &[]);
-    assert!(code == Some(0) && said.contains("0 added, 1 changed"), "the options are stored: {said}");
+    assert_eq!(output.lines().skip(1).take(6).collect::<Vec<_>>(), expected, "{output}");
+    let (code, output) = import(&sheet.replace("1.5", "1.6"), &[]);
+    assert!(code == Some(0) && output.contains("0 added, 1 changed"), "the options are stored: {output}");
     let (_, exported) = node.cli(&["export"]);
     assert!(exported.contains("timezone = \"+01:00\""), "{exported}");
     let notice = "Code,Rate,From\n48,0.02,2099-02-01\n";
@@ -97,8 +98,8 @@ fn a_sheet_is_imported_once_its_questions_are_answered_and_a_later_notice_supers
     let preview = &serde_json::from_str::<serde_json::Value>(&preview).expect("JSON")["preview"];
     assert_eq!((status, &preview["rows"][0][1]), (200, &"0.02".into()), "{preview}");
     assert_eq!(preview["questions"][0]["answers"][1], serde_json::json!({"option": "layout", "value": "new"}));
-    let (code, said) = import(notice, &["--layout", "new"]);
-    assert!(code == Some(0) && said.contains("1 added, 0 changed, 1 removed"), "{said}");
+    let (code, output) = import(notice, &["--layout", "new"]);
+    assert!(code == Some(0) && output.contains("1 added, 0 changed, 1 removed"), "{output}");
     let (_, tables) = node.cli(&["export"]);
     assert!(tables.contains("\"0.02\"") && !tables.contains("\"0.03\"") && tables.contains("\"4870\""), "{tables}");
 }

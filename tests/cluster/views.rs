@@ -184,7 +184,7 @@ fn a_killed_node_is_named_as_missing_and_what_others_know_is_shown() {
 }
 
 #[test]
-fn a_node_that_stands_still_holds_nobody_up() {
+fn a_stalled_node_does_not_block_others() {
     let lab = Lab::shared();
     let cluster = three_sites(&lab);
     cluster.pause("ams-1");

@@ -9,7 +9,7 @@ use tests::{Node, node};
 
 pub(crate) const TASKS: &[Task] = &[
     ("12 edit and undo", edit_and_undo),
-    ("conflict", second_editor_is_told),
+    ("conflict", second_editor_sees_conflict),
     ("rows", rows_are_added_listed_exported_and_deleted),
     ("search box", search_finds_rows_and_calls),
     ("export", long_list_is_exported_whole_or_not_at_all),
@@ -65,7 +65,7 @@ fn edit_and_undo(demo: &Demo<'_>) {
     assert!(!demo.cli(&["export"]).contains("channels = 77"));
 }
 
-fn second_editor_is_told(demo: &Demo<'_>) {
+fn second_editor_sees_conflict(demo: &Demo<'_>) {
     let browser = &demo.browser;
     browser.open("/config/user/bob?edit=true");
     browser.fill("Channels", "3");

@@ -19,7 +19,7 @@ pub(crate) const TASKS: &[Task] = &[
     ("10 stop fraud", stop_fraud),
     ("find a rejected phone", find_a_rejected_phone),
     ("operate as a viewer", a_viewer_changes_nothing),
-    ("operate an empty node", an_empty_node_says_what_to_do),
+    ("operate an empty node", an_empty_node_reports_what_to_do),
 ];
 
 /// Checks the page on a wide screen and on a phone, and stays on the phone.
@@ -280,7 +280,7 @@ fn a_viewer_changes_nothing(demo: &Demo<'_>) {
     }
 }
 
-fn an_empty_node_says_what_to_do(demo: &Demo<'_>) {
+fn an_empty_node_reports_what_to_do(demo: &Demo<'_>) {
     let (browser, lab) = (&demo.browser, Lab::shared());
     let node = Node::start(&lab, &Tables::default().with("[[account]]\nname = 'acme'\ncurrency = 'EUR'"));
     for (page, text) in [

@@ -11,7 +11,7 @@ use crate::syntax::{Token, is_of_word, tokens};
 
 /// Folders where modules do need each other: which these are, and why. Any other one there has to stay out of it.
 const OPEN: &[(&str, &[&str], &str)] = &[
-    ("call/state", &["anchoring", "answering", "ringing", "seizing", "trying"], "each state leads to others"),
+    ("call/state", &["acquiring", "anchoring", "answering", "ringing", "trying"], "each state leads to others"),
     (
         "control",
         &["balances", "imports", "live", "plane", "simulate"],
@@ -48,7 +48,7 @@ const OPEN: &[(&str, &[&str], &str)] = &[
     ),
     (
         "switch/calls",
-        &["directory", "lingering", "place", "redirect", "slot", "turn", "voice"],
+        &["call_ref", "directory", "lingering", "redirect", "send_permission", "slot", "turn"],
         "a call, its turns and where it is found are one actor in several files",
     ),
     (
@@ -59,7 +59,7 @@ const OPEN: &[(&str, &[&str], &str)] = &[
     ("control/live", &["imports", "restore"], "what is imported may be a backup, which is fed in as all else is"),
 ];
 /// A module's path from the crate root.
-type Place = Vec<String>;
+type ModulePath = Vec<String>;
 
 /// A path that a module names.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -74,22 +74,22 @@ struct Named {
 struct Tie {
     /// The dependent module and its dependency.
     ends: [String; 2],
-    said: String,
+    output: String,
 }
 
 /// The modules of a crate with what they name.
-type Modules = BTreeMap<Place, Vec<Named>>;
+type Modules = BTreeMap<ModulePath, Vec<Named>>;
 
 /// The dependencies between modules, with the names used and their locations.
 type Needs = BTreeMap<(String, String), BTreeSet<String>>;
 
 fn modules(folder: &Path) -> Modules {
     let mut modules = Modules::new();
-    let mut declared = BTreeSet::from([Place::new()]);
+    let mut declared = BTreeSet::from([ModulePath::new()]);
     for file in rust_files(folder) {
         let source = std::fs::read_to_string(&file).expect("a source file is UTF-8");
         let within = file.strip_prefix(folder).expect("below the folder").with_extension("");
-        let mut place: Place = within.iter().map(|part| part.to_string_lossy().into_owned()).collect();
+        let mut place: ModulePath = within.iter().map(|part| part.to_string_lossy().into_owned()).collect();
         if matches!(&*place.concat(), "lib" | "main") {
             place.clear();
         }
@@ -99,7 +99,7 @@ fn modules(folder: &Path) -> Modules {
         modules.entry(place).or_default().extend(named(&tokens));
     }
     // Test-only modules and their submodules do not count.
-    let is_declared = |place: &Place| (0..=place.len()).all(|length| declared.contains(&place[..length]));
+    let is_declared = |place: &ModulePath| (0..=place.len()).all(|length| declared.contains(&place[..length]));
     modules.retain(|place, _| is_declared(place));
     modules
 }
@@ -167,10 +167,10 @@ fn import(tokens: &[Token<'_>], mut at: usize, before: &[String], named: &mut Ve
 }
 
 /// The module that defines what a path leads to, also where another one passes it on; nothing if that is another crate.
-fn definer(modules: &Modules, from: &Place, path: &[String], passed_on: usize) -> Option<Place> {
+fn definer(modules: &Modules, from: &ModulePath, path: &[String], passed_on: usize) -> Option<ModulePath> {
     let (first, mut rest) = path.split_first()?;
     let mut place = match first.as_str() {
-        "crate" => Place::new(),
+        "crate" => ModulePath::new(),
         "self" => from.clone(),
         "super" => from.split_last()?.1.to_vec(),
         _ => {
@@ -199,17 +199,17 @@ fn definer(modules: &Modules, from: &Place, path: &[String], passed_on: usize) -
 }
 
 /// The dependencies between sibling modules, by parent module.
-fn needs(modules: &Modules) -> BTreeMap<Place, Needs> {
-    let mut needs: BTreeMap<Place, Needs> = BTreeMap::new();
+fn needs(modules: &Modules) -> BTreeMap<ModulePath, Needs> {
+    let mut needs: BTreeMap<ModulePath, Needs> = BTreeMap::new();
     for (from, names) in modules {
         for named in names {
             let Some(to) = definer(modules, from, &named.path, 0) else { continue };
             let shared = from.iter().zip(&to).take_while(|(one, other)| one == other).count();
             if let (Some(one), Some(other)) = (from.get(shared), to.get(shared)) {
                 let what = named.path.last().cloned().unwrap_or_default();
-                let said = format!("{what} ({}.rs:{})", from.join("/"), named.line);
+                let output = format!("{what} ({}.rs:{})", from.join("/"), named.line);
                 let pair = (one.clone(), other.clone());
-                needs.entry(from[..shared].to_vec()).or_default().entry(pair).or_default().insert(said);
+                needs.entry(from[..shared].to_vec()).or_default().entry(pair).or_default().insert(output);
             }
         }
     }
@@ -230,9 +230,9 @@ fn reached<'n>(needs: &'n Needs, from: &'n str) -> BTreeSet<&'n str> {
 fn ties(needs: &Needs) -> Vec<Tie> {
     let is_back = |(from, to): &(String, String)| reached(needs, to).contains(from.as_str());
     let ties = needs.iter().filter(|(pair, _)| is_back(pair));
-    ties.map(|((from, to), said)| {
-        let some: Vec<&str> = said.iter().take(4).map(String::as_str).collect();
-        Tie { ends: [from.clone(), to.clone()], said: format!("  {from} needs {to}: {}", some.join(", ")) }
+    ties.map(|((from, to), output)| {
+        let some: Vec<&str> = output.iter().take(4).map(String::as_str).collect();
+        Tie { ends: [from.clone(), to.clone()], output: format!("  {from} needs {to}: {}", some.join(", ")) }
     })
     .collect()
 }
@@ -257,13 +257,13 @@ fn no_modules_need_each_other_but_those_that_are_named() {
     let found = found();
     let may =
         |place: &str, module: &str| OPEN.iter().any(|(open, modules, _)| *open == place && modules.contains(&module));
-    let mut told = Vec::new();
+    let mut messages = Vec::new();
     for (place, ties) in &found {
         let new = ties.iter().filter(|tie| !tie.ends.iter().all(|end| may(place, end)));
-        told.extend(new.map(|tie| format!("{place}:{}", tie.said)));
+        messages.extend(new.map(|tie| format!("{place}:{}", tie.output)));
     }
-    let mend = "move what both need to a module below both, or say in tests/layering/circles.rs why it cannot be";
-    assert!(told.is_empty(), "these modules need each other; {mend}:\n{}", told.join("\n"));
+    let hint = "move what both need to a module below both, or say in tests/layering/circles.rs why it cannot be";
+    assert!(messages.is_empty(), "these modules need each other; {hint}:\n{}", messages.join("\n"));
     for (place, modules, reason) in OPEN {
         let tied: BTreeSet<&str> =
             found.get(*place).into_iter().flatten().flat_map(|tie| &tie.ends).map(String::as_str).collect();
@@ -277,7 +277,8 @@ fn no_modules_need_each_other_but_those_that_are_named() {
 
 #[test]
 fn a_circle_is_found_through_names_that_are_passed_on_and_not_through_tests() {
-    let place = |path: &str| -> Place { path.split('/').filter(|name| !name.is_empty()).map(str::to_owned).collect() };
+    let place =
+        |path: &str| -> ModulePath { path.split('/').filter(|name| !name.is_empty()).map(str::to_owned).collect() };
     let modules = |sources: &[(&str, &str)]| -> Modules {
         sources.iter().map(|(path, source)| (place(path), named(&tokens(source)))).collect()
     };
@@ -286,7 +287,7 @@ fn a_circle_is_found_through_names_that_are_passed_on_and_not_through_tests() {
     let deep = ("b/deep", "use super::other::X; pub struct Thing;");
     let with = |b| {
         let needs = needs(&modules(&[root, a, deep, ("b/other", "use super::Own;"), ("b", b)]));
-        needs.values().flat_map(ties).map(|tie| tie.said).collect::<Vec<_>>()
+        needs.values().flat_map(ties).map(|tie| tie.output).collect::<Vec<_>>()
     };
     assert_eq!(with("mod deep; mod other; struct Own; use std::a::B;"), [""; 0]);
     let tied = with("mod deep; mod other;\nstruct Own; fn f(x: crate::a::Y) {}");

@@ -31,7 +31,7 @@ fn installed(script: &str) -> BTreeSet<&str> {
 }
 
 #[test]
-fn what_can_be_made_is_told_and_what_is_told_can_be_made() {
+fn documented_and_existing_targets_match() {
     let makefile = read("Makefile");
     let (targets, page) = (targets(&makefile), read("docs/build.md"));
     assert!(targets.len() > 15, "only {targets:?} were found: the test looks for the wrong signs");
@@ -54,13 +54,13 @@ fn what_can_be_made_is_told_and_what_is_told_can_be_made() {
 }
 
 #[test]
-fn whoever_is_to_install_packages_can_read_which_and_why() {
+fn required_packages_are_documented_with_reasons() {
     let (script, page) = (read("scripts/install"), read("docs/build.md"));
     let packages = installed(&script);
     assert!(packages.len() > 20, "only {packages:?} were found: the test looks for the wrong signs");
-    let is_told = |package: &str| page.split(['`', ' ']).any(|word| word == package);
-    let untold: Vec<_> = packages.into_iter().filter(|package| !is_told(package)).collect();
-    assert!(untold.is_empty(), "docs/build.md does not say that these are installed: {untold:?}");
+    let is_documented = |package: &str| page.split(['`', ' ']).any(|word| word == package);
+    let undocumented: Vec<_> = packages.into_iter().filter(|package| !is_documented(package)).collect();
+    assert!(undocumented.is_empty(), "docs/build.md does not say that these are installed: {undocumented:?}");
 }
 
 #[test]

@@ -151,7 +151,7 @@ fn only_sip_names_rsip() {
 }
 
 #[test]
-fn nobody_depends_upward() {
+fn no_crate_depends_upward() {
     let graph = graph();
     for name in graph.keys() {
         let Some(own) = layer(name) else { continue };

@@ -65,7 +65,7 @@ fn ways(value: &str) -> Vec<String> {
 }
 
 /// Whether a line has this value, and not as a part of a longer number.
-fn says(line: &str, value: &str) -> bool {
+fn has_value(line: &str, value: &str) -> bool {
     line.match_indices(value).any(|(at, _)| {
         let before = line[..at].chars().next_back();
         let after = line[at + value.len()..].chars().next();
@@ -77,20 +77,20 @@ fn says(line: &str, value: &str) -> bool {
 /// The mismatch, if any, in a line that names its sources: `<!-- node/switch/src/node.rs CALLS -->`.
 fn outdated(line: &str) -> Vec<String> {
     let mut parts = line.split("<!-- ");
-    let said = parts.next().unwrap_or_default();
-    parts.filter_map(|source| differs(said, source)).collect()
+    let output = parts.next().unwrap_or_default();
+    parts.filter_map(|source| differs(output, source)).collect()
 }
 
-fn differs(said: &str, source: &str) -> Option<String> {
+fn differs(output: &str, source: &str) -> Option<String> {
     let (path, name) = source.split_once(" -->")?.0.split_once(' ')?;
     let Ok(text) = fs::read_to_string(crates().join(path)) else { return Some(format!("there is no crates/{path}")) };
     let Some(value) = given(&text, name) else { return Some(format!("crates/{path} has no {name}")) };
     let ways = ways(value);
-    (!ways.iter().any(|way| says(said, way))).then(|| format!("{name} of crates/{path} is {value}"))
+    (!ways.iter().any(|way| has_value(output, way))).then(|| format!("{name} of crates/{path} is {value}"))
 }
 
 #[test]
-fn pages_say_the_limits_of_the_code() {
+fn pages_state_the_limits_of_the_code() {
     let mut wrong = Vec::new();
     let mut seen = 0;
     for page in pages(&root().join("docs")) {
@@ -116,5 +116,5 @@ fn values_are_read_as_they_are_written() {
     assert_eq!(of("MAX_ALL"), ["9"]);
     assert_eq!(of("limit").last().map(String::as_str), Some("4 h"));
     assert_eq!((of("b"), of("T"), of("P")), (vec!["1,500".into()], vec!["a, b".into()], vec!["20,000".into()]));
-    assert!(says("| 4 MB |", "4 MB") && !says("| 14 MB |", "4 MB") && !says("| 1,200 |", "200"));
+    assert!(has_value("| 4 MB |", "4 MB") && !has_value("| 14 MB |", "4 MB") && !has_value("| 1,200 |", "200"));
 }

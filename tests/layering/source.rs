@@ -117,7 +117,7 @@ pub(crate) fn all_crates() -> Vec<String> {
 }
 
 #[test]
-fn pure_crates_say_nothing_impure() {
+fn pure_crates_use_nothing_impure() {
     let found: Vec<String> = pure_crates().flat_map(|name| breaches(name, &IMPURE_WORDS)).collect();
     assert!(found.is_empty(), "\n{}", found.join("\n"));
 }
@@ -133,7 +133,7 @@ fn no_crate_has_a_queue_without_limit_or_a_global_name() {
 }
 
 #[test]
-fn only_sip_says_rsip() {
+fn only_sip_uses_rsip() {
     let found: Vec<String> = all_crates()
         .iter()
         .filter(|name| !RSIP_USERS.contains(&name.as_str()))
@@ -143,7 +143,7 @@ fn only_sip_says_rsip() {
 }
 
 #[test]
-fn every_file_has_a_name_that_says_something() {
+fn every_file_has_a_meaningful_name() {
     for path in rust_files(&crates()) {
         let stem = path.file_stem().expect("a file has a name").to_string_lossy().into_owned();
         assert!(!EMPTY_NAMES.contains(&stem.as_str()), "{}: name it after what is in it", path.display());

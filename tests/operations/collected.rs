@@ -20,9 +20,9 @@ fn records_whose_files_were_taken_away_are_found_where_they_are() {
         node.wait_cdrs(1);
     };
     let shown = |words: &[&str]| {
-        let (status, said) = node.cli(&[&["cdr"], words].concat());
-        assert_eq!(status, Some(0), "{said}");
-        said
+        let (status, output) = node.cli(&[&["cdr"], words].concat());
+        assert_eq!(status, Some(0), "{output}");
+        output
     };
     talk("441111");
     wait_until("the call is listed", WAIT, || shown(&[]).contains("441111"));
@@ -47,8 +47,8 @@ fn records_whose_files_were_taken_away_are_found_where_they_are() {
 
     let folder = archive.to_string_lossy();
     let found = |number| tests::node::run(&["cdr", "--files", &folder, "--number", number]);
-    let (status, said) = found("441111");
-    assert!(status == Some(0) && said.contains("441111"), "{said}");
-    let (status, said) = found("442222");
-    assert!(status == Some(0) && said.contains("no record"), "{said}");
+    let (status, output) = found("441111");
+    assert!(status == Some(0) && output.contains("441111"), "{output}");
+    let (status, output) = found("442222");
+    assert!(status == Some(0) && output.contains("no record"), "{output}");
 }

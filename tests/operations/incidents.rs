@@ -4,9 +4,9 @@
 //! `TANDEM_SPEED=4` runs Prometheus and the calls four times as fast. The times of alerts are then scaled back, which
 //! overstates those that wait for a SIP timeout.
 
-mod cures;
 mod findings;
 mod name_server;
+mod remedies;
 mod tables;
 
 use crate::dashboards;
@@ -160,7 +160,7 @@ impl<'lab> Night<'lab> {
         self.ask("\"my call failed\", with few CDRs", "cdr --number +33123456789", &["404"], asked);
         sleep_until(asked + TRACE_WRITTEN);
         drop(strict);
-        let _deaf = Datagrams::bind(self.lab, host("strict"), 5060);
+        let _unresponsive = Datagrams::bind(self.lab, host("strict"), 5060);
         self.cluster.kill(&name);
         let killed = SystemTime::now();
         let lost =

@@ -5,12 +5,12 @@
 mod collected;
 mod dashboards;
 mod disk;
+mod environment;
 mod incidents;
 mod manual;
 mod pod;
 mod prometheus;
 mod rules;
-mod surroundings;
 mod traffic;
 
 use prometheus::{Prometheus, SCRAPE, SPEED};

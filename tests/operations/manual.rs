@@ -66,28 +66,28 @@ pub(crate) fn typed(lab: &Lab, script: &str) -> String {
     }
     shell.current_dir(root());
     let output = shell.output().expect("it starts");
-    let said = [output.stdout, output.stderr].map(|text| String::from_utf8_lossy(&text).into_owned()).concat();
-    report(&said);
-    assert!(output.status.success(), "{said}");
-    said
+    let printed = [output.stdout, output.stderr].map(|text| String::from_utf8_lossy(&text).into_owned()).concat();
+    report(&printed);
+    assert!(output.status.success(), "{printed}");
+    printed
 }
 
 #[test]
-fn the_first_steps_are_as_the_page_says() {
+fn the_first_steps_work_as_documented() {
     if !tests::has(Tool::World) {
         return;
     }
     let lab = Lab::beside();
-    let said = typed(&lab, &script(&Page::read("start.md")));
-    assert!(!said.contains("FAILED"), "{said}");
+    let output = typed(&lab, &script(&Page::read("start.md")));
+    assert!(!output.contains("FAILED"), "{output}");
     for seen in
         ["13 change(s) made", "INVITE sdp", "caller  bye", "nothing is registered", "fenced", "20 completed, 0 failed"]
     {
-        assert!(said.contains(seen), "nothing says `{seen}`: {said}");
+        assert!(output.contains(seen), "nothing says `{seen}`: {output}");
     }
     assert!(
-        said.trim_end().lines().filter(|line| line.starts_with("tones ")).all(|line| line.contains(" 0 wrong")),
-        "{said}"
+        output.trim_end().lines().filter(|line| line.starts_with("tones ")).all(|line| line.contains(" 0 wrong")),
+        "{output}"
     );
 }
 
@@ -122,7 +122,7 @@ const ENDED: &str = "until grep -qs 'one cluster' /tmp/demo.log; do sleep 0.1; [
 ";
 
 #[test]
-fn a_demo_that_is_told_to_end_takes_its_nodes_along() {
+fn a_demo_that_is_asked_to_stop_takes_its_nodes_along() {
     if !tests::has(Tool::World) {
         return;
     }
@@ -138,7 +138,7 @@ fn a_demo_that_is_told_to_end_takes_its_nodes_along() {
     let lab = Lab::beside();
     let clone = built_clone(&lab);
     let begin = format!("cd {}\n{{ {run}\n}} >/tmp/demo.log 2>&1 &\n", clone.display());
-    let said = typed(&lab, &format!("{begin}{ENDED}{path}command -v tandem"));
-    assert!(said.contains("one cluster after") && said.contains("0 processes left, 0 folders"), "{said}");
-    assert!(said.trim_end().ends_with("clone/target/demo/tandem"), "{said}");
+    let output = typed(&lab, &format!("{begin}{ENDED}{path}command -v tandem"));
+    assert!(output.contains("one cluster after") && output.contains("0 processes left, 0 folders"), "{output}");
+    assert!(output.trim_end().ends_with("clone/target/demo/tandem"), "{output}");
 }

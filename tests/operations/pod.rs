@@ -46,7 +46,7 @@ const NO_ROOM: &str = r#"
 "#;
 
 #[test]
-fn a_pod_says_what_it_lacks_waits_for_what_may_come_and_ends_when_it_is_told() {
+fn a_pod_reports_what_it_lacks_waits_for_what_may_come_and_stops_on_a_signal() {
     if !has(Tool::World) || (program("go").is_none() && !lacks("go, which renders the chart")) {
         return;
     }
@@ -55,10 +55,10 @@ fn a_pod_says_what_it_lacks_waits_for_what_may_come_and_ends_when_it_is_told() {
     std::fs::create_dir(&template).expect("the lab's folder is writable");
     passes(Path::new("deploy/helm/check.py"), &["--pod", &template.to_string_lossy()]);
     let script = format!("TEMPLATE={}\n{MACHINE}{NO_SECRET}{NO_ROOM}", template.display());
-    let said = typed(&lab, &script);
+    let output = typed(&lab, &script);
     for seen in
         ["without a certificate: 2\ntandem: ", "/etc/tandem/tls/", "waiting: alive 200, ready 503", "told to end: 0"]
     {
-        assert!(said.contains(seen), "no `{seen}`: {said}");
+        assert!(output.contains(seen), "no `{seen}`: {output}");
     }
 }

@@ -14,23 +14,23 @@ fn root() -> PathBuf {
 #[track_caller]
 pub(crate) fn passes(program: impl AsRef<Path>, words: &[&str]) -> String {
     let output = Command::new(program.as_ref()).current_dir(root()).args(words).output().expect("it runs");
-    let (said, complaints) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
-    assert!(output.status.success(), "{} {words:?}: {said}\n{complaints}", program.as_ref().display());
-    said.into_owned()
+    let (printed, complaints) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    assert!(output.status.success(), "{} {words:?}: {printed}\n{complaints}", program.as_ref().display());
+    printed.into_owned()
 }
 
 /// Rules and their tests, alerts, dashboards, unit, chart, scripts.
 #[test]
 fn what_is_deployed_is_valid_by_the_tools_of_those_who_run_it() {
-    let said = passes(root().join("scripts/check-deploy"), &["--available"]);
+    let output = passes(root().join("scripts/check-deploy"), &["--available"]);
     // helm is in no package of Debian; the chart is rendered without it.
-    let missing = said.lines().filter_map(|line| line.strip_prefix("check-deploy: not here "));
+    let missing = output.lines().filter_map(|line| line.strip_prefix("check-deploy: not here "));
     for what in missing.filter(|what| !what.starts_with("(helm)")) {
         lacks(what);
     }
-    let is_tried = |what: &str| said.lines().any(|line| line.starts_with("check-deploy: ok") && line.contains(what));
+    let is_tried = |what: &str| output.lines().any(|line| line.starts_with("check-deploy: ok") && line.contains(what));
     for (tool, what) in [("promtool", "tests of the rules"), ("systemd-analyze", "tandem.service")] {
-        assert!(is_tried(what) || program(tool).is_none(), "{tool} is here, and was not asked for {what}: {said}");
+        assert!(is_tried(what) || program(tool).is_none(), "{tool} is here, and was not asked for {what}: {output}");
     }
 }
 

@@ -36,12 +36,12 @@ impl Traffic {
     }
 
     fn start(lab: &Lab, cluster: &Cluster<'_>, carrier: u8, callee: Option<SocketAddr>) -> Self {
-        let entrances: Vec<SocketAddr> = cluster.sip().iter().map(|sip| sip.parse().expect("an address")).collect();
+        let ingresses: Vec<SocketAddr> = cluster.sip().iter().map(|sip| sip.parse().expect("an address")).collect();
         let unlimited = carrier == ALPHA;
         // Both carriers are called at the same time.
         let caller = SocketAddr::new(lab.host(PBX), if unlimited { 5060 } else { 5062 });
-        let mut options = Options::new(caller, callee, entrances[0]);
-        options.more_targets = entrances[1..].to_vec();
+        let mut options = Options::new(caller, callee, ingresses[0]);
+        options.more_targets = ingresses[1..].to_vec();
         options.rate = if unlimited { RATES.0 } else { RATES.1 };
         options.duration = LONGEST;
         options.hold = HOLD;

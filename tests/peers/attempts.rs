@@ -16,7 +16,7 @@ fn only_call(node: &Node<'_>) -> Cdr {
 }
 
 #[test]
-fn busy_is_told_to_the_caller_and_ends_the_call() {
+fn busy_is_reported_to_the_caller_and_ends_the_call() {
     let lab = Lab::shared();
     let node = Node::start(&lab, &Tables::usual(&lab));
     let callee = Sipp::new(&lab, GATEWAY, "callee_refuses").set("answer", "486 Busy Here").serve(1);
@@ -58,7 +58,7 @@ fn the_second_trunk_carries_what_the_first_refuses() {
 }
 
 #[test]
-fn a_gateway_that_says_nothing_is_passed_over() {
+fn a_silent_gateway_is_skipped() {
     let lab = Lab::shared();
     let node = Node::start(&lab, &Tables::usual(&lab));
     let first = Sipp::new(&lab, GATEWAY, "callee_silent").set("silence", "20000").serve(1);
@@ -71,7 +71,7 @@ fn a_gateway_that_says_nothing_is_passed_over() {
 }
 
 #[test]
-fn when_nobody_takes_it_the_caller_hears_one_answer() {
+fn when_all_attempts_fail_the_caller_gets_one_response() {
     let lab = Lab::shared();
     let node = Node::start(&lab, &Tables::usual(&lab));
     let first = Sipp::new(&lab, GATEWAY, "callee_refuses").set("answer", "503 Service Unavailable").serve(1);
@@ -112,7 +112,7 @@ fn a_stranger_is_refused_and_counted() {
 }
 
 #[test]
-fn a_carrier_that_has_fallen_silent_costs_its_first_callers_time_and_nobody_after_them() {
+fn a_silent_carrier_delays_only_its_first_callers() {
     const WAIT: Duration = Duration::from_secs(10);
     /// `timeout_seconds` of the usual trunks.
     const TIMEOUT: Duration = Duration::from_secs(2);

@@ -83,7 +83,7 @@ fn a_tcp_caller_reaches_a_udp_gateway() {
 }
 
 #[test]
-fn it_says_that_it_is_there() {
+fn it_reports_its_presence() {
     let lab = Lab::shared();
     let node = Node::start(&lab, &Tables::usual(&lab));
     Sipp::new(&lab, CALLER, "caller_options").call(&node.sip(), "ping").done();

@@ -20,9 +20,9 @@ const PITCHES: [f64; 2] = [440.0, 1_000.0];
 fn start(lab: &Lab) -> Node<'_> {
     let address = lab.host(node::HOST);
     let folder = lab.path("certs");
-    let (status, said) =
+    let (status, output) =
         node::run(&["cluster", "certs", "--out", &folder.to_string_lossy(), &format!("one={address}")]);
-    assert_eq!(status, Some(0), "{said}");
+    assert_eq!(status, Some(0), "{output}");
     let page = Page::read("partners/browsers.md");
     let lines = page.blocks("Configure the node").concat().replace("192.0.2.11", &address.to_string());
     let lines = lines.replace("/etc/tandem/sip", &folder.join("one").display().to_string());
@@ -43,7 +43,7 @@ fn browser(lab: &Lab) -> Browser {
 
 fn telephone(lab: &Lab, host: u8) -> Baresip {
     let telephone = Baresip::start(lab, host, TELEPHONE, 1);
-    telephone.says(&tone(PITCHES[1], 60));
+    telephone.set_audio(&tone(PITCHES[1], 60));
     telephone
 }
 
@@ -149,7 +149,7 @@ fn it_plays_early_media_and_takes_the_answer_of_another_fork() {
 }
 
 #[test]
-fn a_call_without_keys_ends_and_says_why() {
+fn a_call_without_keys_ends_and_reports_why() {
     if !tests::has(Tool::Chromium) {
         return;
     }
@@ -162,19 +162,19 @@ fn a_call_without_keys_ends_and_says_why() {
         ("theirs", "(a=ice-pwd:)....", "$1wron", "ICE checks with another password"),
         ("theirs", "a=setup:passive", "a=setup:active", "no DTLS handshake"),
     ];
-    for (number, (whose, found, into, reason)) in spoilt.into_iter().enumerate() {
-        browser.spoil(whose, found, into);
+    for (number, (side, found, into, reason)) in spoilt.into_iter().enumerate() {
+        browser.spoil(side, found, into);
         browser.dial(TELEPHONE);
         let rows = node.wait_cdrs(number + 1);
-        let told: Vec<_> = rows.iter().filter(|row| row.last).map(|row| row.reason.as_str()).collect();
-        assert!(told.contains(&reason), "{reason}: {rows:#?}");
+        let reported: Vec<_> = rows.iter().filter(|row| row.last).map(|row| row.reason.as_str()).collect();
+        assert!(reported.contains(&reason), "{reason}: {rows:#?}");
         browser.wait_state(reason);
     }
     node.wait_idle();
 }
 
 #[test]
-fn it_is_told_why_it_cannot_register_or_call() {
+fn it_gets_the_reason_why_it_cannot_register_or_call() {
     if !tests::has(Tool::Chromium) {
         return;
     }

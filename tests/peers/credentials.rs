@@ -78,7 +78,7 @@ fn a_wrong_password_does_not() {
 }
 
 #[test]
-fn nor_does_the_name_of_nobody() {
+fn nor_does_an_unknown_name() {
     let lab = Lab::shared();
     let node = Node::start(&lab, &tables(&lab));
     let entry = node.sip();

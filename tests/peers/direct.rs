@@ -1,7 +1,7 @@
 //! The user agents against each other: what they do without the node between them.
 
 use std::net::SocketAddr;
-use tests::shuffle::{Shuffle, Weather};
+use tests::shuffle::{Impairments, Shuffle};
 use tests::tables::{CALLER, GATEWAY, PORT};
 use tests::{Lab, Sipp, pjsua};
 
@@ -76,8 +76,8 @@ fn the_phones_hear_each_other_sample_by_sample() {
 #[test]
 fn a_call_over_a_network_that_loses_and_doubles() {
     let lab = Lab::shared();
-    let weather = Weather { lost: 15, doubled: 15, late: 0, late_to_target: true };
-    let _network = Shuffle::start(&lab, 50, PORT, SocketAddr::new(lab.host(GATEWAY), PORT), weather, 3);
+    let impairments = Impairments { lost: 15, doubled: 15, late: 0, late_to_target: true };
+    let _network = Shuffle::start(&lab, 50, PORT, SocketAddr::new(lab.host(GATEWAY), PORT), impairments, 3);
     let callee = Sipp::new(&lab, GATEWAY, "callee_lossy").serve(11);
     let target = format!("{}:{PORT}", lab.host(50));
     Sipp::new(&lab, CALLER, "caller").args(&["-d", "100"]).load(10, 10).call(&target, "441234").done();

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use primitives::clock::Wall;
 use serde_json::json;
-use srtp::{Keys, Opener, Progress, Sealer, Suite, TRAILER};
+use srtp::{Keys, Progress, Protector, Suite, TRAILER, Unprotector};
 use tests::capture::tshark;
 use tests::datagram::rtp;
 use tests::pjsua::{self, ALICE, ALICE_NUMBER, BOB, BOB_NUMBER, CALLEE_SEED, CALLER_SEED};
@@ -73,7 +73,7 @@ impl Wire {
 }
 
 #[test]
-fn what_a_phone_says_over_an_encrypted_leg_is_nowhere_on_it() {
+fn no_cleartext_audio_appears_on_an_encrypted_leg() {
     if !tests::has(Tool::Wire) {
         return;
     }
@@ -93,8 +93,8 @@ fn what_a_phone_says_over_an_encrypted_leg_is_nowhere_on_it() {
     // Two calls of five seconds, both ways.
     assert!(sealed.len() > 800 && plain.len() > 800, "{} and {} packets", sealed.len(), plain.len());
     assert!(plain.iter().all(|packet| packet.len() == PLAIN) && sealed.iter().all(|packet| packet.len() == SEALED));
-    let said: HashSet<&[u8]> = plain.iter().map(|packet| &packet[12..]).collect();
-    assert!(sealed.iter().all(|packet| !said.contains(&packet[12..PLAIN])), "a packet went in the clear");
+    let sent: HashSet<&[u8]> = plain.iter().map(|packet| &packet[12..]).collect();
+    assert!(sealed.iter().all(|packet| !sent.contains(&packet[12..PLAIN])), "a packet went in the clear");
     node.wait_idle();
 }
 
@@ -190,7 +190,7 @@ fn pjsua_gets_its_keys_by_a_handshake_as_caller_and_as_callee() {
 }
 
 #[test]
-fn a_handshake_that_nobody_begins_ends_the_call_and_the_record_says_so() {
+fn a_handshake_that_never_starts_ends_the_call_and_the_cdr_shows_it() {
     let lab = Lab::shared();
     let node = Node::start(&lab, &Tables::usual(&lab));
     let callee = Sipp::new(&lab, GATEWAY, "callee").set("ring", "0").serve(1);
@@ -223,10 +223,10 @@ fn keys(text: &str) -> Keys {
     Keys::from_sdes(Suite::AesCm128HmacSha1_80, text).expect("a key")
 }
 
-fn seal(sealer: &mut Sealer, packet: &[u8]) -> Vec<u8> {
+fn seal(protector: &mut Protector, packet: &[u8]) -> Vec<u8> {
     let mut sealed = packet.to_vec();
     sealed.resize(PLAIN + TRAILER, 0);
-    let length = sealer.seal_rtp(&mut sealed, PLAIN).expect("it is sealed");
+    let length = protector.seal_rtp(&mut sealed, PLAIN).expect("it is sealed");
     sealed.truncate(length);
     sealed
 }
@@ -237,15 +237,15 @@ fn no_plain_packet_comes_or_goes_where_encryption_is_required() {
     let node = guarded(&lab);
     let (a, b, caller, callee) = call(&lab, &node);
     let messages = caller.messages();
-    let told = messages.lines().rev().find_map(|line| line.strip_prefix("a=crypto:1 AES_CM_128_HMAC_SHA1_80 "));
-    let told = told.filter(|told| *told != KEY).expect("the answer has a key of its own");
-    let mut sealer = Sealer::new(&keys(KEY));
-    let mut opener = Opener::new(&keys(told), &Progress::default(), Wall(0));
+    let reported = messages.lines().rev().find_map(|line| line.strip_prefix("a=crypto:1 AES_CM_128_HMAC_SHA1_80 "));
+    let reported = reported.filter(|reported| *reported != KEY).expect("the answer has a key of its own");
+    let mut protector = Protector::new(&keys(KEY));
+    let mut unprotector = Unprotector::new(&keys(reported), &Progress::default(), Wall(0));
 
     assert_silent(&a, &b, 100);
     for sequence in 200..220 {
         let packet = rtp(sequence, a.ssrc, 7);
-        a.socket.send(&a.relay, &seal(&mut sealer, &packet));
+        a.socket.send(&a.relay, &seal(&mut protector, &packet));
         let heard = b.socket.receive(WAIT).unwrap_or_else(|| panic!("packet {sequence} did not arrive"));
         assert_eq!(heard[12..], packet[12..]);
     }
@@ -254,23 +254,23 @@ fn no_plain_packet_comes_or_goes_where_encryption_is_required() {
         let sent = b.send(sequence);
         let mut heard = a.socket.receive(WAIT).unwrap_or_else(|| panic!("packet {sequence} did not arrive"));
         assert!(heard.len() == SEALED && heard[12..PLAIN] != sent[12..], "a packet went in the clear");
-        assert_eq!(opener.open_rtp(&mut heard), Ok(PLAIN));
+        assert_eq!(unprotector.open_rtp(&mut heard), Ok(PLAIN));
         assert_eq!(heard[12..PLAIN], sent[12..]);
     }
     end(&node, caller, callee);
 }
 
 #[test]
-fn a_call_of_which_nothing_can_be_decrypted_ends_and_its_record_says_so() {
+fn a_call_of_which_nothing_can_be_decrypted_ends_and_its_cdr_shows_it() {
     let lab = Lab::shared();
     let node = guarded(&lab);
     let (a, b, caller, callee) = call(&lab, &node);
-    let mut sealer = Sealer::new(&keys(&KEY.replace("0Rmd", "AAAA")));
+    let mut protector = Protector::new(&keys(&KEY.replace("0Rmd", "AAAA")));
     let mut sequence = 0;
     wait_until("the call has ended", Duration::from_secs(30), || {
         for _ in 0..5 {
             sequence += 1;
-            a.socket.send(&a.relay, &seal(&mut sealer, &rtp(sequence, a.ssrc, 7)));
+            a.socket.send(&a.relay, &seal(&mut protector, &rtp(sequence, a.ssrc, 7)));
             b.send(sequence);
         }
         !node.cdrs().is_empty()
@@ -280,8 +280,8 @@ fn a_call_of_which_nothing_can_be_decrypted_ends_and_its_record_says_so() {
     // The customer has no TLS, so an eavesdropper on its signalling could decrypt the audio.
     node.wait_metric("tandem_keys_readable_total", "", |count| count > 0.0);
     assert!(node.log().contains("SRTP keys are sent without TLS"), "{}", node.log());
-    let says_whose = |line: &str| line.contains("call: failed to decrypt a party's audio") && line.contains("pbx");
-    assert!(node.log().lines().any(says_whose), "{}", node.log());
+    let names_party = |line: &str| line.contains("call: failed to decrypt a party's audio") && line.contains("pbx");
+    assert!(node.log().lines().any(names_party), "{}", node.log());
     assert!(node.metric("tandem_rtp_dropped_total", "reason=\"forged\"") > 0.0);
     caller.done();
     callee.done();

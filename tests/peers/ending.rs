@@ -49,10 +49,10 @@ fn at_the_deadline_the_calls_that_are_left_are_hung_up() {
     let lab = Lab::shared();
     let mut node = Node::start_draining(&lab, &Tables::usual(&lab), 3);
     let (caller, callee) = connected(&lab, &node, None);
-    let told = Instant::now();
+    let signalled = Instant::now();
     node.terminate();
     assert!(node.wait_end().success());
-    let took = told.elapsed();
+    let took = signalled.elapsed();
     assert!(took > Duration::from_secs(3) && took < Duration::from_secs(3) + CLEARING, "{took:?}");
     caller.done();
     callee.done();
@@ -68,10 +68,10 @@ fn a_second_signal_ends_it_at_once() {
     let (caller, callee) = connected(&lab, &node, None);
     node.terminate();
     wait_until("it waits", Duration::from_secs(3), || !is_ready(&node));
-    let told = Instant::now();
+    let signalled = Instant::now();
     node.terminate();
     assert!(node.wait_end().success());
-    assert!(told.elapsed() < CLEARING, "{:?}", told.elapsed());
+    assert!(signalled.elapsed() < CLEARING, "{:?}", signalled.elapsed());
     caller.done();
     callee.done();
 }

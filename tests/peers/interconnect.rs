@@ -11,7 +11,7 @@ use tests::page::Page;
 use tests::tables::{CALLER, GATEWAY, PORT, SECOND_GATEWAY, Tables};
 use tests::{Lab, Node, Sipp};
 
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The first block below a heading of a page, with the test's gateway as the carrier.
 fn example(lab: &Lab, page: &str, heading: &str) -> String {
@@ -19,7 +19,7 @@ fn example(lab: &Lab, page: &str, heading: &str) -> String {
 }
 
 fn next(socket: &Datagrams, start: &str) -> Message {
-    let text = socket.receive_start(start, PATIENCE).unwrap_or_else(|| panic!("no {start}"));
+    let text = socket.receive_start(start, TIMEOUT).unwrap_or_else(|| panic!("no {start}"));
     Message::parse(text.into()).expect("a SIP message")
 }
 
@@ -144,7 +144,7 @@ fn requests_leave_from_the_local_address_of_the_trunk() {
 /// The start of the node's response to a call over TCP that is preceded by `header`; empty if it closes the connection.
 fn call_after(node: &Node<'_>, header: &[u8], call_id: &str) -> String {
     let mut stream = TcpStream::connect(node.sip()).expect("the node listens");
-    stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+    stream.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
     let invite = request("INVITE", &node.sip(), stream.local_addr().expect("bound"), call_id).replace("/UDP", "/TCP");
     stream.write_all(&[header, invite.as_bytes()].concat()).expect("the connection is open");
     let mut start = [0; 11];

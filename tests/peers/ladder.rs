@@ -73,8 +73,8 @@ fn reads_well(file: &std::path::Path, call: &Value) {
     }
     let read = tshark(file, "sip", &["sip.Method", "sip.Status-Code"]);
     let read: Vec<String> = read.into_iter().map(|fields| fields.concat()).collect();
-    let told = messages(call).into_iter().map(|[_, _, what]| what.split(' ').next().unwrap_or("").to_owned());
-    assert_eq!(read, told.collect::<Vec<_>>());
+    let reported = messages(call).into_iter().map(|[_, _, what]| what.split(' ').next().unwrap_or("").to_owned());
+    assert_eq!(read, reported.collect::<Vec<_>>());
     let wrong = "_ws.malformed || ip.checksum.status == 0 || udp.checksum.status == 0 || tcp.checksum.status == 0 || \
                  tcp.analysis.lost_segment || tcp.analysis.retransmission || tcp.analysis.ack_lost_segment";
     assert_eq!(tshark(file, wrong, &["frame.number", "_ws.expert.message"]), Vec::<Vec<String>>::new());
@@ -93,14 +93,14 @@ fn a_call_is_explained_while_it_lives_and_when_it_has_ended() {
     let id = only(&node);
     let call = node.json(&["calls", "show", &id]);
     assert_eq!(call["state"], "connected");
-    let said = notes(&call);
+    let printed = notes(&call);
     for words in [
         "from trunk pbx, known by its address",
         "attempt 1: trunk alpha, default of plan retail",
         "attempt 1 ended with 503",
         "attempt 2: trunk beta",
     ] {
-        assert!(said.iter().any(|text| text.starts_with(words)), "no `{words}` in {said:#?}");
+        assert!(printed.iter().any(|text| text.starts_with(words)), "no `{words}` in {printed:#?}");
     }
     let mut expected = [
         ["in", "a", "INVITE"],
@@ -156,7 +156,7 @@ fn sngrep_agrees(lab: &Lab, packets: &[Vec<u8>], heard: &[Hep]) {
         return;
     }
     let file = sngrep(lab, SNGREP, packets);
-    let told = heard.iter().map(|hep| {
+    let reported = heard.iter().map(|hep| {
         let host = |host: Option<IpAddr>| host.map(|host| host.to_string()).unwrap_or_default();
         let [from, to] = hep.ports.map(|port| port.to_string());
         let start = hep.payload.lines().next().unwrap_or_default().to_owned();
@@ -171,27 +171,27 @@ fn sngrep_agrees(lab: &Lab, packets: &[Vec<u8>], heard: &[Hep]) {
         fields.push(start);
         fields
     });
-    let (mut told, mut read): (Vec<Vec<String>>, Vec<Vec<String>>) = (told.collect(), read.collect());
-    told.sort();
+    let (mut reported, mut read): (Vec<Vec<String>>, Vec<Vec<String>>) = (reported.collect(), read.collect());
+    reported.sort();
     read.sort();
-    assert_eq!(read, told);
+    assert_eq!(read, reported);
 }
 
 /// The collector has received every message of the call, including retransmissions.
 #[track_caller]
 fn collected(collector: &Collector, call: &Value) -> Vec<Hep> {
     let rungs = call["ladder"].as_array().expect("a ladder").iter().filter(|rung| rung["way"] != "note");
-    let mut told: Vec<String> = Vec::new();
+    let mut reported: Vec<String> = Vec::new();
     for rung in rungs {
         let times = 1 + rung["repeats"].as_u64().unwrap_or(0);
         let text = rung["message"].as_str().unwrap_or_else(|| panic!("no text: {rung}"));
-        (0..times).for_each(|_| told.push(text.to_owned()));
+        (0..times).for_each(|_| reported.push(text.to_owned()));
     }
-    told.sort();
+    reported.sort();
     let mut heard = Vec::new();
     wait_until("the collector has heard all", SOON, || {
         heard = collector.heard();
-        heard.len() >= told.len()
+        heard.len() >= reported.len()
     });
     let caller = collector.correlation();
     let right = |hep: &Hep| {
@@ -204,7 +204,7 @@ fn collected(collector: &Collector, call: &Value) -> Vec<Hep> {
     assert!(heard.iter().all(right), "{heard:#?}");
     let mut payloads: Vec<String> = heard.iter().map(|hep| hep.payload.clone()).collect();
     payloads.sort();
-    assert_eq!(payloads, told);
+    assert_eq!(payloads, reported);
     heard
 }
 
@@ -281,7 +281,7 @@ fn what_proves_a_password_is_shown_nowhere() {
 }
 
 #[test]
-fn with_no_message_kept_a_call_is_shown_without_a_ladder_and_mistakes_are_told() {
+fn with_no_message_kept_a_call_is_shown_without_a_ladder_and_errors_are_reported() {
     let lab = Lab::shared();
     let node = Node::start_with(&lab, &Tables::usual(&lab), "[ladder]\nmessages = 0\n");
     let callee = Sipp::new(&lab, GATEWAY, "callee").set("ring", "0").serve(1);

@@ -85,6 +85,6 @@ fn no_number_and_no_secret_is_logged() {
     let lines: Vec<Value> =
         lines.map(|line| serde_json::from_str(line).unwrap_or_else(|error| panic!("{error}: {line}"))).collect();
     assert!(lines.iter().all(|line| line["timestamp"].is_string() && line["level"].is_string()), "{lines:?}");
-    let says_orphans = |line: &Value| line["fields"]["orphans"].as_u64() == Some(1);
-    assert!(lines.iter().any(says_orphans), "the call that was up is spoken of, without its number: {second}");
+    let reports_orphans = |line: &Value| line["fields"]["orphans"].as_u64() == Some(1);
+    assert!(lines.iter().any(reports_orphans), "the call that was up is spoken of, without its number: {second}");
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tests::datagram::{Datagrams, request};
 use tests::node::finals;
-use tests::shuffle::{Shuffle, Weather};
+use tests::shuffle::{Impairments, Shuffle};
 use tests::tables::{CALLER, GATEWAY, PORT, Tables};
 use tests::{Lab, Node, Sipp};
 
@@ -17,7 +17,7 @@ const LIMIT: Duration = Duration::from_secs(90);
 const CALLS: usize = 20;
 
 /// The same tables, with time for several losses in a row before an attempt is given up.
-fn patient(tables: Tables) -> Tables {
+fn with_long_timeout(tables: Tables) -> Tables {
     Tables::default().with(&tables.text().replace("timeout_seconds = 2", "timeout_seconds = 30"))
 }
 
@@ -34,7 +34,7 @@ fn assert_all_went_well(node: &Node<'_>, caller: &tests::sipp::Done) {
 #[test]
 fn a_caller_and_a_callee_that_lose_a_tenth() {
     let lab = Lab::shared();
-    let node = Node::start(&lab, &patient(Tables::usual(&lab)));
+    let node = Node::start(&lab, &with_long_timeout(Tables::usual(&lab)));
     let callee = Sipp::new(&lab, GATEWAY, "callee_lossy").args(&["-lost", "10"]).limit(LIMIT).serve(CALLS + 1);
     let caller =
         Sipp::new(&lab, CALLER, "caller_lossy").args(&["-lost", "10", "-d", "300"]).load(CALLS, 10).limit(LIMIT);
@@ -51,10 +51,10 @@ fn messages_from_the_caller_that_overtake_each_other() {
         .ingress("pbx", lab.host(NETWORK), "")
         .egress("alpha", lab.host(GATEWAY), "udp")
         .plan("retail", &["alpha"]);
-    let node = Node::start(&lab, &patient(tables));
+    let node = Node::start(&lab, &with_long_timeout(tables));
     let target: SocketAddr = node.sip().parse().expect("an address");
-    let weather = Weather { lost: 5, doubled: 20, late: 40, late_to_target: true };
-    let network = Shuffle::start(&lab, NETWORK, PORT, target, weather, 7);
+    let impairments = Impairments { lost: 5, doubled: 20, late: 40, late_to_target: true };
+    let network = Shuffle::start(&lab, NETWORK, PORT, target, impairments, 7);
     let callee = Sipp::new(&lab, GATEWAY, "callee_lossy").limit(LIMIT).serve(CALLS + 1);
     let caller = Sipp::new(&lab, CALLER, "caller").args(&["-d", "300"]).load(CALLS, 10).limit(LIMIT);
     let caller = caller.call(&format!("{}:{PORT}", lab.host(NETWORK)), "441234").done();
@@ -71,10 +71,10 @@ fn messages_from_the_callee_that_overtake_each_other() {
         .ingress("pbx", lab.host(CALLER), "")
         .egress("alpha", lab.host(NETWORK), "udp")
         .plan("retail", &["alpha"]);
-    let node = Node::start(&lab, &patient(tables));
+    let node = Node::start(&lab, &with_long_timeout(tables));
     let target = SocketAddr::new(lab.host(GATEWAY), PORT);
-    let weather = Weather { lost: 5, doubled: 20, late: 40, late_to_target: false };
-    let network = Shuffle::start(&lab, NETWORK, PORT, target, weather, 11);
+    let impairments = Impairments { lost: 5, doubled: 20, late: 40, late_to_target: false };
+    let network = Shuffle::start(&lab, NETWORK, PORT, target, impairments, 11);
     let callee = Sipp::new(&lab, GATEWAY, "callee_lossy").limit(LIMIT).serve(CALLS + 1);
     let caller = Sipp::new(&lab, CALLER, "caller").args(&["-d", "300"]).load(CALLS, 10).limit(LIMIT);
     let caller = caller.call(&node.sip(), "441234").done();

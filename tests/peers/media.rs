@@ -41,7 +41,7 @@ impl End {
 }
 
 /// The audio address in the last message with SDP in direction `way` (SIPp's own heading).
-fn told(sipp: &Running, way: &str) -> Option<SocketAddr> {
+fn sdp_address(sipp: &Running, way: &str) -> Option<SocketAddr> {
     let messages = sipp.messages();
     let blocks = messages.split("-----------------------------------------------");
     blocks.filter(|block| block.contains(way)).filter_map(media_address).last()
@@ -59,8 +59,8 @@ pub(crate) fn connect<'lab>(
     let callee = callee.serve(1);
     let caller = caller.call(&node.sip(), "441234");
     wait_until("the call is up", Duration::from_secs(10), || caller.logged().iter().any(|l| l.starts_with("ANSWERED")));
-    from_caller.relay = told(&caller, "message received").expect("the 200 holds SDP").to_string();
-    from_callee.relay = told(&callee, "message received").expect("the INVITE holds SDP").to_string();
+    from_caller.relay = sdp_address(&caller, "message received").expect("the 200 holds SDP").to_string();
+    from_callee.relay = sdp_address(&callee, "message received").expect("the INVITE holds SDP").to_string();
     (from_caller, from_callee, caller, callee)
 }
 
@@ -147,7 +147,7 @@ fn no_audio_reaches_a_leg_that_holds() {
 }
 
 #[test]
-fn what_is_no_rtp_is_dropped_and_hurts_nobody() {
+fn non_rtp_packets_are_dropped_harmlessly() {
     let lab = Lab::shared();
     let node = Node::start(&lab, &Tables::usual(&lab));
     let callee = Sipp::new(&lab, GATEWAY, "callee").set("ring", "0");

@@ -37,13 +37,13 @@ fn the_linter_of_prometheus_finds_nothing_in_a_scrape() {
         return;
     };
     linter.stdin.take().expect("a pipe").write_all(text.as_bytes()).expect("it reads");
-    let said = linter.wait_with_output().expect("it ends");
-    let complaints = String::from_utf8_lossy(&said.stderr);
-    assert!(said.status.success() && complaints.is_empty(), "{complaints}");
+    let output = linter.wait_with_output().expect("it ends");
+    let complaints = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success() && complaints.is_empty(), "{complaints}");
 }
 
 #[test]
-fn a_trunk_that_was_removed_is_told_of_no_more() {
+fn a_removed_trunk_is_no_longer_reported() {
     let lab = Lab::shared();
     let node = Node::start(&lab, &Tables::usual(&lab));
     let gauges = ["tandem_calls_active", "tandem_channels_limit", "tandem_gateway_up"];
@@ -60,8 +60,8 @@ fn a_trunk_that_was_removed_is_told_of_no_more() {
         .map(|row| row.replace(", \"beta\"", ""))
         .collect();
     let file = lab.write("less.toml", &kept.join("\n\n[["));
-    let (status, said) = node.cli(&["apply", "--prune", "-f", &file.to_string_lossy()]);
-    assert_eq!(status, Some(0), "{said}");
+    let (status, output) = node.cli(&["apply", "--prune", "-f", &file.to_string_lossy()]);
+    assert_eq!(status, Some(0), "{output}");
     wait_until("beta is gone", Duration::from_secs(5), || there("beta") == [false; 3]);
     assert_eq!(there("alpha"), [true; 3]);
     assert!(!scrape(&node).contains("\"beta\""), "no counter is left either");
@@ -69,7 +69,7 @@ fn a_trunk_that_was_removed_is_told_of_no_more() {
 
 /// `increase()` of Prometheus sees no rise of a series that was not there before it.
 #[test]
-fn what_raises_an_alert_when_it_first_happens_is_told_as_nought_from_the_start() {
+fn alerting_counters_are_exported_as_zero_from_the_start() {
     let lab = Lab::shared();
     let node = Node::start(&lab, &Tables::usual(&lab));
     for (name, labels) in [

@@ -147,8 +147,8 @@ fn all_calls_of_a_trunk_are_ended_at_once_and_no_others() {
     honest.dial(&sip, "441234", WAIT).expect("it is answered");
     let calls = thief.settle((0..5).map(|_| thief.call(&sip, "88213")).collect(), WAIT).answered;
     assert_eq!(calls.len(), 5);
-    let (status, said) = node.cli(&["calls", "hangup", "--trunk", "thief"]);
-    assert!(status == Some(0) && said.contains("5 call(s) of thief"), "{said}");
+    let (status, output) = node.cli(&["calls", "hangup", "--trunk", "thief"]);
+    assert!(status == Some(0) && output.contains("5 call(s) of thief"), "{output}");
     assert!(thief.talks(0, WAIT), "they hear of it");
     node.wait_cdrs(5);
     assert_eq!(honest.talking(), 1);

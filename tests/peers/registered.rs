@@ -35,7 +35,7 @@ fn calls_find_the_pbx_while_it_is_registered() {
 }
 
 #[test]
-fn nobody_registers_with_a_wrong_password() {
+fn a_wrong_password_cannot_register() {
     let lab = Lab::shared();
     let node = Node::start(&lab, &tables(&lab));
     let pbx = Sipp::new(&lab, GATEWAY, "pbx_registers_wrongly").set("user", "branch").set("password", "guess");

@@ -151,9 +151,12 @@ fn us_carrier_gets_signatures_that_secsipidx_accepts() {
         let outcome = us.call(from, caller, called, &[]);
         let [identity] = outcome.identities()[..] else { panic!("{outcome:#?}") };
         assert!(provider.accepts(identity) && !provider.accepts(&tampered(identity)), "{identity}");
-        let said = claims(identity);
-        assert_eq!(json!([said["attest"], said["orig"]["tn"], said["dest"]["tn"]]), json!([level, caller, [outside]]));
-        let rows = us.search("--call-id", said["origid"].as_str().expect("an origid"));
+        let payload = claims(identity);
+        assert_eq!(
+            json!([payload["attest"], payload["orig"]["tn"], payload["dest"]["tn"]]),
+            json!([level, caller, [outside]])
+        );
+        let rows = us.search("--call-id", payload["origid"].as_str().expect("an origid"));
         assert!(rows.len() == 1 && rows[0]["attestation"] == level, "{rows:?}");
         assert_eq!(us.search("--attestation", level), rows);
     }
@@ -249,9 +252,9 @@ fn blocked_caller_gets_603_with_redress_and_a_carriers_603_is_not_routed_around(
     let (own, outside, listed) = ("12025550111", "13035550122", "18005550199");
     let import = |text: &str, more: &[&str]| {
         let file = lab.write("dno.csv", text);
-        let (status, said) =
+        let (status, payload) =
             us.node.cli(&[&["import", "dno", &file.to_string_lossy(), "--country", "US"], more].concat());
-        assert_eq!(status, Some(0), "{said}");
+        assert_eq!(status, Some(0), "{payload}");
     };
     import("TN\n(800) 555-0199\n8005550199\n8005550198\n", &[]);
 

@@ -23,7 +23,7 @@ const ALERT: [u8; 7] = [21, 3, 3, 0, 2, 2, 40];
 
 /// Waits until a line of the log has a peer and why nothing comes of it, and a metric has counted that.
 #[track_caller]
-fn assert_told(node: &Node<'_>, peer: IpAddr, why: &str, reason: &str) {
+fn assert_reported(node: &Node<'_>, peer: IpAddr, why: &str, reason: &str) {
     let peer = peer.to_string();
     let names = |line: &str| line.split(|c: char| c != '.' && !c.is_ascii_digit()).any(|word| word == peer);
     let is_its = |line: &str| line.contains(why) && names(line);
@@ -32,25 +32,25 @@ fn assert_told(node: &Node<'_>, peer: IpAddr, why: &str, reason: &str) {
 }
 
 #[test]
-fn whoever_speaks_the_wrong_way_or_not_at_all_is_told_and_named() {
+fn a_peer_with_the_wrong_protocol_or_none_gets_a_reason_and_is_logged() {
     let lab = Lab::shared();
     Certificates::make(&lab);
     let node = certificates::start(&lab, &Tables::usual(&lab));
     let plain = "OPTIONS sip:a@b SIP/2.0\r\nVia: SIP/2.0/TCP b;branch=z9hG4bK1\r\nFrom: <sip:b@b>;tag=1\r\nTo: <sip:a@b>\r\n\
                  Call-ID: 1\r\nCSeq: 1 OPTIONS\r\nContent-Length: 0\r\n\r\n";
     let hello = [0x16, 3, 1, 2, 0, 1, 0, 1, 0xfc, 3, 3];
-    for (address, said, answer, why, reason) in [
+    for (address, output, answer, why, reason) in [
         (tls(&lab), plain.as_bytes(), &b"SIP/2.0 400 TLS"[..], "plain text to a TLS port", "plain_on_tls"),
         (node.sip(), &hello[..], &ALERT[..], "started TLS on a plain-text port", "tls_on_plain"),
         (tls(&lab), &hello[..3], &b""[..], "timed out", "tls_handshake"),
     ] {
         let mut peer = TcpStream::connect(&address).expect("somebody listens");
         peer.set_read_timeout(Some(LIMIT)).expect("a timeout");
-        peer.write_all(said).expect("written");
+        peer.write_all(output).expect("written");
         let mut heard = Vec::new();
         peer.read_to_end(&mut heard).expect("it is answered, and the connection closed");
         assert!(heard.starts_with(answer), "{why}: {}", String::from_utf8_lossy(&heard));
-        assert_told(&node, peer.local_addr().expect("bound").ip(), why, reason);
+        assert_reported(&node, peer.local_addr().expect("bound").ip(), why, reason);
     }
 }
 
@@ -87,14 +87,14 @@ fn no_call_goes_to_a_gateway_that_is_not_the_one_of_the_tables() {
     let rows = node.wait_cdrs(1);
     assert_eq!(rows.len(), 3, "{rows:#?}");
     for (gateway, cause) in causes {
-        assert_told(&node, lab.host(gateway), cause, "tls_handshake");
+        assert_reported(&node, lab.host(gateway), cause, "tls_handshake");
         assert!(rows.iter().any(|row| row.reason == cause), "{cause}: {rows:#?}");
     }
     node.wait_idle();
 }
 
 #[test]
-fn a_customer_whose_certificate_has_ended_is_nobody() {
+fn a_customer_with_an_expired_certificate_is_unidentified() {
     let lab = Lab::shared();
     let authority = Certificates::make(&lab);
     let trunk = format!(
@@ -107,7 +107,7 @@ fn a_customer_whose_certificate_has_ended_is_nobody() {
     let host = THIRD_GATEWAY;
     let mut customer = Baresip::start_encrypted(&lab, host, "442071230000", 11, "srtp-mand", Some(&certificate));
     customer.dial("441234", &format!("{};transport=tls", tls(&lab)));
-    wait_until("it is refused", LIMIT, || customer.told("CALL_CLOSED", "403") == 1);
+    wait_until("it is refused", LIMIT, || customer.count_events("CALL_CLOSED", "403") == 1);
     wait_until("the log says why", LIMIT, || {
         let log = node.log();
         log.lines().any(|line| line.contains("ignored a client certificate") && line.contains("Expired"))

@@ -59,7 +59,7 @@ fn a_message_in_pieces_is_one_message() {
 }
 
 #[test]
-fn a_stream_that_is_no_sip_is_closed_and_harms_nobody() {
+fn a_non_sip_stream_is_closed_harmlessly() {
     let lab = Lab::shared();
     let node = Node::start(&lab, &Tables::usual(&lab));
     let mut senseless = connect(&node);

@@ -34,7 +34,7 @@ fn cost(node: &Node<'_>, calls: usize) -> i64 {
 }
 
 #[test]
-fn a_stolen_account_costs_what_its_limit_of_the_day_says_and_no_more() {
+fn a_stolen_account_costs_at_most_its_daily_limit() {
     const LIMIT: i64 = 40_000_000;
     let lab = Lab::shared();
     let node = Node::start(&lab, &tables(&lab, "daily_spend_limit = \"40.00\""));
@@ -54,7 +54,7 @@ fn a_stolen_account_costs_what_its_limit_of_the_day_says_and_no_more() {
 
 /// Checks the metrics behind the unusual-spending alert, and the commands in its runbook.
 #[test]
-fn without_a_limit_the_theft_is_seen_while_its_first_calls_are_up_and_ends_as_the_runbook_says() {
+fn without_a_limit_the_theft_is_seen_while_its_first_calls_are_up_and_ends_as_the_runbook_specifies() {
     let lab = Lab::shared();
     let node = Node::start(&lab, &tables(&lab, ""));
     let (thief, _carrier) = (Agent::bind(&lab, CALLER, PORT), Agent::bind(&lab, GATEWAY, PORT));
@@ -66,8 +66,8 @@ fn without_a_limit_the_theft_is_seen_while_its_first_calls_are_up_and_ends_as_th
 
     node.apply(&tables(&lab, "daily_spend_limit = \"0\""));
     assert_eq!(thief.dial(&sip, PREMIUM, WAIT), Err(402), "no new one is taken");
-    let (status, said) = node.cli(&["calls", "hangup", "--trunk", "pbx"]);
-    assert_eq!(status, Some(0), "{said}");
+    let (status, output) = node.cli(&["calls", "hangup", "--trunk", "pbx"]);
+    assert_eq!(status, Some(0), "{output}");
     assert!(thief.talks(0, WAIT), "those that are up end");
     let cost = cost(&node, AT_ONCE + 1);
     node.wait_metric("tandem_account_charged_total", account, |charged| (charged * 1e6).round() as i64 == cost);

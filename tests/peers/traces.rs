@@ -78,20 +78,23 @@ fn a_call_is_one_trace_of_its_phases_and_holds_no_number() {
     let lasted: u64 = root.get("call.duration_ms").parse().expect("milliseconds");
     assert_eq!(Some(lasted), last.duration_ms);
     let routing = only(&spans, "routing", "");
-    assert!(routing.tells("recognised", "trunk", "pbx") && routing.tells("planned", "attempts", "2"), "{routing:#?}");
-    assert!(routing.tells("message", "sip.method", "INVITE"), "{routing:#?}");
+    assert!(
+        routing.has_event("recognised", "trunk", "pbx") && routing.has_event("planned", "attempts", "2"),
+        "{routing:#?}"
+    );
+    assert!(routing.has_event("message", "sip.method", "INVITE"), "{routing:#?}");
     let [refused, answered] = ["1", "2"].map(|attempt| only(&spans, "attempt", attempt));
     assert!(refused.is_error && refused.get("trunk") == "alpha" && refused.get("sip.code") == "503", "{refused:#?}");
-    assert!(refused.tells("gateway", "fault", "unavailable"), "{refused:#?}");
+    assert!(refused.has_event("gateway", "fault", "unavailable"), "{refused:#?}");
     assert!(
         !answered.is_error && answered.get("trunk") == "beta" && answered.get("sip.code") == "200",
         "{answered:#?}"
     );
-    assert!(answered.tells("message", "sip.code", "180"), "{answered:#?}");
+    assert!(answered.has_event("message", "sip.code", "180"), "{answered:#?}");
     let conversation = only(&spans, "conversation", "2");
     assert!(conversation.ended - conversation.began >= 190_000_000, "{conversation:#?}");
     let carried = only(&spans, "carried", "");
-    assert!(carried.get("call.ended") == "true" && carried.tells("message", "sip.method", "BYE"), "{carried:#?}");
+    assert!(carried.get("call.ended") == "true" && carried.has_event("message", "sip.method", "BYE"), "{carried:#?}");
     assert_eq!(spans.len(), 6, "{spans:#?}");
 
     let bytes = tracer.bytes();
@@ -105,7 +108,7 @@ fn a_call_is_one_trace_of_its_phases_and_holds_no_number() {
 }
 
 #[test]
-fn a_call_that_nobody_may_make_is_told_only_where_it_has_a_record() {
+fn a_forbidden_call_is_traced_only_if_it_has_a_cdr() {
     let lab = Lab::shared();
     let tracer = Tracer::start(lab.host(COLLECTOR));
     let node = Node::start_with(&lab, &Tables::usual(&lab), &tracer.section(100));
@@ -127,7 +130,7 @@ fn a_call_that_nobody_may_make_is_told_only_where_it_has_a_record() {
 }
 
 #[test]
-fn of_a_hundred_calls_so_many_are_told() {
+fn the_configured_share_of_calls_is_traced() {
     const CALLS: usize = 60;
     let lab = Lab::shared();
     let tracer = Tracer::start(lab.host(COLLECTOR));
@@ -144,8 +147,8 @@ fn of_a_hundred_calls_so_many_are_told() {
         tracer.spans().iter().filter(|span| span.name == "call").count() >= chosen.len()
     });
     node.wait_idle();
-    let told: BTreeSet<String> = tracer.spans().iter().map(|span| span.get("call.id").to_owned()).collect();
-    assert_eq!(told, chosen);
+    let reported: BTreeSet<String> = tracer.spans().iter().map(|span| span.get("call.id").to_owned()).collect();
+    assert_eq!(reported, chosen);
 }
 
 #[test]
@@ -193,8 +196,8 @@ fn a_collector_that_is_away_costs_spans_and_no_call_and_a_silent_one_is_asked_ag
     (0..3).for_each(|_| call());
     wait_until("it is asked and says nothing", SOON, || tracer.unanswered() > 0);
     tracer.set_silent(false);
-    let told = || tracer.spans().iter().filter(|span| span.name == "call").count();
-    wait_until("it is asked again", GIVEN_UP, || told() == 4);
+    let reported = || tracer.spans().iter().filter(|span| span.name == "call").count();
+    wait_until("it is asked again", GIVEN_UP, || reported() == 4);
     assert_eq!(failed(), given_up, "nothing more is lost");
     node.wait_idle();
     assert_eq!(node.metric("tandem_queue_full_total", "queue=\"otlp\""), 0.0, "there was room all the time");

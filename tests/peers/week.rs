@@ -33,7 +33,7 @@ fn pjsua2_takes_a_call_back_after_ten_minutes() {
 /// It dials as people in London do, is on hold for ten minutes, comes back with another address, and is transferred.
 #[test]
 #[ignore = "ten minutes: make week"]
-fn linphone_hears_whoever_it_talks_to_on_a_long_day() {
+fn linphone_hears_every_peer_on_a_long_day() {
     if !tests::has(Tool::World) || !tests::has(Tool::Linphone) {
         return;
     }

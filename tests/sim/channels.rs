@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 /// The observations so far.
 #[derive(Default)]
 pub(crate) struct Channels {
-    lives: BTreeMap<NodeId, Life>,
+    incarnations: BTreeMap<NodeId, NodeIncarnation>,
     /// Separately counted calls of nodes that have since failed or been fenced. Their new owners may exceed the limit
     /// by that much.
     adrift: u32,
@@ -23,7 +23,7 @@ pub(crate) struct Channels {
 
 /// A life of a node.
 #[derive(Clone, Copy, Default)]
-struct Life {
+struct NodeIncarnation {
     incarnation: u64,
     /// It is over, as the cluster has it.
     ended: bool,
@@ -51,21 +51,23 @@ impl Channels {
         let newest = fleet.up().map(|(_, running)| running.tables.cluster()).max_by_key(|cluster| cluster.version);
         let Some(newest) = newest else { return faults };
         let up: Vec<NodeId> = fleet.up().map(|(_, running)| running.mesh.me()).collect();
-        for (_, life) in self.lives.iter_mut().filter(|(node, _)| !up.contains(node)) {
-            self.adrift += std::mem::take(&mut life.apart).saturating_sub(std::mem::take(&mut life.taken));
+        for (_, incarnation) in self.incarnations.iter_mut().filter(|(node, _)| !up.contains(node)) {
+            self.adrift +=
+                std::mem::take(&mut incarnation.apart).saturating_sub(std::mem::take(&mut incarnation.taken));
         }
         let (mut used, mut held, mut carried, mut shown) = (0, 0, 0, Vec::new());
         for (seat, running) in fleet.up() {
             let Some(standing) = running.standing(trunk) else { continue };
-            let (me, life) = (running.mesh.me(), standing.incarnation);
+            let (me, incarnation) = (running.mesh.me(), standing.incarnation);
             if standing.used > standing.held {
                 faults.push(format!(
                     "{} uses {} of {} channels that it holds",
                     seat.node.name, standing.used, standing.held
                 ));
             }
-            let ended = newest.member(me).is_none_or(|it| it.liveness == Liveness::Fenced || it.incarnation > life);
-            let before = self.lives.get(&me).copied();
+            let ended =
+                newest.member(me).is_none_or(|it| it.liveness == Liveness::Fenced || it.incarnation > incarnation);
+            let before = self.incarnations.get(&me).copied();
             let (adopted, apart) = match before {
                 // An isolated node's usage is reconciled when it reconnects.
                 _ if standing.alone.is_some() => (standing.used, standing.used),
@@ -77,22 +79,30 @@ impl Channels {
                 }
                 // These channels belong to the previous incarnation if its end was not observed. The same holds until
                 // the new one has a lease: the node may have taken a channel in isolation since the last look.
-                Some(before) if before.incarnation != life && !(before.ended && running.leased()) => {
+                Some(before) if before.incarnation != incarnation && !(before.ended && running.leased()) => {
                     (standing.used, standing.used)
                 }
-                Some(before) if before.incarnation != life => (before.apart, before.apart.min(standing.used)),
+                Some(before) if before.incarnation != incarnation => (before.apart, before.apart.min(standing.used)),
                 Some(before) if ended && !before.ended => (standing.used, standing.used),
                 Some(before) => (before.adopted, before.apart.min(standing.used)),
             };
             let mut taken = before.map_or(0, |before| before.taken);
-            if ended && !before.is_some_and(|before| before.ended && before.incarnation == life) {
+            if ended && !before.is_some_and(|before| before.ended && before.incarnation == incarnation) {
                 let more = if standing.alone.is_some() { apart } else { before.map_or(0, |before| before.apart) };
                 self.adrift += more.saturating_sub(taken);
                 taken = taken.max(more);
             }
-            self.lives.insert(
+            self.incarnations.insert(
                 me,
-                Life { incarnation: life, ended, adopted, apart, taken, leased: running.leased(), used: standing.used },
+                NodeIncarnation {
+                    incarnation,
+                    ended,
+                    adopted,
+                    apart,
+                    taken,
+                    leased: running.leased(),
+                    used: standing.used,
+                },
             );
             // A call that ended when its node failed releases its channel once its parties have confirmed that.
             let unsure = running.unsure(trunk).min(standing.used - apart);

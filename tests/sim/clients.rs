@@ -30,9 +30,9 @@ pub(crate) fn apply(node: &Running, text: String) {
     });
 }
 
-async fn write(ledger: Rc<Ledger>, node: Running, mut chance: StdRng) {
+async fn write(ledger: Rc<Ledger>, node: Running, mut rng: StdRng) {
     loop {
-        tokio::time::sleep(Duration::from_millis(chance.random_range(PAUSE_MS))).await;
+        tokio::time::sleep(Duration::from_millis(rng.random_range(PAUSE_MS))).await;
         if node.tables.identity().is_none() {
             continue;
         }
@@ -46,9 +46,9 @@ async fn write(ledger: Rc<Ledger>, node: Running, mut chance: StdRng) {
 }
 
 /// With `stale` it reads what the node shows, without asking how far the others are.
-async fn read(ledger: Rc<Ledger>, node: Running, mut chance: StdRng, stale: bool) {
+async fn read(ledger: Rc<Ledger>, node: Running, mut rng: StdRng, stale: bool) {
     loop {
-        tokio::time::sleep(Duration::from_millis(chance.random_range(PAUSE_MS))).await;
+        tokio::time::sleep(Duration::from_millis(rng.random_range(PAUSE_MS))).await;
         let begun = ledger.begin_read();
         if stale || node.tables.read_index().await.is_ok() {
             let view = node.tables.view();

@@ -29,8 +29,8 @@ static CLOCKS: Mutex<Vec<(Id, Clock)>> = Mutex::new(Vec::new());
 static ORIGIN: OnceLock<Instant> = OnceLock::new();
 
 impl Clock {
-    pub(crate) fn drawn(chance: &mut StdRng) -> Self {
-        Self { ahead_ms: ahead(chance), fast: chance.random_range(0..=FAST) }
+    pub(crate) fn drawn(rng: &mut StdRng) -> Self {
+        Self { ahead_ms: ahead(rng), fast: rng.random_range(0..=FAST) }
     }
 
     /// Sets the machine's wall clock.
@@ -49,8 +49,8 @@ impl Clock {
 }
 
 /// By how much a clock is ahead, in ms.
-pub(crate) fn ahead(chance: &mut StdRng) -> i64 {
-    *AHEAD_MS.choose(chance).expect("not empty")
+pub(crate) fn ahead(rng: &mut StdRng) -> i64 {
+    *AHEAD_MS.choose(rng).expect("not empty")
 }
 
 /// From now on every machine sees its own clocks.

@@ -1,10 +1,10 @@
 //! Disks that are lost, and such that are put back to an earlier image: a node must find out that it knows less than the others think.
 
-use crate::faults::{Deed, Script};
+use crate::faults::{FaultAction, Script};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use std::cell::{Cell, RefCell};
-use switch::Shelves;
+use switch::MemoryStorage;
 
 /// The name of [`script`] for `--plan`.
 pub(crate) const PLAN: &str = "disks";
@@ -12,15 +12,15 @@ pub(crate) const PLAN: &str = "disks";
 /// A node's state while it is down.
 #[derive(Default)]
 pub(crate) struct Disk {
-    shelves: RefCell<Shelves>,
-    image: RefCell<Shelves>,
+    storage: RefCell<MemoryStorage>,
+    image: RefCell<MemoryStorage>,
     is_new: Cell<bool>,
 }
 
 impl Disk {
     /// The node's persistent storage.
-    pub(crate) fn shelves(&self) -> Shelves {
-        self.shelves.borrow().clone()
+    pub(crate) fn storage(&self) -> MemoryStorage {
+        self.storage.borrow().clone()
     }
 
     /// Whether it replaces a lost disk, so that the node needs a `join` list.
@@ -30,56 +30,56 @@ impl Disk {
 
     /// The machine dies, and not only the process.
     pub(crate) fn lose_unsynced(&self) {
-        self.shelves.borrow().records.lose_unsynced();
+        self.storage.borrow().records.lose_unsynced();
     }
 
     /// Takes an image, while a node may run on it.
     pub(crate) fn keep_image(&self) {
-        self.image.replace(image(&self.shelves.borrow()));
+        self.image.replace(image(&self.storage.borrow()));
     }
 
     /// Everything since the image is gone.
     pub(crate) fn put_back(&self) {
-        self.shelves.replace(image(&self.image.borrow()));
+        self.storage.replace(image(&self.image.borrow()));
     }
 
     /// An empty one takes its place.
     pub(crate) fn replace(&self) {
-        self.shelves.replace(Shelves::default());
+        self.storage.replace(MemoryStorage::default());
         self.is_new.set(true);
     }
 }
 
-fn image(of: &Shelves) -> Shelves {
-    Shelves { tables: of.tables.image(), records: of.records.image() }
+fn image(of: &MemoryStorage) -> MemoryStorage {
+    MemoryStorage { tables: of.tables.image(), records: of.records.image() }
 }
 
 /// One node loses its disk, and another is restored to an image from before that. The first rejoins when the second
 /// fails and stays down for longer than an election. If it was the leader, its forgotten vote must not decide the next
 /// one.
 pub(crate) fn script(seed: u64, nodes: usize) -> Script {
-    let mut chance = StdRng::seed_from_u64(seed ^ 0x000d_15c5);
-    let one = chance.random_range(0..nodes);
-    let other = (one + chance.random_range(1..nodes)) % nodes;
-    let (short, long) = (chance.random_range(100..4000), chance.random_range(4000..8000));
-    let deeds = vec![
-        (1000, Deed::KeepImage(other)),
-        (4000, Deed::LoseDisk(one)),
-        (4000 + short, Deed::Restart),
-        (16_000, Deed::PutBack(other)),
-        (16_000 + long, Deed::Restart),
+    let mut rng = StdRng::seed_from_u64(seed ^ 0x000d_15c5);
+    let one = rng.random_range(0..nodes);
+    let other = (one + rng.random_range(1..nodes)) % nodes;
+    let (short, long) = (rng.random_range(100..4000), rng.random_range(4000..8000));
+    let actions = vec![
+        (1000, FaultAction::KeepImage(other)),
+        (4000, FaultAction::LoseDisk(one)),
+        (4000 + short, FaultAction::Restart),
+        (16_000, FaultAction::PutBack(other)),
+        (16_000 + long, FaultAction::Restart),
     ];
     // With more changes than a node keeps the oldest would be missed in the end.
-    Script { deeds, ends_ms: 26_000, calm_ms: Some(chance.random_range(300..1500)) }
+    Script { actions, ends_ms: 26_000, calm_ms: Some(rng.random_range(300..1500)) }
 }
 
 /// An unrecoverable case: most nodes are restored to older images while the up-to-date ones are partitioned. Changes
 /// confirmed since then are lost, and the checks must detect that.
 pub(crate) fn most_put_back(nodes: usize) -> Script {
     let (most, rest) = (0..nodes / 2 + 1, nodes / 2 + 1..nodes);
-    let images = most.clone().map(|node| (2000, Deed::KeepImage(node)));
-    let cuts = rest.map(|node| (6000, Deed::Isolate(node)));
-    let back = most.map(|node| (6000, Deed::PutBack(node)));
-    let deeds = images.chain(cuts).chain(back).chain([(6500, Deed::Restart)]).collect();
-    Script { deeds, ends_ms: 16_000, calm_ms: None }
+    let images = most.clone().map(|node| (2000, FaultAction::KeepImage(node)));
+    let cuts = rest.map(|node| (6000, FaultAction::Isolate(node)));
+    let back = most.map(|node| (6000, FaultAction::PutBack(node)));
+    let actions = images.chain(cuts).chain(back).chain([(6500, FaultAction::Restart)]).collect();
+    Script { actions, ends_ms: 16_000, calm_ms: None }
 }

@@ -1,6 +1,6 @@
 //! The user agents of one partner on one socket: a `testkit` agent per call, optionally behind NAT.
 
-use crate::chronicle;
+use crate::event_log;
 use crate::parties::{Kind, Party, Talking};
 use crate::wire::Datagram;
 use bytes::Bytes;
@@ -123,9 +123,9 @@ impl Exchange {
 /// The lines that identify a message, for the log.
 fn summary(message: &[u8]) -> String {
     let text = String::from_utf8_lossy(message);
-    let telling =
+    let signalling =
         text.lines().filter(|line| ["CSeq:", "Contact:", "Reason:"].iter().any(|name| line.starts_with(name)));
-    text.lines().take(1).chain(telling).collect::<Vec<_>>().join(" | ")
+    text.lines().take(1).chain(signalling).collect::<Vec<_>>().join(" | ")
 }
 
 impl Line {
@@ -142,18 +142,24 @@ impl Line {
             // A lost message is sent again by its transaction.
             let _ = socket.try_send(&bytes, peer);
         }
-        let (port, now) = (self.agent.script.port, chronicle::now());
+        let (port, now) = (self.agent.script.port, event_log::now());
         let target = self.agent.media_target().filter(|_| self.agent.is_talking());
         let mut talking = talking.borrow_mut();
         let Some(target) = target else {
             talking.remove(&port);
             return;
         };
-        let new =
-            || Party { call_id: call_id.to_owned(), kind: self.kind, target, told: now, heard: now, gives_up: false };
+        let new = || Party {
+            call_id: call_id.to_owned(),
+            kind: self.kind,
+            target,
+            signalled: now,
+            heard: now,
+            gives_up: false,
+        };
         let party = talking.entry(port).or_insert_with(new);
         if party.target != target {
-            (party.target, party.told) = (target, now);
+            (party.target, party.signalled) = (target, now);
         }
     }
 }

@@ -14,7 +14,7 @@ use std::ops::Range;
 const LONG_OF: u64 = 16;
 
 /// The intervals between the faults of a random plan, in ms.
-struct Rhythm {
+struct FaultIntervals {
     /// They go on for so long.
     all: u64,
     /// One lasts so long.
@@ -25,12 +25,12 @@ struct Rhythm {
     rest: u64,
 }
 
-const SHORT: Rhythm = Rhythm { all: 4500, one: 200..2500, pause: 200..1500, rest: 500 };
-const LONG: Rhythm = Rhythm { all: 16_000, one: 200..5000, pause: 300..4000, rest: 2000 };
+const SHORT: FaultIntervals = FaultIntervals { all: 4500, one: 200..2500, pause: 200..1500, rest: 500 };
+const LONG: FaultIntervals = FaultIntervals { all: 16_000, one: 200..5000, pause: 300..4000, rest: 2000 };
 
 /// One thing that happens to the nodes at these places.
 #[derive(Clone, PartialEq, Debug)]
-pub(crate) enum Deed {
+pub(crate) enum FaultAction {
     /// A step of a plan in `cluster/faults`. There, a kill takes the machine down too, and a paused process has its
     /// messages held in both directions.
     Planned(Action),
@@ -52,7 +52,7 @@ pub(crate) enum Deed {
     Hold(usize, usize),
     /// A node is cut from, or held from, all others.
     Isolate(usize),
-    /// See [`Deed::Hold`], of everything of a node.
+    /// See [`FaultAction::Hold`], of everything of a node.
     Stall(usize),
     /// The longest delay of a message between sites, in ms.
     Delay(u64),
@@ -77,7 +77,7 @@ pub(crate) enum Deed {
 /// Deeds with their times in ms from the beginning of the faults, the earliest first.
 #[derive(Clone, Debug)]
 pub(crate) struct Script {
-    pub(crate) deeds: Vec<(u64, Deed)>,
+    pub(crate) actions: Vec<(u64, FaultAction)>,
     pub(crate) ends_ms: u64,
     /// For so many ms nothing has happened and all is as it should be: whatever comes next need not be waited for.
     pub(crate) calm_ms: Option<u64>,
@@ -91,48 +91,48 @@ pub(crate) const fn is_long(seed: u64) -> bool {
 impl Script {
     /// A plan of `cluster/faults`.
     pub(crate) fn of_plan(plan: &Plan) -> Self {
-        let deeds = plan.steps.iter().map(|step| (step.at_ms, Deed::Planned(step.action.clone()))).collect();
-        Self { deeds, ends_ms: plan.ends_ms, calm_ms: Some(1500) }
+        let actions = plan.steps.iter().map(|step| (step.at_ms, FaultAction::Planned(step.action.clone()))).collect();
+        Self { actions, ends_ms: plan.ends_ms, calm_ms: Some(1500) }
     }
 
     /// Drawn from a seed.
     pub(crate) fn drawn(seed: u64, nodes: usize) -> Self {
-        let mut chance = StdRng::seed_from_u64(seed ^ 0x5eed_fa17);
+        let mut rng = StdRng::seed_from_u64(seed ^ 0x5eed_fa17);
         let rhythm = if is_long(seed) { LONG } else { SHORT };
-        let (mut deeds, mut at) = (Vec::new(), 300);
+        let (mut actions, mut at) = (Vec::new(), 300);
         while at < rhythm.all {
-            deeds.push((at, draw(&mut chance, nodes)));
+            actions.push((at, draw(&mut rng, nodes)));
             // Most faults end by themselves; some pile up until the next one of their kind does.
-            if chance.random_bool(0.7) {
-                let lasts = chance.random_range(rhythm.one.clone());
-                deeds.push((at + lasts, if chance.random_bool(0.5) { Deed::Heal } else { Deed::Restart }));
+            if rng.random_bool(0.7) {
+                let lasts = rng.random_range(rhythm.one.clone());
+                actions.push((at + lasts, if rng.random_bool(0.5) { FaultAction::Heal } else { FaultAction::Restart }));
             }
-            at += chance.random_range(rhythm.pause.clone());
+            at += rng.random_range(rhythm.pause.clone());
         }
-        deeds.sort_by_key(|(at, _)| *at);
-        Self { deeds, ends_ms: rhythm.all + rhythm.rest, calm_ms: None }
+        actions.sort_by_key(|(at, _)| *at);
+        Self { actions, ends_ms: rhythm.all + rhythm.rest, calm_ms: None }
     }
 }
 
-fn draw(chance: &mut StdRng, nodes: usize) -> Deed {
-    let one = chance.random_range(0..nodes);
-    let other = (one + chance.random_range(1..nodes)) % nodes;
-    match chance.random_range(0..100) {
-        0..22 => Deed::Crash(one),
-        22..34 => Deed::Restart,
-        34..46 => Deed::Cut(one, other),
-        46..56 => Deed::Isolate(one),
-        56..64 => Deed::Deafen { from: one, to: other },
-        64..72 => Deed::Hold(one, other),
-        72..82 => Deed::Stall(one),
-        82..88 => Deed::Delay(*[5, 40, 90, 250].choose(chance).expect("not empty")),
-        88..92 => Deed::Lose(*[1, 5, 20].choose(chance).expect("not empty")),
-        92..96 => Deed::SetClock(one, clocks::ahead(chance)),
-        _ => Deed::Heal,
+fn draw(rng: &mut StdRng, nodes: usize) -> FaultAction {
+    let one = rng.random_range(0..nodes);
+    let other = (one + rng.random_range(1..nodes)) % nodes;
+    match rng.random_range(0..100) {
+        0..22 => FaultAction::Crash(one),
+        22..34 => FaultAction::Restart,
+        34..46 => FaultAction::Cut(one, other),
+        46..56 => FaultAction::Isolate(one),
+        56..64 => FaultAction::Deafen { from: one, to: other },
+        64..72 => FaultAction::Hold(one, other),
+        72..82 => FaultAction::Stall(one),
+        82..88 => FaultAction::Delay(*[5, 40, 90, 250].choose(rng).expect("not empty")),
+        88..92 => FaultAction::Lose(*[1, 5, 20].choose(rng).expect("not empty")),
+        92..96 => FaultAction::SetClock(one, clocks::ahead(rng)),
+        _ => FaultAction::Heal,
     }
 }
 
-impl fmt::Display for Deed {
+impl fmt::Display for FaultAction {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Planned(action) => write!(f, "{action}"),

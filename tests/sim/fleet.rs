@@ -1,11 +1,11 @@
 //! The nodes of a simulated cluster: where each lives, what stays of it while it is down, and the running node itself.
 
-use crate::chance::Seed;
-use crate::chronicle::Chronicle;
 use crate::clients;
 use crate::clocks::{self, Clock};
 use crate::disks::Disk;
+use crate::event_log::EventLog;
 use crate::ledger::Ledger;
+use crate::rng::Seed;
 use crate::wire::{Wire, outside};
 use local_cluster::{Node, Topology};
 use mesh::times::Waits;
@@ -31,11 +31,11 @@ const FILE_EVERY: Duration = Duration::from_secs(2);
 /// The nodes, in the order of the topology.
 pub(crate) struct Fleet {
     pub(crate) topology: Topology,
-    pub(crate) seats: Vec<Rc<Seat>>,
+    pub(crate) seats: Vec<Rc<NodeSlot>>,
 }
 
 /// One node, up or down.
-pub(crate) struct Seat {
+pub(crate) struct NodeSlot {
     pub(crate) node: Node,
     /// Its turmoil host address.
     pub(crate) host: IpAddr,
@@ -45,7 +45,7 @@ pub(crate) struct Seat {
     /// The addresses of all others.
     others: Vec<String>,
     number: u64,
-    lives: Cell<u64>,
+    incarnations: Cell<u64>,
     setup: Setup,
 }
 
@@ -59,7 +59,7 @@ pub(crate) struct Setup {
     /// The directory for the nodes' files.
     pub(crate) folder: PathBuf,
     pub(crate) ledger: Rc<Ledger>,
-    pub(crate) chronicle: Chronicle,
+    pub(crate) event_log: EventLog,
 }
 
 /// A node that runs.
@@ -77,17 +77,17 @@ impl Fleet {
             let others = topology.nodes.iter().filter(|other| other.name != node.name);
             others.map(|other| other.mesh.to_string()).collect()
         };
-        let mut chance = StdRng::seed_from_u64(setup.seed.get() ^ 0x000c_10c5);
+        let mut rng = StdRng::seed_from_u64(setup.seed.get() ^ 0x000c_10c5);
         let seat = |(number, node): (u64, &Node)| {
-            Rc::new(Seat {
+            Rc::new(NodeSlot {
                 node: node.clone(),
                 host: outside(node.ip()),
                 running: RefCell::default(),
                 disk: Disk::default(),
-                clock: Cell::new(Clock::drawn(&mut chance)),
+                clock: Cell::new(Clock::drawn(&mut rng)),
                 others: others(node),
                 number,
-                lives: Cell::new(0),
+                incarnations: Cell::new(0),
                 setup: setup.clone(),
             })
         };
@@ -96,13 +96,13 @@ impl Fleet {
     }
 
     /// The nodes that run.
-    pub(crate) fn up(&self) -> impl Iterator<Item = (&Seat, Running)> {
+    pub(crate) fn up(&self) -> impl Iterator<Item = (&NodeSlot, Running)> {
         self.seats.iter().filter_map(|seat| seat.running.borrow().clone().map(|running| (&**seat, running)))
     }
 
     /// The node that leads the tables, as the nodes with the newest term have it.
     pub(crate) fn leader(&self) -> Option<String> {
-        let leads = |(seat, running): (&Seat, Running)| {
+        let leads = |(seat, running): (&NodeSlot, Running)| {
             let leadership = running.tables.leadership().borrow().clone();
             leadership.me.then(|| (leadership.term, seat.node.name.clone()))
         };
@@ -115,14 +115,14 @@ impl Fleet {
     }
 }
 
-impl Seat {
+impl NodeSlot {
     /// The software of the host: starts the node on what its last life has left, and runs until it is killed.
     pub(crate) async fn live(self: Rc<Self>) -> turmoil::Result {
-        let life = self.lives.get() + 1;
-        self.lives.set(life);
+        let incarnation = self.incarnations.get() + 1;
+        self.incarnations.set(incarnation);
         clocks::give(&tokio::runtime::Handle::current(), self.clock.get());
-        self.setup.chronicle.note(format_args!("{} starts, life {life}", self.node.name));
-        let seed = self.setup.seed.get().wrapping_mul(10_000).wrapping_add(self.number * 100 + life);
+        self.setup.event_log.note(format_args!("{} starts, life {incarnation}", self.node.name));
+        let seed = self.setup.seed.get().wrapping_mul(10_000).wrapping_add(self.number * 100 + incarnation);
         let mut node = switch::Node::start(self.options(seed)).await?;
         let parts = Arc::clone(node.parts());
         let mesh = parts.cluster.mesh().expect("it has one").clone();
@@ -135,8 +135,8 @@ impl Seat {
 
     fn options(&self, seed: u64) -> switch::Options {
         let mut mesh = mesh::Options::new(&self.node.name, &self.node.site, self.node.mesh);
-        let told = || self.node.join.iter().map(ToString::to_string).collect();
-        mesh.join = if self.disk.is_new() { self.others.clone() } else { told() };
+        let reported = || self.node.join.iter().map(ToString::to_string).collect();
+        mesh.join = if self.disk.is_new() { self.others.clone() } else { reported() };
         mesh.net = Arc::new(Wire);
         mesh.seed = seed;
         mesh.waits = self.setup.waits;
@@ -159,9 +159,9 @@ impl Seat {
             hep: None,
             otlp: None,
             stir: switch::StirOptions::default(),
-            surroundings: switch::Surroundings {
+            environment: switch::Environment {
                 net: Arc::new(Wire),
-                shelves: Some(self.disk.shelves()),
+                storage: Some(self.disk.storage()),
                 seed: Some(seed),
             },
         }
@@ -226,7 +226,7 @@ impl Running {
     /// The media timeout of a relay session has run out; it has had no packet for `quiet`.
     pub(crate) fn time_out_media(&self, session: relay::SessionId, quiet: Duration) {
         let _entered = self.runtime.enter();
-        self.parts.relay.tell_still(session, relay::Event::Silence { quiet });
+        self.parts.relay.emit_null_event(session, relay::Event::Silence { quiet });
     }
 
     /// Drains the node or undrains it, as an operator does.

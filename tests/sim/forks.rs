@@ -10,7 +10,7 @@ use std::path::Path;
 use std::time::Duration;
 
 /// A run's output, and whether it failed.
-pub(crate) type Said = (String, bool);
+pub(crate) type RunOutput = (String, bool);
 
 /// The last line of a run.
 pub(crate) struct Result {
@@ -43,7 +43,7 @@ impl std::fmt::Display for Result {
 pub(crate) fn play(
     seeds: impl Iterator<Item = u64>,
     folder: &Path,
-    mut live: impl FnMut(u64) -> Said,
+    mut live: impl FnMut(u64) -> RunOutput,
 ) -> io::Result<()> {
     let kept = folder.with_extension("beginning");
     copy(folder, &kept)?;
@@ -55,8 +55,8 @@ pub(crate) fn play(
         let copied = unsafe { libc::fork() };
         if copied == 0 {
             let lived = catch_unwind(AssertUnwindSafe(|| live(seed)));
-            let (said, failed) = lived.unwrap_or_else(|_| (format!("FAULT {}", panics::take().join("\n")), true));
-            let _ = writeln!(io::stdout(), "{said}");
+            let (output, failed) = lived.unwrap_or_else(|_| (format!("FAULT {}", panics::take().join("\n")), true));
+            let _ = writeln!(io::stdout(), "{output}");
             // SAFETY: it does not return. The skipped cleanup would only free the forked process's own memory.
             unsafe { libc::_exit(i32::from(failed)) }
         }
@@ -82,11 +82,11 @@ fn wait(process: libc::pid_t) -> io::Result<(bool, Duration)> {
     Ok((libc::WIFEXITED(status) && libc::WEXITSTATUS(status) == 0, time(&usage)))
 }
 
-fn used(whose: libc::c_int) -> io::Result<Duration> {
+fn used(target: libc::c_int) -> io::Result<Duration> {
     // SAFETY: see `wait`.
     let mut usage: libc::rusage = unsafe { std::mem::zeroed() };
     // SAFETY: see `wait`.
-    if unsafe { libc::getrusage(whose, &raw mut usage) } != 0 {
+    if unsafe { libc::getrusage(target, &raw mut usage) } != 0 {
         return Err(io::Error::last_os_error());
     }
     Ok(time(&usage))

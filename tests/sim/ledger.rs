@@ -5,7 +5,7 @@ use placement::NodeId;
 use raft_store::Revision;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
-use testkit::linear::{Deed, Event, LONGEST, is_linear};
+use testkit::linear::{Event, LONGEST, RegisterOp, is_linear};
 
 /// Deeds on one row: then the next row is taken, so that a history stays short enough to be searched.
 const ON_ONE: usize = 90;
@@ -23,7 +23,7 @@ struct Pages {
     value: u64,
     rows: Vec<Vec<Event>>,
     /// The revision reported to each client, with its value.
-    told: BTreeMap<Revision, (usize, u64)>,
+    reported: BTreeMap<Revision, (usize, u64)>,
     /// The moments' number of acknowledged writes and of reads on each node.
     made: BTreeMap<NodeId, u64>,
     seen: BTreeMap<NodeId, u64>,
@@ -44,7 +44,7 @@ impl Ledger {
         let mut pages = self.pages.borrow_mut();
         pages.value += 1;
         let value = pages.value;
-        (pages.begin(Deed::Write(value)), value)
+        (pages.begin(RegisterOp::Write(value)), value)
     }
 
     /// A read begins; it has to be ended by [`Ledger::read`] or is forgotten.
@@ -62,7 +62,7 @@ impl Ledger {
         let moment = pages.moment;
         pages.rows[begun.row][begun.at].ended = Some(moment);
         *pages.made.entry(node).or_default() += 1;
-        if let Some(other) = pages.told.insert(revision, (begun.row, value)) {
+        if let Some(other) = pages.reported.insert(revision, (begun.row, value)) {
             pages.faults.push(format!("revision {revision} was told of two changes, {other:?} and {value}"));
         }
     }
@@ -77,7 +77,7 @@ impl Ledger {
         let ended = Some(pages.moment);
         *pages.seen.entry(node).or_default() += 1;
         if pages.rows[row].len() < LONGEST {
-            pages.rows[row].push(Event { deed: Deed::Read(found.0), began, ended });
+            pages.rows[row].push(Event { op: RegisterOp::Read(found.0), began, ended });
         }
     }
 
@@ -104,7 +104,7 @@ impl Ledger {
         // A long run has more revisions than a node keeps.
         let is_full = kept.len() >= raft_store::Options::new("unused").revisions_kept;
         let oldest = kept.iter().copied().min().filter(|_| is_full).unwrap_or_default();
-        let lost = pages.told.range(oldest..).filter(|(revision, _)| !kept.contains(revision));
+        let lost = pages.reported.range(oldest..).filter(|(revision, _)| !kept.contains(revision));
         let lost = lost.map(|(revision, what)| format!("revision {revision}, acknowledged for {what:?}, is lost"));
         let torn = pages.rows.iter().enumerate().filter(|(_, events)| !is_linear(events));
         let torn = torn.map(|(row, events)| format!("row {row} was no register: {events:?}"));
@@ -114,7 +114,7 @@ impl Ledger {
     /// For the report: writes, those acknowledged, and reads.
     pub(crate) fn figures(&self) -> (u64, usize, u64) {
         let pages = self.pages.borrow();
-        (pages.value, pages.told.len(), pages.seen.values().sum())
+        (pages.value, pages.reported.len(), pages.seen.values().sum())
     }
 }
 
@@ -126,10 +126,10 @@ impl Pages {
         self.rows.len() - 1
     }
 
-    fn begin(&mut self, deed: Deed) -> Begun {
+    fn begin(&mut self, op: RegisterOp) -> Begun {
         self.moment += 1;
         let (row, began) = (self.row(), self.moment);
-        self.rows[row].push(Event { deed, began, ended: None });
+        self.rows[row].push(Event { op, began, ended: None });
         Begun { row, at: self.rows[row].len() - 1 }
     }
 }

@@ -5,12 +5,11 @@
 //! A run is a process of its own: libc's clocks and chance are replaced in it (`mad-turmoil`), and nothing that an earlier
 //! run has counted up is there.
 
-mod chance;
 mod channels;
-mod chronicle;
 mod clients;
 mod clocks;
 mod disks;
+mod event_log;
 mod exchange;
 mod faults;
 mod fleet;
@@ -24,6 +23,7 @@ mod parties;
 mod partners;
 mod phones;
 mod records;
+mod rng;
 mod run;
 mod scenarios;
 mod suite;
@@ -43,7 +43,8 @@ fn main() -> ExitCode {
         replay(seed, &words)
     } else if words.iter().any(|word| word == "--many") {
         let seeds = testkit::seeds(suite::SEEDS);
-        many::play(&seeds, value(&words, "--log")).unwrap_or_else(|error| say(&format!("cannot go on: {error}"), 2))
+        many::play(&seeds, value(&words, "--log"))
+            .unwrap_or_else(|error| exit_with(&format!("cannot go on: {error}"), 2))
     } else {
         suite::run()
     }
@@ -57,7 +58,7 @@ fn value<'w>(words: &'w [String], key: &str) -> Option<&'w str> {
 
 /// One run in this process; with `--until` all that have its beginning and come before that seed, in copies of it.
 fn replay(seed: &str, words: &[String]) -> ExitCode {
-    let Ok(seed) = seed.parse() else { return say("--seed takes a number", 2) };
+    let Ok(seed) = seed.parse() else { return exit_with("--seed takes a number", 2) };
     let has = |word: &str| words.iter().any(|other| other == word);
     let mut order = Order {
         seed,
@@ -73,40 +74,40 @@ fn replay(seed: &str, words: &[String]) -> ExitCode {
         Some("early-fence") => order.waits.fence = Duration::ZERO,
         Some("stale-reads") => order.stale_reads = true,
         Some("most-put-back") => order.most_put_back = true,
-        Some(_) => return say("--flaw takes no-handover, early-fence, stale-reads or most-put-back", 2),
+        Some(_) => return exit_with("--flaw takes no-handover, early-fence, stale-reads or most-put-back", 2),
     }
     let Ok(until) = value(words, "--until").map(str::parse).transpose() else {
-        return say("--until takes a number", 2);
+        return exit_with("--until takes a number", 2);
     };
     let quiet = has("--quiet");
     panics::watch();
-    let chronicle = chronicle::Chronicle::open(!quiet, !quiet || has("--whole"));
+    let event_log = event_log::EventLog::open(!quiet, !quiet || has("--whole"));
     // The origin of the nodes' clocks: before any of them runs.
     clocks::begin();
-    mad_turmoil::rand::set_rng(StdRng::seed_from_u64(seed % chance::BEGINNINGS));
+    mad_turmoil::rand::set_rng(StdRng::seed_from_u64(seed % rng::BEGINNINGS));
     // A thread of its own: what the standard library draws once a thread comes from the seed, and only the run draws.
     let running = std::thread::spawn(move || {
         let _clocks = mad_turmoil::time::SimClocksGuard::init();
-        let mut run = run::form(&order, &chronicle);
+        let mut run = run::form(&order, &event_log);
         let mut live = |seed| {
             let verdict = run.live(&Order { seed, ..order.clone() });
-            let (failed, digest) = (!verdict.faults.is_empty(), chronicle.digest());
-            let past = if quiet && failed { chronicle.last_lines() + "\n" } else { String::new() };
-            let said = if failed { format!("FAULT {}", verdict.faults.join("\nFAULT ")) } else { verdict.figures };
-            (format!("{past}{said}\ndigest {digest:016x}"), failed)
+            let (failed, digest) = (!verdict.faults.is_empty(), event_log.digest());
+            let past = if quiet && failed { event_log.last_lines() + "\n" } else { String::new() };
+            let output = if failed { format!("FAULT {}", verdict.faults.join("\nFAULT ")) } else { verdict.figures };
+            (format!("{past}{output}\ndigest {digest:016x}"), failed)
         };
         let Some(until) = until else {
-            let (said, failed) = live(seed);
-            return say(&said, u8::from(failed));
+            let (output, failed) = live(seed);
+            return exit_with(&output, u8::from(failed));
         };
         let played = forks::play(many::beginning_with(seed, until), &suite::folder(std::process::id()), live);
-        played.map_or_else(|error| say(&format!("cannot go on: {error}"), 2), |()| ExitCode::SUCCESS)
+        played.map_or_else(|error| exit_with(&format!("cannot go on: {error}"), 2), |()| ExitCode::SUCCESS)
     });
-    running.join().unwrap_or_else(|_| say(&format!("FAULT {}", panics::take().join("\n")), 1))
+    running.join().unwrap_or_else(|_| exit_with(&format!("FAULT {}", panics::take().join("\n")), 1))
 }
 
 /// The last words of a run.
-fn say(what: &str, code: u8) -> ExitCode {
+fn exit_with(what: &str, code: u8) -> ExitCode {
     // The reader may be gone.
     let _ = writeln!(std::io::stdout(), "{what}");
     ExitCode::from(code)

@@ -1,7 +1,7 @@
 //! Runs thousands of seeds on all cores. Prints failures and progress, and logs one line per seed.
 
-use crate::chance::BEGINNINGS;
-use crate::forks::Result as Ran;
+use crate::forks::Result as RunResult;
+use crate::rng::BEGINNINGS;
 use crate::suite;
 use std::fs::{File, OpenOptions};
 use std::io::{self, BufRead, BufReader, Write};
@@ -46,21 +46,21 @@ fn play_some(sum: &Mutex<Sum>, end: u64) -> io::Result<()> {
         let mut words = suite::words(first, None, None);
         words.extend(["--until".to_owned(), end.to_string()]);
         let mut run = suite::start(&words)?;
-        let (mut said, mut seeds) = (String::new(), beginning_with(first, end));
+        let (mut output, mut seeds) = (String::new(), beginning_with(first, end));
         for line in BufReader::new(run.stdout.take().ok_or_else(|| io::Error::other("no output"))?).lines() {
             let line = line?;
-            match Ran::read(&line) {
+            match RunResult::read(&line) {
                 Some(ran) => {
                     seeds.next();
-                    lock().take(&ran, &std::mem::take(&mut said))?;
+                    lock().take(&ran, &std::mem::take(&mut output))?;
                 }
-                None => said = said + &line + "\n",
+                None => output = output + &line + "\n",
             }
         }
-        said += &suite::end(run)?.said;
+        output += &suite::end(run)?.output;
         // It has ended before its time.
         for seed in seeds {
-            lock().take(&Ran { seed, passed: false, took: Duration::ZERO }, &said)?;
+            lock().take(&RunResult { seed, passed: false, took: Duration::ZERO }, &output)?;
         }
     }
 }
@@ -71,7 +71,7 @@ pub(crate) fn beginning_with(first: u64, end: u64) -> impl Iterator<Item = u64> 
 }
 
 impl Sum {
-    fn take(&mut self, ran: &Ran, said: &str) -> io::Result<()> {
+    fn take(&mut self, ran: &RunResult, output: &str) -> io::Result<()> {
         self.took += ran.took;
         if let Some(log) = &mut self.log {
             writeln!(log, "{ran}")?;
@@ -80,7 +80,7 @@ impl Sum {
             self.passed += 1;
         } else {
             self.failed.push(ran.seed);
-            writeln!(io::stdout(), "{said}{ran}")?;
+            writeln!(io::stdout(), "{output}{ran}")?;
         }
         if (self.passed + self.failed.len() as u64).is_multiple_of(OFTEN) {
             writeln!(io::stdout(), "{self}")?;

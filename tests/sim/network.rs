@@ -7,12 +7,12 @@ use turmoil::Sim;
 
 /// How a pair of nodes is connected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Way {
+enum LinkState {
     Open,
     Cut,
     Held,
     /// Nothing comes from the first to the second.
-    Deaf(usize, usize),
+    OneWayCut(usize, usize),
 }
 
 /// See the module.
@@ -22,19 +22,19 @@ pub(crate) struct Network {
     /// Pairs with the lower place first.
     cut: BTreeSet<(usize, usize)>,
     held: BTreeSet<(usize, usize)>,
-    deaf: BTreeSet<(usize, usize)>,
+    unresponsive: BTreeSet<(usize, usize)>,
     /// Machines that are off.
     dark: BTreeSet<usize>,
-    told: BTreeMap<(usize, usize), Way>,
+    applied: BTreeMap<(usize, usize), LinkState>,
     /// Nodes that no partner reaches, and those of which turmoil knows that.
     offline: BTreeSet<usize>,
-    told_offline: BTreeSet<usize>,
+    applied_offline: BTreeSet<usize>,
 }
 
 impl Network {
     pub(crate) fn new(hosts: Vec<IpAddr>, partners: Vec<IpAddr>) -> Self {
-        let (cut, held, deaf, dark, offline, told_offline) = Default::default();
-        Self { hosts, partners, cut, held, deaf, dark, told: BTreeMap::new(), offline, told_offline }
+        let (cut, held, unresponsive, dark, offline, applied_offline) = Default::default();
+        Self { hosts, partners, cut, held, unresponsive, dark, applied: BTreeMap::new(), offline, applied_offline }
     }
 
     pub(crate) fn lose_uplink(&mut self, node: usize) {
@@ -47,7 +47,7 @@ impl Network {
 
     /// Whether any link is cut or held.
     pub(crate) fn is_impaired(&self) -> bool {
-        !(self.cut.is_empty() && self.held.is_empty() && self.deaf.is_empty() && self.offline.is_empty())
+        !(self.cut.is_empty() && self.held.is_empty() && self.unresponsive.is_empty() && self.offline.is_empty())
     }
 
     pub(crate) fn cut(&mut self, one: usize, other: usize) {
@@ -63,7 +63,7 @@ impl Network {
     }
 
     pub(crate) fn deafen(&mut self, from: usize, to: usize) {
-        self.deaf.insert((from, to));
+        self.unresponsive.insert((from, to));
     }
 
     pub(crate) fn isolate(&mut self, node: usize) {
@@ -88,7 +88,7 @@ impl Network {
     }
 
     pub(crate) fn heal(&mut self) {
-        (self.cut, self.held, self.deaf, self.offline) = Default::default();
+        (self.cut, self.held, self.unresponsive, self.offline) = Default::default();
     }
 
     /// The longest delay between two nodes.
@@ -100,48 +100,50 @@ impl Network {
         (0..self.hosts.len()).filter(move |other| *other != node)
     }
 
-    fn way(&self, (one, other): (usize, usize)) -> Way {
+    fn way(&self, (one, other): (usize, usize)) -> LinkState {
         let dark = self.dark.contains(&one) || self.dark.contains(&other);
         match () {
-            () if dark || self.cut.contains(&(one, other)) => Way::Cut,
-            () if self.held.contains(&(one, other)) => Way::Held,
-            () if self.deaf.contains(&(one, other)) && self.deaf.contains(&(other, one)) => Way::Cut,
-            () if self.deaf.contains(&(one, other)) => Way::Deaf(one, other),
-            () if self.deaf.contains(&(other, one)) => Way::Deaf(other, one),
-            () => Way::Open,
+            () if dark || self.cut.contains(&(one, other)) => LinkState::Cut,
+            () if self.held.contains(&(one, other)) => LinkState::Held,
+            () if self.unresponsive.contains(&(one, other)) && self.unresponsive.contains(&(other, one)) => {
+                LinkState::Cut
+            }
+            () if self.unresponsive.contains(&(one, other)) => LinkState::OneWayCut(one, other),
+            () if self.unresponsive.contains(&(other, one)) => LinkState::OneWayCut(other, one),
+            () => LinkState::Open,
         }
     }
 
     /// Applies pending changes to turmoil.
-    pub(crate) fn tell(&mut self, sim: &Sim<'_>) {
-        for node in self.offline.symmetric_difference(&self.told_offline) {
+    pub(crate) fn apply_pending(&mut self, sim: &Sim<'_>) {
+        for node in self.offline.symmetric_difference(&self.applied_offline) {
             let (host, has_uplink) = (self.hosts[*node], self.has_uplink(*node));
             for partner in self.partners.iter().copied() {
                 if has_uplink { sim.repair(host, partner) } else { sim.partition(host, partner) }
             }
         }
-        self.told_offline.clone_from(&self.offline);
+        self.applied_offline.clone_from(&self.offline);
         let places = 0..self.hosts.len();
         let pairs = places.clone().flat_map(|one| (one + 1..places.end).map(move |other| (one, other)));
         for pair in pairs.collect::<Vec<_>>() {
-            let (way, before) = (self.way(pair), self.told.get(&pair).copied().unwrap_or(Way::Open));
+            let (way, before) = (self.way(pair), self.applied.get(&pair).copied().unwrap_or(LinkState::Open));
             if way == before {
                 continue;
             }
             let (one, other) = (self.hosts[pair.0], self.hosts[pair.1]);
             match before {
-                Way::Open => {}
-                Way::Cut => sim.repair(one, other),
-                Way::Held => sim.release(one, other),
-                Way::Deaf(from, to) => sim.repair_oneway(self.hosts[from], self.hosts[to]),
+                LinkState::Open => {}
+                LinkState::Cut => sim.repair(one, other),
+                LinkState::Held => sim.release(one, other),
+                LinkState::OneWayCut(from, to) => sim.repair_oneway(self.hosts[from], self.hosts[to]),
             }
             match way {
-                Way::Open => {}
-                Way::Cut => sim.partition(one, other),
-                Way::Held => sim.hold(one, other),
-                Way::Deaf(from, to) => sim.partition_oneway(self.hosts[from], self.hosts[to]),
+                LinkState::Open => {}
+                LinkState::Cut => sim.partition(one, other),
+                LinkState::Held => sim.hold(one, other),
+                LinkState::OneWayCut(from, to) => sim.partition_oneway(self.hosts[from], self.hosts[to]),
             }
-            self.told.insert(pair, way);
+            self.applied.insert(pair, way);
         }
     }
 }

@@ -31,7 +31,7 @@ pub(crate) struct Party {
     /// Where it sends its audio.
     pub(crate) target: SocketAddr,
     /// When it last received a new media address.
-    pub(crate) told: Duration,
+    pub(crate) signalled: Duration,
     /// When it last had audio, or was connected.
     pub(crate) heard: Duration,
     /// Makes its user agent hang up.
@@ -40,8 +40,8 @@ pub(crate) struct Party {
 
 impl fmt::Debug for Party {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { call_id, kind, target, told, heard, .. } = self;
-        write!(f, "{kind:?} of {call_id}, sending to {target} since {told:?}, last audio at {heard:?}")
+        let Self { call_id, kind, target, signalled, heard, .. } = self;
+        write!(f, "{kind:?} of {call_id}, sending to {target} since {signalled:?}, last audio at {heard:?}")
     }
 }
 
@@ -93,7 +93,7 @@ impl Parties {
             }
             let silence = now.saturating_sub(party.heard.max(self.impaired));
             // A call can die with its node: its backup failed too, or only that node could pass the party's NAT.
-            if self.deaths.get(&party.target.ip()).is_some_and(|died| *died + IN_FLIGHT >= party.told) {
+            if self.deaths.get(&party.target.ip()).is_some_and(|died| *died + IN_FLIGHT >= party.signalled) {
                 party.gives_up = silence > GIVES_UP;
             } else if silence > STRANDED {
                 faults.push(format!("neither audio nor a BYE for {STRANDED:?}: {party:?}"));

@@ -1,8 +1,8 @@
 //! A PBX that calls at every node, an office whose phones are behind NAT, and a carrier that answers.
 
-use crate::chance::{Chance, Seed};
 use crate::exchange::Exchange;
 use crate::parties::{Kind, Talking};
+use crate::rng::{Seed, SeededRng};
 use rand::Rng;
 use rand::seq::IndexedRandom;
 use std::cell::{Cell, RefCell};
@@ -21,7 +21,7 @@ pub(crate) const CARRIER: &str = "127.0.9.20:5080";
 pub(crate) const OFFICE: &str = "127.0.9.40:40000";
 const OFFICE_LAN: &str = "192.168.7.20:5060";
 /// The office's users, one for each node.
-pub(crate) const DESKS: [&str; 5] = ["desk0", "desk1", "desk2", "desk3", "desk4"];
+pub(crate) const OFFICE_USERS: [&str; 5] = ["desk0", "desk1", "desk2", "desk3", "desk4"];
 /// The account that pays for all calls.
 pub(crate) const ACCOUNT: &str = "acme";
 /// Long calls go here, by a trunk without a limit.
@@ -32,7 +32,7 @@ pub(crate) const CHANNELS: u32 = 12;
 /// The tables that are applied once the cluster has formed.
 pub(crate) fn tables() -> String {
     let user = |name| format!("[[user]]\nname = \"{name}\"\naccount = \"acme\"\npassword = \"{name}\"\n");
-    TABLES.to_owned() + &DESKS.map(user).concat()
+    TABLES.to_owned() + &OFFICE_USERS.map(user).concat()
 }
 
 const TABLES: &str = r#"
@@ -154,10 +154,10 @@ impl Load {
 /// Answers every call.
 pub(crate) async fn carrier(seed: Seed, load: Rc<Load>, talking: Talking) -> turmoil::Result {
     let (mut exchange, at) = (Exchange::new(CARRIER, talking)?, CARRIER.parse()?);
-    let mut chance = Chance::new(seed, 0xca22);
+    let mut rng = SeededRng::new(seed, 0xca22);
     let mut callee = |from| {
-        let rings_long = load.rings_long.get() && chance.now().random_bool(0.5);
-        let after = Duration::from_millis(if rings_long { chance.now().random_range(300..5000) } else { 300 });
+        let rings_long = load.rings_long.get() && rng.now().random_bool(0.5);
+        let after = Duration::from_millis(if rings_long { rng.now().random_range(300..5000) } else { 300 });
         let mut agent =
             Agent::new(at, from, Script { answers: vec![Answer { after, code: 200, fork: 0 }], ..load.script() });
         agent.name = format!("callee{}", agent.script.port);
@@ -172,7 +172,7 @@ pub(crate) async fn carrier(seed: Seed, load: Rc<Load>, talking: Talking) -> tur
 /// Calls at nodes drawn from a seed.
 pub(crate) async fn pbx(nodes: Vec<SocketAddr>, seed: Seed, load: Rc<Load>, talking: Talking) -> turmoil::Result {
     let (mut callers, at) = (Callers::new(PBX, talking)?, PBX.parse()?);
-    let mut chance = Chance::new(seed, 0xca11);
+    let mut rng = SeededRng::new(seed, 0xca11);
     let mut next = tokio::time::Instant::now();
     loop {
         if callers.work(Some(next), &load).await {
@@ -182,9 +182,9 @@ pub(crate) async fn pbx(nodes: Vec<SocketAddr>, seed: Seed, load: Rc<Load>, talk
         }
         if tokio::time::Instant::now() >= next {
             next = tokio::time::Instant::now()
-                + Duration::from_millis(chance.now().random_range(load.pause_ms.borrow().clone()));
-            let hangup = Some(Duration::from_millis(chance.now().random_range(load.lasts_ms.borrow().clone())));
-            let node = *nodes.choose(chance.now()).expect("nodes");
+                + Duration::from_millis(rng.now().random_range(load.pause_ms.borrow().clone()));
+            let hangup = Some(Duration::from_millis(rng.now().random_range(load.lasts_ms.borrow().clone())));
+            let node = *nodes.choose(rng.now()).expect("nodes");
             callers.call(&load, Agent::new(at, node, Script { hangup, ..load.script() }), Kind::Caller, "442071230000");
         }
     }
@@ -195,7 +195,7 @@ pub(crate) async fn office(nodes: Vec<SocketAddr>, load: Rc<Load>, talking: Talk
     let (mut callers, at) = (Callers::new(OFFICE, talking)?, OFFICE_LAN.parse()?);
     loop {
         if callers.work(None, &load).await {
-            for (node, user) in nodes.iter().zip(DESKS) {
+            for (node, user) in nodes.iter().zip(OFFICE_USERS) {
                 let script = Script { user, password: Some((user, user)), ..load.script() };
                 callers.call(&load, Agent::new(at, *node, script), Kind::NatCaller, ABROAD);
             }

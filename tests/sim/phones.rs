@@ -1,7 +1,7 @@
 //! Phones that register at nodes drawn from a seed, each time from another address: what a node still holds of an earlier one
 //! is wrong.
 
-use crate::chance::{Chance, Seed};
+use crate::rng::{Seed, SeededRng};
 use crate::wire::Datagram;
 use rand::seq::{IndexedRandom, IteratorRandom};
 use sip::digest::Challenge;
@@ -48,7 +48,7 @@ pub(crate) fn name(phone: usize) -> String {
 /// The host.
 pub(crate) async fn live(nodes: Vec<SocketAddr>, seed: Seed, phones: Rc<Phones>) -> turmoil::Result {
     let socket = Datagram::bind(PHONES.parse()?)?;
-    let mut chance = Chance::new(seed, 0xb0b);
+    let mut rng = SeededRng::new(seed, 0xb0b);
     let mut turn = 0;
     loop {
         let settles = phones.settle.get();
@@ -57,9 +57,9 @@ pub(crate) async fn live(nodes: Vec<SocketAddr>, seed: Seed, phones: Rc<Phones>)
             continue;
         }
         let waiting = (0..COUNT).map(name).filter(|name| !settles || !phones.registered.borrow().contains_key(name));
-        let Some(phone) = waiting.choose(chance.now()) else { continue };
+        let Some(phone) = waiting.choose(rng.now()) else { continue };
         turn += 1;
-        let node = *nodes.choose(chance.now()).expect("nodes");
+        let node = *nodes.choose(rng.now()).expect("nodes");
         let contact = format!("sip:{phone}-{turn}@{PHONES}");
         if register(&socket, node, &phone, &contact, turn).await && settles {
             phones.registered.borrow_mut().insert(phone, contact);

@@ -1,14 +1,13 @@
 //! One run: a cluster forms, things break by a script while everything is watched, and then all must be well again.
 
-mod acting;
-mod wellness;
+mod actions;
+mod health;
 
-use crate::chance::Seed;
 use crate::channels::Channels;
-use crate::chronicle::{self, Chronicle};
 use crate::disks;
+use crate::event_log::{self, EventLog};
 use crate::faults::{self, Script};
-use crate::fleet::{Fleet, Seat, Setup};
+use crate::fleet::{Fleet, NodeSlot, Setup};
 use crate::ledger::Ledger;
 use crate::network::Network;
 use crate::owners::Owners;
@@ -16,6 +15,7 @@ use crate::parties::{Parties, STRANDED};
 use crate::partners::{self, ACCOUNT, CARRIER, CHANNELS, Load, OFFICE, PBX};
 use crate::phones::{self, PHONES, Phones};
 use crate::records;
+use crate::rng::Seed;
 use crate::scenarios::Scenario;
 use crate::suite;
 use crate::wire::outside;
@@ -36,7 +36,7 @@ const FAR_MS: u64 = 30;
 /// See [`NEAR_MS`], of those to and from partners and phones.
 const OUTSIDE_MS: u64 = 40;
 /// The timeout for the cluster to form, and to recover after the last fault.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// An unanswered request times out within this time (RFC 3261 §17.1.2.2).
 const SILENCE: Duration = Duration::from_secs(40);
 /// The timeout for CDRs to reach a file. Those that wait for a failed node are excluded.
@@ -96,7 +96,7 @@ pub(crate) struct Run<'s> {
 const LARGE_FROM: u64 = 1_000_000;
 
 /// A cluster forms, without faults and by the seed that this run shares with others.
-pub(crate) fn form(order: &Order, chronicle: &Chronicle) -> Run<'static> {
+pub(crate) fn form(order: &Order, event_log: &EventLog) -> Run<'static> {
     let is_drawn = order.plan.as_deref().is_none_or(|plan| plan == disks::PLAN) || order.scenario().is_some();
     let topology = match order.seed {
         LARGE_FROM.. if is_drawn => of_sites("eight-nodes", [3, 3, 2]),
@@ -109,7 +109,7 @@ pub(crate) fn form(order: &Order, chronicle: &Chronicle) -> Run<'static> {
         stale_reads: order.stale_reads,
         folder: suite::folder(std::process::id()),
         ledger: Rc::new(Ledger::default()),
-        chronicle: chronicle.clone(),
+        event_log: event_log.clone(),
     };
     let mut run = Run::new(topology, setup);
     let _ = run.until("the cluster forms", Run::is_well) && run.until("the trunks are there", Run::has_trunks);
@@ -169,8 +169,8 @@ impl Run<'_> {
         let (called, _, offers, talking) = shared();
         sim.host(partner(OFFICE), move || partners::office(called.clone(), offers.clone(), talking.clone()));
         let phones = Rc::new(Phones::default());
-        let (seed, told) = (setup.seed.clone(), Rc::clone(&phones));
-        sim.host(partner(PHONES), move || phones::live(nodes.clone(), seed.clone(), Rc::clone(&told)));
+        let (seed, reported) = (setup.seed.clone(), Rc::clone(&phones));
+        sim.host(partner(PHONES), move || phones::live(nodes.clone(), seed.clone(), Rc::clone(&reported)));
         let outside = [PBX, CARRIER, OFFICE, PHONES].map(partner).to_vec();
         let network = Network::new(fleet.seats.iter().map(|seat| seat.host).collect(), outside);
         let (owners, channels, affected, faults) = Default::default();
@@ -269,8 +269,8 @@ impl Run<'_> {
         self.heal();
         self.restart();
         let before = self.done();
-        let mended = |run: &mut Self| run.is_whole() && run.has_taken_changes(&before);
-        let mut well = self.until("all is well again", mended);
+        let recovered = |run: &mut Self| run.is_whole() && run.has_taken_changes(&before);
+        let mut well = self.until("all is well again", recovered);
         self.load.rings_long.set(false);
         if self.load.long_calls.get() {
             // Before a node is killed, which would excuse a silence.
@@ -302,14 +302,14 @@ impl Run<'_> {
 
     /// Does the deeds of a script, each when it is due.
     fn play(&mut self, script: &Script) {
-        let mut deeds = script.deeds.iter().peekable();
+        let mut actions = script.actions.iter().peekable();
         // The script's own time, which leaps over what is calm.
         let (mut late, mut since) = (Duration::ZERO, self.sim.elapsed());
         let ends = Duration::from_millis(script.ends_ms);
         while late < ends && self.faults.is_empty() {
-            while let Some((_, deed)) = deeds.next_if(|(at, _)| Duration::from_millis(*at) <= late) {
-                self.note(format_args!("-- {deed}"));
-                self.act(deed);
+            while let Some((_, action)) = actions.next_if(|(at, _)| Duration::from_millis(*at) <= late) {
+                self.note(format_args!("-- {action}"));
+                self.act(action);
                 since = self.sim.elapsed();
             }
             let before = self.sim.elapsed();
@@ -317,7 +317,7 @@ impl Run<'_> {
             late += self.sim.elapsed() - before;
             let calm = script.calm_ms.is_some_and(|calm| self.sim.elapsed() >= since + Duration::from_millis(calm));
             if calm && self.sim.elapsed() == self.looked && self.is_calm() {
-                late = late.max(deeds.peek().map_or(ends, |(at, _)| Duration::from_millis(*at)));
+                late = late.max(actions.peek().map_or(ends, |(at, _)| Duration::from_millis(*at)));
             }
         }
     }
@@ -330,16 +330,16 @@ impl Run<'_> {
     }
 
     fn note(&self, what: impl std::fmt::Display) {
-        self.setup.chronicle.note(what);
+        self.setup.event_log.note(what);
     }
 
     /// Steps until it is so; a fault if that takes too long.
     fn until(&mut self, what: &str, is_so: impl FnMut(&mut Self) -> bool) -> bool {
-        self.within(PATIENCE, what, is_so)
+        self.within(TIMEOUT, what, is_so)
     }
 
     fn within(&mut self, limit: Duration, what: &str, mut is_so: impl FnMut(&mut Self) -> bool) -> bool {
-        let patience = self.sim.elapsed() + limit;
+        let timeout = self.sim.elapsed() + limit;
         let mut next = self.sim.elapsed();
         while self.faults.is_empty() {
             if self.sim.elapsed() >= next {
@@ -349,7 +349,7 @@ impl Run<'_> {
                     return true;
                 }
             }
-            if self.sim.elapsed() > patience {
+            if self.sim.elapsed() > timeout {
                 let state = self.describe();
                 self.faults.push(format!("in vain for {limit:?}: {what}\n{state}"));
             }
@@ -360,11 +360,11 @@ impl Run<'_> {
     }
 
     fn step(&mut self) {
-        self.network.tell(&self.sim);
+        self.network.apply_pending(&self.sim);
         if let Err(error) = self.sim.step() {
             self.faults.push(format!("a node has ended: {error}"));
         }
-        chronicle::set_now(self.sim.elapsed());
+        event_log::set_now(self.sim.elapsed());
         self.faults.extend(crate::panics::take());
         self.faults.extend(self.setup.ledger.faults());
         self.faults.extend(self.load.faults.take());
@@ -406,7 +406,7 @@ impl Run<'_> {
 
     /// For the report of what never came.
     fn describe(&self) -> String {
-        let line = |(seat, running): (&Seat, crate::fleet::Running)| {
+        let line = |(seat, running): (&NodeSlot, crate::fleet::Running)| {
             let leadership = running.tables.leadership().borrow().clone();
             format!(
                 "{}: leased {}, acts for {}, {:?}, leader {:?} in term {}, revision {}, peers {:?}",

@@ -1,7 +1,7 @@
 //! Scripts about one kind of trouble on real networks. No process dies in them, long calls are up throughout, and
 //! callees ring for seconds.
 
-use crate::faults::{Deed, Script};
+use crate::faults::{FaultAction, Script};
 use crate::parties::Kind;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -40,67 +40,71 @@ impl Scenario {
 
     /// Draws it for nodes in these sites.
     pub(crate) fn script(self, seed: u64, sites: &[&str]) -> Script {
-        let mut chance = StdRng::seed_from_u64(seed ^ 0x5ce0_a210);
-        let mut deeds = match self {
-            Self::Partitions => partitions(&mut chance, sites, seed.is_multiple_of(LONG_OF)),
-            Self::Drain => drain(&mut chance, sites),
-            Self::Uplink => uplink(&mut chance, sites),
+        let mut rng = StdRng::seed_from_u64(seed ^ 0x5ce0_a210);
+        let mut actions = match self {
+            Self::Partitions => partitions(&mut rng, sites, seed.is_multiple_of(LONG_OF)),
+            Self::Drain => drain(&mut rng, sites),
+            Self::Uplink => uplink(&mut rng, sites),
         };
-        deeds.splice(0..0, [(0, Deed::PlaceLongCalls), (BEGINS / 2, Deed::RingLong)]).for_each(drop);
-        let ends_ms = deeds.last().map_or(0, |(at, _)| at + 500);
-        Script { deeds, ends_ms, calm_ms: None }
+        actions.splice(0..0, [(0, FaultAction::PlaceLongCalls), (BEGINS / 2, FaultAction::RingLong)]).for_each(drop);
+        let ends_ms = actions.last().map_or(0, |(at, _)| at + 500);
+        Script { actions, ends_ms, calm_ms: None }
     }
 }
 
 /// The nodes of a drawn site, and all others.
-fn split(chance: &mut StdRng, sites: &[&str]) -> (Vec<usize>, Vec<usize>) {
-    let site = sites[chance.random_range(0..sites.len())];
+fn split(rng: &mut StdRng, sites: &[&str]) -> (Vec<usize>, Vec<usize>) {
+    let site = sites[rng.random_range(0..sites.len())];
     (0..sites.len()).partition(|node| sites[*node] == site)
 }
 
-fn partitions(chance: &mut StdRng, sites: &[&str], is_long: bool) -> Vec<(u64, Deed)> {
-    let (mut deeds, mut at) = (Vec::new(), BEGINS + chance.random_range(0..1000));
-    let (mut inside, mut outside) = split(chance, sites);
-    for _ in 0..if is_long { 1 } else { chance.random_range(1..=4) } {
+fn partitions(rng: &mut StdRng, sites: &[&str], is_long: bool) -> Vec<(u64, FaultAction)> {
+    let (mut actions, mut at) = (Vec::new(), BEGINS + rng.random_range(0..1000));
+    let (mut inside, mut outside) = split(rng, sites);
+    for _ in 0..if is_long { 1 } else { rng.random_range(1..=4) } {
         let pairs = inside.iter().flat_map(|one| outside.iter().map(move |other| (*one, *other)));
-        let cuts = pairs.clone().map(|(one, other)| Deed::Cut(one, other));
-        let begins: Vec<Deed> = match chance.random_range(0..8) {
+        let cuts = pairs.clone().map(|(one, other)| FaultAction::Cut(one, other));
+        let begins: Vec<FaultAction> = match rng.random_range(0..8) {
             0..2 => cuts.collect(),
             // TCP delivers afterwards what was sent meanwhile.
-            2..4 => pairs.map(|(one, other)| Deed::Hold(one, other)).collect(),
-            4 => pairs.map(|(from, to)| Deed::Deafen { from, to }).collect(),
-            5 => pairs.map(|(to, from)| Deed::Deafen { from, to }).collect(),
+            2..4 => pairs.map(|(one, other)| FaultAction::Hold(one, other)).collect(),
+            4 => pairs.map(|(from, to)| FaultAction::Deafen { from, to }).collect(),
+            5 => pairs.map(|(to, from)| FaultAction::Deafen { from, to }).collect(),
             6 => cuts.take(1).collect(),
             // A black hole.
-            _ => cuts.chain(inside.iter().copied().map(Deed::LoseUplink)).collect(),
+            _ => cuts.chain(inside.iter().copied().map(FaultAction::LoseUplink)).collect(),
         };
-        deeds.extend(begins.into_iter().map(|deed| (at, deed)));
+        actions.extend(begins.into_iter().map(|action| (at, action)));
         // Each doubling of the length is equally likely, from 0.1 s to 12.8 s.
-        let shortest = if is_long { 20_000 << chance.random_range(0..3) } else { 100 << chance.random_range(0..7) };
-        at += chance.random_range(shortest..2 * shortest);
-        deeds.push((at, Deed::Heal));
-        at += chance.random_range(100..4000);
-        if chance.random_bool(0.3) {
-            (inside, outside) = split(chance, sites);
+        let shortest = if is_long { 20_000 << rng.random_range(0..3) } else { 100 << rng.random_range(0..7) };
+        at += rng.random_range(shortest..2 * shortest);
+        actions.push((at, FaultAction::Heal));
+        at += rng.random_range(100..4000);
+        if rng.random_bool(0.3) {
+            (inside, outside) = split(rng, sites);
         }
     }
     if is_long {
         // A BYE would not do: the media timeout on the isolated node must not end a call that has moved.
-        deeds.push((at + 4000, Deed::ExpectAudio(Kind::LongCaller)));
+        actions.push((at + 4000, FaultAction::ExpectAudio(Kind::LongCaller)));
     }
-    deeds
+    actions
 }
 
-fn drain(chance: &mut StdRng, sites: &[&str]) -> Vec<(u64, Deed)> {
-    let (node, at) = (chance.random_range(0..sites.len()), BEGINS + chance.random_range(0..1000));
-    let over = at + chance.random_range(8000..10_000);
-    let expected = [Kind::LongCaller, Kind::NatCaller].map(|kind| (over, Deed::ExpectAudio(kind)));
-    [(at, Deed::Drain(node, true))].into_iter().chain(expected).chain([(over, Deed::Drain(node, false))]).collect()
+fn drain(rng: &mut StdRng, sites: &[&str]) -> Vec<(u64, FaultAction)> {
+    let (node, at) = (rng.random_range(0..sites.len()), BEGINS + rng.random_range(0..1000));
+    let over = at + rng.random_range(8000..10_000);
+    let expected = [Kind::LongCaller, Kind::NatCaller].map(|kind| (over, FaultAction::ExpectAudio(kind)));
+    [(at, FaultAction::Drain(node, true))]
+        .into_iter()
+        .chain(expected)
+        .chain([(over, FaultAction::Drain(node, false))])
+        .collect()
 }
 
-fn uplink(chance: &mut StdRng, sites: &[&str]) -> Vec<(u64, Deed)> {
-    let ((inside, _), at) = (split(chance, sites), BEGINS + chance.random_range(0..1000));
-    let over = at + chance.random_range(14_000..16_000);
-    let lost = inside.into_iter().map(|node| (at, Deed::LoseUplink(node)));
-    lost.chain([(over, Deed::ExpectAudio(Kind::LongCaller)), (over, Deed::Heal)]).collect()
+fn uplink(rng: &mut StdRng, sites: &[&str]) -> Vec<(u64, FaultAction)> {
+    let ((inside, _), at) = (split(rng, sites), BEGINS + rng.random_range(0..1000));
+    let over = at + rng.random_range(14_000..16_000);
+    let lost = inside.into_iter().map(|node| (at, FaultAction::LoseUplink(node)));
+    lost.chain([(over, FaultAction::ExpectAudio(Kind::LongCaller)), (over, FaultAction::Heal)]).collect()
 }

@@ -38,8 +38,8 @@ pub(crate) fn folder(process: u32) -> PathBuf {
 }
 
 /// The result of a run.
-pub(crate) struct Ran {
-    pub(crate) said: String,
+pub(crate) struct RunResult {
+    pub(crate) output: String,
     pub(crate) failed: bool,
 }
 
@@ -72,7 +72,7 @@ pub(crate) fn words(seed: u64, plan: Option<&str>, flaw: Option<&str>) -> Vec<St
     words
 }
 
-fn ran(words: &[String]) -> Result<Ran, Failed> {
+fn ran(words: &[String]) -> Result<RunResult, Failed> {
     Ok(end(start(words)?)?)
 }
 
@@ -85,20 +85,20 @@ pub(crate) fn start(words: &[String]) -> io::Result<Child> {
 }
 
 /// It comes to its end.
-pub(crate) fn end(run: Child) -> io::Result<Ran> {
+pub(crate) fn end(run: Child) -> io::Result<RunResult> {
     let folder = folder(run.id());
     let output = run.wait_with_output()?;
     // One that ended by a panic has not removed it.
     let _ = std::fs::remove_dir_all(folder);
-    let said = String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr);
-    Ok(Ran { said, failed: !output.status.success() })
+    let printed = String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr);
+    Ok(RunResult { output: printed, failed: !output.status.success() })
 }
 
 fn good(seed: u64, plan: Option<&str>) -> Result<(), Failed> {
     let words = words(seed, plan, None);
-    let Ran { said, failed } = ran(&words)?;
+    let RunResult { output, failed } = ran(&words)?;
     if failed {
-        return Err(format!("{said}\nreplay: cargo test -p tests --test sim -- {}", words.join(" ")).into());
+        return Err(format!("{output}\nreplay: cargo test -p tests --test sim -- {}", words.join(" ")).into());
     }
     Ok(())
 }
@@ -107,8 +107,8 @@ fn the_same() -> Result<(), Failed> {
     let mut words = words(2, None, None);
     words.push("--whole".to_owned());
     let (once, again) = (ran(&words)?, ran(&words)?);
-    if once.failed || once.said != again.said {
-        return Err(format!("it went\n{}\nand then\n{}", once.said, again.said).into());
+    if once.failed || once.output != again.output {
+        return Err(format!("it went\n{}\nand then\n{}", once.output, again.output).into());
     }
     Ok(())
 }
@@ -116,12 +116,12 @@ fn the_same() -> Result<(), Failed> {
 /// Some seed shows that the rule is left out.
 fn is_found(flaw: &str, shows: &str, last: u64) -> Result<(), Failed> {
     for seed in std::iter::once(last).chain(TRIED.into_iter().filter(|seed| *seed != last)) {
-        let Ran { said, failed } = ran(&words(seed, None, Some(flaw)))?;
-        if failed && said.contains(shows) {
+        let RunResult { output, failed } = ran(&words(seed, None, Some(flaw)))?;
+        if failed && output.contains(shows) {
             return Ok(());
         }
         if failed {
-            return Err(format!("seed {seed} with {flaw} fails in another way:\n{said}").into());
+            return Err(format!("seed {seed} with {flaw} fails in another way:\n{output}").into());
         }
     }
     Err(format!("none of the seeds {TRIED:?} shows {flaw}").into())

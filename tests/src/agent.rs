@@ -24,7 +24,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 /// How long a request other than an INVITE may take.
-const PATIENCE: Duration = Duration::from_secs(4);
+const TIMEOUT: Duration = Duration::from_secs(4);
 /// How soon a call is hung up once more.
 const AGAIN: Duration = Duration::from_millis(500);
 /// The last line of the SDP of a call that is on hold (RFC 3264 §8.4).
@@ -146,7 +146,7 @@ impl Agent {
     /// Sends a request within a call through a node; the code of its final answer and how long that took.
     pub fn ask(&self, call: &str, method: &str, node: &str) -> Option<(u16, Duration)> {
         let (began, cseq) = (Instant::now(), self.line.within(call, method, node.parse().expect("an address")));
-        let (code, at, _) = self.line.legs.reply(call, cseq, PATIENCE)?;
+        let (code, at, _) = self.line.legs.reply(call, cseq, TIMEOUT)?;
         Some((code, at.duration_since(began)))
     }
 
@@ -187,9 +187,10 @@ impl Agent {
         // One challenge, and a second one for an expired nonce.
         for _ in 0..3 {
             let cseq = line.within(&id, "REGISTER", node);
-            let Some((answered, _, text)) = line.legs.reply(&id, cseq, PATIENCE) else { return 0 };
+            let Some((answered, _, text)) = line.legs.reply(&id, cseq, TIMEOUT) else { return 0 };
             code = answered;
-            let Some(challenge) = (code == 401).then(|| Message::of(&text).and_then(|told| told.challenge())).flatten()
+            let Some(challenge) =
+                (code == 401).then(|| Message::of(&text).and_then(|reported| reported.challenge())).flatten()
             else {
                 break;
             };

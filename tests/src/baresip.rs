@@ -92,7 +92,7 @@ impl Baresip {
     }
 
     /// Sets the audio it plays from its next call on.
-    pub fn says(&self, samples: &[i16]) {
+    pub fn set_audio(&self, samples: &[i16]) {
         audio::write_wav(&self.dir.join("spoken.wav"), samples);
     }
 
@@ -121,7 +121,7 @@ impl Baresip {
     }
 
     /// The number of reported events of a type, such as `CALL_ESTABLISHED`, whose parameter contains `param`.
-    pub fn told(&mut self, kind: &str, param: &str) -> usize {
+    pub fn count_events(&mut self, kind: &str, param: &str) -> usize {
         self.read();
         let is_meant = |event: &&Value| event["type"] == kind && event["param"].as_str().unwrap_or("").contains(param);
         self.events.iter().filter(is_meant).count()
@@ -129,12 +129,12 @@ impl Baresip {
 
     /// Descriptions that it was offered: the first of a call that came to it, and one for each re-INVITE.
     pub fn offers(&mut self) -> usize {
-        self.told("CALL_REMOTE_SDP", "offer")
+        self.count_events("CALL_REMOTE_SDP", "offer")
     }
 
     /// Whether a call is up.
     pub fn is_talking(&mut self) -> bool {
-        self.told("CALL_ESTABLISHED", "") > self.told("CALL_CLOSED", "")
+        self.count_events("CALL_ESTABLISHED", "") > self.count_events("CALL_CLOSED", "")
     }
 
     /// Bytes of audio received so far. Grows with each packet played.
@@ -196,7 +196,9 @@ impl Baresip {
             }
         }
         while let Some((text, used)) = netstring(&self.pending) {
-            self.events.extend(serde_json::from_slice::<Value>(text).ok().filter(|told| told["event"] == true));
+            self.events.extend(
+                serde_json::from_slice::<Value>(text).ok().filter(|count_events| count_events["event"] == true),
+            );
             self.pending.drain(..used);
         }
     }

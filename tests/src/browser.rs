@@ -48,15 +48,15 @@ const OPTIONS: [&str; 14] = [
 
 /// The page's latest report, and its next command.
 #[derive(Default)]
-struct Desk {
+struct PageState {
     is_over: AtomicBool,
-    told: Mutex<Value>,
+    report: Mutex<Value>,
     commands: Mutex<VecDeque<Value>>,
 }
 
 /// A browser at the telephone. It is closed when dropped.
 pub struct Browser {
-    desk: Arc<Desk>,
+    page_state: Arc<PageState>,
     pages: SocketAddr,
     server: Option<JoinHandle<()>>,
     process: Process,
@@ -72,10 +72,10 @@ impl Browser {
         audio::write_wav(&microphone, &beeps(pitch));
         let pages = SocketAddr::new(lab.host(host), PORT);
         let listener = TcpListener::bind(pages).expect("the lab's own address is free");
-        let desk = Arc::new(Desk::default());
+        let page_state = Arc::new(PageState::default());
         let serving = std::thread::spawn({
-            let desk = Arc::clone(&desk);
-            move || serve(&listener, &desk)
+            let page_state = Arc::clone(&page_state);
+            move || serve(&listener, &page_state)
         });
         let page =
             format!("http://{}:{PORT}/?server={server}&user={user}&library=/sip.js/lib/index.js", lab.host(host));
@@ -87,7 +87,7 @@ impl Browser {
         // Chromium refuses to start as root with it.
         command.args(is_root().then_some("--no-sandbox")).arg(page);
         let process = Process::start(&mut command, lab.dir(), &name);
-        let browser = Self { desk, pages, server: Some(serving), process };
+        let browser = Self { page_state, pages, server: Some(serving), process };
         browser.wait_state("Not registered");
         browser
     }
@@ -109,28 +109,29 @@ impl Browser {
     /// Presses a button by its id, once it is there.
     #[track_caller]
     pub fn click(&self, button: &str) {
-        let has_button = |told: &Value| told["buttons"].as_array().is_some_and(|there| there.contains(&json!(button)));
+        let has_button =
+            |report: &Value| report["buttons"].as_array().is_some_and(|there| there.contains(&json!(button)));
         self.wait(&format!("the button {button}"), has_button);
         self.command(json!({ "click": button }));
     }
 
-    /// From its next call on a part of the descriptions is changed on its way: of `whose` (`"ours"` or `"theirs"`, as the browser sees it),
+    /// From its next call on a part of the descriptions is changed on its way: of `side` (`"ours"` or `"theirs"`, as the browser sees it),
     /// what this regular expression finds, into what.
-    pub fn spoil(&self, whose: &str, found: &str, into: &str) {
-        self.command(json!({ "spoil": [whose, found, into] }));
+    pub fn spoil(&self, side: &str, found: &str, into: &str) {
+        self.command(json!({ "spoil": [side, found, into] }));
     }
 
     /// Waits until the page's status starts with this text.
     #[track_caller]
     pub fn wait_state(&self, state: &str) {
-        self.wait(state, |told| told["state"].as_str().is_some_and(|said| said.starts_with(state)));
+        self.wait(state, |report| report["state"].as_str().is_some_and(|output| output.starts_with(state)));
     }
 
     /// Waits until the strongest pitch that is heard is this one, in hertz.
     #[track_caller]
     pub fn wait_pitch(&self, pitch: f64) {
-        self.wait(&format!("{pitch} Hz to be heard"), |told| {
-            let heard = |name: &str| told[name].as_f64().unwrap_or(f64::MIN);
+        self.wait(&format!("{pitch} Hz to be heard"), |report| {
+            let heard = |name: &str| report[name].as_f64().unwrap_or(f64::MIN);
             (heard("pitch") - pitch).abs() < 15.0 && heard("level") > AUDIBLE
         });
     }
@@ -142,12 +143,12 @@ impl Browser {
 
     /// The longest silence between two sounds since `listen`, in milliseconds, accurate to a tenth of a second.
     pub fn silence_ms(&self) -> f64 {
-        self.told()["silence"].as_f64().unwrap_or(f64::MAX)
+        self.report()["silence"].as_f64().unwrap_or(f64::MAX)
     }
 
     /// The page's current status.
     pub fn state(&self) -> String {
-        self.told()["state"].as_str().unwrap_or_default().to_owned()
+        self.report()["state"].as_str().unwrap_or_default().to_owned()
     }
 
     fn fill(&self, field: &str, value: &str) {
@@ -155,20 +156,20 @@ impl Browser {
     }
 
     fn command(&self, command: Value) {
-        self.desk.commands.lock().unwrap_or_else(PoisonError::into_inner).push_back(command);
+        self.page_state.commands.lock().unwrap_or_else(PoisonError::into_inner).push_back(command);
     }
 
-    fn told(&self) -> Value {
-        self.desk.told.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    fn report(&self) -> Value {
+        self.page_state.report.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     #[track_caller]
     fn wait(&self, what: &str, right: impl Fn(&Value) -> bool) {
         let is_right = holds_within(LIMIT, || {
-            let is_idle = self.desk.commands.lock().unwrap_or_else(PoisonError::into_inner).is_empty();
-            is_idle && right(&self.told())
+            let is_idle = self.page_state.commands.lock().unwrap_or_else(PoisonError::into_inner).is_empty();
+            is_idle && right(&self.report())
         });
-        assert!(is_right, "the browser shows no {what}: {}\n{}", self.told(), self.process.output());
+        assert!(is_right, "the browser shows no {what}: {}\n{}", self.report(), self.process.output());
     }
 }
 
@@ -214,7 +215,7 @@ pub fn npm_package(name: &str) -> PathBuf {
 
 impl Drop for Browser {
     fn drop(&mut self) {
-        self.desk.is_over.store(true, Ordering::Release);
+        self.page_state.is_over.store(true, Ordering::Release);
         // It waits for somebody.
         let _ = TcpStream::connect(self.pages);
         if let Some(server) = self.server.take() {
@@ -224,18 +225,18 @@ impl Drop for Browser {
 }
 
 /// Until the browser is closed.
-fn serve(listener: &TcpListener, desk: &Arc<Desk>) {
+fn serve(listener: &TcpListener, page_state: &Arc<PageState>) {
     for stream in listener.incoming().flatten() {
-        if desk.is_over.load(Ordering::Acquire) {
+        if page_state.is_over.load(Ordering::Acquire) {
             return;
         }
-        let desk = Arc::clone(desk);
+        let page_state = Arc::clone(page_state);
         // A browser that goes away in the middle is no failure.
-        std::thread::spawn(move || answer(&stream, &desk).ok());
+        std::thread::spawn(move || answer(&stream, &page_state).ok());
     }
 }
 
-fn answer(mut stream: &TcpStream, desk: &Desk) -> std::io::Result<()> {
+fn answer(mut stream: &TcpStream, page_state: &PageState) -> std::io::Result<()> {
     let mut reader = BufReader::new(stream);
     let mut request = String::new();
     reader.read_line(&mut request)?;
@@ -253,8 +254,8 @@ fn answer(mut stream: &TcpStream, desk: &Desk) -> std::io::Result<()> {
     reader.read_exact(&mut body)?;
     let path = request.split(' ').nth(1).unwrap_or_default().split('?').next().unwrap_or_default();
     let (kind, content) = if path == "/told" {
-        *desk.told.lock().unwrap_or_else(PoisonError::into_inner) = serde_json::from_slice(&body)?;
-        let next = desk.commands.lock().unwrap_or_else(PoisonError::into_inner).pop_front();
+        *page_state.report.lock().unwrap_or_else(PoisonError::into_inner) = serde_json::from_slice(&body)?;
+        let next = page_state.commands.lock().unwrap_or_else(PoisonError::into_inner).pop_front();
         ("application/json", next.unwrap_or_else(|| json!({})).to_string().into_bytes())
     } else {
         let file = file(path);
@@ -285,7 +286,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pitch_is_told_from_others() {
+    fn a_pitch_is_distinguished_from_others() {
         let heard = beeps(440.0);
         assert!(share_of(440.0, &heard) > 0.9, "{}", share_of(440.0, &heard));
         assert!(share_of(1_000.0, &heard) < 0.05, "{}", share_of(1_000.0, &heard));

@@ -17,7 +17,7 @@ pub const HEP_PORT: u16 = 9060;
 const LOOK: Duration = Duration::from_millis(20);
 
 /// For sngrep to start, to read and to end.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// What tshark finds in a file: the fields of each packet that passes the filter. Checksums are checked.
 #[track_caller]
@@ -35,8 +35,8 @@ pub fn tshark(file: &Path, filter: &str, fields: &[&str]) -> Vec<Vec<String>> {
         command.args(["-e", field]);
     }
     let output = command.output().expect("tshark starts");
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "tshark {filter}: {said}");
+    let printed = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "tshark {filter}: {printed}");
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     text.lines().map(|line| line.split('\t').map(str::to_owned).collect()).collect()
 }
@@ -52,7 +52,7 @@ pub fn sngrep(lab: &Lab, host: u8, packets: &[Vec<u8>]) -> PathBuf {
     let mut sngrep = Process::start(&mut command, lab.dir(), "sngrep");
     let IpAddr::V4(ip) = at.ip() else { panic!("the lab's addresses are of IPv4") };
     let local = format!(" {:08X}:{HEP_PORT:04X} ", u32::from(ip).swap_bytes());
-    wait_until("sngrep listens", PATIENCE, || {
+    wait_until("sngrep listens", TIMEOUT, || {
         std::fs::read_to_string("/proc/net/udp").is_ok_and(|sockets| sockets.contains(&local))
     });
     let socket = UdpSocket::bind((lab.host(host), 0)).expect("the lab's addresses are free");
@@ -60,12 +60,12 @@ pub fn sngrep(lab: &Lab, host: u8, packets: &[Vec<u8>]) -> PathBuf {
         socket.send_to(packet, at).expect("loopback takes it");
     }
     // On exit it writes its buffered packets, but not those still queued in its socket.
-    wait_until("sngrep has read all", PATIENCE, || {
+    wait_until("sngrep has read all", TIMEOUT, || {
         let sockets = std::fs::read_to_string("/proc/net/udp").unwrap_or_default();
         let queues = sockets.lines().find(|line| line.contains(&local)).and_then(|line| line.split_whitespace().nth(4));
         queues.is_some_and(|queues| queues.ends_with(":00000000"))
     });
-    sngrep.stop(PATIENCE);
+    sngrep.stop(TIMEOUT);
     file
 }
 
@@ -139,7 +139,7 @@ impl Collector {
     #[track_caller]
     pub fn correlation(&self) -> String {
         let mut call = None;
-        wait_until("the collector has heard an INVITE", PATIENCE, || {
+        wait_until("the collector has heard an INVITE", TIMEOUT, || {
             let heard = self.heard();
             let invite = heard.iter().find(|hep| hep.kind == SIP && hep.payload.starts_with("INVITE "));
             call = invite

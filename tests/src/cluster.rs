@@ -347,16 +347,16 @@ impl<'lab> Cluster<'lab> {
 
     fn perform(&mut self, action: &Action) {
         let leader = self.leader();
-        let whom = |target: &local_cluster::Target| -> Vec<String> {
+        let names_of = |target: &local_cluster::Target| -> Vec<String> {
             let nodes = target.nodes(&self.topology, leader.as_deref(), &self.affected);
             nodes.into_iter().map(|node| node.name.clone()).collect()
         };
         match action {
-            Action::Kill(target) => self.each(whom(target), Self::kill, true),
-            Action::Stop(target) => self.each(whom(target), |cluster, name| cluster.pause(name), true),
-            Action::Continue(target) => self.each(whom(target), |cluster, name| cluster.resume(name), false),
+            Action::Kill(target) => self.each(names_of(target), Self::kill, true),
+            Action::Stop(target) => self.each(names_of(target), |cluster, name| cluster.pause(name), true),
+            Action::Continue(target) => self.each(names_of(target), |cluster, name| cluster.resume(name), false),
             Action::Restart(target) => {
-                let names = whom(target);
+                let names = names_of(target);
                 // All start before one is waited for: a lone node of several may have to wait for the others.
                 self.each(names.clone(), |cluster, name| cluster.member_mut(name).start(), false);
                 self.each(names, |cluster, name| cluster.member_mut(name).wait_ready(), false);
@@ -389,9 +389,9 @@ impl<'lab> Cluster<'lab> {
 
     /// The last words of every node, and what has become of it.
     pub fn logs(&self) -> String {
-        let said =
+        let output =
             self.members.iter().map(|member| format!("--- {}\n{}{}\n", member.name(), member.log(), member.state()));
-        said.collect()
+        output.collect()
     }
 }
 

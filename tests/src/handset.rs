@@ -18,7 +18,7 @@ use crate::process::{holds_within, wait_until};
 use dialog::Line;
 
 /// How long a response or a sound may take. It covers a takeover on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 /// How often the handset's thread polls its sockets and timers.
 const TICK: Duration = Duration::from_millis(4);
 
@@ -94,7 +94,7 @@ impl Handset {
     #[track_caller]
     pub fn final_response(&self) -> u16 {
         let last = || self.responses().last().copied().filter(|code| *code >= 200);
-        wait_until("a final response", PATIENCE, || last().is_some());
+        wait_until("a final response", TIMEOUT, || last().is_some());
         last().expect("it has arrived")
     }
 
@@ -106,7 +106,7 @@ impl Handset {
     /// Waits until it rings, and answers.
     #[track_caller]
     pub fn answer(&self) {
-        wait_until("the handset rings", PATIENCE, || self.line().answer());
+        wait_until("the handset rings", TIMEOUT, || self.line().answer());
     }
 
     /// Whether a call is established.
@@ -154,8 +154,8 @@ impl Handset {
     }
 
     /// Sends these samples once, instead of its tone.
-    pub fn say(&self, samples: &[i16]) {
-        self.line().stream.say(samples);
+    pub fn play_audio(&self, samples: &[i16]) {
+        self.line().stream.play_audio(samples);
     }
 
     /// Presses each key for 100 ms, by all `methods` at once, and returns after the pause that follows the last one.
@@ -167,7 +167,7 @@ impl Handset {
                 let body = format!("Signal={key}\r\nDuration=100\r\n");
                 assert_eq!(self.request("INFO", "Content-Type: application/dtmf-relay\r\n", &body), 200);
             }
-            wait_until("the key is released", PATIENCE, || self.line().stream.is_idle());
+            wait_until("the key is released", TIMEOUT, || self.line().stream.is_idle());
         }
     }
 
@@ -204,7 +204,7 @@ impl Handset {
         let began = Instant::now();
         let arrives = || self.heard_since(began).last_chunk::<1600>().is_some_and(|samples| is_right(samples));
         let samples = || self.heard_since(began).len();
-        assert!(holds_within(PATIENCE, arrives), "waited for {what}, and received {} other samples", samples());
+        assert!(holds_within(TIMEOUT, arrives), "waited for {what}, and received {} other samples", samples());
     }
 
     /// Waits until it hears this tone and nothing else.

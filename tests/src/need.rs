@@ -143,7 +143,7 @@ pub fn has_fast_path() -> bool {
 /// counts as a failure.
 #[track_caller]
 pub fn cannot(what: &str) {
-    tell(&format!("NOT RUN: {} needs {what}, which this machine does not have", named()));
+    report(&format!("NOT RUN: {} needs {what}, which this machine does not have", named()));
 }
 
 /// Reports that part of a test is skipped. Returns `false`, for [`has`].
@@ -159,7 +159,7 @@ pub fn lacks(what: &str) -> bool {
 fn left_out(what: &str, parts: &str) -> bool {
     let line = format!("NOT RUN: {} needs {what}: scripts/install {parts}", named());
     assert!(std::env::var_os(ALL).is_none(), "{line}; and {ALL} is set");
-    tell(&line);
+    report(&line);
     false
 }
 
@@ -170,7 +170,7 @@ fn named() -> String {
     format!("{} ({}:{})", std::thread::current().name().unwrap_or("a test"), place.file(), place.line())
 }
 
-fn tell(line: &str) {
+fn report(line: &str) {
     // Not by `eprintln`, which is held back where a test passes.
     let _ = writeln!(std::io::stderr(), "{line}");
     if let Some(list) = std::env::var_os(LIST) {

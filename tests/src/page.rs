@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_are_found_where_somebody_would_type_them() {
+    fn commands_are_found_where_a_user_would_type_them() {
         let text = "# A\n\nUse `tandem top`.\n\n    tandem a --b    # why\n\n1. Do `tandem\n   c`, look at `d`. **Stop if** not: \
                     `tandem e`.\n2. So:\n\n       systemctl stop tandem\n\n   and `tandem f`\n\n## B\n\n    tandem g &\n    sleep 2\n\n    wait\n\n```\n    seen\n```\n";
         let page = Page { name: "a page".into(), text: text.into() };

@@ -62,9 +62,9 @@ impl Phones {
         wait_until(&format!("the phones say {word}"), LIMIT, || {
             let runs = self.process.runs();
             let output = self.process.output();
-            let is_said = output.lines().any(|line| line == word);
-            assert!(runs || is_said, "the phones ended before they said {word}:\n{output}");
-            is_said
+            let is_reported = output.lines().any(|line| line == word);
+            assert!(runs || is_reported, "the phones ended before they said {word}:\n{output}");
+            is_reported
         });
     }
 
@@ -110,9 +110,9 @@ fn in_two_networks(lab: &Lab, held: &str) -> Value {
     shell.env("SCRIPT", concat!(env!("CARGO_MANIFEST_DIR"), "/peers/pjsua/moves.sh")).env("FOLDER", lab.dir());
     shell.env("TANDEM", node::executable()).env("PYTHON", python()).env_remove("TANDEM_NODE");
     let output = shell.output().expect("it starts");
-    let said = [output.stdout, output.stderr].map(|text| String::from_utf8_lossy(&text).into_owned()).concat();
-    assert!(output.status.success(), "{said}");
-    seen(&said)
+    let printed = [output.stdout, output.stderr].map(|text| String::from_utf8_lossy(&text).into_owned()).concat();
+    assert!(output.status.success(), "{printed}");
+    seen(&printed)
 }
 
 /// Writes the audio that the phones play.

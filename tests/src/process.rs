@@ -154,7 +154,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn how_a_process_ended_is_told_from_one_that_hangs() {
+    fn how_a_process_ended_is_distinguished_from_one_that_hangs() {
         let dir = tempfile::tempdir().expect("a folder");
         let process = Process::start(Command::new("sleep").arg("1000"), dir.path(), "sleep");
         wait_until("it sleeps", Duration::from_secs(10), || process.state().starts_with("runs: sleep S"));

@@ -13,7 +13,7 @@ const LONGEST: Duration = Duration::from_millis(120);
 
 /// Network impairment rates, in percent.
 #[derive(Debug, Clone, Copy)]
-pub struct Weather {
+pub struct Impairments {
     /// Datagrams that vanish.
     pub lost: u32,
     /// Datagrams that arrive twice.
@@ -47,20 +47,20 @@ struct Network {
     back: UdpSocket,
     target: SocketAddr,
     client: Option<SocketAddr>,
-    weather: Weather,
+    impairments: Impairments,
     state: u64,
     held: Vec<Held>,
 }
 
 impl Shuffle {
     /// Inserts an impaired network between senders to host `host`, port `port`, and `target`.
-    pub fn start(lab: &Lab, host: u8, port: u16, target: SocketAddr, weather: Weather, seed: u64) -> Self {
+    pub fn start(lab: &Lab, host: u8, port: u16, target: SocketAddr, impairments: Impairments, seed: u64) -> Self {
         let front = UdpSocket::bind((lab.host(host), port)).expect("the lab's addresses are free");
         let back = UdpSocket::bind((lab.host(host), port + 1)).expect("the lab's addresses are free");
         for socket in [&front, &back] {
             socket.set_nonblocking(true).expect("a socket can be made not to block");
         }
-        let mut network = Network { front, back, target, client: None, weather, state: seed | 1, held: Vec::new() };
+        let mut network = Network { front, back, target, client: None, impairments, state: seed | 1, held: Vec::new() };
         let stop = Arc::new(AtomicBool::new(false));
         let moved = Arc::new(AtomicU64::new(0));
         let (stopped, count) = (stop.clone(), moved.clone());
@@ -109,13 +109,13 @@ impl Network {
     }
 
     fn take(&mut self, out_of_front: bool, to: SocketAddr, bytes: &[u8]) {
-        if self.chance(self.weather.lost) {
+        if self.occurs(self.impairments.lost) {
             return;
         }
-        let may_be_late = self.weather.late_to_target != out_of_front;
-        let copies = if self.chance(self.weather.doubled) { 2 } else { 1 };
+        let may_be_late = self.impairments.late_to_target != out_of_front;
+        let copies = if self.occurs(self.impairments.doubled) { 2 } else { 1 };
         for _ in 0..copies {
-            let wait = if may_be_late && self.chance(self.weather.late) {
+            let wait = if may_be_late && self.occurs(self.impairments.late) {
                 LONGEST / 4 * (1 + self.draw() % 4)
             } else {
                 Duration::ZERO
@@ -134,7 +134,7 @@ impl Network {
         }
     }
 
-    fn chance(&mut self, percent: u32) -> bool {
+    fn occurs(&mut self, percent: u32) -> bool {
         self.draw() % 100 < percent
     }
 

@@ -59,7 +59,7 @@ impl Span {
     }
 
     /// Whether something of that name happened in it, with that attribute.
-    pub fn tells(&self, name: &str, key: &str, value: &str) -> bool {
+    pub fn has_event(&self, name: &str, key: &str, value: &str) -> bool {
         self.events.iter().any(|(event, attributes)| event == name && attributes.get(key).is_some_and(|is| is == value))
     }
 }

@@ -22,7 +22,7 @@ const QUIET: Duration = Duration::from_secs(20);
 /// Longer than any run, so that no call ends by itself.
 const HOLD: Duration = Duration::from_secs(3 * 3600);
 /// How long to wait for progress that has stopped.
-const PATIENCE: Duration = Duration::from_secs(40);
+const TIMEOUT: Duration = Duration::from_secs(40);
 
 /// Sets up `calls` at these nodes, and waits until each is answered and replicated. A rejected call is replaced.
 ///
@@ -37,11 +37,11 @@ fn set_up(cluster: &Cluster, nodes: &[SocketAddr], calls: u64, cps: u64) -> Resu
     let shared = Arc::clone(&progress);
     let generator = cluster.router.enter(|| Ok(std::thread::spawn(move || load::run(&load, &shared))))?;
     let is_over = || progress.snapshot().answered >= calls || generator.is_finished();
-    holds_within(Duration::from_secs(calls / cps) + PATIENCE, is_over);
+    holds_within(Duration::from_secs(calls / cps) + TIMEOUT, is_over);
     let seen = progress.snapshot();
     ensure!(seen.answered >= calls, "not all of {calls} calls were answered; lower --setup-cps: {seen:?}");
     let is_replicated = || cluster.sum("tandem_checkpoints_kept").is_ok_and(|kept| kept >= calls as f64);
-    ensure!(holds_within(PATIENCE, is_replicated), "not all of {calls} calls were replicated");
+    ensure!(holds_within(TIMEOUT, is_replicated), "not all of {calls} calls were replicated");
     Ok(progress)
 }
 
@@ -91,13 +91,13 @@ pub(super) fn site_loss(options: &Options) -> Result<Vec<Figure>> {
     let lost_at = Instant::now();
     cluster.lose_site(0)?;
     let (mut moved, mut times) = (0, Vec::new());
-    while moved < calls && holds_within(PATIENCE, || held.snapshot().moved > moved) {
+    while moved < calls && holds_within(TIMEOUT, || held.snapshot().moved > moved) {
         moved = held.snapshot().moved;
         times.push(lost_at.elapsed().as_secs_f64());
     }
     // A call can also fail after its caller has followed it, if its callee does not.
     let is_done = || cluster.sum("tandem_takeover_calls_total").is_ok_and(|taken| taken >= moved as f64);
-    holds_within(PATIENCE, is_done);
+    holds_within(TIMEOUT, is_done);
     let lost = calls.saturating_sub(moved).max(cluster.sum("tandem_takeover_failures_total")? as u64);
     Ok(vec![
         figure(format!("site lost with {calls} calls: dropped"), "calls", &[lost as f64], Limit::AtMost(0.0)),

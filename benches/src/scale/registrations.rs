@@ -23,7 +23,7 @@ const WINDOW: usize = 100;
 /// The retransmission interval (T1 of RFC 3261 §17.1.2.2).
 const T1: Duration = Duration::from_millis(500);
 /// How long a phone may take to register, and the cluster to replicate all registrations.
-const PATIENCE: Duration = Duration::from_secs(32);
+const TIMEOUT: Duration = Duration::from_secs(32);
 /// Until the actors of the last registrations have stopped and their rows are on disk.
 const QUIET: Duration = Duration::from_secs(10);
 
@@ -42,7 +42,7 @@ pub(super) fn measure(options: &Options) -> Result<Vec<Figure>> {
     let (seconds, spent) = (start.elapsed().as_secs_f64(), cpu() - cpu_before);
     let is = |name, wanted: u64| cluster.sum(name).is_ok_and(|sum| sum == wanted as f64);
     let is_complete = || is("tandem_registrations", phones) && is("tandem_registrations_lacking", 0);
-    ensure!(holds_within(PATIENCE, is_complete), "the nodes do not report {phones} replicated registrations");
+    ensure!(holds_within(TIMEOUT, is_complete), "the nodes do not report {phones} replicated registrations");
     std::thread::sleep(QUIET);
     let disk = total(&|member| bytes_in(&member.data.join("registrations"))) / phones as f64;
     let all =
@@ -140,7 +140,7 @@ fn register(nodes: &[SocketAddr], phones: u64) -> Result<()> {
         if checked.elapsed() > T1 / 5 {
             checked = Instant::now();
             for phone in open.values_mut().filter(|phone| phone.sent.elapsed() > T1) {
-                ensure!(phone.began.elapsed() < PATIENCE, "phone {} has not registered in {PATIENCE:?}", phone.number);
+                ensure!(phone.began.elapsed() < TIMEOUT, "phone {} has not registered in {TIMEOUT:?}", phone.number);
                 phone.send(&socket)?;
             }
         }

@@ -41,7 +41,7 @@ fn browser(lab: &Lab, sites: &Sites<'_>) -> Browser {
 
 fn telephone(lab: &Lab, host: u8, number: &str) -> Baresip {
     let telephone = Baresip::start(lab, host, number, 1);
-    telephone.says(&tone(PITCHES[1], 120));
+    telephone.set_audio(&tone(PITCHES[1], 120));
     telephone
 }
 

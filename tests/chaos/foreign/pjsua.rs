@@ -1,6 +1,6 @@
 //! Two phones of pjsua2, each of which calls the other one through the same node.
 
-use super::{LIMIT, PAUSE_MS, Sites, TLS, entrance};
+use super::{LIMIT, PAUSE_MS, Sites, TLS, load_balancer};
 use serde_json::json;
 use std::net::SocketAddr;
 use tests::Lab;
@@ -8,7 +8,7 @@ use tests::pjsua::{self, ALICE_NUMBER, BOB_NUMBER, CALLEE_SEED, CALLER_SEED, Pho
 use tests::process::report;
 
 /// Host number of what stands in front of the sites.
-const ENTRANCE: u8 = 32;
+const INGRESS: u8 = 32;
 /// Audio is back within so many milliseconds where a phone has to connect and to register first.
 const RETURN_MS: u64 = 5_000;
 
@@ -36,8 +36,8 @@ fn calls_of_phones_over_tls_go_on_where_these_register_again() {
     let (carrier, others): (Vec<_>, Vec<_>) =
         sites.cluster.members().iter().partition(|member| member.name() == sites.carrier);
     let order = carrier.into_iter().chain(others).map(|member| SocketAddr::new(member.node().ip(), TLS));
-    let at = SocketAddr::new(lab.host(ENTRANCE), TLS);
-    entrance::open(at, order.collect());
+    let at = SocketAddr::new(lab.host(INGRESS), TLS);
+    load_balancer::open(at, order.collect());
     outlive(&lab, sites, &["--encrypted", "alice,bob", "--tls", &at.to_string()], RETURN_MS);
 }
 

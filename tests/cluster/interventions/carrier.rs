@@ -12,7 +12,7 @@ use tests::Lab;
 /// Sends noise, and RTCP that reports our stream with two packets lost.
 pub(super) const REPORTS: char = '1';
 /// Sends noise, and RTCP that reports no stream.
-pub(super) const DEAF: char = '2';
+pub(super) const RECEIVES_NOTHING: char = '2';
 /// Answers and sends nothing.
 pub(super) const MUTE: char = '3';
 pub(super) const BUSY: char = '4';
@@ -109,7 +109,7 @@ fn take_call(sip: &UdpSocket, node: SocketAddr, invite: &str, port: u16, stop: &
         let (packet, own) = (&mut buffer[..length], u32::from(port).to_be_bytes());
         let heard = packet[8..12].to_vec();
         packet[8..12].copy_from_slice(&own);
-        if [REPORTS, DEAF].contains(&behaviour) {
+        if [REPORTS, RECEIVES_NOTHING].contains(&behaviour) {
             packet[12..].iter_mut().zip(0_u8..).for_each(|(sample, at)| *sample = at.wrapping_mul(at).wrapping_mul(37));
             let report = match behaviour {
                 REPORTS => [&[0x81, 201, 0, 7][..], &own, &heard, &[0, 0, 0, 2], &[0; 16]].concat(),

@@ -11,7 +11,7 @@ fn normalised(line: &str) -> String {
 }
 
 #[test]
-fn minutes_are_sold_as_the_page_says() {
+fn minutes_are_sold_as_documented() {
     if !tests::has(Tool::World) {
         return;
     }

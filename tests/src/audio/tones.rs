@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tones_and_digits_are_told_apart() {
+    fn tones_and_digits_are_distinguished() {
         assert!(tone_share(&tone(440, 200), 440) > 0.95 && tone_share(&tone(440, 200), 1000) < 0.05);
         let press = |key| (0..800).map(move |index| tone_sample(&key_frequencies(key), index)).chain([0; 480]);
         let samples: Vec<i16> = "1#55D".chars().flat_map(press).chain(tone(697, 100)).collect();

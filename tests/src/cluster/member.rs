@@ -177,10 +177,10 @@ impl Member {
     /// The status, 0 for no answer, and the body.
     pub fn put_tables(&self, text: &str) -> Result<u64, (u16, String)> {
         let body = serde_json::json!({ "files": [{ "name": "put.toml", "text": text }] }).to_string();
-        let (status, said) =
+        let (status, output) =
             node::send("PUT", &format!("{}/api/v1/tables", self.node.url()), "application/json", &body);
-        let applied = serde_json::from_str::<Value>(&said).ok().and_then(|applied| applied["revision"].as_u64());
-        applied.filter(|_| status == 200).ok_or((status, said))
+        let applied = serde_json::from_str::<Value>(&output).ok().and_then(|applied| applied["revision"].as_u64());
+        applied.filter(|_| status == 200).ok_or((status, output))
     }
 
     /// Imports rates into a deck over its API; what it answered.
@@ -189,9 +189,9 @@ impl Member {
     /// As of [`Member::put_tables`].
     pub fn import_rates(&self, deck: &str, csv: &str) -> Result<Value, (u16, String)> {
         let url = format!("{}/api/v1/import/rates?deck={deck}&from=2026-01-01&file=rates.csv", self.node.url());
-        let (status, said) = node::send("POST", &url, "text/csv", csv);
-        let imported = serde_json::from_str(&said).ok();
-        imported.filter(|_| status == 200).ok_or((status, said))
+        let (status, output) = node::send("POST", &url, "text/csv", csv);
+        let imported = serde_json::from_str(&output).ok();
+        imported.filter(|_| status == 200).ok_or((status, output))
     }
 
     /// A client command's `--json`.

@@ -48,8 +48,8 @@ impl Cluster<'_> {
         shell.env("TANDEM", self.member(name).executable()).env("JOURNAL", self.member(name).journal());
         shell.envs(node.map(|node| ("TANDEM_NODE", node.node().url())));
         let output = shell.output().expect("bash starts");
-        let said = [output.stdout, output.stderr].map(|text| String::from_utf8_lossy(&text).into_owned()).concat();
-        assert!(output.status.success(), "{command}: {said}\n{}", self.logs());
-        said
+        let printed = [output.stdout, output.stderr].map(|text| String::from_utf8_lossy(&text).into_owned()).concat();
+        assert!(output.status.success(), "{command}: {printed}\n{}", self.logs());
+        printed
     }
 }

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::time::{Duration, Instant};
 
-use srtp::{Keys, Opener, Progress, Sealer};
+use srtp::{Keys, Progress, Protector, Unprotector};
 
 use super::{Dtmf, Options};
 use crate::audio::{self, FRAME};
@@ -56,8 +56,8 @@ pub(super) struct Stream {
     far: Option<SocketAddr>,
     events: u8,
     keys: Keys,
-    sealer: Sealer,
-    opener: Option<(Keys, Opener)>,
+    protector: Protector,
+    unprotector: Option<(Keys, Unprotector)>,
     queue: VecDeque<Frame>,
     due: Instant,
     sequence: u16,
@@ -79,9 +79,9 @@ impl Stream {
             described: (0, String::new()),
             far: None,
             events: EVENTS,
-            sealer: Sealer::new(&keys),
+            protector: Protector::new(&keys),
             keys,
-            opener: None,
+            unprotector: None,
             queue: VecDeque::new(),
             due: Instant::now(),
             sequence: 1,
@@ -130,14 +130,14 @@ impl Stream {
         self.far = Some(far).filter(|_| !message.contains("a=sendonly") && !message.contains("a=inactive"));
         self.events = event_number(message).unwrap_or(self.events);
         if let Some((_, keys)) = crypto(message)
-            && self.opener.as_ref().is_none_or(|(known, _)| *known != keys)
+            && self.unprotector.as_ref().is_none_or(|(known, _)| *known != keys)
         {
-            let opener = Opener::new(&keys, &Progress::default(), primitives::clock::Wall(0));
-            self.opener = Some((keys, opener));
+            let unprotector = Unprotector::new(&keys, &Progress::default(), primitives::clock::Wall(0));
+            self.unprotector = Some((keys, unprotector));
         }
     }
 
-    pub(super) fn say(&mut self, samples: &[i16]) {
+    pub(super) fn play_audio(&mut self, samples: &[i16]) {
         let padded = |frame: &[i16]| Frame::Audio(frame.iter().copied().chain([0; FRAME]).take(FRAME).collect());
         self.queue.extend(samples.chunks(FRAME).map(padded));
     }
@@ -149,9 +149,11 @@ impl Stream {
         } else {
             let pair = audio::key_frequencies(key);
             let frequencies = if methods.contains(&Dtmf::Tones) { &pair[..] } else { &[] };
-            self.say(&(0..PRESSED * FRAME).map(|index| audio::tone_sample(frequencies, index)).collect::<Vec<_>>());
+            self.play_audio(
+                &(0..PRESSED * FRAME).map(|index| audio::tone_sample(frequencies, index)).collect::<Vec<_>>(),
+            );
         }
-        self.say(&[0; PAUSE * FRAME]);
+        self.play_audio(&[0; PAUSE * FRAME]);
     }
 
     pub(super) fn is_idle(&self) -> bool {
@@ -182,9 +184,9 @@ impl Stream {
     }
 
     fn receive(&mut self, packet: &mut [u8]) {
-        let length = match (&mut self.opener, self.options.srtp) {
+        let length = match (&mut self.unprotector, self.options.srtp) {
             (_, false) => packet.len(),
-            (Some((_, opener)), true) => opener.open_rtp(packet).unwrap_or(0),
+            (Some((_, unprotector)), true) => unprotector.open_rtp(packet).unwrap_or(0),
             (None, true) => 0,
         };
         let Some((header, payload)) = packet[..length].split_first_chunk::<12>() else { return };
@@ -230,7 +232,7 @@ impl Stream {
         let mut length = packet.len();
         if self.options.srtp {
             packet.resize(length + srtp::TRAILER, 0);
-            length = self.sealer.seal_rtp(&mut packet, length).expect("there is room for the trailer");
+            length = self.protector.seal_rtp(&mut packet, length).expect("there is room for the trailer");
         }
         let _ = self.socket.send_to(&packet[..length], far);
     }

@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_told_by_key_and_file_with_the_way_out() {
+    fn errors_name_key_file_and_fix() {
         let folder = tempfile::tempdir().expect("a folder");
         let file = |name: &str, text: &str| {
             let path = folder.path().join(name);
@@ -151,12 +151,12 @@ mod tests {
             file("c.key", "-----BEGIN ENCRYPTED PRIVATE KEY-----\nMIIB\n-----END ENCRYPTED PRIVATE KEY-----\n");
         let broken = file("d.pem", "-----BEGIN CERTIFICATE-----\nMIIB\n-----END CERTIFICATE-----\n");
         let (empty, missing) = (file("empty", ""), folder.path().join("missing"));
-        let said = |certificate: &Path, key: &Path| {
+        let message = |certificate: &Path, key: &Path| {
             pair(named("cert", certificate), named("key", key))
                 .err()
                 .map_or_else(String::new, |error| error.to_string())
         };
-        assert_eq!(said(&certificate, &key), "");
+        assert_eq!(message(&certificate, &key), "");
         for (certificate, key, begins, word) in [
             (&key, &certificate, "cert", "holds a key; name"),
             (&certificate, &certificate, "key", "holds a certificate; name"),
@@ -170,8 +170,8 @@ mod tests {
         ] {
             let blamed = if begins == "cert" { certificate } else { key };
             let begin = format!("[sip.tls] {begins}: {} {word}", blamed.display());
-            let said = said(certificate, key);
-            assert!(said.starts_with(&begin), "{said}");
+            let message = message(certificate, key);
+            assert!(message.starts_with(&begin), "{message}");
         }
         let unreadable = named("client_ca", folder.path()).authorities().expect_err("a folder").to_string();
         assert!(unreadable.ends_with("is a directory; name the file"), "{unreadable}");

@@ -27,7 +27,7 @@ impl<M: Message> ActorHandle<M> {
     }
 
     /// Sends a message; returns `false` if the actor is not currently running.
-    pub fn tell(&self, message: M) -> bool {
+    pub fn cast(&self, message: M) -> bool {
         self.0.load().as_ref().is_some_and(|actor| actor.cast(message).is_ok())
     }
 

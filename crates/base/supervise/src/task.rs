@@ -17,8 +17,8 @@ impl Task {
     ) -> Self {
         Self(tokio::spawn(async move {
             // This guard is also dropped on a panic.
-            let mut telling = Telling { ended: Some(ended), why: "it panicked".to_owned() };
-            telling.why = task.await;
+            let mut notifier = ExitNotifier { ended: Some(ended), why: "it panicked".to_owned() };
+            notifier.why = task.await;
         }))
     }
 
@@ -43,12 +43,12 @@ impl Drop for Task {
     }
 }
 
-struct Telling<F: FnOnce(String)> {
+struct ExitNotifier<F: FnOnce(String)> {
     ended: Option<F>,
     why: String,
 }
 
-impl<F: FnOnce(String)> Drop for Telling<F> {
+impl<F: FnOnce(String)> Drop for ExitNotifier<F> {
     fn drop(&mut self) {
         if let Some(ended) = self.ended.take() {
             ended(std::mem::take(&mut self.why));
@@ -60,7 +60,7 @@ impl<F: FnOnce(String)> Drop for Telling<F> {
 pub type Work = Pin<Box<dyn Future<Output = String> + Send>>;
 
 /// An actor around one long-running task: it lives as long as the task and takes no messages.
-struct Tasked;
+struct TaskActor;
 
 /// Reports why the task ended.
 struct Ended(String);
@@ -70,11 +70,11 @@ struct Ended(String);
 /// # Errors
 /// Fails if the actor does not start.
 pub async fn tasked(task: Work, supervisor: ActorCell) -> Result<ActorCell, SpawnErr> {
-    let (actor, _) = Actor::spawn_linked(None, Tasked, task, supervisor).await?;
+    let (actor, _) = Actor::spawn_linked(None, TaskActor, task, supervisor).await?;
     Ok(actor.get_cell())
 }
 
-impl Actor for Tasked {
+impl Actor for TaskActor {
     type Msg = Ended;
     type State = Task;
     type Arguments = Work;
@@ -101,22 +101,22 @@ mod tests {
     use tokio::sync::{mpsc, oneshot};
     use tokio::time::timeout;
 
-    const PATIENCE: Duration = Duration::from_secs(5);
+    const TIMEOUT: Duration = Duration::from_secs(5);
 
     #[tokio::test]
-    async fn the_end_of_a_task_is_told_however_it_comes() {
-        let (told, mut hears) = mpsc::channel(4);
+    async fn the_end_of_a_task_is_reported_however_it_comes() {
+        let (notify, mut hears) = mpsc::channel(4);
         let spawn = |task: Work| {
-            let told = told.clone();
-            Task::spawn(task, move |why| told.try_send(why).expect("somebody hears"))
+            let notify = notify.clone();
+            Task::spawn(task, move |why| notify.try_send(why).expect("somebody hears"))
         };
         let tasks = [
             spawn(Box::pin(async { "no socket".to_owned() })),
             spawn(Box::pin(async { panic!("a message that nobody foresaw") })),
         ];
-        let mut said = [hears.recv().await, hears.recv().await].map(Option::unwrap_or_default);
-        said.sort();
-        assert_eq!(said, ["it panicked", "no socket"]);
+        let mut message = [hears.recv().await, hears.recv().await].map(Option::unwrap_or_default);
+        message.sort();
+        assert_eq!(message, ["it panicked", "no socket"]);
         drop(tasks);
     }
 
@@ -129,17 +129,17 @@ mod tests {
             let _ = begins.send(());
             std::future::pending().await
         };
-        let (actor, _) = Actor::spawn(None, Tasked, Box::pin(work) as Work).await.expect("starts");
+        let (actor, _) = Actor::spawn(None, TaskActor, Box::pin(work) as Work).await.expect("starts");
         begun.await.expect("it runs");
         actor.kill();
-        assert!(timeout(PATIENCE, ends).await.expect("it is gone").is_err());
+        assert!(timeout(TIMEOUT, ends).await.expect("it is gone").is_err());
     }
 
     #[tokio::test]
     async fn an_actor_fails_with_its_task() {
         let (actor, ended) =
-            Actor::spawn(None, Tasked, Box::pin(async { "done".to_owned() }) as Work).await.expect("starts");
-        timeout(PATIENCE, ended).await.expect("in time").expect("ends");
+            Actor::spawn(None, TaskActor, Box::pin(async { "done".to_owned() }) as Work).await.expect("starts");
+        timeout(TIMEOUT, ended).await.expect("in time").expect("ends");
         assert_eq!(actor.get_status(), ractor::ActorStatus::Stopped);
     }
 }

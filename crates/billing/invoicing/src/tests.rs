@@ -6,7 +6,9 @@ mod rerating;
 use crate::{Billing, Closing, Error, History, Invoice, invoice_of};
 use cdr::{Amount, Cdr, Column, MemoryStore, Page, Search, Sink, Store, Totals, TotalsQuery};
 use ledger::credit::{Calendar, Day, Money};
-use ledger::{Around, BillingRecord, Booking, Change, Ledger, LedgerEntry, Outcome, Payment, Subscriptions, Usage};
+use ledger::{
+    ApplyContext, BillingRecord, Booking, Change, Ledger, LedgerEntry, Outcome, Payment, Subscriptions, Usage,
+};
 use placement::{Cluster, ClusterChange, Liveness, Member, PROTOCOL};
 use primitives::clock::Wall;
 use routing::View;
@@ -93,7 +95,8 @@ impl World {
     }
 
     fn apply(&mut self, change: &Change) -> Outcome {
-        let (outcome, writes) = self.ledger.apply(change, Around { tables: &self.tables, cluster: &self.cluster }, &[]);
+        let (outcome, writes) =
+            self.ledger.apply(change, ApplyContext { tables: &self.tables, cluster: &self.cluster }, &[]);
         self.entries.extend(writes.entries.into_iter().map(|entry| ((entry.day, entry.id.clone()), entry)));
         self.records.extend(writes.records);
         outcome

@@ -2,7 +2,7 @@
 
 use crate::billing_record::{BillingRecord, Counter};
 use crate::entry::{Item, LedgerEntry};
-use crate::{Around, Key, Ledger, Outcome, Writes, total};
+use crate::{ApplyContext, Key, Ledger, Outcome, Writes, total};
 
 impl Ledger {
     /// The value of a counter.
@@ -16,7 +16,7 @@ impl Ledger {
         &mut self,
         record: &BillingRecord,
         entries: &[LedgerEntry],
-        around: Around<'_>,
+        around: ApplyContext<'_>,
         writes: &mut Writes,
     ) -> Outcome {
         let serial = record.series.clone().map_or(0, |series| self.count(&Counter::Series(series)) + 1);

@@ -17,16 +17,16 @@ mod books;
 mod calendar;
 pub mod member;
 mod money;
+mod request;
 mod terms;
-mod wish;
 
 pub use book::{Book, Settled};
 pub use books::{Books, Changed, Entry};
 pub use calendar::{Calendar, Day};
-pub use member::{Member, Refusal, Reserve, Stake, Ticket, Want};
+pub use member::{Member, Refusal, Reservation, Reserve, Ticket, Want};
 pub use money::Money;
+pub use request::{CreditRequest, Funds, Run, Standing};
 pub use terms::Terms;
-pub use wish::{Funds, Run, Standing, Wish};
 
 use std::time::Duration;
 
@@ -35,7 +35,7 @@ pub const MAX_WAIT: Duration = Duration::from_secs(4);
 /// The most calls per account that may wait for credit on one node.
 pub const MAX_WAITING: usize = 4096;
 /// The timeout after which the ledger counts as unreachable.
-pub const PATIENCE: Duration = Duration::from_secs(2);
+pub const TIMEOUT: Duration = Duration::from_secs(2);
 /// How long other nodes have to return unused credit after being asked to.
 pub const RECALL: Duration = Duration::from_millis(500);
 /// How long a node sends no further credit request for an exhausted account, unless credit becomes available.

@@ -64,7 +64,7 @@ pub struct Writes {
 
 /// The state other than the ledger that applying a change depends on.
 #[derive(Clone, Copy, Debug)]
-pub struct Around<'a> {
+pub struct ApplyContext<'a> {
     /// The tables at that point in the log.
     pub tables: &'a Tables,
     /// The cluster's members at that point in the log.
@@ -78,8 +78,8 @@ pub enum Key {
     Book(Name),
     /// The key of the record of node processes whose CDRs are all posted, [`Kept::Settled`].
     Settled,
-    /// The key of a CDR log's posting offset, [`Kept::Place`].
-    Place(u64),
+    /// The key of a CDR log's posting offset, [`Kept::PostingOffset`].
+    PostingOffset(u64),
     /// The key of an account's low-balance warning, [`Kept::Warned`].
     Warned(Name),
     /// The key of an account's fees and bundle usage, [`Kept::Plan`].
@@ -96,7 +96,8 @@ pub enum Kept {
     /// The node processes whose CDRs are all posted.
     Settled(Settled),
     /// The ID of a node's CDR log (outbox), and the offset up to which it is posted.
-    Place(u64, u64),
+    #[serde(rename = "Place")]
+    PostingOffset(u64, u64),
     /// An account and the threshold of its low-balance warning.
     Warned(Name, Money),
     /// An account's posted fees and bundle usage.
@@ -141,7 +142,7 @@ impl Ledger {
 
     /// Applies a change. `known` holds the existing payments with the references in a [`Change::Pay`] or
     /// [`Change::Restore`]. Returns the outcome and what to store.
-    pub fn apply(&mut self, change: &Change, around: Around<'_>, known: &[Payment]) -> (Outcome, Writes) {
+    pub fn apply(&mut self, change: &Change, around: ApplyContext<'_>, known: &[Payment]) -> (Outcome, Writes) {
         let (mut changed, mut writes) = (BTreeSet::new(), Writes::default());
         let outcome = match change {
             Change::Enter(entries) => {
@@ -194,7 +195,7 @@ impl Ledger {
     fn pay(
         &mut self,
         payment: &Payment,
-        around: Around<'_>,
+        around: ApplyContext<'_>,
         known: &[Payment],
         changed: &mut BTreeSet<Key>,
     ) -> Outcome {
@@ -209,12 +210,12 @@ impl Ledger {
         Outcome::Done
     }
 
-    fn enter_payment(&mut self, payment: &Payment, around: Around<'_>, changed: &mut BTreeSet<Key>) {
+    fn enter_payment(&mut self, payment: &Payment, around: ApplyContext<'_>, changed: &mut BTreeSet<Key>) {
         let (account, amount) = (payment.account.clone(), payment.amount);
         self.enter(&Entry::Pay { account, amount }, around, changed);
     }
 
-    fn book(&mut self, booking: &Booking, around: Around<'_>, changed: &mut BTreeSet<Key>) -> Outcome {
+    fn book(&mut self, booking: &Booking, around: ApplyContext<'_>, changed: &mut BTreeSet<Key>) -> Outcome {
         let Booking { node, outbox, after, until, charges, settled, .. } = booking;
         if around.cluster.member(*node).is_none() {
             return Outcome::Stranger;
@@ -224,7 +225,7 @@ impl Ledger {
             return Outcome::Elsewhere(place);
         }
         self.places.insert(*outbox, *until);
-        changed.insert(Key::Place(*outbox));
+        changed.insert(Key::PostingOffset(*outbox));
         for Charge { account, run, day, amount } in charges.iter().cloned() {
             self.enter(&Entry::Charge { account, run, day, amount }, around, changed);
         }
@@ -234,7 +235,7 @@ impl Ledger {
         Outcome::Done
     }
 
-    fn enter(&mut self, entry: &Entry, around: Around<'_>, changed: &mut BTreeSet<Key>) {
+    fn enter(&mut self, entry: &Entry, around: ApplyContext<'_>, changed: &mut BTreeSet<Key>) {
         let made = self.books.apply(entry, around.tables, carriers(around.cluster));
         changed.extend(made.account.map(Key::Book));
         changed.extend(made.settled.then_some(Key::Settled));
@@ -248,7 +249,7 @@ impl Ledger {
                 self.books.book(account).map(|book| Kept::Book(account.clone(), Box::new(book.clone())))
             }
             Key::Settled => Some(Kept::Settled(self.books.settled().clone())),
-            Key::Place(outbox) => self.place(*outbox).map(|place| Kept::Place(*outbox, place)),
+            Key::PostingOffset(outbox) => self.place(*outbox).map(|place| Kept::PostingOffset(*outbox, place)),
             Key::Warned(account) => self.warned(account).map(|below| Kept::Warned(account.clone(), below)),
             Key::Counter(counter) => Some(Kept::Counter(counter.clone(), self.count(counter))),
             Key::Plan(account) => self.plans.get(account).map(|plan| Kept::Plan(account.clone(), plan.clone().into())),
@@ -260,7 +261,7 @@ impl Ledger {
         match kept {
             Kept::Book(account, book) => self.books.insert(account, *book),
             Kept::Settled(settled) => self.books.set_settled(settled),
-            Kept::Place(outbox, place) => drop(self.places.insert(outbox, place)),
+            Kept::PostingOffset(outbox, place) => drop(self.places.insert(outbox, place)),
             Kept::Warned(account, below) => drop(self.warned.insert(account, below)),
             Kept::Counter(counter, count) => drop(self.counters.insert(counter, count)),
             Kept::Plan(account, plan) => drop(self.plans.insert(account, *plan)),

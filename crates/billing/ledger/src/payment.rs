@@ -76,7 +76,7 @@ pub enum BadPayment {
     #[error(
         "{amount} has {places} decimals, but {currency} has {allowed}; remove the point if it separates thousands, otherwise round the amount"
     )]
-    Places {
+    DecimalPlaces {
         /// The amount as it was written.
         amount: Decimal,
         /// The number of decimal places in the amount.
@@ -134,7 +134,7 @@ pub fn amount(text: &str, currency: Option<Currency>, is_correction: bool) -> Re
         _ if amount.is_sign_negative() && !is_correction => Err(BadPayment::Negative(amount)),
         _ if places > allowed && !is_correction => {
             let currency = currency.map_or_else(String::new, |currency| currency.to_string());
-            Err(BadPayment::Places { amount, places, currency, allowed })
+            Err(BadPayment::DecimalPlaces { amount, places, currency, allowed })
         }
         Some(money) => Ok(money),
         None => Err(BadPayment::Precision(amount)),
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_amount_is_said() {
+    fn invalid_amounts_are_reported() {
         for text in ["", "x", "1,50", "1 000", "1_000", "1e3", "--5"] {
             assert!(read(text, "EUR", true).expect_err(text).contains("is not a valid amount"), "{text}");
         }

@@ -4,7 +4,7 @@ use crate::bundles::{Meters, Usage};
 use crate::credit::Money;
 use crate::entry::{Item, LedgerEntry};
 use crate::fees::{PostedFees, Renewal};
-use crate::{Around, Key, Ledger, Writes};
+use crate::{ApplyContext, Key, Ledger, Writes};
 use schema::Name;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -34,12 +34,12 @@ pub struct PlanBackup {
 }
 
 impl Ledger {
-    pub(crate) fn renew(&mut self, renewal: &Renewal, around: Around<'_>, writes: &mut Writes) {
+    pub(crate) fn renew(&mut self, renewal: &Renewal, around: ApplyContext<'_>, writes: &mut Writes) {
         let entries = self.plans.entry(renewal.account.clone()).or_default().fees.renew(renewal);
         self.post(&renewal.account, (total(&entries), entries), around, writes);
     }
 
-    pub(crate) fn use_bundle(&mut self, usage: &Usage, around: Around<'_>, writes: &mut Writes) {
+    pub(crate) fn use_bundle(&mut self, usage: &Usage, around: ApplyContext<'_>, writes: &mut Writes) {
         let credited = self.plans.entry(usage.account.clone()).or_default().bundles.add(usage);
         self.post(&usage.account, credited, around, writes);
     }
@@ -49,7 +49,7 @@ impl Ledger {
         &mut self,
         account: &Name,
         (amount, entries): (Money, Vec<LedgerEntry>),
-        around: Around<'_>,
+        around: ApplyContext<'_>,
         writes: &mut Writes,
     ) {
         if amount != Money::ZERO {
@@ -82,7 +82,13 @@ impl Ledger {
     }
 
     /// Continues an account's fees and bundles from the backup of another cluster, once per cluster.
-    pub(crate) fn restore_plan(&mut self, cluster: &str, backup: &PlanBackup, around: Around<'_>, writes: &mut Writes) {
+    pub(crate) fn restore_plan(
+        &mut self,
+        cluster: &str,
+        backup: &PlanBackup,
+        around: ApplyContext<'_>,
+        writes: &mut Writes,
+    ) {
         let (account, plan) = (&backup.account, self.plans.entry(backup.account.clone()).or_default());
         if plan.restored.iter().any(|known| known == cluster) {
             return;

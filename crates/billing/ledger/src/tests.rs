@@ -58,7 +58,7 @@ impl World {
         };
         let is_known = |known: &&Payment| asked.iter().any(|payment| payment.is_of(known));
         let known: Vec<Payment> = self.payments.iter().filter(is_known).cloned().collect();
-        let around = Around { tables: &self.tables, cluster: &self.cluster };
+        let around = ApplyContext { tables: &self.tables, cluster: &self.cluster };
         let (outcome, _) = self.ledger.apply(change, around, &known);
         if outcome == Outcome::Done {
             let news = asked.into_iter().filter(|payment| !known.iter().any(|known| known.is_of(payment)));
@@ -180,7 +180,7 @@ fn what_was_written_is_the_ledger_again() {
         Change::Pay(payment("acme", "x", 5)),
         Change::Warned { account: "acme".into(), below: Some(Money(3)) },
     ];
-    let (mut written, around) = (Vec::new(), Around { tables: &world.tables, cluster: &world.cluster });
+    let (mut written, around) = (Vec::new(), ApplyContext { tables: &world.tables, cluster: &world.cluster });
     for change in &changes {
         let (outcome, Writes { keys, .. }) = world.ledger.apply(change, around, &[]);
         assert_eq!(outcome, Outcome::Done);

@@ -192,11 +192,11 @@ mod tests {
 
     /// The reference calculation uses integers: prices in units of 10^-4, and sums in units of 10^-10.
     #[test]
-    fn a_month_of_calls_comes_to_what_integer_arithmetic_says() {
-        let mut chance: u64 = 7;
+    fn a_month_of_calls_matches_integer_arithmetic() {
+        let mut rng: u64 = 7;
         let mut below = |limit: u64| {
-            chance = chance.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-            (chance >> 33) % limit
+            rng = rng.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+            (rng >> 33) % limit
         };
         let amount = |rate: i128, billed: u64| (rate * i128::from(billed) * 100 + 30) / 60;
         let (mut profits, mut by_hand) = (Decimal::ZERO, 0);

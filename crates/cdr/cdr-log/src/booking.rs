@@ -23,7 +23,7 @@ const SUMS: u32 = 200;
 /// The maximum interval for posting CDR charges to the ledger.
 const SELDOM: Duration = Duration::from_secs(10);
 /// The timeout for ledger requests.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(2);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The ledger's response to a posting.
 pub type Booked<'a> = Pin<Box<dyn Future<Output = Result<Outcome, String>> + Send + 'a>>;
@@ -50,7 +50,7 @@ pub trait Ledger: Cluster {
     /// Whether the ledger has been informed of the credit used by all calls that other nodes have taken over. Until
     /// then, the credit allocated to the failed processes must not be released. `due` identifies those processes: for
     /// each node, all those before the given run number.
-    fn has_heard_of_heirs<'a>(&'a self, due: &'a [(NodeId, u64)]) -> Heard<'a>;
+    fn successors_have_reported<'a>(&'a self, due: &'a [(NodeId, u64)]) -> Heard<'a>;
 
     /// Posts a batch of CDR charges. After an error, the ledger's cursor for the outbox shows whether it took effect.
     fn book(&self, booking: Booking) -> Booked<'_>;
@@ -68,7 +68,7 @@ pub(crate) struct Progress {
     reader: Reader,
     /// The ID of this node's CDR store, and the number of its first uncharged row according to the ledger's last
     /// response. This node's own copy of the ledger may be older than that response.
-    told: (u64, Option<u64>),
+    reported: (u64, Option<u64>),
     /// Whether the ledger was unavailable because some members ran a release without it. CDRs written during that time
     /// are not charged to account balances.
     was_closed: bool,
@@ -80,7 +80,7 @@ pub(crate) struct Progress {
 
 impl Default for Progress {
     fn default() -> Self {
-        Self { reader: Reader::at(0), told: (0, None), was_closed: false, settled: BTreeSet::new(), sums: 0 }
+        Self { reader: Reader::at(0), reported: (0, None), was_closed: false, settled: BTreeSet::new(), sums: 0 }
     }
 }
 
@@ -102,7 +102,7 @@ impl Handle {
     /// Like `book`, with a timeout so that writing CSV files is not held up.
     pub(crate) async fn book_in_time(&self, ledger: Option<&dyn Ledger>) {
         // An interrupted posting is completed by the next round, which resumes from the ledger's cursor.
-        let _ = tokio::time::timeout(PATIENCE, self.book(ledger)).await;
+        let _ = tokio::time::timeout(TIMEOUT, self.book(ledger)).await;
     }
 }
 
@@ -117,8 +117,8 @@ impl Progress {
         let cluster = ledger.replicated();
         let number = number_of(&cluster.id, run.node);
         loop {
-            let told = Some(self.told).filter(|(outbox, _)| *outbox == number).and_then(|(_, place)| place);
-            let place = ledger.place(number).max(told);
+            let reported = Some(self.reported).filter(|(outbox, _)| *outbox == number).and_then(|(_, place)| place);
+            let place = ledger.place(number).max(reported);
             let booking = |until| Booking {
                 node: run.node,
                 outbox: number,
@@ -142,7 +142,7 @@ impl Progress {
             });
             let (reader, sums) = read.await.map_err(failed)??;
             let mut settled = if sums.settles { self.to_settle(outbox, ledger, run) } else { Vec::new() };
-            if !settled.is_empty() && !ledger.has_heard_of_heirs(&settled).await {
+            if !settled.is_empty() && !ledger.successors_have_reported(&settled).await {
                 settled.clear();
             }
             if sums.charges.is_empty() && settled.is_empty() {
@@ -177,15 +177,15 @@ impl Progress {
     /// not start at the first row that it has not charged yet; that row number is then saved for the retry.
     async fn enter(&mut self, outbox: &Outbox, ledger: &dyn Ledger, booking: Booking) -> Result<bool, Error> {
         let (number, until) = (booking.outbox, booking.until);
-        let answer = tokio::time::timeout(PATIENCE, ledger.book(booking)).await;
+        let answer = tokio::time::timeout(TIMEOUT, ledger.book(booking)).await;
         match answer.map_err(|_| failed("the ledger timed out"))?.map_err(failed)? {
             Outcome::Done => {
-                self.told = (number, Some(until));
+                self.reported = (number, Some(until));
                 outbox.state().note_booked(until)?;
                 Ok(true)
             }
             Outcome::Elsewhere(place) => {
-                self.told = (number, place);
+                self.reported = (number, place);
                 Ok(false)
             }
             Outcome::Stranger => Err(failed("this node is no longer a member of its cluster")),

@@ -27,10 +27,10 @@ pub trait Cluster: Send + Sync + 'static {
     fn peers(&self) -> Vec<Peer>;
 
     /// Sends a query to another node, which responds through [`Handle::receive`](crate::Handle::receive).
-    fn ask(&self, node: NodeId, question: Bytes, patience: Duration) -> Answer<'_>;
+    fn ask(&self, node: NodeId, question: Bytes, timeout: Duration) -> Answer<'_>;
 
     /// Which of a removed node's calls this node has taken over or may still take over.
-    fn whereabouts(&self, calls: &[CallId]) -> Whereabouts;
+    fn takeover_claims(&self, calls: &[CallId]) -> TakeoverClaims;
 }
 
 /// Another reachable node.
@@ -47,7 +47,7 @@ pub type Answer<'a> = Pin<Box<dyn Future<Output = Option<Bytes>> + Send + 'a>>;
 
 /// Which calls of a given set a node has taken over or may still take over.
 #[derive(PartialEq, Debug, Default, Serialize, Deserialize)]
-pub struct Whereabouts {
+pub struct TakeoverClaims {
     /// Calls that the node has taken over; it will close their CDRs.
     pub taken: Vec<CallId>,
     /// Calls whose state the node holds, but whose takeover is undecided.

@@ -3,15 +3,15 @@
 //!
 //! One batch (`Part`) is in flight at a time. If the backlog exceeds one batch, the next is sent immediately; otherwise
 //! changes are collected for [`GATHER`], because the replica holder syncs each batch to disk. Calls never wait for
-//! replication, and a CDR waits at most [`super::lag::PATIENCE`]. The holder decides what happens to the replica if
+//! replication, and a CDR waits at most [`super::lag::TIMEOUT`]. The holder decides what happens to the replica if
 //! this node is lost.
 
 use super::op::{Op, ROWS, ROWS_END, row_key};
 use super::outbox::Outbox;
-use super::outbox::kept::ROWS_KEPT;
 use super::outbox::reader::Reader;
+use super::outbox::replicas::ROWS_KEPT;
 use super::wire::{Mark, Message, Part};
-use super::{Handle, apart, count, legacy, recall};
+use super::{Handle, apart, count, recall, removed_nodes};
 use crate::booking::{Ledger, booked_of};
 use crate::error::{Error, failed};
 use crate::wire;
@@ -30,7 +30,7 @@ const PART: usize = 256 << 10;
 /// Maximum batches sent before rechecking which node holds the replica.
 const IN_A_ROW: usize = 16;
 /// Response timeout, after which the request is resent.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 /// The backoff after the node that holds the CDR replica was unreachable or rejected a batch.
 const AGAIN: Duration = Duration::from_millis(500);
 /// The interval of heartbeats to the node that holds the CDR replica. If this node is lost, its open CDRs are charged
@@ -67,7 +67,7 @@ struct State {
     cluster: Arc<dyn Ledger>,
     /// How many times this process has started a new replica of its CDRs.
     term: u64,
-    way: Option<Way>,
+    way: Option<ReplicationStream>,
     /// The nodes that may still hold an outdated replica of this node's CDRs; initially all of them.
     former: Option<BTreeSet<NodeId>>,
     /// Since when all nodes that could hold the CDR replica have been up.
@@ -78,7 +78,7 @@ struct State {
 }
 
 /// The replication stream to the node that holds the replica of this node's CDRs.
-struct Way {
+struct ReplicationStream {
     node: NodeId,
     /// The last position that the replica holder confirmed.
     mark: Mark,
@@ -107,7 +107,7 @@ struct Sent {
 
 /// The result of sending a batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Step {
+enum BatchOutcome {
     /// There was nothing to send, or the node that holds the replica did not accept the batch.
     Nothing,
     /// The batch was confirmed, and it contained everything that was pending when it was sent.
@@ -139,7 +139,7 @@ impl Actor for Copying {
     async fn post_stop(&self, _: ActorRef<Look>, state: &mut State) -> Result<(), ActorProcessingErr> {
         let deadline = supervise::now().mono + LAST;
         state.not_before = Instant::ORIGIN;
-        while supervise::now().mono < deadline && state.send().await != Step::Nothing {}
+        while supervise::now().mono < deadline && state.send().await != BatchOutcome::Nothing {}
         Ok(())
     }
 }
@@ -150,11 +150,11 @@ impl State {
     }
 
     async fn look(&mut self) {
-        let (me, life, replicated) = (self.cluster.me(), self.cluster.incarnation(), self.cluster.replicated());
-        if life == 0 || replicated.id.is_empty() {
+        let (me, incarnation, replicated) = (self.cluster.me(), self.cluster.incarnation(), self.cluster.replicated());
+        if incarnation == 0 || replicated.id.is_empty() {
             return;
         }
-        let settled = self.outbox().state().settle_in(&replicated.id, me, life);
+        let settled = self.outbox().state().settle_in(&replicated.id, me, incarnation);
         if let Err(error) = settled {
             return tracing::error!(%error, "cdr: failed to write this node's cluster identity to the CDR log; CDRs are not replicated until this succeeds");
         }
@@ -162,12 +162,12 @@ impl State {
         recall::follow(self.outbox(), &*self.cluster, booked).await;
         self.choose();
         for _ in 0..IN_A_ROW {
-            if self.send().await != Step::Cut {
+            if self.send().await != BatchOutcome::Cut {
                 break;
             }
         }
         self.tidy().await;
-        legacy::follow(&self.records, &self.cluster);
+        removed_nodes::follow(&self.records, &self.cluster);
         metrics::gauge!("tandem_cdr_kept").set(count(self.outbox().state().kept.len()));
     }
 
@@ -209,18 +209,18 @@ impl State {
         self.term += 1;
         let mark = Mark { incarnation: self.cluster.incarnation(), term: self.term, number: 0, is_whole: false };
         let rest = Some(self.outbox().begin_copy());
-        self.way = Some(Way { node, mark, rest, sent: None });
+        self.way = Some(ReplicationStream { node, mark, rest, sent: None });
     }
 
     /// Sends one batch and waits for confirmation.
-    async fn send(&mut self) -> Step {
+    async fn send(&mut self) -> BatchOutcome {
         let now = supervise::now().mono;
         if now < self.not_before {
-            return Step::Nothing;
+            return BatchOutcome::Nothing;
         }
         // Do not overwrite the holder's replica of an earlier incarnation before querying it: it may be the only copy.
-        let is_asked = |way: &mut Way| self.records.outbox.has_asked(way.node);
-        let Some(mut way) = self.way.take_if(is_asked) else { return Step::Nothing };
+        let is_asked = |way: &mut ReplicationStream| self.records.outbox.has_asked(way.node);
+        let Some(mut way) = self.way.take_if(is_asked) else { return BatchOutcome::Nothing };
         if way.sent.is_none() {
             match self.part(&way, now).await {
                 Ok(part) => way.sent = part,
@@ -232,16 +232,16 @@ impl State {
         }
         let Some(sent) = &way.sent else {
             self.way = Some(way);
-            return Step::Nothing;
+            return BatchOutcome::Nothing;
         };
-        let answer = self.cluster.ask(way.node, sent.bytes.clone(), PATIENCE).await;
+        let answer = self.cluster.ask(way.node, sent.bytes.clone(), TIMEOUT).await;
         let kept = answer.as_deref().and_then(wire::decode::<Option<Mark>>);
         self.last_sent = now;
         self.heard(way, kept)
     }
 
     /// Handles the response of the node that holds the CDR replica to a batch.
-    fn heard(&mut self, mut way: Way, kept: Option<Option<Mark>>) -> Step {
+    fn heard(&mut self, mut way: ReplicationStream, kept: Option<Option<Mark>>) -> BatchOutcome {
         let is_kept = way.sent.as_ref().is_some_and(|sent| kept.flatten().is_some_and(|kept| kept.has(sent.mark)));
         if let Some(sent) = way.sent.take_if(|_| is_kept) {
             let mut state = self.records.outbox.state();
@@ -252,7 +252,7 @@ impl State {
             drop(state);
             (way.mark, way.rest) = (sent.mark, sent.rest);
             self.way = Some(way);
-            return if sent.is_cut { Step::Cut } else { Step::Done };
+            return if sent.is_cut { BatchOutcome::Cut } else { BatchOutcome::Done };
         }
         self.not_before = supervise::now().mono + AGAIN;
         match kept {
@@ -260,11 +260,11 @@ impl State {
             Some(_) => self.begin(Some(way.node), true),
             None => self.way = Some(way),
         }
-        Step::Nothing
+        BatchOutcome::Nothing
     }
 
     /// Builds the next batch of CDR changes; `None` if the replica is up to date and no heartbeat is due.
-    async fn part(&self, way: &Way, now: Instant) -> Result<Option<Sent>, Error> {
+    async fn part(&self, way: &ReplicationStream, now: Instant) -> Result<Option<Sent>, Error> {
         let (changes, entries, rest, is_cut) = match way.rest.clone() {
             Some(rest) => {
                 let rows = apart(Arc::clone(self.outbox()), move |outbox| outbox.rows_from(rest)).await;
@@ -296,7 +296,7 @@ impl State {
         let (peers, outbox) = (self.cluster.peers(), &self.records.outbox);
         let may = |node: &NodeId| peers.iter().any(|peer| peer.id == *node) && outbox.has_asked(*node);
         let Some(node) = former.iter().copied().find(may) else { return };
-        if self.cluster.ask(node, Message::LetGo(mark).encode(), PATIENCE).await.is_some() {
+        if self.cluster.ask(node, Message::LetGo(mark).encode(), TIMEOUT).await.is_some() {
             former.remove(&node);
         } else {
             self.tidy_at = supervise::now().mono + AGAIN;

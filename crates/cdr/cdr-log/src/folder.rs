@@ -72,7 +72,7 @@ impl Folder {
     pub(crate) fn segments(&self) -> io::Result<Vec<u64>> {
         let folder = match self {
             Self::Disk(folder) => folder,
-            Self::Memory(shelf) => return Ok(shelf.0.lock().files.keys().copied().collect()),
+            Self::Memory(memory) => return Ok(memory.0.lock().files.keys().copied().collect()),
         };
         let mut all = Vec::new();
         for entry in fs::read_dir(folder)? {
@@ -98,10 +98,10 @@ impl Folder {
                 }
                 Ok(file)
             }
-            Self::Memory(shelf) => {
-                let file = File::Memory(shelf.clone(), number);
+            Self::Memory(memory) => {
+                let file = File::Memory(memory.clone(), number);
                 file.keep_room(0, room)?;
-                shelf.0.lock().files.insert(number, Stored::default());
+                memory.0.lock().files.insert(number, Stored::default());
                 Ok(file)
             }
         }
@@ -117,8 +117,8 @@ impl Folder {
                 file.take(to.saturating_sub(from)).read_to_end(&mut bytes)?;
                 Ok(bytes)
             }
-            Self::Memory(shelf) => {
-                let content = shelf.0.lock();
+            Self::Memory(memory) => {
+                let content = memory.0.lock();
                 let bytes = &content.files.get(&number).ok_or(io::ErrorKind::NotFound)?.bytes;
                 let [from, to] = [from, to].map(|at| usize::try_from(at).unwrap_or(usize::MAX).min(bytes.len()));
                 Ok(bytes[from..to.max(from)].to_vec())
@@ -133,8 +133,8 @@ impl Folder {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
                 _ => sync_folder(folder),
             },
-            Self::Memory(shelf) => {
-                shelf.0.lock().files.remove(&number);
+            Self::Memory(memory) => {
+                memory.0.lock().files.remove(&number);
                 Ok(())
             }
         }
@@ -151,7 +151,7 @@ impl Folder {
     pub(crate) fn free(&self) -> io::Result<u64> {
         let folder = match self {
             Self::Disk(folder) => folder,
-            Self::Memory(shelf) => return Ok(shelf.0.lock().room.map_or(u64::MAX, |room| room as u64)),
+            Self::Memory(memory) => return Ok(memory.0.lock().room.map_or(u64::MAX, |room| room as u64)),
         };
         let disk = rustix::fs::statvfs(folder)?;
         // Some network file systems do not report their size.
@@ -183,8 +183,8 @@ impl File {
     pub(crate) fn write(&self, bytes: &[u8]) -> io::Result<()> {
         match self {
             Self::Disk(file) => (&**file).write_all(bytes),
-            Self::Memory(shelf, number) => {
-                let mut content = shelf.0.lock();
+            Self::Memory(memory, number) => {
+                let mut content = memory.0.lock();
                 let fits = content.room.map_or(bytes.len(), |room| room.min(bytes.len()));
                 content.room = content.room.map(|room| room - fits);
                 let file = content.files.get_mut(number).ok_or(io::ErrorKind::NotFound)?;
@@ -198,8 +198,8 @@ impl File {
     pub(crate) fn sync(&self) -> io::Result<()> {
         match self {
             Self::Disk(file) => file.sync_data(),
-            Self::Memory(shelf, number) => {
-                let mut content = shelf.0.lock();
+            Self::Memory(memory, number) => {
+                let mut content = memory.0.lock();
                 let refuses = content.refuses_syncs;
                 let file = content.files.get_mut(number).ok_or(io::ErrorKind::NotFound)?;
                 file.is_lost |= refuses;
@@ -223,7 +223,7 @@ impl File {
                     kept => kept.map_err(io::Error::from),
                 }
             }
-            Self::Memory(shelf, _) if shelf.0.lock().room.is_some_and(|room| (room as u64) < bytes) => {
+            Self::Memory(memory, _) if memory.0.lock().room.is_some_and(|room| (room as u64) < bytes) => {
                 Err(io::ErrorKind::StorageFull.into())
             }
             Self::Memory(..) => Ok(()),

@@ -11,7 +11,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 /// After this timeout a row is exported without a replica, because an isolated site must keep writing CDRs.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(2);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(2);
 /// The most changes in the replication backlog. If this or the limit in bytes is exceeded, the replica is rebuilt.
 const CHANGES: usize = 200_000;
 const BYTES: usize = 64 << 20;
@@ -32,7 +32,7 @@ pub(crate) struct Lag {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Stage {
     /// No node is available to hold the replica.
-    Nobody,
+    NoNode,
     /// The replica must be rebuilt, because the backlog was dropped or a different node now holds it.
     Torn,
     /// The existing CDR rows are being sent to a new replica. The backlog holds the changes made since that transfer
@@ -53,20 +53,20 @@ struct Entry {
 
 impl Entry {
     fn is_young(&self, now: Instant) -> bool {
-        now.since(self.at) < PATIENCE
+        now.since(self.at) < TIMEOUT
     }
 }
 
 impl Lag {
     /// The state at startup. The replica is always rebuilt, regardless of what an earlier process left.
     pub(crate) fn new(is_alone: bool) -> Self {
-        let (stage, since) = if is_alone { (Stage::Nobody, None) } else { (Stage::Torn, Some(supervise::now().mono)) };
+        let (stage, since) = if is_alone { (Stage::NoNode, None) } else { (Stage::Torn, Some(supervise::now().mono)) };
         Self { stage, entries: VecDeque::new(), bytes: 0, since, has_others: !is_alone }
     }
 
     /// Adds a log entry to the backlog if it changes rows.
     pub(crate) fn note(&mut self, entry: &Bytes, changes: &[Op]) {
-        if matches!(self.stage, Stage::Nobody | Stage::Torn) || !changes.iter().any(Op::is_of_rows) {
+        if matches!(self.stage, Stage::NoNode | Stage::Torn) || !changes.iter().any(Op::is_of_rows) {
             return;
         }
         let mut finished = changes.iter().filter_map(Op::finished).map(|(number, _)| number);
@@ -88,7 +88,7 @@ impl Lag {
     }
 
     fn is_lacking_for_long(&self, now: Instant) -> bool {
-        self.since.is_none_or(|since| now.since(since) >= PATIENCE)
+        self.since.is_none_or(|since| now.since(since) >= TIMEOUT)
     }
 
     /// Starts rebuilding the replica from this point.
@@ -107,7 +107,7 @@ impl Lag {
 
     /// Records that no node is available to hold the CDR replica.
     pub(crate) fn stop(&mut self, has_others: bool) {
-        self.empty(Stage::Nobody);
+        self.empty(Stage::NoNode);
         self.has_others = has_others;
         self.since = has_others.then(|| self.since.unwrap_or_else(|| supervise::now().mono));
     }
@@ -160,8 +160,8 @@ impl Lag {
     /// The first row not known to be replicated.
     pub(crate) fn confirmed(&self) -> u64 {
         match self.stage {
-            Stage::Nobody if !self.has_others => u64::MAX,
-            Stage::Nobody | Stage::Torn | Stage::Copying => 0,
+            Stage::NoNode if !self.has_others => u64::MAX,
+            Stage::NoNode | Stage::Torn | Stage::Copying => 0,
             Stage::Following => self.entries.iter().find_map(|entry| entry.rows).map_or(u64::MAX, |(first, _)| first),
         }
     }
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_waits_for_its_copy_and_no_longer_than_patience() {
+    fn a_row_waits_for_its_replica_until_the_timeout() {
         let (mut lag, mut log) = (Lag::new(false), Noted::new());
         assert!(lag.is_torn());
         log.put(&mut lag, 1);

@@ -19,13 +19,13 @@ mod feed;
 mod finished;
 mod folder;
 mod lag;
-mod legacy;
 mod log;
 mod op;
 mod other_charges;
 mod outbox;
 pub mod read;
 mod recall;
+mod removed_nodes;
 mod scale;
 #[cfg(test)]
 mod tests;
@@ -34,7 +34,7 @@ mod wire;
 use booking::Progress;
 pub use booking::{Booked, Heard, Ledger};
 use call::record::Record;
-pub use cluster::{Answer, Cluster, Peer, Whereabouts};
+pub use cluster::{Answer, Cluster, Peer, TakeoverClaims};
 pub use consumer::Consumer;
 pub use csv_cell::csv_cell;
 pub use csv_file::COLUMNS;
@@ -79,7 +79,7 @@ pub struct Options {
     /// The CSV export interval.
     pub file_every: Duration,
     /// In-memory storage for the log instead of a directory, for simulations.
-    pub shelf: Option<MemoryFolder>,
+    pub memory: Option<MemoryFolder>,
 }
 
 /// The handle through which calls write CDRs.
@@ -87,7 +87,7 @@ pub struct Options {
 pub struct Handle {
     outbox: Arc<Outbox>,
     file_every: Duration,
-    door: ActorHandle<Tick>,
+    mailbox: ActorHandle<Tick>,
     /// Whether a removed node's CDRs are being taken over.
     is_inheriting: Arc<AtomicBool>,
     /// How far the charges of this node's CDRs have been posted to the account balances.
@@ -127,7 +127,7 @@ impl Handle {
         Ok(Self {
             outbox,
             file_every,
-            door: ActorHandle::default(),
+            mailbox: ActorHandle::default(),
             is_inheriting: Arc::default(),
             booking: Arc::default(),
             feeds: Arc::default(),
@@ -264,9 +264,9 @@ impl Handle {
     /// Whether it is still undecided which node closes this call's CDRs. That is so if the call may be in a removed
     /// node's replica held here, or another node has only just taken it over from this one.
     #[must_use]
-    pub fn is_in_limbo(&self, replicated: &placement::Cluster, call: call::CallId) -> bool {
+    pub fn is_undecided(&self, replicated: &placement::Cluster, call: call::CallId) -> bool {
         let state = self.outbox.state();
-        state.kept.is_in_limbo(replicated, call) || state.has_just_passed_on(call, supervise::now().wall)
+        state.kept.is_undecided(replicated, call) || state.has_just_passed_on(call, supervise::now().wall)
     }
 
     /// Whether the charges of all CDR rows left here by earlier processes and removed nodes are posted to the ledger.
@@ -280,7 +280,7 @@ impl Handle {
     /// did.
     pub async fn hand_over(&self) -> bool {
         let (reply, held) = tokio::sync::oneshot::channel();
-        if !self.door.tell(Tick::Hold(reply)) || held.await.is_err() {
+        if !self.mailbox.cast(Tick::Hold(reply)) || held.await.is_err() {
             return false;
         }
         let complete = async {
@@ -419,7 +419,7 @@ impl Actor for Cdrs {
         myself: ActorRef<Tick>,
         (handle, ledger): Self::Arguments,
     ) -> Result<State, ActorProcessingErr> {
-        handle.door.open(myself.clone());
+        handle.mailbox.open(myself.clone());
         myself.send_after(GROUP, || Tick::Sync);
         myself.send_after(booking::EVERY, || Tick::Book);
         myself.send_after(handle.file_every, || Tick::Export);
@@ -492,7 +492,7 @@ impl Actor for Cdrs {
     }
 
     async fn post_stop(&self, _: ActorRef<Tick>, state: &mut State) -> Result<(), ActorProcessingErr> {
-        let (outbox, deadline) = (Arc::clone(&state.handle.outbox), supervise::now().mono + lag::PATIENCE);
+        let (outbox, deadline) = (Arc::clone(&state.handle.outbox), supervise::now().mono + lag::TIMEOUT);
         let waits = |now| now < deadline && outbox.state().lag.bound(now) != u64::MAX;
         while waits(supervise::now().mono) {
             tokio::time::sleep(GLANCE).await;
@@ -502,8 +502,8 @@ impl Actor for Cdrs {
             outbox.sync().inspect_err(|error| {
                 tracing::error!(%error, "cdr: some CDRs are only in memory and are lost at exit unless another node has a replica");
             })?;
-            let written = outbox.export_all(Pace::hurried());
-            outbox.settle(&mut Pace::hurried());
+            let written = outbox.export_all(Pace::unthrottled());
+            outbox.settle(&mut Pace::unthrottled());
             written
         })
         .await??;

@@ -8,10 +8,10 @@ mod disk;
 pub(crate) mod files;
 pub(crate) mod former;
 pub(crate) mod home;
-pub(crate) mod kept;
 pub(crate) mod orphans;
-mod past;
 pub(crate) mod reader;
+mod recovery;
+pub(crate) mod replicas;
 pub(crate) mod sinks;
 
 use super::Options;
@@ -26,11 +26,11 @@ use call::CallId;
 use call::record::{EndedBy, Row};
 use files::Files;
 use home::Homes;
-use kept::Kept;
 use orphans::{Orphans, Retaken, note_taken};
 use parking_lot::{Mutex, MutexGuard};
-use past::Past;
 use primitives::clock::{Now, Wall};
+use recovery::Past;
+use replicas::Kept;
 use rustc_hash::FxHashMap;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -130,8 +130,8 @@ impl Outbox {
     pub(crate) fn open(options: Options) -> Result<Self, Error> {
         std::fs::create_dir_all(options.data_dir.join("cdr")).map_err(failed)?;
         let folder = options.data_dir.join("outbox");
-        let disk = match &options.shelf {
-            Some(shelf) => Folder::Memory(shelf.clone()),
+        let disk = match &options.memory {
+            Some(memory) => Folder::Memory(memory.clone()),
             None => Folder::open(folder.join("log")).map_err(failed)?,
         };
         let refuses = Arc::new(AtomicBool::new(false));

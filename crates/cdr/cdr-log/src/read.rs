@@ -1,4 +1,4 @@
-//! Reads exported CSV files for `tandem cdr` and the API, in write order. A reader keeps a cursor ([`Place`]), so it
+//! Reads exported CSV files for `tandem cdr` and the API, in write order. A reader keeps a cursor ([`FileCursor`]), so it
 //! sees every row exactly once, regardless of when the call ended.
 
 use super::{csv_file, other_charges};
@@ -46,14 +46,14 @@ pub struct Filter {
 
 /// A reader's cursor in one node's files.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
-pub struct Place {
+pub struct FileCursor {
     /// The file's sort key: the time and sequence number in its name.
     file: String,
     /// The byte offset of the next row; 0 for the first.
     byte: u64,
 }
 
-impl Place {
+impl FileCursor {
     /// A cursor before all rows written at or after `time` (RFC 3339 in UTC).
     #[must_use]
     pub fn since(time: &str) -> Self {
@@ -61,13 +61,13 @@ impl Place {
     }
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for FileCursor {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}.{}", self.file, self.byte)
     }
 }
 
-impl FromStr for Place {
+impl FromStr for FileCursor {
     type Err = ();
 
     fn from_str(text: &str) -> Result<Self, ()> {
@@ -82,9 +82,9 @@ impl FromStr for Place {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Part {
     /// The rows in write order, each with the cursor after it.
-    pub rows: Vec<(Columns, Place)>,
+    pub rows: Vec<(Columns, FileCursor)>,
     /// The cursor after everything scanned.
-    pub end: Place,
+    pub end: FileCursor,
     /// Whether more rows may follow.
     pub more: bool,
 }
@@ -102,12 +102,12 @@ pub fn rows(folder: &Path, filter: &Filter) -> io::Result<Vec<Columns>> {
 ///
 /// # Errors
 /// As [`rows`].
-pub fn after(folder: &Path, from: &Place, filter: &Filter, bytes: usize) -> io::Result<Part> {
+pub fn after(folder: &Path, from: &FileCursor, filter: &Filter, bytes: usize) -> io::Result<Part> {
     let mut part = Part { end: from.clone(), ..Part::default() };
     let mut room = Room { rows: filter.limit, bytes, scanned: 0 };
     for (place, path) in files(folder)?.into_iter().filter(|(place, _)| *place >= from.file) {
         let begin = if place == from.file { from.byte } else { 0 };
-        match part.read(&path, &Place { file: place, byte: begin }, filter, &mut room) {
+        match part.read(&path, &FileCursor { file: place, byte: begin }, filter, &mut room) {
             // The file was collected meanwhile.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             read => {
@@ -125,8 +125,8 @@ pub fn after(folder: &Path, from: &Place, filter: &Filter, bytes: usize) -> io::
 ///
 /// # Errors
 /// As [`rows`].
-pub fn newest(folder: &Path, filter: &Filter) -> io::Result<Place> {
-    let (mut left, mut scanned, mut first) = (filter.limit, 0, Place::default());
+pub fn newest(folder: &Path, filter: &Filter) -> io::Result<FileCursor> {
+    let (mut left, mut scanned, mut first) = (filter.limit, 0, FileCursor::default());
     let since = filter.since.as_deref().map(csv_file::stamp);
     for (place, path) in files(folder)?.into_iter().rev() {
         // A file holds only rows that ended before the time in its name.
@@ -138,10 +138,10 @@ pub fn newest(folder: &Path, filter: &Filter) -> io::Result<Place> {
             begins => begins?,
         };
         if let Some(byte) = begins.len().checked_sub(left.max(1)).and_then(|first| begins.get(first)) {
-            return Ok(Place { file: place, byte: *byte });
+            return Ok(FileCursor { file: place, byte: *byte });
         }
         left -= begins.len();
-        first = Place { file: place, byte: 0 };
+        first = FileCursor { file: place, byte: 0 };
     }
     Ok(first)
 }
@@ -183,11 +183,11 @@ struct Room {
 
 impl Part {
     /// Reads a file from a cursor; returns `false` if the response fills up before the end.
-    fn read(&mut self, path: &Path, from: &Place, filter: &Filter, room: &mut Room) -> io::Result<bool> {
+    fn read(&mut self, path: &Path, from: &FileCursor, filter: &Filter, room: &mut Room) -> io::Result<bool> {
         let (mut reader, wanted) = open(path, from.byte, filter)?;
         let mut row = StringRecord::new();
         while reader.read_record(&mut row)? {
-            let behind = Place { file: from.file.clone(), byte: reader.position().byte() };
+            let behind = FileCursor { file: from.file.clone(), byte: reader.position().byte() };
             if wanted.fits(&row) {
                 let bytes = row.as_slice().len() + NAMES;
                 if room.rows == 0 || bytes > room.bytes && !self.rows.is_empty() {

@@ -19,7 +19,7 @@ use std::time::Duration;
 /// The first inter-node protocol version in which a node can request its own CDRs back from a replica.
 const PROTOCOL: u32 = 4;
 /// The timeout for asking another node for its replica of this node's CDRs.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 /// How many milliseconds later than the local log's last heartbeat a CDR replica's must be for the replica to count as
 /// newer. Each heartbeat can be a second old, so a smaller difference does not mean that the local log lacks data.
 const SLACK: u64 = 2_500;
@@ -57,14 +57,14 @@ async fn ask(
     (node, name): (NodeId, &str),
     booked: u64,
 ) -> Result<bool, Error> {
-    let (life, after) = {
+    let (incarnation, after) = {
         let state = outbox.state();
-        (state.homes.last_life(&cluster.replicated().id), state.past.until.0 + SLACK)
+        (state.homes.last_incarnation(&cluster.replicated().id), state.past.until.0 + SLACK)
     };
     let (mut rows, mut from) = (Vec::new(), ROWS.to_vec());
     let alive = loop {
-        let message = Message::Mine { life, after, from }.encode();
-        let Some(answer) = cluster.ask(node, message, PATIENCE).await else { return Ok(false) };
+        let message = Message::Mine { incarnation, after, from }.encode();
+        let Some(answer) = cluster.ask(node, message, TIMEOUT).await else { return Ok(false) };
         match wire::decode::<Option<Page>>(&answer) {
             None => return Ok(false),
             // The node has no replica, or none newer than our disk.

@@ -24,7 +24,7 @@ const T0: u64 = 1_767_225_600_000;
 
 fn options(dir: &Path) -> Options {
     let (node, site) = ("fra-1".to_owned(), "fra".to_owned());
-    Options { data_dir: dir.to_owned(), node, site, alone: true, file_every: Duration::from_millis(100), shelf: None }
+    Options { data_dir: dir.to_owned(), node, site, alone: true, file_every: Duration::from_millis(100), memory: None }
 }
 
 fn row(call: u64, attempt: u32) -> Row {
@@ -97,7 +97,7 @@ fn a_final_row_closes_the_open_one() {
     outbox.put_open(&row(1, 1)).expect("kept");
     outbox.put_closed(&row(1, 1)).expect("kept");
     assert_eq!((outbox.pending(), outbox.state().size()), (1, 1));
-    assert_eq!((outbox.export(Pace::hurried()).expect("exports"), outbox.pending()), (1, 0));
+    assert_eq!((outbox.export(Pace::unthrottled()).expect("exports"), outbox.pending()), (1, 0));
     assert_eq!(all(dir.path()).len(), 1);
     assert_eq!(
         (close_orphans(&outbox), outbox.state().log.from(b"o").count()),
@@ -116,7 +116,7 @@ fn a_deferred_row_is_exported_once_and_only_if_no_other_node_has_the_call() {
         outbox.put_open(&row(call, 1)).expect("kept");
         outbox.defer(Box::new(Row { reason: "bye".into(), ..row(call, 1) })).expect("kept");
     }
-    assert_eq!((outbox.export(Pace::hurried()).expect("exports"), outbox.pending()), (0, 4));
+    assert_eq!((outbox.export(Pace::unthrottled()).expect("exports"), outbox.pending()), (0, 4));
     outbox.finalise(id(1)).expect("kept");
     for (call, is_ours) in [(2, false), (3, true)] {
         outbox.abandon(id(call));
@@ -124,12 +124,12 @@ fn a_deferred_row_is_exported_once_and_only_if_no_other_node_has_the_call() {
         outbox.finalise(id(call)).expect("nothing");
         assert_eq!(outbox.state().resolve(id(call), is_ours).expect("resolved"), 1);
     }
-    assert_eq!((outbox.export(Pace::hurried()).expect("exports"), outbox.pending()), (2, 1));
+    assert_eq!((outbox.export(Pace::unthrottled()).expect("exports"), outbox.pending()), (2, 1));
     outbox.sync().expect("synced");
     drop(outbox);
     let outbox = Outbox::open(options(dir.path())).expect("opens again");
     assert_eq!(close_orphans(&outbox), 1, "the fourth survives a crash");
-    outbox.export(Pace::hurried()).expect("exports");
+    outbox.export(Pace::unthrottled()).expect("exports");
     let mut rows: Vec<_> = all(dir.path()).iter().map(|row| format!("{} {}", row["id"], row["reason"])).collect();
     rows.sort();
     assert_eq!(rows, ["7.1.1-1 bye", "7.1.3-1 bye", "7.1.4-1 bye"]);
@@ -149,7 +149,7 @@ fn rows_of_an_unanswered_call_wait_until_it_is_known_who_writes_them() {
     // Closed just before the node noticed the cut.
     outbox.defer(Box::new(failed(4, 1, true))).expect("kept");
     outbox.abandon(row(4, 1).call);
-    assert_eq!(outbox.export(Pace::hurried()).expect("exports"), 0);
+    assert_eq!(outbox.export(Pace::unthrottled()).expect("exports"), 0);
     // The first call resumes here, the second and fourth were taken over, and the third is still held when the process dies.
     outbox.put_closed(&failed(1, 1, false)).expect("kept");
     outbox.put_closed(&failed(1, 2, true)).expect("kept");
@@ -162,7 +162,7 @@ fn rows_of_an_unanswered_call_wait_until_it_is_known_who_writes_them() {
     drop(outbox);
     let outbox = Outbox::open(options(dir.path())).expect("opens again");
     assert_eq!(close_orphans(&outbox), 2);
-    outbox.export(Pace::hurried()).expect("exports");
+    outbox.export(Pace::unthrottled()).expect("exports");
     let mut rows: Vec<_> = all(dir.path()).iter().map(|row| format!("{} {}", row["id"], row["reason"])).collect();
     rows.sort();
     assert_eq!(rows, ["7.1.1-1 no answer", "7.1.1-2 no answer", "7.1.3-1 no answer", "7.1.3-2 no answer"]);
@@ -196,13 +196,13 @@ fn a_deferred_row_of_a_taken_over_call_is_abandoned_like_any_other() {
     outbox.abandon(taken.call);
     assert!(!has_retaken(&outbox, taken.call) && has_taken(&outbox, taken.call));
     assert_eq!(outbox.state().resolve(taken.call, true).expect("resolved"), 1);
-    outbox.export(Pace::hurried()).expect("exports");
+    outbox.export(Pace::unthrottled()).expect("exports");
     let rows = all(dir.path());
     assert_eq!((rows.len(), &*rows[0]["takeovers"]), (1, "1"));
 }
 
 #[test]
-fn whoever_has_taken_a_call_says_so_until_another_node_has_taken_it_from_there() {
+fn a_node_claims_a_call_until_another_node_takes_it_over() {
     let dir = tempfile::tempdir().expect("a folder");
     let outbox = Outbox::open(options(dir.path())).expect("opens");
     let taken = Row { takeovers: 1, ..row(1, 1) };
@@ -246,7 +246,7 @@ fn an_export_ends_whatever_comes_meanwhile() {
         assert_eq!(files(dir.path()).len(), 1);
         done.store(true, Ordering::Relaxed);
     });
-    assert_eq!((outbox.pending(), outbox.export(Pace::hurried()).expect("exports")), (18, 18));
+    assert_eq!((outbox.pending(), outbox.export(Pace::unthrottled()).expect("exports")), (18, 18));
 }
 
 #[test]
@@ -264,12 +264,12 @@ fn a_crash_at_any_moment_leaves_no_open_row_of_a_call_that_is_finished() {
         match moment {
             "before the export" => {}
             "after naming the file" => outbox.stop_after_naming().expect("stops"),
-            _ => assert_eq!(outbox.export(Pace::hurried()).expect("exports"), 4),
+            _ => assert_eq!(outbox.export(Pace::unthrottled()).expect("exports"), 4),
         }
         drop(outbox);
         let outbox = Outbox::open(options(dir.path())).expect("opens again");
         assert_eq!(close_orphans(&outbox), 2, "{moment}");
-        outbox.export(Pace::hurried()).expect("exports");
+        outbox.export(Pace::unthrottled()).expect("exports");
         let mut ids: Vec<String> = all(dir.path()).iter().map(|row| row["id"].clone()).collect();
         ids.sort_unstable();
         assert_eq!(ids, (0..6).map(|call| format!("7.1.{call}-1")).collect::<Vec<_>>(), "{moment}");
@@ -292,7 +292,7 @@ fn a_call_with_a_failed_attempt_has_one_final_row_whatever_happens() {
     drop(outbox);
     let outbox = Outbox::open(options(dir.path())).expect("opens again");
     assert_eq!(close_orphans(&outbox), 2);
-    outbox.export(Pace::hurried()).expect("exports");
+    outbox.export(Pace::unthrottled()).expect("exports");
     let rows = all(dir.path());
     let mut ids: Vec<&String> = rows.iter().map(|row| &row["id"]).collect();
     ids.sort_unstable();
@@ -315,7 +315,7 @@ fn a_call_with_a_failed_attempt_has_one_final_row_whatever_happens() {
 }
 
 #[test]
-fn nobody_pays_for_the_time_that_the_process_lay_dead() {
+fn process_downtime_is_not_charged() {
     let dir = tempfile::tempdir().expect("a folder");
     let outbox = Outbox::open(options(dir.path())).expect("opens");
     let answered = supervise::now().wall;
@@ -326,7 +326,7 @@ fn nobody_pays_for_the_time_that_the_process_lay_dead() {
     // No heartbeat was ever written: both ended when they began.
     let outbox = Outbox::open(options(dir.path())).expect("opens again");
     close_orphans(&outbox);
-    outbox.export(Pace::hurried()).expect("exports");
+    outbox.export(Pace::unthrottled()).expect("exports");
     assert!(all(dir.path()).iter().all(|row| row["billed_seconds"] == "0" && row["answered"] == row["ended"]));
 }
 
@@ -338,7 +338,7 @@ fn orphaned(row: Row, alive: u64) -> (u64, u64, Box<str>) {
 }
 
 #[test]
-fn a_call_whose_end_nobody_saw_is_charged_by_one_clock_alone() {
+fn a_call_with_an_unobserved_end_is_charged_by_one_clock_alone() {
     let open = |answered, ended, duration_ms| Row {
         answered: Some(Wall(T0 + answered)),
         ended: Wall(T0 + ended),
@@ -359,7 +359,7 @@ fn a_call_whose_end_nobody_saw_is_charged_by_one_clock_alone() {
 }
 
 #[test]
-fn a_call_that_ended_while_nobody_could_say_so_is_charged_to_its_end_after_a_restart() {
+fn a_call_whose_end_was_not_reported_is_charged_to_its_end_after_a_restart() {
     let dir = tempfile::tempdir().expect("a folder");
     let outbox = Outbox::open(options(dir.path())).expect("opens");
     for call in 1..=2 {
@@ -373,7 +373,7 @@ fn a_call_that_ended_while_nobody_could_say_so_is_charged_to_its_end_after_a_res
     drop(outbox);
     let outbox = Outbox::open(options(dir.path())).expect("opens again");
     assert_eq!(close_orphans(&outbox), 1);
-    outbox.export(Pace::hurried()).expect("exports");
+    outbox.export(Pace::unthrottled()).expect("exports");
     let rows: Vec<_> =
         all(dir.path()).iter().map(|row| ["id", "reason", "billed_seconds"].map(|c| row[c].clone())).collect();
     assert_eq!(rows, [["7.1.1-1", "bye", "4"], ["7.1.2-1", "bye", "4"]]);
@@ -381,7 +381,7 @@ fn a_call_that_ended_while_nobody_could_say_so_is_charged_to_its_end_after_a_res
 
 /// The disk refuses everything for a while: nothing of it is lost, and no call is charged until the next start.
 #[test]
-fn what_a_disk_refuses_is_stored_when_it_takes_it_and_a_crash_before_charges_nobody_more() {
+fn a_refused_write_is_retried_and_a_crash_before_that_overcharges_nothing() {
     for dies in [false, true] {
         let dir = tempfile::tempdir().expect("a folder");
         let outbox = Outbox::open(options(dir.path())).expect("opens");
@@ -406,7 +406,7 @@ fn what_a_disk_refuses_is_stored_when_it_takes_it_and_a_crash_before_charges_nob
         }
         let outbox = Outbox::open(options(dir.path())).expect("opens again");
         close_orphans(&outbox);
-        outbox.export(Pace::hurried()).expect("exports");
+        outbox.export(Pace::unthrottled()).expect("exports");
         let rows: Vec<_> =
             all(dir.path()).iter().map(|row| ["id", "reason", "billed_seconds"].map(|c| row[c].clone())).collect();
         if dies {
@@ -420,11 +420,11 @@ fn what_a_disk_refuses_is_stored_when_it_takes_it_and_a_crash_before_charges_nob
 
 /// Its record waits until every other node has been asked, and that may take several lives of this one.
 #[test]
-fn a_call_is_charged_until_its_own_process_died_however_often_the_node_begins_anew() {
+fn a_call_is_charged_until_its_own_process_died_however_often_the_node_restarts() {
     let dir = tempfile::tempdir().expect("a folder");
-    let shelf = MemoryFolder::default();
+    let memory = MemoryFolder::default();
     let open =
-        || Outbox::open(Options { alone: false, shelf: Some(shelf.clone()), ..options(dir.path()) }).expect("opens");
+        || Outbox::open(Options { alone: false, memory: Some(memory.clone()), ..options(dir.path()) }).expect("opens");
     let (outbox, now) = (open(), supervise::now().wall);
     outbox.put_open(&Row { answered: Some(now), ended: now, duration_ms: 0, ..row(1, 1) }).expect("kept");
     for lived_for in [8_000, 600_000, 1_200_000] {
@@ -433,7 +433,7 @@ fn a_call_is_charged_until_its_own_process_died_however_often_the_node_begins_an
     }
     let outbox = open();
     assert_eq!(close_orphans(&outbox), 1);
-    outbox.export_all(Pace::hurried()).expect("exports");
+    outbox.export_all(Pace::unthrottled()).expect("exports");
     assert_eq!(all(dir.path())[0]["duration_ms"], "8000");
 }
 
@@ -449,7 +449,7 @@ fn an_outbox_of_the_first_release_is_read_whole() {
     let outbox = Outbox::open(options(dir.path())).expect("opens");
     assert_eq!((outbox.pending(), close_orphans(&outbox)), (3, 3));
     assert!(has_taken(&outbox, CallId { shard: 7, epoch: 1, call: 2 }));
-    outbox.export(Pace::hurried()).expect("exports");
+    outbox.export(Pace::unthrottled()).expect("exports");
     let columns = ["id", "final", "node", "duration_ms", "reason", "sip_code", "egress_trunk"];
     let mut rows: Vec<_> = all(dir.path()).iter().map(|row| columns.map(|column| row[column].clone())).collect();
     rows.sort_unstable();
@@ -486,8 +486,8 @@ fn a_node_that_took_a_call_over_and_died_closes_its_row_itself() {
 
 #[test]
 fn calls_that_were_taken_over_are_remembered_for_days_and_not_for_ever() {
-    let (dir, shelf) = (tempfile::tempdir().expect("a folder"), MemoryFolder::default());
-    let outbox = Outbox::open(Options { shelf: Some(shelf), ..options(dir.path()) }).expect("opens");
+    let (dir, memory) = (tempfile::tempdir().expect("a folder"), MemoryFolder::default());
+    let outbox = Outbox::open(Options { memory: Some(memory), ..options(dir.path()) }).expect("opens");
     let taken = |call| Row { takeovers: 1, ..row(call, 1) };
     (0..1_100).for_each(|call| outbox.put_open(&taken(call)).expect("kept"));
     let (now, day) = (supervise::now().wall.0, 86_400_000);
@@ -503,7 +503,7 @@ fn columns_are_the_documented_ones_and_text_is_quoted() {
     let outbox = Outbox::open(options(dir.path())).expect("opens");
     let nasty = "+44,20 \"7\"\r\nid,final";
     outbox.put_closed(&Row { caller_in: nasty.into(), reason: "=1+1".into(), ..row(1, 1) }).expect("kept");
-    outbox.export(Pace::hurried()).expect("exports");
+    outbox.export(Pace::unthrottled()).expect("exports");
     let text = std::fs::read_to_string(dir.path().join("cdr").join(files(dir.path()).remove(0))).expect("a file");
     let documented = "id,call_id,attempt,final,node,site,epoch,started,ringing,answered,ended,duration_ms,billed_seconds,\
         ingress_trunk,egress_trunk,ingress_account,egress_account,caller_in,called_in,caller_out,called_out,lrn,prefix,\
@@ -546,7 +546,7 @@ fn listings_are_filtered_bounded_and_in_order() {
         outbox
             .put_closed(&Row { egress_trunk: trunk.into(), ended, answered, caller_in, ..row(call, 1) })
             .expect("kept");
-        outbox.export(Pace::hurried()).expect("exports");
+        outbox.export(Pace::unthrottled()).expect("exports");
     }
     let list = |filter: read::Filter| {
         let rows = read::rows(&dir.path().join("cdr"), &filter).expect("readable");
@@ -572,19 +572,19 @@ fn listings_are_filtered_bounded_and_in_order() {
 
 /// Files are added during reading, with rows that ended long before. No row is missed or read twice.
 #[test]
-fn whoever_keeps_its_place_reads_each_row_once_in_the_order_of_writing() {
+fn a_reader_with_a_cursor_reads_each_row_once_in_write_order() {
     let dir = tempfile::tempdir().expect("a folder");
     let outbox = Outbox::open(options(dir.path())).expect("opens");
     let folder = dir.path().join("cdr");
     let filter = read::Filter { limit: 7, ..read::Filter::default() };
-    let (mut place, mut read, mut written) = (read::Place::default(), Vec::new(), 0);
+    let (mut place, mut read, mut written) = (read::FileCursor::default(), Vec::new(), 0);
     for round in 0..6 {
         for _ in 0..round * 5 {
             // The later it is written, the earlier it has ended.
             outbox.put_closed(&Row { ended: Wall(T0 - written * 1_000), ..row(written, 1) }).expect("kept");
             written += 1;
         }
-        outbox.export(Pace::hurried()).expect("exports");
+        outbox.export(Pace::unthrottled()).expect("exports");
         loop {
             let part = read::after(&folder, &place, &filter, 5_000).expect("readable");
             assert!(part.rows.len() <= 7 && part.rows.last().is_none_or(|(_, place)| *place == part.end));
@@ -597,21 +597,21 @@ fn whoever_keeps_its_place_reads_each_row_once_in_the_order_of_writing() {
         }
     }
     assert_eq!(read, (0..written).map(|call| format!("7.1.{call:x}")).collect::<Vec<_>>());
-    let since = read::Place::since("2100-01-01T00:00:00.000Z");
+    let since = read::FileCursor::since("2100-01-01T00:00:00.000Z");
     assert!(read::after(&folder, &since, &filter, 5_000).expect("readable").rows.is_empty());
-    assert!(["", "x", "a.1", "20260101T000000Z-1.x"].iter().all(|text| text.parse::<read::Place>().is_err()));
+    assert!(["", "x", "a.1", "20260101T000000Z-1.x"].iter().all(|text| text.parse::<read::FileCursor>().is_err()));
 }
 
 /// Even if the clock is set back and a collector removes files, the next file sorts after the last one.
 #[test]
-fn files_sort_as_they_were_written_whatever_the_clock_says() {
+fn files_sort_in_write_order_regardless_of_the_clock() {
     let dir = tempfile::tempdir().expect("a folder");
     std::fs::create_dir_all(dir.path().join("cdr")).expect("made");
     std::fs::write(dir.path().join("cdr/fra-1-29990101T000000Z-000000000900.csv"), "id\n").expect("written");
     let outbox = Outbox::open(options(dir.path())).expect("opens");
     for call in 0..2 {
         outbox.put_closed(&row(call, 1)).expect("kept");
-        outbox.export(Pace::hurried()).expect("exports");
+        outbox.export(Pace::unthrottled()).expect("exports");
     }
     let mut names = files(dir.path());
     names.sort_unstable();
@@ -636,7 +636,7 @@ fn both_legs_of_a_transferred_call_have_a_row_when_the_process_dies() {
     let outbox = Outbox::open(options(dir.path())).expect("opens again");
     assert_eq!(close_orphans(&outbox), 3);
     assert_eq!(close_orphans(&outbox), 0, "nothing is left");
-    outbox.export(Pace::hurried()).expect("exports");
+    outbox.export(Pace::unthrottled()).expect("exports");
     let mut rows: Vec<_> = all(dir.path()).iter().map(|row| (row["id"].clone(), row["final"].clone())).collect();
     rows.sort();
     let ids: Vec<_> = rows.iter().map(|(id, is_final)| (&id[id.len() - 3..], is_final == "true")).collect();

@@ -25,12 +25,12 @@ pub(crate) enum Message {
     /// is the position of any replica that remains.
     LetGo(Mark),
     /// Asks for the position of the receiver's replica of a removed node's CDRs. The response is an optional [`Mark`].
-    Whose {
+    ReplicaPosition {
         /// The removed node.
         node: NodeId,
     },
     /// Asks which of a removed node's calls the receiver has taken over or may still take over. The response is
-    /// [`Whereabouts`](crate::Whereabouts).
+    /// [`TakeoverClaims`](crate::Whereabouts).
     Where {
         /// The removed node's calls that the sender asks about.
         calls: Vec<CallId>,
@@ -39,15 +39,15 @@ pub(crate) enum Message {
     /// an optional [`Page`]. Since protocol 4.
     Mine {
         /// The sender's last incarnation (membership period) that wrote to its disk.
-        life: u64,
+        incarnation: u64,
         /// The wall time of the last write to the sender's disk, in milliseconds.
         after: u64,
         /// The key of the first row to return.
         #[serde(with = "serde_bytes")]
         from: Vec<u8>,
     },
-    /// Like `Whose`, for a node of a previous cluster. Since protocol 5.
-    WhoseFormer {
+    /// Like `ReplicaPosition`, for a node of a previous cluster. Since protocol 5.
+    FormerReplicaPosition {
         /// The ID that denotes the node as a member of a previous cluster.
         node: NodeId,
     },
@@ -160,14 +160,14 @@ impl Handle {
                     }
                 });
             }
-            Message::Whose { node } | Message::WhoseFormer { node } => {
+            Message::ReplicaPosition { node } | Message::FormerReplicaPosition { node } => {
                 reply(encode(&self.outbox.state().mark_of(node)));
             }
-            Message::Mine { life, after, from: key } => {
-                let page = self.outbox.state().kept_of(from, life, after, &key);
+            Message::Mine { incarnation, after, from: key } => {
+                let page = self.outbox.state().kept_of(from, incarnation, after, &key);
                 reply(encode(&page));
             }
-            Message::Where { calls } => reply(encode(&cluster.whereabouts(&calls))),
+            Message::Where { calls } => reply(encode(&cluster.takeover_claims(&calls))),
         }
         true
     }
@@ -210,11 +210,11 @@ mod tests {
         let part = Part { mark, alive: 4, rows: 5, changes: vec![Op::Delete(vec![b'o'])] };
         assert_eq!(*Message::Part(part).encode(), [1, 0, 1, 2, 3, 1, 4, 5, 1, 1, 1, b'o']);
         assert_eq!(*Message::LetGo(mark).encode(), [1, 1, 1, 2, 3, 1]);
-        assert_eq!(*Message::Whose { node: 7 }.encode(), [1, 2, 7]);
+        assert_eq!(*Message::ReplicaPosition { node: 7 }.encode(), [1, 2, 7]);
         assert_eq!(
             *Message::Where { calls: vec![CallId { shard: 1, epoch: 2, call: 3 }] }.encode(),
             [1, 3, 1, 1, 2, 3]
         );
-        assert_eq!(*Message::Mine { life: 1, after: 2, from: vec![b'o'] }.encode(), [1, 4, 1, 2, 1, b'o']);
+        assert_eq!(*Message::Mine { incarnation: 1, after: 2, from: vec![b'o'] }.encode(), [1, 4, 1, 2, 1, b'o']);
     }
 }

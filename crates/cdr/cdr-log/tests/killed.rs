@@ -14,7 +14,8 @@ const FOLDER: &str = "KILLED_TEST_FOLDER";
 fn open(dir: &Path) -> Handle {
     let (node, site) = ("fra-1".to_owned(), "fra".to_owned());
     let file_every = Duration::from_millis(100);
-    Handle::open(Options { data_dir: dir.to_owned(), node, site, alone: true, file_every, shelf: None }).expect("opens")
+    Handle::open(Options { data_dir: dir.to_owned(), node, site, alone: true, file_every, memory: None })
+        .expect("opens")
 }
 
 fn row(call: u64, answered: bool) -> Box<Row> {
@@ -111,8 +112,8 @@ fn calls_that_were_up_are_closed_as_ended_by_the_switch() {
     let mut victim = Victim(child);
     let deadline = Instant::now() + Duration::from_secs(30);
     let up = loop {
-        let said = std::fs::read_to_string(dir.path().join("ready")).ok();
-        if let Some(at) = said.and_then(|text| text.parse::<u64>().ok()) {
+        let output = std::fs::read_to_string(dir.path().join("ready")).ok();
+        if let Some(at) = output.and_then(|text| text.parse::<u64>().ok()) {
             break at;
         }
         assert!(Instant::now() < deadline, "the other process is not ready");

@@ -1,7 +1,7 @@
 //! A node's part of the cluster's history: it delivers rows to two nodes, sends queries to a holder, and answers the
 //! requests of other nodes.
 
-mod upkeep;
+mod maintenance;
 
 use crate::cluster::{COPIES, Cluster, Member, by_priority};
 use crate::database::{Database, TOTALS_TIME};

@@ -1,6 +1,6 @@
 //! Authorises requests from other nodes by checking their claimed identity against their certificate and the tables.
 
-use crate::connections::Me;
+use crate::connections::LocalIdentity;
 use crate::proto::{Identity, OLDEST_PROTOCOL, PROTOCOL};
 use placement::{Cluster, Liveness};
 use tonic::Status;
@@ -18,13 +18,13 @@ pub(crate) enum Purpose {
     Control,
     /// Messages to this node's actors. A node that was declared failed (fenced) may not send them, because other nodes
     /// have taken over its work.
-    Parcels,
+    Messages,
 }
 
 /// Checks whether another node may make a request of this kind, and returns the reason if not. The status is
 /// `Unavailable` for a temporary condition, and `NotFound` for an unknown sender, which may be temporary too.
 pub(crate) fn admit(
-    me: &Me,
+    me: &LocalIdentity,
     cluster: &Cluster,
     from: &Identity,
     certificate: Option<&str>,
@@ -51,7 +51,7 @@ pub(crate) fn admit(
     let Some(member) = cluster.member(from.node) else {
         return match purpose {
             Purpose::Raft => Ok(()),
-            Purpose::Hello | Purpose::Control | Purpose::Parcels => Err(Status::not_found(format!(
+            Purpose::Hello | Purpose::Control | Purpose::Messages => Err(Status::not_found(format!(
                 "node {} ({}) is not known here; it is new, or was removed",
                 from.node, from.name
             ))),
@@ -63,8 +63,8 @@ pub(crate) fn admit(
     }
     match purpose {
         Purpose::Hello | Purpose::Raft => Ok(()),
-        Purpose::Control => check_life(from, cluster, false),
-        Purpose::Parcels => check_life(from, cluster, true),
+        Purpose::Control => check_incarnation(from, cluster, false),
+        Purpose::Messages => check_incarnation(from, cluster, true),
     }
 }
 
@@ -97,7 +97,7 @@ pub(crate) fn check_certificate(from: &Identity, certificate: Option<&str>) -> R
     }
 }
 
-fn check_life(from: &Identity, cluster: &Cluster, carrying: bool) -> Result<(), Status> {
+fn check_incarnation(from: &Identity, cluster: &Cluster, carrying: bool) -> Result<(), Status> {
     let Some(member) = cluster.member(from.node) else { return Ok(()) };
     if from.incarnation < member.incarnation {
         let text =
@@ -140,49 +140,49 @@ mod tests {
         }
     }
 
-    fn told(from: &Identity, certificate: Option<&str>, purpose: Purpose) -> Result<(), Code> {
-        let me = Me { cluster: "blue".to_owned(), node: 1, incarnation: 1 };
+    fn rejection(from: &Identity, certificate: Option<&str>, purpose: Purpose) -> Result<(), Code> {
+        let me = LocalIdentity { cluster: "blue".to_owned(), node: 1, incarnation: 1 };
         admit(&me, &cluster(), from, certificate, purpose).map_err(|status| status.code())
     }
 
     #[test]
-    fn an_older_life_may_only_speak_raft() {
-        assert_eq!(told(&lon(2), None, Purpose::Parcels), Ok(()));
-        assert_eq!(told(&lon(3), None, Purpose::Parcels), Ok(()), "the tables may be behind");
-        for purpose in [Purpose::Control, Purpose::Parcels] {
-            assert_eq!(told(&lon(1), None, purpose), Err(Code::FailedPrecondition));
+    fn an_older_incarnation_may_only_speak_raft() {
+        assert_eq!(rejection(&lon(2), None, Purpose::Messages), Ok(()));
+        assert_eq!(rejection(&lon(3), None, Purpose::Messages), Ok(()), "the tables may be behind");
+        for purpose in [Purpose::Control, Purpose::Messages] {
+            assert_eq!(rejection(&lon(1), None, purpose), Err(Code::FailedPrecondition));
         }
-        assert_eq!(told(&lon(1), None, Purpose::Raft), Ok(()));
+        assert_eq!(rejection(&lon(1), None, Purpose::Raft), Ok(()));
     }
 
     #[test]
-    fn a_fenced_life_sends_no_parcels() {
+    fn a_fenced_incarnation_sends_no_messages() {
         let mut cluster = cluster();
         cluster.apply(&ClusterChange::Fence { node: 2, incarnation: 2 });
-        let me = Me { cluster: "blue".to_owned(), node: 1, incarnation: 1 };
-        admit(&me, &cluster, &lon(2), None, Purpose::Parcels).expect_err("fenced");
+        let me = LocalIdentity { cluster: "blue".to_owned(), node: 1, incarnation: 1 };
+        admit(&me, &cluster, &lon(2), None, Purpose::Messages).expect_err("fenced");
         admit(&me, &cluster, &lon(2), None, Purpose::Control).expect("still heard");
-        admit(&me, &cluster, &lon(3), None, Purpose::Parcels).expect("its next life is not fenced");
+        admit(&me, &cluster, &lon(3), None, Purpose::Messages).expect("its next life is not fenced");
     }
 
     #[test]
     fn name_certificate_cluster_and_protocol_must_fit() {
-        assert_eq!(told(&lon(2), Some("lon-1"), Purpose::Raft), Ok(()));
-        assert_eq!(told(&lon(2), Some("fra-1"), Purpose::Hello), Err(Code::Unauthenticated));
+        assert_eq!(rejection(&lon(2), Some("lon-1"), Purpose::Raft), Ok(()));
+        assert_eq!(rejection(&lon(2), Some("fra-1"), Purpose::Hello), Err(Code::Unauthenticated));
         let other = Identity { cluster: "red".to_owned(), ..lon(2) };
-        assert_eq!(told(&other, None, Purpose::Raft), Err(Code::FailedPrecondition));
+        assert_eq!(rejection(&other, None, Purpose::Raft), Err(Code::FailedPrecondition));
         let renamed = Identity { name: "lon-9".to_owned(), ..lon(2) };
-        assert_eq!(told(&renamed, None, Purpose::Raft), Err(Code::PermissionDenied));
+        assert_eq!(rejection(&renamed, None, Purpose::Raft), Err(Code::PermissionDenied));
         let newer = Identity { protocol: PROTOCOL + 9, oldest_protocol: PROTOCOL + 1, ..lon(2) };
-        assert_eq!(told(&newer, None, Purpose::Hello), Err(Code::FailedPrecondition));
+        assert_eq!(rejection(&newer, None, Purpose::Hello), Err(Code::FailedPrecondition));
         let bridging = Identity { protocol: PROTOCOL + 9, ..lon(2) };
-        assert_eq!(told(&bridging, None, Purpose::Hello), Ok(()));
+        assert_eq!(rejection(&bridging, None, Purpose::Hello), Ok(()));
     }
 
     #[test]
     fn one_that_the_tables_do_not_know_may_only_speak_raft() {
         let stranger = Identity { node: 9, name: "new-1".to_owned(), ..lon(1) };
-        assert_eq!(told(&stranger, None, Purpose::Raft), Ok(()));
-        assert_eq!(told(&stranger, None, Purpose::Control), Err(Code::NotFound));
+        assert_eq!(rejection(&stranger, None, Purpose::Raft), Ok(()));
+        assert_eq!(rejection(&stranger, None, Purpose::Control), Err(Code::NotFound));
     }
 }

@@ -18,9 +18,9 @@ pub(crate) enum Verdict {
     /// The tables differ, but it is not yet known which side has diverged.
     Open,
     /// The member's tables have diverged.
-    Astray,
+    Diverged,
     /// The leader's own tables have diverged.
-    LeaderAstray,
+    LeaderDiverged,
 }
 
 /// Which members' tables match this leader's.
@@ -46,8 +46,8 @@ impl Agreement {
                 let since = *self.other.entry(node).or_insert(now);
                 match self.other.len() > self.alike.len() + 1 {
                     _ if now.since(since) < PROOF => Verdict::Open,
-                    true => Verdict::LeaderAstray,
-                    false => Verdict::Astray,
+                    true => Verdict::LeaderDiverged,
+                    false => Verdict::Diverged,
                 }
             }
         }
@@ -71,7 +71,7 @@ mod tests {
         assert_eq!(agreement.judge(at(0), 2, Some(false)), Verdict::Open);
         assert_eq!(agreement.judge(at(100), 3, Some(true)), Verdict::Alike);
         assert_eq!(agreement.judge(at(200), 2, None), Verdict::Open, "it cannot be compared, and differed before");
-        assert_eq!(agreement.judge(at(1000), 2, Some(false)), Verdict::Astray);
+        assert_eq!(agreement.judge(at(1000), 2, Some(false)), Verdict::Diverged);
         assert_eq!(agreement.judge(at(1200), 2, Some(true)), Verdict::Alike, "it has taken the right ones");
         assert_eq!(agreement.judge(at(1400), 2, None), Verdict::Alike);
     }
@@ -82,8 +82,8 @@ mod tests {
         for node in [2, 3] {
             assert_eq!(agreement.judge(at(0), node, Some(false)), Verdict::Open);
         }
-        assert_eq!(agreement.judge(at(1000), 2, Some(false)), Verdict::LeaderAstray);
+        assert_eq!(agreement.judge(at(1000), 2, Some(false)), Verdict::LeaderDiverged);
         agreement.retain(|node| node == 2);
-        assert_eq!(agreement.judge(at(1200), 2, Some(false)), Verdict::Astray, "of two the leader is right");
+        assert_eq!(agreement.judge(at(1200), 2, Some(false)), Verdict::Diverged, "of two the leader is right");
     }
 }

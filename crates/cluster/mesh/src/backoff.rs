@@ -12,19 +12,19 @@ const LONGEST: Duration = Duration::from_secs(2);
 #[derive(Debug)]
 pub(crate) struct Backoff {
     next: Duration,
-    chance: SmallRng,
+    rng: SmallRng,
 }
 
 impl Backoff {
     pub(crate) fn new(seed: u64) -> Self {
-        Self { next: FIRST, chance: SmallRng::seed_from_u64(seed) }
+        Self { next: FIRST, rng: SmallRng::seed_from_u64(seed) }
     }
 
     /// The wait before the next attempt: between half and all of the current step.
     pub(crate) fn next(&mut self) -> Duration {
         let step = self.next;
         self.next = (step * 2).min(LONGEST);
-        step.mul_f64(self.chance.random_range(0.5..1.0))
+        step.mul_f64(self.rng.random_range(0.5..1.0))
     }
 
     /// Resets the delay after a success.

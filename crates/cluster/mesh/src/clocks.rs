@@ -124,32 +124,32 @@ mod tests {
     #[test]
     fn if_most_run_ahead_at_once_this_machine_stood_still() {
         let mut clocks = Clocks::default();
-        let mut tell = |ms: u64, node, there| clocks.compare(at(ms), 10_000 + ms, node, older(there));
+        let mut compare = |ms: u64, node, there| clocks.compare(at(ms), 10_000 + ms, node, older(there));
         for node in 2..=4 {
-            assert!(!tell(0, node, 10_000));
+            assert!(!compare(0, node, 10_000));
         }
-        assert!(!tell(100, 2, 70_100), "its clock was set");
-        assert!(!tell(2000, 2, 72_000));
+        assert!(!compare(100, 2, 70_100), "its clock was set");
+        assert!(!compare(2000, 2, 72_000));
         // This machine's clocks missed three seconds.
-        assert!(!tell(3000, 3, 16_000), "one");
-        assert!(tell(3010, 4, 16_010), "two of three");
-        assert!(!tell(3200, 2, 76_200), "it was told");
-        assert!(!tell(4300, 3, 17_300));
+        assert!(!compare(3000, 3, 16_000), "one");
+        assert!(compare(3010, 4, 16_010), "two of three");
+        assert!(!compare(3200, 2, 76_200), "it was told");
+        assert!(!compare(4300, 3, 17_300));
     }
 
     #[test]
     fn of_two_nodes_only_the_one_that_stood_still_gives_up_its_lease() {
         let mut clocks = Clocks::default();
         // Both nodes have run for ten minutes, and the other started five minutes earlier.
-        let mut tell = |ms: u64, wall_ms, missing_ms: u64| {
+        let mut compare = |ms: u64, wall_ms, missing_ms: u64| {
             let steady_us = (900_000 + ms + missing_ms) * 1000;
             clocks.compare(at(ms), 600_000 + ms, 2, Reading { wall_ms, steady_us, rtt: TRIP })
         };
-        assert!(!tell(0, 600_000, 0));
-        assert!(!tell(200, 600_200 + 7000, 0), "somebody has set its clock right");
-        assert!(!tell(400, 600_400, 0), "and back");
-        assert!(tell(600, 600_600 + 3000, 3000), "three seconds are missing here");
-        assert!(!tell(800, 600_800 + 3000, 3000));
+        assert!(!compare(0, 600_000, 0));
+        assert!(!compare(200, 600_200 + 7000, 0), "somebody has set its clock right");
+        assert!(!compare(400, 600_400, 0), "and back");
+        assert!(compare(600, 600_600 + 3000, 3000), "three seconds are missing here");
+        assert!(!compare(800, 600_800 + 3000, 3000));
         // The other node's process has restarted.
         assert!(!clocks.compare(at(1000), 601_000, 2, Reading { wall_ms: 604_000, steady_us: 5000, rtt: TRIP }));
     }

@@ -45,7 +45,7 @@ const CONNECTIONS: usize = 1024;
 
 /// This node's identity in the cluster.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Me {
+pub(crate) struct LocalIdentity {
     /// The cluster ID; empty until the node has joined one.
     pub(crate) cluster: String,
     pub(crate) node: NodeId,
@@ -60,7 +60,7 @@ pub(crate) struct Connections {
     net: Arc<dyn Net>,
     tls: Option<Own>,
     name: String,
-    me: watch::Sender<Me>,
+    me: watch::Sender<LocalIdentity>,
     /// The known members, from the tables or, until those arrive, from the join response.
     known: ArcSwap<BTreeMap<NodeId, Neighbour>>,
     /// The members that are reachable at a different address from the one in the tables, each with the address in the
@@ -90,7 +90,7 @@ impl Connections {
             net: Arc::clone(&options.net),
             tls: options.tls.clone(),
             name: options.name.clone(),
-            me: watch::channel(Me::default()).0,
+            me: watch::channel(LocalIdentity::default()).0,
             known: ArcSwap::default(),
             moved: Mutex::default(),
             connections: Mutex::default(),
@@ -103,12 +103,12 @@ impl Connections {
         self.tls.as_ref().map(Own::now)
     }
 
-    pub(crate) fn me(&self) -> Me {
+    pub(crate) fn me(&self) -> LocalIdentity {
         self.me.borrow().clone()
     }
 
     /// Borrows this node's identity. Do not hold it across an await.
-    pub(crate) fn borrow_me(&self) -> watch::Ref<'_, Me> {
+    pub(crate) fn borrow_me(&self) -> watch::Ref<'_, LocalIdentity> {
         self.me.borrow()
     }
 
@@ -122,18 +122,18 @@ impl Connections {
         self.me.borrow().incarnation
     }
 
-    pub(crate) fn watch_me(&self) -> watch::Receiver<Me> {
+    pub(crate) fn watch_me(&self) -> watch::Receiver<LocalIdentity> {
         self.me.subscribe()
     }
 
     /// Changes this node's identity, which makes the links to all other nodes reopen.
-    pub(crate) fn become_node(&self, me: Me) {
+    pub(crate) fn become_node(&self, me: LocalIdentity) {
         self.me.send_if_modified(|now| std::mem::replace(now, me.clone()) != me);
     }
 
     /// The identity that this node sends to others.
     pub(crate) fn identity(&self) -> Identity {
-        let Me { cluster, node, incarnation } = self.me();
+        let LocalIdentity { cluster, node, incarnation } = self.me();
         let (protocol, oldest_protocol, name) = (PROTOCOL, OLDEST_PROTOCOL, self.name.clone());
         Identity { protocol, oldest_protocol, cluster, node, name, incarnation }
     }
@@ -154,12 +154,12 @@ impl Connections {
             .collect();
         let moved = {
             let mut moved = self.moved.lock();
-            moved.retain(|node, (said, _)| known.get(node).is_some_and(|known| known.mesh == *said));
+            moved.retain(|node, (advertised, _)| known.get(node).is_some_and(|known| known.mesh == *advertised));
             moved.clone()
         };
         let is_there = |node: &NodeId, address: &str| {
-            let said = known.get(node).map(|known| known.mesh.as_str());
-            moved.get(node).map(|(_, there)| there.as_str()).or(said) == Some(address)
+            let advertised = known.get(node).map(|known| known.mesh.as_str());
+            moved.get(node).map(|(_, there)| there.as_str()).or(advertised) == Some(address)
         };
         self.connections.lock().retain(|(node, address), _| is_there(node, address));
         self.known.store(Arc::new(known));
@@ -169,17 +169,19 @@ impl Connections {
     /// that address changes.
     pub(crate) fn is_at(&self, node: NodeId, name: &str, address: &str) {
         let known = self.known.load();
-        let Some(said) = known.get(&node).filter(|known| known.name == name && node != self.node()) else { return };
+        let Some(advertised) = known.get(&node).filter(|known| known.name == name && node != self.node()) else {
+            return;
+        };
         if address.is_empty() {
             // Older releases do not report their address.
             return;
         }
         let mut moved = self.moved.lock();
-        if said.mesh == address {
+        if advertised.mesh == address {
             moved.remove(&node);
             return;
         }
-        let place = (said.mesh.clone(), address.to_owned());
+        let place = (advertised.mesh.clone(), address.to_owned());
         if moved.insert(node, place.clone()).as_ref() != Some(&place) {
             tracing::info!(
                 node,
@@ -327,16 +329,16 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Watched<S> {
 pub(crate) struct Carrier(pub(crate) Arc<Connections>);
 
 impl Transport for Carrier {
-    fn call(&self, to: NodeId, address: &str, call: RaftCall, body: Bytes, patience: Duration) -> Answering {
+    fn call(&self, to: NodeId, address: &str, call: RaftCall, body: Bytes, timeout: Duration) -> Answering {
         let connection = self.0.to(to, address);
         let request = RaftRequest { from: Some(self.0.identity()), call: u32::from(call.code()), body };
         Box::pin(async move {
             let mut connection = connection.map_err(|error| Unreachable(error.to_string()))?;
-            let asked = tokio::time::timeout(patience, connection.client.raft(request)).await;
+            let asked = tokio::time::timeout(timeout, connection.client.raft(request)).await;
             match asked {
                 Ok(Ok(reply)) => Ok(reply.into_inner().body),
                 Ok(Err(status)) => Err(Unreachable(format!("node {to}: {}", connection.explain(&status)))),
-                Err(_) => Err(Unreachable(format!("node {to} did not answer within {patience:?}"))),
+                Err(_) => Err(Unreachable(format!("node {to} did not answer within {timeout:?}"))),
             }
         })
     }

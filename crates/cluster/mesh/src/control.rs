@@ -76,11 +76,11 @@ struct Control {
     replies: BTreeMap<NodeId, Queue<ControlReply>>,
     agreement: Agreement,
     /// A leader has reported that this node's tables have diverged.
-    astray: bool,
+    diverged: bool,
     clocks: Clocks,
     router: Router,
     /// The last reason why this node could not start, and when it was logged.
-    told: Option<(String, Instant)>,
+    logged: Option<(String, Instant)>,
     work: JoinSet<Done>,
     /// The control loop's state has changed and must be published to its readers.
     changed: bool,
@@ -121,10 +121,10 @@ impl Control {
             settling: None,
             replies: BTreeMap::new(),
             agreement: Agreement::default(),
-            astray: false,
+            diverged: false,
             clocks: Clocks::default(),
             router: Router::default(),
-            told: None,
+            logged: None,
             work: JoinSet::new(),
             changed: true,
             publish_at: Instant::ORIGIN,
@@ -276,9 +276,9 @@ impl Control {
                 self.on_cluster();
             }
             Done::Start(Start::Failed(why)) => {
-                if self.told.as_ref().is_none_or(|(told, at)| *told != why || now.since(*at) > REMIND) {
+                if self.logged.as_ref().is_none_or(|(logged, at)| *logged != why || now.since(*at) > REMIND) {
                     tracing::warn!(reason = %why, "cluster: failed to become an active member; retrying");
-                    self.told = Some((why, now));
+                    self.logged = Some((why, now));
                 }
                 self.holder.handle_input(now, LeaseInput::StartFailed);
             }
@@ -370,19 +370,19 @@ impl Control {
         match self.agreement.judge(now, node, is_same) {
             Verdict::Alike => true,
             Verdict::Open => false,
-            Verdict::Astray => {
+            Verdict::Diverged => {
                 tracing::error!(
                     node,
                     name = self.core.name(node),
                     "cluster: a node's tables have diverged from the cluster's; it gets no lease until it has reloaded them"
                 );
-                self.duties.handle_input(now, LeaderInput::Astray { node, incarnation });
-                let astray = control_reply::Frame::Astray(Astray { incarnation });
+                self.duties.handle_input(now, LeaderInput::Diverged { node, incarnation });
+                let diverged = control_reply::Frame::Astray(Astray { incarnation });
                 // If this is lost, the node will ask again.
-                let _ = replies.push(ControlReply { frame: Some(astray) }, 0);
+                let _ = replies.push(ControlReply { frame: Some(diverged) }, 0);
                 false
             }
-            Verdict::LeaderAstray => {
+            Verdict::LeaderDiverged => {
                 tracing::error!(
                     "cluster: this node is the Raft leader, but its tables differ from those of most nodes; transferring leadership"
                 );
@@ -414,12 +414,12 @@ impl Control {
             }
             control_reply::Frame::Grant(Grant { sent_us, incarnation, version }) => {
                 let stamp = Instant::from_micros(sent_us);
-                self.astray = false;
+                self.diverged = false;
                 self.holder.handle_input(now, LeaseInput::Granted { stamp, incarnation, version });
             }
             control_reply::Frame::Astray(Astray { incarnation }) => {
                 if incarnation == self.core.connections.incarnation() {
-                    self.astray = true;
+                    self.diverged = true;
                     self.core.tables.renew("the leader has different tables at the same log entry");
                 }
             }

@@ -10,7 +10,7 @@ use std::time::Duration;
 /// The most voter changes that a departure may need. Each adds or removes one or two voters.
 const STEPS: usize = 4;
 /// How long a stopping node waits for another to take over its vote.
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Handle {
     /// Changes the voters so that they have a quorum without `leaving`. Can be called on any node. Returns `false` if
@@ -27,7 +27,7 @@ impl Handle {
     pub async fn retire(&self) {
         let me = self.me();
         if self.core().tables.voters().iter().eq([&me]) && self.peers().iter().any(crate::Peer::is_up) {
-            match tokio::time::timeout(PATIENCE, self.give_vote_on(me)).await {
+            match tokio::time::timeout(TIMEOUT, self.give_vote_on(me)).await {
                 Ok(Ok(true)) => tracing::info!("cluster: another node has replaced this one as the Raft voter"),
                 Ok(Ok(false)) => {
                     tracing::warn!(
@@ -105,7 +105,7 @@ impl Handle {
         let rescued = core.tables.rescue().await.map_err(|error| NoRescue::Tables(error.to_string()))?;
         tracing::warn!(cluster = rescued.cluster, ?lost, "cluster: this node now forms a new cluster on its own");
         let me = core.connections.me();
-        core.connections.become_node(crate::connections::Me { cluster: rescued.cluster, ..me });
+        core.connections.become_node(crate::connections::LocalIdentity { cluster: rescued.cluster, ..me });
         Ok(())
     }
 }
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_leaves_the_others_can_decide() {
+    fn the_others_can_decide_after_any_node_leaves() {
         let two = founded(&["a", "b"]);
         assert_eq!(without(&two, &[1], &[1, 2], 1), [2]);
         assert_eq!(without(&two, &[1], &[1, 2], 2), [1], "it has no vote to give");

@@ -61,11 +61,11 @@ async fn look(core: &Core) {
     }
 }
 
-/// Returns the address to record for a node that was reached at `address` and reported `said` as its own. Older
+/// Returns the address to record for a node that was reached at `address` and reported `advertised` as its own. Older
 /// releases report none, so `address` is used for them, unless it is a host name that may resolve to several nodes. The
 /// result is then empty.
-fn place<'a>(said: &'a str, address: &'a str) -> &'a str {
-    if said.is_empty() && address.parse::<SocketAddr>().is_ok() { address } else { said }
+fn place<'a>(advertised: &'a str, address: &'a str) -> &'a str {
+    if advertised.is_empty() && address.parse::<SocketAddr>().is_ok() { address } else { advertised }
 }
 
 #[cfg(test)]
@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_is_the_place_of_no_node_that_does_not_say_so() {
+    fn a_name_resolves_only_to_a_node_that_confirms_it() {
         assert_eq!(place("127.0.0.2:7060", "nodes.example:7060"), "127.0.0.2:7060");
         assert_eq!(place("", "127.0.0.3:7060"), "127.0.0.3:7060");
         assert_eq!(place("", "[::1]:7060"), "[::1]:7060");

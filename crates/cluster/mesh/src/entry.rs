@@ -4,7 +4,7 @@
 
 use crate::Error;
 use crate::backoff::Backoff;
-use crate::connections::Me;
+use crate::connections::LocalIdentity;
 use crate::core::Core;
 use crate::options::is_loopback;
 use crate::proto::join_reply::Answer;
@@ -16,7 +16,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// The timeout for one join request, which includes committing the join.
-const PATIENCE: Duration = Duration::from_secs(6);
+const TIMEOUT: Duration = Duration::from_secs(6);
 /// How long a node that already has a cluster waits for the `join` nodes to report their cluster ID.
 const GREETING: Duration = Duration::from_millis(500);
 /// How long a node listens for an existing cluster that counts it as a member before founding a new one. Peers time out
@@ -52,7 +52,7 @@ pub(crate) async fn enter(core: &Core) -> Result<Entered, Error> {
                 let foreign = tokio::time::timeout(GREETING, foreign(core, &cluster)).await.ok().flatten();
                 foreign.map_or(Ok(()), Err)?;
             }
-            core.connections.become_node(Me { cluster, node, incarnation: incarnation.unwrap_or(0) });
+            core.connections.become_node(LocalIdentity { cluster, node, incarnation: incarnation.unwrap_or(0) });
             Ok(Entered { node, incarnation })
         }
         None if core.options.join.is_empty() => found(core).await,
@@ -104,7 +104,7 @@ async fn found(core: &Core) -> Result<Entered, Error> {
     let (node, incarnation) = founded.map_err(|error| Error::Tables(error.to_string()))?;
     let cluster = core.tables.cluster().id.clone();
     tracing::info!(%cluster, node, "founded a cluster");
-    core.connections.become_node(Me { cluster, node, incarnation });
+    core.connections.become_node(LocalIdentity { cluster, node, incarnation });
     Ok(Entered { node, incarnation: Some(incarnation) })
 }
 
@@ -135,15 +135,15 @@ async fn join(core: &Core) -> Result<Entered, Error> {
     let mut backoff = Backoff::new(core.options.seed.rotate_left(16));
     let mut request = [0; 16];
     SmallRng::seed_from_u64(core.options.seed).fill_bytes(&mut request);
-    let mut told = (String::new(), Instant::now());
+    let mut logged = (String::new(), Instant::now());
     loop {
         match round(core, &request).await {
             Ok(joined) => return settle(core, joined).await,
             Err(Attempt::Final(error)) => return Err(error),
             Err(Attempt::Again(why)) => {
-                if told.0 != why || told.1.elapsed() > REMIND {
+                if logged.0 != why || logged.1.elapsed() > REMIND {
                     tracing::warn!(reason = %why, "cannot join the cluster yet; retrying");
-                    told = (why, Instant::now());
+                    logged = (why, Instant::now());
                 }
                 tokio::time::sleep(backoff.next()).await;
             }
@@ -209,7 +209,7 @@ async fn ask(core: &Core, address: &str, request: &[u8]) -> Result<Answer, Faile
     }
     let mut connection = core.connections.dial(address, None).map_err(never)?;
     let request = application(core, request);
-    match tokio::time::timeout(PATIENCE, connection.client.join(request)).await {
+    match tokio::time::timeout(TIMEOUT, connection.client.join(request)).await {
         Ok(Ok(reply)) => reply.into_inner().answer.ok_or_else(|| Failed::Now(format!("{address} says nothing"))),
         Ok(Err(status)) => Err(match connection.certificate_fault() {
             Some(why) => Failed::Certificate(Error::NotTaken { by: address.to_owned(), why }),
@@ -237,7 +237,7 @@ async fn settle(core: &Core, joined: Joined) -> Result<Entered, Error> {
     let Joined { cluster, node, incarnation, members } = joined;
     core.connections.learn_neighbours(members);
     // Set the cluster ID before the leader starts replicating, because a node without a cluster rejects Raft messages.
-    core.connections.become_node(Me { cluster: cluster.clone(), node, incarnation: 0 });
+    core.connections.become_node(LocalIdentity { cluster: cluster.clone(), node, incarnation: 0 });
     let identity = raft_store::Identity { cluster: cluster.clone(), node, name: core.options.name.clone() };
     core.tables.join_as(identity).await.map_err(|error| Error::Tables(error.to_string()))?;
     let mut versions = core.tables.cluster_watch();
@@ -248,6 +248,6 @@ async fn settle(core: &Core, joined: Joined) -> Result<Entered, Error> {
         }
     }
     tracing::info!(%cluster, node, incarnation, "joined the cluster");
-    core.connections.become_node(Me { cluster, node, incarnation });
+    core.connections.become_node(LocalIdentity { cluster, node, incarnation });
     Ok(Entered { node, incarnation: Some(incarnation) })
 }

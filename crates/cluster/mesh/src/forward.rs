@@ -4,9 +4,9 @@
 use crate::admit::{Purpose, admit};
 use crate::core::{Core, count_refused};
 use crate::link::Envelope;
-use crate::parcel::LARGEST;
+use crate::message::LARGEST;
 use crate::proto::{Forwarding, Identity};
-use crate::{Kind, Parcel, Reply};
+use crate::{Kind, NodeMessage, Reply};
 use bytes::Bytes;
 use std::time::Duration;
 
@@ -42,7 +42,7 @@ pub(crate) fn receive(
         return count_refused("overtaken");
     }
     match Kind::from_code(kind) {
-        Some(kind) => core.receiver.receive(from, Parcel { kind, body }, reply),
+        Some(kind) => core.receiver.receive(from, NodeMessage { kind, body }, reply),
         None => count_refused("unknown_kind"),
     }
 }
@@ -54,14 +54,14 @@ fn is_admitted(core: &Core, forwarder: &Identity, ends: Forwarding) -> bool {
     let Some(member) = cluster.member(ends.from) else { return false };
     let sender =
         Identity { node: ends.from, name: member.name.to_string(), incarnation: ends.incarnation, ..forwarder.clone() };
-    admit(&core.connections.borrow_me(), &cluster, &sender, None, Purpose::Parcels).is_ok()
+    admit(&core.connections.borrow_me(), &cluster, &sender, None, Purpose::Messages).is_ok()
 }
 
 /// Queues the message on the direct link before returning, which preserves the sender's order.
 fn forward(core: &Core, envelope: Envelope, ends: Forwarding, (kind, body): (u32, Bytes), reply: Option<Reply>) {
     let Some(link) = core.link(ends.to) else { return count_refused("no_route") };
     let sent = match reply {
-        None => link.tell(envelope, kind, body),
+        None => link.cast(envelope, kind, body),
         Some(reply) => link.ask(envelope, kind, body).map(|question| {
             let timeout = Duration::from_millis(ends.timeout_ms.into()).min(MAX_TIMEOUT);
             // The link limits its pending requests, which also bounds these tasks.

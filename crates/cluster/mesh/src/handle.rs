@@ -2,12 +2,12 @@
 
 use crate::core::{Core, Phase};
 use crate::link::{Envelope, Link};
-use crate::parcel::LARGEST;
+use crate::message::LARGEST;
 use crate::proto::Forwarding;
-use crate::queue::{self, PARCELS};
+use crate::queue::{self, MESSAGES};
 use crate::routes::Route;
 use crate::status::Peer;
-use crate::{Error, Parcel, Reply};
+use crate::{Error, NodeMessage, Reply};
 use bytes::Bytes;
 use placement::{Cluster, NodeId};
 use primitives::clock::Instant;
@@ -135,28 +135,28 @@ impl Handle {
     ///
     /// # Errors
     /// Returns [`Error::Full`], [`Error::Unreachable`] or [`Error::TooLarge`] if it was not sent.
-    pub fn tell(&self, to: NodeId, parcel: Parcel) -> Result<(), Error> {
-        check(&parcel)?;
+    pub fn cast(&self, to: NodeId, message: NodeMessage) -> Result<(), Error> {
+        check(&message)?;
         if to == self.me() {
-            self.core.receiver.receive(to, parcel, None);
+            self.core.receiver.receive(to, message, None);
             return Ok(());
         }
         let (link, envelope) = self.route(to, Duration::ZERO)?;
-        link.tell(envelope, parcel.kind.code(), parcel.body)
+        link.cast(envelope, message.kind.code(), message.body)
     }
 
     /// Sends a request at most once and waits for the response. The target may be this node.
     ///
     /// # Errors
-    /// As [`Handle::tell`], or [`Error::Refused`]. [`Error::TimedOut`] and [`Error::Unreachable`] can also occur after
+    /// As [`Handle::cast`], or [`Error::Refused`]. [`Error::TimedOut`] and [`Error::Unreachable`] can also occur after
     /// the request was sent.
-    pub async fn ask(&self, to: NodeId, parcel: Parcel, patience: Duration) -> Result<Bytes, Error> {
-        check(&parcel)?;
+    pub async fn ask(&self, to: NodeId, message: NodeMessage, timeout: Duration) -> Result<Bytes, Error> {
+        check(&message)?;
         if to == self.me() {
-            return self.ask_here(parcel, patience).await;
+            return self.ask_here(message, timeout).await;
         }
-        let (link, envelope) = self.route(to, patience)?;
-        link.ask(envelope, parcel.kind.code(), parcel.body)?.answer(patience).await
+        let (link, envelope) = self.route(to, timeout)?;
+        link.ask(envelope, message.kind.code(), message.body)?.answer(timeout).await
     }
 
     /// A counter that increases with every change of members, shards, liveness, the lease or the shards that this node
@@ -167,21 +167,21 @@ impl Handle {
     }
 
     /// The link to send a message on: the direct one, or the one to the forwarding node.
-    fn route(&self, to: NodeId, patience: Duration) -> Result<(Arc<Link>, Envelope), Error> {
+    fn route(&self, to: NodeId, timeout: Duration) -> Result<(Arc<Link>, Envelope), Error> {
         let Route { via, generation } = self.core.routes.load().get(&to).copied().unwrap_or_default();
         let forwarding = via.map(|_| {
-            let timeout_ms = u32::try_from(patience.as_millis()).unwrap_or(u32::MAX);
+            let timeout_ms = u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX);
             Forwarding { from: self.me(), incarnation: self.incarnation(), to, timeout_ms }
         });
         let link = self.core.link(via.unwrap_or(to)).ok_or(Error::Unreachable(to))?;
         Ok((link, Envelope { generation, forwarding }))
     }
 
-    async fn ask_here(&self, parcel: Parcel, patience: Duration) -> Result<Bytes, Error> {
+    async fn ask_here(&self, message: NodeMessage, timeout: Duration) -> Result<Bytes, Error> {
         let me = self.me();
-        let (replies, mut answers) = queue::queue(PARCELS);
-        self.core.receiver.receive(me, parcel, Some(Reply::new(0, replies)));
-        let answered = tokio::time::timeout(patience, answers.next()).await;
+        let (replies, mut answers) = queue::queue(MESSAGES);
+        self.core.receiver.receive(me, message, Some(Reply::new(0, replies)));
+        let answered = tokio::time::timeout(timeout, answers.next()).await;
         let answer = answered.map_err(|_| Error::TimedOut(me))?.and_then(|reply| reply.frame);
         match answer {
             Some(crate::proto::parcel_reply::Frame::Answer(answer)) if !answer.refused => Ok(answer.body),
@@ -196,7 +196,7 @@ impl std::fmt::Debug for Handle {
     }
 }
 
-fn check(parcel: &Parcel) -> Result<(), Error> {
-    let found = parcel.body.len();
+fn check(message: &NodeMessage) -> Result<(), Error> {
+    let found = message.body.len();
     if found > LARGEST { Err(Error::TooLarge { found, limit: LARGEST }) } else { Ok(()) }
 }

@@ -130,14 +130,14 @@ impl Handover {
             self.wait(now);
             self.effects.push_back(Effect::Changed);
         }
-        let mut told: BTreeMap<NodeId, Vec<(u16, u32)>> = BTreeMap::new();
+        let mut releases: BTreeMap<NodeId, Vec<(u16, u32)>> = BTreeMap::new();
         self.owed.retain(|shard, owed| {
             if now >= owed.due {
-                told.entry(owed.to).or_default().push((*shard, owed.epoch));
+                releases.entry(owed.to).or_default().push((*shard, owed.epoch));
             }
             now < owed.due
         });
-        self.effects.extend(told.into_iter().map(|(to, shards)| Effect::Release { to, shards }));
+        self.effects.extend(releases.into_iter().map(|(to, shards)| Effect::Release { to, shards }));
     }
 
     /// When [`Self::handle_timeout`] is due.

@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Lane {
     Control,
-    Parcels,
+    Messages,
 }
 
 /// The registry of inbound streams, by node.
@@ -81,14 +81,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_newer_life_ends_all_streams_of_the_older_and_is_never_replaced_by_it() {
+    fn a_newer_incarnation_ends_all_streams_of_the_older_and_is_never_replaced_by_it() {
         let inbound = Inbound::default();
         let mut control = inbound.open(2, 5, Lane::Control).expect("opens");
-        let mut parcels = inbound.open(2, 5, Lane::Parcels).expect("opens");
+        let mut messages = inbound.open(2, 5, Lane::Messages).expect("opens");
         assert_eq!(inbound.open(2, 4, Lane::Control).expect_err("older"), Older(5));
         assert!(control.try_recv().is_err_and(|e| e == oneshot::error::TryRecvError::Empty), "still open");
         let mut newer = inbound.open(2, 6, Lane::Control).expect("opens");
-        for old in [&mut control, &mut parcels] {
+        for old in [&mut control, &mut messages] {
             assert!(old.try_recv().is_err_and(|e| e == oneshot::error::TryRecvError::Closed), "ended");
         }
         assert!(inbound.is_current(2, 6) && !inbound.is_current(2, 5));
@@ -96,12 +96,12 @@ mod tests {
     }
 
     #[test]
-    fn the_same_life_replaces_only_the_same_stream() {
+    fn the_same_incarnation_replaces_only_the_same_stream() {
         let inbound = Inbound::default();
         let mut control = inbound.open(2, 5, Lane::Control).expect("opens");
-        let mut parcels = inbound.open(2, 5, Lane::Parcels).expect("opens");
+        let mut messages = inbound.open(2, 5, Lane::Messages).expect("opens");
         let _again = inbound.open(2, 5, Lane::Control).expect("opens");
         assert!(control.try_recv().is_err_and(|e| e == oneshot::error::TryRecvError::Closed));
-        assert!(parcels.try_recv().is_err_and(|e| e == oneshot::error::TryRecvError::Empty));
+        assert!(messages.try_recv().is_err_and(|e| e == oneshot::error::TryRecvError::Empty));
     }
 }

@@ -57,7 +57,7 @@ pub enum Input {
     /// The members of the Raft group as the leader sees them.
     Raft(BTreeMap<NodeId, RaftMember>),
     /// A node's tables have diverged, so it gets no lease until it rejoins.
-    Astray {
+    Diverged {
         /// The node whose tables have diverged.
         node: NodeId,
         /// The node's incarnation (membership period) in which its tables diverged.
@@ -141,10 +141,10 @@ pub struct Duties {
     opinions: BTreeMap<(NodeId, NodeId), Opinion>,
     fenced_since: BTreeMap<NodeId, Instant>,
     /// Each member's incarnation (membership period), and when this node first saw that incarnation.
-    lives: BTreeMap<NodeId, (u64, Instant)>,
+    incarnations: BTreeMap<NodeId, (u64, Instant)>,
     raft: BTreeMap<NodeId, RaftMember>,
     /// The nodes whose tables have diverged, each with the incarnation (membership period) in which that was found.
-    astray: BTreeMap<NodeId, u64>,
+    diverged: BTreeMap<NodeId, u64>,
     slots: Slots,
     /// The planned shard moves, and the version of the cluster state that they were planned for.
     plan: Option<(u64, Vec<Move>)>,
@@ -160,7 +160,7 @@ pub struct Duties {
 struct Opinion {
     state: State,
     since: Instant,
-    said: Instant,
+    reported: Instant,
 }
 
 impl Duties {
@@ -174,9 +174,9 @@ impl Duties {
             grantor: Grantor::new(waits),
             opinions: BTreeMap::new(),
             fenced_since: BTreeMap::new(),
-            lives: BTreeMap::new(),
+            incarnations: BTreeMap::new(),
             raft: BTreeMap::new(),
-            astray: BTreeMap::new(),
+            diverged: BTreeMap::new(),
             slots: Slots::default(),
             plan: None,
             fresh: false,
@@ -200,8 +200,8 @@ impl Duties {
             Input::Cluster(cluster) => self.on_cluster(now, cluster),
             Input::Opinion { observer, about, state } => self.on_opinion(now, observer, about, state),
             Input::Raft(raft) => self.raft = raft,
-            Input::Astray { node, incarnation } => {
-                self.fresh |= self.astray.insert(node, incarnation) != Some(incarnation);
+            Input::Diverged { node, incarnation } => {
+                self.fresh |= self.diverged.insert(node, incarnation) != Some(incarnation);
             }
             Input::Done { ticket, made } => {
                 self.fresh = true;
@@ -261,12 +261,12 @@ impl Duties {
         for node in cluster.members().keys().filter(|node| fenced(node)) {
             self.fenced_since.entry(*node).or_insert(now);
         }
-        self.lives.retain(|node, _| cluster.member(*node).is_some());
-        self.astray.retain(|node, _| cluster.member(*node).is_some());
+        self.incarnations.retain(|node, _| cluster.member(*node).is_some());
+        self.diverged.retain(|node, _| cluster.member(*node).is_some());
         for member in cluster.members().values() {
-            let life = self.lives.entry(member.id).or_insert((member.incarnation, now));
-            if life.0 != member.incarnation {
-                *life = (member.incarnation, now);
+            let incarnation = self.incarnations.entry(member.id).or_insert((member.incarnation, now));
+            if incarnation.0 != member.incarnation {
+                *incarnation = (member.incarnation, now);
             }
         }
         self.opinions.retain(|(observer, about), _| {
@@ -282,11 +282,11 @@ impl Duties {
         if !known(about) || (!known(observer) && observer != self.me) {
             return;
         }
-        let opinion = self.opinions.entry((observer, about)).or_insert(Opinion { state, since: now, said: now });
+        let opinion = self.opinions.entry((observer, about)).or_insert(Opinion { state, since: now, reported: now });
         if opinion.state != state {
             (opinion.since, self.fresh) = (now, true);
         }
-        (opinion.state, opinion.said) = (state, now);
+        (opinion.state, opinion.reported) = (state, now);
     }
 
     fn work(&mut self, now: Instant) {
@@ -317,20 +317,22 @@ impl Duties {
     fn is_dead(&self, now: Instant, node: NodeId) -> bool {
         let heard = |observer: NodeId| self.own_opinion(observer).is_some_and(|opinion| opinion.state == State::Up);
         let vetoes = |((observer, about), opinion): (&(NodeId, NodeId), &Opinion)| {
-            *about == node && opinion.state == State::Up && now.since(opinion.said) < FRESH * 2 && heard(*observer)
+            *about == node && opinion.state == State::Up && now.since(opinion.reported) < FRESH * 2 && heard(*observer)
         };
-        let of_this_life = |opinion: &Opinion| {
-            self.lives.get(&node).is_some_and(|(_, since)| opinion.since > *since || now >= *since + FIRST_CONTACT)
+        let of_this_incarnation = |opinion: &Opinion| {
+            self.incarnations
+                .get(&node)
+                .is_some_and(|(_, since)| opinion.since > *since || now >= *since + FIRST_CONTACT)
         };
-        let dead = |opinion: &Opinion| opinion.state == State::Dead && of_this_life(opinion);
+        let dead = |opinion: &Opinion| opinion.state == State::Dead && of_this_incarnation(opinion);
         // There is an opinion for each pair of nodes, so they are searched last.
         self.own_opinion(node).is_some_and(dead) && !self.opinions.iter().any(vetoes)
     }
 
     /// Whether a node has had no lease for `long` since it last joined the cluster.
     fn is_unleased(&self, now: Instant, node: NodeId, long: Duration) -> bool {
-        let lives = self.lives.get(&node).is_some_and(|(_, since)| now >= *since + long);
-        lives && self.grantor.unleased(node, now) >= long
+        let incarnations = self.incarnations.get(&node).is_some_and(|(_, since)| now >= *since + long);
+        incarnations && self.grantor.unleased(node, now) >= long
     }
 
     /// Transfers Raft leadership to a voter that more nodes can reach. If the link between two sites is cut, the nodes
@@ -346,8 +348,8 @@ impl Duties {
         let (lost, reached): (Vec<NodeId>, Vec<NodeId>) =
             others.partition(|node| !is_up(*node) && self.is_unleased(now, *node, OUT_OF_REACH));
         let heard = |by: NodeId, node: NodeId| {
-            let says = |opinion: &Opinion| opinion.state == State::Up && now.since(opinion.said) < FRESH * 2;
-            by == node || self.opinions.get(&(by, node)).is_some_and(says)
+            let reports = |opinion: &Opinion| opinion.state == State::Up && now.since(opinion.reported) < FRESH * 2;
+            by == node || self.opinions.get(&(by, node)).is_some_and(reports)
         };
         let reaches_more = |successor: &NodeId| {
             lost.iter().any(|node| heard(*successor, *node)) && reached.iter().all(|node| heard(*successor, *node))
@@ -370,8 +372,8 @@ impl Duties {
             let slot = Slot::Fence(member.id);
             let known = member.id != self.me && member.liveness != Liveness::Fenced;
             let begun = self.grantor.is_being_fenced(member.id, member.incarnation);
-            let is_astray = self.astray.get(&member.id) == Some(&member.incarnation);
-            let is_idle = is_astray || self.is_unleased(now, member.id, UNLEASED);
+            let is_diverged = self.diverged.get(&member.id) == Some(&member.incarnation);
+            let is_idle = is_diverged || self.is_unleased(now, member.id, UNLEASED);
             let due = known && (begun || is_idle || self.is_dead(now, member.id));
             if due && self.grantor.may_fence(member.id, now) && self.slots.is_free(now, slot, cluster.version) {
                 self.grantor.begin_fence(member.id, member.incarnation);

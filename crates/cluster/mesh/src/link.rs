@@ -28,7 +28,7 @@ pub(crate) struct Link {
 #[derive(Debug)]
 pub(crate) struct Session {
     control: Queue<ControlRequest>,
-    parcels: Queue<ParcelRequest>,
+    messages: Queue<ParcelRequest>,
     asks: Mutex<BTreeMap<u64, oneshot::Sender<Answer>>>,
     /// Notified when the other node stops reading the link's streams.
     pub(crate) stuck: Notify,
@@ -37,8 +37,8 @@ pub(crate) struct Session {
 }
 
 impl Session {
-    pub(crate) fn new(control: Queue<ControlRequest>, parcels: Queue<ParcelRequest>, protocol: u32) -> Self {
-        Self { control, parcels, asks: Mutex::default(), stuck: Notify::new(), protocol }
+    pub(crate) fn new(control: Queue<ControlRequest>, messages: Queue<ParcelRequest>, protocol: u32) -> Self {
+        Self { control, messages, asks: Mutex::default(), stuck: Notify::new(), protocol }
     }
 
     /// Delivers a response to its requester, which may have timed out.
@@ -78,7 +78,7 @@ impl Link {
     }
 
     /// Sends a one-way message, or drops it.
-    pub(crate) fn tell(&self, envelope: Envelope, kind: u32, body: Bytes) -> Result<(), Error> {
+    pub(crate) fn cast(&self, envelope: Envelope, kind: u32, body: Bytes) -> Result<(), Error> {
         let session = self.session.load_full().ok_or(Error::Unreachable(self.node))?;
         self.push(&session, envelope, parcel_request::Frame::Tell(Tell { kind, body }))
     }
@@ -105,11 +105,11 @@ impl Link {
     fn push(&self, session: &Session, envelope: Envelope, frame: parcel_request::Frame) -> Result<(), Error> {
         let size = match &frame {
             parcel_request::Frame::Opening(_) => 0,
-            parcel_request::Frame::Tell(tell) => tell.body.len(),
+            parcel_request::Frame::Tell(cast) => cast.body.len(),
             parcel_request::Frame::Ask(ask) => ask.body.len(),
         };
         let Envelope { generation: route_generation, forwarding } = envelope;
-        let pushed = session.parcels.push(ParcelRequest { frame: Some(frame), route_generation, forwarding }, size);
+        let pushed = session.messages.push(ParcelRequest { frame: Some(frame), route_generation, forwarding }, size);
         pushed.map_err(|dropped| match dropped {
             Dropped::Full => Error::Full(self.node),
             Dropped::Closed => Error::Unreachable(self.node),
@@ -134,8 +134,8 @@ pub(crate) struct Question {
 
 impl Question {
     /// Waits for the response.
-    pub(crate) async fn answer(mut self, patience: Duration) -> Result<Bytes, Error> {
-        match tokio::time::timeout(patience, &mut self.answered).await {
+    pub(crate) async fn answer(mut self, timeout: Duration) -> Result<Bytes, Error> {
+        match tokio::time::timeout(timeout, &mut self.answered).await {
             Ok(Ok(Answer { refused: false, body, .. })) => Ok(body),
             Ok(Ok(_)) => Err(Error::Refused(self.to)),
             Ok(Err(_)) => Err(Error::Unreachable(self.to)),

@@ -146,9 +146,9 @@ struct Mute {
 }
 
 impl Mute {
-    /// Counts `said` received bytes and returns whether the wait for the HTTP/2 preface has timed out.
-    fn is_over(&mut self, cx: &mut Context<'_>, said: usize) -> bool {
-        self.owed = self.owed.saturating_sub(said);
+    /// Counts `bytes_read` received bytes and returns whether the wait for the HTTP/2 preface has timed out.
+    fn is_over(&mut self, cx: &mut Context<'_>, bytes_read: usize) -> bool {
+        self.owed = self.owed.saturating_sub(bytes_read);
         self.owed > 0 && self.until.as_mut().poll(cx).is_ready()
     }
 }
@@ -170,9 +170,9 @@ impl AsyncRead for Connection {
         }
         let before = buf.filled().len();
         let polled = Pin::new(&mut self.stream).poll_read(cx, buf);
-        let said = buf.filled().len() - before;
+        let bytes_read = buf.filled().len() - before;
         if let Some(mut mute) = self.mute.take() {
-            if mute.is_over(cx, said) {
+            if mute.is_over(cx, bytes_read) {
                 count_refused("mute");
                 return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
             }

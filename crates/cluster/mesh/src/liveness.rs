@@ -114,7 +114,7 @@ pub struct Totals {
     /// Peers declared dead.
     pub deaths: u64,
     /// Peers declared dead that came back without having restarted or rejoined.
-    pub false_alarms: u64,
+    pub false_positives: u64,
     /// The probes sent to third nodes to ask whether they reach a silent peer.
     pub probes: u64,
     /// How often a third node's report or a SIP response kept a peer from being declared dead.
@@ -252,7 +252,7 @@ impl Liveness {
         if late || now < self.called {
             self.totals.stalls += 1;
             let slept = now < self.called || now.since(self.called) >= SLEPT;
-            self.peers.values_mut().for_each(|peer| peer.begin_anew(now, slept));
+            self.peers.values_mut().for_each(|peer| peer.rejoin(now, slept));
         }
         self.called = now;
     }
@@ -278,12 +278,12 @@ impl Liveness {
             self.totals.strays += 1;
             return;
         };
-        let (before, life) = (peer.state(), peer.incarnation());
+        let (before, instance) = (peer.state(), peer.incarnation());
         peer.on_beat(now, incarnation, rtt);
-        if before == State::Dead && peer.state() == State::Up && life == incarnation {
-            self.totals.false_alarms += 1;
+        if before == State::Dead && peer.state() == State::Up && instance == incarnation {
+            self.totals.false_positives += 1;
         }
-        if (peer.state(), peer.incarnation()) != (before, life) {
+        if (peer.state(), peer.incarnation()) != (before, instance) {
             self.effects.push_back(Effect::Changed { node: from, state: peer.state(), incarnation });
         }
     }

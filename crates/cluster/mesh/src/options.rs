@@ -22,9 +22,9 @@ pub trait SipProbe: Send + Sync + 'static {
 
 /// The probe for a mesh without SIP, which never gets a response.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Nobody;
+pub struct NullProbe;
 
-impl SipProbe for Nobody {
+impl SipProbe for NullProbe {
     fn answers<'a>(&'a self, _: &'a str) -> Boxed<'a, bool> {
         Box::pin(std::future::ready(false))
     }
@@ -83,7 +83,7 @@ impl Options {
             sip: Vec::new(),
             net: Arc::new(Tcp::of(listen)),
             clock: runtime_clock(),
-            sip_probe: Arc::new(Nobody),
+            sip_probe: Arc::new(NullProbe),
             seed: StdRng::from_os_rng().random(),
             waits: Waits::default(),
             runtime: None,

@@ -18,7 +18,7 @@ pub(crate) struct Limit {
 /// The limits of the queue for heartbeats, leases and probes. A peer that leaves a hundred of them unread is stuck.
 pub(crate) const CONTROL: Limit = Limit { messages: 128, bytes: 1 << 20, name: "mesh_control" };
 /// The limits of the queue of inter-node messages to one node.
-pub(crate) const PARCELS: Limit = Limit { messages: 4096, bytes: 16 << 20, name: "mesh" };
+pub(crate) const MESSAGES: Limit = Limit { messages: 4096, bytes: 16 << 20, name: "mesh" };
 
 /// The sending end of the bounded queue in front of a gRPC stream.
 #[derive(Debug)]

@@ -2,7 +2,7 @@
 
 use crate::admit::{Purpose, admit, check_certificate};
 use crate::clocks::wall_ms;
-use crate::connections::Me;
+use crate::connections::LocalIdentity;
 use crate::core::{Core, count_refused};
 use crate::event::Event;
 use crate::inbound::Lane;
@@ -12,7 +12,7 @@ use crate::proto::{
     ControlReply, ControlRequest, Heartbeat, HelloReply, HelloRequest, Identity, JoinReply, JoinRequest, ParcelReply,
     ParcelRequest, RaftReply, RaftRequest, control_reply, control_request, parcel_reply, parcel_request,
 };
-use crate::queue::{self, Answers, CONTROL, PARCELS, Queue};
+use crate::queue::{self, Answers, CONTROL, MESSAGES, Queue};
 use crate::{Reply, forward, joins};
 use raft_store::RaftCall;
 use std::sync::Arc;
@@ -84,7 +84,7 @@ impl Mesh for Service {
         request: Request<Streaming<ControlRequest>>,
     ) -> Result<Response<Self::ControlStream>, Status> {
         let certificate = certificate(&request);
-        let life = self.0.connections.watch_me();
+        let incarnation = self.0.connections.watch_me();
         let mut stream = request.into_inner();
         let Some(control_request::Frame::Opening(from)) = first(&mut stream).await?.frame else {
             return Err(Status::invalid_argument(
@@ -95,7 +95,7 @@ impl Mesh for Service {
         let (replies, outgoing) = queue::queue(CONTROL);
         let opening = control_reply::Frame::Opening(self.0.connections.identity());
         let _fits = replies.push(ControlReply { frame: Some(opening) }, 0);
-        tokio::spawn(until_replaced(life, replaced, control(Arc::clone(&self.0), from, stream, replies)));
+        tokio::spawn(until_replaced(incarnation, replaced, control(Arc::clone(&self.0), from, stream, replies)));
         Ok(Response::new(Answers(outgoing)))
     }
 
@@ -104,19 +104,23 @@ impl Mesh for Service {
         request: Request<Streaming<ParcelRequest>>,
     ) -> Result<Response<Self::ParcelsStream>, Status> {
         let certificate = certificate(&request);
-        let life = self.0.connections.watch_me();
+        let incarnation = self.0.connections.watch_me();
         let mut stream = request.into_inner();
         let Some(parcel_request::Frame::Opening(from)) = first(&mut stream).await?.frame else {
             return Err(Status::invalid_argument(
                 "an inter-node stream must start with the message that identifies its sender",
             ));
         };
-        let replaced = self.open(&from, certificate.as_deref(), Lane::Parcels)?;
-        let (replies, outgoing) = queue::queue(PARCELS);
+        let replaced = self.open(&from, certificate.as_deref(), Lane::Messages)?;
+        let (replies, outgoing) = queue::queue(MESSAGES);
         let opening = parcel_reply::Frame::Opening(self.0.connections.identity());
         let _fits = replies.push(ParcelReply { frame: Some(opening) }, 0);
         let runtime = self.0.receiver_runtime.clone().unwrap_or_else(tokio::runtime::Handle::current);
-        runtime.spawn(until_replaced(life, replaced, parcels(Arc::clone(&self.0), from, stream, replies)));
+        runtime.spawn(until_replaced(
+            incarnation,
+            replaced,
+            serve_messages(Arc::clone(&self.0), from, stream, replies),
+        ));
         Ok(Response::new(Answers(outgoing)))
     }
 }
@@ -141,7 +145,7 @@ impl Service {
     fn open(&self, from: &Identity, certificate: Option<&str>, lane: Lane) -> Result<oneshot::Receiver<()>, Status> {
         let purpose = match lane {
             Lane::Control => Purpose::Control,
-            Lane::Parcels => Purpose::Parcels,
+            Lane::Messages => Purpose::Messages,
         };
         self.admit(from, certificate, purpose)?;
         self.0.inbound.open(from.node, from.incarnation, lane).map_err(|older| {
@@ -175,14 +179,14 @@ async fn first<T>(stream: &mut Streaming<T>) -> Result<T, Status> {
 /// Serves a stream until it ends or is replaced, or this node rejoins the cluster or stops. The client then sees the
 /// stream end and opens another.
 async fn until_replaced(
-    mut life: watch::Receiver<Me>,
+    mut incarnation: watch::Receiver<LocalIdentity>,
     replaced: oneshot::Receiver<()>,
     serve: impl Future<Output = Result<(), Status>>,
 ) {
     tokio::select! {
         _ended = serve => {}
         _ = replaced => {}
-        _ = life.changed() => {}
+        _ = incarnation.changed() => {}
     }
 }
 
@@ -210,7 +214,7 @@ async fn control(
     Ok(())
 }
 
-async fn parcels(
+async fn serve_messages(
     core: Arc<Core>,
     from: Identity,
     mut stream: Streaming<ParcelRequest>,
@@ -218,14 +222,14 @@ async fn parcels(
 ) -> Result<(), Status> {
     while let Some(request) = stream.message().await? {
         // The sender may have been fenced or started a new incarnation since the stream was opened.
-        admit(&core.connections.borrow_me(), &core.tables.cluster(), &from, Some(&from.name), Purpose::Parcels)?;
+        admit(&core.connections.borrow_me(), &core.tables.cluster(), &from, Some(&from.name), Purpose::Messages)?;
         if !core.inbound.is_current(from.node, from.incarnation) {
             return Err(Status::failed_precondition("the node has started a newer incarnation"));
         }
         let envelope = Envelope { generation: request.route_generation, forwarding: request.forwarding };
         match request.frame {
-            Some(parcel_request::Frame::Tell(tell)) => {
-                forward::receive(&core, &from, envelope, (tell.kind, tell.body), None)
+            Some(parcel_request::Frame::Tell(one_way)) => {
+                forward::receive(&core, &from, envelope, (one_way.kind, one_way.body), None)
             }
             Some(parcel_request::Frame::Ask(ask)) => {
                 let reply = Reply::new(ask.id, replies.clone());

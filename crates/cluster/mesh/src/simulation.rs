@@ -16,9 +16,9 @@ use primitives::clock::Instant;
 
 /// A SplitMix64 generator, so that each seed gives a reproducible run.
 #[derive(Debug)]
-struct Chance(u64);
+struct SeededRng(u64);
 
-impl Chance {
+impl SeededRng {
     fn next(&mut self) -> u64 {
         primitives::splitmix::next(&mut self.0)
     }
@@ -44,7 +44,7 @@ enum Message {
     Beat { incarnation: u64, reaches: Vec<NodeId> },
     Echo { incarnation: u64 },
     Ask { about: NodeId, round: u32 },
-    Tell { about: NodeId, round: u32, heard: bool },
+    ProbeReply { about: NodeId, round: u32, heard: bool },
     SipAnswered { about: NodeId },
     Renew { stamp: Instant, incarnation: u64 },
     Grant { stamp: Instant, incarnation: u64, version: u64, sent: u64 },

@@ -167,28 +167,28 @@ fn check_own(
     chain: &[CertificateDer<'_>],
     name: &str,
 ) -> Result<(), Error> {
-    let anew = format!("make one for this node: tandem cluster certs {name}");
+    let reissue = format!("make one for this node: tandem cluster certs {name}");
     let wanted = server_name(Some(name)).ok_or_else(|| {
         cert.unfit(format!("cannot be for {name}, which is not valid in a certificate; rename the node"))
     })?;
-    let (own, between) = chain.split_first().ok_or_else(|| cert.unfit(format!("holds no certificate; {anew}")))?;
+    let (own, between) = chain.split_first().ok_or_else(|| cert.unfit(format!("holds no certificate; {reissue}")))?;
     let Err(error) = verifier.verify_server_cert(own, between, &wanted, &[], UnixTime::now()) else { return Ok(()) };
     let rustls::Error::InvalidCertificate(why) = error else {
-        return Err(cert.unfit(format!("cannot be checked; {anew}")).into());
+        return Err(cert.unfit(format!("cannot be checked; {reissue}")).into());
     };
-    let said = reason(&why);
+    let message = reason(&why);
     #[allow(clippy::wildcard_enum_match_arm, reason = "the enum of rustls is open")]
     Err(match why {
         CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
-            Error::NotInDate(cert.unfit(format!("{said}; {anew}")))
+            Error::NotInDate(cert.unfit(format!("{message}; {reissue}")))
         }
         CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
             Error::NotInDate(cert.unfit("is not valid yet; set the clock of this machine, or wait until it is"))
         }
         CertificateError::UnknownIssuer | CertificateError::BadSignature => {
-            cert.unfit(format!("{said} than that of `ca`; name the files that were made together")).into()
+            cert.unfit(format!("{message} than that of `ca`; name the files that were made together")).into()
         }
-        _ => cert.unfit(format!("{said}; {anew}")).into(),
+        _ => cert.unfit(format!("{message}; {reissue}")).into(),
     })
 }
 
@@ -266,9 +266,9 @@ mod tests {
         make(other.path(), &[subject("fra-1")]).expect("makes");
         make_expired(dir.path(), "old-1");
         let wrong = refused(&files(dir.path(), "lon-1"), "fra-1");
-        let said =
+        let message =
             "lon-1.pem is for lon-1.tandem, not for fra-1.tandem; make one for this node: tandem cluster certs fra-1";
-        assert!(wrong.ends_with(said), "{wrong}");
+        assert!(wrong.ends_with(message), "{wrong}");
         assert!(refused(&files(dir.path(), "old-1"), "old-1").contains("is out of date"));
         let foreign = Files { ca: other.path().join("ca.pem"), ..files(dir.path(), "fra-1") };
         assert!(refused(&foreign, "fra-1").contains("is from a different CA"));
@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn certificates_are_renewed_one_node_after_the_other_and_nobody_is_refused_meanwhile() {
+    async fn rolling_certificate_renewal_refuses_no_node() {
         let dir = tempfile::tempdir().expect("a folder");
         make(dir.path(), &[subject("fra-1"), subject("lon-1")]).expect("makes");
         let nodes = ["fra-1", "lon-1"].map(|name| Certificates::load(files(dir.path(), name), name).expect("loads"));

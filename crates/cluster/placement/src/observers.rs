@@ -50,7 +50,7 @@ mod tests {
     }
 
     #[test]
-    fn our_own_site_is_asked_only_if_nobody_else_is_left() {
+    fn our_own_site_is_asked_only_as_a_last_resort() {
         assert_eq!(asked(&["a", "a", "b", "c"], 3, &[2, 4]), [4]);
         assert_eq!(asked(&["a", "a", "b", "c"], 3, &[2]), [2]);
         assert_eq!(asked(&["a", "b"], 2, &[2]), [0; 0]);

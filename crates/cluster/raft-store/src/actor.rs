@@ -5,7 +5,7 @@ use crate::command::RequestId;
 use crate::renewal::Renewal;
 use crate::replica::Replica;
 use crate::shared::{Message, Queued, Request, Shared, blocking};
-use crate::standstill::Standstill;
+use crate::stall_detector::StallDetector;
 use crate::sweep::Sweep;
 use crate::{identity, leader};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
@@ -31,7 +31,7 @@ pub struct State {
     queue: VecDeque<Queued>,
     busy: bool,
     sweep: Sweep,
-    standstill: Standstill,
+    stall_detector: StallDetector,
     renewal: Renewal,
 }
 
@@ -137,7 +137,7 @@ impl Tables {
     async fn tick(&self, state: &mut State) {
         let shared = &self.shared;
         let raft = shared.core.leadership.borrow().clone();
-        state.standstill.watch(&raft);
+        state.stall_detector.watch(&raft);
         state.renewal.look(shared);
         if let Err(error) = shared.start().await {
             tracing::error!(%error, "tables: failed to join the Raft group");

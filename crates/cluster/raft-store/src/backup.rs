@@ -250,7 +250,7 @@ impl Reader {
             whole.extend_from_slice(&bytes[..=at]);
             bytes = rest;
             self.take(&whole);
-            if self.is_hopeless() {
+            if self.has_failed() {
                 return;
             }
         }
@@ -262,7 +262,7 @@ impl Reader {
 
     /// Whether the backup data read so far is already invalid, so that reading the rest is pointless.
     #[must_use]
-    pub const fn is_hopeless(&self) -> bool {
+    pub const fn has_failed(&self) -> bool {
         self.fault.is_some()
     }
 

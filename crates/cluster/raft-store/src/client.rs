@@ -3,7 +3,7 @@
 use crate::Error;
 use crate::ask::Ask;
 use crate::command::RequestId;
-use crate::envelope::{self, Envelope, Letter};
+use crate::envelope::{self, EncodedRequest, Envelope};
 use crate::outcome::{Answer, Outcome, Reply};
 use crate::raft::{read_frame, write_frame};
 use crate::shared::{Shared, blocking};
@@ -17,7 +17,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
 /// How long a request is retried while there is no sign of a Raft leader.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum wait for a leader that reports the request as pending.
 const LONGEST: Duration = Duration::from_secs(300);
 /// The timeout of one attempt to send a request to the leader. The leader replies sooner, if only with "pending".
@@ -34,7 +34,7 @@ struct Question {
     /// The request's slot in this node's queue of proposed changes, held until the request is handed to the leader.
     place: Option<OwnedSemaphorePermit>,
     /// The request's wire form, once encoded.
-    letter: Option<Letter>,
+    letter: Option<EncodedRequest>,
     /// Whether the leader has received the request.
     pending: bool,
 }
@@ -56,7 +56,7 @@ pub(crate) fn ask_as(
         let id = key.map_or_else(|| shared.next_id(), |key| key.0);
         ask.check()?;
         let began = Instant::now();
-        let mut hope = began + PATIENCE;
+        let mut deadline = began + TIMEOUT;
         let mut question = Question { id, ask: Arc::new(ask), place, letter: None, pending: false };
         loop {
             let answer = try_once(shared, &mut question).await;
@@ -71,14 +71,14 @@ pub(crate) fn ask_as(
                     return Ok(reply.outcome);
                 }
                 Err(error @ Error::Pending) => {
-                    hope = (Instant::now() + PATIENCE).min(began + LONGEST);
+                    deadline = (Instant::now() + TIMEOUT).min(began + LONGEST);
                     error
                 }
                 // Retry: another node may be the leader, or this one may soon be.
                 Err(error @ Error::NoQuorum(_)) => error,
                 Err(error) => return Err(error),
             };
-            if Instant::now() >= hope {
+            if Instant::now() >= deadline {
                 return Err(error);
             }
             let mut leadership = shared.core.leadership.subscribe();
@@ -109,12 +109,12 @@ async fn forward(shared: &Shared, leader: NodeId, address: &str, question: &mut 
         None => write(shared, question.id, &question.ask).await?,
     };
     match question.letter.insert(letter) {
-        Letter::Whole(body) => call(shared, leader, address, body.clone()).await,
-        Letter::Parts(_) if question.pending => {
+        EncodedRequest::Whole(body) => call(shared, leader, address, body.clone()).await,
+        EncodedRequest::Parts(_) if question.pending => {
             let again = write_frame(&Envelope::Again { id: question.id }, &[])?;
             call(shared, leader, address, again).await
         }
-        Letter::Parts(parts) => {
+        EncodedRequest::Parts(parts) => {
             let mut answer = Err(Error::NoQuorum("nothing was sent".into()));
             for part in parts.iter() {
                 answer = call(shared, leader, address, part.clone()).await;
@@ -129,12 +129,12 @@ async fn forward(shared: &Shared, leader: NodeId, address: &str, question: &mut 
 
 /// Encodes a request for sending to the Raft leader. This is async because encoding a document of many megabytes must
 /// not delay SIP messages.
-async fn write(shared: &Shared, id: RequestId, ask: &Arc<Ask>) -> Result<Letter, Error> {
+async fn write(shared: &Shared, id: RequestId, ask: &Arc<Ask>) -> Result<EncodedRequest, Error> {
     if !ask.is_revision() {
-        return Letter::write(id, ask);
+        return EncodedRequest::write(id, ask);
     }
     let ask = Arc::clone(ask);
-    blocking(&shared.core.replica, move || Letter::write(id, &ask)).await
+    blocking(&shared.core.replica, move || EncodedRequest::write(id, &ask)).await
 }
 
 async fn call(shared: &Shared, leader: NodeId, address: &str, body: Bytes) -> Result<Reply, Error> {
@@ -174,7 +174,7 @@ pub(crate) fn serve(shared: &Arc<Shared>, from: NodeId, body: Bytes) -> BoxFutur
                 Err(error) => Err(error),
             },
         };
-        write_frame(&answer.map_err(Error::told), &[])
+        write_frame(&answer.map_err(Error::for_wire), &[])
     })
 }
 
@@ -190,7 +190,7 @@ async fn read_and_serve(shared: Arc<Shared>, id: RequestId, whole: Bytes) -> Res
 async fn see(shared: &Shared, index: u64) -> bool {
     let mut applied = shared.core.replica.applied.subscribe();
     let seen = applied.wait_for(|applied| *applied >= index);
-    let in_time = tokio::time::timeout(PATIENCE, seen).await.is_ok();
+    let in_time = tokio::time::timeout(TIMEOUT, seen).await.is_ok();
     if !in_time {
         tracing::warn!(index, "tables: a change is committed but not yet applied on this node");
     }

@@ -2,11 +2,11 @@
 
 use crate::Error;
 use crate::priority::give_way;
-use schema::{Change, Row, RowKey, Step, Tables};
+use schema::{Change, Row, RowDiff, RowKey, Tables};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A callback that receives each step of a diff. Returning an error stops the iteration.
-pub(crate) type Take<'t> = &'t mut dyn FnMut(&Step) -> Result<(), Error>;
+pub(crate) type Take<'t> = &'t mut dyn FnMut(&RowDiff) -> Result<(), Error>;
 
 /// The difference between two states of the tables, as a series of steps that each change one row. The step for a
 /// routing plan or rate deck comes before the steps for its routes or rates; otherwise the order does not matter.
@@ -45,8 +45,8 @@ fn walk(from: &Tables, to: &Tables, take: Take<'_>) -> Result<(), Error> {
 /// A diff recorded while applying a change. Its cost depends on the rows changed, not on the size of the tables.
 #[derive(Debug, Default)]
 pub(crate) struct Delta {
-    there: Vec<Step>,
-    back: Vec<Step>,
+    there: Vec<RowDiff>,
+    back: Vec<RowDiff>,
 }
 
 impl Difference for Delta {
@@ -73,7 +73,7 @@ impl Delta {
 
     /// The added or modified rows.
     pub(crate) fn rows(&self) -> impl Iterator<Item = &Row> {
-        self.there.iter().filter_map(Step::row)
+        self.there.iter().filter_map(RowDiff::row)
     }
 
     /// The change without its no-ops.
@@ -88,12 +88,12 @@ impl Delta {
     }
 }
 
-fn change(steps: Vec<Step>) -> Change {
+fn change(steps: Vec<RowDiff>) -> Change {
     let mut change = Change::default();
     for step in steps {
         match step {
-            Step::Added(row) | Step::Changed(row) => change.put.push(row),
-            Step::Gone(key, _) => change.delete.push(key),
+            RowDiff::Added(row) | RowDiff::Changed(row) => change.put.push(row),
+            RowDiff::Gone(key, _) => change.delete.push(key),
         }
     }
     change
@@ -108,11 +108,11 @@ pub(crate) struct Counts {
 }
 
 impl Counts {
-    pub(crate) const fn add(&mut self, step: &Step) {
+    pub(crate) const fn add(&mut self, step: &RowDiff) {
         match step {
-            Step::Added(_) => self.added += 1,
-            Step::Changed(_) => self.changed += 1,
-            Step::Gone(_, with_it) => self.deleted += 1 + *with_it,
+            RowDiff::Added(_) => self.added += 1,
+            RowDiff::Changed(_) => self.changed += 1,
+            RowDiff::Gone(_, with_it) => self.deleted += 1 + *with_it,
         }
     }
 
@@ -142,17 +142,17 @@ pub(crate) fn make(tables: &mut Tables, change: &Change) -> Delta {
         match (was.map(|row| *row), tables.get(&key)) {
             (None, None) => {}
             (None, Some(row)) => {
-                delta.there.push(Step::Added(row));
-                delta.back.push(Step::Gone(key, 0));
+                delta.there.push(RowDiff::Added(row));
+                delta.back.push(RowDiff::Gone(key, 0));
             }
             (Some(was), None) => {
-                delta.there.push(Step::Gone(key, 0));
-                delta.back.push(Step::Added(was));
+                delta.there.push(RowDiff::Gone(key, 0));
+                delta.back.push(RowDiff::Added(was));
             }
             (Some(was), Some(row)) => {
                 if was != row {
-                    delta.there.push(Step::Changed(row));
-                    delta.back.push(Step::Changed(was));
+                    delta.there.push(RowDiff::Changed(row));
+                    delta.back.push(RowDiff::Changed(was));
                 }
             }
         }
@@ -179,21 +179,21 @@ fn touched(tables: &Tables, change: &Change) -> BTreeSet<RowKey> {
 
 /// Removes the steps that delete the routes of a deleted plan or the rates of a deleted deck. Deleting the plan or deck
 /// implies them, so they are counted with it instead of listed.
-fn without_bodies(steps: &mut Vec<Step>) {
-    let gone = |step: &Step| if let Step::Gone(key, _) = step { Some(key.clone()) } else { None };
+fn without_bodies(steps: &mut Vec<RowDiff>) {
+    let gone = |step: &RowDiff| if let RowDiff::Gone(key, _) = step { Some(key.clone()) } else { None };
     let owns = |key: &RowKey| matches!(key, RowKey::Plan(_) | RowKey::Deck(_));
     let mut owners: BTreeMap<RowKey, u64> = steps.iter().filter_map(gone).filter(owns).map(|key| (key, 0)).collect();
     if owners.is_empty() {
         return;
     }
     steps.retain(|step| {
-        let Step::Gone(key, _) = step else { return true };
+        let RowDiff::Gone(key, _) = step else { return true };
         let Some(count) = owner(key).and_then(|owner| owners.get_mut(&owner)) else { return true };
         *count += 1;
         false
     });
     for step in steps {
-        if let Step::Gone(key, with_it) = step
+        if let RowDiff::Gone(key, with_it) = step
             && let Some(count) = owners.get(&*key)
         {
             *with_it = *count;
@@ -224,7 +224,7 @@ mod tests {
 
     fn steps(difference: &dyn Difference) -> [Change; 2] {
         let (mut there, mut back) = (Vec::new(), Vec::new());
-        let mut collect = |step: &Step| {
+        let mut collect = |step: &RowDiff| {
             there.push(step.clone());
             Ok(())
         };

@@ -28,12 +28,12 @@ pub(crate) enum Envelope {
 }
 
 /// A request to the Raft leader, encoded as one or more messages. It is kept so that retries need not encode it again.
-pub(crate) enum Letter {
+pub(crate) enum EncodedRequest {
     Whole(Bytes),
     Parts(Vec<Bytes>),
 }
 
-impl Letter {
+impl EncodedRequest {
     pub(crate) fn write(id: RequestId, ask: &Ask) -> Result<Self, Error> {
         let body = write_frame(&Envelope::Whole { id, ask: Box::new(ask.clone()) }, &[ask.body()])?;
         if body.len() <= PART {

@@ -21,7 +21,7 @@ use crate::replica::Replica;
 use crate::shared::{Shared, blocking};
 use crate::store::Engine;
 use crate::{EditReply, EditRequest, IdempotencyKey};
-use crate::{Error, Options, Transport, client, identity, limits, older, overtaken};
+use crate::{Error, Options, Transport, client, compatibility, identity, limits, overtaken};
 use arc_swap::Guard;
 use futures_util::future::BoxFuture;
 use placement::Cluster;
@@ -33,7 +33,7 @@ use std::time::Duration;
 use tokio::sync::OwnedSemaphorePermit;
 
 /// Timeout for this node to catch up with a revision that the leader has.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A handle for reading the published view of the tables and proposing changes. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -155,7 +155,7 @@ impl Handle {
     /// # Errors
     /// [`Error::Edit`] with the reasons, [`Error::Older`] during an upgrade, or as [`Handle::propose`].
     pub async fn edit(&self, request: EditRequest, key: Option<IdempotencyKey>) -> Result<EditReply, Error> {
-        older::all_know_edits(&self.cluster())?;
+        compatibility::all_know_edits(&self.cluster())?;
         let key = key.filter(|_| !request.dry_run);
         client::ask_as(&self.shared, key, Ask::Edit(request), Some(self.place()?)).await?.edited()
     }
@@ -178,7 +178,7 @@ impl Handle {
         apply: Apply,
         key: Option<IdempotencyKey>,
     ) -> Result<Applied, Error> {
-        key.map_or(Ok(()), |_| older::all_know_edits(&self.cluster()))?;
+        key.map_or(Ok(()), |_| compatibility::all_know_edits(&self.cluster()))?;
         let Apply { prune, dry_run, by, expect, since } = apply;
         let (mut document, since, replica) = (document, Arc::new(since), &self.shared.core.replica);
         loop {
@@ -297,7 +297,7 @@ impl Handle {
     async fn reach(&self, revision: Revision) -> Result<(), Error> {
         let mut applied = self.shared.core.replica.applied.subscribe();
         let reached = applied.wait_for(|_| self.revision() >= revision);
-        let in_time = tokio::time::timeout(PATIENCE, reached).await.is_ok();
+        let in_time = tokio::time::timeout(TIMEOUT, reached).await.is_ok();
         if in_time { Ok(()) } else { Err(Error::Behind) }
     }
 

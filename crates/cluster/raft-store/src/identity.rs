@@ -46,7 +46,7 @@ pub(crate) async fn rescue(shared: &Shared) -> Result<Identity, Error> {
     let identity = shared.identity.lock().clone().ok_or(Error::NotFounded)?;
     if shared.core.replica.summary().applied.is_none() {
         let why = "the leader has not sent its copy yet; the previous tables are saved in a file in `data_dir`";
-        return Err(Error::Astray(why.to_owned()));
+        return Err(Error::Diverged(why.to_owned()));
     }
     shared.core.apply_rest().await?;
     let cluster = shared.core.replica.publisher.cluster();

@@ -3,11 +3,11 @@
 use crate::Error;
 use crate::ask::Ask;
 use crate::command::{Command, Made, RequestId};
-use crate::limits::ENTRY;
-use crate::older::{
+use crate::compatibility::{
     all_can_apply, all_keep_incidents, all_keep_logins, all_keep_tokens, may_join_with, may_join_with_blocks,
     may_join_with_logins,
 };
+use crate::limits::ENTRY;
 use crate::outcome::{Outcome, Reply};
 use crate::piece::{Pieces, Staged, UNDER_WAY, sent};
 use crate::plan::{NewRevision, Plan, Planned, plan};
@@ -38,7 +38,7 @@ pub(crate) fn serve(
     place: Option<OwnedSemaphorePermit>,
 ) -> BoxFuture<'_, Result<Reply, Error>> {
     Box::pin(async move {
-        let running = shared.running().map_err(Error::told)?;
+        let running = shared.running().map_err(Error::for_wire)?;
         let work = async {
             if ask.is_revision() {
                 queued(shared, id, ask, place).await
@@ -52,7 +52,7 @@ pub(crate) fn serve(
 
 /// Handles a requester's repeated query for the result of a request that is already queued.
 pub(crate) async fn again(shared: &Shared, id: RequestId) -> Result<Reply, Error> {
-    let running = shared.running().map_err(Error::told)?;
+    let running = shared.running().map_err(Error::for_wire)?;
     let waiting = shared.waiting.lock().get(&id).cloned();
     let unknown = || Error::NoQuorum("the leader no longer has the pending request".into());
     in_time(&running, wait(waiting.ok_or_else(unknown)?)).await
@@ -61,7 +61,7 @@ pub(crate) async fn again(shared: &Shared, id: RequestId) -> Result<Reply, Error
 /// Runs `work` and returns its result, or "pending" if it does not finish within the reply timeout.
 async fn in_time(running: &Running, work: impl Future<Output = Result<Reply, Error>>) -> Result<Reply, Error> {
     match tokio::time::timeout(PENDING, work).await {
-        Ok(answer) => answer.map_err(Error::told),
+        Ok(answer) => answer.map_err(Error::for_wire),
         // Raft does not answer while the disk hangs.
         Err(_) if tokio::time::timeout(CONFIRMED, running.is_confirmed()).await.unwrap_or(false) => Err(Error::Pending),
         Err(_) => Err(Error::NoQuorum(format!("node {} is the leader but has no quorum", running.me))),

@@ -36,8 +36,8 @@ fn check_row(row: &Row, limit: usize, document: Option<&Document>) -> Result<(),
         return Ok(());
     }
     let what = format!("it has {} MB, but the limit for a row is {}", bytes >> 20, limit >> 20);
-    let mend = "write it as several rows".to_owned();
-    Err(Error::Refused(vec![schema::Error::of_row(row.key(), what, mend, document)]))
+    let hint = "write it as several rows".to_owned();
+    Err(Error::Refused(vec![schema::Error::of_row(row.key(), what, hint, document)]))
 }
 
 /// Rejects an overlong author or comment, since both are stored in every node's history and log.
@@ -89,8 +89,8 @@ pub(crate) fn portions<T: Serialize>(items: Vec<T>, most: usize) -> Vec<Vec<T>> 
 /// release cannot read.
 pub(crate) fn too_long_for_older(key: RowKey, bytes: usize) -> Error {
     let what = format!("it is {} MB when encoded, which nodes of an older release cannot accept", bytes >> 20);
-    let mend = "upgrade all nodes first, or write it as several rows".to_owned();
-    Error::Refused(vec![schema::Error::Row { key, what, mend }])
+    let hint = "upgrade all nodes first, or write it as several rows".to_owned();
+    Error::Refused(vec![schema::Error::Row { key, what, hint }])
 }
 
 /// The total number of values in a row's lists.
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn portions_have_all_items_in_their_order_and_are_as_long_as_said() {
+    fn portions_keep_item_order_and_have_the_requested_length() {
         let items: Vec<String> = (0..100).map(|at| "x".repeat(at)).collect();
         let cut = portions(items.clone(), 120);
         assert!(cut.iter().all(|some| some.len() == 1 || length(some) <= 121));
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_for_a_comment_is_refused_and_says_what_fits() {
+    fn an_invalid_comment_is_refused_with_a_hint() {
         let by = |who: usize, comment: usize| Signature {
             who: "w".repeat(who),
             token: String::new(),

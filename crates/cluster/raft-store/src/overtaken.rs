@@ -11,7 +11,7 @@ use schema::{Change, Row, RowKey};
 use std::collections::BTreeSet;
 
 /// The most rows listed in the error for a document that would revert later changes.
-const TOLD: usize = 20;
+const MAX_LISTED: usize = 20;
 
 /// The newest revision at which the tables had this digest.
 pub(crate) fn revision_of(history: &[RevisionInfo], digest: u64) -> Option<Revision> {
@@ -49,12 +49,12 @@ pub(crate) fn since(replica: &Replica, view: &View, change: &Change, since: Revi
                 owner(key).filter(|owner| deleted.contains(owner)).iter().for_each(&mut note);
             }
         })?;
-        if open.is_empty() || found.len() > TOLD {
+        if open.is_empty() || found.len() > MAX_LISTED {
             break;
         }
     }
-    if found.len() > TOLD {
-        found.truncate(TOLD);
+    if found.len() > MAX_LISTED {
+        found.truncate(MAX_LISTED);
         found.push("and more".to_owned());
     }
     Ok(found)

@@ -349,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn a_piece_that_is_not_whole_is_refused_whatever_it_says_of_itself() {
+    fn an_incomplete_chunk_is_refused_regardless_of_its_header() {
         let packed = pack(json());
         for end in [HEADER, HEADER + 1, packed.len() / 2, packed.len() - 1] {
             assert!(read(&packed[..end]).is_err(), "{end} bytes");

@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn a_thread_has_a_low_priority_as_long_as_it_says_and_not_longer() {
+    fn a_thread_has_a_low_priority_only_for_the_requested_time() {
         let before = (nice(), slice(0));
         {
             let _low = LowPriority::begin();

@@ -86,7 +86,7 @@ pub(crate) fn forget_revisions(batch: &mut Batch, first: Revision, oldest: Revis
 
 /// The rows of a change that is in the history.
 pub(crate) fn change(engine: &Engine, revision: Revision) -> Result<Change, Error> {
-    ledger::read(engine, revision, ledger::Way::There)
+    ledger::read(engine, revision, ledger::ChangeDirection::There)
 }
 
 /// Passes the keys of a past change to `take`, chunk by chunk: upserted keys, then deleted ones.
@@ -96,7 +96,7 @@ pub(crate) fn keys(
     mut take: impl FnMut(&[RowKey], &[RowKey]),
 ) -> Result<(), Error> {
     let mut number = 0;
-    while let Some(piece) = ledger::piece(engine, revision, ledger::Way::There, number)? {
+    while let Some(piece) = ledger::piece(engine, revision, ledger::ChangeDirection::There, number)? {
         let put: Vec<RowKey> = piece.put.iter().map(Row::key).collect();
         take(&put, &piece.delete);
         number += 1;
@@ -106,7 +106,7 @@ pub(crate) fn keys(
 
 /// The change that undoes a revision.
 pub(crate) fn inverse(engine: &Engine, revision: Revision) -> Result<Change, Error> {
-    ledger::read(engine, revision, ledger::Way::Back)
+    ledger::read(engine, revision, ledger::ChangeDirection::Back)
 }
 
 /// Deletes a row, including a plan's routes or a deck's rates, as in [`schema::Tables::delete`].

@@ -47,8 +47,8 @@ pub type Answering = Pin<Box<dyn Future<Output = Result<Bytes, Unreachable>> + S
 
 /// Carries Raft's messages to other nodes.
 pub trait Transport: Send + Sync + 'static {
-    /// Calls the node at `address` (gRPC host and port), with timeout `patience`.
-    fn call(&self, to: NodeId, address: &str, call: RaftCall, body: Bytes, patience: Duration) -> Answering;
+    /// Calls the node at `address` (gRPC host and port), with timeout `timeout`.
+    fn call(&self, to: NodeId, address: &str, call: RaftCall, body: Bytes, timeout: Duration) -> Answering;
 }
 
 /// Why a node could not be reached.

@@ -1,10 +1,10 @@
 //! Reads a partner's CDR file, for reconciliation with our own CDRs.
 
-use super::cells::{Cells, Told};
+use super::cells::{AlreadyReported, Cells};
 use super::columns::{Column, Layout, words};
 use super::dates::{Dates, Stamp};
+use super::file_errors::FileErrors;
 use super::list::Report;
-use super::mistakes::Mistakes;
 use super::money::{Money, Unit, may_part_thousands, money};
 use super::preview::Answer;
 use super::sheet::{Form, Sheet, reader};
@@ -116,9 +116,9 @@ impl CallForm {
         self.list
     }
 
-    fn call(&mut self, cells: &Cells<'_>, mistakes: &mut Mistakes) -> Result<(), Told> {
-        let duration_ms = cells.get(self.duration, mistakes, |text| self.duration_ms(text))?.unwrap_or(0);
-        let amount = cells.get(AMOUNT, mistakes, |text| self.amount(text))?.unwrap_or(0);
+    fn call(&mut self, cells: &Cells<'_>, errors: &mut FileErrors) -> Result<(), AlreadyReported> {
+        let duration_ms = cells.get(self.duration, errors, |text| self.duration_ms(text))?.unwrap_or(0);
+        let amount = cells.get(AMOUNT, errors, |text| self.amount(text))?.unwrap_or(0);
         for text in [self.duration, AMOUNT].map(|field| cells.text(field)) {
             self.has_decimal_comma |= text.rfind(',') > text.rfind('.');
             if may_part_thousands(text, Some(DecimalSign::Comma)) {
@@ -129,12 +129,12 @@ impl CallForm {
             self.list.unanswered += 1;
             return Ok(());
         }
-        cells.get(CURRENCY, mistakes, |text| self.note_currency(text))?;
-        let called = cells.need(CALLED, mistakes, digits)?;
+        cells.get(CURRENCY, errors, |text| self.note_currency(text))?;
+        let called = cells.need(CALLED, errors, digits)?;
         // A partner that bills an unanswered call has no answer time for it.
         let field = if self.time == ANSWER && cells.text(ANSWER).is_empty() { START } else { self.time };
         let field = if cells.layout.place(field).is_some() { field } else { self.time };
-        let (time, stamp) = cells.need(field, mistakes, |text| self.time(cells.text(DATE), text))?;
+        let (time, stamp) = cells.need(field, errors, |text| self.time(cells.text(DATE), text))?;
         let caller = digits(cells.text(CALLER)).unwrap_or_default();
         let amount = cells.layout.place(AMOUNT).map(|_| amount);
         self.list.calls.push(PartnerCall { line: cells.line(), time, caller, called, duration_ms, amount });
@@ -290,12 +290,12 @@ impl Form for CallForm {
         self.decimal = profile.decimal;
     }
 
-    fn check(&mut self, layout: &Layout, mistakes: &mut Mistakes) {
+    fn check(&mut self, layout: &Layout, errors: &mut FileErrors) {
         let mut choose = |fields: [usize; 4], name: &str| {
             let mapped = fields.into_iter().find(|field| *field != DATE && layout.is_explicit(*field));
             mapped.or_else(|| fields.into_iter().find(|field| layout.place(*field).is_some())).unwrap_or_else(|| {
-                let mend = format!("map one with --column HEADER={name}");
-                mistakes.line(layout.line, format!("no column holds the calls' {name}"), mend);
+                let hint = format!("map one with --column HEADER={name}");
+                errors.line(layout.line, format!("no column holds the calls' {name}"), hint);
                 0
             })
         };
@@ -309,38 +309,38 @@ impl Form for CallForm {
         let Some((place, header)) = layout.place(AMOUNT).zip(layout.header(AMOUNT)) else { return };
         self.amount_unit = Unit::of_header(header);
         if mentions_minutes(header) && !layout.is_explicit(AMOUNT) {
-            let mend = format!("use {} or {}", layout.ignore_option(place), layout.map_option(place, "amount"));
-            mistakes.cell(layout.line, place, header, "this may be a rate and not the call's charge".into(), mend);
+            let hint = format!("use {} or {}", layout.ignore_option(place), layout.map_option(place, "amount"));
+            errors.cell(layout.line, place, header, "this may be a rate and not the call's charge".into(), hint);
         }
     }
 
-    fn row(&mut self, cells: &Cells<'_>, mistakes: &mut Mistakes) {
-        // An error is already in `mistakes`.
-        let _ = self.call(cells, mistakes);
+    fn row(&mut self, cells: &Cells<'_>, errors: &mut FileErrors) {
+        // An error is already in `errors`.
+        let _ = self.call(cells, errors);
     }
 
     fn rows(&self) -> usize {
         self.list.calls.len()
     }
 
-    fn finish(&mut self, report: Report, mistakes: &mut Mistakes) {
+    fn finish(&mut self, report: Report, errors: &mut FileErrors) {
         self.list.report = report;
         if let Some(line) = self.grouped_line.filter(|_| self.has_decimal_comma && self.decimal.is_none()) {
             let what = "a point may separate thousands here, because other numbers have a decimal comma";
-            mistakes.line(line, what.into(), "save the file without thousands separators".into());
+            errors.line(line, what.into(), "save the file without thousands separators".into());
         }
         let order = self.dates.order();
         for (call, stamp) in self.list.calls.iter_mut().zip(&self.stamps) {
             let Some(stamp) = stamp else { continue };
             let time = stamp.begin(order.unwrap_or(DateOrder::DayFirst), self.dates.zone.as_ref());
             let Some(time) = time.filter(|_| order.is_some() || !stamp.is_ambiguous()) else {
-                let mend = "choose with --dates day-first or --dates month-first";
-                mistakes.line(
+                let hint = "choose with --dates day-first or --dates month-first";
+                errors.line(
                     call.line,
                     "the date is ambiguous: the day or the month may come first".into(),
-                    mend.into(),
+                    hint.into(),
                 );
-                return mistakes.offer(Answer::each("dates", &["day-first", "month-first"]));
+                return errors.offer(Answer::each("dates", &["day-first", "month-first"]));
             };
             call.time = time;
         }

@@ -1,7 +1,7 @@
 //! Access to the cells of one CSV record by field, with error reporting.
 
 use super::columns::Layout;
-use super::mistakes::Mistakes;
+use super::file_errors::FileErrors;
 use super::record::Record;
 use super::values::{Problem, Read, problem};
 use std::fmt::Display;
@@ -20,7 +20,7 @@ pub(super) fn is_struck(text: &str) -> bool {
 }
 
 /// The error for a row whose problems have already been reported.
-pub(super) struct Told;
+pub(super) struct AlreadyReported;
 
 /// The cells of a record, indexed by the import format's columns.
 pub(super) struct Cells<'r> {
@@ -43,23 +43,23 @@ impl Cells<'_> {
     pub(super) fn get<T>(
         &self,
         column: usize,
-        mistakes: &mut Mistakes,
+        errors: &mut FileErrors,
         read: impl FnOnce(&str) -> Read<T>,
-    ) -> Result<Option<T>, Told> {
-        self.read(self.layout.place(column), mistakes, read, &NOTHING)
+    ) -> Result<Option<T>, AlreadyReported> {
+        self.read(self.layout.place(column), errors, read, &NOTHING)
     }
 
     /// Like [`Cells::need`], for one of several columns of a field.
     pub(super) fn need_at<T>(
         &self,
         place: usize,
-        mistakes: &mut Mistakes,
+        errors: &mut FileErrors,
         read: impl FnOnce(&str) -> Read<T>,
-    ) -> Result<T, Told> {
-        self.read(Some(place), mistakes, read, &[])?.ok_or_else(|| {
+    ) -> Result<T, AlreadyReported> {
+        self.read(Some(place), errors, read, &[])?.ok_or_else(|| {
             let header = &self.layout.headers[place];
-            mistakes.cell(self.line(), place, header, "the cell is empty".into(), "fill it in".into());
-            Told
+            errors.cell(self.line(), place, header, "the cell is empty".into(), "fill it in".into());
+            AlreadyReported
         })
     }
 
@@ -67,10 +67,10 @@ impl Cells<'_> {
     fn read<T>(
         &self,
         place: Option<usize>,
-        mistakes: &mut Mistakes,
+        errors: &mut FileErrors,
         read: impl FnOnce(&str) -> Read<T>,
         nothing: &[&str],
-    ) -> Result<Option<T>, Told> {
+    ) -> Result<Option<T>, AlreadyReported> {
         let Some(place) = place else { return Ok(None) };
         let text = self.record.field(place).unwrap_or_default();
         if text.is_empty() {
@@ -86,10 +86,10 @@ impl Cells<'_> {
         match read {
             Ok(value) => Ok(Some(value)),
             Err(_) if nothing.iter().any(|word| word.eq_ignore_ascii_case(text)) => Ok(None),
-            Err(Problem { what, mend, answers }) => {
-                mistakes.cell(self.line(), place, &self.layout.headers[place], what, mend);
-                mistakes.offer(answers);
-                Err(Told)
+            Err(Problem { what, hint, answers }) => {
+                errors.cell(self.line(), place, &self.layout.headers[place], what, hint);
+                errors.offer(answers);
+                Err(AlreadyReported)
             }
         }
     }
@@ -98,29 +98,29 @@ impl Cells<'_> {
     pub(super) fn need<T>(
         &self,
         column: usize,
-        mistakes: &mut Mistakes,
+        errors: &mut FileErrors,
         read: impl FnOnce(&str) -> Read<T>,
-    ) -> Result<T, Told> {
-        if let Some(value) = self.read(self.layout.place(column), mistakes, read, &[])? {
+    ) -> Result<T, AlreadyReported> {
+        if let Some(value) = self.read(self.layout.place(column), errors, read, &[])? {
             return Ok(value);
         }
-        self.wrong(column, mistakes, "the cell is empty", "fill it in");
-        Err(Told)
+        self.wrong(column, errors, "the cell is empty", "fill it in");
+        Err(AlreadyReported)
     }
 
     /// Reports a row whose key already appeared on an earlier line.
-    pub(super) fn twice(&self, column: usize, mistakes: &mut Mistakes, key: impl Display, first: u32) {
+    pub(super) fn twice(&self, column: usize, errors: &mut FileErrors, key: impl Display, first: u32) {
         let what = format!("{key} is a duplicate of line {first}");
-        self.wrong(column, mistakes, what, "remove one of the lines");
+        self.wrong(column, errors, what, "remove one of the lines");
     }
 
     /// Reports an error in this column's cell that results from its combination with other cells.
-    pub(super) fn wrong(&self, column: usize, mistakes: &mut Mistakes, what: impl Display, mend: &str) {
+    pub(super) fn wrong(&self, column: usize, errors: &mut FileErrors, what: impl Display, hint: &str) {
         match self.layout.place(column) {
             Some(place) => {
-                mistakes.cell(self.line(), place, &self.layout.headers[place], what.to_string(), mend.into());
+                errors.cell(self.line(), place, &self.layout.headers[place], what.to_string(), hint.into());
             }
-            None => mistakes.line(self.line(), what.to_string(), mend.into()),
+            None => errors.line(self.line(), what.to_string(), hint.into()),
         }
     }
 }

@@ -30,8 +30,8 @@ pub(super) fn codes_with(text: &str, country: &str, dash: Option<Dash>) -> Read<
     }
     let text = &*whole(text);
     if is_shortened(text) {
-        let mend = "format the column as text and save it again, or import the workbook itself";
-        return problem(format!("{text:?} is in scientific notation and has lost digits"), mend);
+        let hint = "format the column as text and save it again, or import the workbook itself";
+        return problem(format!("{text:?} is in scientific notation and has lost digits"), hint);
     }
     if let Some(whole) = grouped(text).filter(|_| country.is_empty()) {
         // Only 1 and 7 are one-digit country codes, so the comma is a spreadsheet's thousands separator.
@@ -100,8 +100,8 @@ fn part_of(part: &str, country: &str, dash: Option<Dash>, codes: &mut Codes) -> 
         _ => false,
     };
     if !is_one {
-        let mend = "separate prefixes with commas, and remove spaces inside them";
-        return problem(format!("{part:?} can be one prefix or several"), mend);
+        let hint = "separate prefixes with commas, and remove spaces inside them";
+        return problem(format!("{part:?} can be one prefix or several"), hint);
     }
     let text = runs.concat();
     match text.split_once('-') {

@@ -1,7 +1,7 @@
 //! The header of a file: which column holds which field.
 
 use super::currency;
-use super::mistakes::{Mistakes, begin};
+use super::file_errors::{FileErrors, begin};
 use super::preview::Answer;
 use super::record::Record;
 use super::values::{Read, problem};
@@ -276,44 +276,44 @@ impl Layout {
         header: &Record,
         settle: fn(&mut Self),
         given: &[usize],
-        mistakes: &mut Mistakes,
+        errors: &mut FileErrors,
     ) -> Self {
         let mut layout = Self { places: vec![None; schema.columns.len()], line: header.line, ..Self::default() };
         let text = |place: usize| header.field(place).unwrap_or_default();
         layout.headers = (0..header.len()).map(|place| text(place).to_owned()).collect();
         if layout.headers.iter().skip(MAX_COLUMNS).any(|text| !text.is_empty()) {
-            mistakes.fatal(header.line, &format!("the header has more than {MAX_COLUMNS} columns"), "remove some");
+            errors.fatal(header.line, &format!("the header has more than {MAX_COLUMNS} columns"), "remove some");
         }
         layout.headers.truncate(MAX_COLUMNS);
         for place in 0..layout.headers.len() {
             let mapped = schema.by_number(place).or_else(|| schema.by_header(text(place)));
             layout.explicit.extend(mapped.map(|_| place));
             match mapped.unwrap_or_else(|| schema.by_spelling(text(place))) {
-                Found::Column(column) => layout.assign(column, place, &schema.columns[column], mistakes),
+                Found::Column(column) => layout.assign(column, place, &schema.columns[column], errors),
                 Found::Ignored => {}
                 Found::Nothing if text(place).is_empty() => layout.unnamed.push(place),
                 Found::Nothing => layout.unmapped.push(place),
             }
         }
         settle(&mut layout);
-        layout.report_missing(schema, given, mistakes);
+        layout.report_missing(schema, given, errors);
         layout
     }
 
-    fn assign(&mut self, at: usize, place: usize, column: &Column, mistakes: &mut Mistakes) {
+    fn assign(&mut self, at: usize, place: usize, column: &Column, errors: &mut FileErrors) {
         match self.places[at] {
             None => self.places[at] = Some(place),
             Some(_) if column.repeats => self.further.push((at, place)),
-            Some(first) => self.report_twice(first, place, column.name, mistakes),
+            Some(first) => self.report_twice(first, place, column.name, errors),
         }
     }
 
     /// Reports that two columns hold the same field.
-    pub(super) fn report_twice(&self, first: usize, place: usize, field: &str, mistakes: &mut Mistakes) {
+    pub(super) fn report_twice(&self, first: usize, place: usize, field: &str, errors: &mut FileErrors) {
         let what = format!("columns {} and {} both hold `{field}`", first + 1, place + 1);
-        let mend = format!("skip one with {} or {}", self.ignore_option(first), self.ignore_option(place));
-        mistakes.cell(self.line, place, &self.headers[place], what, mend);
-        mistakes.offer([self.ignore_answer(first)].into_iter().chain(self.answers(place, &[])));
+        let hint = format!("skip one with {} or {}", self.ignore_option(first), self.ignore_option(place));
+        errors.cell(self.line, place, &self.headers[place], what, hint);
+        errors.offer([self.ignore_answer(first)].into_iter().chain(self.answers(place, &[])));
     }
 
     /// Whether the operator mapped the column at this index.
@@ -322,15 +322,15 @@ impl Layout {
     }
 
     /// Reports options that name no column, and required fields that no column holds.
-    fn report_missing(&self, schema: &Schema, given: &[usize], mistakes: &mut Mistakes) {
+    fn report_missing(&self, schema: &Schema, given: &[usize], errors: &mut FileErrors) {
         let list = |places: &mut dyn Iterator<Item = usize>| {
             places.take(30).map(|place| format!("`{}`", begin(&self.headers[place]))).collect::<Vec<_>>().join(", ")
         };
         for (key, _) in &schema.mapped {
             let is_number = key.parse().is_ok_and(|number| (1..=self.headers.len()).contains(&number));
             if !is_number && !self.headers.iter().any(|header| normalized(header) == normalized(key)) {
-                let mend = format!("correct the option; the columns are {}", list(&mut (0..self.headers.len())));
-                mistakes.line(self.line, format!("the file has no column `{}`", begin(key)), mend);
+                let hint = format!("correct the option; the columns are {}", list(&mut (0..self.headers.len())));
+                errors.line(self.line, format!("the file has no column `{}`", begin(key)), hint);
             }
         }
         for (at, column) in schema.columns.iter().enumerate() {
@@ -343,11 +343,11 @@ impl Layout {
             }
             let option = BY_OPTION.iter().find(|(name, _)| *name == column.name);
             let option = option.map_or_else(String::new, |(_, option)| format!(", or give {option} for all rows"));
-            let mend = format!("map one with --column \"HEADER={}\"{option}; {}", column.name, schema.fields());
-            mistakes.line(self.line, what, mend);
+            let hint = format!("map one with --column \"HEADER={}\"{option}; {}", column.name, schema.fields());
+            errors.line(self.line, what, hint);
             let free = self.unmapped.iter().chain(&self.unnamed).take(30);
             let any = Answer::input("column", "", "HEADER=FIELD");
-            mistakes.offer(free.map(|place| self.map_answer(*place, column.name)).chain([any]));
+            errors.offer(free.map(|place| self.map_answer(*place, column.name)).chain([any]));
         }
     }
 }

@@ -66,8 +66,8 @@ impl Dates {
         let stamp = self.stamp(text)?;
         let is_end_of_day = column == 1 && stamp.seconds >= LAST_MINUTE;
         if stamp.seconds > 0 && !stamp.is_utc && self.zone.is_none() && !is_end_of_day {
-            let mend = "give it with --timezone, for example --timezone UTC or --timezone Europe/Berlin";
-            return question(format!("{text:?} has a time of day but no time zone"), mend, Answer::timezones());
+            let hint = "give it with --timezone, for example --timezone UTC or --timezone Europe/Berlin";
+            return question(format!("{text:?} has a time of day but no time zone"), hint, Answer::timezones());
         }
         self.last[column] = Some((text.to_owned(), stamp));
         Ok(stamp)
@@ -124,22 +124,22 @@ impl Dates {
                     );
                 }
                 let year = full(*year);
-                let told = match (first, second) {
+                let implied = match (first, second) {
                     (13.., 1..=12) => Some(DateOrder::DayFirst),
                     (1..=12, 13..) => Some(DateOrder::MonthFirst),
                     // Dates with dots always have the day first.
                     _ if text.contains('.') => Some(DateOrder::DayFirst),
                     _ => None,
                 };
-                if let (Some(told), Some(order)) = (told, self.order)
-                    && told != order
+                if let (Some(implied), Some(order)) = (implied, self.order)
+                    && implied != order
                 {
                     return problem(
                         format!("{text:?} has day and month in a different order than other dates in the file"),
                         "use one format for all dates, preferably 2026-01-31",
                     );
                 }
-                self.order = self.order.or(told);
+                self.order = self.order.or(implied);
                 let (Ok(first), Ok(second), Ok(year)) =
                     (u8::try_from(*first), u8::try_from(*second), u16::try_from(year))
                 else {
@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn one_date_tells_the_order_of_all() {
+    fn one_date_determines_the_order_of_all() {
         let mut dates = Dates::default();
         assert_eq!(
             ["3/2/2027", "18/2/2027", "3/2/2027", "4/2/2027"].map(|text| read(&mut dates, text)),

@@ -2,8 +2,8 @@
 
 use super::cells::Cells;
 use super::columns::{Column, Layout};
+use super::file_errors::FileErrors;
 use super::list::{List, Report, Sample, Summary, spread};
-use super::mistakes::Mistakes;
 use super::phones::Phones;
 use super::ported::NUMBERS;
 use super::sheet::{Form, Sheet, reader, reject_switches};
@@ -87,22 +87,22 @@ impl Form for DnoForm {
 
     const LISTS_NUMBERS: bool = true;
 
-    fn check(&mut self, layout: &Layout, mistakes: &mut Mistakes) {
-        reject_switches(layout, mistakes);
+    fn check(&mut self, layout: &Layout, errors: &mut FileErrors) {
+        reject_switches(layout, errors);
     }
 
     fn rows(&self) -> usize {
         self.list.numbers.len()
     }
 
-    fn finish(&mut self, report: Report, mistakes: &mut Mistakes) {
-        self.phones.finish(mistakes);
+    fn finish(&mut self, report: Report, errors: &mut FileErrors) {
+        self.phones.finish(errors);
         self.list.report = report;
     }
 
     /// A repeated number is no error, because lists are merged from several sources and the rows cannot disagree.
-    fn row(&mut self, cells: &Cells<'_>, mistakes: &mut Mistakes) {
-        if let Ok(number) = cells.need(0, mistakes, |text| self.phones.read(text, cells.line())) {
+    fn row(&mut self, cells: &Cells<'_>, errors: &mut FileErrors) {
+        if let Ok(number) = cells.need(0, errors, |text| self.phones.read(text, cells.line())) {
             self.list.numbers.put(number);
         }
     }

@@ -4,7 +4,7 @@ use super::list::Summary;
 use schema::CowMap;
 use schema::change::Change;
 use schema::digits::E164;
-use schema::error::{Error, Place};
+use schema::error::{Error, SourceLine};
 use schema::row::{Row, RowKey};
 use schema::tables::Tables;
 use schema::{Name, Number, User};
@@ -117,12 +117,12 @@ impl<T: Keyed> ByKey<T> {
         let mut after = tables.clone();
         self.put_into(&mut after);
         let placed = |error: Error| {
-            let Error::Row { key, what, mend } = error else { return error };
+            let Error::Row { key, what, hint } = error else { return error };
             let known = T::key_of(&key)
-                .and_then(|own| Some((own.to_string(), Place { file: file.cloned()?, line: line(own)? })));
+                .and_then(|own| Some((own.to_string(), SourceLine { file: file.cloned()?, line: line(own)? })));
             match known {
-                Some((own, place)) => Error::Written { place, what: format!("{own}: {what}"), mend },
-                None => Error::Row { key, what, mend },
+                Some((own, place)) => Error::Written { place, what: format!("{own}: {what}"), hint },
+                None => Error::Row { key, what, hint },
             }
         };
         match after.validate_since(tables) {

@@ -73,7 +73,7 @@ pub(super) fn money(text: &str, sign: Option<DecimalSign>) -> Read<Money> {
         return Ok(Money::Amount(amount, Unit::default()));
     }
     let low = text.to_lowercase();
-    let mend = "write digits with one decimal point, for example 0.0100";
+    let hint = "write digits with one decimal point, for example 0.0100";
     let (rest, unit) = without_unit(low.trim()).unwrap_or((low.trim(), Unit::default()));
     if NONE.contains(&rest) {
         return Ok(Money::None);
@@ -86,16 +86,16 @@ pub(super) fn money(text: &str, sign: Option<DecimalSign>) -> Read<Money> {
     }
     let Some(digits) = decimal_point(rest, sign) else {
         return match sign {
-            Some(DecimalSign::Comma) => problem(format!("{text:?} is not a price with a decimal comma"), mend),
-            Some(DecimalSign::Point) => problem(format!("{text:?} is not a price with a decimal point"), mend),
+            Some(DecimalSign::Comma) => problem(format!("{text:?} is not a price with a decimal comma"), hint),
+            Some(DecimalSign::Point) => problem(format!("{text:?} is not a price with a decimal point"), hint),
             None => {
                 // Suggest `--decimal` only if it would resolve the ambiguity.
-                let can_be_said = decimal_point(rest, Some(DecimalSign::Point)).is_some();
+                let can_be_specified = decimal_point(rest, Some(DecimalSign::Point)).is_some();
                 let what = format!("{text:?} is ambiguous: the comma may separate thousands");
                 let answers = Answer::each("decimal", &["comma", "point"]);
-                match can_be_said {
+                match can_be_specified {
                     true => question(what, "choose with --decimal comma or --decimal point", answers),
-                    false => problem(what, mend),
+                    false => problem(what, hint),
                 }
             }
         };
@@ -106,7 +106,7 @@ pub(super) fn money(text: &str, sign: Option<DecimalSign>) -> Read<Money> {
     match plain(&digits).or_else(|| Decimal::from_scientific(&digits).ok().filter(|amount| !amount.is_sign_negative()))
     {
         Some(amount) => Ok(Money::Amount(amount, unit)),
-        None => problem(format!("{text:?} is not a price"), mend),
+        None => problem(format!("{text:?} is not a price"), hint),
     }
 }
 
@@ -180,7 +180,7 @@ mod tests {
         }
         let is_none = |text: &str| money(text, None).is_ok_and(|read| read == Money::None);
         assert!(["-", "$ -   ", "N/A", "x"].into_iter().all(is_none));
-        for (text, said) in [
+        for (text, message) in [
             ("1,250", "\"1,250\" is ambiguous: the comma may separate thousands"),
             ("0.01,0.05", "\"0.01,0.05\" is ambiguous: the comma may separate thousands"),
             ("0.05 60", "\"0.05 60\" is not a price"),
@@ -190,12 +190,12 @@ mod tests {
             ("5%", "\"5%\" is not a price"),
             ("free", "\"free\" is not a price"),
         ] {
-            assert!(money(text, None).is_err_and(|problem| problem.what == said), "{text}");
+            assert!(money(text, None).is_err_and(|problem| problem.what == message), "{text}");
         }
     }
 
     #[test]
-    fn a_comma_is_what_somebody_has_said() {
+    fn a_comma_has_the_configured_meaning() {
         let read = |text: &str, sign| match money(text, Some(sign)) {
             Ok(Money::Amount(amount, _)) => amount.to_string(),
             Ok(Money::None) => "none".to_owned(),
@@ -212,12 +212,12 @@ mod tests {
         ] {
             assert_eq!([DecimalSign::Comma, DecimalSign::Point].map(|sign| read(text, sign)), [comma, point], "{text}");
         }
-        let mend = |text: &str| money(text, None).err().map(|problem| problem.mend).unwrap_or_default();
-        assert!(mend("1,250").contains("--decimal comma") && !mend("0.01,0.05").contains("--decimal"));
+        let hint = |text: &str| money(text, None).err().map(|problem| problem.hint).unwrap_or_default();
+        assert!(hint("1,250").contains("--decimal comma") && !hint("0.01,0.05").contains("--decimal"));
     }
 
     #[test]
-    fn a_header_says_its_unit() {
+    fn a_header_specifies_its_unit() {
         let unit = |text| {
             let unit = Unit::of_header(text);
             (unit.is_cents, unit.currency)

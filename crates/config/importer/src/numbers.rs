@@ -1,10 +1,10 @@
 //! Imports DIDs. The columns are the keys of `[[number]]`.
 
-use super::cells::{Cells, Told};
+use super::cells::{AlreadyReported, Cells};
 use super::columns::{Column, Layout};
+use super::file_errors::FileErrors;
 use super::keyed::ByKey;
 use super::list::{List, Report, Sample, Seen, Summary, optional, spread};
-use super::mistakes::Mistakes;
 use super::phones::{Phones, range};
 use super::ported::NUMBERS;
 use super::sheet::{Form, Sheet, reader, reject_switches};
@@ -193,8 +193,8 @@ impl Form for NumberForm {
         self.to.iter().map(|_| TO).collect()
     }
 
-    fn check(&mut self, layout: &Layout, mistakes: &mut Mistakes) {
-        reject_switches(layout, mistakes);
+    fn check(&mut self, layout: &Layout, errors: &mut FileErrors) {
+        reject_switches(layout, errors);
         self.list.silent = layout.lacks(&KEPT);
         self.list.silent.retain(|column| *column != ACCOUNT || self.account.is_none());
     }
@@ -203,13 +203,13 @@ impl Form for NumberForm {
         self.list.file = Some(file.clone());
     }
 
-    fn row(&mut self, cells: &Cells<'_>, mistakes: &mut Mistakes) {
-        let row = self.read(cells, mistakes);
-        let last = cells.get(LAST, mistakes, |text| self.phones.read(text, cells.line()));
+    fn row(&mut self, cells: &Cells<'_>, errors: &mut FileErrors) {
+        let row = self.read(cells, errors);
+        let last = cells.get(LAST, errors, |text| self.phones.read(text, cells.line()));
         let (Ok(row), Ok(last)) = (row, last) else { return };
         let block = match last {
             None => Ok(Some(vec![row.number])),
-            Some(last) => cells.get(LAST, mistakes, |_| range(row.number, last)),
+            Some(last) => cells.get(LAST, errors, |_| range(row.number, last)),
         };
         for number in block.ok().flatten().unwrap_or_default() {
             match self.list.seen.again(number.digits(), None, cells.line()) {
@@ -217,7 +217,7 @@ impl Form for NumberForm {
                     self.phones.look_at(number, cells.line());
                     self.list.add(Number { number, ..row.clone() }.into());
                 }
-                Some(first) => cells.twice(NUMBER, mistakes, number, first),
+                Some(first) => cells.twice(NUMBER, errors, number, first),
             }
         }
     }
@@ -226,8 +226,8 @@ impl Form for NumberForm {
         self.list.numbers().len()
     }
 
-    fn finish(&mut self, report: Report, mistakes: &mut Mistakes) {
-        self.phones.finish(mistakes);
+    fn finish(&mut self, report: Report, errors: &mut FileErrors) {
+        self.phones.finish(errors);
         self.list.report = report;
         self.list.report.warnings.extend(self.phones.note());
     }
@@ -238,19 +238,19 @@ impl NumberForm {
         self.list
     }
 
-    fn read(&mut self, cells: &Cells<'_>, mistakes: &mut Mistakes) -> Result<Number, Told> {
-        let number = cells.need(NUMBER, mistakes, |text| self.phones.read(text, cells.line()));
-        let account = cells.get(ACCOUNT, mistakes, name).map(|account| account.or_else(|| self.account.clone()));
+    fn read(&mut self, cells: &Cells<'_>, errors: &mut FileErrors) -> Result<Number, AlreadyReported> {
+        let number = cells.need(NUMBER, errors, |text| self.phones.read(text, cells.line()));
+        let account = cells.get(ACCOUNT, errors, name).map(|account| account.or_else(|| self.account.clone()));
         let to = match &self.to {
             Some(to) if cells.text(TO).is_empty() => Ok(to.clone()),
-            Some(_) | None => cells.need(TO, mistakes, destination),
+            Some(_) | None => cells.need(TO, errors, destination),
         };
-        let on_failure = cells.get(ON_FAILURE, mistakes, destination);
-        let emergency_address = cells.get(EMERGENCY_ADDRESS, mistakes, words);
-        let ring_seconds = cells.get(RING_SECONDS, mistakes, |text| seconds(text, 1, 3600));
-        let busy = cells.get(ON_BUSY, mistakes, destination);
-        let no_answer = cells.get(ON_NO_ANSWER, mistakes, destination);
-        let unreachable = cells.get(ON_UNREACHABLE, mistakes, destination);
+        let on_failure = cells.get(ON_FAILURE, errors, destination);
+        let emergency_address = cells.get(EMERGENCY_ADDRESS, errors, words);
+        let ring_seconds = cells.get(RING_SECONDS, errors, |text| seconds(text, 1, 3600));
+        let busy = cells.get(ON_BUSY, errors, destination);
+        let no_answer = cells.get(ON_NO_ANSWER, errors, destination);
+        let unreachable = cells.get(ON_UNREACHABLE, errors, destination);
         let by_reason = ByReason { busy: busy?, no_answer: no_answer?, unreachable: unreachable? };
         Ok(Number {
             number: number?,
@@ -285,8 +285,8 @@ fn destination(text: &str) -> Read<Destination> {
     match bare.parse() {
         Ok(destination) => Ok(destination),
         Err(_) if is_name(&bare) => {
-            let mend = format!("write `trunk:{bare}`, or `user:{bare}` for a SIP user");
-            problem(format!("{text:?} can be a trunk or a user"), mend)
+            let hint = format!("write `trunk:{bare}`, or `user:{bare}` for a SIP user");
+            problem(format!("{text:?} can be a trunk or a user"), hint)
         }
         Err(error) => problem(format!("{text:?} is not a valid destination"), error),
     }

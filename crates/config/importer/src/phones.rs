@@ -3,7 +3,7 @@
 //! has country code 1.
 
 use super::codes::is_shortened;
-use super::mistakes::Mistakes;
+use super::file_errors::FileErrors;
 use super::values::{Read, problem, whole};
 use schema::country::{Country, has_usual_length, may_be_block};
 use schema::digits::{BadDigits, E164};
@@ -55,8 +55,8 @@ impl Phones {
             return Ok(number);
         }
         if is_shortened(text) {
-            let mend = "format the column as text and save it again, or import the workbook itself";
-            return problem(format!("{text:?} is in scientific notation and has lost digits"), mend);
+            let hint = "format the column as text and save it again, or import the workbook itself";
+            return problem(format!("{text:?} is in scientific notation and has lost digits"), hint);
         }
         let bare: String = text.replace("(0)", "").chars().filter(|sign| !is_dress(*sign)).collect();
         // A shorter number that starts with 011 is national: `0113 496 0000` is in Leeds.
@@ -77,19 +77,19 @@ impl Phones {
             .map_or(Err(BadDigits::Local), |digits| ["+", digits].concat().parse())
             .or_else(|error| unread(text, error))?;
         if may_be_block(text, number) {
-            let mend = "write one number per line, or put the last one in a `last_number` column";
-            return problem(format!("{text:?} may be a block of numbers"), mend);
+            let hint = "write one number per line, or put the last one in a `last_number` column";
+            return problem(format!("{text:?} may be a block of numbers"), hint);
         }
         self.is_american |= number.digits().symbols().next() == Some(b'1');
         Ok(number)
     }
 
     /// After the last number, reports an unconfirmed assumption that numbers are North American.
-    pub(super) fn finish(&self, mistakes: &mut Mistakes) {
+    pub(super) fn finish(&self, errors: &mut FileErrors) {
         if let (Some((number, line)), false) = (self.assumed, self.is_american) {
             let bare = &number.to_string()[2..];
             let what = format!("{bare} has no country code, and no other number in the file shows that it is {number}");
-            mistakes.line(line, what, format!("write it as {number}, or give --country"));
+            errors.line(line, what, format!("write it as {number}, or give --country"));
         }
     }
 }
@@ -141,8 +141,8 @@ pub(super) fn range(first: E164, last: E164) -> Read<Vec<E164>> {
     let number = |of: E164| of.to_string().trim_start_matches('+').parse::<u64>().unwrap_or(0);
     let (from, to) = (number(first), number(last));
     if first.digits().len() != last.digits().len() || to < from || to - from >= MOST {
-        let mend = format!("a block has up to {MOST} ascending numbers of the same length");
-        return problem(format!("{first} to {last} is not a valid block"), mend);
+        let hint = format!("a block has up to {MOST} ascending numbers of the same length");
+        return problem(format!("{first} to {last} is not a valid block"), hint);
     }
     Ok((from..=to).filter_map(|number| format!("+{number}").parse().ok()).collect())
 }

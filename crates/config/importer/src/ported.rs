@@ -1,9 +1,9 @@
 //! Ported numbers: `number,lrn`.
 
-use super::cells::{Cells, Told};
+use super::cells::{AlreadyReported, Cells};
 use super::columns::{Column, Layout};
+use super::file_errors::FileErrors;
 use super::list::{List, Report, Sample, Seen, Summary, batches, spread};
-use super::mistakes::Mistakes;
 use super::phones::Phones;
 use super::sheet::{Form, Sheet, reader, reject_switches};
 use schema::Ported as Line;
@@ -141,24 +141,24 @@ impl Form for PortedForm {
 
     const LISTS_NUMBERS: bool = true;
 
-    fn check(&mut self, layout: &Layout, mistakes: &mut Mistakes) {
-        reject_switches(layout, mistakes);
+    fn check(&mut self, layout: &Layout, errors: &mut FileErrors) {
+        reject_switches(layout, errors);
     }
 
     fn rows(&self) -> usize {
         self.list.ported.len()
     }
 
-    fn finish(&mut self, report: Report, mistakes: &mut Mistakes) {
-        self.phones.finish(mistakes);
+    fn finish(&mut self, report: Report, errors: &mut FileErrors) {
+        self.phones.finish(errors);
         self.list.report = report;
     }
 
-    fn row(&mut self, cells: &Cells<'_>, mistakes: &mut Mistakes) {
-        let Ok(row) = self.read(cells, mistakes) else { return };
+    fn row(&mut self, cells: &Cells<'_>, errors: &mut FileErrors) {
+        let Ok(row) = self.read(cells, errors) else { return };
         match self.seen.again(row.number.digits(), None, cells.line()) {
             None => self.list.ported.put(row),
-            Some(first) => cells.twice(NUMBER, mistakes, row.number, first),
+            Some(first) => cells.twice(NUMBER, errors, row.number, first),
         }
     }
 }
@@ -168,19 +168,19 @@ impl PortedForm {
         self.list
     }
 
-    fn read(&mut self, cells: &Cells<'_>, mistakes: &mut Mistakes) -> Result<Line, Told> {
-        let number = cells.need(NUMBER, mistakes, |text| self.phones.read(text, cells.line()));
+    fn read(&mut self, cells: &Cells<'_>, errors: &mut FileErrors) -> Result<Line, AlreadyReported> {
+        let number = cells.need(NUMBER, errors, |text| self.phones.read(text, cells.line()));
         if cells.text(LRN).is_empty() {
             let what = "the number has no LRN";
             cells.wrong(
                 LRN,
-                mistakes,
+                errors,
                 what,
                 "to remove numbers that were ported back, import the full list without them and with --replace",
             );
-            return Err(Told);
+            return Err(AlreadyReported);
         }
-        let lrn = cells.need(LRN, mistakes, |text| self.phones.read(text, cells.line()));
+        let lrn = cells.need(LRN, errors, |text| self.phones.read(text, cells.line()));
         Ok(Line { number: number?, lrn: lrn? })
     }
 }

@@ -7,11 +7,11 @@ mod notes;
 mod prefixes;
 mod prices;
 mod qualifiers;
-mod recalled;
 mod remark;
 mod review;
 mod schedule;
 mod spellings;
+mod stored_options;
 mod vocabulary;
 
 use super::currency;
@@ -220,8 +220,8 @@ impl RateList {
                 name == INVALID_ORIGIN || self.zones.contains_key(name) || tables.zones().contains_key(name)
             };
             if let Some(zone) = conditions.origin.filter(|name| !is_zone(name)) {
-                let mend = "first import the carrier's origin list with `tandem import zones`, or apply a [[zone]]";
-                return Some((format!("the zone `{zone}` does not exist"), mend));
+                let hint = "first import the carrier's origin list with `tandem import zones`, or apply a [[zone]]";
+                return Some((format!("the zone `{zone}` does not exist"), hint));
             }
             let band = conditions.band.filter(|name| !tables.bands().contains_key(*name))?;
             Some((format!("the band `{band}` does not exist"), "first apply a [[band]] with its `name` and `hours`"))
@@ -302,10 +302,10 @@ impl List for RateList {
 
     fn check(&self, tables: &Tables) -> Result<(), Vec<Error>> {
         let key = RowKey::Deck(self.deck.clone());
-        let wrong = |what: String, mend: String| Err(vec![Error::Row { key, what, mend }]);
+        let wrong = |what: String, hint: String| Err(vec![Error::Row { key, what, hint }]);
         let Some(deck) = tables.decks().get(&self.deck) else {
-            let mend = "correct the name, or first apply a [[deck]] with its `name` and `currency`";
-            return wrong("the deck does not exist".into(), mend.into());
+            let hint = "correct the name, or first apply a [[deck]] with its `name` and `currency`";
+            return wrong("the deck does not exist".into(), hint.into());
         };
         let own = deck.head.currency.to_string();
         if let Some(Denomination { currency, place, ignore }) = &self.currency
@@ -315,8 +315,8 @@ impl List for RateList {
             let ignore = ignore.as_ref().map_or_else(String::new, |option| format!(", or skip the note with {option}"));
             return wrong(what, format!("import it into a deck in that currency{ignore}"));
         }
-        if let Some((what, mend)) = self.undefined_qualifier(tables) {
-            return wrong(what, mend.into());
+        if let Some((what, hint)) = self.undefined_qualifier(tables) {
+            return wrong(what, hint.into());
         }
         // An undated rate has always applied, so an existing rate with an effective date would override it.
         let is_ended = |price: &Price| {

@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_told_apart_is_refused() {
+    fn ambiguous_input_is_refused() {
         assert_eq!(read(b"\"a\"b,c\n", 4), Err(Broken::AfterQuote));
         assert_eq!(read(b"a,\"b\n", 4), Err(Broken::OpenQuote));
         let long = [b"\"".to_vec(), vec![b'\n'; MAX_BYTES + 10]].concat();

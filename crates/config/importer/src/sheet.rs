@@ -4,15 +4,15 @@ mod lines;
 
 use super::cells::Cells;
 use super::columns::{Column, Layout, MAX_COLUMNS, Schema, words};
+use super::file_errors::{FileErrors, begin, excerpt};
 use super::list::Report;
-use super::mistakes::{Mistakes, begin, excerpt};
 use super::opening::{Closed, Opening, first_records, open};
 use super::preview::{Answer, Preview};
 use super::record::{Broken, MAX_BYTES, Record, Records};
 use super::stored::{self, LayoutChange};
 use super::workbook::{self, Chosen};
 use schema::ImportProfile;
-use schema::error::{Error, Place};
+use schema::error::{Error, SourceLine};
 use schema::import_options::Profile;
 use sheets::{Book, End, File, Unreadable};
 use std::borrow::Cow;
@@ -57,10 +57,10 @@ pub(super) trait Form {
     }
 
     /// Checks the header.
-    fn check(&mut self, layout: &Layout, mistakes: &mut Mistakes);
+    fn check(&mut self, layout: &Layout, errors: &mut FileErrors);
 
     /// Processes one data row.
-    fn row(&mut self, cells: &Cells<'_>, mistakes: &mut Mistakes);
+    fn row(&mut self, cells: &Cells<'_>, errors: &mut FileErrors);
 
     /// The number of rows read so far, after ranges are expanded.
     fn rows(&self) -> usize;
@@ -72,15 +72,15 @@ pub(super) trait Form {
     fn pass(&mut self, _cells: &Cells<'_>) {}
 
     /// Handles text that is not a row.
-    fn note(&mut self, _note: &Note<'_>, _mistakes: &mut Mistakes) {}
+    fn note(&mut self, _note: &Note<'_>, _errors: &mut FileErrors) {}
 
     /// Completes the import after the last line of the file.
-    fn finish(&mut self, report: Report, mistakes: &mut Mistakes);
+    fn finish(&mut self, report: Report, errors: &mut FileErrors);
 }
 
 /// Text outside the rows: a title line, a heading, a footnote, a sheet name or a cell comment.
 pub(super) struct Note<'n> {
-    pub(super) place: Place,
+    pub(super) place: SourceLine,
     pub(super) text: &'n str,
     /// The workbook sheet that the note is on; `None` for the imported sheet.
     pub(super) sheet: Option<&'n str>,
@@ -118,7 +118,7 @@ const MAX_FILE: u64 = 8 << 30;
 
 pub(super) struct Sheet<F> {
     form: F,
-    mistakes: Mistakes,
+    errors: FileErrors,
     schema: Schema,
     reading: Reading,
     /// The decoder of the uploaded file; `None` after an error.
@@ -150,7 +150,7 @@ struct Skipped {
 enum Stop {
     Unreadable(Unreadable),
     /// The import has failed, and its errors are already recorded.
-    Hopeless,
+    Failed,
 }
 
 impl From<Unreadable> for Stop {
@@ -161,17 +161,17 @@ impl From<Unreadable> for Stop {
 
 impl<F: Form> Sheet<F> {
     pub(super) fn new(file: &Path, form: F) -> Self {
-        let (mistakes, schema, reading) = (Mistakes::of(file), Schema::unmapped(F::COLUMNS), Reading::default());
+        let (errors, schema, reading) = (FileErrors::of(file), Schema::unmapped(F::COLUMNS), Reading::default());
         let (file, skipped) = (Some(File::new(MAX_FILE)), Skipped::default());
         let preview = Preview { fields: F::COLUMNS.iter().map(|column| column.name).collect(), ..Preview::default() };
-        Self { form, mistakes, schema, reading, file, head: Vec::new(), body: None, skipped, change: None, preview }
+        Self { form, errors, schema, reading, file, head: Vec::new(), body: None, skipped, change: None, preview }
     }
 
     pub(super) fn configure(&mut self, mut reading: Reading) {
         reading.sheet = reading.profile.sheet.clone().or(reading.sheet);
         match Schema::new(F::COLUMNS, &reading.profile) {
             Ok(schema) => self.schema = schema,
-            Err(problem) => self.mistakes.fatal(1, &problem.what, &problem.mend),
+            Err(problem) => self.errors.fatal(1, &problem.what, &problem.hint),
         }
         self.form.configure(&reading.profile);
         self.reading = reading;
@@ -200,19 +200,19 @@ impl<F: Form> Sheet<F> {
         self.change = change;
         match Schema::new(F::COLUMNS, &profile) {
             Ok(schema) => self.schema = schema,
-            Err(problem) => self.mistakes.fatal(1, &problem.what, &format!("{}, or use --layout new", problem.mend)),
+            Err(problem) => self.errors.fatal(1, &problem.what, &format!("{}, or use --layout new", problem.hint)),
         }
         self.form.configure(&profile);
         self.reading.profile = profile;
     }
 
-    pub(super) const fn is_hopeless(&self) -> bool {
-        self.mistakes.is_hopeless()
+    pub(super) const fn has_failed(&self) -> bool {
+        self.errors.has_failed()
     }
 
     /// Takes the next bytes of the file.
     pub(super) fn feed(&mut self, bytes: &[u8]) {
-        let Some(mut file) = self.file.take().filter(|_| !self.is_hopeless()) else { return };
+        let Some(mut file) = self.file.take().filter(|_| !self.has_failed()) else { return };
         match file.feed(bytes, &mut |text| self.take_text(text.as_bytes())) {
             Ok(()) => self.file = Some(file),
             Err(stop) => self.stop(&stop),
@@ -221,12 +221,12 @@ impl<F: Form> Sheet<F> {
 
     fn stop(&mut self, stop: &Stop) {
         if let Stop::Unreadable(error) = stop {
-            self.mistakes.fatal(1, &error.what, &error.mend);
+            self.errors.fatal(1, &error.what, &error.hint);
         }
     }
 
     fn take_text(&mut self, mut bytes: &[u8]) -> Result<(), Stop> {
-        if self.body.is_none() && !self.is_hopeless() {
+        if self.body.is_none() && !self.has_failed() {
             let (head, rest) = bytes.split_at(bytes.len().min(HEAD - self.head.len()));
             self.head.extend_from_slice(head);
             bytes = rest;
@@ -235,11 +235,11 @@ impl<F: Form> Sheet<F> {
             }
         }
         self.take_rows(bytes);
-        if self.is_hopeless() { Err(Stop::Hopeless) } else { Ok(()) }
+        if self.has_failed() { Err(Stop::Failed) } else { Ok(()) }
     }
 
     fn take_rows(&mut self, mut bytes: &[u8]) {
-        while !bytes.is_empty() && self.body.is_some() && !self.is_hopeless() {
+        while !bytes.is_empty() && self.body.is_some() && !self.has_failed() {
             self.take_record(Some(&mut bytes));
         }
     }
@@ -254,44 +254,44 @@ impl<F: Form> Sheet<F> {
         let record = match next {
             Ok(Some(record)) => record,
             Ok(None) => return,
-            Err(broken) => return report_broken(broken, records.line(), &mut self.mistakes),
+            Err(broken) => return report_broken(broken, records.line(), &mut self.errors),
         };
         *count += 1;
-        if !record.is_blank() && !lines::take(&mut self.form, &self.schema, layout, record, &mut self.mistakes) {
+        if !record.is_blank() && !lines::take(&mut self.form, &self.schema, layout, record, &mut self.errors) {
             self.skipped.add(record.line);
         }
         let fitting = self.reading.memory.map_or(u64::MAX, |bytes| bytes / F::ROW_BYTES as u64);
         if self.form.rows().max(*count) > F::MAX_ROWS {
             let what = format!("the file has more than {} rows", F::MAX_ROWS);
-            self.mistakes.fatal(record.line, &what, "split it into several files");
+            self.errors.fatal(record.line, &what, "split it into several files");
         } else if self.form.rows() as u64 > fitting {
             let what = format!("the file has more than {fitting} rows, which is all that the node has free memory for");
-            self.mistakes.fatal(record.line, &what, "split it into several files, or give the node more memory");
+            self.errors.fatal(record.line, &what, "split it into several files, or give the node more memory");
         }
     }
 
     /// Processes the rest of the input after the last bytes, and returns the filled import format or the errors.
     pub(super) fn finish(mut self) -> (Result<F, Vec<Error>>, Preview) {
-        if let Some(file) = self.file.take().filter(|_| !self.is_hopeless())
+        if let Some(file) = self.file.take().filter(|_| !self.has_failed())
             && let Err(stop) = self.end_file(file)
         {
             self.stop(&stop);
         }
-        if self.body.is_none() && !self.is_hopeless() {
+        if self.body.is_none() && !self.has_failed() {
             self.open();
         }
-        if !self.is_hopeless() {
+        if !self.has_failed() {
             self.take_record(None);
         }
-        if let Some(body) = self.body.as_ref().filter(|_| !self.mistakes.is_hopeless()) {
+        if let Some(body) = self.body.as_ref().filter(|_| !self.errors.has_failed()) {
             let (columns, notes) = (body.layout.describe(&self.schema), self.skipped.note().into_iter().collect());
             let warnings = self.change.take().map(|change| change.what).into_iter().collect();
-            self.form.finish(Report { columns, notes, warnings }, &mut self.mistakes);
+            self.form.finish(Report { columns, notes, warnings }, &mut self.errors);
         }
-        let Self { form, mistakes, mut reading, mut preview, .. } = self;
+        let Self { form, errors: file_errors, mut reading, mut preview, .. } = self;
         form.amend(&mut reading.profile);
         preview.profile = reading.profile.to_stored(std::mem::take(&mut preview.profile.headers));
-        preview.questions = mistakes.into_questions();
+        preview.questions = file_errors.into_questions();
         let errors: Vec<Error> = preview.questions.iter().map(|question| question.error.clone()).collect();
         (if errors.is_empty() { Ok(form) } else { Err(errors) }, preview)
     }
@@ -321,16 +321,16 @@ impl<F: Form> Sheet<F> {
         let chosen = match choose(&self.schema, self.reading.profile.sheet.as_deref()) {
             Ok(chosen) => chosen,
             Err(error) => {
-                self.mistakes.fatal(1, &error.what, &error.mend);
+                self.errors.fatal(1, &error.what, &error.hint);
                 let sheets = book.sheets.iter().filter(|_| named.is_none()).take(30);
-                self.mistakes.offer(sheets.map(|sheet| Answer::new("sheet", sheet.name.clone())));
-                return Err(Stop::Hopeless);
+                self.errors.offer(sheets.map(|sheet| Answer::new("sheet", sheet.name.clone())));
+                return Err(Stop::Failed);
             }
         };
-        let workbook = self.mistakes.place(1).file;
+        let workbook = self.errors.place(1).file;
         let file = sheet_path(&workbook, chosen.name);
         self.form.stands_in(&file);
-        self.mistakes.stand_in(file);
+        self.errors.stand_in(file);
         self.take_text(chosen.text.as_bytes())?;
         if self.body.is_none() {
             self.open();
@@ -342,11 +342,11 @@ impl<F: Form> Sheet<F> {
     /// Passes the workbook's other sheets and comments to the import format for review.
     fn take_rest_of_book(&mut self, workbook: &Arc<Path>, book: &Book, chosen: &Chosen<'_>) {
         let mut show = |file: &Arc<Path>, line: u32, text: &str, sheet: Option<&str>, is_pair: bool| {
-            if !self.mistakes.is_hopeless() {
-                let place = Place { file: file.clone(), line };
-                self.form.note(&Note { place, text, sheet, is_pair }, &mut self.mistakes);
+            if !self.errors.has_failed() {
+                let place = SourceLine { file: file.clone(), line };
+                self.form.note(&Note { place, text, sheet, is_pair }, &mut self.errors);
             }
-            !self.mistakes.is_hopeless()
+            !self.errors.has_failed()
         };
         show(workbook, 1, chosen.name, None, false);
         let comments = sheet_path(workbook, COMMENTS);
@@ -375,21 +375,21 @@ impl<F: Form> Sheet<F> {
             Ok(opening) => opening,
             Err(closed) => {
                 self.report_change(1);
-                return report_closed(&closed, &self.schema, &mut self.preview, &mut self.mistakes);
+                return report_closed(&closed, &self.schema, &mut self.preview, &mut self.errors);
             }
         };
         self.report_change(opening.header.line);
-        let mut layout = Layout::read(&self.schema, &opening.header, F::settle, &self.form.given(), &mut self.mistakes);
+        let mut layout = Layout::read(&self.schema, &opening.header, F::settle, &self.form.given(), &mut self.errors);
         layout.separator = opening.separator;
         self.show(&opening, &layout, &head);
-        self.form.check(&layout, &mut self.mistakes);
-        if !self.mistakes.is_empty() {
-            return self.mistakes.stop();
+        self.form.check(&layout, &mut self.errors);
+        if !self.errors.is_empty() {
+            return self.errors.stop();
         }
         for title in &opening.titles {
-            let (place, text) = (self.mistakes.place(title.line), title.text(opening.separator));
+            let (place, text) = (self.errors.place(title.line), title.text(opening.separator));
             let note = Note { place, text: &text, sheet: None, is_pair: title.written().count() > 1 };
-            self.form.note(&note, &mut self.mistakes);
+            self.form.note(&note, &mut self.errors);
             self.skipped.add(title.line);
         }
         self.body = Some(Body { records: Records::new(opening.separator, opening.next_line), layout, count: 0 });
@@ -399,10 +399,10 @@ impl<F: Form> Sheet<F> {
     /// Stops the import if the layout has changed so much that the stored options may be wrong.
     fn report_change(&mut self, line: u32) {
         if let Some(change) = self.change.take_if(|change| change.needs_answer) {
-            let mend = "map a renamed column with --column, confirm the other stored options with --layout changed, or \
+            let hint = "map a renamed column with --column, confirm the other stored options with --layout changed, or \
                         read the file without them with --layout new";
-            self.mistakes.line(line, change.what, mend.into());
-            self.mistakes.offer(Answer::each("layout", &["changed", "new"]));
+            self.errors.line(line, change.what, hint.into());
+            self.errors.offer(Answer::each("layout", &["changed", "new"]));
         }
     }
 
@@ -447,15 +447,15 @@ fn shown(records: &[Record]) -> Vec<Vec<String>> {
     records.iter().take(PREVIEW_ROWS).map(cells).collect()
 }
 
-fn report_closed(closed: &Closed, schema: &Schema, preview: &mut Preview, mistakes: &mut Mistakes) {
+fn report_closed(closed: &Closed, schema: &Schema, preview: &mut Preview, errors: &mut FileErrors) {
     match closed {
-        Closed::Empty => mistakes.fatal(1, "the file is empty", "check that it is the right file"),
+        Closed::Empty => errors.fatal(1, "the file is empty", "check that it is the right file"),
         Closed::Unclear(line) => {
-            let mend = "separate all columns of the header with the same one of comma, semicolon and tab";
-            mistakes.fatal(*line, "the column separator is ambiguous", mend);
+            let hint = "separate all columns of the header with the same one of comma, semicolon and tab";
+            errors.fatal(*line, "the column separator is ambiguous", hint);
         }
         Closed::Nameless(table) => {
-            let Some(first) = table.first() else { return report_closed(&Closed::Empty, schema, preview, mistakes) };
+            let Some(first) = table.first() else { return report_closed(&Closed::Empty, schema, preview, errors) };
             let is_header = first.written().all(|text| text.contains(char::is_alphabetic));
             let numbers = Record::empty(first.len(), first.line);
             let headers = stored::headers(if is_header { first } else { &numbers });
@@ -464,22 +464,22 @@ fn report_closed(closed: &Closed, schema: &Schema, preview: &mut Preview, mistak
             let listed = (0..first.len().min(12)).map(field).collect::<Vec<_>>().join(", ");
             let what = format!("no header was recognized; the columns of this line are {listed}");
             let example = schema.columns[0].name;
-            let mend = format!("map the columns by header or number, as in --column 1={example}; {}", schema.fields());
-            mistakes.fatal(first.line, &what, &mend);
-            mistakes.offer(headers.iter().take(30).map(|header| Answer::new("column", format!("{header}={example}"))));
+            let hint = format!("map the columns by header or number, as in --column 1={example}; {}", schema.fields());
+            errors.fatal(first.line, &what, &hint);
+            errors.offer(headers.iter().take(30).map(|header| Answer::new("column", format!("{header}={example}"))));
             preview.columns = headers.into_iter().map(|header| (header, None)).collect();
         }
-        Closed::Broken(broken, line) => report_broken(*broken, *line, mistakes),
+        Closed::Broken(broken, line) => report_broken(*broken, *line, errors),
     }
 }
 
-fn report_broken(broken: Broken, line: u32, mistakes: &mut Mistakes) {
+fn report_broken(broken: Broken, line: u32, errors: &mut FileErrors) {
     match broken {
         Broken::AfterQuote => {
-            mistakes.fatal(line, "text follows a closing quote", "double each quote inside a quoted field")
+            errors.fatal(line, "text follows a closing quote", "double each quote inside a quoted field")
         }
-        Broken::OpenQuote => mistakes.fatal(line, "the file ends inside a quoted field", "close the quote"),
-        Broken::Long => mistakes.fatal(line, "a line is longer than 64 KiB", "look for a quote that is not closed"),
+        Broken::OpenQuote => errors.fatal(line, "the file ends inside a quoted field", "close the quote"),
+        Broken::Long => errors.fatal(line, "a line is longer than 64 KiB", "look for a quote that is not closed"),
     }
 }
 
@@ -487,13 +487,13 @@ fn report_broken(broken: Broken, line: u32, mistakes: &mut Mistakes) {
 const SWITCHES: [&str; 8] = ["active", "inactive", "enabled", "disabled", "blocked", "barred", "suspended", "deleted"];
 
 /// Rejects unmapped columns that enable or disable rows. Used by import formats that otherwise ignore unmapped columns.
-pub(super) fn reject_switches(layout: &Layout, mistakes: &mut Mistakes) {
+pub(super) fn reject_switches(layout: &Layout, errors: &mut FileErrors) {
     for &place in &layout.unmapped {
         let header = &layout.headers[place];
         if words(header).any(|word| SWITCHES.contains(&&*word)) {
             let what = "the column may mark rows as out of service, but every row would be imported as active";
-            let mend = format!("remove such rows, then skip the column with {}", layout.ignore_option(place));
-            mistakes.cell(layout.line, place, header, what.into(), mend);
+            let hint = format!("remove such rows, then skip the column with {}", layout.ignore_option(place));
+            errors.cell(layout.line, place, header, what.into(), hint);
         }
     }
 }
@@ -521,8 +521,8 @@ macro_rules! reader {
 
             /// Whether the import has failed, so that the rest of the file need not be fed.
             #[must_use]
-            pub const fn is_hopeless(&self) -> bool {
-                self.sheet.is_hopeless()
+            pub const fn has_failed(&self) -> bool {
+                self.sheet.has_failed()
             }
 
             /// Completes the import after the last bytes of the file, and returns its rows.
@@ -554,9 +554,9 @@ mod tests {
         const MAX_ROWS: usize = 3;
         const ROW_BYTES: usize = 100;
 
-        fn check(&mut self, _layout: &Layout, _mistakes: &mut Mistakes) {}
+        fn check(&mut self, _layout: &Layout, _errors: &mut FileErrors) {}
 
-        fn row(&mut self, _cells: &Cells<'_>, _mistakes: &mut Mistakes) {
+        fn row(&mut self, _cells: &Cells<'_>, _errors: &mut FileErrors) {
             self.0 += 1;
         }
 
@@ -564,7 +564,7 @@ mod tests {
             self.0
         }
 
-        fn finish(&mut self, _report: Report, _mistakes: &mut Mistakes) {}
+        fn finish(&mut self, _report: Report, _errors: &mut FileErrors) {}
     }
 
     #[test]

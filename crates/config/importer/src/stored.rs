@@ -2,7 +2,7 @@
 //!
 //! One sender often has several layouts, such as a full list and a list of surcharges, so each layout has a profile.
 
-use super::mistakes::{begin, excerpt};
+use super::file_errors::{begin, excerpt};
 use super::record::Record;
 use schema::ImportProfile;
 use schema::import_options::{LayoutAnswer, Profile, normalized};

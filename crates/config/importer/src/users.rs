@@ -1,10 +1,10 @@
 //! Import of SIP users: one per row, with the keys of `[[user]]` as columns.
 
-use super::cells::{Cells, Told};
+use super::cells::{AlreadyReported, Cells};
 use super::columns::{Column, Layout};
+use super::file_errors::FileErrors;
 use super::keyed::ByKey;
 use super::list::{List, Report, Sample, Summary, optional, spread};
-use super::mistakes::Mistakes;
 use super::phones::Phones;
 use super::sheet::{Form, Sheet, reader, reject_switches};
 use super::values::{Read, name, problem, whole};
@@ -12,7 +12,7 @@ use primitives::secret::{Algorithm, Ha1};
 use schema::REALM;
 use schema::change::Change;
 use schema::country::Country;
-use schema::error::{Error, Place};
+use schema::error::{Error, SourceLine};
 use schema::row::Row;
 use schema::tables::Tables;
 use schema::{Extension, Name, Srtp, User, check_words, is_domain_user, split_user};
@@ -90,12 +90,12 @@ impl List for UserList {
     /// Checks that every new user has a password.
     fn check(&self, tables: &Tables) -> Result<(), Vec<Error>> {
         let is_new = |(name, written): &(&Name, &Written)| !written.has_secret && !tables.users().contains_key(*name);
-        let told = |(name, written): (&Name, &Written)| Error::Written {
-            place: Place { file: self.file.clone(), line: written.line },
+        let describe = |(name, written): (&Name, &Written)| Error::Written {
+            place: SourceLine { file: self.file.clone(), line: written.line },
             what: format!("{name} is new and has no password"),
-            mend: "add one in a `password` column".into(),
+            hint: "add one in a `password` column".into(),
         };
-        let wrong: Vec<Error> = self.written.iter().filter(is_new).take(100).map(told).collect();
+        let wrong: Vec<Error> = self.written.iter().filter(is_new).take(100).map(describe).collect();
         if wrong.is_empty() { Ok(()) } else { Err(wrong) }
     }
 
@@ -190,8 +190,8 @@ impl Form for UserForm {
 
     const HAS_DIGITS: bool = false;
 
-    fn check(&mut self, layout: &Layout, mistakes: &mut Mistakes) {
-        reject_switches(layout, mistakes);
+    fn check(&mut self, layout: &Layout, errors: &mut FileErrors) {
+        reject_switches(layout, errors);
         self.list.silent = layout.lacks(&KEPT);
         self.list.silent.retain(|column| *column != ACCOUNT || self.account.is_none());
     }
@@ -200,10 +200,10 @@ impl Form for UserForm {
         self.list.file = file.clone();
     }
 
-    fn row(&mut self, cells: &Cells<'_>, mistakes: &mut Mistakes) {
-        let Ok((user, has_secret)) = self.read(cells, mistakes) else { return };
+    fn row(&mut self, cells: &Cells<'_>, errors: &mut FileErrors) {
+        let Ok((user, has_secret)) = self.read(cells, errors) else { return };
         if let Some(first) = self.list.written.get(&user.name) {
-            return cells.twice(NAME, mistakes, &user.name, first.line);
+            return cells.twice(NAME, errors, &user.name, first.line);
         }
         self.list.written.insert(user.name.clone(), Written { line: cells.line(), has_secret });
         self.list.users.rows.insert(user.name.clone(), user.into());
@@ -213,8 +213,8 @@ impl Form for UserForm {
         self.list.written.len()
     }
 
-    fn finish(&mut self, report: Report, mistakes: &mut Mistakes) {
-        self.phones.finish(mistakes);
+    fn finish(&mut self, report: Report, errors: &mut FileErrors) {
+        self.phones.finish(errors);
         self.list.report = report;
     }
 }
@@ -225,14 +225,14 @@ impl UserForm {
     }
 
     /// Returns the user and whether the row has a password.
-    fn read(&mut self, cells: &Cells<'_>, mistakes: &mut Mistakes) -> Result<(User, bool), Told> {
-        let user = cells.need(NAME, mistakes, |text| if is_domain_user(text) { Ok(text.into()) } else { name(text) });
-        let password = cells.get(PASSWORD, mistakes, password);
-        let account = cells.get(ACCOUNT, mistakes, name).map(|account| account.or_else(|| self.account.clone()));
-        let caller = cells.get(CALLER, mistakes, |text| self.phones.read(text, cells.line()));
-        let plan = cells.get(PLAN, mistakes, name);
-        let extension = cells.get(EXTENSION, mistakes, extension);
-        let channels = cells.get(CHANNELS, mistakes, channels);
+    fn read(&mut self, cells: &Cells<'_>, errors: &mut FileErrors) -> Result<(User, bool), AlreadyReported> {
+        let user = cells.need(NAME, errors, |text| if is_domain_user(text) { Ok(text.into()) } else { name(text) });
+        let password = cells.get(PASSWORD, errors, password);
+        let account = cells.get(ACCOUNT, errors, name).map(|account| account.or_else(|| self.account.clone()));
+        let caller = cells.get(CALLER, errors, |text| self.phones.read(text, cells.line()));
+        let plan = cells.get(PLAN, errors, name);
+        let extension = cells.get(EXTENSION, errors, extension);
+        let channels = cells.get(CHANNELS, errors, channels);
         let (user, password) = (user?, password?);
         let (login, domain) = split_user(&user);
         let ha1 = Ha1::of_password(login, domain.unwrap_or(REALM), password.as_deref().unwrap_or_default());
@@ -266,7 +266,7 @@ fn password(text: &str) -> Read<String> {
         ),
         Ok(()) if !text.contains('\u{fffd}') => Ok(text.into()),
         Ok(()) => problem("the cell is not valid UTF-8", "save the file as UTF-8"),
-        Err((what, mend)) => problem(what, mend),
+        Err((what, hint)) => problem(what, hint),
     }
 }
 

@@ -11,7 +11,7 @@ use std::fmt::Display;
 #[derive(Debug)]
 pub(super) struct Problem {
     pub(super) what: String,
-    pub(super) mend: String,
+    pub(super) hint: String,
     /// The options that resolve the error.
     pub(super) answers: Vec<Answer>,
 }
@@ -20,18 +20,18 @@ pub(super) struct Problem {
 pub(super) type Read<T> = Result<T, Problem>;
 
 /// Returns a [`Problem`] with this message and suggested fix.
-pub(super) fn problem<T>(what: impl Display, mend: impl Display) -> Read<T> {
-    question(what, mend, Vec::new())
+pub(super) fn problem<T>(what: impl Display, hint: impl Display) -> Read<T> {
+    question(what, hint, Vec::new())
 }
 
 /// Returns a [`Problem`] that an option resolves.
-pub(super) fn question<T>(what: impl Display, mend: impl Display, answers: Vec<Answer>) -> Read<T> {
-    Err(Problem { what: what.to_string(), mend: mend.to_string(), answers })
+pub(super) fn question<T>(what: impl Display, hint: impl Display, answers: Vec<Answer>) -> Read<T> {
+    Err(Problem { what: what.to_string(), hint: hint.to_string(), answers })
 }
 
 impl From<BadOption> for Problem {
-    fn from(BadOption { what, mend }: BadOption) -> Self {
-        Self { what, mend, answers: Vec::new() }
+    fn from(BadOption { what, hint }: BadOption) -> Self {
+        Self { what, hint, answers: Vec::new() }
     }
 }
 
@@ -68,6 +68,6 @@ pub(super) fn words(text: &str) -> Read<String> {
     match check_words(text) {
         Ok(()) if !text.contains('\u{fffd}') => Ok(text.into()),
         Ok(()) => problem("the cell is not valid UTF-8", "save the file as UTF-8"),
-        Err((what, mend)) => problem(what, mend),
+        Err((what, hint)) => problem(what, hint),
     }
 }

@@ -2,7 +2,7 @@
 //! are joined on the columns that they share.
 
 use super::columns::{Layout, Schema};
-use super::mistakes::{Mistakes, begin};
+use super::file_errors::{FileErrors, begin};
 use super::opening::{Opening, open};
 use super::record::{MAX_BYTES, Record, Records};
 use sheets::{Book, MAX_TEXT, Sheet, Unreadable};
@@ -99,7 +99,7 @@ fn names<'s>(sheets: impl Iterator<Item = &'s Sheet>) -> String {
 
 fn find<'b>(schema: &Schema, settle: fn(&mut Layout), given: &[usize], sheet: &'b Sheet) -> Option<Found<'b>> {
     let opening = open(schema, sheet.text.as_bytes()).ok()?;
-    let layout = Layout::read(schema, &opening.header, settle, &[], &mut Mistakes::of(Path::new("")));
+    let layout = Layout::read(schema, &opening.header, settle, &[], &mut FileErrors::of(Path::new("")));
     let needed: Vec<usize> =
         (0..schema.columns.len()).filter(|at| schema.columns[*at].needed && !given.contains(at)).collect();
     Some(Found { sheet, opening, lacks: layout.lacks(&needed), layout })

@@ -3,8 +3,8 @@
 use super::cells::Cells;
 use super::codes::codes;
 use super::columns::{Column, Layout};
+use super::file_errors::FileErrors;
 use super::list::{List, Report, Sample, Summary, spread};
-use super::mistakes::Mistakes;
 use super::sheet::{Form, Sheet, reader, reject_switches};
 use super::values::{Read, problem};
 use schema::digits::Prefix;
@@ -82,13 +82,13 @@ impl Form for ZoneForm {
 
     const ROW_BYTES: usize = 200;
 
-    fn check(&mut self, layout: &Layout, mistakes: &mut Mistakes) {
-        reject_switches(layout, mistakes);
+    fn check(&mut self, layout: &Layout, errors: &mut FileErrors) {
+        reject_switches(layout, errors);
     }
 
-    fn row(&mut self, cells: &Cells<'_>, mistakes: &mut Mistakes) {
-        let name = cells.need(ZONE, mistakes, |label| self.name(label));
-        if let (Ok(name), Ok(prefixes)) = (name, cells.need(PREFIX, mistakes, caller_prefixes)) {
+    fn row(&mut self, cells: &Cells<'_>, errors: &mut FileErrors) {
+        let name = cells.need(ZONE, errors, |label| self.name(label));
+        if let (Ok(name), Ok(prefixes)) = (name, cells.need(PREFIX, errors, caller_prefixes)) {
             self.count += prefixes.len();
             self.list.zones.entry(name).or_default().extend(prefixes);
         }
@@ -98,7 +98,7 @@ impl Form for ZoneForm {
         self.count
     }
 
-    fn finish(&mut self, report: Report, _mistakes: &mut Mistakes) {
+    fn finish(&mut self, report: Report, _errors: &mut FileErrors) {
         self.list.report = report;
     }
 }

@@ -50,9 +50,9 @@ const ADDITIONS: &[Addition] = &[
         is_used: |row| matches!(row, Row::Account(account) if account.channels > 0),
     },
     Addition { column: "cps", since: 4, is_used: |row| matches!(row, Row::Account(account) if account.cps > 0) },
-    Addition { column: "on_busy", since: 4, is_used: |row| says(row, |by_reason| &by_reason.busy) },
-    Addition { column: "on_no_answer", since: 4, is_used: |row| says(row, |by_reason| &by_reason.no_answer) },
-    Addition { column: "on_unreachable", since: 4, is_used: |row| says(row, |by_reason| &by_reason.unreachable) },
+    Addition { column: "on_busy", since: 4, is_used: |row| specifies(row, |by_reason| &by_reason.busy) },
+    Addition { column: "on_no_answer", since: 4, is_used: |row| specifies(row, |by_reason| &by_reason.no_answer) },
+    Addition { column: "on_unreachable", since: 4, is_used: |row| specifies(row, |by_reason| &by_reason.unreachable) },
     Addition { column: "emergency", since: 4, is_used: |row| has_emergency(row, |entry| entry.country.is_some()) },
     Addition { column: "closed", since: 5, is_used: |row| matches!(row, Row::Rate(rate) if rate.closed) },
     Addition {
@@ -254,7 +254,7 @@ fn has_numbering(row: &Row) -> bool {
     }
 }
 
-fn says(row: &Row, reason: fn(&ByReason) -> &Option<Destination>) -> bool {
+fn specifies(row: &Row, reason: fn(&ByReason) -> &Option<Destination>) -> bool {
     matches!(row, Row::Number(number) if number.by_reason.as_deref().is_some_and(|by| reason(by).is_some()))
 }
 
@@ -431,7 +431,7 @@ impl Withheld {
             key: row.key(),
             field: column,
             what: format!("`{column}` is not supported by the older release on {nodes}, where it would be lost"),
-            mend: format!(
+            hint: format!(
                 "upgrade {nodes} first, or remove permanently lost nodes with `tandem cluster remove`, then apply again"
             ),
             other: None,

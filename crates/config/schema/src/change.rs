@@ -3,7 +3,7 @@
 mod diff;
 mod lines;
 
-pub use diff::Step;
+pub use diff::RowDiff;
 
 use crate::document::{Document, Scope};
 use crate::error::Error;

@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn a_block_is_told_from_a_number_with_hyphens() {
+    fn a_block_is_distinguished_from_a_number_with_hyphens() {
         let may_be = |text: &str| may_be_block(text, text.replace(['-', ' '], "").parse().expect("a number"));
         assert!(may_be("+442079460103-9") && may_be("+44 20 7946 0103-09"));
         assert!(!may_be("+44-20-7946-0103") && !may_be("+49 30 123456-78") && !may_be("+442079460103"));
@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn ten_digits_of_north_america_are_told_from_numbers_of_other_countries() {
+    fn ten_digits_of_north_america_are_distinguished_from_numbers_of_other_countries() {
         for american in ["2025550199", "2125550199", "4155550199", "8085550199"] {
             assert!(is_american_alone(american), "{american}");
         }

@@ -36,7 +36,7 @@ mod webhook;
 mod written;
 mod zones;
 
-use crate::error::{Error, Place};
+use crate::error::{Error, SourceLine};
 use crate::row::{Kind, Row, RowKey};
 use crate::rows::Name;
 use fields::Fields;
@@ -53,7 +53,7 @@ use written::{Marks, Rows};
 pub use announcement::embed_audio;
 pub use preview::{Preview, Wrong};
 pub use suggestions::{meant, nearest};
-pub use syntax_hints::{Slip, slips};
+pub use syntax_hints::{SyntaxHint, slips};
 
 /// How a document affects rows that it does not list.
 ///
@@ -128,15 +128,15 @@ impl Document {
         let (mut document, mut found) = (Self::default(), Found::default());
         document.read_piece(&file, piece, &mut found);
         let what = "the rest of the file was not read".to_owned();
-        let left = Error::Written { place: Place { file, line }, what, mend: "fix those first".into() };
+        let left = Error::Written { place: SourceLine { file, line }, what, hint: "fix those first".into() };
         (found.is_empty() && document.rows.settle().is_empty()).then_some((document, left))
     }
 
     fn read_piece(&mut self, file: &Arc<Path>, piece: Result<Piece<'_>, Broken>, found: &mut Found) {
         let piece = match piece {
             Ok(piece) => piece,
-            Err(Broken { line, what, mend }) => {
-                return found.push(Error::Written { place: Place { file: Arc::clone(file), line }, what, mend });
+            Err(Broken { line, what, hint }) => {
+                return found.push(Error::Written { place: SourceLine { file: Arc::clone(file), line }, what, hint });
             }
         };
         let source = Source::new(file, piece.text, piece.line);
@@ -147,7 +147,7 @@ impl Document {
             None => self.read_tables(&source, tables.get_ref()),
         }
         source.syntax(piece.text, &broken);
-        source.tell(found);
+        source.append_to(found);
     }
 
     /// The rows that the document lists, in key order.
@@ -173,7 +173,7 @@ impl Document {
     }
 
     /// The location of a row's field, or of the row itself if the field is not written.
-    pub(crate) fn place(&self, key: &RowKey, field: &str) -> Option<Place> {
+    pub(crate) fn place(&self, key: &RowKey, field: &str) -> Option<SourceLine> {
         self.rows.place(key, field)
     }
 

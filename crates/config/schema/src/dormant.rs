@@ -41,22 +41,22 @@ impl Document {
 mod tests {
     use super::*;
 
-    fn said(text: &str) -> Vec<String> {
+    fn messages(text: &str) -> Vec<String> {
         Document::parse(&[("t.toml".into(), text.to_owned())]).expect("it reads").not_in_force()
     }
 
     #[test]
-    fn who_writes_what_does_nothing_yet_is_told_where() {
+    fn dormant_settings_are_reported_with_their_location() {
         let text = "[[plan]]\nname = \"p\"\nmargin = \"0.01\"\norder = \"quality\"\n\
                     [[number]]\nnumber = \"+442071230000\"\nto = \"user:x\"\nemergency_address = \"1 High St\"\n\
                     [[number]]\nnumber = \"+442071230001\"\nto = \"user:x\"\nemergency_address = \"2 High St\"\n";
-        let said = said(text);
-        assert_eq!(said.len(), 1, "{said:#?}");
-        assert!(said[0].starts_with("t.toml:8 (and 1 more): `emergency_address`"), "{said:#?}");
+        let messages = messages(text);
+        assert_eq!(messages.len(), 1, "{messages:#?}");
+        assert!(messages[0].starts_with("t.toml:8 (and 1 more): `emergency_address`"), "{messages:#?}");
     }
 
     #[test]
-    fn what_is_in_force_is_not_told_of() {
-        assert_eq!(said("[[plan]]\nname = \"p\"\norder = \"weight\"\n"), [""; 0]);
+    fn active_settings_are_not_reported() {
+        assert_eq!(messages("[[plan]]\nname = \"p\"\norder = \"weight\"\n"), [""; 0]);
     }
 }

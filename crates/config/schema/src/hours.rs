@@ -253,8 +253,8 @@ mod tests {
         let mut again = std::process::Command::new(std::env::current_exe().expect("it runs"));
         again.args(["--exact", "hours::tests::the_zones_of_the_system_count_before_those_that_come_along"]);
         let output = again.env(HERE, "1").env("TZDIR", zones.path()).output().expect("it starts");
-        let said = String::from_utf8_lossy(&output.stdout);
-        assert!(output.status.success() && said.contains("1 passed"), "{said}");
+        let stdout = String::from_utf8_lossy(&output.stdout);
+        assert!(output.status.success() && stdout.contains("1 passed"), "{stdout}");
     }
 
     #[test]

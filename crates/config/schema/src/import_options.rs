@@ -224,12 +224,12 @@ pub struct Profile {
 
 /// An option of a [`Profile`] with an invalid value.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("{what}; {mend}")]
+#[error("{what}; {hint}")]
 pub struct BadOption {
     /// What is wrong.
     pub what: String,
     /// How to fix it.
-    pub mend: String,
+    pub hint: String,
 }
 
 impl ImportProfile {
@@ -276,7 +276,7 @@ impl Profile {
     /// # Errors
     /// Fails if the option is unknown or its value is malformed. Headers and fields are checked when the file is read.
     pub fn set(&mut self, option: &str, value: &str) -> Result<(), BadOption> {
-        let bad = |what: String, mend: &str| BadOption { what, mend: mend.to_owned() };
+        let bad = |what: String, hint: &str| BadOption { what, hint: hint.to_owned() };
         let Some(&option) = OPTIONS.iter().find(|known| **known == option) else {
             return Err(bad(format!("`{option}` is not an option"), "remove it"));
         };
@@ -291,7 +291,7 @@ impl Profile {
             true => self.add_entry(option, value),
             false => self.set_single(option, value),
         }
-        .map_err(|mend| bad(format!("{value:?} is not valid"), mend))?;
+        .map_err(|hint| bad(format!("{value:?} is not valid"), hint))?;
         self.options.retain(|(name, known)| *name != option || Self::is_repeatable(option) && known != value);
         self.options.push((option, value.to_owned()));
         Ok(())
@@ -309,9 +309,9 @@ impl Profile {
                     self.columns.push((header.to_owned(), Some(field)));
                     return Ok(());
                 };
-                let mend = "after `rate:` write origin=ZONE, jurisdiction=interstate, band=BAND or surcharge, with \
+                let hint = "after `rate:` write origin=ZONE, jurisdiction=interstate, band=BAND or surcharge, with \
                             commas between them";
-                self.qualified.push((header.to_owned(), conditions.parse().map_err(|_| mend)?));
+                self.qualified.push((header.to_owned(), conditions.parse().map_err(|_| hint)?));
                 self.columns.push((header.to_owned(), Some("rate".to_owned())));
             }
             "origin" | "band" => {
@@ -365,8 +365,8 @@ impl Profile {
                 self.duplicates = Some(keyword(value, words).ok_or("write `highest` or `lowest`")?);
             }
             "rate_unit" => {
-                let mend = "write `whole` or `cents`, and the seconds unless rates are per minute: `cents/30`";
-                self.rate_unit = Some(scale(value).ok_or(mend)?);
+                let hint = "write `whole` or `cents`, and the seconds unless rates are per minute: `cents/30`";
+                self.rate_unit = Some(scale(value).ok_or(hint)?);
             }
             "fee_unit" => {
                 self.fee_unit = Some(scale(value).filter(|_| !value.contains('/')).ok_or("write `whole` or `cents`")?);

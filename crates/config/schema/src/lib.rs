@@ -33,12 +33,12 @@ mod word;
 
 pub use additions::Withheld;
 pub use breakout::Breakout;
-pub use change::{Change, Step};
+pub use change::{Change, RowDiff};
 pub use country::Country;
 pub use cow_map::CowMap;
 pub use digits::{E164, Prefix};
 pub use document::{Document, Scope};
-pub use error::{Error, Place};
+pub use error::{Error, SourceLine};
 pub use notation::Notation;
 pub use qualifier::{CallClass, Conditions, Jurisdiction, Qualifier};
 pub use row::{Kind, Row, RowKey};

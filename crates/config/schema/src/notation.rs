@@ -98,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_partner_does_not_say_its_account_does() {
+    fn a_partner_inherits_unset_fields_from_its_account() {
         let country = "GB".parse().ok();
         let account = Numbering {
             country,

@@ -47,7 +47,8 @@ pub struct Refusal {
     /// What is wrong.
     pub what: String,
     /// How to fix it.
-    pub mend: String,
+    #[serde(rename = "mend")]
+    pub hint: String,
     /// The row, such as `user alice`.
     pub row: Option<String>,
     /// The path of the field within the row, such as `egress.gateways[0].address`.
@@ -59,8 +60,8 @@ pub struct Refusal {
 impl Refusal {
     /// Creates a refusal without a location.
     #[must_use]
-    pub fn new(code: Code, what: impl Into<String>, mend: impl Into<String>) -> Self {
-        Self { code, what: what.into(), mend: mend.into(), row: None, field: None, edit: None }
+    pub fn new(code: Code, what: impl Into<String>, hint: impl Into<String>) -> Self {
+        Self { code, what: what.into(), hint: hint.into(), row: None, field: None, edit: None }
     }
 
     /// Sets the field, unless `path` is empty.

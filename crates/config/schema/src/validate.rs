@@ -83,7 +83,7 @@ pub(crate) struct Fault {
     pub(crate) key: RowKey,
     pub(crate) field: &'static str,
     pub(crate) what: String,
-    pub(crate) mend: String,
+    pub(crate) hint: String,
     /// The conflicting row and field, if any.
     pub(crate) other: Option<(RowKey, &'static str)>,
     /// The referenced name that does not exist, if any.
@@ -93,15 +93,15 @@ pub(crate) struct Fault {
 impl Fault {
     /// Converts to an error, with the source location if the row came from `document`.
     pub(crate) fn into_error(self, document: Option<&Document>) -> Error {
-        let Self { key, field, what, mend, other, absent: _ } = self;
+        let Self { key, field, what, hint, other, absent: _ } = self;
         let beside = other.map(|(key, field)| match document.and_then(|document| document.place(&key, field)) {
             Some(place) => format!("; see `{field}` in {place}"),
             None => format!("; see `{field}` of {key}"),
         });
         let what = what + &beside.unwrap_or_default();
         match document.and_then(|document| document.place(&key, field)) {
-            Some(place) => Error::Written { place, what: format!("{key}: {what}"), mend },
-            None => Error::Row { key, what, mend },
+            Some(place) => Error::Written { place, what: format!("{key}: {what}"), hint },
+            None => Error::Row { key, what, hint },
         }
     }
 }
@@ -109,8 +109,8 @@ impl Fault {
 impl Error {
     /// Creates an error for a row that is invalid on its own, with its line if it came from `document`.
     #[must_use]
-    pub fn of_row(key: RowKey, what: String, mend: String, document: Option<&Document>) -> Self {
-        Fault { key, field: "", what, mend, other: None, absent: None }.into_error(document)
+    pub fn of_row(key: RowKey, what: String, hint: String, document: Option<&Document>) -> Self {
+        Fault { key, field: "", what, hint, other: None, absent: None }.into_error(document)
     }
 }
 
@@ -147,17 +147,17 @@ impl<'t> Rules<'t> {
 }
 
 impl Rules<'_> {
-    fn fault(&mut self, key: RowKey, field: &'static str, what: String, mend: impl Into<String>) {
+    fn fault(&mut self, key: RowKey, field: &'static str, what: String, hint: impl Into<String>) {
         if self.faults.len() < MAX_FAULTS {
-            self.faults.push(Fault { key, field, what, mend: mend.into(), other: None, absent: None });
+            self.faults.push(Fault { key, field, what, hint: hint.into(), other: None, absent: None });
         }
     }
 
     /// Reports two conflicting fields; `here` is the one to fix.
-    fn clash(&mut self, here: (RowKey, &'static str), there: (RowKey, &'static str), what: String, mend: &str) {
+    fn clash(&mut self, here: (RowKey, &'static str), there: (RowKey, &'static str), what: String, hint: &str) {
         if self.faults.len() < MAX_FAULTS {
             let (key, field) = here;
-            self.faults.push(Fault { key, field, what, mend: mend.into(), other: Some(there), absent: None });
+            self.faults.push(Fault { key, field, what, hint: hint.into(), other: Some(there), absent: None });
         }
     }
 
@@ -185,12 +185,12 @@ impl Rules<'_> {
         };
         // Finding a suggestion is slow, and a list may have a million wrong names.
         if !there && self.faults.len() < MAX_FAULTS {
-            let mend = match self.like(kind, name) {
+            let hint = match self.like(kind, name) {
                 Some(near) => format!("did you mean `{near}`? Else write [[{kind}]] with `name = \"{name}\"`"),
                 None => format!("write [[{kind}]] with `name = \"{name}\"`, or correct `{field}`"),
             };
             let what = format!("`{field}` names {kind} `{name}`, which does not exist");
-            self.faults.push(Fault { key: key.clone(), field, what, mend, other: None, absent: Some(name.clone()) });
+            self.faults.push(Fault { key: key.clone(), field, what, hint, other: None, absent: Some(name.clone()) });
         }
     }
 
@@ -281,8 +281,8 @@ impl Rules<'_> {
             let key = RowKey::Webhook(row.name.clone());
             self.refer(&key, "account", Kind::Account, row.account.as_ref());
             if row.secret.is_none() {
-                let mend = "write `secret`; generate one with `echo whsec_$(openssl rand -base64 32)`";
-                self.fault(key.clone(), "secret", "a new webhook needs a `secret`".into(), mend);
+                let hint = "write `secret`; generate one with `echo whsec_$(openssl rand -base64 32)`";
+                self.fault(key.clone(), "secret", "a new webhook needs a `secret`".into(), hint);
             }
             if at == Webhook::MOST {
                 let what = format!("there are more than {} webhooks", Webhook::MOST);

@@ -152,7 +152,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn encrypted_and_damaged_workbooks_are_told_apart() {
+    fn encrypted_and_damaged_workbooks_are_distinguished() {
         let mark: Vec<u8> = "EncryptedPackage".encode_utf16().flat_map(u16::to_le_bytes).collect();
         let error = |bytes: &[u8]| Book::read(&[COMPOUND, bytes].concat()).expect_err("no workbook").what;
         assert_eq!(error(&mark), "the workbook is password-protected");

@@ -19,18 +19,19 @@ use whole::Whole;
 
 /// Why a file cannot be read, and how to fix it.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error, Serialize, Deserialize)]
-#[error("{what}; {mend}")]
+#[error("{what}; {hint}")]
 pub struct Unreadable {
     /// The problem.
     pub what: String,
     /// How to fix it.
-    pub mend: String,
+    #[serde(rename = "mend")]
+    pub hint: String,
 }
 
 impl Unreadable {
     /// An error and its fix.
-    pub fn new(what: impl Into<String>, mend: impl Into<String>) -> Self {
-        Self { what: what.into(), mend: mend.into() }
+    pub fn new(what: impl Into<String>, hint: impl Into<String>) -> Self {
+        Self { what: what.into(), hint: hint.into() }
     }
 }
 

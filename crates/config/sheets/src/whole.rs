@@ -50,13 +50,13 @@ impl Whole {
         let begin = head.trim_ascii_start();
         let begin = begin.strip_prefix(b"\xef\xbb\xbf").unwrap_or(begin);
         let is = |sign: &str| begin.get(..sign.len()).is_some_and(|is| is.eq_ignore_ascii_case(sign.as_bytes()));
-        let mend = "open it in a spreadsheet and save it as XLSX or CSV";
+        let hint = "open it in a spreadsheet and save it as XLSX or CSV";
         match () {
             () if is("%PDF") => Err(Unreadable::new("the file is a PDF", "ask the sender for XLSX or CSV")),
             () if ["<html", "<!doctype", "<table", "<meta"].into_iter().any(is) => {
-                Err(Unreadable::new("the file contains HTML", mend))
+                Err(Unreadable::new("the file contains HTML", hint))
             }
-            () if is("<?xml") => Err(Unreadable::new("the file contains XML", mend)),
+            () if is("<?xml") => Err(Unreadable::new("the file contains XML", hint)),
             () => Ok(None),
         }
     }

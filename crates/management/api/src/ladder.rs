@@ -17,7 +17,8 @@ pub struct CallQuery {
 
 /// One entry of a SIP trace: a message or a decision.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-pub struct Step {
+#[serde(rename = "Step")]
+pub struct TraceStep {
     /// When it was recorded.
     #[schemars(extend("format" = "date-time"))]
     pub at: String,

@@ -50,7 +50,7 @@ pub use history::{CdrErasure, CdrPage, CdrSearch, CdrsErased};
 pub use imports::{
     ImportColumn, ImportOption, ImportPreview, ImportQuestion, ImportState, Imported, Imports, add_import_answer,
 };
-pub use ladder::{CallQuery, MediaSide, Move, Step};
+pub use ladder::{CallQuery, MediaSide, Move, TraceStep};
 pub use ledger::{BundleUsage, LedgerEntries, LedgerEntry};
 pub use live::{
     Call, CallFilter, Calls, Cdr, CdrFilter, Cdrs, Gateway, GatewaySite, Listing, Missing, Node, Nodes, Number,

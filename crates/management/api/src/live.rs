@@ -1,6 +1,6 @@
 //! Live state (calls, trunks, registrations, nodes and DIDs) and CDRs.
 
-use super::ladder::{MediaSide, Move, Step};
+use super::ladder::{MediaSide, Move, TraceStep};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -164,7 +164,7 @@ pub struct Call {
     pub reason: Option<String>,
     /// The SIP trace: messages and decisions in chronological order.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub ladder: Vec<Step>,
+    pub ladder: Vec<TraceStep>,
     /// The number of entries dropped from the middle of an overlong trace.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub left_out: Option<u32>,

@@ -1,7 +1,7 @@
 //! Exports a call's messages in libpcap format, as raw IP packets with valid headers and checksums. TCP messages become
 //! segments with consecutive sequence numbers and no handshake. A truncated message becomes a truncated packet.
 
-use crate::Step;
+use crate::TraceStep;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
@@ -17,7 +17,7 @@ const TCP_FLAGS: [u8; 2] = [0x50, 0x18];
 
 /// Returns the pcap file and its packet count.
 #[must_use]
-pub fn write(steps: &[Step]) -> (Vec<u8>, usize) {
+pub fn write(steps: &[TraceStep]) -> (Vec<u8>, usize) {
     let mut out = Vec::new();
     for word in [0xa1b2_c3d4, 0x0004_0002, 0, 0, SNAP_LENGTH, RAW_IP] {
         out.extend_from_slice(&u32::to_le_bytes(word));
@@ -38,7 +38,7 @@ pub fn write(steps: &[Step]) -> (Vec<u8>, usize) {
 type Streams = HashMap<(SocketAddr, SocketAddr), u32>;
 
 /// Returns a packet, its number of truncated bytes, and its timestamp.
-fn packet(step: &Step, streams: &mut Streams) -> Option<(Vec<u8>, usize, u64)> {
+fn packet(step: &TraceStep, streams: &mut Streams) -> Option<(Vec<u8>, usize, u64)> {
     let address = |text: &Option<String>| {
         let address: SocketAddr = text.as_ref()?.parse().ok()?;
         Some(SocketAddr::new(address.ip().to_canonical(), address.port()))
@@ -145,8 +145,8 @@ fn folded(mut sum: u64) -> u16 {
 mod tests {
     use super::*;
 
-    fn step(way: &str, transport: &str, ends: [&str; 2], message: &str) -> Step {
-        Step {
+    fn step(way: &str, transport: &str, ends: [&str; 2], message: &str) -> TraceStep {
+        TraceStep {
             way: way.to_owned(),
             transport: Some(transport.to_owned()),
             local: Some(ends[0].to_owned()),
@@ -154,7 +154,7 @@ mod tests {
             message: Some(message.to_owned()),
             length: u32::try_from(message.len()).expect("small"),
             unix_us: 1_700_000_000_000_007,
-            ..Step::default()
+            ..TraceStep::default()
         }
     }
 
@@ -206,10 +206,10 @@ mod tests {
     }
 
     #[test]
-    fn what_is_cut_says_how_long_it_was_and_what_has_no_text_is_left_out() {
-        let cut = Step { length: 1_000, ..step("in", "udp", FOUR, "beginning") };
-        let note = Step { way: "note".to_owned(), ..Step::default() };
-        let bare = Step { message: None, ..step("in", "udp", FOUR, "x") };
+    fn what_is_cut_reports_how_long_it_was_and_what_has_no_text_is_left_out() {
+        let cut = TraceStep { length: 1_000, ..step("in", "udp", FOUR, "beginning") };
+        let note = TraceStep { way: "note".to_owned(), ..TraceStep::default() };
+        let bare = TraceStep { message: None, ..step("in", "udp", FOUR, "x") };
         let (file, count) = write(&[cut, note, bare]);
         let (packet, whole) = packets(&file).remove(0);
         assert_eq!((count, packet.len(), whole), (1, 20 + 8 + 9, 20 + 8 + 1_000));

@@ -150,11 +150,11 @@ impl Principal {
         let name = scope.as_str();
         let roles: Vec<&str> =
             Role::ALL.into_iter().filter(|role| role.scopes().contains(&scope)).map(Role::as_str).collect();
-        let mend = match self.role {
+        let hint = match self.role {
             Some(_) => format!("use a token with the role {}", roles.join(" or ")),
             None => format!("add `{name}` to its scopes in [http] tokens"),
         };
-        Err(Problem::new(403, format!("the token has no scope `{name}`")).mend(mend))
+        Err(Problem::new(403, format!("the token has no scope `{name}`")).hint(hint))
     }
 
     /// Checks that it is not limited to an account.
@@ -166,7 +166,7 @@ impl Principal {
             None => Ok(()),
             Some(account) => {
                 Err(Problem::new(403, format!("{what} is not available to a token of account `{account}`"))
-                    .mend("use a token that is not limited to an account"))
+                    .hint("use a token that is not limited to an account"))
             }
         }
     }

@@ -31,8 +31,8 @@ pub struct Problem {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<u64>,
     /// How to fix it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub mend: Option<Box<str>>,
+    #[serde(default, skip_serializing_if = "Option::is_none", rename = "mend")]
+    pub hint: Option<Box<str>>,
     /// Further problems, after the first one above.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub more: Vec<Problem>,
@@ -81,23 +81,23 @@ impl Problem {
 
     /// Sets the suggested fix.
     #[must_use]
-    pub fn mend(self, mend: impl Into<String>) -> Self {
-        Self { mend: Some(mend.into().into()), ..self }
+    pub fn hint(self, hint: impl Into<String>) -> Self {
+        Self { hint: Some(hint.into().into()), ..self }
     }
 
     /// Converts the validation errors of a document or change.
     #[must_use]
     pub fn of_tables(errors: &[schema::Error]) -> Self {
         let mut problems = errors.iter().map(|error| match error {
-            schema::Error::Written { place, what, mend } => {
-                Self::new(422, what).at(place.to_string()).line(place.line).mend(mend)
+            schema::Error::Written { place, what, hint } => {
+                Self::new(422, what).at(place.to_string()).line(place.line).hint(hint)
             }
-            schema::Error::Cell { place, column, header, what, mend } => Self::new(422, what)
+            schema::Error::Cell { place, column, header, what, hint } => Self::new(422, what)
                 .at(format!("{place}, column {column} `{header}`"))
                 .field(header)
                 .line(place.line)
-                .mend(mend),
-            schema::Error::Row { key, what, mend } => Self::new(422, what).at(key.to_string()).mend(mend),
+                .hint(hint),
+            schema::Error::Row { key, what, hint } => Self::new(422, what).at(key.to_string()).hint(hint),
         });
         let Some(first) = problems.next() else {
             return Self::new(422, "the change is rejected, because it would make the configuration tables invalid");
@@ -124,7 +124,7 @@ impl Problem {
                 Why::Unconfirmed => (409, Code::ConfirmationRequired),
                 Why::KeyReused => (422, Code::IdempotencyKeyReused),
             };
-            let problem = Self::new(status, &refusal.what).code(code).mend(&refusal.mend);
+            let problem = Self::new(status, &refusal.what).code(code).hint(&refusal.hint);
             let problem = refusal.row.iter().fold(problem, Self::at);
             refusal.field.iter().fold(problem, Self::field)
         });
@@ -140,13 +140,13 @@ impl From<schema::revision::Error> for Problem {
             E::Refused(errors) => return Self::of_tables(errors),
             E::Edit(refusals) => return Self::of_refusals(refusals),
             E::Overtaken(_) => {
-                let mend =
+                let hint =
                     "export again and make your change in the new export, or overwrite those rows with `--overwrite`";
-                return Self::new(409, error.to_string()).code(Code::StaleExport).mend(mend);
+                return Self::new(409, error.to_string()).code(Code::StaleExport).hint(hint);
             }
             E::Entangled { .. } => {
-                let mend = "roll back all tables with `tandem rollback`, or apply the correct values for those rows";
-                return Self::new(409, error.to_string()).mend(mend);
+                let hint = "roll back all tables with `tandem rollback`, or apply the correct values for those rows";
+                return Self::new(409, error.to_string()).hint(hint);
             }
             E::Moved { found, .. } => {
                 return Self {
@@ -161,7 +161,7 @@ impl From<schema::revision::Error> for Problem {
             E::Older(_) => return Self::new(409, error.to_string()).code(Code::UpgradeIncomplete),
             E::Pending | E::NoQuorum(_) => return Self::new(503, error.to_string()).code(Code::NoQuorum),
             E::Membership(_) | E::Identity { .. } => 409,
-            E::Busy | E::Stopped | E::NotFounded | E::Astray(_) | E::Behind => 503,
+            E::Busy | E::Stopped | E::NotFounded | E::Diverged(_) | E::Behind => 503,
             E::Write(_) => 507,
             E::Locked { .. } | E::Foreign { .. } | E::Newer { .. } | E::Broken { .. } => 500,
             E::Database { .. } | E::File { .. } | E::Fault(_) | E::Message { .. } => 500,

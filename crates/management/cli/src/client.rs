@@ -69,18 +69,18 @@ impl Client {
         Self { token, json, ..Self::reach(base, authorities, Duration::from_secs(600)) }
     }
 
-    /// A client without a token for quick queries, with timeout `patience`.
+    /// A client without a token for quick queries, with timeout `timeout`.
     #[must_use]
-    pub fn with_patience(base: &str, patience: Duration) -> Self {
-        Self::reach(base, None, patience)
+    pub fn with_timeout(base: &str, timeout: Duration) -> Self {
+        Self::reach(base, None, timeout)
     }
 
-    fn reach(base: &str, authorities: Option<&Authorities>, patience: Duration) -> Self {
+    fn reach(base: &str, authorities: Option<&Authorities>, timeout: Duration) -> Self {
         let config = ureq::Agent::config_builder()
             .http_status_as_error(false)
             .user_agent(api::CLI_USER_AGENT)
-            .timeout_connect(Some(patience.min(Duration::from_secs(5))))
-            .timeout_global(Some(patience))
+            .timeout_connect(Some(timeout.min(Duration::from_secs(5))))
+            .timeout_global(Some(timeout))
             // Ignore proxies from the environment, which would see the token and the tables.
             .proxy(None);
         let config =
@@ -268,7 +268,7 @@ fn is_invalid(error: &anyhow::Error) -> bool {
     error.downcast_ref::<Refused>().is_some_and(|refused| refused.status == 422)
 }
 
-/// Builds an error from the `error`, `where` and `mend` fields of a JSON response.
+/// Builds an error from the `error`, `where` and `hint` fields of a JSON response.
 fn refusal(status: u16, text: &str) -> anyhow::Error {
     let body = serde_json::from_str::<Value>(text).ok();
     let text = match &body {
@@ -291,9 +291,9 @@ fn problem(value: &Value) -> String {
         line.push_str(": ");
     }
     line.push_str(part("error").unwrap_or("refused"));
-    if let Some(mend) = part("mend") {
+    if let Some(hint) = part("mend") {
         line.push_str("; ");
-        line.push_str(mend);
+        line.push_str(hint);
     }
     line
 }
@@ -348,7 +348,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_node_cannot_do_is_told_apart_from_wrong_input() {
+    fn what_a_node_cannot_do_is_distinguished_from_wrong_input() {
         let text = r#"{"error":"no quorum answers","mend":"try again","more":[{"error":"x","where":"a.toml:3"}]}"#;
         let error = refusal(503, text);
         assert_eq!(error.to_string(), "no quorum answers; try again\na.toml:3: x");

@@ -38,7 +38,7 @@ pub enum Command {
         #[command(subcommand)]
         which: Option<Calls>,
         #[command(flatten)]
-        list: client::lists::Which,
+        list: client::lists::CallFilter,
         #[command(flatten)]
         reach: ClientArgs,
     },
@@ -55,7 +55,7 @@ pub enum Command {
     /// List account balances and today's spend, manage payments, or suspend or divert an account.
     Accounts {
         #[command(subcommand)]
-        what: Option<client::accounts::What>,
+        what: Option<client::accounts::AccountsCommand>,
         #[command(flatten)]
         reach: ClientArgs,
     },
@@ -198,8 +198,8 @@ pub(crate) enum Cluster {
         #[arg(value_name = "NODE")]
         name: String,
         /// Stop waiting after this many seconds; the node keeps draining. Alias: `--timeout`.
-        #[arg(long, default_value_t = 3_600, value_name = "SECONDS", alias = "timeout")]
-        patience_seconds: u64,
+        #[arg(long = "patience-seconds", default_value_t = 3_600, value_name = "SECONDS", alias = "timeout")]
+        timeout_seconds: u64,
         /// Also wait until no call of another node signals through this one. Use it before a long or final stop.
         #[arg(long)]
         until_unused: bool,
@@ -268,9 +268,9 @@ impl Command {
             Self::Cluster { what, reach } => match what {
                 Cluster::Status => client::cluster::status(&reach.client()),
                 Cluster::Certs(certs) => client::cluster::certs(&certs, reach.json),
-                Cluster::Drain { name, patience_seconds, until_unused } => {
-                    let patience = std::time::Duration::from_secs(patience_seconds);
-                    client::drain::drain(&reach.client(), &name, patience, until_unused)
+                Cluster::Drain { name, timeout_seconds, until_unused } => {
+                    let timeout = std::time::Duration::from_secs(timeout_seconds);
+                    client::drain::drain(&reach.client(), &name, timeout, until_unused)
                 }
                 Cluster::Undrain { name } => client::drain::undrain(&reach.client(), &name),
                 Cluster::Remove { name } => client::cluster::remove(&reach.client(), &name),

@@ -33,20 +33,20 @@ fn chain(error: &anyhow::Error) -> String {
     };
     let causes: Vec<(String, String)> = error.chain().map(plain).collect();
     let all = !causes.iter().any(is_ours);
-    causes.into_iter().filter(|cause| all || is_ours(cause)).fold(String::new(), |said, (cause, plain)| match () {
-        () if said.is_empty() => plain,
-        () if said.contains(&cause) => said.replace(&cause, &plain),
-        () => format!("{said}: {plain}"),
+    causes.into_iter().filter(|cause| all || is_ours(cause)).fold(String::new(), |message, (cause, plain)| match () {
+        () if message.is_empty() => plain,
+        () if message.contains(&cause) => message.replace(&cause, &plain),
+        () => format!("{message}: {plain}"),
     })
 }
 
 /// Prints a line of output, ignoring a closed pipe.
-pub fn say(line: &str) {
-    say_styled(&printable(line));
+pub fn print_line(line: &str) {
+    print_styled(&printable(line));
 }
 
-/// As [`say`], but reports a closed pipe or a full disk.
-pub(crate) fn say_checked(line: &str) -> std::io::Result<()> {
+/// As [`print_line`], but reports a closed pipe or a full disk.
+pub(crate) fn print_checked(line: &str) -> std::io::Result<()> {
     use std::io::Write as _;
     writeln!(std::io::stdout(), "{}", printable(line))
 }
@@ -65,8 +65,8 @@ fn printable(text: &str) -> String {
     escaped
 }
 
-/// As [`say`], for a line with our own colour codes. The caller must have cleaned any foreign text in it.
-pub fn say_styled(line: &str) {
+/// As [`print_line`], for a line with our own colour codes. The caller must have cleaned any foreign text in it.
+pub fn print_styled(line: &str) {
     use std::io::Write as _;
     let _ = writeln!(std::io::stdout(), "{line}");
 }
@@ -101,9 +101,9 @@ mod tests {
             .context("actor: Actor panicked during startup 'cannot listen'");
         assert_eq!(chain(&listen), "cannot listen on 127.0.0.1:7060");
         let taken = std::io::Error::from_raw_os_error(libc::EADDRINUSE);
-        let said = format!("cannot listen on a:1: {taken}");
+        let message = format!("cannot listen on a:1: {taken}");
         assert_eq!(
-            chain(&anyhow::Error::new(taken).context(said)),
+            chain(&anyhow::Error::new(taken).context(message)),
             "cannot listen on a:1: another program listens there; stop it, or write another port"
         );
         let error = anyhow::anyhow!("line 3").context("node.toml");

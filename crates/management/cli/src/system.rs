@@ -27,11 +27,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_the_system_refuses_is_told_without_its_numbers() {
-        let said = |code: i32| why(&Error::from_raw_os_error(code));
-        assert!(said(libc::EADDRINUSE).contains("write another port"));
-        assert!(said(libc::ENOENT).contains("correct the name"));
-        assert_eq!(said(libc::ENOSPC), "No space left on device");
+    fn what_the_system_refuses_is_reported_without_its_numbers() {
+        let message = |code: i32| why(&Error::from_raw_os_error(code));
+        assert!(message(libc::EADDRINUSE).contains("write another port"));
+        assert!(message(libc::ENOENT).contains("correct the name"));
+        assert_eq!(message(libc::ENOSPC), "No space left on device");
         assert_eq!(why(&Error::other("no room (os error 3)")), "no room (os error 3)");
     }
 }

@@ -13,9 +13,9 @@ mod trouble;
 mod view;
 
 use crate::client::ClientArgs;
-use crate::output::say;
+use crate::output::print_line;
 use anyhow::bail;
-use ask::Asker;
+use ask::Poller;
 use clap::Args;
 use ratatui::buffer::Buffer;
 use ratatui::crossterm::event::{self, Event, KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
@@ -54,19 +54,19 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     if arguments.once {
         std::thread::sleep(BETWEEN);
         view.hear(Instant::now(), Ok(ask::look(&client, &view.wanted())?));
-        frame(&view, arguments.columns).iter().for_each(|line| say(line));
+        frame(&view, arguments.columns).iter().for_each(|line| print_line(line));
         return Ok(ExitCode::SUCCESS);
     }
     if !stdout().is_terminal() {
         bail!("standard output is not a terminal; `tandem top --once` prints one frame");
     }
     let mut terminal = ratatui::try_init()?;
-    let ended = live(&mut terminal, &mut view, Asker::start(client));
+    let ended = live(&mut terminal, &mut view, Poller::start(client));
     ratatui::restore();
     ended.map(|()| ExitCode::SUCCESS)
 }
 
-fn live(terminal: &mut ratatui::DefaultTerminal, view: &mut View, asker: Asker) -> anyhow::Result<()> {
+fn live(terminal: &mut ratatui::DefaultTerminal, view: &mut View, asker: Poller) -> anyhow::Result<()> {
     loop {
         terminal.draw(|frame| {
             let (columns, rows) = draw::inner(frame.area());

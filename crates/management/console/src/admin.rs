@@ -76,8 +76,8 @@ async fn list(cx: Cx) -> Reply {
 async fn create(cx: Cx) -> Reply {
     let (name, (role, account)) = (cx.required("name")?.to_lowercase(), posted_role(&cx)?);
     if role != Role::Admin && cx.user.session.is_none() {
-        let mend = "from then on the console requires a login, and only an admin can create more";
-        return Err(Problem::new(422, "the first login must be an admin").field("role").mend(mend).into());
+        let hint = "from then on the console requires a login, and only an admin can create more";
+        return Err(Problem::new(422, "the first login must be an admin").field("role").hint(hint).into());
     }
     invitation(&cx, &cx.auditor().create(NewLogin { name, role, account }).await?)
 }
@@ -122,8 +122,8 @@ async fn change(cx: Cx) -> Reply {
     let (name, auditor) = (named(&cx)?.name, cx.auditor());
     // So that the last admin cannot lock everybody out.
     if name == cx.principal().token {
-        let mend = "change your password under your profile, or ask another admin";
-        return Err(Problem::new(409, "you cannot change your own login here").mend(mend).into());
+        let hint = "change your password under your profile, or ask another admin";
+        return Err(Problem::new(409, "you cannot change your own login here").hint(hint).into());
     }
     let review = |title: String, warning: &str, button: &str| {
         Review::new(title).warnings(vec![warning.to_owned()]).button(button).without_comment().confirm(&cx)

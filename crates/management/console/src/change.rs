@@ -173,7 +173,7 @@ impl Change {
         let preview = submit(true, cx.sign("")).await?;
         if preview.lines.is_empty() {
             return Err(Problem::new(422, "nothing would change")
-                .mend("the values are already as you entered them")
+                .hint("the values are already as you entered them")
                 .into());
         }
         let title = self.review.title.clone();
@@ -252,5 +252,5 @@ async fn name_other_editor(cx: &Cx, problem: Problem) -> Problem {
             break;
         }
     }
-    Problem { error, place: None, ..problem }.mend("submit again to preview your change on top of that one")
+    Problem { error, place: None, ..problem }.hint("submit again to preview your change on top of that one")
 }

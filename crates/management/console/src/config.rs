@@ -209,7 +209,7 @@ async fn change(cx: Cx) -> Reply {
         let action = Action::Delete { key: key.clone(), cascade: table.kind == Kind::Account };
         (Change::new(format!("Delete {key}")).edit(Edit { action, if_match: Some(etag.to_owned()) }), table.url())
     } else {
-        let original = original(&cx).ok_or_else(|| Problem::new(400, "the form is incomplete").mend("reload it"))?;
+        let original = original(&cx).ok_or_else(|| Problem::new(400, "the form is incomplete").hint("reload it"))?;
         let patch = form::patch(&cx, table.kind, table.section, &original)?;
         (Change::new(format!("Edit {key}")).patch(key.clone(), patch, Some(etag)), row_url(&key))
     };

@@ -199,7 +199,7 @@ impl Cx {
     }
 
     pub(crate) fn required(&self, name: &str) -> Result<&str, Problem> {
-        self.value(name).ok_or_else(|| Problem::parameter(name, format!("`{name}` is empty")).mend("fill it in"))
+        self.value(name).ok_or_else(|| Problem::parameter(name, format!("`{name}` is empty")).hint("fill it in"))
     }
 
     pub(crate) fn parsed<T: FromStr<Err: Display>>(&self, name: &str) -> Result<Option<T>, Problem> {
@@ -216,7 +216,7 @@ impl Cx {
                 || Some(text.parse::<jiff::civil::DateTime>().ok()?.to_zoned(self.zone.clone()).ok()?.timestamp());
             let time = text.parse::<Timestamp>().ok().or_else(local);
             time.and_then(|time| u64::try_from(time.as_millisecond()).ok()).map(Wall).ok_or_else(|| {
-                Problem::parameter(name, format!("`{text}` is not a time")).mend("write it as 2026-01-31 07:00")
+                Problem::parameter(name, format!("`{text}` is not a time")).hint("write it as 2026-01-31 07:00")
             })
         };
         self.value(name).map(parse).transpose()
@@ -225,8 +225,8 @@ impl Cx {
     /// The file that was uploaded in this field, or whose ticket the field carries.
     pub(crate) fn file(&self, name: &str) -> Result<Arc<Upload>, Problem> {
         let ticket =
-            self.value(name).ok_or_else(|| Problem::parameter(name, "no file is selected").mend("choose one"))?;
-        let gone = || Problem::parameter(name, "this node no longer has the uploaded file").mend("upload it again");
+            self.value(name).ok_or_else(|| Problem::parameter(name, "no file is selected").hint("choose one"))?;
+        let gone = || Problem::parameter(name, "this node no longer has the uploaded file").hint("upload it again");
         self.app.uploads.find(&self.principal().token, ticket).ok_or_else(gone)
     }
 

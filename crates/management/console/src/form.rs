@@ -78,7 +78,7 @@ pub(crate) async fn read(
     let most = if uploader.is_some() { UPLOAD_MAX } else { FORM_MAX };
     let bytes = to_bytes(body, most).await.map_err(|_| {
         Problem::new(413, format!("the form is incomplete, or larger than {} KiB", most >> 10))
-            .mend("compress a large file, or load it with `tandem import`")
+            .hint("compress a large file, or load it with `tandem import`")
     })?;
     let kind = headers.get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok()).unwrap_or_default();
     let Ok(boundary) = multer::parse_boundary(kind) else { return Ok(decode(&bytes)) };

@@ -129,7 +129,7 @@ async fn undo(cx: Cx) -> Reply {
 /// Replaces advice that is meant for the command line.
 fn reworded(error: raft_store::Error) -> Problem {
     match matches!(error, raft_store::Error::Entangled { .. }) {
-        true => Problem::from(error).mend("undo the later revisions first, or edit the rows"),
+        true => Problem::from(error).hint("undo the later revisions first, or edit the rows"),
         false => error.into(),
     }
 }

@@ -26,7 +26,7 @@ impl Cx {
                 @match &self.problem {
                     // The details may name the provider's nodes.
                     Some(problem) if problem.status >= 500 && self.principal().account.is_some() => {
-                        (ui::problem(&Problem::new(503, "this is not available at the moment").mend("try again later")))
+                        (ui::problem(&Problem::new(503, "this is not available at the moment").hint("try again later")))
                     }
                     Some(problem) => { (ui::problem(problem)) }
                     None => {}

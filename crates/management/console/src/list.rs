@@ -200,7 +200,7 @@ impl List {
         if *is_partial {
             let what =
                 format!("the export would be incomplete, because there are over {} rows", ui::count(*read as u64));
-            return Err(Problem::new(413, what).mend("narrow the search, or use the API"));
+            return Err(Problem::new(413, what).hint("narrow the search, or use the API"));
         }
         let titled = self.columns.iter().enumerate().filter(|(_, column)| !column.title.is_empty());
         let mut fields = Vec::new();

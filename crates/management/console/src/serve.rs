@@ -118,7 +118,7 @@ async fn admit(cx: &mut Cx, endpoint: &Endpoint, method: &Method, body: Body) ->
         Method::POST => endpoint.post.as_ref(),
         _ => None,
     };
-    let page = page.ok_or_else(|| Problem::new(404, "there is no such page").mend("use the menu or the search"))?;
+    let page = page.ok_or_else(|| Problem::new(404, "there is no such page").hint("use the menu or the search"))?;
     if page.access != Access::Public && cx.principal().role.is_none() {
         let next = if page.is_post || cx.path == "/" { String::new() } else { cx.url_with(&[]) };
         return Err(cx.redirect(links::url("/login", &[("next", &next)]), "").into());
@@ -126,20 +126,20 @@ async fn admit(cx: &mut Cx, endpoint: &Endpoint, method: &Method, body: Body) ->
     if !page.access.admits(cx.principal()) {
         return Err(match cx.path == "/" {
             true => cx.redirect("/portal", "").into(),
-            false => Problem::new(403, "your role does not permit this").mend("ask an administrator").into(),
+            false => Problem::new(403, "your role does not permit this").hint("ask an administrator").into(),
         });
     }
     if !page.is_post {
         return Ok(());
     }
-    let forged = || Problem::new(403, "the form has expired, or is from another site").mend("reload its page");
+    let forged = || Problem::new(403, "the form has expired, or is from another site").hint("reload its page");
     if !is_same_origin(&cx.headers) {
         return Err(forged().into());
     }
     let uploader = cx.may(Scope::Tables).then_some((&cx.app.uploads, cx.user.principal.token.as_str()));
     let limit = if uploader.is_some() { UPLOAD_TIMEOUT } else { FORM_TIMEOUT };
     let read = timeout(limit, form::read(&cx.headers, body, uploader)).await;
-    cx.form = read.map_err(|_| Problem::new(408, "the form took too long to arrive").mend("send it again"))??;
+    cx.form = read.map_err(|_| Problem::new(408, "the form took too long to arrive").hint("send it again"))??;
     // Comparing hashes takes a time that reveals nothing about the token.
     let sent = access::tokens::hash(cx.raw("_csrf").unwrap_or_default().as_bytes());
     if page.access != Access::Public && sent != access::tokens::hash(cx.user.csrf.as_bytes()) {
@@ -203,8 +203,8 @@ async fn handle(mut cx: Cx, endpoint: &Endpoint, is_post: bool) -> Reply {
 }
 
 async fn call(page: &Page, cx: &Cx) -> Reply {
-    let mend = if page.is_post { "the change may still be applied: check before you retry" } else { "try again" };
-    let late = |_| Problem::new(504, format!("the node did not finish within {} s", page.timeout.as_secs())).mend(mend);
+    let hint = if page.is_post { "the change may still be applied: check before you retry" } else { "try again" };
+    let late = |_| Problem::new(504, format!("the node did not finish within {} s", page.timeout.as_secs())).hint(hint);
     let response = timeout(page.timeout, (page.handler)(cx.clone())).await.map_err(late)??;
     if page.is_post && page.access != Access::Public && response.status().is_redirection() {
         cx.audited.lock().get_or_insert_with(|| format!("POST {}", cx.path));

@@ -52,8 +52,8 @@ pub(crate) async fn identify(app: &App, peer: Peer, headers: &HeaderMap) -> User
     if peer.is_trusted && tables.logins().logins.is_empty() {
         return User::new("", Some(Role::Admin), None, app.local_csrf.clone());
     }
-    let nobody = || User::new("", None, None, String::new());
-    let Some(cookie) = cookie(headers, SESSION_COOKIE) else { return nobody() };
+    let anonymous = || User::new("", None, None, String::new());
+    let Some(cookie) = cookie(headers, SESSION_COOKIE) else { return anonymous() };
     if let Some(user) = of_cookie(app, &cookie) {
         return user;
     }
@@ -61,7 +61,7 @@ pub(crate) async fn identify(app: &App, peer: Peer, headers: &HeaderMap) -> User
     if let Ok(_permit) = CATCHING_UP.try_acquire() {
         let _ = tokio::time::timeout(CATCH_UP, tables.read_index()).await;
     }
-    of_cookie(app, &cookie).unwrap_or_else(nobody)
+    of_cookie(app, &cookie).unwrap_or_else(anonymous)
 }
 
 fn of_cookie(app: &App, cookie: &str) -> Option<User> {

@@ -122,7 +122,7 @@ fn invited(cx: &Cx) -> Result<Login, Problem> {
     login.filter(|login| login.invitation.as_ref().is_some_and(|ticket| ticket.admits(&hash, api::now()))).ok_or_else(
         || {
             Problem::new(404, "this link has expired or was already used")
-                .mend("ask an administrator to reset your login")
+                .hint("ask an administrator to reset your login")
         },
     )
 }

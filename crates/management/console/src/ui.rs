@@ -73,8 +73,8 @@ pub(crate) fn problem(problem: &Problem) -> Markup {
             @for one in std::iter::once(problem).chain(&problem.more).take(SHOWN) {
                 p {
                     strong { (sentence(&without_commands(&one.error))) }
-                    @let mend = without_commands(one.mend.as_deref().unwrap_or_default());
-                    @if !mend.is_empty() { " " (sentence(&mend)) }
+                    @let hint = without_commands(one.hint.as_deref().unwrap_or_default());
+                    @if !hint.is_empty() { " " (sentence(&hint)) }
                     @if let Some(place) = one.place.as_ref().filter(|_| one.place != one.field) { " (" (place) ")" }
                 }
             }

@@ -151,11 +151,11 @@ pub fn payment(payment: &Payment, currency: Option<Currency>) -> api::Payment {
 /// The error for an unknown account, suggesting a similar name.
 pub fn unknown(tables: &Tables, name: &str) -> Problem {
     let known: Vec<&str> = tables.accounts().keys().map(|name| &**name).collect();
-    let mend = match nearest(name, &known) {
+    let hint = match nearest(name, &known) {
         Some(near) => format!("did you mean `{near}`?"),
         None => "`tandem accounts` lists them".to_owned(),
     };
-    Problem::new(404, format!("there is no account `{name}`")).mend(mend)
+    Problem::new(404, format!("there is no account `{name}`")).hint(hint)
 }
 
 /// The effects of a configuration change on ledger balances.
@@ -258,7 +258,7 @@ fn without_channels(tables: &Tables, account: &Account) -> Option<String> {
 mod tests {
     use super::*;
     use ledger::credit::Entry;
-    use ledger::{Around, Change};
+    use ledger::{ApplyContext, Change};
     use placement::Cluster;
     use schema::Document;
 
@@ -271,10 +271,10 @@ mod tests {
     }
 
     #[test]
-    fn who_takes_money_out_of_the_tables_or_writes_a_balance_again_is_told_what_that_does() {
+    fn removing_or_rewriting_a_balance_gets_a_warning() {
         let acme = "[[account]]\nname = \"acme\"\ncurrency = \"EUR\"\nbilling = \"prepaid\"\nbalance = \"250\"\n";
         let (before, mut ledger) = (tables(acme), Ledger::default());
-        let around = Around { tables: &before, cluster: &Cluster::default() };
+        let around = ApplyContext { tables: &before, cluster: &Cluster::default() };
         ledger.apply(&Change::Enter(vec![Entry::Open { account: "acme".into() }]), around, &[]);
         let on = |after: &str| Advice::on(&before, &tables(after), &ledger, Wall(0));
         assert_eq!(on(acme), Advice::default());
@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn money_lasts_as_long_as_the_pace_of_today_says() {
+    fn credit_runway_follows_todays_spending_rate() {
         let hours = |hours: u64| hours * HOUR_MS;
         assert_eq!(lasts(Money(100), Money(60), hours(6)), Some(10), "ten an hour");
         assert_eq!(lasts(Money(109), Money(60), hours(6)), Some(10), "whole hours");

@@ -78,7 +78,7 @@ struct Watched {
     paid: Money,
     threshold: Option<Money>,
     /// The balance threshold for which a low-balance alert is active, if any.
-    told: Option<Money>,
+    alerted: Option<Money>,
 }
 
 /// The state of low-balance alerts.
@@ -103,13 +103,13 @@ impl Warnings {
         // Read after the ledger, so that a call ending in between is missed rather than counted twice.
         let unbilled = control.unbilled(&names).await.costs;
         self.failed.retain(|_, at| at.elapsed() < AGAIN);
-        for Watched { account, balance, paid, threshold, told } in watched {
+        for Watched { account, balance, paid, threshold, alerted: warning } in watched {
             let left = balance - unbilled.get(&account.name).copied().unwrap_or_default();
             let below = threshold.filter(|threshold| left < *threshold);
             if below.is_none() {
                 self.published.remove(&account.name);
             }
-            if !self.is_due(&account.name, below, told, Instant::now()) || self.failed.contains_key(&account.name) {
+            if !self.is_due(&account.name, below, warning, Instant::now()) || self.failed.contains_key(&account.name) {
                 continue;
             }
             // Without a payment or a table change, an account cannot fall below its threshold a second time.
@@ -121,8 +121,8 @@ impl Warnings {
                 self.failed.insert(account.name.clone(), Instant::now());
                 continue;
             }
-            let told = Change::Warned { account: account.name.clone(), below };
-            if let Err(error) = tables.change_ledger(told).await {
+            let warning = Change::Warned { account: account.name.clone(), below };
+            if let Err(error) = tables.change_ledger(warning).await {
                 tracing::debug!(%error, "ledger: failed to record that a low-balance warning was sent; retrying");
                 // Otherwise every check would repeat the alert.
                 self.failed.insert(account.name.clone(), Instant::now());
@@ -158,10 +158,10 @@ impl Warnings {
     }
 
     /// Whether an account has newly fallen below this threshold, or has definitely recovered.
-    fn is_due(&mut self, account: &Name, below: Option<Money>, told: Option<Money>, now: Instant) -> bool {
-        if below.is_some() || told.is_none() {
+    fn is_due(&mut self, account: &Name, below: Option<Money>, alerted: Option<Money>, now: Instant) -> bool {
+        if below.is_some() || alerted.is_none() {
             self.risen.remove(account);
-            return below != told;
+            return below != alerted;
         }
         now.duration_since(*self.risen.entry(account.clone()).or_insert(now)) >= SURE
     }
@@ -176,10 +176,16 @@ fn watched(tables: &Handle) -> Vec<Watched> {
     let (view, ledger) = (tables.view(), tables.ledger());
     let watched = |account: &Arc<Account>| {
         let threshold = account.warn_below.map(Money::of_charge);
-        let told = ledger.warned(&account.name);
+        let alerted = ledger.warned(&account.name);
         let book = ledger.books().book(&account.name)?;
         let (balance, paid) = (book.balance(), book.balance() + book.charged());
-        threshold.or(told).is_some().then(|| Watched { account: Arc::clone(account), balance, paid, threshold, told })
+        threshold.or(alerted).is_some().then(|| Watched {
+            account: Arc::clone(account),
+            balance,
+            paid,
+            threshold,
+            alerted,
+        })
     };
     view.tables().accounts().values().filter_map(watched).collect()
 }
@@ -219,11 +225,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_account_is_told_of_once_though_calls_that_have_just_ended_are_in_no_book() {
+    fn an_account_is_alerted_once_although_recent_calls_are_not_posted() {
         let (mut warnings, name, began) = (Warnings::default(), Name::from("acme"), Instant::now());
         let five = Some(Money(5));
         let mut is_due =
-            |seconds, below, told| warnings.is_due(&name, below, told, began + Duration::from_secs(seconds));
+            |seconds, below, alerted| warnings.is_due(&name, below, alerted, began + Duration::from_secs(seconds));
         assert!(!is_due(0, None, None) && is_due(5, five, None));
         assert!(!is_due(10, None, five), "its calls have ended");
         assert!(!is_due(15, five, five), "they are booked");

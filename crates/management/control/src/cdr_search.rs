@@ -25,7 +25,7 @@ pub fn problem(error: cdr::Error) -> Problem {
 /// The error of a node without a CDR store.
 #[must_use]
 pub fn switched_off() -> Problem {
-    Problem::new(503, "the CDR history is switched off on this node").mend("set `[records] history = true`")
+    Problem::new(503, "the CDR history is switched off on this node").hint("set `[records] history = true`")
 }
 
 /// One page of up to `limit` CDRs. `customer` is the account that the request is limited to. Blocks.
@@ -54,7 +54,7 @@ pub fn page(store: &dyn Store, asked: &CdrSearch, limit: usize, customer: Option
         if Instant::now() > deadline {
             // The store's position may be that of a row that the customer must not know of.
             let last_shown = shown.last().map(|(position, _)| position.clone());
-            let too_slow = || Problem::new(400, "the search takes too long").mend("narrow it with `since` and `until`");
+            let too_slow = || Problem::new(400, "the search takes too long").hint("narrow it with `since` and `until`");
             break if customer.is_none() { page.next } else { Some(last_shown.ok_or_else(too_slow)?) };
         }
         (search.after, search.limit) = (page.next, search.limit.max(api::LIMIT_DEFAULT));
@@ -94,7 +94,7 @@ fn count_to_erase(store: &dyn Store, number: &str) -> Result<u64, Problem> {
         if international.len() > 1 && !number.trim_start().starts_with('+') {
             let found = international.into_iter().take(5).collect::<Vec<_>>().join(", ");
             let what = format!("`{number}` matches several subscribers, such as {found}; nothing was erased");
-            return Err(Problem::new(400, what).field("number").mend("write it with + and the country code"));
+            return Err(Problem::new(400, what).field("number").hint("write it with + and the country code"));
         }
         search.after = page.next;
         if search.after.is_none() {
@@ -106,18 +106,18 @@ fn count_to_erase(store: &dyn Store, number: &str) -> Result<u64, Problem> {
 fn position(text: &str) -> Result<Position, Problem> {
     let read = |(ended, id): (&str, &str)| Some(Position { ended: Wall(ended.parse().ok()?), id: id.to_owned() });
     text.split_once('_').and_then(read).ok_or_else(|| {
-        Problem::parameter("after", "this is not a position in a search").mend("use `next` from the previous response")
+        Problem::parameter("after", "this is not a position in a search").hint("use `next` from the previous response")
     })
 }
 
 fn filter(asked: &CdrSearch) -> Result<Filter, Problem> {
     let time = |name: &str, text: &Option<String>| {
         let wrong = |text| Problem::parameter(name, format!("`{text}` is not a valid time"));
-        let read = |text| parse_time(text).ok_or_else(|| wrong(text).mend("write it as 2026-01-31T12:00:00Z"));
+        let read = |text| parse_time(text).ok_or_else(|| wrong(text).hint("write it as 2026-01-31T12:00:00Z"));
         text.as_deref().map(read).transpose()
     };
     if asked.prefix.as_deref().is_some_and(|prefix| cdr::digits(prefix).is_empty()) {
-        return Err(Problem::parameter("prefix", "a prefix needs a country code").mend("write it as +4420"));
+        return Err(Problem::parameter("prefix", "a prefix needs a country code").hint("write it as +4420"));
     }
     if asked.number.as_deref().is_some_and(|number| number.trim().is_empty() || number.contains(',')) {
         return Err(Problem::parameter("number", "a search takes exactly one number"));

@@ -129,8 +129,8 @@ impl Section {
             let Some(column) = self.columns.iter().find(|column| column.key == key) else {
                 let known: Vec<&str> = self.columns.iter().map(|column| column.key).collect();
                 let near = schema::document::nearest(key, &known).map(|near| format!("did you mean `{near}`?"));
-                let mend = near.unwrap_or_else(|| format!("the fields are {}", known.join(", ")));
-                return Err(Problem::new(422, format!("there is no field `{field}`")).field(field).mend(mend));
+                let hint = near.unwrap_or_else(|| format!("the fields are {}", known.join(", ")));
+                return Err(Problem::new(422, format!("there is no field `{field}`")).field(field).hint(hint));
             };
             match (value, column.is_list) {
                 (Value::Null, _) => {}
@@ -203,7 +203,7 @@ impl Column {
 }
 
 fn wrong_type(field: &str, wanted: &str) -> Problem {
-    Problem::new(422, format!("`{field}` has the wrong type")).field(field).mend(format!("send {wanted}"))
+    Problem::new(422, format!("`{field}` has the wrong type")).field(field).hint(format!("send {wanted}"))
 }
 
 /// Replaces Markdown links by their text, since they point into the manual.

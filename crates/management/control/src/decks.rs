@@ -40,7 +40,7 @@ async fn run<T: Send + 'static>(
     let slots = if principal.account.is_some() { &ACCOUNT_JOBS } else { &PROVIDER_JOBS };
     let Ok(Ok(slot)) = tokio::time::timeout(WAIT, slots.acquire()).await else {
         metrics::counter!("tandem_queue_full_total", "queue" => "decks").increment(1);
-        return Err(Problem::new(503, "this node is busy with other requests for rate decks").mend("try again later"));
+        return Err(Problem::new(503, "this node is busy with other requests for rate decks").hint("try again later"));
     };
     let job = tokio::task::spawn_blocking(move || {
         let _held = (slot, raft_store::LowPriority::begin());
@@ -55,16 +55,16 @@ fn visible(tables: &Tables, principal: &Principal, name: &str) -> Result<Arc<Dec
     let sees = |deck: &&Arc<DeckRows>| audience.sees(tables, &Row::Deck(deck.head.clone()));
     tables.decks().get(name).filter(sees).cloned().ok_or_else(|| {
         let known: Vec<&str> = tables.decks().values().filter(sees).map(|deck| &*deck.head.name).collect();
-        let mend = match schema::document::nearest(name, &known) {
+        let hint = match schema::document::nearest(name, &known) {
             Some(near) => format!("did you mean `{near}`?"),
             None => "`tandem decks` lists them".to_owned(),
         };
-        Problem::new(404, format!("there is no deck `{name}`")).mend(mend)
+        Problem::new(404, format!("there is no deck `{name}`")).hint(hint)
     })
 }
 
 fn refused(error: sell_decks::Error) -> Problem {
-    error.field().into_iter().fold(Problem::new(422, error.to_string()).mend(error.hint()), Problem::field)
+    error.field().into_iter().fold(Problem::new(422, error.to_string()).hint(error.hint()), Problem::field)
 }
 
 /// Derives the deck `name` from vendors' decks and commits it as one revision, unless this is a dry run.

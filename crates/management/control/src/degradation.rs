@@ -8,7 +8,7 @@ mod episode;
 use cdr::{Cdr, Column, Dimension, Error, Fact, Filter, Group, Measures, Outcome, Search, Store, TotalsQuery};
 use cdr_reports::{Figures, Side};
 pub use episode::Symptom;
-use episode::{Bin, Yardstick};
+use episode::{Baseline, Bin};
 use primitives::clock::Wall;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -242,9 +242,9 @@ struct Suspect<'s> {
 }
 
 impl Suspect<'_> {
-    fn yardsticks(&self) -> impl Iterator<Item = Yardstick> + use<> {
+    fn yardsticks(&self) -> impl Iterator<Item = Baseline> + use<> {
         let earlier = self.subject.figures(sum(&self.trend[..RECENT]));
-        Symptom::MEASURED.into_iter().filter_map(move |symptom| Yardstick::new(symptom, &earlier))
+        Symptom::MEASURED.into_iter().filter_map(move |symptom| Baseline::new(symptom, &earlier))
     }
 
     fn newest_calls(&self, store: &dyn Store) -> Result<Newest, Error> {
@@ -270,21 +270,21 @@ impl Suspect<'_> {
 
     /// The most serious symptom, preferring one that lasts.
     fn verdict(&self, newest: &Newest) -> Option<Verdict> {
-        let judge = |yardstick: Yardstick| {
-            let episode = yardstick.last_episode(&self.bins(yardstick.symptom, newest))?;
+        let judge = |baseline: Baseline| {
+            let episode = baseline.last_episode(&self.bins(baseline.symptom, newest))?;
             let span = episode.since..=episode.until.unwrap_or(self.now);
-            let is_bad = |row: &&Cdr| span.contains(&row.ended()) && yardstick.is_bad(&self.figures_of(row));
+            let is_bad = |row: &&Cdr| span.contains(&row.ended()) && baseline.is_bad(&self.figures_of(row));
             let bad: Vec<&Cdr> = newest.rows.iter().filter(is_bad).collect();
-            let depth = yardstick.depth(episode.value);
+            let depth = baseline.depth(episode.value);
             let weight = depth * f64::from(episode.calls);
             let found = Degradation {
                 subject: self.subject.clone(),
-                symptom: yardstick.symptom,
+                symptom: baseline.symptom,
                 since: Some(episode.since).filter(|since| *since >= self.survey.quarter(1)),
                 is_exact: episode.is_exact,
                 until: episode.until,
                 value: episode.value,
-                usual: yardstick.usual,
+                usual: baseline.usual,
                 calls: episode.calls.into(),
                 cause: commonest_cause(&bad),
                 due_to: None,

@@ -35,7 +35,7 @@ pub fn route(
         Some(text) => parse_time(text).ok_or_else(|| {
             Problem::new(400, format!("`{text}` is not a valid time"))
                 .field("at")
-                .mend("write it as 2026-01-31T12:00:00Z")
+                .hint("write it as 2026-01-31T12:00:00Z")
         })?,
     };
     let origin = match (view.trunk(&query.trunk), view.user(&query.trunk)) {
@@ -43,7 +43,7 @@ pub fn route(
         (None, Some(user)) => Origin::User(user),
         (None, None) => {
             let what = format!("there is no trunk or user `{}`", query.trunk);
-            return Err(Problem::new(404, what).field("trunk").mend("`tandem trunks` lists the trunks"));
+            return Err(Problem::new(404, what).field("trunk").hint("`tandem trunks` lists the trunks"));
         }
     };
     let (called, caller) = (marked(&query.called), marked(query.caller.as_deref().unwrap_or_default()));

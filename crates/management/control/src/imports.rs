@@ -119,7 +119,7 @@ impl Upload {
     /// # Errors
     /// Fails if the sender disconnects mid-file. The data received so far must then be discarded.
     pub fn read(&mut self) -> Result<Option<Bytes>, Problem> {
-        self.pieces.blocking_recv().ok_or_else(|| Problem::new(400, "the upload was interrupted").mend("send it again"))
+        self.pieces.blocking_recv().ok_or_else(|| Problem::new(400, "the upload was interrupted").hint("send it again"))
     }
 }
 
@@ -209,12 +209,12 @@ impl Imports {
         let mut entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if entries.iter().filter(|entry| entry.runs()).count() >= RUNNING {
             return Err(Problem::new(503, "this node is already running its maximum number of imports")
-                .mend("try again when they are done"));
+                .hint("try again when they are done"));
         }
         if entries.iter().any(|entry| entry.id == id && entry.runs()) {
             return Err(Problem::new(409, format!("an import `{id}` is already running"))
                 .field("id")
-                .mend("choose another id"));
+                .hint("choose another id"));
         }
         let entry = Entry {
             id: id.to_owned(),

@@ -48,14 +48,14 @@ async fn commit(tables: &Handle, id: u64, change: Change) -> Result<api::Inciden
         Outcome::Done | Outcome::Full => get(tables, id),
         Outcome::NotFound => Err(not_found(id)),
         Outcome::Closed => Err(Problem::new(409, format!("fraud incident {id} is closed"))
-            .mend("block the destination with the trunk's `deny` or a screen instead")),
+            .hint("block the destination with the trunk's `deny` or a screen instead")),
     }
 }
 
 fn parse(action: &str) -> Result<FraudAction, Problem> {
     FraudAction::of_word(action).ok_or_else(|| {
-        let mend = format!("use one of {}", FraudAction::WORDS.join(", "));
-        Problem::new(422, "there is no such fraud action").field("action").mend(mend)
+        let hint = format!("use one of {}", FraudAction::WORDS.join(", "));
+        Problem::new(422, "there is no such fraud action").field("action").hint(hint)
     })
 }
 
@@ -64,7 +64,7 @@ fn stamp(by: &Principal) -> Stamp {
 }
 
 fn not_found(id: u64) -> Problem {
-    Problem::new(404, format!("there is no fraud incident {id}")).mend("`tandem fraud --closed` lists the incidents")
+    Problem::new(404, format!("there is no fraud incident {id}")).hint("`tandem fraud --closed` lists the incidents")
 }
 
 pub(crate) fn shown(incident: &Incident) -> api::Incident {

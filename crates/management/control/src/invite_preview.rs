@@ -24,7 +24,7 @@ pub(crate) fn headers(text: &str) -> Result<Vec<(&str, &str)>, Problem> {
 }
 
 fn invalid(what: &str) -> Problem {
-    Problem::new(400, what).field("headers").mend("write optional headers as `X-Account: 42`")
+    Problem::new(400, what).field("headers").hint("write optional headers as `X-Account: 42`")
 }
 
 /// Fills in the INVITE of one attempt.

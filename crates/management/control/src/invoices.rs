@@ -182,10 +182,10 @@ impl Invoicing {
         if request.post && reason.is_empty() || reason.chars().count() > MAX_REASON || reason.contains(char::is_control)
         {
             let what = format!("a re-rating needs a reason of 1 to {MAX_REASON} characters on one line");
-            return Err(Problem::new(422, what).field("reason").mend("explain the correction to the customer"));
+            return Err(Problem::new(422, what).field("reason").hint("explain the correction to the customer"));
         }
         if let Some(deck) = &request.deck {
-            let refuse = |what: String, mend: &str| Err(Problem::new(422, what).field("deck").mend(mend));
+            let refuse = |what: String, hint: &str| Err(Problem::new(422, what).field("deck").hint(hint));
             if request.account.is_none() {
                 return refuse("a deck can be chosen only for one account".to_owned(), "name the account too");
             }
@@ -221,14 +221,14 @@ impl Invoicing {
 
     fn store(&self) -> Result<Arc<dyn cdr::Store>, Problem> {
         let off =
-            || Problem::new(409, "billing needs the CDR store, which is off").mend("set `history = true` in [records]");
+            || Problem::new(409, "billing needs the CDR store, which is off").hint("set `history = true` in [records]");
         self.store.clone().ok_or_else(off)
     }
 
     async fn record(&self, number: &str) -> Result<BillingRecord, Problem> {
         let record = self.tables.billing_record(number).await?.filter(|it| self.principal.sees(Some(&it.account)));
         record.ok_or_else(|| {
-            Problem::new(404, format!("there is no invoice `{number}`")).mend("`tandem invoices` lists them")
+            Problem::new(404, format!("there is no invoice `{number}`")).hint("`tandem invoices` lists them")
         })
     }
 
@@ -280,7 +280,7 @@ fn without_lines(invoice: Invoice) -> Invoice {
 }
 
 fn contended() -> Problem {
-    Problem::new(409, "other requests are billing the account").mend("try again")
+    Problem::new(409, "other requests are billing the account").hint("try again")
 }
 
 fn problem(error: &invoicing::Error) -> Problem {

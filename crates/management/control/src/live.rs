@@ -33,7 +33,7 @@ use local::{Local, parse};
 use peers::{Heard, Peers, pages};
 use placement::NodeId;
 use queries::Answering;
-use question::{Answer as Told, Page, Question};
+use question::{Answer as RenderedTrace, Page, Question};
 use schema::Destination;
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
@@ -77,13 +77,13 @@ impl Control {
         &self,
         limit: usize,
         question: impl Fn(&str, Option<String>, usize) -> Question,
-        read: fn(Told) -> Option<Page<T>>,
+        read: fn(RenderedTrace) -> Option<Page<T>>,
     ) -> Result<Heard<Page<T>, String>, Problem> {
-        let Heard { told, missing } = self.gather_from(limit, question, read).await?;
+        let Heard { replies, missing } = self.gather_from(limit, question, read).await?;
         let replicated = self.parts.cluster.replicated();
         let name =
             |node| replicated.member(node).map_or_else(|| self.local.name.clone(), |member| member.name.to_string());
-        Ok(Heard { told: told.into_iter().map(|(node, page)| (name(node), page)).collect(), missing })
+        Ok(Heard { replies: replies.into_iter().map(|(node, page)| (name(node), page)).collect(), missing })
     }
 
     /// Collects pages from all nodes, this node's first.
@@ -91,7 +91,7 @@ impl Control {
         &self,
         limit: usize,
         question: impl Fn(Option<String>, usize) -> Question,
-        read: fn(Told) -> Option<Page<T>>,
+        read: fn(RenderedTrace) -> Option<Page<T>>,
     ) -> Result<Heard<Page<T>>, Problem> {
         self.gather_from(limit, |_, after, limit| question(after, limit), read).await
     }
@@ -100,12 +100,12 @@ impl Control {
         &self,
         limit: usize,
         question: impl Fn(&str, Option<String>, usize) -> Question,
-        read: fn(Told) -> Option<Page<T>>,
+        read: fn(RenderedTrace) -> Option<Page<T>>,
     ) -> Result<Heard<Page<T>>, Problem> {
         let (own, others) = tokio::join!(self.own(limit, &question, read), self.peers.gather(limit, &question, read));
-        let Heard { mut told, missing } = others;
-        told.insert(0, (self.parts.cluster.me(), own?));
-        Ok(Heard { told, missing })
+        let Heard { mut replies, missing } = others;
+        replies.insert(0, (self.parts.cluster.me(), own?));
+        Ok(Heard { replies, missing })
     }
 
     /// Collects pages from this node only.
@@ -113,19 +113,19 @@ impl Control {
         &self,
         limit: usize,
         question: impl Fn(&str, Option<String>, usize) -> Question,
-        read: fn(Told) -> Option<Page<T>>,
+        read: fn(RenderedTrace) -> Option<Page<T>>,
     ) -> Result<Page<T>, Problem> {
         let here = |asked: Question| async move {
-            let told = self.local.answer(asked).await;
-            if let Told::Refused { why } = told {
+            let replies = self.local.answer(asked).await;
+            if let RenderedTrace::Refused { why } = replies {
                 return Err(why);
             }
-            read(told).ok_or_else(|| "sent an unexpected response".to_owned())
+            read(replies).ok_or_else(|| "sent an unexpected response".to_owned())
         };
         let own_question = |after, limit| question(&self.local.name, after, limit);
         // Local queries need no timeout.
-        let patient = Instant::now() + Duration::from_secs(3600);
-        match pages(limit, patient, own_question, here).await {
+        let with_long_timeout = Instant::now() + Duration::from_secs(3600);
+        match pages(limit, with_long_timeout, own_question, here).await {
             (page, None) => Ok(page),
             (_, Some(why)) => Err(Problem::new(500, format!("this node {why}"))),
         }
@@ -173,7 +173,7 @@ fn certain(id: &str, holders: &[NodeId], silent: Vec<(NodeId, api::Missing)>) ->
     match silent.into_iter().find(|(node, _)| holders.contains(node)) {
         Some((_, api::Missing { node, why, .. })) => {
             let what = format!("call `{id}` may be on node {node}, which does not answer: {why}");
-            Err(Problem::new(503, what).mend("try again when `tandem nodes` shows that node as up"))
+            Err(Problem::new(503, what).hint("try again when `tandem nodes` shows that node as up"))
         }
         None => Ok(()),
     }
@@ -266,7 +266,7 @@ impl ControlPlane for Control {
             let limit = limit.unwrap_or(api::LIMIT_DEFAULT);
             if let Some(id) = begin.as_ref().filter(|id| parse(id).is_none()) {
                 let what = format!("`{id}` is not a valid call ID");
-                return Err(Problem::new(400, what).field("after").mend("use the last ID of the previous listing"));
+                return Err(Problem::new(400, what).field("after").hint("use the last ID of the previous listing"));
             }
             let question = |after: Option<String>, limit| Question::Calls {
                 trunk: trunk.clone(),
@@ -274,9 +274,9 @@ impl ControlPlane for Control {
                 after: after.or_else(|| begin.clone()),
                 limit,
             };
-            let read = |told| if let Told::Calls(page) = told { Some(page) } else { None };
-            let Heard { told, missing } = self.gather(limit, question, read).await?;
-            let (mut calls, more) = merge::calls(told.into_iter().map(|(_, page)| page), limit);
+            let read = |reply| if let RenderedTrace::Calls(page) = reply { Some(page) } else { None };
+            let Heard { replies, missing } = self.gather(limit, question, read).await?;
+            let (mut calls, more) = merge::calls(replies.into_iter().map(|(_, page)| page), limit);
             calls.iter_mut().for_each(|call| self.add_accounts(call));
             let next = calls.last().filter(|_| more).map(|call| call.id.clone());
             Ok(api::Calls { calls, more, next, missing })
@@ -287,10 +287,11 @@ impl ControlPlane for Control {
         Box::pin(async move {
             let api::CallQuery { id, messages } = asked;
             // A call that has moved has a part on every node that served it.
-            let read = |told| if let Told::Call { call } = told { Some(call) } else { None };
+            let read = |reply| if let RenderedTrace::Call { call } = reply { Some(call) } else { None };
             let question = Question::Call { id: id.clone(), messages };
             let (own, others) = tokio::join!(self.local.call(&id, messages), self.peers.ask(&question, read));
-            let parts = own.into_iter().chain(others.told.into_iter().filter_map(|(_, part)| part.map(|part| *part)));
+            let parts =
+                own.into_iter().chain(others.replies.into_iter().filter_map(|(_, part)| part.map(|part| *part)));
             match merge::call(parts, &others.missing) {
                 Some(call) => Ok(Some(call)),
                 None => self.not_found(&id, self.numbered(others.missing)).map(|()| None),
@@ -316,7 +317,8 @@ impl ControlPlane for Control {
             if self.local.hangup(&id) {
                 return Ok(true);
             }
-            let read = |told| if let Told::Hangup { found } = told { Some(found.then_some(())) } else { None };
+            let read =
+                |reply| if let RenderedTrace::Hangup { found } = reply { Some(found.then_some(())) } else { None };
             match self.peers.find(&Question::Hangup { id: id.clone() }, read).await {
                 Ok(()) => Ok(true),
                 Err(silent) => self.not_found(&id, silent).map(|()| false),
@@ -330,10 +332,11 @@ impl ControlPlane for Control {
 
     fn trunks(&self) -> Answer<'_, api::Trunks> {
         Box::pin(async move {
-            let read = |told| if let Told::Trunks(page) = told { Some(page) } else { None };
-            let Heard { told, missing } = self.gather(usize::MAX, |after, _| Question::Trunks { after }, read).await?;
+            let read = |reply| if let RenderedTrace::Trunks(page) = reply { Some(page) } else { None };
+            let Heard { replies, missing } =
+                self.gather(usize::MAX, |after, _| Question::Trunks { after }, read).await?;
             Ok(api::Trunks {
-                trunks: self.mark_disabled(merge::trunks(told.into_iter().map(|(_, page)| page))),
+                trunks: self.mark_disabled(merge::trunks(replies.into_iter().map(|(_, page)| page))),
                 missing,
                 ..api::Trunks::default()
             })
@@ -342,7 +345,7 @@ impl ControlPlane for Control {
 
     fn own_trunks(&self) -> Answer<'_, api::Trunks> {
         Box::pin(async move {
-            let read = |told| if let Told::Trunks(page) = told { Some(page) } else { None };
+            let read = |reply| if let RenderedTrace::Trunks(page) = reply { Some(page) } else { None };
             let page = self.own(usize::MAX, |_, after, _| Question::Trunks { after }, read).await?;
             Ok(api::Trunks { trunks: merge::trunks([page]), ..api::Trunks::default() })
         })
@@ -356,12 +359,12 @@ impl ControlPlane for Control {
         Box::pin(async move { self.remove_bindings(&party).await })
     }
 
-    fn registered(&self, whom: Vec<Destination>) -> Answer<'_, HashMap<Destination, bool>> {
-        Box::pin(async move { Ok(self.registrations_of(whom).await) })
+    fn registered(&self, destinations: Vec<Destination>) -> Answer<'_, HashMap<Destination, bool>> {
+        Box::pin(async move { Ok(self.registrations_of(destinations).await) })
     }
 
     fn subscribe(&self, filter: Filter, cursor: Option<Cursor>) -> Answer<'_, Subscription> {
-        let failed = |error: ::events::Error| Problem::new(503, error.to_string()).mend("use another node");
+        let failed = |error: ::events::Error| Problem::new(503, error.to_string()).hint("use another node");
         Box::pin(async move { self.events().subscribe(filter, cursor).await.map_err(failed) })
     }
 
@@ -425,7 +428,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn that_there_is_no_such_call_is_only_said_when_it_is_certain() {
+    fn a_call_is_reported_absent_only_when_that_is_certain() {
         let silent = || {
             let missing = |node: &str| api::Missing { node: node.into(), site: "s".into(), why: "down".into() };
             vec![(2, missing("lon-1")), (3, missing("ams-1"))]

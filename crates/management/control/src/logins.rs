@@ -64,8 +64,8 @@ impl Auditor {
     /// The name, role or account is invalid, the name is taken, or the cluster has no quorum.
     pub async fn create(&self, NewLogin { name, role, account }: NewLogin) -> Result<Invitation, Problem> {
         if !access::tokens::is_valid_name(&name) || name != name.to_ascii_lowercase() {
-            let mend = format!("use up to {} lower-case letters, digits and `-_.@`", access::tokens::NAME_MAX);
-            return Err(Problem::new(422, "this is not a valid login name").field("name").mend(mend));
+            let hint = format!("use up to {} lower-case letters, digits and `-_.@`", access::tokens::NAME_MAX);
+            return Err(Problem::new(422, "this is not a valid login name").field("name").hint(hint));
         }
         let action = format!("Created the login {name} as {}", described(role, account.as_deref())?);
         let role = role.as_str().to_owned();
@@ -120,16 +120,16 @@ impl Auditor {
             Outcome::NameTaken => Problem::new(409, format!("the login `{name}` already exists"))
                 .code(Code::AlreadyExists)
                 .field("name")
-                .mend("choose another name, or reset that login"),
-            Outcome::NoLogin => Problem::new(404, format!("there is no login `{name}`")).mend("check the name"),
+                .hint("choose another name, or reset that login"),
+            Outcome::NoLogin => Problem::new(404, format!("there is no login `{name}`")).hint("check the name"),
             Outcome::NoAccount => {
-                Problem::new(422, "there is no such account").field("account").mend("create the account first")
+                Problem::new(422, "there is no such account").field("account").hint("create the account first")
             }
             Outcome::Stale => {
-                Problem::new(409, "the code was already used, or the password has just changed").mend("try again")
+                Problem::new(409, "the code was already used, or the password has just changed").hint("try again")
             }
             Outcome::Full => Problem::new(409, format!("the cluster has reached its limit of {LOGINS_MAX} logins"))
-                .mend("delete logins that are no longer used"),
+                .hint("delete logins that are no longer used"),
         })
     }
 
@@ -156,7 +156,7 @@ impl Auditor {
 
 /// The role with its account, as text. Fails unless exactly the role `customer` has an account.
 fn described(role: Role, account: Option<&str>) -> Result<String, Problem> {
-    let invalid = |what: &str, mend: &str| Problem::new(422, what).field("account").mend(mend);
+    let invalid = |what: &str, hint: &str| Problem::new(422, what).field("account").hint(hint);
     match (role == Role::Customer, account) {
         (true, Some(account)) => Ok(format!("customer of {account}")),
         (false, None) => Ok(role.as_str().to_owned()),

@@ -66,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn the_disk_and_each_certificate_are_told() {
+    fn the_disk_and_each_certificate_are_reported() {
         let dir = tempfile::tempdir().expect("a folder");
         let file = dir.path().join("ca.pem");
         // Two CA files, of which the cluster's expires first.

@@ -60,7 +60,7 @@ pub async fn resume(tables: &Handle, by: Signature, account: &str) -> Result<Ope
 /// The trunk is unknown, the time has passed, a node runs an older release, or the cluster has no quorum.
 pub async fn disable(tables: &Handle, by: Signature, trunk: &str, until: Option<Wall>) -> Result<Operation, Problem> {
     if until.is_some_and(|until| until <= supervise::now().wall) {
-        return Err(Problem::new(422, "the time has passed").field("until").mend("give a time in the future"));
+        return Err(Problem::new(422, "the time has passed").field("until").hint("give a time in the future"));
     }
     let fields = json!({ "disabled": until.is_none(), "disabled_until": until.map(show_time) });
     let operation = patch(tables, by, RowKey::Trunk(trunk.into()), fields).await?;
@@ -94,7 +94,7 @@ pub async fn divert(tables: &Handle, by: Signature, account: &str, to: Option<&s
 
 pub(crate) fn not_international(text: &str, field: &str) -> Problem {
     let what = format!("`{text}` is not an international number");
-    Problem::new(422, what).field(field).mend("write it like +442071230000")
+    Problem::new(422, what).field(field).hint("write it like +442071230000")
 }
 
 /// Patches one row. Ending a suspension counts as a loss, but it is the very purpose of the request.

@@ -30,7 +30,7 @@ pub async fn post(tables: &Handle, name: &str, book: &str, principal: &Principal
     if currency.is_none() && !is_correction {
         let what = format!("account `{name}` has been deleted, so it accepts only corrections, not payments");
         return Err(Problem::new(409, what)
-            .mend("post a correction to settle its remaining balance, or recreate the account with `tandem apply`"));
+            .hint("post a correction to settle its remaining balance, or recreate the account with `tandem apply`"));
     }
     let wrong = |field: &str, error: ledger::BadPayment| Problem::new(422, error.to_string()).field(field);
     let money = ledger::amount(asked.amount.trim(), currency, is_correction).map_err(|error| wrong("amount", error))?;
@@ -59,7 +59,7 @@ pub async fn post(tables: &Handle, name: &str, book: &str, principal: &Principal
                 shown(there.amount, currency),
                 shown(wanted.amount, currency)
             );
-            return Err(Problem::new(409, what).field("reference").mend("use a new reference for a different payment"));
+            return Err(Problem::new(409, what).field("reference").hint("use a new reference for a different payment"));
         }
         Outcome::Known(there) => (there, true),
         Outcome::NoAccount => return Err(unknown(tables.view().tables(), name)),

@@ -101,7 +101,7 @@ pub trait ControlPlane: Send + Sync + 'static {
     fn unregister(&self, party: Destination) -> Answer<'_, bool>;
 
     /// Whether each of these SIP users and trunks is registered. Those whose state is currently unknown are omitted.
-    fn registered(&self, whom: Vec<Destination>) -> Answer<'_, HashMap<Destination, bool>>;
+    fn registered(&self, destinations: Vec<Destination>) -> Answer<'_, HashMap<Destination, bool>>;
 
     /// Opens a stream of the cluster's events after `cursor`, or else at the present.
     fn subscribe(&self, filter: events::Filter, cursor: Option<events::Cursor>) -> Answer<'_, events::Subscription>;

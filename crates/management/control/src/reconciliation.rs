@@ -46,7 +46,7 @@ fn scope(tables: &Tables, query: ReconcileQuery) -> Result<(Party, Option<Range<
     let unknown = |field: &str, kind: &str, name: &str| {
         Problem::new(404, format!("there is no {kind} `{name}`"))
             .field(field)
-            .mend(format!("`tandem {kind}s` lists them"))
+            .hint(format!("`tandem {kind}s` lists them"))
     };
     let account = |field: &str, name: &str| match tables.accounts().get(name) {
         Some(_) => Ok(timezone(tables, Some(name))),
@@ -77,7 +77,7 @@ fn read(file: &Path, profile: Profile, mut upload: Upload) -> Result<CallList, P
     let parse = move |bytes| crate::workbook::parse(bytes, memory);
     let reading = Reading { profile, memory: Some(memory), workbook: Some(Box::new(parse)), ..Reading::default() };
     let mut reader = Calls::new(file).with(reading);
-    while !reader.is_hopeless()
+    while !reader.has_failed()
         && let Some(piece) = upload.read()?
     {
         reader.feed(&piece);

@@ -32,7 +32,7 @@ pub async fn find(plane: &dyn ControlPlane, by: &Principal, call: &str) -> Resul
     let is_visible = |found: &Recording| by.account.as_ref().is_none_or(|own| found.timeline.accounts.contains(own));
     plane.recording(call.to_owned()).await?.filter(is_visible).ok_or_else(|| {
         Problem::new(404, format!("there is no recording of call `{call}`"))
-            .mend("only answered calls with `record = true` are recorded, and kept for [recording] keep_days")
+            .hint("only answered calls with `record = true` are recorded, and kept for [recording] keep_days")
     })
 }
 
@@ -49,17 +49,17 @@ pub async fn pause(
     let result = match plane.pause_recording(call.to_owned(), is_paused, by.account.clone()).await? {
         None => {
             let what = format!("there is no live call `{call}`");
-            return Err(Problem::new(404, what).mend("`tandem calls` lists the live calls"));
+            return Err(Problem::new(404, what).hint("`tandem calls` lists the live calls"));
         }
         Some(PauseOutcome::NotRecorded) => {
             let what = format!("call `{call}` is not being recorded");
             return Err(
-                Problem::new(409, what).mend("recording starts when a call with `record` or `siprec` is answered")
+                Problem::new(409, what).hint("recording starts when a call with `record` or `siprec` is answered")
             );
         }
         Some(PauseOutcome::NotReplicated) => {
             Err(Problem::new(503, "the change is not replicated, so a takeover could undo it")
-                .mend("repeat the request"))
+                .hint("repeat the request"))
         }
         Some(PauseOutcome::Done) => Ok(()),
     };

@@ -69,7 +69,7 @@ pub(crate) async fn with_store<T: Send + 'static>(
     let store = control.cdr_store().ok_or_else(switched_off)?;
     let Ok(Ok(slot)) = tokio::time::timeout(WAIT, slots.acquire()).await else {
         metrics::counter!("tandem_queue_full_total", "queue" => "reports").increment(1);
-        return Err(Problem::new(503, "this node is busy with other reports").mend("try again later"));
+        return Err(Problem::new(503, "this node is busy with other reports").hint("try again later"));
     };
     let job = tokio::task::spawn_blocking(move || {
         let _held = (slot, raft_store::LowPriority::begin());
@@ -161,12 +161,12 @@ fn grouping(text: &str, is_customer: bool) -> Result<(Vec<Dimension>, Option<Per
             }
         } else if let Some((_, named)) = PERIODS.iter().find(|(name, _)| *name == word) {
             if period.replace(*named).is_some() {
-                return Err(Problem::parameter("by", "a report has one period").mend("choose hour, day or month"));
+                return Err(Problem::parameter("by", "a report has one period").hint("choose hour, day or month"));
             }
         } else {
             let names: Vec<&str> = known.iter().map(|(name, _)| *name).chain(PERIODS.map(|(name, _)| name)).collect();
-            let mend = format!("choose from {}", names.join(", "));
-            return Err(Problem::parameter("by", format!("cannot group by `{word}`")).mend(mend));
+            let hint = format!("choose from {}", names.join(", "));
+            return Err(Problem::parameter("by", format!("cannot group by `{word}`")).hint(hint));
         }
     }
     Ok((by, period))

@@ -37,7 +37,7 @@ impl Past {
     /// Fails if the span is invalid, the request is not a dry run, or the CDRs cannot be read.
     pub async fn asked(control: &dyn ControlPlane, span: Option<&str>, dry_run: bool) -> Result<Option<Self>, Problem> {
         let Some(text) = span else { return Ok(None) };
-        let wrong = |what: String, mend: &str| Problem::new(400, what).field("simulate").mend(mend);
+        let wrong = |what: String, hint: &str| Problem::new(400, what).field("simulate").hint(hint);
         if !dry_run {
             return Err(wrong("`simulate` can be used only together with `dry_run`".to_owned(), "add `dry_run`"));
         }

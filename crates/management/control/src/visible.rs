@@ -40,7 +40,7 @@ pub async fn call(
     let found = control.call(CallQuery { id: id.to_owned(), messages }).await?;
     found.and_then(|call| seen(view, principal, call)).ok_or_else(|| {
         Problem::new(404, format!("there is no call `{id}`, either active or recently ended"))
-            .mend("`tandem calls` lists active calls and `tandem cdr` ended ones")
+            .hint("`tandem calls` lists active calls and `tandem cdr` ended ones")
     })
 }
 

@@ -105,7 +105,7 @@ impl Guard {
         match secret {
             _ if !needs_token => local_host(headers).map(|()| local_client()),
             Some(_) => Err(unauthorized("unknown token")),
-            None => Err(Problem::new(401, "no token").mend("send `Authorization: Bearer TOKEN`")),
+            None => Err(Problem::new(401, "no token").hint("send `Authorization: Bearer TOKEN`")),
         }
     }
 }
@@ -143,7 +143,7 @@ fn principal_of(token: &access::tokens::Token, now: Wall) -> Result<Principal, P
 }
 
 fn unauthorized(what: &str) -> Problem {
-    Problem::new(401, what).mend("use an active token of the cluster, or one from [http] of node.toml")
+    Problem::new(401, what).hint("use an active token of the cluster, or one from [http] of node.toml")
 }
 
 fn scopes(at: usize, words: &[String]) -> Result<Vec<Scope>, Error> {
@@ -176,7 +176,7 @@ fn local_host(headers: &HeaderMap) -> Result<(), Problem> {
         return Ok(());
     }
     Err(Problem::new(403, format!("the host name `{name}` is not served without a token"))
-        .mend("use the address, or set `tokens` in [http]"))
+        .hint("use the address, or set `tokens` in [http]"))
 }
 
 fn strip_port(host: &str) -> &str {

@@ -48,7 +48,7 @@ pub(crate) const HEAD: Duration = Duration::from_secs(30);
 pub(crate) struct BoundedListener {
     listener: TcpListener,
     places: Arc<Semaphore>,
-    guests: Mutex<Vec<Weak<Guest>>>,
+    guests: Mutex<Vec<Weak<ClientActivity>>>,
     spare: Mutex<Vec<File>>,
     opened: Instant,
     idle: Duration,
@@ -106,8 +106,8 @@ impl BoundedListener {
         }
     }
 
-    fn welcome(&self, place: OwnedSemaphorePermit, from: IpAddr) -> Arc<Guest> {
-        let guest = Guest {
+    fn welcome(&self, place: OwnedSemaphorePermit, from: IpAddr) -> Arc<ClientActivity> {
+        let guest = ClientActivity {
             place,
             from,
             asked: AtomicUsize::new(0),
@@ -127,7 +127,7 @@ impl BoundedListener {
     /// Evicts the longest-idle connection of the address with the most idle connections, so a flood from one address
     /// does not affect others.
     fn ask_one_to_leave(&self) {
-        let mut idle: Vec<Arc<Guest>> = self.guests.lock().iter().filter_map(Weak::upgrade).collect();
+        let mut idle: Vec<Arc<ClientActivity>> = self.guests.lock().iter().filter_map(Weak::upgrade).collect();
         idle.retain(|guest| guest.asked.load(Ordering::Acquire) == 0 && !guest.leaves.load(Ordering::Acquire));
         let mut from: HashMap<IpAddr, usize> = HashMap::new();
         idle.iter().for_each(|guest| *from.entry(guest.from).or_default() += 1);
@@ -140,7 +140,7 @@ impl BoundedListener {
 }
 
 /// The activity state of one client connection.
-pub(crate) struct Guest {
+pub(crate) struct ClientActivity {
     #[allow(dead_code, reason = "held as long as the connection is there")]
     place: OwnedSemaphorePermit,
     from: IpAddr,
@@ -154,7 +154,7 @@ pub(crate) struct Guest {
     leave: Notify,
 }
 
-impl Guest {
+impl ClientActivity {
     /// The client's source address.
     pub(crate) const fn address(&self) -> IpAddr {
         self.from
@@ -199,7 +199,7 @@ impl Guest {
 }
 
 /// Held while a request is answered.
-pub(crate) struct Asking(Arc<Guest>);
+pub(crate) struct Asking(Arc<ClientActivity>);
 
 impl Drop for Asking {
     fn drop(&mut self) {
@@ -211,7 +211,7 @@ impl Drop for Asking {
 /// A connection with idle, header and write timeouts.
 pub(crate) struct Connection {
     stream: TcpStream,
-    alarm: Pin<Box<Sleep>>,
+    timer: Pin<Box<Sleep>>,
     /// The write timeout, running while the peer reads nothing.
     stuck: Option<Pin<Box<Sleep>>>,
     /// The deadline for the next request.
@@ -220,13 +220,13 @@ pub(crate) struct Connection {
     sent: Instant,
     idle: Duration,
     timeout: Duration,
-    guest: Arc<Guest>,
+    guest: Arc<ClientActivity>,
 }
 
 impl Connection {
-    fn new(stream: TcpStream, idle: Duration, guest: Arc<Guest>) -> Self {
-        let (alarm, head, timeout) = (Box::pin(sleep(idle)), Box::pin(sleep(HEAD)), HEAD);
-        Self { stream, alarm, stuck: None, head, sent: Instant::now(), idle, timeout, guest }
+    fn new(stream: TcpStream, idle: Duration, guest: Arc<ClientActivity>) -> Self {
+        let (timer, head, timeout) = (Box::pin(sleep(idle)), Box::pin(sleep(HEAD)), HEAD);
+        Self { stream, timer, stuck: None, head, sent: Instant::now(), idle, timeout, guest }
     }
 
     /// Whether the timeout for the next request has expired.
@@ -237,7 +237,7 @@ impl Connection {
     }
 
     /// The connection's activity state.
-    pub(crate) fn guest(&self) -> &Arc<Guest> {
+    pub(crate) fn guest(&self) -> &Arc<ClientActivity> {
         &self.guest
     }
 
@@ -255,24 +255,24 @@ impl Connection {
     /// Passes on the result of a read, or returns a timeout if the connection has been idle too long.
     fn heard<T>(&mut self, cx: &mut Context<'_>, moved: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
         if moved.is_ready() {
-            self.alarm.as_mut().reset(Instant::now() + self.idle);
+            self.timer.as_mut().reset(Instant::now() + self.idle);
             return moved;
         }
         if self.is_silent(cx) {
             return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
         }
-        self.alarm.as_mut().poll(cx).map(|()| Err(io::ErrorKind::TimedOut.into()))
+        self.timer.as_mut().poll(cx).map(|()| Err(io::ErrorKind::TimedOut.into()))
     }
 
     /// Like [`Self::heard`] for writes, with the shorter write timeout.
-    fn told<T>(&mut self, cx: &mut Context<'_>, moved: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
+    fn track_write<T>(&mut self, cx: &mut Context<'_>, moved: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
         if moved.is_ready() {
             self.sent = Instant::now();
             if self.stuck.take().is_some() {
                 // Wake the reader, which starts the timeout for the next request.
                 cx.waker().wake_by_ref();
             }
-            self.alarm.as_mut().reset(self.sent + self.idle);
+            self.timer.as_mut().reset(self.sent + self.idle);
             return moved;
         }
         let timeout = STUCK.min(self.idle);
@@ -291,7 +291,7 @@ impl AsyncRead for Connection {
 impl AsyncWrite for Connection {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let moved = Pin::new(&mut self.stream).poll_write(cx, bytes);
-        self.told(cx, moved)
+        self.track_write(cx, moved)
     }
 
     fn poll_write_vectored(
@@ -300,7 +300,7 @@ impl AsyncWrite for Connection {
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let moved = Pin::new(&mut self.stream).poll_write_vectored(cx, slices);
-        self.told(cx, moved)
+        self.track_write(cx, moved)
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -326,7 +326,7 @@ mod tests {
 
     const SOON: Duration = Duration::from_secs(10);
 
-    async fn door(idle: Duration) -> (BoundedListener, SocketAddr) {
+    async fn bounded_listener(idle: Duration) -> (BoundedListener, SocketAddr) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         (BoundedListener::new(listener, idle), address)
@@ -340,9 +340,9 @@ mod tests {
 
     #[tokio::test]
     async fn a_connection_on_which_nothing_moves_ends() {
-        let (door, address) = door(Duration::from_millis(30)).await;
+        let (bounded_listener, address) = bounded_listener(Duration::from_millis(30)).await;
         let mut client = TcpStream::connect(address).await.unwrap();
-        let mut connection = door.accept().await;
+        let mut connection = bounded_listener.accept().await;
         client.write_all(b"GE").await.unwrap();
         let mut bytes = [0; 2];
         connection.read_exact(&mut bytes).await.unwrap();
@@ -360,9 +360,9 @@ mod tests {
 
     #[tokio::test]
     async fn the_next_request_is_waited_for_when_the_answer_is_read() {
-        let (door, address) = door(Duration::from_secs(60)).await;
+        let (bounded_listener, address) = bounded_listener(Duration::from_secs(60)).await;
         let mut client = TcpStream::connect(address).await.unwrap();
-        let mut connection = door.accept().await;
+        let mut connection = bounded_listener.accept().await;
         connection.timeout = Duration::from_millis(50);
         let guest = Arc::clone(connection.guest());
         let (mut from, mut to) = tokio::io::split(connection);
@@ -389,29 +389,29 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn whoever_is_being_answered_keeps_the_place() {
-        let (door, address) = door(Duration::from_secs(60)).await;
+    async fn a_connection_that_is_being_answered_keeps_its_slot() {
+        let (bounded_listener, address) = bounded_listener(Duration::from_secs(60)).await;
         let (mut clients, mut connections, mut asking) = (Vec::new(), Vec::new(), Vec::new());
         for _ in 0..CONNECTIONS {
             clients.push(TcpStream::connect(address).await.unwrap());
-            let connection = door.accept().await;
+            let connection = bounded_listener.accept().await;
             asking.push(connection.guest().asks());
             connections.push(connection);
         }
         clients.push(TcpStream::connect(address).await.unwrap());
-        let mut next = pin!(door.accept());
+        let mut next = pin!(bounded_listener.accept());
         assert!(timeout(PAUSE * 3, &mut next).await.is_err(), "there is no place");
         drop((connections.pop(), asking.pop()));
         timeout(SOON, next).await.unwrap();
     }
 
     #[tokio::test]
-    async fn whoever_asks_for_nothing_makes_room_first_of_all_in_a_crowd() {
-        let (door, address) = door(Duration::from_secs(60)).await;
+    async fn idle_connections_are_evicted_first() {
+        let (bounded_listener, address) = bounded_listener(Duration::from_secs(60)).await;
         let (mut clients, mut connections) = (Vec::new(), Vec::new());
         for nth in 0..CONNECTIONS {
             clients.push(connect(address, if nth == 0 { 9 } else { 1 }).await);
-            connections.push(door.accept().await);
+            connections.push(bounded_listener.accept().await);
         }
         // The first connection is the only one from its address, and the second has a request in progress.
         let asking = connections[1].guest().asks();
@@ -422,7 +422,7 @@ mod tests {
             guest.has_to_leave().await;
             drop(third);
         });
-        timeout(SOON, door.accept()).await.unwrap();
+        timeout(SOON, bounded_listener.accept()).await.unwrap();
         leaves.await.unwrap();
         drop(asking);
     }

@@ -75,7 +75,7 @@ pub(crate) async fn apply(request: Request, next: Next) -> Response {
 
 fn reword(problem: &mut Problem) {
     problem.error = in_api_terms(&problem.error);
-    problem.mend = problem.mend.as_deref().map(|mend| in_api_terms(mend).into());
+    problem.hint = problem.hint.as_deref().map(|hint| in_api_terms(hint).into());
     problem.more.iter_mut().for_each(reword);
 }
 

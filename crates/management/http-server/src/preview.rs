@@ -39,7 +39,7 @@ pub(crate) async fn look(request: Request, most: usize) -> Result<Request, Probl
     let (mut whole, mut is_known) = (Vec::with_capacity(length.unwrap_or(BEGIN).min(most)), false);
     while let Some(piece) = next(&mut body).await? {
         if whole.len() + piece.len() > most {
-            return Err(Problem::new(413, format!("the body is longer than {most} bytes")).mend("send it in parts"));
+            return Err(Problem::new(413, format!("the body is longer than {most} bytes")).hint("send it in parts"));
         }
         whole.extend_from_slice(&piece);
         if is_known || whole.len() < BEGIN {

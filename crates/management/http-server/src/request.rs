@@ -62,10 +62,10 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Body<T> {
 
     async fn from_request(request: Request, state: &S) -> Result<Self, Problem> {
         if !is_json(&request) {
-            return Err(Problem::new(415, "the body is not JSON").mend("send `Content-Type: application/json`"));
+            return Err(Problem::new(415, "the body is not JSON").hint("send `Content-Type: application/json`"));
         }
         let bytes = Bytes::from_request(request, state).await.map_err(|error| {
-            Problem::new(error.status().as_u16(), error.body_text()).at("the body").mend("send a smaller request")
+            Problem::new(error.status().as_u16(), error.body_text()).at("the body").hint("send a smaller request")
         })?;
         let mut json = serde_json::Deserializer::from_slice(&bytes);
         let value = serde_path_to_error::deserialize(&mut json)

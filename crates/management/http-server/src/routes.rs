@@ -95,9 +95,9 @@ pub(crate) fn router(state: AppState) -> Router {
         router = router.route(&route.path, handler);
     }
     router
-        .fallback(|| async { Problem::new(404, "no such route").mend("see /api/v1/openapi.json") })
+        .fallback(|| async { Problem::new(404, "no such route").hint("see /api/v1/openapi.json") })
         .method_not_allowed_fallback(|| async {
-            Problem::new(405, "method not allowed").mend("see /api/v1/openapi.json")
+            Problem::new(405, "method not allowed").hint("see /api/v1/openapi.json")
         })
         .layer(from_fn(crate::error_format::apply))
         .with_state(state)

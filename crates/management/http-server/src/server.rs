@@ -2,7 +2,7 @@
 
 use crate::Error;
 use crate::auth::{Guard, Token};
-use crate::connection::{Asking, BoundedListener, CONNECTIONS, Connection, Guest, HEAD, LongLived, STREAMS};
+use crate::connection::{Asking, BoundedListener, CONNECTIONS, ClientActivity, Connection, HEAD, LongLived, STREAMS};
 use crate::https::{Https, Tls};
 use crate::peer::Peer;
 use crate::recorder::Recorder;
@@ -249,7 +249,7 @@ impl Front {
     async fn serve(
         &self,
         stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-        guest: &Arc<Guest>,
+        guest: &Arc<ClientActivity>,
         is_private: bool,
         ending: Watcher,
     ) {
@@ -274,20 +274,20 @@ impl Front {
     async fn respond(
         mut self,
         mut request: Request<Body>,
-        guest: &Arc<Guest>,
+        guest: &Arc<ClientActivity>,
         is_private: bool,
     ) -> (Response, Option<Held>) {
         let path = request.uri().path();
         let is_health = matches!(path, "/healthz" | "/readyz");
         if !is_private && !is_health {
             return (
-                Problem::new(400, "this port requires HTTPS").mend("begin the address with https://").into_response(),
+                Problem::new(400, "this port requires HTTPS").hint("begin the address with https://").into_response(),
                 None,
             );
         }
         let place = Arc::clone(&self.requests).try_acquire_owned().ok().filter(|_| !is_health);
         if place.is_none() && !is_health {
-            let many = Problem::new(503, format!("{REQUESTS} requests are already in progress")).mend("try again soon");
+            let many = Problem::new(503, format!("{REQUESTS} requests are already in progress")).hint("try again soon");
             return (many.into_response(), None);
         }
         let mut held = place.map(|place| Held { asking: guest.asks(), place: Some(place) });

@@ -46,5 +46,5 @@ impl Pump {
 
 fn too_long(most: usize) -> Problem {
     Problem::new(413, format!("the file is larger than {most} bytes"))
-        .mend("split it into several files; each becomes a separate revision")
+        .hint("split it into several files; each becomes a separate revision")
 }

@@ -144,7 +144,7 @@ impl Session {
             return Ok(connection);
         }
         let Self { client, stream, identity, outage, .. } = self;
-        let (patience, seed) = (Duration::from_secs(stream.reconnect_seconds.into()), identity.call as u64);
+        let (timeout, seed) = (Duration::from_secs(stream.reconnect_seconds.into()), identity.call as u64);
         let Outage { since, pause } = outage.get_or_insert(Outage { since: Instant::now(), pause: Duration::ZERO });
         let attempts = async {
             loop {
@@ -158,7 +158,7 @@ impl Session {
             }
         };
         match &stream.on_disconnect {
-            Some(fallback) => timeout_at(*since + patience, attempts).await.map_err(|_| fallback.clone()),
+            Some(fallback) => timeout_at(*since + timeout, attempts).await.map_err(|_| fallback.clone()),
             None => Ok(attempts.await),
         }
     }

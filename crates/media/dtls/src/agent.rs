@@ -28,12 +28,12 @@ const MAX_ADDRESSES: usize = 16;
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// One set of ICE credentials, prepared for verifying checks.
-struct Door {
+struct CheckVerifier {
     ufrag: String,
     password: MessageIntegrityCredentials,
 }
 
-impl Door {
+impl CheckVerifier {
     fn new(credentials: &Credentials) -> Self {
         let password = ShortTermCredentials::new(credentials.password.clone()).into();
         Self { ufrag: credentials.ufrag.clone(), password }
@@ -41,10 +41,10 @@ impl Door {
 }
 
 pub(crate) struct Agent {
-    door: Door,
+    verifier: CheckVerifier,
     /// The credentials before an ICE restart. Valid until the peer nominates an address with the new ones (RFC 8445
     /// §9).
-    former: Option<Door>,
+    former: Option<CheckVerifier>,
     /// The source addresses of authenticated checks, most recent last.
     heard: Vec<SocketAddr>,
     selected: Option<SocketAddr>,
@@ -56,7 +56,7 @@ pub(crate) struct Agent {
 impl Agent {
     pub(crate) fn new(credentials: &Credentials) -> Self {
         Self {
-            door: Door::new(credentials),
+            verifier: CheckVerifier::new(credentials),
             former: None,
             heard: Vec::new(),
             selected: None,
@@ -67,7 +67,7 @@ impl Agent {
 
     /// Switches to new credentials. The address is kept until the peer nominates another.
     pub(crate) fn restart(&mut self, credentials: &Credentials) {
-        self.former = Some(std::mem::replace(&mut self.door, Door::new(credentials)));
+        self.former = Some(std::mem::replace(&mut self.verifier, CheckVerifier::new(credentials)));
     }
 
     /// The address to send to: the nominated one, or else the source of the last check.
@@ -105,11 +105,11 @@ impl Agent {
         if !check.has_class(MessageClass::Request) || !check.has_method(BINDING) {
             return None;
         }
-        let Some((door, algorithm)) = self.open(&check) else {
+        let Some((verifier, algorithm)) = self.open(&check) else {
             self.was_refused = true;
             return refusal(&check, 401).map(|answer| (answer.finish(), None));
         };
-        let (is_new, password) = (door.ufrag == self.door.ufrag, door.password.clone());
+        let (is_new, password) = (verifier.ufrag == self.verifier.ufrag, verifier.password.clone());
         let unknown = Message::check_attribute_types(&check, &UNDERSTOOD, &[], MessageWriteVec::new());
         // A lite agent cannot be controlling, so a controlled peer must switch roles (RFC 8445 §7.3.1.1).
         let refusal = unknown.or_else(|| check.has_attribute(ICE_CONTROLLED).then(|| refusal(&check, 487)).flatten());
@@ -131,11 +131,11 @@ impl Agent {
     }
 
     /// The credentials that authenticate a check. Its user name is our ufrag, a colon and the peer's (RFC 8445 §7.2.2).
-    fn open(&self, check: &Message<'_>) -> Option<(&Door, IntegrityAlgorithm)> {
+    fn open(&self, check: &Message<'_>) -> Option<(&CheckVerifier, IntegrityAlgorithm)> {
         let username = check.attribute::<Username>().ok()?;
         let (ours, _) = username.username().split_once(':')?;
-        let door = std::iter::once(&self.door).chain(&self.former).find(|door| door.ufrag == ours)?;
-        Some((door, check.validate_integrity(&door.password).ok()?))
+        let verifier = std::iter::once(&self.verifier).chain(&self.former).find(|verifier| verifier.ufrag == ours)?;
+        Some((verifier, check.validate_integrity(&verifier.password).ok()?))
     }
 
     fn remember(&mut self, from: SocketAddr) {

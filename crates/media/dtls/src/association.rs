@@ -3,9 +3,9 @@
 //! DTLS 1.2 is used with every peer that offers it, which includes all browsers (RFC 8827 §6.5). The version has to be
 //! chosen before the peer's certificate is known, and the library for DTLS 1.3 cannot verify RSA certificates.
 
+use crate::action::HandshakeAction;
 use crate::classic::Classic;
 use crate::modern::Modern;
-use crate::step::Step;
 use crate::{Failure, Identity, Terms, hello};
 use primitives::clock::Instant;
 
@@ -44,7 +44,7 @@ impl Association {
         now: Instant,
         datagram: Option<&[u8]>,
         of: (&Identity, &Terms),
-        steps: &mut Vec<Step>,
+        steps: &mut Vec<HandshakeAction>,
     ) -> Result<(), Failure> {
         match self {
             Self::Modern(modern) => modern.drive(now, datagram, of, steps),

@@ -1,7 +1,7 @@
 //! A DTLS 1.2 handshake with any certificate type (RFC 6347, RFC 5764). Many phones and gateways have RSA certificates.
 
+use crate::action::HandshakeAction;
 use crate::settings::party;
-use crate::step::Step;
 use crate::{Failure, Identity, Keys, Suite, Terms};
 use bytes::BytesMut;
 use primitives::clock::Instant;
@@ -37,7 +37,7 @@ impl Classic {
         now: Instant,
         datagram: Option<&[u8]>,
         (identity, terms): (&Identity, &Terms),
-        steps: &mut Vec<Step>,
+        steps: &mut Vec<HandshakeAction>,
     ) -> Result<(), Failure> {
         let at = identity.std_time(now);
         let is_first = !std::mem::replace(&mut self.was_driven, true);
@@ -56,7 +56,7 @@ impl Classic {
             done = self.take(at, datagram, terms, steps);
         }
         while let Some(sent) = self.endpoint.poll_transmit() {
-            steps.push(Step::Send(sent.message.to_vec()));
+            steps.push(HandshakeAction::Send(sent.message.to_vec()));
         }
         self.timer = self.endpoint.poll_timeout(&party()).filter(|_| !self.is_secured).map(|at| identity.our_time(at));
         done
@@ -67,7 +67,7 @@ impl Classic {
         at: std::time::Instant,
         datagram: &[u8],
         terms: &Terms,
-        steps: &mut Vec<Step>,
+        steps: &mut Vec<HandshakeAction>,
     ) -> Result<(), Failure> {
         let events = match self.endpoint.read(at, party(), None, BytesMut::from(datagram)) {
             Ok(events) => events,
@@ -78,13 +78,13 @@ impl Classic {
         for event in events {
             match event {
                 EndpointEvent::HandshakeComplete => {
-                    steps.push(Step::Secured(self.keys(terms)?));
+                    steps.push(HandshakeAction::Secured(self.keys(terms)?));
                     self.is_secured = true;
                 }
                 // A close before the keys are established is unauthenticated, but the handshake cannot continue after
                 // it.
                 EndpointEvent::PeerClosed if !self.is_secured => return Err(Failure::Stalled),
-                EndpointEvent::PeerClosed => steps.push(Step::Closed),
+                EndpointEvent::PeerClosed => steps.push(HandshakeAction::Closed),
                 // We do not use DTLS application data.
                 EndpointEvent::ApplicationData(_) => {}
                 _ => {}

@@ -1,9 +1,9 @@
 //! One local media port facing one peer: ICE and the DTLS handshake as one state machine.
 
+use crate::action::HandshakeAction;
 use crate::agent::Agent;
 use crate::association::{Association, MAX_DATAGRAM};
 use crate::hello::{self, is_hello};
-use crate::step::Step;
 use crate::{Failure, Identity, Keys, Terms, is_dtls, is_stun};
 use primitives::clock::Instant;
 use std::collections::VecDeque;
@@ -16,7 +16,7 @@ use std::time::Duration;
 /// The time allowed from when the peer has our SDP until keys are established.
 pub const SETUP_TIME: Duration = Duration::from_secs(15);
 /// The grace period after a peer closes DTLS. It is about to hang up, but its BYE may arrive later.
-const FAREWELL: Duration = Duration::from_secs(5);
+const CLOSE_GRACE: Duration = Duration::from_secs(5);
 /// The most concurrent handshakes while the real peer is not yet identified.
 const MAX_TALKS: usize = 4;
 /// The delay before we start another handshake after a failed one.
@@ -110,7 +110,7 @@ pub struct Endpoint {
     pause: Option<Instant>,
     stage: Stage,
     /// The deadline for hanging up after the peer closed DTLS.
-    farewell: Option<Instant>,
+    close_deadline: Option<Instant>,
     /// When authenticated SRTP or SRTCP last came.
     last_media: Option<Instant>,
     /// A handshake is due only because the roles have changed; the peer's certificate is the same.
@@ -158,7 +158,7 @@ impl Endpoint {
             refusal: None,
             pause: None,
             stage,
-            farewell: None,
+            close_deadline: None,
             last_media: None,
             is_role_change: false,
             output: VecDeque::new(),
@@ -216,7 +216,7 @@ impl Endpoint {
         if is_other_party || (is_sought && is_elsewhere) {
             self.talks.clear();
             (self.is_foreign, self.was_begun) = (false, false);
-            (self.farewell, self.refusal, self.pause) = (None, None, None);
+            (self.close_deadline, self.refusal, self.pause) = (None, None, None);
             if self.stage != Stage::Early {
                 self.stage = Stage::Due(now + SETUP_TIME);
             }
@@ -236,7 +236,7 @@ impl Endpoint {
         self.update(now, terms, remote);
         if std::mem::take(&mut self.is_foreign) {
             self.talks.clear();
-            (self.was_begun, self.refusal, self.pause, self.farewell) = (false, None, None, None);
+            (self.was_begun, self.refusal, self.pause, self.close_deadline) = (false, None, None, None);
             self.stage = Stage::Due(now + SETUP_TIME);
             self.open(now);
         }
@@ -263,7 +263,7 @@ impl Endpoint {
 
     /// Processes the timers that are due by `now`.
     pub fn handle_timeout(&mut self, now: Instant) {
-        if self.farewell.is_some_and(|at| at <= now) {
+        if self.close_deadline.is_some_and(|at| at <= now) {
             return self.fail(Failure::Closed);
         }
         match self.stage {
@@ -297,7 +297,7 @@ impl Endpoint {
         };
         let retries = self.talks.iter().filter_map(|talk| talk.association.timer());
         let opens = self.pause.filter(|_| self.opens());
-        retries.chain([stage, opens, self.farewell].into_iter().flatten()).min()
+        retries.chain([stage, opens, self.close_deadline].into_iter().flatten()).min()
     }
 
     /// Returns the next output, if any.
@@ -351,7 +351,7 @@ impl Endpoint {
         };
         let known = self.talks.iter().position(is_its);
         let begins = match known {
-            Some(at) => self.begins_anew(at, datagram),
+            Some(at) => self.restarts(at, datagram),
             None if self.terms.active || !is_hello(datagram) => return,
             // The peer may start a new handshake after keys exist, such as from a new address or with a new node (RFC
             // 5763 §6.6). Strangers may not.
@@ -379,7 +379,7 @@ impl Endpoint {
 
     /// Whether a datagram starts a handshake other than the one at index `at`. Either the initiating peer has abandoned
     /// its earlier handshake or keys, or that handshake was another sender's.
-    fn begins_anew(&self, at: usize, datagram: &[u8]) -> bool {
+    fn restarts(&self, at: usize, datagram: &[u8]) -> bool {
         let begun = hello::random(datagram).filter(|_| !self.terms.active);
         begun.is_some() && self.talks.get(at).is_some_and(|talk| talk.begun.is_some() && talk.begun != begun)
     }
@@ -410,16 +410,18 @@ impl Endpoint {
         let to = self.agent.as_ref().map_or(Some(with), Agent::address);
         for step in steps {
             match step {
-                Step::Send(bytes) => self.output.extend(to.map(|to| Output::Send { to, bytes })),
-                Step::Secured(keys) => {
+                HandshakeAction::Send(bytes) => self.output.extend(to.map(|to| Output::Send { to, bytes })),
+                HandshakeAction::Secured(keys) => {
                     self.stage = Stage::Secured(now);
                     // The peer had closed the previous association in order to start this one.
-                    self.farewell = None;
+                    self.close_deadline = None;
                     self.talks.retain(|talk| talk.with == with);
                     self.output.push_back(Output::Keys(keys));
                 }
-                Step::Closed if matches!(self.stage, Stage::Secured(_)) => self.farewell = Some(now + FAREWELL),
-                Step::Closed => {}
+                HandshakeAction::Closed if matches!(self.stage, Stage::Secured(_)) => {
+                    self.close_deadline = Some(now + CLOSE_GRACE)
+                }
+                HandshakeAction::Closed => {}
             }
         }
         if let Err(failure) = done {
@@ -471,7 +473,7 @@ impl Endpoint {
     fn fail(&mut self, failure: Failure) {
         self.stage = Stage::Failed;
         self.talks.clear();
-        self.farewell = None;
+        self.close_deadline = None;
         self.output.push_back(Output::Failed(failure));
     }
 }

@@ -9,6 +9,7 @@
 //! anyone who could replay a handshake would know its keys. This crate opens no socket, reads no clock, and leaves SRTP
 //! and all cryptography to other crates.
 
+mod action;
 mod agent;
 mod association;
 mod classic;
@@ -21,7 +22,6 @@ mod identity;
 mod keys;
 mod modern;
 mod settings;
-mod step;
 mod terms;
 #[cfg(test)]
 mod tests;

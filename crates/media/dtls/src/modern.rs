@@ -1,7 +1,7 @@
 //! A handshake with a peer that offers only DTLS 1.3. Wraps the library's state machine, verifies the certificate and
 //! splits the exported keys.
 
-use crate::step::Step;
+use crate::action::HandshakeAction;
 use crate::{Failure, Identity, Keys, Suite, Terms};
 use dimpl::{Dtls, Error, Output, SrtpProfile};
 use primitives::clock::Instant;
@@ -40,7 +40,7 @@ impl Modern {
         now: Instant,
         datagram: Option<&[u8]>,
         (identity, terms): (&Identity, &Terms),
-        steps: &mut Vec<Step>,
+        steps: &mut Vec<HandshakeAction>,
     ) -> Result<(), Failure> {
         let mut buffer = vec![0; BUFFER];
         self.dtls.handle_timeout(identity.std_time(now)).map_err(|error| refused(&error))?;
@@ -55,25 +55,25 @@ impl Modern {
         now: Instant,
         (identity, terms): (&Identity, &Terms),
         buffer: &mut Vec<u8>,
-        steps: &mut Vec<Step>,
+        steps: &mut Vec<HandshakeAction>,
     ) -> Result<(), Failure> {
         let mut is_connected = false;
         loop {
             match self.dtls.poll_output(buffer) {
-                Output::Packet(packet) => steps.push(Step::Send(packet.to_vec())),
+                Output::Packet(packet) => steps.push(HandshakeAction::Send(packet.to_vec())),
                 Output::BufferTooSmall { needed } => buffer.resize(needed, 0),
                 Output::PeerCert(certificate) if terms.allow(certificate) => self.is_known = true,
                 Output::PeerCert(_) => return Err(Failure::WrongCertificate),
                 Output::Connected => is_connected = true,
                 Output::KeyingMaterial(export, profile) if self.is_known => {
                     let keys = suite(profile).and_then(|suite| Keys::of_export(suite, &export, self.active));
-                    steps.push(Step::Secured(keys.ok_or(Failure::NoSuite)?));
+                    steps.push(HandshakeAction::Secured(keys.ok_or(Failure::NoSuite)?));
                     self.is_secured = true;
                 }
                 Output::KeyingMaterial(..) => return Err(Failure::WrongCertificate),
                 // A close before the keys are established is unauthenticated.
                 Output::CloseNotify if !self.is_secured => return Err(Failure::Stalled),
-                Output::CloseNotify => steps.push(Step::Closed),
+                Output::CloseNotify => steps.push(HandshakeAction::Closed),
                 Output::Timeout(at) => {
                     self.timer = Some(identity.our_time(at)).filter(|at| at.since(now) < NEVER);
                     break;

@@ -18,6 +18,6 @@ impl Terms {
     /// Whether a DER certificate matches the peer's SDP fingerprints.
     pub(crate) fn allow(&self, certificate: &[u8]) -> bool {
         let strongest = self.theirs.iter().map(Fingerprint::hash).max();
-        self.theirs.iter().any(|said| Some(said.hash()) == strongest && said.is_of(certificate))
+        self.theirs.iter().any(|declared| Some(declared.hash()) == strongest && declared.is_of(certificate))
     }
 }

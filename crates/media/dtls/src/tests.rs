@@ -16,7 +16,7 @@ fn keys(party: &Party) -> &Keys {
 }
 
 #[test]
-fn both_get_the_same_keys_whoever_begins_and_whatever_is_lost() {
+fn both_get_the_same_keys_in_either_role_and_under_loss() {
     for (seed, active) in (0..12).flat_map(|seed| [(seed, true), (seed, false)]) {
         let mut network = Network::new(seed, if seed == 0 { 0.0 } else { 0.2 });
         let [mut a, mut b] = Party::pair(&network, active);
@@ -48,7 +48,7 @@ fn another_certificate_than_that_of_the_description_is_refused() {
         let mut network = Network::new(0, 0.0);
         let [mut a, mut b] = Party::pair(&network, active);
         let (ours, theirs) = identities();
-        let terms = |said: Vec<Fingerprint>| Terms { active, theirs: said, ice: None };
+        let terms = |declared: Vec<Fingerprint>| Terms { active, theirs: declared, ice: None };
         let wrong = Fingerprint::of(Hash::Sha256, b"somebody else");
         a.endpoint = Endpoint::new(&ours, &terms(vec![wrong.clone()]), Some(b.at));
         a.endpoint.expect(network.now);
@@ -97,10 +97,10 @@ fn each_way_to_get_no_keys_has_a_reason_of_its_own() {
     assert_eq!(ours.failure, Some(Failure::NoHandshake));
 
     // A peer that starts a handshake and never receives our responses.
-    let mut deaf = network();
-    let (mut ours, mut browser) = Party::with_browser(&deaf, &credentials(1), &credentials(1));
-    deaf.passes = |datagram| datagram[0] < 20 || datagram.get(13) == Some(&1);
-    deaf.run(&mut [&mut ours, &mut browser], LONG);
+    let mut unresponsive = network();
+    let (mut ours, mut browser) = Party::with_browser(&unresponsive, &credentials(1), &credentials(1));
+    unresponsive.passes = |datagram| datagram[0] < 20 || datagram.get(13) == Some(&1);
+    unresponsive.run(&mut [&mut ours, &mut browser], LONG);
     assert_eq!(ours.failure, Some(Failure::Stalled));
 }
 
@@ -146,7 +146,7 @@ fn another_certificate_in_a_later_description_asks_for_new_keys() {
 }
 
 #[test]
-fn a_party_is_sought_where_its_last_description_says() {
+fn a_party_is_sought_at_the_address_in_its_last_sdp() {
     // Another device goes on with the call, or the party was not yet there when it was asked.
     for had_keys in [true, false] {
         let mut network = Network::new(0, 0.0);
@@ -173,14 +173,14 @@ fn a_party_that_begins_once_more_gets_other_keys_and_a_stranger_does_not() {
     let stranger = "198.51.100.66:6666";
     // The sender is no longer a stranger once SDP gives its address.
     let places = [("203.0.113.9:9000", false), ("203.0.113.9:9100", false), (stranger, false), (stranger, true)];
-    for (place, is_said) in places {
+    for (place, is_printed) in places {
         let mut network = Network::new(0, 0.0);
         let [mut ours, mut phone] = Party::pair(&network, false);
         network.run(&mut [&mut ours, &mut phone], Duration::from_secs(5));
-        let is_its = is_said || place != stranger;
+        let is_its = is_printed || place != stranger;
         let (_, theirs) = identities();
         phone.at = place.parse().expect("an address");
-        ours.endpoint.update(network.now, &ours.terms, is_said.then_some(phone.at));
+        ours.endpoint.update(network.now, &ours.terms, is_printed.then_some(phone.at));
         phone.endpoint = Endpoint::new(&theirs, &phone.terms, Some(ours.at));
         phone.endpoint.expect(network.now);
         network.run(&mut [&mut ours, &mut phone], Duration::from_secs(5));
@@ -190,7 +190,7 @@ fn a_party_that_begins_once_more_gets_other_keys_and_a_stranger_does_not() {
 }
 
 #[test]
-fn who_begins_once_more_after_a_takeover_is_told_our_certificate_first() {
+fn a_new_handshake_after_a_takeover_waits_until_our_certificate_is_signalled() {
     let mut network = Network::new(0, 0.0);
     let [mut ours, mut phone] = Party::pair(&network, false);
     network.run(&mut [&mut ours, &mut phone], Duration::from_secs(5));

@@ -130,7 +130,7 @@ impl Port {
 }
 
 #[test]
-fn a_client_gets_the_same_keys_and_its_farewell_is_heard() {
+fn a_client_gets_the_same_keys_and_its_close_is_received() {
     for kind in KINDS {
         let socket = UdpSocket::bind("127.0.0.1:0").expect("a port");
         let address = socket.local_addr().expect("bound").to_string();

@@ -12,9 +12,9 @@ const SOONEST: Duration = Duration::from_millis(10);
 
 /// A min-heap of sessions by handshake deadline. A session may appear more than once.
 #[derive(Default)]
-pub(crate) struct Dues(BinaryHeap<Reverse<(Instant, SessionId)>>);
+pub(crate) struct HandshakeTimers(BinaryHeap<Reverse<(Instant, SessionId)>>);
 
-impl Dues {
+impl HandshakeTimers {
     /// Schedules a session's handshake timer for `due`. A deadline at or after `next` is ignored, because the worker's
     /// periodic check of all sessions at that time covers it.
     pub(crate) fn note(&mut self, (now, next): (Instant, Instant), session: SessionId, due: Option<Instant>) {
@@ -49,14 +49,14 @@ mod tests {
 
     #[test]
     fn what_is_due_before_the_next_look_comes_in_its_order() {
-        let (mut dues, [a, b]) = (Dues::default(), [1, 2].map(|number| SessionId::new(0, number)));
+        let (mut deadlines, [a, b]) = (HandshakeTimers::default(), [1, 2].map(|number| SessionId::new(0, number)));
         let look = (at(0), at(1000));
-        dues.note(look, a, Some(at(300)));
-        dues.note(look, b, Some(at(0)));
-        dues.note(look, b, Some(at(1000)));
-        dues.note(look, b, None);
-        assert_eq!((dues.first(), dues.take(at(9))), (Some(at(10)), None), "none is asked without a pause");
-        assert_eq!((dues.take(at(10)), dues.take(at(299))), (Some(b), None));
-        assert_eq!((dues.take(at(300)), dues.take(at(5000))), (Some(a), None));
+        deadlines.note(look, a, Some(at(300)));
+        deadlines.note(look, b, Some(at(0)));
+        deadlines.note(look, b, Some(at(1000)));
+        deadlines.note(look, b, None);
+        assert_eq!((deadlines.first(), deadlines.take(at(9))), (Some(at(10)), None), "none is asked without a pause");
+        assert_eq!((deadlines.take(at(10)), deadlines.take(at(299))), (Some(b), None));
+        assert_eq!((deadlines.take(at(300)), deadlines.take(at(5000))), (Some(a), None));
     }
 }

@@ -6,7 +6,7 @@
 use crate::handle::{ForkTargets, Handle};
 use crate::slots::Endpoint;
 use crate::{Component, Error, ForkTarget, Purpose, SessionId};
-use srtp::{Keys, Sealer};
+use srtp::{Keys, Protector};
 use std::hash::{BuildHasher, RandomState};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use transcoder::{Frame, Output};
 struct Stream {
     endpoint: Endpoint,
     fork: transcoder::Fork,
-    sealer: Option<Sealer>,
+    protector: Option<Protector>,
 }
 
 /// The listener's state. Dropping it frees the ports.
@@ -39,7 +39,7 @@ impl Handle {
         let stream = |(leg, endpoint): (usize, Endpoint)| Stream {
             endpoint,
             fork: transcoder::Fork::new(leg, RandomState::new().hash_one((id, leg))),
-            sealer: keys.map(|keys| Sealer::new(&keys[leg])),
+            protector: keys.map(|keys| Protector::new(&keys[leg])),
         };
         let (streams, targets) = (endpoints.enumerate().map(stream).collect(), ForkTargets::default());
         self.shared.forks.lock().insert(id, Arc::clone(&targets));
@@ -64,7 +64,7 @@ impl Handle {
 impl Forked {
     fn send(&mut self, frame: &Frame) {
         let targets = *self.targets.lock();
-        for (Stream { endpoint, fork, sealer }, target) in self.streams.iter_mut().zip(targets) {
+        for (Stream { endpoint, fork, protector }, target) in self.streams.iter_mut().zip(targets) {
             let Some(target) = target else { continue };
             fork.send(frame, target.encoding, |output| {
                 let (is_rtcp, packet) = match output {
@@ -73,7 +73,7 @@ impl Forked {
                     Output::Digit(_) | Output::Undecodable => return,
                 };
                 let packet = match target.is_encrypted {
-                    true => sealer.as_mut().and_then(|sealer| seal(sealer, is_rtcp, packet, &mut self.packet)),
+                    true => protector.as_mut().and_then(|protector| seal(protector, is_rtcp, packet, &mut self.packet)),
                     false => Some(packet),
                 };
                 if let Some(packet) = packet {
@@ -86,10 +86,11 @@ impl Forked {
     }
 }
 
-fn seal<'b>(sealer: &mut Sealer, is_rtcp: bool, packet: &[u8], buffer: &'b mut Vec<u8>) -> Option<&'b [u8]> {
+fn seal<'b>(protector: &mut Protector, is_rtcp: bool, packet: &[u8], buffer: &'b mut Vec<u8>) -> Option<&'b [u8]> {
     packet.clone_into(buffer);
     buffer.resize(packet.len() + srtp::TRAILER, 0);
-    let length = if is_rtcp { sealer.seal_rtcp(buffer, packet.len()) } else { sealer.seal_rtp(buffer, packet.len()) };
+    let length =
+        if is_rtcp { protector.seal_rtcp(buffer, packet.len()) } else { protector.seal_rtp(buffer, packet.len()) };
     buffer.get(..length.ok()?)
 }
 

@@ -3,9 +3,9 @@
 use crate::command::{Change, Changes, Command, Found, Opening, Queue};
 use crate::counters::{Counters, Gauges};
 use crate::event::{Event, Events, Tap};
-use crate::interfaces::Faces;
+use crate::interfaces::Interfaces;
 use crate::lease::Lease;
-use crate::null_relay::{Pairs, Still, StillSession};
+use crate::null_relay::{NullRelay, Pairs, StillSession};
 use crate::port_pool::{Pair, PortPool};
 use crate::session::MAX_STREAMS;
 use crate::slots::{Endpoint, Endpoints};
@@ -60,7 +60,7 @@ pub(crate) struct ShardState {
 
 pub(crate) struct Shared {
     pub(crate) options: Options,
-    faces: Faces,
+    interfaces: Interfaces,
     pub(crate) pool: Mutex<PortPool>,
     /// The relay workers, followed by the engine workers.
     pub(crate) shards: Vec<ShardState>,
@@ -70,7 +70,7 @@ pub(crate) struct Shared {
     sequence: AtomicU64,
     exhausted: AtomicU64,
     /// The null relay, which forwards nothing and replaces the worker threads in simulations.
-    still: Option<Still>,
+    still: Option<NullRelay>,
 }
 
 /// A cheaply cloneable handle to the relay.
@@ -97,8 +97,8 @@ impl Handle {
         if let Some(first) = shards.first() {
             reserve_descriptors(options.descriptors(), first.queue.wakeup.fd());
         }
-        let faces = Faces::new(&options);
-        let mut pool = PortPool::new(&options, &faces);
+        let interfaces = Interfaces::new(&options);
+        let mut pool = PortPool::new(&options, &interfaces);
         if !options.still && !options.listens.is_zero() {
             let strays = strays::find(&options, &pool.pairs());
             if !strays.is_empty() {
@@ -111,9 +111,9 @@ impl Handle {
         }
         let (pool, forks) = (Mutex::new(pool), Mutex::default());
         let (sequence, exhausted) = (AtomicU64::new(0), AtomicU64::new(0));
-        let still = options.still.then(Still::default);
+        let still = options.still.then(NullRelay::default);
         let shared =
-            Shared { options, faces, pool, shards, forks, lease: Lease::default(), sequence, exhausted, still };
+            Shared { options, interfaces, pool, shards, forks, lease: Lease::default(), sequence, exhausted, still };
         Ok(Self { shared: Arc::new(shared) })
     }
 
@@ -168,7 +168,7 @@ impl Handle {
     #[must_use]
     pub fn has_spare(&self, ports: &[[Port; 2]]) -> bool {
         let pool = self.shared.pool.lock();
-        ports.iter().flatten().all(|port| self.shared.keeps(port) || pool.has_spare(&self.shared.faces, port.peer))
+        ports.iter().flatten().all(|port| self.shared.keeps(port) || pool.has_spare(&self.shared.interfaces, port.peer))
     }
 
     /// Adds streams to a session, and allocates new ports for sides whose party has moved to another network or address
@@ -207,11 +207,11 @@ impl Handle {
         if let Some(still) = &self.shared.still {
             still.update(id, &update);
         }
-        let faces = &self.shared.faces;
+        let interfaces = &self.shared.interfaces;
         if let Remote::At(address) = &mut update.remote {
-            *address = faces.own(*address);
+            *address = interfaces.own(*address);
         }
-        update.rtcp = update.rtcp.map(|rtcp| faces.own(rtcp));
+        update.rtcp = update.rtcp.map(|rtcp| interfaces.own(rtcp));
         match self.shared.shards.get(id.shard()) {
             Some(shard) => shard.queue.push(Command::Update(id, Box::new(update))).map_err(|_| Error::Busy),
             None => Ok(()),
@@ -262,7 +262,7 @@ impl Handle {
     /// The bound address behind one of the relay's advertised media addresses. Any other address is returned unchanged.
     #[must_use]
     pub fn bound_address(&self, advertised: SocketAddr) -> SocketAddr {
-        self.shared.faces.own(advertised)
+        self.shared.interfaces.own(advertised)
     }
 
     /// The CPU budget of the media engine.
@@ -292,13 +292,13 @@ impl Handle {
     /// The open sessions of a null relay ([`Options::still`]); empty for a real relay.
     #[must_use]
     pub fn still_sessions(&self) -> Vec<StillSession> {
-        self.shared.still.as_ref().map(Still::list).unwrap_or_default()
+        self.shared.still.as_ref().map(NullRelay::list).unwrap_or_default()
     }
 
     /// Makes a session of a null relay ([`Options::still`]) emit an event, as a worker would.
-    pub fn tell_still(&self, id: SessionId, event: Event) {
+    pub fn emit_null_event(&self, id: SessionId, event: Event) {
         if let Some(still) = &self.shared.still {
-            still.tell(id, event);
+            still.emit(id, event);
         }
     }
 
@@ -316,7 +316,7 @@ impl Handle {
             exhausted: self.shared.exhausted.load(Ordering::Relaxed),
             ..Gauges::default()
         };
-        sum.sessions += self.shared.still.as_ref().map_or(0, Still::sessions);
+        sum.sessions += self.shared.still.as_ref().map_or(0, NullRelay::sessions);
         for shard in &self.shared.shards {
             shard.counters.add_to(&mut sum);
             sum.refused += shard.queue.refused();
@@ -375,7 +375,8 @@ impl Handle {
                 };
                 let last = taken.len() - 1;
                 taken[last][side] = Some(new);
-                local[last][side] = SocketAddr::new(self.shared.faces.told(pair.address, port.peer), pair.port);
+                local[last][side] =
+                    SocketAddr::new(self.shared.interfaces.advertised(pair.address, port.peer), pair.port);
             }
         }
         Ok((taken, local))
@@ -424,17 +425,17 @@ impl Shared {
     }
 
     pub(crate) fn take(&self, peer: IpAddr) -> Option<Pair> {
-        self.pool.lock().take(&self.faces, peer)
+        self.pool.lock().take(&self.interfaces, peer)
     }
 
     /// Whether a side can keep the port that it already has, because that port's address is one that the party would
     /// still be given.
     fn keeps(&self, port: &Port) -> bool {
-        let is_told = |held: SocketAddr| {
-            let mut suiting = self.faces.suiting(port.peer).into_iter();
-            suiting.any(|index| self.faces.told(index, port.peer) == held.ip())
+        let is_advertised = |held: SocketAddr| {
+            let mut suiting = self.interfaces.suiting(port.peer).into_iter();
+            suiting.any(|index| self.interfaces.advertised(index, port.peer) == held.ip())
         };
-        port.held.is_some_and(is_told)
+        port.held.is_some_and(is_advertised)
     }
 
     pub(crate) fn least_loaded(&self, shards: Range<usize>) -> usize {

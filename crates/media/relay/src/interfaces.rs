@@ -13,7 +13,7 @@ use std::ops::RangeInclusive;
 
 /// One local media address.
 #[derive(Clone, Debug)]
-struct Face {
+struct Interface {
     bound: IpAddr,
     /// The address advertised outside the local networks.
     shown: IpAddr,
@@ -23,18 +23,18 @@ struct Face {
 
 /// All local media addresses, in the order of [`Options::addresses`].
 #[derive(Clone, Debug)]
-pub(crate) struct Faces {
-    faces: SmallVec<[Face; 2]>,
+pub(crate) struct Interfaces {
+    interfaces: SmallVec<[Interface; 2]>,
     local: Vec<Network>,
     ports: RangeInclusive<u16>,
 }
 
-impl Faces {
+impl Interfaces {
     pub(crate) fn new(options: &Options) -> Self {
         let local = options.local.clone();
         let is_local = |address: IpAddr| local.iter().any(|network| network.holds(address));
         let shown: SmallVec<[IpAddr; 2]> = (0..options.addresses.len()).map(|index| options.shown(index)).collect();
-        let faces = options.addresses.iter().enumerate().map(|(index, bound)| {
+        let interfaces = options.addresses.iter().enumerate().map(|(index, bound)| {
             let alike = |other: &IpAddr| other.is_ipv4() == bound.is_ipv4();
             let divides = |inside: bool| options.addresses.iter().filter(|o| alike(o)).any(|o| is_local(*o) == inside);
             // If all addresses are local, or none is, they serve both kinds of party.
@@ -47,19 +47,23 @@ impl Faces {
             });
             let first =
                 rivals.clone().find(|other| options.addresses[*other] == shown[*other]).or(rivals.clone().next());
-            Face { bound: *bound, shown: shown[index], serves: [inside, outside && first == Some(index)] }
+            Interface { bound: *bound, shown: shown[index], serves: [inside, outside && first == Some(index)] }
         });
-        Self { faces: faces.collect(), local, ports: options.ports.clone() }
+        Self { interfaces: interfaces.collect(), local, ports: options.ports.clone() }
     }
 
     /// The local media addresses that are never given to any party.
     pub(crate) fn unused(&self) -> Vec<IpAddr> {
-        self.faces.iter().filter(|face| face.serves == [false; 2]).map(|face| face.bound).collect()
+        self.interfaces
+            .iter()
+            .filter(|interface| interface.serves == [false; 2])
+            .map(|interface| interface.bound)
+            .collect()
     }
 
     /// The indices of the local media addresses that may be given to parties.
     pub(crate) fn used(&self) -> impl Iterator<Item = u8> + '_ {
-        (0_u8..).zip(&self.faces).filter(|(_, face)| face.serves != [false; 2]).map(|(index, _)| index)
+        (0_u8..).zip(&self.interfaces).filter(|(_, interface)| interface.serves != [false; 2]).map(|(index, _)| index)
     }
 
     /// The indices of the local media addresses suitable for a party, nearest first. Falls back to all addresses if
@@ -67,8 +71,8 @@ impl Faces {
     pub(crate) fn suiting(&self, peer: IpAddr) -> SmallVec<[u8; 4]> {
         let side = usize::from(!self.is_local(peer));
         let mut suiting: SmallVec<[u8; 4]> = (0_u8..)
-            .zip(&self.faces)
-            .filter(|(_, face)| face.serves[side] && face.bound.is_ipv4() == peer.is_ipv4())
+            .zip(&self.interfaces)
+            .filter(|(_, interface)| interface.serves[side] && interface.bound.is_ipv4() == peer.is_ipv4())
             .map(|(index, _)| index)
             .collect();
         if suiting.is_empty() {
@@ -82,23 +86,25 @@ impl Faces {
     /// share, up to a limit, or 0 if they cannot be in one network.
     pub(crate) fn nearness(&self, index: u8, peer: IpAddr) -> u32 {
         let least = if peer.is_ipv4() { 2 } else { 6 };
-        let bytes = common_bits(self.faces[usize::from(index)].bound, peer).unwrap_or(0) / 8;
+        let bytes = common_bits(self.interfaces[usize::from(index)].bound, peer).unwrap_or(0) / 8;
         if bytes < least { 0 } else { bytes.min(least + 1) }
     }
 
     /// The address to advertise to `peer` for the local address at `index`.
-    pub(crate) fn told(&self, index: u8, peer: IpAddr) -> IpAddr {
-        let face = &self.faces[usize::from(index)];
-        if self.is_local(peer) && !face.bound.is_unspecified() { face.bound } else { face.shown }
+    pub(crate) fn advertised(&self, index: u8, peer: IpAddr) -> IpAddr {
+        let interface = &self.interfaces[usize::from(index)];
+        if self.is_local(peer) && !interface.bound.is_unspecified() { interface.bound } else { interface.shown }
     }
 
-    /// If `told` is one of this relay's own advertised media addresses, returns the bound address behind it; otherwise
+    /// If `advertised` is one of this relay's own advertised media addresses, returns the bound address behind it; otherwise
     /// returns it unchanged. Media between two calls on this node then stays on the node, which matters because some
     /// NATs do not loop it back.
-    pub(crate) fn own(&self, told: SocketAddr) -> SocketAddr {
-        let is_it = |face: &&Face| face.serves[1] && face.shown == told.ip() && !face.bound.is_unspecified();
-        let face = self.faces.iter().find(is_it).filter(|_| self.ports.contains(&told.port()));
-        face.map_or(told, |face| SocketAddr::new(face.bound, told.port()))
+    pub(crate) fn own(&self, advertised: SocketAddr) -> SocketAddr {
+        let is_it = |interface: &&Interface| {
+            interface.serves[1] && interface.shown == advertised.ip() && !interface.bound.is_unspecified()
+        };
+        let interface = self.interfaces.iter().find(is_it).filter(|_| self.ports.contains(&advertised.port()));
+        interface.map_or(advertised, |interface| SocketAddr::new(interface.bound, advertised.port()))
     }
 
     fn is_local(&self, peer: IpAddr) -> bool {
@@ -119,17 +125,17 @@ mod tests {
     }
 
     /// Builds interfaces from bound addresses, advertised addresses and local /8 networks.
-    fn faces(addresses: &str, advertise: &str, local: &str) -> Faces {
+    fn interfaces(addresses: &str, advertise: &str, local: &str) -> Interfaces {
         let mut options = Options::new(ips(addresses), 20000..=20007);
         options.advertise = ips(advertise);
         options.local = ips(local).into_iter().map(|address| Network { address, bits: 8 }).collect();
         options.check().expect("good options");
-        Faces::new(&options)
+        Interfaces::new(&options)
     }
 
     /// The addresses that may be advertised to a party, nearest first.
-    fn told(faces: &Faces, peer: &str) -> Vec<IpAddr> {
-        faces.suiting(ip(peer)).into_iter().map(|index| faces.told(index, ip(peer))).collect()
+    fn advertised(interfaces: &Interfaces, peer: &str) -> Vec<IpAddr> {
+        interfaces.suiting(ip(peer)).into_iter().map(|index| interfaces.advertised(index, ip(peer))).collect()
     }
 
     #[test]
@@ -142,26 +148,32 @@ mod tests {
 
     #[test]
     fn between_two_networks_each_party_is_given_an_address_of_its_own() {
-        let faces = faces("10.0.0.5 203.0.113.5", "", "10.0.0.0");
-        assert_eq!(told(&faces, "10.7.7.7"), ips("10.0.0.5"));
-        assert_eq!(told(&faces, "198.51.100.9"), ips("203.0.113.5"));
-        assert!(faces.unused().is_empty());
+        let interfaces = interfaces("10.0.0.5 203.0.113.5", "", "10.0.0.0");
+        assert_eq!(advertised(&interfaces, "10.7.7.7"), ips("10.0.0.5"));
+        assert_eq!(advertised(&interfaces, "198.51.100.9"), ips("203.0.113.5"));
+        assert!(interfaces.unused().is_empty());
     }
 
     #[test]
-    fn behind_a_nat_the_local_network_is_told_the_address_itself() {
-        let faces = faces("10.0.0.5", "203.0.113.5", "10.0.0.0");
-        assert_eq!((told(&faces, "10.7.7.7"), told(&faces, "198.51.100.9")), (ips("10.0.0.5"), ips("203.0.113.5")));
-        let faces = self::faces("10.0.0.5 172.31.4.5", "203.0.113.5", "10.0.0.0");
-        assert_eq!((told(&faces, "10.7.7.7"), told(&faces, "198.51.100.9")), (ips("10.0.0.5"), ips("203.0.113.5")));
-        assert!(faces.unused().is_empty(), "one speaks for the other side alone");
+    fn behind_a_nat_the_local_network_gets_the_bound_address() {
+        let interfaces = interfaces("10.0.0.5", "203.0.113.5", "10.0.0.0");
+        assert_eq!(
+            (advertised(&interfaces, "10.7.7.7"), advertised(&interfaces, "198.51.100.9")),
+            (ips("10.0.0.5"), ips("203.0.113.5"))
+        );
+        let interfaces = self::interfaces("10.0.0.5 172.31.4.5", "203.0.113.5", "10.0.0.0");
+        assert_eq!(
+            (advertised(&interfaces, "10.7.7.7"), advertised(&interfaces, "198.51.100.9")),
+            (ips("10.0.0.5"), ips("203.0.113.5"))
+        );
+        assert!(interfaces.unused().is_empty(), "one speaks for the other side alone");
     }
 
     #[test]
-    fn addresses_that_parties_cannot_tell_apart_are_used_once() {
+    fn addresses_that_parties_cannot_distinguish_are_used_once() {
         let used = |advertise: &str| {
-            let faces = faces("192.0.2.1 192.0.2.2", advertise, "");
-            (told(&faces, "198.51.100.9"), faces.unused())
+            let interfaces = interfaces("192.0.2.1 192.0.2.2", advertise, "");
+            (advertised(&interfaces, "198.51.100.9"), interfaces.unused())
         };
         assert_eq!(used(""), (ips("192.0.2.1 192.0.2.2"), vec![]));
         assert_eq!(used("192.0.2.9"), (ips("192.0.2.9"), ips("192.0.2.2")));
@@ -172,32 +184,32 @@ mod tests {
 
     #[test]
     fn an_advertised_address_speaks_for_its_family() {
-        let faces = faces("10.0.0.5 2001:db8::5", "203.0.113.5", "");
-        assert_eq!(told(&faces, "198.51.100.9"), ips("203.0.113.5"));
-        assert_eq!(told(&faces, "2001:db8:1::9"), ips("2001:db8::5"));
-        let faces = self::faces("10.0.0.5 10.0.0.6 fd00::5", "2001:db8::5 203.0.113.5", "");
+        let interfaces = interfaces("10.0.0.5 2001:db8::5", "203.0.113.5", "");
+        assert_eq!(advertised(&interfaces, "198.51.100.9"), ips("203.0.113.5"));
+        assert_eq!(advertised(&interfaces, "2001:db8:1::9"), ips("2001:db8::5"));
+        let interfaces = self::interfaces("10.0.0.5 10.0.0.6 fd00::5", "2001:db8::5 203.0.113.5", "");
         assert_eq!(
-            (told(&faces, "198.51.100.9"), told(&faces, "2001:db8:1::9")),
+            (advertised(&interfaces, "198.51.100.9"), advertised(&interfaces, "2001:db8:1::9")),
             (ips("203.0.113.5"), ips("2001:db8::5"))
         );
     }
 
     #[test]
     fn an_address_of_the_partys_own_network_comes_first() {
-        let faces = faces("10.1.0.5 10.2.0.5 10.2.0.6", "", "");
-        assert_eq!(told(&faces, "10.2.0.99"), ips("10.2.0.5 10.2.0.6 10.1.0.5"));
-        assert_eq!(told(&faces, "10.9.0.99"), ips("10.1.0.5 10.2.0.5 10.2.0.6"));
+        let interfaces = interfaces("10.1.0.5 10.2.0.5 10.2.0.6", "", "");
+        assert_eq!(advertised(&interfaces, "10.2.0.99"), ips("10.2.0.5 10.2.0.6 10.1.0.5"));
+        assert_eq!(advertised(&interfaces, "10.9.0.99"), ips("10.1.0.5 10.2.0.5 10.2.0.6"));
     }
 
     #[test]
     fn who_speaks_another_family_gets_what_there_is() {
-        assert_eq!(told(&faces("192.0.2.1", "", ""), "::1"), ips("192.0.2.1"));
+        assert_eq!(advertised(&interfaces("192.0.2.1", "", ""), "::1"), ips("192.0.2.1"));
     }
 
     #[test]
-    fn our_own_ports_are_known_by_what_is_told_of_them() {
-        let faces = faces("10.0.0.5", "203.0.113.5", "");
-        let own = |told: &str| faces.own(told.parse().expect("an address")).to_string();
+    fn our_own_ports_are_recognised_by_their_advertised_address() {
+        let interfaces = interfaces("10.0.0.5", "203.0.113.5", "");
+        let own = |advertised: &str| interfaces.own(advertised.parse().expect("an address")).to_string();
         assert_eq!(own("203.0.113.5:20002"), "10.0.0.5:20002");
         assert_eq!(own("203.0.113.5:30002"), "203.0.113.5:30002", "another machine behind the same NAT");
         assert_eq!(own("203.0.113.6:20002"), "203.0.113.6:20002");

@@ -14,12 +14,12 @@ pub(crate) struct Lease {
     /// `u64::MAX` on a standalone node.
     end: AtomicU64,
     /// The deadline that the kernel has.
-    told: AtomicU64,
+    published: AtomicU64,
 }
 
 impl Default for Lease {
     fn default() -> Self {
-        Self { end: AtomicU64::new(u64::MAX), told: AtomicU64::new(0) }
+        Self { end: AtomicU64::new(u64::MAX), published: AtomicU64::new(0) }
     }
 }
 
@@ -32,18 +32,18 @@ impl Lease {
     pub(crate) fn follow(&self, kernel: Option<&FastPath>, remaining: impl FnOnce() -> Option<Duration>) {
         // The clock is read first, so that a stall in between can only shorten the lease.
         let (now, remaining) = (fastpath::now(), remaining());
-        let Self { end, told } = self;
+        let Self { end, published } = self;
         let deadline = match remaining {
             Some(Duration::ZERO) => Duration::ZERO,
             remaining => now + remaining.unwrap_or(STANDALONE),
         };
         end.store(remaining.map_or(u64::MAX, |_| micros(deadline)), Ordering::Relaxed);
         let Some(kernel) = kernel else { return };
-        let known = Duration::from_micros(told.load(Ordering::Relaxed));
+        let known = Duration::from_micros(published.load(Ordering::Relaxed));
         // A deadline that has not moved still varies by the time between the two readings of the clock.
         if deadline >= known + STEP || deadline + Duration::from_millis(1) < known {
             kernel.set_deadline(deadline);
-            told.store(micros(deadline), Ordering::Relaxed);
+            published.store(micros(deadline), Ordering::Relaxed);
         }
     }
 }

@@ -26,9 +26,9 @@ pub struct StillSession {
 
 /// The null relay's open sessions.
 #[derive(Default)]
-pub(crate) struct Still(Mutex<BTreeMap<SessionId, (Pairs, Events, StillSession)>>);
+pub(crate) struct NullRelay(Mutex<BTreeMap<SessionId, (Pairs, Events, StillSession)>>);
 
-impl Still {
+impl NullRelay {
     pub(crate) fn open(&self, id: SessionId, pairs: Pairs, local: [SocketAddr; 2], events: Events) {
         self.0.lock().insert(id, (pairs, events, StillSession { id, local, remote_ports: [None; 2] }));
     }
@@ -55,7 +55,7 @@ impl Still {
         self.0.lock().values().map(|(_, _, session)| *session).collect()
     }
 
-    pub(crate) fn tell(&self, id: SessionId, event: Event) {
+    pub(crate) fn emit(&self, id: SessionId, event: Event) {
         if let Some((_, events, _)) = self.0.lock().get(&id) {
             events(event);
         }
@@ -86,9 +86,9 @@ mod tests {
         let relay = Handle::prepare(options).expect("good options");
         assert_eq!(relay.shards(), 0, "nothing to start");
         let released = Arc::new(AtomicU32::new(0));
-        let told = Arc::clone(&released);
+        let notify = Arc::clone(&released);
         let count = move |event: Event| {
-            told.fetch_add(u32::from(matches!(event, Event::Released(_))), Ordering::Relaxed);
+            notify.fetch_add(u32::from(matches!(event, Event::Released(_))), Ordering::Relaxed);
         };
         let (one, other) = (relay.allocate(1, Box::new(count)).expect("ports"), relay.allocate(1, Box::new(|_| {})));
         let other = other.expect("ports");

@@ -1,6 +1,6 @@
 //! Relay settings, set by the operator or at node assembly.
 
-use crate::interfaces::Faces;
+use crate::interfaces::Interfaces;
 use crate::{Error, Network};
 use dtls::Identity;
 use fastpath::FastPath;
@@ -122,14 +122,14 @@ impl Options {
     /// Addresses that are unused because peers could not distinguish them from another: see [`Options::advertise`].
     #[must_use]
     pub fn unused(&self) -> Vec<IpAddr> {
-        Faces::new(self).unused()
+        Interfaces::new(self).unused()
     }
 
     /// File descriptors that the relay needs with every port in use. Compare it with `RLIMIT_NOFILE` at start.
     #[must_use]
     pub fn descriptors(&self) -> u64 {
         let pairs = u64::try_from(self.pairs().count()).unwrap_or(u64::MAX);
-        pairs * 2 * Faces::new(self).used().count() as u64 + self.descriptors_for(0)
+        pairs * 2 * Interfaces::new(self).used().count() as u64 + self.descriptors_for(0)
     }
 
     /// File descriptors needed for `sessions` single-stream sessions: at most four per session, two per worker.

@@ -4,7 +4,7 @@
 //! a new one.
 
 use crate::Options;
-use crate::interfaces::Faces;
+use crate::interfaces::Interfaces;
 use std::collections::{HashSet, VecDeque};
 use std::net::IpAddr;
 
@@ -29,9 +29,9 @@ pub(crate) struct PortPool {
 
 impl PortPool {
     /// Creates a pool in which all RTP/RTCP port pairs of all usable media addresses are free.
-    pub(crate) fn new(options: &Options, faces: &Faces) -> Self {
+    pub(crate) fn new(options: &Options, interfaces: &Interfaces) -> Self {
         let mut free = vec![VecDeque::new(); options.addresses.len()];
-        for address in faces.used() {
+        for address in interfaces.used() {
             let row = &mut free[usize::from(address)];
             row.extend(options.pairs().map(|port| Pair { address, port }));
             let start = options.start.checked_rem(row.len()).unwrap_or(0);
@@ -41,18 +41,18 @@ impl PortPool {
     }
 
     /// Whether an address that `peer` can reach has a free pair besides the reserved ones.
-    pub(crate) fn has_spare(&self, faces: &Faces, peer: IpAddr) -> bool {
-        faces.suiting(peer).iter().any(|address| self.free[usize::from(*address)].len() > self.reserved)
+    pub(crate) fn has_spare(&self, interfaces: &Interfaces, peer: IpAddr) -> bool {
+        interfaces.suiting(peer).iter().any(|address| self.free[usize::from(*address)].len() > self.reserved)
     }
 
     /// Takes an RTP/RTCP port pair that `peer` can reach. Among the nearest addresses, it picks the one with the most
     /// free pairs, to spread the load.
-    pub(crate) fn take(&mut self, faces: &Faces, peer: IpAddr) -> Option<Pair> {
+    pub(crate) fn take(&mut self, interfaces: &Interfaces, peer: IpAddr) -> Option<Pair> {
         let free = |address: u8| self.free[usize::from(address)].len();
-        let suiting = faces.suiting(peer);
+        let suiting = interfaces.suiting(peer);
         let has_some = suiting.iter().copied().filter(|address| free(*address) > 0);
         // Reversed so that the first wins a tie.
-        let best = has_some.rev().max_by_key(|address| (faces.nearness(*address, peer), free(*address)))?;
+        let best = has_some.rev().max_by_key(|address| (interfaces.nearness(*address, peer), free(*address)))?;
         self.free[usize::from(best)].pop_front()
     }
 
@@ -89,18 +89,18 @@ mod tests {
     const V4: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1));
     const V6: IpAddr = IpAddr::V6(Ipv6Addr::LOCALHOST);
 
-    fn pool(options: &Options) -> (PortPool, Faces) {
-        let faces = Faces::new(options);
-        (PortPool::new(options, &faces), faces)
+    fn pool(options: &Options) -> (PortPool, Interfaces) {
+        let interfaces = Interfaces::new(options);
+        (PortPool::new(options, &interfaces), interfaces)
     }
 
-    fn with(addresses: u8) -> (PortPool, Faces) {
+    fn with(addresses: u8) -> (PortPool, Interfaces) {
         let addresses = (1..=addresses).map(|n| Ipv4Addr::new(127, 0, 0, n).into()).collect();
         pool(&Options::new(addresses, 20000..=20007))
     }
 
-    fn drained((pool, faces): &mut (PortPool, Faces), peer: IpAddr) -> Vec<Pair> {
-        std::iter::from_fn(|| pool.take(faces, peer)).collect()
+    fn drained((pool, interfaces): &mut (PortPool, Interfaces), peer: IpAddr) -> Vec<Pair> {
+        std::iter::from_fn(|| pool.take(interfaces, peer)).collect()
     }
 
     #[test]
@@ -115,8 +115,8 @@ mod tests {
     #[test]
     fn one_percent_of_the_pairs_is_reserved_but_at_most_twenty() {
         for (last_port, spare) in [(20_007, 4), (20_399, 198), (29_999, 4_980)] {
-            let (mut pool, faces) = pool(&Options::new(vec![Ipv4Addr::LOCALHOST.into()], 20_000..=last_port));
-            let taken = std::iter::from_fn(|| pool.has_spare(&faces, V4).then(|| pool.take(&faces, V4)));
+            let (mut pool, interfaces) = pool(&Options::new(vec![Ipv4Addr::LOCALHOST.into()], 20_000..=last_port));
+            let taken = std::iter::from_fn(|| pool.has_spare(&interfaces, V4).then(|| pool.take(&interfaces, V4)));
             assert_eq!(taken.count(), spare);
         }
     }

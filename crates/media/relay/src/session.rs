@@ -4,10 +4,10 @@
 mod dtmf;
 mod guard;
 mod handshake;
-mod hearing;
 mod keepalive;
 mod learn;
 mod mos;
+mod one_way_audio;
 mod quality;
 mod report;
 mod rtcp;
@@ -18,7 +18,7 @@ mod stream;
 use crate::{Component, Event, Reason, Side, Stats, Update};
 use dtls::Identity;
 use handshake::Outcome;
-use hearing::{Come, Hearing};
+use one_way_audio::{OneWayDetector, PacketCounts};
 use primitives::clock::{Instant, Wall};
 use smallvec::SmallVec;
 use std::net::{IpAddr, SocketAddr};
@@ -111,10 +111,10 @@ pub struct Session {
     /// The start of the current silence. Updated only by the timeout check, to keep it off the packet path.
     quiet_since: Instant,
     /// When [`Event::Silence`] was last reported.
-    silence_told: Instant,
-    lost_told: u64,
+    silence_reported: Instant,
+    lost_reported: u64,
     /// One-way audio detection since the answer; `None` once it has reached a result.
-    hearing: Option<Hearing>,
+    hearing: Option<OneWayDetector>,
     /// The hosts from which the two parties are expected to send media.
     hosts: Option<[IpAddr; 2]>,
     /// Whether the relay terminates encryption for any side.
@@ -132,8 +132,8 @@ impl Session {
             streams,
             silence,
             quiet_since: now,
-            silence_told: now,
-            lost_told: 0,
+            silence_reported: now,
+            lost_reported: 0,
             hearing,
             hosts,
             is_guarded: false,
@@ -386,7 +386,7 @@ impl Session {
         if now < self.silence_due() {
             return None;
         }
-        self.silence_told = now;
+        self.silence_reported = now;
         Some(Event::Silence { quiet: now.since(self.quiet_since) })
     }
 
@@ -397,7 +397,7 @@ impl Session {
     }
 
     fn silence_due(&self) -> Instant {
-        self.quiet_since.max(self.silence_told) + self.silence
+        self.quiet_since.max(self.silence_reported) + self.silence
     }
 
     /// Records that the call was answered. Media is expected from both sides from now on, however long it rang.
@@ -412,14 +412,14 @@ impl Session {
 
     /// Starts one-way audio detection on the first stream in use, which is the audio in a voice call.
     pub fn watch(&mut self, now: Instant) {
-        self.hearing = self.streams.get(self.audio()).map(|stream| Hearing::new(now, come(stream)));
+        self.hearing = self.streams.get(self.audio()).map(|stream| OneWayDetector::new(now, come(stream)));
     }
 
     /// Checks for one-way audio. Returns [`Event::Unheard`] or [`Event::Unreadable`], at most once, if a side that
-    /// should send has delivered no media in the time `patience` since detection started.
-    pub fn poll_unheard(&mut self, now: Instant, patience: Duration) -> Option<Event> {
+    /// should send has delivered no media in the time `timeout` since detection started.
+    pub fn poll_unheard(&mut self, now: Instant, timeout: Duration) -> Option<Event> {
         let hearing = self.hearing?;
-        if now.since(hearing.since()) < patience {
+        if now.since(hearing.since()) < timeout {
             return None;
         }
         if !self.expects_both() {
@@ -433,8 +433,8 @@ impl Session {
     /// The number of packets lost since this method last ran.
     pub fn take_lost(&mut self) -> u64 {
         let lost: u64 = self.streams.iter().map(Stream::lost).sum();
-        let new = lost.saturating_sub(self.lost_told);
-        self.lost_told = self.lost_told.max(lost);
+        let new = lost.saturating_sub(self.lost_reported);
+        self.lost_reported = self.lost_reported.max(lost);
         new
     }
 
@@ -466,8 +466,8 @@ impl Session {
     }
 }
 
-fn come(stream: &Stream) -> Come {
-    Come { heard: stream.received(), foreign: stream.foreign() }
+fn come(stream: &Stream) -> PacketCounts {
+    PacketCounts { heard: stream.received(), foreign: stream.foreign() }
 }
 
 #[cfg(test)]

@@ -15,7 +15,7 @@ mod services;
 
 use crate::command::{Change, Command, Found, Opening};
 use crate::counters::Tally;
-use crate::dtls_timers::Dues;
+use crate::dtls_timers::HandshakeTimers;
 use crate::handle::{Handle, ShardState};
 use crate::session::Session;
 use crate::slots::{Endpoint, Endpoints, Slot, Slots, Token};
@@ -55,7 +55,7 @@ pub(crate) struct Worker {
     cpu: Duration,
     next_tick: Instant,
     /// The ICE and DTLS handshake deadlines that fall before `next_tick`.
-    dues: Dues,
+    deadlines: HandshakeTimers,
     timers: Timers,
     /// This worker's part of the engine's CPU budget, in microseconds per second, and when it was last measured.
     load: u32,
@@ -67,9 +67,9 @@ impl Worker {
         let poller = Poller::new()?;
         poller.add(handle.shared.shards[index].queue.wakeup.fd(), Token::WAKEUP)?;
         let (slots, commands, tally) = (Slots::default(), VecDeque::new(), Tally::default());
-        let (next_tick, dues) = (Instant::ORIGIN, Dues::default());
+        let (next_tick, deadlines) = (Instant::ORIGIN, HandshakeTimers::default());
         let (cpu, timers, measured) = (Duration::ZERO, Timers::default(), Instant::ORIGIN);
-        Ok(Self { handle, index, poller, slots, commands, tally, cpu, next_tick, dues, timers, load: 0, measured })
+        Ok(Self { handle, index, poller, slots, commands, tally, cpu, next_tick, deadlines, timers, load: 0, measured })
     }
 
     /// Runs until stopped.
@@ -85,7 +85,7 @@ impl Worker {
         self.handle_commands(clock());
         while !self.shard().queue.is_stopped() {
             let before = clock();
-            self.poller.wait(&mut ready, self.patience(before))?;
+            self.poller.wait(&mut ready, self.timeout(before))?;
             let now = clock();
             round = round.wrapping_add(1);
             self.drain_kernel();
@@ -101,7 +101,7 @@ impl Worker {
             if now >= self.next_tick {
                 self.handle_tick(now);
             }
-            self.handle_dues(now);
+            self.handle_deadlines(now);
             self.handle_timers(now);
             self.handle.shared.shards[self.index].counters.publish(&mut self.tally);
             // Sleeping costs an extra wakeup, so it only pays off if several packets will accumulate.
@@ -144,9 +144,9 @@ impl Worker {
     }
 
     /// The epoll timeout: none without sessions, otherwise until the next tick or deadline.
-    fn patience(&self, now: Instant) -> Option<Duration> {
-        let dues = [self.dues.first(), self.timers.first(), self.next_drain(now)];
-        let next = dues.into_iter().flatten().fold(self.next_tick, Instant::min);
+    fn timeout(&self, now: Instant) -> Option<Duration> {
+        let deadlines = [self.deadlines.first(), self.timers.first(), self.next_drain(now)];
+        let next = deadlines.into_iter().flatten().fold(self.next_tick, Instant::min);
         (!self.slots.is_empty()).then(|| next.since(now))
     }
 
@@ -158,7 +158,7 @@ impl Worker {
                 slot.read(now, round, token, buffer, &mut self.tally);
                 slot.offload(&self.handle.shared, self.index, token);
                 self.timers.arm(slot);
-                self.dues.note((now, self.next_tick), slot.id, slot.due.take());
+                self.deadlines.note((now, self.next_tick), slot.id, slot.due.take());
             }
         }
     }
@@ -282,7 +282,7 @@ impl Worker {
         Side::BOTH.into_iter().for_each(|side| self.fit_rtcp_socket(id, stream, side));
         if let Some(slot) = self.slots.by_id(id) {
             slot.answer(now);
-            self.dues.note((now, self.next_tick), slot.id, slot.due.take());
+            self.deadlines.note((now, self.next_tick), slot.id, slot.due.take());
         }
     }
 
@@ -315,7 +315,7 @@ impl Worker {
         if let Some(address) = found.addresses.iter().find(|address| address.is_ipv4() == is_ipv4) {
             slot.session.locate(now, found.side, &found.host, *address);
             slot.answer(now);
-            self.dues.note((now, self.next_tick), slot.id, slot.due.take());
+            self.deadlines.note((now, self.next_tick), slot.id, slot.due.take());
         }
     }
 
@@ -323,7 +323,7 @@ impl Worker {
         if let Some(slot) = self.slots.by_id(id) {
             slot.session.handle_answer(now);
             slot.answer(now);
-            self.dues.note((now, self.next_tick), slot.id, slot.due.take());
+            self.deadlines.note((now, self.next_tick), slot.id, slot.due.take());
         }
     }
 
@@ -345,7 +345,7 @@ impl Worker {
     /// Checks the timers of all sessions. A periodic sweep is cheaper than a per-session timer reset by every packet.
     fn handle_tick(&mut self, now: Instant) {
         self.next_tick = now + self.tick();
-        self.dues.clear();
+        self.deadlines.clear();
         for slot in self.slots.iter_mut() {
             self.tally.lost += slot.session.take_lost();
             let unheard = slot.session.poll_unheard(now, self.handle.shared.options.unheard);
@@ -356,7 +356,7 @@ impl Worker {
                 (slot.events)(event);
             }
             slot.shake(now);
-            self.dues.note((now, self.next_tick), slot.id, slot.due.take());
+            self.deadlines.note((now, self.next_tick), slot.id, slot.due.take());
         }
         let cpu = thread_cpu();
         self.shard().counters.add_cpu(cpu.saturating_sub(self.cpu));
@@ -365,11 +365,11 @@ impl Worker {
     }
 
     /// Advances the handshakes that are due.
-    fn handle_dues(&mut self, now: Instant) {
-        while let Some(id) = self.dues.take(now) {
+    fn handle_deadlines(&mut self, now: Instant) {
+        while let Some(id) = self.deadlines.take(now) {
             if let Some(slot) = self.slots.by_id(id) {
                 slot.shake(now);
-                self.dues.note((now, self.next_tick), slot.id, slot.due.take());
+                self.deadlines.note((now, self.next_tick), slot.id, slot.due.take());
             }
         }
     }

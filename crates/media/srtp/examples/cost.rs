@@ -3,7 +3,7 @@
 #![allow(clippy::print_stdout, reason = "a program that prints what it measured")]
 
 use primitives::clock::Wall;
-use srtp::{Error, Keys, Opener, Progress, Sealer, Suite, TRAILER};
+use srtp::{Error, Keys, Progress, Protector, Suite, TRAILER, Unprotector};
 use std::time::{Duration, Instant};
 
 const PACKETS: u32 = 1_000_000;
@@ -13,16 +13,16 @@ fn main() -> Result<(), Error> {
     for suite in Suite::ALL {
         let keys = Keys::from_bytes(suite, &vec![7; suite.key_len() + suite.salt_len()])?;
         let begin = Progress::default();
-        let mut sealer = Sealer::new(&keys);
-        let mut opener = Opener::new(&keys, &begin, Wall::default());
+        let mut protector = Protector::new(&keys);
+        let mut unprotector = Unprotector::new(&keys, &begin, Wall::default());
         let (mut packet, mut sealing, mut opening) = ([0x55; LENGTH + TRAILER], Duration::ZERO, Duration::ZERO);
         packet[0] = 0x80;
         for n in 0..PACKETS {
             packet[2..4].copy_from_slice(&n.to_be_bytes()[2..]);
             let start = Instant::now();
-            let length = sealer.seal_rtp(&mut packet, LENGTH).unwrap_or(0);
+            let length = protector.seal_rtp(&mut packet, LENGTH).unwrap_or(0);
             let sealed = Instant::now();
-            let opened = opener.open_rtp(&mut packet[..length]);
+            let opened = unprotector.open_rtp(&mut packet[..length]);
             opening += sealed.elapsed();
             sealing += sealed - start;
             assert_eq!(opened, Ok(LENGTH));

@@ -22,13 +22,13 @@ pub(crate) const GCM_TAG: usize = 16;
 
 /// A packet's SSRC and index. Two different packets must never share these under one key, or both could be decrypted.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Place {
+pub(crate) struct PacketId {
     pub(crate) ssrc: u32,
     /// The packet index: 48 bits for RTP, 31 for RTCP.
     pub(crate) index: u64,
 }
 
-impl Place {
+impl PacketId {
     fn number(self) -> u128 {
         u128::from(self.ssrc) << 48 | u128::from(self.index)
     }
@@ -126,7 +126,7 @@ impl Counter {
     }
 
     /// Encrypts or decrypts `data`.
-    pub(crate) fn turn(&self, place: Place, data: &mut [u8]) {
+    pub(crate) fn turn(&self, place: PacketId, data: &mut [u8]) {
         apply(&self.key, (self.salt ^ place.number()) << 16, data);
     }
 
@@ -158,20 +158,20 @@ impl Gcm {
         Self { key, salt: number(&master.derive::<12>(SALTING)) }
     }
 
-    fn nonce(&self, place: Place) -> Nonce {
+    fn nonce(&self, place: PacketId) -> Nonce {
         let [_, _, _, _, nonce @ ..] = (self.salt ^ place.number()).to_be_bytes();
         Nonce::assume_unique_for_key(nonce)
     }
 
     /// Encrypts `data` and returns the tag over it and the unencrypted `readable` part.
-    pub(crate) fn seal(&self, place: Place, readable: &[u8], data: &mut [u8]) -> Option<[u8; GCM_TAG]> {
+    pub(crate) fn seal(&self, place: PacketId, readable: &[u8], data: &mut [u8]) -> Option<[u8; GCM_TAG]> {
         let tag = self.key.seal_in_place_separate_tag(self.nonce(place), Aad::from(readable), data).ok()?;
         tag.as_ref().try_into().ok()
     }
 
     /// Decrypts `data`, which ends with its tag, and returns whether the tag is valid. On failure the data is
     /// destroyed.
-    pub(crate) fn open(&self, place: Place, readable: &[u8], data: &mut [u8]) -> bool {
+    pub(crate) fn open(&self, place: PacketId, readable: &[u8], data: &mut [u8]) -> bool {
         self.key.open_in_place(self.nonce(place), Aad::from(readable), data).is_ok()
     }
 }
@@ -212,9 +212,9 @@ mod tests {
             let key = UnboundKey::new(algorithm, &(0..length).collect::<Vec<u8>>()).expect("as long as it must be");
             Gcm { key: LessSafeKey::new(key), salt: number(b"Quid pro quo") }
         };
-        let rtp = Place { ssrc: 0x5501_a0b2, index: 0xf17b };
+        let rtp = PacketId { ssrc: 0x5501_a0b2, index: 0xf17b };
         let (header, text) = (bytes("8040f17b8041f8d35501a0b2"), b"Gallia est omnis divisa in partes tres");
-        let rtcp = Place { ssrc: 0x4d61_7273, index: 0x5d4 };
+        let rtcp = PacketId { ssrc: 0x4d61_7273, index: 0x5d4 };
         let beside = bytes("81c8000d4d617273 800005d4");
         let report = bytes("4e5450314e545032525450200000042a0000e9304c756e61deadbeefdeadbeefdeadbeefdeadbeefdeadbeef");
         for (gcm, sealed_rtp, sealed_rtcp) in [

@@ -10,21 +10,21 @@
 mod cipher;
 mod header;
 mod keys;
-mod opener;
 mod progress;
+mod protector;
 mod rtcp;
-mod sealer;
 mod streams;
 mod suite;
 mod transform;
+mod unprotector;
 mod window;
 
 pub use keys::Keys;
-pub use opener::Opener;
 pub use progress::Progress;
-pub use sealer::Sealer;
+pub use protector::Protector;
 pub use suite::Suite;
 pub use transform::TRAILER;
+pub use unprotector::Unprotector;
 
 /// Keys that cannot be used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

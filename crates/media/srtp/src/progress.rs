@@ -11,7 +11,7 @@ const LEAST_MS: u64 = 5_000;
 /// Maximum streams reported; a call normally uses one.
 const MOST: usize = 4;
 
-/// The packet indices of a [`crate::Sealer`] or an [`crate::Opener`], compact enough for a call's checkpoint.
+/// The packet indices of a [`crate::Protector`] or an [`crate::Unprotector`], compact enough for a call's checkpoint.
 ///
 /// A receiver that resumes from it picks the roll-over counter that puts the first packet nearest to the extrapolated
 /// index. That is correct if the snapshot is at most ten minutes old, whether or not audio was sent, so take one every
@@ -40,7 +40,7 @@ impl Progress {
         let reached = streams.iter_mut().filter(|stream| stream.is_resumable()).take(MOST).map(|stream| {
             let index = stream.rtp.highest();
             stream.look(now);
-            stream.is_told = true;
+            stream.is_reported = true;
             Reached { ssrc: stream.ssrc, index, shift: stream.shift, rate: stream.rate }
         });
         Self { at: now, reports, streams: reached.collect() }
@@ -54,7 +54,7 @@ impl Progress {
 
     /// Whether a stream has started since the last snapshot. A node resuming without it would restart its index.
     pub(crate) fn lacks_one(streams: &Streams) -> bool {
-        streams.iter().filter(|stream| stream.is_resumable()).take(MOST).any(|stream| !stream.is_told)
+        streams.iter().filter(|stream| stream.is_resumable()).take(MOST).any(|stream| !stream.is_reported)
     }
 
     /// The streams, extrapolated to `now`.

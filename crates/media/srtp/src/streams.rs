@@ -30,7 +30,7 @@ pub(crate) struct Stream {
     pub(crate) rate: u16,
     pub(crate) looked: Option<(u64, u64)>,
     /// Whether a progress report has included this stream.
-    pub(crate) is_told: bool,
+    pub(crate) is_reported: bool,
 }
 
 impl Stream {
@@ -47,7 +47,7 @@ impl Stream {
             restart: None,
             rate: USUAL_RATE,
             looked: None,
-            is_told: false,
+            is_reported: false,
         }
     }
 }

@@ -1,6 +1,6 @@
 //! The layout of a protected packet: tag, index and MKI (RFC 3711 §3.1 and §3.4, RFC 7714 §8 and §9).
 
-use crate::cipher::{Cipher, GCM_TAG, Place};
+use crate::cipher::{Cipher, GCM_TAG, PacketId};
 use crate::header::{Header, RTCP, four};
 use crate::keys::MAX_IDENTIFIER;
 use crate::window::rollover;
@@ -46,7 +46,7 @@ impl Transform {
     ) -> Result<usize, Refused> {
         let end = length + self.rtp.tag() + self.identifier_len;
         let (packet, trailer) = buffer.get_mut(..end).ok_or(Refused::Full)?.split_at_mut(length);
-        let place = Place { ssrc: header.ssrc, index };
+        let place = PacketId { ssrc: header.ssrc, index };
         match &self.rtp {
             Cipher::Counter(cipher) => {
                 cipher.turn(place, &mut packet[header.length..]);
@@ -68,7 +68,7 @@ impl Transform {
     pub(crate) fn open_rtp(&self, packet: &mut [u8], header: Header, index: u64) -> Result<usize, Refused> {
         let sealed = packet.len().checked_sub(self.rtp.tag() + self.identifier_len);
         let length = sealed.filter(|length| *length >= header.length).ok_or(Refused::Malformed)?;
-        let place = Place { ssrc: header.ssrc, index };
+        let place = PacketId { ssrc: header.ssrc, index };
         match &self.rtp {
             Cipher::Counter(cipher) => {
                 let (packet, trailer) = packet.split_at_mut(length);
@@ -94,21 +94,21 @@ impl Transform {
     pub(crate) fn seal_rtcp(&self, buffer: &mut [u8], length: usize, ssrc: u32, index: u32) -> Result<usize, Refused> {
         let end = length + INDEX + self.rtcp.tag() + self.identifier_len;
         let (packet, trailer) = buffer.get_mut(..end).ok_or(Refused::Full)?.split_at_mut(length);
-        let (place, word) = (Place { ssrc, index: index.into() }, (ENCRYPTED | index).to_be_bytes());
+        let (place, word) = (PacketId { ssrc, index: index.into() }, (ENCRYPTED | index).to_be_bytes());
         match &self.rtcp {
             Cipher::Counter(cipher) => {
                 cipher.turn(place, &mut packet[RTCP..]);
-                let (told, tag) = trailer.split_at_mut(INDEX + self.identifier_len);
-                told[..INDEX].copy_from_slice(&word);
-                told[INDEX..].copy_from_slice(self.identifier());
+                let (index_bytes, tag) = trailer.split_at_mut(INDEX + self.identifier_len);
+                index_bytes[..INDEX].copy_from_slice(&word);
+                index_bytes[INDEX..].copy_from_slice(self.identifier());
                 cipher.sign(packet, &word, tag);
             }
             Cipher::Gcm(cipher) => {
                 let (readable, data) = packet.split_at_mut(RTCP);
-                let (tag, told) = trailer.split_at_mut(GCM_TAG);
+                let (tag, index_bytes) = trailer.split_at_mut(GCM_TAG);
                 tag.copy_from_slice(&cipher.seal(place, &beside(readable, word), data).ok_or(Refused::Full)?);
-                told[..INDEX].copy_from_slice(&word);
-                told[INDEX..].copy_from_slice(self.identifier());
+                index_bytes[..INDEX].copy_from_slice(&word);
+                index_bytes[INDEX..].copy_from_slice(self.identifier());
             }
         }
         Ok(end)
@@ -129,20 +129,20 @@ impl Transform {
     /// Unprotects an SRTCP packet with the index from [`Self::index_of`], and returns its new length.
     pub(crate) fn open_rtcp(&self, packet: &mut [u8], ssrc: u32, index: u32) -> Result<usize, Refused> {
         let length = packet.len() - INDEX - self.rtcp.tag() - self.identifier_len;
-        let (place, word) = (Place { ssrc, index: index.into() }, (ENCRYPTED | index).to_be_bytes());
+        let (place, word) = (PacketId { ssrc, index: index.into() }, (ENCRYPTED | index).to_be_bytes());
         match &self.rtcp {
             Cipher::Counter(cipher) => {
                 let (packet, trailer) = packet.split_at_mut(length);
-                let (told, tag) = trailer.split_at(INDEX + self.identifier_len);
-                if told[INDEX..] != *self.identifier() || !cipher.is_signed(packet, &word, tag) {
+                let (index_bytes, tag) = trailer.split_at(INDEX + self.identifier_len);
+                if index_bytes[INDEX..] != *self.identifier() || !cipher.is_signed(packet, &word, tag) {
                     return Err(Refused::Forged);
                 }
                 cipher.turn(place, &mut packet[RTCP..]);
             }
             Cipher::Gcm(cipher) => {
-                let (sealed, told) = packet.split_at_mut(length + GCM_TAG);
+                let (sealed, index_bytes) = packet.split_at_mut(length + GCM_TAG);
                 let (readable, data) = sealed.split_at_mut(RTCP);
-                if told[INDEX..] != *self.identifier() || !cipher.open(place, &beside(readable, word), data) {
+                if index_bytes[INDEX..] != *self.identifier() || !cipher.open(place, &beside(readable, word), data) {
                     return Err(Refused::Forged);
                 }
             }

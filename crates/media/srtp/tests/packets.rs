@@ -2,7 +2,7 @@
 
 use primitives::clock::Wall;
 use proptest::prelude::*;
-use srtp::{Keys, Opener, Progress, Refused, Sealer, Suite, TRAILER};
+use srtp::{Keys, Progress, Protector, Refused, Suite, TRAILER, Unprotector};
 
 const NOW: Wall = Wall(1_790_000_000_000);
 
@@ -24,9 +24,9 @@ fn keys(suite: Suite) -> Keys {
     Keys::from_bytes(suite, &material).expect("as long as the suite wants it")
 }
 
-fn pair(suite: Suite) -> (Sealer, Opener) {
+fn pair(suite: Suite) -> (Protector, Unprotector) {
     let begin = Progress::default();
-    (Sealer::new(&keys(suite)), Opener::new(&keys(suite), &begin, NOW))
+    (Protector::new(&keys(suite)), Unprotector::new(&keys(suite), &begin, NOW))
 }
 
 fn rtp_of(ssrc: u32, sequence: u16) -> Vec<u8> {
@@ -44,20 +44,21 @@ fn rtp(sequence: u16) -> Vec<u8> {
 
 const REPORT: [u8; 16] = [0x81, 200, 0, 3, 0, 0, 0, 7, 1, 2, 3, 4, 5, 6, 7, 8];
 
-fn seal(sealer: &mut Sealer, packet: &[u8]) -> Result<Vec<u8>, Refused> {
+fn seal(protector: &mut Protector, packet: &[u8]) -> Result<Vec<u8>, Refused> {
     let mut buffer = [packet, &[0; TRAILER]].concat();
     let is_rtcp = packet[1] == 200;
     let length = match is_rtcp {
-        true => sealer.seal_rtcp(&mut buffer, packet.len())?,
-        false => sealer.seal_rtp(&mut buffer, packet.len())?,
+        true => protector.seal_rtcp(&mut buffer, packet.len())?,
+        false => protector.seal_rtp(&mut buffer, packet.len())?,
     };
     buffer.truncate(length);
     Ok(buffer)
 }
 
-fn open(opener: &mut Opener, sealed: &[u8]) -> Result<Vec<u8>, Refused> {
+fn open(unprotector: &mut Unprotector, sealed: &[u8]) -> Result<Vec<u8>, Refused> {
     let mut buffer = sealed.to_vec();
-    let length = if sealed[1] == 200 { opener.open_rtcp(&mut buffer)? } else { opener.open_rtp(&mut buffer)? };
+    let length =
+        if sealed[1] == 200 { unprotector.open_rtcp(&mut buffer)? } else { unprotector.open_rtp(&mut buffer)? };
     buffer.truncate(length);
     Ok(buffer)
 }
@@ -65,15 +66,15 @@ fn open(opener: &mut Opener, sealed: &[u8]) -> Result<Vec<u8>, Refused> {
 #[test]
 fn packets_are_sealed_as_others_seal_them() {
     let plain = bytes("800f1234decafbadcafebabeabababababababababababababababab");
-    let (mut sealer, mut opener) = pair(Suite::AesCm128HmacSha1_80);
-    let sealed = seal(&mut sealer, &plain).expect("sealed");
+    let (mut protector, mut unprotector) = pair(Suite::AesCm128HmacSha1_80);
+    let sealed = seal(&mut protector, &plain).expect("sealed");
     assert_eq!(sealed, bytes("800f1234decafbadcafebabe4e55dc4ce79978d88ca4d215949d2402b78d6acc99ea179b8dbb"));
-    assert_eq!(open(&mut opener, &sealed), Ok(plain));
+    assert_eq!(open(&mut unprotector, &sealed), Ok(plain));
     let report = bytes("81c8000bcafebabeabababababababababababababababababababababababab");
-    let sealed = seal(&mut sealer, &report).expect("sealed");
+    let sealed = seal(&mut protector, &report).expect("sealed");
     let wanted = "81c8000bcafebabe7128035be487b9bdbef89041f977a5a8d5efb8816abf868c80000001d92d525b8cde4c014bd9";
     assert_eq!(sealed, bytes(wanted));
-    assert_eq!(open(&mut opener, &sealed), Ok(report));
+    assert_eq!(open(&mut unprotector, &sealed), Ok(report));
 }
 
 /// Sealed with the roll-over counter 1, as if the first packets of the stream had been lost.
@@ -108,49 +109,49 @@ fn what_others_have_sealed_is_opened_in_every_suite() {
 #[test]
 fn a_stream_goes_on_over_the_end_of_its_numbers_with_loss_and_disorder() {
     for suite in Suite::ALL {
-        let (mut sealer, mut opener) = pair(suite);
+        let (mut protector, mut unprotector) = pair(suite);
         for round in 0..3_u32 {
             for low in (0..65_536_u32).step_by(20_000).chain(65_530..65_536) {
                 let sequence = u16::try_from(low).expect("16 bits");
-                let sealed = seal(&mut sealer, &rtp(sequence)).expect("sealed");
-                assert_eq!(open(&mut opener, &sealed), Ok(rtp(sequence)), "{suite}, round {round}");
+                let sealed = seal(&mut protector, &rtp(sequence)).expect("sealed");
+                assert_eq!(open(&mut unprotector, &sealed), Ok(rtp(sequence)), "{suite}, round {round}");
             }
         }
-        let late = [5, 3, 4, 1].map(|sequence| seal(&mut sealer, &rtp(sequence)).expect("sealed"));
+        let late = [5, 3, 4, 1].map(|sequence| seal(&mut protector, &rtp(sequence)).expect("sealed"));
         for (sealed, sequence) in late.iter().zip([5, 3, 4, 1]) {
-            assert_eq!(open(&mut opener, sealed), Ok(rtp(sequence)));
+            assert_eq!(open(&mut unprotector, sealed), Ok(rtp(sequence)));
         }
-        assert_eq!(open(&mut opener, &late[1]), Err(Refused::Repeated), "{suite}");
+        assert_eq!(open(&mut unprotector, &late[1]), Err(Refused::Repeated), "{suite}");
     }
 }
 
 #[test]
 fn nothing_is_opened_twice_or_with_other_keys_or_changed() {
     for suite in Suite::ALL {
-        let (mut sealer, mut opener) = pair(suite);
+        let (mut protector, mut unprotector) = pair(suite);
         for packet in [rtp(1), REPORT.to_vec()] {
-            let sealed = seal(&mut sealer, &packet).expect("sealed");
+            let sealed = seal(&mut protector, &packet).expect("sealed");
             let other = Keys::from_bytes(suite, &vec![9; suite.key_len() + suite.salt_len()]).expect("long enough");
-            let mut stranger = Opener::new(&other, &Progress::default(), NOW);
+            let mut stranger = Unprotector::new(&other, &Progress::default(), NOW);
             assert_eq!(open(&mut stranger, &sealed), Err(Refused::Forged), "{suite}");
             for at in [5, 9, sealed.len() - 1] {
                 let mut changed = sealed.clone();
                 changed[at] ^= 1;
-                assert!(open(&mut opener, &changed).is_err(), "{suite}: byte {at}");
+                assert!(open(&mut unprotector, &changed).is_err(), "{suite}: byte {at}");
             }
-            assert!(open(&mut opener, &packet).is_err(), "{suite}: a plain packet");
-            assert_eq!(open(&mut opener, &sealed), Ok(packet));
-            assert_eq!(open(&mut opener, &sealed), Err(Refused::Repeated), "{suite}");
+            assert!(open(&mut unprotector, &packet).is_err(), "{suite}: a plain packet");
+            assert_eq!(open(&mut unprotector, &sealed), Ok(packet));
+            assert_eq!(open(&mut unprotector, &sealed), Err(Refused::Repeated), "{suite}");
         }
     }
 }
 
 #[test]
 fn reports_that_are_signed_and_not_encrypted_are_refused() {
-    let (mut sealer, mut opener) = pair(Suite::AesCm128HmacSha1_80);
-    let mut sealed = seal(&mut sealer, &REPORT).expect("sealed");
+    let (mut protector, mut unprotector) = pair(Suite::AesCm128HmacSha1_80);
+    let mut sealed = seal(&mut protector, &REPORT).expect("sealed");
     sealed[REPORT.len()] &= 0x7f;
-    assert_eq!(open(&mut opener, &sealed), Err(Refused::Malformed));
+    assert_eq!(open(&mut unprotector, &sealed), Err(Refused::Malformed));
 }
 
 #[test]
@@ -158,32 +159,32 @@ fn the_identifier_of_a_key_stands_in_each_packet() {
     for suite in Suite::ALL {
         let named = Keys::from_sdes(suite, &format!("{}|2^20|513:4", keys(suite).to_sdes())).expect("valid");
         let begin = Progress::default();
-        let (mut sealer, mut opener) = (Sealer::new(&named), Opener::new(&named, &begin, NOW));
+        let (mut protector, mut unprotector) = (Protector::new(&named), Unprotector::new(&named, &begin, NOW));
         for packet in [rtp(1), REPORT.to_vec()] {
-            let sealed = seal(&mut sealer, &packet).expect("sealed");
+            let sealed = seal(&mut protector, &packet).expect("sealed");
             assert!(sealed.windows(4).any(|bytes| bytes == [0, 0, 2, 1]), "{suite}");
             assert!(open(&mut pair(suite).1, &sealed).is_err(), "{suite}");
-            assert_eq!(open(&mut opener, &sealed), Ok(packet), "{suite}");
+            assert_eq!(open(&mut unprotector, &sealed), Ok(packet), "{suite}");
         }
     }
 }
 
 /// Seals and opens packets with these sequence numbers, counted on over the end.
-fn talk(sealer: &mut Sealer, opener: &mut Opener, sequences: impl IntoIterator<Item = u32>) {
+fn talk(protector: &mut Protector, unprotector: &mut Unprotector, sequences: impl IntoIterator<Item = u32>) {
     for sequence in sequences {
         let packet = rtp(u16::try_from(sequence % 65_536).expect("16 bits"));
-        let sealed = seal(sealer, &packet).expect("sealed");
-        assert_eq!(open(opener, &sealed), Ok(packet), "{sequence}");
+        let sealed = seal(protector, &packet).expect("sealed");
+        assert_eq!(open(unprotector, &sealed), Ok(packet), "{sequence}");
     }
 }
 
 #[test]
 fn another_node_goes_on_where_the_first_one_was() {
     for suite in Suite::ALL {
-        let (mut sealer, mut opener) = pair(suite);
-        talk(&mut sealer, &mut opener, 60_000..60_100);
-        let told = [sealer.progress(NOW), opener.progress(NOW)];
-        let stored = postcard::to_allocvec(&told).expect("written");
+        let (mut protector, mut unprotector) = pair(suite);
+        talk(&mut protector, &mut unprotector, 60_000..60_100);
+        let reported = [protector.progress(NOW), unprotector.progress(NOW)];
+        let stored = postcard::to_allocvec(&reported).expect("written");
         assert!(stored.len() < 60, "{} bytes", stored.len());
         let [_, opened]: [Progress; 2] = postcard::from_bytes(&stored).expect("read");
         // Five minutes of audio on, or of silence, the numbers have begun again or not.
@@ -191,62 +192,62 @@ fn another_node_goes_on_where_the_first_one_was() {
             let now = Wall(NOW.0 + minutes * 60_000);
             let (mut party, mut other) = pair(suite);
             talk(&mut party, &mut other, (60_000..60_100).chain((60_100..next).next_back()));
-            talk(&mut party, &mut Opener::new(&keys(suite), &opened, now), next..next + 50);
+            talk(&mut party, &mut Unprotector::new(&keys(suite), &opened, now), next..next + 50);
         }
     }
 }
 
 #[test]
-fn a_party_that_begins_anew_under_the_same_keys_is_heard_once_it_has_said_so() {
+fn a_stream_restarted_under_the_same_keys_is_accepted_once_signalled() {
     let suite = Suite::AeadAes128Gcm;
-    let (mut sealer, mut opener) = pair(suite);
-    let first = seal(&mut sealer, &rtp(60_000)).expect("sealed");
-    assert_eq!(open(&mut opener, &first), Ok(rtp(60_000)));
-    talk(&mut sealer, &mut opener, (60_001..70_000).step_by(100));
-    let mut restarted = Sealer::new(&keys(suite));
+    let (mut protector, mut unprotector) = pair(suite);
+    let first = seal(&mut protector, &rtp(60_000)).expect("sealed");
+    assert_eq!(open(&mut unprotector, &first), Ok(rtp(60_000)));
+    talk(&mut protector, &mut unprotector, (60_001..70_000).step_by(100));
+    let mut restarted = Protector::new(&keys(suite));
     let sealed = seal(&mut restarted, &rtp(5_000)).expect("sealed");
-    assert_eq!(open(&mut opener, &sealed), Err(Refused::Forged));
-    opener.renew();
-    assert_eq!(open(&mut opener, &sealed), Ok(rtp(5_000)));
-    talk(&mut restarted, &mut opener, 5_001..5_010);
+    assert_eq!(open(&mut unprotector, &sealed), Err(Refused::Forged));
+    unprotector.renew();
+    assert_eq!(open(&mut unprotector, &sealed), Ok(rtp(5_000)));
+    talk(&mut restarted, &mut unprotector, 5_001..5_010);
     // Who goes on as he was leaves no way for what has been.
-    let (mut sealer, mut opener) = pair(suite);
-    talk(&mut sealer, &mut opener, (60_000..70_000).step_by(100));
-    opener.renew();
-    talk(&mut sealer, &mut opener, 70_000..70_010);
-    assert_eq!(open(&mut opener, &first), Err(Refused::Repeated));
+    let (mut protector, mut unprotector) = pair(suite);
+    talk(&mut protector, &mut unprotector, (60_000..70_000).step_by(100));
+    unprotector.renew();
+    talk(&mut protector, &mut unprotector, 70_000..70_010);
+    assert_eq!(open(&mut unprotector, &first), Err(Refused::Repeated));
 }
 
 #[test]
 fn a_stream_under_a_new_ssrc_starts_far_from_a_roll_over() {
     let suite = Suite::AesCm128HmacSha1_80;
-    let (mut sealer, (_, mut opener)) = (Sealer::with_new_ssrcs(&keys(suite), &[1]), pair(suite));
-    let sealed = [65_534, 65_535, 0, 1].map(|sequence| seal(&mut sealer, &rtp(sequence)).expect("sealed"));
-    assert!(!sealer.has_rolled_over());
-    assert_eq!(open(&mut opener, &sealed[3]).expect("opened")[2..4], 32_769_u16.to_be_bytes());
+    let (mut protector, (_, mut unprotector)) = (Protector::with_new_ssrcs(&keys(suite), &[1]), pair(suite));
+    let sealed = [65_534, 65_535, 0, 1].map(|sequence| seal(&mut protector, &rtp(sequence)).expect("sealed"));
+    assert!(!protector.has_rolled_over());
+    assert_eq!(open(&mut unprotector, &sealed[3]).expect("opened")[2..4], 32_769_u16.to_be_bytes());
 }
 
 #[test]
-fn a_sender_that_counts_anew_under_its_old_name_is_heard_on() {
-    let (mut sealer, mut opener) = pair(Suite::AeadAes128Gcm);
-    talk(&mut sealer, &mut opener, 1_000..1_100);
-    assert_eq!(seal(&mut sealer, &rtp(50)), Err(Refused::Repeated), "it might be a late one");
+fn a_sender_that_resets_its_sequence_under_the_same_ssrc_is_accepted() {
+    let (mut protector, mut unprotector) = pair(Suite::AeadAes128Gcm);
+    talk(&mut protector, &mut unprotector, 1_000..1_100);
+    assert_eq!(seal(&mut protector, &rtp(50)), Err(Refused::Repeated), "it might be a late one");
     for n in 0..100 {
-        let sealed = seal(&mut sealer, &rtp(51 + n)).expect("sealed");
-        assert_eq!(open(&mut opener, &sealed), Ok(rtp(1_100 + n)), "its numbers go on");
+        let sealed = seal(&mut protector, &rtp(51 + n)).expect("sealed");
+        assert_eq!(open(&mut unprotector, &sealed), Ok(rtp(1_100 + n)), "its numbers go on");
     }
 }
 
 #[test]
 fn many_senders_in_turn_are_heard_and_not_all_remembered() {
-    let (mut sealer, mut opener) = pair(Suite::AesCm128HmacSha1_80);
+    let (mut protector, mut unprotector) = pair(Suite::AesCm128HmacSha1_80);
     for ssrc in 0..1_000 {
-        let sealed = seal(&mut sealer, &rtp_of(ssrc, 9)).expect("sealed");
-        assert_eq!(open(&mut opener, &sealed).expect("opened")[12..], rtp(9)[12..]);
+        let sealed = seal(&mut protector, &rtp_of(ssrc, 9)).expect("sealed");
+        assert_eq!(open(&mut unprotector, &sealed).expect("opened")[12..], rtp(9)[12..]);
     }
-    let again = seal(&mut sealer, &rtp_of(0, 9)).expect("sealed");
+    let again = seal(&mut protector, &rtp_of(0, 9)).expect("sealed");
     assert_ne!(again[8..12], [0; 4], "an evicted stream does not start again under its old SSRC");
-    assert!(postcard::to_allocvec(&opener.progress(NOW)).expect("written").len() < 100);
+    assert!(postcard::to_allocvec(&unprotector.progress(NOW)).expect("written").len() < 100);
 }
 
 #[test]
@@ -267,18 +268,18 @@ proptest! {
         steps in proptest::collection::vec((0_u8..40, prop_oneof![0_u32..2, 0_u32..60], 0_u16..12), 1..600),
     ) {
         let keys = keys(Suite::AesCm128HmacSha1_80);
-        let (mut sealer, mut key_streams) = (Sealer::new(&keys), std::collections::HashSet::new());
+        let (mut protector, mut key_streams) = (Protector::new(&keys), std::collections::HashSet::new());
         for (step, (kind, ssrc, sequence)) in (0_u64..).zip(steps) {
             let packet = match kind {
                 0 => {
-                    sealer = Sealer::with_new_ssrcs(&keys, &[step]);
+                    protector = Protector::with_new_ssrcs(&keys, &[step]);
                     continue;
                 }
                 1..=5 => [&REPORT[..4], &ssrc.to_be_bytes(), &REPORT[8..]].concat(),
                 _ => rtp_of(ssrc, sequence),
             };
             // All payloads are equal, so equal ciphertext means an equal key stream.
-            if let Ok(sealed) = seal(&mut sealer, &packet) {
+            if let Ok(sealed) = seal(&mut protector, &packet) {
                 prop_assert!(key_streams.insert(sealed[packet.len() - 8..packet.len()].to_vec()), "step {}", step);
             }
         }
@@ -286,14 +287,14 @@ proptest! {
 
     #[test]
     fn no_bytes_panic(mut packet in proptest::collection::vec(any::<u8>(), 0..90), suite in 0_usize..4) {
-        let (mut sealer, mut opener) = pair(Suite::ALL[suite]);
+        let (mut protector, mut unprotector) = pair(Suite::ALL[suite]);
         if let Some(first) = packet.first_mut() {
             *first = *first & 0x3f | 0x80;
         }
-        prop_assert!(opener.open_rtp(&mut packet.clone()).is_err());
-        prop_assert!(opener.open_rtcp(&mut packet.clone()).is_err());
+        prop_assert!(unprotector.open_rtp(&mut packet.clone()).is_err());
+        prop_assert!(unprotector.open_rtcp(&mut packet.clone()).is_err());
         let length = packet.len();
         packet.extend_from_slice(&[0; TRAILER]);
-        let _ = (sealer.seal_rtp(&mut packet.clone(), length), sealer.seal_rtcp(&mut packet, length));
+        let _ = (protector.seal_rtp(&mut packet.clone(), length), protector.seal_rtcp(&mut packet, length));
     }
 }

@@ -59,14 +59,14 @@ struct Press {
 
 /// The next thing to send for the first waiting digit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Step {
+pub(crate) struct DigitAction {
     pub(crate) code: u8,
     /// The part of the digit that was sent before, in milliseconds.
     pub(crate) offset_ms: u32,
     pub(crate) phase: Phase,
 }
 
-/// The part of a digit that a [`Step`] belongs to.
+/// The part of a digit that a [`DigitAction`] belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Phase {
     Pressed,
@@ -170,7 +170,7 @@ impl Digits {
 
     /// The next step of `step_ms` milliseconds that is due, for a receiver of events or tones. A digit is sent while
     /// its key is still pressed.
-    pub(crate) fn poll_step(&mut self, now: Instant, step_ms: u32) -> Option<Step> {
+    pub(crate) fn poll_step(&mut self, now: Instant, step_ms: u32) -> Option<DigitAction> {
         let press = self.presses.front()?;
         let (due, offset_ms, mut paused) = *self.sending.get_or_insert((now, 0, None));
         if now < due {
@@ -192,7 +192,7 @@ impl Digits {
             None => Phase::Pressed,
         };
         self.sending = Some((due + Duration::from_millis(step_ms.into()), sent_ms, paused));
-        Some(Step { code: press.digit.code, offset_ms, phase })
+        Some(DigitAction { code: press.digit.code, offset_ms, phase })
     }
 
     /// Whether a digit is being sent as events or tones, which replace the audio.

@@ -5,7 +5,7 @@
 
 use crate::clip::{MAX_LAG, Playback, Player};
 use crate::codec::{Encoder, NARROWBAND, WIDEBAND};
-use crate::digits::{Digits, Phase, Source, Step};
+use crate::digits::{DigitAction, Digits, Phase, Source};
 use crate::packetizer::Packetizer;
 use crate::reception::Order;
 use crate::sender::{Header, Position, Sender};
@@ -283,7 +283,7 @@ impl Path {
         }
     }
 
-    fn send_event(&mut self, now: Instant, step: Step, format: EventFormat, out: &mut Sink<'_>) {
+    fn send_event(&mut self, now: Instant, step: DigitAction, format: EventFormat, out: &mut Sink<'_>) {
         // The final packet is sent three times (RFC 4733 §2.5.1.4).
         let (end, copies) = match step.phase {
             Phase::Pressed => (0, 1),
@@ -313,7 +313,7 @@ impl Path {
         }
     }
 
-    fn send_tone(&mut self, now: Instant, step: Step, out: &mut Sink<'_>) {
+    fn send_tone(&mut self, now: Instant, step: DigitAction, out: &mut Sink<'_>) {
         let Some(packetizer) = &mut self.packetizer else { return };
         if std::mem::replace(&mut self.feed, Feed::Tones) != Feed::Tones || step.offset_ms == 0 {
             packetizer.restart(self.sender.resume_at(now));

@@ -24,8 +24,8 @@ impl Ledger for Calls {
         cdr_log::scale(self.contexts.tables.view().tables().clone())
     }
 
-    fn has_heard_of_heirs<'a>(&'a self, due: &'a [(NodeId, u64)]) -> Heard<'a> {
-        Box::pin(settling::is_told(self, due))
+    fn successors_have_reported<'a>(&'a self, due: &'a [(NodeId, u64)]) -> Heard<'a> {
+        Box::pin(settling::is_reported(self, due))
     }
 
     fn book(&self, booking: Booking) -> Booked<'_> {

@@ -5,42 +5,42 @@
 //! both legs, free its resources and close its CDR with `internal_error`.
 
 mod actor;
-pub(crate) mod between;
+pub mod call_ref;
 mod crash;
 pub(crate) mod dependents;
 pub mod directory;
+pub(crate) mod inter_call;
 mod lingering;
 pub mod message;
-pub mod place;
 pub(crate) mod recording;
 mod redirect;
+mod send_permission;
 mod shard;
 pub mod slot;
 pub mod span;
 mod turn;
-mod voice;
 
-use crate::alarm::Alarms;
-use crate::chance;
 use crate::cluster::Cluster;
 use crate::contexts::Contexts;
 use crate::effects::CallEffects;
 use crate::error::Error;
-use crate::forward_invite::Elsewhere;
+use crate::forward_invite::InviteForwarder;
 use crate::overload::Overload;
+use crate::random;
 use crate::replication::Replication;
 use crate::replication::store::Store;
 use crate::supervise::{Child, Plan, Strategy};
 use crate::takeover::Takeover;
+use crate::timers::TimerWheels;
 use crate::transport::Handling;
 use crate::transport::stall::Stall;
 use ::call::{CallId, Engaged};
-use actor::{Beginning, CallActor, Whose};
+use actor::{CallActor, CallContext, CallStart};
 use bytes::Bytes;
+use call_ref::{CallRef, DirectoryEntry};
 use directory::{Directory, InviteKey, Keys, Vacant};
 use message::CallMessage;
 use parking_lot::Mutex;
-use place::{CallRef, Place};
 use primitives::clock::Instant;
 use ractor::{ActorCell, ActorRuntime, RpcReplyPort};
 use sip::Flow;
@@ -61,7 +61,7 @@ pub struct Calls {
     /// Maps messages to calls.
     pub directory: Directory,
     /// The timers of all calls on this node.
-    pub(crate) alarms: Alarms<CallId>,
+    pub(crate) timers: TimerWheels<CallId>,
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) contexts: Arc<Contexts>,
     pub(crate) effects: Arc<CallEffects>,
@@ -69,7 +69,7 @@ pub struct Calls {
     pub(crate) replication: Replication,
     pub(crate) takeover: Takeover,
     /// New calls that were passed to other nodes.
-    pub(crate) elsewhere: Arc<Elsewhere>,
+    pub(crate) elsewhere: Arc<InviteForwarder>,
     /// Detects whether the process has just stalled.
     pub(crate) stall: Arc<Stall>,
     /// Decides which new requests to reject while the node is overloaded.
@@ -111,7 +111,7 @@ impl Calls {
     ) -> Self {
         Self {
             directory: Directory::default(),
-            alarms: Alarms::new(supervise::now().mono),
+            timers: TimerWheels::new(supervise::now().mono),
             cluster: Arc::clone(&effects.outlet.cluster),
             contexts,
             effects,
@@ -204,7 +204,7 @@ impl Calls {
             return Err(NoCall::Full);
         }
         let (id, call) = place.begin::<NoCall>(request, |keys| {
-            let id = chance::with(|random| self.cluster.mint(random)).ok_or(NoCall::NoShard)?;
+            let id = random::with(|random| self.cluster.mint(random)).ok_or(NoCall::NoShard)?;
             Ok((id, self.spawn(id, keys)?))
         })?;
         // A dropped message is retransmitted.
@@ -214,12 +214,12 @@ impl Calls {
 
     fn spawn(self: &Arc<Self>, id: CallId, keys: Keys) -> Result<CallRef, NoCall> {
         let supervisor = self.shards[shard_of(id)].lock().clone().ok_or(NoCall::NoSupervisor)?;
-        let call = ::call::Call::new(id, chance::seed(), supervise::now());
+        let call = ::call::Call::new(id, random::seed(), supervise::now());
         let slot = Arc::new(CallSlot::beginning(keys, call));
-        let whose = Whose { id, slot: Arc::clone(&slot), here: Arc::clone(self) };
+        let context = CallContext { id, slot: Arc::clone(&slot), here: Arc::clone(self) };
         // The actor's startup never waits, so it is polled inline instead of in a task.
         let begun =
-            pin!(unconstrained(ActorRuntime::spawn_linked(None, CallActor, (whose, Beginning::Invite), supervisor)));
+            pin!(unconstrained(ActorRuntime::spawn_linked(None, CallActor, (context, CallStart::Invite), supervisor)));
         match begun.poll(&mut Context::from_waker(Waker::noop())) {
             Poll::Ready(Ok((actor, _))) => Ok(CallRef { actor, slot }),
             Poll::Ready(Err(_)) | Poll::Pending => Err(NoCall::NoSupervisor),
@@ -237,8 +237,8 @@ impl Calls {
         alive: Instant,
     ) -> Result<(), Arc<CallSlot>> {
         let Some(supervisor) = self.shards[shard_of(id)].lock().clone() else { return Err(slot) };
-        let whose = Whose { id, slot: Arc::clone(&slot), here: Arc::clone(self) };
-        let arguments = (whose, Beginning::TakeOver { call, alive });
+        let context = CallContext { id, slot: Arc::clone(&slot), here: Arc::clone(self) };
+        let arguments = (context, CallStart::TakeOver { call, alive });
         let adopted = self.directory.adopt(id, slot.key, || {
             let spawned = ActorRuntime::spawn_linked_instant(None, CallActor, arguments, supervisor);
             spawned.map(|(actor, _)| CallRef { actor, slot: Arc::clone(&slot) })
@@ -291,8 +291,8 @@ impl Calls {
     /// Ends a call; returns `false` if there is none with this ID.
     pub fn hangup(&self, id: CallId, reason: &'static str) -> bool {
         let place = self.directory.find(id);
-        let call = place.as_ref().and_then(Place::actor);
-        call.is_some_and(|call| call.tell(CallMessage::Input(Box::new(::call::Input::Hangup { reason }))))
+        let call = place.as_ref().and_then(DirectoryEntry::actor);
+        call.is_some_and(|call| call.cast(CallMessage::Input(Box::new(::call::Input::Hangup { reason }))))
     }
 }
 
@@ -314,7 +314,7 @@ impl LiveCalls for Calls {
 async fn ask(call: &CallRef) -> Option<::call::Summary> {
     let (reply, answer) = tokio::sync::oneshot::channel();
     let port: RpcReplyPort<::call::Summary> = reply.into();
-    if !call.tell(CallMessage::Show(port)) {
+    if !call.cast(CallMessage::Show(port)) {
         return None;
     }
     tokio::time::timeout(Duration::from_secs(1), answer).await.ok()?.ok()
@@ -352,7 +352,7 @@ fn install(calls: &Calls, index: usize, cell: ActorCell) {
 /// Ends every call for an orderly shutdown; each gets its BYE and its CDR.
 pub(crate) fn hangup_all(calls: &Calls, reason: &'static str) {
     for (_, call) in calls.directory.some(usize::MAX) {
-        call.tell(CallMessage::Input(Box::new(::call::Input::Hangup { reason })));
+        call.cast(CallMessage::Input(Box::new(::call::Input::Hangup { reason })));
     }
 }
 

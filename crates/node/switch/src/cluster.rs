@@ -10,23 +10,24 @@ pub(crate) mod callbacks;
 pub(crate) mod carried;
 pub(crate) mod deliveries;
 mod follower;
+mod isolation;
+mod message_receiver;
 mod minting;
-mod parcel_receiver;
 pub(crate) mod reach;
 mod sip_probe;
-mod solitude;
 
 pub(crate) use carried::Carried;
 pub(crate) use follower::spawn as spawn_follower;
-pub(crate) use parcel_receiver::ParcelReceiver;
-pub use parcel_receiver::QueryHandler;
+pub(crate) use message_receiver::MessageReceiver;
+pub use message_receiver::QueryHandler;
 pub(crate) use sip_probe::Probe as SipProbe;
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use call::CallId;
+use isolation::IsolationDetector;
 use mesh::liveness::State;
-use mesh::{Kind, Parcel};
+use mesh::{Kind, NodeMessage};
 use minting::Minting;
 use parking_lot::Mutex;
 use placement::{Cluster as Replicated, Liveness, Member, NodeId, SHARDS};
@@ -34,7 +35,6 @@ use primitives::clock::Instant;
 use rand::Rng;
 use rustc_hash::FxHasher;
 use sip::Flow;
-use solitude::Solitude;
 use std::hash::Hasher;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -59,7 +59,7 @@ pub struct Cluster {
     /// Until when this node treats its lease as invalid after the machine may have been paused, in microseconds of the
     /// monotonic clock.
     doubtful_until: AtomicU64,
-    solitude: Solitude,
+    isolation: IsolationDetector,
     pub(crate) reach: reach::Reach,
 }
 
@@ -84,13 +84,13 @@ pub(crate) const SETTLE: Duration = Duration::from_secs(10);
 
 /// Which node handles a call, registration or trunk, according to its shard.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Whose {
+pub(crate) enum ShardOwner {
     /// This node serves the shard, or is isolated and serves all requests.
     Ours,
     /// Another node owns the shard.
     Of(NodeId),
     /// This node owns the shard but may not serve it right now, or the shard has no owner.
-    Nobody,
+    Unavailable,
 }
 
 impl Cluster {
@@ -108,7 +108,7 @@ impl Cluster {
             began,
             settled: AtomicBool::new(false),
             doubtful_until: AtomicU64::new(0),
-            solitude: Solitude::default(),
+            isolation: IsolationDetector::default(),
             reach: reach::Reach::default(),
         };
         cluster.refresh();
@@ -167,7 +167,7 @@ impl Cluster {
             *refreshed = Some((me, replicated.version));
         }
         drop(refreshed);
-        self.solitude.look(now, self.holds_lease(now));
+        self.isolation.look(now, self.holds_lease(now));
     }
 
     fn follow_shards(&self, me: NodeId, replicated: &Replicated, now: Instant) {
@@ -236,15 +236,15 @@ impl Cluster {
     }
 
     /// Which node serves a shard.
-    pub(crate) fn whose(&self, shard: u16, now: Instant) -> Whose {
+    pub(crate) fn shard_owner(&self, shard: u16, now: Instant) -> ShardOwner {
         if self.acts_for(shard, now) {
-            return Whose::Ours;
+            return ShardOwner::Ours;
         }
         let is_alone = self.is_alone();
         match self.replicated().shard(shard).owner {
-            Some(node) if node != self.me() && (!is_alone || self.is_up(node)) => Whose::Of(node),
-            Some(_) | None if is_alone => Whose::Ours,
-            Some(_) | None => Whose::Nobody,
+            Some(node) if node != self.me() && (!is_alone || self.is_up(node)) => ShardOwner::Of(node),
+            Some(_) | None if is_alone => ShardOwner::Ours,
+            Some(_) | None => ShardOwner::Unavailable,
         }
     }
 
@@ -261,7 +261,7 @@ impl Cluster {
     #[must_use]
     pub fn is_alone(&self) -> bool {
         // A node that is re-fetching its tables has no configuration to continue with.
-        self.solitude.is_long() && self.mesh.as_ref().is_none_or(mesh::Handle::is_whole)
+        self.isolation.is_long() && self.mesh.as_ref().is_none_or(mesh::Handle::is_whole)
     }
 
     /// The number of cluster members that share each trunk's limits: all except witnesses, including failed nodes.
@@ -320,7 +320,7 @@ impl Cluster {
     /// to again.
     #[must_use]
     pub fn has_lost_uplink(&self) -> bool {
-        self.reach.says(self.me(), |report| report.is_lost)
+        self.reach.report_matches(self.me(), |report| report.is_lost)
     }
 
     /// Whether this node is still starting and would reject every request: it is waiting for its shards or, if it is
@@ -346,8 +346,8 @@ impl Cluster {
     }
 
     /// Sends a message to node `to` without waiting; returns `false` if it could not be queued.
-    pub(crate) fn tell(&self, to: NodeId, kind: Kind, body: Bytes) -> bool {
-        self.mesh.as_ref().is_some_and(|mesh| mesh.tell(to, Parcel { kind, body }).is_ok())
+    pub(crate) fn cast(&self, to: NodeId, kind: Kind, body: Bytes) -> bool {
+        self.mesh.as_ref().is_some_and(|mesh| mesh.cast(to, NodeMessage { kind, body }).is_ok())
     }
 
     /// Queries another node's live state, which its [`QueryHandler`] answers. Query and response are each at most
@@ -356,14 +356,14 @@ impl Cluster {
     /// # Errors
     /// Returns the reason if there is no response. After [`mesh::Error::TimedOut`], the query may still have been
     /// processed.
-    pub async fn question(&self, to: NodeId, body: Bytes, patience: Duration) -> Result<Bytes, mesh::Error> {
+    pub async fn question(&self, to: NodeId, body: Bytes, timeout: Duration) -> Result<Bytes, mesh::Error> {
         let mesh = self.mesh.as_ref().ok_or(mesh::Error::Unreachable(to))?;
-        mesh.ask(to, Parcel { kind: Kind::Query, body }, patience).await
+        mesh.ask(to, NodeMessage { kind: Kind::Query, body }, timeout).await
     }
 
     /// Sends a query to another node and waits for the response.
-    pub(crate) async fn ask(&self, to: NodeId, kind: Kind, body: Bytes, patience: Duration) -> Option<Bytes> {
-        self.mesh.as_ref()?.ask(to, Parcel { kind, body }, patience).await.ok()
+    pub(crate) async fn ask(&self, to: NodeId, kind: Kind, body: Bytes, timeout: Duration) -> Option<Bytes> {
+        self.mesh.as_ref()?.ask(to, NodeMessage { kind, body }, timeout).await.ok()
     }
 
     /// Forwards a SIP message to a node that may have its call; returns `false` if it cannot be sent or has been
@@ -373,7 +373,7 @@ impl Cluster {
         let tried: Vec<NodeId> = tried.iter().copied().chain([self.me()]).collect();
         let again = tried.len() <= Carried::MAX_TRIED;
         let carried = Carried { bytes: Bytes::copy_from_slice(bytes), flow: Flow { edge, ..flow }, tried };
-        again && self.tell(to, Kind::Sip, carried.encode())
+        again && self.cast(to, Kind::Sip, carried.encode())
     }
 
     /// Whether a flow uses another node's socket.
@@ -384,8 +384,8 @@ impl Cluster {
 
     /// Sends a message through another node's socket. Returns `false` if that node is unreachable or has no uplink.
     pub(crate) fn send_through(&self, bytes: Bytes, flow: Flow) -> bool {
-        !self.reach.is_deaf(flow.edge)
-            && self.tell(flow.edge, Kind::SipReply, Carried { bytes, flow, tried: Vec::new() }.encode())
+        !self.reach.is_unreachable(flow.edge)
+            && self.cast(flow.edge, Kind::SipReply, Carried { bytes, flow, tried: Vec::new() }.encode())
     }
 
     /// The remaining lease time; `None` for a standalone node, which needs no lease.

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 /// A message's direction.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Way {
+pub enum TrafficDirection {
     /// The message was received.
     In,
     /// The message was sent.
@@ -50,7 +50,7 @@ impl Default for Messages {
 
 impl Messages {
     /// Counts a message. `code` is `None` for a request.
-    pub fn count(&self, way: Way, method: Method, code: Option<u16>) {
+    pub fn count(&self, way: TrafficDirection, method: Method, code: Option<u16>) {
         let row = METHODS.iter().position(|m| *m == method).unwrap_or(METHODS.len() - 1);
         let index = ((way as usize) * METHODS.len() + row) * CODES + usize::from(code.unwrap_or(0)).min(CODES - 1);
         self.counts[index].fetch_add(1, Ordering::Relaxed);
@@ -59,7 +59,7 @@ impl Messages {
     /// Counts a SIP message that we send, reading its method and status from its bytes.
     pub fn count_sent(&self, bytes: &[u8]) {
         let (method, code) = describe(bytes);
-        self.count(Way::Out, method, code);
+        self.count(TrafficDirection::Out, method, code);
     }
 
     /// Publishes all counts to the recorder.

@@ -7,20 +7,20 @@
 
 mod calls;
 mod requests;
+mod reservations;
 pub(crate) mod settling;
-mod stakes;
 mod unbilled;
 
 use crate::cluster::Cluster;
 use ledger::credit::member::Effect;
-use ledger::credit::{Calendar, Member, Money, Refusal, Reserve, Run, Stake, Terms, Ticket, Want, Wish};
+use ledger::credit::{Calendar, CreditRequest, Member, Money, Refusal, Reservation, Reserve, Run, Terms, Ticket, Want};
 use metrics::{Counter, counter};
 use parking_lot::{Mutex, RwLock};
 use primitives::clock::Now;
 pub(crate) use requests::spawn;
+pub(crate) use reservations::Reservations;
 use rustc_hash::FxHashMap;
 use schema::{Account, Name, WithoutLedger};
-pub(crate) use stakes::Stakes;
 use std::sync::{Arc, OnceLock};
 use tokio::sync::Notify;
 pub(crate) use unbilled::Unbilled;
@@ -28,7 +28,7 @@ pub(crate) use unbilled::Unbilled;
 /// A party waiting for credit.
 pub(crate) trait Waiter: Send {
     /// The credit is reserved. Returns the reservation if the waiter is gone.
-    fn granted(self: Box<Self>, account: &Name, stake: Stake) -> Option<Stake>;
+    fn granted(self: Box<Self>, account: &Name, reservation: Reservation) -> Option<Reservation>;
     /// The credit was refused.
     fn refused(self: Box<Self>, why: Refusal);
 }
@@ -36,7 +36,7 @@ pub(crate) trait Waiter: Send {
 /// The result of a credit request.
 pub(crate) enum Reserved {
     /// The credit is reserved.
-    Now(Stake),
+    Now(Reservation),
     /// This account has no credit control, so its calls proceed.
     Uncounted,
     /// The credit was refused.
@@ -50,12 +50,12 @@ pub struct Credit {
     tables: raft_store::Handle,
     cluster: Arc<Cluster>,
     run: OnceLock<Run>,
-    purses: RwLock<FxHashMap<Name, Arc<Purse>>>,
-    /// The accounts whose credit state has a timer pending. This lock is taken while the account's `Purse` lock is
+    wallets: RwLock<FxHashMap<Name, Arc<Wallet>>>,
+    /// The accounts whose credit state has a timer pending. This lock is taken while the account's `Wallet` lock is
     /// held.
-    busy: Mutex<FxHashMap<Name, Arc<Purse>>>,
+    busy: Mutex<FxHashMap<Name, Arc<Wallet>>>,
     /// The credit requests waiting to be submitted to the ledger.
-    wishes: Mutex<Vec<(Arc<Purse>, Wish)>>,
+    requests: Mutex<Vec<(Arc<Wallet>, CreditRequest)>>,
     wake: Notify,
     begun: Begun,
 }
@@ -67,7 +67,7 @@ struct Begun {
 }
 
 /// This node's credit state for one account.
-struct Purse {
+struct Wallet {
     name: Name,
     state: Mutex<State>,
 }
@@ -84,9 +84,9 @@ struct State {
 /// Actions to perform after an account's credit lock is released.
 #[derive(Default)]
 struct Todo {
-    wishes: Vec<Wish>,
-    granted: Vec<(Box<dyn Waiter>, Stake)>,
-    unclaimed: Vec<Stake>,
+    requests: Vec<CreditRequest>,
+    granted: Vec<(Box<dyn Waiter>, Reservation)>,
+    unclaimed: Vec<Reservation>,
     denied: Vec<(Box<dyn Waiter>, Refusal)>,
     /// Whether the account's credit state has a timer pending; `None` if that has not changed.
     is_busy: Option<bool>,
@@ -99,9 +99,9 @@ impl Credit {
             tables,
             cluster,
             run: OnceLock::new(),
-            purses: RwLock::default(),
+            wallets: RwLock::default(),
             busy: Mutex::default(),
-            wishes: Mutex::default(),
+            requests: Mutex::default(),
             wake: Notify::new(),
             begun: Begun {
                 kept: counter!("tandem_credit_attempts_total", "money" => "kept"),
@@ -124,18 +124,18 @@ impl Credit {
     }
 
     /// This node's credit state for an account; `None` if there is no ledger to track it.
-    fn purse(&self, row: &Arc<Account>) -> Option<Arc<Purse>> {
+    fn wallet(&self, row: &Arc<Account>) -> Option<Arc<Wallet>> {
         // This also covers a member that has since been downgraded.
         if self.tables.keeps_ledger().is_err() {
             return None;
         }
-        if let Some(purse) = self.purses.read().get(&row.name) {
-            return Some(Arc::clone(purse));
+        if let Some(wallet) = self.wallets.read().get(&row.name) {
+            return Some(Arc::clone(wallet));
         }
         let run = self.run()?;
         let terms = self.tables.books().terms(row);
-        let mut purses = self.purses.write();
-        let purse = purses.entry(row.name.clone()).or_insert_with(|| {
+        let mut wallets = self.wallets.write();
+        let wallet = wallets.entry(row.name.clone()).or_insert_with(|| {
             let state = State {
                 member: Member::new(run, terms, trusts(row)),
                 row: Arc::clone(row),
@@ -143,22 +143,22 @@ impl Credit {
                 waiting: FxHashMap::default(),
                 is_busy: false,
             };
-            Arc::new(Purse { name: row.name.clone(), state: Mutex::new(state) })
+            Arc::new(Wallet { name: row.name.clone(), state: Mutex::new(state) })
         });
-        Some(Arc::clone(purse))
+        Some(Arc::clone(wallet))
     }
 
     /// Reserves credit for an account, locally if possible. Otherwise it requests more from the ledger, and `wait`
     /// creates the waiter to notify.
     pub(crate) fn reserve(&self, account: &str, want: Want, wait: impl FnOnce() -> Box<dyn Waiter>) -> Reserved {
         let Some(row) = self.held(account) else { return Reserved::Uncounted };
-        let Some(purse) = self.purse(&row) else { return Reserved::Uncounted };
+        let Some(wallet) = self.wallet(&row) else { return Reserved::Uncounted };
         let now = supervise::now();
-        self.work(&purse, now, |state| {
+        self.work(&wallet, now, |state| {
             self.follow(state, &row, now);
             let day = state.calendar.day(now.wall);
             match state.member.reserve(now.mono, day, want) {
-                Reserve::Taken(stake) => Reserved::Now(stake),
+                Reserve::Taken(reservation) => Reserved::Now(reservation),
                 Reserve::Refused(why) => Reserved::Refused(why),
                 Reserve::Ask(ticket) => {
                     state.waiting.insert(ticket, wait());
@@ -170,33 +170,33 @@ impl Credit {
 
     /// Records the credit that a call taken over from another node had reserved from `account`, and returns the
     /// reservation.
-    pub(crate) fn adopt(&self, account: &str, amount: Money) -> Stake {
-        let Some(purse) = self.held(account).and_then(|row| self.purse(&row)) else { return Stake::default() };
+    pub(crate) fn adopt(&self, account: &str, amount: Money) -> Reservation {
+        let Some(wallet) = self.held(account).and_then(|row| self.wallet(&row)) else { return Reservation::default() };
         let now = supervise::now();
-        self.work(&purse, now, |state| {
+        self.work(&wallet, now, |state| {
             let day = state.calendar.day(now.wall);
             state.member.adopt(now.mono, day, amount)
         })
     }
 
-    /// Ends a call's credit reservation (`stake`): `cost` counts as spent, and the rest is released.
-    pub(crate) fn release(&self, account: &str, stake: Stake, cost: Money) {
-        if stake == Stake::default() && cost == Money::ZERO {
+    /// Ends a call's credit reservation (`reservation`): `cost` counts as spent, and the rest is released.
+    pub(crate) fn release(&self, account: &str, reservation: Reservation, cost: Money) {
+        if reservation == Reservation::default() && cost == Money::ZERO {
             return;
         }
-        let known = self.purses.read().get(account).map(Arc::clone);
-        let Some(purse) = known.or_else(|| self.purse(&self.held(account)?)) else { return };
+        let known = self.wallets.read().get(account).map(Arc::clone);
+        let Some(wallet) = known.or_else(|| self.wallet(&self.held(account)?)) else { return };
         let now = supervise::now();
-        self.work(&purse, now, |state| {
+        self.work(&wallet, now, |state| {
             let day = state.calendar.day(now.wall);
-            state.member.release(now.mono, day, stake, cost);
+            state.member.release(now.mono, day, reservation, cost);
         });
     }
 
     /// Whether calls taken over from other nodes have credit reservations here that are not yet recorded in the ledger.
     fn owes(&self) -> bool {
-        let purses: Vec<Arc<Purse>> = self.purses.read().values().map(Arc::clone).collect();
-        purses.iter().any(|purse| purse.state.lock().member.owes())
+        let wallets: Vec<Arc<Wallet>> = self.wallets.read().values().map(Arc::clone).collect();
+        wallets.iter().any(|wallet| wallet.state.lock().member.owes())
     }
 
     /// Reloads an account's credit state if `row` differs from the account row that it is based on, so that a lowered
@@ -226,38 +226,39 @@ impl Credit {
     }
 
     /// Runs `work` on an account's credit state, then performs the resulting actions after releasing its lock.
-    fn work<R>(&self, purse: &Arc<Purse>, now: Now, work: impl FnOnce(&mut State) -> R) -> R {
+    fn work<R>(&self, wallet: &Arc<Wallet>, now: Now, work: impl FnOnce(&mut State) -> R) -> R {
         let (result, todo) = {
-            let mut state = purse.state.lock();
+            let mut state = wallet.state.lock();
             let result = work(&mut state);
             let todo = state.todo();
             if let Some(is_busy) = todo.is_busy {
                 let mut busy = self.busy.lock();
                 match is_busy {
-                    true => busy.insert(purse.name.clone(), Arc::clone(purse)),
-                    false => busy.remove(&purse.name),
+                    true => busy.insert(wallet.name.clone(), Arc::clone(wallet)),
+                    false => busy.remove(&wallet.name),
                 };
             }
             (result, todo)
         };
-        self.follow_up(purse, now, todo);
+        self.follow_up(wallet, now, todo);
         result
     }
 
-    fn follow_up(&self, purse: &Arc<Purse>, now: Now, todo: Todo) {
-        if todo.is_busy == Some(true) || !todo.wishes.is_empty() {
-            self.wishes.lock().extend(todo.wishes.into_iter().map(|wish| (Arc::clone(purse), wish)));
+    fn follow_up(&self, wallet: &Arc<Wallet>, now: Now, todo: Todo) {
+        if todo.is_busy == Some(true) || !todo.requests.is_empty() {
+            self.requests.lock().extend(todo.requests.into_iter().map(|request| (Arc::clone(wallet), request)));
             self.wake.notify_one();
         }
-        let gone = todo.granted.into_iter().filter_map(|(waiter, stake)| waiter.granted(&purse.name, stake));
-        let gone: Vec<Stake> = gone.chain(todo.unclaimed).collect();
+        let gone =
+            todo.granted.into_iter().filter_map(|(waiter, reservation)| waiter.granted(&wallet.name, reservation));
+        let gone: Vec<Reservation> = gone.chain(todo.unclaimed).collect();
         for (waiter, why) in todo.denied {
             waiter.refused(why);
         }
         if !gone.is_empty() {
-            self.work(purse, now, |state| {
+            self.work(wallet, now, |state| {
                 let day = state.calendar.day(now.wall);
-                gone.into_iter().for_each(|stake| state.member.release(now.mono, day, stake, Money::ZERO));
+                gone.into_iter().for_each(|reservation| state.member.release(now.mono, day, reservation, Money::ZERO));
             });
         }
     }
@@ -273,10 +274,10 @@ impl State {
         let mut todo = Todo::default();
         while let Some(effect) = self.member.poll_effect() {
             match effect {
-                Effect::Enter(wish) => todo.wishes.push(wish),
-                Effect::Granted(ticket, stake) => match self.waiting.remove(&ticket) {
-                    Some(waiter) => todo.granted.push((waiter, stake)),
-                    None => todo.unclaimed.push(stake),
+                Effect::Enter(request) => todo.requests.push(request),
+                Effect::Granted(ticket, reservation) => match self.waiting.remove(&ticket) {
+                    Some(waiter) => todo.granted.push((waiter, reservation)),
+                    None => todo.unclaimed.push(reservation),
                 },
                 Effect::Denied(ticket, why) => {
                     todo.denied.extend(self.waiting.remove(&ticket).map(|waiter| (waiter, why)));

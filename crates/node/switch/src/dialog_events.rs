@@ -4,19 +4,19 @@
 //! phone resubscribes (RFC 6665 §4.1.2.2). User state is not stored but polled from the calls of all nodes, so a lamp
 //! never outlives its call.
 
-mod doing;
+mod blf_state;
 mod one_thread;
 mod subscription;
 
 use crate::calls::Calls;
 use crate::clients::Clients;
-use crate::{chance, counters};
+use crate::{counters, random};
 use ::call::Engaged;
+use blf_state::BlfStates;
 use bytes::Bytes;
-use doing::Doing;
 use one_thread::OneThread;
 use parking_lot::Mutex;
-use routing::view::Colleague;
+use routing::view::ExtensionOwner;
 use routing::{Origin, View};
 use rustc_hash::FxHashMap;
 use schema::{Destination, User};
@@ -43,7 +43,7 @@ pub(crate) struct DialogEvents {
     /// The active subscriptions, keyed by our tag in their dialogs.
     open: Mutex<FxHashMap<Box<str>, Watching>>,
     /// The call state of the watched users.
-    doing: watch::Sender<Arc<Doing>>,
+    blf_states: watch::Sender<Arc<BlfStates>>,
     /// Signalled on a new subscription.
     asked: Notify,
     /// The thread that scans this node's calls, any of which may block it.
@@ -59,8 +59,8 @@ type Refusal = Option<Bytes>;
 impl DialogEvents {
     /// Creates an instance with no subscriptions.
     pub(crate) fn new(calls: Arc<Calls>, clients: Arc<Clients>) -> Self {
-        let (open, doing) = (Mutex::default(), watch::channel(Arc::default()).0);
-        Self { calls, clients, open, doing, asked: Notify::new(), looking: OneThread::default() }
+        let (open, blf_states) = (Mutex::default(), watch::channel(Arc::default()).0);
+        Self { calls, clients, open, blf_states, asked: Notify::new(), looking: OneThread::default() }
     }
 
     /// Whether a request is for a subscription, by the tag in its To.
@@ -93,7 +93,7 @@ impl DialogEvents {
         if open.contains_key(subscription.tag()) {
             return;
         }
-        let task = tokio::spawn(Arc::clone(self).tell(Arc::clone(&subscription))).abort_handle();
+        let task = tokio::spawn(Arc::clone(self).notify(Arc::clone(&subscription))).abort_handle();
         open.insert(subscription.tag().into(), (subscription, task));
         drop(open);
         self.asked.notify_one();
@@ -101,10 +101,10 @@ impl DialogEvents {
 
     /// At shutdown, asks the subscribed phones to resubscribe, without waiting for their responses.
     pub(crate) fn end(&self) {
-        let doing = Arc::clone(&*self.doing.borrow());
+        let blf_states = Arc::clone(&*self.blf_states.borrow());
         for (_, (subscription, task)) in self.open.lock().drain() {
             task.abort();
-            let (branch, engaged) = (self.clients.branch(chance::seed()), doing.get(subscription.line()).copied());
+            let (branch, engaged) = (self.clients.branch(random::seed()), blf_states.get(subscription.line()).copied());
             let outlet = &self.clients.outlet;
             let (bytes, flow) = subscription.notify(&outlet.locals, &branch, engaged, Standing::Deactivated);
             outlet.send(bytes, &flow);
@@ -132,7 +132,7 @@ impl DialogEvents {
     }
 
     fn begin(&self, request: &Message, flow: Flow) -> Result<Arc<Subscription>, Refusal> {
-        let tag = format!("{TAG}{:016x}", chance::seed());
+        let tag = format!("{TAG}{:016x}", random::seed());
         let refuse = |code, reason| Some(Builder::response(request, code, reason, &tag).finish());
         let package = request.get(Name::Event).and_then(|event| event.split(';').next()).unwrap_or_default();
         if !package.trim().eq_ignore_ascii_case(PACKAGE) {
@@ -201,24 +201,24 @@ impl DialogEvents {
 
     /// Sends the subscribed phone a NOTIFY whenever the watched user's state changes, until the subscription expires or
     /// a NOTIFY fails.
-    async fn tell(self: Arc<Self>, subscription: Arc<Subscription>) {
-        let (mut doing, mut told) = (self.doing.subscribe(), None);
+    async fn notify(self: Arc<Self>, subscription: Arc<Subscription>) {
+        let (mut blf_states, mut reported) = (self.blf_states.subscribe(), None);
         loop {
-            let engaged: Option<Engaged> = doing.borrow_and_update().get(subscription.line()).copied();
+            let engaged: Option<Engaged> = blf_states.borrow_and_update().get(subscription.line()).copied();
             let left = subscription.left(supervise::now().mono);
-            if subscription.is_owed() || told != Some(engaged) || left.is_zero() {
-                let branch = self.clients.branch(chance::seed());
+            if subscription.is_owed() || reported != Some(engaged) || left.is_zero() {
+                let branch = self.clients.branch(random::seed());
                 let standing = if left.is_zero() { Standing::Timeout } else { Standing::Active(seconds(left)) };
                 let (bytes, flow) = subscription.notify(&self.clients.outlet.locals, &branch, engaged, standing);
                 let heard = self.clients.request(&branch, bytes, flow).await;
                 if left.is_zero() || !heard.is_ok_and(|answer| answer.code().is_some_and(|code| code < 300)) {
                     break;
                 }
-                told = Some(engaged);
+                reported = Some(engaged);
                 continue;
             }
             tokio::select! {
-                _ = doing.changed() => {}
+                _ = blf_states.changed() => {}
                 () = subscription.woken() => {}
                 () = tokio::time::sleep(left) => {}
             }
@@ -230,7 +230,7 @@ impl DialogEvents {
 /// Resolves the watched user by name, extension or DID, within the subscriber's account.
 fn line_of(view: &View, of: &User, called: &str) -> Option<Arc<str>> {
     let by_short_number = || {
-        let Colleague::User(name) = view.colleague(Origin::User(of), called)? else { return None };
+        let ExtensionOwner::User(name) = view.colleague(Origin::User(of), called)? else { return None };
         view.user(name)
     };
     let by_number = || {

@@ -5,17 +5,17 @@
 
 mod shedding;
 
+use crate::calls::call_ref::DirectoryEntry;
 use crate::calls::directory::{Entry, InviteKey};
 use crate::calls::message::CallMessage;
-use crate::calls::place::Place;
-use crate::calls::{Calls, NoCall, between};
-use crate::chance;
+use crate::calls::{Calls, NoCall, inter_call};
 use crate::clients::Clients;
 use crate::cluster::{Carried, reach};
-use crate::counters::{self, Way};
+use crate::counters::{self, TrafficDirection};
 use crate::dialog_events::DialogEvents;
-use crate::forward_invite::Elsewhere;
+use crate::forward_invite::InviteForwarder;
 use crate::hops;
+use crate::random;
 use crate::registrations::{self, Registrations};
 use crate::transport::gate::Gate;
 use crate::transport::{Handling, Inbox, Sender};
@@ -58,7 +58,7 @@ pub(crate) struct Dispatcher {
     /// The BLF subscriptions.
     pub(crate) events: Arc<DialogEvents>,
     gate: Gate,
-    elsewhere: Arc<Elsewhere>,
+    elsewhere: Arc<InviteForwarder>,
 }
 
 impl Dispatcher {
@@ -73,7 +73,7 @@ impl Dispatcher {
     pub(crate) fn carried(&self, carried: Carried) {
         let Carried { bytes, flow, tried } = carried;
         if flow.is_between_calls() {
-            return between::deliver(&self.calls, bytes, &tried);
+            return inter_call::deliver(&self.calls, bytes, &tried);
         }
         let Some(peek) = Peek::of(&bytes) else { return counters::reject("not_sip") };
         let arrival = Arrival { flow, handling: Handling::Inline, waited: Duration::ZERO };
@@ -112,11 +112,11 @@ impl Dispatcher {
 
     /// Finds a call that this node controls. A call that has moved to another node is not returned, even if this node
     /// still relays its media.
-    fn here(&self, id: CallId) -> Option<Place> {
+    fn here(&self, id: CallId) -> Option<DirectoryEntry> {
         self.calls.directory.find(id).filter(|call| !call.slot().has_left())
     }
 
-    fn hand(&self, id: CallId, call: &Place, bytes: &[u8], Arrival { flow, handling, .. }: Arrival) {
+    fn hand(&self, id: CallId, call: &DirectoryEntry, bytes: &[u8], Arrival { flow, handling, .. }: Arrival) {
         let message = CallMessage::Sip { bytes: Bytes::copy_from_slice(bytes), flow };
         // A dropped message is retransmitted.
         call.hand(&self.calls, id, message, handling);
@@ -397,7 +397,7 @@ impl Dispatcher {
 
     /// A random To tag that belongs to no dialog.
     fn tag(&self) -> String {
-        format!("s{:x}", chance::seed())
+        format!("s{:x}", random::seed())
     }
 }
 
@@ -421,7 +421,7 @@ impl Inbox for Dispatcher {
             return counters::reject("malformed");
         }
         self.calls.cluster.reach.hear(|| self.sender(bytes, flow));
-        if !flow.transport.is_reliable() && self.calls.stall.is_deaf(supervise::now().mono) {
+        if !flow.transport.is_reliable() && self.calls.stall.is_stale(supervise::now().mono) {
             return counters::reject("stalled");
         }
         let Some(peek) = Peek::of(bytes) else {
@@ -435,11 +435,15 @@ impl Inbox for Dispatcher {
         let arrival = Arrival { flow, handling, waited };
         match (peek.method, peek.code) {
             (Some(method), _) => {
-                self.calls.effects.outlet.messages.count(Way::In, method, None);
+                self.calls.effects.outlet.messages.count(TrafficDirection::In, method, None);
                 self.request(method, &peek, bytes, arrival, &[]);
             }
             (None, code) => {
-                self.calls.effects.outlet.messages.count(Way::In, peek.cseq_method().unwrap_or(Method::Other), code);
+                self.calls.effects.outlet.messages.count(
+                    TrafficDirection::In,
+                    peek.cseq_method().unwrap_or(Method::Other),
+                    code,
+                );
                 self.response(&peek, bytes, arrival, &[]);
             }
         }

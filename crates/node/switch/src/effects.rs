@@ -3,8 +3,8 @@
 //! Results that are available immediately are fed back at once; others are sent to the call as messages. Channels and
 //! media are recorded in the call's slot, so they are released even if the call fails.
 
+use crate::calls::call_ref::CallRef;
 use crate::calls::message::{CallMessage, Mail};
-use crate::calls::place::CallRef;
 use crate::calls::slot::CallSlot;
 use crate::cluster::deliveries::{self, Deliveries};
 use crate::credit::Credit;
@@ -63,7 +63,7 @@ pub(crate) enum Purpose {
         from: Target,
     },
     /// The channel is for an egress attempt.
-    Seize {
+    Egress {
         /// The attempt number.
         attempt: u32,
         /// The destination.
@@ -71,7 +71,7 @@ pub(crate) enum Purpose {
         /// The seed for shuffling gateways.
         seed: u64,
         /// The attempt's flags: emergency, and whether other attempts remain.
-        urge: AttemptFlags,
+        flags: AttemptFlags,
         /// The credit that is still to be reserved from the payers.
         wants: Reservations,
     },
@@ -79,7 +79,7 @@ pub(crate) enum Purpose {
 
 /// The resources that a call may have to wait for, in the order in which it acquires them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Step {
+pub(crate) enum AdmissionStage {
     /// A channel of its trunk or SIP user.
     Channel,
     /// A channel within the limit that an account's trunks and SIP users share.
@@ -92,7 +92,7 @@ pub(crate) enum Step {
 pub struct Waited {
     pub(crate) purpose: Purpose,
     /// The resource that the call waited for. It has already acquired all earlier ones.
-    pub(crate) step: Step,
+    pub(crate) step: AdmissionStage,
     pub(crate) result: Result<(), Refused>,
 }
 
@@ -115,10 +115,10 @@ struct Waiting {
 }
 
 impl Waiting {
-    fn tell(call: &CallRef, purpose: Purpose, trunk: &str, result: Result<(), Refused>) -> bool {
-        let step = if pool_of(trunk).is_some() { Step::Pool } else { Step::Channel };
+    fn notify(call: &CallRef, purpose: Purpose, trunk: &str, result: Result<(), Refused>) -> bool {
+        let step = if pool_of(trunk).is_some() { AdmissionStage::Pool } else { AdmissionStage::Channel };
         let waited = Waited { purpose, step, result };
-        call.tell(CallMessage::Channel(Box::new(waited)))
+        call.cast(CallMessage::Channel(Box::new(waited)))
     }
 }
 
@@ -126,11 +126,11 @@ impl Waiter for Waiting {
     fn granted(self: Box<Self>, trunk: &Arc<str>) -> bool {
         let Self { call, purpose } = *self;
         // Record it before notifying the call, so that it is released if the call is removed.
-        call.slot.took(trunk) && (Self::tell(&call, purpose, trunk, Ok(())) || !call.slot.gave(trunk))
+        call.slot.took(trunk) && (Self::notify(&call, purpose, trunk, Ok(())) || !call.slot.gave(trunk))
     }
 
     fn refused(self: Box<Self>, trunk: &Arc<str>, why: Refused) {
-        Self::tell(&self.call, self.purpose, trunk, Err(why));
+        Self::notify(&self.call, self.purpose, trunk, Err(why));
     }
 }
 
@@ -161,9 +161,9 @@ impl CallEffects {
                 Some(me) => self.admit(&me, &from, now),
                 None => Performed::Answer(Input::Admitted(Err(Refused::Gone))),
             },
-            Effect::AcquireEgress { attempt, target, seed, urge, wants } => match me(slot, actor) {
-                Some(me) => self.seize(&me, now, Purpose::Seize { attempt, target, seed, urge, wants }),
-                None => Performed::Answer(Input::Seized { attempt, result: Err(Refused::Gone) }),
+            Effect::AcquireEgress { attempt, target, seed, flags, wants } => match me(slot, actor) {
+                Some(me) => self.acquire_egress(&me, now, Purpose::Egress { attempt, target, seed, flags, wants }),
+                None => Performed::Answer(Input::EgressAcquired { attempt, result: Err(Refused::Gone) }),
             },
             Effect::Watch { attempt, leg } => self.done(|| {
                 slot.set_watched();
@@ -192,7 +192,7 @@ impl CallEffects {
                 let given = me(slot, actor).and_then(|me| self.media.anchor(&me, &ports, call.is_emergency(), tap));
                 Performed::Answer(Input::Anchored(given))
             }
-            Effect::UpdateMedia(steer) => self.done(|| self.media.steer(slot, &steer)),
+            Effect::UpdateMedia(update) => self.done(|| self.media.update_media(slot, &update)),
             Effect::Engine(request) => self.done(|| self.media.command_engine(slot, *request)),
             Effect::StartRecording { accounts } => {
                 self.done(|| me(slot, actor).map_or((), |me| self.media.record(id, me, accounts)))
@@ -276,7 +276,7 @@ impl CallEffects {
         let cluster = Arc::clone(&self.outlet.cluster);
         tokio::spawn(async move {
             let original = deliveries::query_peers(cluster, &delivery).await.then_some(delivery.caller);
-            me.tell(CallMessage::Input(Box::new(Input::DeliveryChecked(original))));
+            me.cast(CallMessage::Input(Box::new(Input::DeliveryChecked(original))));
         });
         Performed::Done
     }
@@ -285,7 +285,7 @@ impl CallEffects {
     fn inquire(&self, me: Option<CallRef>, id: u32, inquiry: Inquiry) -> Performed {
         let Some(me) = me else { return Performed::Done };
         let input = move |reply| Input::Replied { id, reply: Box::new(reply) };
-        let later = move |reply| _ = me.tell(CallMessage::Input(Box::new(input(reply))));
+        let later = move |reply| _ = me.cast(CallMessage::Input(Box::new(input(reply))));
         let known = match inquiry {
             Inquiry::Certificates(urls) => {
                 self.repositories.fetch(urls, move || later(Reply::Certificates));
@@ -307,11 +307,11 @@ impl CallEffects {
                     return Performed::Answer(Input::Admitted(Err(Refused::Channels)));
                 }
                 me.slot.took(&trunks::noted(user));
-                return self.seized(me, now, purpose);
+                return self.on_acquired(me, now, purpose);
             }
         };
         match self.acquire(me, trunk, now, &purpose) {
-            Acquired::Now => self.seized(me, now, purpose),
+            Acquired::Now => self.on_acquired(me, now, purpose),
             Acquired::Refused(refused) => Performed::Answer(Input::Admitted(Err(refused))),
             Acquired::Later => Performed::Done,
         }
@@ -338,15 +338,15 @@ impl CallEffects {
     /// Releases all channels, credit reservations and relay ports that a call still holds, when the call is removed.
     pub(crate) fn give_back(&self, slot: &CallSlot) {
         slot.gave_all().iter().for_each(|trunk| self.trunks.release(trunk));
-        self.return_stakes(slot);
+        self.return_reservations(slot);
         self.media.free(slot);
     }
 
     /// Acquires an attempt's egress channel and credit, then resolves its next hops. The result is returned at once if
     /// it is known locally, and otherwise sent to the call later.
-    fn seize(self: &Arc<Self>, me: &CallRef, now: Now, purpose: Purpose) -> Performed {
+    fn acquire_egress(self: &Arc<Self>, me: &CallRef, now: Now, purpose: Purpose) -> Performed {
         let trunk = match purpose.leg() {
-            Target::User(_) => return self.seized(me, now, purpose),
+            Target::User(_) => return self.on_acquired(me, now, purpose),
             // A local party takes no channel.
             Target::Trunk(trunk) if trunk.is_local_party() => return self.admitted(me, now, purpose),
             Target::Trunk(trunk) if purpose.has_others() && self.trunks.is_down(trunk, now.mono) => {
@@ -358,10 +358,10 @@ impl CallEffects {
             // An emergency call is counted, but never waits for quota.
             self.trunks.adopt(&trunk);
             me.slot.took(&trunk.name);
-            return self.seized(me, now, purpose);
+            return self.on_acquired(me, now, purpose);
         }
         match self.acquire(me, &trunk, now, &purpose) {
-            Acquired::Now => self.seized(me, now, purpose),
+            Acquired::Now => self.on_acquired(me, now, purpose),
             Acquired::Refused(refused) => Performed::Answer(purpose.refusal().input(refused)),
             Acquired::Later => Performed::Done,
         }
@@ -371,10 +371,10 @@ impl CallEffects {
     pub(crate) fn waited(self: &Arc<Self>, me: &CallRef, now: Now, waited: Waited) -> Performed {
         let Waited { purpose, step, result } = waited;
         match result {
-            Ok(()) if step == Step::Channel => self.seized(me, now, purpose),
+            Ok(()) if step == AdmissionStage::Channel => self.on_acquired(me, now, purpose),
             Ok(()) => self.admitted(me, now, purpose),
             Err(why) => {
-                if step != Step::Channel {
+                if step != AdmissionStage::Channel {
                     self.leave(&me.slot, purpose.leg(), matches!(purpose, Purpose::Admit { .. }));
                 }
                 Performed::Answer(purpose.refusal().input(why))
@@ -384,7 +384,7 @@ impl CallEffects {
 
     /// Continues a call's admission after it has the channel of its trunk or SIP user, by acquiring the account's
     /// channel.
-    fn seized(self: &Arc<Self>, me: &CallRef, now: Now, purpose: Purpose) -> Performed {
+    fn on_acquired(self: &Arc<Self>, me: &CallRef, now: Now, purpose: Purpose) -> Performed {
         match self.enter_pool(me, now, purpose) {
             ControlFlow::Continue(purpose) => self.admitted(me, now, purpose),
             ControlFlow::Break(performed) => performed,
@@ -402,7 +402,7 @@ impl CallEffects {
 
     /// Resolves an attempt's next hops, once it has its channels and credit.
     fn placed(self: &Arc<Self>, me: &CallRef, now: Now, purpose: Purpose) -> Performed {
-        let Purpose::Seize { attempt, target, seed, urge, .. } = purpose else {
+        let Purpose::Egress { attempt, target, seed, flags, .. } = purpose else {
             return Performed::Answer(Input::Admitted(Ok(())));
         };
         let trunk = match &target {
@@ -410,15 +410,18 @@ impl CallEffects {
             Target::Registered(trunk) => return self.at_contacts(me, attempt, target.clone(), trunk_aor(trunk)),
             Target::Trunk(trunk) if let Some(name) = trunk.stream() => return self.at_stream(me, attempt, name.into()),
             Target::Trunk(trunk) if trunk.is_local_party() => {
-                return Performed::Answer(Input::Seized { attempt, result: Ok([Hop::to_announcement()].into()) });
+                return Performed::Answer(Input::EgressAcquired {
+                    attempt,
+                    result: Ok([Hop::to_announcement()].into()),
+                });
             }
             Target::Trunk(trunk) => Arc::clone(trunk),
         };
-        let gateways = self.trunks.candidates(&trunk, now.mono, seed, urge.is_emergency);
+        let gateways = self.trunks.candidates(&trunk, now.mono, seed, flags.is_emergency);
         if let Some(hops) = hops::literal(&gateways, hops::proxy_of(&trunk)) {
             let hops = self.trunks.guide(&trunk, hops);
             let result = self.or_release(&me.slot, &target, hops, Refused::Unresolvable);
-            return Performed::Answer(Input::Seized { attempt, result });
+            return Performed::Answer(Input::EgressAcquired { attempt, result });
         }
         let (effects, me) = (Arc::clone(self), me.clone());
         tokio::spawn(async move {
@@ -436,7 +439,7 @@ impl CallEffects {
     fn at_contacts(self: &Arc<Self>, me: &CallRef, attempt: u32, target: Target, aor: String) -> Performed {
         if let Some(hops) = registrations::known(&self.registrar, &aor) {
             let result = self.or_release(&me.slot, &target, hops, Refused::NotRegistered);
-            return Performed::Answer(Input::Seized { attempt, result });
+            return Performed::Answer(Input::EgressAcquired { attempt, result });
         }
         let (effects, me) = (Arc::clone(self), me.clone());
         tokio::spawn(async move {
@@ -452,7 +455,7 @@ impl CallEffects {
         tokio::spawn(async move {
             let is_connected = streams.connect(&me, attempt, &name).await;
             let result = is_connected.then(|| [Hop::to_announcement()].into()).ok_or(Refused::NoService);
-            me.tell(CallMessage::Input(Box::new(Input::Seized { attempt, result })));
+            me.cast(CallMessage::Input(Box::new(Input::EgressAcquired { attempt, result })));
         });
         Performed::Done
     }
@@ -463,7 +466,7 @@ impl CallEffects {
         let registrar = Arc::clone(&self.registrar);
         tokio::spawn(async move {
             if let Some(flow) = registrations::returned(&registrar, &absent).await {
-                me.tell(CallMessage::Input(Box::new(Input::Returned { mark: absent.mark, flow })));
+                me.cast(CallMessage::Input(Box::new(Input::Returned { mark: absent.mark, flow })));
             }
         });
     }
@@ -472,7 +475,7 @@ impl CallEffects {
     /// the refusal `why` instead.
     fn answer(&self, me: &CallRef, attempt: u32, target: &Target, hops: Hops, why: Refused) {
         let result = self.or_release(&me.slot, target, hops, why);
-        me.tell(CallMessage::Input(Box::new(Input::Seized { attempt, result })));
+        me.cast(CallMessage::Input(Box::new(Input::EgressAcquired { attempt, result })));
     }
 
     /// Returns the resolved next hops of an attempt if there are any. If `hops` is empty, releases the channel acquired
@@ -496,7 +499,7 @@ impl Purpose {
     pub(crate) const fn leg(&self) -> &Target {
         match self {
             Self::Admit { from } => from,
-            Self::Seize { target, .. } => target,
+            Self::Egress { target, .. } => target,
         }
     }
 
@@ -504,17 +507,17 @@ impl Purpose {
     pub(crate) const fn refusal(&self) -> Refusal {
         match self {
             Self::Admit { .. } => Refusal::Admit,
-            Self::Seize { attempt, .. } => Refusal::Seize(*attempt),
+            Self::Egress { attempt, .. } => Refusal::Egress(*attempt),
         }
     }
 
     /// Whether the call has other attempts left to try.
     const fn has_others(&self) -> bool {
-        matches!(self, Self::Seize { urge, .. } if urge.has_others)
+        matches!(self, Self::Egress { flags, .. } if flags.has_others)
     }
 
     /// Whether the channel is for an emergency call or its callback, which bypass all limits.
     pub(crate) const fn is_emergency(&self) -> bool {
-        matches!(self, Self::Seize { urge, .. } if urge.is_emergency || urge.is_callback)
+        matches!(self, Self::Egress { flags, .. } if flags.is_emergency || flags.is_callback)
     }
 }

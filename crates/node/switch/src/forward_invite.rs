@@ -26,26 +26,26 @@ const SWEEP: Duration = Duration::from_secs(10);
 /// Forwards new calls to other nodes, and remembers which node took each INVITE so that its retransmissions and CANCEL
 /// follow it.
 #[derive(Default)]
-pub(crate) struct Elsewhere {
-    ways: Mutex<Ways>,
+pub(crate) struct InviteForwarder {
+    ways: Mutex<ForwardedInvites>,
     /// The number of forwarded calls remembered, so that lookups can skip the lock when there are none.
     len: AtomicUsize,
     next: AtomicUsize,
 }
 
 #[derive(Default)]
-struct Ways {
-    of: FxHashMap<InviteKey, Way>,
+struct ForwardedInvites {
+    of: FxHashMap<InviteKey, ForwardedInvite>,
     /// When expired entries were last removed.
     swept: Option<Instant>,
 }
 
-struct Way {
+struct ForwardedInvite {
     node: NodeId,
     since: Instant,
 }
 
-impl Ways {
+impl ForwardedInvites {
     fn sweep(&mut self, now: Instant) {
         if self.swept.is_none_or(|swept| now.since(swept) >= SWEEP) {
             self.of.retain(|_, way| now.since(way.since) < REMEMBERED);
@@ -54,7 +54,7 @@ impl Ways {
     }
 }
 
-impl Elsewhere {
+impl InviteForwarder {
     /// Forwards a new call to a node that is not listed in `tried`; `false` if no node can take it.
     pub(crate) fn pass(&self, cluster: &Cluster, key: InviteKey, bytes: &[u8], flow: Flow, tried: &[NodeId]) -> bool {
         let takers = takers(cluster, tried);
@@ -81,7 +81,7 @@ impl Elsewhere {
                 metrics::counter!("tandem_queue_full_total", "queue" => "calls_elsewhere").increment(1);
                 return false;
             }
-            ways.of.insert(key, Way { node, since: now });
+            ways.of.insert(key, ForwardedInvite { node, since: now });
             self.len.store(ways.of.len(), Ordering::Relaxed);
         }
         let is_passed = cluster.carry(node, bytes, flow, tried);

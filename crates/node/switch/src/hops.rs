@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_need_nobody_who_knows_names() {
+    fn addresses_need_no_resolver() {
         let gateways = [gateway("127.0.54.9:5070"), gateway("[::1]"), gateway("127.0.54.8")];
         let hops = literal(&gateways, None).expect("all are addresses");
         assert_eq!(remotes(&hops), ["127.0.54.9:5070", "[::1]:5060", "127.0.54.8:5060"]);
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn silent_names_cost_a_call_their_patience_once_and_take_nothing_from_the_others() {
+    async fn silent_names_cost_a_call_one_timeout_and_do_not_delay_the_others() {
         // A name server that never answers.
         let silent = UdpSocket::bind("127.0.53.3:0").await.expect("a free port");
         let listener = "127.0.53.2:5060".parse().expect("an address");

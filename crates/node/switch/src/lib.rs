@@ -3,10 +3,8 @@
 //! It never duplicates the decisions of the pure SIP, routing and call crates, and never keeps per-call state in the
 //! tables. [`node::Node`] is the entry point.
 
-pub mod alarm;
 mod booking;
 pub mod calls;
-mod chance;
 mod clients;
 pub mod cluster;
 mod contexts;
@@ -29,6 +27,7 @@ mod outlet;
 mod overload;
 mod parts;
 mod pools;
+mod random;
 pub mod registrations;
 mod replication;
 mod repositories;
@@ -36,12 +35,13 @@ mod shutdown;
 mod siprec;
 mod streams;
 mod takeover;
+pub mod timers;
 pub mod trunks;
 mod uplink;
 
 pub use calls::recording::PauseOutcome;
 pub use error::Error;
-pub use node::{Node, Options, Shelves, Surroundings};
+pub use node::{Environment, MemoryStorage, Node, Options};
 pub use parts::Parts;
 pub use protection::destinations::Destinations;
 pub use repositories::StirOptions;

@@ -1,10 +1,10 @@
 //! Manages the relay sessions of calls, and converts between call and relay types.
 
+use crate::calls::call_ref::CallRef;
 use crate::calls::message::CallMessage;
-use crate::calls::place::CallRef;
 use crate::calls::slot::CallSlot;
-use crate::chance;
 use crate::destinations::Guard;
+use crate::random;
 use crate::transport::resolver::Resolver;
 use ::call::Input;
 use ::call::effect::{self, EngineRequest, MediaSide, MediaUpdate, Wanted};
@@ -102,15 +102,15 @@ impl Media {
     }
 
     /// Passes a call's negotiated or offered SDP parameters to the relay.
-    pub(crate) fn steer(&self, slot: &CallSlot, steer: &MediaUpdate) {
+    pub(crate) fn update_media(&self, slot: &CallSlot, media_update: &MediaUpdate) {
         let Some(session) = slot.media() else { return };
-        let mut update = update(steer);
+        let mut update = update(media_update);
         self.guard.restrict(&mut update);
         if self.relay.update(session, update).is_err() {
             metrics::counter!("tandem_queue_full_total", "queue" => "relay").increment(1);
         }
-        if let Some(effect::Unknown { host: Some(host), port }) = steer.unknown.clone() {
-            let (media, side, source) = (self.clone(), side(steer.side), steer.host);
+        if let Some(effect::Unknown { host: Some(host), port }) = media_update.unknown.clone() {
+            let (media, side, source) = (self.clone(), side(media_update.side), media_update.host);
             tokio::spawn(async move { media.locate(session, side, (host, port), source).await });
         }
     }
@@ -142,7 +142,7 @@ impl Media {
         source: Option<IpAddr>,
     ) {
         // With a port, only address records are queried.
-        let targets = self.resolver.targets(&host, Some(PORT), Some(Transport::Udp), chance::seed()).await;
+        let targets = self.resolver.targets(&host, Some(PORT), Some(Transport::Udp), random::seed()).await;
         match targets {
             Ok(targets) => {
                 let addresses = targets.iter().map(|target| target.address.ip());
@@ -192,7 +192,7 @@ fn events(call: CallRef) -> Events {
             Event::Digit { to, digit } => Input::MediaDigit { to: media_side(to), digit },
             Event::Released(stats) => Input::MediaFreed(Box::new(figures(&stats))),
         };
-        call.tell(CallMessage::Input(Box::new(input)));
+        call.cast(CallMessage::Input(Box::new(input)));
     })
 }
 
@@ -230,7 +230,7 @@ fn ports(wanted: &Wanted) -> SmallVec<[[Port; 2]; 1]> {
 }
 
 /// Converts one side of one stream to a relay update.
-fn update(steer: &MediaUpdate) -> Update {
+fn update(update: &MediaUpdate) -> Update {
     let payload = |p: &::call::effect::Payload| Payload {
         number: p.number,
         forward_as: p.forward_as,
@@ -238,29 +238,29 @@ fn update(steer: &MediaUpdate) -> Update {
         clock_hz: p.clock_rate,
     };
     Update {
-        stream: u8::try_from(steer.stream).unwrap_or(u8::MAX),
-        side: side(steer.side),
-        stage: match steer.stage {
+        stream: u8::try_from(update.stream).unwrap_or(u8::MAX),
+        side: side(update.side),
+        stage: match update.stage {
             effect::Stage::Agreed => Stage::Agreed,
             effect::Stage::Offered { to_new } => Stage::Offered { to_new },
         },
         // A dual-stack socket shows IPv4 as `::ffff:192.0.2.1`.
-        host: steer.host.map(|host| host.to_canonical()),
-        remote: match &steer.unknown {
+        host: update.host.map(|host| host.to_canonical()),
+        remote: match &update.unknown {
             Some(unknown) => Remote::Unknown { host: unknown.host.clone(), port: unknown.port },
-            None => steer.remote.into(),
+            None => update.remote.into(),
         },
-        rtcp: steer.rtcp,
-        rtcp_mux: steer.rtcp_mux,
-        receives: steer.receives,
-        sends: steer.sends,
-        protocol: match steer.protocol {
+        rtcp: update.rtcp,
+        rtcp_mux: update.rtcp_mux,
+        receives: update.receives,
+        sends: update.sends,
+        protocol: match update.protocol {
             sdp::Protocol::Rtp => Protocol::Rtp,
             sdp::Protocol::Srtp => Protocol::Srtp,
             // The relay forwards all other protocols, including those with a handshake, as opaque datagrams.
             sdp::Protocol::Datagrams | sdp::Protocol::DtlsSrtp | sdp::Protocol::Connection => Protocol::Datagrams,
         },
-        protection: match &steer.protection {
+        protection: match &update.protection {
             effect::Protection::Clear => Protection::Clear,
             effect::Protection::Passed => Protection::Passed,
             effect::Protection::Awaited => Protection::Awaited,
@@ -268,10 +268,10 @@ fn update(steer: &MediaUpdate) -> Update {
                 Protection::Keys { ours: ours.clone(), theirs: theirs.clone() }
             }
         },
-        handshake: steer.handshake.clone(),
-        resumes: steer.resumes,
-        progress: steer.progress.clone(),
-        payloads: steer.payloads.iter().map(payload).collect(),
+        handshake: update.handshake.clone(),
+        resumes: update.resumes,
+        progress: update.progress.clone(),
+        payloads: update.payloads.iter().map(payload).collect(),
     }
 }
 

@@ -1,9 +1,8 @@
 //! One node: the supervision tree of ARCHITECTURE.md, built bottom up and stopped top down.
 
 use crate::calls::{self, Calls};
-use crate::chance;
 use crate::clients::Clients;
-use crate::cluster::{self, Cluster, ParcelReceiver, QueryHandler, SipProbe};
+use crate::cluster::{self, Cluster, MessageReceiver, QueryHandler, SipProbe};
 use crate::contexts::Contexts;
 use crate::credit::{self, Credit};
 use crate::data_dir::Claim;
@@ -15,6 +14,7 @@ use crate::error::Error;
 use crate::media::Media;
 use crate::outlet::Outlet;
 use crate::parts::Parts;
+use crate::random;
 use crate::registrations::{self, Contacts, Registrar, Registrations};
 use crate::replication::store::Store;
 use crate::shutdown;
@@ -81,33 +81,33 @@ pub struct Options {
     /// Cluster settings; `None` for a standalone node. The node fills in its SIP addresses and clock.
     pub mesh: Option<mesh::Options>,
     /// The network, storage and random seed that the node uses. Only simulations change them from the default.
-    pub surroundings: Surroundings,
+    pub environment: Environment,
 }
 
 /// The parts of a node's environment that a simulation replaces: SIP network, storage and random seed. The inter-node
 /// network is set in the mesh options.
 #[derive(Clone)]
-pub struct Surroundings {
+pub struct Environment {
     /// The network for SIP datagrams.
     pub net: Arc<dyn transport::net::Net>,
     /// In-memory storage for the tables and outbox, instead of `data_dir`.
-    pub shelves: Option<Shelves>,
+    pub storage: Option<MemoryStorage>,
     /// The random seed for the tables.
     pub seed: Option<u64>,
 }
 
 /// In-memory storage that preserves a simulated node's state while it is down.
 #[derive(Clone, Debug, Default)]
-pub struct Shelves {
+pub struct MemoryStorage {
     /// The storage for the configuration tables.
     pub tables: raft_store::MemoryStore,
     /// The storage for CDRs.
     pub records: cdr_log::MemoryFolder,
 }
 
-impl Default for Surroundings {
+impl Default for Environment {
     fn default() -> Self {
-        Self { net: Arc::new(transport::System), shelves: None, seed: None }
+        Self { net: Arc::new(transport::System), storage: None, seed: None }
     }
 }
 
@@ -122,7 +122,7 @@ pub struct Node {
     options: Options,
     registrations: Registrations,
     events: Arc<DialogEvents>,
-    receiver: Arc<ParcelReceiver>,
+    receiver: Arc<MessageReceiver>,
     #[allow(dead_code, reason = "held as long as the node runs")]
     claim: Claim,
 }
@@ -135,7 +135,7 @@ impl Node {
     /// [`Error`] names the component and the cause.
     pub async fn start(options: Options) -> Result<Self, Error> {
         let claim = Claim::new(&options.data_dir)?;
-        let transports = Transports::bind(options.sip.clone(), &*options.surroundings.net)?;
+        let transports = Transports::bind(options.sip.clone(), &*options.environment.net)?;
         let locals = locals(&transports, &options.media.local);
         let mut media = options.media.clone();
         media.clock = || supervise::now().mono;
@@ -143,7 +143,7 @@ impl Node {
             media.identity = Some(Arc::new(dtls::Identity::generate(std::time::Instant::now())?));
         }
         let relay = relay::Handle::prepare(media)?;
-        let receiver = Arc::new(ParcelReceiver::default());
+        let receiver = Arc::new(MessageReceiver::default());
         let others = Others::open(&options, &locals, &receiver).await?;
         let cdr = cdr_log::Handle::open(cdr_log::Options {
             data_dir: options.data_dir.clone(),
@@ -151,7 +151,7 @@ impl Node {
             site: options.site.clone(),
             alone: options.mesh.is_none(),
             file_every: options.file_every,
-            shelf: options.surroundings.shelves.as_ref().map(|shelves| shelves.records.clone()),
+            memory: options.environment.storage.as_ref().map(|memory| memory.records.clone()),
         })?;
         let contacts = contacts(&options).await?;
         let (parts, registrations, dispatcher) =
@@ -225,18 +225,18 @@ impl Node {
         self.parts.calls.carried()
     }
 
-    /// Stops accepting calls and drains the node for at most `patience`. Calls move to other nodes or, if there are
+    /// Stops accepting calls and drains the node for at most `timeout`. Calls move to other nodes or, if there are
     /// none, are left to end. Returns the number remaining, which [`Node::stop`] then ends.
-    pub fn drain(&self, patience: Duration) -> impl Future<Output = usize> + Send + use<> {
-        shutdown::empty(Arc::clone(&self.parts.calls), self.options.data_dir.clone(), patience)
+    pub fn drain(&self, timeout: Duration) -> impl Future<Output = usize> + Send + use<> {
+        shutdown::empty(Arc::clone(&self.parts.calls), self.options.data_dir.clone(), timeout)
     }
 
-    /// Ends every call with a BYE and a CDR, waits at most `patience` for them, and stops the supervision tree.
-    pub async fn stop(self, patience: Duration) {
+    /// Ends every call with a BYE and a CDR, waits at most `timeout` for them, and stops the supervision tree.
+    pub async fn stop(self, timeout: Duration) {
         self.beside.iter().for_each(JoinHandle::abort);
         self.parts.calls.stopping.store(true, Ordering::Relaxed);
         calls::hangup_all(&self.parts.calls, "shutdown");
-        let deadline = tokio::time::Instant::now() + patience;
+        let deadline = tokio::time::Instant::now() + timeout;
         let is_busy = || !self.parts.calls.directory.is_empty() || self.parts.cdr.deferred_len() > 0;
         while is_busy() && tokio::time::Instant::now() < deadline {
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -261,7 +261,7 @@ impl Node {
 /// Loads the registrations that the node stored before its restart. It reads all of them from disk, so it uses a
 /// blocking thread.
 async fn contacts(options: &Options) -> Result<Contacts, Error> {
-    if options.surroundings.shelves.is_some() {
+    if options.environment.storage.is_some() {
         return Ok(Contacts::default());
     }
     let folder = options.data_dir.join("registrations");
@@ -279,10 +279,10 @@ struct Others {
 impl Others {
     /// Opens the tables and the mesh. This reads every row of the tables, which may take seconds, so it uses a blocking
     /// thread.
-    async fn open(options: &Options, locals: &Locals, receiver: &Arc<ParcelReceiver>) -> Result<Self, Error> {
-        let Surroundings { net, shelves, seed } = &options.surroundings;
-        let storage = match shelves {
-            Some(shelves) => raft_store::Storage::MemoryStore(shelves.tables.clone()),
+    async fn open(options: &Options, locals: &Locals, receiver: &Arc<MessageReceiver>) -> Result<Self, Error> {
+        let Environment { net, storage: memory, seed } = &options.environment;
+        let storage = match memory {
+            Some(memory) => raft_store::Storage::MemoryStore(memory.tables.clone()),
             None => raft_store::Storage::Disk(options.data_dir.join("tables")),
         };
         let mesh = options.mesh.clone().map(|options| Mesh::new(surrounded(options, locals, net))).transpose()?;
@@ -316,10 +316,10 @@ fn surrounded(mut options: mesh::Options, locals: &Locals, net: &Arc<dyn transpo
 }
 
 fn locals(transports: &Transports, networks: &[primitives::ip::Network]) -> Locals {
-    let local = |(transport, bound, told): (sip::Transport, SocketAddr, SocketAddr)| Local {
+    let local = |(transport, bound, advertised): (sip::Transport, SocketAddr, SocketAddr)| Local {
         transport,
         bound,
-        advertised: transports.host(transport, told).into(),
+        advertised: transports.host(transport, advertised).into(),
     };
     let network = |network: &primitives::ip::Network| Cidr::holding(network.address, network.bits);
     Locals {
@@ -340,7 +340,7 @@ fn settle(calls: &Calls) {
         test_calls: Arc::clone(&calls.contexts.test_calls),
         stir: Arc::clone(&calls.effects.repositories.service),
         quality: Arc::clone(&calls.effects.trunks.quality),
-        key_secret: Some(KeySecret::new(chance::with(|random| random.random()))),
+        key_secret: Some(KeySecret::new(random::with(|random| random.random()))),
         clear_keys: media.clear_keys,
         engine_budget: Arc::clone(media.relay.budget()),
         fingerprint: media.relay.identity().map(|identity| identity.fingerprint().to_string().into()),
@@ -380,7 +380,8 @@ fn assemble(
     let listeners = locals.sip.iter().map(|local| (local.transport, local.bound));
     let resolver = Resolver::new(&options.name_servers, listeners);
     let contexts = Arc::new(Contexts::new(tables.clone(), Arc::clone(&locals)));
-    let listeners: Vec<_> = transports.locals().into_iter().flat_map(|(_, bound, told)| [bound, told]).collect();
+    let listeners: Vec<_> =
+        transports.locals().into_iter().flat_map(|(_, bound, advertised)| [bound, advertised]).collect();
     let guard = Arc::new(Guard::new(options.destinations.clone(), &listeners, &options.media));
     let outlet = Arc::new(Outlet {
         guard: Arc::clone(&guard),

@@ -1,7 +1,7 @@
 //! Sends SIP messages through the socket named by their flow, on this node or another.
 
 use crate::cluster::Cluster;
-use crate::counters::{Messages, Way, status};
+use crate::counters::{Messages, TrafficDirection, status};
 use crate::destinations::Guard;
 use crate::transport::{Sender, Sent, Transports};
 use ::call::Locals;
@@ -49,7 +49,7 @@ impl Outlet {
             way = Flow::new(to.transport, own.bound, to.remote);
         }
         match what {
-            Some((method, code)) => self.messages.count(Way::Out, method, code),
+            Some((method, code)) => self.messages.count(TrafficDirection::Out, method, code),
             None => self.messages.count_sent(&bytes),
         }
         self.send_here(bytes, &way, sender)
@@ -66,7 +66,7 @@ impl Outlet {
 
     /// Sends the response to a request that this node is reading from a backlog; see [`Transports::send_batched`].
     pub(crate) fn send_batched(&self, response: Bytes, (method, status): (Method, u16), to: &Flow) {
-        self.messages.count(Way::Out, method, Some(status));
+        self.messages.count(TrafficDirection::Out, method, Some(status));
         if self.guard.permits_sip(to, true, || self.tables.view()) {
             self.transports.send_batched(response, to);
         }

@@ -4,7 +4,7 @@
 //! For cluster-wide limits, an account is a trunk without gateways ([`routing::View::pool`]). A call takes one account
 //! channel however many of the account's parties it involves, since legs within the company use no outside capacity.
 
-use crate::calls::place::CallRef;
+use crate::calls::call_ref::CallRef;
 use crate::calls::slot::CallSlot;
 use crate::effects::{CallEffects, Performed, Purpose};
 use crate::trunks::{Acquired, noted};
@@ -30,7 +30,7 @@ impl CallEffects {
         let Some(pool) = leg.as_origin().account().and_then(|account| view.pool(account)) else {
             return ControlFlow::Continue(purpose);
         };
-        if let (Purpose::Seize { .. }, Target::User(user)) = (&purpose, leg) {
+        if let (Purpose::Egress { .. }, Target::User(user)) = (&purpose, leg) {
             me.slot.took(&phone(user));
         }
         if purpose.is_emergency() || me.slot.holds(&pool.name) > 0 {
@@ -104,14 +104,14 @@ fn account_of<'v>(view: &'v View, name: &str) -> Option<&'v str> {
 #[derive(Clone, Copy)]
 pub(crate) enum Refusal {
     Admit,
-    Seize(u32),
+    Egress(u32),
 }
 
 impl Refusal {
     pub(crate) const fn input(self, why: Refused) -> Input {
         match self {
             Self::Admit => Input::Admitted(Err(why)),
-            Self::Seize(attempt) => Input::Seized { attempt, result: Err(why) },
+            Self::Egress(attempt) => Input::EgressAcquired { attempt, result: Err(why) },
         }
     }
 }

@@ -21,12 +21,12 @@ mod tests;
 mod wire;
 mod work;
 
-use crate::cluster::{Carried, Cluster, Whose};
+use crate::cluster::{Carried, Cluster, ShardOwner};
 use crate::contexts::Contexts;
 use crate::error::Error;
 use crate::outlet::Outlet;
 use crate::supervise::{ActorHandle, Child, Plan, Strategy};
-use crate::{chance, counters};
+use crate::{counters, random};
 use bytes::Bytes;
 pub use contacts::{Address, Contacts, Listed};
 pub(crate) use keepalive::is_answer;
@@ -71,7 +71,7 @@ pub(crate) struct Registrar {
 #[derive(Clone)]
 pub struct Registrations {
     registrar: Arc<Registrar>,
-    doors: Arc<Vec<(ActorHandle<Ask>, Arc<AtomicUsize>)>>,
+    mailboxes: Arc<Vec<(ActorHandle<Ask>, Arc<AtomicUsize>)>>,
     keeper: Arc<Keeper>,
     waiting: Arc<Waiting>,
     connections: Arc<connections::Connections>,
@@ -80,8 +80,8 @@ pub struct Registrations {
 impl Registrations {
     /// Creates the entry point that distributes REGISTERs over the registration supervisors.
     pub(crate) fn new(registrar: Arc<Registrar>) -> Self {
-        let doors = Arc::new((0..SHARDS).map(|_| Default::default()).collect());
-        Self { registrar, doors, keeper: Arc::default(), waiting: Arc::default(), connections: Arc::default() }
+        let mailboxes = Arc::new((0..SHARDS).map(|_| Default::default()).collect());
+        Self { registrar, mailboxes, keeper: Arc::default(), waiting: Arc::default(), connections: Arc::default() }
     }
 
     /// Exempts the users and addresses of the registrations loaded from disk from authentication bans, as if they had
@@ -120,16 +120,18 @@ impl Registrations {
     pub(crate) fn closed(&self, flow: Flow) {
         let cluster = &self.registrar.cluster;
         for aor in self.connections.remove(flow.connection) {
-            match cluster.whose(shard_of(&aor), supervise::now().mono) {
-                Whose::Ours => self.take_closed(aor, cluster.me(), flow.connection),
-                Whose::Of(owner) if cluster.replicated().member(owner).is_some_and(|owner| owner.protocol >= 8) => {
-                    cluster.tell(
+            match cluster.shard_owner(shard_of(&aor), supervise::now().mono) {
+                ShardOwner::Ours => self.take_closed(aor, cluster.me(), flow.connection),
+                ShardOwner::Of(owner)
+                    if cluster.replicated().member(owner).is_some_and(|owner| owner.protocol >= 8) =>
+                {
+                    cluster.cast(
                         owner,
                         Kind::Registration,
                         wire::Message::Closed((&*aor).into(), flow.connection).encode(),
                     );
                 }
-                Whose::Of(_) | Whose::Nobody => {}
+                ShardOwner::Of(_) | ShardOwner::Unavailable => {}
             }
         }
     }
@@ -138,32 +140,32 @@ impl Registrations {
     /// that address's shard.
     pub async fn unregister(&self, aor: &str) -> Option<bool> {
         let shard = shard_of(aor);
-        if self.registrar.cluster.whose(shard, supervise::now().mono) != Whose::Ours {
+        if self.registrar.cluster.shard_owner(shard, supervise::now().mono) != ShardOwner::Ours {
             return None;
         }
         let (reply, had_bindings) = tokio::sync::oneshot::channel();
-        self.doors[usize::from(shard) % SHARDS].0.tell(Ask::Unregister(aor.into(), reply));
+        self.mailboxes[usize::from(shard) % SHARDS].0.cast(Ask::Unregister(aor.into(), reply));
         had_bindings.await.ok()
     }
 
     fn take_closed(&self, aor: Arc<str>, edge: NodeId, connection: u64) {
-        if self.registrar.cluster.whose(shard_of(&aor), supervise::now().mono) == Whose::Ours {
-            self.doors[usize::from(shard_of(&aor)) % SHARDS].0.tell(Ask::Closed(aor, edge, connection));
+        if self.registrar.cluster.shard_owner(shard_of(&aor), supervise::now().mono) == ShardOwner::Ours {
+            self.mailboxes[usize::from(shard_of(&aor)) % SHARDS].0.cast(Ask::Closed(aor, edge, connection));
         }
     }
 
     /// Routes a REGISTER to the node that serves its AoR.
     fn place(&self, pending: Pending) {
         let cluster = &self.registrar.cluster;
-        match cluster.whose(shard_of(&pending.aor), supervise::now().mono) {
-            Whose::Ours => self.take(pending.aor, pending.request, pending.flow),
-            Whose::Of(owner) => {
+        match cluster.shard_owner(shard_of(&pending.aor), supervise::now().mono) {
+            ShardOwner::Ours => self.take(pending.aor, pending.request, pending.flow),
+            ShardOwner::Of(owner) => {
                 let flow = placed::absolute(cluster, pending.flow);
                 let carried = Carried { bytes: pending.request.bytes().clone(), flow, tried: vec![cluster.me()] };
-                let is_told = cluster.tell(owner, Kind::Registration, wire::Message::Register(carried).encode());
-                self.keep(Pending { with: is_told.then_some(owner), flow, ..pending });
+                let is_sent = cluster.cast(owner, Kind::Registration, wire::Message::Register(carried).encode());
+                self.keep(Pending { with: is_sent.then_some(owner), flow, ..pending });
             }
-            Whose::Nobody => self.keep(Pending { with: None, ..pending }),
+            ShardOwner::Unavailable => self.keep(Pending { with: None, ..pending }),
         }
     }
 
@@ -182,14 +184,14 @@ impl Registrations {
     /// Handles a REGISTER for an AoR that this node serves. If its supervisor's queue is full, the request is dropped
     /// and counted, and the phone retransmits.
     fn take(&self, aor: Arc<str>, request: Message, flow: Flow) {
-        let (door, waiting) = &self.doors[usize::from(shard_of(&aor)) % SHARDS];
+        let (mailbox, waiting) = &self.mailboxes[usize::from(shard_of(&aor)) % SHARDS];
         if waiting.fetch_add(1, Ordering::Relaxed) >= WAITING {
             waiting.fetch_sub(1, Ordering::Relaxed);
             metrics::counter!("tandem_queue_full_total", "queue" => "registrations").increment(1);
             return;
         }
         let permit = shard::Permit(Arc::clone(waiting));
-        door.tell(Ask::Register(Box::new(shard::Registering { aor, request, flow, permit })));
+        mailbox.cast(Ask::Register(Box::new(shard::Registering { aor, request, flow, permit })));
     }
 
     /// Handles a REGISTER while no node may serve its AoR. A rejected phone waits a minute or more, so over UDP we do
@@ -199,7 +201,7 @@ impl Registrations {
         if !flow.transport.is_reliable() {
             return;
         }
-        let tag = format!("s{:x}", chance::seed());
+        let tag = format!("s{:x}", random::seed());
         let response = Builder::response(request, 503, None, &tag).header(Name::RetryAfter, 5).finish();
         self.registrar.outlet.send_back(response, request, flow);
     }
@@ -253,9 +255,9 @@ impl Registrations {
     fn carried(&self, carried: Carried) -> bool {
         let Ok(request) = Message::parse(carried.bytes) else { return false };
         let Some(aor) = reader::aor(&self.registrar, &request) else { return false };
-        match self.registrar.cluster.whose(shard_of(&aor), supervise::now().mono) {
-            Whose::Ours => self.take(aor, request, carried.flow),
-            Whose::Of(_) | Whose::Nobody => {
+        match self.registrar.cluster.shard_owner(shard_of(&aor), supervise::now().mono) {
+            ShardOwner::Ours => self.take(aor, request, carried.flow),
+            ShardOwner::Of(_) | ShardOwner::Unavailable => {
                 let at = supervise::now().mono;
                 self.keep(Pending { aor, request, flow: carried.flow, at, with: None, is_carried: true });
             }
@@ -267,7 +269,7 @@ impl Registrations {
     pub(crate) fn follow(&self) {
         self.keeper.follow(&self.registrar);
         let now = supervise::now().mono;
-        let [due, late] = self.waiting.sort(now, |shard| self.registrar.cluster.whose(shard, now));
+        let [due, late] = self.waiting.sort(now, |shard| self.registrar.cluster.shard_owner(shard, now));
         due.into_iter().for_each(|pending| self.place(pending));
         late.iter().for_each(|pending| self.not_now(&pending.request, &pending.flow));
     }
@@ -279,7 +281,7 @@ pub(crate) fn plan(registrations: &Registrations) -> Plan {
         let shared = registrations.clone();
         Child::new("registrations", move |up| {
             let shared = shared.clone();
-            async move { shard::spawn(shared.registrar, shared.doors[index].0.clone(), index, up).await }
+            async move { shard::spawn(shared.registrar, shared.mailboxes[index].0.clone(), index, up).await }
         })
     });
     let registrar = Arc::clone(&registrations.registrar);

@@ -11,7 +11,7 @@ mod stream;
 pub(crate) mod wire;
 
 use crate::calls::Calls;
-use crate::calls::place::CallRef;
+use crate::calls::call_ref::CallRef;
 use crate::calls::slot::CallSlot;
 use ::call::CallId;
 use ::call::effect::Point;
@@ -23,7 +23,7 @@ use placement::NodeId;
 use primitives::clock::{Instant, Now};
 use releases::Releases;
 pub(crate) use replica::Replica;
-use replica::{Wants, Written, is_awaited};
+use replica::{PendingSync, Written, is_awaited};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -52,7 +52,7 @@ pub(crate) struct Replication {
     beginning: Mutex<()>,
     backups: ArcSwap<Backups>,
     /// This node's incarnation (membership period) when it received the checkpoints that it holds for other nodes.
-    life: Mutex<u64>,
+    incarnation: Mutex<u64>,
     /// The partition of the call directory that the periodic replication scan visits next.
     next: AtomicUsize,
     /// The number of unreplicated calls in each partition of the call directory.
@@ -71,7 +71,7 @@ impl Replication {
             streams: ArcSwap::default(),
             beginning: Mutex::default(),
             backups: ArcSwap::default(),
-            life: Mutex::default(),
+            incarnation: Mutex::default(),
             next: AtomicUsize::new(0),
             unprotected: Mutex::default(),
         }
@@ -98,7 +98,7 @@ impl Replication {
         &self,
         here: &Arc<Calls>,
         id: CallId,
-        (slot, whose): (&CallSlot, Option<CallRef>),
+        (slot, waiter): (&CallSlot, Option<CallRef>),
         (bytes, point): (Option<Bytes>, Point),
         now: Now,
     ) {
@@ -107,15 +107,15 @@ impl Replication {
         }
         let backup = self.backup(id);
         let to = backup.map(|backup| (backup.node, here.cluster.incarnation()));
-        let until = now.mono + backup.map_or(Duration::ZERO, |backup| backup.patience);
+        let until = now.mono + backup.map_or(Duration::ZERO, |backup| backup.timeout);
         let again =
-            (whose.as_ref().filter(|_| backup.is_some_and(|backup| backup.second.is_some())).cloned(), bytes.clone());
+            (waiter.as_ref().filter(|_| backup.is_some_and(|backup| backup.second.is_some())).cloned(), bytes.clone());
         let put = |Written { number, former, is_known }| {
             let Some(backup) = backup else { return };
             let is_known = point == Point::C3 && backup.acknowledges && is_known;
             let what = Sent::at(point, is_known, (number, now.mono, bytes));
             let urgency = if is_awaited(point) { Urgency::Awaited } else { Urgency::Gathered };
-            self.put(here, backup.node, id, Item { whose, what, since: now.mono, urgency });
+            self.put(here, backup.node, id, Item { waiter, what, since: now.mono, urgency });
             self.forget_at(here, id, former.filter(|former| Some(*former) != backup.second));
         };
         let number = slot.replica(|replica| replica.write(to, point, until, put));
@@ -132,7 +132,7 @@ impl Replication {
         &self,
         here: &Arc<Calls>,
         id: CallId,
-        (slot, whose): (&CallSlot, Option<&CallRef>),
+        (slot, waiter): (&CallSlot, Option<&CallRef>),
         backup: Backup,
         (number, written, bytes): State,
         urgency: Urgency,
@@ -141,8 +141,8 @@ impl Replication {
             self.forget_at(here, id, former);
             if let Some(second) = backup.second {
                 let what = Sent::Second { first: backup.node, number, written, bytes };
-                let (whose, since) = (whose.cloned(), supervise::now().mono);
-                self.put(here, second, id, Item { whose, what, since, urgency });
+                let (waiter, since) = (waiter.cloned(), supervise::now().mono);
+                self.put(here, second, id, Item { waiter, what, since, urgency });
             }
         };
         slot.replica(|replica| replica.send_second(backup.second, number, put));
@@ -152,7 +152,7 @@ impl Replication {
     fn forget_at(&self, here: &Arc<Calls>, id: CallId, node: Option<NodeId>) {
         let Some(node) = node else { return };
         let (since, ticket) = (supervise::now().mono, self.releases.expect(here, id, node));
-        let item = Item { whose: None, what: Sent::Forget(ticket), since, urgency: Urgency::Gathered };
+        let item = Item { waiter: None, what: Sent::Forget(ticket), since, urgency: Urgency::Gathered };
         self.put(here, node, id, item);
     }
 
@@ -177,7 +177,7 @@ impl Replication {
         let put = |Written { number, .. }| {
             if let Some(Backup { node, .. }) = backup {
                 let what = Sent::State { number, written: entry.written, bytes: Some(entry.state()) };
-                self.put(here, node, id, Item { whose: None, what, since: now, urgency: Urgency::Awaited });
+                self.put(here, node, id, Item { waiter: None, what, since: now, urgency: Urgency::Awaited });
             }
         };
         slot.replica(|replica| replica.write(to, Point::C4, now, put));
@@ -188,7 +188,7 @@ impl Replication {
     pub(crate) fn follow(&self, here: &Arc<Calls>) {
         let Some(mesh) = here.cluster.mesh() else { return };
         let (now, incarnation) = (supervise::now().mono, here.cluster.incarnation());
-        if std::mem::replace(&mut *self.life.lock(), incarnation) != incarnation {
+        if std::mem::replace(&mut *self.incarnation.lock(), incarnation) != incarnation {
             self.kept.clear();
         }
         let peers = mesh.peers();
@@ -223,29 +223,31 @@ impl Replication {
     /// Sends a call's standby any missing state. Returns whether the call is already replicated.
     fn look_at(&self, here: &Arc<Calls>, now: Instant, id: CallId, call: &CallRef) -> bool {
         let slot = &call.slot;
-        if slot.is_of_former_life(here.cluster.incarnation()) {
+        if slot.is_of_former_incarnation(here.cluster.incarnation()) {
             // Do not replicate the call until its owner is known.
             here.takeover.reclaim.wake();
             return false;
         }
         // Any previous standby is gone too, or carries no calls.
-        let Some(backup) = self.backup(id) else { return slot.replica(|replica| replica.newest()) == Wants::Nothing };
+        let Some(backup) = self.backup(id) else {
+            return slot.replica(|replica| replica.newest()) == PendingSync::Nothing;
+        };
         self.look_at_second(here, now, id, call, backup);
         let node = backup.node;
         let (wants, urgency) = slot.replica(|replica| (replica.wants(node), replica.urgency()));
         match wants {
-            Wants::Nothing => true,
-            Wants::Alive => {
+            PendingSync::Nothing => true,
+            PendingSync::Alive => {
                 slot.let_go(now);
-                let whose = Some(call.clone());
-                self.put(here, node, id, Item { whose, what: Sent::Alive, since: now, urgency });
+                let waiter = Some(call.clone());
+                self.put(here, node, id, Item { waiter, what: Sent::Alive, since: now, urgency });
                 true
             }
-            Wants::State(number) => {
+            PendingSync::State(number) => {
                 let Some((bytes, written)) = slot.checkpoint(supervise::now()) else { return true };
                 let put = |former: Option<NodeId>| {
                     let what = Sent::State { number, written, bytes: Some(bytes) };
-                    self.put(here, node, id, Item { whose: Some(call.clone()), what, since: now, urgency });
+                    self.put(here, node, id, Item { waiter: Some(call.clone()), what, since: now, urgency });
                     self.forget_at(here, id, former.filter(|former| Some(*former) != backup.second));
                 };
                 slot.replica(|replica| replica.send(node, here.cluster.incarnation(), number, put));
@@ -257,15 +259,15 @@ impl Replication {
     /// Sends a call's second standby any missing state.
     fn look_at_second(&self, here: &Arc<Calls>, now: Instant, id: CallId, call: &CallRef, backup: Backup) {
         let slot = &call.slot;
-        let Wants::State(number) = slot.replica(|replica| replica.newest()) else { return };
+        let PendingSync::State(number) = slot.replica(|replica| replica.newest()) else { return };
         match backup.second {
             None => {
                 let put = |former| self.forget_at(here, id, former);
                 slot.replica(|replica| replica.send_second(None, number, put));
             }
             Some(second) if slot.replica(|replica| replica.has_second(second)) => {
-                let (whose, urgency) = (Some(call.clone()), Urgency::Gathered);
-                self.put(here, second, id, Item { whose, what: Sent::Alive, since: now, urgency });
+                let (waiter, urgency) = (Some(call.clone()), Urgency::Gathered);
+                self.put(here, second, id, Item { waiter, what: Sent::Alive, since: now, urgency });
             }
             Some(_) => {
                 if let Some((bytes, written)) = slot.checkpoint(supervise::now()) {

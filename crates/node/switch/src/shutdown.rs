@@ -25,21 +25,21 @@ const AGAIN: Duration = Duration::from_secs(1);
 /// problems are brief.
 const SURE: u32 = 10;
 
-/// Drains the node for shutdown, for at most `patience`: hands its calls over, then waits for other nodes' calls that
+/// Drains the node for shutdown, for at most `timeout`: hands its calls over, then waits for other nodes' calls that
 /// are moving or being set up through its sockets. Returns the number of calls left on this node.
-pub(crate) async fn empty(here: Arc<Calls>, data_dir: PathBuf, patience: Duration) -> usize {
+pub(crate) async fn empty(here: Arc<Calls>, data_dir: PathBuf, timeout: Duration) -> usize {
     here.stopping.store(true, Ordering::Relaxed);
-    if patience.is_zero() {
+    if timeout.is_zero() {
         return here.carried();
     }
     let began = Instant::now();
-    let deadline = began + patience;
+    let deadline = began + timeout;
     if here.carried() > 0 {
         hand_over(&here, &data_dir, deadline).await;
     }
     while Instant::now() < deadline && dependents::ask(&here).await.0.in_progress > 0 {
         // On a busy node some call is always ringing. Refusing new ones lets the last of them finish in time.
-        here.closing.store(began.elapsed() >= patience / 2, Ordering::Relaxed);
+        here.closing.store(began.elapsed() >= timeout / 2, Ordering::Relaxed);
         sleep(ASK).await;
     }
     here.carried()

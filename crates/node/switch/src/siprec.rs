@@ -1,7 +1,7 @@
 //! Executes the requests of a call's recording session (SIPREC): finds the recorder, and forks the audio to it.
 
+use crate::calls::call_ref::CallRef;
 use crate::calls::message::CallMessage;
-use crate::calls::place::CallRef;
 use crate::effects::{CallEffects, Performed};
 use crate::hops;
 use ::call::Input;
@@ -55,7 +55,7 @@ impl CallEffects {
         let effects = Arc::clone(self);
         tokio::spawn(async move {
             let hops = effects.trunks.locate(&trunk, &gateways, seed).await.unwrap_or_default();
-            me.tell(CallMessage::Input(Box::new(Input::Siprec(Box::new(Reply::Located(hops.into_vec()))))));
+            me.cast(CallMessage::Input(Box::new(Input::Siprec(Box::new(Reply::Located(hops.into_vec()))))));
         });
         None
     }

@@ -3,10 +3,10 @@
 //! The connection is opened while the attempt acquires its channel, so an unreachable service fails over like an
 //! unreachable trunk. It then waits here until the call is answered.
 
+use crate::calls::call_ref::CallRef;
 use crate::calls::message::CallMessage;
-use crate::calls::place::CallRef;
-use crate::chance;
 use crate::media::{Media, side};
+use crate::random;
 use ::call::effect::{MediaSide, StreamRequest, StreamStart};
 use ::call::input::StreamEnd;
 use ::call::{CallId, Input};
@@ -57,7 +57,7 @@ impl Streams {
     /// Opens the connection for an attempt, and returns whether that succeeded.
     pub(crate) async fn connect(self: &Arc<Self>, me: &CallRef, attempt: u32, name: &str) -> bool {
         let Some(stream) = self.row(name) else { return false };
-        let connected = self.client.connect(&stream, chance::seed()).await;
+        let connected = self.client.connect(&stream, random::seed()).await;
         let warn = |error: &_| tracing::warn!(stream = name, %error, "stream: failed to connect; the call fails over");
         let Ok(connection) = connected.inspect_err(warn) else { return false };
         let (this, actor, key) = (Arc::clone(self), me.actor.clone(), (me.actor.get_id(), attempt));
@@ -134,7 +134,7 @@ impl Streams {
 }
 
 fn report(me: &CallRef, attempt: u32, end: StreamEnd) {
-    me.tell(CallMessage::Input(Box::new(Input::Stream { attempt, end })));
+    me.cast(CallMessage::Input(Box::new(Input::Stream { attempt, end })));
 }
 
 fn identity(id: CallId, stream: &Stream, start: &StreamStart) -> Identity {

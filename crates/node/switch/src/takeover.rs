@@ -6,17 +6,17 @@
 
 mod claim;
 mod drain;
-mod heirs;
 pub(crate) mod reclaim;
 mod records;
-mod second_copies;
+mod secondary_replicas;
+mod successors;
 
 use crate::calls::Calls;
-use crate::calls::place::Place;
+use crate::calls::call_ref::DirectoryEntry;
 use crate::calls::slot::CallSlot;
 use crate::credit::settling;
 use crate::replication::store::Entry;
-use crate::replication::wire::{Kept, Known, Life, Located, Message, Piece};
+use crate::replication::wire::{Kept, Known, Located, Message, NodeIncarnation, Piece};
 use ::call::CallId;
 use ::call::effect::Moved;
 use claim::Claims;
@@ -33,7 +33,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The timeout for a takeover request or query to another node.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 /// The most attempts to notify the other nodes that a party has hung up a call on this node.
 const OVER_TRIES: usize = 15;
 /// How long after its last message a node stops counting as up. Used to estimate when a failed node last served its
@@ -56,22 +56,22 @@ impl Takeover {
     /// still do so. Retries for a while if any node is unreachable; after that the parties must end the call there
     /// themselves. With `has_left`, the call is no longer here, and a copy that this node has taken over again since is
     /// ended too.
-    pub(crate) fn say_over(&self, here: &Arc<Calls>, id: CallId, has_left: bool) {
+    pub(crate) fn announce_hangup(&self, here: &Arc<Calls>, id: CallId, has_left: bool) {
         let here = Arc::clone(here);
         tokio::spawn(async move {
-            let said = Message::Over { calls: vec![id] }.encode();
-            let (me, mut told) = (here.cluster.me(), BTreeSet::new());
+            let message = Message::Over { calls: vec![id] }.encode();
+            let (me, mut reported) = (here.cluster.me(), BTreeSet::new());
             for _ in 0..OVER_TRIES {
                 let not = if has_left { here.takeover.claims.end(&here, &[id]) } else { Vec::new() };
                 let replicated = here.cluster.replicated();
                 let others = replicated.members().values().filter(|member| member.id != me && !member.witness);
                 let (mut all, others) = (not.is_empty(), others.map(|member| member.id).collect::<Vec<_>>());
                 for node in others {
-                    if !told.contains(&node) {
-                        let answer = here.cluster.ask(node, Kind::Checkpoint, said.clone(), PATIENCE).await;
+                    if !reported.contains(&node) {
+                        let answer = here.cluster.ask(node, Kind::Checkpoint, message.clone(), TIMEOUT).await;
                         let kept = answer.as_deref().and_then(Kept::decode);
                         if kept.is_some_and(|kept| kept.not.is_empty()) {
-                            told.insert(node);
+                            reported.insert(node);
                         } else {
                             all = false;
                         }
@@ -80,7 +80,7 @@ impl Takeover {
                 if all {
                     return;
                 }
-                tokio::time::sleep(PATIENCE).await;
+                tokio::time::sleep(TIMEOUT).await;
             }
         });
     }
@@ -100,7 +100,7 @@ impl Takeover {
 
     /// Records the outcome of moving one leg of a taken-over call.
     pub(crate) fn moved(&self, slot: &CallSlot, now: Instant, remote: SocketAddr, outcome: Moved) {
-        self.claims.said(now, remote, outcome);
+        self.claims.on_response(now, remote, outcome);
         match outcome {
             Moved::Answered => {
                 if let Some(took) = slot.replica(|replica| replica.moved(now)) {
@@ -121,17 +121,19 @@ impl Takeover {
     /// Handles a replication or takeover message from another node. Returns `false` if it cannot be decoded.
     pub(crate) fn receive(&self, here: &Arc<Calls>, from: NodeId, body: &[u8], reply: Option<Reply>) -> bool {
         let Some(message) = Message::decode(body) else { return false };
-        let is_over = |life: Life| life.is_over(&here.cluster.replicated());
+        let is_over = |incarnation: NodeIncarnation| incarnation.is_over(&here.cluster.replicated());
         let answer = match message {
-            Message::Keep { life, pieces } if life.node == from && !is_over(life) => {
-                Kept { not: here.replication.kept.take(supervise::now().mono, life, pieces) }.encode()
+            Message::Keep { incarnation, pieces } if incarnation.node == from && !is_over(incarnation) => {
+                Kept { not: here.replication.kept.take(supervise::now().mono, incarnation, pieces) }.encode()
             }
-            Message::Inherit { life, pieces } if is_over(life) => self.inherit(here, life, pieces, false).encode(),
-            Message::Hand { life, pieces } if life.node == from && !is_over(life) => {
-                self.inherit(here, life, pieces, false).encode()
+            Message::Inherit { incarnation, pieces } if is_over(incarnation) => {
+                self.inherit(here, incarnation, pieces, false).encode()
             }
-            Message::Substitute { life, pieces } if (life.node == from) != is_over(life) => {
-                self.inherit(here, life, pieces, true).encode()
+            Message::Hand { incarnation, pieces } if incarnation.node == from && !is_over(incarnation) => {
+                self.inherit(here, incarnation, pieces, false).encode()
+            }
+            Message::Substitute { incarnation, pieces } if (incarnation.node == from) != is_over(incarnation) => {
+                self.inherit(here, incarnation, pieces, true).encode()
             }
             Message::Keep { pieces, .. }
             | Message::Inherit { pieces, .. }
@@ -140,16 +142,16 @@ impl Takeover {
                 Kept { not: pieces.into_iter().map(|piece| piece.call).collect() }.encode()
             }
             Message::Over { calls } => Kept { not: self.claims.end(here, &calls) }.encode(),
-            Message::Ask { life, calls } => {
-                let (mut known, replicated) = (self.known(here, life, &calls), here.cluster.replicated());
+            Message::Ask { incarnation, calls } => {
+                let (mut known, replicated) = (self.known(here, incarnation, &calls), here.cluster.replicated());
                 known
                     .undecided
-                    .extend(calls.iter().copied().filter(|call| here.effects.records.is_in_limbo(&replicated, *call)));
+                    .extend(calls.iter().copied().filter(|call| here.effects.records.is_undecided(&replicated, *call)));
                 known.owes = calls.is_empty() && settling::owes(here);
                 known.encode()
             }
-            Message::Locate { life, calls } => {
-                Located(calls.into_iter().map(|call| reclaim::holding(here, life, call)).collect()).encode()
+            Message::Locate { incarnation, calls } => {
+                Located(calls.into_iter().map(|call| reclaim::holding(here, incarnation, call)).collect()).encode()
             }
         };
         if let Some(reply) = reply {
@@ -158,10 +160,16 @@ impl Takeover {
         true
     }
 
-    fn inherit(&self, here: &Arc<Calls>, life: Life, pieces: Vec<Piece>, is_substitute: bool) -> Kept {
+    fn inherit(
+        &self,
+        here: &Arc<Calls>,
+        incarnation: NodeIncarnation,
+        pieces: Vec<Piece>,
+        is_substitute: bool,
+    ) -> Kept {
         let now = supervise::now().mono;
         let entries = pieces.into_iter().filter_map(|piece| Some((piece.call, Entry::read(piece.what, now)?)));
-        Kept { not: self.claims.inherit(here, life, entries.collect(), is_substitute) }
+        Kept { not: self.claims.inherit(here, incarnation, entries.collect(), is_substitute) }
     }
 
     /// Whether a call may be about to be taken over, here or from here: it is queued for takeover, or its checkpoint is
@@ -178,7 +186,7 @@ impl Takeover {
         self.claims.has(call) || goes_on() || here.effects.records.has_retaken(call)
     }
 
-    fn known(&self, here: &Calls, asker: Life, calls: &[CallId]) -> Known {
+    fn known(&self, here: &Calls, asker: NodeIncarnation, calls: &[CallId]) -> Known {
         let mut known = Known::default();
         let records = &here.effects.records;
         // An ended call lingers here for a while, even if its CDRs were left to another node.
@@ -225,7 +233,7 @@ impl Takeover {
 
 /// Finds a call that this node carries and has not handed over. Calls from before this node was fenced (excluded from
 /// the cluster) are not returned, because their owner is still undecided ([`reclaim`]).
-fn carried(here: &Calls, call: CallId) -> Option<Place> {
-    let is_of_now = |slot: &CallSlot| !slot.is_of_former_life(here.cluster.incarnation());
+fn carried(here: &Calls, call: CallId) -> Option<DirectoryEntry> {
+    let is_of_now = |slot: &CallSlot| !slot.is_of_former_incarnation(here.cluster.incarnation());
     here.directory.find(call).filter(|place| !place.slot().has_left() && is_of_now(place.slot()))
 }

@@ -62,7 +62,7 @@ pub(crate) struct Gate {
     pub(crate) gateways: Mutex<GatewaySet>,
     pub(crate) troubles: Mutex<Troubles>,
     pub(crate) figures: Figures,
-    pub(crate) door: ActorHandle<Ask>,
+    pub(crate) mailbox: ActorHandle<Ask>,
     /// Since when we have been registered with the carrier, if we are.
     pub(crate) registered: Mutex<Option<Instant>>,
     /// The carrier's service route for calls, as a Route header value.
@@ -99,7 +99,7 @@ pub struct Trunks {
     prober: Prober,
     /// Trunk quality statistics, aggregated over all nodes.
     pub quality: Arc<Quality>,
-    told: measuring::Told,
+    last_report: measuring::LastReport,
     /// How the calls of each customer have ended their setup.
     pub customers: Customers,
 }
@@ -157,7 +157,7 @@ impl Trunks {
             kept,
             prober: Prober { clients, resolver },
             quality: Arc::default(),
-            told: measuring::Told::default(),
+            last_report: measuring::LastReport::default(),
             customers: Customers::default(),
         }
     }
@@ -183,7 +183,7 @@ impl Trunks {
             gateways: Mutex::new(GatewaySet::default()),
             troubles: Mutex::default(),
             figures: Figures::default(),
-            door: ActorHandle::default(),
+            mailbox: ActorHandle::default(),
             registered: Mutex::new(None),
             way: Mutex::new(None),
             followed: Followed::default(),
@@ -273,7 +273,7 @@ impl Trunks {
         drop(gateways);
         gate.troubles.lock().note(&address, Trouble::of_call(outcome));
         if moved {
-            gate.door.tell(Ask::Look);
+            gate.mailbox.cast(Ask::Look);
         }
     }
 
@@ -304,7 +304,7 @@ impl Trunks {
     /// Stops every trunk's actor while it is still possible to unregister from the carriers.
     pub(crate) async fn leave(&self) {
         let mut leaving = JoinSet::new();
-        for actor in self.gates.load().values().filter_map(|gate| gate.door.actor()) {
+        for actor in self.gates.load().values().filter_map(|gate| gate.mailbox.actor()) {
             leaving.spawn(async move { actor.stop_and_wait(Some("shutdown".to_owned()), Some(LEAVE)).await });
         }
         leaving.join_all().await;

@@ -8,7 +8,7 @@ use crate::calls::Calls;
 use crate::shutdown;
 use crate::trunks::reach::{MAX_TARGETS, Target};
 use ::trunk::reach::Report;
-use ::trunk::uplink::{CHECK_TIMEOUT, Check, Finding, Stake, Uplink};
+use ::trunk::uplink::{CHECK_TIMEOUT, Check, Finding, LossImpact, Uplink};
 use parking_lot::Mutex;
 use placement::NodeId;
 use schema::Transport;
@@ -67,8 +67,8 @@ impl Monitor<'_> {
             if self.has_heard() {
                 self.update(|uplink| uplink.handle_heard(supervise::now().mono));
             }
-            let stake = self.stake();
-            let check = self.observed.lock().uplink.poll_check(supervise::now().mono, stake);
+            let impact = self.impact();
+            let check = self.observed.lock().uplink.poll_check(supervise::now().mono, impact);
             if let Some(check) = check {
                 let finding = self.check(check).await;
                 let result = match finding {
@@ -84,9 +84,9 @@ impl Monitor<'_> {
 
     fn update(&self, change: impl FnOnce(&mut Uplink)) {
         let uplink = &mut self.observed.lock().uplink;
-        let (was_lost, was_deaf) = (uplink.is_lost(), uplink.is_deaf());
+        let (was_lost, was_unreachable) = (uplink.is_lost(), uplink.is_unreachable());
         change(uplink);
-        if (was_lost, was_deaf) != (uplink.is_lost(), uplink.is_deaf()) {
+        if (was_lost, was_unreachable) != (uplink.is_lost(), uplink.is_unreachable()) {
             metrics::gauge!("tandem_uplink_lost").set(f64::from(u8::from(uplink.is_lost())));
             self.here.cluster.reach.changed.notify_one();
         }
@@ -115,21 +115,22 @@ impl Monitor<'_> {
     /// The other nodes in service that can probe SIP peers on this node's behalf.
     fn others(&self) -> Vec<NodeId> {
         let cluster = &self.here.cluster;
-        let is_fit = |node: &NodeId| *node != cluster.me() && cluster.reach.says(*node, |report| !report.is_lost);
+        let is_fit =
+            |node: &NodeId| *node != cluster.me() && cluster.reach.report_matches(*node, |report| !report.is_lost);
         cluster.in_service().into_iter().filter(is_fit).collect()
     }
 
-    fn stake(&self) -> Stake {
+    fn impact(&self) -> LossImpact {
         let (cluster, others) = (&self.here.cluster, self.others());
-        let has_calls = |node: NodeId| cluster.reach.says(node, |report| report.has_calls);
+        let has_calls = |node: NodeId| cluster.reach.report_matches(node, |report| report.has_calls);
         if others.is_empty() {
-            Stake::Nothing
+            LossImpact::Nothing
         } else if has_calls(cluster.me()) || cluster.reach.reports().is_shut_out(cluster.me(), &others) {
-            Stake::Calls
+            LossImpact::Calls
         } else if others.into_iter().any(has_calls) {
-            Stake::Standby
+            LossImpact::Standby
         } else {
-            Stake::Nothing
+            LossImpact::Nothing
         }
     }
 
@@ -185,13 +186,18 @@ async fn report(here: &Calls, observed: &Mutex<Observed>) {
     let mut sent: Option<(primitives::clock::Instant, Report)> = None;
     loop {
         let (now, view) = (supervise::now().mono, trunks.view());
-        let (is_lost, is_deaf, quiet, recent) = {
+        let (is_lost, is_unreachable, quiet, recent) = {
             let observed = observed.lock();
-            (observed.uplink.is_lost(), observed.uplink.is_deaf(), observed.uplink.quiet(now), observed.recent.clone())
+            (
+                observed.uplink.is_lost(),
+                observed.uplink.is_unreachable(),
+                observed.uplink.quiet(now),
+                observed.recent.clone(),
+            )
         };
         let report = Report {
             is_lost,
-            is_deaf,
+            is_unreachable,
             quiet_ms: u32::try_from(quiet.as_millis()).unwrap_or(u32::MAX),
             has_calls: here.directory.some(1).len() == 1,
             has_guests: reach

@@ -4,9 +4,9 @@
 mod documented;
 mod examples;
 mod manual;
-mod mistyped;
+mod usage_error;
 
-pub(crate) use mistyped::tell;
+pub(crate) use usage_error::report;
 
 use crate::{demo, load_command, node_command};
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};

@@ -136,7 +136,7 @@ impl Config {
     /// # Errors
     /// Returns all errors in its sections, or the first syntax error if it is not valid TOML.
     pub(crate) fn parse(path: &Path, text: &str) -> Result<Self, Problem> {
-        let told = |(at, what): (usize, String)| Problem {
+        let describe = |(at, what): (usize, String)| Problem {
             path: path.to_owned(),
             line: Some(line_of(text, at)),
             what,
@@ -144,7 +144,7 @@ impl Config {
         };
         let (tables, errors) = DeTable::parse_recoverable(text);
         if let Some(slip) = slips(text, &errors).into_iter().next() {
-            return Err(told((slip.at, format!("{}; {}", slip.what, slip.mend))));
+            return Err(describe((slip.at, format!("{}; {}", slip.what, slip.hint))));
         }
         let mut reader = Reader::new(tables.get_ref());
         let node = reader.need::<Node>("node", "`name`, `site` and `data_dir`");
@@ -174,7 +174,7 @@ impl Config {
             recording.check(),
         ];
         let of_key = |(key, what): (&'static str, String)| Problem::of_key(path, text, key, &what);
-        let mut problems: Vec<Problem> = reader.finish().into_iter().map(told).collect();
+        let mut problems: Vec<Problem> = reader.finish().into_iter().map(describe).collect();
         problems.extend(checks.into_iter().filter_map(Result::err).map(of_key));
         if let Some(node) = node.filter(|_| problems.is_empty()) {
             let (sip, media) = (sip.unwrap_or_default(), media.unwrap_or_else(Media::none));
@@ -186,9 +186,9 @@ impl Config {
                 return Ok(config);
             }
         }
-        let unsaid =
+        let undocumented =
             || Problem { path: path.to_owned(), line: None, what: "it cannot be read".into(), more: Vec::new() };
-        Err(Problem::first(problems).unwrap_or_else(unsaid))
+        Err(Problem::first(problems).unwrap_or_else(undocumented))
     }
 
     /// Rejects `witness` on a standalone node, where it has no effect: the node would accept calls that it cannot
@@ -219,8 +219,8 @@ impl Config {
         let wss = if has_certificate { 0 } else { self.sip.wss.len() };
         let closed = [("tls", self.sip.tls.bare().len()), ("wss", wss)].into_iter().filter(|(_, count)| *count > 0);
         let line = |(name, count)| {
-            let mend = "write [sip.tls] with `cert` and `key`";
-            format!("[sip] {name}: there is no certificate, so {count} address(es) stay closed; {mend}")
+            let hint = "write [sip.tls] with `cert` and `key`";
+            format!("[sip] {name}: there is no certificate, so {count} address(es) stay closed; {hint}")
         };
         closed.map(line).collect()
     }

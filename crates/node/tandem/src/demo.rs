@@ -7,16 +7,16 @@ mod partners;
 mod promises;
 mod records;
 mod scene;
+mod signals;
 mod stage;
-mod told;
 mod view;
 
 use clap::Args;
-use cli::output::say;
+use cli::output::print_line;
 use network::Network;
 use partners::Partners;
 use promises::{Facts, Promise};
-use scene::{Death, Scene};
+use scene::{Scene, SiteFailure};
 use stage::Stage;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -50,10 +50,10 @@ const FRAME: Duration = Duration::from_millis(500);
 /// # Errors
 /// Fails if a node fails to start, for example because a port is in use.
 pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
-    told::listen()?;
+    signals::listen()?;
     match show(arguments) {
-        Err(_) if told::to_end() => {
-            say("\nInterrupted: all sites have stopped.");
+        Err(_) if signals::to_end() => {
+            print_line("\nInterrupted: all sites have stopped.");
             Ok(ExitCode::FAILURE)
         }
         shown => shown,
@@ -64,15 +64,15 @@ fn show(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     crate::limits::raise_open_files();
     let network = arguments.network.unwrap_or_default();
     let mut stage = Stage::start(network, !arguments.exit)?;
-    say(&format!("tandem demo: three sites, each its own process: {}", stage.sites()));
+    print_line(&format!("tandem demo: three sites, each its own process: {}", stage.sites()));
     let formed = match stage.wait_formed()? {
         Ok(formed) => formed,
         Err(missing) => {
-            say(&format!("BROKEN  the sites did not form a cluster: {missing}"));
+            print_line(&format!("BROKEN  the sites did not form a cluster: {missing}"));
             return Ok(ExitCode::FAILURE);
         }
     };
-    say(&format!(
+    print_line(&format!(
         "one cluster after {:.1} s: every node sees the others and owns its share of shards",
         formed.as_secs_f64()
     ));
@@ -80,17 +80,20 @@ fn show(arguments: &Arguments) -> anyhow::Result<ExitCode> {
         stage.wait_past_loaded()?;
     }
     let visible = stage.apply_tables()?;
-    say(&format!(
+    print_line(&format!(
         "tables applied at {}, and active at all three sites {} ms later",
-        stage.entrance(),
+        stage.ingress(),
         visible.as_millis()
     ));
     let held = arguments.console || report(&perform(&mut stage, network, arguments.calls, visible)?);
     if !arguments.exit {
         business::configure(stage.client(), network)?;
-        let _traffic = business::traffic(network, &stage.entrances())?;
-        say(&format!("\nThe sites stay up with simulated customers (Ctrl-C ends them). Try:\n{}", stage.hints()));
-        say(&format!("\nOpen the console, and kill a site yourself: {}", stage.console()));
+        let _traffic = business::traffic(network, &stage.ingresses())?;
+        print_line(&format!(
+            "\nThe sites stay up with simulated customers (Ctrl-C ends them). Try:\n{}",
+            stage.hints()
+        ));
+        print_line(&format!("\nOpen the console, and kill a site yourself: {}", stage.console()));
         stage.follow_console()?;
     }
     stage.stop();
@@ -99,17 +102,21 @@ fn show(arguments: &Arguments) -> anyhow::Result<ExitCode> {
 
 /// Prints the results, and returns whether all checks have passed.
 fn report(facts: &Facts) -> bool {
-    say(&format!(
+    print_line(&format!(
         "{} restarted with its data and rejoined the cluster after {:.1} s",
         facts.death.node,
         facts.back.as_secs_f64()
     ));
-    summary(&facts.usual).iter().for_each(|line| say(line));
-    say("");
+    summary(&facts.usual).iter().for_each(|line| print_line(line));
+    print_line("");
     let promises = promises::of(facts);
-    promises.iter().for_each(|promise| say(&shown(promise)));
+    promises.iter().for_each(|promise| print_line(&shown(promise)));
     let held = promises.iter().all(|promise| promise.held);
-    say(if held { "\nEverything that was promised held." } else { "\nSomething that was promised did not hold." });
+    print_line(if held {
+        "\nEverything that was promised held."
+    } else {
+        "\nSomething that was promised did not hold."
+    });
     held
 }
 
@@ -149,21 +156,21 @@ fn shown(promise: &Promise) -> String {
 /// Places the regular calls and, midway, a burst that exceeds the small carrier's channels.
 fn perform(stage: &mut Stage, network: Network, calls: u64, visible: Duration) -> anyhow::Result<Facts> {
     let began = Instant::now();
-    let entrances = stage.entrances();
-    let mut usual = Partners::usual(calls, network, &entrances)?;
+    let ingresses = stage.ingresses();
+    let mut usual = Partners::usual(calls, network, &ingresses)?;
     let mut burst: Option<Partners> = None;
-    let mut death: Option<Death> = None;
+    let mut death: Option<SiteFailure> = None;
     let mut view = view::View::open();
     while !usual.finished() || !burst.as_ref().is_some_and(Partners::finished) {
         std::thread::sleep(FRAME);
         stage.check_alive()?;
         if death.is_none() && usual.snapshot().offered >= calls * 2 / 3 {
             let node = stage.names()[VICTIM].1.clone();
-            let carried = stage.kill(VICTIM, || usual.wait_calm(VICTIM, entrances.len()));
-            death = Some(Death { node, calls: carried, at: began.elapsed() });
+            let carried = stage.kill(VICTIM, || usual.wait_calm(VICTIM, ingresses.len()));
+            death = Some(SiteFailure { node, calls: carried, at: began.elapsed() });
         }
         if burst.is_none() && (usual.snapshot().offered >= calls / 3 || usual.finished()) {
-            burst = Some(Partners::burst(network, &entrances)?);
+            burst = Some(Partners::burst(network, &ingresses)?);
         }
         let answers = stage.ask();
         let burst = burst.as_ref().map(Partners::snapshot);

@@ -3,7 +3,7 @@
 use anyhow::bail;
 use clap::Args;
 use clap::builder::ArgPredicate;
-use cli::output::say;
+use cli::output::print_line;
 use load::{Codec, Credentials, Hangup, Mix, NumberRange, Options, Progress};
 use std::net::SocketAddr;
 use std::process::ExitCode;
@@ -90,7 +90,7 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let options = options(arguments)?;
     let progress = Arc::new(Progress::default());
     let report = if arguments.serve { load::serve(&options, &progress)? } else { load::run(&options, &progress)? };
-    say(&if arguments.json { serde_json::to_string(&report)? } else { report.to_string() });
+    print_line(&if arguments.json { serde_json::to_string(&report)? } else { report.to_string() });
     Ok(if report.is_clean() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 

@@ -1,9 +1,9 @@
 //! Logs go to standard error, and command output to standard output.
 
-mod by_line;
+mod lazy_spans;
 mod writer;
 
-use by_line::ByLine;
+use lazy_spans::ByLine;
 use std::panic::PanicHookInfo;
 use tracing::Subscriber;
 use tracing_subscriber::filter::{EnvFilter, LevelFilter, Targets};
@@ -58,14 +58,14 @@ pub(crate) fn start(format: Format) -> Log {
 /// Logs a panic. The default hook writes directly to standard error and may block.
 fn panicked(panic: &PanicHookInfo<'_>) {
     let thread = std::thread::current();
-    let (thread, said) = (thread.name().unwrap_or_default(), panic.payload_as_str().unwrap_or_default());
+    let (thread, message) = (thread.name().unwrap_or_default(), panic.payload_as_str().unwrap_or_default());
     let place = panic.location().map(ToString::to_string).unwrap_or_default();
     // Empty unless RUST_BACKTRACE asks for it.
     let backtrace = std::backtrace::Backtrace::capture();
     if backtrace.status() == std::backtrace::BacktraceStatus::Captured {
-        tracing::error!(thread, place, %backtrace, "panicked: {said}");
+        tracing::error!(thread, place, %backtrace, "panicked: {message}");
     } else {
-        tracing::error!(thread, place, "panicked: {said}");
+        tracing::error!(thread, place, "panicked: {message}");
     }
 }
 
@@ -75,7 +75,7 @@ fn install(subscriber: impl Subscriber + Send + Sync, by_line: bool) {
         return drop(subscriber.try_init());
     }
     if ByLine(subscriber).try_init().is_ok() {
-        switch::calls::span::told_by_line();
+        switch::calls::span::use_lazy_spans();
     }
 }
 
@@ -104,17 +104,17 @@ mod tests {
 
     #[test]
     fn a_level_is_for_tandem_and_libraries_speak_up_when_they_are_named() {
-        let is_told = |wanted: &str, target: &str, level: tracing::Level| {
+        let is_logged = |wanted: &str, target: &str, level: tracing::Level| {
             directives(wanted).parse::<Targets>().expect("directives").would_enable(target, &level)
         };
         for wanted in ["info", "debug", "debug,switch=trace"] {
-            assert!(is_told(wanted, "switch::node", tracing::Level::INFO), "{wanted}");
-            assert!(!is_told(wanted, "openraft::core", tracing::Level::WARN), "{wanted}");
-            assert!(is_told(wanted, "ractor", tracing::Level::WARN), "{wanted}");
+            assert!(is_logged(wanted, "switch::node", tracing::Level::INFO), "{wanted}");
+            assert!(!is_logged(wanted, "openraft::core", tracing::Level::WARN), "{wanted}");
+            assert!(is_logged(wanted, "ractor", tracing::Level::WARN), "{wanted}");
         }
-        assert!(is_told("info,openraft=debug", "openraft::core", tracing::Level::DEBUG));
-        assert!(!is_told("off", "openraft::core", tracing::Level::ERROR));
-        assert!(!is_told("error", "ractor", tracing::Level::WARN));
+        assert!(is_logged("info,openraft=debug", "openraft::core", tracing::Level::DEBUG));
+        assert!(!is_logged("off", "openraft::core", tracing::Level::ERROR));
+        assert!(!is_logged("error", "ractor", tracing::Level::WARN));
     }
 
     #[test]

@@ -29,7 +29,7 @@ fn main() -> ExitCode {
     }
     let cli = match commands::parse() {
         Ok(cli) => cli,
-        Err(error) => return ExitCode::from(commands::tell(&error)),
+        Err(error) => return ExitCode::from(commands::report(&error)),
     };
     match commands::run(cli) {
         Ok(code) => code,

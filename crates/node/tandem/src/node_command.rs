@@ -10,7 +10,7 @@ use crate::reload::{Hangup, Renewal};
 use crate::watchdog;
 use anyhow::Context as _;
 use clap::Args;
-use cli::output::say;
+use cli::output::print_line;
 use control::Control;
 use control::Machine;
 use http_server::{Listener, PendingServer, Recorder};
@@ -39,7 +39,7 @@ pub(crate) struct Arguments {
 }
 
 /// How long calls may take to clear at shutdown.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a starting node listens for stray RTP sent to the previous process's ports: three typical packet intervals.
 const STRAYS: Duration = Duration::from_millis(60);
 
@@ -69,7 +69,7 @@ pub(crate) fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().thread_name("tandem").build()?;
     let ended = runtime.block_on(serve(&arguments.config, &config, http, fast_path));
     // A thread blocked on disk or network must not delay the exit.
-    runtime.shutdown_timeout(PATIENCE);
+    runtime.shutdown_timeout(TIMEOUT);
     drop(log);
     limits::leave(ended.unwrap_or_else(|error| crate::failed(&error)))
 }
@@ -93,14 +93,14 @@ fn check(path: &Path, config: &Config, warnings: &[String]) -> anyhow::Result<Ex
     // Reads the certificates as well.
     let mesh = options(config).with_context(|| path.display().to_string())?.mesh;
     mesh.map_or(Ok(()), |mesh| mesh.check()).with_context(|| format!("{}: [cluster]", path.display()))?;
-    warnings.iter().for_each(|line| say(&format!("warning: {line}")));
+    warnings.iter().for_each(|line| print_line(&format!("warning: {line}")));
     for ip in config.own_addresses().into_iter().filter(|ip| !is_here(*ip)) {
-        say(&format!(
+        print_line(&format!(
             "{}: {ip} is not an address of this machine; the node waits at startup until it is",
             path.display()
         ));
     }
-    say(&format!("{}: valid", path.display()));
+    print_line(&format!("{}: valid", path.display()));
     Ok(ExitCode::SUCCESS)
 }
 
@@ -184,7 +184,7 @@ fn options(config: &Config) -> anyhow::Result<switch::Options> {
         hep: config.hep.as_ref().map(crate::config::Hep::options),
         otlp: config.otlp.as_ref().map(crate::config::Otlp::options),
         stir: config.stir.options()?,
-        surroundings: switch::Surroundings::default(),
+        environment: switch::Environment::default(),
     })
 }
 
@@ -287,14 +287,14 @@ async fn serve(
     let schedules = tokio::spawn(control::schedules::run(node.parts().tables.clone()));
     watchdog::start()?;
     tracing::info!(node = %config.node.name, site = %config.node.site, http = %address, "takes calls");
-    if let Some(ended) = until_told(&mut node, &mut signals, &drain_seconds).await {
+    if let Some(ended) = until_signalled(&mut node, &mut signals, &drain_seconds).await {
         return ended;
     }
     // While the other nodes can still fetch the last events.
     control.events().stop().await;
     // Delivers the last CDRs while the other nodes can still be reached.
     tokio::task::spawn_blocking(move || drop(history)).await?;
-    node.stop(PATIENCE).await;
+    node.stop(TIMEOUT).await;
     tokio::task::spawn_blocking(move || drop((traces, sinks))).await?;
     recordings.abort();
     publishing.abort();
@@ -342,18 +342,22 @@ fn start_sinks(config: &Config, node: &Node, control: &Control) -> anyhow::Resul
 }
 
 /// Waits for a signal, then for the drain to finish or time out. Returns `Some` if the node itself failed.
-async fn until_told(node: &mut Node, signals: &mut Signals, drain_seconds: &AtomicU32) -> Option<anyhow::Result<u8>> {
+async fn until_signalled(
+    node: &mut Node,
+    signals: &mut Signals,
+    drain_seconds: &AtomicU32,
+) -> Option<anyhow::Result<u8>> {
     tokio::select! {
         why = node.failed() => return Some(gave_up(why)),
         () = signals.next() => {}
     }
-    let patience = Duration::from_secs(drain_seconds.load(Ordering::Relaxed).into());
+    let timeout = Duration::from_secs(drain_seconds.load(Ordering::Relaxed).into());
     tracing::info!(
         calls = node.calls(),
-        patience_s = patience.as_secs(),
+        patience_s = timeout.as_secs(),
         "shutdown: waiting for calls to move to other nodes or end; a second signal hangs them up"
     );
-    let emptied = node.drain(patience);
+    let emptied = node.drain(timeout);
     tokio::select! {
         why = node.failed() => return Some(gave_up(why)),
         left = emptied => tracing::info!(left, "shutdown: hanging up the remaining calls and exiting"),

@@ -46,7 +46,7 @@ struct Certificates {
     taken: Marks,
     seen: Marks,
     /// The last error logged.
-    told: Option<String>,
+    logged: Option<String>,
 }
 
 /// Per-file stamps for change detection: modification time, size and inode.
@@ -60,11 +60,11 @@ impl Certificates {
         renew: impl Fn() -> anyhow::Result<()> + Send + 'static,
     ) -> Self {
         let seen = marks(files.iter().chain(&partners));
-        Self { files, partners, renew: Box::new(renew), taken: seen.clone(), seen, told: None }
+        Self { files, partners, renew: Box::new(renew), taken: seen.clone(), seen, logged: None }
     }
 
     /// Updates the metrics for the certificates' expiry times.
-    fn tell(&self, machine: &Machine) {
+    fn update_metrics(&self, machine: &Machine) {
         machine.has_read(&self.files);
     }
 
@@ -78,14 +78,14 @@ impl Certificates {
         }
         if let Err(error) = (self.renew)() {
             let wrong = format!("{error:#}");
-            if whole || self.told.as_ref() != Some(&wrong) {
+            if whole || self.logged.as_ref() != Some(&wrong) {
                 tracing::error!("{wrong}; the node keeps its current certificate");
             }
-            self.told = Some(wrong);
+            self.logged = Some(wrong);
             return false;
         }
         tracing::info!(files = ?self.files, "new certificates are in use");
-        (self.taken, self.told) = (now, None);
+        (self.taken, self.logged) = (now, None);
         true
     }
 }
@@ -137,7 +137,7 @@ impl Renewal {
             }
             Ok(())
         }));
-        certificates.iter().for_each(|one| one.tell(&machine));
+        certificates.iter().for_each(|one| one.update_metrics(&machine));
         let table = config::read(path)?.parse().unwrap_or_default();
         let drain_seconds = Arc::new(AtomicU32::new(config.node.drain_seconds));
         Ok(Self { path: path.to_owned(), table, access, certificates, machine, drain_seconds })
@@ -152,11 +152,11 @@ impl Renewal {
     pub(crate) async fn run(mut self, Hangup { mut signal, had_terminal }: Hangup) {
         let mut looks = tokio::time::interval(LOOK);
         loop {
-            let is_told = tokio::select! {
+            let is_signalled = tokio::select! {
                 _ = looks.tick() => false,
                 _ = signal.recv() => true,
             };
-            if is_told && had_terminal {
+            if is_signalled && had_terminal {
                 tokio::time::sleep(LAST_LIGHT).await;
                 if !has_terminal() {
                     tracing::info!("shutdown: stopping because the controlling terminal was closed");
@@ -165,10 +165,10 @@ impl Renewal {
             }
             // Reading files may block on a stalled disk.
             let looking = tokio::task::spawn_blocking(move || {
-                if is_told {
+                if is_signalled {
                     self.read_again();
                 }
-                self.look(is_told);
+                self.look(is_signalled);
                 self
             });
             match looking.await {
@@ -185,7 +185,7 @@ impl Renewal {
     fn look(&mut self, whole: bool) {
         for one in &mut self.certificates {
             if one.look(whole) {
-                one.tell(&self.machine);
+                one.update_metrics(&self.machine);
             }
         }
     }
@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn authorities_of_partners_are_read_again_and_nobody_is_told_when_they_end() {
+    fn partner_cas_are_reloaded_and_their_expiry_is_not_reported() {
         let folder = tempfile::tempdir().expect("a folder");
         let write = |name: &str| {
             let key = rcgen::KeyPair::generate().expect("a key");
@@ -342,8 +342,8 @@ mod tests {
         fs::write(&partners, bundle.repeat(2)).expect("written");
         assert!(certificates.look(true), "one more is there");
         let machine = Machine::new(folder.path());
-        certificates.tell(&machine);
-        let told = format!("{:?}", machine.samples());
-        assert!(told.contains("sip.pem") && !told.contains("partners.pem"), "{told}");
+        certificates.update_metrics(&machine);
+        let logged = format!("{:?}", machine.samples());
+        assert!(logged.contains("sip.pem") && !logged.contains("partners.pem"), "{logged}");
     }
 }

@@ -56,7 +56,7 @@ impl Watch {
 /// Fails if the thread cannot be started.
 pub(crate) fn start() -> std::io::Result<()> {
     watch(LIMIT, || {
-        let said = std::thread::spawn(|| {
+        let message = std::thread::spawn(|| {
             tracing::error!(
                 limit_s = LIMIT.as_secs(),
                 threads = %threads(Path::new("/proc/self/task")),
@@ -66,7 +66,7 @@ pub(crate) fn start() -> std::io::Result<()> {
         });
         // The cause of the stall may block the log too.
         let deadline = Instant::now() + LAST_WORDS;
-        while !said.is_finished() && Instant::now() < deadline {
+        while !message.is_finished() && Instant::now() < deadline {
             std::thread::sleep(LAST_WORDS / 100);
         }
         std::process::abort();
@@ -161,8 +161,8 @@ mod tests {
     }
 
     #[test]
-    fn what_each_thread_does_is_said() {
-        let said = threads(Path::new("/proc/self/task"));
-        assert!(said.contains(" R 0") || said.contains(" R "), "this one runs: {said}");
+    fn what_each_thread_does_is_reported() {
+        let message = threads(Path::new("/proc/self/task"));
+        assert!(message.contains(" R 0") || message.contains(" R "), "this one runs: {message}");
     }
 }

@@ -42,22 +42,22 @@ fn tandem(folder: &Path, text: &str) -> Command {
 
 /// Runs a node with invalid input, and returns its error output.
 fn refused(folder: &Path, text: &str) -> String {
-    said_with(2, folder, text)
+    output_with(2, folder, text)
 }
 
 /// Runs a node that conflicts with another process, and returns its error output.
 fn in_the_way(folder: &Path, text: &str) -> String {
-    said_with(1, folder, text)
+    output_with(1, folder, text)
 }
 
-fn said_with(code: i32, folder: &Path, text: &str) -> String {
+fn output_with(code: i32, folder: &Path, text: &str) -> String {
     let mut command = tandem(folder, text);
     let child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("starts");
     let Output { status, stderr, .. } = ended(child);
-    let said = String::from_utf8(stderr).expect("text");
-    assert_eq!(status.code(), Some(code), "{said}");
-    assert_eq!(said.lines().count(), 1, "one line: {said}");
-    said
+    let output = String::from_utf8(stderr).expect("text");
+    assert_eq!(status.code(), Some(code), "{output}");
+    assert_eq!(output.lines().count(), 1, "one line: {output}");
+    output
 }
 
 fn ended(mut child: Child) -> Output {
@@ -78,10 +78,10 @@ fn a_broken_file_names_its_line() {
     let folder = tempfile::tempdir().expect("a folder");
     let plan = plan(42_000);
     let good = node_toml(&plan, &folder.path().join("data"));
-    let said = refused(folder.path(), &good.replace("site =", "sight ="));
-    assert!(said.contains("node.toml:3") && said.contains("sight"), "{said}");
-    let said = refused(folder.path(), &good.replace("[sip]", "[sip"));
-    assert!(said.contains("node.toml:6"), "{said}");
+    let output = refused(folder.path(), &good.replace("site =", "sight ="));
+    assert!(output.contains("node.toml:3") && output.contains("sight"), "{output}");
+    let output = refused(folder.path(), &good.replace("[sip]", "[sip"));
+    assert!(output.contains("node.toml:6"), "{output}");
     assert!(!folder.path().join("data").exists(), "nothing was begun");
 }
 
@@ -91,12 +91,15 @@ fn a_check_ends_as_a_start_would_and_warns_of_what_it_would_warn_of() {
     let good = node_toml(&plan(42_000), &folder.path().join("data"));
     let check = |text: &str| {
         let output = tandem(folder.path(), text).arg("--check").output().expect("starts");
-        let said = String::from_utf8(output.stdout).expect("text");
-        (output.status.code(), said.replace(&*folder.path().to_string_lossy(), ""))
+        let printed = String::from_utf8(output.stdout).expect("text");
+        (output.status.code(), printed.replace(&*folder.path().to_string_lossy(), ""))
     };
     assert_eq!(check(&good), (Some(0), "/node.toml: valid\n".to_owned()));
-    let (code, said) = check(&format!("{good}[cluster]\njoin = [\"127.0.73.2:7060\"]\n"));
-    assert!(said.starts_with("warning: /node.toml:18: [cluster] join: ") && said.ends_with("valid\n"), "{said}");
+    let (code, printed) = check(&format!("{good}[cluster]\njoin = [\"127.0.73.2:7060\"]\n"));
+    assert!(
+        printed.starts_with("warning: /node.toml:18: [cluster] join: ") && printed.ends_with("valid\n"),
+        "{printed}"
+    );
     assert_eq!(code, Some(0), "a node starts with it");
     assert_eq!(check(&good.replace("site =", "sight =")), (Some(2), String::new()));
 }
@@ -105,9 +108,9 @@ fn a_check_ends_as_a_start_would_and_warns_of_what_it_would_warn_of() {
 fn a_file_that_is_not_there_is_named() {
     let output =
         Command::new(env!("CARGO_BIN_EXE_tandem")).args(["node", "-c", "no/such/node.toml"]).output().expect("runs");
-    let said = String::from_utf8(output.stderr).expect("text");
-    assert_eq!((output.status.code(), said.lines().count()), (Some(2), 1), "{said}");
-    assert!(said.contains("no/such/node.toml"), "{said}");
+    let printed = String::from_utf8(output.stderr).expect("text");
+    assert_eq!((output.status.code(), printed.lines().count()), (Some(2), 1), "{printed}");
+    assert!(printed.contains("no/such/node.toml"), "{printed}");
 }
 
 #[test]
@@ -117,21 +120,21 @@ fn a_taken_port_is_named() {
     let plan = plan(42_020);
     let text = node_toml(&plan, &data);
     let udp = UdpSocket::bind(("127.0.73.1", plan.sip)).expect("free");
-    let said = in_the_way(folder.path(), &text);
-    assert!(said.contains(&format!("udp 127.0.73.1:{}", plan.sip)), "{said}");
+    let output = in_the_way(folder.path(), &text);
+    assert!(output.contains(&format!("udp 127.0.73.1:{}", plan.sip)), "{output}");
     drop(udp);
     let tcp = TcpListener::bind(("127.0.73.1", plan.sip)).expect("free");
-    let said = in_the_way(folder.path(), &text);
-    assert!(said.contains(&format!("tcp 127.0.73.1:{}", plan.sip)), "{said}");
+    let output = in_the_way(folder.path(), &text);
+    assert!(output.contains(&format!("tcp 127.0.73.1:{}", plan.sip)), "{output}");
     drop(tcp);
     let cluster = TcpListener::bind("127.0.73.1:0").expect("a port");
     let address = cluster.local_addr().expect("bound");
-    let said = in_the_way(folder.path(), &format!("{text}\n[cluster]\nlisten = \"{address}\"\n"));
-    assert!(said.contains(&address.to_string()), "{said}");
+    let output = in_the_way(folder.path(), &format!("{text}\n[cluster]\nlisten = \"{address}\"\n"));
+    assert!(output.contains(&address.to_string()), "{output}");
     drop(cluster);
     let _http = TcpListener::bind(("127.0.73.1", plan.http)).expect("free");
-    let said = in_the_way(folder.path(), &text);
-    assert!(said.contains(&format!("127.0.73.1:{}", plan.http)), "{said}");
+    let output = in_the_way(folder.path(), &text);
+    assert!(output.contains(&format!("127.0.73.1:{}", plan.http)), "{output}");
 }
 
 #[test]
@@ -139,8 +142,8 @@ fn a_folder_that_cannot_be_written_is_named() {
     let folder = tempfile::tempdir().expect("a folder");
     let file = folder.path().join("file");
     fs::write(&file, "").expect("written");
-    let said = refused(folder.path(), &node_toml(&plan(42_040), &file.join("data")));
-    assert!(said.contains("data_dir") && said.contains("file/data"), "{said}");
+    let output = refused(folder.path(), &node_toml(&plan(42_040), &file.join("data")));
+    assert!(output.contains("data_dir") && output.contains("file/data"), "{output}");
 }
 
 /// Ends its process however the test ends.
@@ -166,8 +169,8 @@ fn a_second_node_on_the_same_folder_is_refused() {
         assert!(running.0.try_wait().expect("a child").is_none(), "the first node ended");
         std::thread::sleep(Duration::from_millis(20));
     }
-    let said = in_the_way(second.path(), &node_toml(&other, &data));
-    assert!(said.contains("data_dir") && said.contains("another node"), "{said}");
+    let output = in_the_way(second.path(), &node_toml(&other, &data));
+    assert!(output.contains("data_dir") && output.contains("another node"), "{output}");
     assert!(running.0.try_wait().expect("a child").is_none(), "the first one goes on");
 }
 
@@ -193,14 +196,14 @@ fn wait_for(what: &str, running: &mut Running, mut is_so: impl FnMut() -> bool) 
     }
 }
 
-fn tell(running: &Running, signal: rustix::process::Signal) {
+fn send_signal(running: &Running, signal: rustix::process::Signal) {
     let id = i32::try_from(running.0.id()).ok().and_then(rustix::process::Pid::from_raw).expect("a process");
     rustix::process::kill_process(id, signal).expect("it runs");
 }
 
 /// Ends it as an operator would; whether it ended well, and soon.
-fn ends_when_told(running: &mut Running) {
-    tell(running, rustix::process::Signal::TERM);
+fn stops_on_signal(running: &mut Running) {
+    send_signal(running, rustix::process::Signal::TERM);
     let deadline = Instant::now() + Duration::from_secs(10);
     while running.0.try_wait().expect("a child").is_none() {
         assert!(Instant::now() < deadline, "it does not end");
@@ -211,11 +214,11 @@ fn ends_when_told(running: &mut Running) {
 }
 
 #[test]
-fn a_node_that_waits_for_its_cluster_lives_and_ends_when_it_is_told() {
+fn a_node_that_waits_for_its_cluster_is_live_and_stops_on_a_signal() {
     let folder = tempfile::tempdir().expect("a folder");
-    let (plan, nobody) = (plan(42_100), plan(42_120));
+    let (plan, silent) = (plan(42_100), plan(42_120));
     let cluster =
-        format!("[cluster]\nlisten = \"127.0.73.1:{}\"\njoin = [\"127.0.73.1:{}\"]\n", nobody.sip, nobody.http);
+        format!("[cluster]\nlisten = \"127.0.73.1:{}\"\njoin = [\"127.0.73.1:{}\"]\n", silent.sip, silent.http);
     let text = format!("{}\n{cluster}", node_toml(&plan, &folder.path().join("data")));
     let child = tandem(folder.path(), &text).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
     let mut running = Running(child.expect("starts"));
@@ -223,7 +226,7 @@ fn a_node_that_waits_for_its_cluster_lives_and_ends_when_it_is_told() {
     wait_for("it lives", &mut running, || get(plan.http, "/healthz") == alive);
     let (status, text) = get(plan.http, "/readyz").expect("an answer");
     assert!(status == 503 && text.contains("starting"), "{status}: {text}");
-    ends_when_told(&mut running);
+    stops_on_signal(&mut running);
 }
 
 #[test]
@@ -241,11 +244,11 @@ fn a_reader_of_the_log_that_stands_still_holds_up_nothing() {
         rustix::io::ioctl_fionread(&log).expect("a pipe") > 60_000
     });
     (0..100).for_each(|_| assert!(get(plan.http, "/readyz").is_some(), "it is silent"));
-    ends_when_told(&mut running);
+    stops_on_signal(&mut running);
 }
 
 #[test]
-fn what_its_file_has_new_is_taken_when_it_is_told_to_and_the_rest_is_named() {
+fn a_reload_applies_what_it_can_and_names_the_rest() {
     const OLD: &str = "0123456789abcdef";
     const NEW: &str = "fedcba9876543210";
     let folder = tempfile::tempdir().expect("a folder");
@@ -262,19 +265,19 @@ fn what_its_file_has_new_is_taken_when_it_is_told_to_and_the_rest_is_named() {
     let mut running = Running(child.expect("starts"));
     let status = |token: &str| get_with(plan.http, "/api/v1/nodes", token).map(|(status, _)| status);
     wait_for("it answers", &mut running, || status(OLD) == Some(200));
-    let said = || fs::read_to_string(&log).expect("its log");
-    let tell_anew = |text: &str, running: &Running| {
+    let output = || fs::read_to_string(&log).expect("its log");
+    let reload_with = |text: &str, running: &Running| {
         fs::write(folder.path().join("node.toml"), text).expect("written");
-        tell(running, rustix::process::Signal::HUP);
+        send_signal(running, rustix::process::Signal::HUP);
     };
-    tell_anew("[node", &running);
-    wait_for("it says what is wrong", &mut running, || said().contains("node.toml:1"));
+    reload_with("[node", &running);
+    wait_for("it says what is wrong", &mut running, || output().contains("node.toml:1"));
     assert_eq!(status(OLD), Some(200), "it goes on as before");
-    tell_anew(&text(NEW, 0).replace("site = \"t\"", "site = \"elsewhere\""), &running);
+    reload_with(&text(NEW, 0).replace("site = \"t\"", "site = \"elsewhere\""), &running);
     wait_for("the new token", &mut running, || status(NEW) == Some(200));
     assert_eq!(status(OLD), Some(401));
-    wait_for("what needs a restart", &mut running, || said().contains("need a restart of the node keys=node.site"));
-    ends_when_told(&mut running);
+    wait_for("what needs a restart", &mut running, || output().contains("need a restart of the node keys=node.site"));
+    stops_on_signal(&mut running);
 }
 
 /// Runs a program in a private mount namespace. Returns nothing if the machine does not allow that and tests may be
@@ -317,13 +320,13 @@ fn a_full_disk_is_no_wrong_file() {
         .stderr(Stdio::piped())
         .spawn();
     let Output { status, stderr, .. } = ended(child.expect("unshare is there"));
-    let said = String::from_utf8(stderr).expect("text");
-    assert_eq!(status.code(), Some(1), "systemd tries again: {said}");
-    assert!(said.contains("No space left on device"), "{said}");
+    let output = String::from_utf8(stderr).expect("text");
+    assert_eq!(status.code(), Some(1), "systemd tries again: {output}");
+    assert!(output.contains("No space left on device"), "{output}");
 }
 
 #[test]
-fn a_node_without_descriptors_still_says_that_it_lives() {
+fn a_node_without_descriptors_still_reports_liveness() {
     let folder = tempfile::tempdir().expect("a folder");
     let plan = plan(42_200);
     fs::write(folder.path().join("node.toml"), node_toml(&plan, &folder.path().join("data"))).expect("written");
@@ -343,5 +346,5 @@ fn a_node_without_descriptors_still_says_that_it_lives() {
     wait_for("it has no more", &mut running, || fs::read_dir(&descriptors).expect("its files").count() >= 300);
     (0..20).for_each(|_| assert_eq!(get(plan.http, "/healthz").map(|(status, _)| status), Some(200)));
     drop(crowd);
-    ends_when_told(&mut running);
+    stops_on_signal(&mut running);
 }

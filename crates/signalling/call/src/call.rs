@@ -83,9 +83,9 @@ impl Call {
             }
             Input::DeliveryChecked(original) => self.on_delivery_checked(original),
             Input::Replied { id, reply } => self.on_reply(id, *reply),
-            Input::Seized { attempt, result } => {
-                core.resources.seized(&mut core.out, attempt, result.is_ok());
-                Some(Event::Seized { attempt, result })
+            Input::EgressAcquired { attempt, result } => {
+                core.resources.on_acquired(&mut core.out, attempt, result.is_ok());
+                Some(Event::EgressAcquired { attempt, result })
             }
             Input::Reserved { attempt, account, total } => {
                 self.on_reserved(&env, attempt, &account, total);
@@ -183,7 +183,7 @@ impl Call {
     fn on_reply(&mut self, id: u32, reply: crate::inquiry::Reply) -> Option<Event> {
         let State::Inquiring(state) = &mut self.state else { return None };
         state.accept(id, reply);
-        Some(Event::Alarm)
+        Some(Event::Timer)
     }
 
     fn on_undecryptable(&mut self, side: MediaSide) -> Option<Event> {
@@ -199,7 +199,7 @@ impl Call {
         self.core.take_room();
         self.take_back(&env);
         receive::tick(&mut self.core, &env);
-        let event = if self.pay(&env) { Event::Hangup { reason: NO_CREDIT } } else { Event::Alarm };
+        let event = if self.pay(&env) { Event::Hangup { reason: NO_CREDIT } } else { Event::Timer };
         self.run(&env, Some(event));
     }
 
@@ -264,9 +264,9 @@ impl Call {
         let core = &mut self.core;
         // If another re-INVITE is pending, skip this one: the request will be repeated.
         let is_free = core.reinvite.is_none() && self.moving.is_none();
-        let is_told = is_free && core.media.forget_keys(side);
-        core.reinvite = core.reinvite.or_else(|| is_told.then(|| TransferReinvite::news(side, now.mono)));
-        is_told.then_some(Event::Alarm)
+        let is_reoffered = is_free && core.media.forget_keys(side);
+        core.reinvite = core.reinvite.or_else(|| is_reoffered.then(|| TransferReinvite::news(side, now.mono)));
+        is_reoffered.then_some(Event::Timer)
     }
 
     /// Emits a no-audio metrics event for each answered leg except `heard`, the side from which media was received.
@@ -313,7 +313,7 @@ impl Call {
         // Clearing can complete without an event of its own, so poll the state once more.
         if let State::Clearing(_) = &self.state {
             let state = std::mem::replace(&mut self.state, State::Over);
-            self.state = state.on_event(&mut self.core, env, Event::Alarm);
+            self.state = state.on_event(&mut self.core, env, Event::Timer);
         }
     }
 
@@ -356,12 +356,12 @@ impl Call {
             return None;
         }
         if !onward.is_under_way() {
-            return menu::advance(&mut self.core, env).then_some(Event::Alarm);
+            return menu::advance(&mut self.core, env).then_some(Event::Timer);
         }
         if let State::Connected(call) = std::mem::replace(&mut self.state, State::Over) {
             self.state = Transferring::begin_onward(call, &mut self.core, env);
         }
-        Some(Event::Alarm)
+        Some(Event::Timer)
     }
 
     /// When [`Self::go_onward`] is due.
@@ -399,8 +399,8 @@ impl Call {
     /// Returns the next effect to execute, in order.
     pub fn poll_effect(&mut self) -> Option<Effect> {
         let mut effect = self.core.out.pop_front().or_else(|| self.core.media.poll_early());
-        if let Some(Effect::UpdateMedia(steer)) = &mut effect {
-            steer.host = self.core.host_of(steer.side);
+        if let Some(Effect::UpdateMedia(update)) = &mut effect {
+            update.host = self.core.host_of(update.side);
         }
         if effect.is_none() {
             self.core.leave_room();
@@ -447,7 +447,7 @@ impl Call {
     #[must_use]
     pub const fn is_set_up(&self) -> bool {
         match self.state {
-            State::Arriving | State::PagerMessage(_) | State::Admitting(_) | State::Seizing(_) => false,
+            State::Arriving | State::PagerMessage(_) | State::Admitting(_) | State::Acquiring(_) => false,
             State::Inquiring(_) | State::Anchoring(_) | State::Trying(_) | State::Announcing(_) => false,
             State::Ringing(_) => false,
             State::Answering(_) | State::Connected(_) | State::Transferring(_) => true,

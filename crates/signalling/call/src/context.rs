@@ -50,7 +50,7 @@ impl Locals {
 
     /// Returns our `host:port` as advertised in Via and Contact to the remote end of `flow`.
     #[must_use]
-    pub fn told(&self, flow: &Flow) -> Cow<'_, str> {
+    pub fn advertised(&self, flow: &Flow) -> Cow<'_, str> {
         let is_itself = self.is_local(flow.remote.ip()) && !flow.local.ip().is_unspecified();
         // The internal flow between calls has no listener, so any of our addresses serves as its name.
         let any = || self.sip.first().filter(|_| flow.is_between_calls());
@@ -60,10 +60,10 @@ impl Locals {
         }
     }
 
-    /// Like [`Self::told`], with the trunk's `tenant` before a host name.
+    /// Like [`Self::advertised`], with the trunk's `tenant` before a host name.
     #[must_use]
-    pub fn told_to(&self, flow: &Flow, trunk: Option<&Trunk>) -> Cow<'_, str> {
-        let here = self.told(flow);
+    pub fn advertised_to(&self, flow: &Flow, trunk: Option<&Trunk>) -> Cow<'_, str> {
+        let here = self.advertised(flow);
         match trunk.and_then(|trunk| trunk.tenant.as_ref()).filter(|_| here.parse::<SocketAddr>().is_err()) {
             Some(tenant) => Cow::Owned(format!("{tenant}.{here}")),
             None => here,
@@ -139,19 +139,19 @@ mod tests {
 
     /// Builds listeners from pairs of bound and advertised address.
     fn locals(listeners: &[(&str, &str)], network: &str) -> Locals {
-        let local = |(bound, told): &(&str, &str)| Local {
+        let local = |(bound, advertised): &(&str, &str)| Local {
             transport: Transport::Udp,
             bound: address(bound),
-            advertised: (*told).into(),
+            advertised: (*advertised).into(),
         };
         Locals { sip: listeners.iter().map(local).collect(), networks: vec![network.parse().expect("a network")] }
     }
 
     /// The address advertised to a peer, and the local address from which it is reached.
-    fn told(locals: &Locals, remote: &str) -> (String, String) {
+    fn advertised(locals: &Locals, remote: &str) -> (String, String) {
         let remote = address(remote);
         let local = locals.pick(Transport::Udp, remote).expect("a listener").bound;
-        (locals.told(&Flow::new(Transport::Udp, local, remote)).into_owned(), local.to_string())
+        (locals.advertised(&Flow::new(Transport::Udp, local, remote)).into_owned(), local.to_string())
     }
 
     #[test]
@@ -159,28 +159,28 @@ mod tests {
         let own = |address: &str| (address.to_owned(), address.to_owned());
         let listeners = [("203.0.113.5:5060", "203.0.113.5:5060"), ("10.0.0.5:5060", "10.0.0.5:5060")];
         let locals = locals(&listeners, "10.0.0.0/8");
-        assert_eq!(told(&locals, "10.9.9.9:5060"), own("10.0.0.5:5060"));
-        assert_eq!(told(&locals, "198.51.100.9:5060"), own("203.0.113.5:5060"));
+        assert_eq!(advertised(&locals, "10.9.9.9:5060"), own("10.0.0.5:5060"));
+        assert_eq!(advertised(&locals, "198.51.100.9:5060"), own("203.0.113.5:5060"));
     }
 
     #[test]
     fn a_name_is_the_same_on_both_sides_of_a_nat() {
         let locals = locals(&[("10.0.0.5:5061", "sip.own.test:5061")], "10.0.0.0/8");
         for partner in ["10.9.9.9:5061", "198.51.100.9:5061"] {
-            assert_eq!(told(&locals, partner).0, "sip.own.test:5061");
+            assert_eq!(advertised(&locals, partner).0, "sip.own.test:5061");
         }
     }
 
     #[test]
     fn behind_a_nat_the_local_network_knows_the_address_itself() {
         let locals = locals(&[("10.0.0.5:5060", "203.0.113.5:5060")], "10.0.0.0/8");
-        assert_eq!(told(&locals, "10.9.9.9:5060").0, "10.0.0.5:5060");
-        assert_eq!(told(&locals, "198.51.100.9:5060").0, "203.0.113.5:5060");
+        assert_eq!(advertised(&locals, "10.9.9.9:5060").0, "10.0.0.5:5060");
+        assert_eq!(advertised(&locals, "198.51.100.9:5060").0, "203.0.113.5:5060");
     }
 
     #[test]
     fn between_calls_a_node_has_a_name_without_ipv4_too() {
         let locals = locals(&[("[2001:db8::5]:5060", "[2001:db8::5]:5060")], "10.0.0.0/8");
-        assert_eq!(locals.told(&Flow::between_calls()), "[2001:db8::5]:5060");
+        assert_eq!(locals.advertised(&Flow::between_calls()), "[2001:db8::5]:5060");
     }
 }

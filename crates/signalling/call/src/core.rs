@@ -2,7 +2,6 @@
 
 pub(crate) mod attempt;
 pub(crate) mod caller;
-pub(crate) mod chance;
 pub(crate) mod credentials;
 pub(crate) mod encryption;
 pub(crate) mod event;
@@ -13,6 +12,7 @@ pub(crate) mod peer;
 pub(crate) mod pending;
 pub(crate) mod recovery;
 pub(crate) mod resources;
+pub(crate) mod rng;
 pub(crate) mod siprec;
 pub(crate) mod transactions;
 pub(crate) mod trunk_rules;
@@ -20,7 +20,6 @@ pub(crate) mod trunk_rules;
 use crate::context::Env;
 use crate::core::attempt::{Route, trunk_of};
 use crate::core::caller::Caller;
-use crate::core::chance::Chance;
 use crate::core::credentials::Credentials;
 use crate::core::encryption::Unfit;
 use crate::core::event::Event;
@@ -28,6 +27,7 @@ use crate::core::leg::{Leg, Path};
 use crate::core::onward::Onward;
 use crate::core::pending::{AttendedTransfer, TransferReinvite, Transferor};
 use crate::core::resources::Resources;
+use crate::core::rng::CallRng;
 use crate::core::transactions::{Client, Purpose, Server, Transactions};
 use crate::effect::{Effect, MediaSide, Point};
 use crate::id::{CallId, hex};
@@ -72,7 +72,7 @@ pub(crate) struct Core {
     pub(crate) id: CallId,
     /// The ID as text, cached because every message that we send contains it.
     name: Box<str>,
-    pub(crate) chance: Chance,
+    pub(crate) rng: CallRng,
     pub(crate) out: VecDeque<Effect>,
     /// Events raised while processing the current input that are still to be handled.
     pub(crate) events: VecDeque<Event>,
@@ -135,12 +135,12 @@ pub(crate) struct Core {
 
 impl Core {
     pub(crate) fn new(id: CallId, seed: u64) -> Self {
-        let mut chance = Chance::new(seed);
-        let media = Media::new([chance.next(), chance.next()]);
+        let mut rng = CallRng::new(seed);
+        let media = Media::new([rng.next(), rng.next()]);
         Self {
             id,
             name: id.to_string().into(),
-            chance,
+            rng,
             out: VecDeque::new(),
             events: VecDeque::new(),
             last_number: 0,
@@ -190,7 +190,7 @@ impl Core {
     /// checkpoint.
     pub(crate) fn diverge(&mut self, env: &Env<'_>) {
         self.last_number = self.last_number.saturating_add(NUMBER_GAP).saturating_add(self.staleness);
-        self.chance.diverge(env.now.wall.0.rotate_left(20) ^ env.now.mono.as_micros());
+        self.rng.diverge(env.now.wall.0.rotate_left(20) ^ env.now.mono.as_micros());
         if self.media.is_secured()
             && let Some(maker) = self.key_maker(env)
         {
@@ -229,7 +229,7 @@ impl Core {
         let mut tag = String::with_capacity(self.name.len() + 18);
         tag.push_str(&self.name);
         tag.push_str(leg);
-        push_hex(&mut tag, self.chance.next());
+        push_hex(&mut tag, self.rng.next());
         tag.into()
     }
 
@@ -262,7 +262,7 @@ impl Core {
     /// Builds our Contact header value for `flow`, without needing a leg. It is a `sips:` URI if `is_sips` is set and
     /// the transport is secure.
     pub(crate) fn contact_as(&self, env: &Env<'_>, flow: &Flow, is_sips: bool, trunk: Option<&Trunk>) -> String {
-        let here = env.locals.told_to(flow, trunk);
+        let here = env.locals.advertised_to(flow, trunk);
         let is_sips = is_sips && flow.transport.is_secure();
         let mut contact = String::with_capacity(32 + here.len() + self.name.len());
         for piece in [if is_sips { "<sips:" } else { "<sip:" }, &self.name, "@", &here] {
@@ -454,7 +454,8 @@ impl Core {
         let outline = client.outline;
         self.tx.clients.push(Box::new(client));
         // A node that takes over must use higher CSeq numbers than this one.
-        if self.paths[request.path].leg(side).dialog.ceiling() != reserved && request.purpose != Purpose::Farewell {
+        if self.paths[request.path].leg(side).dialog.ceiling() != reserved && request.purpose != Purpose::FireAndForget
+        {
             self.out.push_back(Effect::Checkpoint(Point::C4));
         }
         // Connecting anyway would take seconds and report a misleading handshake failure.
@@ -470,7 +471,7 @@ impl Core {
         if attempt == 0 {
             return self.caller.as_ref().map(|caller| caller.source.clone());
         }
-        self.resources.seized_target(attempt).map(Source::at)
+        self.resources.acquired_target(attempt).map(Source::at)
     }
 
     /// Adds the `User-Agent` or `Server` header.
@@ -503,7 +504,7 @@ pub(crate) fn push_hex(out: &mut String, number: u64) {
 
 /// Our advertised host and port on a flow.
 pub(crate) fn advertised<'a>(env: &Env<'a>, flow: &Flow) -> Cow<'a, str> {
-    env.locals.told(flow)
+    env.locals.advertised(flow)
 }
 
 /// Where responses to a request go (RFC 3261 §18.2.2, RFC 3581 §4).
@@ -523,7 +524,7 @@ impl Core {
     pub(crate) fn credentials_for(&self, leg: &Leg) -> Option<Box<Credentials>> {
         match leg.attempt {
             0 => Credentials::of(self.caller.as_ref().and_then(|caller| caller.source.trunk())),
-            attempt => Credentials::of(self.resources.seized_target(attempt).and_then(trunk_of)),
+            attempt => Credentials::of(self.resources.acquired_target(attempt).and_then(trunk_of)),
         }
     }
 }

@@ -59,7 +59,7 @@ pub enum Effect {
         /// For how long.
         period: Duration,
     },
-    /// Acquire an egress channel for an attempt and resolve its next hops. Answered by [`crate::Input::Seized`].
+    /// Acquire an egress channel for an attempt and resolve its next hops. Answered by [`crate::Input::EgressAcquired`].
     AcquireEgress {
         /// The attempt number.
         attempt: u32,
@@ -68,7 +68,7 @@ pub enum Effect {
         /// The seed for the weighted shuffle of the trunk's gateways.
         seed: u64,
         /// Whether other attempts remain, and whether this is an emergency call.
-        urge: AttemptFlags,
+        flags: AttemptFlags,
         /// The credit that each paying account must have. Otherwise the result is
         /// [`crate::input::Refused::Credit`].
         wants: Reservations,
@@ -89,7 +89,7 @@ pub enum Effect {
         wants: Reservation,
     },
     /// Watch the registrations of a party that does not respond, at any node. [`crate::Input::Returned`] reports a flow
-    /// that was not tried yet. Nothing is reported if there is none within [`Absent::patience`].
+    /// that was not tried yet. Nothing is reported if there is none within [`Absent::timeout`].
     AwaitReconnect(Box<Absent>),
     /// Release the ingress channel.
     ReleaseIngress {
@@ -218,7 +218,7 @@ pub struct Absent {
     /// How long the request has been unanswered.
     pub waited: Duration,
     /// How long to watch for a new registration.
-    pub patience: Duration,
+    pub timeout: Duration,
 }
 
 /// One reservation per paying account that is under credit control.

@@ -39,7 +39,7 @@ pub enum Input {
         reply: Box<crate::inquiry::Reply>,
     },
     /// The result of an egress channel request, [`crate::Effect::AcquireEgress`].
-    Seized {
+    EgressAcquired {
         /// The attempt number.
         attempt: u32,
         /// The next hops, best first and never empty, or the reason for refusal.

@@ -25,7 +25,7 @@ impl Call {
             Source::Trunk(trunk) => Target::Trunk(trunk.clone()),
             Source::User(user) => Target::User(user.clone()),
         });
-        let callees = self.core.resources.seized_targets().iter().map(|(_, target)| target.clone());
+        let callees = self.core.resources.acquired_targets().iter().map(|(_, target)| target.clone());
         caller.into_iter().chain(callees.filter(|target| !target.is_local_party())).collect()
     }
 

@@ -31,7 +31,7 @@ impl Call {
         match &self.state {
             State::Arriving | State::PagerMessage(_) | State::Clearing(_) | State::Over => Lines::new(),
             State::Admitting(_) | State::Inquiring(_) | State::Announcing(_) => self.calling(None.into_iter()),
-            State::Seizing(state) => self.calling([&state.attempt].into_iter()),
+            State::Acquiring(state) => self.calling([&state.attempt].into_iter()),
             State::Anchoring(state) => self.calling([&state.attempt].into_iter()),
             State::Trying(state) => self.calling([state.attempt()].into_iter()),
             State::Ringing(state) => self.calling(state.attempts()),

@@ -15,18 +15,18 @@ pub(crate) mod local_sdp;
 mod moving;
 mod playback;
 mod player;
+mod port_needs;
 mod recoding;
 mod recording;
-mod room;
+mod relay_config;
 mod services;
-mod steering;
 
 pub(crate) use key_maker::KeyMaker;
-pub(crate) use keying::{Security, Way, is_certified, is_keyed, is_shaken};
+pub(crate) use keying::{LinkSecurity, Security, is_certified, is_keyed, is_shaken};
 pub(crate) use player::MARGIN;
+pub(crate) use port_needs::place;
 pub use recording::RecordingState;
 pub(crate) use recording::{NOT_RECORDED, Recording};
-pub(crate) use room::place;
 pub(crate) use services::{Profile, Services, StoredServices, codecs_of};
 
 use crate::effect::{Effect, MediaSide, MediaUpdate, Wanted};
@@ -140,13 +140,13 @@ impl Handover {
 
     /// The relay ports needed for parties at these addresses.
     pub(crate) fn wanted(&self, peers: [IpAddr; 2]) -> Wanted {
-        room::wanted(&self.ports, self.offered.media_count(), peers)
+        port_needs::wanted(&self.ports, self.offered.media_count(), peers)
     }
 
     /// Builds the SDP offer for the leg that is to replace a party.
     pub(crate) fn offer(&mut self, codecs: &Codecs) -> Result<Bytes, Error> {
         let services = self.services.as_deref().filter(|services| services.recodes() && !self.ports.is_empty());
-        let history = History { told: None, said: None };
+        let history = History { sent: None, received: None };
         let recoded = services.and_then(|services| services.offer(self.side, &self.offered, codecs, &history));
         let widened = recoded.as_ref().map(|offer| recoding::widened(codecs, offer));
         let plan = Rewrite { codecs: widened.as_ref().unwrap_or(codecs).as_deref(), ..Rewrite::default() };
@@ -216,7 +216,7 @@ impl Media {
     /// Creates the media state for a new leg that is to replace the party on `side`. `None` if the remaining party has
     /// never sent SDP.
     pub(crate) fn hand_over(&self, side: MediaSide, seed: u64) -> Option<Handover> {
-        let offered = resumed(self.said(side.other())?);
+        let offered = resumed(self.received(side.other())?);
         let (ports, security) = (self.ports.clone(), self.security.clone());
         let mut services = self.services.clone();
         let replaces_local = services.as_ref().is_some_and(|services| services.profile(side).is_local());
@@ -251,8 +251,8 @@ impl Media {
     /// Makes a new offer from the last SDP received from side `from`, and returns it rewritten for the other side.
     /// `None` if `from` has sent no SDP or the rewrite fails.
     pub(crate) fn offer_again(&mut self, from: MediaSide, codecs: &Codecs) -> Option<Bytes> {
-        let said = self.said(from)?;
-        self.offer_read(from, Arc::new(said), codecs).ok()
+        let received = self.received(from)?;
+        self.offer_read(from, Arc::new(received), codecs).ok()
     }
 
     /// The side whose offer is waiting for an answer.
@@ -262,8 +262,8 @@ impl Media {
 
     /// The last SDP sent to a side.
     pub(crate) fn last(&self, side: MediaSide) -> Option<Bytes> {
-        let told = self.local[side.index()].last().cloned();
-        told.or_else(|| Some(self.passing().pass(self.remote[side.other().index()].as_ref()?)))
+        let sent = self.local[side.index()].last().cloned();
+        sent.or_else(|| Some(self.passing().pass(self.remote[side.other().index()].as_ref()?)))
     }
 
     /// Parses SDP and caches the result, in case it is the next offer.
@@ -348,7 +348,7 @@ impl Media {
         let answer = self.read_answer(offerer.other(), offer, body)?;
         self.check_keys(offerer.other(), &answer)?;
         let description = self.write_answer(offerer, offer, &answer)?;
-        self.steer(out, offerer, (offer, &answer));
+        self.update_media(out, offerer, (offer, &answer));
         let offered = &mut self.remote[offerer.index()];
         if offered.as_ref() != Some(offer.body()) {
             *offered = Some(compact(offer.body()));
@@ -403,7 +403,7 @@ impl Media {
     }
 
     fn history(&self, side: MediaSide) -> History {
-        History { told: self.told(side), said: self.said(side) }
+        History { sent: self.sent(side), received: self.received(side) }
     }
 
     /// Rewrites one side's offer for the other side, with the formats that the call's services can convert.
@@ -460,7 +460,7 @@ fn write(
     let (keying, beside) = (&keyed.streams, &keyed.session);
     let dtls_leg = keyed.dtls.as_ref().map(|peer| DtlsLeg {
         layout: peer.layout.as_ref(),
-        audio: peer.said.as_ref().and_then(handshake::audio),
+        audio: peer.received.as_ref().and_then(handshake::audio),
         is_webrtc: peer.is_webrtc,
     });
     local.write(

@@ -28,7 +28,7 @@ impl Position {
 
 /// What a menu does next.
 #[derive(Debug)]
-enum Step<'m> {
+enum MenuAction<'m> {
     /// Enters a phase, with its prompt if it has one.
     Enter(Phase, Option<&'m Name>),
     /// Sends the call to the destination of an option.
@@ -38,25 +38,23 @@ enum Step<'m> {
 }
 
 impl Position {
-    fn on_digit<'m>(&mut self, menu: &'m Menu, key: char) -> Option<Step<'m>> {
-        if matches!(self.phase, Phase::Chosen | Phase::Failed)
-            || self.mistakes > menu.retries
-            || menu.options.is_empty()
+    fn on_digit<'m>(&mut self, menu: &'m Menu, key: char) -> Option<MenuAction<'m>> {
+        if matches!(self.phase, Phase::Chosen | Phase::Failed) || self.errors > menu.retries || menu.options.is_empty()
         {
             return None;
         }
         self.digits.push(key);
         let is_longer = |digits: &str| digits.len() > self.digits.len() && digits.starts_with(&self.digits);
         let may_go_on = menu.options.iter().any(|option| is_longer(&option.digits));
-        Some(if may_go_on { Step::Enter(Phase::Waiting, None) } else { self.end_try(menu) })
+        Some(if may_go_on { MenuAction::Enter(Phase::Waiting, None) } else { self.end_try(menu) })
     }
 
     /// The step that follows the end of a prompt or of the wait for a digit, if that has come.
-    fn on_time<'m>(&mut self, menu: &'m Menu, now: Instant, has_prompt: bool) -> Option<Step<'m>> {
+    fn on_time<'m>(&mut self, menu: &'m Menu, now: Instant, has_prompt: bool) -> Option<MenuAction<'m>> {
         match self.phase {
             Phase::Prompt | Phase::InvalidPrompt if has_prompt => None,
-            Phase::Prompt if menu.options.is_empty() => Some(Step::FallBack),
-            Phase::Prompt => Some(Step::Enter(Phase::Waiting, None)),
+            Phase::Prompt if menu.options.is_empty() => Some(MenuAction::FallBack),
+            Phase::Prompt => Some(MenuAction::Enter(Phase::Waiting, None)),
             Phase::InvalidPrompt => Some(self.retry(menu)),
             Phase::Waiting => {
                 let until = *self.until.get_or_insert(now + Duration::from_secs(menu.timeout_seconds.into()));
@@ -67,20 +65,24 @@ impl Position {
     }
 
     /// Acts on the digits collected, of which there may be none.
-    fn end_try<'m>(&mut self, menu: &'m Menu) -> Step<'m> {
+    fn end_try<'m>(&mut self, menu: &'m Menu) -> MenuAction<'m> {
         let digits = std::mem::take(&mut self.digits);
         if let Some(option) = menu.options.iter().find(|option| *option.digits == *digits) {
-            return Step::Choose(&option.to);
+            return MenuAction::Choose(&option.to);
         }
-        self.mistakes += 1;
+        self.errors += 1;
         match menu.invalid_prompt.as_ref().filter(|_| !digits.is_empty()) {
-            Some(prompt) => Step::Enter(Phase::InvalidPrompt, Some(prompt)),
+            Some(prompt) => MenuAction::Enter(Phase::InvalidPrompt, Some(prompt)),
             None => self.retry(menu),
         }
     }
 
-    const fn retry<'m>(&self, menu: &'m Menu) -> Step<'m> {
-        if self.mistakes > menu.retries { Step::FallBack } else { Step::Enter(Phase::Prompt, Some(&menu.prompt)) }
+    const fn retry<'m>(&self, menu: &'m Menu) -> MenuAction<'m> {
+        if self.errors > menu.retries {
+            MenuAction::FallBack
+        } else {
+            MenuAction::Enter(Phase::Prompt, Some(&menu.prompt))
+        }
     }
 }
 
@@ -92,7 +94,7 @@ pub(crate) fn enter(core: &mut Core, env: &Env<'_>, onward: &mut Onward, name: &
     }
     let Some(menu) = env.view.tables().menus().get(name) else { return hang_up(core, onward, NO_CHOICE) };
     let (phase, digits) = (Phase::Prompt, String::new());
-    onward.menu = Some(Position { menu: menu.name.clone(), phase, digits, mistakes: 0, until: None });
+    onward.menu = Some(Position { menu: menu.name.clone(), phase, digits, errors: 0, until: None });
     core.media.set_prompt(&mut core.out, onward.side, Some(menu.prompt.clone()), false);
 }
 
@@ -115,23 +117,23 @@ pub(crate) fn advance(core: &mut Core, env: &Env<'_>) -> bool {
 fn take_step(
     core: &mut Core,
     env: &Env<'_>,
-    decide: impl for<'m> FnOnce(&mut Position, &'m Menu) -> Option<Step<'m>>,
+    decide: impl for<'m> FnOnce(&mut Position, &'m Menu) -> Option<MenuAction<'m>>,
 ) -> bool {
     let Some(mut onward) = core.onward.take() else { return false };
     let step = onward.menu.as_mut().and_then(|position| match env.view.tables().menus().get(&position.menu) {
         Some(menu) => decide(position, menu),
-        None => (position.phase != Phase::Failed && position.phase != Phase::Chosen).then_some(Step::FallBack),
+        None => (position.phase != Phase::Failed && position.phase != Phase::Chosen).then_some(MenuAction::FallBack),
     });
     let has_step = step.is_some();
     match step {
         None => {}
-        Some(Step::Enter(phase, prompt)) => {
+        Some(MenuAction::Enter(phase, prompt)) => {
             set_phase(&mut onward, phase);
             core.media.set_prompt(&mut core.out, onward.side, prompt.cloned(), false);
             core.out.push_back(Effect::Checkpoint(Point::C4));
         }
-        Some(Step::Choose(to)) => go_to(core, env, &mut onward, to, Phase::Chosen),
-        Some(Step::FallBack) => fall_back(core, env, &mut onward, NO_CHOICE),
+        Some(MenuAction::Choose(to)) => go_to(core, env, &mut onward, to, Phase::Chosen),
+        Some(MenuAction::FallBack) => fall_back(core, env, &mut onward, NO_CHOICE),
     }
     core.onward = Some(onward);
     has_step

@@ -150,15 +150,16 @@ fn fresh(core: &mut Core, env: &Env<'_>, message: Arc<Message>, flow: &Flow) -> 
     let side = found.map_or(MediaSide::A, |(_, side)| side);
     let server = core.serve(env, side, flow, &message);
     let Some((path, side)) = found else {
-        let told = core.caller.as_ref().is_some_and(|caller| crate::core::caller::was_told(caller, &message));
+        let is_ended =
+            core.caller.as_ref().is_some_and(|caller| crate::core::caller::is_ended_early_dialog(caller, &message));
         // Both parties may hang up at the same time.
-        let heard =
-            told && message.method() == Method::Prack || (told || core.rests) && message.method() == Method::Bye;
+        let heard = is_ended && message.method() == Method::Prack
+            || (is_ended || core.rests) && message.method() == Method::Bye;
         let code = if heard || crate::transfer::transferor::takes(core, &message) { 200 } else { 481 };
         core.refuse(env, server, code);
         // RFC 3261 §15.1.2: a BYE in the early dialog ends the call as CANCEL would.
         let setup =
-            core.caller.as_ref().map(|caller| caller.server).filter(|_| told && message.method() == Method::Bye)?;
+            core.caller.as_ref().map(|caller| caller.server).filter(|_| is_ended && message.method() == Method::Bye)?;
         return Some(Event::Cancelled { server: setup, reason: None });
     };
     let cseq = message.cseq()?;
@@ -209,9 +210,9 @@ fn cancelled(core: &mut Core, env: &Env<'_>, message: Message, flow: &Flow) -> O
 
 /// Processes the timers of all transactions.
 pub(crate) fn tick(core: &mut Core, env: &Env<'_>) {
-    let mut dues = Vec::new();
-    core.tx.handle_timeout(env.now.mono, |due| dues.push(due));
-    for due in dues {
+    let mut deadlines = Vec::new();
+    core.tx.handle_timeout(env.now.mono, |due| deadlines.push(due));
+    for due in deadlines {
         match due {
             Due::Send(outline, bytes, to, mark) => core.send(outline, bytes, to, mark),
             Due::Silence(client) => lost(core, env, client, Loss::Timeout),

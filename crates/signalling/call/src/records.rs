@@ -3,5 +3,5 @@
 
 pub(crate) mod answered;
 pub(crate) mod charging;
+pub(crate) mod credit_control;
 pub(crate) mod meter;
-pub(crate) mod paying;

@@ -3,6 +3,7 @@
 
 pub(crate) mod attempts;
 pub(crate) mod blocking;
+pub(crate) mod caller_probe;
 pub(crate) mod dialling;
 pub(crate) mod early_media;
 pub(crate) mod emergency;
@@ -16,5 +17,4 @@ pub(crate) mod provisional;
 pub(crate) mod redirect;
 pub(crate) mod reliability;
 pub(crate) mod shaken;
-pub(crate) mod still_waits;
 pub(crate) mod write_invite;

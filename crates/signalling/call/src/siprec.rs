@@ -177,7 +177,7 @@ impl Session {
             if self.trunk.is_disabled(env.now.wall) {
                 return Err(Failure::Unreachable);
             }
-            let seed = core.chance.next();
+            let seed = core.rng.next();
             ask(core, Request::Locate { trunk: self.trunk.clone(), seed });
             self.awaited = Awaited::Hops;
             return Ok(());

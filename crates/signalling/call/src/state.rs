@@ -1,6 +1,7 @@
 //! The states of a call, one per file. Handling an event consumes the state and returns the next one, so no stale data
 //! survives a transition.
 
+mod acquiring;
 mod admitting;
 mod anchoring;
 mod announcing;
@@ -11,10 +12,10 @@ mod connected;
 mod inquiring;
 mod pager_message;
 mod ringing;
-mod seizing;
 mod transferring;
 mod trying;
 
+pub(crate) use acquiring::Acquiring;
 pub(crate) use admitting::Admitting;
 pub(crate) use anchoring::Anchoring;
 pub(crate) use announcing::Announcing;
@@ -23,7 +24,6 @@ pub(crate) use clearing::Clearing;
 pub(crate) use inquiring::Inquiring;
 pub(crate) use pager_message::PagerMessage;
 pub(crate) use ringing::Ringing;
-pub(crate) use seizing::Seizing;
 pub(crate) use transferring::Transferring;
 pub(crate) use trying::Trying;
 
@@ -46,7 +46,7 @@ pub(crate) enum State {
     /// Waiting for an external server before routing.
     Inquiring(Box<Inquiring>),
     /// Waiting for an attempt's egress channel.
-    Seizing(Box<Seizing>),
+    Acquiring(Box<Acquiring>),
     /// Waiting for relay ports.
     Anchoring(Box<Anchoring>),
     /// An INVITE to the callee is outstanding.
@@ -75,7 +75,7 @@ impl State {
             Self::PagerMessage(state) => state.on_event(core, env, event),
             Self::Admitting(state) => state.on_event(core, env, event),
             Self::Inquiring(state) => state.on_event(core, env, event),
-            Self::Seizing(state) => state.on_event(core, env, event),
+            Self::Acquiring(state) => state.on_event(core, env, event),
             Self::Anchoring(state) => state.on_event(core, env, event),
             Self::Trying(state) => state.on_event(core, env, event),
             Self::Ringing(state) => state.on_event(core, env, event),
@@ -105,7 +105,7 @@ impl State {
             | Self::Admitting(_)
             | Self::Inquiring(_)
             | Self::Announcing(_)
-            | Self::Seizing(_)
+            | Self::Acquiring(_)
             | Self::Anchoring(_)
             | Self::Trying(_)
             | Self::Ringing(_)
@@ -131,7 +131,7 @@ impl State {
             | Self::Admitting(_)
             | Self::Inquiring(_)
             | Self::Announcing(_)
-            | Self::Seizing(_)
+            | Self::Acquiring(_)
             | Self::Anchoring(_)
             | Self::Trying(_)
             | Self::Ringing(_)
@@ -140,7 +140,7 @@ impl State {
         }
     }
 
-    /// When the current state's next timer expires, so that the state needs an [`Event::Alarm`].
+    /// When the current state's next timer expires, so that the state needs an [`Event::Timer`].
     pub(crate) fn poll_timeout(&self, core: &Core) -> Option<Instant> {
         match self {
             Self::Arriving | Self::Over => None,
@@ -148,7 +148,7 @@ impl State {
             Self::Admitting(state) => Some(state.until),
             Self::Inquiring(state) => Some(state.until),
             Self::Announcing(state) => Some(state.until),
-            Self::Seizing(state) => Some(state.until),
+            Self::Acquiring(state) => Some(state.until),
             Self::Anchoring(state) => Some(state.until),
             Self::Trying(state) => state.poll_timeout(),
             Self::Ringing(state) => state.poll_timeout(),

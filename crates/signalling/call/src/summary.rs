@@ -104,7 +104,7 @@ impl Call {
             | State::Admitting(_)
             | State::Inquiring(_)
             | State::Announcing(_) => {}
-            State::Seizing(state) => summary.attempted(&state.attempt),
+            State::Acquiring(state) => summary.attempted(&state.attempt),
             State::Anchoring(state) => summary.attempted(&state.attempt),
             State::Trying(state) => summary.attempted(state.attempt()),
             State::Ringing(state) => {

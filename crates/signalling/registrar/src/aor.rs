@@ -265,11 +265,11 @@ impl Aor {
 /// The expiry granted to a contact, in seconds: its own parameter, else the Expires header, else the default (RFC 3261
 /// §10.3 step 7).
 fn granted(request: &Register<'_>, contact: &Contact<'_>, limits: &Limits) -> Result<u32, Reject> {
-    let wished = contact.expires.or(request.expires).unwrap_or(limits.default_expires);
-    if wished > 0 && wished < limits.min_expires {
+    let requested = contact.expires.or(request.expires).unwrap_or(limits.default_expires);
+    if requested > 0 && requested < limits.min_expires {
         return Err(Reject { min_expires: Some(limits.min_expires), ..Reject::new(423, "expiry too brief") });
     }
-    let seconds = wished.min(limits.max_expires);
+    let seconds = requested.min(limits.max_expires);
     let spread = if seconds < SPREAD_FROM { 0 } else { seconds.saturating_mul(limits.shorten_permille.into()) / 1_000 };
     Ok(seconds.saturating_sub(spread))
 }

@@ -1,7 +1,7 @@
 //! A binding of one contact to an address of record.
 
 use crate::request::{Contact, Listed, Register};
-use crate::same::same_uri;
+use crate::uri_comparison::same_uri;
 use crate::{MAX_USER_AGENT_BYTES, row};
 use primitives::clock::{Instant, Now, Wall};
 use sip::Flow;

@@ -9,7 +9,7 @@ mod binding;
 mod registrar;
 mod request;
 mod row;
-mod same;
+mod uri_comparison;
 mod wheel;
 
 pub use aor::owner_of;
@@ -18,7 +18,7 @@ pub use binding::Binding;
 pub use registrar::Registrar;
 pub use request::{Accepted, Contact, Contacts, Listed, Register, Reject};
 pub use row::{Row, Stamp};
-pub use same::same_uri;
+pub use uri_comparison::same_uri;
 pub use wheel::ExpiryWheel;
 
 /// Longest Contact URI, Path or instance, in bytes.

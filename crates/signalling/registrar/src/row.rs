@@ -25,7 +25,7 @@ pub struct Stamp {
     pub epoch: u32,
     /// The incarnation (restart counter) of the writing node. A restarted node keeps the shard's epoch but has lost its
     /// state.
-    pub life: u64,
+    pub incarnation: u64,
     /// The write counter since the writing node started. It advances by [`Stamp::STEP`], leaving room for writes by
     /// nodes that cannot reach the AoR's owner.
     pub number: u32,
@@ -39,12 +39,12 @@ impl Stamp {
     /// The version for the next write. A node that writes in an unreachable owner's epoch never gets ahead of that
     /// owner's next write.
     #[must_use]
-    pub fn next(self, epoch: u32, life: u64) -> Self {
-        let first = Self { epoch, life, number: 0 };
+    pub fn next(self, epoch: u32, incarnation: u64) -> Self {
+        let first = Self { epoch, incarnation, number: 0 };
         if first > self {
             return first;
         }
-        let is_its_turn = (epoch, life) == (self.epoch, self.life);
+        let is_its_turn = (epoch, incarnation) == (self.epoch, self.incarnation);
         let number = match self.number % Self::STEP {
             done if is_its_turn => self.number.saturating_add(Self::STEP - done),
             // The gap is used up, so further writes share one version.
@@ -97,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whoever_writes_in_the_turn_of_another_is_later_than_that_and_never_ahead_of_its_next() {
+    fn a_write_in_another_nodes_turn_sorts_after_it_and_before_its_next() {
         let owner = Stamp::default().next(2, 1).next(2, 1);
         let mut alone = owner;
         for _ in 0..2 * Stamp::STEP {

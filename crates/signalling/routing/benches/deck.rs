@@ -21,9 +21,9 @@ const LOOKUPS: usize = 200_000;
 const NEW_YEAR: u64 = 1_767_225_600_000;
 
 /// A small seeded source, so that every run sees the same deck.
-struct Chance(u64);
+struct SeededRng(u64);
 
-impl Chance {
+impl SeededRng {
     fn below(&mut self, limit: u64) -> u64 {
         self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         ((u128::from(self.0) * u128::from(limit)) >> 64) as u64
@@ -36,17 +36,17 @@ impl Chance {
 
 /// Like a world-wide deck: most prefixes lie in a few countries, three to eleven digits long.
 fn prices() -> Vec<Price> {
-    let mut chance = Chance(7);
+    let mut rng = SeededRng(7);
     let mut set = BTreeSet::new();
     while set.len() < ROWS {
-        let country = ["1", "44", "49", "86", "91"][chance.below(5) as usize].to_owned();
-        let head = if chance.below(3) == 0 { (20 + chance.below(80)).to_string() } else { country };
-        let more = 1 + chance.below(9);
-        set.insert((head + &chance.digits(more)).parse::<Prefix>().expect("digits"));
+        let country = ["1", "44", "49", "86", "91"][rng.below(5) as usize].to_owned();
+        let head = if rng.below(3) == 0 { (20 + rng.below(80)).to_string() } else { country };
+        let more = 1 + rng.below(9);
+        set.insert((head + &rng.digits(more)).parse::<Prefix>().expect("digits"));
     }
     let price = |prefix| Price {
         prefix,
-        rate: Decimal::new(chance.below(5_000) as i64, 4),
+        rate: Decimal::new(rng.below(5_000) as i64, 4),
         qualifier: schema::Qualifier::NONE,
         first_rate: None,
         connect_fee: Decimal::ZERO,
@@ -61,10 +61,10 @@ fn prices() -> Vec<Price> {
 }
 
 fn numbers(prices: &[Price]) -> Vec<Prefix> {
-    let mut chance = Chance(11);
+    let mut rng = SeededRng(11);
     let number = |_| {
-        let mut number = prices[chance.below(prices.len() as u64) as usize].prefix.to_string();
-        number.push_str(&chance.digits(12u64.saturating_sub(number.len() as u64)));
+        let mut number = prices[rng.below(prices.len() as u64) as usize].prefix.to_string();
+        number.push_str(&rng.digits(12u64.saturating_sub(number.len() as u64)));
         Prefix::leading(&number)
     };
     (0..LOOKUPS).map(number).collect()

@@ -18,9 +18,9 @@ const PREFIXES: usize = 1_000_000;
 const LOOKUPS: usize = 200_000;
 
 /// A small seeded source, so that every run sees the same plan.
-struct Chance(u64);
+struct SeededRng(u64);
 
-impl Chance {
+impl SeededRng {
     fn below(&mut self, limit: u64) -> u64 {
         self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         ((u128::from(self.0) * u128::from(limit)) >> 64) as u64
@@ -33,24 +33,24 @@ impl Chance {
 
 /// Like a world-wide deck: most prefixes lie in a few countries, three to eleven digits long.
 fn prefixes() -> Vec<Prefix> {
-    let mut chance = Chance(7);
+    let mut rng = SeededRng(7);
     let mut set = BTreeSet::new();
     while set.len() < PREFIXES {
-        let country = ["1", "44", "49", "86", "91"][chance.below(5) as usize].to_owned();
-        let head = if chance.below(3) == 0 { chance.digits(2) } else { country };
-        let more = 1 + chance.below(9);
-        set.insert((head + &chance.digits(more)).parse::<Prefix>().expect("digits"));
+        let country = ["1", "44", "49", "86", "91"][rng.below(5) as usize].to_owned();
+        let head = if rng.below(3) == 0 { rng.digits(2) } else { country };
+        let more = 1 + rng.below(9);
+        set.insert((head + &rng.digits(more)).parse::<Prefix>().expect("digits"));
     }
     set.into_iter().collect()
 }
 
 fn numbers(prefixes: &[Prefix]) -> Vec<String> {
-    let mut chance = Chance(11);
-    let pick = |chance: &mut Chance| prefixes[chance.below(prefixes.len() as u64) as usize].to_string();
+    let mut rng = SeededRng(11);
+    let pick = |rng: &mut SeededRng| prefixes[rng.below(prefixes.len() as u64) as usize].to_string();
     (0..LOOKUPS)
         .map(|_| {
-            let mut number = pick(&mut chance);
-            number.push_str(&chance.digits(12u64.saturating_sub(number.len() as u64)));
+            let mut number = pick(&mut rng);
+            number.push_str(&rng.digits(12u64.saturating_sub(number.len() as u64)));
             format!("+{number}")
         })
         .collect()

@@ -11,7 +11,7 @@ use routing::{Query, View};
 use std::hint::black_box;
 use std::process::ExitCode;
 use std::time::Instant;
-use world::{CALLERS, Chance, call, qualified, view};
+use world::{CALLERS, SeededRng, call, qualified, view};
 
 const CALLS: usize = 100_000;
 
@@ -89,8 +89,8 @@ fn measure(view: &View, limit: f64) -> bool {
     let firsts: Vec<String> = (1000..10_000).map(|digits| format!("+{digits}5550123")).collect();
     let [half, most] = shares(times(&firsts, plan));
     println!("the first call to four digits after a change of their prices: {half:.1} µs, p99 {most:.1} µs");
-    let mut chance = Chance(11);
-    let numbers: Vec<String> = (0..CALLS).map(|_| chance.number()).collect();
+    let mut rng = SeededRng(11);
+    let numbers: Vec<String> = (0..CALLS).map(|_| rng.number()).collect();
     let rounds = [times(&numbers, plan), times(&numbers, plan)];
     let [_, disturbed] = shares(rounds.concat());
     // The machine interrupts one call in a hundred for longer than it takes, though seldom twice the same one.

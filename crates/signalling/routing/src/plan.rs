@@ -1,6 +1,7 @@
 //! Route selection: turns a called number into an ordered list of attempts, with the reason for each.
 
 mod advice;
+mod fallback;
 mod forwarders;
 mod gate;
 mod openings;
@@ -8,18 +9,17 @@ mod order;
 mod planner;
 mod replay;
 mod repriced;
-mod standing;
 mod trade;
 
 pub use advice::advice;
+pub use fallback::Missed;
+pub(crate) use fallback::stands_in;
 pub use forwarders::Forwarder;
 pub(crate) use forwarders::forwarders;
 pub use gate::is_well_known_emergency;
 pub(crate) use planner::{onward, plan};
 pub use replay::{Made, Tried, replay};
 pub use repriced::repriced;
-pub use standing::Missed;
-pub(crate) use standing::stands_in;
 
 use crate::CallerId;
 use crate::quality::Quality;

@@ -286,8 +286,8 @@ impl Standing {
 #[must_use]
 pub(crate) const fn explores(seed: u64, trunks: usize) -> Option<usize> {
     // Use different seed bits from the weighted shuffle.
-    let chance = seed.rotate_left(17) ^ (seed >> 32);
-    if trunks == 0 || chance % EXPLORE != 7 { None } else { Some((chance / EXPLORE % trunks as u64) as usize) }
+    let rng = seed.rotate_left(17) ^ (seed >> 32);
+    if trunks == 0 || rng % EXPLORE != 7 { None } else { Some((rng / EXPLORE % trunks as u64) as usize) }
 }
 
 #[cfg(test)]
@@ -308,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn few_attempts_say_nothing_and_those_of_all_nodes_count() {
+    fn few_attempts_are_inconclusive_and_those_of_all_nodes_count() {
         let (here, there) = (Quality::default(), Quality::default());
         note(&here, 1, "alpha", &TALKED, 10, HOUR);
         note(&there, 2, "alpha", &BUSY, 10, HOUR);

@@ -17,7 +17,7 @@ pub use deals::Sale;
 pub use domains::AuthDomain;
 pub(crate) use market::{Cost, Market};
 use members::Accounts;
-pub use members::Colleague;
+pub use members::ExtensionOwner;
 pub(crate) use plans::{Margin, PlanIndex};
 pub(crate) use screening::Screening;
 
@@ -294,7 +294,7 @@ impl View {
 
     /// The owner of the extension `dialled` within the caller's account.
     #[must_use]
-    pub fn colleague(&self, of: Origin<'_>, dialled: &str) -> Option<Colleague<'_>> {
+    pub fn colleague(&self, of: Origin<'_>, dialled: &str) -> Option<ExtensionOwner<'_>> {
         self.accounts.members.get(of.account()?)?.find(dialled)
     }
 

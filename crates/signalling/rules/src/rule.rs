@@ -36,18 +36,18 @@ pub(crate) enum Operation {
 
 /// Why a rule is rejected.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("`{key}`: {what}; {mend}")]
+#[error("`{key}`: {what}; {hint}")]
 pub struct Invalid {
     /// The key that is wrong or missing.
     pub key: &'static str,
     /// The problem.
     pub what: String,
     /// How to fix it.
-    pub mend: String,
+    pub hint: String,
 }
 
-fn invalid(key: &'static str, what: impl Into<String>, mend: impl Into<String>) -> Invalid {
-    Invalid { key, what: what.into(), mend: mend.into() }
+fn invalid(key: &'static str, what: impl Into<String>, hint: impl Into<String>) -> Invalid {
+    Invalid { key, what: what.into(), hint: hint.into() }
 }
 
 impl PartialEq for Rule {
@@ -153,22 +153,22 @@ fn headers(spec: &Spec, is_barred: fn(&str) -> bool) -> Result<Vec<String>, Inva
 
 fn pattern(spec: &Spec) -> Result<Regex, Invalid> {
     RegexBuilder::new(text(spec, "match", spec.pattern.as_ref())?).size_limit(PATTERN_SIZE).build().map_err(|error| {
-        let mend = "write a regular expression in single quotes, without look-around or backreferences";
-        invalid("match", format!("`match` cannot be used: {error}"), mend)
+        let hint = "write a regular expression in single quotes, without look-around or backreferences";
+        invalid("match", format!("`match` cannot be used: {error}"), hint)
     })
 }
 
 fn value(spec: &Spec, pattern: Option<&Regex>) -> Result<Template, Invalid> {
     Template::parse(text(spec, "value", spec.value.as_ref())?, pattern.map_or(0, Regex::captures_len))
-        .map_err(|(what, mend)| invalid("value", format!("`value` cannot be used: {what}"), mend))
+        .map_err(|(what, hint)| invalid("value", format!("`value` cannot be used: {what}"), hint))
 }
 
 fn number(spec: &Spec, which: Number) -> Result<Operation, Invalid> {
     let pattern = pattern(spec)?;
     let value = value(spec, Some(&pattern))?;
     if !value.is_number() {
-        let mend = "use only digits, letters, `+`, `*`, `#` and groups such as `${1}`";
-        return Err(invalid("value", "`value` is not a number", mend));
+        let hint = "use only digits, letters, `+`, `*`, `#` and groups such as `${1}`";
+        return Err(invalid("value", "`value` is not a number", hint));
     }
     Ok(Operation::Number(which, pattern, value))
 }
@@ -182,8 +182,8 @@ fn map(spec: &Spec) -> Result<Operation, Invalid> {
     needed(spec, "to_code", spec.to_code.or(spec.to_cause).as_ref())?;
     for (key, code) in [("code", spec.code), ("to_code", spec.to_code)] {
         if let Some(code) = code.filter(|code| !is_mappable(*code)) {
-            let mend = format!("write a code from 400 to 699, except {UNMAPPABLE:?}");
-            return Err(invalid(key, format!("{code} cannot be mapped"), mend));
+            let hint = format!("write a code from 400 to 699, except {UNMAPPABLE:?}");
+            return Err(invalid(key, format!("{code} cannot be mapped"), hint));
         }
     }
     Ok(Operation::Map)

@@ -386,7 +386,7 @@ mod tests {
     }
 
     #[test]
-    fn the_topmost_via_says_where_the_request_came_from() {
+    fn the_topmost_via_records_the_requests_source() {
         let respond = |vias: &str, source: &str| {
             let text =
                 format!("BYE sip:b@h SIP/2.0\r\nVia: {vias}\r\nFrom: <sip:a@h>;tag=1\r\nTo: <sip:b@h>;tag=2\r\n\r\n");

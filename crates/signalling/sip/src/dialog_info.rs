@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_phone_that_rings_is_told_as_the_rfc_writes_it() {
+    fn a_phone_that_rings_is_reported_as_the_rfc_writes_it() {
         let body = dialog_info("sip:101@h", 3, Progress::Early);
         assert!(body.contains("version=\"3\" state=\"full\" entity=\"sip:101@h\">"), "{body}");
         assert!(body.contains("<dialog id=\"1\" direction=\"recipient\"><state>early</state></dialog>"), "{body}");

@@ -82,7 +82,7 @@ pub struct Target {
 
 /// A look-up that still has to be made.
 #[derive(Clone, Debug)]
-enum Step {
+enum PendingLookup {
     Naptr { domain: String },
     Srv { name: String, transport: Transport },
     Host { name: String, port: u16, transport: Transport },
@@ -91,9 +91,9 @@ enum Step {
 /// The search for the targets of one URI.
 #[derive(Clone, Debug)]
 pub struct Locate {
-    steps: VecDeque<Step>,
+    steps: VecDeque<PendingLookup>,
     /// The DNS lookup that is in progress.
-    asked: Option<Step>,
+    asked: Option<PendingLookup>,
     /// The domain itself, tried when no SRV record was found for it (RFC 3263 §4.2).
     fallback: Option<(String, u16, Transport)>,
     secure: bool,
@@ -176,13 +176,13 @@ impl Locate {
         }
         let name = host.trim_end_matches('.').to_ascii_lowercase();
         if let Some(port) = port {
-            self.steps.push_back(Step::Host { name, port, transport: usual });
+            self.steps.push_back(PendingLookup::Host { name, port, transport: usual });
             return;
         }
         self.fallback = Some((name.clone(), usual.default_port(), usual));
         self.steps.push_back(match transport {
-            Some(transport) => Step::Srv { name: srv_name(transport, &name), transport },
-            None => Step::Naptr { domain: name },
+            Some(transport) => PendingLookup::Srv { name: srv_name(transport, &name), transport },
+            None => PendingLookup::Naptr { domain: name },
         });
     }
 
@@ -194,9 +194,9 @@ impl Locate {
         let step = self.steps.pop_front()?;
         self.queries += 1;
         let query = match &step {
-            Step::Naptr { domain } => Query::Naptr(domain.clone()),
-            Step::Srv { name, .. } => Query::Srv(name.clone()),
-            Step::Host { name, .. } => Query::Host(name.clone()),
+            PendingLookup::Naptr { domain } => Query::Naptr(domain.clone()),
+            PendingLookup::Srv { name, .. } => Query::Srv(name.clone()),
+            PendingLookup::Host { name, .. } => Query::Host(name.clone()),
         };
         self.asked = Some(step);
         Some(query)
@@ -205,23 +205,23 @@ impl Locate {
     /// Supplies the answer to the last query. An answer of the wrong kind counts as empty.
     pub fn answer(&mut self, answer: Answer) {
         match (self.asked.take(), answer) {
-            (Some(Step::Naptr { domain }), Answer::Naptr(records)) => self.naptr(&domain, records),
-            (Some(Step::Naptr { domain }), _) => self.naptr(&domain, Vec::new()),
-            (Some(Step::Srv { transport, .. }), Answer::Srv(records)) => self.srv(transport, records),
+            (Some(PendingLookup::Naptr { domain }), Answer::Naptr(records)) => self.naptr(&domain, records),
+            (Some(PendingLookup::Naptr { domain }), _) => self.naptr(&domain, Vec::new()),
+            (Some(PendingLookup::Srv { transport, .. }), Answer::Srv(records)) => self.srv(transport, records),
             // Fall back to the domain itself only if it certainly has no SRV records (RFC 3263 §4.2); it is usually a
             // web site.
-            (Some(Step::Srv { .. }), Answer::Unknown) => self.fallback = None,
-            (Some(Step::Host { port, transport, .. }), Answer::Host(addresses)) => {
+            (Some(PendingLookup::Srv { .. }), Answer::Unknown) => self.fallback = None,
+            (Some(PendingLookup::Host { port, transport, .. }), Answer::Host(addresses)) => {
                 for ip in addresses {
                     self.add(SocketAddr::new(ip, port), transport);
                 }
             }
-            (Some(Step::Srv { .. } | Step::Host { .. }) | None, _) => {}
+            (Some(PendingLookup::Srv { .. } | PendingLookup::Host { .. }) | None, _) => {}
         }
         if self.steps.is_empty() && self.targets.is_empty() {
             // No targets were found, so try the domain itself as a host.
             if let Some((name, port, transport)) = self.fallback.take() {
-                self.steps.push_back(Step::Host { name, port, transport });
+                self.steps.push_back(PendingLookup::Host { name, port, transport });
             }
         }
     }
@@ -231,12 +231,12 @@ impl Locate {
         for record in records.iter().filter(|record| record.flags.eq_ignore_ascii_case("s")) {
             let Some(transport) = service(&record.service).filter(|one| self.supported.contains(one)) else { continue };
             let name = record.replacement.trim_end_matches('.').to_ascii_lowercase();
-            self.steps.push_back(Step::Srv { name, transport });
+            self.steps.push_back(PendingLookup::Srv { name, transport });
         }
         if self.steps.is_empty() {
             // RFC 3263 §4.1: without NAPTR, query SRV for each supported transport.
             for transport in self.supported.clone() {
-                self.steps.push_back(Step::Srv { name: srv_name(transport, domain), transport });
+                self.steps.push_back(PendingLookup::Srv { name: srv_name(transport, domain), transport });
             }
         }
     }
@@ -248,7 +248,7 @@ impl Locate {
         }
         let hosts = records.into_iter().filter_map(|record| {
             let name = record.target.trim_end_matches('.').to_ascii_lowercase();
-            (!name.is_empty()).then_some(Step::Host { name, port: record.port, transport })
+            (!name.is_empty()).then_some(PendingLookup::Host { name, port: record.port, transport })
         });
         self.steps.extend(hosts);
     }
@@ -263,8 +263,8 @@ impl Locate {
     /// The hosts still to be resolved, in order of preference.
     pub fn hosts(&self) -> impl Iterator<Item = &str> {
         self.steps.iter().filter_map(|step| match step {
-            Step::Host { name, .. } => Some(name.as_str()),
-            Step::Naptr { .. } | Step::Srv { .. } => None,
+            PendingLookup::Host { name, .. } => Some(name.as_str()),
+            PendingLookup::Naptr { .. } | PendingLookup::Srv { .. } => None,
         })
     }
 

@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn what_begins_something_within_a_dialog_is_told_from_what_ends_it() {
+    fn what_begins_something_within_a_dialog_is_distinguished_from_what_ends_it() {
         let is_within = |method, within: bool| {
             let outline = Outline::request(method, b"");
             if within { outline.within() } else { outline }.is_within

@@ -9,18 +9,18 @@ use std::ops::Range;
 #[derive(Clone, Debug)]
 pub struct Sent {
     bytes: Bytes,
-    uri: Place,
-    from: Place,
-    tag: Place,
-    call_id: Place,
+    uri: ByteRange,
+    from: ByteRange,
+    tag: ByteRange,
+    call_id: ByteRange,
     number: u32,
 }
 
 /// A value's byte range. Our requests are shorter than 64 KB.
 #[derive(Clone, Copy, Debug)]
-struct Place(u16, u16);
+struct ByteRange(u16, u16);
 
-impl Place {
+impl ByteRange {
     fn of(part: &[u8], whole: &[u8]) -> Option<Self> {
         if part.is_empty() {
             return Some(Self(0, 0));
@@ -45,7 +45,7 @@ impl Sent {
         if parts.iter().any(|part| std::str::from_utf8(part).is_err()) {
             return None;
         }
-        let [uri, from, tag, call_id] = parts.map(|part| Place::of(part, &bytes));
+        let [uri, from, tag, call_id] = parts.map(|part| ByteRange::of(part, &bytes));
         let (uri, from, tag, call_id, number) = (uri?, from?, tag?, call_id?, peek.cseq()?);
         Some(Self { uri, from, tag, call_id, number, bytes })
     }
@@ -60,20 +60,20 @@ impl Sent {
         let (from, call_id) = (ends[0], ends[0] + ends[1]);
         let in_from = |at: u16| from + at.saturating_sub(self.from.0);
         Self {
-            uri: Place(0, from),
-            from: Place(from, call_id),
+            uri: ByteRange(0, from),
+            from: ByteRange(from, call_id),
             tag: if self.tag.range().is_empty() {
-                Place(0, 0)
+                ByteRange(0, 0)
             } else {
-                Place(in_from(self.tag.0), in_from(self.tag.1))
+                ByteRange(in_from(self.tag.0), in_from(self.tag.1))
             },
-            call_id: Place(call_id, call_id + ends[2]),
+            call_id: ByteRange(call_id, call_id + ends[2]),
             number: self.number,
             bytes,
         }
     }
 
-    fn text(&self, place: Place) -> &str {
+    fn text(&self, place: ByteRange) -> &str {
         self.bytes.get(place.range()).and_then(|part| std::str::from_utf8(part).ok()).unwrap_or("")
     }
 
@@ -125,7 +125,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_says_what_the_whole_message_says() {
+    fn it_agrees_with_the_full_parser() {
         let text = "INVITE sip:+4420@192.0.2.1:5060;user=phone SIP/2.0\r\nVia: SIP/2.0/UDP h;branch=z9hG4bK1\r\n\
                     From: \"A, \\\"B\\\"\" <sip:a@h;tag=no>;tag=one\r\nTo: <sip:b@h>\r\nCall-ID: x y@h\r\nCSeq: 7 INVITE\r\n\
                     Content-Length: 3\r\n\r\nabc";

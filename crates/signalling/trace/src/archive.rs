@@ -12,16 +12,16 @@ use std::time::Duration;
 /// Maximum number of calls, however small their traces.
 const CALLS: usize = 200_000;
 /// The most traces kept per call. A call that leaves this node and returns has one per stay.
-const LIVES: u8 = 4;
+const MAX_VISITS: u8 = 4;
 
 /// Identifies one stay of a call on this node: the call ID and a counter, since a call may move away and return.
-type Life = (CallId, u8);
+type VisitKey = (CallId, u8);
 
 #[derive(Default)]
 struct Inside {
-    kept: FxHashMap<Life, (Box<Entries>, usize)>,
+    kept: FxHashMap<VisitKey, (Box<Entries>, usize)>,
     /// The stored traces with the time at which each was stored, oldest first.
-    order: VecDeque<(Life, Instant)>,
+    order: VecDeque<(VisitKey, Instant)>,
     bytes: usize,
 }
 
@@ -43,13 +43,14 @@ impl Archive {
         let mut gone = Vec::new();
         {
             let mut inside = self.inside.lock();
-            let Some(life) = (0..LIVES).map(|life| (id, life)).find(|life| !inside.kept.contains_key(life)) else {
+            let Some(visit) = (0..MAX_VISITS).map(|visit| (id, visit)).find(|visit| !inside.kept.contains_key(visit))
+            else {
                 entries.leave(ring);
                 return evicted("lives", 1);
             };
             inside.bytes += size;
-            inside.kept.insert(life, (entries, size));
-            inside.order.push_back((life, now));
+            inside.kept.insert(visit, (entries, size));
+            inside.order.push_back((visit, now));
             while inside.bytes > self.bytes || inside.order.len() > CALLS || inside.is_oldest_hollow(ring) {
                 gone.extend(inside.forget());
             }
@@ -76,10 +77,12 @@ impl Archive {
     /// A call's traces, one for each time that it was on this node, oldest first.
     pub(super) fn find(&self, ring: &Ring, id: CallId) -> Vec<Ladder> {
         let inside = self.inside.lock();
-        let mut lives: Vec<Ladder> =
-            (0..LIVES).filter_map(|life| inside.kept.get(&(id, life))).map(|(entries, _)| entries.show(ring)).collect();
-        lives.sort_by_key(|shown| shown.began.mono);
-        lives
+        let mut visits: Vec<Ladder> = (0..MAX_VISITS)
+            .filter_map(|visit| inside.kept.get(&(id, visit)))
+            .map(|(entries, _)| entries.show(ring))
+            .collect();
+        visits.sort_by_key(|shown| shown.began.mono);
+        visits
     }
 
     /// The number of stored traces, and the bytes that they use outside the shared ring buffer.
@@ -92,14 +95,14 @@ impl Archive {
 impl Inside {
     /// Whether the shared ring buffer has overwritten all entries of the oldest trace.
     fn is_oldest_hollow(&self, ring: &Ring) -> bool {
-        let oldest = self.order.front().and_then(|(life, _)| self.kept.get(life));
+        let oldest = self.order.front().and_then(|(visit, _)| self.kept.get(visit));
         oldest.is_some_and(|(entries, _)| entries.is_hollow(ring))
     }
 
     /// Removes the oldest trace.
     fn forget(&mut self) -> Option<Box<Entries>> {
-        let (life, _) = self.order.pop_front()?;
-        let (entries, size) = self.kept.remove(&life)?;
+        let (visit, _) = self.order.pop_front()?;
+        let (entries, size) = self.kept.remove(&visit)?;
         self.bytes -= size;
         Some(entries)
     }
@@ -114,7 +117,7 @@ fn evicted(reason: &'static str, count: usize) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::entry::What;
+    use crate::entry::EntryContent;
     use crate::ring::Held;
     use call::effect::MediaSide;
     use primitives::clock::Now;
@@ -129,7 +132,7 @@ mod tests {
 
     fn entries(ring: &Ring, seconds: u64) -> Box<Entries> {
         let mut entries = Entries::new(Now { mono: at(seconds), ..Now::default() });
-        entries.note(ring, at(seconds), &What::Heard(MediaSide::A), 8);
+        entries.note(ring, at(seconds), &EntryContent::Heard(MediaSide::A), 8);
         Box::new(entries)
     }
 
@@ -165,7 +168,7 @@ mod tests {
     #[test]
     fn a_call_that_was_here_twice_is_found_as_often_and_not_for_ever() {
         let (ring, archive) = (large(), Archive::new(1 << 20, Duration::from_secs(10)));
-        (0..10).for_each(|life| archive.keep(&ring, at(life), id(1), entries(&ring, life)));
+        (0..10).for_each(|visit| archive.keep(&ring, at(visit), id(1), entries(&ring, visit)));
         let began = || -> Vec<_> { archive.find(&ring, id(1)).iter().map(|shown| shown.began.mono).collect() };
         assert_eq!(began(), [at(0), at(1), at(2), at(3)]);
         archive.expire(&ring, at(11));

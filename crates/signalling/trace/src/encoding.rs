@@ -2,7 +2,7 @@
 //! fixed-size header. Other entries are rare and varied, and use serde; a CDR row is serialised directly into the ring.
 //! Only this process reads the format.
 
-use crate::entry::{Entry, Hop, Passed, Tick, Way, What};
+use crate::entry::{Entry, EntryContent, Hop, MessageDirection, Passed, Tick};
 use crate::hop;
 use bytes::Bytes;
 use call::record::Row;
@@ -16,11 +16,11 @@ const HEAD: usize = 1 + 4 + 4 + hop::LENGTH;
 /// One entry, to be written.
 pub(super) enum Written<'a> {
     /// A message.
-    Passed { at: Tick, way: Way, hop: Hop, length: u32, bytes: &'a [u8] },
-    /// A CDR row, which is decoded as [`What::Row`].
+    Passed { at: Tick, way: MessageDirection, hop: Hop, length: u32, bytes: &'a [u8] },
+    /// A CDR row, which is decoded as [`EntryContent::Row`].
     Row { at: Tick, row: &'a Row },
     /// Anything else.
-    Noted { at: Tick, what: &'a What },
+    Noted { at: Tick, what: &'a EntryContent },
 }
 
 impl Written<'_> {
@@ -59,26 +59,26 @@ pub(super) fn read(written: &[u8]) -> Option<(Entry, Option<Hop>)> {
     }
     if let Some(written) = written.strip_prefix(&[ROW]) {
         let (at, row) = written.split_first_chunk()?;
-        return Some((Entry { at: Tick::of_bits(u32::from_le_bytes(*at)), what: What::Row(row.into()) }, None));
+        return Some((Entry { at: Tick::of_bits(u32::from_le_bytes(*at)), what: EntryContent::Row(row.into()) }, None));
     }
     let (head, bytes) = written.split_first_chunk::<HEAD>()?;
     let number = |at: usize| Some(u32::from_le_bytes(head.get(at..at + 4)?.try_into().ok()?));
     let (at, length) = (Tick::of_bits(number(1)?), number(5)?);
     let (way, hop) = (way(head[0])?, hop::read(head.last_chunk()?)?);
     let passed = Passed { way, hop: 0, repeats: 0, last: at, length, bytes: Bytes::copy_from_slice(bytes) };
-    Some((Entry { at, what: What::Passed(passed) }, Some(hop)))
+    Some((Entry { at, what: EntryContent::Passed(passed) }, Some(hop)))
 }
 
-const fn code(way: Way) -> u8 {
+const fn code(way: MessageDirection) -> u8 {
     match way {
-        Way::In => 0,
-        Way::Out => 1,
-        Way::Unsent => 2,
+        MessageDirection::In => 0,
+        MessageDirection::Out => 1,
+        MessageDirection::Unsent => 2,
     }
 }
 
-fn way(code: u8) -> Option<Way> {
-    [Way::In, Way::Out, Way::Unsent].get(usize::from(code)).copied()
+fn way(code: u8) -> Option<MessageDirection> {
+    [MessageDirection::In, MessageDirection::Out, MessageDirection::Unsent].get(usize::from(code)).copied()
 }
 
 #[cfg(test)]
@@ -95,31 +95,34 @@ mod tests {
             remote: "[2001:db8::1]:40000".parse().expect("an address"),
         };
         let at = Tick::of_bits(123_456_789);
-        for way in [Way::In, Way::Out, Way::Unsent] {
+        for way in [MessageDirection::In, MessageDirection::Out, MessageDirection::Unsent] {
             for bytes in [&b""[..], b"INVITE sip:x@test SIP/2.0"] {
                 let (mut room, passed) = ([9; 100], Written::Passed { at, way, hop, length: 70_000, bytes });
                 let length = passed.write(&mut room).expect("there is room");
                 let (entry, its) = read(&room[..length]).expect("it reads");
-                let What::Passed(passed) = entry.what else { panic!("{:?}", entry.what) };
+                let EntryContent::Passed(passed) = entry.what else { panic!("{:?}", entry.what) };
                 assert_eq!((its, entry.at, passed.last, passed.way), (Some(hop), at, at, way));
                 assert_eq!((passed.length, &passed.bytes[..], passed.repeats), (70_000, bytes, 0));
             }
         }
-        let what = What::Heard(MediaSide::B);
+        let what = EntryContent::Heard(MediaSide::B);
         let (mut room, noted) = ([9; 100], Written::Noted { at, what: &what });
         let length = noted.write(&mut room).expect("there is room");
         let (entry, its) = read(&room[..length]).expect("it reads");
-        assert!(entry.at == at && its.is_none() && matches!(entry.what, What::Heard(MediaSide::B)), "{entry:?}");
+        assert!(
+            entry.at == at && its.is_none() && matches!(entry.what, EntryContent::Heard(MediaSide::B)),
+            "{entry:?}"
+        );
         // A row of zeros and empty strings.
         let mut row: Row = postcard::from_bytes(&[0; 100]).expect("a row");
         row.called_in = "442079460000".into();
         let ended = Written::Row { at, row: &row };
         let length = ended.write(&mut room).expect("there is room");
         let (entry, its) = read(&room[..length]).expect("it reads");
-        let What::Row(written) = &entry.what else { panic!("{:?}", entry.what) };
+        let EntryContent::Row(written) = &entry.what else { panic!("{:?}", entry.what) };
         assert_eq!((entry.at, its, crate::row(written)), (at, None, Some(row.clone())));
         assert_eq!(ended.write(&mut room[..length - 1]).or(ended.write(&mut [0; 4])), None);
-        let passed = Written::Passed { at, way: Way::In, hop, length: 5, bytes: b"12345" };
+        let passed = Written::Passed { at, way: MessageDirection::In, hop, length: 5, bytes: b"12345" };
         assert_eq!(
             passed.write(&mut [0; HEAD + 4]).or(passed.write(&mut [0; HEAD - 1])).or(noted.write(&mut [])),
             None

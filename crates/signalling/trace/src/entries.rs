@@ -5,7 +5,7 @@
 //! dropped from the middle, keeping the call's start and its current state.
 
 use crate::encoding::{self, Written};
-use crate::entry::{Entry, Hop, Section, Tick, Way, What};
+use crate::entry::{Entry, EntryContent, Hop, MessageDirection, Section, Tick};
 use crate::ring::{Held, Ring};
 use call::record::Row;
 use foldhash::fast::FixedState;
@@ -90,7 +90,15 @@ impl Entries {
     }
 
     /// Adds a message. A repeat in the same direction only increments the original's count.
-    pub(super) fn message(&mut self, ring: &Ring, now: Instant, way: Way, hop: Hop, bytes: &[u8], most: usize) {
+    pub(super) fn message(
+        &mut self,
+        ring: &Ring,
+        now: Instant,
+        way: MessageDirection,
+        hop: Hop,
+        bytes: &[u8],
+        most: usize,
+    ) {
         let at = self.touch(now);
         let mark = mark(way, bytes.len(), bytes);
         let (fresh, packed) = (&mut self.fresh, self.packed.as_deref_mut());
@@ -108,8 +116,8 @@ impl Entries {
     }
 
     /// Adds an entry other than a message.
-    pub(super) fn note(&mut self, ring: &Ring, now: Instant, what: &What, most: usize) {
-        self.recognised |= !matches!(what, What::Note(call::note::Note::TurnedAway { .. }));
+    pub(super) fn note(&mut self, ring: &Ring, now: Instant, what: &EntryContent, most: usize) {
+        self.recognised |= !matches!(what, EntryContent::Note(call::note::Note::TurnedAway { .. }));
         self.add(ring, now, most, |at| Written::Noted { at, what });
     }
 
@@ -199,7 +207,8 @@ impl Entries {
     /// Decodes the trace for display.
     pub(super) fn show(&self, ring: &Ring) -> Ladder {
         let (all, missing) = self.read(ring);
-        let hop = |entry: &Entry| if let What::Passed(passed) = &entry.what { all.hop_of(passed) } else { None };
+        let hop =
+            |entry: &Entry| if let EntryContent::Passed(passed) = &entry.what { all.hop_of(passed) } else { None };
         let entries = all.entries.iter().map(|entry| (entry.clone(), hop(entry))).collect();
         Ladder { began: self.began, entries, left_out: self.left_out.saturating_add(missing) }
     }
@@ -243,7 +252,7 @@ impl Echoes {
     fn count_in(&self, section: &mut Section, missing: usize) {
         for (place, count, last) in &self.0 {
             let entry = usize::from(*place).checked_sub(missing).and_then(|place| section.entries.get_mut(place));
-            if let Some(Entry { what: What::Passed(passed), .. }) = entry {
+            if let Some(Entry { what: EntryContent::Passed(passed), .. }) = entry {
                 passed.repeats = passed.repeats.saturating_add(*count);
                 passed.last = *last;
             }
@@ -272,13 +281,13 @@ fn unpack(block: &[u8]) -> Section {
 }
 
 /// A non-zero hash that identifies a message within a call, over its retained bytes.
-fn mark(way: Way, length: usize, bytes: &[u8]) -> u32 {
+fn mark(way: MessageDirection, length: usize, bytes: &[u8]) -> u32 {
     let hash = FixedState::default().hash_one((way as u8, length, &bytes[..bytes.len().min(MESSAGE)]));
     u32::try_from(hash >> 32).unwrap_or(0).max(1)
 }
 
 fn mark_of(entry: &Entry) -> u32 {
-    let What::Passed(passed) = &entry.what else { return 0 };
+    let EntryContent::Passed(passed) = &entry.what else { return 0 };
     mark(passed.way, passed.length as usize, &passed.bytes)
 }
 
@@ -299,7 +308,7 @@ mod tests {
     struct Alone(Entries, Ring);
 
     impl Alone {
-        fn message(&mut self, now: Instant, way: Way, hop: Hop, bytes: &[u8], most: usize) {
+        fn message(&mut self, now: Instant, way: MessageDirection, hop: Hop, bytes: &[u8], most: usize) {
             self.0.message(&self.1, now, way, hop, bytes, most);
         }
 
@@ -327,7 +336,7 @@ mod tests {
 
     fn messages(entries: &Alone) -> Vec<(String, u16, Option<u16>)> {
         let message = |(entry, hop): (Entry, Option<Hop>)| {
-            let What::Passed(passed) = entry.what else { return None };
+            let EntryContent::Passed(passed) = entry.what else { return None };
             let text = String::from_utf8(passed.bytes.to_vec()).expect("text");
             let number = text.split("CSeq: ").nth(1).and_then(|rest| rest.split(' ').next()).map(str::to_owned);
             Some((number.unwrap_or_default(), passed.repeats, hop.map(|hop| hop.remote.port())))
@@ -338,20 +347,20 @@ mod tests {
     #[test]
     fn what_comes_again_is_counted_where_it_stands_before_and_after_it_is_packed() {
         let mut entries = entries();
-        entries.message(at(0), Way::In, hop(1), &message(1), MOST);
-        entries.message(at(1), Way::Out, hop(2), &message(1), MOST);
+        entries.message(at(0), MessageDirection::In, hop(1), &message(1), MOST);
+        entries.message(at(1), MessageDirection::Out, hop(2), &message(1), MOST);
         for ms in [500, 1_500] {
-            entries.message(at(ms), Way::In, hop(1), &message(1), MOST);
+            entries.message(at(ms), MessageDirection::In, hop(1), &message(1), MOST);
         }
         assert!(!entries.settle(at(5_000), MOST), "it is not quiet for long enough");
         assert!(entries.settle(at(5_500), MOST) && !entries.settle(at(19_000), MOST), "once");
-        entries.message(at(19_000), Way::Out, hop(2), &message(1), MOST);
-        entries.message(at(19_001), Way::In, hop(3), &message(2), MOST);
+        entries.message(at(19_000), MessageDirection::Out, hop(2), &message(1), MOST);
+        entries.message(at(19_001), MessageDirection::In, hop(3), &message(2), MOST);
         let expected = [("1".to_owned(), 2, Some(1)), ("1".to_owned(), 1, Some(2)), ("2".to_owned(), 0, Some(3))];
         assert_eq!(messages(&entries), expected);
         assert!(entries.settle(at(30_000), MOST));
         assert_eq!(messages(&entries), expected, "packing again changes nothing");
-        let What::Passed(passed) = &entries.show().entries[1].0.what else { panic!("a message") };
+        let EntryContent::Passed(passed) = &entries.show().entries[1].0.what else { panic!("a message") };
         assert_eq!(passed.last.span(), Duration::from_millis(19_000));
     }
 
@@ -361,7 +370,13 @@ mod tests {
             let mut entries = entries();
             for number in 0..100 {
                 let now = at(number * pause);
-                entries.message(now, Way::In, hop(1), &message(usize::try_from(number).expect("small")), MOST);
+                entries.message(
+                    now,
+                    MessageDirection::In,
+                    hop(1),
+                    &message(usize::try_from(number).expect("small")),
+                    MOST,
+                );
                 entries.settle(at(number * pause + 10_000), MOST);
             }
             let left: Vec<usize> =
@@ -379,13 +394,13 @@ mod tests {
         for number in 0..200 {
             let body = "x".repeat(60_000);
             let large = Bytes::from(format!("INFO sip:h SIP/2.0\r\nCSeq: {number} INFO\r\n\r\n{body}"));
-            entries.message(at(number), Way::In, hop(1), &large, 96);
+            entries.message(at(number), MessageDirection::In, hop(1), &large, 96);
             assert!(entries.0.fresh.bytes <= BYTES, "{}", entries.0.fresh.bytes);
             assert!(entries.0.size() <= BYTES, "{}", entries.0.size());
         }
         let shown = entries.show();
         assert_eq!(shown.entries.len() + shown.left_out as usize, 200);
-        let What::Passed(passed) = &shown.entries[0].0.what else { panic!("a message") };
+        let EntryContent::Passed(passed) = &shown.entries[0].0.what else { panic!("a message") };
         assert!(passed.bytes.len() == MESSAGE && passed.length > 60_000);
     }
 
@@ -403,7 +418,7 @@ mod tests {
                 .into_iter()
                 .enumerate()
         {
-            for (way, port) in [(Way::In, 1), (Way::Out, 2)] {
+            for (way, port) in [(MessageDirection::In, 1), (MessageDirection::Out, 2)] {
                 let body = if number % 3 == 0 { sdp } else { "" };
                 let via = format!("Via: SIP/2.0/UDP 192.0.2.{port};branch=z9hG4bK{number}{port}7f\r\n");
                 let text = Bytes::from(format!("{start}\r\n{via}CSeq: {number} INVITE\r\n{lines}\r\n{body}"));
@@ -419,7 +434,7 @@ mod tests {
     #[test]
     fn a_flood_of_one_message_takes_no_room() {
         let mut entries = entries();
-        (0..100_000).for_each(|ms| entries.message(at(ms), Way::In, hop(1), &message(1), MOST));
+        (0..100_000).for_each(|ms| entries.message(at(ms), MessageDirection::In, hop(1), &message(1), MOST));
         assert_eq!((entries.1.size(), entries.0.fresh.marks.len()), (256 << 10, 1));
         assert_eq!(messages(&entries), [("1".to_owned(), u16::MAX, Some(1))]);
     }
@@ -431,20 +446,20 @@ mod tests {
             let text = format!("INFO sip:h SIP/2.0\r\nCSeq: {number} INFO\r\n\r\n{}", "x".repeat(4_000));
             Bytes::from(text)
         };
-        entries.message(at(0), Way::In, hop(1), &large(1), MOST);
+        entries.message(at(0), MessageDirection::In, hop(1), &large(1), MOST);
         let mut others = Entries::new(Now { mono: at(0), ..Now::default() });
         let mut fill = |entries: &Alone, from: usize, count: usize| {
             (from..from + count).for_each(|number| {
-                others.message(&entries.1, at(0), Way::In, hop(9), &large(number), 1_000);
+                others.message(&entries.1, at(0), MessageDirection::In, hop(9), &large(number), 1_000);
                 others.fresh.bytes = 0;
             });
         };
         fill(&entries, 1_000, 100);
-        entries.message(at(1), Way::In, hop(1), &large(2), MOST);
-        entries.message(at(2), Way::In, hop(1), &large(3), MOST);
+        entries.message(at(1), MessageDirection::In, hop(1), &large(2), MOST);
+        entries.message(at(2), MessageDirection::In, hop(1), &large(3), MOST);
         fill(&entries, 2_000, 40);
-        entries.message(at(3), Way::In, hop(1), &large(3), MOST);
-        entries.message(at(4), Way::In, hop(1), &large(4), MOST);
+        entries.message(at(3), MessageDirection::In, hop(1), &large(3), MOST);
+        entries.message(at(4), MessageDirection::In, hop(1), &large(4), MOST);
         let left = entries.show();
         assert_eq!(
             messages(&entries),

@@ -44,7 +44,7 @@ impl Tick {
 
 /// The direction of a message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum Way {
+pub enum MessageDirection {
     /// To this node.
     In,
     /// From this node.
@@ -74,7 +74,7 @@ impl Hop {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Passed {
     /// The direction.
-    pub way: Way,
+    pub way: MessageDirection,
     /// The index of the message's transport and addresses in its section's list of hops.
     pub(super) hop: u8,
     /// Number of retransmissions.
@@ -89,7 +89,7 @@ pub struct Passed {
 
 /// The content of a trace entry.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub enum What {
+pub enum EntryContent {
     /// A message was sent or received.
     Passed(Passed),
     /// A decision made by the call.
@@ -114,7 +114,7 @@ pub enum What {
         /// The previous node.
         from: NodeId,
         /// The reason for the move.
-        why: Why,
+        why: MoveReason,
     },
     /// The call went to another node.
     Went {
@@ -158,7 +158,7 @@ impl Fault {
 
 /// Why a call came from another node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum Why {
+pub enum MoveReason {
     /// The previous node failed.
     NodeLost,
     /// The previous node is draining.
@@ -195,22 +195,22 @@ pub struct Entry {
     /// Time since the trace began.
     pub at: Tick,
     /// The event.
-    pub what: What,
+    pub what: EntryContent,
 }
 
 impl Entry {
     /// The stored message size in bytes; 0 for other entries.
     pub(super) fn message_bytes(&self) -> usize {
         match &self.what {
-            What::Passed(passed) => passed.bytes.len(),
-            What::Note(_)
-            | What::Row(_)
-            | What::Gateway { .. }
-            | What::Heard(_)
-            | What::Media(_)
-            | What::Came { .. }
-            | What::Went { .. }
-            | What::Followed { .. } => 0,
+            EntryContent::Passed(passed) => passed.bytes.len(),
+            EntryContent::Note(_)
+            | EntryContent::Row(_)
+            | EntryContent::Gateway { .. }
+            | EntryContent::Heard(_)
+            | EntryContent::Media(_)
+            | EntryContent::Came { .. }
+            | EntryContent::Went { .. }
+            | EntryContent::Followed { .. } => 0,
         }
     }
 }
@@ -237,7 +237,7 @@ impl Section {
 
     /// Adds an entry, with its hop if it is a message.
     pub(super) fn push(&mut self, mut entry: Entry, hop: Option<Hop>) {
-        if let (What::Passed(passed), Some(hop)) = (&mut entry.what, hop) {
+        if let (EntryContent::Passed(passed), Some(hop)) = (&mut entry.what, hop) {
             passed.hop = self.hop(hop);
         }
         self.entries.push(entry);
@@ -251,7 +251,7 @@ impl Section {
     pub(super) fn append(&mut self, other: Self) {
         let places: Vec<u8> = other.hops.iter().map(|hop| self.hop(*hop)).collect();
         self.entries.extend(other.entries.into_iter().map(|mut entry| {
-            if let What::Passed(passed) = &mut entry.what {
+            if let EntryContent::Passed(passed) = &mut entry.what {
                 passed.hop = places.get(usize::from(passed.hop)).copied().unwrap_or_default();
             }
             entry

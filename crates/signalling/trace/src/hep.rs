@@ -7,7 +7,7 @@
 mod packet;
 mod rtcp;
 
-use crate::entry::{Hop, Way};
+use crate::entry::{Hop, MessageDirection};
 use crate::sample::is_chosen;
 use crate::waiting::Waiting;
 use bytes::Bytes;
@@ -62,14 +62,14 @@ pub(crate) struct Captured {
     is_stream: bool,
     /// Capture time in Unix microseconds.
     unix_us: u64,
-    what: What,
+    what: PacketKind,
 }
 
 /// The Call-ID of the caller's leg, shared by all captures of a call.
 pub type Correlation = Arc<str>;
 
 #[derive(Clone, Debug)]
-enum What {
+enum PacketKind {
     /// A SIP message with secrets masked.
     Sip(Bytes),
     /// An RTCP packet as received.
@@ -80,21 +80,29 @@ impl Captured {
     /// Captures a masked SIP message. The time is in Unix microseconds.
     pub(crate) fn message(
         (id, correlation): (CallId, Correlation),
-        way: Way,
+        way: MessageDirection,
         hop: Hop,
         unix_us: u64,
         bytes: Bytes,
     ) -> Self {
         let Hop { transport, local, remote } = hop;
-        let (from, to) = if matches!(way, Way::In) { (remote, local) } else { (local, remote) };
-        Self { id, correlation, from, to, is_stream: transport.is_reliable(), unix_us, what: What::Sip(bytes) }
+        let (from, to) = if matches!(way, MessageDirection::In) { (remote, local) } else { (local, remote) };
+        Self { id, correlation, from, to, is_stream: transport.is_reliable(), unix_us, what: PacketKind::Sip(bytes) }
     }
 
     /// Captures an RTCP packet with the current time.
     fn reports((id, correlation): (CallId, Correlation), rtcp: &relay::Rtcp<'_>) -> Self {
         let (relay::Rtcp { from, to, packet }, now) = (*rtcp, supervise::now());
         let unix_us = now.wall.0.saturating_mul(1_000);
-        Self { id, correlation, from, to, is_stream: false, unix_us, what: What::Rtcp(Bytes::copy_from_slice(packet)) }
+        Self {
+            id,
+            correlation,
+            from,
+            to,
+            is_stream: false,
+            unix_us,
+            what: PacketKind::Rtcp(Bytes::copy_from_slice(packet)),
+        }
     }
 }
 
@@ -176,7 +184,7 @@ async fn export(options: &Options, waiting: &mut Receiver<Captured>) {
     }
 }
 
-impl What {
+impl PacketKind {
     /// The HEP payload; `None` for RTCP without reports.
     fn payload(&self) -> Option<Cow<'_, [u8]>> {
         match self {
@@ -212,8 +220,8 @@ fn write(buffer: &mut Vec<u8>, options: &Options, captured: &Captured, payload: 
             is_stream: *is_stream,
             unix_us: *unix_us,
             payload: match what {
-                What::Sip(_) => Payload::Sip(payload),
-                What::Rtcp(_) => Payload::Rtcp(payload),
+                PacketKind::Sip(_) => Payload::Sip(payload),
+                PacketKind::Rtcp(_) => Payload::Rtcp(payload),
             },
             agent: options.id,
             password: options.password.as_deref(),
@@ -238,7 +246,7 @@ mod tests {
     fn captured(call: u64) -> Captured {
         let address = SocketAddr::from(([192, 0, 2, 1], 5060));
         let hop = Hop { transport: Transport::Udp, local: address, remote: address };
-        Captured::message((name(call), "c@192.0.2.1".into()), Way::In, hop, 1, Bytes::new())
+        Captured::message((name(call), "c@192.0.2.1".into()), MessageDirection::In, hop, 1, Bytes::new())
     }
 
     #[test]
@@ -281,7 +289,10 @@ mod tests {
         assert!(buffer.windows(kind.len()).any(|window| window == kind), "protocol type 5");
         assert!(buffer.windows(11).any(|window| window == b"c@192.0.2.1"), "found by the Call-ID of the caller");
         assert!(buffer.ends_with(br#"{"ssrc":7,"type":201,"report_count":0,"report_blocks":[]}"#));
-        assert!(What::Rtcp(Bytes::from_static(&[0x81, 203, 0, 1, 0, 0, 0, 7])).payload().is_none(), "BYE is no report");
+        assert!(
+            PacketKind::Rtcp(Bytes::from_static(&[0x81, 203, 0, 1, 0, 0, 0, 7])).payload().is_none(),
+            "BYE is no report"
+        );
     }
 
     #[tokio::test]

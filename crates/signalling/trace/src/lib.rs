@@ -32,9 +32,9 @@ use call::{Call, CallId};
 use disk::Disk;
 use entries::Entries;
 pub use entries::Ladder;
-pub use entry::{Entry, Fault, Hop, Passed, Reply, Tick, Way, What, Why};
+pub use entry::{Entry, EntryContent, Fault, Hop, MessageDirection, MoveReason, Passed, Reply, Tick};
 pub use legs::Legs;
-use otlp::{Happened, Phases};
+use otlp::{Phases, SpanEvent};
 use placement::NodeId;
 use primitives::clock::{Instant, Now};
 use ring::Ring;
@@ -129,12 +129,12 @@ impl Traces {
 
     /// Records a received message.
     pub fn received(&self, id: CallId, trace: &mut CallTrace, now: Now, bytes: &Bytes, flow: &Flow) {
-        self.passed(id, trace, now, (Way::In, flow, None), bytes);
+        self.passed(id, trace, now, (MessageDirection::In, flow, None), bytes);
     }
 
     /// Records a sent message or a failed send.
     pub fn sent(&self, id: CallId, trace: &mut CallTrace, now: Now, Sent { bytes, to, outline, handed }: Sent<'_>) {
-        let way = if handed { Way::Out } else { Way::Unsent };
+        let way = if handed { MessageDirection::Out } else { MessageDirection::Unsent };
         self.passed(id, trace, now, (way, to, Some(outline)), bytes);
     }
 
@@ -150,7 +150,7 @@ impl Traces {
         id: CallId,
         trace: &mut CallTrace,
         now: Now,
-        (way, flow, outline): (Way, &Flow, Option<Outline>),
+        (way, flow, outline): (MessageDirection, &Flow, Option<Outline>),
         bytes: &Bytes,
     ) {
         if !self.listens() {
@@ -175,7 +175,7 @@ impl Traces {
             unix_us = began.wall.0.saturating_mul(1_000).saturating_add(since);
         }
         if let Some(hep) = &self.hep
-            && way != Way::Unsent
+            && way != MessageDirection::Unsent
             && hep.wants(id)
         {
             // The first message of a call is the caller's INVITE.
@@ -210,7 +210,7 @@ impl Traces {
         Some(trace.entries.get_or_insert_with(|| Box::new(Entries::new(now))))
     }
 
-    fn note(&self, trace: &mut CallTrace, now: Now, what: impl FnOnce() -> What) {
+    fn note(&self, trace: &mut CallTrace, now: Now, what: impl FnOnce() -> EntryContent) {
         if let Some(entries) = self.entries(trace, now) {
             entries.note(&self.ring, now.mono, &what(), self.options.messages);
         }
@@ -219,7 +219,7 @@ impl Traces {
     /// Records a decision.
     pub fn decided(&self, trace: &mut CallTrace, now: Now, note: Note) {
         self.phased(trace, |phases, queue| phases.decided(queue, now, &note));
-        self.note(trace, now, || What::Note(note));
+        self.note(trace, now, || EntryContent::Note(note));
     }
 
     /// Records a CDR event of an attempt or call.
@@ -236,44 +236,50 @@ impl Traces {
     /// Records a gateway outcome.
     pub fn learnt(&self, trace: &mut CallTrace, now: Now, (trunk, gateway): (&Arc<str>, &Arc<str>), outcome: Outcome) {
         if let Some(fault) = Fault::of(outcome) {
-            self.phased(trace, |phases, _| phases.happened(now, Happened::Gateway { trunk: Arc::clone(trunk), fault }));
-            self.note(trace, now, || What::Gateway { trunk: Arc::clone(trunk), gateway: Arc::clone(gateway), fault });
+            self.phased(trace, |phases, _| {
+                phases.happened(now, SpanEvent::Gateway { trunk: Arc::clone(trunk), fault })
+            });
+            self.note(trace, now, || EntryContent::Gateway {
+                trunk: Arc::clone(trunk),
+                gateway: Arc::clone(gateway),
+                fault,
+            });
         }
     }
 
     /// Records the first audio from a side.
     pub fn heard(&self, trace: &mut CallTrace, now: Now, side: MediaSide) {
-        self.phased(trace, |phases, _| phases.happened(now, Happened::Heard(side)));
-        self.note(trace, now, || What::Heard(side));
+        self.phased(trace, |phases, _| phases.happened(now, SpanEvent::Heard(side)));
+        self.note(trace, now, || EntryContent::Heard(side));
     }
 
     /// Records the media statistics.
     pub fn figures(&self, trace: &mut CallTrace, now: Now, stats: &MediaStats) {
         if stats.a.packets + stats.b.packets > 0 {
             self.phased(trace, |phases, _| phases.figures(stats));
-            self.note(trace, now, || What::Media(Box::new(*stats)));
+            self.note(trace, now, || EntryContent::Media(Box::new(*stats)));
         }
     }
 
     /// Records that the call was taken over from another node.
-    pub fn came(&self, call: &Call, trace: &mut CallTrace, now: Now, (from, why): (NodeId, Why)) {
+    pub fn came(&self, call: &Call, trace: &mut CallTrace, now: Now, (from, why): (NodeId, MoveReason)) {
         self.begin(call.id(), trace, || Phases::taken_over(&call.summary(now), now, from, why));
         if self.hep.as_ref().is_some_and(|hep| hep.wants(call.id())) {
             trace.correlation.get_or_insert_with(|| call.summary(now).ingress_call_id);
         }
-        self.note(trace, now, || What::Came { from, why });
+        self.note(trace, now, || EntryContent::Came { from, why });
     }
 
     /// Records that the call moved to another node.
     pub fn went(&self, trace: &mut CallTrace, now: Now, to: Option<NodeId>) {
         self.phased(trace, |phases, queue| phases.went(queue, now, to));
-        self.note(trace, now, || What::Went { to });
+        self.note(trace, now, || EntryContent::Went { to });
     }
 
     /// Records a party's response to a takeover request.
     pub fn followed(&self, trace: &mut CallTrace, now: Now, remote: SocketAddr, outcome: Moved) {
-        self.phased(trace, |phases, _| phases.happened(now, Happened::Followed(Reply::of(outcome))));
-        self.note(trace, now, || What::Followed { remote, reply: Reply::of(outcome) });
+        self.phased(trace, |phases, _| phases.happened(now, SpanEvent::Followed(Reply::of(outcome))));
+        self.note(trace, now, || EntryContent::Followed { remote, reply: Reply::of(outcome) });
     }
 
     /// Archives the trace of a call that has left this node, if its source was identified.
@@ -340,7 +346,7 @@ impl Traces {
     }
 }
 
-/// Decodes the CDR row stored in a [`What::Row`].
+/// Decodes the CDR row stored in a [`EntryContent::Row`].
 #[must_use]
 pub fn row(written: &[u8]) -> Option<Row> {
     postcard::from_bytes(written).ok()

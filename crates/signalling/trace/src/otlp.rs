@@ -14,7 +14,7 @@ use call::CallId;
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use opentelemetry_proto::tonic::collector::trace::v1::trace_service_client::TraceServiceClient;
 use phases::Phase;
-pub(crate) use phases::{Happened, Phases};
+pub(crate) use phases::{Phases, SpanEvent};
 use placement::NodeId;
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, SpawnErr};
 pub use span::Origin;
@@ -45,7 +45,7 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(30);
 /// TCP keepalive time, to detect a firewall that has dropped an idle connection.
 const KEEPALIVE: Duration = Duration::from_secs(30);
 /// How long shutdown waits for unsent spans.
-const FAREWELL: Duration = Duration::from_secs(1);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The OTLP settings.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -137,7 +137,7 @@ impl Actor for Exporter {
     async fn post_stop(&self, _: ActorRef<Ended>, exporting: &mut Exporting) -> Result<(), ActorProcessingErr> {
         // Flush the spans of the calls that have just ended.
         let _ = exporting.end.take().map(|end| end.send(()));
-        if timeout(FAREWELL, exporting.task.ended()).await.is_err() {
+        if timeout(FLUSH_TIMEOUT, exporting.task.ended()).await.is_err() {
             exporting.task.stop().await;
         }
         Ok(())

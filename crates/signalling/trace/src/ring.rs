@@ -41,9 +41,9 @@ thread_local! {
 
 /// An entry's position: the byte offset from the start of the first block, counting freed blocks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-struct Place(u64);
+struct RingOffset(u64);
 
-impl Place {
+impl RingOffset {
     const fn block(self) -> u64 {
         self.0 / BLOCK as u64
     }
@@ -57,7 +57,7 @@ impl Place {
 /// releasing them need not read entries that have left the CPU cache.
 #[derive(Default, Debug)]
 pub(super) struct Held {
-    newest: Option<Place>,
+    newest: Option<RingOffset>,
     blocks: SmallVec<[u64; 3]>,
 }
 
@@ -73,7 +73,7 @@ impl Held {
     }
 
     /// Records the newest entry. Returns whether it is the trace's first in that block.
-    fn add(&mut self, place: Place) -> bool {
+    fn add(&mut self, place: RingOffset) -> bool {
         self.newest = Some(place);
         let is_first = !self.blocks.contains(&place.block());
         if is_first {
@@ -265,7 +265,7 @@ impl Block {
         // A trace's first entry stores a sentinel as its predecessor.
         head[..8].copy_from_slice(&held.newest.map_or(NONE, |place| place.0).to_le_bytes());
         head[8..].copy_from_slice(&written.to_le_bytes());
-        let at = Place(self.number * BLOCK as u64 + self.used as u64);
+        let at = RingOffset(self.number * BLOCK as u64 + self.used as u64);
         self.used += HEAD + length;
         self.begun += usize::from(held.is_empty());
         self.holds += usize::from(held.add(at));
@@ -284,7 +284,7 @@ impl Block {
     }
 
     /// Visits a trace's entries in this block, backwards from `from`. Returns the position of the preceding entry.
-    fn walk(&self, from: Place, visit: &mut impl FnMut(&[u8])) -> Option<Place> {
+    fn walk(&self, from: RingOffset, visit: &mut impl FnMut(&[u8])) -> Option<RingOffset> {
         let mut next = Some(from);
         while let Some(place) = next.filter(|place| place.block() == self.number) {
             let (before, body) = self.entry(place)?;
@@ -295,11 +295,11 @@ impl Block {
     }
 
     /// Returns the position of the trace's previous entry, and the body of the entry at `place`.
-    fn entry(&self, place: Place) -> Option<(Option<Place>, &[u8])> {
+    fn entry(&self, place: RingOffset) -> Option<(Option<RingOffset>, &[u8])> {
         let entry = self.bytes[..self.used].get(place.offset()..)?;
         let (before, rest) = entry.split_first_chunk::<8>()?;
         let (length, rest) = rest.split_first_chunk::<4>()?;
-        let before = Some(u64::from_le_bytes(*before)).filter(|before| *before != NONE).map(Place);
+        let before = Some(u64::from_le_bytes(*before)).filter(|before| *before != NONE).map(RingOffset);
         Some((before, rest.get(..u32::from_le_bytes(*length) as usize)?))
     }
 }

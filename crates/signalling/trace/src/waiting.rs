@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn whoever_comes_next_goes_on_where_the_last_one_ended() {
+    async fn the_next_reader_resumes_where_the_last_one_ended() {
         let waiting = Waiting::new(3);
         assert!((1..=3).all(|number| waiting.put(number)) && !waiting.put(4), "there is room for three");
         let mut first = waiting.take().await;

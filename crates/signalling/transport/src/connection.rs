@@ -31,11 +31,11 @@ const BURST: usize = 16;
 /// peer may be unable to read until it has finished writing.
 const PAUSE: Duration = Duration::from_millis(100);
 /// Timeout for a graceful close.
-const FAREWELL: Duration = Duration::from_secs(1);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Connection timeouts.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Patience {
+pub(super) struct Timeouts {
     /// Maximum time from a message's first byte to its last, so that a slow sender cannot tie up the connection.
     pub(super) message: Duration,
     /// Idle timeout. RFC 5626 keep-alives arrive every two minutes.
@@ -48,7 +48,7 @@ pub(super) struct Patience {
     pub(super) ping: Duration,
 }
 
-impl Default for Patience {
+impl Default for Timeouts {
     fn default() -> Self {
         Self {
             message: Duration::from_secs(30),
@@ -172,7 +172,7 @@ impl Connections {
     /// # Errors
     /// Returns the message if there is no such connection, or `None` if the queue is full (the message is dropped and
     /// counted).
-    pub(super) fn tell(&self, flow: &Flow, outgoing: Outgoing) -> Result<(), Option<Outgoing>> {
+    pub(super) fn enqueue(&self, flow: &Flow, outgoing: Outgoing) -> Result<(), Option<Outgoing>> {
         let table = self.table.lock();
         let living = |id: &u64| table.by_id.get(id).filter(|entry| !entry.is_given_up());
         let by_remote = || table.by_remote.get(&(flow.transport, flow.remote)).and_then(living);
@@ -349,7 +349,7 @@ impl Actor for Connection {
             }
             Act::Closed => {
                 if let Some(mut writer) = state.writer.take() {
-                    let _ = timeout(FAREWELL, writer.close()).await;
+                    let _ = timeout(CLOSE_TIMEOUT, writer.close()).await;
                 }
                 myself.drain()?;
             }
@@ -363,7 +363,7 @@ impl State {
         let _ = self.shared.names.set(names);
         self.writer = Some(writer);
         let (flow, inbox, transports) = (self.flow, Arc::clone(&self.inbox), Arc::clone(&self.transports));
-        let (silence, told) = (Arc::clone(&self.shared.silence), myself.clone());
+        let (silence, reported) = (Arc::clone(&self.shared.silence), myself.clone());
         let (pending, pong_waits) = (Arc::clone(&self.shared.pending), Arc::clone(&self.pong_waits));
         let writes = WriteQueue { actor: myself.clone(), pending, pong_waits };
         let reading = async move {
@@ -373,7 +373,7 @@ impl State {
             }
             String::new()
         };
-        self.reading = Some(Task::spawn(reading, move |_| drop(told.cast(Act::Closed))));
+        self.reading = Some(Task::spawn(reading, move |_| drop(reported.cast(Act::Closed))));
     }
 
     async fn write(&mut self, bytes: &Bytes) -> bool {
@@ -398,10 +398,10 @@ async fn read(
     silence: &Silence,
     writes: &WriteQueue,
 ) {
-    let (patience, mut framer) = (transports.patience, Framer::default());
+    let (timeouts, mut framer) = (transports.timeouts, Framer::default());
     let mut buffer = vec![0_u8; 8192];
     let (mut partial, mut is_first) = (false, true);
-    let mut deadline = Instant::now() + patience.idle;
+    let mut deadline = Instant::now() + timeouts.idle;
     // Streams have no arrival times. No message has waited longer than since the connection was last empty.
     let (mut emptied, mut burst) = (Instant::now(), 0);
     loop {
@@ -422,7 +422,7 @@ async fn read(
         };
         if std::mem::take(&mut is_first) && buffer[0] == HANDSHAKE {
             let _ = writes.actor.cast(Act::Alert);
-            return transports.notices.tell(flow.remote.ip(), Trouble::Encrypted, &"it starts with a TLS handshake");
+            return transports.notices.report(flow.remote.ip(), Trouble::Encrypted, &"it starts with a TLS handshake");
         }
         silence.is_broken();
         framer.push(&buffer[..length]);
@@ -430,9 +430,9 @@ async fn read(
         let Ok(messages) = take(&mut framer, flow, inbox, writes, waited) else { return reject("framing") };
         // An incomplete message keeps the deadline set at its first byte.
         if !framer.is_partial() {
-            deadline = Instant::now() + patience.idle;
+            deadline = Instant::now() + timeouts.idle;
         } else if !partial || messages > 0 {
-            deadline = Instant::now() + patience.message;
+            deadline = Instant::now() + timeouts.message;
         }
         partial = framer.is_partial();
         writes.make_room().await;
@@ -453,9 +453,9 @@ async fn listen(
     silence: &Silence,
     writes: &WriteQueue,
 ) {
-    let (patience, mut heard) = (transports.patience, Instant::now());
+    let (timeouts, mut heard) = (transports.timeouts, Instant::now());
     loop {
-        let message = match timeout(patience.ping.min(patience.idle), reader.next()).await {
+        let message = match timeout(timeouts.ping.min(timeouts.idle), reader.next()).await {
             Ok(Ok(Some(message))) => message,
             Ok(Err(error)) => {
                 if let web::Error::Io(error) = &error {
@@ -466,7 +466,7 @@ async fn listen(
                 }
                 return silence.fail(inbox, None);
             }
-            Err(_) if heard.elapsed() < patience.idle => {
+            Err(_) if heard.elapsed() < timeouts.idle => {
                 let _ = writes.actor.cast(Act::Ping);
                 continue;
             }

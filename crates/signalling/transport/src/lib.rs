@@ -27,7 +27,7 @@ mod web;
 mod wildcard;
 
 use bytes::Bytes;
-use connection::{Connections, Patience};
+use connection::{Connections, Timeouts};
 pub use error::Error;
 use gate::Gate;
 use notices::Notices;
@@ -144,7 +144,7 @@ pub struct Transports {
     tls_faults: broadcast::Sender<(SocketAddr, TlsFault)>,
     options: Options,
     limits: Limits,
-    patience: Patience,
+    timeouts: Timeouts,
 }
 
 impl Transports {
@@ -179,14 +179,14 @@ impl Transports {
             tls_faults: broadcast::Sender::new(256),
             options,
             limits: Limits::default(),
-            patience: Patience::default(),
+            timeouts: Timeouts::default(),
         }
     }
 
     /// Every listener's transport, bound address and advertised address.
     #[must_use]
     pub fn locals(&self) -> Vec<(Transport, SocketAddr, SocketAddr)> {
-        let told = |bound: SocketAddr| {
+        let advertised = |bound: SocketAddr| {
             let mut seen = self.options.advertise.iter();
             // An IPv6 wildcard socket may also serve IPv4.
             let fits = |ip: &&IpAddr| ip.is_ipv4() == bound.is_ipv4();
@@ -195,7 +195,7 @@ impl Transports {
         };
         let udp = self.udp.iter().map(|l| (Transport::Udp, l.local));
         let streams = self.listeners.iter().map(|l| (l.transport, l.local));
-        udp.chain(streams).map(|(transport, bound)| (transport, bound, told(bound))).collect()
+        udp.chain(streams).map(|(transport, bound)| (transport, bound, advertised(bound))).collect()
     }
 
     /// Whether the machine has the address of its first UDP listener. A standby does not have the floating address that
@@ -205,14 +205,14 @@ impl Transports {
         self.udp.first().is_none_or(udp::Listener::has_address)
     }
 
-    /// The `host:port` to advertise for a listener with the advertised address `told`. For TLS this may be a host name,
+    /// The `host:port` to advertise for a listener with the advertised address `advertised`. For TLS this may be a host name,
     /// since peers verify the certificate against it.
     #[must_use]
-    pub fn host(&self, transport: Transport, told: SocketAddr) -> String {
+    pub fn host(&self, transport: Transport, advertised: SocketAddr) -> String {
         let is_secure = matches!(transport, Transport::Tls | Transport::Wss);
         match self.tls.as_ref().filter(|_| is_secure).and_then(Certificates::name) {
-            Some(name) => format!("{name}:{}", told.port()),
-            None => told.to_string(),
+            Some(name) => format!("{name}:{}", advertised.port()),
+            None => advertised.to_string(),
         }
     }
 
@@ -227,7 +227,7 @@ impl Transports {
 
     /// Logs a rate-limited warning that SRTP keys are sent unencrypted on this flow.
     pub fn warn_of_keys(&self, to: &Flow) {
-        self.notices.tell_readable(to.remote.ip());
+        self.notices.warn_cleartext_keys(to.remote.ip());
     }
 
     /// Sends one message without blocking: a datagram goes straight to the kernel, a stream message into the
@@ -284,7 +284,7 @@ impl Transports {
 
     fn send_stream(self: &Arc<Self>, bytes: Bytes, to: &Flow, sender: Option<Sender>) -> Sent {
         let outgoing = Outgoing { bytes, sender };
-        let refused = match self.connections.tell(to, outgoing) {
+        let refused = match self.connections.enqueue(to, outgoing) {
             Ok(()) => return Sent::Handed,
             Err(refused) => refused,
         };
@@ -295,7 +295,7 @@ impl Transports {
             metrics::counter!("tandem_queue_full_total", "queue" => "connection").increment(1);
             return Sent::Unreachable;
         };
-        if self.streams.tell(stream::Spawn::Connect(*to, outgoing, permit)) { Sent::Handed } else { Sent::Unreachable }
+        if self.streams.cast(stream::Spawn::Connect(*to, outgoing, permit)) { Sent::Handed } else { Sent::Unreachable }
     }
 }
 

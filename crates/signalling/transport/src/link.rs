@@ -110,8 +110,8 @@ impl Transports {
             }
         };
         // Plain TCP has no handshake, and `connect` has its own timeout.
-        let patience = if flow.transport == Transport::Tcp { 2 * CONNECT } else { self.patience.handshake };
-        match timeout(patience, shaking).await.unwrap_or_else(|_| Err(io::Error::other("timed out"))) {
+        let timeouts = if flow.transport == Transport::Tcp { 2 * CONNECT } else { self.timeouts.handshake };
+        match timeout(timeouts, shaking).await.unwrap_or_else(|_| Err(io::Error::other("timed out"))) {
             Ok(open) => open.ok_or(None),
             Err(error) => Err(self.broken(flow, &error)),
         }
@@ -136,7 +136,7 @@ impl Transports {
             }
             Ok(None) => Ok(None),
             Err(error) => {
-                self.notices.tell(flow.remote.ip(), Trouble::Upgrade, &error);
+                self.notices.report(flow.remote.ip(), Trouble::Upgrade, &error);
                 Ok(None)
             }
         }
@@ -149,13 +149,13 @@ impl Transports {
             return Ok(None);
         }
         if first[0] != HANDSHAKE {
-            self.notices.tell(flow.remote.ip(), Trouble::Plain, &"it does not start with a TLS handshake");
+            self.notices.report(flow.remote.ip(), Trouble::Plain, &"it does not start with a TLS handshake");
             refuse(stream).await?;
             return Ok(None);
         }
         let accepted = tls.accept(stream, &flow, &self.signing).await?;
         let names = tls.names(accepted.get_ref().1.peer_certificates()).unwrap_or_else(|why| {
-            self.notices.tell(flow.remote.ip(), Trouble::Stranger, &fault::explain(fault::classify(&why), &why));
+            self.notices.report(flow.remote.ip(), Trouble::Stranger, &fault::explain(fault::classify(&why), &why));
             Names::default()
         });
         Ok(Some((Box::new(accepted), names)))
@@ -169,7 +169,7 @@ impl Transports {
         let names = inbox.names_of(flow.remote).await;
         let tls = certificates.now();
         // A host that is down is no TLS failure.
-        let Ok(Ok(stream)) = timeout(self.patience.handshake.mul_f32(0.9), connect(flow)).await else {
+        let Ok(Ok(stream)) = timeout(self.timeouts.handshake.mul_f32(0.9), connect(flow)).await else {
             return Ok(None);
         };
         let opened = tls.connect(stream, &names).await?;
@@ -181,7 +181,7 @@ impl Transports {
     /// only after the handshake, so read errors come here too.
     pub(crate) fn broken(&self, flow: Flow, error: &io::Error) -> Option<TlsFault> {
         let fault = fault::of(error).filter(|_| is_secure(flow.transport))?;
-        self.notices.tell(flow.remote.ip(), Trouble::Handshake, &fault::explain(fault, error));
+        self.notices.report(flow.remote.ip(), Trouble::Handshake, &fault::explain(fault, error));
         let _ = self.tls_faults.send((flow.remote, fault));
         Some(fault)
     }
@@ -206,7 +206,8 @@ async fn refuse(mut stream: TcpStream) -> io::Result<()> {
     let mut begun = vec![0; FIRST];
     let length = stream.read(&mut begun).await?;
     begun.truncate(length);
-    let request = Message::parse(begun.into()).ok().filter(|said| said.is_request() && said.method() != Method::Ack);
+    let request =
+        Message::parse(begun.into()).ok().filter(|message| message.is_request() && message.method() != Method::Ack);
     if let Some(request) = request {
         stream.write_all(&Builder::response(&request, 400, Some("TLS Is Spoken Here"), "tls").finish()).await?;
         stream.shutdown().await?;

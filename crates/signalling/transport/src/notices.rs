@@ -65,16 +65,16 @@ pub(crate) struct Notices(Mutex<FxHashMap<(IpAddr, Trouble), Instant>>);
 impl Notices {
     /// Warns that SRTP keys are readable in transit. All peers share one rate limit, since thousands of phones may lack
     /// TLS.
-    pub(crate) fn tell_readable(&self, peer: IpAddr) {
+    pub(crate) fn warn_cleartext_keys(&self, peer: IpAddr) {
         let trouble = Trouble::Readable;
         if self.is_news(supervise::now().mono, IpAddr::V4(Ipv4Addr::UNSPECIFIED), trouble) {
-            let mend = "connect the peer over TLS, or forbid this with `clear_keys = false` in [media]";
-            tracing::warn!(%peer, "{}; {mend}", trouble.text());
+            let hint = "connect the peer over TLS, or forbid this with `clear_keys = false` in [media]";
+            tracing::warn!(%peer, "{}; {hint}", trouble.text());
         }
     }
 
     /// Counts a problem, and logs it with its cause unless it was logged recently.
-    pub(crate) fn tell(&self, peer: IpAddr, trouble: Trouble, why: &dyn Display) {
+    pub(crate) fn report(&self, peer: IpAddr, trouble: Trouble, why: &dyn Display) {
         if let Some(reason) = trouble.reason() {
             metrics::counter!("tandem_sip_rejected_total", "reason" => reason).increment(1);
         }
@@ -85,16 +85,16 @@ impl Notices {
 
     /// Whether this problem may be logged for the peer now. If so, records the time.
     pub(crate) fn is_news(&self, now: Instant, peer: IpAddr, trouble: Trouble) -> bool {
-        let mut told = self.0.lock();
-        if told.get(&(peer, trouble)).is_some_and(|at| now.since(*at) < AGAIN) {
+        let mut logged = self.0.lock();
+        if logged.get(&(peer, trouble)).is_some_and(|at| now.since(*at) < AGAIN) {
             return false;
         }
-        if told.len() >= REMEMBERED {
-            told.retain(|_, at| now.since(*at) < AGAIN);
+        if logged.len() >= REMEMBERED {
+            logged.retain(|_, at| now.since(*at) < AGAIN);
         }
-        let has_room = told.len() < REMEMBERED;
+        let has_room = logged.len() < REMEMBERED;
         if has_room {
-            told.insert((peer, trouble), now);
+            logged.insert((peer, trouble), now);
         }
         has_room
     }
@@ -105,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_trouble_is_said_once_for_each_address_and_again_later() {
+    fn a_problem_is_logged_once_per_address_and_again_later() {
         let (notices, start) = (Notices::default(), Instant::from_micros(1_000_000));
         let [one, other] = [[127, 0, 0, 1], [127, 0, 0, 2]].map(IpAddr::from);
         assert!(
@@ -114,7 +114,7 @@ mod tests {
         assert!(notices.is_news(start, one, Trouble::Handshake) && notices.is_news(start, other, Trouble::Plain));
         assert!(notices.is_news(start + AGAIN, one, Trouble::Plain));
         let all = (0..u32::try_from(2 * REMEMBERED).expect("small")).map(|n| IpAddr::from(n.to_be_bytes()));
-        let said = all.filter(|peer| notices.is_news(start + AGAIN, *peer, Trouble::Encrypted)).count();
-        assert!(said < REMEMBERED && notices.0.lock().len() <= REMEMBERED, "{said}");
+        let message = all.filter(|peer| notices.is_news(start + AGAIN, *peer, Trouble::Encrypted)).count();
+        assert!(message < REMEMBERED && notices.0.lock().len() <= REMEMBERED, "{message}");
     }
 }

@@ -21,7 +21,7 @@ use tokio::time::Instant;
 /// Maximum targets that a call tries per name.
 const TARGETS: usize = 8;
 /// Timeout for resolving one name. After it, the results so far and cached records are used.
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A caching RFC 3263 resolver.
 #[derive(Clone)]
@@ -81,7 +81,7 @@ impl Resolver {
         seed: u64,
     ) -> Result<Vec<Target>, Unresolved> {
         let mut locate = Locate::host(host, port, transport, &self.transports(), seed);
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + TIMEOUT;
         let (mut asked, mut unanswered) = (false, false);
         while let Some(query) = locate.next_query() {
             let answer = self.dns.ask(&query, until).await;

@@ -17,11 +17,11 @@ const LONG: Duration = Duration::from_secs(1);
 /// The shortest delay of a timer tick that counts as an audible pause of the process.
 const PAUSE: Duration = Duration::from_millis(100);
 /// The interval at which short pauses are summed and logged.
-const TOLD: Duration = Duration::from_secs(60);
+const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 /// Pauses are logged only if their total in one interval exceeds this.
 const MUCH: Duration = Duration::from_secs(3);
 /// How long after a process stall the queued datagrams are dropped as stale.
-const DEAF: Duration = Duration::from_millis(200);
+const STALE_WINDOW: Duration = Duration::from_millis(200);
 /// How long after a process stall a node that has not renewed its cluster lease must assume that other nodes may have
 /// taken over its calls.
 const UNSURE: Duration = Duration::from_secs(15);
@@ -34,7 +34,7 @@ pub struct Stall {
     wall_ticked: AtomicU64,
     /// The intended gap before the next tick, in microseconds.
     expected_gap: AtomicU64,
-    deaf_until: AtomicU64,
+    stale_until: AtomicU64,
     woken: AtomicU64,
     pauses: Mutex<Pauses>,
 }
@@ -65,7 +65,7 @@ impl Pauses {
         if late > PAUSE && late <= LONG {
             self.lately.add(late);
         }
-        if now.since(self.since) < TOLD {
+        if now.since(self.since) < REPORT_INTERVAL {
             return None;
         }
         self.since = now;
@@ -110,7 +110,7 @@ impl Stall {
             return false;
         }
         self.woken.store(now.as_micros(), Ordering::Release);
-        self.deaf_until.store((now + DEAF).as_micros(), Ordering::Release);
+        self.stale_until.store((now + STALE_WINDOW).as_micros(), Ordering::Release);
         by_wall
     }
 
@@ -134,10 +134,10 @@ impl Stall {
     }
 
     /// Whether a datagram read now may have been queued during a stall.
-    pub fn is_deaf(&self, now: Instant) -> bool {
+    pub fn is_stale(&self, now: Instant) -> bool {
         let last = Instant::from_micros(self.ticked.load(Ordering::Acquire));
         let has_slept = last > Instant::ORIGIN && now.since(last) > LONG;
-        has_slept || now.as_micros() < self.deaf_until.load(Ordering::Acquire)
+        has_slept || now.as_micros() < self.stale_until.load(Ordering::Acquire)
     }
 }
 
@@ -160,19 +160,19 @@ mod tests {
         let stall = Stall::default();
         assert!(!stall.tick(now(0, 0)) && !stall.tick(now(10, 0)) && !stall.tick(now(20, 900)), "a small step is none");
         assert!(stall.tick(now(30, 40_000)), "it was away for 40 s");
-        assert!(stall.is_deaf(ms(100)) && stall.has_just_woken(ms(100)) && !stall.is_deaf(ms(300)));
+        assert!(stall.is_stale(ms(100)) && stall.has_just_woken(ms(100)) && !stall.is_stale(ms(300)));
         assert!(!stall.tick(now(40, 40_000)) && !stall.tick(now(50, 0)), "back is not ahead");
     }
 
     #[test]
-    fn pauses_that_are_too_short_to_lose_a_call_are_summed_up_and_told_of() {
+    fn pauses_that_are_too_short_to_lose_a_call_are_summed_up_and_reported() {
         let mut pauses = Pauses::default();
-        let told: Vec<Stalled> = (1..=150)
+        let reported: Vec<Stalled> = (1..=150)
             .flat_map(|second| [second * 1_000, second * 1_000 + 450])
             .filter_map(|at| pauses.note(ms(at), Duration::from_millis(if at % 1_000 == 0 { 10 } else { 450 })))
             .collect();
         assert_eq!(pauses.all, Stalled { times: 150, total: Duration::from_millis(150 * 450) });
-        assert_eq!(told.len(), 2, "once a minute: {told:?}");
+        assert_eq!(reported.len(), 2, "once a minute: {reported:?}");
         let mut pauses = Pauses::default();
         assert!((1..=150).all(|second| pauses.note(ms(second * 1_000), PAUSE).is_none()), "load is no pause");
         assert_eq!(pauses.all, Stalled::default());
@@ -181,14 +181,14 @@ mod tests {
     }
 
     #[test]
-    fn who_wakes_is_deaf_for_a_moment_whoever_looks_first() {
+    fn after_a_stall_datagrams_are_briefly_stale_for_every_reader() {
         let stall = Stall::default();
-        assert!(!stall.is_deaf(ms(5_000)), "it has not begun");
+        assert!(!stall.is_stale(ms(5_000)), "it has not begun");
         stall.tick(now(0, 0));
         stall.tick(now(900, 0));
-        assert!(!stall.is_deaf(ms(1_800)), "a machine under load is no machine that stands still");
-        assert!(stall.is_deaf(ms(2_000)), "the socket is read before the clock");
+        assert!(!stall.is_stale(ms(1_800)), "a machine under load is no machine that stands still");
+        assert!(stall.is_stale(ms(2_000)), "the socket is read before the clock");
         assert!(!stall.tick(now(2_001, 0)), "the clock has seen it");
-        assert!(stall.is_deaf(ms(2_100)) && !stall.is_deaf(ms(2_300)));
+        assert!(stall.is_stale(ms(2_100)) && !stall.is_stale(ms(2_300)));
     }
 }

@@ -73,8 +73,8 @@ impl Actor for Streams {
         (transports, inbox): Self::Arguments,
     ) -> Result<State, ActorProcessingErr> {
         let accepting = |index| {
-            let (accepting, told) = (accept(Arc::clone(&transports), index, myself.clone()), myself.clone());
-            Task::spawn(accepting, move |why| drop(told.cast(Spawn::Ended(why))))
+            let (accepting, reported) = (accept(Arc::clone(&transports), index, myself.clone()), myself.clone());
+            Task::spawn(accepting, move |why| drop(reported.cast(Spawn::Ended(why))))
         };
         let loops = (0..transports.listeners.len()).map(accepting).collect();
         transports.connections.clear();
@@ -87,7 +87,7 @@ impl Actor for Streams {
             Spawn::Accepted(stream, flow, _permit) => state.open(&myself, flow, Link::Accepted(stream), None),
             Spawn::Connect(flow, outgoing, _permit) => {
                 // Two messages may have asked for the same connection.
-                match state.transports.connections.tell(&flow, outgoing) {
+                match state.transports.connections.enqueue(&flow, outgoing) {
                     Ok(()) => Ok(()),
                     Err(None) => Ok(()),
                     Err(Some(outgoing)) => state.open(&myself, flow, Link::ToOpen, Some(outgoing)),
@@ -144,14 +144,14 @@ impl State {
         }
         let flow = Flow { connection: connections.mint(), ..flow };
         let (transports, inbox) = (Arc::clone(&self.transports), Arc::clone(&self.inbox));
-        let silence = Arc::new(Silence::new(transports.patience.answer));
+        let silence = Arc::new(Silence::new(transports.timeouts.answer));
         let shared = Shared { silence, pending: Arc::default(), names: Arc::default() };
         let arguments = Arguments { flow, transports, inbox, shared: shared.clone() };
         let (actor, _) = ActorRuntime::spawn_linked_instant(None, Connection, arguments, myself.get_cell())?;
         connections.add(flow, actor.clone(), shared, is_ours);
         // Start only after registering the connection, since a received message may be answered immediately.
         let _ = actor.cast(Act::Begin(link));
-        if let Some(Err(refused)) = first.map(|first| connections.tell(&flow, first)) {
+        if let Some(Err(refused)) = first.map(|first| connections.enqueue(&flow, first)) {
             self.undelivered(refused);
         }
         Ok(())
@@ -206,7 +206,7 @@ async fn accept_balanced(
         }
         // A health check may connect and close.
         Err(error) if matches!(error.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset) => {}
-        Err(error) => transports.notices.tell(flow.remote.ip(), Trouble::Balancer, &error),
+        Err(error) => transports.notices.report(flow.remote.ip(), Trouble::Balancer, &error),
     }
 }
 

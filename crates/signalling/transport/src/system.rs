@@ -1,7 +1,7 @@
 //! OS sockets for SIP over UDP.
 
 use crate::net::{Datagrams, Net, Received, Segments};
-use crate::wildcard::Anywhere;
+use crate::wildcard::WildcardSocket;
 use crate::{backlog, socket};
 use net::pktinfo;
 use nix::sys::socket::sockopt::UdpGsoSegment;
@@ -132,7 +132,7 @@ fn open(address: SocketAddr, shared: bool) -> io::Result<Box<dyn Datagrams>> {
     let socket = socket::datagrams(address, shared)?;
     socket.bind(&address.into())?;
     let socket = UdpSocket::from_std(socket.into())?;
-    if address.ip().is_unspecified() { Ok(Box::new(Anywhere::new(socket)?)) } else { Ok(Box::new(socket)) }
+    if address.ip().is_unspecified() { Ok(Box::new(WildcardSocket::new(socket)?)) } else { Ok(Box::new(socket)) }
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@ use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 struct Memory {
     /// The expected certificate names of outgoing TLS connections.
@@ -46,15 +46,15 @@ struct Bench {
 }
 
 impl Bench {
-    async fn start(limits: Limits, patience: Patience) -> Self {
+    async fn start(limits: Limits, timeouts: Timeouts) -> Self {
         let at = "127.0.61.1:0".parse().expect("an address");
         let options = Options { udp: vec![at], tcp: vec![at], workers: 1, ..Options::default() };
-        Self::with(options, limits, patience, Vec::new()).await
+        Self::with(options, limits, timeouts, Vec::new()).await
     }
 
-    async fn with(options: Options, limits: Limits, patience: Patience, names: Vec<Box<str>>) -> Self {
+    async fn with(options: Options, limits: Limits, timeouts: Timeouts, names: Vec<Box<str>>) -> Self {
         let transports = Arc::into_inner(Transports::bind(options, &System).expect("ports")).expect("nobody else's");
-        let transports = Arc::new(Transports { limits, patience, ..transports });
+        let transports = Arc::new(Transports { limits, timeouts, ..transports });
         let (received, unreachable) = (mpsc::unbounded_channel(), mpsc::unbounded_channel());
         let inbox: Arc<dyn Inbox> = Arc::new(Memory { names, received: received.0, unreachable: unreachable.0 });
         let (root, _) = Actor::spawn(None, Supervisor, plan(&transports, &inbox)).await.expect("starts");
@@ -62,7 +62,7 @@ impl Bench {
     }
 
     async fn usual() -> Self {
-        Self::start(Limits::default(), Patience::default()).await
+        Self::start(Limits::default(), Timeouts::default()).await
     }
 
     fn local(&self, transport: Transport) -> SocketAddr {
@@ -75,7 +75,7 @@ impl Bench {
     }
 
     async fn next(&mut self) -> (Bytes, Flow) {
-        timeout(PATIENCE, self.received.recv()).await.expect("in time").expect("open")
+        timeout(TIMEOUT, self.received.recv()).await.expect("in time").expect("open")
     }
 
     fn outbound(&self, remote: SocketAddr) -> Flow {
@@ -98,7 +98,7 @@ const fn sender(mark: u32) -> Sender {
 
 async fn closes(peer: &mut TcpStream) -> bool {
     let mut rest = Vec::new();
-    timeout(PATIENCE, peer.read_to_end(&mut rest)).await.is_ok()
+    timeout(TIMEOUT, peer.read_to_end(&mut rest)).await.is_ok()
 }
 
 #[tokio::test]
@@ -130,7 +130,7 @@ async fn a_response_goes_back_over_the_connection_of_its_request() {
     let (_, flow) = bench.next().await;
     assert_eq!(bench.transports.send(Bytes::from_static(b"answer"), &flow, Some(sender(1))), Sent::Handed);
     let mut got = [0; 6];
-    timeout(PATIENCE, peer.read_exact(&mut got)).await.expect("in time").expect("reads");
+    timeout(TIMEOUT, peer.read_exact(&mut got)).await.expect("in time").expect("reads");
     assert_eq!(&got, b"answer");
     assert_eq!(bench.transports.connections.count(flow.remote.ip()).0, 1, "no second connection");
     bench.stop().await;
@@ -144,10 +144,10 @@ async fn we_connect_from_the_address_that_we_listen_on_and_once_only() {
     for text in ["one,", "two,", "three"] {
         assert_eq!(bench.transports.send(Bytes::from_static(text.as_bytes()), &flow, Some(sender(1))), Sent::Handed);
     }
-    let (mut peer, from) = timeout(PATIENCE, listener.accept()).await.expect("in time").expect("accepts");
+    let (mut peer, from) = timeout(TIMEOUT, listener.accept()).await.expect("in time").expect("accepts");
     assert_eq!(from.ip(), bench.local(Transport::Tcp).ip());
     let mut got = [0; 13];
-    timeout(PATIENCE, peer.read_exact(&mut got)).await.expect("in time").expect("reads");
+    timeout(TIMEOUT, peer.read_exact(&mut got)).await.expect("in time").expect("reads");
     assert_eq!(&got, b"one,two,three", "in their order");
     // Messages that the peer sends over it are delivered to us.
     peer.write_all(&message("")).await.expect("writes");
@@ -157,14 +157,14 @@ async fn we_connect_from_the_address_that_we_listen_on_and_once_only() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_delivered_is_told_to_its_sender() {
+async fn what_cannot_be_delivered_is_reported_to_its_sender() {
     let mut bench = Bench::usual().await;
     let listener = TcpListener::bind("127.0.61.2:0").await.expect("a port");
     let flow = bench.outbound(listener.local_addr().expect("bound"));
     drop(listener);
     assert_eq!(bench.transports.send(Bytes::from_static(b"x"), &flow, Some(sender(7))), Sent::Handed);
-    let told = timeout(PATIENCE, bench.unreachable.recv()).await.expect("in time");
-    assert_eq!(told, Some(sender(7)));
+    let reported = timeout(TIMEOUT, bench.unreachable.recv()).await.expect("in time");
+    assert_eq!(reported, Some(sender(7)));
     // A transport that we do not speak is refused at once.
     let tls = Flow { transport: Transport::Tls, ..flow };
     assert_eq!(bench.transports.send(Bytes::from_static(b"x"), &tls, Some(sender(8))), Sent::Unreachable);
@@ -173,14 +173,14 @@ async fn what_cannot_be_delivered_is_told_to_its_sender() {
 
 #[tokio::test]
 async fn a_connection_over_which_nothing_is_answered_is_given_up_for_a_new_one() {
-    let patience = Patience { answer: Duration::from_millis(200), ..Patience::default() };
-    let bench = Bench::start(Limits::default(), patience).await;
+    let timeouts = Timeouts { answer: Duration::from_millis(200), ..Timeouts::default() };
+    let bench = Bench::start(Limits::default(), timeouts).await;
     let listener = TcpListener::bind("127.0.61.2:0").await.expect("a port");
     let flow = bench.outbound(listener.local_addr().expect("bound"));
     let ask = || bench.transports.send(message("").into(), &flow, None);
     assert_eq!(ask(), Sent::Handed);
-    let (mut forgotten, _) = timeout(PATIENCE, listener.accept()).await.expect("in time").expect("accepts");
-    let deadline = tokio::time::Instant::now() + PATIENCE;
+    let (mut forgotten, _) = timeout(TIMEOUT, listener.accept()).await.expect("in time").expect("accepts");
+    let deadline = tokio::time::Instant::now() + TIMEOUT;
     let (mut next, _) = loop {
         assert!(tokio::time::Instant::now() < deadline, "every request goes into the silence");
         assert_eq!(ask(), Sent::Handed);
@@ -192,26 +192,26 @@ async fn a_connection_over_which_nothing_is_answered_is_given_up_for_a_new_one()
     // Any traffic keeps the connection open.
     for _ in 0..10 {
         let mut got = vec![0; message("").len()];
-        timeout(PATIENCE, next.read_exact(&mut got)).await.expect("over the same one").expect("reads");
+        timeout(TIMEOUT, next.read_exact(&mut got)).await.expect("over the same one").expect("reads");
         next.write_all(b"\r\n").await.expect("writes");
-        tokio::time::sleep(patience.answer / 4).await;
+        tokio::time::sleep(timeouts.answer / 4).await;
         assert_eq!(ask(), Sent::Handed);
     }
     bench.stop().await;
 }
 
 #[tokio::test]
-async fn whoever_waits_at_a_connection_that_breaks_is_told() {
+async fn senders_waiting_on_a_broken_connection_are_notified() {
     let mut bench = Bench::usual().await;
     let listener = TcpListener::bind("127.0.61.2:0").await.expect("a port");
     let flow = bench.outbound(listener.local_addr().expect("bound"));
     assert_eq!(bench.transports.send(message("").into(), &flow, Some(sender(7))), Sent::Handed);
-    let (mut peer, _) = timeout(PATIENCE, listener.accept()).await.expect("in time").expect("accepts");
+    let (mut peer, _) = timeout(TIMEOUT, listener.accept()).await.expect("in time").expect("accepts");
     let mut got = vec![0; message("").len()];
-    timeout(PATIENCE, peer.read_exact(&mut got)).await.expect("in time").expect("reads");
+    timeout(TIMEOUT, peer.read_exact(&mut got)).await.expect("in time").expect("reads");
     socket2::SockRef::from(&peer).set_linger(Some(Duration::ZERO)).expect("a socket");
     drop(peer);
-    assert_eq!(timeout(PATIENCE, bench.unreachable.recv()).await.expect("in time"), Some(sender(7)));
+    assert_eq!(timeout(TIMEOUT, bench.unreachable.recv()).await.expect("in time"), Some(sender(7)));
     bench.stop().await;
 }
 
@@ -238,7 +238,7 @@ async fn a_peer_that_does_not_read_holds_up_no_other() {
 
 #[tokio::test]
 async fn one_source_cannot_take_every_connection() {
-    let mut bench = Bench::start(Limits { connections: 3, of_source: 2 }, Patience::default()).await;
+    let mut bench = Bench::start(Limits { connections: 3, of_source: 2 }, Timeouts::default()).await;
     let mut kept = Vec::new();
     for _ in 0..2 {
         let mut peer = bench.connect().await;
@@ -263,7 +263,7 @@ async fn one_source_cannot_take_every_connection() {
     assert!(closes(&mut full).await, "too many in all");
     // A place is free again when a peer leaves.
     kept.clear();
-    let deadline = tokio::time::Instant::now() + PATIENCE;
+    let deadline = tokio::time::Instant::now() + TIMEOUT;
     while bench.transports.connections.count([127, 0, 0, 1].into()).0 > 1 {
         assert!(tokio::time::Instant::now() < deadline, "connections are never forgotten");
         tokio::time::sleep(Duration::from_millis(10)).await;
@@ -276,14 +276,14 @@ async fn one_source_cannot_take_every_connection() {
 
 #[tokio::test]
 async fn strangers_who_take_every_place_keep_us_from_no_carrier() {
-    let mut bench = Bench::start(Limits { connections: 1, of_source: 1 }, Patience::default()).await;
+    let mut bench = Bench::start(Limits { connections: 1, of_source: 1 }, Timeouts::default()).await;
     let mut stranger = bench.connect().await;
     stranger.write_all(&message("")).await.expect("writes");
     bench.next().await;
     let carrier = TcpListener::bind("127.0.61.2:0").await.expect("a port");
     let to = bench.outbound(carrier.local_addr().expect("bound"));
     assert_eq!(bench.transports.send(message("").into(), &to, Some(sender(7))), Sent::Handed);
-    timeout(PATIENCE, carrier.accept()).await.expect("it is called").expect("accepts");
+    timeout(TIMEOUT, carrier.accept()).await.expect("it is called").expect("accepts");
     bench.stop().await;
 }
 
@@ -299,7 +299,7 @@ async fn who_has_one_address_of_ipv6_has_no_more_connections_with_another() {
     for (number, last) in (1..).zip(["1::1", "1:9:9:9:9", "2::1"]) {
         let remote = format!("[2001:db8:0:{last}]:5060").parse().expect("an address");
         let flow = Flow { connection: number, ..bench.outbound(remote) };
-        let silence = Arc::new(silence::Silence::new(PATIENCE));
+        let silence = Arc::new(silence::Silence::new(TIMEOUT));
         let shared = connection::Shared { silence, pending: Arc::default(), names: Arc::default() };
         let (transports, inbox) = (Arc::clone(&bench.transports), Arc::clone(&inbox));
         let arguments = connection::Arguments { flow, transports, inbox, shared: shared.clone() };
@@ -321,7 +321,7 @@ async fn keep_alives_without_end_fill_no_queue() {
     bench.next().await;
     peer.shutdown().await.expect("it has said all");
     let mut answers = Vec::new();
-    timeout(PATIENCE, peer.read_to_end(&mut answers)).await.expect("in time").expect("reads");
+    timeout(TIMEOUT, peer.read_to_end(&mut answers)).await.expect("in time").expect("reads");
     assert!(!answers.is_empty() && answers.len() < MANY / 4, "{} bytes", answers.len());
     bench.stop().await;
 }
@@ -332,15 +332,15 @@ async fn a_double_line_end_is_answered_with_one() {
     let mut peer = bench.connect().await;
     peer.write_all(b"\r\n\r\n").await.expect("writes");
     let mut got = [0; 2];
-    timeout(PATIENCE, peer.read_exact(&mut got)).await.expect("in time").expect("reads");
+    timeout(TIMEOUT, peer.read_exact(&mut got)).await.expect("in time").expect("reads");
     assert_eq!(&got, b"\r\n");
     bench.stop().await;
 }
 
 #[tokio::test]
 async fn half_a_message_is_waited_for_a_while_only_and_a_quiet_connection_for_long() {
-    let patience = Patience { message: Duration::from_millis(300), ..Patience::default() };
-    let mut bench = Bench::start(Limits::default(), patience).await;
+    let timeouts = Timeouts { message: Duration::from_millis(300), ..Timeouts::default() };
+    let mut bench = Bench::start(Limits::default(), timeouts).await;
     let (mut quiet, mut half, mut trickle) = (bench.connect().await, bench.connect().await, bench.connect().await);
     let whole = message("0123456789");
     quiet.write_all(&whole).await.expect("writes");
@@ -380,7 +380,7 @@ async fn datagrams_come_in_and_go_out_by_the_listener_s_own_port() {
     assert_eq!((&*bytes, flow.remote), (&b"question"[..], peer.local_addr().expect("bound")));
     assert_eq!(bench.transports.send(Bytes::from_static(b"answer"), &flow, None), Sent::Handed);
     let mut got = [0; 16];
-    let (length, from) = timeout(PATIENCE, peer.recv_from(&mut got)).await.expect("in time").expect("reads");
+    let (length, from) = timeout(TIMEOUT, peer.recv_from(&mut got)).await.expect("in time").expect("reads");
     assert_eq!((&got[..length], from), (&b"answer"[..], to));
     bench.stop().await;
 }
@@ -421,30 +421,30 @@ async fn a_socket_on_all_addresses_answers_from_the_one_that_was_asked() {
         let at = SocketAddr::new(asked.parse().expect("an address"), transports.locals()[0].1.port());
         let peer = UdpSocket::bind(peer).await.expect("a port");
         peer.send_to(b"question", at).await.expect("sends");
-        let (_, flow) = timeout(PATIENCE, inbox.recv()).await.expect("in time").expect("open");
+        let (_, flow) = timeout(TIMEOUT, inbox.recv()).await.expect("in time").expect("open");
         assert_eq!((flow.local, flow.remote), (at, peer.local_addr().expect("bound")));
         assert_eq!(transports.send(Bytes::from_static(b"answer"), &flow, None), Sent::Handed);
         let mut got = [0; 16];
-        let (_, from) = timeout(PATIENCE, peer.recv_from(&mut got)).await.expect("in time").expect("reads");
+        let (_, from) = timeout(TIMEOUT, peer.recv_from(&mut got)).await.expect("in time").expect("reads");
         assert_eq!(from, at);
         // A call that came from another node knows an address that is none of this one's.
         let foreign = Flow { local: SocketAddr::new([192, 0, 2, 1].into(), at.port()), ..flow };
         let foreign = if at.is_ipv4() { foreign } else { flow };
         assert_eq!(transports.send(Bytes::from_static(b"again"), &foreign, None), Sent::Handed);
-        timeout(PATIENCE, peer.recv_from(&mut got)).await.expect("in time").expect("reads");
+        timeout(TIMEOUT, peer.recv_from(&mut got)).await.expect("in time").expect("reads");
         root.stop_and_wait(None, None).await.expect("stops");
     }
 }
 
 #[tokio::test]
-async fn peers_are_told_the_advertised_address_of_their_own_family() {
+async fn peers_get_the_advertised_address_of_their_own_family() {
     let [four, six] = ["127.0.61.1:0", "[::1]:0"].map(|at| at.parse::<SocketAddr>().expect("an address"));
-    let told = |advertise: &[&str]| {
+    let reported = |advertise: &[&str]| {
         let advertise = advertise.iter().map(|ip| ip.parse().expect("an address")).collect();
         let options = Options { udp: vec![four, six], advertise, workers: 1, ..Options::default() };
         let transports = Transports::bind(options, &System).expect("binds");
         transports.locals().iter().map(|local| local.2.ip().to_string()).collect::<Vec<_>>()
     };
-    assert_eq!(told(&["203.0.113.1"]), ["203.0.113.1", "::1"]);
-    assert_eq!(told(&["2001:db8::1", "203.0.113.1"]), ["203.0.113.1", "2001:db8::1"]);
+    assert_eq!(reported(&["203.0.113.1"]), ["203.0.113.1", "::1"]);
+    assert_eq!(reported(&["2001:db8::1", "203.0.113.1"]), ["203.0.113.1", "2001:db8::1"]);
 }

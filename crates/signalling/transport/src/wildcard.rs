@@ -13,16 +13,16 @@ use tokio::io::Interest;
 use tokio::net::UdpSocket;
 
 /// A wildcard UDP socket that replies from the address that was contacted.
-pub(super) struct Anywhere(UdpSocket);
+pub(super) struct WildcardSocket(UdpSocket);
 
-impl Anywhere {
+impl WildcardSocket {
     pub(super) fn new(socket: UdpSocket) -> io::Result<Self> {
         pktinfo::prepare(&socket, socket.local_addr()?.is_ipv4())?;
         Ok(Self(socket))
     }
 }
 
-impl Datagrams for Anywhere {
+impl Datagrams for WildcardSocket {
     fn local(&self) -> io::Result<SocketAddr> {
         self.0.local_addr()
     }

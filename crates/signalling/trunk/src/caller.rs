@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_default_a_foreign_number_is_shown_to_nobody() {
+    fn without_a_default_a_foreign_number_is_not_shown() {
         let presented = Presented { from: "+447700900000", ..Presented::default() };
         assert_eq!(identify(CallerPolicy::Owned, None, &presented, |_| false), Identity::default());
     }

@@ -136,17 +136,17 @@ mod tests {
     }
 
     #[derive(Clone, Debug)]
-    enum Step {
+    enum TestAction {
         Acquire,
         Release,
         Wait(u64),
     }
 
-    fn step() -> impl Strategy<Value = Step> {
+    fn step() -> impl Strategy<Value = TestAction> {
         prop_oneof![
-            4 => Just(Step::Acquire),
-            2 => Just(Step::Release),
-            1 => (0..500_000u64).prop_map(Step::Wait),
+            4 => Just(TestAction::Acquire),
+            2 => Just(TestAction::Release),
+            1 => (0..500_000u64).prop_map(TestAction::Wait),
         ]
     }
 
@@ -157,9 +157,9 @@ mod tests {
             let (mut now, mut held, mut taken) = (ZERO, 0u32, 0u64);
             for step in steps {
                 match step {
-                    Step::Acquire => if capacity.try_acquire(now).is_ok() { held += 1; taken += 1 },
-                    Step::Release => if held > 0 { capacity.release(); held -= 1 },
-                    Step::Wait(micros) => now = now + Duration::from_micros(micros),
+                    TestAction::Acquire => if capacity.try_acquire(now).is_ok() { held += 1; taken += 1 },
+                    TestAction::Release => if held > 0 { capacity.release(); held -= 1 },
+                    TestAction::Wait(micros) => now = now + Duration::from_micros(micros),
                 }
                 prop_assert_eq!(capacity.used(), held);
                 prop_assert_eq!(capacity.used() + capacity.free().unwrap(), limit);

@@ -109,7 +109,7 @@ impl Failure {
 
     /// Whether the failure concerns the callee or called number, rather than only the carrier.
     #[must_use]
-    pub fn is_telling(self) -> bool {
+    pub fn is_callee_specific(self) -> bool {
         match self {
             Self::Response { code, q850 } => {
                 meant(code, q850, false).is_none_or(|code| matches!(code, 402..=406 | 409..=481 | 483..=499 | 600..))
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn codes_and_causes_map_as_the_rfc_says() {
+    fn codes_and_causes_map_as_the_rfc_specifies() {
         for (code, cause) in [(404, 1), (486, 17), (480, 18), (403, 21), (410, 22), (484, 28), (503, 41), (504, 102)] {
             assert_eq!(q850_of_sip(code), cause, "SIP {code}");
         }
@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_has_rung_in_vain_is_not_rung_again() {
+    fn a_target_that_rang_unanswered_is_not_rung_again() {
         for code in [408, 480, 504] {
             assert!(!response(code).reroutes(&Egress::REROUTE, true), "{code}");
         }
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn busy_unanswered_and_unreachable_are_told_apart() {
+    fn busy_unanswered_and_unreachable_are_distinguished() {
         let cause = |code, cause| Failure::Response { code, q850: Some(cause) };
         for (failure, rang, why) in [
             (response(486), true, Some(Missed::Busy)),
@@ -302,13 +302,15 @@ mod tests {
     }
 
     #[test]
-    fn what_tells_of_the_person_is_told_from_trouble_of_a_carrier() {
-        for telling in [response(480), response(404), response(486), Failure::Response { code: 503, q850: Some(17) }] {
-            assert!(telling.is_telling(), "{telling:?}");
+    fn callee_failures_are_distinguished_from_carrier_failures() {
+        for callee_specific in
+            [response(480), response(404), response(486), Failure::Response { code: 503, q850: Some(17) }]
+        {
+            assert!(callee_specific.is_callee_specific(), "{callee_specific:?}");
         }
         let trouble = [Failure::Timeout, Failure::Capacity, response(503), response(408), response(407)];
         for failure in trouble.into_iter().chain([Failure::Response { code: 404, q850: Some(34) }]) {
-            assert!(!failure.is_telling(), "{failure:?}");
+            assert!(!failure.is_callee_specific(), "{failure:?}");
         }
     }
 
@@ -323,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_was_sent_tells_about_the_gateway() {
+    fn only_sent_requests_affect_gateway_health() {
         let pause = Some(Duration::from_secs(5));
         assert_eq!(response(486).outcome(None), Some(Outcome::Response));
         assert_eq!(response(503).outcome(pause), Some(Outcome::Unavailable { retry_after: pause }));

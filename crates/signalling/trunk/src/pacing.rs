@@ -30,7 +30,7 @@ const AGAIN: Duration = Duration::from_millis(10);
 
 /// A peer's response to a takeover.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Said {
+pub enum PeerResponse {
     /// A normal response: the call continues or had already ended.
     Well,
     /// 503 or no response.
@@ -57,15 +57,15 @@ impl Rate {
         self.level >= 1.0
     }
 
-    fn said(&mut self, now: Instant, said: Said) {
-        match said {
-            Said::Well => self.per_second = (self.per_second + GROWTH).min(MOST),
-            Said::Badly if self.halved.is_none_or(|at| now.since(at) >= HALVING) => {
+    fn on_response(&mut self, now: Instant, response: PeerResponse) {
+        match response {
+            PeerResponse::Well => self.per_second = (self.per_second + GROWTH).min(MOST),
+            PeerResponse::Badly if self.halved.is_none_or(|at| now.since(at) >= HALVING) => {
                 self.per_second = (self.per_second / 2.0).max(LEAST);
                 self.level = self.level.min(1.0);
                 self.halved = Some(now);
             }
-            Said::Badly => {}
+            PeerResponse::Badly => {}
         }
     }
 }
@@ -136,9 +136,9 @@ impl<T> Pacer<T> {
     }
 
     /// Raises or lowers the rate of takeovers towards a peer, according to its response to one.
-    pub fn said(&mut self, now: Instant, peer: SocketAddr, said: Said) {
+    pub fn on_response(&mut self, now: Instant, peer: SocketAddr, response: PeerResponse) {
         if let Some(rate) = self.peers.get_mut(&peer) {
-            rate.said(now, said);
+            rate.on_response(now, response);
         }
     }
 
@@ -172,12 +172,12 @@ mod tests {
         ([127, 0, 9, last], 5060).into()
     }
 
-    /// The number of calls released within `until` ms if each gets the response `said`.
-    fn sent(pacer: &mut Pacer<u32>, until: u64, said: Said) -> Vec<u32> {
+    /// The number of calls released within `until` ms if each gets the response `on_response`.
+    fn sent(pacer: &mut Pacer<u32>, until: u64, response: PeerResponse) -> Vec<u32> {
         let mut all = Vec::new();
         for at in (0..until).step_by(10) {
             let due = pacer.due(ms(at));
-            due.iter().for_each(|_| pacer.said(ms(at), peer(1), said));
+            due.iter().for_each(|_| pacer.on_response(ms(at), peer(1), response));
             all.extend(due);
         }
         all
@@ -193,12 +193,12 @@ mod tests {
 
     #[test]
     fn a_peer_that_answers_gets_more_and_one_in_trouble_less() {
-        let well = sent(&mut filled(10_000), 1_000, Said::Well).len();
+        let well = sent(&mut filled(10_000), 1_000, PeerResponse::Well).len();
         assert!((200..=700).contains(&well), "{well} in the first second");
-        let badly = sent(&mut filled(10_000), 1_000, Said::Badly).len();
+        let badly = sent(&mut filled(10_000), 1_000, PeerResponse::Badly).len();
         assert!(badly <= 100, "{badly} in the first second");
         let mut pacer = filled(10_000);
-        sent(&mut pacer, 5_000, Said::Badly);
+        sent(&mut pacer, 5_000, PeerResponse::Badly);
         let before = pacer.len();
         let later: usize = (500..600).map(|at| pacer.due(ms(at * 10)).len()).sum();
         assert!((4..=8).contains(&later), "never none, and no more than the least: {later} of {before}");
@@ -227,12 +227,12 @@ mod tests {
     }
 
     #[test]
-    fn nobody_goes_before_his_time_and_everybody_goes() {
+    fn every_entry_is_released_and_none_early() {
         let mut pacer = filled(300);
         pacer.push(7_000, SmallVec::from_slice(&[peer(2)]), false, ms(200));
         assert!(!pacer.due(ms(190)).contains(&7_000));
         assert!(pacer.due(ms(200)).contains(&7_000));
-        let rest = sent(&mut pacer, 5_000, Said::Well);
+        let rest = sent(&mut pacer, 5_000, PeerResponse::Well);
         assert!(pacer.is_empty() && pacer.poll_timeout(ms(0)).is_none() && !rest.is_empty());
     }
 }

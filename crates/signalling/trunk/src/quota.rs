@@ -28,7 +28,7 @@ pub const RETRY: Duration = Duration::from_millis(150);
 /// How long calls wait for a response from the node that allocates a trunk's limits (the trunk's leader) before it
 /// counts as unreachable. This allows time to replace a failed leader, whose successor may have to wait 1.2 s before it
 /// grants anything.
-pub const PATIENCE: Duration = Duration::from_secs(2);
+pub const TIMEOUT: Duration = Duration::from_secs(2);
 /// The interval at which a node retries an unreachable leader of a trunk's limits.
 pub const PROBE: Duration = Duration::from_secs(1);
 /// The longest that a call waits for its node to be granted a channel or call start on a trunk. It exceeds [`SETTLE`]
@@ -40,7 +40,7 @@ pub const MAX_WAITING: usize = 4096;
 /// requested them.
 pub const VALID: Duration = Duration::from_millis(500);
 /// The delay between spending a CPS token and reporting it to the leader.
-pub const TELL: Duration = Duration::from_millis(50);
+pub const REPORT_DELAY: Duration = Duration::from_millis(50);
 /// The idle time after which a node returns unused channels.
 pub const IDLE: Duration = Duration::from_secs(5);
 /// How long a node's share of a trunk's limits still counts as in use after the node is declared failed. The trunk's

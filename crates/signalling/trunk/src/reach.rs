@@ -15,8 +15,8 @@ use std::sync::Arc;
 pub struct Report {
     /// Whether the node has lost its uplink and should be out of service; see [`crate::uplink::Uplink::is_lost`].
     pub is_lost: bool,
-    /// Whether the node currently receives nothing from its SIP peers; see [`crate::uplink::Uplink::is_deaf`].
-    pub is_deaf: bool,
+    /// Whether the node currently receives nothing from its SIP peers; see [`crate::uplink::Uplink::is_unreachable`].
+    pub is_unreachable: bool,
     /// Milliseconds since the node last received SIP or media.
     pub quiet_ms: u32,
     /// The node has calls.
@@ -34,7 +34,7 @@ impl Report {
     /// Whether this report names no problem and says the same as the `last` one, so that it need not be sent at once.
     #[must_use]
     pub fn is_routine_after(&self, last: &Self) -> bool {
-        let is_fine = |it: &Self| !it.is_lost && !it.is_deaf && !it.has_guests && it.unreachable.is_empty();
+        let is_fine = |it: &Self| !it.is_lost && !it.is_unreachable && !it.has_guests && it.unreachable.is_empty();
         let has_same_partners = self.partners.iter().all(|partner| last.partners.contains(partner));
         is_fine(self) && is_fine(last) && self.has_calls == last.has_calls && has_same_partners
     }
@@ -100,9 +100,9 @@ mod tests {
 
     #[test]
     fn a_problem_its_end_and_the_first_call_are_not_routine() {
-        let (fine, deaf) = (Report::default(), Report { is_deaf: true, ..Report::default() });
+        let (fine, unresponsive) = (Report::default(), Report { is_unreachable: true, ..Report::default() });
         assert!(Report { quiet_ms: 9000, ..Report::default() }.is_routine_after(&fine));
-        assert!(!deaf.is_routine_after(&deaf) && !fine.is_routine_after(&deaf));
+        assert!(!unresponsive.is_routine_after(&unresponsive) && !fine.is_routine_after(&unresponsive));
         assert!(!Report { has_calls: true, ..Report::default() }.is_routine_after(&fine));
     }
 

@@ -10,9 +10,9 @@ use std::time::Duration;
 
 /// How long a check waits for answers: three transmissions of an OPTIONS over UDP (RFC 3261 §17.1.2.2).
 pub const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
-/// The period without SIP or media after which a node with [`Stake::Calls`] probes its peers to check its uplink.
+/// The period without SIP or media after which a node with [`LossImpact::Calls`] probes its peers to check its uplink.
 const QUIET: Duration = Duration::from_secs(2);
-/// The period without SIP or media after which a node with [`Stake::Standby`] probes its peers to check its uplink.
+/// The period without SIP or media after which a node with [`LossImpact::Standby`] probes its peers to check its uplink.
 const QUIET_STANDBY: Duration = Duration::from_secs(15);
 /// The pause after an uplink check that found no fault on this node. It limits the OPTIONS that an idle node sends.
 const PAUSE: Duration = Duration::from_secs(10);
@@ -31,7 +31,7 @@ const STABLE: Duration = Duration::from_secs(600);
 
 /// The current impact of losing the uplink.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Stake {
+pub enum LossImpact {
     /// The node has calls, or it cannot reach a trunk that another node reaches.
     Calls,
     /// Only other nodes have calls, which this node may have to take over.
@@ -100,7 +100,7 @@ impl Uplink {
     /// Whether the node currently receives nothing. This ends with the first packet, before the node returns to
     /// service.
     #[must_use]
-    pub fn is_deaf(&self) -> bool {
+    pub fn is_unreachable(&self) -> bool {
         self.state == State::Lost
     }
 
@@ -122,15 +122,15 @@ impl Uplink {
 
     /// The check to run now, if any. Its result goes to [`Self::handle_finding`].
     #[must_use]
-    pub fn poll_check(&self, now: Instant, stake: Stake) -> Option<Check> {
+    pub fn poll_check(&self, now: Instant, impact: LossImpact) -> Option<Check> {
         let quiet = self.quiet(now);
-        match (self.state, stake) {
+        match (self.state, impact) {
             _ if now < self.next_check => None,
             (State::Suspect { .. }, _) => Some(Check::Compared),
             (State::Lost | State::Recovering { .. }, _) => Some(Check::Alone),
-            (State::Up, Stake::Calls) => (quiet >= QUIET).then_some(Check::Alone),
-            (State::Up, Stake::Standby) => (quiet >= QUIET_STANDBY).then_some(Check::Alone),
-            (State::Up, Stake::Nothing) => None,
+            (State::Up, LossImpact::Calls) => (quiet >= QUIET).then_some(Check::Alone),
+            (State::Up, LossImpact::Standby) => (quiet >= QUIET_STANDBY).then_some(Check::Alone),
+            (State::Up, LossImpact::Nothing) => None,
         }
     }
 
@@ -179,21 +179,21 @@ mod tests {
     struct Node {
         uplink: Uplink,
         now: Instant,
-        stake: Stake,
+        impact: LossImpact,
         checks: u32,
         changes: u32,
     }
 
     impl Node {
-        fn new(stake: Stake) -> Self {
-            Self { uplink: Uplink::new(Instant::ORIGIN), now: Instant::ORIGIN, stake, checks: 0, changes: 0 }
+        fn new(impact: LossImpact) -> Self {
+            Self { uplink: Uplink::new(Instant::ORIGIN), now: Instant::ORIGIN, impact, checks: 0, changes: 0 }
         }
 
         /// Returns whether the uplink counts as lost afterwards.
         fn run(&mut self, seconds: u64, (here, there): Network) -> bool {
             let end = self.now + Duration::from_secs(seconds);
             while self.now < end {
-                let Some(check) = self.uplink.poll_check(self.now, self.stake) else {
+                let Some(check) = self.uplink.poll_check(self.now, self.impact) else {
                     self.now = self.now + Duration::from_millis(500);
                     continue;
                 };
@@ -214,17 +214,17 @@ mod tests {
 
     #[test]
     fn a_node_that_alone_gets_no_answer_leaves_and_returns_after_the_hold_time() {
-        let mut node = Node::new(Stake::Calls);
+        let mut node = Node::new(LossImpact::Calls);
         assert!(!node.run(6, NO_UPLINK));
-        assert!(node.run(2, NO_UPLINK) && node.uplink.is_deaf());
-        assert!(node.run(14, HEALTHY) && !node.uplink.is_deaf());
+        assert!(node.run(2, NO_UPLINK) && node.uplink.is_unreachable());
+        assert!(node.run(14, HEALTHY) && !node.uplink.is_unreachable());
         assert!(!node.run(6, HEALTHY));
     }
 
     #[test]
     fn an_outage_of_the_partners_never_counts_wherever_in_a_check_it_ends() {
         for seconds in (1..40).chain([3600]) {
-            let mut node = Node::new(Stake::Calls);
+            let mut node = Node::new(LossImpact::Calls);
             node.run(seconds, CARRIER_DOWN);
             // The carrier recovers in time for the other nodes' probes, but too late for ours.
             node.run(1, NO_UPLINK);
@@ -235,7 +235,7 @@ mod tests {
 
     #[test]
     fn any_packet_ends_the_suspicion() {
-        let mut node = Node::new(Stake::Calls);
+        let mut node = Node::new(LossImpact::Calls);
         for _ in 0..20 {
             assert!(!node.run(6, NO_UPLINK));
             node.uplink.handle_heard(node.now);
@@ -245,7 +245,7 @@ mod tests {
     #[test]
     fn a_flapping_uplink_keeps_the_node_out_of_service() {
         for (up, most_changes) in [(10, 1), (40, 5), (100, 7)] {
-            let mut node = Node::new(Stake::Calls);
+            let mut node = Node::new(LossImpact::Calls);
             for _ in 0..30 {
                 node.run(20, NO_UPLINK);
                 node.run(up, HEALTHY);
@@ -258,10 +258,12 @@ mod tests {
 
     #[test]
     fn a_quiet_node_checks_rarely_and_an_idle_cluster_never() {
-        for (stake, checks) in [(Stake::Calls, 59..=60), (Stake::Standby, 39..=40), (Stake::Nothing, 0..=0)] {
-            let mut node = Node::new(stake);
+        for (impact, checks) in
+            [(LossImpact::Calls, 59..=60), (LossImpact::Standby, 39..=40), (LossImpact::Nothing, 0..=0)]
+        {
+            let mut node = Node::new(impact);
             node.run(600, HEALTHY);
-            assert!(checks.contains(&node.checks), "{stake:?}: {}", node.checks);
+            assert!(checks.contains(&node.checks), "{impact:?}: {}", node.checks);
         }
     }
 }

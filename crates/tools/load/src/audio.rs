@@ -16,7 +16,7 @@ use crate::histogram::Histogram;
 use crate::net::Poller;
 use crate::{AudioReport, Codec};
 use receiver::Receiver;
-use srtp::{Keys, Opener, Progress, Sealer, TRAILER};
+use srtp::{Keys, Progress, Protector, TRAILER, Unprotector};
 use tone::SECOND;
 
 /// Samples in a packet of 20 ms.
@@ -69,8 +69,8 @@ struct Leg {
 /// The SRTP state of an encrypted leg.
 struct Guard {
     theirs: Keys,
-    sealer: Sealer,
-    opener: Opener,
+    protector: Protector,
+    unprotector: Unprotector,
 }
 
 struct Sender {
@@ -143,7 +143,7 @@ impl Audio {
 
     /// Sets a leg's destination, the tone that it sends and the tone that it expects. Calling it again changes the
     /// address and keeps the streams, unless the codec changed.
-    pub fn start(&mut self, leg: LegId, far: SocketAddr, codec: Codec, says: Tone, hears: Tone, now: u64) {
+    pub fn start(&mut self, leg: LegId, far: SocketAddr, codec: Codec, plays: Tone, hears: Tone, now: u64) {
         let Some(open) = &mut self.legs[leg.0] else { return };
         open.far = Some(far);
         if open.sender.is_some() && open.codec == codec {
@@ -155,8 +155,8 @@ impl Audio {
         open.codec = codec;
         let number = u32::try_from(leg.0).unwrap_or(0);
         open.sender = Some(Sender {
-            samples: self.tones.samples(says, codec),
-            position: says.start(),
+            samples: self.tones.samples(plays, codec),
+            position: plays.start(),
             sequence: (now / 1000) as u16,
             timestamp: (now as u32).wrapping_mul(2_654_435_761),
             ssrc: (now as u32).rotate_left(16) ^ number.wrapping_mul(2_246_822_519),
@@ -171,8 +171,8 @@ impl Audio {
             return;
         }
         let (begin, now) = (Progress::default(), primitives::clock::Wall::default());
-        let (sealer, opener) = (Sealer::new(ours), Opener::new(theirs, &begin, now));
-        open.guard = Some(Box::new(Guard { theirs: theirs.clone(), sealer, opener }));
+        let (protector, unprotector) = (Protector::new(ours), Unprotector::new(theirs, &begin, now));
+        open.guard = Some(Box::new(Guard { theirs: theirs.clone(), protector, unprotector }));
     }
 
     /// Marks a leg whose far end moved to another address, so that its gap is reported separately.
@@ -233,7 +233,7 @@ impl Audio {
             let (Some(far), Some(sender)) = (leg.far, &mut leg.sender) else { continue };
             let (mut packet, mut length) = (sender.next_packet(leg.codec), 12 + FRAME);
             if let Some(guard) = &mut leg.guard {
-                length = guard.sealer.seal_rtp(&mut packet, length).unwrap_or(0);
+                length = guard.protector.seal_rtp(&mut packet, length).unwrap_or(0);
             }
             match leg.socket.send_to(&packet[..length], far) {
                 Ok(_) => self.report.packets_sent += 1,
@@ -252,7 +252,7 @@ impl Audio {
                 let Ok((mut length, _)) = leg.socket.recv_from(&mut buffer) else { continue };
                 if let Some(guard) = &mut leg.guard {
                     // A packet that fails decryption becomes empty and counts as foreign.
-                    length = guard.opener.open_rtp(&mut buffer[..length]).unwrap_or(0);
+                    length = guard.unprotector.open_rtp(&mut buffer[..length]).unwrap_or(0);
                 }
                 match &mut leg.receiver {
                     Some(receiver) => receiver.on_datagram(now, &buffer[..length], &mut self.report),

@@ -91,7 +91,7 @@ pub(crate) struct Call {
     /// When the scenario takes its next step.
     pub(crate) due: Option<u64>,
     /// The earliest timer in the wheel for this call.
-    pub(crate) alarm: Option<u64>,
+    pub(crate) timer: Option<u64>,
     pub(crate) authorization: String,
     /// The INVITE that we answer: the first one at the callee, later a re-INVITE at either side.
     pub(crate) echo: Option<Echo>,

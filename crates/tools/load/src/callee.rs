@@ -11,7 +11,7 @@ use crate::tally::End;
 use crate::wire::{self, Message};
 
 /// The timeout after which a callee gives up if its caller does not cancel.
-const PATIENCE: u64 = 180_000_000;
+const TIMEOUT: u64 = 180_000_000;
 
 /// Handles an initial INVITE.
 pub(crate) fn start(serial: u64, run: u64, cx: &mut Context<'_>, invite: &Message<'_>, source: SocketAddr) -> Call {
@@ -47,7 +47,7 @@ pub(crate) fn start(serial: u64, run: u64, cx: &mut Context<'_>, invite: &Messag
         dismissed: None,
         retry: None,
         due: None,
-        alarm: None,
+        timer: None,
         authorization: String::new(),
         echo: Some(Echo::of(invite, &tag, source)),
         reinvite: None,
@@ -70,7 +70,7 @@ fn ring(call: &mut Call, cx: &mut Context<'_>, offer: &str) {
     }
     send_ringing(call, cx);
     let ring = micros(cx.options.ring);
-    let wait = if call.scenario == Scenario::Cancelled { PATIENCE } else { ring };
+    let wait = if call.scenario == Scenario::Cancelled { TIMEOUT } else { ring };
     call.due = Some(cx.now + wait);
     if call.scenario == Scenario::Answered {
         call.open_leg(cx);

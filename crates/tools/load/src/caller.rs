@@ -10,7 +10,7 @@ use crate::tally::End;
 use crate::{digest, wire};
 
 /// A call that rings for longer than this beyond the callee's ringing time is cancelled.
-const PATIENCE: u64 = 60_000_000;
+const TIMEOUT: u64 = 60_000_000;
 
 /// Starts call number `serial` of the run with ID `run`.
 pub(crate) fn start(serial: u64, run: u64, cx: &mut Context<'_>) -> Call {
@@ -43,7 +43,7 @@ pub(crate) fn start(serial: u64, run: u64, cx: &mut Context<'_>) -> Call {
         dismissed: None,
         retry: Some(Retry::new(cx, u64::MAX)),
         due: None,
-        alarm: None,
+        timer: None,
         authorization: String::new(),
         echo: None,
         reinvite: None,
@@ -54,7 +54,7 @@ pub(crate) fn start(serial: u64, run: u64, cx: &mut Context<'_>) -> Call {
         answered: false,
         left: Vec::new(),
     };
-    call.due = options.failover.map(|patience| cx.now + micros(patience));
+    call.due = options.failover.map(|timeout| cx.now + micros(timeout));
     call.open_leg(cx);
     send_invite(&call, cx);
     call
@@ -95,13 +95,13 @@ fn pass_over(call: &mut Call, cx: &mut Context<'_>) {
     call.passed_over += 1;
     cx.tally.failed_over += u64::from(call.passed_over == 1);
     let (index, _) = options.target_of(call.serial);
-    let next = options.entrance(index + usize::from(call.passed_over));
+    let next = options.ingress(index + usize::from(call.passed_over));
     let called = options.called_numbers.number(call.serial);
     call.dialog.next_hop = next;
     call.dialog.target = format!("sip:{called}@{next}").into();
     call.dialog.branch = format!("{}f{}", call.dialog.branch, call.passed_over).into();
     call.retry = Some(Retry::new(cx, u64::MAX));
-    call.due = options.failover.map(|patience| cx.now + micros(patience));
+    call.due = options.failover.map(|timeout| cx.now + micros(timeout));
     send_invite(call, cx);
 }
 
@@ -128,7 +128,7 @@ pub(crate) fn on_response(
         }
         "CANCEL" if call.state == State::Cancelling && code >= 200 => {
             call.retry = None;
-            call.due = Some(cx.now + PATIENCE);
+            call.due = Some(cx.now + TIMEOUT);
         }
         _ => {}
     }
@@ -180,7 +180,7 @@ fn on_provisional(call: &mut Call, cx: &mut Context<'_>, code: u16, placing: &st
     if call.state == State::Calling {
         call.state = State::Proceeding;
         call.retry = None;
-        call.due = Some(cx.now + micros(cx.options.ring) + PATIENCE);
+        call.due = Some(cx.now + micros(cx.options.ring) + TIMEOUT);
     }
     if code > 100 && !call.rang {
         call.rang = true;
@@ -204,7 +204,7 @@ fn on_answer(call: &mut Call, cx: &mut Context<'_>, message: &wire::Message<'_>)
     call.due = match cx.options.hangup {
         Hangup::Caller => Some(cx.now + micros(cx.options.hold)),
         // End the call eventually even if the callee never hangs up.
-        Hangup::Callee => Some(cx.now + micros(cx.options.hold) + PATIENCE),
+        Hangup::Callee => Some(cx.now + micros(cx.options.hold) + TIMEOUT),
     };
     cx.tally.answered += 1;
     cx.tally.target(cx.options, call.serial).answered += 1;

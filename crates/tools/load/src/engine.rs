@@ -266,8 +266,8 @@ impl Side {
 
     /// Stores a call and sets its timer.
     fn keep(&mut self, key: u64, mut call: Call) {
-        if let Some(at) = call.wakes_at().filter(|&at| call.alarm.is_none_or(|alarm| at < alarm)) {
-            call.alarm = Some(at);
+        if let Some(at) = call.wakes_at().filter(|&at| call.timer.is_none_or(|timer| at < timer)) {
+            call.timer = Some(at);
             self.wheel.set(at, key);
         }
         self.calls.insert(key, call);
@@ -278,7 +278,7 @@ impl Side {
         self.wheel.take_due(now, &mut due);
         for key in due {
             let Some(mut call) = self.calls.remove(&key) else { continue };
-            call.alarm = None;
+            call.timer = None;
             if call.on_time(&mut self.context(now, options, tally, audio)) {
                 self.keep(key, call);
             }

@@ -92,12 +92,12 @@ impl Options {
     #[must_use]
     pub(crate) fn target_of(&self, serial: u64) -> (usize, SocketAddr) {
         let index = (serial % (self.more_targets.len() as u64 + 1)) as usize;
-        (index, self.entrance(index))
+        (index, self.ingress(index))
     }
 
     /// The ingress node at this index, wrapping around.
     #[must_use]
-    pub(crate) fn entrance(&self, index: usize) -> SocketAddr {
+    pub(crate) fn ingress(&self, index: usize) -> SocketAddr {
         let index = index % (self.more_targets.len() + 1);
         index.checked_sub(1).map_or(self.target, |more| self.more_targets[more])
     }

@@ -8,7 +8,7 @@ use crate::Codec;
 
 /// The relevant parts of the far end's SDP.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Far {
+pub(crate) struct RemoteSdp {
     /// The far end's RTP address.
     pub(crate) rtp: SocketAddr,
     /// The first of the far end's codecs that we support.
@@ -39,7 +39,7 @@ pub(crate) fn describe(rtp: SocketAddr, session: u64, codecs: &[Codec], keys: Op
 }
 
 /// Parses the first audio stream of an SDP body; `None` if there is no usable one.
-pub(crate) fn read(body: &str) -> Option<Far> {
+pub(crate) fn read(body: &str) -> Option<RemoteSdp> {
     let (mut session_ip, mut media_ip, mut audio, mut keys) = (None, None, None, None);
     for line in body.lines() {
         if let Some(address) = line.strip_prefix("c=IN IP") {
@@ -63,7 +63,7 @@ pub(crate) fn read(body: &str) -> Option<Far> {
         "0" => Some(Codec::Pcmu),
         _ => None,
     })?;
-    Some(Far { rtp: SocketAddr::new(media_ip.or(session_ip)?, port), codec, keys })
+    Some(RemoteSdp { rtp: SocketAddr::new(media_ip.or(session_ip)?, port), codec, keys })
 }
 
 #[cfg(test)]
@@ -77,7 +77,7 @@ mod tests {
         for keys in [None, Some(keys)] {
             let body = describe(rtp, 7, &[Codec::Pcmu, Codec::Pcma], keys.as_ref());
             assert_eq!(body.contains("RTP/SAVP "), keys.is_some());
-            assert_eq!(read(&body), Some(Far { rtp, codec: Codec::Pcmu, keys }));
+            assert_eq!(read(&body), Some(RemoteSdp { rtp, codec: Codec::Pcmu, keys }));
         }
         assert_eq!(read("v=0\r\nm=video 5 RTP/AVP 8\r\n"), None);
     }

@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_alarm_rings_once_and_not_before_its_time() {
+    fn a_timer_fires_once_and_not_early() {
         let mut wheel = Wheel::new();
         wheel.set(1_500, 'a');
         wheel.set(9_000_000, 'b');
@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn an_alarm_in_the_past_rings_at_the_next_look() {
+    fn a_timer_in_the_past_fires_at_the_next_poll() {
         let mut wheel = Wheel::new();
         let mut due = Vec::new();
         wheel.take_due(5_000_000, &mut due);

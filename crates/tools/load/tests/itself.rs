@@ -56,15 +56,15 @@ fn audio_is_whole_in_both_codecs() {
 #[test]
 fn silence_is_a_failure_after_timer_b_and_its_retransmissions_are_counted() {
     let mut options = options(5);
-    let nobody = UdpSocket::bind(options.target).expect("a port that never answers");
+    let silent = UdpSocket::bind(options.target).expect("a port that never answers");
     options.callee_bind = None;
     options.calls = Some(1);
     options.t1 = Duration::from_millis(20);
     let report = run(&options);
     assert_eq!(report.failures.get("no response to INVITE"), Some(&1), "{report}");
     // How many come in this time depends on when this machine has a moment for them; `Retry` has a test with a clock of its own.
-    nobody.set_nonblocking(true).expect("a socket can be asked what is there");
-    let sent = std::iter::repeat_with(|| nobody.recv(&mut [0; 4096])).take_while(Result::is_ok).count();
+    silent.set_nonblocking(true).expect("a socket can be asked what is there");
+    let sent = std::iter::repeat_with(|| silent.recv(&mut [0; 4096])).take_while(Result::is_ok).count();
     assert!(sent > 1, "it was sent again");
     assert_eq!(report.retransmissions_sent, sent as u64 - 1, "all but the first are counted: {report}");
 }
@@ -177,7 +177,7 @@ fn a_call_that_is_over_is_not_known_any_more() {
 }
 
 #[test]
-fn calls_go_to_each_entrance_in_turn() {
+fn calls_go_to_each_ingress_in_turn() {
     let mut options = options(10);
     // The callee cannot distinguish two ingress addresses, so the second is a port that never responds.
     let silent = UdpSocket::bind("127.88.0.10:5090").expect("a port that never answers");

@@ -14,7 +14,7 @@ pub enum Error {
         what: String,
     },
     /// A key is missing or its value is invalid.
-    #[error("{file}: {key}: {what}; {mend}")]
+    #[error("{file}: {key}: {what}; {hint}")]
     Key {
         /// The file.
         file: String,
@@ -23,17 +23,17 @@ pub enum Error {
         /// What is wrong.
         what: String,
         /// How to fix it.
-        mend: String,
+        hint: String,
     },
     /// The files conflict with each other.
-    #[error("{file}: {what}; {mend}")]
+    #[error("{file}: {what}; {hint}")]
     Clash {
         /// The conflicting file.
         file: String,
         /// What is wrong.
         what: String,
         /// How to fix it.
-        mend: String,
+        hint: String,
     },
 }
 
@@ -44,11 +44,11 @@ impl Error {
         Self::Toml { file: file.to_owned(), line, what: error.message().replace('\n', "; ") }
     }
 
-    pub(crate) fn key(file: &str, key: impl Into<String>, what: impl Into<String>, mend: impl Into<String>) -> Self {
-        Self::Key { file: file.to_owned(), key: key.into(), what: what.into(), mend: mend.into() }
+    pub(crate) fn key(file: &str, key: impl Into<String>, what: impl Into<String>, hint: impl Into<String>) -> Self {
+        Self::Key { file: file.to_owned(), key: key.into(), what: what.into(), hint: hint.into() }
     }
 
-    pub(crate) fn clash(file: &str, what: impl Into<String>, mend: impl Into<String>) -> Self {
-        Self::Clash { file: file.to_owned(), what: what.into(), mend: mend.into() }
+    pub(crate) fn clash(file: &str, what: impl Into<String>, hint: impl Into<String>) -> Self {
+        Self::Clash { file: file.to_owned(), what: what.into(), hint: hint.into() }
     }
 }

@@ -15,14 +15,14 @@ pub struct Plan {
     /// A one-sentence description.
     pub about: String,
     /// The steps, the earliest first.
-    pub steps: Vec<Step>,
+    pub steps: Vec<FaultStep>,
     /// When the run ends and the cluster must be healthy again, in milliseconds from the start.
     pub ends_ms: u64,
 }
 
 /// One timed step of a fault plan.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Step {
+pub struct FaultStep {
     /// Milliseconds from the start of the run.
     pub at_ms: u64,
     /// The step's action.

@@ -12,6 +12,6 @@ mod rewrite;
 mod topology;
 
 pub use error::Error;
-pub use fault::{Action, Link, Plan, Step, Target};
+pub use fault::{Action, FaultStep, Link, Plan, Target};
 pub use node::Node;
 pub use topology::{Tables, Topology};

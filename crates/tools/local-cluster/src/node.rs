@@ -138,8 +138,8 @@ impl Page<'_> {
         self.document.get(section)?.get(key)
     }
 
-    fn wrong(&self, section: &str, key: &str, what: impl Into<String>, mend: impl Into<String>) -> Error {
-        Error::key(self.file, format!("{section}.{key}"), what, mend)
+    fn wrong(&self, section: &str, key: &str, what: impl Into<String>, hint: impl Into<String>) -> Error {
+        Error::key(self.file, format!("{section}.{key}"), what, hint)
     }
 
     fn words(&self, section: &str, key: &str) -> Result<String, Error> {
@@ -166,7 +166,7 @@ impl Page<'_> {
 
     fn one_address(&self, section: &str, key: &str, value: &Value) -> Result<SocketAddr, Error> {
         let text = value.as_str().unwrap_or_default();
-        let mend = "write address and port, such as \"127.0.1.1:7060\"";
-        text.parse().map_err(|_| self.wrong(section, key, format!("`{text}` is not an address"), mend))
+        let hint = "write address and port, such as \"127.0.1.1:7060\"";
+        text.parse().map_err(|_| self.wrong(section, key, format!("`{text}` is not an address"), hint))
     }
 }

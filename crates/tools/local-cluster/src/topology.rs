@@ -47,8 +47,8 @@ impl Topology {
             } else if path.starts_with(NODES) && path.ends_with(".toml") {
                 topology.nodes.push(Node::parse(&file, text)?);
             } else {
-                let mend = format!("a topology has {NODES}*.toml and {TABLES}; move it elsewhere");
-                return Err(Error::clash(&file, "does not belong here", mend));
+                let hint = format!("a topology has {NODES}*.toml and {TABLES}; move it elsewhere");
+                return Err(Error::clash(&file, "does not belong here", hint));
             }
         }
         topology.check()?;
@@ -199,7 +199,7 @@ mod tests {
     #[test]
     fn files_that_do_not_fit_are_refused_by_name() {
         let lon = "nodes/lon-1.toml";
-        for (from, to, said) in [
+        for (from, to, expected) in [
             ("[node]", "[node", "three-sites/nodes/lon-1.toml:3:"),
             ("name = \"lon-1\"", "name = \"fra-1\"", "three-sites/nodes/lon-1.toml: the name `fra-1` is taken"),
             ("name = \"lon-1\"", "", "three-sites/nodes/lon-1.toml: node.name: is missing"),
@@ -221,7 +221,7 @@ mod tests {
             ),
         ] {
             let error = with(lon, from, to).expect_err(to).to_string();
-            assert!(error.starts_with(said), "{to}: {error}");
+            assert!(error.starts_with(expected), "{to}: {error}");
         }
         let error = Topology::parse("t", &[("nodes/x.tml", "")]).expect_err("a wrong name").to_string();
         assert!(error.starts_with("t/nodes/x.tml: does not belong here"), "{error}");

@@ -5,7 +5,7 @@ use std::collections::HashSet;
 
 /// An operation on the register.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Deed {
+pub enum RegisterOp {
     /// Wrote this value.
     Write(u64),
     /// Read this value.
@@ -16,7 +16,7 @@ pub enum Deed {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Event {
     /// The operation.
-    pub deed: Deed,
+    pub op: RegisterOp,
     /// When it was begun.
     pub began: u64,
     /// When it was answered. A write without an answer may have been made at any time since, or never.
@@ -47,14 +47,15 @@ pub fn is_linear(events: &[Event]) -> bool {
         let first_end = left().filter_map(|(_, event)| event.ended).min();
         let next = || left().filter(|(_, event)| first_end.is_none_or(|end| event.began <= end));
         for (at, event) in next() {
-            match event.deed {
-                Deed::Write(new) if event.ended.is_some() => open.push((done | 1 << at, new)),
-                Deed::Read(read) if read == value => open.push((done | 1 << at, value)),
-                Deed::Read(read) => {
-                    let shown = |(_, other): &(usize, &Event)| other.ended.is_none() && other.deed == Deed::Write(read);
+            match event.op {
+                RegisterOp::Write(new) if event.ended.is_some() => open.push((done | 1 << at, new)),
+                RegisterOp::Read(read) if read == value => open.push((done | 1 << at, value)),
+                RegisterOp::Read(read) => {
+                    let shown =
+                        |(_, other): &(usize, &Event)| other.ended.is_none() && other.op == RegisterOp::Write(read);
                     open.extend(next().filter(shown).map(|(write, _)| (done | 1 << at | 1 << write, read)));
                 }
-                Deed::Write(_) => {}
+                RegisterOp::Write(_) => {}
             }
         }
     }
@@ -67,8 +68,8 @@ mod tests {
 
     #[test]
     fn the_search_finds_what_is_wrong() {
-        let event = |deed, began, ended: u64| Event { deed, began, ended: (ended > 0).then_some(ended) };
-        let (write, read) = (Deed::Write, Deed::Read);
+        let event = |op, began, ended: u64| Event { op, began, ended: (ended > 0).then_some(ended) };
+        let (write, read) = (RegisterOp::Write, RegisterOp::Read);
         let written = event(write(1), 0, 10);
         assert!(is_linear(&[written, event(read(1), 11, 12)]));
         assert!(is_linear(&[written, event(read(0), 5, 12)]), "before it had ended");
@@ -80,11 +81,11 @@ mod tests {
 
     #[test]
     fn writes_of_unknown_end_do_not_make_it_endless() {
-        let unknown = (1..60).map(|value| Event { deed: Deed::Write(value), began: value, ended: None });
-        let seen = (100..120).map(|at| Event { deed: Deed::Read(7), began: at * 2, ended: Some(at * 2 + 1) });
+        let unknown = (1..60).map(|value| Event { op: RegisterOp::Write(value), began: value, ended: None });
+        let seen = (100..120).map(|at| Event { op: RegisterOp::Read(7), began: at * 2, ended: Some(at * 2 + 1) });
         let mut history: Vec<Event> = unknown.chain(seen).collect();
         assert!(is_linear(&history));
-        history.push(Event { deed: Deed::Read(0), began: 300, ended: Some(301) });
+        history.push(Event { op: RegisterOp::Read(0), began: 300, ended: Some(301) });
         assert!(!is_linear(&history[58..]), "what was there at first does not come back");
     }
 }

@@ -29,7 +29,7 @@ pub struct Books {
     /// Channels of the ingress trunk in use.
     pub admitted: i64,
     /// Channels at targets in use.
-    pub seized: i64,
+    pub acquired: i64,
     /// Calls that hold media ports.
     pub anchored: i64,
 }
@@ -38,7 +38,7 @@ impl Books {
     /// Whether all resources are released. A takeover does not distinguish ingress from egress channels.
     #[must_use]
     pub const fn is_balanced(&self) -> bool {
-        self.admitted + self.seized == 0 && self.anchored == 0
+        self.admitted + self.acquired == 0 && self.anchored == 0
     }
 }
 
@@ -136,7 +136,7 @@ pub struct Node {
     /// The total reserved after each credit reservation for an answered call.
     pub reserved: Vec<Money>,
     /// Agreed media updates, in order.
-    pub steers: Vec<MediaUpdate>,
+    pub media_updates: Vec<MediaUpdate>,
     /// Media updates for offers not yet answered.
     pub offers: Vec<MediaUpdate>,
     /// Requests to the media engine, in order.
@@ -184,7 +184,7 @@ struct Kept {
     /// The local copy.
     own: (Now, Vec<u8>),
     /// The standby's copy.
-    told: (Now, Vec<u8>),
+    replicated: (Now, Vec<u8>),
     /// The call has requested no checkpoint since.
     is_newest: bool,
 }
@@ -223,7 +223,7 @@ impl Node {
             byes: Vec::new(),
             rows: Vec::new(),
             reserved: Vec::new(),
-            steers: Vec::new(),
+            media_updates: Vec::new(),
             offers: Vec::new(),
             engine: Vec::new(),
             recordings: Vec::new(),
@@ -360,10 +360,10 @@ impl Node {
         }
         let own = (now, self.calls[at].checkpoint(now));
         let before = self.kept.remove(&id).filter(|kept| kept.is_newest && point == Point::C3);
-        let told = before.map_or_else(
+        let replicated = before.map_or_else(
             || own.clone(),
-            |Kept { told: (written, before), .. }| {
-                let told = (written, Checkpoint::acknowledged(&before).expect("a checkpoint of our own"));
+            |Kept { replicated: (written, before), .. }| {
+                let replicated = (written, Checkpoint::acknowledged(&before).expect("a checkpoint of our own"));
                 let again = |(written, bytes): &(Now, Vec<u8>)| {
                     let cx = Context { view: &self.view, settings: &self.settings, locals: &self.locals };
                     let call = Call::restore(bytes, now.mono.since(written.mono), &cx, now);
@@ -376,12 +376,12 @@ impl Node {
                 let since = self.done.iter().rev().skip(1).take_while(|what| *what != "C2");
                 // Other traffic advances sequence numbers, which are not checkpointed each time.
                 if since.into_iter().all(|what| matches!(what.as_str(), "200 INVITE" | "ACK again")) {
-                    assert_eq!(again(&told), again(&own), "an ACK adds nothing else");
+                    assert_eq!(again(&replicated), again(&own), "an ACK adds nothing else");
                 }
-                told
+                replicated
             },
         );
-        self.kept.insert(id, Kept { own, told, is_newest: true });
+        self.kept.insert(id, Kept { own, replicated, is_newest: true });
     }
 
     /// Simulates a crash: restores every call from its last requested checkpoint.
@@ -415,25 +415,25 @@ impl Node {
                 self.books.admitted += i64::from(self.policy.admit.is_none());
                 return Some(Input::Admitted(self.policy.admit.map_or(Ok(()), Err)));
             }
-            Effect::AcquireEgress { attempt, target, urge, wants, .. } => {
+            Effect::AcquireEgress { attempt, target, flags, wants, .. } => {
                 let is_paid = wants.iter().all(|wants| self.credit(wants).is_none_or(|credit| wants.least <= credit));
-                let result = if is_paid { self.seize(&target, urge) } else { Err(Refused::Credit) };
-                self.books.seized += i64::from(result.is_ok() && is_counted(&target));
-                return Some(Input::Seized { attempt, result });
+                let result = if is_paid { self.acquire_egress(&target, flags) } else { Err(Refused::Credit) };
+                self.books.acquired += i64::from(result.is_ok() && is_counted(&target));
+                return Some(Input::EgressAcquired { attempt, result });
             }
             Effect::Reserve { attempt, wants } => {
                 return Some(Input::Reserved { attempt, total: self.reserve(&wants), account: wants.account });
             }
             Effect::AwaitReconnect(absent) => return self.returned(absent.mark),
             Effect::ReleaseIngress { .. } => self.books.admitted -= 1,
-            Effect::ReleaseEgress { target } => self.books.seized -= i64::from(is_counted(&target)),
+            Effect::ReleaseEgress { target } => self.books.acquired -= i64::from(is_counted(&target)),
             Effect::Outcome { trunk, outcome, .. } => self.outcomes.push((trunk.to_string(), outcome)),
             Effect::Anchor { .. } if self.policy.no_ports => return Some(Input::Anchored(None)),
             Effect::Anchor { ports } => {
                 self.books.anchored += i64::from(ports.iter().flatten().all(|port| port.held.is_none()));
                 return Some(Input::Anchored(Some(self.anchor(&ports))));
             }
-            Effect::UpdateMedia(steer) => self.steer(*steer),
+            Effect::UpdateMedia(update) => self.update_media(*update),
             Effect::Stream(request) => self.streams.push(*request),
             Effect::Engine(request) => self.engine.push(*request),
             Effect::Siprec(request) => return self.serve_recording_session(*request),
@@ -509,9 +509,9 @@ impl Node {
         total
     }
 
-    fn steer(&mut self, steer: MediaUpdate) {
-        let told = if steer.stage == Stage::Agreed { &mut self.steers } else { &mut self.offers };
-        told.push(steer);
+    fn update_media(&mut self, update: MediaUpdate) {
+        let replicated = if update.stage == Stage::Agreed { &mut self.media_updates } else { &mut self.offers };
+        replicated.push(update);
     }
 
     fn record(&mut self, record: Record) {
@@ -589,16 +589,16 @@ impl Node {
         if hops.is_empty() { Err(Refused::NotRegistered) } else { Ok(hops) }
     }
 
-    fn seize(&self, target: &Target, urge: AttemptFlags) -> Result<SmallVec<[Hop; 1]>, Refused> {
+    fn acquire_egress(&self, target: &Target, flags: AttemptFlags) -> Result<SmallVec<[Hop; 1]>, Refused> {
         let trunk = match target {
             Target::Trunk(trunk) if trunk.is_local_party() => return Ok([Hop::to_announcement()].into()),
             Target::Trunk(trunk) => trunk,
             Target::Registered(_) | Target::User(_) => return self.registered(),
         };
-        if urge.has_others && self.policy.down.iter().any(|name| **name == *trunk.name) {
+        if flags.has_others && self.policy.down.iter().any(|name| **name == *trunk.name) {
             return Err(Refused::Down);
         }
-        if !urge.is_emergency && !urge.is_callback && self.policy.full.iter().any(|name| **name == *trunk.name) {
+        if !flags.is_emergency && !flags.is_callback && self.policy.full.iter().any(|name| **name == *trunk.name) {
             return Err(Refused::Channels);
         }
         let gateways = trunk.egress.as_ref().map_or(&[][..], |egress| &egress.gateways);

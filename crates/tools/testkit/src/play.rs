@@ -51,7 +51,7 @@ fn callee(net: &mut Net) -> Script {
         answers,
         cancel: None,
         hangup: (net.random(2) == 0).then(|| ms(net, 60_000)),
-        deaf: net.random(12) == 0,
+        unresponsive: net.random(12) == 0,
         ..Script::default()
     }
 }
@@ -76,7 +76,7 @@ fn willing(net: &mut Net) -> Script {
     if net.random(4) != 0 {
         script.answers = vec![Answer { after: ms(net, 3_000), code: 200, fork: 0 }];
         script.sdp = net.random(16) != 0;
-        script.deaf = false;
+        script.unresponsive = false;
         script.hangup = script.hangup.filter(|_| net.random(2) == 0);
     }
     script.busy = u32::try_from(net.random(3)).unwrap_or(0);
@@ -86,37 +86,37 @@ fn willing(net: &mut Net) -> Script {
 /// Plays a random call to its end.
 #[must_use]
 pub fn play(seed: u64, how: &Play) -> World {
-    let mut dice = Net::new(seed, Faults::default());
+    let mut rng = Net::new(seed, Faults::default());
     let transfers = seed % 2 == 1;
     let callees = match transfers {
-        true => (0..3).map(|_| willing(&mut dice)).collect(),
-        false => vec![callee(&mut dice), callee(&mut dice)],
+        true => (0..3).map(|_| willing(&mut rng)).collect(),
+        false => vec![callee(&mut rng), callee(&mut rng)],
     };
-    let mut caller = caller(&mut dice);
+    let mut caller = caller(&mut rng);
     if transfers {
         caller.cancel = None;
-        caller.busy = u32::try_from(dice.random(3)).unwrap_or(0);
+        caller.busy = u32::try_from(rng.random(3)).unwrap_or(0);
     }
     let mut world = World::new(seed, how.faults, caller, callees);
     if transfers {
         world.node.view = tables::transfers();
     }
     world.node.restores = how.restores;
-    if dice.random(10) == 0 {
+    if rng.random(10) == 0 {
         world.node.policy.no_ports = true;
     }
     world.call("442071230000");
     let mut deaths = how.deaths;
-    for _ in 0..dice.random(6) {
-        let pause = ms(&mut dice, 8_000);
-        pass(&mut world, &mut dice, how, &mut deaths, pause);
-        let who = usize::try_from(dice.random(world.agents.len() as u64)).unwrap_or(0);
-        let method = ["INVITE", "UPDATE", "INFO"][usize::try_from(dice.random(3)).unwrap_or(0)];
-        let offers = dice.random(4) != 0;
-        if transfers && dice.random(2) == 0 {
+    for _ in 0..rng.random(6) {
+        let pause = ms(&mut rng, 8_000);
+        pass(&mut world, &mut rng, how, &mut deaths, pause);
+        let who = usize::try_from(rng.random(world.agents.len() as u64)).unwrap_or(0);
+        let method = ["INVITE", "UPDATE", "INFO"][usize::try_from(rng.random(3)).unwrap_or(0)];
+        let offers = rng.random(4) != 0;
+        if transfers && rng.random(2) == 0 {
             let number = ["4930123456", "33123456789", "44207123000", "7495", "8135"];
-            let number = number[usize::try_from(dice.random(5)).unwrap_or(0)];
-            let leaves = dice.random(3) == 0;
+            let number = number[usize::try_from(rng.random(5)).unwrap_or(0)];
+            let leaves = rng.random(3) == 0;
             world.act(who, |agent, now| {
                 if agent.is_talking() {
                     agent.refer(now, &format!("<sip:+{number}@example.com>"));
@@ -135,30 +135,30 @@ pub fn play(seed: u64, how: &Play) -> World {
             }
         });
     }
-    let rest = ms(&mut dice, 90_000);
+    let rest = ms(&mut rng, 90_000);
     if how.deaths > 0 {
-        pass(&mut world, &mut dice, how, &mut deaths, rest);
+        pass(&mut world, &mut rng, how, &mut deaths, rest);
     }
     world.run_for(HOURS);
     world
 }
 
 /// Advances time, possibly with switch failures and takeovers.
-fn pass(world: &mut World, dice: &mut Net, how: &Play, deaths: &mut u32, mut time: Duration) {
-    while *deaths > 0 && dice.random(3) != 0 {
+fn pass(world: &mut World, rng: &mut Net, how: &Play, deaths: &mut u32, mut time: Duration) {
+    while *deaths > 0 && rng.random(3) != 0 {
         *deaths -= 1;
-        let before = ms(dice, u64::try_from(time.as_millis()).unwrap_or(0));
+        let before = ms(rng, u64::try_from(time.as_millis()).unwrap_or(0));
         if how.torn {
             world.run_for(before);
-            world.node.fuse = Some(dice.random(12));
-            let after = ms(dice, 2_000);
+            world.node.fuse = Some(rng.random(12));
+            let after = ms(rng, 2_000);
             world.run_for(after);
         } else {
             world.run_for(before);
         }
         time = time.saturating_sub(before);
         world.node.is_dead = true;
-        let outage = ms(dice, u64::try_from(how.outage.as_millis()).unwrap_or(0) + 1);
+        let outage = ms(rng, u64::try_from(how.outage.as_millis()).unwrap_or(0) + 1);
         world.run_for(outage);
         world.fail_over(outage);
     }

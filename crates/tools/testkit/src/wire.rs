@@ -60,14 +60,14 @@ impl Wire {
         let (Some(id), Some(version)) = (words.next(), words.next().and_then(|version| version.parse().ok())) else {
             return self.fault(format!("o= cannot be read: {origin}"));
         };
-        let said = self.sessions.entry(id.to_owned()).or_default();
-        let known = said.iter().find(|(other, _)| *other == version).map(|(_, other)| other[..] == body[..]);
-        let last = said.iter().map(|(version, _)| *version).max().unwrap_or(0);
+        let sent = self.sessions.entry(id.to_owned()).or_default();
+        let known = sent.iter().find(|(other, _)| *other == version).map(|(_, other)| other[..] == body[..]);
+        let last = sent.iter().map(|(version, _)| *version).max().unwrap_or(0);
         match known {
             Some(true) => {}
             Some(false) => self.fault(format!("session {id} says two things in version {version}")),
             None if version < last => self.fault(format!("session {id} goes back from version {last} to {version}")),
-            None => said.push((version, body.to_vec())),
+            None => sent.push((version, body.to_vec())),
         }
     }
 

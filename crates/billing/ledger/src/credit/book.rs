@@ -5,8 +5,8 @@
 
 use crate::credit::calendar::Day;
 use crate::credit::money::Money;
+use crate::credit::request::{CreditRequest, Funds, Run, Standing};
 use crate::credit::terms::Terms;
-use crate::credit::wish::{Funds, Run, Standing, Wish};
 use schema::Account;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -52,13 +52,14 @@ pub struct Book {
     day: Day,
     /// A counter that increases when a node lacks credit, which makes the other nodes return their unused credit.
     recall: u64,
-    purses: Vec<Purse>,
+    #[serde(rename = "purses")]
+    allocations: Vec<Allocation>,
 }
 
 /// The credit allocated to one node process (run).
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-struct Purse {
+struct Allocation {
     run: Run,
     sequence: u64,
     /// The total that this node process's calls may cost, since it started.
@@ -72,7 +73,7 @@ struct Purse {
     recall: u64,
 }
 
-impl Purse {
+impl Allocation {
     /// The part of the allowance that is unspent, or spent but not yet posted.
     fn rest(&self) -> Money {
         (self.allowance - self.charged).max(Money::ZERO)
@@ -125,17 +126,17 @@ impl Book {
     /// The credit allocated to nodes: reserved by calls, spent but not yet posted, or kept for future calls.
     #[must_use]
     pub fn lent(&self, settled: &Settled) -> Money {
-        self.purses.iter().filter(|purse| !settled.has(purse.run)).map(Purse::rest).sum()
+        self.allocations.iter().filter(|allocation| !settled.has(allocation.run)).map(Allocation::rest).sum()
     }
 
     /// Whether any of the given processes (runs) of a node has credit allocated.
     pub(crate) fn has_lent(&self, node: u64, runs: &Range<u64>) -> bool {
-        self.purses.iter().any(|purse| purse.run.node == node && runs.contains(&purse.run.number))
+        self.allocations.iter().any(|allocation| allocation.run.node == node && runs.contains(&allocation.run.number))
     }
 
     /// The number of a node's last process (run) that has credit allocated.
     pub(crate) fn last_run(&self, node: u64) -> u64 {
-        let runs = self.purses.iter().map(|purse| purse.run).filter(|run| run.node == node);
+        let runs = self.allocations.iter().map(|allocation| allocation.run).filter(|run| run.node == node);
         runs.map(|run| run.number).max().unwrap_or(0)
     }
 
@@ -166,13 +167,13 @@ impl Book {
             *charged += amount;
         }
         let Some(run) = run else { return };
-        match self.purses.iter_mut().find(|purse| purse.run == run) {
-            Some(purse) => purse.charged += amount,
+        match self.allocations.iter_mut().find(|allocation| allocation.run == run) {
+            Some(allocation) => allocation.charged += amount,
             // The run took over calls before it had an allocation, and will report them in its usage.
             None if !settled.has(run) => {
                 self.forget_settled(settled);
                 let (day, recall) = (self.day, self.recall);
-                self.purses.push(Purse { run, charged: amount, day, recall, ..Purse::default() });
+                self.allocations.push(Allocation { run, charged: amount, day, recall, ..Allocation::default() });
             }
             None => {}
         }
@@ -183,17 +184,26 @@ impl Book {
     fn forget_settled(&mut self, settled: &Settled) {
         let day = self.day;
         let mut charged = self.charged_on(day);
-        for purse in self.purses.iter_mut().filter(|purse| settled.has(purse.run) && purse.day == day) {
-            purse.today = purse.today.min(charged);
-            charged -= purse.today;
+        for allocation in
+            self.allocations.iter_mut().filter(|allocation| settled.has(allocation.run) && allocation.day == day)
+        {
+            allocation.today = allocation.today.min(charged);
+            charged -= allocation.today;
         }
-        self.purses.retain(|purse| !settled.has(purse.run) || purse.day == day && purse.today > Money::ZERO);
+        self.allocations.retain(|allocation| {
+            !settled.has(allocation.run) || allocation.day == day && allocation.today > Money::ZERO
+        });
     }
 
     /// The credit available for allocation, under the balance and the daily limit; `None` where there is no limit.
     fn free(&self, terms: &Terms, settled: &Settled) -> [Option<Money>; 2] {
-        let spent =
-            || -> Money { self.purses.iter().filter(|purse| purse.day == self.day).map(|purse| purse.today).sum() };
+        let spent = || -> Money {
+            self.allocations
+                .iter()
+                .filter(|allocation| allocation.day == self.day)
+                .map(|allocation| allocation.today)
+                .sum()
+        };
         let balance = terms.credit.map(|credit| self.balance() + credit - self.lent(settled));
         [balance, terms.daily.map(|daily| daily - spent())]
     }
@@ -201,39 +211,41 @@ impl Book {
     /// Applies a node's credit request: takes back what it returns, and grants what it lacks as far as available. If it
     /// wants spare credit, grants a fair share of the rest, leaving some for the other `nodes`. Returns whether the
     /// request was new.
-    pub(crate) fn lend(&mut self, wish: &Wish, terms: &Terms, nodes: u32, settled: &Settled) -> bool {
-        let known = self.purses.iter().position(|purse| purse.run == wish.run);
-        if settled.has(wish.run) || known.is_some_and(|at| self.purses[at].sequence >= wish.sequence) {
+    pub(crate) fn lend(&mut self, request: &CreditRequest, terms: &Terms, nodes: u32, settled: &Settled) -> bool {
+        let known = self.allocations.iter().position(|allocation| allocation.run == request.run);
+        if settled.has(request.run) || known.is_some_and(|at| self.allocations[at].sequence >= request.sequence) {
             return false;
         }
-        let mut purse = known.map_or_else(Purse::default, |at| self.purses.swap_remove(at));
-        let day = self.day.max(wish.day);
+        let mut allocation = known.map_or_else(Allocation::default, |at| self.allocations.swap_remove(at));
+        let day = self.day.max(request.day);
         self.day = day;
         self.forget_settled(settled);
-        let of_day = |funds: Funds| if wish.day == day { funds.today } else { Money::ZERO };
-        (purse.run, purse.sequence, purse.day) = (wish.run, wish.sequence, day);
-        (purse.allowance, purse.today) = (wish.uses.balance, of_day(wish.uses));
-        purse.recall = purse.recall.max(wish.recall);
-        self.purses.push(purse);
+        let of_day = |funds: Funds| if request.day == day { funds.today } else { Money::ZERO };
+        (allocation.run, allocation.sequence, allocation.day) = (request.run, request.sequence, day);
+        (allocation.allowance, allocation.today) = (request.uses.balance, of_day(request.uses));
+        allocation.recall = allocation.recall.max(request.recall);
+        self.allocations.push(allocation);
         let [balance, today] = self.free(terms, settled);
-        let part = |free: Money| if wish.stocks { Money(free.0 / i64::from(nodes.max(1)) / 2) } else { Money::ZERO };
+        let part = |free: Money| if request.stocks { Money(free.0 / i64::from(nodes.max(1)) / 2) } else { Money::ZERO };
         // Never revoke credit that the run keeps, because it may be spending it right now.
         let give = |free: Option<Money>, keeps: Money, lacks: Money| {
             let wanted = keeps + lacks;
             free.map_or(keeps, |free| wanted.max(part(free)).min(free).max(keeps))
         };
-        let given =
-            [give(balance, wish.keeps.balance, wish.lacks.balance), give(today, of_day(wish.keeps), wish.lacks.today)];
-        let is_short = balance.is_some() && given[0] < wish.keeps.balance + wish.lacks.balance
-            || today.is_some() && given[1] < of_day(wish.keeps) + wish.lacks.today;
-        let recalls = is_short && wish.recalls;
+        let given = [
+            give(balance, request.keeps.balance, request.lacks.balance),
+            give(today, of_day(request.keeps), request.lacks.today),
+        ];
+        let is_short = balance.is_some() && given[0] < request.keeps.balance + request.lacks.balance
+            || today.is_some() && given[1] < of_day(request.keeps) + request.lacks.today;
+        let recalls = is_short && request.recalls;
         self.recall += u64::from(recalls);
-        if let Some(purse) = self.purses.last_mut() {
-            purse.allowance += given[0];
-            purse.today += given[1];
+        if let Some(allocation) = self.allocations.last_mut() {
+            allocation.allowance += given[0];
+            allocation.today += given[1];
             if recalls {
                 // The run has just reported all its credit, so it has responded to this recall.
-                purse.recall = self.recall;
+                allocation.recall = self.recall;
             }
         }
         true
@@ -241,26 +253,28 @@ impl Book {
 
     /// The account's ledger state as seen by one node process.
     pub(crate) fn standing(&self, run: Run, terms: &Terms, settled: &Settled) -> Standing {
-        let own = self.purses.iter().find(|purse| purse.run == run);
-        let may_give = |purse: &&Purse| purse.run != run && !settled.has(purse.run) && purse.rest() > Money::ZERO;
+        let own = self.allocations.iter().find(|allocation| allocation.run == run);
+        let may_give = |allocation: &&Allocation| {
+            allocation.run != run && !settled.has(allocation.run) && allocation.rest() > Money::ZERO
+        };
         let [balance, today] = self.free(terms, settled);
         // Calls made before the account had a limit were charged without any allocation.
         let is_day_spent = terms.daily.is_some_and(|daily| self.charged_on(self.day) >= daily);
         let is_over = |free: Option<Money>| free.is_some_and(|free| free < Money::ZERO);
         let free = if is_day_spent { Some(Money::ZERO) } else { balance.into_iter().chain(today).min() };
         Standing {
-            sequence: own.map_or(0, |purse| purse.sequence),
+            sequence: own.map_or(0, |allocation| allocation.sequence),
             day: self.day,
-            allowance: own.map_or_else(Funds::default, |purse| Funds {
-                balance: purse.allowance,
-                today: if purse.day == self.day { purse.today } else { Money::ZERO },
+            allowance: own.map_or_else(Funds::default, |allocation| Funds {
+                balance: allocation.allowance,
+                today: if allocation.day == self.day { allocation.today } else { Money::ZERO },
             }),
             free: free.map_or(Money(i64::MAX), |free| free.max(Money::ZERO)),
             is_over_balance: is_over(balance),
             is_over_daily: is_day_spent || is_over(today),
             recall: self.recall,
-            followed: own.map_or(self.recall, |purse| purse.recall),
-            is_followed: self.purses.iter().filter(may_give).all(|purse| purse.recall >= self.recall),
+            followed: own.map_or(self.recall, |allocation| allocation.recall),
+            is_followed: self.allocations.iter().filter(may_give).all(|allocation| allocation.recall >= self.recall),
         }
     }
 }

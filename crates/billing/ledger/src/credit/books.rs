@@ -6,8 +6,8 @@
 use crate::credit::book::{Book, Settled};
 use crate::credit::calendar::Day;
 use crate::credit::money::Money;
+use crate::credit::request::{CreditRequest, Run, Standing};
 use crate::credit::terms::Terms;
-use crate::credit::wish::{Run, Standing, Wish};
 use primitives::clock::Wall;
 use schema::{Account, Name, Tables};
 use serde::{Deserialize, Serialize};
@@ -56,7 +56,8 @@ pub enum Entry {
         /// The account.
         account: Name,
         /// The credit request.
-        wish: Wish,
+        #[serde(rename = "wish")]
+        request: CreditRequest,
     },
 }
 
@@ -186,7 +187,7 @@ impl Books {
                 book.charge(run, *day, *amount, &self.settled);
                 true
             }
-            Entry::Lend { wish, .. } => book.lend(wish, &terms, nodes, &self.settled),
+            Entry::Lend { request, .. } => book.lend(request, &terms, nodes, &self.settled),
         };
         if !is_new && !is_opened && !is_changed {
             return Changed::default();

@@ -1,17 +1,17 @@
 //! One node's allocation of an account's credit. It does not track which call holds a reservation.
 //!
 //! At all times, used plus spare credit equals the allowance. A call reserves from the spare credit locally. Calls that
-//! find too little wait in order, while one credit request ([`Wish`]) is in flight for all of them.
+//! find too little wait in order, while one credit request ([`CreditRequest`]) is in flight for all of them.
 
-mod asking;
+mod requests;
 
 use crate::credit::calendar::Day;
 use crate::credit::money::Money;
+use crate::credit::request::{CreditRequest, Funds, Run};
 use crate::credit::terms::Terms;
-use crate::credit::wish::{Funds, Run, Wish};
 use crate::credit::{EMPTY, MAX_WAIT, MAX_WAITING, RECALL};
-use asking::Open;
 use primitives::clock::Instant;
+use requests::Open;
 use std::collections::VecDeque;
 
 /// A call may reserve at most this fraction (1/n) of the node's spare credit, unless its minimum is higher.
@@ -32,14 +32,14 @@ pub struct Want {
 
 /// A call's reservation, and the part of it that counts against a day's limit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Stake {
+pub struct Reservation {
     /// The total amount.
     pub amount: Money,
     day: Day,
     today: Money,
 }
 
-impl Stake {
+impl Reservation {
     /// The part of the reservation that counts against the daily limit of `day`.
     #[must_use]
     pub fn on(&self, day: Day) -> Money {
@@ -71,7 +71,7 @@ pub enum Refusal {
 #[must_use]
 pub enum Reserve {
     /// The credit is reserved.
-    Taken(Stake),
+    Taken(Reservation),
     /// The reservation was refused.
     Refused(Refusal),
     /// The call waits until [`Effect::Granted`] or [`Effect::Denied`].
@@ -83,9 +83,9 @@ pub enum Reserve {
 pub enum Effect {
     /// Propose this credit request to the ledger. Report the resulting state with [`Member::read`], or a possible
     /// failure with [`Member::failed`].
-    Enter(Wish),
+    Enter(CreditRequest),
     /// A waiting call got this reservation. If the call has ended meanwhile, release it.
-    Granted(Ticket, Stake),
+    Granted(Ticket, Reservation),
     /// A waiting call is refused.
     Denied(Ticket, Refusal),
 }
@@ -128,7 +128,7 @@ pub struct Member {
     /// Until when the account is treated as exhausted.
     empty_until: Instant,
     /// More credit may be available than at the last request.
-    has_hope: bool,
+    may_get_more: bool,
     /// The level below which spare credit is replenished.
     low: Money,
     /// When other nodes were last asked to return unused credit. `stocked_at` is when spare credit was last requested.
@@ -159,7 +159,7 @@ impl Member {
             recall: [0; 2],
             short: None,
             empty_until: Instant::ORIGIN,
-            has_hope: true,
+            may_get_more: true,
             low: Money::ZERO,
             recalled_at: None,
             stocked_at: None,
@@ -171,10 +171,10 @@ impl Member {
     pub fn reserve(&mut self, now: Instant, day: Day, want: Want) -> Reserve {
         self.begin_day(day);
         if self.waiting.is_empty()
-            && let Some(stake) = self.take(want)
+            && let Some(reservation) = self.take(want)
         {
             self.settle(now);
-            return Reserve::Taken(stake);
+            return Reserve::Taken(reservation);
         }
         if self.is_lost {
             return match self.trusts {
@@ -182,7 +182,7 @@ impl Member {
                 false => Reserve::Refused(Refusal::Unreachable),
             };
         }
-        if now < self.empty_until && !self.has_hope {
+        if now < self.empty_until && !self.may_get_more {
             return Reserve::Refused(Refusal::Empty);
         }
         if self.waiting.len() >= MAX_WAITING {
@@ -191,7 +191,7 @@ impl Member {
         self.tickets += 1;
         let ticket = Ticket(self.tickets);
         self.waiting.push_back(Waiter { ticket, want, until: now + MAX_WAIT });
-        self.has_hope |= self.short.is_none();
+        self.may_get_more |= self.short.is_none();
         self.settle(now);
         Reserve::Ask(ticket)
     }
@@ -205,20 +205,20 @@ impl Member {
 
     /// Reserves credit regardless of limits, for a call that was taken over or that proceeds while the ledger is
     /// unreachable.
-    pub fn adopt(&mut self, now: Instant, day: Day, amount: Money) -> Stake {
+    pub fn adopt(&mut self, now: Instant, day: Day, amount: Money) -> Reservation {
         self.begin_day(day);
-        let stake = self.add(amount);
+        let reservation = self.add(amount);
         self.settle(now);
-        stake
+        reservation
     }
 
     /// Releases a call's reservation and records its cost.
-    pub fn release(&mut self, now: Instant, day: Day, stake: Stake, cost: Money) {
+    pub fn release(&mut self, now: Instant, day: Day, reservation: Reservation, cost: Money) {
         self.begin_day(day);
-        let back = stake.amount - cost;
+        let back = reservation.amount - cost;
         self.uses.balance -= back;
         // Releasing yesterday's reservation does not reduce today's usage.
-        self.uses.today -= back.min(stake.on(self.day));
+        self.uses.today -= back.min(reservation.on(self.day));
         self.settle(now);
     }
 
@@ -226,7 +226,7 @@ impl Member {
     pub fn hold_to(&mut self, now: Instant, terms: Terms, trusts: bool) {
         self.trusts = trusts;
         if std::mem::replace(&mut self.terms, terms) != terms {
-            self.has_hope = true;
+            self.may_get_more = true;
             self.settle(now);
         }
     }
@@ -308,25 +308,25 @@ impl Member {
 
     /// Reserves the wanted amount, or a share of the spare credit if that meets the minimum. When credit is low, one
     /// call must not take all of it.
-    fn take(&mut self, want: Want) -> Option<Stake> {
+    fn take(&mut self, want: Want) -> Option<Reservation> {
         let Some(keeps) = self.keeps().map(|keeps| keeps.max(Money::ZERO)) else { return Some(self.add(want.most)) };
         let keeps = if self.is_over_limit() { Money::ZERO } else { keeps };
         let part = Money(keeps.0 / PARTS);
         (keeps >= want.least).then(|| self.add(want.most.min(part).max(want.least)))
     }
 
-    fn add(&mut self, amount: Money) -> Stake {
+    fn add(&mut self, amount: Money) -> Reservation {
         self.uses = self.uses.with(Funds::both(amount), |uses, more| uses + more);
-        Stake { amount, day: self.day, today: amount }
+        Reservation { amount, day: self.day, today: amount }
     }
 
     /// Grants the available credit to waiting calls, in order.
     fn serve(&mut self) {
         while let Some(first) = self.waiting.front().copied()
-            && let Some(stake) = self.take(first.want)
+            && let Some(reservation) = self.take(first.want)
         {
             self.waiting.pop_front();
-            self.effects.push_back(Effect::Granted(first.ticket, stake));
+            self.effects.push_back(Effect::Granted(first.ticket, reservation));
         }
         if self.waiting.is_empty() {
             self.short = None;
@@ -365,7 +365,7 @@ impl Member {
 
     /// Marks the account as exhausted, which briefly suppresses requests.
     fn find_empty(&mut self, now: Instant) {
-        (self.short, self.has_hope) = (None, false);
+        (self.short, self.may_get_more) = (None, false);
         self.empty_until = now + EMPTY;
     }
 }

@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_charged_less_than_a_call_costs() {
+    fn no_call_is_undercharged() {
         assert_eq!(Money::of_charge(decimal("0.0000001")), Money(1));
         assert_eq!(Money::of_charge(Decimal::MAX), Money(i64::MAX));
         assert_eq!(Money::of_charge(Decimal::MIN), Money(i64::MIN));

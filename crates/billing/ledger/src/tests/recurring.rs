@@ -49,7 +49,7 @@ impl Office {
 
     /// Applies a change, and checks that the entries add up to each balance and that the state survives storage.
     fn make(&mut self, change: &Change) {
-        let around = Around { tables: &self.world.tables, cluster: &self.world.cluster };
+        let around = ApplyContext { tables: &self.world.tables, cluster: &self.world.cluster };
         let (_, writes) = self.world.ledger.apply(change, around, &[]);
         self.entries.extend(writes.entries.into_iter().map(|entry| ((entry.account.clone(), entry.position()), entry)));
         for key in &writes.keys {

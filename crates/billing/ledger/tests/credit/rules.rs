@@ -3,7 +3,8 @@
 use crate::world::tables;
 use ledger::credit::member::Effect;
 use ledger::credit::{
-    Books, Day, Entry, Funds, Member, Money, PATIENCE, PAUSE, Refusal, Reserve, Run, Stake, Terms, Want, Wish,
+    Books, CreditRequest, Day, Entry, Funds, Member, Money, PAUSE, Refusal, Reservation, Reserve, Run, TIMEOUT, Terms,
+    Want,
 };
 use primitives::clock::{Instant, Wall};
 use schema::Tables;
@@ -19,17 +20,17 @@ fn want(least: i64, most: i64) -> Want {
     Want { least: Money(least), most: Money(most) }
 }
 
-fn wish(run: Run, sequence: u64, lacks: i64) -> Wish {
-    Wish { run, sequence, day: TODAY, lacks: Funds::both(Money(lacks)), ..Wish::default() }
+fn request(run: Run, sequence: u64, lacks: i64) -> CreditRequest {
+    CreditRequest { run, sequence, day: TODAY, lacks: Funds::both(Money(lacks)), ..CreditRequest::default() }
 }
 
 /// Books that two nodes use.
-struct Desk {
+struct Fixture {
     tables: Tables,
     books: Books,
 }
 
-impl Desk {
+impl Fixture {
     fn new(columns: &str) -> Self {
         Self { tables: tables(columns), books: Books::default() }
     }
@@ -38,8 +39,8 @@ impl Desk {
         self.books.apply(entry, &self.tables, 2).account.is_some()
     }
 
-    fn lend(&mut self, wish: Wish) -> bool {
-        self.enter(&Entry::Lend { account: "a".into(), wish })
+    fn lend(&mut self, request: CreditRequest) -> bool {
+        self.enter(&Entry::Lend { account: "a".into(), request })
     }
 
     fn pay(&mut self, amount: i64) {
@@ -60,33 +61,35 @@ impl Desk {
 
     /// Submits a member's request and gives it the resulting ledger state. Returns its other effects.
     fn serve(&mut self, member: &mut Member, now: Instant) -> Vec<Effect> {
-        let mut said = Vec::new();
+        let mut sent = Vec::new();
         while let Some(effect) = member.poll_effect() {
-            if let Effect::Enter(wish) = effect {
-                self.lend(wish);
-                member.read(now, &self.standing(wish.run));
+            if let Effect::Enter(request) = effect {
+                self.lend(request);
+                member.read(now, &self.standing(request.run));
             } else {
-                said.push(effect);
+                sent.push(effect);
             }
         }
-        said
+        sent
     }
 }
 
-fn taken(reserve: Reserve) -> Stake {
+fn taken(reserve: Reserve) -> Reservation {
     match reserve {
-        Reserve::Taken(stake) => stake,
+        Reserve::Taken(reservation) => reservation,
         other @ (Reserve::Refused(_) | Reserve::Ask(_)) => panic!("{other:?}"),
     }
 }
 
 #[test]
 fn the_first_call_asks_and_the_next_ones_take_what_the_node_keeps() {
-    let mut desk = Desk::new(PREPAID);
-    let mut member = Member::new(ME, desk.terms(), false);
+    let mut fixture = Fixture::new(PREPAID);
+    let mut member = Member::new(ME, fixture.terms(), false);
     let Reserve::Ask(ticket) = member.reserve(T0, TODAY, want(10, 50)) else { panic!("it has nothing") };
-    let said = desk.serve(&mut member, T0);
-    assert!(matches!(said[..], [Effect::Granted(granted, stake)] if granted == ticket && stake.amount == Money(50)));
+    let sent = fixture.serve(&mut member, T0);
+    assert!(
+        matches!(sent[..], [Effect::Granted(granted, reservation)] if granted == ticket && reservation.amount == Money(50))
+    );
     // A half of what is left, by two nodes.
     assert_eq!(member.keeps(), Some(Money(3_000_000 - 50)));
     assert_eq!(taken(member.reserve(T0, TODAY, want(10, 50))).amount, Money(50));
@@ -95,183 +98,183 @@ fn the_first_call_asks_and_the_next_ones_take_what_the_node_keeps() {
 
 #[test]
 fn who_gives_back_what_is_idle_still_owes_what_the_books_do_not_know() {
-    let mut desk = Desk::new(PREPAID);
-    let mut member = Member::new(ME, desk.terms(), false);
+    let mut fixture = Fixture::new(PREPAID);
+    let mut member = Member::new(ME, fixture.terms(), false);
     assert!(matches!(member.reserve(T0, TODAY, want(10, 50)), Reserve::Ask(_)));
-    assert_eq!(desk.serve(&mut member, T0).len(), 1, "it has some in stock");
+    assert_eq!(fixture.serve(&mut member, T0).len(), 1, "it has some in stock");
     member.adopt(T0, TODAY, Money(10_000_000));
     let Some(Effect::Enter(lost)) = member.poll_effect() else { panic!("it says that it has a call more") };
     member.failed(T0, lost.sequence);
-    desk.lend(Wish { recalls: true, ..wish(OTHER, 1, 20_000_000) });
-    member.read(T0, &desk.standing(ME));
+    fixture.lend(CreditRequest { recalls: true, ..request(OTHER, 1, 20_000_000) });
+    member.read(T0, &fixture.standing(ME));
     let later = T0 + PAUSE;
     member.handle_timeout(later);
     assert!(member.owes(), "nobody else knows of that call");
-    assert!(desk.serve(&mut member, later).is_empty() && !member.owes());
+    assert!(fixture.serve(&mut member, later).is_empty() && !member.owes());
 }
 
 #[test]
 fn of_a_hundred_calls_that_can_pay_five_ask_the_books_at_most() {
     const CALLS: usize = 550;
-    let mut desk = Desk::new(PREPAID);
-    let mut members = [ME, OTHER].map(|run| Member::new(run, desk.terms(), false));
+    let mut fixture = Fixture::new(PREPAID);
+    let mut members = [ME, OTHER].map(|run| Member::new(run, fixture.terms(), false));
     let (mut now, mut asked) = (T0, 0);
     let price = Money(20_000);
     for number in 0..CALLS {
         now = now + Duration::from_millis(500);
         let member = &mut members[number % 2];
-        let stake = match member.reserve(now, TODAY, Want { least: price, most: price }) {
-            Reserve::Taken(stake) => stake,
+        let reservation = match member.reserve(now, TODAY, Want { least: price, most: price }) {
+            Reserve::Taken(reservation) => reservation,
             Reserve::Ask(_) => {
                 asked += 1;
-                let said = desk.serve(member, now);
-                let [Effect::Granted(_, stake)] = said[..] else { panic!("call {number}: {said:?}") };
-                stake
+                let sent = fixture.serve(member, now);
+                let [Effect::Granted(_, reservation)] = sent[..] else { panic!("call {number}: {sent:?}") };
+                reservation
             }
             Reserve::Refused(why) => panic!("call {number}: {why:?}"),
         };
-        member.release(now, TODAY, stake, price);
-        desk.serve(member, now);
+        member.release(now, TODAY, reservation, price);
+        fixture.serve(member, now);
     }
     assert!(asked * 20 <= CALLS, "{asked} of {CALLS} have asked");
 }
 
 #[test]
 fn where_little_is_left_one_call_does_not_get_all_of_it() {
-    let mut desk = Desk::new("billing = \"prepaid\"\nbalance = \"0.0032\"");
-    let mut member = Member::new(ME, desk.terms(), false);
+    let mut fixture = Fixture::new("billing = \"prepaid\"\nbalance = \"0.0032\"");
+    let mut member = Member::new(ME, fixture.terms(), false);
     assert!(matches!(member.reserve(T0, TODAY, want(1, 1)), Reserve::Ask(_)));
-    desk.serve(&mut member, T0);
+    fixture.serve(&mut member, T0);
     assert_eq!(member.keeps(), Some(Money(799)));
     let amounts = [want(10, 500), want(10, 50), want(300, 500)];
     assert_eq!(amounts.map(|want| taken(member.reserve(T0, TODAY, want)).amount.0), [99, 50, 300]);
 }
 
 #[test]
-fn a_wish_that_comes_twice_or_late_changes_nothing() {
-    let mut desk = Desk::new(PREPAID);
-    assert!(desk.lend(wish(ME, 2, 100)));
-    let before = desk.standing(ME);
-    assert!(!desk.lend(wish(ME, 2, 100)) && !desk.lend(wish(ME, 1, 5_000)));
-    assert_eq!(desk.standing(ME), before);
+fn a_credit_request_that_comes_twice_or_late_changes_nothing() {
+    let mut fixture = Fixture::new(PREPAID);
+    assert!(fixture.lend(request(ME, 2, 100)));
+    let before = fixture.standing(ME);
+    assert!(!fixture.lend(request(ME, 2, 100)) && !fixture.lend(request(ME, 1, 5_000)));
+    assert_eq!(fixture.standing(ME), before);
 }
 
 #[test]
 fn it_does_not_matter_when_records_are_booked() {
-    let mut desk = Desk::new(PREPAID);
-    desk.lend(wish(ME, 1, 5_000_000));
-    assert_eq!(desk.free(), 7_000_000);
+    let mut fixture = Fixture::new(PREPAID);
+    fixture.lend(request(ME, 1, 5_000_000));
+    assert_eq!(fixture.free(), 7_000_000);
     let charge = |run, amount| Entry::Charge { account: "a".into(), run, day: TODAY, amount: Money(amount) };
-    desk.enter(&charge(Some(ME), 4_000_000));
-    assert_eq!(desk.free(), 7_000_000);
-    let book = desk.books.book("a").expect("a book");
-    assert_eq!((book.balance(), desk.books.lent("a")), (Money(8_000_000), Money(1_000_000)));
+    fixture.enter(&charge(Some(ME), 4_000_000));
+    assert_eq!(fixture.free(), 7_000_000);
+    let book = fixture.books.book("a").expect("a book");
+    assert_eq!((book.balance(), fixture.books.lent("a")), (Money(8_000_000), Money(1_000_000)));
     assert_eq!((book.charged_on(TODAY), book.charged_on(Day(TODAY.0 - 1))), (Money(4_000_000), Money::ZERO));
 }
 
 #[test]
 fn what_a_run_was_lent_that_is_gone_is_free_when_its_records_are_booked() {
-    let mut desk = Desk::new(PREPAID);
-    desk.lend(wish(OTHER, 1, 5_000_000));
+    let mut fixture = Fixture::new(PREPAID);
+    fixture.lend(request(OTHER, 1, 5_000_000));
     let charge = Entry::Charge { account: "a".into(), run: None, day: TODAY, amount: Money(1_000_000) };
-    desk.enter(&charge);
-    assert_eq!(desk.free(), 6_000_000, "counted twice, since it is not certain whose it was");
-    assert!(desk.books.apply(&Entry::Settle { node: 2, before: 10 }, &desk.tables, 2).settled);
-    assert_eq!(desk.free(), 11_000_000);
-    assert!(!desk.lend(wish(OTHER, 2, 5)), "it is gone");
-    assert!(desk.lend(wish(Run { number: 10, ..OTHER }, 1, 5)));
+    fixture.enter(&charge);
+    assert_eq!(fixture.free(), 6_000_000, "counted twice, since it is not certain whose it was");
+    assert!(fixture.books.apply(&Entry::Settle { node: 2, before: 10 }, &fixture.tables, 2).settled);
+    assert_eq!(fixture.free(), 11_000_000);
+    assert!(!fixture.lend(request(OTHER, 2, 5)), "it is gone");
+    assert!(fixture.lend(request(Run { number: 10, ..OTHER }, 1, 5)));
 }
 
 #[test]
 fn of_a_day_only_what_was_spent_is_gone_with_a_run() {
-    let mut desk = Desk::new("daily_spend_limit = \"12\"");
-    desk.lend(wish(OTHER, 1, 5_000_000));
-    desk.enter(&Entry::Charge { account: "a".into(), run: Some(OTHER), day: TODAY, amount: Money(1_000_000) });
-    desk.lend(wish(ME, 1, 0));
-    assert_eq!(desk.free(), 7_000_000, "it may go on");
-    assert!(desk.books.apply(&Entry::Settle { node: 2, before: 10 }, &desk.tables, 2).settled);
-    desk.lend(wish(ME, 2, 0));
-    assert_eq!(desk.free(), 11_000_000);
+    let mut fixture = Fixture::new("daily_spend_limit = \"12\"");
+    fixture.lend(request(OTHER, 1, 5_000_000));
+    fixture.enter(&Entry::Charge { account: "a".into(), run: Some(OTHER), day: TODAY, amount: Money(1_000_000) });
+    fixture.lend(request(ME, 1, 0));
+    assert_eq!(fixture.free(), 7_000_000, "it may go on");
+    assert!(fixture.books.apply(&Entry::Settle { node: 2, before: 10 }, &fixture.tables, 2).settled);
+    fixture.lend(request(ME, 2, 0));
+    assert_eq!(fixture.free(), 11_000_000);
 }
 
 #[test]
 fn a_run_begins_after_all_that_the_books_know_of_its_node() {
-    let mut desk = Desk::new(PREPAID);
-    assert_eq!(desk.books.next_run(1, Wall(7)), Run { node: 1, number: 7 });
-    desk.lend(wish(Run { node: 1, number: 50 }, 1, 5));
-    assert_eq!(desk.books.next_run(1, Wall(7)).number, 51, "though the clock was set back");
-    desk.books.apply(&Entry::Settle { node: 1, before: 60 }, &desk.tables, 2);
-    assert_eq!(desk.books.next_run(1, Wall(7)).number, 61);
-    assert_eq!(desk.books.next_run(2, Wall(7)).number, 7);
+    let mut fixture = Fixture::new(PREPAID);
+    assert_eq!(fixture.books.next_run(1, Wall(7)), Run { node: 1, number: 7 });
+    fixture.lend(request(Run { node: 1, number: 50 }, 1, 5));
+    assert_eq!(fixture.books.next_run(1, Wall(7)).number, 51, "though the clock was set back");
+    fixture.books.apply(&Entry::Settle { node: 1, before: 60 }, &fixture.tables, 2);
+    assert_eq!(fixture.books.next_run(1, Wall(7)).number, 61);
+    assert_eq!(fixture.books.next_run(2, Wall(7)).number, 7);
 }
 
 #[test]
 fn an_account_is_opened_once_and_held_to_a_balance_since_something_came_in() {
-    let mut desk = Desk::new("billing = \"prepaid\"");
-    let mut member = Member::new(ME, desk.terms(), false);
+    let mut fixture = Fixture::new("billing = \"prepaid\"");
+    let mut member = Member::new(ME, fixture.terms(), false);
     assert_eq!(taken(member.reserve(T0, TODAY, want(10, 50))).amount, Money(50));
-    desk.tables = tables(PREPAID);
-    assert!(desk.enter(&Entry::Open { account: "a".into() }));
-    desk.tables = tables("billing = \"prepaid\"\nbalance = \"99\"");
-    assert!(!desk.enter(&Entry::Open { account: "a".into() }), "the same file twice refills nothing");
-    assert_eq!(desk.free(), 12_000_000);
-    let zero = Desk::new("billing = \"prepaid\"\nbalance = \"0\"");
+    fixture.tables = tables(PREPAID);
+    assert!(fixture.enter(&Entry::Open { account: "a".into() }));
+    fixture.tables = tables("billing = \"prepaid\"\nbalance = \"99\"");
+    assert!(!fixture.enter(&Entry::Open { account: "a".into() }), "the same file twice refills nothing");
+    assert_eq!(fixture.free(), 12_000_000);
+    let zero = Fixture::new("billing = \"prepaid\"\nbalance = \"0\"");
     assert_eq!(zero.terms().credit, Some(Money::ZERO));
 }
 
 #[test]
 fn an_empty_account_is_refused_at_once_until_money_comes_in() {
-    let mut desk = Desk::new("billing = \"prepaid\"\nbalance = \"0\"");
-    let mut member = Member::new(ME, desk.terms(), false);
+    let mut fixture = Fixture::new("billing = \"prepaid\"\nbalance = \"0\"");
+    let mut member = Member::new(ME, fixture.terms(), false);
     let Reserve::Ask(ticket) = member.reserve(T0, TODAY, want(10, 50)) else { panic!("nobody has looked yet") };
-    assert_eq!(desk.serve(&mut member, T0), [Effect::Denied(ticket, Refusal::Empty)]);
+    assert_eq!(fixture.serve(&mut member, T0), [Effect::Denied(ticket, Refusal::Empty)]);
     assert_eq!(member.reserve(T0, TODAY, want(10, 50)), Reserve::Refused(Refusal::Empty));
     assert_eq!(taken(member.reserve(T0, TODAY, want(0, 0))).amount, Money::ZERO, "what costs nothing needs nothing");
-    desk.pay(1_000);
-    member.read(T0, &desk.standing(ME));
+    fixture.pay(1_000);
+    member.read(T0, &fixture.standing(ME));
     assert!(matches!(member.reserve(T0, TODAY, want(10, 50)), Reserve::Ask(_)));
-    assert!(matches!(desk.serve(&mut member, T0)[..], [Effect::Granted(..)]));
+    assert!(matches!(fixture.serve(&mut member, T0)[..], [Effect::Granted(..)]));
 }
 
 #[test]
 fn a_call_that_costs_too_much_takes_no_cheaper_one_with_it() {
-    let mut desk = Desk::new("billing = \"prepaid\"\nbalance = \"0.0001\"");
-    let mut member = Member::new(ME, desk.terms(), false);
+    let mut fixture = Fixture::new("billing = \"prepaid\"\nbalance = \"0.0001\"");
+    let mut member = Member::new(ME, fixture.terms(), false);
     let Reserve::Ask(dear) = member.reserve(T0, TODAY, want(500, 500)) else { panic!("it has nothing") };
     let Reserve::Ask(cheap) = member.reserve(T0, TODAY, want(50, 50)) else { panic!("it has nothing") };
-    let said = desk.serve(&mut member, T0);
-    let [Effect::Denied(denied, Refusal::Empty), Effect::Granted(granted, _)] = said[..] else { panic!("{said:?}") };
+    let sent = fixture.serve(&mut member, T0);
+    let [Effect::Denied(denied, Refusal::Empty), Effect::Granted(granted, _)] = sent[..] else { panic!("{sent:?}") };
     assert_eq!((denied, granted), (dear, cheap));
 }
 
 #[test]
 fn who_lacks_money_gets_what_is_idle_elsewhere() {
-    let mut desk = Desk::new("billing = \"prepaid\"\nbalance = \"0.0001\"");
-    let mut other = Member::new(OTHER, desk.terms(), false);
+    let mut fixture = Fixture::new("billing = \"prepaid\"\nbalance = \"0.0001\"");
+    let mut other = Member::new(OTHER, fixture.terms(), false);
     assert!(matches!(other.reserve(T0, TODAY, want(90, 90)), Reserve::Ask(_)));
-    let [Effect::Granted(_, stake)] = desk.serve(&mut other, T0)[..] else { panic!("all is free") };
-    other.release(T0, TODAY, stake, Money(20));
-    let mut member = Member::new(ME, desk.terms(), false);
+    let [Effect::Granted(_, reservation)] = fixture.serve(&mut other, T0)[..] else { panic!("all is free") };
+    other.release(T0, TODAY, reservation, Money(20));
+    let mut member = Member::new(ME, fixture.terms(), false);
     let Reserve::Ask(ticket) = member.reserve(T0, TODAY, want(75, 90)) else { panic!("it has nothing") };
-    assert_eq!(desk.serve(&mut member, T0), [], "it waits for the other");
-    other.read(T0, &desk.standing(OTHER));
-    assert_eq!(desk.serve(&mut other, T0), []);
+    assert_eq!(fixture.serve(&mut member, T0), [], "it waits for the other");
+    other.read(T0, &fixture.standing(OTHER));
+    assert_eq!(fixture.serve(&mut other, T0), []);
     assert_eq!(other.keeps(), Some(Money::ZERO));
-    member.read(T0, &desk.standing(ME));
-    let said = desk.serve(&mut member, T0);
-    assert!(matches!(said[..], [Effect::Granted(granted, _)] if granted == ticket), "{said:?}");
+    member.read(T0, &fixture.standing(ME));
+    let sent = fixture.serve(&mut member, T0);
+    assert!(matches!(sent[..], [Effect::Granted(granted, _)] if granted == ticket), "{sent:?}");
 }
 
 #[test]
 fn a_node_that_cannot_reach_the_books_spends_what_it_has_and_then_refuses_or_trusts() {
     for trusts in [false, true] {
-        let mut desk = Desk::new("billing = \"prepaid\"\nbalance = \"0.0004\"");
-        let mut member = Member::new(ME, desk.terms(), trusts);
+        let mut fixture = Fixture::new("billing = \"prepaid\"\nbalance = \"0.0004\"");
+        let mut member = Member::new(ME, fixture.terms(), trusts);
         assert!(matches!(member.reserve(T0, TODAY, want(50, 50)), Reserve::Ask(_)));
-        desk.serve(&mut member, T0);
+        fixture.serve(&mut member, T0);
         assert_eq!(taken(member.reserve(T0, TODAY, want(50, 50))).amount, Money(50), "it had so much");
         assert!(matches!(member.reserve(T0, TODAY, want(50, 50)), Reserve::Ask(_)), "it may be a moment only");
-        let now = T0 + PATIENCE;
+        let now = T0 + TIMEOUT;
         member.handle_timeout(now);
         assert!(member.is_lost());
         let next = member.reserve(now, TODAY, want(50, 50));
@@ -282,9 +285,9 @@ fn a_node_that_cannot_reach_the_books_spends_what_it_has_and_then_refuses_or_tru
         member.failed(now, 2);
         let used = member.uses().balance;
         member.handle_timeout(now + PAUSE);
-        desk.serve(&mut member, now + PAUSE);
+        fixture.serve(&mut member, now + PAUSE);
         assert!(!member.is_lost(), "it looks for them again by itself");
-        assert!(desk.standing(ME).allowance.balance >= used, "and tells all");
+        assert!(fixture.standing(ME).allowance.balance >= used, "and tells all");
     }
 }
 
@@ -294,58 +297,58 @@ fn money_that_is_given_back_today_and_was_reserved_yesterday_is_none_of_today() 
     let mut member = Member::new(ME, terms, false);
     let yesterday = member.adopt(T0, TODAY, Money(80));
     let tomorrow = Day(TODAY.0 + 1);
-    let stake = member.adopt(T0, tomorrow, Money(30));
-    member.release(T0, tomorrow, yesterday.with(stake), Money(20));
+    let reservation = member.adopt(T0, tomorrow, Money(30));
+    member.release(T0, tomorrow, yesterday.with(reservation), Money(20));
     assert_eq!(member.uses(), Funds { balance: Money(20), today: Money::ZERO });
 }
 
 #[test]
 fn books_are_written_by_name_and_read_by_every_later_release() {
-    let mut desk = Desk::new(PREPAID);
-    desk.lend(wish(ME, 1, 100));
-    let book = desk.books.book("a").expect("a book");
+    let mut fixture = Fixture::new(PREPAID);
+    fixture.lend(request(ME, 1, 100));
+    let book = fixture.books.book("a").expect("a book");
     let written = serde_json::to_string(book).expect("it is written");
     assert_eq!(&serde_json::from_str::<ledger::credit::Book>(&written).expect("it is read"), book);
     assert_eq!(
         serde_json::from_str::<ledger::credit::Book>("{}").expect("all of it may be absent"),
         ledger::credit::Book::default()
     );
-    let entry = Entry::Lend { account: "a".into(), wish: wish(ME, 1, 100) };
+    let entry = Entry::Lend { account: "a".into(), request: request(ME, 1, 100) };
     let written = serde_json::to_string(&entry).expect("it is written");
     assert_eq!(serde_json::from_str::<Entry>(&written).expect("it is read"), entry);
 }
 
 #[test]
 fn calls_that_are_booked_before_their_node_was_lent_anything_are_counted_once() {
-    let mut desk = Desk::new(PREPAID);
+    let mut fixture = Fixture::new(PREPAID);
     let charge = |amount| Entry::Charge { account: "a".into(), run: Some(ME), day: TODAY, amount: Money(amount) };
-    desk.enter(&charge(2_000_000));
+    fixture.enter(&charge(2_000_000));
     // It reports the cost of all its calls, including those.
     let uses = Funds::both(Money(2_000_000));
-    desk.lend(Wish { uses, ..wish(ME, 1, 1_000_000) });
-    assert_eq!((desk.books.lent("a"), desk.free()), (Money(1_000_000), 9_000_000));
+    fixture.lend(CreditRequest { uses, ..request(ME, 1, 1_000_000) });
+    assert_eq!((fixture.books.lent("a"), fixture.free()), (Money(1_000_000), 9_000_000));
 }
 
 /// A member that has made one call and holds spare credit.
-fn stocked(desk: &mut Desk, run: Run) -> Member {
-    let mut member = Member::new(run, desk.terms(), false);
-    assert!(is_granted(desk, &mut member, TODAY));
+fn stocked(fixture: &mut Fixture, run: Run) -> Member {
+    let mut member = Member::new(run, fixture.terms(), false);
+    assert!(is_granted(fixture, &mut member, TODAY));
     assert!(member.keeps() > Some(Money(1_000)));
     member
 }
 
 /// Whether a call gets credit once the member has read the books.
-fn is_granted(desk: &mut Desk, member: &mut Member, day: Day) -> bool {
+fn is_granted(fixture: &mut Fixture, member: &mut Member, day: Day) -> bool {
     match member.reserve(T0, day, want(10, 50)) {
         Reserve::Taken(_) => true,
         Reserve::Refused(_) => false,
-        Reserve::Ask(_) => matches!(desk.serve(member, T0)[..], [Effect::Granted(..)]),
+        Reserve::Ask(_) => matches!(fixture.serve(member, T0)[..], [Effect::Granted(..)]),
     }
 }
 
-fn notify(desk: &Desk, member: &mut Member, run: Run) {
-    member.hold_to(T0, desk.terms(), false);
-    member.read(T0, &desk.standing(run));
+fn notify(fixture: &Fixture, member: &mut Member, run: Run) {
+    member.hold_to(T0, fixture.terms(), false);
+    member.read(T0, &fixture.standing(run));
 }
 
 #[test]
@@ -355,31 +358,31 @@ fn spare_credit_is_not_spent_after_a_limit_is_lowered_or_the_balance_is_correcte
         ("credit_limit = \"40\"", "credit_limit = \"0\"", 0),
         (PREPAID, PREPAID, -12_000_000),
     ] {
-        let mut desk = Desk::new(before);
-        let mut member = stocked(&mut desk, ME);
-        desk.tables = tables(after);
-        desk.pay(correction);
-        notify(&desk, &mut member, ME);
-        assert!(!is_granted(&mut desk, &mut member, TODAY), "{after}");
+        let mut fixture = Fixture::new(before);
+        let mut member = stocked(&mut fixture, ME);
+        fixture.tables = tables(after);
+        fixture.pay(correction);
+        notify(&fixture, &mut member, ME);
+        assert!(!is_granted(&mut fixture, &mut member, TODAY), "{after}");
         assert_eq!(member.keeps(), Some(Money::ZERO), "{after}: the spare credit is returned");
-        desk.tables = tables(before);
-        desk.pay(-correction);
-        notify(&desk, &mut member, ME);
-        assert!(is_granted(&mut desk, &mut member, TODAY), "{before}: calls resume");
+        fixture.tables = tables(before);
+        fixture.pay(-correction);
+        notify(&fixture, &mut member, ME);
+        assert!(is_granted(&mut fixture, &mut member, TODAY), "{before}: calls resume");
     }
 }
 
 #[test]
 fn exactly_the_rest_of_a_lowered_limit_is_spent_across_nodes() {
-    let mut desk = Desk::new("credit_limit = \"40\"");
-    let mut members = [ME, OTHER].map(|run| (run, stocked(&mut desk, run)));
-    desk.tables = tables("credit_limit = \"0.001\"");
+    let mut fixture = Fixture::new("credit_limit = \"40\"");
+    let mut members = [ME, OTHER].map(|run| (run, stocked(&mut fixture, run)));
+    fixture.tables = tables("credit_limit = \"0.001\"");
     for _ in 0..200 {
         for (run, member) in &mut members {
-            notify(&desk, member, *run);
-            desk.serve(member, T0);
+            notify(&fixture, member, *run);
+            fixture.serve(member, T0);
         }
-        is_granted(&mut desk, &mut members[0].1, TODAY);
+        is_granted(&mut fixture, &mut members[0].1, TODAY);
     }
     let used: Money = members.iter().map(|(_, member)| member.uses().balance).sum();
     assert!(Money(990) < used && used <= Money(1_000), "{used}");
@@ -387,12 +390,12 @@ fn exactly_the_rest_of_a_lowered_limit_is_spent_across_nodes() {
 
 #[test]
 fn a_first_daily_limit_counts_what_was_charged_earlier_that_day() {
-    let mut desk = Desk::new("");
-    desk.enter(&Entry::Charge { account: "a".into(), run: None, day: TODAY, amount: Money(30_000_000) });
-    desk.tables = tables("daily_spend_limit = \"20\"");
-    let mut member = Member::new(ME, desk.terms(), false);
-    assert!(!is_granted(&mut desk, &mut member, TODAY));
+    let mut fixture = Fixture::new("");
+    fixture.enter(&Entry::Charge { account: "a".into(), run: None, day: TODAY, amount: Money(30_000_000) });
+    fixture.tables = tables("daily_spend_limit = \"20\"");
+    let mut member = Member::new(ME, fixture.terms(), false);
+    assert!(!is_granted(&mut fixture, &mut member, TODAY));
     member.handle_timeout(T0 + PAUSE);
     assert!(matches!(member.reserve(T0 + PAUSE, Day(TODAY.0 + 1), want(10, 50)), Reserve::Ask(_)));
-    assert!(matches!(desk.serve(&mut member, T0 + PAUSE)[..], [Effect::Granted(..)]), "the next day starts afresh");
+    assert!(matches!(fixture.serve(&mut member, T0 + PAUSE)[..], [Effect::Granted(..)]), "the next day starts afresh");
 }

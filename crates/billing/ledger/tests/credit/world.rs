@@ -2,7 +2,9 @@
 //! over. Everything comes from one seed.
 
 use ledger::credit::member::Effect;
-use ledger::credit::{Books, Day, Entry, Member, Money, Refusal, Reserve, Run, Stake, Ticket, Want, Wish};
+use ledger::credit::{
+    Books, CreditRequest, Day, Entry, Member, Money, Refusal, Reservation, Reserve, Run, Ticket, Want,
+};
 use primitives::clock::Instant;
 use schema::{Account, Change, Document, Tables};
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,9 +16,9 @@ pub(crate) const SECOND: u64 = 1000 * MILLI;
 pub(crate) const STEP: Want = Want { least: Money(10_000), most: Money(50_000) };
 
 /// Chance from a seed (splitmix64).
-pub(crate) struct Dice(pub(crate) u64);
+pub(crate) struct SeededRng(pub(crate) u64);
 
-impl Dice {
+impl SeededRng {
     pub(crate) fn draw(&mut self) -> u64 {
         primitives::splitmix::next(&mut self.0)
     }
@@ -25,8 +27,8 @@ impl Dice {
         range.start + self.draw() % (range.end - range.start)
     }
 
-    pub(crate) fn percent(&mut self, chance: u64) -> bool {
-        self.draw() % 100 < chance
+    pub(crate) fn percent(&mut self, rng: u64) -> bool {
+        self.draw() % 100 < rng
     }
 }
 
@@ -68,17 +70,17 @@ pub(crate) struct Node {
     pub(crate) member: Member,
     books: Books,
     applied: usize,
-    pub(crate) calls: BTreeMap<u64, Stake>,
+    pub(crate) calls: BTreeMap<u64, Reservation>,
     waiting: BTreeMap<Ticket, Option<u64>>,
     /// On the disk.
     rows: Vec<Row>,
     /// Calls of an ended process that no node has taken over yet.
-    orphans: BTreeMap<u64, (Run, Stake)>,
+    orphans: BTreeMap<u64, (Run, Reservation)>,
 }
 
 pub(crate) struct World {
     pub(crate) now: u64,
-    pub(crate) dice: Dice,
+    pub(crate) rng: SeededRng,
     tables: Tables,
     pub(crate) nodes: Vec<Node>,
     log: Vec<Entry>,
@@ -97,7 +99,7 @@ pub(crate) struct World {
     /// In percent of calls.
     pub(crate) late_ends: u64,
     /// Nodes are settled without a question to the others: that must be found out.
-    pub(crate) asks_nobody: bool,
+    pub(crate) skips_peer_query: bool,
     pub(crate) day: Day,
     pub(crate) entries: u64,
     pub(crate) begun: u64,
@@ -113,7 +115,7 @@ impl World {
         let tables = tables(columns);
         let mut world = Self {
             now: 10 * SECOND,
-            dice: Dice(seed),
+            rng: SeededRng(seed),
             tables,
             nodes: Vec::new(),
             log: Vec::new(),
@@ -126,7 +128,7 @@ impl World {
             cost: Money::ZERO,
             overrun: Money::ZERO,
             late_ends: 0,
-            asks_nobody: false,
+            skips_peer_query: false,
             day: Day(1),
             entries: 0,
             begun: 0,
@@ -147,7 +149,7 @@ impl World {
         Arc::clone(&self.tables.accounts()["a"])
     }
 
-    fn fresh(&self, run: Run, rows: Vec<Row>, orphans: BTreeMap<u64, (Run, Stake)>) -> Node {
+    fn fresh(&self, run: Run, rows: Vec<Row>, orphans: BTreeMap<u64, (Run, Reservation)>) -> Node {
         let mut books = Books::default();
         let nodes = u32::try_from(self.nodes.len().max(1)).unwrap();
         self.log.iter().for_each(|entry| drop(books.apply(entry, &self.tables, nodes)));
@@ -216,7 +218,7 @@ impl World {
                 self.log.push(entry);
                 let upto = self.log.len();
                 for at in 0..self.nodes.len() {
-                    let (run, at) = (self.nodes[at].run, self.now + self.dice.within(100..20 * MILLI));
+                    let (run, at) = (self.nodes[at].run, self.now + self.rng.within(100..20 * MILLI));
                     self.schedule(at, Event::Apply(run, upto));
                 }
             }
@@ -253,10 +255,10 @@ impl World {
     fn perform(&mut self, id: u64) {
         while let Some(effect) = self.node(id).member.poll_effect() {
             match effect {
-                Effect::Enter(wish) => self.enter(id, wish),
-                Effect::Granted(ticket, stake) => match self.node(id).waiting.remove(&ticket) {
-                    Some(call) => self.granted(id, call, stake),
-                    None => self.release(id, stake, Money::ZERO),
+                Effect::Enter(request) => self.enter(id, request),
+                Effect::Granted(ticket, reservation) => match self.node(id).waiting.remove(&ticket) {
+                    Some(call) => self.granted(id, call, reservation),
+                    None => self.release(id, reservation, Money::ZERO),
                 },
                 Effect::Denied(ticket, refusal) => {
                     let call = self.node(id).waiting.remove(&ticket);
@@ -269,18 +271,18 @@ impl World {
         }
     }
 
-    fn enter(&mut self, id: u64, wish: Wish) {
+    fn enter(&mut self, id: u64, request: CreditRequest) {
         self.entries += 1;
-        let (run, sequence) = (self.node(id).run, wish.sequence);
-        let is_lost = self.cut.contains(&id) || self.dice.percent(self.lost);
-        let is_late = self.dice.percent(self.late);
-        let entry = Entry::Lend { account: "a".into(), wish };
-        let soon = self.now + self.dice.within(MILLI..30 * MILLI);
+        let (run, sequence) = (self.node(id).run, request.sequence);
+        let is_lost = self.cut.contains(&id) || self.rng.percent(self.lost);
+        let is_late = self.rng.percent(self.late);
+        let entry = Entry::Lend { account: "a".into(), request };
+        let soon = self.now + self.rng.within(MILLI..30 * MILLI);
         if is_lost || is_late {
-            let given_up = self.now + self.dice.within(50 * MILLI..5 * SECOND);
+            let given_up = self.now + self.rng.within(50 * MILLI..5 * SECOND);
             self.schedule(given_up, Event::Fail(run, sequence));
             if is_late {
-                let at = given_up + self.dice.within(0..2 * SECOND);
+                let at = given_up + self.rng.within(0..2 * SECOND);
                 self.schedule(at, Event::Commit(entry));
             }
         } else {
@@ -296,9 +298,9 @@ impl World {
             return;
         }
         match node.member.reserve(now, day, STEP) {
-            Reserve::Taken(stake) => {
+            Reserve::Taken(reservation) => {
                 self.at_once += 1;
-                self.granted(id, None, stake);
+                self.granted(id, None, reservation);
             }
             Reserve::Refused(refusal) => self.refused.push(refusal),
             Reserve::Ask(ticket) => drop(node.waiting.insert(ticket, None)),
@@ -308,16 +310,16 @@ impl World {
     }
 
     /// A call begins, or goes on.
-    fn granted(&mut self, id: u64, call: Option<u64>, stake: Stake) {
+    fn granted(&mut self, id: u64, call: Option<u64>, reservation: Reservation) {
         let run = self.node(id).run;
         let call = call.unwrap_or_else(|| {
             self.begun += 1;
             self.begun
         });
         let held = self.node(id).calls.entry(call).or_default();
-        *held = held.with(stake);
+        *held = held.with(reservation);
         if !self.is_still {
-            let at = self.now + self.dice.within(20 * MILLI..2 * SECOND);
+            let at = self.now + self.rng.within(20 * MILLI..2 * SECOND);
             self.schedule(at, Event::Turn(run, call));
         }
     }
@@ -326,13 +328,13 @@ impl World {
         if !self.node(run.node).calls.contains_key(&call) {
             return;
         }
-        if self.dice.percent(40) {
+        if self.rng.percent(40) {
             return self.end(run.node, call);
         }
         let (now, day) = (self.clock(), self.day);
         let node = self.node(run.node);
         match node.member.reserve(now, day, STEP) {
-            Reserve::Taken(stake) => self.granted(run.node, Some(call), stake),
+            Reserve::Taken(reservation) => self.granted(run.node, Some(call), reservation),
             Reserve::Refused(refusal) => {
                 self.refused.push(refusal);
                 self.end(run.node, call);
@@ -344,22 +346,23 @@ impl World {
 
     /// A call ends, and has cost up to what it has reserved, or a step more.
     fn end(&mut self, id: u64, call: u64) {
-        let Some(stake) = self.node(id).calls.remove(&call) else { return };
-        let mut cost = Money(i64::try_from(self.dice.within(0..u64::try_from(stake.amount.0).unwrap() + 1)).unwrap());
-        if self.dice.percent(self.late_ends) {
-            cost = stake.amount + STEP.least;
+        let Some(reservation) = self.node(id).calls.remove(&call) else { return };
+        let mut cost =
+            Money(i64::try_from(self.rng.within(0..u64::try_from(reservation.amount.0).unwrap() + 1)).unwrap());
+        if self.rng.percent(self.late_ends) {
+            cost = reservation.amount + STEP.least;
             self.overrun += STEP.least;
         }
         self.cost += cost;
         let run = self.node(id).run;
         self.node(id).rows.push(Row { run, cost });
-        self.release(id, stake, cost);
+        self.release(id, reservation, cost);
         self.perform(id);
     }
 
-    fn release(&mut self, id: u64, stake: Stake, cost: Money) {
+    fn release(&mut self, id: u64, reservation: Reservation, cost: Money) {
         let (now, day) = (self.clock(), self.day);
-        self.node(id).member.release(now, day, stake, cost);
+        self.node(id).member.release(now, day, reservation, cost);
     }
 
     /// The node dies; its calls stay with others, or end with it.
@@ -371,27 +374,27 @@ impl World {
         let run = node.run;
         let calls = std::mem::take(&mut node.calls);
         node.waiting.clear();
-        node.orphans.extend(calls.iter().map(|(call, stake)| (*call, (run, *stake))));
+        node.orphans.extend(calls.iter().map(|(call, reservation)| (*call, (run, *reservation))));
         for call in calls.into_keys() {
-            if self.dice.percent(70) {
-                let at = self.now + self.dice.within(SECOND..3 * SECOND);
+            if self.rng.percent(70) {
+                let at = self.now + self.rng.within(SECOND..3 * SECOND);
                 self.schedule(at, Event::Take(run, call));
             }
         }
     }
 
     fn take_over(&mut self, from: Run, call: u64) {
-        let heirs = self.nodes.iter().filter(|node| node.up && !self.cut.contains(&node.run.node));
-        let heirs: Vec<Run> = heirs.map(|node| node.run).collect();
-        if heirs.is_empty() || self.is_running(from) {
+        let successors = self.nodes.iter().filter(|node| node.up && !self.cut.contains(&node.run.node));
+        let successors: Vec<Run> = successors.map(|node| node.run).collect();
+        if successors.is_empty() || self.is_running(from) {
             return;
         }
-        let Some((_, stake)) = self.node(from.node).orphans.remove(&call) else { return };
-        let heir = heirs[usize::try_from(self.dice.within(0..heirs.len() as u64)).unwrap()];
+        let Some((_, reservation)) = self.node(from.node).orphans.remove(&call) else { return };
+        let successor = successors[usize::try_from(self.rng.within(0..successors.len() as u64)).unwrap()];
         let (now, day) = (self.clock(), self.day);
-        let stake = self.node(heir.node).member.adopt(now, day, stake.amount);
-        self.granted(heir.node, Some(call), stake);
-        self.perform(heir.node);
+        let reservation = self.node(successor.node).member.adopt(now, day, reservation.amount);
+        self.granted(successor.node, Some(call), reservation);
+        self.perform(successor.node);
     }
 
     /// Restarts a failed node. Its calls that no node took over have ended with the previous process.
@@ -401,8 +404,9 @@ impl World {
         }
         let Run { node, number } = self.node(id).run;
         let (mut rows, orphans) = (std::mem::take(&mut self.node(id).rows), std::mem::take(&mut self.node(id).orphans));
-        for (run, stake) in orphans.into_values() {
-            let cost = Money(i64::try_from(self.dice.within(0..u64::try_from(stake.amount.0).unwrap() + 1)).unwrap());
+        for (run, reservation) in orphans.into_values() {
+            let cost =
+                Money(i64::try_from(self.rng.within(0..u64::try_from(reservation.amount.0).unwrap() + 1)).unwrap());
             self.cost += cost;
             rows.push(Row { run, cost });
         }
@@ -413,7 +417,7 @@ impl World {
 
     /// Its records are booked, now and then.
     pub(crate) fn book_soon(&mut self, id: u64) {
-        let at = self.now + self.dice.within(0..SECOND);
+        let at = self.now + self.rng.within(0..SECOND);
         self.schedule(at, Event::Book(id));
     }
 
@@ -436,13 +440,13 @@ impl World {
         if !self.is_running(asker) || self.cut.contains(&asker.node) {
             return;
         }
-        if self.asks_nobody || asked == 2 * self.nodes.len() {
+        if self.skips_peer_query || asked == 2 * self.nodes.len() {
             return self.happen(Event::Commit(Entry::Settle { node: asker.node, before: asker.number }));
         }
         let node = &self.nodes[asked % self.nodes.len()];
         let has_booked = node.rows.iter().all(|row| row.run == node.run);
         if node.up && !self.cut.contains(&node.run.node) && has_booked && !node.member.owes() {
-            let at = self.now + self.dice.within(100..5 * MILLI);
+            let at = self.now + self.rng.within(100..5 * MILLI);
             self.schedule(at, Event::Ask(asker, asked + 1));
         }
     }
@@ -456,8 +460,8 @@ impl World {
     /// The cost of calls so far, plus what they may still spend without a request.
     pub(crate) fn spent(&self) -> Money {
         let live = self.nodes.iter().flat_map(|node| node.calls.values());
-        let orphans = self.nodes.iter().flat_map(|node| node.orphans.values().map(|(_, stake)| stake));
-        self.cost + live.chain(orphans).map(|stake| stake.amount).sum()
+        let orphans = self.nodes.iter().flat_map(|node| node.orphans.values().map(|(_, reservation)| reservation));
+        self.cost + live.chain(orphans).map(|reservation| reservation.amount).sum()
     }
 
     fn check(&self) {

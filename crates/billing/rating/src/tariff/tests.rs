@@ -122,7 +122,7 @@ fn later_legs_pay_only_what_they_add_to_the_whole_call() {
 }
 
 #[test]
-fn seconds_are_rounded_as_the_deck_says_before_the_increments_apply() {
+fn seconds_are_rounded_as_the_deck_specifies_before_the_increments_apply() {
     let billed = |seconds| {
         let tariff = Tariff { rounding: Rounding { seconds, ..Rounding::DEFAULT }, ..tariff("0.06", "0.5", 6, 6) };
         [499, 500, 6_499, 6_999].map(|duration_ms| tariff.charge(duration_ms).seconds)
@@ -132,7 +132,7 @@ fn seconds_are_rounded_as_the_deck_says_before_the_increments_apply() {
 
 proptest! {
     #[test]
-    fn amounts_are_rounded_once_as_the_deck_says(
+    fn amounts_are_rounded_once_as_the_deck_specifies(
         prices in [0..1_000_000_000u64, 0..1_000_000_000u64, 0..1_000_000_000u64],
         places in 0..=8u32,
         decimals in 0..=6u8,

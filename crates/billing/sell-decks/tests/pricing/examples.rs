@@ -45,7 +45,7 @@ fn only_origins_with_another_price_get_a_rate_and_a_line_in_the_notice() {
 }
 
 #[test]
-fn callers_that_the_sell_deck_cannot_tell_apart_get_the_higher_price() {
+fn callers_that_the_sell_deck_cannot_distinguish_get_the_higher_price() {
     let mut tables = tables();
     // German callers are in both zones, French ones only in `eea`, which has precedence.
     replace(&mut tables, "a", &[rate("44", "0.09"), qualified("44", "origin=eea", "0.05")]);

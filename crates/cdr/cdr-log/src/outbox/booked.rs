@@ -5,7 +5,7 @@
 //! rows without a charge.
 
 use super::files::Pace;
-use super::orphans::Why;
+use super::orphans::OrphanReason;
 use super::reader::Reader;
 use super::{Outbox, State};
 use crate::error::Error;
@@ -26,7 +26,7 @@ use std::time::Duration;
 pub(crate) const LEDGER: &str = "ledger";
 /// If the account balances were up to date within this time, the CSV export waits until each row's charge is posted to
 /// them. An exported row is no longer replicated, so its charge could otherwise be lost with this node.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// The delay before the credit allocated to an earlier process of this node is released. Nodes that took over that
 /// process's calls must first report the calls' credit to the ledger. Older releases do not confirm that they have, but
 /// always do so within this time.
@@ -112,7 +112,7 @@ impl State {
     /// Limits the CSV export to rows whose charges are already posted, if the ledger was recently up to date. Returns
     /// the lowered `bound`.
     pub(super) fn bound_by_ledger(&self, bound: u64, now: Instant) -> u64 {
-        let is_near = self.booked.heard.is_some_and(|heard| now.since(heard) < PATIENCE);
+        let is_near = self.booked.heard.is_some_and(|heard| now.since(heard) < TIMEOUT);
         if is_near { bound.min(self.log.cursor(LEDGER)) } else { bound }
     }
 
@@ -155,7 +155,7 @@ impl State {
     /// Whether a posting of the rows below `until` completes the charges of this node's earlier processes and of
     /// removed nodes. Their rows must all be below `until`, and must have been ready for `SETTLING`.
     pub(crate) fn settles(&mut self, until: u64, others: &[NodeId], now: Instant) -> bool {
-        let waits = |why: Why| matches!(why, Why::Left | Why::Closed);
+        let waits = |why: OrphanReason| matches!(why, OrphanReason::Left | OrphanReason::Closed);
         let is_clean = until >= self.booked.first
             && self.booked.others.last().is_none_or(|last| last.end <= until)
             && others.iter().all(|node| self.past.has_asked(*node))

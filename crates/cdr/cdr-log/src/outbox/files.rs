@@ -176,14 +176,14 @@ pub(crate) struct Pace {
 
 impl Pace {
     /// An export pace without pauses, used when the node has no calls left that the export could delay.
-    pub(crate) fn hurried() -> Self {
+    pub(crate) fn unthrottled() -> Self {
         Self { rests: false, rows: 0, since: Instant::now() }
     }
 
     /// The normal pace: the export processes [`WORK`] rows, then sleeps [`REST`] times as long. This uses a tenth of a
     /// core, which a node at 80% of peak load can spare.
     pub(crate) fn steady() -> Self {
-        Self { rests: true, ..Self::hurried() }
+        Self { rests: true, ..Self::unthrottled() }
     }
 
     pub(super) fn step(&mut self) {
@@ -206,7 +206,7 @@ impl Pace {
 impl Outbox {
     /// Simulates an export that crashes just after renaming its file.
     pub(crate) fn stop_after_naming(&self) -> Result<(), Error> {
-        let (mut pace, mut files) = (Pace::hurried(), self.files.lock());
+        let (mut pace, mut files) = (Pace::unthrottled(), self.files.lock());
         let mut reader = files.reader.clone();
         let Some(batch) = self.next_file(&mut reader, u64::MAX, &mut pace)? else { return Ok(()) };
         self.write_file(&mut files, &batch, &mut pace)

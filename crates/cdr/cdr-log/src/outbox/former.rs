@@ -4,7 +4,7 @@
 //! interrupted migration restarts and assigns the same row numbers, so duplicates in the log count once.
 //!
 //! A journal record is its length and CRC-32, four little-endian bytes each, then changes: 0 put, 1 delete, 2 delete
-//! range, with length-prefixed keys and values. A segment whose first change deletes [`ANEW`] supersedes all earlier
+//! range, with length-prefixed keys and values. A segment whose first change deletes [`RESET`] supersedes all earlier
 //! ones.
 
 use super::{Outbox, RowName, name_of};
@@ -24,7 +24,7 @@ use std::path::{Path, PathBuf};
 const JOURNAL: &str = "journal";
 const SUFFIX: &str = "journal";
 const DAMAGED: &str = "damaged";
-const ANEW: &[u8] = b"w";
+const RESET: &[u8] = b"w";
 /// Key prefixes that have their own column family.
 const FAMILIES: [(u8, &str); 2] = [(b'k', "kept"), (b'o', "open")];
 /// Bytes of changes written per batch.
@@ -107,7 +107,7 @@ impl Former {
         let mut lost = 0;
         for path in segments(&folder.join(JOURNAL)).map_err(failed)?.values() {
             let bytes = fs::read(path).map_err(failed)?;
-            if begins_anew(&bytes) {
+            if is_reset(&bytes) {
                 lost = 0;
             }
             // Skip segments after a loss, because they were written later than the lost data.
@@ -287,10 +287,10 @@ fn segments(folder: &Path) -> io::Result<BTreeMap<u64, PathBuf>> {
 }
 
 /// Whether a segment supersedes all earlier ones.
-fn begins_anew(bytes: &[u8]) -> bool {
+fn is_reset(bytes: &[u8]) -> bool {
     let mut ops = Vec::new();
-    let content = record(bytes).map(|content| &content[..content.len().min(1 + 4 + ANEW.len())]);
-    content.and_then(|first| read(first, &mut ops)).is_some() && ops == [Op::Delete(ANEW.to_vec())]
+    let content = record(bytes).map(|content| &content[..content.len().min(1 + 4 + RESET.len())]);
+    content.and_then(|first| read(first, &mut ops)).is_some() && ops == [Op::Delete(RESET.to_vec())]
 }
 
 /// Decodes records up to the first incomplete one, and returns the bytes consumed.

@@ -31,7 +31,7 @@ struct Home {
     cluster: String,
     node: NodeId,
     /// The incarnation (membership period) of the node that last wrote to the outbox.
-    life: u64,
+    incarnation: u64,
     /// The node's identities in previous clusters, oldest first.
     formers: Vec<Former>,
 }
@@ -89,8 +89,8 @@ impl Homes {
     }
 
     /// This node's last incarnation (membership period) in `cluster` that wrote to the outbox; 0 if unknown.
-    pub(crate) fn last_life(&self, cluster: &str) -> u64 {
-        if self.found.cluster == cluster { self.found.life } else { 0 }
+    pub(crate) fn last_incarnation(&self, cluster: &str) -> u64 {
+        if self.found.cluster == cluster { self.found.incarnation } else { 0 }
     }
 
     /// The IDs that this outbox may have had before.
@@ -123,7 +123,7 @@ impl Homes {
 
 impl State {
     /// Records the outbox's owner: once per process, and again if the node continues as a new cluster.
-    pub(crate) fn settle_in(&mut self, cluster: &str, node: NodeId, life: u64) -> Result<(), Error> {
+    pub(crate) fn settle_in(&mut self, cluster: &str, node: NodeId, incarnation: u64) -> Result<(), Error> {
         let found = &self.homes.found;
         let (mut formers, is_rescued) = match &self.homes.now {
             Some(home) if home.cluster == cluster => return Ok(()),
@@ -150,7 +150,7 @@ impl State {
             self.rows_of(*node, b"").for_each(|(key, value)| batch.put(copied_key(*number, key), value));
             batch.delete_range(copy_key(*node), copy_key(node + 1));
         }
-        let home = Home { cluster: cluster.to_owned(), node, life, formers };
+        let home = Home { cluster: cluster.to_owned(), node, incarnation, formers };
         batch.put(HOME_KEY, postcard::to_allocvec(&home).map_err(failed)?);
         self.write(batch)?;
         moved.iter().for_each(|(node, number)| self.kept.rename(*node, *number));
@@ -179,14 +179,14 @@ mod tests {
         let written =
             |former: Option<(u64, u64)>| postcard::to_allocvec(&("c", 3_u64, 7_u64, former)).expect("written");
         let read = |bytes: &[u8]| postcard::from_bytes::<Home>(bytes).expect("reads");
-        assert_eq!(read(&written(None)), Home { cluster: "c".into(), node: 3, life: 7, formers: Vec::new() });
+        assert_eq!(read(&written(None)), Home { cluster: "c".into(), node: 3, incarnation: 7, formers: Vec::new() });
         assert_eq!(read(&written(Some((2, 9)))).formers, [Former { node: 2, until: 9 }]);
         let homes = Homes { now: Some(read(&written(Some((2, 9))))), ..Homes::default() };
         assert!(homes.was(FORMER | 2) && !homes.was(FORMER | 3) && !homes.was(2) && homes.is_over(FORMER | 5));
     }
 
     #[test]
-    fn nodes_of_two_clusters_before_are_told_apart() {
+    fn nodes_of_two_clusters_before_are_distinguished() {
         let (one, other) = (former("one", 2), former("other", 2));
         assert!(one != other && is_former(one) && cluster_of(one) != 0);
         let now = supervise::now().wall.0;

@@ -34,12 +34,12 @@ const PAGE: usize = 1_024;
 /// already stores when the call was last active on this node, because only a later process may be able to finalise it.
 pub(crate) struct Orphan {
     pub(crate) key: [u8; 9],
-    pub(crate) why: Why,
+    pub(crate) why: OrphanReason,
 }
 
 /// Why a row is orphaned.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Why {
+pub(crate) enum OrphanReason {
     /// An earlier process left the row open.
     Left,
     /// This process abandoned the call.
@@ -90,7 +90,7 @@ impl Outbox {
         })?;
         let mut state = self.state();
         for (call, number) in closed {
-            let orphan = Orphan { key: row_key(number), why: Why::Closed };
+            let orphan = Orphan { key: row_key(number), why: OrphanReason::Closed };
             state.orphans.entry(call).or_default().push(orphan);
         }
         Ok(())
@@ -147,7 +147,7 @@ impl State {
                 let value = self.log.get(key).unwrap_or_default().to_vec();
                 match row_of(&value) {
                     Ok(row) => {
-                        let orphan = Orphan { key: *key, why: Why::Left };
+                        let orphan = Orphan { key: *key, why: OrphanReason::Left };
                         self.orphans.entry(row.call).or_default().push(orphan);
                         end(&mut ends, key, row, ended)?;
                         found += 1;
@@ -163,7 +163,7 @@ impl State {
     /// Whether the CSV export must wait for a decision on rows that were closed just before a crash. `age` is the time
     /// since this process started.
     pub(crate) fn is_held_up(&self, age: Duration) -> bool {
-        age < HELD_UP && self.orphans.values().flatten().any(|orphan| orphan.why == Why::Closed)
+        age < HELD_UP && self.orphans.values().flatten().any(|orphan| orphan.why == OrphanReason::Closed)
     }
 
     /// The call's takeover count when this node last carried it; see [`crate::Handle::waiting_takeovers`].
@@ -193,7 +193,7 @@ impl State {
         if let Err(error) = self.end_all(&keys, ended) {
             tracing::error!(%error, "cdr: failed to store the end time of a call that this node gave up to another node; after a restart its duration may be too long");
         }
-        let orphans = keys.into_iter().map(|key| Orphan { key, why: Why::Abandoned });
+        let orphans = keys.into_iter().map(|key| Orphan { key, why: OrphanReason::Abandoned });
         self.orphans.entry(call).or_default().extend(orphans);
     }
 
@@ -212,7 +212,7 @@ impl State {
     /// that did.
     pub(crate) fn resolve(&mut self, call: CallId, is_ours: bool) -> Result<usize, Error> {
         let Some(rows) = self.orphans.remove(&call) else { return Ok(0) };
-        let (count, mut rows) = (rows.iter().filter(|row| row.why != Why::Closed).count(), rows.into_iter());
+        let (count, mut rows) = (rows.iter().filter(|row| row.why != OrphanReason::Closed).count(), rows.into_iter());
         while let Some(orphan) = rows.next() {
             if let Err(error) = self.resolve_one(&orphan, is_ours) {
                 self.orphans.entry(call).or_default().extend(std::iter::once(orphan).chain(rows));

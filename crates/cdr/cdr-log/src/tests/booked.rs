@@ -5,8 +5,8 @@ use super::*;
 use crate::booking::{Booked, Heard, Ledger, Progress};
 use crate::outbox::home::number_of;
 use bytes::Bytes;
-use ledger::credit::{Entry, Funds, Money, Run, Wish};
-use ledger::{Around, Booking, Change};
+use ledger::credit::{CreditRequest, Entry, Funds, Money, Run};
+use ledger::{ApplyContext, Booking, Change};
 use parking_lot::Mutex;
 use placement::{ClusterChange, Liveness, Member, NodeId, PROTOCOL};
 use schema::Tables;
@@ -67,7 +67,7 @@ impl Node {
 
     pub(super) fn apply(&self, change: &Change) -> ledger::Outcome {
         let (outcome, writes) =
-            self.books.lock().apply(change, Around { tables: &self.tables, cluster: &self.cluster }, &[]);
+            self.books.lock().apply(change, ApplyContext { tables: &self.tables, cluster: &self.cluster }, &[]);
         self.entries.lock().extend(writes.entries);
         outcome
     }
@@ -106,8 +106,8 @@ impl Cluster for Node {
         Box::pin(async { None })
     }
 
-    fn whereabouts(&self, _: &[CallId]) -> Whereabouts {
-        Whereabouts::default()
+    fn takeover_claims(&self, _: &[CallId]) -> TakeoverClaims {
+        TakeoverClaims::default()
     }
 }
 
@@ -128,7 +128,7 @@ impl Ledger for Node {
         crate::scale(self.tables.clone())
     }
 
-    fn has_heard_of_heirs<'a>(&'a self, _: &'a [(NodeId, u64)]) -> Heard<'a> {
+    fn successors_have_reported<'a>(&'a self, _: &'a [(NodeId, u64)]) -> Heard<'a> {
         Box::pin(async { self.hears.load(Ordering::Relaxed) })
     }
 
@@ -182,7 +182,7 @@ async fn a_crash_between_the_ledger_and_the_cursor_books_nothing_twice() {
     let mut progress = Progress::default();
     progress.book(&outbox, &node).await.expect("booked");
     let rows_cost: Money = {
-        outbox.export_all(Pace::hurried()).expect("exports");
+        outbox.export_all(Pace::unthrottled()).expect("exports");
         let amount = |row: &read::Columns| row["sell_amount"].parse().map_or(Money::ZERO, Money::of_charge);
         all(dir.path()).iter().map(amount).sum()
     };
@@ -209,31 +209,31 @@ async fn files_wait_for_a_ledger_that_answers_and_for_no_other() {
     let dir = tempfile::tempdir().expect("a folder");
     let (outbox, node) = (Arc::new(Outbox::open(options(dir.path())).expect("opens")), Node::new());
     outbox.put_closed(&priced(1)).expect("kept");
-    assert_eq!(outbox.export(Pace::hurried()).expect("exports"), 1, "there is no ledger");
+    assert_eq!(outbox.export(Pace::unthrottled()).expect("exports"), 1, "there is no ledger");
     let mut progress = Progress::default();
     progress.book(&outbox, &node).await.expect("booked");
     outbox.state().note_heard(supervise::now().mono);
     outbox.put_closed(&priced(2)).expect("kept");
-    assert_eq!(outbox.export(Pace::hurried()).expect("exports"), 0);
+    assert_eq!(outbox.export(Pace::unthrottled()).expect("exports"), 0);
     progress.book(&outbox, &node).await.expect("booked");
-    assert_eq!((outbox.export(Pace::hurried()).expect("exports"), node.spent()), (1, 2 * CALL));
+    assert_eq!((outbox.export(Pace::unthrottled()).expect("exports"), node.spent()), (1, 2 * CALL));
 }
 
 /// The ledger knows more rows than the disk: new ones must not take their numbers.
 #[tokio::test]
 async fn a_machine_that_was_put_back_books_what_is_new() {
     let (dir, node) = (tempfile::tempdir().expect("a folder"), Node::new());
-    let shelf = MemoryFolder::default();
-    let open = |shelf: &MemoryFolder| {
-        let options = Options { shelf: Some(shelf.clone()), ..options(dir.path()) };
+    let memory = MemoryFolder::default();
+    let open = |memory: &MemoryFolder| {
+        let options = Options { memory: Some(memory.clone()), ..options(dir.path()) };
         Arc::new(Outbox::open(options).expect("opens"))
     };
-    let outbox = open(&shelf);
+    let outbox = open(&memory);
     let mut progress = Progress::default();
     outbox.put_closed(&priced(1)).expect("kept");
     progress.book(&outbox, &node).await.expect("booked");
     outbox.sync().expect("synced");
-    let image = shelf.image();
+    let image = memory.image();
     for call in 2..6 {
         outbox.put_closed(&priced(call)).expect("kept");
     }
@@ -249,12 +249,12 @@ async fn a_machine_that_was_put_back_books_what_is_new() {
 }
 
 #[tokio::test]
-async fn what_an_earlier_process_was_lent_is_free_once_its_heirs_have_told_the_ledger() {
+async fn credit_of_an_earlier_process_is_freed_once_its_successors_have_reported() {
     let (dir, former) = (tempfile::tempdir().expect("a folder"), Node::new());
     let run = former.run().expect("it has one");
-    let wish = Wish { run, sequence: 1, uses: Funds::both(Money(5)), ..Wish::default() };
-    let (tables, lend) = (Tables::default(), Change::Enter(vec![Entry::Lend { account: "acme".into(), wish }]));
-    former.books.lock().apply(&lend, Around { tables: &tables, cluster: &former.cluster }, &[]);
+    let request = CreditRequest { run, sequence: 1, uses: Funds::both(Money(5)), ..CreditRequest::default() };
+    let (tables, lend) = (Tables::default(), Change::Enter(vec![Entry::Lend { account: "acme".into(), request }]));
+    former.books.lock().apply(&lend, ApplyContext { tables: &tables, cluster: &former.cluster }, &[]);
     let (outbox, node) = (Arc::new(Outbox::open(options(dir.path())).expect("opens")), former.next(1));
     {
         let mut state = outbox.state();
@@ -272,7 +272,7 @@ async fn what_an_earlier_process_was_lent_is_free_once_its_heirs_have_told_the_l
 }
 
 #[test]
-fn a_row_says_where_older_releases_do_not_look_that_it_is_booked() {
+fn the_posted_flag_is_stored_where_older_releases_ignore_it() {
     let found = Finished { is_booked: true, ..Finished::own(priced(1)) };
     let bytes = found.written().expect("written");
     assert_eq!(Finished::read(&bytes).expect("reads"), found);

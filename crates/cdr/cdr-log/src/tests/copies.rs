@@ -1,10 +1,10 @@
 //! Copies of an outbox on another node: what they hold, and what becomes of them.
 
-use super::super::lag::PATIENCE;
-use super::super::legacy::Verdict;
+use super::super::lag::TIMEOUT;
 use super::super::op::{Op, ROWS, row_key};
-use super::super::outbox::kept::ROWS_KEPT;
 use super::super::outbox::reader::Reader;
+use super::super::outbox::replicas::ROWS_KEPT;
+use super::super::removed_nodes::Verdict;
 use super::super::wire::{Mark, Part};
 use super::*;
 use placement::NodeId;
@@ -13,8 +13,8 @@ use std::path::Path;
 /// The node whose rows are copied.
 const NODE: NodeId = 2;
 
-fn among_others(dir: &Path, shelf: &MemoryFolder) -> Outbox {
-    let options = Options { alone: false, shelf: Some(shelf.clone()), ..options(dir) };
+fn among_others(dir: &Path, memory: &MemoryFolder) -> Outbox {
+    let options = Options { alone: false, memory: Some(memory.clone()), ..options(dir) };
     Outbox::open(options).expect("opens")
 }
 
@@ -81,14 +81,14 @@ fn own(outbox: &Outbox) -> Vec<(Vec<u8>, Vec<u8>)> {
     rows
 }
 
-fn copy(outbox: &Outbox, node: NodeId) -> Option<super::super::outbox::kept::Copy> {
+fn copy(outbox: &Outbox, node: NodeId) -> Option<super::super::outbox::replicas::Copy> {
     outbox.state().kept.copy(node).cloned()
 }
 
 #[test]
 fn a_copy_is_the_outbox_whatever_happens_to_its_rows() {
-    let (dir, shelves) = (tempfile::tempdir().expect("a folder"), [MemoryFolder::default(), MemoryFolder::default()]);
-    let [ours, theirs] = shelves.each_ref().map(|shelf| among_others(dir.path(), shelf));
+    let (dir, stores) = (tempfile::tempdir().expect("a folder"), [MemoryFolder::default(), MemoryFolder::default()]);
+    let [ours, theirs] = stores.each_ref().map(|memory| among_others(dir.path(), memory));
     for call in 0..2_000 {
         ours.put_open(&row(call, 1)).expect("kept");
     }
@@ -102,7 +102,7 @@ fn a_copy_is_the_outbox_whatever_happens_to_its_rows() {
     assert_ne!(kept(&theirs), own(&ours));
     copying.go_on();
     assert_eq!(kept(&theirs), own(&ours));
-    assert_eq!(ours.export(Pace::hurried()).expect("exports"), 200);
+    assert_eq!(ours.export(Pace::unthrottled()).expect("exports"), 200);
     copying.go_on();
     assert_eq!(kept(&theirs), own(&ours), "what is in a file is in the copy no more");
     let before = own(&ours);
@@ -112,9 +112,9 @@ fn a_copy_is_the_outbox_whatever_happens_to_its_rows() {
     }
     // A new copy replaces what is there, and what the holder has confirmed outlives its machine.
     Copying::begin(&ours, &theirs, 2);
-    shelves[1].lose_unsynced();
+    stores[1].lose_unsynced();
     drop(theirs);
-    let theirs = among_others(dir.path(), &shelves[1]);
+    let theirs = among_others(dir.path(), &stores[1]);
     assert_eq!(kept(&theirs), own(&ours));
     assert_ne!(before, own(&ours));
     assert_eq!(copy(&theirs, NODE).map(|copy| copy.mark.term), Some(2));
@@ -123,12 +123,12 @@ fn a_copy_is_the_outbox_whatever_happens_to_its_rows() {
 /// The disk has refused rows: the others have them all the same.
 #[test]
 fn what_is_in_memory_alone_is_copied() {
-    let (dir, shelves) = (tempfile::tempdir().expect("a folder"), [MemoryFolder::default(), MemoryFolder::default()]);
-    let [ours, theirs] = shelves.each_ref().map(|shelf| among_others(dir.path(), shelf));
+    let (dir, stores) = (tempfile::tempdir().expect("a folder"), [MemoryFolder::default(), MemoryFolder::default()]);
+    let [ours, theirs] = stores.each_ref().map(|memory| among_others(dir.path(), memory));
     for call in 0..3 {
         ours.put_open(&row(call, 1)).expect("kept");
     }
-    shelves[0].set_room(Some(100));
+    stores[0].set_room(Some(100));
     ours.put_closed(&row(0, 1)).expect("kept in memory");
     assert!(!ours.stores());
     ours.put_closed(&row(1, 1)).expect("kept in memory");
@@ -139,7 +139,7 @@ fn what_is_in_memory_alone_is_copied() {
         there.map(|(_, value)| Finished::read(&value).expect("a row").row.call.call).collect::<Vec<_>>()
     };
     assert_eq!((calls(b'o'), calls(b'r')), (vec![2], vec![0, 1]));
-    shelves[0].set_room(None);
+    stores[0].set_room(None);
     ours.sync().expect("it is taken");
     assert!(ours.stores());
     assert_eq!(kept(&theirs), own(&ours));
@@ -147,8 +147,8 @@ fn what_is_in_memory_alone_is_copied() {
 
 #[test]
 fn parts_are_taken_in_their_order_or_not_at_all() {
-    let (dir, shelf) = (tempfile::tempdir().expect("a folder"), MemoryFolder::default());
-    let theirs = among_others(dir.path(), &shelf);
+    let (dir, memory) = (tempfile::tempdir().expect("a folder"), MemoryFolder::default());
+    let theirs = among_others(dir.path(), &memory);
     let mark = |term, number| Mark { incarnation: 1, term, number, is_whole: true };
     let part = |mark, changes| Part { mark, alive: T0, rows: 1, changes };
     let put = |key: &[u8]| vec![Op::Put(key.to_vec(), vec![1])];
@@ -174,8 +174,8 @@ fn parts_are_taken_in_their_order_or_not_at_all() {
 /// The files of a node are not written for hours: its rows lie in memory here.
 #[test]
 fn a_node_with_too_many_rows_is_without_a_copy_and_the_others_are_not() {
-    let (dir, shelf) = (tempfile::tempdir().expect("a folder"), MemoryFolder::default());
-    let theirs = among_others(dir.path(), &shelf);
+    let (dir, memory) = (tempfile::tempdir().expect("a folder"), MemoryFolder::default());
+    let theirs = among_others(dir.path(), &memory);
     let keep = |node, number, rows| {
         let mark = Mark { incarnation: 1, term: 1, number, is_whole: true };
         let part = Part { mark, alive: T0, rows, changes: Vec::new() };
@@ -190,41 +190,41 @@ fn a_node_with_too_many_rows_is_without_a_copy_and_the_others_are_not() {
 /// A part that could not be forced to the disk comes again, and is not confirmed before it is there.
 #[test]
 fn a_part_is_confirmed_when_it_outlives_the_machine() {
-    let (dir, shelf) = (tempfile::tempdir().expect("a folder"), MemoryFolder::default());
-    let theirs = among_others(dir.path(), &shelf);
+    let (dir, memory) = (tempfile::tempdir().expect("a folder"), MemoryFolder::default());
+    let theirs = among_others(dir.path(), &memory);
     let mark = Mark { incarnation: 1, term: 1, number: 1, is_whole: true };
     let part = || Part { mark, alive: T0, rows: 1, changes: vec![Op::Put(b"o1".to_vec(), vec![1])] };
-    shelf.refuse_syncs(true);
+    memory.refuse_syncs(true);
     theirs.keep(NODE, origin(), part()).expect_err("not forced");
     theirs.keep(NODE, origin(), part()).expect_err("not yet either");
-    shelf.refuse_syncs(false);
+    memory.refuse_syncs(false);
     assert_eq!(theirs.keep(NODE, origin(), part()).expect("forced"), Some(mark));
-    shelf.lose_unsynced();
+    memory.lose_unsynced();
     drop(theirs);
-    assert_eq!(kept(&among_others(dir.path(), &shelf)), [(b"o1".to_vec(), vec![1])]);
+    assert_eq!(kept(&among_others(dir.path(), &memory)), [(b"o1".to_vec(), vec![1])]);
 }
 
 #[test]
 fn no_row_is_seen_outside_before_it_has_a_copy_or_has_waited() {
-    let (dir, shelves) = (tempfile::tempdir().expect("a folder"), [MemoryFolder::default(), MemoryFolder::default()]);
-    let [ours, theirs] = shelves.each_ref().map(|shelf| among_others(dir.path(), shelf));
+    let (dir, stores) = (tempfile::tempdir().expect("a folder"), [MemoryFolder::default(), MemoryFolder::default()]);
+    let [ours, theirs] = stores.each_ref().map(|memory| among_others(dir.path(), memory));
     ours.put_closed(&row(1, 1)).expect("kept");
-    assert_eq!(ours.export(Pace::hurried()).expect("exports"), 0, "nobody has a copy yet");
+    assert_eq!(ours.export(Pace::unthrottled()).expect("exports"), 0, "nobody has a copy yet");
     let mut copying = Copying::begin(&ours, &theirs, 1);
     ours.put_closed(&row(2, 1)).expect("kept");
-    assert_eq!((ours.export(Pace::hurried()).expect("exports"), all(dir.path()).len()), (1, 1));
+    assert_eq!((ours.export(Pace::unthrottled()).expect("exports"), all(dir.path()).len()), (1, 1));
     copying.go_on();
-    assert_eq!((ours.export(Pace::hurried()).expect("exports"), all(dir.path()).len()), (1, 2));
+    assert_eq!((ours.export(Pace::unthrottled()).expect("exports"), all(dir.path()).len()), (1, 2));
     ours.put_closed(&row(3, 1)).expect("kept");
     let now = supervise::now().mono;
-    let bounds = [now, now + PATIENCE + Duration::from_secs(1)].map(|at| ours.state().lag.bound(at));
+    let bounds = [now, now + TIMEOUT + Duration::from_secs(1)].map(|at| ours.state().lag.bound(at));
     assert_eq!(bounds, [2, u64::MAX]);
     // The node was removed: what the copy has is written where that is, the rest here.
     ours.put_closed(&row(4, 1)).expect("kept");
     copying.go_on();
     ours.put_closed(&row(5, 1)).expect("kept");
     ours.state().is_disowned = true;
-    assert_eq!(ours.export_all(Pace::hurried()).expect("exports"), 1);
+    assert_eq!(ours.export_all(Pace::unthrottled()).expect("exports"), 1);
     let calls: Vec<String> = all(dir.path()).iter().map(|row| row["call_id"].clone()).collect();
     assert_eq!(calls, ["7.1.1", "7.1.2", "7.1.5"]);
 }
@@ -237,7 +237,7 @@ fn inherit(outbox: &Outbox, verdict: impl Fn(u64) -> Verdict, dies: bool) -> u64
     for kind in [b"r", b"o"].into_iter().take(if dies { 1 } else { 2 }) {
         let (page, next) = outbox.state().page_of(NODE, kind, kind).expect("reads");
         assert!(next.is_none(), "they fit in one page");
-        let verdicts: Vec<_> = page.iter().map(|legacy| verdict(legacy.found.row.call.call)).collect();
+        let verdicts: Vec<_> = page.iter().map(|removed| verdict(removed.found.row.call.call)).collect();
         taken += outbox.state().take_over(&copy, page, &verdicts, &open).expect("takes");
     }
     taken
@@ -245,8 +245,8 @@ fn inherit(outbox: &Outbox, verdict: impl Fn(u64) -> Verdict, dies: bool) -> u64
 
 #[test]
 fn rows_of_a_removed_node_are_written_once_under_its_name_and_the_calls_of_others_are_not() {
-    let (dir, shelves) = (tempfile::tempdir().expect("a folder"), [MemoryFolder::default(), MemoryFolder::default()]);
-    let [ours, theirs] = shelves.each_ref().map(|shelf| among_others(dir.path(), shelf));
+    let (dir, stores) = (tempfile::tempdir().expect("a folder"), [MemoryFolder::default(), MemoryFolder::default()]);
+    let [ours, theirs] = stores.each_ref().map(|memory| among_others(dir.path(), memory));
     // 1 and 2 are up, 3 is up and not decided, 4 is over, 5 has failed once, 6 is over while the copy is made.
     for call in [1, 2, 3, 4, 6] {
         ours.put_open(&row(call, 1)).expect("kept");
@@ -269,15 +269,15 @@ fn rows_of_a_removed_node_are_written_once_under_its_name_and_the_calls_of_other
         _ => Verdict::Ours,
     };
     assert_eq!(inherit(&theirs, verdict, true), 3);
-    shelves[1].lose_unsynced();
+    stores[1].lose_unsynced();
     drop(theirs);
-    let theirs = among_others(dir.path(), &shelves[1]);
+    let theirs = among_others(dir.path(), &stores[1]);
     assert_eq!(inherit(&theirs, verdict, false), 5, "the death of the machine took the rows and the mark together");
     assert_eq!(inherit(&theirs, verdict, false), 0);
     assert_eq!(kept(&theirs).len(), 1, "the one that is not decided");
     assert_eq!(inherit(&theirs, |_| Verdict::Ours, false), 1);
     theirs.note_taken_over(NODE, copy(&theirs, NODE).expect("a copy")).expect("noted");
-    theirs.export_all(Pace::hurried()).expect("exports");
+    theirs.export_all(Pace::unthrottled()).expect("exports");
     let rows = all(dir.path());
     let mut rows: Vec<_> = rows.iter().map(|row| ["id", "final", "node", "site", "reason"].map(|c| &*row[c])).collect();
     rows.sort_unstable();
@@ -294,26 +294,26 @@ fn rows_of_a_removed_node_are_written_once_under_its_name_and_the_calls_of_other
     );
     // A node that comes late with an older replica learns that there was a newer one.
     drop(theirs);
-    let theirs = among_others(dir.path(), &shelves[1]);
+    let theirs = among_others(dir.path(), &stores[1]);
     assert!(copy(&theirs, NODE).is_some_and(|copy| copy.is_taken) && kept(&theirs).is_empty());
 }
 
 /// Most nodes are lost for good, and those that are left begin another cluster.
 #[test]
 fn copies_of_a_cluster_that_is_lost_wait_for_their_nodes_and_are_written_then() {
-    let (dir, shelves) = (tempfile::tempdir().expect("a folder"), [MemoryFolder::default(), MemoryFolder::default()]);
-    let [ours, theirs] = shelves.each_ref().map(|shelf| among_others(dir.path(), shelf));
+    let (dir, stores) = (tempfile::tempdir().expect("a folder"), [MemoryFolder::default(), MemoryFolder::default()]);
+    let [ours, theirs] = stores.each_ref().map(|memory| among_others(dir.path(), memory));
     ours.state().settle_in("old", NODE, 7).expect("noted");
     theirs.state().settle_in("old", 1, 3).expect("noted");
     ours.put_closed(&row(1, 1)).expect("kept");
     Copying::begin(&ours, &theirs, 1);
     drop((ours, theirs));
 
-    let [ours, theirs] = shelves.each_ref().map(|shelf| among_others(dir.path(), shelf));
-    let nobody = placement::Cluster::default();
-    let left = |outbox: &Outbox| outbox.state().kept.left(&nobody);
-    let lives = ["old", "new"].map(|cluster| theirs.state().homes.last_life(cluster));
-    assert_eq!(lives, [3, 0]);
+    let [ours, theirs] = stores.each_ref().map(|memory| among_others(dir.path(), memory));
+    let empty = placement::Cluster::default();
+    let left = |outbox: &Outbox| outbox.state().kept.left(&empty);
+    let incarnations = ["old", "new"].map(|cluster| theirs.state().homes.last_incarnation(cluster));
+    assert_eq!(incarnations, [3, 0]);
     theirs.state().settle_in("new", 1, 1).expect("moved");
     assert!(copy(&theirs, NODE).is_none(), "the number is free for another node");
     let of_old = left(&theirs);
@@ -326,14 +326,14 @@ fn copies_of_a_cluster_that_is_lost_wait_for_their_nodes_and_are_written_then() 
     assert!(own.is_some_and(|own| own.worth() > copy_of_old.mark.worth()));
     // It does not: an hour later its rows are written here, in another process.
     drop(theirs);
-    let theirs = among_others(dir.path(), &shelves[1]);
+    let theirs = among_others(dir.path(), &stores[1]);
     theirs.state().settle_in("new", 1, 2).expect("noted");
     assert_eq!(left(&theirs), of_old);
     // Yet another cluster is begun before that, with a copy of another node that has the same number there.
     ours.put_closed(&row(2, 1)).expect("kept");
     Copying::begin(&ours, &theirs, 1);
     drop((ours, theirs));
-    let [ours, theirs] = shelves.each_ref().map(|shelf| among_others(dir.path(), shelf));
+    let [ours, theirs] = stores.each_ref().map(|memory| among_others(dir.path(), memory));
     ours.state().settle_in("newer", 9, 1).expect("noted");
     theirs.state().settle_in("newer", 1, 1).expect("noted");
     let of_both = left(&theirs);
@@ -347,7 +347,7 @@ fn copies_of_a_cluster_that_is_lost_wait_for_their_nodes_and_are_written_then() 
     let open = theirs.open_rows_of(*former).expect("reads");
     let taken = theirs.state().take_over(copy_of_old, page, &[Verdict::Ours], &open).expect("takes");
     assert_eq!(taken, 1);
-    theirs.export_all(Pace::hurried()).expect("exports");
+    theirs.export_all(Pace::unthrottled()).expect("exports");
     let written = all(dir.path());
     assert_eq!((written.len(), &*written[0]["node"], &*written[0]["call_id"]), (1, "lon-1", "7.1.1"));
 }
@@ -355,34 +355,34 @@ fn copies_of_a_cluster_that_is_lost_wait_for_their_nodes_and_are_written_then() 
 /// A node continues as its own cluster, admits others, and restarts some time later.
 #[test]
 fn copies_of_members_stay_theirs_after_a_rescue() {
-    let (dir, shelves) = (tempfile::tempdir().expect("a folder"), [MemoryFolder::default(), MemoryFolder::default()]);
-    let [ours, theirs] = shelves.each_ref().map(|shelf| among_others(dir.path(), shelf));
+    let (dir, stores) = (tempfile::tempdir().expect("a folder"), [MemoryFolder::default(), MemoryFolder::default()]);
+    let [ours, theirs] = stores.each_ref().map(|memory| among_others(dir.path(), memory));
     theirs.state().settle_in("old", 1, 3).expect("noted");
     theirs.state().settle_in("rescued", 1, 3).expect("noted");
     ours.put_closed(&row(1, 1)).expect("kept");
     Copying::begin(&ours, &theirs, 1);
     drop(theirs);
-    let theirs = among_others(dir.path(), &shelves[1]);
+    let theirs = among_others(dir.path(), &stores[1]);
     theirs.state().settle_in("rescued", 1, 4).expect("noted");
     assert!(copy(&theirs, NODE).is_some(), "its node writes them itself");
 }
 
 #[test]
 fn a_node_whose_disk_is_older_than_its_copy_goes_by_the_copy() {
-    let (dirs, shelves) =
+    let (dirs, stores) =
         ([(); 2].map(|()| tempfile::tempdir().expect("a folder")), [MemoryFolder::default(), MemoryFolder::default()]);
-    let [ours, theirs] = shelves.each_ref().map(|shelf| among_others(dirs[0].path(), shelf));
+    let [ours, theirs] = stores.each_ref().map(|memory| among_others(dirs[0].path(), memory));
     for call in 1..=3 {
         ours.put_open(&row(call, 1)).expect("kept");
     }
     ours.put_closed(&row(9, 1)).expect("kept");
     ours.force().expect("synced");
-    let image = shelves[0].image();
+    let image = stores[0].image();
     // 1 ends, 4 begins, and 5 is over but in no file yet.
     let mut copying = Copying::begin(&ours, &theirs, 1);
     ours.put_closed(&row(1, 1)).expect("kept");
     copying.go_on();
-    assert_eq!(ours.export(Pace::hurried()).expect("exports"), 2);
+    assert_eq!(ours.export(Pace::unthrottled()).expect("exports"), 2);
     ours.put_open(&row(4, 1)).expect("kept");
     ours.put_closed(&row(5, 1)).expect("kept");
     copying.go_on();
@@ -393,7 +393,7 @@ fn a_node_whose_disk_is_older_than_its_copy_goes_by_the_copy() {
     assert_eq!(orphans, 3);
     // A call of the present life has nothing to do with it.
     ours.put_open(&row(7, 1)).expect("kept");
-    let kept_of = |life, after| theirs.state().kept_of(NODE, life, after, ROWS);
+    let kept_of = |incarnation, after| theirs.state().kept_of(NODE, incarnation, after, ROWS);
     assert_eq!(kept_of(2, 0), None, "of an earlier life than the disk is");
     assert_eq!(kept_of(1, T0 + 60_000), None, "the disk knows as much");
     let page = kept_of(1, T0).expect("it is later");
@@ -407,7 +407,7 @@ fn a_node_whose_disk_is_older_than_its_copy_goes_by_the_copy() {
     let dropped = ours.state().resolve(row(3, 1).call, false).expect("dropped");
     assert_eq!(dropped, 1);
     assert_eq!(ours.close_orphans().expect("closed"), 2);
-    ours.export_all(Pace::hurried()).expect("exports");
+    ours.export_all(Pace::unthrottled()).expect("exports");
     let rows = all(dirs[1].path());
     let mut rows: Vec<_> = rows.iter().map(|row| ["id", "reason", "billed_seconds"].map(|c| &*row[c])).collect();
     rows.sort_unstable();
@@ -427,9 +427,9 @@ fn a_node_whose_disk_is_older_than_its_copy_goes_by_the_copy() {
 #[test]
 fn a_clock_that_was_set_back_makes_the_disk_no_older() {
     let dir = tempfile::tempdir().expect("a folder");
-    let shelf = MemoryFolder::default();
+    let memory = MemoryFolder::default();
     let open =
-        || Outbox::open(Options { alone: false, shelf: Some(shelf.clone()), ..options(dir.path()) }).expect("opens");
+        || Outbox::open(Options { alone: false, memory: Some(memory.clone()), ..options(dir.path()) }).expect("opens");
     let until = |outbox: &Outbox| outbox.state().past.until.0;
     open().state().beat(Wall(500_000)).expect("memory");
     let short = open();
@@ -450,17 +450,17 @@ fn feeder(outbox: &Arc<Outbox>) -> (crate::feed::Feeder, super::feeds::Collector
 }
 
 #[test]
-fn a_sink_backlog_stays_replicated_and_the_heir_delivers_it_without_exporting_it_again() {
+fn a_sink_backlog_stays_replicated_and_the_successor_delivers_it_without_exporting_it_again() {
     for is_rebuilt in [false, true] {
         let dirs = [(); 2].map(|()| tempfile::tempdir().expect("a folder"));
         let [ours, theirs] = dirs.each_ref().map(|dir| Arc::new(among_others(dir.path(), &MemoryFolder::default())));
         ours.state().sink_backlog_limit = 25;
         theirs.state().lag.stop(false);
-        let ((mut own_feed, _), (mut heirs_feed, heirs_sink)) = (feeder(&ours), feeder(&theirs));
+        let ((mut own_feed, _), (mut successors_feed, successors_sink)) = (feeder(&ours), feeder(&theirs));
         let mut copying = Copying::begin(&ours, &theirs, 1);
         (0..40).for_each(|call| ours.put_closed(&row(call, 1)).expect("kept"));
         copying.go_on();
-        assert_eq!(ours.export(Pace::hurried()).expect("exports"), 40);
+        assert_eq!(ours.export(Pace::unthrottled()).expect("exports"), 40);
         assert_eq!(ours.state().beyond_replica(0), 15);
         assert_eq!(ours.state().size(), 25);
         // Two batches of ten.
@@ -474,11 +474,11 @@ fn a_sink_backlog_stays_replicated_and_the_heir_delivers_it_without_exporting_it
         let copy = copy(&theirs, NODE).expect("a replica");
         let (page, _) = theirs.state().page_of(NODE, b"r", b"r").expect("reads");
         let verdicts = vec![Verdict::Ours; page.len()];
-        theirs.state().take_over(&copy, page, &verdicts, &crate::legacy::OpenRows::default()).expect("moved");
-        while heirs_feed.deliver().expect("delivers") {}
+        theirs.state().take_over(&copy, page, &verdicts, &crate::removed_nodes::OpenRows::default()).expect("moved");
+        while successors_feed.deliver().expect("delivers") {}
         let ids = (20..=40).map(|call| format!("{}-1", row(call, 1).call));
-        assert_eq!(heirs_sink.ids(), ids.collect::<Vec<_>>());
-        assert_eq!(theirs.export(Pace::hurried()).expect("exports"), 1);
+        assert_eq!(successors_sink.ids(), ids.collect::<Vec<_>>());
+        assert_eq!(theirs.export(Pace::unthrottled()).expect("exports"), 1);
     }
 }
 
@@ -491,7 +491,7 @@ fn removing_a_sink_releases_its_backlog() {
     let mut copying = Copying::begin(&ours, &theirs, 1);
     (0..5).for_each(|call| ours.put_closed(&row(call, 1)).expect("kept"));
     copying.go_on();
-    ours.export(Pace::hurried()).expect("exports");
+    ours.export(Pace::unthrottled()).expect("exports");
     for (removed, rows) in [("another", 5), ("db", 0)] {
         ours.state().remove_sinks(|sink| sink == removed).expect("written");
         copying.go_on();

@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use std::collections::BTreeMap;
 
 #[derive(Clone, Copy, Debug)]
-enum Step {
+enum TestAction {
     /// A call is answered.
     Begin,
     /// An attempt of a new call fails, and the next one is on its way.
@@ -29,21 +29,21 @@ enum Step {
     Die(usize, bool),
 }
 
-fn step() -> impl Strategy<Value = Step> {
+fn step() -> impl Strategy<Value = TestAction> {
     prop_oneof![
-        12 => Just(Step::Begin),
-        3 => Just(Step::Fail),
-        12 => (0..1_000_usize).prop_map(Step::End),
-        5 => Just(Step::Sync),
-        3 => Just(Step::Export),
-        3 => Just(Step::Settle),
-        2 => (0..20_usize).prop_map(Step::Read),
-        2 => (0..3_000_usize).prop_map(|room| Step::Room(Some(room))),
-        3 => Just(Step::Room(None)),
-        1 => Just(Step::Refuse(true)),
-        2 => Just(Step::Refuse(false)),
-        2 => Just(Step::Kill),
-        2 => (0..=1_000_usize, any::<bool>()).prop_map(|(thousandths, zeros)| Step::Die(thousandths, zeros)),
+        12 => Just(TestAction::Begin),
+        3 => Just(TestAction::Fail),
+        12 => (0..1_000_usize).prop_map(TestAction::End),
+        5 => Just(TestAction::Sync),
+        3 => Just(TestAction::Export),
+        3 => Just(TestAction::Settle),
+        2 => (0..20_usize).prop_map(TestAction::Read),
+        2 => (0..3_000_usize).prop_map(|room| TestAction::Room(Some(room))),
+        3 => Just(TestAction::Room(None)),
+        1 => Just(TestAction::Refuse(true)),
+        2 => Just(TestAction::Refuse(false)),
+        2 => Just(TestAction::Kill),
+        2 => (0..=1_000_usize, any::<bool>()).prop_map(|(thousandths, zeros)| TestAction::Die(thousandths, zeros)),
     ]
 }
 
@@ -59,7 +59,7 @@ const OTHER: &str = "other";
 /// A node alone, and what must come of its calls.
 struct World {
     dir: tempfile::TempDir,
-    shelf: MemoryFolder,
+    memory: MemoryFolder,
     outbox: Outbox,
     next: u64,
     /// The attempt of each call that is up.
@@ -75,54 +75,54 @@ struct World {
 
 impl World {
     fn new() -> Self {
-        let (dir, shelf) = (tempfile::tempdir().expect("a folder"), MemoryFolder::default());
-        let outbox = Self::open(dir.path(), &shelf);
+        let (dir, memory) = (tempfile::tempdir().expect("a folder"), MemoryFolder::default());
+        let outbox = Self::open(dir.path(), &memory);
         outbox.state().pass(OTHER, 0, Batch::default()).expect("kept");
         outbox.force().expect("synced");
         let (next, reader) = (0, Reader::at(0));
         let (up, now, stored, due, read) = Default::default();
-        Self { dir, shelf, outbox, next, up, now, stored, due, reader, read }
+        Self { dir, memory, outbox, next, up, now, stored, due, reader, read }
     }
 
-    fn open(dir: &Path, shelf: &MemoryFolder) -> Outbox {
-        let outbox = Outbox::open(Options { shelf: Some(shelf.clone()), ..options(dir) }).expect("opens");
+    fn open(dir: &Path, memory: &MemoryFolder) -> Outbox {
+        let outbox = Outbox::open(Options { memory: Some(memory.clone()), ..options(dir) }).expect("opens");
         close_orphans(&outbox);
         outbox
     }
 
-    fn take(&mut self, step: Step) {
+    fn take(&mut self, step: TestAction) {
         match step {
             // A call whose CDR cannot be stored is not started.
-            Step::Begin | Step::Fail if !self.outbox.stores() => {}
-            Step::Begin => {
+            TestAction::Begin | TestAction::Fail if !self.outbox.stores() => {}
+            TestAction::Begin => {
                 self.next += 1;
                 self.begin(self.next, 1);
             }
-            Step::Fail => {
+            TestAction::Fail => {
                 self.next += 1;
                 self.outbox.put_closed(&failed_attempt(self.next, 1)).expect("kept");
                 self.begin(self.next, 2);
             }
-            Step::End(which) => {
+            TestAction::End(which) => {
                 let Some(call) = self.up.keys().nth(which % self.up.len().max(1)).copied() else { return };
                 let attempt = self.up.remove(&call).expect("it is up");
                 self.outbox.put_closed(&Row { reason: "bye".into(), ..row(call, attempt) }).expect("kept");
                 self.now.insert(call, Stage::Ended);
             }
-            Step::Sync => self.sync(),
+            TestAction::Sync => self.sync(),
             // The disk may refuse it.
-            Step::Export => drop(self.outbox.export(Pace::hurried())),
-            Step::Settle => self.outbox.settle(&mut Pace::hurried()),
-            Step::Read(rows) => self.read(rows),
-            Step::Room(room) => self.shelf.set_room(room),
-            Step::Refuse(refuses) => self.shelf.refuse_syncs(refuses),
-            Step::Kill => {
+            TestAction::Export => drop(self.outbox.export(Pace::unthrottled())),
+            TestAction::Settle => self.outbox.settle(&mut Pace::unthrottled()),
+            TestAction::Read(rows) => self.read(rows),
+            TestAction::Room(room) => self.memory.set_room(room),
+            TestAction::Refuse(refuses) => self.memory.refuse_syncs(refuses),
+            TestAction::Kill => {
                 let is_whole = !self.outbox.state().log.is_behind();
-                self.begin_anew(is_whole);
+                self.restart(is_whole);
             }
-            Step::Die(thousandths, has_zeros) => {
-                self.shelf.tear(thousandths, has_zeros);
-                self.begin_anew(false);
+            TestAction::Die(thousandths, has_zeros) => {
+                self.memory.tear(thousandths, has_zeros);
+                self.restart(false);
             }
         }
     }
@@ -156,22 +156,22 @@ impl World {
     }
 
     /// Another process opens what is left, on a disk that takes everything again.
-    fn begin_anew(&mut self, is_whole: bool) {
-        self.shelf.set_room(None);
-        self.shelf.refuse_syncs(false);
+    fn restart(&mut self, is_whole: bool) {
+        self.memory.set_room(None);
+        self.memory.refuse_syncs(false);
         let kept = if is_whole { &self.now } else { &self.stored };
         self.due.extend(kept.iter().map(|(call, stage)| (*call, *stage)));
         (self.up, self.now, self.stored) = Default::default();
-        self.outbox = Self::open(self.dir.path(), &self.shelf);
+        self.outbox = Self::open(self.dir.path(), &self.memory);
         self.reader = Reader::at(self.outbox.state().log.cursor(OTHER));
     }
 
     fn finish(mut self) -> Result<(), TestCaseError> {
-        self.shelf.set_room(None);
-        self.shelf.refuse_syncs(false);
+        self.memory.set_room(None);
+        self.memory.refuse_syncs(false);
         self.sync();
-        self.begin_anew(true);
-        self.outbox.export(Pace::hurried()).expect("exports");
+        self.restart(true);
+        self.outbox.export(Pace::unthrottled()).expect("exports");
         self.read(usize::MAX - 1);
         let (rows, mut finals) = (all(self.dir.path()), BTreeMap::new());
         let ids: std::collections::BTreeSet<_> = rows.iter().map(|row| &row["id"]).collect();

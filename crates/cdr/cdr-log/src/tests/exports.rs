@@ -57,7 +57,7 @@ fn export_of(rows: &[Row], filter: &read::Filter) -> Vec<read::Columns> {
     for row in rows {
         outbox.put_closed(row).expect("kept");
     }
-    outbox.export(Pace::hurried()).expect("exports");
+    outbox.export(Pace::unthrottled()).expect("exports");
     let rows = read::rows(&dir.path().join("cdr"), &read::Filter { limit: 10, ..filter.clone() }).expect("readable");
     rows.into_iter().filter_map(|row| export::row(filter, row)).collect()
 }

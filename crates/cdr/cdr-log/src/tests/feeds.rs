@@ -47,8 +47,8 @@ fn a_sink_resumes_after_an_outage_and_a_restart_and_rejected_rows_are_set_aside(
     assert_eq!(feeder.deliver(), Ok(true));
     sink.is_down.store(true, Ordering::Relaxed);
     assert_eq!(feeder.deliver(), Err("down".to_owned()));
-    assert_eq!(outbox.export(Pace::hurried()).expect("exports"), 25);
-    outbox.settle(&mut Pace::hurried());
+    assert_eq!(outbox.export(Pace::unthrottled()).expect("exports"), 25);
+    outbox.settle(&mut Pace::unthrottled());
     drop((feeder, outbox));
 
     sink.is_down.store(false, Ordering::Relaxed);

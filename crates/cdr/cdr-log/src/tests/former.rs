@@ -31,12 +31,12 @@ fn left_by(release: &str) -> tempfile::TempDir {
 fn finish(dir: &Path) -> BTreeSet<[String; 4]> {
     let outbox = Outbox::open(options(dir)).expect("opens");
     close_orphans(&outbox);
-    outbox.export(Pace::hurried()).expect("exports");
+    outbox.export(Pace::unthrottled()).expect("exports");
     let rows = all(dir);
-    let told: BTreeSet<_> =
+    let reported: BTreeSet<_> =
         rows.iter().map(|row| ["id", "final", "reason", "duration_ms"].map(|c| row[c].clone())).collect();
-    assert_eq!(told.len(), rows.len(), "a row is there twice");
-    told
+    assert_eq!(reported.len(), rows.len(), "a row is there twice");
+    reported
 }
 
 #[test]
@@ -101,7 +101,7 @@ fn nothing_is_taken_over_twice_or_lost_by_a_start_that_is_killed() {
 
 /// This release died, the one before took its place for an hour, and now this one is there again.
 #[test]
-fn a_call_is_not_charged_for_the_life_of_an_earlier_release() {
+fn a_call_is_not_charged_for_the_uptime_of_an_earlier_release() {
     let dir = tempfile::tempdir().expect("a folder");
     let (outbox, now) = (Outbox::open(options(dir.path())).expect("opens"), supervise::now().wall);
     outbox.put_open(&Row { answered: Some(now), ended: now, duration_ms: 0, ..row(1, 1) }).expect("kept");

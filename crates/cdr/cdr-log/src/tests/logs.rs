@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 type Model = BTreeMap<Vec<u8>, Vec<u8>>;
 
 #[derive(Clone, Debug)]
-enum Step {
+enum TestAction {
     Write(Vec<Op>),
     Settle,
     /// The disk refuses changes until the next sync.
@@ -45,12 +45,12 @@ fn op() -> impl Strategy<Value = Op> {
     ]
 }
 
-fn step() -> impl Strategy<Value = Step> {
+fn step() -> impl Strategy<Value = TestAction> {
     prop_oneof![
-        8 => prop::collection::vec(op(), 1..6).prop_map(Step::Write),
-        3 => Just(Step::Settle),
-        1 => Just(Step::Fail),
-        1 => Just(Step::Reopen),
+        8 => prop::collection::vec(op(), 1..6).prop_map(TestAction::Write),
+        3 => Just(TestAction::Settle),
+        1 => Just(TestAction::Fail),
+        1 => Just(TestAction::Reopen),
     ]
 }
 
@@ -68,37 +68,37 @@ fn from(log: &Log, key: &[u8]) -> Model {
     there.map(|(key, value)| (key.to_vec(), value.to_vec())).collect()
 }
 
-fn in_memory(dir: &Path, shelf: &MemoryFolder) -> Outbox {
-    Outbox::open(Options { shelf: Some(shelf.clone()), ..options(dir) }).expect("opens")
+fn in_memory(dir: &Path, memory: &MemoryFolder) -> Outbox {
+    Outbox::open(Options { memory: Some(memory.clone()), ..options(dir) }).expect("opens")
 }
 
 proptest! {
     #![proptest_config(ProptestConfig { cases: 96, ..ProptestConfig::default() })]
     #[test]
     fn the_log_is_one_map_at_any_moment_and_after_any_death(steps in prop::collection::vec(step(), 1..40)) {
-        let (dir, shelf) = (tempfile::tempdir().expect("a folder"), MemoryFolder::default());
-        let (mut outbox, mut model) = (in_memory(dir.path(), &shelf), Model::new());
+        let (dir, memory) = (tempfile::tempdir().expect("a folder"), MemoryFolder::default());
+        let (mut outbox, mut model) = (in_memory(dir.path(), &memory), Model::new());
         for step in steps {
             match step {
-                Step::Write(ops) => {
+                TestAction::Write(ops) => {
                     ops.iter().for_each(|op| change(&mut model, op));
                     outbox.state().write(Batch(ops)).expect("kept");
                 }
-                Step::Settle => {
-                    outbox.settle(&mut Pace::hurried());
-                    shelf.lose_unsynced();
+                TestAction::Settle => {
+                    outbox.settle(&mut Pace::unthrottled());
+                    memory.lose_unsynced();
                 }
-                Step::Fail => {
-                    shelf.set_room(Some(7));
+                TestAction::Fail => {
+                    memory.set_room(Some(7));
                     outbox.state().write(Batch(vec![Op::Delete(b"z".to_vec())])).expect("kept");
                     model.remove(&b"z"[..]);
-                    shelf.set_room(None);
+                    memory.set_room(None);
                 }
-                Step::Reopen => {
+                TestAction::Reopen => {
                     // A process that dies before that loses what no disk has.
                     outbox.force().expect("synced");
                     drop(outbox);
-                    outbox = in_memory(dir.path(), &shelf);
+                    outbox = in_memory(dir.path(), &memory);
                 }
             }
             let state = outbox.state();
@@ -118,8 +118,8 @@ proptest! {
 /// Whatever a machine that died has left of the last entry, and whatever is damaged.
 #[test]
 fn a_segment_is_read_up_to_the_first_entry_that_is_not_whole() {
-    let (dir, shelf) = (tempfile::tempdir().expect("a folder"), MemoryFolder::default());
-    let outbox = in_memory(dir.path(), &shelf);
+    let (dir, memory) = (tempfile::tempdir().expect("a folder"), MemoryFolder::default());
+    let outbox = in_memory(dir.path(), &memory);
     let mut expected = vec![Model::new()];
     for number in 0..5 {
         let mut batch = Batch::default();
@@ -129,7 +129,7 @@ fn a_segment_is_read_up_to_the_first_entry_that_is_not_whole() {
         outbox.state().write(batch).expect("kept");
         expected.push(from(&outbox.state().log, b"a"));
     }
-    let bytes = Folder::Memory(shelf).read(1, 0, u64::MAX).expect("there");
+    let bytes = Folder::Memory(memory).read(1, 0, u64::MAX).expect("there");
     let (mut entries, mut ends) = (Entries::new(&bytes[HEADER.len()..]), vec![HEADER.len()]);
     while entries.next().is_some() {
         ends.push(HEADER.len() + entries.at());
@@ -196,7 +196,7 @@ fn a_reader_misses_nothing_while_segments_come_and_go() {
     for call in 0..ROWS {
         outbox.put_closed(&row(call, 1)).expect("kept");
         if call % 100 == 99 {
-            outbox.settle(&mut Pace::hurried());
+            outbox.settle(&mut Pace::unthrottled());
         }
     }
     let segments = || std::fs::read_dir(dir.path().join("outbox/log")).expect("there").count();
@@ -217,7 +217,7 @@ fn a_reader_misses_nothing_while_segments_come_and_go() {
         });
         for passed in (100..ROWS).step_by(100) {
             outbox.state().pass(FILES, passed, Batch::default()).expect("kept");
-            outbox.settle(&mut Pace::hurried());
+            outbox.settle(&mut Pace::unthrottled());
         }
         reader.join().expect("it misses nothing");
     });
@@ -226,22 +226,22 @@ fn a_reader_misses_nothing_while_segments_come_and_go() {
 
 #[test]
 fn a_sync_is_asked_of_the_disk_only_if_there_is_something_to_force() {
-    let (dir, shelf) = (tempfile::tempdir().expect("a folder"), MemoryFolder::default());
-    let outbox = in_memory(dir.path(), &shelf);
+    let (dir, memory) = (tempfile::tempdir().expect("a folder"), MemoryFolder::default());
+    let outbox = in_memory(dir.path(), &memory);
     outbox.put_closed(&row(1, 1)).expect("kept");
     outbox.force().expect("synced");
-    shelf.refuse_syncs(true);
+    memory.refuse_syncs(true);
     outbox.force().expect("there is nothing new");
     outbox.put_closed(&row(2, 1)).expect("kept");
     outbox.force().expect_err("it is refused");
     assert!(!outbox.stores());
     // Linux reports the error only once: the next sync of the same file would succeed.
-    shelf.refuse_syncs(false);
+    memory.refuse_syncs(false);
     outbox.force().expect("it is written anew");
     assert!(outbox.stores());
-    shelf.lose_unsynced();
+    memory.lose_unsynced();
     drop(outbox);
-    assert_eq!(in_memory(dir.path(), &shelf).pending(), 2);
+    assert_eq!(in_memory(dir.path(), &memory).pending(), 2);
 }
 
 /// Room is kept behind the entries, where a reader does not see it.
@@ -264,45 +264,45 @@ fn a_segment_has_room_for_the_ends_of_calls() {
 
 #[test]
 fn a_disk_that_is_almost_full_lets_the_node_begin_and_it_takes_no_calls() {
-    let (dir, shelf) = (tempfile::tempdir().expect("a folder"), MemoryFolder::default());
-    shelf.set_room(Some(1 << 20));
-    let outbox = in_memory(dir.path(), &shelf);
+    let (dir, memory) = (tempfile::tempdir().expect("a folder"), MemoryFolder::default());
+    memory.set_room(Some(1 << 20));
+    let outbox = in_memory(dir.path(), &memory);
     outbox.sync().expect("there is room for that");
     assert!(!outbox.stores());
     outbox.put_closed(&row(1, 1)).expect("kept");
-    shelf.set_room(Some(0));
+    memory.set_room(Some(0));
     outbox.put_closed(&row(2, 1)).expect("kept in memory");
     outbox.sync().expect_err("it is full");
-    shelf.set_room(None);
+    memory.set_room(None);
     outbox.sync().expect("it is stored");
     assert!(outbox.stores());
     drop(outbox);
-    assert_eq!(in_memory(dir.path(), &shelf).pending(), 2);
+    assert_eq!(in_memory(dir.path(), &memory).pending(), 2);
 }
 
 /// The log itself may be what fills it.
 #[test]
-fn a_full_disk_gets_back_what_nobody_needs_any_more() {
-    let (dir, shelf) = (tempfile::tempdir().expect("a folder"), MemoryFolder::default());
-    let outbox = in_memory(dir.path(), &shelf);
+fn a_full_disk_reclaims_unneeded_data() {
+    let (dir, memory) = (tempfile::tempdir().expect("a folder"), MemoryFolder::default());
+    let outbox = in_memory(dir.path(), &memory);
     for call in 0..400 {
         outbox.put_closed(&row(call, 1)).expect("kept");
         if [99, 199, 299].contains(&call) {
-            outbox.settle(&mut Pace::hurried());
+            outbox.settle(&mut Pace::unthrottled());
         }
     }
-    assert_eq!(shelf.lengths().len(), 4, "their rows are in no file");
-    shelf.set_room(Some(2_048));
-    assert_eq!(outbox.export(Pace::hurried()).expect("exports"), 400);
-    outbox.settle(&mut Pace::hurried());
-    assert_eq!(shelf.lengths().len(), 1, "though there is no room for another one");
+    assert_eq!(memory.lengths().len(), 4, "their rows are in no file");
+    memory.set_room(Some(2_048));
+    assert_eq!(outbox.export(Pace::unthrottled()).expect("exports"), 400);
+    outbox.settle(&mut Pace::unthrottled());
+    assert_eq!(memory.lengths().len(), 1, "though there is no room for another one");
 }
 
 /// The disk takes what is written, and is not done with forcing it.
 #[test]
 fn no_call_is_taken_while_too_much_waits_for_the_disk() {
-    let (dir, shelf) = (tempfile::tempdir().expect("a folder"), MemoryFolder::default());
-    let outbox = in_memory(dir.path(), &shelf);
+    let (dir, memory) = (tempfile::tempdir().expect("a folder"), MemoryFolder::default());
+    let outbox = in_memory(dir.path(), &memory);
     let write = |_| {
         let mut batch = Batch::default();
         batch.put("z", vec![7; 1 << 20]);
@@ -317,17 +317,17 @@ fn no_call_is_taken_while_too_much_waits_for_the_disk() {
 }
 
 #[test]
-fn a_row_that_was_taken_back_is_read_by_nobody() {
-    let (dir, shelf) = (tempfile::tempdir().expect("a folder"), MemoryFolder::default());
-    let outbox = in_memory(dir.path(), &shelf);
+fn a_retracted_row_is_never_read() {
+    let (dir, memory) = (tempfile::tempdir().expect("a folder"), MemoryFolder::default());
+    let outbox = in_memory(dir.path(), &memory);
     (0..3).for_each(|call| outbox.put_closed(&row(call, 1)).expect("kept"));
     let mut batch = Batch::default();
     batch.delete(row_key(1));
     outbox.state().write(batch).expect("kept");
     assert_eq!(outbox.pending(), 2);
     drop(outbox);
-    let outbox = in_memory(dir.path(), &shelf);
-    assert_eq!((outbox.pending(), outbox.export(Pace::hurried()).expect("exports")), (2, 2));
+    let outbox = in_memory(dir.path(), &memory);
+    assert_eq!((outbox.pending(), outbox.export(Pace::unthrottled()).expect("exports")), (2, 2));
     let calls: Vec<String> = all(dir.path()).iter().map(|row| row["call_id"].clone()).collect();
     assert_eq!((calls, outbox.pending()), (vec!["7.1.0".to_owned(), "7.1.2".to_owned()], 0));
 }

@@ -193,7 +193,7 @@ async fn month_with_every_rating_feature_agrees_with_the_reference_model() {
     }
     for site in &mut switch.sites {
         site.post().await;
-        site.outbox.export_all(Pace::hurried()).expect("exported");
+        site.outbox.export_all(Pace::unthrottled()).expect("exported");
         for cdr in all(site.dir.path()) {
             let (wanted, call) = expected.remove(&*cdr["ingress_call_id"]).expect("each call has one CDR");
             assert_eq!(charges(&cdr), wanted, "{call:?}\n{cdr:?}");

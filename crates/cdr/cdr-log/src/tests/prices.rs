@@ -38,7 +38,7 @@ fn a_row_has_what_both_sides_charge_also_if_its_process_dies() {
     let outbox = Outbox::open(options(dir.path())).expect("opens again");
     assert_eq!(close_orphans(&outbox), 1);
     outbox.put_closed(&row(3, 1)).expect("kept");
-    outbox.export(Pace::hurried()).expect("exports");
+    outbox.export(Pace::unthrottled()).expect("exports");
     let columns = [
         "billed_seconds",
         "sell_rate",
@@ -91,7 +91,7 @@ fn a_call_whose_record_comes_back_has_its_prices() {
     outbox.put_open(&Row { duration_ms: 0, ..priced(1) }).expect("kept");
     outbox.abandon(priced(1).call);
     let closed = outbox.state().resolve(priced(1).call, true).expect("closed");
-    assert_eq!((closed, outbox.export(Pace::hurried()).expect("exports")), (1, 1));
+    assert_eq!((closed, outbox.export(Pace::unthrottled()).expect("exports")), (1, 1));
     assert_eq!(all(dir.path())[0]["sell_rate"], "0.0600");
 }
 
@@ -136,7 +136,7 @@ fn a_stored_row_keeps_its_destination_and_the_terms_of_its_tariffs() {
     let dir = tempfile::tempdir().expect("a folder");
     let outbox = Outbox::open(options(dir.path())).expect("opens");
     outbox.put_closed(&row).expect("kept");
-    outbox.export(Pace::hurried()).expect("exports");
+    outbox.export(Pace::unthrottled()).expect("exports");
     let written = all(dir.path()).remove(0);
     for (column, value) in [
         ("sell_amount", "0.500000"),

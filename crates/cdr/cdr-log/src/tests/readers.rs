@@ -23,8 +23,8 @@ fn pass(outbox: &Outbox, next: u64) {
     outbox.state().pass(OTHER, next, Batch::default()).expect("kept");
 }
 
-fn in_memory(dir: &Path, shelf: &MemoryFolder) -> Outbox {
-    Outbox::open(Options { shelf: Some(shelf.clone()), ..options(dir) }).expect("opens")
+fn in_memory(dir: &Path, memory: &MemoryFolder) -> Outbox {
+    Outbox::open(Options { memory: Some(memory.clone()), ..options(dir) }).expect("opens")
 }
 
 /// A hundred calls, their file, and whatever can go.
@@ -32,27 +32,27 @@ fn round(outbox: &Outbox, round: u64) {
     for call in round * 100..(round + 1) * 100 {
         outbox.put_closed(&row(call, 1)).expect("kept");
     }
-    assert_eq!(outbox.export(Pace::hurried()).expect("exports"), 100);
-    outbox.settle(&mut Pace::hurried());
+    assert_eq!(outbox.export(Pace::unthrottled()).expect("exports"), 100);
+    outbox.settle(&mut Pace::unthrottled());
 }
 
 #[test]
 fn a_reader_that_is_down_finds_all_that_came_meanwhile_and_holds_up_no_other() {
-    let (dir, shelf) = (tempfile::tempdir().expect("a folder"), MemoryFolder::default());
-    let outbox = in_memory(dir.path(), &shelf);
+    let (dir, memory) = (tempfile::tempdir().expect("a folder"), MemoryFolder::default());
+    let outbox = in_memory(dir.path(), &memory);
     pass(&outbox, 0);
     (0..6).for_each(|number| round(&outbox, number));
     assert_eq!((outbox.pending(), all(dir.path()).len()), (0, 600));
-    assert!(shelf.lengths().len() > 3, "its rows are kept");
+    assert!(memory.lengths().len() > 3, "its rows are kept");
     drop(outbox);
-    let outbox = in_memory(dir.path(), &shelf);
+    let outbox = in_memory(dir.path(), &memory);
     let mut reader = Reader::at(outbox.state().log.cursor(OTHER));
     let mut calls = read(&outbox, &mut reader, 250);
     pass(&outbox, reader.next());
     // It dies, and had read more than it had stored.
     read(&outbox, &mut reader, 70);
     drop(outbox);
-    let outbox = in_memory(dir.path(), &shelf);
+    let outbox = in_memory(dir.path(), &memory);
     let mut reader = Reader::at(outbox.state().log.cursor(OTHER));
     loop {
         let more = read(&outbox, &mut reader, 99);
@@ -63,17 +63,17 @@ fn a_reader_that_is_down_finds_all_that_came_meanwhile_and_holds_up_no_other() {
         pass(&outbox, reader.next());
     }
     assert_eq!(calls, (0..600).collect::<Vec<_>>());
-    outbox.settle(&mut Pace::hurried());
-    assert_eq!(shelf.lengths().len(), 1, "nobody needs the others any more");
+    outbox.settle(&mut Pace::unthrottled());
+    assert_eq!(memory.lengths().len(), 1, "nobody needs the others any more");
 }
 
 #[test]
 fn a_reader_that_stays_away_costs_a_limited_room() {
-    let (dir, shelf) = (tempfile::tempdir().expect("a folder"), MemoryFolder::default());
-    let outbox = in_memory(dir.path(), &shelf);
+    let (dir, memory) = (tempfile::tempdir().expect("a folder"), MemoryFolder::default());
+    let outbox = in_memory(dir.path(), &memory);
     pass(&outbox, 0);
     (0..60).for_each(|number| round(&outbox, number));
-    let bytes: usize = shelf.lengths().values().sum();
+    let bytes: usize = memory.lengths().values().sum();
     assert!((1 << 19..1 << 21).contains(&bytes), "{bytes}");
     let calls = read(&outbox, &mut Reader::at(0), usize::MAX);
     let first = calls[0];
@@ -83,8 +83,8 @@ fn a_reader_that_stays_away_costs_a_limited_room() {
 /// Open rows live on in each new segment, and what is gone does not come back out of an old one.
 #[test]
 fn segments_go_while_calls_stay_up() {
-    let (dir, shelf) = (tempfile::tempdir().expect("a folder"), MemoryFolder::default());
-    let outbox = in_memory(dir.path(), &shelf);
+    let (dir, memory) = (tempfile::tempdir().expect("a folder"), MemoryFolder::default());
+    let outbox = in_memory(dir.path(), &memory);
     for call in 10_000..10_050 {
         outbox.put_open(&row(call, 1)).expect("kept");
     }
@@ -96,15 +96,15 @@ fn segments_go_while_calls_stay_up() {
         for call in number * 100..(number + 1) * 100 {
             outbox.put_closed(&row(call, 1)).expect("kept");
         }
-        outbox.export(Pace::hurried()).expect("exports");
-        outbox.settle(&mut Pace::hurried());
+        outbox.export(Pace::unthrottled()).expect("exports");
+        outbox.settle(&mut Pace::unthrottled());
     });
-    assert!(shelf.lengths().len() <= 2, "{:?}", shelf.lengths());
-    shelf.lose_unsynced();
+    assert!(memory.lengths().len() <= 2, "{:?}", memory.lengths());
+    memory.lose_unsynced();
     drop(outbox);
-    let outbox = in_memory(dir.path(), &shelf);
+    let outbox = in_memory(dir.path(), &memory);
     assert_eq!(close_orphans(&outbox), 25);
-    outbox.export(Pace::hurried()).expect("exports");
+    outbox.export(Pace::unthrottled()).expect("exports");
     let rows = all(dir.path());
     let died = rows.iter().filter(|row| row["reason"] == "process_died").count();
     assert_eq!((rows.len(), died), (2_050, 25));
@@ -141,7 +141,7 @@ fn a_log_that_is_damaged_in_its_middle_is_read_around_that() {
     bytes[middle] ^= 0x10;
     std::fs::write(&path, &bytes).expect("written");
     let outbox = Outbox::open(options(dir.path())).expect("opens");
-    outbox.export(Pace::hurried()).expect("exports");
+    outbox.export(Pace::unthrottled()).expect("exports");
     let rows = all(dir.path()).len();
     assert!((13..18).contains(&rows), "{rows}");
     assert_eq!(std::fs::read(path.with_extension("damaged")).expect("kept"), bytes);
@@ -156,9 +156,9 @@ fn no_call_comes_back_out_of_a_log_that_is_damaged() {
     pass(&outbox, 0);
     (0..10).for_each(|call| outbox.put_open(&row(call, 1)).expect("kept"));
     (0..10).for_each(|call| outbox.put_closed(&row(call, 1)).expect("kept"));
-    assert_eq!(outbox.export(Pace::hurried()).expect("exports"), 10);
+    assert_eq!(outbox.export(Pace::unthrottled()).expect("exports"), 10);
     drop(outbox);
-    Outbox::open(options(dir.path())).expect("opens").settle(&mut Pace::hurried());
+    Outbox::open(options(dir.path())).expect("opens").settle(&mut Pace::unthrottled());
     let path = dir.path().join("outbox/log/000000000001.log");
     let mut bytes = std::fs::read(&path).expect("the other reader needs it");
     let place = bytes.len() * 6 / 10;

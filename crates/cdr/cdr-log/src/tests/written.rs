@@ -14,7 +14,7 @@ fn a_crash_after_naming_the_file_writes_no_row_twice() {
     drop(outbox);
     let outbox = Outbox::open(options(dir.path())).expect("opens again");
     assert_eq!(outbox.pending(), 1);
-    assert_eq!(outbox.export(Pace::hurried()).expect("exports"), 1);
+    assert_eq!(outbox.export(Pace::unthrottled()).expect("exports"), 1);
     assert_eq!((files(dir.path()).len(), all(dir.path()).len()), (2, 6));
 }
 
@@ -26,7 +26,7 @@ fn a_file_that_has_its_name_is_not_written_again() {
     (0..5).for_each(|call| outbox.put_closed(&row(call, 1)).expect("kept"));
     outbox.stop_after_naming().expect("writes");
     outbox.put_closed(&row(5, 1)).expect("kept");
-    assert_eq!((outbox.export(Pace::hurried()).expect("exports"), all(dir.path()).len()), (1, 6));
+    assert_eq!((outbox.export(Pace::unthrottled()).expect("exports"), all(dir.path()).len()), (1, 6));
 }
 
 #[test]
@@ -41,7 +41,7 @@ fn a_crash_before_naming_the_file_loses_no_row() {
     drop(outbox);
     let outbox = Outbox::open(options(dir.path())).expect("opens again");
     assert_eq!(files(dir.path()).len(), 0, "the half written file is gone");
-    assert_eq!((outbox.pending(), outbox.export(Pace::hurried()).expect("exports")), (1, 1));
+    assert_eq!((outbox.pending(), outbox.export(Pace::unthrottled()).expect("exports")), (1, 1));
     assert_eq!(all(dir.path()).len(), 1);
 }
 
@@ -51,7 +51,7 @@ fn no_two_files_are_named_alike_even_within_one_second() {
     for call in 0..4 {
         let outbox = Outbox::open(options(dir.path())).expect("opens");
         outbox.put_closed(&row(call, 1)).expect("kept");
-        assert_eq!(outbox.export(Pace::hurried()).expect("exports"), 1);
+        assert_eq!(outbox.export(Pace::unthrottled()).expect("exports"), 1);
     }
     assert_eq!((files(dir.path()).len(), all(dir.path()).len()), (4, 4));
 }
@@ -63,8 +63,8 @@ fn one_row_that_cannot_be_read_holds_up_no_other() {
     outbox.put_closed(&row(1, 1)).expect("kept");
     outbox.damage_next().expect("writes");
     outbox.put_closed(&row(2, 1)).expect("kept");
-    assert_eq!((outbox.export(Pace::hurried()).expect("exports"), outbox.pending()), (2, 0));
-    assert_eq!(outbox.export(Pace::hurried()).expect("exports"), 0);
+    assert_eq!((outbox.export(Pace::unthrottled()).expect("exports"), outbox.pending()), (2, 0));
+    assert_eq!(outbox.export(Pace::unthrottled()).expect("exports"), 0);
     assert_eq!(all(dir.path()).len(), 2);
 }
 
@@ -78,7 +78,7 @@ fn more_rows_than_one_file_holds_become_several() {
     }
     let outbox = Outbox::open(options(dir.path())).expect("opens again");
     assert_eq!(outbox.pending(), rows, "what waits is known after a restart");
-    assert_eq!((outbox.export(Pace::hurried()).expect("exports"), outbox.pending()), (rows, 0));
+    assert_eq!((outbox.export(Pace::unthrottled()).expect("exports"), outbox.pending()), (rows, 0));
     assert_eq!(files(dir.path()).len(), 2);
     assert_eq!(all(dir.path()).len() as u64, rows);
     // Each process has begun one.
@@ -93,6 +93,6 @@ fn more_rows_than_one_file_holds_become_several() {
         ["000000000002.log", "000000000003.log"],
         "a long export lets go of what was written before its last file"
     );
-    outbox.settle(&mut Pace::hurried());
+    outbox.settle(&mut Pace::unthrottled());
     assert_eq!(segments(), ["000000000003.log"]);
 }

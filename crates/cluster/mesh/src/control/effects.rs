@@ -1,7 +1,7 @@
 //! Executes the state machines' effects and publishes their state.
 
 use super::{Control, Done, PUBLISH};
-use crate::connections::Me;
+use crate::connections::LocalIdentity;
 use crate::core::Phase;
 use crate::entry;
 use crate::handover::{self, Handover};
@@ -107,7 +107,7 @@ impl Control {
             lease::Effect::Begun(incarnation) => {
                 tracing::info!(node = self.me, incarnation, "cluster: this node is an active member");
                 let me = self.core.connections.me();
-                self.core.connections.become_node(Me { incarnation, ..me });
+                self.core.connections.become_node(LocalIdentity { incarnation, ..me });
                 self.core.phase.send_replace(Phase::In);
             }
             lease::Effect::Held(held) => {
@@ -171,9 +171,9 @@ impl Control {
                     changed(&tables, ClusterChange::Fence { node, incarnation }).await
                 }
                 Duty::Place(moves) => changed(&tables, ClusterChange::Place(moves)).await,
-                Duty::AddLearner { node, address } => told(tables.add_learner(node, address).await),
-                Duty::DropLearner(node) => told(tables.remove_learner(node).await),
-                Duty::SetVoters(voters) => told(tables.set_voters(voters).await),
+                Duty::AddLearner { node, address } => succeeded(tables.add_learner(node, address).await),
+                Duty::DropLearner(node) => succeeded(tables.remove_learner(node).await),
+                Duty::SetVoters(voters) => succeeded(tables.set_voters(voters).await),
                 Duty::TransferLead(node) => {
                     tracing::info!(
                         node,
@@ -196,8 +196,8 @@ impl Control {
         if self.changed || now >= self.publish_at {
             self.publish_at = now + PUBLISH;
             metrics::gauge!("tandem_lease_remaining_seconds").set(remaining.as_secs_f64());
-            let is_astray = self.astray || !self.core.tables.is_whole();
-            metrics::gauge!("tandem_tables_astray").set(if is_astray { 1.0 } else { 0.0 });
+            let is_diverged = self.diverged || !self.core.tables.is_whole();
+            metrics::gauge!("tandem_tables_astray").set(if is_diverged { 1.0 } else { 0.0 });
             self.publish_peers(now);
             self.liveness.set_voters(self.core.tables.voters());
         }
@@ -214,10 +214,10 @@ async fn changed(tables: &raft_store::Handle, change: ClusterChange) -> bool {
             tracing::debug!(%stale, "cluster: skipped a change by the Raft leader, because the cluster state has changed since it was planned");
             false
         }
-        Err(error) => told(Err(error)),
+        Err(error) => succeeded(Err(error)),
     }
 }
 
-fn told(done: Result<(), raft_store::Error>) -> bool {
+fn succeeded(done: Result<(), raft_store::Error>) -> bool {
     done.inspect_err(|error| tracing::warn!(%error, "cluster: the Raft leader failed to change the cluster's members, shards or voters")).is_ok()
 }

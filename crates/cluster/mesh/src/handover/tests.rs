@@ -123,7 +123,7 @@ fn who_waits_itself_releases_only_when_its_own_wait_is_over() {
 
 /// 1 → 2, then 2 is fenced and 3 takes over: 1 may still be acting, though the last owner cannot.
 #[test]
-fn the_fence_of_the_last_owner_says_nothing_of_the_one_before() {
+fn fencing_the_last_owner_implies_nothing_about_the_previous_one() {
     let mut cluster = founded(&["a", "b", "c"]);
     let mut third = Handover::new(3, Waits::default());
     see(&mut third, 0, &cluster);

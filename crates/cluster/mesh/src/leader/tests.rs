@@ -28,8 +28,8 @@ fn pass(duties: &mut Duties, from: u64, to: u64) -> Vec<Effect> {
     let mut seen = Vec::new();
     for ms in (from..=to).step_by(50) {
         let cluster = Arc::clone(&duties.cluster);
-        let lives = |node: NodeId| duties.own_opinion(node).is_some_and(|opinion| opinion.state != State::Dead);
-        let living: Vec<_> = cluster.members().values().filter(|member| lives(member.id)).collect();
+        let incarnations = |node: NodeId| duties.own_opinion(node).is_some_and(|opinion| opinion.state != State::Dead);
+        let living: Vec<_> = cluster.members().values().filter(|member| incarnations(member.id)).collect();
         for member in living.into_iter().filter(|_| ms % 200 == 0) {
             duties.renew(at(ms), member.id, member.incarnation);
         }
@@ -185,7 +185,7 @@ fn the_lead_goes_to_a_voter_that_reaches_who_does_not_reach_this_leader() {
 }
 
 #[test]
-fn a_node_that_has_just_started_is_not_fenced_for_its_former_life() {
+fn a_node_that_has_just_started_is_not_fenced_for_its_former_incarnation() {
     let mut cluster = balanced(&["a", "b", "c"]);
     let mut duties = leader(&cluster);
     pass(&mut duties, 0, 1150);
@@ -198,7 +198,7 @@ fn a_node_that_has_just_started_is_not_fenced_for_its_former_life() {
 }
 
 #[test]
-fn steps_without_need_are_paced_and_wait_while_somebody_is_silent() {
+fn optional_steps_are_paced_and_wait_while_a_node_is_silent() {
     let mut cluster = founded(&["a", "b", "c"]);
     let mut duties = leader(&cluster);
     let first = effects(&mut duties);

@@ -9,7 +9,7 @@ use std::time::Duration;
 /// The delay before a failed attempt to rejoin the cluster is retried.
 const START_AGAIN: Duration = Duration::from_millis(300);
 /// The timeout after which an attempt to rejoin the cluster is retried if it has no result.
-const START_PATIENCE: Duration = Duration::from_secs(5);
+const START_TIMEOUT: Duration = Duration::from_secs(5);
 /// The most lease grants that can wait for this node to catch up. A grant takes effect only once this node has applied
 /// the version of the cluster state that the leader had. This many covers all renewals within one lease period.
 const WAITING: usize = 8;
@@ -69,7 +69,7 @@ pub enum Effect {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Life {
+enum Incarnation {
     /// The node has not rejoined the cluster yet. `due` is when to propose that, or to retry.
     Starting { due: Instant },
     /// The node is an active member in this incarnation (membership period). `shown` is whether its view of the cluster
@@ -83,7 +83,7 @@ enum Life {
 #[derive(Debug)]
 pub struct Holder {
     me: NodeId,
-    life: Life,
+    incarnation: Incarnation,
     /// The number of proposals to rejoin the cluster that have no result yet.
     asked: u32,
     leader: Option<NodeId>,
@@ -94,7 +94,7 @@ pub struct Holder {
     /// The lease grants for cluster versions that this node's view has not reached yet, as (version, expiry).
     waiting: VecDeque<(u64, Instant)>,
     renew_at: Instant,
-    told: bool,
+    reported: bool,
     effects: VecDeque<Effect>,
 }
 
@@ -103,13 +103,13 @@ impl Holder {
     /// (membership period); any other must first rejoin to get one.
     #[must_use]
     pub fn new(me: NodeId, incarnation: Option<u64>, now: Instant) -> Self {
-        let life = match incarnation {
-            Some(incarnation) => Life::Running { incarnation, shown: false },
-            None => Life::Starting { due: now },
+        let instance = match incarnation {
+            Some(incarnation) => Incarnation::Running { incarnation, shown: false },
+            None => Incarnation::Starting { due: now },
         };
         Self {
             me,
-            life,
+            incarnation: instance,
             asked: 0,
             leader: None,
             version: 0,
@@ -117,7 +117,7 @@ impl Holder {
             until: Instant::ORIGIN,
             waiting: VecDeque::new(),
             renew_at: now,
-            told: false,
+            reported: false,
             effects: VecDeque::new(),
         }
     }
@@ -125,7 +125,7 @@ impl Holder {
     /// Whether this node holds its lease, and so may serve the shards that it owns.
     #[must_use]
     pub fn holds(&self, now: Instant) -> bool {
-        matches!(self.life, Life::Running { .. }) && now < self.until
+        matches!(self.incarnation, Incarnation::Running { .. }) && now < self.until
     }
 
     /// The time until the lease expires, unless it is renewed.
@@ -137,9 +137,9 @@ impl Holder {
     /// This node's incarnation, which identifies its current period of membership; 0 while it has none.
     #[must_use]
     pub const fn incarnation(&self) -> u64 {
-        match self.life {
-            Life::Running { incarnation, .. } => incarnation,
-            Life::Starting { .. } | Life::Expelled => 0,
+        match self.incarnation {
+            Incarnation::Running { incarnation, .. } => incarnation,
+            Incarnation::Starting { .. } | Incarnation::Expelled => 0,
         }
     }
 
@@ -157,15 +157,15 @@ impl Holder {
             Input::Started(incarnation) => {
                 self.asked = self.asked.saturating_sub(1);
                 // The result of an older start may arrive last, when its incarnation is already over.
-                if matches!(self.life, Life::Starting { .. }) && incarnation >= self.known {
-                    self.life = Life::Running { incarnation, shown: false };
+                if matches!(self.incarnation, Incarnation::Starting { .. }) && incarnation >= self.known {
+                    self.incarnation = Incarnation::Running { incarnation, shown: false };
                     self.renew_at = now;
                     self.effects.push_back(Effect::Begun(incarnation));
                 }
             }
             Input::StartFailed => {
                 self.asked = self.asked.saturating_sub(1);
-                if let Life::Starting { due } = &mut self.life
+                if let Incarnation::Starting { due } = &mut self.incarnation
                     && self.asked == 0
                 {
                     *due = now + START_AGAIN;
@@ -174,8 +174,8 @@ impl Holder {
             Input::Refused => self.expel(),
             Input::Waived => self.drop_lease(),
             Input::Disowned => {
-                if matches!(self.life, Life::Running { shown: true, .. }) && !self.holds(now) {
-                    self.life = Life::Starting { due: now };
+                if matches!(self.incarnation, Incarnation::Running { shown: true, .. }) && !self.holds(now) {
+                    self.incarnation = Incarnation::Starting { due: now };
                     self.drop_lease();
                 }
             }
@@ -185,23 +185,23 @@ impl Holder {
 
     /// Processes expired timers.
     pub fn handle_timeout(&mut self, now: Instant) {
-        match &mut self.life {
-            Life::Starting { due } if now >= *due => {
-                *due = now + START_PATIENCE;
+        match &mut self.incarnation {
+            Incarnation::Starting { due } if now >= *due => {
+                *due = now + START_TIMEOUT;
                 self.asked += 1;
                 self.effects.push_back(Effect::Start);
             }
-            Life::Running { incarnation, .. } => {
+            Incarnation::Running { incarnation, .. } => {
                 if let Some(to) = self.leader.filter(|_| now >= self.renew_at) {
                     self.renew_at = now + RENEW;
                     self.effects.push_back(Effect::Renew { to, stamp: now, incarnation: *incarnation });
                 }
             }
-            Life::Starting { .. } | Life::Expelled => {}
+            Incarnation::Starting { .. } | Incarnation::Expelled => {}
         }
         let holds = self.holds(now);
-        if holds != self.told {
-            self.told = holds;
+        if holds != self.reported {
+            self.reported = holds;
             self.effects.push_back(Effect::Held(holds));
         }
     }
@@ -209,12 +209,12 @@ impl Holder {
     /// When [`Self::handle_timeout`] is due.
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Instant> {
-        let due = match self.life {
-            Life::Starting { due } => Some(due),
-            Life::Running { .. } => self.leader.map(|_| self.renew_at),
-            Life::Expelled => None,
+        let due = match self.incarnation {
+            Incarnation::Starting { due } => Some(due),
+            Incarnation::Running { .. } => self.leader.map(|_| self.renew_at),
+            Incarnation::Expelled => None,
         };
-        due.into_iter().chain(self.told.then_some(self.until)).min()
+        due.into_iter().chain(self.reported.then_some(self.until)).min()
     }
 
     /// Returns the next effect. Drain the effects after each input or timeout.
@@ -225,7 +225,7 @@ impl Holder {
     fn on_cluster(&mut self, now: Instant, cluster: &Cluster) {
         self.version = cluster.version;
         self.known = cluster.member(self.me).map_or(0, |member| member.incarnation);
-        let Life::Running { incarnation, shown } = self.life else { return };
+        let Incarnation::Running { incarnation, shown } = self.incarnation else { return };
         match cluster.member(self.me) {
             // A view from before we joined does not list us. If an earlier view did, we were removed.
             None if shown => self.expel(),
@@ -236,18 +236,20 @@ impl Holder {
                 // The newer incarnation may stem from another start of ours whose result is in flight. Starting again
                 // would supersede it, and so on indefinitely.
                 let is_ours = self.asked > 0 && member.liveness != Liveness::Fenced;
-                self.life = Life::Starting { due: if is_ours { now + START_PATIENCE } else { now } };
+                self.incarnation = Incarnation::Starting { due: if is_ours { now + START_TIMEOUT } else { now } };
                 self.drop_lease();
             }
             Some(_) => {
-                self.life = Life::Running { incarnation, shown: true };
+                self.incarnation = Incarnation::Running { incarnation, shown: true };
                 self.count_grants();
             }
         }
     }
 
     fn on_grant(&mut self, now: Instant, stamp: Instant, incarnation: u64, version: u64) {
-        if !matches!(self.life, Life::Running { incarnation: ours, .. } if ours == incarnation) || stamp > now {
+        if !matches!(self.incarnation, Incarnation::Running { incarnation: ours, .. } if ours == incarnation)
+            || stamp > now
+        {
             return;
         }
         if self.waiting.len() == WAITING {
@@ -270,8 +272,8 @@ impl Holder {
     }
 
     fn expel(&mut self) {
-        if self.life != Life::Expelled {
-            self.life = Life::Expelled;
+        if self.incarnation != Incarnation::Expelled {
+            self.incarnation = Incarnation::Expelled;
             self.drop_lease();
             self.effects.push_back(Effect::Expelled);
         }

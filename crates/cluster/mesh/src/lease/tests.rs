@@ -136,7 +136,7 @@ fn of_two_starts_that_are_answered_late_the_last_one_counts() {
 }
 
 #[test]
-fn nobody_goes_back_to_a_life_whose_start_is_answered_last() {
+fn a_late_start_reply_does_not_restore_an_old_incarnation() {
     let mut cluster = founded(&["a", "b"]);
     let mut holder = Holder::new(2, None, at(0));
     holder.handle_input(at(0), Input::Cluster(&cluster));
@@ -150,16 +150,16 @@ fn nobody_goes_back_to_a_life_whose_start_is_answered_last() {
     effects(&mut late);
     holder.handle_input(at(5100), Input::Started(3));
     assert_eq!((effects(&mut holder), holder.incarnation()), (vec![Effect::Begun(3)], 3));
-    for (holder, life) in [(&mut holder, 3), (&mut late, 0)] {
+    for (holder, incarnation) in [(&mut holder, 3), (&mut late, 0)] {
         holder.handle_input(at(5200), Input::Started(2));
-        assert_eq!((effects(holder), holder.incarnation()), (Vec::new(), life));
+        assert_eq!((effects(holder), holder.incarnation()), (Vec::new(), incarnation));
     }
     late.handle_input(at(5300), Input::Started(3));
     assert_eq!((effects(&mut late), late.incarnation()), (vec![Effect::Begun(3)], 3));
 }
 
 #[test]
-fn who_is_not_known_and_has_no_lease_begins_anew_and_learns_why() {
+fn an_unknown_node_without_a_lease_rejoins_and_learns_why() {
     let cluster = founded(&["a", "b"]);
     let mut holder = joined(&cluster);
     holder.handle_input(at(10), granted(0, cluster.version));

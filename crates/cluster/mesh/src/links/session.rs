@@ -13,7 +13,7 @@ use crate::proto::{
     ControlReply, ControlRequest, HelloRequest, Identity, PROTOCOL, ParcelReply, ParcelRequest, control_reply,
     control_request, parcel_reply, parcel_request,
 };
-use crate::queue::{self, CONTROL, PARCELS};
+use crate::queue::{self, CONTROL, MESSAGES};
 use placement::NodeId;
 use std::sync::Arc;
 use std::time::Duration;
@@ -54,11 +54,11 @@ async fn session(core: &Arc<Core>, link: &Link) -> String {
         Ok(opened) => opened,
         Err(why) => return why,
     };
-    let Opened { session, control, parcels, peer } = opened;
+    let Opened { session, control, messages, peer } = opened;
     link.open(Arc::clone(&session));
     tokio::select! {
         ended = read_control(core, link.node, peer, control) => explain(ended),
-        ended = read_parcels(&session, parcels) => explain(ended),
+        ended = read_messages(&session, messages) => explain(ended),
         () = session.stuck.notified() => "the other node does not read the heartbeats sent to it".to_owned(),
     }
 }
@@ -70,7 +70,7 @@ fn explain(ended: Result<(), Status>) -> String {
 struct Opened {
     session: Arc<Session>,
     control: Streaming<ControlReply>,
-    parcels: Streaming<ParcelReply>,
+    messages: Streaming<ParcelReply>,
     /// The other node's incarnation, which identifies its current period of membership.
     peer: u64,
 }
@@ -85,13 +85,13 @@ async fn open(core: &Arc<Core>, link: &Link) -> Result<Opened, String> {
     let asked = client.control(outgoing);
     let asked = async { asked.await.inspect_err(|status| notice_disowned(core, status)) };
     let control_in = in_time(&connection, asked).await?;
-    let (parcels, outgoing) = queue::queue(PARCELS);
+    let (messages, outgoing) = queue::queue(MESSAGES);
     let opening = parcel_request::Frame::Opening(core.connections.identity());
-    let _fits = parcels.push(ParcelRequest { frame: Some(opening), ..ParcelRequest::default() }, 0);
-    let parcels_in = in_time(&connection, client.parcels(outgoing)).await?;
+    let _fits = messages.push(ParcelRequest { frame: Some(opening), ..ParcelRequest::default() }, 0);
+    let messages_in = in_time(&connection, client.parcels(outgoing)).await?;
     let protocol = peer.protocol.min(PROTOCOL);
-    let session = Arc::new(Session::new(control, parcels, protocol));
-    Ok(Opened { session, control: control_in, parcels: parcels_in, peer: peer.incarnation })
+    let session = Arc::new(Session::new(control, messages, protocol));
+    Ok(Opened { session, control: control_in, messages: messages_in, peer: peer.incarnation })
 }
 
 /// Reports to the control loop that a peer does not recognise this node. A node that was removed while stalled gets no
@@ -145,8 +145,8 @@ async fn read_control(
     Ok(())
 }
 
-async fn read_parcels(session: &Session, mut parcels: Streaming<ParcelReply>) -> Result<(), Status> {
-    while let Some(reply) = parcels.message().await? {
+async fn read_messages(session: &Session, mut messages: Streaming<ParcelReply>) -> Result<(), Status> {
+    while let Some(reply) = messages.message().await? {
         match reply.frame {
             Some(parcel_reply::Frame::Answer(answer)) => session.answered(answer),
             Some(parcel_reply::Frame::Opening(_)) => {}

@@ -152,13 +152,13 @@ impl Peer {
             (self.near, self.beat_at) = (near, now);
         }
         if incarnation > self.incarnation {
-            self.begin_life(now, incarnation);
+            self.begin_incarnation(now, incarnation);
         }
     }
 
     /// Handles a peer that has rejoined with a new incarnation. It was alive a moment ago, so it gets the longer
     /// timeout for a first heartbeat.
-    fn begin_life(&mut self, now: Instant, incarnation: u64) {
+    fn begin_incarnation(&mut self, now: Instant, incarnation: u64) {
         self.incarnation = incarnation;
         if self.state != State::Up {
             (self.state, self.met, self.heard_at, self.inquiry) = (State::Suspect, false, now, None);
@@ -169,7 +169,7 @@ impl Peer {
     pub(super) fn on_beat(&mut self, now: Instant, incarnation: u64, rtt: Option<Duration>) {
         let gap = now.since(self.heard_at);
         if incarnation > self.incarnation {
-            self.begin_life(now, incarnation);
+            self.begin_incarnation(now, incarnation);
         }
         self.rtt = match (self.rtt, rtt) {
             (Some(smoothed), Some(rtt)) => Some((smoothed * 7 + rtt) / 8),
@@ -189,7 +189,7 @@ impl Peer {
 
     /// Restarts the peer's timeouts after this process was stalled, because missing heartbeats during the stall do not
     /// show that the peer failed. `slept` means that the stall was so long that the links must reconnect too.
-    pub(super) fn begin_anew(&mut self, now: Instant, slept: bool) {
+    pub(super) fn rejoin(&mut self, now: Instant, slept: bool) {
         (self.heard_at, self.beat_at, self.inquiry) = (now, now, None);
         self.met &= !slept;
         self.awaited_since = Some(now);
@@ -260,7 +260,7 @@ impl Peer {
     }
 
     /// How long the peer may be silent before it is declared dead.
-    fn patience(&self) -> Duration {
+    fn timeout(&self) -> Duration {
         if self.met { self.pace().dead } else { FIRST_CONTACT }
     }
 
@@ -271,7 +271,7 @@ impl Peer {
         if self.state == State::Up && silent >= self.pace().suspect {
             self.state = State::Suspect;
         }
-        if self.state != State::Suspect || silent < self.patience() {
+        if self.state != State::Suspect || silent < self.timeout() {
             return false;
         }
         if self.near || self.is_agreed(now, silent) {
@@ -296,14 +296,14 @@ impl Peer {
     /// longer silence suffices.
     fn is_agreed(&self, now: Instant, silent: Duration) -> bool {
         let Some(inquiry) = &self.inquiry else { return false };
-        let deaf = inquiry.answers.values().any(|(heard, at)| !*heard && now.since(*at) < FRESH);
-        let alone = inquiry.asked.is_empty() && silent >= self.patience() + ALONE;
-        !self.is_vetoed(now) && (deaf || alone)
+        let unreachable = inquiry.answers.values().any(|(heard, at)| !*heard && now.since(*at) < FRESH);
+        let alone = inquiry.asked.is_empty() && silent >= self.timeout() + ALONE;
+        !self.is_vetoed(now) && (unreachable || alone)
     }
 
     /// The next timer deadline.
     pub(super) fn due(&self, now: Instant) -> Instant {
-        let marks = self.awaited_since.map(|since| [self.pace().suspect, self.patience()].map(|mark| since + mark));
+        let marks = self.awaited_since.map(|since| [self.pace().suspect, self.timeout()].map(|mark| since + mark));
         let ahead = marks.into_iter().flatten().filter(|at| self.state != State::Dead && *at > now);
         // A heartbeat can be overdue when slow heartbeats have just ended, and a deadline in the past would look like a stall.
         let beat_at = self.next_beat().max(now);

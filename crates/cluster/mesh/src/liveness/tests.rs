@@ -208,14 +208,14 @@ fn answers_that_are_old_or_unasked_for_count_for_nothing() {
 }
 
 #[test]
-fn with_nobody_to_ask_it_takes_a_second_more() {
+fn without_a_peer_to_ask_it_takes_a_second_more() {
     let mut liveness = node(&["a", "b"]);
     let seen = pass(&mut liveness, 10, 2500, &[]);
     assert_eq!(seen.last(), Some(&(2000, changed(2, State::Dead))));
 }
 
 #[test]
-fn nobody_is_dead_because_we_slept() {
+fn a_local_pause_declares_no_peer_dead() {
     let mut liveness = node(&["a", "a", "b", "c"]);
     pass(&mut liveness, 10, 200, &[2, 3, 4]);
     // Ten seconds later: whatever waited, the timer comes first.
@@ -231,7 +231,7 @@ fn nobody_is_dead_because_we_slept() {
 }
 
 #[test]
-fn a_clock_that_jumps_back_kills_nobody_and_blinds_nobody() {
+fn a_clock_that_jumps_back_causes_no_false_or_missed_failure() {
     let mut liveness = Liveness::new(1, at(3_600_000));
     liveness.handle_input(at(3_600_000), Input::Cluster(Arc::new(founded(&["a", "a"]))));
     liveness.handle_input(at(3_600_000), heard(2));
@@ -266,11 +266,11 @@ fn a_dead_peer_must_prove_itself_and_longer_each_time() {
         needed.push(beats);
     }
     assert_eq!(needed, [3, 6, 12, 12]);
-    assert_eq!(liveness.totals().false_alarms, 4);
+    assert_eq!(liveness.totals().false_positives, 4);
 }
 
 #[test]
-fn a_new_life_is_believed_at_once_and_a_former_one_never() {
+fn a_new_incarnation_is_believed_at_once_and_a_former_one_never() {
     let mut cluster = founded(&["a", "a"]);
     let mut liveness = node(&["a", "a"]);
     pass(&mut liveness, 10, 600, &[]);
@@ -287,7 +287,7 @@ fn a_new_life_is_believed_at_once_and_a_former_one_never() {
 }
 
 #[test]
-fn who_asks_is_told_whether_we_hear_the_other() {
+fn a_probe_reply_reports_whether_the_peer_is_reachable() {
     let mut liveness = node(&["a", "b", "c"]);
     pass(&mut liveness, 10, 700, &[3]);
     for about in [2, 3, 9] {

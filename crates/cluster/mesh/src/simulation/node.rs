@@ -20,7 +20,7 @@ pub(super) enum Status {
 
 /// An action of a node that the simulation executes.
 #[derive(Debug)]
-pub(super) enum Deed {
+pub(super) enum NodeAction {
     Send(NodeId, Message),
     ProbeSip(NodeId),
     Start,
@@ -114,13 +114,13 @@ impl Node {
         self.handover.handle_timeout(mono);
     }
 
-    pub(super) fn take(&mut self, now: u64, from: NodeId, message: Message) -> Option<Deed> {
+    pub(super) fn take(&mut self, now: u64, from: NodeId, message: Message) -> Option<NodeAction> {
         let mono = self.mono(now);
         match message {
             Message::Beat { incarnation, reaches } => {
                 self.liveness.note_reach(mono, from, &reaches);
                 self.liveness.handle_input(mono, liveness::Input::Heard { from, incarnation, rtt: None });
-                return Some(Deed::Send(from, Message::Echo { incarnation: self.holder.incarnation() }));
+                return Some(NodeAction::Send(from, Message::Echo { incarnation: self.holder.incarnation() }));
             }
             Message::Echo { incarnation } => {
                 self.liveness.handle_input(mono, liveness::Input::Heard { from, incarnation, rtt: None });
@@ -128,7 +128,7 @@ impl Node {
             Message::Ask { about, round } => {
                 self.liveness.handle_input(mono, liveness::Input::Asked { from, about, round });
             }
-            Message::Tell { about, round, heard } => {
+            Message::ProbeReply { about, round, heard } => {
                 self.liveness.handle_input(mono, liveness::Input::Answered { via: from, about, round, heard });
             }
             Message::SipAnswered { about } => {
@@ -168,26 +168,26 @@ impl Node {
     }
 
     /// Grants a lease only if a quorum confirmed the leadership so recently that no other leader can have been elected.
-    fn grant(&mut self, now: u64, to: NodeId, stamp: Instant, incarnation: u64) -> Option<Deed> {
+    fn grant(&mut self, now: u64, to: NodeId, stamp: Instant, incarnation: u64) -> Option<NodeAction> {
         if self.leads.is_none() || now > self.confirmed + 500_000 {
             return None;
         }
         match self.duties.renew(self.mono(now), to, incarnation) {
             // `sent` is filled in by the world, which knows the sender's clock.
             Answer::Granted { version } => {
-                Some(Deed::Send(to, Message::Grant { stamp, incarnation, version, sent: 0 }))
+                Some(NodeAction::Send(to, Message::Grant { stamp, incarnation, version, sent: 0 }))
             }
             Answer::Refused(_) => None,
         }
     }
 
     /// Collects the pending effects of all state machines.
-    pub(super) fn deeds(&mut self, now: u64) -> Vec<Deed> {
-        let mut deeds = Vec::new();
+    pub(super) fn actions(&mut self, now: u64) -> Vec<NodeAction> {
+        let mut actions = Vec::new();
         while let Some(effect) = self.liveness.poll_effect() {
             match effect {
                 liveness::Effect::Beat { to } => {
-                    deeds.push(Deed::Send(
+                    actions.push(NodeAction::Send(
                         to,
                         Message::Beat {
                             incarnation: self.holder.incarnation(),
@@ -196,11 +196,11 @@ impl Node {
                     ));
                 }
                 liveness::Effect::Probe { via, about, round } => {
-                    deeds.push(Deed::Send(via, Message::Ask { about, round }));
+                    actions.push(NodeAction::Send(via, Message::Ask { about, round }));
                 }
-                liveness::Effect::ProbeSip { about } => deeds.push(Deed::ProbeSip(about)),
+                liveness::Effect::ProbeSip { about } => actions.push(NodeAction::ProbeSip(about)),
                 liveness::Effect::Answer { to, about, round, heard } => {
-                    deeds.push(Deed::Send(to, Message::Tell { about, round, heard }));
+                    actions.push(NodeAction::Send(to, Message::ProbeReply { about, round, heard }));
                 }
                 liveness::Effect::Changed { node, state, .. } => {
                     let input = leader::Input::Opinion { observer: self.id, about: node, state };
@@ -211,23 +211,25 @@ impl Node {
         while let Some(effect) = self.holder.poll_effect() {
             match effect {
                 lease::Effect::Renew { to, stamp, incarnation } => {
-                    deeds.push(Deed::Send(to, Message::Renew { stamp, incarnation }));
+                    actions.push(NodeAction::Send(to, Message::Renew { stamp, incarnation }));
                 }
-                lease::Effect::Start => deeds.push(Deed::Start),
+                lease::Effect::Start => actions.push(NodeAction::Start),
                 lease::Effect::Begun(_) | lease::Effect::Held(_) => {}
                 lease::Effect::Expelled => self.expelled = true,
             }
         }
         while let Some(effect) = self.handover.poll_effect() {
             match effect {
-                handover::Effect::Release { to, shards } => deeds.push(Deed::Send(to, Message::Release(shards))),
+                handover::Effect::Release { to, shards } => {
+                    actions.push(NodeAction::Send(to, Message::Release(shards)))
+                }
                 handover::Effect::Changed => {}
             }
         }
         while let Some(leader::Effect { ticket, duty }) = self.duties.poll_effect() {
-            deeds.push(Deed::Duty(ticket, duty));
+            actions.push(NodeAction::Duty(ticket, duty));
         }
-        deeds
+        actions
     }
 
     /// The next timer deadline, in global time.

@@ -116,7 +116,7 @@ fn a_node_that_stood_still_for_ten_seconds_comes_back_fenced_and_rejoins() {
 }
 
 #[test]
-fn a_cut_between_two_sites_with_a_third_seeing_both_fences_nobody() {
+fn a_cut_between_two_sites_with_a_third_seeing_both_fences_no_node() {
     for seed in 0..6 {
         for (one, other) in [("a", "b"), ("a", "c"), ("b", "c")] {
             let mut world = calm(seed, &["a", "a", "b", "b", "c"]);
@@ -131,7 +131,7 @@ fn a_cut_between_two_sites_with_a_third_seeing_both_fences_nobody() {
 }
 
 #[test]
-fn a_cut_between_the_leader_and_a_non_voter_s_site_fences_nobody() {
+fn a_cut_between_the_leader_and_a_non_voter_s_site_fences_no_node() {
     for seed in 0..3 {
         let mut world = calm(seed, &LARGE);
         let own = world.nodes[&world.oracle.leader.expect("a leader")].site;
@@ -179,7 +179,7 @@ fn a_draining_node_is_emptied_and_its_shards_are_handed_over_at_once() {
 }
 
 #[test]
-fn a_restarted_node_takes_up_its_shards_in_a_new_life() {
+fn a_restarted_node_takes_up_its_shards_in_a_new_incarnation() {
     for seed in 0..6 {
         let mut world = calm(seed, &["a", "b", "c"]);
         world.kill(2);
@@ -195,10 +195,10 @@ fn a_restarted_node_takes_up_its_shards_in_a_new_life() {
 /// Something goes wrong.
 fn fault(world: &mut World) {
     let ids = world.ids();
-    let (one, other) = (*world.chance.pick(&ids), *world.chance.pick(&ids));
+    let (one, other) = (*world.rng.pick(&ids), *world.rng.pick(&ids));
     let (from, to) = (world.nodes[&one].site, world.nodes[&other].site);
     let status = world.nodes[&one].status;
-    match (world.chance.between(0, 12), status) {
+    match (world.rng.between(0, 12), status) {
         (0 | 1, Status::Running) => world.kill(one),
         (0..=3, Status::Dead) => world.restart(one),
         (2..=4, Status::Running) => world.pause(one),
@@ -213,10 +213,10 @@ fn fault(world: &mut World) {
         }
         (8, _) => drop(world.cut.insert((one, other)).then_some(())),
         (9, _) => world.cut.clear(),
-        (10, _) => world.loss_percent = world.chance.between(0, 30),
+        (10, _) => world.loss_percent = world.rng.between(0, 30),
         (11, _) => world.edges = !world.edges,
         _ => {
-            let draining = world.chance.percent(40);
+            let draining = world.rng.percent(40);
             world.change(ClusterChange::Drain { node: one, draining });
         }
     }
@@ -239,7 +239,7 @@ fn chaos(seed: u64, sites: &[&'static str]) {
     let mut world = World::new(seed, sites, balanced);
     world.run(3000);
     for _ in 0..14 {
-        let pause = world.chance.between(50, 2500);
+        let pause = world.rng.between(50, 2500);
         world.run(pause);
         fault(&mut world);
     }

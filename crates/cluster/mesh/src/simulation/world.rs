@@ -1,8 +1,8 @@
 //! The simulated environment: time, the network, the log, fault injection and invariant checks.
 
-use super::node::{Deed, Node, Status};
+use super::node::{Node, NodeAction, Status};
 use super::oracle::{Client, Oracle, Proposal};
-use super::{Chance, Message};
+use super::{Message, SeededRng};
 use crate::leader::{self, Duty};
 use crate::testing::{balanced, founded, member};
 use placement::{ClusterChange, Member, NodeId, Outcome, SHARDS};
@@ -22,7 +22,7 @@ enum Event {
 #[derive(Debug)]
 pub(super) struct World {
     pub(super) now: u64,
-    pub(super) chance: Chance,
+    pub(super) rng: SeededRng,
     events: BTreeMap<(u64, u64), Event>,
     sequence: u64,
     pub(super) nodes: BTreeMap<NodeId, Node>,
@@ -39,11 +39,11 @@ pub(super) struct World {
 impl World {
     /// Creates a cluster of nodes 1, 2, … in these sites, optionally with balanced shards.
     pub(super) fn new(seed: u64, sites: &[&'static str], spread: bool) -> Self {
-        let mut chance = Chance(seed);
+        let mut rng = SeededRng(seed);
         let cluster = if spread { balanced(sites) } else { founded(sites) };
         let nodes: BTreeMap<NodeId, Node> = (1..)
             .zip(sites)
-            .map(|(id, site)| (id, Node::new(id, site, chance.between(0, 1_000_000_000_000), 0, Some(1))))
+            .map(|(id, site)| (id, Node::new(id, site, rng.between(0, 1_000_000_000_000), 0, Some(1))))
             .collect();
         let oracle = Oracle {
             states: vec![Arc::new(cluster)],
@@ -56,7 +56,7 @@ impl World {
         };
         let mut world = Self {
             now: 0,
-            chance,
+            rng,
             events: BTreeMap::new(),
             sequence: 0,
             nodes,
@@ -112,8 +112,8 @@ impl World {
     pub(super) fn resume(&mut self, id: NodeId) {
         self.node(id).status = Status::Running;
         let mut backlog = std::mem::take(&mut self.node(id).backlog);
-        let wake_first = self.chance.percent(50);
-        let lost = self.chance.percent(50);
+        let wake_first = self.rng.percent(50);
+        let lost = self.rng.percent(50);
         if wake_first {
             self.with(id, |node, now, _| node.wake(now));
         }
@@ -133,7 +133,7 @@ impl World {
     }
 
     pub(super) fn restart(&mut self, id: NodeId) {
-        let (now, offset) = (self.now, self.chance.between(0, 1_000_000_000_000));
+        let (now, offset) = (self.now, self.rng.between(0, 1_000_000_000_000));
         let node = self.node(id).reborn(now, offset);
         let applied = node.applied;
         self.nodes.insert(id, node);
@@ -208,12 +208,12 @@ impl World {
                 }
             });
         }
-        let deed = {
+        let action = {
             let now = self.now;
             self.node(to).take(now, from, message)
         };
-        if let Some(deed) = deed {
-            self.perform(to, deed);
+        if let Some(action) = action {
+            self.perform(to, action);
         }
         self.with(to, |_, _, _| {});
     }
@@ -223,8 +223,8 @@ impl World {
         let now = self.now;
         let node = self.nodes.get_mut(&id).expect("a node of this world");
         happening(node, now, &self.oracle);
-        for deed in self.node(id).deeds(now) {
-            self.perform(id, deed);
+        for action in self.node(id).actions(now) {
+            self.perform(id, action);
         }
         let next = self.nodes[&id].next_wake().map_or(u64::MAX, |at| at.max(now + 1));
         if next != self.nodes[&id].wake_at && next != u64::MAX {
@@ -234,16 +234,16 @@ impl World {
         self.look(id);
     }
 
-    fn perform(&mut self, by: NodeId, deed: Deed) {
-        match deed {
-            Deed::Send(to, message) => self.send(by, to, message),
-            Deed::ProbeSip(about) => {
+    fn perform(&mut self, by: NodeId, action: NodeAction) {
+        match action {
+            NodeAction::Send(to, message) => self.send(by, to, message),
+            NodeAction::ProbeSip(about) => {
                 if self.edges && self.nodes.get(&about).is_some_and(|node| node.status == Status::Running) {
-                    let delay = self.chance.between(20_000, 90_000);
+                    let delay = self.rng.between(20_000, 90_000);
                     self.post(by, about, Message::SipAnswered { about }, delay);
                 }
             }
-            Deed::Start => {
+            NodeAction::Start => {
                 let node = &self.nodes[&by];
                 let incarnation = node.view.member(by).map_or(0, |member| member.incarnation);
                 let member = Member { incarnation, ..member(by, node.site) };
@@ -253,7 +253,7 @@ impl World {
                     Some(_) | None => self.answer(client, None),
                 }
             }
-            Deed::Duty(ticket, duty) => self.on_duty(by, ticket, duty),
+            NodeAction::Duty(ticket, duty) => self.on_duty(by, ticket, duty),
         }
     }
 
@@ -300,15 +300,15 @@ impl World {
         if let Message::Grant { stamp, sent, .. } = &mut message {
             *sent = self.nodes[&to].true_time(*stamp);
         }
-        let lost = self.chance.percent(self.loss_percent) || self.cut.contains(&(from, to));
+        let lost = self.rng.percent(self.loss_percent) || self.cut.contains(&(from, to));
         if lost && from != to || !self.nodes.contains_key(&to) {
             return;
         }
         let near = self.nodes[&from].site == self.nodes[&to].site;
         let delay = match near {
             _ if from == to => 1,
-            true => self.chance.between(200, 3_000),
-            false => self.chance.between(5_000, 60_000),
+            true => self.rng.between(200, 3_000),
+            false => self.rng.between(5_000, 60_000),
         };
         self.post(to, from, message, delay);
     }
@@ -329,7 +329,7 @@ impl World {
         self.sequence += 1;
         let number = self.sequence;
         self.oracle.open.push((number, Proposal { client, change, stuck: false }));
-        let delay = self.chance.between(1_000, 90_000);
+        let delay = self.rng.between(1_000, 90_000);
         self.after(delay, Event::Decide(number));
     }
 
@@ -361,19 +361,18 @@ impl World {
             Outcome::Stale(_) => None,
         };
         for id in self.ids() {
-            let delay =
-                if leader == Some(id) { self.chance.between(1, 20_000) } else { self.chance.between(1_000, 90_000) };
+            let delay = if leader == Some(id) { self.rng.between(1, 20_000) } else { self.rng.between(1_000, 90_000) };
             if leader.is_some_and(|leader| self.reach(leader, id)) {
                 self.post(id, id, Message::Applied(index), delay);
             }
         }
         // Occasionally the result is lost.
-        let told = made.filter(|_| self.chance.percent(95));
-        self.answer(proposal.client, told);
+        let reported = made.filter(|_| self.rng.percent(95));
+        self.answer(proposal.client, reported);
     }
 
     fn answer(&mut self, client: Client, made: Option<u64>) {
-        let delay = self.chance.between(1_000, 60_000);
+        let delay = self.rng.between(1_000, 60_000);
         let (to, process, message) = match client {
             Client::Starting(node, process) => (node, process, Message::Started(made)),
             Client::Duty(node, process, ticket) => (node, process, Message::Done { ticket, made: made.is_some() }),
@@ -388,15 +387,15 @@ impl World {
         let newest = self.oracle.states.len() - 1;
         for id in self.ids().into_iter().filter(|id| self.nodes[id].status == Status::Running).collect::<Vec<_>>() {
             let stale = self.nodes[&id].leads.is_some() && self.now > self.nodes[&id].confirmed + 500_000;
-            if stale || self.nodes[&id].leads.is_some_and(|term| term != self.oracle.term && self.chance.percent(20)) {
+            if stale || self.nodes[&id].leads.is_some_and(|term| term != self.oracle.term && self.rng.percent(20)) {
                 self.deliver(id, id, Message::Leads(None));
             }
             let Some(leader) = self.oracle.leader.filter(|leader| self.reach(id, *leader)) else { continue };
             self.deliver(id, leader, Message::Leader(leader, self.oracle.voters.clone()));
-            if self.nodes[&id].applied < newest && self.quorate(leader) && self.chance.percent(20) {
+            if self.nodes[&id].applied < newest && self.quorate(leader) && self.rng.percent(20) {
                 self.deliver(id, id, Message::Applied(newest));
             }
-            if self.chance.percent(10) {
+            if self.rng.percent(10) {
                 let mono = self.nodes[&id].mono(self.now);
                 let opinions = self.nodes[&id].liveness.figures(mono).map(|(node, figures)| (node, figures.opinion));
                 let opinions = Message::Opinions(opinions.collect());
@@ -412,11 +411,11 @@ impl World {
             self.node(leader).confirmed = now;
             // Commit the proposals that were waiting for a quorum.
             let stuck = self.oracle.open.iter().position(|(_, proposal)| proposal.stuck);
-            if let Some(at) = stuck.filter(|_| self.chance.percent(30)) {
+            if let Some(at) = stuck.filter(|_| self.rng.percent(30)) {
                 let (_, proposal) = self.oracle.open.remove(at);
                 self.commit(&proposal, Some(leader));
             }
-            if self.nodes[&leader].leads != Some(term) && self.chance.percent(20) {
+            if self.nodes[&leader].leads != Some(term) && self.rng.percent(20) {
                 self.lead(leader);
             }
             return;
@@ -425,10 +424,10 @@ impl World {
             return;
         }
         let fit: Vec<NodeId> = self.oracle.voters.iter().copied().filter(|id| self.quorate(*id)).collect();
-        if fit.is_empty() || self.chance.percent(80) {
+        if fit.is_empty() || self.rng.percent(80) {
             return;
         }
-        let leader = *self.chance.pick(&fit);
+        let leader = *self.rng.pick(&fit);
         self.elected(leader);
     }
 
@@ -437,7 +436,7 @@ impl World {
         self.oracle.term += 1;
         // Decide the previous leader's pending proposals first; some of them had reached a quorum.
         for (_, proposal) in std::mem::take(&mut self.oracle.open) {
-            if self.chance.percent(50) {
+            if self.rng.percent(50) {
                 self.commit(&proposal, None);
             }
         }

@@ -1,13 +1,13 @@
 //! Parcels between two nodes whose link is cut travel through the third.
 
 use crate::faults::three_voters;
-use crate::lab::{Lab, Node, parcel};
+use crate::lab::{Lab, Node, message};
 use bytes::Bytes;
 use mesh::{Error, Kind};
 use placement::NodeId;
 use std::time::Duration;
 
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 
 fn set_link(lab: &Lab, one: &Node, other: &Node, is_open: bool) {
     lab.wire.set_open(&one.address, &other.address, is_open);
@@ -20,8 +20,8 @@ async fn routes(from: &Node, to: &Node, via: Option<&Node>) {
     from.sees("the route", |node| node.handle.peers().iter().any(is_routed)).await;
 }
 
-fn told(node: &Node) -> Vec<(NodeId, Bytes)> {
-    node.inbox.told.lock().expect("whole").iter().map(|(from, parcel)| (*from, parcel.body.clone())).collect()
+fn received(node: &Node) -> Vec<(NodeId, Bytes)> {
+    node.inbox.received.lock().expect("whole").iter().map(|(from, message)| (*from, message.body.clone())).collect()
 }
 
 #[tokio::test(start_paused = true)]
@@ -40,34 +40,34 @@ async fn each_link_can_be_bypassed_in_both_directions() {
         for (from, to) in [(one, other), (other, one)] {
             routes(from, to, Some(third)).await;
             let id = to.handle.me();
-            from.handle.tell(id, parcel(Kind::Sip, "BYE")).expect("it is sent");
-            assert_eq!(from.handle.ask(id, parcel(Kind::Trunk, "abc"), PATIENCE).await.expect("an answer"), "cba");
-            let refused = from.handle.ask(id, parcel(Kind::Query, ""), PATIENCE).await;
+            from.handle.cast(id, message(Kind::Sip, "BYE")).expect("it is sent");
+            assert_eq!(from.handle.ask(id, message(Kind::Trunk, "abc"), TIMEOUT).await.expect("an answer"), "cba");
+            let refused = from.handle.ask(id, message(Kind::Query, ""), TIMEOUT).await;
             assert!(matches!(refused, Err(Error::Refused(node)) if node == id), "{refused:?}");
-            assert_eq!(told(to), [(from.handle.me(), "BYE".into())], "it names the sender, not the forwarder");
+            assert_eq!(received(to), [(from.handle.me(), "BYE".into())], "it names the sender, not the forwarder");
             assert!(from.leased() && from.handle.incarnation() == 1);
         }
-        assert!(told(third).is_empty());
+        assert!(received(third).is_empty());
         set_link(&lab, one, other, true);
         routes(one, other, None).await;
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_backlog_of_a_stalled_link_is_not_delivered_after_newer_parcels() {
+async fn the_backlog_of_a_stalled_link_is_not_delivered_after_newer_messages() {
     let lab = Lab::default();
     let nodes = lab.cluster(&["fra", "lon", "ams"]).await;
     let [third, from, to] = &nodes[..] else { unreachable!() };
     let (sender, id) = (from.handle.me(), to.handle.me());
     set_link(&lab, from, to, false);
-    from.handle.tell(id, parcel(Kind::Sip, "old")).expect("it is queued");
+    from.handle.cast(id, message(Kind::Sip, "old")).expect("it is queued");
     routes(from, to, Some(third)).await;
-    from.handle.tell(id, parcel(Kind::Sip, "new")).expect("it is sent");
-    to.sees("the forwarded parcel", |node| !told(node).is_empty()).await;
+    from.handle.cast(id, message(Kind::Sip, "new")).expect("it is sent");
+    to.sees("the forwarded parcel", |node| !received(node).is_empty()).await;
     set_link(&lab, from, to, true);
     routes(from, to, None).await;
-    from.handle.ask(id, parcel(Kind::Trunk, "abc"), PATIENCE).await.expect("the direct link works");
-    assert_eq!(told(to), [(sender, "new".into())]);
+    from.handle.ask(id, message(Kind::Trunk, "abc"), TIMEOUT).await.expect("the direct link works");
+    assert_eq!(received(to), [(sender, "new".into())]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -77,10 +77,10 @@ async fn a_link_that_is_blocked_in_one_direction_is_bypassed_in_both() {
     let [third, from, to] = &nodes[..] else { unreachable!() };
     lab.wire.set_open(&from.address, &to.address, false);
     routes(from, to, Some(third)).await;
-    assert!(from.handle.ask(to.handle.me(), parcel(Kind::Trunk, "abc"), PATIENCE).await.is_ok());
+    assert!(from.handle.ask(to.handle.me(), message(Kind::Trunk, "abc"), TIMEOUT).await.is_ok());
     // The other end still gets heartbeats, and learns of the failure from them.
     routes(to, from, Some(third)).await;
-    assert!(to.handle.ask(from.handle.me(), parcel(Kind::Trunk, "abc"), PATIENCE).await.is_ok());
+    assert!(to.handle.ask(from.handle.me(), message(Kind::Trunk, "abc"), TIMEOUT).await.is_ok());
 }
 
 #[tokio::test(start_paused = true)]

@@ -35,7 +35,7 @@ async fn nodes_join_by_any_member() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_waits_for_the_members_that_it_was_told() {
+async fn a_node_waits_for_its_configured_members() {
     let lab = Lab::default();
     let mut options = lab.options("lon", 2);
     options.join = vec!["127.0.0.1:7060".to_owned()];
@@ -147,7 +147,7 @@ async fn a_node_that_starts_again_has_a_new_incarnation_and_needs_no_address() {
 }
 
 #[tokio::test]
-async fn a_removed_node_is_told_and_does_not_come_back() {
+async fn a_removed_node_is_notified_and_does_not_come_back() {
     let (lab, dir) = (Lab::default(), tempfile::tempdir().expect("a folder"));
     let nodes = lab.cluster(&["fra", "lon", "ams"]).await;
     let mut options = lab.options("par", 4);
@@ -157,8 +157,9 @@ async fn a_removed_node_is_told_and_does_not_come_back() {
     leaving.entered().await.expect("joins");
     let node = leaving.handle.me();
     nodes[0].tables.change_cluster(ClusterChange::Remove(node)).await.expect("removes");
-    let told = tokio::time::timeout(crate::lab::SOON, leaving.handle.expelled()).await.expect("it is told").to_string();
-    assert!(told.contains("removed"), "{told}");
+    let received =
+        tokio::time::timeout(crate::lab::SOON, leaving.handle.expelled()).await.expect("it is told").to_string();
+    assert!(received.contains("removed"), "{received}");
     leaving.stop().await;
     let again = lab.start(lab.options("par", 4), folder(&dir, "data")).await;
     let error = again.entered().await.expect_err("refused").to_string();

@@ -31,7 +31,7 @@ pub(crate) async fn three_voters(nodes: &[Node]) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_is_cut_off_is_fenced_and_comes_back_in_a_new_life() {
+async fn a_node_that_is_cut_off_is_fenced_and_comes_back_in_a_new_incarnation() {
     let lab = Lab::default();
     let nodes = lab.cluster(&["fra", "lon", "ams"]).await;
     nodes[2].sees("its shards", |node| node.acting() > 300).await;

@@ -2,7 +2,7 @@
 
 use crate::wire::{Socket, Wire};
 use bytes::Bytes;
-use mesh::{Clock, Error, Handle, Kind, Mesh, Options, Parcel, Receiver, Reply};
+use mesh::{Clock, Error, Handle, Kind, Mesh, NodeMessage, Options, Receiver, Reply};
 use placement::NodeId;
 use ractor::{Actor, ActorRef};
 use raft_store::Storage;
@@ -35,17 +35,17 @@ pub(crate) struct Node {
 /// left unanswered.
 #[derive(Default)]
 pub(crate) struct Inbox {
-    pub(crate) told: Mutex<Vec<(NodeId, Parcel)>>,
+    pub(crate) received: Mutex<Vec<(NodeId, NodeMessage)>>,
     pub(crate) kept: Mutex<Vec<Reply>>,
 }
 
 impl Receiver for Inbox {
-    fn receive(&self, from: NodeId, parcel: Parcel, reply: Option<Reply>) {
+    fn receive(&self, from: NodeId, message: NodeMessage, reply: Option<Reply>) {
         match reply {
-            None => self.told.lock().expect("whole").push((from, parcel)),
-            Some(reply) if parcel.kind == Kind::Checkpoint => self.kept.lock().expect("whole").push(reply),
-            Some(_) if parcel.body.is_empty() => {}
-            Some(reply) => reply.send(parcel.body.iter().rev().copied().collect()),
+            None => self.received.lock().expect("whole").push((from, message)),
+            Some(reply) if message.kind == Kind::Checkpoint => self.kept.lock().expect("whole").push(reply),
+            Some(_) if message.body.is_empty() => {}
+            Some(reply) => reply.send(message.body.iter().rev().copied().collect()),
         }
     }
 }
@@ -155,8 +155,8 @@ impl Node {
     }
 }
 
-pub(crate) fn parcel(kind: Kind, body: &'static str) -> Parcel {
-    Parcel { kind, body: Bytes::from_static(body.as_bytes()) }
+pub(crate) fn message(kind: Kind, body: &'static str) -> NodeMessage {
+    NodeMessage { kind, body: Bytes::from_static(body.as_bytes()) }
 }
 
 pub(crate) fn folder(dir: &tempfile::TempDir, name: &str) -> Storage {

@@ -47,7 +47,7 @@ async fn a_member_that_has_lost_its_disk_is_called_before_it_has_founded_anythin
 #[tokio::test(start_paused = true)]
 async fn nodes_that_have_all_moved_at_once_find_each_other_by_those_that_they_join() {
     let lab = Lab::default();
-    let shelves: Vec<MemoryStore> = (0..3).map(|_| MemoryStore::default()).collect();
+    let stores: Vec<MemoryStore> = (0..3).map(|_| MemoryStore::default()).collect();
     let sites = ["fra", "lon", "ams"];
     let options = |number: u16, address: u16, join: &[u16]| {
         let site = sites[usize::from(number) - 1];
@@ -57,9 +57,9 @@ async fn nodes_that_have_all_moved_at_once_find_each_other_by_those_that_they_jo
         options
     };
     let mut nodes: Vec<Node> = Vec::new();
-    for (number, shelf) in (1..).zip(&shelves) {
+    for (number, memory) in (1..).zip(&stores) {
         let join: &[u16] = if number == 1 { &[] } else { &[1] };
-        let node = lab.start(options(number, number, join), Storage::MemoryStore(shelf.clone())).await;
+        let node = lab.start(options(number, number, join), Storage::MemoryStore(memory.clone())).await;
         node.entered().await.expect("it enters");
         nodes.push(node);
     }
@@ -71,8 +71,8 @@ async fn nodes_that_have_all_moved_at_once_find_each_other_by_those_that_they_jo
     }
     // Both other nodes list the second in `join`, and its own list is empty.
     for (number, join) in [(1, &[12][..]), (2, &[]), (3, &[12])] {
-        let shelf = shelves[usize::from(number) - 1].clone();
-        nodes.push(lab.start(options(number, number + 10, join), Storage::MemoryStore(shelf)).await);
+        let memory = stores[usize::from(number) - 1].clone();
+        nodes.push(lab.start(options(number, number + 10, join), Storage::MemoryStore(memory)).await);
     }
     for node in &nodes {
         node.entered().await.expect("it is back");
@@ -90,13 +90,13 @@ async fn a_node_with_other_tables_acts_for_nothing_until_it_has_those_of_the_oth
     let lab = Lab::default();
     let nodes = lab.cluster(&["fra", "lon", "ams"]).await;
     nodes[2].sees("its shards", |node| node.acting() > 300).await;
-    let astray = nodes.iter().find(|node| !node.leads()).expect("one leads");
-    let id = astray.handle.me();
-    astray.tables.renew("a test says so");
-    assert!(!astray.leased() && astray.acting() == 0);
-    astray.sees("the tables of the others", |node| node.tables.is_whole()).await;
-    astray.sees("its lease and its shards again", |node| node.leased() && node.acting() > 300).await;
+    let diverged = nodes.iter().find(|node| !node.leads()).expect("one leads");
+    let id = diverged.handle.me();
+    diverged.tables.renew("a test says so");
+    assert!(!diverged.leased() && diverged.acting() == 0);
+    diverged.sees("the tables of the others", |node| node.tables.is_whole()).await;
+    diverged.sees("its lease and its shards again", |node| node.leased() && node.acting() > 300).await;
     let leader = nodes.iter().find(|node| node.leads()).expect("one leads");
-    leader.sees("that it holds the same", |node| node.tables.is_same(&astray.tables.content()) == Some(true)).await;
+    leader.sees("that it holds the same", |node| node.tables.is_same(&diverged.tables.content()) == Some(true)).await;
     leader.sees("it", |node| node.handle.is_up(id)).await;
 }

@@ -22,7 +22,7 @@ fn backups(cluster: &Cluster) -> BTreeMap<NodeId, usize> {
     counts(cluster.shards().iter().map(|shard| shard.backup))
 }
 
-fn heirs(cluster: &Cluster, of: NodeId) -> BTreeMap<NodeId, usize> {
+fn successors(cluster: &Cluster, of: NodeId) -> BTreeMap<NodeId, usize> {
     counts(cluster.shards().iter().filter(|shard| shard.owner == Some(of)).map(|shard| shard.backup))
 }
 
@@ -67,7 +67,7 @@ fn fence(node: NodeId) -> ClusterChange {
 }
 
 #[test]
-fn backups_and_heirs_are_spread_where_the_sites_are_alike() {
+fn backups_and_successors_are_spread_where_the_sites_are_alike() {
     let shapes: [&[&str]; 7] = [
         &["a", "b", "c"],
         &["a", "b", "wc"],
@@ -84,13 +84,13 @@ fn backups_and_heirs_are_spread_where_the_sites_are_alike() {
         let carriers: Vec<NodeId> = carriers(&cluster).iter().map(|member| member.id).collect();
         for node in &carriers {
             assert!(even(backups(&cluster)[node], 1024, carriers.len()), "{sites:?}: {:?}", backups(&cluster));
-            let (owned, heirs) = (owners(&cluster)[node], heirs(&cluster, *node));
+            let (owned, successors) = (owners(&cluster)[node], successors(&cluster, *node));
             let site = |node: &NodeId| &cluster.members()[node].site;
             let away = carriers.iter().filter(|other| site(other) != site(node)).count();
             let fitting = if away == 0 { carriers.len() - 1 } else { away };
-            assert_eq!(heirs.len(), fitting, "{sites:?}: the heirs of {node} are {heirs:?}");
-            let most = heirs.values().max().copied().unwrap_or(0);
-            assert!(most <= owned * 12 / (fitting * 10) + 1, "{sites:?}: the heirs of {node} are {heirs:?}");
+            assert_eq!(successors.len(), fitting, "{sites:?}: the heirs of {node} are {successors:?}");
+            let most = successors.values().max().copied().unwrap_or(0);
+            assert!(most <= owned * 12 / (fitting * 10) + 1, "{sites:?}: the heirs of {node} are {successors:?}");
         }
     }
 }
@@ -174,7 +174,7 @@ fn a_draining_node_is_emptied_after_the_dead_are_served() {
 }
 
 #[test]
-fn with_nobody_to_carry_nothing_moves() {
+fn without_an_eligible_node_nothing_moves() {
     let mut cluster = cluster(&["a", "wb", "wc"]);
     settle(&mut cluster);
     make(&mut cluster, &fence(1));
@@ -193,7 +193,7 @@ fn the_largest_cluster_is_spread_too() {
 }
 
 #[derive(Clone, Debug)]
-enum Happening {
+enum TestEvent {
     Join {
         site: usize,
         witness: bool,
@@ -206,32 +206,32 @@ enum Happening {
     Steps(usize),
 }
 
-fn happening() -> impl Strategy<Value = Happening> {
+fn happening() -> impl Strategy<Value = TestEvent> {
     prop_oneof![
-        3 => (0usize..4, 0u8..6).prop_map(|(site, witness)| Happening::Join { site, witness: witness == 0 }),
-        3 => (0usize..32).prop_map(Happening::Fence),
-        3 => (0usize..32).prop_map(Happening::Start),
-        2 => (0usize..32, any::<bool>()).prop_map(|(node, draining)| Happening::Drain(node, draining)),
-        1 => (0usize..32).prop_map(Happening::Remove),
-        3 => (0usize..20).prop_map(Happening::Steps),
+        3 => (0usize..4, 0u8..6).prop_map(|(site, witness)| TestEvent::Join { site, witness: witness == 0 }),
+        3 => (0usize..32).prop_map(TestEvent::Fence),
+        3 => (0usize..32).prop_map(TestEvent::Start),
+        2 => (0usize..32, any::<bool>()).prop_map(|(node, draining)| TestEvent::Drain(node, draining)),
+        1 => (0usize..32).prop_map(TestEvent::Remove),
+        3 => (0usize..20).prop_map(TestEvent::Steps),
     ]
 }
 
-fn happen(cluster: &mut Cluster, happening: &Happening, nth: usize) {
+fn happen(cluster: &mut Cluster, happening: &TestEvent, nth: usize) {
     let members: Vec<Member> = cluster.members().values().cloned().collect();
     let pick = |index: usize| members[index % members.len()].clone();
     let change = match *happening {
-        Happening::Join { site, witness } => {
+        TestEvent::Join { site, witness } => {
             ClusterChange::Join(member(&format!("n{nth}"), ["a", "b", "c", "d"][site], witness))
         }
-        Happening::Fence(node) => {
+        TestEvent::Fence(node) => {
             let Member { id, incarnation, .. } = pick(node);
             ClusterChange::Fence { node: id, incarnation }
         }
-        Happening::Start(node) => ClusterChange::Start(pick(node)),
-        Happening::Drain(node, draining) => ClusterChange::Drain { node: pick(node).id, draining },
-        Happening::Remove(node) => ClusterChange::Remove(pick(node).id),
-        Happening::Steps(steps) => return walk(cluster, steps),
+        TestEvent::Start(node) => ClusterChange::Start(pick(node)),
+        TestEvent::Drain(node, draining) => ClusterChange::Drain { node: pick(node).id, draining },
+        TestEvent::Remove(node) => ClusterChange::Remove(pick(node).id),
+        TestEvent::Steps(steps) => return walk(cluster, steps),
     };
     // Removing one that still owns, or draining one that is fenced, is refused; that is as it should be.
     let _ = cluster.apply(&change);
@@ -241,12 +241,12 @@ fn happen(cluster: &mut Cluster, happening: &Happening, nth: usize) {
 fn walk(cluster: &mut Cluster, steps: usize) {
     for _ in 0..steps {
         let moves = balance(cluster);
-        let lives = |node: Option<NodeId>| {
+        let incarnations = |node: Option<NodeId>| {
             node.and_then(|node| cluster.member(node)).is_some_and(|member| member.liveness != Liveness::Fenced)
         };
         let can_wait = |step: &&Move| {
             let shard = cluster.shard(step.shard);
-            lives(shard.owner) && (lives(shard.backup) || shard.owner != step.owner)
+            incarnations(shard.owner) && (incarnations(shard.backup) || shard.owner != step.owner)
         };
         assert!(moves.iter().filter(can_wait).count() <= STEP);
         if moves.is_empty() {

@@ -54,7 +54,7 @@ fn a_name_is_unique_and_a_number_is_never_given_again() {
 }
 
 #[test]
-fn a_start_is_a_new_life_of_the_same_node() {
+fn a_start_is_a_new_incarnation_of_the_same_node() {
     let mut cluster = cluster(&["a", "b"]);
     let moved = Member { id: 2, mesh: "127.0.0.2:7000".into(), ..member("node-2", "b", false) };
     assert_eq!(cluster.apply(&ClusterChange::Start(moved.clone())), Outcome::Done { node: 2, incarnation: 2 });
@@ -70,7 +70,7 @@ fn a_start_is_a_new_life_of_the_same_node() {
 }
 
 #[test]
-fn a_fence_strikes_only_the_life_that_it_was_meant_for() {
+fn a_fence_strikes_only_the_incarnation_that_it_was_meant_for() {
     let mut cluster = cluster(&["a", "b"]);
     make(&mut cluster, &ClusterChange::Start(Member { id: 2, ..member("node-2", "b", false) }));
     let late = ClusterChange::Fence { node: 2, incarnation: 1 };
@@ -94,14 +94,14 @@ fn a_move_takes_effect_only_in_the_epoch_that_it_was_decided_in() {
     assert_eq!(refused(&mut cluster, &ClusterChange::Place(vec![step])), Stale::Moved);
     let beyond = Move { shard: 1024, ..step };
     assert_eq!(refused(&mut cluster, &ClusterChange::Place(vec![beyond])), Stale::Moved);
-    let nobody = Move { shard: 8, owner: Some(3), ..step };
-    assert_eq!(refused(&mut cluster, &ClusterChange::Place(vec![nobody])), Stale::Moved);
+    let invalid = Move { shard: 8, owner: Some(3), ..step };
+    assert_eq!(refused(&mut cluster, &ClusterChange::Place(vec![invalid])), Stale::Moved);
     let many = ClusterChange::Place(vec![step; RESCUE + 1]);
     assert_eq!(refused(&mut cluster, &many), Stale::Steps(RESCUE + 1));
 }
 
 #[test]
-fn what_a_node_says_of_itself_has_bounds() {
+fn a_nodes_self_description_is_bounded() {
     let mut cluster = cluster(&["a"]);
     let good = member("b", "x", false);
     let long: std::sync::Arc<str> = "x".repeat(65).into();

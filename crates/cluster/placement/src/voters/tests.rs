@@ -115,7 +115,7 @@ fn three_become_one_when_only_two_nodes_are_members() {
 }
 
 #[test]
-fn a_long_absence_takes_no_seat_that_nobody_can_fill() {
+fn a_long_absence_removes_no_voter_that_cannot_be_replaced() {
     let cluster = cluster(&["a", "b", "c"]);
     let current = set(&[1, 2, 3]);
     assert_eq!(settle(&cluster, &current, &set(&[1, 2]), &set(&[3])), current, "the log stays on two disks");

@@ -166,7 +166,7 @@ fn a_line_more_or_less_is_noticed() {
 }
 
 #[test]
-fn other_files_are_told_apart() {
+fn other_files_are_distinguished() {
     let error = read(b"[[account]]\nname = \"acme\"\n", 64).expect_err("TOML");
     assert_eq!(error, "line 1: is not a backup");
     let later = br#"{"tandem_backup":4,"cluster":"c","revision":1,"made":""}"#;
@@ -176,5 +176,5 @@ fn other_files_are_told_apart() {
     for _ in 0..=LINE_MAX >> 20 {
         endless.feed(&vec![b'x'; 1 << 20]);
     }
-    assert!(endless.is_hopeless(), "a line without an end fills no memory");
+    assert!(endless.has_failed(), "a line without an end fills no memory");
 }

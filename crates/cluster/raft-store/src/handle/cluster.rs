@@ -52,7 +52,7 @@ impl Handle {
             return client::serve(&self.shared, from, body).await;
         }
         let taken = self.shared.running()?.take(from, call, body).await;
-        if let Err(Error::Astray(why)) = &taken {
+        if let Err(Error::Diverged(why)) = &taken {
             self.renew(why);
         }
         taken
@@ -83,8 +83,8 @@ impl Handle {
             return;
         }
         let actor = self.shared.actor.load_full();
-        let told = actor.is_some_and(|actor| actor.send_message(Message(Request::Renew(why.to_owned()))).is_ok());
-        if !told {
+        let sent = actor.is_some_and(|actor| actor.send_message(Message(Request::Renew(why.to_owned()))).is_ok());
+        if !sent {
             // The divergence is detected again once the actor is running to repair it.
             self.shared.core.replica.set_whole(true);
         }
@@ -157,7 +157,7 @@ impl Handle {
     /// those voters had are lost; local uncommitted entries are kept. Returns the new identity.
     ///
     /// # Errors
-    /// [`Error::Astray`] if the node has no data, [`Error::NotFounded`], [`Error::Membership`], [`Error::Write`],
+    /// [`Error::Diverged`] if the node has no data, [`Error::NotFounded`], [`Error::Membership`], [`Error::Write`],
     /// [`Error::Stopped`].
     pub async fn rescue(&self) -> Result<Identity, Error> {
         let (to, answer) = oneshot::channel();

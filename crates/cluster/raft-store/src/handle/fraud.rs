@@ -2,7 +2,7 @@
 
 use super::Handle;
 use crate::ask::Ask;
-use crate::older::{all_keep_incidents, drop_unknown_threshold};
+use crate::compatibility::{all_keep_incidents, drop_unknown_threshold};
 use crate::{Error, client};
 use fraud::{Change, Outcome, Store};
 use parking_lot::RwLockReadGuard;

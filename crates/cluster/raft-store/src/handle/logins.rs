@@ -2,7 +2,7 @@
 
 use super::Handle;
 use crate::ask::Ask;
-use crate::older::all_keep_logins;
+use crate::compatibility::all_keep_logins;
 use crate::{Error, client};
 use access::logins::{Change, Outcome, Store};
 use parking_lot::RwLockReadGuard;

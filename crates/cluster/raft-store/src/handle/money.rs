@@ -3,7 +3,7 @@
 use super::Handle;
 use crate::ask::Ask;
 use crate::backup::Statement;
-use crate::older::{all_can_apply, all_keep_the_ledger};
+use crate::compatibility::{all_can_apply, all_keep_the_ledger};
 use crate::shared::blocking;
 use crate::{Error, client};
 use ledger::credit::{Books, Entry};
@@ -135,8 +135,8 @@ impl Handle {
         // A prepaid account that was never funded has no enforced balance. Restoring it with a correction would count
         // as funding.
         let is_prepaid = |account: &str| view.account(account).is_some_and(|row| row.billing == Billing::Prepaid);
-        let told = books.all().filter(|(account, book)| book.is_open() || !is_prepaid(account));
-        let accounts = told.map(|(account, book)| (account.clone(), book.balance())).collect();
+        let reported = books.all().filter(|(account, book)| book.is_open() || !is_prepaid(account));
+        let accounts = reported.map(|(account, book)| (account.clone(), book.balance())).collect();
         Ok(Statement { accounts, payments, plans: ledger.plan_backups(entries), billing })
     }
 }

@@ -2,7 +2,7 @@
 
 use super::Handle;
 use crate::ask::Ask;
-use crate::older::all_keep_tokens;
+use crate::compatibility::all_keep_tokens;
 use crate::{Error, client};
 use access::tokens::{Change, Outcome, Tokens};
 use parking_lot::RwLockReadGuard;

@@ -139,8 +139,8 @@ impl Inbox {
     /// A node that discarded its log to resynchronise must wait too, because it has forgotten what it acknowledged. It
     /// votes eventually, since it cannot resynchronise without a leader.
     fn may_vote(&self) -> bool {
-        let patience = if self.replica.is_whole() { NO_VOTE } else { LEADERLESS };
-        self.began.elapsed() >= NO_VOTE && self.led.lock().elapsed() >= patience.saturating_sub(NO_VOTE)
+        let timeout = if self.replica.is_whole() { NO_VOTE } else { LEADERLESS };
+        self.began.elapsed() >= NO_VOTE && self.led.lock().elapsed() >= timeout.saturating_sub(NO_VOTE)
     }
 
     /// Checks that this node's log is a prefix of the leader's. Raft never rechecks applied entries, so without this a
@@ -159,7 +159,7 @@ impl Inbox {
             });
             if let Some(other) = other {
                 let what = format!("this node applied entry {applied}, but the leader's log has {other} at that index");
-                return Err(Error::Astray(what));
+                return Err(Error::Diverged(what));
             }
         }
         // A heartbeat names the last entry that this node is known to have.
@@ -168,7 +168,7 @@ impl Inbox {
         let last = last.map_or(0, |last| last.index).max(applied.map_or(0, |applied| applied.index));
         match known.filter(|known| known.index > last) {
             Some(known) => {
-                Err(Error::Astray(format!("it acknowledged entry {}, but its log ends at {last}", known.index)))
+                Err(Error::Diverged(format!("it acknowledged entry {}, but its log ends at {last}", known.index)))
             }
             None => Ok(()),
         }

@@ -141,8 +141,8 @@ impl Log {
     /// Writes a batch in submission order and waits for completion.
     async fn write(&self, batch: Batch, sync: bool) -> io::Result<()> {
         let Some(jobs) = &self.jobs else { return self.engine.write(batch, sync).map_err(io::Error::other) };
-        let (told, written) = oneshot::channel();
-        jobs.send(Job { batch, sync, done: Done::Told(told) }).await.map_err(|_| stopped())?;
+        let (notify, written) = oneshot::channel();
+        jobs.send(Job { batch, sync, done: Done::Notify(notify) }).await.map_err(|_| stopped())?;
         written.await.map_err(|_| stopped())?
     }
 
@@ -389,7 +389,7 @@ mod tests {
     use crate::Storage;
 
     #[test]
-    fn the_thread_ends_with_whoever_holds_it_though_the_log_is_still_used() {
+    fn the_thread_ends_with_its_owner_though_the_log_is_still_used() {
         for is_stopped in [true, false] {
             let folder = tempfile::tempdir().expect("a folder");
             let engine = Arc::new(Engine::open(&Storage::Disk(folder.path().to_owned())).expect("opens"));

@@ -22,10 +22,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 /// Minimum RPC timeout: a round trip between distant sites plus a sync.
-const PATIENCE: Duration = Duration::from_millis(600);
+const TIMEOUT: Duration = Duration::from_millis(600);
 /// Timeout for a snapshot chunk. The last chunk is acknowledged only after the snapshot is installed.
-const PIECE_PATIENCE: Duration = Duration::from_secs(5);
-const INSTALL_PATIENCE: Duration = Duration::from_secs(120);
+const PIECE_TIMEOUT: Duration = Duration::from_secs(5);
+const INSTALL_TIMEOUT: Duration = Duration::from_secs(120);
 /// The time added to a Raft message's timeout for each of its bytes, assuming a link of 1 Mbit/s. Without it, a large
 /// log entry could time out on every attempt and block all later ones.
 const BYTE: Duration = Duration::from_micros(8);
@@ -95,10 +95,10 @@ impl Link {
         known.unwrap_or_else(|| self.address.clone())
     }
 
-    async fn call<T: DeserializeOwned>(&self, call: RaftCall, body: Bytes, patience: Duration) -> Result<T, Fault> {
-        let patience = patience + BYTE * u32::try_from(body.len()).unwrap_or(u32::MAX);
-        let answer = self.network.transport.call(self.to, &self.address(), call, body, patience);
-        let answer = tokio::time::timeout(patience, answer).await;
+    async fn call<T: DeserializeOwned>(&self, call: RaftCall, body: Bytes, timeout: Duration) -> Result<T, Fault> {
+        let timeout = timeout + BYTE * u32::try_from(body.len()).unwrap_or(u32::MAX);
+        let answer = self.network.transport.call(self.to, &self.address(), call, body, timeout);
+        let answer = tokio::time::timeout(timeout, answer).await;
         let bytes = answer.map_err(|_| Fault::Away(format!("node {} does not answer", self.to)))?;
         let bytes = bytes.map_err(|unreachable| Fault::Away(unreachable.0))?;
         codec::read(bytes).map(|(answer, _)| answer).map_err(Fault::Garbled)
@@ -116,8 +116,8 @@ impl Link {
             let (length, crc) = (taken.length, taken.crc);
             let piece = Piece { vote, meta: meta.clone(), number, offset, length, crc };
             let body = codec::write(&piece, &[&bytes]).map_err(|error| Fault::Garbled(error.to_string()))?;
-            let patience = if last { INSTALL_PATIENCE } else { PIECE_PATIENCE };
-            match self.call(RaftCall::Snapshot, body, patience).await {
+            let timeout = if last { INSTALL_TIMEOUT } else { PIECE_TIMEOUT };
+            match self.call(RaftCall::Snapshot, body, timeout).await {
                 Ok(Progress::Done(response)) => return Ok(response),
                 Ok(Progress::From(next)) => (offset, failures) = (next.min(taken.length), 0),
                 Err(fault) if failures >= TRIES => return Err(fault),
@@ -183,7 +183,7 @@ impl RaftNetworkV2<Types> for Link {
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
         let body = written(codec::write(&rpc, &codec::bodies(&rpc.entries)))?;
-        Ok(self.call(RaftCall::Append, body, option.hard_ttl().max(PATIENCE)).await?)
+        Ok(self.call(RaftCall::Append, body, option.hard_ttl().max(TIMEOUT)).await?)
     }
 
     async fn vote(

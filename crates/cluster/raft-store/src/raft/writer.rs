@@ -37,7 +37,7 @@ pub(super) enum Done {
     /// Through Raft's flush callback, for log entries.
     Flushed(IOFlushed<Types>, Box<dyn FnOnce() + Send>),
     /// By notifying a waiting caller.
-    Told(oneshot::Sender<io::Result<()>>),
+    Notify(oneshot::Sender<io::Result<()>>),
     /// Not a write: stops the thread.
     Stop,
 }
@@ -68,21 +68,21 @@ fn run(engine: &Weak<Engine>, mut jobs: mpsc::Receiver<Job>) {
             Some(engine) => engine.write(batch, sync).map_err(|error| error.to_string()),
             None => Err("the store is closed".to_owned()),
         };
-        waiting.into_iter().for_each(|done| tell(done, &written));
+        waiting.into_iter().for_each(|done| notify(done, &written));
         if stop {
             return;
         }
     }
 }
 
-fn tell(done: Done, written: &Result<(), String>) {
+fn notify(done: Done, written: &Result<(), String>) {
     let result = || written.clone().map_err(io::Error::other);
     match done {
         Done::Flushed(callback, noted) => {
             noted();
             callback.io_completed(result());
         }
-        Done::Told(who) => {
+        Done::Notify(who) => {
             // The requester may have stopped along with Raft.
             let _ = who.send(result());
         }

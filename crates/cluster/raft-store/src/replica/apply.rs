@@ -108,7 +108,7 @@ impl Replica {
             self.publisher.publish_cluster(&state.cluster);
         }
         if effects.money {
-            self.money.tell();
+            self.money.notify();
         }
     }
 

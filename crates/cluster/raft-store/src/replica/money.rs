@@ -8,7 +8,7 @@ use crate::Error;
 use crate::command::Command;
 use crate::outcome::Outcome;
 use crate::store::{self, Batch, Engine, Family};
-use ledger::{Around, Change, Counter, Kept, Key, Ledger, Payment, Writes};
+use ledger::{ApplyContext, Change, Counter, Kept, Key, Ledger, Payment, Writes};
 use parking_lot::{RwLock, RwLockReadGuard};
 use tokio::sync::watch;
 
@@ -37,7 +37,7 @@ impl Money {
     /// Reloads the ledger after the store was reopened or replaced.
     pub(super) fn reload(&self, engine: &Engine) -> Result<(), Error> {
         *self.ledger.write() = read(engine)?;
-        self.tell();
+        self.notify();
         Ok(())
     }
 
@@ -51,7 +51,7 @@ impl Money {
     }
 
     /// Notifies watchers that the ledger has changed.
-    pub(super) fn tell(&self) {
+    pub(super) fn notify(&self) {
         self.changes.send_modify(|changes| *changes += 1);
     }
 }
@@ -109,7 +109,7 @@ impl Replica {
             known.extend(self.payment(&payment.account, &payment.reference)?);
         }
         let mut ledger = self.money.ledger.write();
-        let around = Around { tables: &state.tables, cluster: &state.cluster };
+        let around = ApplyContext { tables: &state.tables, cluster: &state.cluster };
         let (outcome, Writes { keys: changed, entries, records }) = ledger.apply(change, around, &known);
         for key in &changed {
             match ledger.kept(key) {
@@ -179,7 +179,7 @@ fn bytes_of(key: &Key) -> Vec<u8> {
         Key::Book(account) => [PREFIX, b"b", account.as_bytes()].concat(),
         Key::Counter(Counter::Account(account)) => [PREFIX, b"ca", account.as_bytes()].concat(),
         Key::Counter(Counter::Series(series)) => [PREFIX, b"cs", series.as_bytes()].concat(),
-        Key::Place(outbox) => [PREFIX, b"o", &outbox.to_be_bytes()[..]].concat(),
+        Key::PostingOffset(outbox) => [PREFIX, b"o", &outbox.to_be_bytes()[..]].concat(),
         Key::Plan(account) => [PREFIX, b"f", account.as_bytes()].concat(),
         Key::Settled => [PREFIX, b"s"].concat(),
         Key::Warned(account) => [PREFIX, b"w", account.as_bytes()].concat(),

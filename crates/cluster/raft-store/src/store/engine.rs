@@ -69,7 +69,7 @@ impl Engine {
         let (dir, kind) = match storage {
             Storage::Disk(dir) => (dir.clone(), Kind::Disk(RwLock::default())),
             Storage::Memory => (PathBuf::from("memory"), Kind::Memory(MemoryStore::default())),
-            Storage::MemoryStore(shelf) => (PathBuf::from("memory"), Kind::Memory(shelf.clone())),
+            Storage::MemoryStore(memory) => (PathBuf::from("memory"), Kind::Memory(memory.clone())),
         };
         let engine = Self { dir, kind, failed: AtomicBool::new(false), keys };
         engine.reopen()?;
@@ -110,7 +110,7 @@ impl Engine {
     /// Closes and reopens the store, keeping the directory lock.
     pub(crate) fn reopen(&self) -> Result<(), Error> {
         match &self.kind {
-            Kind::Memory(shelf) => shelf.start()?,
+            Kind::Memory(memory) => memory.start()?,
             Kind::Disk(disk) => {
                 let mut disk = disk.write();
                 self.failed.store(true, Ordering::SeqCst);
@@ -145,7 +145,7 @@ impl Engine {
     /// Writes a batch. With `sync` it is durable on return; otherwise after the next synced batch.
     pub(crate) fn write(&self, batch: Batch, sync: bool) -> Result<(), Error> {
         match &self.kind {
-            Kind::Memory(shelf) => shelf.lock().write(batch, sync),
+            Kind::Memory(memory) => memory.lock().write(batch, sync),
             Kind::Disk(disk) => {
                 let disk = disk.read();
                 let db = disk.db.as_ref().ok_or_else(closed)?;
@@ -179,7 +179,7 @@ impl Engine {
     /// first, unsynced. Keys must be unique.
     pub(super) fn write_apart(&self, batch: Batch) -> Result<(), Error> {
         match &self.kind {
-            Kind::Memory(shelf) => shelf.lock().write_apart(&batch),
+            Kind::Memory(memory) => memory.lock().write_apart(&batch),
             Kind::Disk(disk) => {
                 let mut ranges = Batch::default();
                 let mut files: [Vec<Set>; Family::ALL.len()] = Default::default();
@@ -237,7 +237,7 @@ impl Engine {
 
     pub(crate) fn get(&self, family: Family, key: &[u8]) -> Result<Option<Vec<u8>>, Error> {
         match &self.kind {
-            Kind::Memory(shelf) => Ok(shelf.lock().family(family).get(key).cloned()),
+            Kind::Memory(memory) => Ok(memory.lock().family(family).get(key).cloned()),
             Kind::Disk(disk) => {
                 let disk = disk.read();
                 let db = disk.db.as_ref().ok_or_else(closed)?;
@@ -255,8 +255,8 @@ impl Engine {
         mut take: impl FnMut(&[u8], &[u8]) -> Result<bool, Error>,
     ) -> Result<(), Error> {
         match &self.kind {
-            Kind::Memory(shelf) => {
-                for (key, value) in shelf.lock().family(family).range(from.to_vec()..) {
+            Kind::Memory(memory) => {
+                for (key, value) in memory.lock().family(family).range(from.to_vec()..) {
                     if !take(key, value)? {
                         break;
                     }
@@ -275,9 +275,9 @@ impl Engine {
     /// The last key of a family.
     pub(crate) fn last(&self, family: Family) -> Result<Option<Pair>, Error> {
         match &self.kind {
-            Kind::Memory(shelf) => {
+            Kind::Memory(memory) => {
                 let last = |(key, value): (&Vec<u8>, &Vec<u8>)| (key.clone(), value.clone());
-                Ok(shelf.lock().family(family).last_key_value().map(last))
+                Ok(memory.lock().family(family).last_key_value().map(last))
             }
             Kind::Disk(disk) => {
                 let disk = disk.read();
@@ -300,8 +300,8 @@ impl Engine {
         mut take: impl FnMut(Family, &[u8], &[u8]) -> Result<(), Error>,
     ) -> Result<(), Error> {
         match &self.kind {
-            Kind::Memory(shelf) => {
-                let content = shelf.lock();
+            Kind::Memory(memory) => {
+                let content = memory.lock();
                 drop(at_rest);
                 families.iter().try_for_each(|family| {
                     content.family(*family).iter().try_for_each(|(key, value)| take(*family, key, value))

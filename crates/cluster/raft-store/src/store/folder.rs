@@ -51,7 +51,7 @@ impl Folder {
         if !path.try_exists().map_err(|error| file_error(&path, error))? {
             self.create(&path)?;
         }
-        if let Some(what) = wal::mend(&path).map_err(|error| file_error(&path, error))? {
+        if let Some(what) = wal::repair(&path).map_err(|error| file_error(&path, error))? {
             return Err(self.broken(what));
         }
         let mut families = DB::list_cf(&Options::default(), &path).map_err(|error| self.not_opened(error))?;

@@ -20,7 +20,7 @@ pub(super) const AHEAD: usize = 4 << 20;
 
 /// Whether a stored change makes its revision or undoes it. This is part of its storage key.
 #[derive(Clone, Copy)]
-pub(super) enum Way {
+pub(super) enum ChangeDirection {
     /// From the previous revision to this one.
     There = 0,
     /// From the revision to the one before.
@@ -31,7 +31,7 @@ pub(super) enum Way {
 pub(super) struct Writer<'e> {
     engine: &'e Engine,
     revision: Revision,
-    way: Way,
+    way: ChangeDirection,
     /// The number of the next chunk.
     number: u32,
     /// Rows and keys of the next chunk, as JSON.
@@ -45,7 +45,7 @@ pub(super) struct Writer<'e> {
 }
 
 impl<'e> Writer<'e> {
-    pub(super) fn new(engine: &'e Engine, revision: Revision, way: Way) -> Self {
+    pub(super) fn new(engine: &'e Engine, revision: Revision, way: ChangeDirection) -> Self {
         let (put, delete, pieces) = Default::default();
         Self { engine, revision, way, number: 0, put, delete, rows: 0, pieces, is_ahead: false }
     }
@@ -123,19 +123,24 @@ fn push(list: &mut Vec<u8>, item: &[u8]) {
 }
 
 /// Deletes the stored chunks of a revision's change or of its inverse, as `way` selects.
-pub(super) fn forget(batch: &mut Batch, revision: Revision, way: Way) {
+pub(super) fn forget(batch: &mut Batch, revision: Revision, way: ChangeDirection) {
     let mut end = start(revision, way);
     end.extend_from_slice(&[0xff; 5]);
     batch.delete_range(Family::Changes, start(revision, way), end);
 }
 
 /// Reads one chunk, if it exists.
-pub(super) fn piece(engine: &Engine, revision: Revision, way: Way, number: u32) -> Result<Option<Change>, Error> {
+pub(super) fn piece(
+    engine: &Engine,
+    revision: Revision,
+    way: ChangeDirection,
+    number: u32,
+) -> Result<Option<Change>, Error> {
     let stored = engine.get(Family::Changes, &key(revision, way, number))?;
     stored.map(|bytes| of_bytes(engine, revision, &bytes)).transpose()
 }
 
-pub(super) fn read(engine: &Engine, revision: Revision, way: Way) -> Result<Change, Error> {
+pub(super) fn read(engine: &Engine, revision: Revision, way: ChangeDirection) -> Result<Change, Error> {
     let start = start(revision, way);
     let mut change = Change::default();
     engine.scan(Family::Changes, &start, |key, value| {
@@ -157,13 +162,13 @@ fn of_bytes(engine: &Engine, revision: Revision, bytes: &[u8]) -> Result<Change,
     serde_json::from_slice(bytes).map_err(|error| engine.broken(format!("the change of revision {revision}: {error}")))
 }
 
-fn start(revision: Revision, way: Way) -> Vec<u8> {
+fn start(revision: Revision, way: ChangeDirection) -> Vec<u8> {
     let mut key = revision.to_be_bytes().to_vec();
     key.push(way as u8);
     key
 }
 
-fn key(revision: Revision, way: Way, number: u32) -> Vec<u8> {
+fn key(revision: Revision, way: ChangeDirection, number: u32) -> Vec<u8> {
     let mut key = start(revision, way);
     key.extend_from_slice(&number.to_be_bytes());
     key
@@ -183,7 +188,7 @@ mod tests {
     }
 
     /// Adds the chunks to the revision's batch. If there are many, they are already in the store on return.
-    fn write(engine: &Engine, batch: &mut Batch, way: Way, change: &Change) {
+    fn write(engine: &Engine, batch: &mut Batch, way: ChangeDirection, change: &Change) {
         let mut writer = Writer::new(engine, 5, way);
         change.put.iter().for_each(|row| writer.put(&encode(row).expect("JSON")).expect("memory"));
         batch.append(writer.finish().expect("memory"));
@@ -193,7 +198,7 @@ mod tests {
     /// lose.
     fn put(engine: &Engine, change: &Change, crashes: bool) -> usize {
         let mut batch = Batch::default();
-        write(engine, &mut batch, Way::There, change);
+        write(engine, &mut batch, ChangeDirection::There, change);
         let size = batch.size();
         if !crashes {
             engine.write(batch, false).expect("memory");
@@ -206,7 +211,7 @@ mod tests {
         let engine = Engine::open(&Storage::Memory).expect("memory");
         let change = ported(1_000_000_000, 200_000);
         assert!(put(&engine, &change, false) <= AHEAD + (AHEAD >> 4));
-        assert_eq!(read(&engine, 5, Way::There).expect("it reads"), change);
+        assert_eq!(read(&engine, 5, ChangeDirection::There).expect("it reads"), change);
     }
 
     #[test]
@@ -214,13 +219,13 @@ mod tests {
         let engine = Engine::open(&Storage::Memory).expect("memory");
         let back = ported(3_000_000_000, 10);
         let mut other_way = Batch::default();
-        write(&engine, &mut other_way, Way::Back, &back);
+        write(&engine, &mut other_way, ChangeDirection::Back, &back);
         engine.write(other_way, false).expect("memory");
         put(&engine, &ported(1_000_000_000, 300_000), true);
-        assert!(read(&engine, 5, Way::There).is_ok(), "some of it is there");
+        assert!(read(&engine, 5, ChangeDirection::There).is_ok(), "some of it is there");
         let change = ported(2_000_000_000, 150_000);
         put(&engine, &change, false);
-        assert_eq!(read(&engine, 5, Way::There).expect("it reads"), change);
-        assert_eq!(read(&engine, 5, Way::Back).expect("it reads"), back);
+        assert_eq!(read(&engine, 5, ChangeDirection::There).expect("it reads"), change);
+        assert_eq!(read(&engine, 5, ChangeDirection::Back).expect("it reads"), back);
     }
 }

@@ -117,13 +117,13 @@ mod tests {
 
     #[test]
     fn what_was_not_synced_is_gone_with_the_machine_and_all_before_a_sync_is_there() {
-        let shelf = MemoryStore::default();
-        let engine = Engine::open(&Storage::MemoryStore(shelf.clone())).expect("opens");
+        let memory = MemoryStore::default();
+        let engine = Engine::open(&Storage::MemoryStore(memory.clone())).expect("opens");
         put(&engine, "early", false);
         put(&engine, "synced", true);
         put(&engine, "late", false);
         drop(engine);
-        let engine = Engine::open(&Storage::MemoryStore(shelf)).expect("opens again");
+        let engine = Engine::open(&Storage::MemoryStore(memory)).expect("opens again");
         let there = |key: &str| engine.get(Family::Rows, key.as_bytes()).expect("memory").is_some();
         assert_eq!(["early", "synced", "late"].map(there), [true, true, false]);
         assert!(engine.get(Family::Meta, b"format").expect("memory").is_some());
@@ -131,8 +131,8 @@ mod tests {
 
     #[test]
     fn what_was_written_apart_outlives_the_machine_and_what_was_written_before_it_does_not() {
-        let shelf = MemoryStore::default();
-        let open = || Engine::open(&Storage::MemoryStore(shelf.clone())).expect("opens");
+        let memory = MemoryStore::default();
+        let open = || Engine::open(&Storage::MemoryStore(memory.clone())).expect("opens");
         let engine = open();
         put(&engine, "early", false);
         let mut apart = Batch::default();

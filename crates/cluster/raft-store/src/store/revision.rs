@@ -5,7 +5,7 @@
 
 use super::batch::{Batch, Family};
 use super::engine::{APART, Engine};
-use super::ledger::{self, AHEAD, Way, Writer};
+use super::ledger::{self, AHEAD, ChangeDirection, Writer};
 use super::{PENDING_KEY, delete_row, encode, put_head, read};
 use crate::Error;
 use crate::Revision;
@@ -13,7 +13,7 @@ use crate::content::Sum;
 use crate::delta::{Counts, Difference};
 use crate::history::RevisionInfo;
 use routing::Touched;
-use schema::Step;
+use schema::RowDiff;
 
 /// Writes the changed rows of a revision, and returns the tables' new row count and digest. Most rows of a large
 /// revision are written directly; the rest are added to `batch`, which commits the revision.
@@ -25,16 +25,16 @@ pub(crate) fn put_revision(
     difference: &dyn Difference,
     touched: &mut Touched,
 ) -> Result<(u64, Sum), Error> {
-    let mut back = Writer::new(engine, info.revision, Way::Back);
+    let mut back = Writer::new(engine, info.revision, ChangeDirection::Back);
     difference.back(&mut |step| match step {
-        Step::Added(row) | Step::Changed(row) => {
+        RowDiff::Added(row) | RowDiff::Changed(row) => {
             sum.take(row);
             back.put(&encode(row)?)
         }
-        Step::Gone(key, _) => back.delete(key),
+        RowDiff::Gone(key, _) => back.delete(key),
     })?;
     let mut counts = Counts::default();
-    let mut there = Writer::new(engine, info.revision, Way::There);
+    let mut there = Writer::new(engine, info.revision, ChangeDirection::There);
     let back = Some(back.finish()?);
     // Earlier writes in the batch must not land after this revision's rows.
     let may_go = batch.is_empty();
@@ -42,14 +42,14 @@ pub(crate) fn put_revision(
     difference.there(&mut |step| {
         counts.add(step);
         match step {
-            Step::Added(row) | Step::Changed(row) => {
+            RowDiff::Added(row) | RowDiff::Changed(row) => {
                 let (key, value) = (row.key(), encode(row)?);
                 touched.add(&key);
                 sum.add(row);
                 there.put(&value)?;
                 ahead.rows.put(Family::Rows, key.to_bytes(), value);
             }
-            Step::Gone(key, _) => {
+            RowDiff::Gone(key, _) => {
                 touched.add(key);
                 there.delete(key)?;
                 delete_row(&mut ahead.rows, key);
@@ -114,7 +114,7 @@ pub(super) fn undo(engine: &Engine) -> Result<(), Error> {
     );
     let mut batch = Batch::default();
     let mut number = 0;
-    while let Some(piece) = ledger::piece(engine, revision, Way::Back, number)? {
+    while let Some(piece) = ledger::piece(engine, revision, ChangeDirection::Back, number)? {
         number += 1;
         piece.delete.iter().for_each(|key| delete_row(&mut batch, key));
         for row in &piece.put {
@@ -128,7 +128,9 @@ pub(super) fn undo(engine: &Engine) -> Result<(), Error> {
     if number == 0 {
         return Err(engine.broken(format!("revision {revision} was partly written, and its undo data is missing")));
     }
-    [Way::There, Way::Back].into_iter().for_each(|way| ledger::forget(&mut batch, revision, way));
+    [ChangeDirection::There, ChangeDirection::Back]
+        .into_iter()
+        .for_each(|way| ledger::forget(&mut batch, revision, way));
     batch.delete(Family::Meta, PENDING_KEY);
     engine.write(batch, true)
 }

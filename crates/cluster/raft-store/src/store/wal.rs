@@ -32,7 +32,7 @@ static CASTAGNOLI: Crc<u32, Table<16>> = Crc::<u32, Table<16>>::new(&CRC_32_ISCS
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct Mark {
     /// A number that identifies the time the database was opened. It increases with each opening.
-    life: u64,
+    generation: u64,
     number: u64,
     /// All writes up to this number were durable when this one was written.
     synced: u64,
@@ -42,13 +42,13 @@ impl Mark {
     /// Creates the initial write marker for a database that was just opened. Its previous write-ahead log has been
     /// flushed to SST files by then.
     pub(super) fn new(db: &DB) -> Self {
-        Self { life: db.latest_sequence_number(), ..Self::default() }
+        Self { generation: db.latest_sequence_number(), ..Self::default() }
     }
 
     /// Appends the next write's marker to the end of a batch.
     pub(super) fn put(&mut self, db: &DB, batch: &mut WriteBatch) {
         self.number += 1;
-        let numbers = [self.life, self.number, self.synced].map(u64::to_be_bytes);
+        let numbers = [self.generation, self.number, self.synced].map(u64::to_be_bytes);
         batch.put_cf(handle(db, Family::Meta), KEY, numbers.concat());
     }
 
@@ -63,8 +63,8 @@ impl Mark {
         let (rest, value) = changes.split_last_chunk::<LENGTH>()?;
         rest.strip_suffix(&[LENGTH as u8])?.strip_suffix(KEY)?.strip_suffix(&[KEY.len() as u8])?;
         let (numbers, _) = value.as_chunks::<8>();
-        let [life, number, synced] = <[[u8; 8]; 3]>::try_from(numbers).ok()?.map(u64::from_be_bytes);
-        Some(Self { life, number, synced })
+        let [generation, number, synced] = <[[u8; 8]; 3]>::try_from(numbers).ok()?.map(u64::from_be_bytes);
+        Some(Self { generation, number, synced })
     }
 }
 
@@ -96,7 +96,7 @@ struct End {
 ///
 /// # Errors
 /// A file cannot be read or truncated.
-pub(super) fn mend(database: &Path) -> io::Result<Option<String>> {
+pub(super) fn repair(database: &Path) -> io::Result<Option<String>> {
     let files = files(database)?;
     let mut end = End { last: Mark::default(), file: 0, byte: 0, is_broken: false };
     for (file, path) in files.iter().enumerate() {
@@ -106,7 +106,7 @@ pub(super) fn mend(database: &Path) -> io::Result<Option<String>> {
                 Found::Unknown | Found::Record(_, None) => return Ok(None),
                 Found::Damage => end.is_broken = true,
                 Found::Record(byte, Some(mark)) => {
-                    let is_next = mark.life == end.last.life && mark.number == end.last.number + 1;
+                    let is_next = mark.generation == end.last.generation && mark.number == end.last.number + 1;
                     // A file may start at any number, since RocksDB deletes files once they are flushed. After damage
                     // it must belong to a later opening, which already found the end of the log.
                     let begins = is_first && (!end.is_broken || mark.number == 1);
@@ -115,7 +115,7 @@ pub(super) fn mend(database: &Path) -> io::Result<Option<String>> {
                         continue;
                     }
                     end.is_broken = true;
-                    let known = if mark.life == end.last.life { end.last.number } else { 0 };
+                    let known = if mark.generation == end.last.generation { end.last.number } else { 0 };
                     if mark.synced > known {
                         let what = "was synced to disk but is no longer readable";
                         return Ok(Some(format!(
@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_that_never_came_to_the_disk_costs_what_nobody_was_promised_and_nothing_else() {
+    fn an_unwritten_page_loses_only_unsynced_writes() {
         let folder = tempfile::tempdir().expect("a folder");
         let dir = folder.path().join("whole");
         let engine = Engine::open(&Storage::Disk(dir.clone())).expect("opens");

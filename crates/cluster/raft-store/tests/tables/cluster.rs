@@ -1,6 +1,6 @@
 //! The cluster's guarantee: one history on all nodes, despite lost leaders, lost responses and partitions.
 
-use crate::desk::{account, document};
+use crate::fixture::{account, document};
 use crate::fleet::{Fleet, until};
 use placement::{ClusterChange, Outcome};
 use raft_store::{Apply, Error, RaftCall, Signature};
@@ -21,11 +21,11 @@ async fn a_change_on_any_node_is_on_all() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_wrong_is_said_on_every_node_in_the_words_of_the_author() {
+async fn every_node_reports_errors_in_the_authors_terms() {
     let fleet = Fleet::new(3, false).await;
     let follower = fleet.follower().await;
     let bob = "[[user]]\nname = \"bob\"\naccount = \"nobody\"\npassword = \"x\"\n";
-    let error = follower.handle.apply(crate::desk::document(bob), raft_store::Apply::default()).await.unwrap_err();
+    let error = follower.handle.apply(crate::fixture::document(bob), raft_store::Apply::default()).await.unwrap_err();
     assert!(error.to_string().starts_with("tables.toml:3: "), "{error}");
     let error = follower.handle.rollback(9, Signature::default(), false).await.unwrap_err();
     assert!(matches!(error, Error::NoRevision { asked: 9, .. }), "{error}");
@@ -106,7 +106,7 @@ async fn changes_go_on_through_changing_leaders_and_each_is_made_once() {
                 let mut made = Vec::new();
                 for number in 0..40 {
                     let name = format!("w{worker}x{number}");
-                    let text = crate::desk::document(&crate::desk::account(&name));
+                    let text = crate::fixture::document(&crate::fixture::account(&name));
                     if handle.apply(text, raft_store::Apply::default()).await.is_ok() {
                         made.push(name);
                     }
@@ -181,8 +181,8 @@ async fn a_large_change_travels_in_parts_and_is_one_revision() {
     let fleet = Fleet::new(3, false).await;
     let follower = fleet.follower().await;
     fleet.net.lose_answers(follower.id, RaftCall::Forward, 1);
-    let text: String = (0..12_000).map(|number| crate::desk::account(&format!("a{number}"))).collect();
-    let applied = follower.handle.apply(crate::desk::document(&text), raft_store::Apply::default()).await.unwrap();
+    let text: String = (0..12_000).map(|number| crate::fixture::account(&format!("a{number}"))).collect();
+    let applied = follower.handle.apply(crate::fixture::document(&text), raft_store::Apply::default()).await.unwrap();
     assert_eq!((applied.revision, applied.lines.len()), (1, 10_001));
     assert_eq!(applied.lines.last().map(String::as_str), Some("and 2000 more"));
     assert_eq!(fleet.agree().await.accounts().len(), 12_000);
@@ -278,7 +278,7 @@ async fn a_text_in_place_of_a_comment_is_refused_and_the_next_change_made() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_last_node_goes_on_with_everything_once_it_is_told_that_the_others_are_lost() {
+async fn the_last_node_keeps_all_data_once_the_others_are_declared_lost() {
     for disk in [true, false] {
         let mut fleet = Fleet::new(3, disk).await;
         fleet.node(1).add("early").await.unwrap();

@@ -1,6 +1,6 @@
 //! A process that is killed, and a disk that takes no more. The victim is this test binary, started again.
 
-use crate::desk::{Desk, account};
+use crate::fixture::{Fixture, account};
 use crate::fleet::{Fleet, Scratch};
 use raft_store::Error;
 use std::io::{BufRead, BufReader};
@@ -43,9 +43,9 @@ fn nth(number: u64) -> String {
 #[ignore = "started by the test that kills it"]
 async fn proposes_for_ever() {
     let Some(dir) = folder() else { return };
-    let desk = Desk::open(&dir).await.unwrap();
+    let fixture = Fixture::open(&dir).await.unwrap();
     loop {
-        let revision = desk.apply(&nth(desk.handle.revision())).await.unwrap().revision;
+        let revision = fixture.apply(&nth(fixture.handle.revision())).await.unwrap().revision;
         println!("\nacknowledged {revision}");
     }
 }
@@ -71,13 +71,13 @@ async fn every_acknowledged_revision_outlives_a_kill() {
             note(line);
         });
         child.wait().unwrap();
-        let desk = Desk::open(dir.path()).await.unwrap();
-        let revision = desk.handle.revision();
+        let fixture = Fixture::open(dir.path()).await.unwrap();
+        let revision = fixture.handle.revision();
         assert!(revision == acknowledged || revision == acknowledged + 1, "{revision} of {acknowledged}");
-        assert_eq!(desk.rows().accounts().len() as u64, revision, "a revision is one account");
-        assert_eq!(desk.handle.history().len() as u64, revision.min(1000));
+        assert_eq!(fixture.rows().accounts().len() as u64, revision, "a revision is one account");
+        assert_eq!(fixture.handle.history().len() as u64, revision.min(1000));
         acknowledged = revision;
-        desk.close().await;
+        fixture.close().await;
     }
 }
 
@@ -153,15 +153,15 @@ fn many(revision: u64) -> impl Iterator<Item = Vec<schema::Row>> + Send {
 #[ignore = "started by the test that kills it"]
 async fn imports_for_ever() {
     let Some(dir) = folder() else { return };
-    let desk = Desk::open(&dir).await.unwrap();
+    let fixture = Fixture::open(&dir).await.unwrap();
     loop {
-        let next = desk.handle.revision() + 1;
-        let told = |progress: raft_store::Progress| {
+        let next = fixture.handle.revision() + 1;
+        let report = |progress: raft_store::Progress| {
             if progress.committing {
                 println!("\ncommitting {next}");
             }
         };
-        let revision = desk.handle.import(many(next), raft_store::Import::default(), told).await.unwrap();
+        let revision = fixture.handle.import(many(next), raft_store::Import::default(), report).await.unwrap();
         println!("\nacknowledged {revision}");
     }
 }
@@ -207,15 +207,15 @@ async fn an_import_that_is_killed_is_there_whole_or_not_at_all() {
             acknowledged = line.strip_prefix("acknowledged ").map_or(acknowledged, |number| number.parse().unwrap());
         }
         child.wait().unwrap();
-        let desk = Desk::open(dir.path()).await.unwrap();
-        let (revision, rows) = (desk.handle.revision(), desk.rows());
+        let fixture = Fixture::open(dir.path()).await.unwrap();
+        let (revision, rows) = (fixture.handle.revision(), fixture.rows());
         assert!(revision == acknowledged || revision == acknowledged + 1, "{revision} of {acknowledged}");
         assert_eq!(rows.ported().len() as u64, MANY);
         assert!(rows.ported().iter().all(|row| row.lrn == lrn(revision)), "all are of revision {revision}");
         // And were of the one before when it was made: no row was there ahead of it.
-        assert_eq!(desk.handle.show(revision).await.unwrap().len() as u64, MANY);
+        assert_eq!(fixture.handle.show(revision).await.unwrap().len() as u64, MANY);
         acknowledged = revision;
-        desk.close().await;
+        fixture.close().await;
     }
 }
 
@@ -228,15 +228,15 @@ fn wait_for(at: Instant) {
 #[ignore = "started by the test that limits its files"]
 async fn meets_the_end_of_the_disk() {
     let Some(dir) = folder() else { return };
-    let desk = Desk::open(&dir).await.unwrap();
-    desk.apply(&nth(0)).await.unwrap();
-    let before = desk.rows();
+    let fixture = Fixture::open(&dir).await.unwrap();
+    fixture.apply(&nth(0)).await.unwrap();
+    let before = fixture.rows();
     let big: String = (1..30_000).map(nth).collect();
-    let error = desk.apply(&big).await.unwrap_err();
+    let error = fixture.apply(&big).await.unwrap_err();
     assert!(matches!(error, Error::Write(_)), "{error}");
-    assert_eq!((desk.handle.revision(), &desk.rows()), (1, &before));
+    assert_eq!((fixture.handle.revision(), &fixture.rows()), (1, &before));
     limit_files("unlimited");
-    assert_eq!(desk.apply(&big).await.unwrap().revision, 2);
+    assert_eq!(fixture.apply(&big).await.unwrap().revision, 2);
     println!("\nsurvived");
 }
 
@@ -248,26 +248,26 @@ async fn a_full_disk_refuses_the_change_and_space_heals_it() {
     let output = child.wait_with_output().unwrap();
     let text = String::from_utf8_lossy(&output.stdout);
     assert!(text.contains("survived"), "{text}");
-    let desk = tokio::time::timeout(Duration::from_secs(30), Desk::open(dir.path())).await.unwrap().unwrap();
-    assert_eq!((desk.handle.revision(), desk.rows().accounts().len()), (2, 30_000));
+    let fixture = tokio::time::timeout(Duration::from_secs(30), Fixture::open(dir.path())).await.unwrap().unwrap();
+    assert_eq!((fixture.handle.revision(), fixture.rows().accounts().len()), (2, 30_000));
 }
 
 #[tokio::test]
 #[ignore = "started by the test that limits its files"]
 async fn meets_a_disk_that_takes_nothing() {
     let Some(dir) = folder() else { return };
-    let desk = Desk::open(&dir).await.unwrap();
-    desk.apply(&nth(0)).await.unwrap();
-    let before = desk.rows();
+    let fixture = Fixture::open(&dir).await.unwrap();
+    fixture.apply(&nth(0)).await.unwrap();
+    let before = fixture.rows();
     limit_files("0");
     for _ in 0..3 {
-        let error = desk.apply(&nth(1)).await.unwrap_err();
+        let error = fixture.apply(&nth(1)).await.unwrap_err();
         assert!(matches!(error, Error::Write(_) | Error::Database { .. }), "{error}");
-        assert_eq!((desk.handle.revision(), &desk.rows()), (1, &before), "what is published was written");
+        assert_eq!((fixture.handle.revision(), &fixture.rows()), (1, &before), "what is published was written");
     }
     limit_files("unlimited");
     // The write that failed may have left its bytes behind; then it counts, and this one changes nothing.
-    assert_eq!(desk.apply(&nth(1)).await.unwrap().revision, 2);
+    assert_eq!(fixture.apply(&nth(1)).await.unwrap().revision, 2);
     println!("\nsurvived");
 }
 
@@ -278,6 +278,6 @@ async fn nothing_is_published_that_the_disk_did_not_take() {
     let output = child.wait_with_output().unwrap();
     let text = String::from_utf8_lossy(&output.stdout);
     assert!(text.contains("survived"), "{text}");
-    let desk = Desk::open(dir.path()).await.unwrap();
-    assert_eq!((desk.handle.revision(), desk.rows().accounts().len()), (2, 2));
+    let fixture = Fixture::open(dir.path()).await.unwrap();
+    assert_eq!((fixture.handle.revision(), fixture.rows().accounts().len()), (2, 2));
 }

@@ -1,6 +1,6 @@
 //! Folders that are not what they should be.
 
-use crate::desk::{Desk, EVERY_KIND, account, open};
+use crate::fixture::{EVERY_KIND, Fixture, account, open};
 use raft_store::{Error, Options};
 use rocksdb::{DB, Options as Rocks};
 use std::fs;
@@ -9,13 +9,13 @@ use std::path::{Path, PathBuf};
 const FAMILIES: [&str; 8] = ["default", "rows", "history", "changes", "meta", "log", "cluster", "staged"];
 
 async fn filled(dir: &Path) -> schema::Tables {
-    let desk = Desk::open(dir).await.unwrap();
-    desk.apply(EVERY_KIND).await.unwrap();
-    desk.apply(&account("other")).await.unwrap();
+    let fixture = Fixture::open(dir).await.unwrap();
+    fixture.apply(EVERY_KIND).await.unwrap();
+    fixture.apply(&account("other")).await.unwrap();
     // Opening again moves everything from the write-ahead log to table files.
-    let desk = desk.reopen(dir).await;
-    let rows = desk.rows();
-    desk.reopen(dir).await.close().await;
+    let fixture = fixture.reopen(dir).await;
+    let rows = fixture.rows();
+    fixture.reopen(dir).await.close().await;
     rows
 }
 
@@ -75,16 +75,16 @@ async fn a_flipped_byte_in_a_table_file_is_found_or_does_no_harm() {
 async fn a_log_damaged_in_the_middle_is_refused_and_a_torn_end_is_a_change_that_was_never_made() {
     let (dir, damaged, torn) =
         (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let desk = Desk::open(dir.path()).await.unwrap();
-    desk.apply(EVERY_KIND).await.unwrap();
-    let first = desk.rows();
+    let fixture = Fixture::open(dir.path()).await.unwrap();
+    fixture.apply(EVERY_KIND).await.unwrap();
+    let first = fixture.rows();
     let before = log_file(dir.path()).0.len();
-    desk.apply(&account("other")).await.unwrap();
-    let second = desk.rows();
+    fixture.apply(&account("other")).await.unwrap();
+    let second = fixture.rows();
     // While it is open, everything still stands in the log.
     copy(dir.path(), damaged.path());
     copy(dir.path(), torn.path());
-    desk.close().await;
+    fixture.close().await;
 
     let (mut bytes, path) = log_file(damaged.path());
     bytes[200] ^= 1;
@@ -97,16 +97,16 @@ async fn a_log_damaged_in_the_middle_is_refused_and_a_torn_end_is_a_change_that_
     let (_, handle) = open(&Options::new(torn.path())).unwrap();
     assert_eq!((handle.revision(), handle.view().tables()), (1, &first));
     drop(handle);
-    let desk = Desk::open(torn.path()).await.unwrap();
-    assert_eq!((desk.handle.revision(), &desk.rows()), (2, &second));
-    desk.close().await;
+    let fixture = Fixture::open(torn.path()).await.unwrap();
+    assert_eq!((fixture.handle.revision(), &fixture.rows()), (2, &second));
+    fixture.close().await;
 
     // The entry of the log itself is torn.
     fs::remove_dir_all(torn.path().join("db")).unwrap();
     copy(damaged.path(), torn.path());
     fs::write(log_file(torn.path()).1, &bytes[..before + 20]).unwrap();
-    let desk = Desk::open(torn.path()).await.unwrap();
-    assert_eq!((desk.handle.revision(), &desk.rows()), (1, &first));
+    let fixture = Fixture::open(torn.path()).await.unwrap();
+    assert_eq!((fixture.handle.revision(), &fixture.rows()), (1, &first));
 }
 
 /// The write-ahead log in use and what it holds.
@@ -142,12 +142,12 @@ async fn rows_that_do_not_fit_their_store_are_refused() {
         ("head", |db| db.delete_cf(db.cf_handle("meta").unwrap(), b"head").unwrap()),
         ("history", |db| db.delete_cf(db.cf_handle("history").unwrap(), 2u64.to_be_bytes()).unwrap()),
     ];
-    for (number, (said, act)) in tamper.into_iter().enumerate() {
+    for (number, (message, act)) in tamper.into_iter().enumerate() {
         let copied = other.path().join(number.to_string());
         copy(dir.path(), &copied);
         with_db(&copied, act);
         let error = refused(&copied);
-        assert!(matches!(error, Error::Broken { .. }) && error.to_string().contains(said), "{said}: {error}");
+        assert!(matches!(error, Error::Broken { .. }) && error.to_string().contains(message), "{message}: {error}");
     }
 }
 
@@ -173,11 +173,11 @@ async fn a_folder_from_before_raft_is_migrated_in_place() {
     }
     db.put_cf(db.cf_handle("meta").unwrap(), b"format", b"1").unwrap();
     drop(db);
-    let desk = Desk::open(dir.path()).await.unwrap();
-    assert_eq!((desk.handle.revision(), desk.rows()), (2, rows.clone()));
-    desk.apply(&account("third")).await.unwrap();
-    desk.handle.rollback(2, raft_store::Signature::default(), false).await.unwrap();
-    assert_eq!(desk.reopen(dir.path()).await.rows(), rows);
+    let fixture = Fixture::open(dir.path()).await.unwrap();
+    assert_eq!((fixture.handle.revision(), fixture.rows()), (2, rows.clone()));
+    fixture.apply(&account("third")).await.unwrap();
+    fixture.handle.rollback(2, raft_store::Signature::default(), false).await.unwrap();
+    assert_eq!(fixture.reopen(dir.path()).await.rows(), rows);
 }
 
 #[test]

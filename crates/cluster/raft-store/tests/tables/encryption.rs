@@ -1,6 +1,6 @@
 //! The conversion of a store between plain text and keys.
 
-use crate::desk::{Desk, EVERY_KIND, open};
+use crate::fixture::{EVERY_KIND, Fixture, open};
 use raft_store::{Error, Keyring, Options};
 
 const A: &str = "YWFhYWFhYWFhYWFhYWFhYWFhYWFhYWFhYWFhYWFhYWE=";
@@ -11,16 +11,16 @@ async fn rows_and_history_survive_each_change_of_key_and_a_missing_key_changes_n
     let dir = tempfile::tempdir().unwrap();
     let with =
         |lines: &[&str]| Options { keys: Keyring::parse(&lines.join("\n")).unwrap(), ..Options::new(dir.path()) };
-    let desk = Desk::open(dir.path()).await.unwrap();
-    desk.apply(EVERY_KIND).await.unwrap();
-    let (rows, history) = (desk.rows(), desk.handle.show(1).await.unwrap());
-    desk.close().await;
+    let fixture = Fixture::open(dir.path()).await.unwrap();
+    fixture.apply(EVERY_KIND).await.unwrap();
+    let (rows, history) = (fixture.rows(), fixture.handle.show(1).await.unwrap());
+    fixture.close().await;
     for (keys, lacking) in
         [(&[A][..], Some(B)), (&[B, A], Some(A)), (&[B], Some("none")), (&["none", B], None), (&["none"], None)]
     {
-        let desk = Desk::with(with(keys)).await.unwrap();
-        assert!(desk.rows() == rows && desk.handle.show(1).await.unwrap() == history, "{keys:?}");
-        desk.close().await;
+        let fixture = Fixture::with(with(keys)).await.unwrap();
+        assert!(fixture.rows() == rows && fixture.handle.show(1).await.unwrap() == history, "{keys:?}");
+        fixture.close().await;
         if let Some(lacking) = lacking {
             let error = open(&with(&[lacking])).map(drop).unwrap_err();
             assert!(matches!(error, Error::Database { .. }) && error.to_string().contains("key_file"), "{error}");

@@ -1,6 +1,6 @@
 //! Several nodes in one process, joined by a network in memory that can be cut and slowed.
 
-use crate::desk::{account, document};
+use crate::fixture::{account, document};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use placement::{ClusterChange, Member, NodeId, Outcome, PROTOCOL};
@@ -44,7 +44,7 @@ struct Plug {
 const MESSAGE: usize = 4 << 20;
 
 impl Transport for Plug {
-    fn call(&self, to: NodeId, address: &str, call: RaftCall, body: Bytes, patience: Duration) -> Answering {
+    fn call(&self, to: NodeId, address: &str, call: RaftCall, body: Bytes, timeout: Duration) -> Answering {
         let (net, me, address) = (self.net.clone(), *self.me.lock(), address.to_owned());
         Box::pin(async move {
             let away = || Unreachable(format!("node {to} at {address} is away"));
@@ -53,7 +53,7 @@ impl Transport for Plug {
             let Some((there, handle)) = found else { return Err(away()) };
             if net.is_cut(me, there) || body.len() > MESSAGE {
                 // As a network does: nothing comes back.
-                tokio::time::sleep(patience.min(Duration::from_millis(300))).await;
+                tokio::time::sleep(timeout.min(Duration::from_millis(300))).await;
                 return Err(away());
             }
             tokio::time::sleep(half + net.travel(&body)).await;

@@ -30,19 +30,19 @@ fn put_back(fleet: &Fleet, number: NodeId) {
 /// indices and leader, so the log alone cannot reveal the difference.
 async fn all_hold_the_same(fleet: &Fleet) {
     let began = Instant::now();
-    let mut told = false;
+    let mut reported = false;
     loop {
         let leader = fleet.up().find(|node| node.handle.leadership().borrow().me);
         let is_same = |content| leader.is_some_and(|leader| leader.handle.is_same(&content) == Some(true));
         if fleet.up().all(|node| node.handle.is_whole() && is_same(node.handle.content())) {
             break;
         }
-        if let (Some(leader), false) = (leader, told) {
+        if let (Some(leader), false) = (leader, reported) {
             let differs = |node: &&Node| leader.handle.is_same(&node.handle.content()) == Some(false);
             let others: Vec<&Node> = fleet.up().filter(differs).collect();
             // A leader that differs from most others is wrong itself.
             let wrong = if others.len() * 2 > fleet.up().count() { vec![leader] } else { others };
-            told = !wrong.is_empty();
+            reported = !wrong.is_empty();
             wrong.iter().for_each(|node| node.handle.renew("its digest differs"));
         }
         let state = |node: &Node| {
@@ -114,7 +114,7 @@ async fn images_of_different_times_become_one_set_of_tables() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_is_put_back_to_an_older_image_begins_anew_and_has_everything() {
+async fn a_node_that_is_put_back_to_an_older_image_restarts_and_has_everything() {
     let mut fleet = Fleet::new(3, true).await;
     fleet.node(1).add("early").await.unwrap();
     let follower = fleet.follower().await.id;
@@ -133,7 +133,7 @@ async fn a_node_that_is_put_back_to_an_older_image_begins_anew_and_has_everythin
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_is_told_that_it_differs_takes_the_tables_anew_once() {
+async fn a_diverged_node_resynchronises_its_tables_once() {
     for disk in [true, false] {
         let fleet = Fleet::new(3, disk).await;
         for name in ["a", "b"] {
@@ -163,5 +163,5 @@ async fn who_has_thrown_its_tables_away_makes_no_cluster_of_nothing() {
     let node = fleet.node(left);
     node.handle.renew("a test says so");
     let error = node.handle.rescue().await.unwrap_err();
-    assert!(matches!(error, Error::Astray(_)), "{error}");
+    assert!(matches!(error, Error::Diverged(_)), "{error}");
 }

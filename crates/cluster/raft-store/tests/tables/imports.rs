@@ -8,13 +8,13 @@ use std::time::{Duration, Instant};
 const DECK: &str = "[[deck]]\nname = \"buy\"\ncurrency = \"EUR\"\n";
 
 fn deck() -> Row {
-    crate::desk::document(DECK).rows().next().unwrap().clone()
+    crate::fixture::document(DECK).rows().next().unwrap().clone()
 }
 
 /// Rates with prefixes that differ.
 fn rates(count: u32, price: &str) -> impl Iterator<Item = Vec<Row>> + Send {
     let text = format!("{DECK}[[deck.rate]]\nprefix = \"1\"\nrate = \"{price}\"\n");
-    let document = crate::desk::document(&text);
+    let document = crate::fixture::document(&text);
     let rate = document.rows().find_map(|row| if let Row::Rate(rate) = row { Some(rate.clone()) } else { None });
     let rate = rate.unwrap();
     let row = move |number: u32| {
@@ -101,7 +101,7 @@ async fn pieces_are_packed_where_every_member_reads_them() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_told_of_a_large_change_fits_into_a_message_however_often_it_is_asked() {
+async fn the_summary_of_a_large_change_always_fits_into_a_message() {
     const RATES: u32 = 90_000;
     // On a disk: in memory the leader works where it should answer.
     let fleet = Fleet::new(3, true).await;
@@ -131,7 +131,7 @@ async fn an_import_that_cannot_be_is_refused_whole_and_leaves_nothing_behind() {
     let user =
         "[[account]]\nname = \"a\"\ncurrency = \"EUR\"\n[[user]]\nname = \"u\"\naccount = \"a\"\npassword = \"x\"\n";
     let rows: Vec<Row> =
-        crate::desk::document(user).rows().filter(|row| matches!(row, Row::User(_))).cloned().collect();
+        crate::fixture::document(user).rows().filter(|row| matches!(row, Row::User(_))).cloned().collect();
     for _ in 0..12 {
         let error = fleet.node(2).handle.import(std::iter::once(rows.clone()), Import::default(), |_| ()).await;
         assert!(matches!(error, Err(Error::Refused(_))), "{error:?}");
@@ -194,7 +194,7 @@ async fn a_million_rates_on_three_nodes() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rows_of_every_kind_may_be_imported_in_any_order() {
     let fleet = Fleet::new(3, false).await;
-    let document = crate::desk::document(crate::desk::EVERY_KIND);
+    let document = crate::fixture::document(crate::fixture::EVERY_KIND);
     let mut rows: Vec<Row> = document.rows().cloned().collect();
     let kinds: std::collections::BTreeSet<String> = rows.iter().map(|row| row.key().kind().to_string()).collect();
     assert_eq!(kinds.len(), schema::Kind::WORDS.len(), "{kinds:?}");

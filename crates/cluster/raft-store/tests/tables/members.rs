@@ -1,6 +1,6 @@
 //! Membership: directories and their identity, learners, voters, and snapshots for late joiners.
 
-use crate::desk::{Desk, account};
+use crate::fixture::{Fixture, account};
 use crate::fleet::{Fleet, Node, until};
 use placement::{ClusterChange, Member, NodeId, Outcome};
 use raft_store::{Apply, Error, Identity, NO_VOTE, Options, RaftCall, Storage, member};
@@ -25,12 +25,12 @@ async fn a_fresh_node_gets_a_snapshot_while_writes_go_on() {
     for disk in [true, false] {
         let mut fleet = Fleet::new(1, disk).await;
         let many: String = (0..2000).map(|number| account(&format!("many{number}"))).collect();
-        let document = crate::desk::document(&many);
+        let document = crate::fixture::document(&many);
         fleet.node(1).handle.apply(document, raft_store::Apply::default()).await.unwrap();
         let handle = fleet.node(1).handle.clone();
         let writer = tokio::spawn(async move {
             for number in 0..100 {
-                let text = crate::desk::document(&account(&format!("w{number}")));
+                let text = crate::fixture::document(&account(&format!("w{number}")));
                 handle.apply(text, raft_store::Apply::default()).await.unwrap();
             }
         });
@@ -126,26 +126,26 @@ async fn a_folder_belongs_to_one_node_of_one_cluster() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_without_a_cluster_says_so() {
+async fn a_node_without_a_cluster_reports_it() {
     let dir = tempfile::tempdir().unwrap();
     let options = Options::meshed(Storage::Disk(dir.path().into()));
-    let error = Desk::with(options).await.err().unwrap();
+    let error = Fixture::with(options).await.err().unwrap();
     assert!(matches!(error, Error::NotFounded), "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_alone_takes_changes_within_a_second_of_its_start() {
     let dir = tempfile::tempdir().unwrap();
-    let desk = Desk::open(dir.path()).await.unwrap();
-    desk.apply(&account("first")).await.unwrap();
-    desk.close().await;
+    let fixture = Fixture::open(dir.path()).await.unwrap();
+    fixture.apply(&account("first")).await.unwrap();
+    fixture.close().await;
     let began = std::time::Instant::now();
-    let desk = Desk::open(dir.path()).await.unwrap();
-    desk.apply(&account("second")).await.unwrap();
+    let fixture = Fixture::open(dir.path()).await.unwrap();
+    fixture.apply(&account("second")).await.unwrap();
     let took = began.elapsed();
     println!("writable {took:?} after the start");
     assert!(took < Duration::from_secs(1), "{took:?}");
-    let outcome = desk.handle.change_cluster(placement::ClusterChange::Remove(7)).await.unwrap();
+    let outcome = fixture.handle.change_cluster(placement::ClusterChange::Remove(7)).await.unwrap();
     assert!(matches!(outcome, Outcome::Stale(_)));
 }
 
@@ -154,7 +154,7 @@ async fn a_node_alone_takes_changes_within_a_second_of_its_start() {
 async fn a_new_column_and_a_member_of_an_older_release_are_not_there_together() {
     let line = |digest: &str| {
         let text = format!("[[user]]\nname = \"a\"\npassword = \"p\"\ndigest = \"{digest}\"\n");
-        crate::desk::document(&text)
+        crate::fixture::document(&text)
     };
     // Since 4 a node knows this column.
     let former = 3;
@@ -176,12 +176,12 @@ async fn a_new_column_and_a_member_of_an_older_release_are_not_there_together() 
 
 /// Just before it died, it may have acknowledged a leader that relies on no other being elected for a while.
 #[tokio::test]
-async fn who_has_just_started_gives_nobody_a_vote() {
+async fn a_node_that_has_just_started_grants_no_vote() {
     let mut fleet = Fleet::new(1, true).await;
     // The request is unreadable, but only a node that may vote tries to read it.
     let may_vote = async |fleet: &Fleet| {
-        let told = fleet.node(1).handle.serve(2, RaftCall::Vote, bytes::Bytes::new()).await;
-        let error = told.expect_err("there is no such question");
+        let reported = fleet.node(1).handle.serve(2, RaftCall::Vote, bytes::Bytes::new()).await;
+        let error = reported.expect_err("there is no such question");
         assert!(matches!(error, Error::Behind | Error::Message { .. }), "{error}");
         matches!(error, Error::Message { .. })
     };

@@ -1,6 +1,6 @@
 //! The ledger of accounts: on all nodes alike, once, and spared from members that would lack a part of it.
 
-use crate::desk::{Desk, document};
+use crate::fixture::{Fixture, document};
 use crate::fleet::{Fleet, Node, until};
 use ledger::credit::{Book, Money};
 use ledger::{Booking, Change, Charge, Outcome, Payment};
@@ -109,7 +109,7 @@ async fn a_backup_leaves_out_who_has_never_paid_in_advance() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn as_many_accounts_as_there_are_are_opened_at_once() {
     let fleet = Fleet::new(1, false).await;
-    let prepaid = |at: usize| crate::desk::account(&format!("a{at}")) + "billing = \"prepaid\"\nbalance = \"1\"\n";
+    let prepaid = |at: usize| crate::fixture::account(&format!("a{at}")) + "billing = \"prepaid\"\nbalance = \"1\"\n";
     apply(fleet.node(1), &(0..2_100).map(prepaid).collect::<String>()).await;
     let handle = &fleet.node(1).handle;
     assert_eq!(handle.ledger().unopened(handle.view().tables()).count(), 0);
@@ -134,12 +134,12 @@ async fn a_node_alone_keeps_accounts_once_it_is_upgraded() {
         let me = placement::Member { protocol, ..raft_store::member("node", "here", "") };
         raft_store::Options { alone: Some(me), ..raft_store::Options::new(dir.path()) }
     };
-    let older = Desk::with(speaking(5)).await.expect("opens");
+    let older = Fixture::with(speaking(5)).await.expect("opens");
     assert!(older.handle.keeps_ledger().is_err());
     older.close().await;
-    let desk = Desk::with(speaking(placement::PROTOCOL)).await.expect("opens again");
-    until("it is known as what it is", || desk.handle.keeps_ledger().is_ok()).await;
-    desk.apply(ACME).await.expect("applied");
-    assert_eq!(desk.handle.pay(payment("SEPA 1", 1)).await.expect("booked"), Outcome::Done);
-    desk.close().await;
+    let fixture = Fixture::with(speaking(placement::PROTOCOL)).await.expect("opens again");
+    until("it is known as what it is", || fixture.handle.keeps_ledger().is_ok()).await;
+    fixture.apply(ACME).await.expect("applied");
+    assert_eq!(fixture.handle.pay(payment("SEPA 1", 1)).await.expect("booked"), Outcome::Done);
+    fixture.close().await;
 }

@@ -1,6 +1,6 @@
 //! Documents that were written from older tables.
 
-use crate::desk::{Desk, account, document};
+use crate::fixture::{Fixture, account, document};
 use raft_store::{Apply, Error, Signature};
 
 fn by(who: &str, since: Vec<u64>) -> Apply {
@@ -22,8 +22,8 @@ fn plan(trunks: &str) -> String {
 #[tokio::test]
 async fn what_others_have_changed_since_is_not_put_back_without_a_word() {
     let dir = tempfile::tempdir().unwrap();
-    let desk = Desk::open(dir.path()).await.unwrap();
-    let tables = &desk.handle;
+    let fixture = Fixture::open(dir.path()).await.unwrap();
+    let tables = &fixture.handle;
     let first = format!("{}{}", account("mine"), account("theirs"));
     tables.apply(document(&first), Apply::default()).await.unwrap();
     let exported = tables.digest(1).expect("it is known");
@@ -41,14 +41,14 @@ async fn what_others_have_changed_since_is_not_put_back_without_a_word() {
         let dry = Apply { dry_run: true, ..by("bob", since) };
         assert_eq!(tables.apply(document(&first), dry).await.unwrap().lines.len(), 2);
     }
-    desk.close().await;
+    fixture.close().await;
 }
 
 #[tokio::test]
 async fn who_prunes_deletes_nothing_that_was_added_since() {
     let dir = tempfile::tempdir().unwrap();
-    let desk = Desk::open(dir.path()).await.unwrap();
-    let tables = &desk.handle;
+    let fixture = Fixture::open(dir.path()).await.unwrap();
+    let tables = &fixture.handle;
     let old = account("old");
     tables.apply(document(&old), Apply::default()).await.unwrap();
     let exported = tables.digest(1).expect("it is known");
@@ -60,5 +60,5 @@ async fn who_prunes_deletes_nothing_that_was_added_since() {
         assert!(matches!(error, Error::Overtaken(_)), "{error}");
     }
     assert_eq!(tables.revision(), 3);
-    desk.close().await;
+    fixture.close().await;
 }

@@ -20,7 +20,7 @@ async fn small_changes_on_three_nodes_with_disks() {
                     let text = format!(
                         "[[account]]\nname = \"a{asker}\"\ncurrency = \"EUR\"\nbilling = \"prepaid\"\nbalance = \"{turn}.00\"\n"
                     );
-                    handle.apply(crate::desk::document(&text), raft_store::Apply::default()).await.unwrap();
+                    handle.apply(crate::fixture::document(&text), raft_store::Apply::default()).await.unwrap();
                     made.fetch_add(1, Ordering::Relaxed);
                 }
             })

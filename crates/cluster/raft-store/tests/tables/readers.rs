@@ -1,6 +1,6 @@
 //! What readers see while the tables change.
 
-use crate::desk::Desk;
+use crate::fixture::Fixture;
 use raft_store::{Handle, Proposal};
 use schema::{Change, Row};
 use std::fmt::Write;
@@ -40,14 +40,14 @@ fn one_trunk(handle: &Handle) -> u64 {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn readers_see_whole_revisions_in_order() {
     let dir = tempfile::tempdir().unwrap();
-    let desk = Desk::open(dir.path()).await.unwrap();
+    let fixture = Fixture::open(dir.path()).await.unwrap();
     let done = AtomicBool::new(false);
     let (texts, runtime) = ([plan(50, "alpha"), plan(50, "beta")], tokio::runtime::Handle::current());
     std::thread::scope(|scope| {
         let reader = scope.spawn(|| {
             let (mut last, mut seen) = (0, 0);
             while !done.load(Ordering::Relaxed) {
-                let revision = one_trunk(&desk.handle);
+                let revision = one_trunk(&fixture.handle);
                 assert!(revision >= last, "{revision} after {last}");
                 seen += u32::from(revision > last);
                 last = revision;
@@ -56,8 +56,8 @@ async fn readers_see_whole_revisions_in_order() {
         });
         scope.spawn(|| {
             for round in 0..60 {
-                let applied = runtime.block_on(desk.apply(&texts[round % 2])).unwrap();
-                assert_eq!(desk.handle.revision(), applied.revision, "published before it returns");
+                let applied = runtime.block_on(fixture.apply(&texts[round % 2])).unwrap();
+                assert_eq!(fixture.handle.revision(), applied.revision, "published before it returns");
             }
             done.store(true, Ordering::Relaxed);
         });
@@ -95,11 +95,11 @@ fn longest_look(handle: &Handle, change: impl FnOnce() + Send) -> Duration {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_look_waits_for_a_change_in_a_plan_of_100_000_prefixes() {
     let dir = tempfile::tempdir().unwrap();
-    let desk = Desk::open(dir.path()).await.unwrap();
-    desk.apply(&plan(100_000, "alpha")).await.unwrap();
+    let fixture = Fixture::open(dir.path()).await.unwrap();
+    fixture.apply(&plan(100_000, "alpha")).await.unwrap();
     let runtime = tokio::runtime::Handle::current();
     let route = |trunk: &str| {
-        let rows = desk.rows();
+        let rows = fixture.rows();
         let mut routes = rows.plans()["big"].iter();
         let mut route = routes.next().unwrap();
         let mut trunks = route.trunks.to_vec();
@@ -110,11 +110,11 @@ async fn no_look_waits_for_a_change_in_a_plan_of_100_000_prefixes() {
     // The machine below may stop everything in one round, but a reader that waits does so in every one.
     let longest = (0..5).map(|round| {
         let change = route(if round % 2 == 0 { "beta" } else { "alpha" });
-        longest_look(&desk.handle, || {
-            runtime.block_on(desk.handle.propose(Proposal { change, ..Proposal::default() })).unwrap();
+        longest_look(&fixture.handle, || {
+            runtime.block_on(fixture.handle.propose(Proposal { change, ..Proposal::default() })).unwrap();
         })
     });
     let best = longest.min().unwrap();
     assert!(best < Duration::from_millis(5), "{best:?}");
-    assert_eq!(desk.handle.revision(), 6);
+    assert_eq!(fixture.handle.revision(), 6);
 }

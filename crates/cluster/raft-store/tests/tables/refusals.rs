@@ -1,53 +1,53 @@
 //! A rejected change has no effect at all.
 
-use crate::desk::{Desk, EVERY_KIND, account, open};
+use crate::fixture::{EVERY_KIND, Fixture, account, open};
 use raft_store::{Error, Options, Proposal};
 use schema::{Change, Row, RowKey};
 
 #[tokio::test]
 async fn one_bad_row_refuses_all_rows() {
     let dir = tempfile::tempdir().unwrap();
-    let desk = Desk::open(dir.path()).await.unwrap();
-    desk.apply(EVERY_KIND).await.unwrap();
-    let before = desk.rows();
+    let fixture = Fixture::open(dir.path()).await.unwrap();
+    fixture.apply(EVERY_KIND).await.unwrap();
+    let before = fixture.rows();
     let bob = "[[user]]\nname = \"bob\"\naccount = \"nobody\"\npassword = \"x\"\n";
-    let error = desk.apply(&(account("good") + bob)).await.unwrap_err();
+    let error = fixture.apply(&(account("good") + bob)).await.unwrap_err();
     assert!(error.to_string().starts_with("tables.toml:6: "), "{error}");
-    assert_eq!(desk.rows(), before);
-    let desk = desk.reopen(dir.path()).await;
-    assert_eq!(desk.rows(), before);
-    assert_eq!(desk.handle.revision(), 1);
+    assert_eq!(fixture.rows(), before);
+    let fixture = fixture.reopen(dir.path()).await;
+    assert_eq!(fixture.rows(), before);
+    assert_eq!(fixture.handle.revision(), 1);
 }
 
 #[tokio::test]
 async fn a_row_that_others_need_is_not_deleted() {
     let dir = tempfile::tempdir().unwrap();
-    let desk = Desk::open(dir.path()).await.unwrap();
-    desk.apply(EVERY_KIND).await.unwrap();
-    let extra: Vec<Row> = desk.rows().rows().filter(|row| matches!(row, Row::Account(_))).collect();
+    let fixture = Fixture::open(dir.path()).await.unwrap();
+    fixture.apply(EVERY_KIND).await.unwrap();
+    let extra: Vec<Row> = fixture.rows().rows().filter(|row| matches!(row, Row::Account(_))).collect();
     let change = Change { put: extra, delete: vec![RowKey::Trunk("alpha".into())] };
-    let error = desk.handle.propose(Proposal { change, ..Proposal::default() }).await.unwrap_err();
+    let error = fixture.handle.propose(Proposal { change, ..Proposal::default() }).await.unwrap_err();
     assert!(matches!(&error, Error::Refused(errors) if !errors.is_empty()), "{error}");
-    assert!(desk.handle.view().trunk("alpha").is_some());
-    assert_eq!(desk.handle.revision(), 1);
+    assert!(fixture.handle.view().trunk("alpha").is_some());
+    assert_eq!(fixture.handle.revision(), 1);
 }
 
 #[tokio::test]
 async fn a_full_queue_refuses_at_once() {
     let dir = tempfile::tempdir().unwrap();
-    let desk = Desk::with(Options { queue: 2, ..Options::new(dir.path()) }).await.unwrap();
+    let fixture = Fixture::with(Options { queue: 2, ..Options::new(dir.path()) }).await.unwrap();
     let texts: Vec<String> = (0..5).map(|n| account(&format!("a{n}"))).collect();
     let (a, b, c, d, e) = tokio::join!(
-        desk.apply(&texts[0]),
-        desk.apply(&texts[1]),
-        desk.apply(&texts[2]),
-        desk.apply(&texts[3]),
-        desk.apply(&texts[4])
+        fixture.apply(&texts[0]),
+        fixture.apply(&texts[1]),
+        fixture.apply(&texts[2]),
+        fixture.apply(&texts[3]),
+        fixture.apply(&texts[4])
     );
     let results = [a, b, c, d, e];
     assert_eq!(results.iter().filter(|result| matches!(result, Err(Error::Busy))).count(), 3);
-    assert_eq!(desk.rows().accounts().len(), 2);
-    desk.apply(&texts[4]).await.expect("the queue is free again");
+    assert_eq!(fixture.rows().accounts().len(), 2);
+    fixture.apply(&texts[4]).await.expect("the queue is free again");
 }
 
 #[tokio::test]

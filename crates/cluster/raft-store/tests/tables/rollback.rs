@@ -1,6 +1,6 @@
 //! Back to an earlier state, for every kind of row and every kind of change.
 
-use crate::desk::{Desk, EVERY_KIND, account, document};
+use crate::fixture::{EVERY_KIND, Fixture, account, document};
 use raft_store::{Apply, Error, Proposal, Signature};
 use schema::{Change, Kind, Row, RowKey, Tables};
 
@@ -35,33 +35,33 @@ fn altered(row: &Row) -> Option<Row> {
     (other != json).then(|| serde_json::from_str(&other).unwrap())
 }
 
-async fn propose(desk: &Desk, put: Vec<Row>, delete: Vec<RowKey>) -> u64 {
+async fn propose(fixture: &Fixture, put: Vec<Row>, delete: Vec<RowKey>) -> u64 {
     let change = Change { put, delete };
-    desk.handle.propose(Proposal { change, ..Proposal::default() }).await.unwrap()
+    fixture.handle.propose(Proposal { change, ..Proposal::default() }).await.unwrap()
 }
 
-async fn back_to(desk: &Desk, revision: u64, expected: &Tables) {
-    let applied = desk.handle.rollback(revision, Signature::default(), false).await.unwrap();
-    assert_eq!(&desk.rows(), expected);
+async fn back_to(fixture: &Fixture, revision: u64, expected: &Tables) {
+    let applied = fixture.handle.rollback(revision, Signature::default(), false).await.unwrap();
+    assert_eq!(&fixture.rows(), expected);
     assert!(!applied.lines.is_empty());
-    assert_eq!(desk.handle.history().last().unwrap().rollback_to, Some(revision));
+    assert_eq!(fixture.handle.history().last().unwrap().rollback_to, Some(revision));
 }
 
 #[tokio::test]
 async fn a_changed_row_of_each_kind_comes_back() {
     let dir = tempfile::tempdir().unwrap();
-    let mut desk = Desk::open(dir.path()).await.unwrap();
-    desk.apply(EVERY_KIND).await.unwrap();
-    let first = desk.rows();
+    let mut fixture = Fixture::open(dir.path()).await.unwrap();
+    fixture.apply(EVERY_KIND).await.unwrap();
+    let first = fixture.rows();
     let mut kinds = std::collections::BTreeSet::new();
     for row in first.rows() {
         let Some(other) = altered(&row) else { continue };
-        propose(&desk, vec![other.clone()], vec![]).await;
-        assert_eq!(desk.rows().get(&row.key()), Some(other));
+        propose(&fixture, vec![other.clone()], vec![]).await;
+        assert_eq!(fixture.rows().get(&row.key()), Some(other));
         kinds.insert(row.key().kind());
-        back_to(&desk, 1, &first).await;
-        desk = desk.reopen(dir.path()).await;
-        assert_eq!(desk.rows(), first);
+        back_to(&fixture, 1, &first).await;
+        fixture = fixture.reopen(dir.path()).await;
+        assert_eq!(fixture.rows(), first);
     }
     assert_eq!(kinds.len(), Kind::WORDS.len() - 1, "only {kinds:?}");
 }
@@ -69,62 +69,62 @@ async fn a_changed_row_of_each_kind_comes_back() {
 #[tokio::test]
 async fn deleted_rows_of_each_kind_come_back_and_go_again() {
     let dir = tempfile::tempdir().unwrap();
-    let desk = Desk::open(dir.path()).await.unwrap();
-    desk.apply(EVERY_KIND).await.unwrap();
-    let first = desk.rows();
+    let fixture = Fixture::open(dir.path()).await.unwrap();
+    fixture.apply(EVERY_KIND).await.unwrap();
+    let first = fixture.rows();
     let all = first.rows().map(|row| row.key()).collect();
-    let emptied = propose(&desk, vec![], all).await;
-    assert!(desk.rows().is_empty());
-    back_to(&desk, 1, &first).await;
-    back_to(&desk, emptied, &Tables::default()).await;
-    back_to(&desk, 1, &first).await;
-    assert_eq!(desk.reopen(dir.path()).await.rows(), first);
+    let emptied = propose(&fixture, vec![], all).await;
+    assert!(fixture.rows().is_empty());
+    back_to(&fixture, 1, &first).await;
+    back_to(&fixture, emptied, &Tables::default()).await;
+    back_to(&fixture, 1, &first).await;
+    assert_eq!(fixture.reopen(dir.path()).await.rows(), first);
 }
 
 #[tokio::test]
 async fn the_empty_tables_of_the_start_can_be_returned_to() {
     let dir = tempfile::tempdir().unwrap();
-    let desk = Desk::open(dir.path()).await.unwrap();
-    desk.apply(EVERY_KIND).await.unwrap();
-    back_to(&desk, 0, &Tables::default()).await;
-    assert!(desk.reopen(dir.path()).await.rows().is_empty());
+    let fixture = Fixture::open(dir.path()).await.unwrap();
+    fixture.apply(EVERY_KIND).await.unwrap();
+    back_to(&fixture, 0, &Tables::default()).await;
+    assert!(fixture.reopen(dir.path()).await.rows().is_empty());
 }
 
 #[tokio::test]
 async fn a_rollback_of_tables_that_have_moved_on_is_refused() {
     let dir = tempfile::tempdir().unwrap();
-    let desk = Desk::open(dir.path()).await.unwrap();
-    desk.apply(EVERY_KIND).await.unwrap();
-    let seen = propose(&desk, vec![], vec![desk.rows().rows().last().unwrap().key()]).await;
+    let fixture = Fixture::open(dir.path()).await.unwrap();
+    fixture.apply(EVERY_KIND).await.unwrap();
+    let seen = propose(&fixture, vec![], vec![fixture.rows().rows().last().unwrap().key()]).await;
     // Another operator makes a change while the prompt is on the screen.
-    let now = propose(&desk, vec![], vec![desk.rows().rows().last().unwrap().key()]).await;
+    let now = propose(&fixture, vec![], vec![fixture.rows().rows().last().unwrap().key()]).await;
     for dry_run in [true, false] {
-        let error = desk.handle.rollback_from(Some(seen), 1, Signature::default(), dry_run).await.unwrap_err();
+        let error = fixture.handle.rollback_from(Some(seen), 1, Signature::default(), dry_run).await.unwrap_err();
         assert!(
             matches!(error, raft_store::Error::Moved { expected, found } if (expected, found) == (seen, now)),
             "{error}"
         );
     }
-    assert_eq!(desk.handle.revision(), now);
-    desk.handle.rollback_from(Some(now), 1, Signature::default(), false).await.unwrap();
+    assert_eq!(fixture.handle.revision(), now);
+    fixture.handle.rollback_from(Some(now), 1, Signature::default(), false).await.unwrap();
 }
 
 #[tokio::test]
-async fn a_dry_rollback_only_says_the_difference() {
+async fn a_dry_rollback_only_reports_the_difference() {
     let dir = tempfile::tempdir().unwrap();
-    let desk = Desk::open(dir.path()).await.unwrap();
-    desk.apply(EVERY_KIND).await.unwrap();
-    let applied = desk.handle.rollback(0, Signature::default(), true).await.unwrap();
+    let fixture = Fixture::open(dir.path()).await.unwrap();
+    fixture.apply(EVERY_KIND).await.unwrap();
+    let applied = fixture.handle.rollback(0, Signature::default(), true).await.unwrap();
     assert_eq!(applied.revision, 1);
     assert!(applied.lines.iter().any(|line| line.starts_with("- trunk alpha")));
-    assert!(!desk.rows().is_empty());
+    assert!(!fixture.rows().is_empty());
 }
 
 #[tokio::test]
 async fn one_revision_is_taken_back_and_what_came_after_it_stays() {
     let dir = tempfile::tempdir().unwrap();
-    let desk = Desk::open(dir.path()).await.unwrap();
-    let tables = &desk.handle;
+    let fixture = Fixture::open(dir.path()).await.unwrap();
+    let tables = &fixture.handle;
     let apply = |text: String| tables.apply(document(&text), Apply::default());
     apply(format!("{}{}", account("a"), account("b"))).await.unwrap();
     apply(account("a").replace("EUR", "USD")).await.unwrap();
@@ -147,5 +147,5 @@ async fn one_revision_is_taken_back_and_what_came_after_it_stays() {
     assert!(matches!(moved, Err(Error::Moved { expected: 3, found: 4 })), "{moved:?}");
     undo(3, false).await.unwrap();
     assert!(!tables.view().tables().accounts().contains_key("c"));
-    desk.close().await;
+    fixture.close().await;
 }

@@ -8,21 +8,21 @@ use super::notes::{Dating, Notes, effective_date};
 use super::prefixes::Prefixes;
 use super::prices::{PriceColumn, price_columns};
 use super::qualifiers::{self, Qualifiers};
-use super::recalled::{self, IgnoredNotes};
 use super::remark::{Remarks, known};
 use super::review::{Kind, Review};
 use super::spellings::{
     self, AREA, AREA_CODE, CLOSED, CONNECT_FEE, COUNTRY_CODE, DELETED, DESTINATION, FIRST_RATE, INCREMENT, INITIAL,
     NEXT, NPANXX, OPEN, PREFIX, RATE, STATUS,
 };
+use super::stored_options::{self, IgnoredNotes};
 use super::{Deleted, Denomination, RateList, RateOptions, Removal, Silent};
 use crate::DateOrder;
 use crate::cells::Cells;
 use crate::columns::{Column, Layout, plain};
 use crate::currency;
 use crate::dates::{Dates, Stamp};
+use crate::file_errors::FileErrors;
 use crate::list::{Report, Seen};
-use crate::mistakes::Mistakes;
 use crate::money::Unit;
 use crate::preview::Answer;
 use crate::sheet::{Form, Note};
@@ -141,13 +141,13 @@ struct Draft {
     next: Option<u32>,
     from: Option<Stamp>,
     to: Option<Stamp>,
-    fate: Fate,
+    status: RateStatus,
     line: u32,
 }
 
 /// What a row says about one of its rates.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Fate {
+enum RateStatus {
     Listed,
     /// The carrier has withdrawn the prefix.
     Deleted,
@@ -212,34 +212,34 @@ impl Form for RateForm {
         self.profile.prefix.map(|_| PREFIX).into_iter().collect()
     }
 
-    fn check(&mut self, layout: &Layout, mistakes: &mut Mistakes) {
+    fn check(&mut self, layout: &Layout, errors: &mut FileErrors) {
         for (column, other) in [(INCREMENT, INITIAL), (INCREMENT, NEXT), (NPANXX, PREFIX)] {
             if let (Some(place), Some(_)) = (layout.place(column), layout.place(other)) {
                 let what = format!("the file also has a column for `{}`", Self::COLUMNS[other].name);
-                let mend = format!("skip one of them, for example with {}", layout.ignore_option(place));
-                mistakes.cell(layout.line, place, &layout.headers[place], what, mend);
+                let hint = format!("skip one of them, for example with {}", layout.ignore_option(place));
+                errors.cell(layout.line, place, &layout.headers[place], what, hint);
                 let both = [column, other].into_iter().filter_map(|field| layout.place(field));
-                mistakes.offer(both.map(|place| layout.ignore_answer(place)));
+                errors.offer(both.map(|place| layout.ignore_answer(place)));
             }
         }
         if let Some(place) = layout.place(PREFIX).filter(|_| self.profile.prefix.is_some()) {
-            let mend = format!(
+            let hint = format!(
                 "if these are callers, use {}; else remove --prefix",
                 layout.map_option(place, "origin_prefixes")
             );
             let what = "--prefix gives the destination, but this column does too";
-            mistakes.cell(layout.line, place, &layout.headers[place], what.into(), mend);
-            mistakes.offer(layout.answers(place, &["origin_prefixes"]));
+            errors.cell(layout.line, place, &layout.headers[place], what.into(), hint);
+            errors.offer(layout.answers(place, &["origin_prefixes"]));
         }
-        self.prices = price_columns(layout, &self.profile, mistakes);
+        self.prices = price_columns(layout, &self.profile, errors);
         self.is_qualified =
             qualifiers::has_columns(layout) || self.prices.iter().any(|price| !price.qualifier.is_none());
         self.list.is_flat = !qualifiers::has_columns(layout)
             && self.prices.iter().all(|price| price.qualifier.is_none() || price.qualifier.is_surcharge());
-        recalled::check_columns(layout, &self.profile, mistakes);
-        check_setup_charge(layout, mistakes);
-        self.check_units(layout, mistakes);
-        self.check_dates(layout, mistakes);
+        stored_options::check_columns(layout, &self.profile, errors);
+        check_setup_charge(layout, errors);
+        self.check_units(layout, errors);
+        self.check_dates(layout, errors);
         self.prefixes = Prefixes::of(layout, &self.profile);
         (self.remarks, self.review) = (Remarks::of(layout), Review::of(layout));
         // An area column holds either codes or names.
@@ -269,21 +269,21 @@ impl Form for RateForm {
         self.prefixes.heading(cells);
     }
 
-    fn note(&mut self, note: &Note<'_>, mistakes: &mut Mistakes) {
+    fn note(&mut self, note: &Note<'_>, errors: &mut FileErrors) {
         // A note below the first row comes too late to date the rows.
         if self.count == 0 && self.list.begin.is_none() {
-            self.list.begin = effective_date(note, &self.profile, mistakes);
+            self.list.begin = effective_date(note, &self.profile, errors);
         }
         self.ignored_notes.add(note, &self.profile);
-        self.notes.review(note, &self.profile, mistakes);
+        self.notes.review(note, &self.profile, errors);
     }
 
-    fn row(&mut self, cells: &Cells<'_>, mistakes: &mut Mistakes) {
+    fn row(&mut self, cells: &Cells<'_>, errors: &mut FileErrors) {
         let name = cells.text(DESTINATION);
-        self.review.row(cells, name, mistakes);
-        let codes = self.prefixes.read(cells, name, mistakes);
+        self.review.row(cells, name, errors);
+        let codes = self.prefixes.read(cells, name, errors);
         let is_nanp = codes.as_ref().is_ok_and(|codes| codes.iter().all(|code| code.symbols().next() == Some(b'1')));
-        if (self.last.is_empty() || !is_code_alone(cells)) && self.read(cells, is_nanp, mistakes).is_err() {
+        if (self.last.is_empty() || !is_code_alone(cells)) && self.read(cells, is_nanp, errors).is_err() {
             return self.last.clear();
         }
         let (Ok(codes), Some(first)) = (codes, self.last.first()) else { return };
@@ -299,7 +299,7 @@ impl Form for RateForm {
                 let is_open = [draft.from, draft.to].into_iter().flatten().any(Stamp::is_ambiguous);
                 match self.dates.order() {
                     None if is_open => self.held.push(draft),
-                    order => self.put(&draft, order.unwrap_or(DateOrder::DayFirst), mistakes),
+                    order => self.put(&draft, order.unwrap_or(DateOrder::DayFirst), errors),
                 }
             }
         }
@@ -309,27 +309,27 @@ impl Form for RateForm {
         self.count
     }
 
-    fn finish(&mut self, report: Report, mistakes: &mut Mistakes) {
-        self.put_held(mistakes);
-        self.prefixes.finish(mistakes);
-        self.finish_notes(mistakes);
+    fn finish(&mut self, report: Report, errors: &mut FileErrors) {
+        self.put_held(errors);
+        self.prefixes.finish(errors);
+        self.finish_notes(errors);
         if let Some(line) =
             self.blanks.doubtful_date.filter(|_| self.blanks.has_future_date && self.list.begin.is_none())
         {
             let what = "the row has no effective date, but other rows begin in the future";
-            mistakes.line(line, what.into(), "give the date of such rows with --from DATE".into());
-            mistakes.offer([Answer::input("from", "", "DATE")]);
+            errors.line(line, what.into(), "give the date of such rows with --from DATE".into());
+            errors.offer([Answer::input("from", "", "DATE")]);
         }
         if let Some(label) = self.profile.from_note.as_ref().filter(|_| self.blanks.has_undated_row)
             && self.list.begin.is_none()
-            && mistakes.is_empty()
+            && errors.is_empty()
         {
             let what = format!("no title above the rows gives an effective date after {label:?}");
-            mistakes.line(1, what, "give it with --from DATE".into());
-            mistakes.offer([Answer::input("from", "", "DATE")]);
+            errors.line(1, what, "give it with --from DATE".into());
+            errors.offer([Answer::input("from", "", "DATE")]);
         }
         if let Some(line) = self.sums.line {
-            mistakes.line(
+            errors.line(
                 line,
                 "the last row holds the sums of the rows above".into(),
                 "remove it, or label it `Total`".into(),
@@ -417,37 +417,37 @@ impl RateForm {
         }
     }
 
-    fn finish_notes(&mut self, mistakes: &mut Mistakes) {
+    fn finish_notes(&mut self, errors: &mut FileErrors) {
         for (named, doubt) in std::mem::take(&mut self.notes.currencies) {
             if let Some(what) = self.conflict(named, || format!("the note at {}", doubt.place), Some(&doubt.ignore)) {
-                let mend = format!("{ONE_CURRENCY}, or skip the note with {}", doubt.ignore);
-                mistakes.at(doubt.place, what, mend);
-                mistakes.offer(doubt.answers);
+                let hint = format!("{ONE_CURRENCY}, or skip the note with {}", doubt.ignore);
+                errors.at(doubt.place, what, hint);
+                errors.offer(doubt.answers);
             }
         }
         let dating =
             Dating { now: self.list.now, from: self.list.begin, are_all_rows_dated: !self.blanks.has_undated_row };
-        self.notes.finish(dating, mistakes);
-        self.ignored_notes.finish(&self.profile, mistakes);
+        self.notes.finish(dating, errors);
+        self.ignored_notes.finish(&self.profile, errors);
     }
 
-    fn put_held(&mut self, mistakes: &mut Mistakes) {
+    fn put_held(&mut self, errors: &mut FileErrors) {
         let held = std::mem::take(&mut self.held);
         match (self.dates.order(), held.first()) {
-            (Some(order), _) => held.iter().for_each(|draft| self.put(draft, order, mistakes)),
+            (Some(order), _) => held.iter().for_each(|draft| self.put(draft, order, errors)),
             (None, Some(first)) => {
                 let date = [first.from, first.to].into_iter().flatten().find(|date| date.is_ambiguous());
                 let [one, other] = [DateOrder::DayFirst, DateOrder::MonthFirst]
                     .map(|order| date.and_then(|date| date.begin(order, None)).map_or_else(String::new, show_short));
                 let what = format!("the date can be {one} or {other}, and no other date in the file settles it");
-                mistakes.line(first.line, what, "choose with --dates day-first or --dates month-first".into());
-                mistakes.offer(Answer::each("dates", &["day-first", "month-first"]));
+                errors.line(first.line, what, "choose with --dates day-first or --dates month-first".into());
+                errors.offer(Answer::each("dates", &["day-first", "month-first"]));
             }
             (None, None) => {}
         }
     }
 
-    fn put(&mut self, draft: &Draft, order: DateOrder, mistakes: &mut Mistakes) {
+    fn put(&mut self, draft: &Draft, order: DateOrder, errors: &mut FileErrors) {
         let zone = self.dates.zone.as_ref();
         let from = draft.from.and_then(|date| date.begin(order, zone));
         let to =
@@ -458,17 +458,17 @@ impl RateForm {
             && end <= begin
         {
             let what = format!("the rate for {} ends before it begins", price.prefix);
-            return mistakes.line(line, what, "correct the dates".into());
+            return errors.line(line, what, "correct the dates".into());
         }
         let qualifier = self.is_qualified.then_some(price.qualifier);
         let removal = Removal { prefix: price.prefix, qualifier, since: price.from };
-        if draft.fate == Fate::Absent {
+        if draft.status == RateStatus::Absent {
             if !price.qualifier.is_surcharge() {
                 self.unpriced.count(line);
             }
             return self.list.removed.push(removal);
         }
-        if draft.fate == Fate::Deleted {
+        if draft.status == RateStatus::Deleted {
             let (deleted, tally) = &mut self.deleted;
             tally.count(line);
             if *deleted == Deleted::Removed {
@@ -499,8 +499,8 @@ impl RateForm {
                 format!("{}{from} has two rates: {} on line {first} and {} here", price.prefix, was.rate, price.rate);
             let option =
                 if is_comparable { ", or choose with --duplicates highest or --duplicates lowest" } else { "" };
-            mistakes.line(line, what, format!("remove one of the lines{option}"));
-            mistakes.offer(Answer::each("duplicates", if is_comparable { &["highest", "lowest"] } else { &[] }));
+            errors.line(line, what, format!("remove one of the lines{option}"));
+            errors.offer(Answer::each("duplicates", if is_comparable { &["highest", "lowest"] } else { &[] }));
         }
     }
 }

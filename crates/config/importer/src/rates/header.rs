@@ -22,8 +22,8 @@ pub(super) fn other_unit(column: usize, header: &str) -> Option<(&'static str, &
         return Some(("the values are percentages", "convert them to amounts"));
     }
     if !is_money && Unit::of_header(header) != Unit::default() {
-        let mend = "a deck has no minimum charge; skip the column with --ignore-column, or correct the header";
-        return Some(("the values are amounts of money, not seconds", mend));
+        let hint = "a deck has no minimum charge; skip the column with --ignore-column, or correct the header";
+        return Some(("the values are amounts of money, not seconds", hint));
     }
     if !is_money && has(&["ms", "msec", "milliseconds"]) {
         return Some(("the increments are in milliseconds", "convert them to seconds"));
@@ -40,13 +40,13 @@ pub(super) fn other_unit(column: usize, header: &str) -> Option<(&'static str, &
             "give the unit with --rate-unit cents or --rate-unit whole",
         ));
     }
-    let mend = if column == RATE {
+    let hint = if column == RATE {
         "make sure that the rates are per minute, then give --rate-unit whole or --rate-unit cents; for rates per \
          30 seconds, --rate-unit whole/30"
     } else {
         "make sure that the fees are per call, then give --fee-unit whole or --fee-unit cents"
     };
-    (is_money && !is_understood(column, header)).then_some(("the unit or currency is not understood", mend))
+    (is_money && !is_understood(column, header)).then_some(("the unit or currency is not understood", hint))
 }
 
 /// Whether the unit of a price header is understood. The header may begin with any name, because the operator can map

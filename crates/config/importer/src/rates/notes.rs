@@ -9,11 +9,11 @@ use crate::DateOrder;
 use crate::columns::{plain, words};
 use crate::currency;
 use crate::dates::DAY_MS;
-use crate::mistakes::{Mistakes, excerpt};
+use crate::file_errors::{FileErrors, excerpt};
 use crate::preview::Answer;
 use crate::sheet::Note;
 use primitives::clock::Wall;
-use schema::error::Place;
+use schema::error::SourceLine;
 use schema::import_options::{Profile, normalized, quoted};
 
 /// The most notes reported at a time. The others appear once these are resolved.
@@ -27,8 +27,8 @@ const MAX_TITLE_WORDS: usize = 8;
 
 /// A note that may affect pricing.
 #[derive(Debug)]
-pub(super) struct Doubt {
-    pub(super) place: Place,
+pub(super) struct PricingNote {
+    pub(super) place: SourceLine,
     text: String,
     /// The command-line option that makes the import ignore this note.
     pub(super) ignore: String,
@@ -53,13 +53,13 @@ pub(super) struct Notes {
     reported: usize,
     /// Notes that concern only the effective date, which the rows may also specify. Each has its dates, and whether it
     /// mentions a start.
-    dated: Vec<(Doubt, bool, Figures)>,
+    dated: Vec<(PricingNote, bool, Figures)>,
     /// The first note for each currency that is named.
-    pub(super) currencies: Vec<(&'static str, Doubt)>,
+    pub(super) currencies: Vec<(&'static str, PricingNote)>,
 }
 
 impl Notes {
-    pub(super) fn review(&mut self, note: &Note<'_>, profile: &Profile, mistakes: &mut Mistakes) {
+    pub(super) fn review(&mut self, note: &Note<'_>, profile: &Profile, errors: &mut FileErrors) {
         if self.reported >= MAX_REPORTED || profile.ignores(note.text, note.sheet) {
             return;
         }
@@ -86,25 +86,25 @@ impl Notes {
         let is_label = (note.is_pair || text.trim_end_matches(':').contains(':')) && !is_explained;
         let is_unknown = || is_label && !BOILERPLATE.has_any(&words) || is_unknown_sentence(&text, &words);
         if let Some(concern) = concern.or_else(|| is_unknown().then_some(Concern::Unknown)) {
-            return self.report(&Doubt::of(note), concern, None, mistakes);
+            return self.report(&PricingNote::of(note), concern, None, errors);
         }
         for currency in currencies {
             if !self.currencies.iter().any(|(known, _)| *known == currency) {
-                self.currencies.push((currency, Doubt::of(note)));
+                self.currencies.push((currency, PricingNote::of(note)));
             }
         }
         let is_immediate = figures.dates.is_empty() && (has("immediately") || has("immediate"));
         let names_start = START.has_any(&words) && !is_immediate || has("from") && !figures.dates.is_empty();
         if names_start || !figures.dates.is_empty() {
             if self.dated.len() == MAX_WAITING {
-                return self.report(&Doubt::of(note), Concern::Unknown, None, mistakes);
+                return self.report(&PricingNote::of(note), Concern::Unknown, None, errors);
             }
-            self.dated.push((Doubt::of(note), names_start, figures));
+            self.dated.push((PricingNote::of(note), names_start, figures));
         }
     }
 
     /// Reports dates in the sheet's notes that match neither the rows' effective dates nor `--from`.
-    pub(super) fn finish(&mut self, dating: Dating, mistakes: &mut Mistakes) {
+    pub(super) fn finish(&mut self, dating: Dating, errors: &mut FileErrors) {
         let is_past = |date: &[Wall; 2]| date.iter().all(|at| *at <= dating.now);
         // A day's tolerance allows for a time of day and a time zone.
         let is_from =
@@ -116,12 +116,12 @@ impl Notes {
             let is_single = dates.iter().flatten().filter(|date| !is_past(date)).count() <= 1;
             if !(is_issue_date || is_given || dating.are_all_rows_dated && is_single) {
                 let date = dates.iter().flatten().next_back().filter(|[first, second]| first == second);
-                self.report(&doubt, Concern::StartDate, date.map(|[date, _]| *date), mistakes);
+                self.report(&doubt, Concern::StartDate, date.map(|[date, _]| *date), errors);
             }
         }
     }
 
-    fn report(&mut self, doubt: &Doubt, concern: Concern, date: Option<Wall>, mistakes: &mut Mistakes) {
+    fn report(&mut self, doubt: &PricingNote, concern: Concern, date: Option<Wall>, errors: &mut FileErrors) {
         self.reported += 1;
         if self.reported > MAX_REPORTED {
             return;
@@ -140,7 +140,7 @@ impl Notes {
             answers.push(Answer::input("increment", "", "INITIAL/NEXT"));
             answers.push(Answer::input("prefix_increment", "", "PREFIX=INITIAL/NEXT"));
         }
-        let mend = match concern {
+        let hint = match concern {
             Concern::StartDate => {
                 let date = date.map_or_else(|| "DATE".to_owned(), schema::time::show_short);
                 let label = label.map(|label| format!(", read it from such a note with --from-note{}", quoted(label)));
@@ -160,12 +160,12 @@ impl Notes {
                 format!("make sure that the rows reflect it, then skip the note with {ignore}")
             }
         };
-        mistakes.at(doubt.place.clone(), format!("the note {:?} may affect {}", doubt.text, concern.subject()), mend);
-        mistakes.offer(answers.into_iter().chain(doubt.answers.iter().cloned()));
+        errors.at(doubt.place.clone(), format!("the note {:?} may affect {}", doubt.text, concern.subject()), hint);
+        errors.offer(answers.into_iter().chain(doubt.answers.iter().cloned()));
     }
 }
 
-impl Doubt {
+impl PricingNote {
     fn of(note: &Note<'_>) -> Self {
         let start: String = note.text.chars().take_while(|sign| !sign.is_control()).take(40).collect();
         let mut ignore = format!("--ignore-note{}", quoted(&start));
@@ -182,7 +182,7 @@ impl Doubt {
 }
 
 /// Reads the effective date from the note that `--from-note` names; `None` for other notes.
-pub(super) fn effective_date(note: &Note<'_>, profile: &Profile, mistakes: &mut Mistakes) -> Option<Wall> {
+pub(super) fn effective_date(note: &Note<'_>, profile: &Profile, errors: &mut FileErrors) -> Option<Wall> {
     let text = normalized(note.text);
     let (_, rest) = text.split_once(profile.from_note.as_deref()?)?;
     let dates = Figures::of_note(rest, &words(rest).collect::<Vec<_>>()).dates;
@@ -194,7 +194,7 @@ pub(super) fn effective_date(note: &Note<'_>, profile: &Profile, mistakes: &mut 
     // `Figures` reads a bare month or year as its first day.
     let has_day = rest.split(|sign: char| !sign.is_ascii_digit()).any(|run| matches!(run.len(), 1 | 2 | 8));
     let is_plain = has_day && !rest.split(' ').any(is_time);
-    let (mend, answers) = match (&dates[..], profile.dates) {
+    let (hint, answers) = match (&dates[..], profile.dates) {
         ([], _) => return None,
         ([Some([first, second])], order) if is_plain && (first == second || order.is_some()) => {
             return profile.start_of(if order == Some(DateOrder::MonthFirst) { *second } else { *first });
@@ -206,8 +206,8 @@ pub(super) fn effective_date(note: &Note<'_>, profile: &Profile, mistakes: &mut 
         _ => ("give it with --from DATE", vec![Answer::input("from", "", "DATE")]),
     };
     let what = format!("the note {:?} does not name one unambiguous day", excerpt(note.text, 160));
-    mistakes.at(note.place.clone(), what, mend.into());
-    mistakes.offer(answers);
+    errors.at(note.place.clone(), what, hint.into());
+    errors.offer(answers);
     None
 }
 

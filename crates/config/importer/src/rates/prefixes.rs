@@ -2,10 +2,10 @@
 
 use super::spellings::{AREA, AREA_CODE, COUNTRY_CODE, NPANXX, PREFIX};
 use super::vocabulary::NETWORKS;
-use crate::cells::{Cells, Told};
+use crate::cells::{AlreadyReported, Cells};
 use crate::codes::{Codes, codes, codes_with};
 use crate::columns::{Layout, words};
-use crate::mistakes::Mistakes;
+use crate::file_errors::FileErrors;
 use crate::preview::Answer;
 use crate::values::Read;
 use schema::country::{code_of, trunk_prefix_of};
@@ -54,7 +54,7 @@ struct NanpSuspicion {
     has_us_column: bool,
     /// The line and column at which to report the missing country code, and the suggested fix.
     column: (u32, usize, String),
-    mend: String,
+    hint: String,
     answers: Vec<Answer>,
 }
 
@@ -81,7 +81,7 @@ impl Prefixes {
             NanpSuspicion {
                 has_us_column: layout.headers.iter().any(is_us),
                 column: (layout.line, place, layout.headers[place].clone()),
-                mend: format!("if they are, use {national}; if they start with their country code, use {whole}"),
+                hint: format!("if they are, use {national}; if they start with their country code, use {whole}"),
                 answers: vec![layout.map_answer(place, "npanxx"), layout.map_answer(place, "prefix")],
                 ..NanpSuspicion::default()
             }
@@ -106,28 +106,33 @@ impl Prefixes {
     }
 
     /// The country codes of a row. A single one also applies to the rows below.
-    fn countries(&mut self, cells: &Cells<'_>, mistakes: &mut Mistakes) -> Result<Codes, Told> {
+    fn countries(&mut self, cells: &Cells<'_>, errors: &mut FileErrors) -> Result<Codes, AlreadyReported> {
         if !cells.text(COUNTRY_CODE).contains(|sign: char| sign.is_ascii_digit()) {
             return Ok(Codes::new());
         }
-        let found = cells.need(COUNTRY_CODE, mistakes, |text| codes(text, ""))?;
+        let found = cells.need(COUNTRY_CODE, errors, |text| codes(text, ""))?;
         // With several country codes, the comma makes any appended area code an error.
         self.country = found.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
         Ok(found)
     }
 
     /// The prefixes of a row. `name` is its destination.
-    pub(super) fn read(&mut self, cells: &Cells<'_>, name: &str, mistakes: &mut Mistakes) -> Result<Codes, Told> {
+    pub(super) fn read(
+        &mut self,
+        cells: &Cells<'_>,
+        name: &str,
+        errors: &mut FileErrors,
+    ) -> Result<Codes, AlreadyReported> {
         if let Some(prefix) = self.given {
             return Ok(Codes::from_elem(prefix, 1));
         }
-        let countries = self.countries(cells, mistakes)?;
+        let countries = self.countries(cells, errors)?;
         if cells.text(PREFIX).is_empty() && !countries.is_empty() {
             return Ok(countries);
         }
         let (holds, layout) = (self.holds, cells.layout);
         let before = if holds == Holds::Whole { "" } else { self.country.as_str() };
-        let found = cells.need(PREFIX, mistakes, |text| match holds {
+        let found = cells.need(PREFIX, errors, |text| match holds {
             // `202-555` is an NPA and its NXX, never a range.
             Holds::Exchange if text.len() < 11 => codes(&text.replace(['-', ' '], ""), before),
             Holds::National => national(text, before, self.dash),
@@ -135,10 +140,10 @@ impl Prefixes {
         })?;
         let begins = |code: &Prefix| countries.iter().any(|country| country.begins(*code));
         if holds == Holds::Whole && !countries.is_empty() && !found.iter().all(begins) {
-            let mend = "correct one of them, or map the column to `area_code` with --column";
-            cells.wrong(PREFIX, mistakes, "the prefix does not start with the country code of its row", mend);
-            mistakes.offer(layout.place(PREFIX).map(|place| layout.map_answer(place, "area_code")));
-            return Err(Told);
+            let hint = "correct one of them, or map the column to `area_code` with --column";
+            cells.wrong(PREFIX, errors, "the prefix does not start with the country code of its row", hint);
+            errors.offer(layout.place(PREFIX).map(|place| layout.map_answer(place, "area_code")));
+            return Err(AlreadyReported);
         }
         let twice = [before, before].concat();
         if holds == Holds::Either
@@ -147,21 +152,21 @@ impl Prefixes {
         {
             let [whole, area] =
                 ["prefix", "area_code"].map(|field| layout.map_option(layout.place(PREFIX).unwrap_or(0), field));
-            let mend = format!("if the column includes the country code, use {whole}; if not, use {area}");
-            cells.wrong(PREFIX, mistakes, "the code may already include the country code of its row", &mend);
-            mistakes.offer(
+            let hint = format!("if the column includes the country code, use {whole}; if not, use {area}");
+            cells.wrong(PREFIX, errors, "the code may already include the country code of its row", &hint);
+            errors.offer(
                 ["prefix", "area_code"].map(|field| layout.map_answer(layout.place(PREFIX).unwrap_or(0), field)),
             );
-            return Err(Told);
+            return Err(AlreadyReported);
         }
         if self.nanp.as_mut().is_some_and(|nanp| !nanp.add(cells.text(PREFIX), name, &found)) {
             self.nanp = None;
         }
-        self.with_area(found, cells, mistakes)
+        self.with_area(found, cells, errors)
     }
 
     /// Appends the area codes of a row, if it has a separate column for them.
-    fn with_area(&self, found: Codes, cells: &Cells<'_>, mistakes: &mut Mistakes) -> Result<Codes, Told> {
+    fn with_area(&self, found: Codes, cells: &Cells<'_>, errors: &mut FileErrors) -> Result<Codes, AlreadyReported> {
         let is_code =
             |text: &str| text.contains(|sign: char| sign.is_ascii_digit()) && !text.contains(char::is_alphabetic);
         // Next to a whole code and a country code, the area code only repeats part of it.
@@ -174,25 +179,25 @@ impl Prefixes {
             && (first.len() <= 3 || self.holds == Holds::Exchange && first.len() == 4 || cells.layout.is_explicit(area))
         {
             let first = first.to_string();
-            return cells.need(area, mistakes, |text| codes_with(text, &first, self.dash));
+            return cells.need(area, errors, |text| codes_with(text, &first, self.dash));
         }
         let place = cells.layout.place(area).unwrap_or(0);
         let (append, ignore) = (cells.layout.map_option(place, "area_code"), cells.layout.ignore_option(place));
-        let mend = format!("append it with {append}, or skip it with {ignore}");
-        cells.wrong(area, mistakes, "the area code may follow the prefix of its row or be part of it already", &mend);
-        mistakes.offer([cells.layout.map_answer(place, "area_code"), cells.layout.ignore_answer(place)]);
-        Err(Told)
+        let hint = format!("append it with {append}, or skip it with {ignore}");
+        cells.wrong(area, errors, "the area code may follow the prefix of its row or be part of it already", &hint);
+        errors.offer([cells.layout.map_answer(place, "area_code"), cells.layout.ignore_answer(place)]);
+        Err(AlreadyReported)
     }
 
     /// Reports a file whose codes look like NPA-NXX.
-    pub(super) fn finish(&mut self, mistakes: &mut Mistakes) {
+    pub(super) fn finish(&mut self, errors: &mut FileErrors) {
         if let Some(nanp) =
             self.nanp.take().filter(|nanp| nanp.rows >= 3 || nanp.rows > 0 && (nanp.is_scattered || nanp.has_us_column))
         {
             let (line, place, header) = nanp.column;
             let what = "all codes look like North American NPA-NXX without the country code 1";
-            mistakes.cell(line, place, &header, what.into(), nanp.mend);
-            mistakes.offer(nanp.answers);
+            errors.cell(line, place, &header, what.into(), nanp.hint);
+            errors.offer(nanp.answers);
         }
     }
 }

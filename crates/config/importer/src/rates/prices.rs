@@ -2,7 +2,7 @@
 
 use super::spellings::{FIRST_RATE, RATE};
 use crate::columns::{Layout, plain};
-use crate::mistakes::Mistakes;
+use crate::file_errors::FileErrors;
 use crate::money::Unit;
 use schema::import_options::{Profile, normalized};
 use schema::qualifier::{Conditions, Jurisdiction, Qualifier};
@@ -29,7 +29,7 @@ pub(super) fn jurisdiction(text: &str) -> Option<Jurisdiction> {
 }
 
 /// Finds the price columns, and reports those whose meaning is unclear.
-pub(super) fn price_columns(layout: &Layout, profile: &Profile, mistakes: &mut Mistakes) -> Vec<PriceColumn> {
+pub(super) fn price_columns(layout: &Layout, profile: &Profile, errors: &mut FileErrors) -> Vec<PriceColumn> {
     let column = |place: usize| {
         let header = &layout.headers[place];
         let is_meant = |key: &str| key.parse() == Ok(place + 1) || normalized(key) == normalized(header);
@@ -44,22 +44,22 @@ pub(super) fn price_columns(layout: &Layout, profile: &Profile, mistakes: &mut M
     let is_usual = has(Some(Jurisdiction::Interstate)) && has(Some(Jurisdiction::Intrastate)) && !has(None);
     for (at, &PriceColumn { place, qualifier, .. }) in columns.iter().enumerate() {
         if let Some(first) = columns[..at].iter().find(|first| first.qualifier == qualifier) {
-            layout.report_twice(first.place, place, "rate", mistakes);
+            layout.report_twice(first.place, place, "rate", errors);
         } else if !is_usual && !qualifier.is_none() && !layout.is_mapped(place) {
             let field = format!("rate:{qualifier}");
             let what = "the column seems to be the price of some calls only, but the file lacks the usual set of \
                         interstate and intrastate prices";
             let (map, ignore) = (layout.map_option(place, &field), layout.ignore_option(place));
-            let mend = format!("confirm it with {map}, or skip it with {ignore}");
-            mistakes.cell(layout.line, place, &layout.headers[place], what.into(), mend);
-            mistakes.offer(layout.answers(place, &[&field, "rate"]));
+            let hint = format!("confirm it with {map}, or skip it with {ignore}");
+            errors.cell(layout.line, place, &layout.headers[place], what.into(), hint);
+            errors.offer(layout.answers(place, &[&field, "rate"]));
         }
     }
     let rates = columns.iter().filter(|column| !column.qualifier.is_surcharge()).count();
     if let Some(place) = layout.place(FIRST_RATE).filter(|_| rates > 1) {
         let what = "the file has several price columns, and this first-increment price can belong to any of them";
-        let mend = "import one price column at a time, and skip the others with --ignore-column";
-        mistakes.cell(layout.line, place, &layout.headers[place], what.into(), mend.into());
+        let hint = "import one price column at a time, and skip the others with --ignore-column";
+        errors.cell(layout.line, place, &layout.headers[place], what.into(), hint.into());
     }
     columns
 }

@@ -3,9 +3,9 @@
 use super::prices::jurisdiction;
 use super::review::flag;
 use super::spellings::{BAND, BAND_HOURS, JURISDICTION, ORIGIN, ORIGIN_PREFIXES, SURCHARGE};
-use crate::cells::{Cells, Told};
+use crate::cells::{AlreadyReported, Cells};
 use crate::columns::Layout;
-use crate::mistakes::{Mistakes, begin};
+use crate::file_errors::{FileErrors, begin};
 use crate::preview::Answer;
 use crate::values::{Read, problem, question};
 use crate::zones::{caller_prefixes, name_of};
@@ -81,8 +81,8 @@ impl Qualifiers {
         &mut self,
         cells: &Cells<'_>,
         (deck, profile): (&str, &Profile),
-        mistakes: &mut Mistakes,
-    ) -> Result<Qualifier, Told> {
+        errors: &mut FileErrors,
+    ) -> Result<Qualifier, AlreadyReported> {
         let texts = COLUMNS.map(|column| cells.text(column));
         if texts.iter().all(|text| text.is_empty()) {
             return Ok(Qualifier::NONE);
@@ -92,35 +92,35 @@ impl Qualifiers {
             return Ok(*known);
         }
         let layout = cells.layout;
-        let listed = cells.get(ORIGIN_PREFIXES, mistakes, |text| self.listed_zone(deck, text))?.flatten();
+        let listed = cells.get(ORIGIN_PREFIXES, errors, |text| self.listed_zone(deck, text))?.flatten();
         // Next to the caller prefixes, the label only describes them.
         let origin = match listed {
             Some(zone) => Some(zone),
-            None => cells.get(ORIGIN, mistakes, |text| self.named(ORIGIN, text, (deck, profile), layout))?.flatten(),
+            None => cells.get(ORIGIN, errors, |text| self.named(ORIGIN, text, (deck, profile), layout))?.flatten(),
         };
-        let band = cells.get(BAND, mistakes, |text| self.named(BAND, text, (deck, profile), layout))?.flatten();
+        let band = cells.get(BAND, errors, |text| self.named(BAND, text, (deck, profile), layout))?.flatten();
         // Next to a label, the hours only describe it.
         let band = match cells.text(BAND) {
-            "" => cells.get(BAND_HOURS, mistakes, |text| match self.bands_by_hours.get(&normalized(text)) {
+            "" => cells.get(BAND_HOURS, errors, |text| match self.bands_by_hours.get(&normalized(text)) {
                 Some(name) => Ok(name.clone()),
                 None => problem(format!("no band has the hours {:?}", begin(text)), "first apply a [[band]] with them"),
             })?,
             _ => band,
         };
-        let jurisdiction = cells.get(JURISDICTION, mistakes, |text| match jurisdiction(text) {
+        let jurisdiction = cells.get(JURISDICTION, errors, |text| match jurisdiction(text) {
             None if !is_unrestricted(text) => unclear(layout, JURISDICTION, text, "a jurisdiction", &[]),
             found => Ok(found),
         })?;
         // A number may be an amount.
-        let surcharge = cells.get(SURCHARGE, mistakes, |text| match flag(text) {
+        let surcharge = cells.get(SURCHARGE, errors, |text| match flag(text) {
             Some(is_set) if !is_set || text.contains(char::is_alphabetic) => Ok(is_set),
             Some(_) | None => unclear(layout, SURCHARGE, text, "yes or no", &["rate:surcharge", "connect_fee"]),
         })?;
         let (origin, band, jurisdiction) = (origin.as_deref(), band.as_deref(), jurisdiction.flatten());
         let found = qualifier(Conditions { origin, jurisdiction, band, surcharge: surcharge.unwrap_or_default() });
         let found = found.map_err(|error| {
-            mistakes.line(cells.line(), error.what, error.mend);
-            Told
+            errors.line(cells.line(), error.what, error.hint);
+            AlreadyReported
         })?;
         if self.cache.len() < MAX_CACHED {
             self.cache.insert(key, found);
@@ -154,14 +154,14 @@ impl Qualifiers {
         let mut answers =
             vec![Answer::input(option, format!("{label}="), input), Answer::new(option, format!("{label}=any"))];
         let value = quoted(&format!("{}={input}", begin(label)));
-        let mut mend = format!("name one with --{option}{value}, or `any` if the rate is for all other calls");
+        let mut hint = format!("name one with --{option}{value}, or `any` if the rate is for all other calls");
         if column == ORIGIN {
             answers.push(Answer::new(option, format!("{label}={INVALID_ORIGIN}")));
             answers.push(layout.map_answer(place, "origin_prefixes"));
-            mend += ", or `invalid` for a missing or invalid caller ID; `tandem import zones` reads a list of origins";
+            hint += ", or `invalid` for a missing or invalid caller ID; `tandem import zones` reads a list of origins";
         }
         answers.push(layout.ignore_answer(place));
-        question(format!("no {} is named {:?}", input.to_lowercase(), begin(label)), mend, answers)
+        question(format!("no {} is named {:?}", input.to_lowercase(), begin(label)), hint, answers)
     }
 
     /// The zone for a cell of caller prefixes. Its name depends only on them, so later sheets find it again.
@@ -186,6 +186,6 @@ fn unclear<T>(layout: &Layout, column: usize, text: &str, wanted: &str, likely: 
     let place = layout.place(column).unwrap_or(0);
     let (map, ignore) = (layout.map_option(place, "FIELD"), layout.ignore_option(place));
     let fields = if likely.is_empty() { String::new() } else { format!(" ({})", likely.join(", ")) };
-    let mend = format!("map the column with {map}{fields}, or skip it with {ignore}");
-    question(format!("{:?} is not {wanted}", begin(text)), mend, layout.answers(place, likely))
+    let hint = format!("map the column with {map}{fields}, or skip it with {ignore}");
+    question(format!("{:?} is not {wanted}", begin(text)), hint, layout.answers(place, likely))
 }

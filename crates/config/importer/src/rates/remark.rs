@@ -3,9 +3,9 @@
 use super::review::{describes, flag, is_change};
 use super::spellings::{CLOSED, DELETED, OPEN, STATUS};
 use super::vocabulary::{self, CHANGES, Concern, FILLER};
-use crate::cells::{Cells, Told, is_nothing, is_struck};
+use crate::cells::{AlreadyReported, Cells, is_nothing, is_struck};
 use crate::columns::words;
-use crate::mistakes::{Mistakes, excerpt};
+use crate::file_errors::{FileErrors, excerpt};
 use crate::money::{Money, money};
 use crate::preview::Answer;
 use schema::import_options::{EMPTY, Profile, Status, quoted};
@@ -65,8 +65,8 @@ impl Remarks {
         cells: &Cells<'_>,
         (name, is_nanp, price): (&str, bool, &str),
         profile: &Profile,
-        mistakes: &mut Mistakes,
-    ) -> Result<Status, Told> {
+        errors: &mut FileErrors,
+    ) -> Result<Status, AlreadyReported> {
         let is_priced = price.contains(|sign: char| sign.is_ascii_digit());
         let of_price = if is_priced { None } else { profile.remark(price).or_else(|| known(price)) };
         let (mut status, mut unknown) = (of_price.unwrap_or(Status::Open), Vec::new());
@@ -87,8 +87,8 @@ impl Remarks {
         if status == Status::Closed || unknown.is_empty() {
             return Ok(status);
         }
-        unknown.into_iter().for_each(|at| self.columns[at].report(cells, mistakes));
-        Err(Told)
+        unknown.into_iter().for_each(|at| self.columns[at].report(cells, errors));
+        Err(AlreadyReported)
     }
 }
 
@@ -123,29 +123,29 @@ impl Source {
         }
     }
 
-    fn report(&mut self, cells: &Cells<'_>, mistakes: &mut Mistakes) {
+    fn report(&mut self, cells: &Cells<'_>, errors: &mut FileErrors) {
         let (layout, text) = (cells.layout, cells.record.field(self.place).unwrap_or_default());
         if self.reported.len() >= MAX_REPORTED || self.reported.iter().any(|known| known == text) {
             return;
         }
         self.reported.push(text.to_owned());
         let (shown, ignore) = (excerpt(text, 120), layout.ignore_option(self.place));
-        let (what, mend) = if text.is_empty() {
+        let (what, hint) = if text.is_empty() {
             (
                 "the flag is empty".to_owned(),
                 format!("give its meaning with --remark \"{EMPTY}=open\" or \"{EMPTY}=closed\""),
             )
         } else {
             let option = quoted(&format!("{shown}=MEANING"));
-            let mend = format!(
+            let hint = format!(
                 "give its meaning with --remark{option} (open, closed or deleted), or skip the column with {ignore}"
             );
-            (format!("the remark {shown:?} is not understood"), mend)
+            (format!("the remark {shown:?} is not understood"), hint)
         };
-        mistakes.cell(cells.line(), self.place, &layout.headers[self.place], what, mend);
+        errors.cell(cells.line(), self.place, &layout.headers[self.place], what, hint);
         let remark = if text.is_empty() { EMPTY } else { text };
         let meanings = ["open", "closed", "deleted"].map(|word| Answer::new("remark", format!("{remark}={word}")));
-        mistakes.offer(meanings.into_iter().chain([layout.ignore_answer(self.place)]));
+        errors.offer(meanings.into_iter().chain([layout.ignore_answer(self.place)]));
     }
 }
 

@@ -3,13 +3,13 @@
 
 use super::figures::{Figures, USUAL_SECONDS, is_month};
 use super::vocabulary::{
-    ALARMS, CATEGORIES, CHANGES, Concern, DATE_HEADERS, FILLER, IDENTIFIERS, NAMES, NETWORKS, PLACES, PRICE_HEADERS,
-    SENTENCE, SUPERSEDED,
+    CATEGORIES, CHANGES, Concern, DATE_HEADERS, FILLER, IDENTIFIERS, NAMES, NETWORKS, PLACES, PRICE_HEADERS,
+    PRICING_WORDS, SENTENCE, SUPERSEDED,
 };
 use crate::cells::{Cells, is_nothing, is_struck};
 use crate::columns::{Layout, plain, words};
 use crate::currency;
-use crate::mistakes::{Mistakes, begin};
+use crate::file_errors::{FileErrors, begin};
 use crate::values::whole;
 
 /// The kind of content that a column's header indicates.
@@ -59,7 +59,7 @@ impl Review {
     }
 
     /// Reports each column once, at its first doubtful cell. `name` is the row's destination.
-    pub(super) fn row(&mut self, cells: &Cells<'_>, name: &str, mistakes: &mut Mistakes) {
+    pub(super) fn row(&mut self, cells: &Cells<'_>, name: &str, errors: &mut FileErrors) {
         self.columns.retain_mut(|column| {
             let text = cells.record.field(column.place).unwrap_or_default();
             if text.is_empty() || text == column.last {
@@ -68,7 +68,7 @@ impl Review {
             let concern = column.kind.concern(text, name);
             match concern {
                 None => text.clone_into(&mut column.last),
-                Some(concern) => column.report(cells, text, concern, mistakes),
+                Some(concern) => column.report(cells, text, concern, errors),
             }
             concern.is_none()
         });
@@ -76,7 +76,7 @@ impl Review {
 }
 
 impl Watched {
-    fn report(&self, cells: &Cells<'_>, text: &str, concern: Concern, mistakes: &mut Mistakes) {
+    fn report(&self, cells: &Cells<'_>, text: &str, concern: Concern, errors: &mut FileErrors) {
         let (layout, place) = (cells.layout, self.place);
         let (map, ignore) = (layout.map_option(place, self.field.unwrap_or("FIELD")), layout.ignore_option(place));
         let is_amount = text.starts_with("0.") || text.starts_with("0,");
@@ -105,7 +105,7 @@ impl Watched {
             Concern::Unknown => &[],
         };
         let fields = if likely.is_empty() { String::new() } else { format!(" ({})", likely.join(", ")) };
-        let (what, mend) = match self.field {
+        let (what, hint) = match self.field {
             Some(_) => (
                 format!("the name {:?} may affect {}", begin(text), concern.subject()),
                 format!("make sure that the row reflects it, then confirm that these are only names with {map}"),
@@ -115,9 +115,8 @@ impl Watched {
                 format!("map it with {map}{fields}, or skip it with {ignore}"),
             ),
         };
-        mistakes.cell(cells.line(), place, &layout.headers[place], what, mend);
-        mistakes
-            .offer(self.field.map_or_else(|| layout.answers(place, likely), |field| layout.answers(place, &[field])));
+        errors.cell(cells.line(), place, &layout.headers[place], what, hint);
+        errors.offer(self.field.map_or_else(|| layout.answers(place, likely), |field| layout.answers(place, &[field])));
     }
 }
 
@@ -173,7 +172,7 @@ impl Kind {
             _ if is_struck(text) => Some(Concern::Blocking),
             // `NO` is Norway.
             _ if flag(text).is_some() && text != "NO" => Some(Concern::Blocking),
-            _ if ALARMS.has_any(&words) => by_words().or(Some(Concern::Blocking)),
+            _ if PRICING_WORDS.has_any(&words) => by_words().or(Some(Concern::Blocking)),
             // A short code may match a keyword by chance.
             Self::Identifier => by_figures(text).or_else(|| by_words().filter(|_| text.len() > 3)),
             // An operator may be called `3`; other numbers are codes, amounts or seconds.

@@ -156,7 +156,7 @@ pub(super) static CATEGORIES: Words = Words::new(
 
 /// Words that suggest a pricing term even within a destination name. The list is short, because of places like Block
 /// Island and Pikes Peak.
-pub(super) static ALARMS: Words = Words::new(
+pub(super) static PRICING_WORDS: Words = Words::new(
     "blocked closed barred banned forbidden prohibited suspended disabled inactive discontinued deleted removed \
      withdrawn terminated cancelled canceled ceased removal deletion unavailable not gesperrt bloque bloqueado \
      surcharge* offpeak weekend eea noneea origin originating interstate intrastate",

@@ -3,7 +3,7 @@
 use super::{Form, Note};
 use crate::cells::Cells;
 use crate::columns::{Layout, Schema, words};
-use crate::mistakes::Mistakes;
+use crate::file_errors::FileErrors;
 use crate::record::Record;
 
 /// Passes a CSV record to the import format. Returns whether it is a data row rather than a heading or note.
@@ -12,7 +12,7 @@ pub(super) fn take<F: Form>(
     schema: &Schema,
     layout: &mut Layout,
     record: &Record,
-    mistakes: &mut Mistakes,
+    errors: &mut FileErrors,
 ) -> bool {
     let cells = Cells { layout, record };
     if is_total::<F>(&cells) {
@@ -25,12 +25,12 @@ pub(super) fn take<F: Form>(
         let fields = schema.named(record);
         if schema.is_complete(&fields) || form.rows() > 0 && fields.contains(&0) && record.written().count() > 1 {
             let what = "another table with different columns begins here";
-            mistakes.line(record.line, what.into(), "save each table as a separate file".into());
+            errors.line(record.line, what.into(), "save each table as a separate file".into());
             return false;
         }
         form.pass(&cells);
-        let (place, text) = (mistakes.place(record.line), record.text(layout.separator));
-        form.note(&Note { place, text: &text, sheet: None, is_pair: false }, mistakes);
+        let (place, text) = (errors.place(record.line), record.text(layout.separator));
+        form.note(&Note { place, text: &text, sheet: None, is_pair: false }, errors);
         return false;
     }
     // Lines often have too few or too many empty cells at the end.
@@ -38,23 +38,19 @@ pub(super) fn take<F: Form>(
         (layout.headers.len(), |place: usize| record.field(place).is_some_and(|text| !text.is_empty()));
     if (expected..record.len()).any(is_written) {
         let what = format!("the line has {} fields but the header has {expected}", record.len());
-        mistakes.line(
-            record.line,
-            what,
-            "put quotes around values that contain the separator, such as \"0,01\"".into(),
-        );
+        errors.line(record.line, what, "put quotes around values that contain the separator, such as \"0,01\"".into());
         return true;
     }
-    form.row(&cells, mistakes);
+    form.row(&cells, errors);
     while let Some(at) = layout.unnamed.iter().position(|place| is_written(*place)) {
         let place = layout.unnamed.remove(at);
-        let mend = format!(
+        let hint = format!(
             "map it with {}, or skip it with {}",
             layout.map_option(place, "FIELD"),
             layout.ignore_option(place)
         );
-        mistakes.cell(record.line, place, "", "the column has values but no header".into(), mend);
-        mistakes.offer(layout.answers(place, &[]));
+        errors.cell(record.line, place, "", "the column has values but no header".into(), hint);
+        errors.offer(layout.answers(place, &[]));
     }
     true
 }

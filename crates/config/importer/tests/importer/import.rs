@@ -88,7 +88,7 @@ fn rows_without_a_begin_take_the_one_that_was_asked_for() {
 }
 
 #[test]
-fn what_has_two_meanings_is_a_mistake() {
+fn what_has_two_meanings_is_an_error() {
     for (text, expected) in [
         (
             "prefix,code,rate\n44,44,1\n",
@@ -150,7 +150,7 @@ fn what_has_two_meanings_is_a_mistake() {
 }
 
 #[test]
-fn the_decimal_sign_can_be_said() {
+fn the_decimal_sign_can_be_specified() {
     let price = |decimal| {
         let list = rates_with("prefix,price\n44,\"1,250\"\n", RateOptions { decimal: Some(decimal), ..options() });
         list.expect("it is certain").prices().map(|price| price.rate.to_string()).collect::<String>()
@@ -159,19 +159,21 @@ fn the_decimal_sign_can_be_said() {
 }
 
 #[test]
-fn cells_that_mean_nothing_are_mistakes_each_with_its_place() {
+fn cells_that_mean_nothing_are_errors_each_with_its_place() {
     let text = "prefix,rate,connect_fee,initial,next\n\
                 44,€y,-1,-5,0\n\
                 \"4\nx4\",1.2.3,1_000,90000,x\n\
                 ,1z3,,,\n";
-    let places: Vec<String> =
-        complaints(text).iter().map(|said| said.split('`').next().unwrap_or_default().trim().to_owned()).collect();
+    let places: Vec<String> = complaints(text)
+        .iter()
+        .map(|messages| messages.split('`').next().unwrap_or_default().trim().to_owned())
+        .collect();
     let expected = [(2, 2), (2, 3), (2, 4), (2, 5), (3, 1), (3, 2), (3, 3), (3, 4), (3, 5), (5, 1), (5, 2)];
     assert_eq!(places, expected.map(|(line, column)| format!("r.csv:{line}, column {column}")));
 }
 
 #[test]
-fn a_file_that_cannot_be_read_on_says_why() {
+fn a_file_that_cannot_be_read_on_reports_why() {
     for (text, expected) in [
         ("", "r.csv:1: the file is empty; check that it is the right file"),
         (
@@ -186,8 +188,8 @@ fn a_file_that_cannot_be_read_on_says_why() {
         ),
         ("prefix,rate\n44,\"1\"2\n", "r.csv:2: text follows a closing quote; double each quote inside a quoted field"),
     ] {
-        let said = complaints(text);
-        assert!(said[0].starts_with(expected), "{text:?}: {said:#?}");
+        let messages = complaints(text);
+        assert!(messages[0].starts_with(expected), "{text:?}: {messages:#?}");
     }
 }
 
@@ -261,8 +263,8 @@ fn a_closed_code_is_not_sold_at_the_price_of_a_shorter_one() {
         assert_eq!(list.report().notes, ["blocked prefixes: 1 (first on line 3)"]);
     }
     for remark in ["No longer blocked", "Closed from 01.03.2027", "reopened (was closed)"] {
-        let said = complaint(&format!("Code,Rate,Remark\n218,0.2,{remark}\n"));
-        assert!(said.starts_with("r.csv:2, column 3 `Remark`: the remark"), "{said}");
+        let messages = complaint(&format!("Code,Rate,Remark\n218,0.2,{remark}\n"));
+        assert!(messages.starts_with("r.csv:2, column 3 `Remark`: the remark"), "{messages}");
     }
 }
 
@@ -370,8 +372,8 @@ fn a_price_that_may_be_another_one_is_refused() {
             "r.csv:2, column 2 `Code`: the code may already include the country code",
         ),
     ] {
-        let said = complaint(text);
-        assert!(said.starts_with(begin), "{said}");
+        let messages = complaint(text);
+        assert!(messages.starts_with(begin), "{messages}");
     }
 }
 
@@ -398,20 +400,20 @@ fn a_list_that_is_not_meant_for_a_deck_is_refused_and_completed_by_what_is_there
 }
 
 #[test]
-fn a_hundred_mistakes_are_enough() {
+fn a_hundred_errors_are_enough() {
     let mut reader = Rates::new(Path::new("r.csv"), options());
     reader.feed(b"prefix,rate\n");
-    while !reader.is_hopeless() {
+    while !reader.has_failed() {
         reader.feed(b"x,1\n");
     }
     reader.feed(b"x,1\n");
-    let said = reader.finish().expect_err("bad");
-    assert_eq!(said.len(), 101);
-    assert!(said[100].to_string().starts_with("r.csv:101: stopped after 100 errors"));
+    let messages = reader.finish().expect_err("bad");
+    assert_eq!(messages.len(), 101);
+    assert!(messages[100].to_string().starts_with("r.csv:101: stopped after 100 errors"));
 }
 
 #[test]
-fn a_list_becomes_a_change_and_says_what_it_changes() {
+fn a_list_becomes_a_change_and_reports_what_it_changes() {
     let deck = "[[deck.rate]]\nprefix = \"44\"\nrate = \"0.01\"\n[[deck.rate]]\nprefix = \"45\"\nrate = \"0.02\"\n\
                 [[deck.rate]]\nprefix = \"46\"\nrate = \"0.03\"\n";
     let tables = tables_of(&format!("{DECKS}{deck}"));

@@ -26,13 +26,13 @@ fn ported_numbers_are_imported() {
     let mut there = PortedList::new(false);
     list.blocks().for_each(|block| there.add_block(&block).expect("a block"));
     assert!(there.ported() == list.ported());
-    let said: Vec<String> = read("number,lrn\n2025550143,+4498\n+44207,+4498\n+44207,+4497\n+44208,\n", false)
+    let messages: Vec<String> = read("number,lrn\n2025550143,+4498\n+44207,+4498\n+44207,+4497\n+44208,\n", false)
         .expect_err("bad")
         .iter()
         .map(ToString::to_string)
         .collect();
     assert_eq!(
-        said,
+        messages,
         [
             "p.csv:4, column 1 `number`: +44207 is a duplicate of line 3; remove one of the lines",
             "p.csv:5, column 2 `lrn`: the number has no LRN; to remove numbers that were ported back, import the full \
@@ -50,7 +50,7 @@ fn served_numbers_are_imported() {
         reader.feed(text.as_bytes());
         reader.finish()
     };
-    let said = |text: &str| read(text).expect_err("bad").iter().map(ToString::to_string).collect::<Vec<_>>();
+    let messages = |text: &str| read(text).expect_err("bad").iter().map(ToString::to_string).collect::<Vec<_>>();
     let tables = tables_of(
         "[[account]]\nname = \"acme\"\ncurrency = \"EUR\"\n[[user]]\nname = \"alice\"\naccount = \"acme\"\npassword = \"p\"\n",
     );
@@ -68,7 +68,7 @@ fn served_numbers_are_imported() {
     list.numbers().values().take(1).for_each(|number| there.add(number.clone()));
     assert_eq!((there.summary(&after).same, there.summary(&after).removed), (1, 1));
     assert_eq!(
-        said("number,to,ring_seconds,account\n+44207,alice,0,a b\n"),
+        messages("number,to,ring_seconds,account\n+44207,alice,0,a b\n"),
         [
             "n.csv:2, column 4 `account`: \"a b\" is not a valid name; use 1 to 64 letters, digits, `.`, `_`, `-` or `+`",
             "n.csv:2, column 2 `to`: \"alice\" can be a trunk or a user; write `trunk:alice`, or `user:alice` for a \
@@ -93,7 +93,7 @@ fn served_numbers_are_imported() {
 }
 
 #[test]
-fn what_holds_for_a_whole_file_may_be_said_beside_it() {
+fn file_wide_values_may_be_given_as_options() {
     let tables = tables_of(
         "[[account]]\nname = \"acme\"\ncurrency = \"EUR\"\n[[user]]\nname = \"alice\"\naccount = \"acme\"\npassword = \"p\"\n",
     );
@@ -117,8 +117,8 @@ fn what_holds_for_a_whole_file_may_be_said_beside_it() {
     assert_eq!(address.as_deref(), Some("1 High Street London"));
     let mut reader = Numbers::new(Path::new("n.csv"), NumberOptions::default());
     reader.feed(b"number\n+442079460103\n");
-    let said = reader.finish().expect_err("where to?");
-    assert!(said[0].to_string().contains("--column \"HEADER=to\", or give --to for all rows"), "{said:?}");
+    let messages = reader.finish().expect_err("where to?");
+    assert!(messages[0].to_string().contains("--column \"HEADER=to\", or give --to for all rows"), "{messages:?}");
 }
 
 #[test]
@@ -139,7 +139,7 @@ fn number_with_a_remark_is_an_error_and_not_a_note() {
 }
 
 #[test]
-fn lines_are_imported_and_keep_what_the_file_does_not_say() {
+fn imported_users_keep_the_fields_that_the_file_omits() {
     let read = |text: &str, options: UserOptions| {
         let mut reader = Users::new(Path::new("u.csv"), options);
         reader.feed(text.as_bytes());
@@ -169,9 +169,9 @@ fn lines_are_imported_and_keep_what_the_file_does_not_say() {
             list.rows().map(|row| if let Row::User(user) = row { Some(user.digest) } else { None }).collect();
         assert_eq!(digests, [Some(Algorithm::Sha256)], "a new password is no weaker than the old one");
     }
-    let said = |errors: Vec<schema::Error>| errors.iter().map(ToString::to_string).collect::<Vec<_>>();
+    let messages = |errors: Vec<schema::Error>| errors.iter().map(ToString::to_string).collect::<Vec<_>>();
     assert_eq!(
-        said(read("name,extension\na b,101\ncarol,2xx\ncarol,12\ncarol,13\n", acme()).expect_err("bad")),
+        messages(read("name,extension\na b,101\ncarol,2xx\ncarol,12\ncarol,13\n", acme()).expect_err("bad")),
         [
             "u.csv:2, column 1 `name`: \"a b\" is not a valid name; use 1 to 64 letters, digits, `.`, `_`, `-` or `+`",
             "u.csv:3, column 2 `extension`: \"2xx\" is not a valid extension; write 2 to 8 digits, for example 101",
@@ -181,15 +181,15 @@ fn lines_are_imported_and_keep_what_the_file_does_not_say() {
     let sparse =
         read("name,password,extension,caller\ndora,p,n/a,-\nTotal,,1,\n", acme()).expect("nothing is written twice");
     assert_eq!(sparse.rows().count(), 1, "a sum is no line");
-    let apart = said(read("name,password\ncarol,e\u{301}q9\n", acme()).expect_err("two signs"));
+    let apart = messages(read("name,password\ncarol,e\u{301}q9\n", acme()).expect_err("two signs"));
     assert!(
         apart[0].starts_with("u.csv:2, column 2 `password`: the password has combining") && !apart[0].contains("q9"),
         "{apart:?}"
     );
-    let off = said(read("name,password,Disabled\ncarol,p,1\n", acme()).expect_err("carol would be able to call"));
+    let off = messages(read("name,password,Disabled\ncarol,p,1\n", acme()).expect_err("carol would be able to call"));
     assert!(off[0].contains("--ignore-column \"Disabled\""), "{off:?}");
     let new = read("name\ncarol\n", acme()).expect("it reads").check(&tables).expect_err("no password");
-    assert_eq!(said(new), ["u.csv:2: carol is new and has no password; add one in a `password` column"]);
+    assert_eq!(messages(new), ["u.csv:2: carol is new and has no password; add one in a `password` column"]);
     let misfit = read("name,password,plan\ncarol,p,x\n", acme()).expect("it reads").fits(&tables).expect_err("no plan");
-    assert!(said(misfit)[0].starts_with("u.csv:2: carol: `plan` names plan `x`"));
+    assert!(messages(misfit)[0].starts_with("u.csv:2: carol: `plan` names plan `x`"));
 }

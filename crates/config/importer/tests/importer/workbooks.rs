@@ -240,16 +240,19 @@ fn the_sheet_with_prices_is_found_beside_a_title() {
 #[test]
 fn of_several_sheets_with_prices_one_is_named() {
     for (file, bytes) in files(&[COVER, STANDARD, PREMIUM]) {
-        let said = read(file, &bytes, None).expect_err(file);
+        let messages = read(file, &bytes, None).expect_err(file);
         let several = "several sheets have a table to import: `Standard`, `Premium`; choose one with --sheet NAME";
-        assert_eq!(said, [format!("{file}:1: {several}")]);
+        assert_eq!(messages, [format!("{file}:1: {several}")]);
         assert_eq!(read(file, &bytes, Some("premium")).expect(file), ["233 0.3 Ghana"]);
         assert_eq!(read(file, &bytes, Some("Standard")).expect(file).len(), 2);
-        let said = read(file, &bytes, Some("Retail")).expect_err(file).concat();
-        assert!(said.contains("has no sheet `Retail`") && said.contains("`Cover`, `Standard`, `Premium`"), "{said}");
+        let messages = read(file, &bytes, Some("Retail")).expect_err(file).concat();
+        assert!(
+            messages.contains("has no sheet `Retail`") && messages.contains("`Cover`, `Standard`, `Premium`"),
+            "{messages}"
+        );
     }
-    let said = read("r.csv", b"Code,Rate\n44,1\n", Some("Standard")).expect_err("it has no sheets");
-    assert_eq!(said, ["r.csv:1: the file is not a workbook, so it has no sheets; remove --sheet"]);
+    let messages = read("r.csv", b"Code,Rate\n44,1\n", Some("Standard")).expect_err("it has no sheets");
+    assert_eq!(messages, ["r.csv:1: the file is not a workbook, so it has no sheets; remove --sheet"]);
 }
 
 #[test]
@@ -272,8 +275,8 @@ fn cells_mean_what_their_format_shows() {
         [(POUNDS, "the file is in GBP", 3), (STRUCK, "struck through", 3), (FORMULA, "no stored result", 2)]
     {
         for (file, bytes) in &files(&[sheet])[..formats] {
-            let said = import_file(file, bytes, &[]).expect_err(file);
-            assert!(said.contains(error), "{file}: {said}");
+            let messages = import_file(file, bytes, &[]).expect_err(file);
+            assert!(messages.contains(error), "{file}: {messages}");
         }
     }
 }
@@ -284,10 +287,10 @@ fn other_sheets_sheet_names_and_comments_are_reviewed() {
     const DOLLARS: Sheet = ("A-Z USD", STANDARD.1);
     let expected = Ok("233 0.2 0 1/1; 23324 0.25 0 1/1");
     for (file, bytes) in files(&[STANDARD, TERMS]) {
-        let said = import_file(file, &bytes, &[]).expect_err(file);
+        let messages = import_file(file, &bytes, &[]).expect_err(file);
         assert!(
-            said.starts_with(&format!("{file} (Terms):2: the note \"Ghana 60/60\" may affect the billing")),
-            "{said}"
+            messages.starts_with(&format!("{file} (Terms):2: the note \"Ghana 60/60\" may affect the billing")),
+            "{messages}"
         );
         assert_eq!(import_file(file, &bytes, &[("ignore_note", "terms")]).as_deref(), expected);
     }
@@ -313,10 +316,10 @@ fn page_headers_and_footers_are_reviewed() {
         *sheet = sheet.replace("</worksheet>", &end);
         import_file("r.xlsx", &zipped(&parts), &[])
     };
-    let said = import("oddFooter", "&LPage &P&R&\"Arial,Bold\"&10&KFF0000Billing 30/6").expect_err("an increment");
-    assert!(said.contains("\"Billing 30/6\" may affect the billing increment"), "{said}");
-    let said = import("firstHeader", "&CCurrency: CHF").expect_err("another currency");
-    assert!(said.contains("the file is in CHF"), "{said}");
+    let messages = import("oddFooter", "&LPage &P&R&\"Arial,Bold\"&10&KFF0000Billing 30/6").expect_err("an increment");
+    assert!(messages.contains("\"Billing 30/6\" may affect the billing increment"), "{messages}");
+    let messages = import("firstHeader", "&CCurrency: CHF").expect_err("another currency");
+    assert!(messages.contains("the file is in CHF"), "{messages}");
     assert_eq!(import("oddFooter", "&L&A&C&12Page &P of &N").as_deref(), Ok("233 0.2 0 1/1; 23324 0.25 0 1/1"));
 }
 
@@ -333,13 +336,16 @@ fn a_join_keeps_every_column_of_both_sheets() {
 }
 
 #[test]
-fn mistakes_are_told_by_sheet_row_and_column() {
+fn errors_are_reported_by_sheet_row_and_column() {
     const WRONG: Sheet = ("March", &[&["Prices"], &["Code", "Rate"], &["233", "free"], &["44", "0.01"]]);
     for (file, bytes) in files(&[COVER, WRONG]) {
-        let said = read(file, &bytes, None).expect_err(file).concat();
-        assert!(said.starts_with(&format!("{file} (March):3, column 2 `Rate`: \"free\" is not a price")), "{said}");
-        let said = read(file, &bytes, Some("Cover")).expect_err(file).concat();
-        assert!(said.starts_with(&format!("{file} (Cover):1: no header was recognized")), "{said}");
+        let messages = read(file, &bytes, None).expect_err(file).concat();
+        assert!(
+            messages.starts_with(&format!("{file} (March):3, column 2 `Rate`: \"free\" is not a price")),
+            "{messages}"
+        );
+        let messages = read(file, &bytes, Some("Cover")).expect_err(file).concat();
+        assert!(messages.starts_with(&format!("{file} (Cover):1: no header was recognized")), "{messages}");
     }
     // Including errors that appear only when checked against the tables.
     let mut reader = Users::new(Path::new("r.xlsx"), UserOptions::default());

@@ -142,7 +142,7 @@ fn the_form_of_version_1_stays() {
 }
 
 #[test]
-fn only_rates_that_say_something_new_are_written_in_the_newer_form() {
+fn only_rates_with_new_fields_are_written_in_the_newer_form() {
     let closed = Price { closed: true, destination: Breakout::named("UK"), ..plain("447") };
     assert_eq!(
         encode_rates(&[plain("44"), closed]),

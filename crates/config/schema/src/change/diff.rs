@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 /// One row that differs between two revisions of the tables.
 #[derive(Clone, PartialEq, Debug)]
-pub enum Step {
+pub enum RowDiff {
     /// A new row.
     Added(Row),
     /// A row that replaces another with the same key.
@@ -20,7 +20,7 @@ pub enum Step {
     Gone(RowKey, u64),
 }
 
-impl Step {
+impl RowDiff {
     /// The resulting row; `None` if it was deleted.
     #[must_use]
     pub const fn row(&self) -> Option<&Row> {
@@ -32,7 +32,7 @@ impl Step {
 }
 
 /// A callback that receives the differing rows one by one.
-type Take<'t> = &'t mut dyn FnMut(Step);
+type Take<'t> = &'t mut dyn FnMut(RowDiff);
 
 impl Tables {
     /// The change from these tables to `after`. Data shared by pointer is skipped, so an untouched plan of a million
@@ -41,15 +41,15 @@ impl Tables {
     pub fn diff(&self, after: &Self) -> Change {
         let mut change = Change::default();
         self.steps(after, |step| match step {
-            Step::Added(row) | Step::Changed(row) => change.put.push(row),
-            Step::Gone(key, _) => change.delete.push(key),
+            RowDiff::Added(row) | RowDiff::Changed(row) => change.put.push(row),
+            RowDiff::Gone(key, _) => change.delete.push(key),
         });
         change
     }
 
     /// Like [`Tables::diff`], but streams the rows, so that a change of millions is never held in memory. The head of a
     /// plan or deck comes before its routes or rates; otherwise the steps are independent.
-    pub fn steps(&self, after: &Self, mut take: impl FnMut(Step)) {
+    pub fn steps(&self, after: &Self, mut take: impl FnMut(RowDiff)) {
         let take: Take<'_> = &mut take;
         diff_table(self.accounts(), after.accounts(), take, Row::Account, RowKey::Account);
         diff_decks(self, after, take);
@@ -58,13 +58,13 @@ impl Tables {
         diff_table(self.numbers(), after.numbers(), take, Row::Number, RowKey::Number);
         diff_table(self.users(), after.users(), take, Row::User, RowKey::User);
         self.ported().differences(after.ported(), |was, new| match (was, new) {
-            (None, Some(row)) => take(Step::Added(Row::Ported(row))),
-            (Some(_), Some(row)) => take(Step::Changed(Row::Ported(row))),
-            (Some(was), None) => take(Step::Gone(RowKey::Ported(was.number), 0)),
+            (None, Some(row)) => take(RowDiff::Added(Row::Ported(row))),
+            (Some(_), Some(row)) => take(RowDiff::Changed(Row::Ported(row))),
+            (Some(was), None) => take(RowDiff::Gone(RowKey::Ported(was.number), 0)),
             (None, None) => {}
         });
         self.dno().differences(after.dno(), |number, is_added| {
-            take(if is_added { Step::Added(Row::Dno(number)) } else { Step::Gone(RowKey::Dno(number), 0) });
+            take(if is_added { RowDiff::Added(Row::Dno(number)) } else { RowDiff::Gone(RowKey::Dno(number), 0) });
         });
         walk(self.screens(), after.screens(), |was, new| step(take, was, new, Row::Screen, RowKey::Screen));
         walk(self.webhooks(), after.webhooks(), |was, new| step(take, was, new, Row::Webhook, RowKey::Webhook));
@@ -82,7 +82,7 @@ impl Tables {
         walk(self.exchange_rows(), after.exchange_rows(), |was, new| {
             take(match new {
                 Ok((_, row)) => put(was.is_some(), Row::Exchange(*row)),
-                Err(&(from, to, since)) => Step::Gone(RowKey::Exchange { from, to, since }, 0),
+                Err(&(from, to, since)) => RowDiff::Gone(RowKey::Exchange { from, to, since }, 0),
             });
         });
     }
@@ -100,7 +100,7 @@ fn step<K: Clone, V>(
 ) {
     take(match new {
         Ok((_, value)) => put(was.is_some(), row(value.clone())),
-        Err(gone) => Step::Gone(key(gone.clone()), 0),
+        Err(gone) => RowDiff::Gone(key(gone.clone()), 0),
     });
 }
 
@@ -114,8 +114,8 @@ fn diff_table<K: Ord + Clone, V: PartialEq>(
     before.differences(after, |at, was, now| step(take, was, now.map(|now| (at, now)).ok_or(at), row, key));
 }
 
-const fn put(was_there: bool, row: Row) -> Step {
-    if was_there { Step::Changed(row) } else { Step::Added(row) }
+const fn put(was_there: bool, row: Row) -> RowDiff {
+    if was_there { RowDiff::Changed(row) } else { RowDiff::Added(row) }
 }
 
 /// Walks two maps in parallel and reports each difference: the old value if any, and the new value or the deleted key.
@@ -151,7 +151,7 @@ fn walk<'m, K: Ord, V: PartialEq>(
 
 fn diff_decks(before: &Tables, after: &Tables, take: Take<'_>) {
     walk_bodies(before.decks(), after.decks(), |was: Option<&Arc<DeckRows>>, new| match new {
-        Err(name) => take(Step::Gone(RowKey::Deck(name.clone()), was.map_or(0, |was| was.len() as u64))),
+        Err(name) => take(RowDiff::Gone(RowKey::Deck(name.clone()), was.map_or(0, |was| was.len() as u64))),
         Ok((name, deck)) => {
             if was.is_none_or(|was| was.head != deck.head) {
                 take(put(was.is_some(), Row::Deck(deck.head.clone())));
@@ -159,7 +159,7 @@ fn diff_decks(before: &Tables, after: &Tables, take: Take<'_>) {
             let none = Rates::default();
             was.map_or(&none, |was| was.body()).differences(deck.body(), |was, new| match (was, new) {
                 (was, Some(price)) => take(put(was.is_some(), Row::Rate(price.of_deck(name).into()))),
-                (Some(was), None) => take(Step::Gone(was.key(name), 0)),
+                (Some(was), None) => take(RowDiff::Gone(was.key(name), 0)),
                 (None, None) => {}
             });
         }
@@ -168,7 +168,7 @@ fn diff_decks(before: &Tables, after: &Tables, take: Take<'_>) {
 
 fn diff_plans(before: &Tables, after: &Tables, take: Take<'_>) {
     walk_bodies(before.plans(), after.plans(), |was: Option<&Arc<PlanRows>>, new| match new {
-        Err(name) => take(Step::Gone(RowKey::Plan(name.clone()), was.map_or(0, |was| was.iter().count() as u64))),
+        Err(name) => take(RowDiff::Gone(RowKey::Plan(name.clone()), was.map_or(0, |was| was.iter().count() as u64))),
         Ok((_, plan)) => {
             if was.is_none_or(|was| was.head() != plan.head()) {
                 take(put(was.is_some(), Row::Plan(plan.head().clone())));
@@ -178,7 +178,7 @@ fn diff_plans(before: &Tables, after: &Tables, take: Take<'_>) {
                 Ok((prefix, openings)) => diff_openings(was, *prefix, openings, plan, take),
                 Err(prefix) => {
                     for opening in was.into_iter().flat_map(|was| was.iter()) {
-                        take(Step::Gone(opening.key(&plan.head().name, *prefix), 0));
+                        take(RowDiff::Gone(opening.key(&plan.head().name, *prefix), 0));
                     }
                 }
             });
@@ -212,6 +212,6 @@ fn diff_openings(was: Option<&Arc<[Opening]>>, prefix: Prefix, openings: &[Openi
         }
     }
     for opening in was.iter().filter(|was| !openings.iter().any(|opening| opening.variant() == was.variant())) {
-        take(Step::Gone(opening.key(&plan.head().name, prefix), 0));
+        take(RowDiff::Gone(opening.key(&plan.head().name, prefix), 0));
     }
 }

@@ -84,8 +84,8 @@ fn domain(value: &Value<'_>) -> Read<Name> {
     if is_domain(&text) {
         return Ok(text.into());
     }
-    let mend = "write a host name without a port, for example \"acme.sip.example\"".into();
-    Err(Problem { span: value.span(), what: format!("{text:?} is not a valid SIP domain"), mend })
+    let hint = "write a host name without a port, for example \"acme.sip.example\"".into();
+    Err(Problem { span: value.span(), what: format!("{text:?} is not a valid SIP domain"), hint })
 }
 
 /// Reads a digest realm. A realm is sent in a quoted string, where many phones do not handle escapes.
@@ -97,7 +97,7 @@ fn realm(value: &Value<'_>) -> Read<Name> {
     Err(Problem {
         span: value.span(),
         what: "the realm contains a quote or backslash".into(),
-        mend: "remove it".into(),
+        hint: "remove it".into(),
     })
 }
 
@@ -110,7 +110,7 @@ fn user_name(value: &Value<'_>) -> Read<Name> {
     let lowered = text.split_once('@').map(|(login, domain)| format!("{login}@{}", domain.to_ascii_lowercase()));
     let Some(lowered) = lowered.filter(|lowered| is_domain_user(lowered)) else { return name(value) };
     let what = format!("the SIP domain in {text:?} is not in lower case");
-    Err(Problem { span: value.span(), what, mend: format!("write {lowered:?}") })
+    Err(Problem { span: value.span(), what, hint: format!("write {lowered:?}") })
 }
 
 fn timezone(value: &Value<'_>) -> Read<Name> {
@@ -118,8 +118,8 @@ fn timezone(value: &Value<'_>) -> Read<Name> {
     if is_zone(text) {
         return Ok(text.into());
     }
-    let mend = "write one of the IANA names, for example \"Europe/Berlin\"".into();
-    Err(Problem { span: value.span(), what: format!("{text:?} is not a known time zone"), mend })
+    let hint = "write one of the IANA names, for example \"Europe/Berlin\"".into();
+    Err(Problem { span: value.span(), what: format!("{text:?} is not a known time zone"), hint })
 }
 
 /// An HTTP or HTTPS URL with a host.
@@ -132,11 +132,11 @@ pub(super) fn url(value: &Value<'_>) -> Read<Name> {
     if rest.is_some_and(is_host) && is_plain {
         return Ok(text.into());
     }
-    let mend = match rest.is_some_and(|rest| rest.starts_with("***@")) {
+    let hint = match rest.is_some_and(|rest| rest.starts_with("***@")) {
         true => "write the credentials in place of `***`".into(),
         false => "write the full URL, for example \"https://billing.example/low-balance\"".into(),
     };
-    Err(Problem { span: value.span(), what: format!("{text:?} is not an HTTP URL"), mend })
+    Err(Problem { span: value.span(), what: format!("{text:?} is not an HTTP URL"), hint })
 }
 
 pub(super) fn user(fields: &mut Fields<'_, '_>) -> Option<Row> {
@@ -176,7 +176,7 @@ fn extension(value: &Value<'_>) -> Read<Extension> {
     let extension: Extension = parsed(value)?;
     if extension.as_str().contains('x') {
         let what = format!("\"{extension}\" is a range, but a user has a single extension");
-        return Err(Problem { span: value.span(), what, mend: "write the digits of one number".into() });
+        return Err(Problem { span: value.span(), what, hint: "write the digits of one number".into() });
     }
     Ok(extension)
 }
@@ -226,7 +226,7 @@ fn hash(value: &Value<'_>, length: usize) -> Read<String> {
     Err(Problem {
         span: value.span(),
         what: "the password hash has the wrong length or is not hexadecimal".into(),
-        mend: format!("write the {length} hexadecimal digits of H(username:{REALM}:password)"),
+        hint: format!("write the {length} hexadecimal digits of H(username:{REALM}:password)"),
     })
 }
 

@@ -22,7 +22,7 @@ pub(super) fn announcement(fields: &mut Fields<'_, '_>) -> Option<Row> {
 }
 
 fn audio(value: &Value<'_>) -> Read<Sound> {
-    let problem = |what: String, mend: &str| Problem { span: value.span(), what, mend: mend.into() };
+    let problem = |what: String, hint: &str| Problem { span: value.span(), what, hint: hint.into() };
     let file = BASE64_STANDARD
         .decode(text(value)?)
         .map_err(|_| problem("the audio is not Base64".into(), "write the output of `base64 -w0 NAME.wav`"))?;

@@ -56,8 +56,8 @@ fn fee(fields: &mut Fields<'_, '_>) -> Option<Fee> {
     let numbers = coverage(fields);
     if per != FeeUnit::Number && numbers != Coverage::default() {
         let key = if numbers.prefixes.is_empty() { "except" } else { "prefixes" };
-        let mend = format!("write `per = \"number\"`, or remove `{key}`");
-        fields.wrong(key, &format!("`{key}` is for fees per number"), &mend);
+        let hint = format!("write `per = \"number\"`, or remove `{key}`");
+        fields.wrong(key, &format!("`{key}` is for fees per number"), &hint);
     }
     Some(Fee { name: name?, per, amount: amount?, numbers })
 }
@@ -67,8 +67,8 @@ fn bundle(fields: &mut Fields<'_, '_>) -> Option<Bundle> {
     let destinations = coverage(fields);
     // Without this, a forgotten key would give away calls to premium-rate and satellite numbers.
     if !fields.has("prefixes") || fields.is_empty_list("prefixes") {
-        let mend = "write the destinations, for example `prefixes = [\"441\", \"442\"]`, or `[\"\"]` for all";
-        fields.wrong("prefixes", "a bundle needs `prefixes`", mend);
+        let hint = "write the destinations, for example `prefixes = [\"441\", \"442\"]`, or `[\"\"]` for all";
+        fields.wrong("prefixes", "a bundle needs `prefixes`", hint);
     }
     Some(Bundle { name: name?, minutes: minutes?, destinations })
 }
@@ -94,6 +94,6 @@ fn amount(value: &Value<'_>) -> Read<Decimal> {
     if amount.normalize().scale() <= PLACES && amount <= Decimal::from(MAX_AMOUNT) {
         return Ok(amount);
     }
-    let mend = format!("write at most {PLACES} decimals, and at most {MAX_AMOUNT}");
-    Err(Problem { span: value.span(), what: format!("{amount} is too precise or too large for a fee"), mend })
+    let hint = format!("write at most {PLACES} decimals, and at most {MAX_AMOUNT}");
+    Err(Problem { span: value.span(), what: format!("{amount} is too precise or too large for a fee"), hint })
 }

@@ -21,11 +21,11 @@ impl<'t, 'i> Fields<'t, 'i> {
         let Some(table) = value.get_ref().as_table() else {
             let what = format!("`{owner}` is {}, not a table", kind_of(value.get_ref()));
             let heading = super::WITHIN.iter().find(|(within, _)| *within == owner).map(|(_, heading)| *heading);
-            let mend = match heading {
+            let hint = match heading {
                 Some(heading) => format!("write `{heading}`, and its keys below"),
                 None => "write it with its keys: { key = … }".to_owned(),
             };
-            source.report(value.span(), what, mend);
+            source.report(value.span(), what, hint);
             return None;
         };
         // The span of a `[header]` may cover only the header, or be empty. Its first key is on a later line.
@@ -62,7 +62,7 @@ impl<'t, 'i> Fields<'t, 'i> {
                 self.source.report(
                     problem.span,
                     format!("`{key}` of `{}`: {}", self.owner, problem.what),
-                    problem.mend,
+                    problem.hint,
                 );
                 None
             }
@@ -113,11 +113,11 @@ impl<'t, 'i> Fields<'t, 'i> {
         let value = self.table.get(key)?;
         let Some(items) = value.get_ref().as_array() else {
             let what = format!("`{key}` of `{}` is {}, not a list of tables", self.owner, kind_of(value.get_ref()));
-            let mend = match self.owner {
+            let hint = match self.owner {
                 "plan" | "deck" => format!("write each one as `[[{}.{key}]]`", self.owner),
                 _ => format!("write a list of them: {key} = [{{ … }}]"),
             };
-            self.source.report(value.span(), what, mend);
+            self.source.report(value.span(), what, hint);
             return None;
         };
         Some(items.iter().collect())
@@ -135,12 +135,12 @@ impl<'t, 'i> Fields<'t, 'i> {
     }
 
     /// Reports conflicting keys, at `key` or else at the table.
-    pub(super) fn wrong(&self, key: &str, what: &str, mend: &str) {
+    pub(super) fn wrong(&self, key: &str, what: &str, hint: &str) {
         if !self.has(key) {
             self.misses(key);
         }
         let span = self.table.get(key).map_or(self.span(), |value| value.span());
-        self.source.report(span, format!("`{}`: {what}", self.owner), mend.into());
+        self.source.report(span, format!("`{}`: {what}", self.owner), hint.into());
     }
 
     /// Finishes a nested table and adopts the line numbers of its keys.

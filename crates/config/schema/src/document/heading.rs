@@ -45,14 +45,14 @@ impl Heading {
             (Some("deck"), "import") => Ok(Self::Below("deck")),
             (Some(table), within) if list.is_some() && !own.is_empty() && !within.contains('.') => {
                 // Report this at once: there may be a million such lines, and no row boundary to split at.
-                let mend = || match nearest(within, &[own]) {
+                let hint = || match nearest(within, &[own]) {
                     Some(near) => format!("did you mean `{near}`?"),
                     None => format!("write `[[{table}.{own}]]`"),
                 };
                 if within == own {
                     Ok(Self::Within(table))
                 } else {
-                    Err((format!("`{table}` has no key `{within}`"), mend()))
+                    Err((format!("`{table}` has no key `{within}`"), hint()))
                 }
             }
             (Some(table), _) => Ok(Self::Below(table)),
@@ -116,13 +116,13 @@ mod tests {
         ] {
             assert_eq!(Heading::of(line), Ok(expected), "{line}");
         }
-        for (line, said) in [
+        for (line, message) in [
             ("[INFO] started", "[INFO] started is neither `[section]` nor `key = value`"),
             ("[2026-01-01 10:00] id=5", "is neither"),
             ("[[deck.rates]]", "`deck` has no key `rates`"),
         ] {
             let (what, _) = Heading::of(line).expect_err("it is none");
-            assert!(what.contains(said), "{line}: {what}");
+            assert!(what.contains(message), "{line}: {what}");
         }
     }
 }

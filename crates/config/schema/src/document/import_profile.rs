@@ -28,5 +28,5 @@ fn profile(mut fields: Fields<'_, '_>) -> ImportProfile {
 }
 
 fn set(profile: &mut Profile, option: &str, value: &Value<'_>) -> Read<()> {
-    profile.set(option, text(value)?).map_err(|BadOption { what, mend }| Problem { span: value.span(), what, mend })
+    profile.set(option, text(value)?).map_err(|BadOption { what, hint }| Problem { span: value.span(), what, hint })
 }

@@ -14,31 +14,31 @@ use std::sync::Arc;
 use toml::de::DeTable;
 
 /// An error in a row given as JSON.
-pub(crate) struct Mistake {
+pub(crate) struct JsonRowError {
     /// The path of the field; empty for the whole row.
     pub(crate) field: String,
     pub(crate) what: String,
-    pub(crate) mend: String,
+    pub(crate) hint: String,
 }
 
-impl Mistake {
-    fn new(field: &str, what: &str, mend: &str) -> Self {
-        Self { field: field.into(), what: what.into(), mend: mend.into() }
+impl JsonRowError {
+    fn new(field: &str, what: &str, hint: &str) -> Self {
+        Self { field: field.into(), what: what.into(), hint: hint.into() }
     }
 }
 
 /// Reads one row, followed by the routes or rates nested in it. `parent` is the plan of a route or the deck of a rate.
-pub(crate) fn read(kind: Kind, parent: Option<&Name>, row: &Value) -> Result<Vec<Row>, Vec<Mistake>> {
+pub(crate) fn read(kind: Kind, parent: Option<&Name>, row: &Value) -> Result<Vec<Row>, Vec<JsonRowError>> {
     let mut lines = Lines::default();
     let (open, close) = match kind.parent() {
         Some(above) => (format!("{above} = {{ {kind} = ["), "] }"),
         None => (format!("{kind} = ["), "]"),
     };
-    lines.value("", &open, row).map_err(|mistake| vec![mistake])?;
+    lines.value("", &open, row).map_err(|problem| vec![problem])?;
     lines.line("", close);
     let file: Arc<Path> = Path::new("body").into();
     let source = Source::new(&file, &lines.text, 1);
-    let unreadable = |_| vec![Mistake::new("", "the row is nested too deeply", "send only its own fields")];
+    let unreadable = |_| vec![JsonRowError::new("", "the row is nested too deeply", "send only its own fields")];
     let tables = DeTable::parse(&lines.text).map_err(unreadable)?;
     let mut document = Document { last: (Above::of(parent), Above::of(parent)), ..Document::default() };
     match kind.parent() {
@@ -46,20 +46,20 @@ pub(crate) fn read(kind: Kind, parent: Option<&Name>, row: &Value) -> Result<Vec
         None => document.read_tables(&source, tables.get_ref()),
     }
     let (missing, mut found) = (source.take_missing(), Found::default());
-    source.tell(&mut found);
+    source.append_to(&mut found);
     let mut errors = found.into_errors(&file, None);
     errors.extend(document.rows.settle());
     if errors.is_empty() {
         return Ok(document.rows().cloned().collect());
     }
-    let mistake = |(index, error): (usize, Error)| {
-        let Error::Written { place, what, mend } = error else { return None };
+    let problem = |(index, error): (usize, Error)| {
+        let Error::Written { place, what, hint } = error else { return None };
         let path = |line: u32| lines.paths.get(line as usize - 1).map_or("", String::as_str);
         let absent = missing.iter().find(|(of, ..)| *of == index);
         let field = absent.map_or_else(|| path(place.line).to_owned(), |(_, line, key)| joined(path(*line), key));
-        Some(Mistake { field, what, mend: mend.replace(" = …`", "`") })
+        Some(JsonRowError { field, what, hint: hint.replace(" = …`", "`") })
     };
-    Err(errors.into_iter().enumerate().filter_map(mistake).collect())
+    Err(errors.into_iter().enumerate().filter_map(problem).collect())
 }
 
 fn joined(path: &str, key: &str) -> String {
@@ -81,10 +81,10 @@ impl Lines {
     }
 
     /// Writes `lead`, the value and a comma. A null field counts as absent.
-    fn value(&mut self, path: &str, lead: &str, value: &Value) -> Result<(), Mistake> {
+    fn value(&mut self, path: &str, lead: &str, value: &Value) -> Result<(), JsonRowError> {
         match value {
             Value::Null => {
-                return Err(Mistake::new(path, "a list contains null", "remove it"));
+                return Err(JsonRowError::new(path, "a list contains null", "remove it"));
             }
             Value::Bool(_) | Value::Number(_) => self.line(path, &format!("{lead}{value},")),
             Value::String(text) => self.line(path, &format!("{lead}{},", quote(text))),

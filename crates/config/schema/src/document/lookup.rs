@@ -47,8 +47,8 @@ fn check(fields: &Fields<'_, '_>, row: &Lookup) {
     }
     let chooses_carrier = row.provides(LookupResult::Lrn) || row.provides(LookupResult::Route);
     if chooses_carrier && row.calls == LookupCalls::Inbound {
-        let mend = "remove \"lrn\" and \"route\", or change `calls`";
-        fields.wrong("provides", "calls to DIDs are not routed by an LRN or by a lookup", mend);
+        let hint = "remove \"lrn\" and \"route\", or change `calls`";
+        fields.wrong("provides", "calls to DIDs are not routed by an LRN or by a lookup", hint);
     }
     if matches!(server, Some(LookupServer::Enum { .. }))
         && (row.provides(LookupResult::Name) || row.provides(LookupResult::Block))
@@ -66,7 +66,7 @@ fn check(fields: &Fields<'_, '_>, row: &Lookup) {
 }
 
 fn url(value: &Value<'_>) -> Read<Name> {
-    let problem = |what: &str, mend: &str| Err(Problem { span: value.span(), what: what.into(), mend: mend.into() });
+    let problem = |what: &str, hint: &str| Err(Problem { span: value.span(), what: what.into(), hint: hint.into() });
     let url = text(value)?;
     match LookupServer::of_url(url) {
         Some(LookupServer::Sip(_) | LookupServer::Enum { .. }) => Ok(url.into()),
@@ -76,8 +76,8 @@ fn url(value: &Value<'_>) -> Read<Name> {
             // A caller must not be able to choose the server.
             let authority = url.split(['/', '?']).nth(2).unwrap_or_default();
             if filled.contains(['{', '}']) || authority.contains('{') {
-                let mend = "write {called}, {caller} or {password}, in the path or the query";
-                return problem("the URL has an unknown or misplaced placeholder", mend);
+                let hint = "write {called}, {caller} or {password}, in the path or the query";
+                return problem("the URL has an unknown or misplaced placeholder", hint);
             }
             if !url.contains("{called}") && !url.contains("{caller}") {
                 return problem("the URL contains no number", "put {called} or {caller} in its path or query");
@@ -96,6 +96,6 @@ fn pointer(value: &Value<'_>) -> Read<Name> {
     if text.starts_with('/') {
         return Ok(text);
     }
-    let mend = format!("write \"/{}\"", text.replace('.', "/"));
-    Err(Problem { span: value.span(), what: format!("{text:?} is not a JSON Pointer"), mend })
+    let hint = format!("write \"/{}\"", text.replace('.', "/"));
+    Err(Problem { span: value.span(), what: format!("{text:?} is not a JSON Pointer"), hint })
 }

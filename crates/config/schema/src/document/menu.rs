@@ -41,8 +41,8 @@ pub(super) fn menu(fields: &mut Fields<'_, '_>) -> Option<Row> {
 fn options(fields: &mut Fields<'_, '_>) -> Vec<MenuOption> {
     let items = fields.tables("options").unwrap_or_default();
     if items.len() > Menu::MAX_OPTIONS {
-        let mend = format!("list at most {}, and move the others to a submenu", Menu::MAX_OPTIONS);
-        fields.wrong("options", &format!("it has {} options", items.len()), &mend);
+        let hint = format!("list at most {}, and move the others to a submenu", Menu::MAX_OPTIONS);
+        fields.wrong("options", &format!("it has {} options", items.len()), &hint);
         return Vec::new();
     }
     let mut options: Vec<MenuOption> = Vec::new();
@@ -68,8 +68,8 @@ fn opening(fields: &mut Fields<'_, '_>) -> Option<OpeningHours> {
     Some(OpeningHours { hours: hours?, on_closed: on_closed? })
 }
 
-fn problem<T>(value: &Value<'_>, what: String, mend: &str) -> Read<T> {
-    Err(Problem { span: value.span(), what, mend: mend.into() })
+fn problem<T>(value: &Value<'_>, what: String, hint: &str) -> Read<T> {
+    Err(Problem { span: value.span(), what, hint: hint.into() })
 }
 
 fn digits(value: &Value<'_>) -> Read<Name> {
@@ -77,8 +77,8 @@ fn digits(value: &Value<'_>) -> Read<Name> {
     if (1..=Menu::MAX_DIGITS).contains(&digits.len()) && digits.bytes().all(|key| b"0123456789*#".contains(&key)) {
         return Ok(digits.into());
     }
-    let mend = format!("write 1 to {} of the keys 0 to 9, * and #", Menu::MAX_DIGITS);
-    problem(value, format!("{digits:?} cannot be pressed on a phone"), &mend)
+    let hint = format!("write 1 to {} of the keys 0 to 9, * and #", Menu::MAX_DIGITS);
+    problem(value, format!("{digits:?} cannot be pressed on a phone"), &hint)
 }
 
 /// Something that rings. Anything else would answer at once, and take every call from the other members.
@@ -87,8 +87,8 @@ fn member(value: &Value<'_>) -> Read<Destination> {
     if matches!(member, Destination::User(_) | Destination::Trunk(_) | Destination::Number(_)) {
         return Ok(member);
     }
-    let mend = "list only `user:NAME`, `trunk:NAME` and `number:+…`; `on_failure` can lead to anything else";
-    problem(value, format!("`{member}` cannot be a member"), mend)
+    let hint = "list only `user:NAME`, `trunk:NAME` and `number:+…`; `on_failure` can lead to anything else";
+    problem(value, format!("`{member}` cannot be a member"), hint)
 }
 
 /// A destination other than a plan, which would route the number of whichever DID led here.

@@ -43,6 +43,6 @@ fn area_code(value: &Value<'_>) -> Read<Prefix> {
     Err(Problem {
         span: value.span(),
         what: format!("\"{code}\" is not a valid area code"),
-        mend: "write 1 to 6 digits".into(),
+        hint: "write 1 to 6 digits".into(),
     })
 }

@@ -39,7 +39,7 @@ pub(super) struct Piece<'t> {
 pub(super) struct Broken {
     pub(super) line: u32,
     pub(super) what: String,
-    pub(super) mend: String,
+    pub(super) hint: String,
 }
 
 /// Iterates over the chunks of a file, up to the first invalid line.
@@ -97,7 +97,7 @@ impl<'t> Pieces<'t> {
         // The tables that have rows in this chunk.
         let mut here = Kinds::NONE;
         for line in rest.split_inclusive('\n') {
-            let broken = |(what, mend): Fault| Broken { line: self.line, what, mend };
+            let broken = |(what, hint): Fault| Broken { line: self.line, what, hint };
             let heading = if scan.is_between() { Heading::of(line).map_err(broken)? } else { Heading::None };
             let is_full = begin.is_some_and(|(at, _)| read - at >= self.size);
             match heading {
@@ -324,7 +324,7 @@ mod tests {
 
     #[test]
     fn whatever_is_no_table_is_refused_at_its_first_line() {
-        for (line, said) in [
+        for (line, expected) in [
             ("Code,Destination,Rate\n", "is neither"),
             ("2026-12-23T10:00:00Z INFO started id=5\n", "is neither"),
             ("time=\"2026-12-23\" level=info msg=\"a b\"\n", "there is no table `time`"),
@@ -332,7 +332,7 @@ mod tests {
             ("\u{0}\u{0}\u{0}\u{0}", "is neither"),
         ] {
             let broken = broken(&line.repeat((2 << 20) / line.len()));
-            assert!(broken.line == 1 && broken.what.contains(said), "{line}: {broken:?}");
+            assert!(broken.line == 1 && broken.what.contains(expected), "{line}: {broken:?}");
         }
         let long = "x".repeat(2 << 20);
         assert!(broken(&long).what.len() < 200);

@@ -2,7 +2,7 @@
 //! against the author's files.
 
 use super::Document;
-use crate::error::Place;
+use crate::error::SourceLine;
 use crate::row::{Kind, Row, RowKey};
 use crate::rows::Name;
 use rustc_hash::FxHashMap;
@@ -11,7 +11,7 @@ use std::borrow::Cow;
 
 #[derive(Serialize, Deserialize)]
 struct Portable {
-    rows: Vec<(Row, Place)>,
+    rows: Vec<(Row, SourceLine)>,
     marks: Vec<(RowKey, Vec<(String, u32)>)>,
     kinds: Vec<String>,
     decks_kept: Vec<Name>,
@@ -62,7 +62,7 @@ mod tests {
     use crate::{Scope, Tables};
 
     #[test]
-    fn a_document_that_travelled_says_the_same() {
+    fn a_document_survives_a_round_trip() {
         let text = "[[user]]\nname = \"bob\"\npassword = \"x\"\n\naccount = \"nobody\"\n[[deck]]\nname = \"d\"\ncurrency = \"EUR\"\n";
         let written = Document::parse(&[("a.toml".into(), text.into())]).unwrap();
         let body = serde_json::to_string(&written).unwrap();

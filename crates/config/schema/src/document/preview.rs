@@ -175,7 +175,7 @@ mod tests {
             preview.feed(std::str::from_utf8(piece).expect("letters alone")).err()
         });
         wrong.or_else(|| preview.finish().err()).map(|Wrong { errors, rows, above }| {
-            let said: Vec<String> = errors.iter().map(ToString::to_string).collect();
+            let messages: Vec<String> = errors.iter().map(ToString::to_string).collect();
             if let Some(rows) = rows {
                 let again = Document::parse(&[("t.toml".into(), rows)]).expect_err("they are the wrong ones");
                 let (Error::Written { place, what, .. }, Error::Written { place: here, what: same, .. }) =
@@ -185,7 +185,7 @@ mod tests {
                 };
                 assert_eq!((place.line, what), (here.line + above, same));
             }
-            (come, said)
+            (come, messages)
         })
     }
 
@@ -195,17 +195,20 @@ mod tests {
         let good: String = (0..100_000).map(user).collect();
         assert!(good.len() > 3 << 20 && refused(&good).is_none());
         let bad = good.replace("password", "pasword");
-        let (end, said) = refused(&bad).expect("every row is wrong");
+        let (end, messages) = refused(&bad).expect("every row is wrong");
         assert!(end < 2 << 20, "{end}");
-        assert!(said[0].starts_with("t.toml:2: `user`: the row has neither `password`"), "{}", said[0]);
-        assert_eq!(said.len(), 101);
-        let last = said.last().expect("the last");
+        assert!(messages[0].starts_with("t.toml:2: `user`: the row has neither `password`"), "{}", messages[0]);
+        assert_eq!(messages.len(), 101);
+        let last = messages.last().expect("the last");
         assert!(last.contains("more errors are above line") && last.contains("was not read"), "{last}");
         let one = format!("{good}[[user]]\nname = \"a b\"\npassword = \"p\"\n{}", good.replace("\"u", "\"v"));
-        let (_, said) =
+        let (_, messages) =
             refused(&format!("{one}[[user]]\nname = \"c d\"\npassword = \"p\"\n")).expect("two rows are wrong");
-        assert!(said[0].starts_with("t.toml:300002: ") && said[1].starts_with("t.toml:600005: "), "{said:?}");
-        assert_eq!(said.len(), 2, "both in one go");
+        assert!(
+            messages[0].starts_with("t.toml:300002: ") && messages[1].starts_with("t.toml:600005: "),
+            "{messages:?}"
+        );
+        assert_eq!(messages.len(), 2, "both in one go");
     }
 
     #[test]
@@ -218,13 +221,13 @@ mod tests {
     }
 
     #[test]
-    fn a_mistake_in_the_last_row_is_found_and_so_is_one_of_a_rate() {
+    fn an_error_in_the_last_row_is_found_and_so_is_one_of_a_rate() {
         let rate = |at: u32| format!("[[deck.rate]]\nprefix = \"{at}\"\nrate = \"0.01\"\n");
         let rates: String = (100_000..160_000).map(rate).collect();
         let text = format!("[[deck]]\nname = \"d\"\ncurrency = \"EUR\"\n{rates}");
         assert!(refused(&text).is_none());
         let lines = text.lines().count();
-        for (wrong, said) in [
+        for (wrong, expected) in [
             (
                 "[[deck.rate]]\nprefix = \"1\"\nrate = 0.01",
                 format!("t.toml:{}: `rate` of `rate`: 0.01 is a floating", lines + 3),
@@ -236,14 +239,14 @@ mod tests {
             ("[[user]]\nname = \"u\"\n", format!("t.toml:{}: `user`: the row has neither", lines + 2)),
         ] {
             let (_, errors) = refused(&format!("{text}{wrong}")).expect("it is wrong");
-            assert!(errors[0].starts_with(&said), "{errors:?}");
+            assert!(errors[0].starts_with(&expected), "{errors:?}");
         }
     }
 
     #[test]
     fn what_is_no_table_is_refused_at_once_and_a_long_row_is_waited_for() {
-        let (end, said) = refused(&"Code,Rate\n".repeat(400_000)).expect("no tables");
-        assert!(end < 2 << 20 && said[0].starts_with("t.toml:1: Code,Rate is neither"), "{said:?}");
+        let (end, messages) = refused(&"Code,Rate\n".repeat(400_000)).expect("no tables");
+        assert!(end < 2 << 20 && messages[0].starts_with("t.toml:1: Code,Rate is neither"), "{messages:?}");
         let address = |at: u32| format!("\"{}\",\n", std::net::Ipv4Addr::from(0x0a00_0000 + at));
         let addresses: String = (0..150_000).map(address).collect();
         let list = format!("[[trunk]]\nname = \"t\"\ningress = {{ from = [\n{addresses}] }}\n");

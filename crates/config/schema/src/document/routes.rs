@@ -80,8 +80,8 @@ fn one_prefix(value: &Value<'_>, row: &str) -> Read<Prefix> {
     prefix(value)
 }
 
-fn bad(value: &Value<'_>, what: &str, mend: &str) -> Problem {
-    Problem { span: value.span(), what: what.into(), mend: mend.into() }
+fn bad(value: &Value<'_>, what: &str, hint: &str) -> Problem {
+    Problem { span: value.span(), what: what.into(), hint: hint.into() }
 }
 
 /// Reads a trunk given by name, or as a table with options.

@@ -38,5 +38,5 @@ fn rule(fields: &mut Fields<'_, '_>) -> Option<Rule> {
         to_cause: fields.get("to_cause", cause),
         action: action?,
     };
-    Rule::new(spec).inspect_err(|invalid| fields.wrong(invalid.key, &invalid.what, &invalid.mend)).ok()
+    Rule::new(spec).inspect_err(|invalid| fields.wrong(invalid.key, &invalid.what, &invalid.hint)).ok()
 }

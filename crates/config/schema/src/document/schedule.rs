@@ -18,8 +18,8 @@ pub(super) fn schedule(fields: &mut Fields<'_, '_>) -> Option<Row> {
         item.finish();
     }
     if !(1..=Schedule::MOST_CHANGES).contains(&changes.len()) {
-        let mend = format!("list 1 to {} changes", Schedule::MOST_CHANGES);
-        fields.wrong("changes", &format!("it has {} changes", changes.len()), &mend);
+        let hint = format!("list 1 to {} changes", Schedule::MOST_CHANGES);
+        fields.wrong("changes", &format!("it has {} changes", changes.len()), &hint);
     }
     let row = Schedule {
         confirm: fields.get("confirm", flag).unwrap_or_default(),
@@ -42,8 +42,8 @@ fn change(fields: &mut Fields<'_, '_>) -> Option<ScheduledChange> {
         ("row", action != RowAction::Delete),
     ];
     if let Some((field, is_needed)) = needs.into_iter().find(|(field, is_needed)| fields.has(field) != *is_needed) {
-        let (what, mend) = if is_needed { ("is required for", "add it") } else { ("does not apply to", "remove it") };
-        fields.wrong(field, &format!("`{field}` {what} this change"), mend);
+        let (what, hint) = if is_needed { ("is required for", "add it") } else { ("does not apply to", "remove it") };
+        fields.wrong(field, &format!("`{field}` {what} this change"), hint);
     } else if let Some(key) = key.as_ref().filter(|key| RowKey::of_id(kind, parent.as_deref(), key).is_none()) {
         fields.wrong("key", &format!("{key:?} is not the key of a {kind}"), "write it as in the row's URL");
     }
@@ -55,14 +55,14 @@ fn table(value: &Value<'_>) -> Read<Kind> {
     let is_allowed = |kind: &Kind| *kind != Kind::Schedule;
     Kind::of_plural(text).filter(is_allowed).ok_or_else(|| {
         let kinds = Kind::WORDS.iter().filter_map(|word| Kind::of_word(word)).filter(is_allowed);
-        let mend = format!("write {}", kinds.map(Kind::plural).collect::<Vec<_>>().join(", "));
-        Problem { span: value.span(), what: format!("{text:?} is not a table that a schedule can change"), mend }
+        let hint = format!("write {}", kinds.map(Kind::plural).collect::<Vec<_>>().join(", "));
+        Problem { span: value.span(), what: format!("{text:?} is not a table that a schedule can change"), hint }
     })
 }
 
 /// Reads a JSON object. It must hold no secret, because schedules are shown and stored in plain text.
 fn object(value: &Value<'_>) -> Read<Name> {
-    let problem = |what: String, mend: &str| Err(Problem { span: value.span(), what, mend: mend.into() });
+    let problem = |what: String, hint: &str| Err(Problem { span: value.span(), what, hint: hint.into() });
     let example = r#"write it like '{"to": "trunk:acme-pbx"}'"#;
     match serde_json::from_str::<Json>(text(value)?) {
         Ok(row) if has_secret(&row) => {

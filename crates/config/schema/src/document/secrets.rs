@@ -29,8 +29,8 @@ pub(super) fn masked(text: &str) -> Cow<'_, str> {
                 ']' | '}' => depth = depth.saturating_sub(1),
                 _ => {}
             }
-            let is_told = sign.is_alphanumeric() || sign.is_ascii_punctuation() && !"\"'[]{},=:#\\".contains(sign);
-            if is_told { out.extend(std::iter::repeat_n('*', sign.len_utf8())) } else { out.push(sign) }
+            let is_shown = sign.is_alphanumeric() || sign.is_ascii_punctuation() && !"\"'[]{},=:#\\".contains(sign);
+            if is_shown { out.extend(std::iter::repeat_n('*', sign.len_utf8())) } else { out.push(sign) }
         }
     }
     Cow::Owned(out)

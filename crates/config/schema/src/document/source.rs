@@ -1,8 +1,8 @@
 //! A file being parsed: its line index and its errors.
 
 use super::suggestions::instead;
-use super::syntax_hints::{Slip, slips};
-use crate::error::{Error, Place};
+use super::syntax_hints::{SyntaxHint, slips};
+use crate::error::{Error, SourceLine};
 use std::cell::RefCell;
 use std::ops::Range;
 use std::path::Path;
@@ -56,8 +56,8 @@ impl Found {
             .rev()
             .find_map(|error| if let Error::Written { place, .. } = error { Some(place.line) } else { None });
         if more > 0 || left.is_some() {
-            let place = Place { file: Arc::clone(file), line: left.or(last).unwrap_or(1) };
-            errors.push(Error::Written { place, what, mend: "fix those first".into() });
+            let place = SourceLine { file: Arc::clone(file), line: left.or(last).unwrap_or(1) };
+            errors.push(Error::Written { place, what, hint: "fix those first".into() });
         }
         errors
     }
@@ -89,12 +89,12 @@ impl Source {
         line.saturating_add(self.above)
     }
 
-    pub(super) fn place(&self, offset: usize) -> Place {
-        Place { file: self.file.clone(), line: self.line(offset) }
+    pub(super) fn place(&self, offset: usize) -> SourceLine {
+        SourceLine { file: self.file.clone(), line: self.line(offset) }
     }
 
-    pub(super) fn report(&self, span: Range<usize>, what: String, mend: String) {
-        self.found.borrow_mut().push(Error::Written { place: self.place(span.start), what, mend });
+    pub(super) fn report(&self, span: Range<usize>, what: String, hint: String) {
+        self.found.borrow_mut().push(Error::Written { place: self.place(span.start), what, hint });
     }
 
     /// Notes that the next error is about `key`, which the table at `offset` lacks.
@@ -111,7 +111,7 @@ impl Source {
 
     /// Reports the TOML parser's errors.
     pub(super) fn syntax(&self, text: &str, errors: &[toml::de::Error]) {
-        slips(text, errors).into_iter().for_each(|Slip { at, what, mend }| self.report(at..at, what, mend));
+        slips(text, errors).into_iter().for_each(|SyntaxHint { at, what, hint }| self.report(at..at, what, hint));
     }
 
     /// Reports a key that `owner` does not have.
@@ -121,7 +121,7 @@ impl Source {
     }
 
     /// Appends this chunk's errors to those of the file.
-    pub(super) fn tell(self, all: &mut Found) {
+    pub(super) fn append_to(self, all: &mut Found) {
         all.add(self.found.into_inner());
     }
 }

@@ -49,8 +49,8 @@ fn contact(value: &Value<'_>, has_form: impl Fn(&str) -> bool, example: &str) ->
     if has_form(text) && is_plain && text.len() <= LONGEST {
         return Ok(text.into());
     }
-    let mend = format!("write it like \"{example}\", without spaces, quotes, backslashes or semicolons");
-    Err(Problem { span: value.span(), what: format!("{text:?} is not a valid contact"), mend })
+    let hint = format!("write it like \"{example}\", without spaces, quotes, backslashes or semicolons");
+    Err(Problem { span: value.span(), what: format!("{text:?} is not a valid contact"), hint })
 }
 
 pub(super) fn dno(fields: &mut Fields<'_, '_>) -> Option<Row> {

@@ -29,8 +29,8 @@ pub(super) fn stream(fields: &mut Fields<'_, '_>) -> Option<Row> {
     Some(Row::Stream(row.into()))
 }
 
-fn problem<T>(value: &Value<'_>, what: &str, mend: &str) -> Read<T> {
-    Err(Problem { span: value.span(), what: what.into(), mend: mend.into() })
+fn problem<T>(value: &Value<'_>, what: &str, hint: &str) -> Read<T> {
+    Err(Problem { span: value.span(), what: what.into(), hint: hint.into() })
 }
 
 /// Reads a WebSocket URL (RFC 6455 §3). The error message never quotes it, because its query may hold a key.
@@ -63,8 +63,8 @@ fn parameter(value: &Value<'_>) -> Read<(Name, Name)> {
         return problem(value, &format!("{pair:?} is not a parameter"), "write \"NAME=VALUE\"");
     };
     if Stream::PLACEHOLDERS.iter().fold(content.to_owned(), |rest, known| rest.replace(known, "")).contains('{') {
-        let mend = format!("use only {}", Stream::PLACEHOLDERS.join(", "));
-        return problem(value, &format!("{pair:?} has an unknown placeholder"), &mend);
+        let hint = format!("use only {}", Stream::PLACEHOLDERS.join(", "));
+        return problem(value, &format!("{pair:?} has an unknown placeholder"), &hint);
     }
     Ok((name.into(), content.into()))
 }

@@ -20,23 +20,23 @@ const TYPOGRAPHIC: &str = "“”„‟«»‘’‚‹›″";
 
 /// A syntax error and its suggested fix.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Slip {
+pub struct SyntaxHint {
     /// The byte offset in the text.
     pub at: usize,
     /// What is wrong.
     pub what: String,
     /// How to fix it.
-    pub mend: String,
+    pub hint: String,
 }
 
 /// Diagnoses the TOML parser's errors, at most one per line, because the parser recovers and fails again.
 #[must_use]
-pub fn slips(text: &str, errors: &[Error]) -> Vec<Slip> {
+pub fn slips(text: &str, errors: &[Error]) -> Vec<SyntaxHint> {
     if errors.is_empty() {
         return Vec::new();
     }
     let masked = masked(text);
-    let (text, mut found) = (&*masked, Vec::<Slip>::new());
+    let (text, mut found) = (&*masked, Vec::<SyntaxHint>::new());
     for error in errors.iter().take(MOST) {
         let slip = slip(text, error);
         let begin = Line::around(text, slip.at).begin;
@@ -122,25 +122,25 @@ impl<'t> Line<'t> {
     }
 }
 
-fn slip(text: &str, error: &Error) -> Slip {
+fn slip(text: &str, error: &Error) -> SyntaxHint {
     let at = text.floor_char_boundary(error.span().map_or(0, |span| span.start));
-    let (line, said) = (Line::around(text, at), error.message());
+    let (line, message) = (Line::around(text, at), error.message());
     if let Some((place, sign)) = line.bare().find(|(_, sign)| TYPOGRAPHIC.contains(*sign)) {
         let what = format!("`{sign}` is a typographic quote");
-        return Slip { at: line.begin + place, what, mend: "write plain ones: \"…\"".into() };
+        return SyntaxHint { at: line.begin + place, what, hint: "write plain ones: \"…\"".into() };
     }
     if let Some((place, sign)) = line.bare().find(|(_, sign)| is_unseen(*sign)) {
         let what = format!("the line contains an invisible character (U+{:04X})", u32::from(sign));
-        return Slip { at: line.begin + place, what, mend: "delete it and type a plain space".into() };
+        return SyntaxHint { at: line.begin + place, what, hint: "delete it and type a plain space".into() };
     }
-    if said.starts_with("duplicate key") {
+    if message.starts_with("duplicate key") {
         return twice(text, line, at);
     }
-    if let Some(slip) = open_list(text, line, said) {
+    if let Some(slip) = open_list(text, line, message) {
         return slip;
     }
-    let (what, mend) = within(line, at - line.begin, said);
-    Slip { at, what, mend }
+    let (what, hint) = within(line, at - line.begin, message);
+    SyntaxHint { at, what, hint }
 }
 
 /// Whether a character is invisible: a non-breaking or zero-width space, or a byte order mark.
@@ -150,8 +150,8 @@ fn is_unseen(sign: char) -> bool {
 }
 
 /// Diagnoses a duplicate key or header.
-fn twice(text: &str, line: Line<'_>, at: usize) -> Slip {
-    let told = |what: String, mend: String| Slip { at, what, mend };
+fn twice(text: &str, line: Line<'_>, at: usize) -> SyntaxHint {
+    let describe = |what: String, hint: String| SyntaxHint { at, what, hint };
     let heading = |line: Line<'_>| line.text.trim().starts_with('[').then(|| line.text.trim().to_owned());
     let bare = |heading: &str| heading.trim_matches(['[', ']', ' ']).to_owned();
     if let Some(here) = heading(line) {
@@ -161,23 +161,23 @@ fn twice(text: &str, line: Line<'_>, at: usize) -> Slip {
         let place = first.as_ref().map_or_else(String::new, |(line, _)| format!(" of line {}", line.number(text)));
         if super::DOCUMENT_KEYS.contains(&&*name) {
             let what = format!("`{here}` is in the same row as another `{name}`{place}");
-            return told(what, format!("write `[[{name}]]` above each"));
+            return describe(what, format!("write `[[{name}]]` above each"));
         }
-        return told(format!("`{here}` appears twice"), format!("put its keys below the first one{place}"));
+        return describe(format!("`{here}` appears twice"), format!("put its keys below the first one{place}"));
     }
     let key = line.parts().map_or("a key", |(key, _)| key);
     let same = line.above(text).take_while(|above| heading(*above).is_none());
     let same = same.filter(|above| above.parts().is_some_and(|(other, _)| other == key)).last();
     let place = same.map_or_else(String::new, |line| format!(", first on line {}", line.number(text)));
-    told(format!("`{}` appears twice{place}", shown(key)), "keep one of them".into())
+    describe(format!("`{}` appears twice{place}", shown(key)), "keep one of them".into())
 }
 
 /// Diagnoses an unclosed list, which makes the following lines unparsable.
-fn open_list(text: &str, line: Line<'_>, said: &str) -> Option<Slip> {
+fn open_list(text: &str, line: Line<'_>, message: &str) -> Option<SyntaxHint> {
     let list = |line: Line<'_>| line.parts().is_some_and(|(_, value)| value.starts_with('['));
     let is_word =
         |key: &str| !key.is_empty() && key.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-.".contains(&byte));
-    let begin = if list(line) && (line.has_open_quote() || said.contains("unclosed array") && line.opens() > 0) {
+    let begin = if list(line) && (line.has_open_quote() || message.contains("unclosed array") && line.opens() > 0) {
         line
     } else {
         // A new key or header means that the list above should have ended.
@@ -193,10 +193,10 @@ fn open_list(text: &str, line: Line<'_>, said: &str) -> Option<Slip> {
     let at = begin.begin + (begin.text.len() - begin.text.trim_start().len());
     if begin.has_open_quote() && !value.contains("\"\"\"") {
         let what = format!("a quote is not closed in {}", shown(value));
-        return Some(Slip { at, what, mend: "put the same quote on both sides of each string".into() });
+        return Some(SyntaxHint { at, what, hint: "put the same quote on both sides of each string".into() });
     }
     let what = format!("the list of `{}` is not closed", shown(key));
-    Some(Slip { at, what, mend: "write `]` after its last value".into() })
+    Some(SyntaxHint { at, what, hint: "write `]` after its last value".into() })
 }
 
 /// The error and suggested fix for a line that cannot be part of a document.
@@ -213,7 +213,7 @@ fn foreign_form(written: &str) -> Option<(String, String)> {
 }
 
 /// The error and suggested fix for a line on its own. `place` is where the parser failed.
-fn within(line: Line<'_>, place: usize, said: &str) -> (String, String) {
+fn within(line: Line<'_>, place: usize, message: &str) -> (String, String) {
     let written = line.text.trim();
     if let Some(foreign) = foreign_form(written) {
         return foreign;
@@ -225,24 +225,24 @@ fn within(line: Line<'_>, place: usize, said: &str) -> (String, String) {
             return without_value(written);
         }
         let brackets = if written.starts_with("[[") { ("[[", "]]") } else { ("[", "]") };
-        let mend = format!("write `{}{}{}`", brackets.0, shown(name), brackets.1);
-        return (format!("the brackets of `{}` do not match", shown(written)), mend);
+        let hint = format!("write `{}{}{}`", brackets.0, shown(name), brackets.1);
+        return (format!("the brackets of `{}` do not match", shown(written)), hint);
     }
     let Some((key, value)) = line.parts() else { return without_value(written) };
     if line.has_open_quote() {
         return (format!("the quote of {} is not closed", shown(value)), "write it on both sides of the text".into());
     }
-    if value.starts_with('"') && value.contains('\\') && (said.contains("escape") || said.contains("unicode")) {
+    if value.starts_with('"') && value.contains('\\') && (message.contains("escape") || message.contains("unicode")) {
         let what = "a backslash within \"…\" starts an escape sequence".to_owned();
         return (what, format!("write single quotes: `{key} = '…'`"));
     }
     let rest = line.text.get(place..).unwrap_or_default().trim();
-    if said.contains("missing comma") {
+    if message.contains("missing comma") {
         let doubled = value.contains("\"\"") && !value.contains(", \"\"") && !value.contains("[\"\"]");
-        let mend = if doubled { "write one quote on each side of a text" } else { "separate its values with commas" };
-        return (format!("the list of `{}` cannot be read", shown(key)), mend.into());
+        let hint = if doubled { "write one quote on each side of a text" } else { "separate its values with commas" };
+        return (format!("the list of `{}` cannot be read", shown(key)), hint.into());
     }
-    if said.contains("unexpected key or value") {
+    if message.contains("unexpected key or value") {
         return behind(rest);
     }
     // The parser treats `1 // x` as one unquoted string.
@@ -259,9 +259,9 @@ fn within(line: Line<'_>, place: usize, said: &str) -> (String, String) {
 /// Diagnoses trailing text after a value.
 fn behind(rest: &str) -> (String, String) {
     let is_remark = ["//", ";", "--", "/*"].iter().any(|sign| rest.starts_with(sign));
-    let mend =
+    let hint =
         if is_remark { "begin a comment with `#`" } else { "write one value, and the next key on a line of its own" };
-    (format!("{} follows the value", shown(rest)), mend.into())
+    (format!("{} follows the value", shown(rest)), hint.into())
 }
 
 fn without_value(written: &str) -> (String, String) {
@@ -273,8 +273,8 @@ fn without_value(written: &str) -> (String, String) {
     match written.split_once(':') {
         Some((key, value)) if !key.contains(char::is_whitespace) && ends(value) => {
             let (key, value) = (shown(key), shown(value.trim()));
-            let mend = if value.is_empty() { format!("write `[{key}]`") } else { format!("write `{key} = {value}`") };
-            (format!("`{key}:` is YAML syntax"), mend)
+            let hint = if value.is_empty() { format!("write `[{key}]`") } else { format!("write `{key} = {value}`") };
+            (format!("`{key}:` is YAML syntax"), hint)
         }
         _ => (
             format!("{} is neither `[section]` nor `key = value`", shown(written)),
@@ -307,8 +307,8 @@ fn unquoted(key: &str, value: &str, word: &str) -> (String, String) {
         return (format!("`{}` is not known", shown(word)), format!("write `{wanted}`"));
     }
     if word.len() > 1 && word.starts_with('0') && word.bytes().all(|byte| byte.is_ascii_digit()) {
-        let mend = "write numbers without leading zeros or commas, and strings in quotes";
-        return (format!("`{}` is not a number", shown(word)), mend.into());
+        let hint = "write numbers without leading zeros or commas, and strings in quotes";
+        return (format!("`{}` is not a number", shown(word)), hint.into());
     }
     let within = if value.starts_with('[') { String::new() } else { format!("{key} = ") };
     let unit = word.trim_start_matches(|sign: char| sign.is_ascii_digit());
@@ -338,15 +338,15 @@ mod tests {
     use toml::de::DeTable;
 
     /// The line, cause and suggested fix of the first syntax error.
-    fn said(text: &str) -> String {
+    fn message(text: &str) -> String {
         let (_, errors) = DeTable::parse_recoverable(text);
         let slips = slips(text, &errors);
         let slip = slips.first().unwrap_or_else(|| panic!("it is TOML: {text}"));
-        format!("{}: {}; {}", Line::around(text, slip.at).number(text), slip.what, slip.mend)
+        format!("{}: {}; {}", Line::around(text, slip.at).number(text), slip.what, slip.hint)
     }
 
     #[test]
-    fn usual_slips_are_told_by_what_was_written() {
+    fn common_syntax_errors_get_specific_hints() {
         let expected = [
             ("name = “x”", "1: `“` is a typographic quote; write plain ones: \"…\""),
             (
@@ -394,11 +394,11 @@ mod tests {
                 "1: a backslash within \"…\" starts an escape sequence; write single quotes: `a = '…'`",
             ),
         ];
-        let told = expected.map(|(text, _)| (text, said(text)));
-        assert_eq!(told.each_ref().map(|(text, said)| (*text, &**said)), expected);
-        assert!(said("a = 060").starts_with("1: `060` is not a number; "));
-        assert!(said("a = 60s").starts_with("1: `60s` has a unit; write the number alone"));
-        assert!(said("a = [\"b\u{a0}c\\q\"]").starts_with("1: "), "a wide blank before the slip");
+        let messages = expected.map(|(text, _)| (text, message(text)));
+        assert_eq!(messages.each_ref().map(|(text, message)| (*text, &**message)), expected);
+        assert!(message("a = 060").starts_with("1: `060` is not a number; "));
+        assert!(message("a = 60s").starts_with("1: `60s` has a unit; write the number alone"));
+        assert!(message("a = [\"b\u{a0}c\\q\"]").starts_with("1: "), "a wide blank before the slip");
     }
 
     #[test]

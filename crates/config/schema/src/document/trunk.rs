@@ -64,12 +64,12 @@ pub(super) fn trunk(fields: &mut Fields<'_, '_>) -> Option<Row> {
         primitives::codec::CONVERTIBLE.contains(&codec.as_str()) || row.licensed_codecs.contains(codec)
     };
     if !row.codecs.is_empty() && !row.codecs.iter().any(is_convertible) {
-        let mend =
+        let hint =
             format!("add one of {} to `codecs`, or set `licensed_codecs`", primitives::codec::CONVERTIBLE.join(", "));
         if row.transcode {
-            fields.wrong("transcode", "none of the trunk's codecs can be transcoded", &mend);
+            fields.wrong("transcode", "none of the trunk's codecs can be transcoded", &hint);
         } else if row.dtmf == Some(Dtmf::Inband) {
-            fields.wrong("dtmf", "tones cannot be generated in any of the trunk's codecs", &mend);
+            fields.wrong("dtmf", "tones cannot be generated in any of the trunk's codecs", &hint);
         }
     }
     if row.dtmf == Some(Dtmf::Rfc4733) && row.codecs.iter().any(|codec| codec == NO_DIGITS) {
@@ -123,7 +123,7 @@ fn licensed_codec(value: &Value<'_>) -> Read<String> {
         Problem {
             span: value.span(),
             what: format!("{text:?} is not a codec that can be enabled"),
-            mend: format!(
+            hint: format!(
                 "write one of {}; {} are always enabled",
                 primitives::codec::LICENSED.join(", "),
                 primitives::codec::CONVERTIBLE.join(", ")
@@ -144,7 +144,7 @@ fn codec(value: &Value<'_>) -> Read<String> {
         None => Err(Problem {
             span: value.span(),
             what: format!("{text:?} is not a valid codec"),
-            mend: format!("write one of {}; or {NO_DIGITS}", NAMES.join(", ")),
+            hint: format!("write one of {}; or {NO_DIGITS}", NAMES.join(", ")),
         }),
     }
 }
@@ -183,8 +183,8 @@ fn certificate(value: &Value<'_>) -> Read<Name> {
     if is_name && text.contains(char::is_alphabetic) {
         return Ok(text.to_ascii_lowercase().into());
     }
-    let mend = "write the name in its certificate, for example \"sip.acme.example\"".into();
-    Err(Problem { span: value.span(), what: format!("{text:?} is not a valid host name"), mend })
+    let hint = "write the name in its certificate, for example \"sip.acme.example\"".into();
+    Err(Problem { span: value.span(), what: format!("{text:?} is not a valid host name"), hint })
 }
 
 /// Reads one label of a host name (RFC 1035 §2.3.1).
@@ -194,8 +194,8 @@ fn tenant(value: &Value<'_>) -> Read<Name> {
     if is_label && (1..=63).contains(&text.len()) && text.trim_matches('-') == text {
         return Ok(text.to_ascii_lowercase().into());
     }
-    let mend = "write only the first part of the tenant's host name: \"acme\" for acme.sbc1.example.com".into();
-    Err(Problem { span: value.span(), what: format!("{text:?} is not a DNS label"), mend })
+    let hint = "write only the first part of the tenant's host name: \"acme\" for acme.sbc1.example.com".into();
+    Err(Problem { span: value.span(), what: format!("{text:?} is not a DNS label"), hint })
 }
 
 fn check_ingress(fields: &Fields<'_, '_>, row: &Ingress) {

@@ -21,14 +21,14 @@ pub(super) struct Problem {
     /// The span of the value itself, which may be an item within a longer one.
     pub(super) span: Range<usize>,
     pub(super) what: String,
-    pub(super) mend: String,
+    pub(super) hint: String,
 }
 
 /// The result of reading a value.
 pub(super) type Read<T> = Result<T, Problem>;
 
-fn problem<T>(value: &Value<'_>, what: impl Display, mend: impl Display) -> Read<T> {
-    Err(Problem { span: value.span(), what: what.to_string(), mend: mend.to_string() })
+fn problem<T>(value: &Value<'_>, what: impl Display, hint: impl Display) -> Read<T> {
+    Err(Problem { span: value.span(), what: what.to_string(), hint: hint.to_string() })
 }
 
 /// The name of a TOML type, with its article.
@@ -46,14 +46,14 @@ pub(super) const fn kind_of(value: &DeValue<'_>) -> &'static str {
 
 /// Reads a string.
 pub(super) fn text<'v>(value: &'v Value<'_>) -> Read<&'v str> {
-    let mend = match value.get_ref() {
+    let hint = match value.get_ref() {
         DeValue::String(text) => return Ok(text),
         DeValue::Array(_) => "write one string, without brackets",
         DeValue::Integer(_) | DeValue::Float(_) | DeValue::Boolean(_) | DeValue::Datetime(_) | DeValue::Table(_) => {
             "write it in quotes"
         }
     };
-    problem(value, format!("it is {}, not a string", kind_of(value.get_ref())), mend)
+    problem(value, format!("it is {}, not a string", kind_of(value.get_ref())), hint)
 }
 
 /// Reads a string that is not empty and holds no control character.
@@ -61,7 +61,7 @@ pub(super) fn words(value: &Value<'_>) -> Read<Name> {
     let text = text(value)?;
     match check_words(text) {
         Ok(()) => Ok(text.into()),
-        Err((what, mend)) => problem(value, what, mend),
+        Err((what, hint)) => problem(value, what, hint),
     }
 }
 
@@ -107,11 +107,11 @@ pub(super) fn host(value: &Value<'_>) -> Read<Name> {
     }
     let bare = text.rsplit(['@', '/']).next().unwrap_or_default();
     let bare = ["sip:", "sips:"].iter().find_map(|scheme| bare.strip_prefix(scheme)).unwrap_or(bare);
-    let mend = match split_host_port(bare) {
+    let hint = match split_host_port(bare) {
         Some(_) => format!("write the host alone: \"{bare}\""),
         None => "write \"sip.example.net\", \"192.0.2.1:5060\" or \"[2001:db8::1]:5060\"".to_owned(),
     };
-    problem(value, format!("{text:?} is not a valid host"), mend)
+    problem(value, format!("{text:?} is not a valid host"), hint)
 }
 
 /// A string parsed with `FromStr`.
@@ -124,9 +124,9 @@ where
     text.parse().or_else(|error: T::Err| {
         // The error text is either `problem; fix` or only the fix.
         let error = error.to_string();
-        let (what, mend) = error.split_once("; ").unwrap_or(("", &error));
+        let (what, hint) = error.split_once("; ").unwrap_or(("", &error));
         let what = if what.is_empty() { format!("{text:?} cannot be read") } else { what.to_owned() };
-        problem(value, what, mend)
+        problem(value, what, hint)
     })
 }
 
@@ -142,8 +142,8 @@ pub(super) fn destination(value: &Value<'_>) -> Read<Destination> {
     match bare.parse() {
         Ok(destination) => Ok(destination),
         Err(_) if is_name(&bare) => {
-            let mend = format!("write \"trunk:{bare}\", or \"user:{bare}\" if it is a phone");
-            problem(value, format!("{text:?} does not specify the type of destination"), mend)
+            let hint = format!("write \"trunk:{bare}\", or \"user:{bare}\" if it is a phone");
+            problem(value, format!("{text:?} does not specify the type of destination"), hint)
         }
         Err(error) => problem(value, format!("{text:?} cannot be read"), error),
     }
@@ -191,8 +191,8 @@ pub(super) fn tech_prefix(value: &Value<'_>) -> Read<String> {
 /// Reads one keyword of an enumeration, ignoring case.
 pub(super) fn word<T>(value: &Value<'_>, of_word: fn(&str) -> Option<T>, known: &[&str]) -> Read<T> {
     let Some(text) = value.get_ref().as_str() else {
-        let mend = format!("write one in quotes: {}", known.join(", "));
-        return problem(value, format!("the value is {}, not a keyword", kind_of(value.get_ref())), mend);
+        let hint = format!("write one in quotes: {}", known.join(", "));
+        return problem(value, format!("the value is {}, not a keyword", kind_of(value.get_ref())), hint);
     };
     let alike = known.iter().find(|known| known.eq_ignore_ascii_case(text));
     match of_word(alike.map_or(text, |known| known)) {
@@ -204,17 +204,17 @@ pub(super) fn word<T>(value: &Value<'_>, of_word: fn(&str) -> Option<T>, known: 
 /// A whole number within limits.
 pub(super) fn whole(value: &Value<'_>, limits: RangeInclusive<u32>) -> Read<u32> {
     let (low, high) = (*limits.start(), *limits.end());
-    let mend = match (low, high) {
+    let hint = match (low, high) {
         (0, u32::MAX) => "write a number without quotes; 0 is no limit".to_owned(),
         _ => format!("write a number from {low} to {high}, without quotes"),
     };
     let Some(written) = value.get_ref().as_integer() else {
-        return problem(value, format!("it is {}, not a whole number", kind_of(value.get_ref())), mend);
+        return problem(value, format!("it is {}, not a whole number", kind_of(value.get_ref())), hint);
     };
     let number = i64::from_str_radix(written.as_str(), written.radix()).ok();
     match number.and_then(|number| u32::try_from(number).ok()).filter(|number| limits.contains(number)) {
         Some(number) => Ok(number),
-        None => problem(value, format!("{written} is out of range"), mend),
+        None => problem(value, format!("{written} is out of range"), hint),
     }
 }
 
@@ -234,7 +234,7 @@ pub(super) fn flag(value: &Value<'_>) -> Read<bool> {
 
 /// An exact amount: a string or an integer, never a float.
 pub(super) fn money(value: &Value<'_>) -> Read<Decimal> {
-    let mend = "write it as a decimal in quotes, for example \"0.0100\"";
+    let hint = "write it as a decimal in quotes, for example \"0.0100\"";
     let written = match value.get_ref() {
         DeValue::String(text) => text.to_string(),
         DeValue::Integer(number) if number.radix() == 10 => number.as_str().to_owned(),
@@ -243,14 +243,14 @@ pub(super) fn money(value: &Value<'_>) -> Read<Decimal> {
             return problem(value, what, format!("write it in quotes: \"{}\"", number.as_str()));
         }
         DeValue::Integer(_) | DeValue::Boolean(_) | DeValue::Datetime(_) | DeValue::Array(_) | DeValue::Table(_) => {
-            return problem(value, format!("it is {}, not an amount", kind_of(value.get_ref())), mend);
+            return problem(value, format!("it is {}, not an amount", kind_of(value.get_ref())), hint);
         }
     };
     match Decimal::from_str_exact(&written) {
         Ok(money) => Ok(money),
         Err(_) => {
-            let mend = bare_money(&written).map_or(mend.to_owned(), |bare| format!("write \"{bare}\""));
-            problem(value, format!("{written:?} is not a decimal number"), mend)
+            let hint = bare_money(&written).map_or(hint.to_owned(), |bare| format!("write \"{bare}\""));
+            problem(value, format!("{written:?} is not a decimal number"), hint)
         }
     }
 }
@@ -297,8 +297,8 @@ pub(super) fn items<'v, 'i>(value: &'v Value<'i>) -> Read<Vec<&'v Value<'i>>> {
     match value.get_ref() {
         DeValue::Array(items) => Ok(items.iter().collect()),
         DeValue::String(text) if text.contains(',') => {
-            let mend = "write each in quotes of its own: [\"…\", \"…\"]";
-            problem(value, "one string contains several values", mend)
+            let hint = "write each in quotes of its own: [\"…\", \"…\"]";
+            problem(value, "one string contains several values", hint)
         }
         DeValue::String(_) => Ok(vec![value]),
         DeValue::Integer(_) | DeValue::Float(_) | DeValue::Boolean(_) | DeValue::Datetime(_) | DeValue::Table(_) => {

@@ -24,6 +24,6 @@ fn secret(value: &Value<'_>) -> Read<WebhookSecret> {
     WebhookSecret::parse(text(value)?).ok_or_else(|| Problem {
         span: value.span(),
         what: "the secret is not `whsec_` followed by 24 to 64 bytes in Base64".into(),
-        mend: "generate one with `echo whsec_$(openssl rand -base64 32)`".into(),
+        hint: "generate one with `echo whsec_$(openssl rand -base64 32)`".into(),
     })
 }

@@ -1,6 +1,6 @@
 //! A document's rows with their source locations. There may be millions, so data that they share is interned.
 
-use crate::error::{Error, Place};
+use crate::error::{Error, SourceLine};
 use crate::row::{Row, RowKey};
 use crate::rows::{Destination, Name};
 use rustc_hash::FxHashSet;
@@ -37,7 +37,7 @@ pub(super) struct Rows {
 
 impl Rows {
     /// Adds a row. `marks` has absolute line numbers.
-    pub(super) fn add(&mut self, mut row: Row, Place { file, line }: Place, mut marks: Marks) {
+    pub(super) fn add(&mut self, mut row: Row, SourceLine { file, line }: SourceLine, mut marks: Marks) {
         marks.iter_mut().for_each(|(_, at)| *at = at.wrapping_sub(line));
         let marks = self.marks.get(&marks).cloned().unwrap_or_else(|| {
             let new = Arc::new(marks);
@@ -67,7 +67,7 @@ impl Rows {
     /// Sorts the rows by key. Of duplicates the first is kept and the others are reported.
     pub(super) fn settle(&mut self) -> Vec<Error> {
         self.list.sort_by_key(|written| written.row.key());
-        let (mut errors, mut last) = (Vec::new(), None::<(RowKey, Place)>);
+        let (mut errors, mut last) = (Vec::new(), None::<(RowKey, SourceLine)>);
         self.list.retain(|written| {
             let (key, place) = (written.row.key(), written.place(""));
             let Some((_, first)) = last.as_ref().filter(|(last, _)| *last == key) else {
@@ -76,7 +76,7 @@ impl Rows {
             };
             if errors.len() < TWICE {
                 let what = format!("`{key}` is written a second time, first at {first}");
-                errors.push(Error::Written { place, what, mend: "remove or rename one of them".into() });
+                errors.push(Error::Written { place, what, hint: "remove or rename one of them".into() });
             }
             false
         });
@@ -92,12 +92,12 @@ impl Rows {
     }
 
     /// The line of a row's field, or of the row if the field has no line of its own.
-    pub(super) fn place(&self, key: &RowKey, field: &str) -> Option<Place> {
+    pub(super) fn place(&self, key: &RowKey, field: &str) -> Option<SourceLine> {
         self.get(key).map(|written| written.place(field))
     }
 
     /// Every row with its location and the lines of its keys.
-    pub(super) fn places(&self) -> impl Iterator<Item = (&Row, Place, Marks)> {
+    pub(super) fn places(&self) -> impl Iterator<Item = (&Row, SourceLine, Marks)> {
         self.list.iter().map(|written| {
             let marks = written.marks.iter().map(|(name, below)| (name.clone(), written.line.wrapping_add(*below)));
             (&written.row, written.place(""), marks.collect())
@@ -111,8 +111,8 @@ impl Rows {
 }
 
 impl Written {
-    fn place(&self, field: &str) -> Place {
+    fn place(&self, field: &str) -> SourceLine {
         let below = self.marks.iter().find(|(name, _)| *name == field).map_or(0, |(_, below)| *below);
-        Place { file: Arc::clone(&self.file), line: self.line.wrapping_add(below) }
+        SourceLine { file: Arc::clone(&self.file), line: self.line.wrapping_add(below) }
     }
 }

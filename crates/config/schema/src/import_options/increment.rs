@@ -64,8 +64,8 @@ pub fn seconds(text: &str, least: u32, most: u32) -> Result<u32, BadOption> {
 /// The longest billing increment, in seconds.
 pub const DAY: u32 = 86_400;
 
-fn problem<T>(what: String, mend: impl Into<String>) -> Result<T, BadOption> {
-    Err(BadOption { what, mend: mend.into() })
+fn problem<T>(what: String, hint: impl Into<String>) -> Result<T, BadOption> {
+    Err(BadOption { what, hint: hint.into() })
 }
 
 /// Recovers increments that a spreadsheet converted to a date, such as `30-Jun` or a full date.
@@ -103,13 +103,13 @@ mod tests {
         ] {
             assert!(steps(text).is_ok_and(|read| read == expected), "{text}");
         }
-        for (text, said) in [
+        for (text, message) in [
             ("30-Jun", "\"30-Jun\" is a date, probably made by a spreadsheet from the increment 30/6"),
             ("2026-06-30", "\"2026-06-30\" is a date, probably made by a spreadsheet from the increment 30/6"),
             ("1/60/60", "\"1/60/60\" has more than two parts"),
             ("x/1", "\"x\" is not a valid number of seconds"),
         ] {
-            assert!(steps(text).is_err_and(|problem| problem.what == said), "{text}");
+            assert!(steps(text).is_err_and(|problem| problem.what == message), "{text}");
         }
     }
 }

@@ -218,11 +218,11 @@ impl Edits {
             return Err(vec![Refusal::new(Code::Invalid, what, "correct `account`").field("account").of_row(&key)]);
         }
         if tables.get(&key).is_some() {
-            let mend = match kind == Kind::User {
+            let hint = match kind == Kind::User {
                 true => "choose another name, or name it NAME@DOMAIN in the account's own SIP domain",
                 false => "choose another key, or change the row with PATCH",
             };
-            let refusal = Refusal::new(Code::Exists, format!("{key} already exists"), mend);
+            let refusal = Refusal::new(Code::Exists, format!("{key} already exists"), hint);
             return Err(vec![refusal.field(key_fields(kind)[0]).of_row(&key)]);
         }
         rows.into_iter().for_each(|row| tables.put(row));
@@ -251,9 +251,9 @@ impl Edits {
         let Some(now) = rows.first().filter(|now| now.key() == key) else {
             let field =
                 key_fields(kind).iter().find(|field| patch.get(**field).is_some_and(|new| *new != old[**field]));
-            let mend = "delete the row and create it with its new key, in one request to /api/v1/changes";
+            let hint = "delete the row and create it with its new key, in one request to /api/v1/changes";
             return Err(vec![
-                Refusal::new(Code::Invalid, "the key of a row, such as its name or number, cannot change", mend)
+                Refusal::new(Code::Invalid, "the key of a row, such as its name or number, cannot change", hint)
                     .field(*field.unwrap_or(&"")),
             ]);
         };
@@ -287,7 +287,7 @@ impl Edits {
 
     /// Converts a validation error to an API refusal, rewording hints that refer to TOML files.
     fn refusal(&self, before: &Tables, after: &Tables, fault: Fault) -> Refusal {
-        let Fault { key, field, what, mend, absent, .. } = fault;
+        let Fault { key, field, what, hint, absent, .. } = fault;
         let row = after.get(&key);
         let fields = row.as_ref().map(Row::to_public_json).unwrap_or_default();
         let section = fields.as_object().into_iter().flatten().find(|(_, section)| section.get(field).is_some());
@@ -301,14 +301,14 @@ impl Edits {
         }
         let refusal = match absent {
             Some(name) if before.get(&key) == row => {
-                let mend = match field == "account" {
+                let hint = match field == "account" {
                     true => "change or delete that row first; `cascade=true` deletes an account with all its rows",
                     false => "change or delete that row first",
                 };
-                Refusal::new(Code::InUse, format!("`{name}` is still used by `{field}` of {key}"), mend)
+                Refusal::new(Code::InUse, format!("`{name}` is still used by `{field}` of {key}"), hint)
             }
             Some(name) => Refusal::new(Code::Invalid, what, format!("create `{name}` first, or correct `{field}`")),
-            None => Refusal::new(Code::Invalid, what, mend),
+            None => Refusal::new(Code::Invalid, what, hint),
         };
         refusal.field(path).of_row(&key)
     }
@@ -324,8 +324,8 @@ fn read(tables: &Tables, kind: Kind, parent: Option<&Name>, mut row: Value) -> R
     {
         row["realm"] = account.digest_realm().into();
     }
-    let refusal = |json::Mistake { field, what, mend }| Refusal::new(Code::Invalid, what, mend).field(field);
-    json::read(kind, parent, &row).map_err(|mistakes| mistakes.into_iter().map(refusal).collect())
+    let refusal = |json::JsonRowError { field, what, hint }| Refusal::new(Code::Invalid, what, hint).field(field);
+    json::read(kind, parent, &row).map_err(|errors| errors.into_iter().map(refusal).collect())
 }
 
 /// Checks that the request's fields are an object, and that its passwords are long enough. A carrier chooses the
@@ -341,8 +341,8 @@ fn checked(kind: Kind, fields: &Value) -> Refused<&Value> {
     let passwords = [("password", &fields["password"]), ("ingress.password", &fields["ingress"]["password"])];
     match passwords.iter().find(|(_, value)| value.as_str().is_some_and(|text| text.chars().count() < MIN_PASSWORD)) {
         Some((path, _)) => {
-            let mend = format!("use at least {MIN_PASSWORD} characters");
-            Err(vec![Refusal::new(Code::Invalid, "the password is too short", mend).field(*path)])
+            let hint = format!("use at least {MIN_PASSWORD} characters");
+            Err(vec![Refusal::new(Code::Invalid, "the password is too short", hint).field(*path)])
         }
         None => Ok(fields),
     }

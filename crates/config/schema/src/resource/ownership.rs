@@ -134,8 +134,8 @@ impl Tables {
         let refusal = |row: Row| {
             let (key, (field, _)) = (row.key(), caller(&row)?);
             let what = format!("`{number}` is still used by `{field}` of {key}");
-            let mend = "change that row first, or add `allow_foreign=true` to keep the caller ID";
-            Some(Refusal::new(Code::InUse, what, mend).field(field).of_row(&key))
+            let hint = "change that row first, or add `allow_foreign=true` to keep the caller ID";
+            Some(Refusal::new(Code::InUse, what, hint).field(field).of_row(&key))
         };
         let found: Vec<Refusal> = rows.filter_map(refusal).take(MAX_FAULTS).collect();
         if found.is_empty() { Ok(()) } else { Err(found) }
@@ -155,8 +155,8 @@ impl Tables {
                         return Some(forbidden(what).field(field));
                     }
                     let what = format!("`{to}` is not a user or trunk of your account");
-                    let mend = "name one of your own, or `number:+…`";
-                    (!is_own(to)).then(|| Refusal::new(Code::Foreign, what, mend).field(field))
+                    let hint = "name one of your own, or `number:+…`";
+                    (!is_own(to)).then(|| Refusal::new(Code::Foreign, what, hint).field(field))
                 })
             }
             (Row::Trunk(was), Row::Trunk(now)) => {
@@ -342,9 +342,9 @@ impl Check<'_> {
 
     fn foreign(&mut self, key: &RowKey, field: &str, what: String) {
         if !self.permits.foreign {
-            let mend =
+            let hint =
                 "use one of the same account, or add `allow_foreign=true` (`--allow-foreign` on the command line)";
-            self.report(key, Refusal::new(Code::Foreign, what, mend).field(field));
+            self.report(key, Refusal::new(Code::Foreign, what, hint).field(field));
         }
     }
 

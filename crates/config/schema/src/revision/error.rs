@@ -8,7 +8,7 @@ use std::sync::Arc;
 /// All errors of the table store. A failed proposal has changed nothing.
 ///
 /// The leader sends errors to other nodes, whose releases know only the non-skipped variants, by their serialised
-/// names. `told` converts the others first.
+/// names. `for_wire` converts the others first.
 #[derive(Clone, Debug, thiserror::Error, Serialize, Deserialize)]
 pub enum Error {
     /// Another process has the directory open.
@@ -167,7 +167,8 @@ pub enum Error {
     /// This node's tables have diverged from the cluster's, so it resynchronises them.
     #[error("this node's tables have diverged from the cluster's: {0}")]
     #[serde(skip)]
-    Astray(String),
+    #[serde(rename = "Astray")]
+    Diverged(String),
     /// This node's tables lag behind the cluster's.
     #[error(
         "this node's tables are behind the cluster's; the node cannot handle this request until they have caught up"
@@ -191,13 +192,13 @@ impl Error {
 
     /// Converts the error into a variant that the Raft leader can send to the requesting node. If the error means that
     /// this node cannot act as leader, the requesting node retries with the next leader.
-    pub fn told(self) -> Self {
+    pub fn for_wire(self) -> Self {
         match self {
             Self::Edit(_) | Self::Refused(_) | Self::Moved { .. } | Self::NoRevision { .. } | Self::Membership(_) => {
                 self
             }
             Self::Busy | Self::Pending | Self::NoQuorum(_) | Self::Write(_) | Self::Fault(_) => self,
-            Self::Stopped | Self::NotFounded | Self::Astray(_) | Self::Behind => Self::NoQuorum(self.to_string()),
+            Self::Stopped | Self::NotFounded | Self::Diverged(_) | Self::Behind => Self::NoQuorum(self.to_string()),
             Self::Database { .. } | Self::File { .. } | Self::Broken { .. } => Self::Write(self.to_string()),
             Self::Locked { .. } | Self::Foreign { .. } | Self::Newer { .. } => Self::Fault(self.to_string()),
             Self::Identity { .. } | Self::Message { .. } => Self::Fault(self.to_string()),
@@ -217,8 +218,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_leader_tells_is_written_as_every_release_reads_it() {
-        let written = |error: Error| serde_json::to_string(&error.told()).expect("it can be told");
+    fn leader_errors_are_encoded_for_every_release() {
+        let written = |error: Error| serde_json::to_string(&error.for_wire()).expect("it can be told");
         assert_eq!(written(Error::NoQuorum("no leader".into())), r#"{"NotLeader":"no leader"}"#);
         assert_eq!(written(Error::Behind), format!(r#"{{"NotLeader":"{}"}}"#, Error::Behind));
         assert_eq!(written(Error::Pending), r#""Pending""#);

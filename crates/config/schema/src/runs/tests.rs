@@ -40,7 +40,7 @@ fn differences(before: &Runs<Pair>, after: &Runs<Pair>) -> BTreeMap<u32, (Option
 }
 
 #[derive(Clone, Debug)]
-enum Step {
+enum TestAction {
     Put(u32, u32),
     Remove(u32),
     /// A block of keys that follow each other, as a load brings them.
@@ -49,26 +49,26 @@ enum Step {
     Clear(u32, u32),
 }
 
-fn step() -> impl Strategy<Value = Step> {
+fn step() -> impl Strategy<Value = TestAction> {
     let key = || 0..4000u32;
     prop_oneof![
-        (key(), any::<u32>()).prop_map(|(key, value)| Step::Put(key, value)),
-        key().prop_map(Step::Remove),
-        (key(), 0..900u32).prop_map(|(from, count)| Step::Load(from, count)),
-        (key(), 0..900u32).prop_map(|(from, count)| Step::Clear(from, count)),
+        (key(), any::<u32>()).prop_map(|(key, value)| TestAction::Put(key, value)),
+        key().prop_map(TestAction::Remove),
+        (key(), 0..900u32).prop_map(|(from, count)| TestAction::Load(from, count)),
+        (key(), 0..900u32).prop_map(|(from, count)| TestAction::Clear(from, count)),
     ]
 }
 
-fn run(step: &Step, runs: &mut Runs<Pair>, model: &mut BTreeMap<u32, u32>) {
+fn run(step: &TestAction, runs: &mut Runs<Pair>, model: &mut BTreeMap<u32, u32>) {
     let mut put = |key, value| {
         runs.put(Pair(key, value));
         model.insert(key, value);
     };
     match *step {
-        Step::Put(key, value) => put(key, value),
-        Step::Load(from, count) => (from..from + count).for_each(|key| put(key, key)),
-        Step::Remove(key) => assert_eq!(runs.remove(key), model.remove(&key).is_some()),
-        Step::Clear(from, count) => {
+        TestAction::Put(key, value) => put(key, value),
+        TestAction::Load(from, count) => (from..from + count).for_each(|key| put(key, key)),
+        TestAction::Remove(key) => assert_eq!(runs.remove(key), model.remove(&key).is_some()),
+        TestAction::Clear(from, count) => {
             (from..from + count).for_each(|key| assert_eq!(runs.remove(key), model.remove(&key).is_some()));
         }
     }
@@ -103,7 +103,7 @@ proptest! {
     }
 
     #[test]
-    fn a_walk_tells_what_differs(load in prop::collection::vec(step(), 1..12), steps in prop::collection::vec(step(), 0..12)) {
+    fn a_walk_reports_what_differs(load in prop::collection::vec(step(), 1..12), steps in prop::collection::vec(step(), 0..12)) {
         let (mut before, mut was) = (Runs::default(), BTreeMap::new());
         load.iter().for_each(|step| run(step, &mut before, &mut was));
         let (mut after, mut is) = (before.clone(), was.clone());

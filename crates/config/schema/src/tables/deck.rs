@@ -101,11 +101,11 @@ impl DeckRows {
         codes.skip_while(move |code| *code == digits)
     }
 
-    /// Calls `tell` with the prefix of each rate added, removed or changed since `before`.
-    pub fn codes_changed_since(&self, before: &Self, mut tell: impl FnMut(Prefix)) {
+    /// Calls `visit` with the prefix of each rate added, removed or changed since `before`.
+    pub fn codes_changed_since(&self, before: &Self, mut visit: impl FnMut(Prefix)) {
         before.rates.differences(&self.rates, |was, is| {
             if let Some(price) = is.or(was) {
-                tell(price.prefix);
+                visit(price.prefix);
             }
         });
     }

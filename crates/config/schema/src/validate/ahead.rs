@@ -56,20 +56,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_large_file_names_and_nobody_has_is_told_by_its_first_rows() {
+    fn dangling_references_in_a_large_file_are_found_in_its_first_rows() {
         let number = |at: u32| format!("[[number]]\nnumber = \"+44207{at:07}\"\nto = \"user:bob\"\n");
         let numbers: String = (0..40_000).map(number).collect();
-        let said = |files: &[(&str, &str)]| {
+        let messages = |files: &[(&str, &str)]| {
             let files: Vec<_> = files.iter().map(|(name, text)| (PathBuf::from(name), (*text).to_owned())).collect();
             Tables::default().misfits(&files).iter().map(ToString::to_string).collect::<Vec<_>>()
         };
-        let told = said(&[("n.toml", &numbers)]);
-        assert!(told[0].starts_with("n.toml:3: number +442070000000: `to` names user `bob`"), "{}", told[0]);
-        assert!(told[told.len() - 1].contains("the rest of the file was not read") && told.len() == 101);
+        let reported = messages(&[("n.toml", &numbers)]);
+        assert!(reported[0].starts_with("n.toml:3: number +442070000000: `to` names user `bob`"), "{}", reported[0]);
+        assert!(reported[reported.len() - 1].contains("the rest of the file was not read") && reported.len() == 101);
         let bob = "[[user]]\npassword = \"p\"\nname = \"bob\"\n";
-        assert_eq!(said(&[("n.toml", &format!("{numbers}{bob}"))]), [""; 0], "he comes later");
-        assert_eq!(said(&[("n.toml", &numbers), ("u.toml", "user = [{ password = 'p', name = 'bob' }]")]), [""; 0]);
-        assert_eq!(said(&[("n.toml", &numbers[..9_000])]), [""; 0], "a small one is read whole");
-        assert_eq!(said(&[("n.toml", &format!("{numbers}# \"bob\"\nx = \"bob\"\n"))]).len(), 101);
+        assert_eq!(messages(&[("n.toml", &format!("{numbers}{bob}"))]), [""; 0], "he comes later");
+        assert_eq!(messages(&[("n.toml", &numbers), ("u.toml", "user = [{ password = 'p', name = 'bob' }]")]), [""; 0]);
+        assert_eq!(messages(&[("n.toml", &numbers[..9_000])]), [""; 0], "a small one is read whole");
+        assert_eq!(messages(&[("n.toml", &format!("{numbers}# \"bob\"\nx = \"bob\"\n"))]).len(), 101);
     }
 }

@@ -12,8 +12,8 @@ impl Rules<'_> {
             total += row.audio.ulaw().len();
             if total == before {
                 let what = "the audio file was not uploaded".to_owned();
-                let mend = "use `tandem apply` on a tables file under 16 MB, or send the WAV file in Base64 as `audio`";
-                self.fault(key, "file", what, mend);
+                let hint = "use `tandem apply` on a tables file under 16 MB, or send the WAV file in Base64 as `audio`";
+                self.fault(key, "file", what, hint);
             } else if (before..total).contains(&Announcement::MAX_TOTAL_BYTES) {
                 let what = format!("all announcements together exceed {} MB", Announcement::MAX_TOTAL_BYTES >> 20);
                 self.fault(key, "name", what, "shorten or remove some, or record them at 8 kHz");

@@ -167,12 +167,12 @@ const fn is_free(was: u32, now: u32) -> bool {
     was > 0 && now == 0
 }
 
-fn told<const N: usize>(all: [(bool, &'static str); N]) -> Vec<&'static str> {
+fn describe<const N: usize>(all: [(bool, &'static str); N]) -> Vec<&'static str> {
     all.into_iter().filter(|(is, _)| *is).map(|(_, what)| what).collect()
 }
 
 fn of_account(was: &Account, now: &Account) -> Vec<&'static str> {
-    told([
+    describe([
         (
             was.billing == Billing::Prepaid && now.billing == Billing::Postpaid,
             "becomes postpaid, so its balance no longer limits its calls",
@@ -199,7 +199,7 @@ fn of_trunk(was: &Trunk, now: &Trunk) -> Vec<&'static str> {
     let (old, new) = (was.ingress.as_ref(), now.ingress.as_ref());
     let both = || old.zip(new);
     let is_disabled = |trunk: &Trunk| trunk.disabled || trunk.disabled_until.is_some();
-    told([
+    describe([
         (old.is_some() && new.is_none(), "it can no longer send calls"),
         (was.takes_calls() && !now.takes_calls(), "it can no longer receive calls"),
         (both().is_some_and(|(was, now)| was.plan.is_some() && now.plan.is_none()), "its calls no longer have a plan"),
@@ -221,7 +221,7 @@ fn of_trunk(was: &Trunk, now: &Trunk) -> Vec<&'static str> {
 }
 
 fn of_user(was: &User, now: &User) -> Vec<&'static str> {
-    told([
+    describe([
         (was.location.is_some() && now.location.is_none(), "its emergency location is removed"),
         (was.plan.is_some() && now.plan.is_none(), "its own plan is removed"),
         (was.account.is_some() && now.account.is_none(), "its calls are no longer charged to an account"),
@@ -230,7 +230,7 @@ fn of_user(was: &User, now: &User) -> Vec<&'static str> {
 }
 
 fn of_number(was: &Number, now: &Number) -> Vec<&'static str> {
-    told([
+    describe([
         (was.location.is_some() && now.location.is_none(), "its emergency location is removed"),
         (was.emergency_address.is_some() && now.emergency_address.is_none(), "its emergency address is removed"),
         (was.account.is_some() && now.account.is_none(), "it no longer belongs to an account"),
@@ -313,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_change_takes_away_is_told_in_its_own_words() {
+    fn what_a_change_takes_away_is_reported_in_its_own_words() {
         let tables = after(&Tables::default(), BEFORE, Scope::Merge);
         let all = [
             (BEFORE, Scope::Declare, &[][..]),
@@ -354,7 +354,7 @@ mod tests {
                 &["all calls in the cluster are rejected: a screen blocks \"\", which matches every number"],
             ),
         ];
-        let told = all.map(|(text, scope, _)| tables.losses(&after(&tables, text, scope)));
-        assert_eq!(told.each_ref().map(Vec::as_slice), all.map(|(_, _, expected)| expected));
+        let messages = all.map(|(text, scope, _)| tables.losses(&after(&tables, text, scope)));
+        assert_eq!(messages.each_ref().map(Vec::as_slice), all.map(|(_, _, expected)| expected));
     }
 }

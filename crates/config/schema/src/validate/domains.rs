@@ -19,9 +19,9 @@ impl Rules<'_> {
         let account = row.account.as_ref().and_then(|name| self.tables.accounts().get(name));
         let Some(account) = account.filter(|account| account.domain.as_deref() == Some(domain)) else {
             let what = format!("`{domain}` in `name` is not the `domain` of the user's account");
-            let mend =
+            let hint =
                 format!("set that `domain` in its account, or use a name without it, such as \"{}\"", row.login());
-            return self.fault(key.clone(), "name", what, mend);
+            return self.fault(key.clone(), "name", what, hint);
         };
         if let Some(hashed) = row.realm.as_deref().filter(|hashed| *hashed != account.digest_realm()) {
             let realm = account.digest_realm();

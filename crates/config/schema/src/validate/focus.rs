@@ -1,6 +1,6 @@
 //! Finds the rows that a change can have made invalid, so that changing one row does not check a million.
 
-use crate::change::Step;
+use crate::change::RowDiff;
 use crate::digits::E164;
 use crate::row::{Kind, Row, RowKey};
 use crate::rows::{Destination, MAX_CHAIN, Name};
@@ -28,8 +28,8 @@ impl Focus {
         before.steps(after, |step| {
             count += 1;
             let key = match &step {
-                Step::Added(row) | Step::Changed(row) => row.key(),
-                Step::Gone(key, _) => key.clone(),
+                RowDiff::Added(row) | RowDiff::Changed(row) => row.key(),
+                RowDiff::Gone(key, _) => key.clone(),
             };
             if count > MOST || focus.as_mut().is_some_and(|focus| !focus.add(before, after, &key, step.row())) {
                 focus = None;

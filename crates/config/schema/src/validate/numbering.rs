@@ -30,7 +30,7 @@ impl Owner<'_> {
     }
 
     /// The key of the row that sets a field: this row or its account.
-    fn says(&self, has: impl Fn(&Numbering) -> bool) -> RowKey {
+    fn defined_by(&self, has: impl Fn(&Numbering) -> bool) -> RowKey {
         let account = self.account.as_ref().filter(|_| !self.own.is_some_and(&has));
         account.filter(|(_, row)| has(row)).map_or_else(|| self.key.clone(), |(key, _)| key.clone())
     }
@@ -90,7 +90,7 @@ impl<'t> Rules<'t> {
             ("short", own.short == Some(crate::rows::Short::E164)),
             ("emergency", own.emergency == Some(crate::rows::Short::E164)),
         ];
-        if let Some((field, _)) = fields.into_iter().find(|(_, says)| *says) {
+        if let Some((field, _)) = fields.into_iter().find(|(_, defined_by)| *defined_by) {
             let what = format!("`{field}` has no effect without a country");
             self.fault(
                 owner.key.clone(),
@@ -108,8 +108,8 @@ impl<'t> Rules<'t> {
             let fits = (area.len() + 1..16).any(|length| country.has_length(length));
             if trunk.starts_with(['0', '1']) && area.starts_with(trunk) || !fits {
                 let what = format!("`area_code` is \"{area}\", but no number in {country} starts with it");
-                let mend = format!("write it without the \"{trunk}\" that people dial before it");
-                return self.contradicts(owner, "area_code", "country", what, &mend);
+                let hint = format!("write it without the \"{trunk}\" that people dial before it");
+                return self.contradicts(owner, "area_code", "country", what, &hint);
             }
         }
         let bare = |way| readings(notation, country, way);
@@ -129,15 +129,15 @@ impl<'t> Rules<'t> {
     }
 
     /// Reports two conflicting fields, which may be in different rows.
-    fn contradicts(&mut self, owner: &Owner<'_>, field: &'static str, other: &'static str, what: String, mend: &str) {
-        let says = |field: &'static str| {
-            owner.says(|row| match field {
+    fn contradicts(&mut self, owner: &Owner<'_>, field: &'static str, other: &'static str, what: String, hint: &str) {
+        let defined_by = |field: &'static str| {
+            owner.defined_by(|row| match field {
                 "area_code" => row.area_code.is_some(),
                 "dials" => !row.dials.is_empty(),
                 _ => row.country.is_some(),
             })
         };
-        self.clash((says(field), field), (says(other), other), what, mend);
+        self.clash((defined_by(field), field), (defined_by(other), other), what, hint);
     }
 
     /// Checks that each extension of an account has one destination and collides with no other dialable number.

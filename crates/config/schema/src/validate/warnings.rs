@@ -31,25 +31,25 @@ const CURRENCIES: &str = "AED AFN ALL AMD AOA ARS AUD AWG AZN BAM BBD BDT BGN BH
                           XOF XPF YER ZAR ZMW ZWG";
 
 /// One kind of warning, with the first row that triggers it.
-struct Doubt {
+struct WarningKind {
     kind: &'static str,
     text: String,
     more: usize,
 }
 
-struct Doubts<'t> {
+struct WarningKinds<'t> {
     after: &'t Tables,
     document: &'t Document,
     /// Accounts with SIP users or trunks that place calls.
     callers: BTreeSet<&'t Name>,
-    found: Vec<Doubt>,
+    found: Vec<WarningKind>,
 }
 
 impl Tables {
     /// Returns the warnings for a document, one line per kind. `self` must already include the document.
     #[must_use]
     pub fn doubts(&self, document: &Document) -> Vec<String> {
-        let mut doubts = Doubts { after: self, document, callers: self.callers(), found: Vec::new() };
+        let mut doubts = WarningKinds { after: self, document, callers: self.callers(), found: Vec::new() };
         let mut numbers = 0;
         for row in document.rows() {
             match row {
@@ -71,11 +71,11 @@ impl Tables {
                 Row::Zone(_) | Row::State(_) | Row::Band(_) | Row::Announcement(_) | Row::Schedule(_) => {}
             }
         }
-        let said = |Doubt { text, more, .. }: Doubt| match more {
+        let describe = |WarningKind { text, more, .. }: WarningKind| match more {
             0 => text,
             more => format!("{text} (and {more} more)"),
         };
-        doubts.found.into_iter().map(said).collect()
+        doubts.found.into_iter().map(describe).collect()
     }
 
     fn callers(&self) -> BTreeSet<&Name> {
@@ -85,14 +85,14 @@ impl Tables {
     }
 }
 
-impl Doubts<'_> {
+impl WarningKinds<'_> {
     fn doubt(&mut self, kind: &'static str, key: &RowKey, field: &str, what: impl FnOnce() -> String) {
         if let Some(known) = self.found.iter_mut().find(|known| known.kind == kind) {
             known.more += 1;
             return;
         }
         let place = self.document.place(key, field).map_or_else(|| key.to_string(), |place| format!("{place}: {key}"));
-        self.found.push(Doubt { kind, text: format!("{place}: {}", what()), more: 0 });
+        self.found.push(WarningKind { kind, text: format!("{place}: {}", what()), more: 0 });
     }
 
     fn account(&mut self, row: &Account) {
@@ -162,23 +162,23 @@ impl Doubts<'_> {
             || text == "#"
             || digits.len() < text.len() && !digits.is_empty() && !text.starts_with(['*', '#'])
         {
-            let mend = if digits.is_empty() {
+            let hint = if digits.is_empty() {
                 "\"\" for every number".to_owned()
             } else {
                 format!("\"{digits}\" for all numbers with that prefix")
             };
             self.doubt("star", key, field, || {
-                format!("`{field}` \"{text}\" matches only numbers that contain that character; write {mend}")
+                format!("`{field}` \"{text}\" matches only numbers that contain that character; write {hint}")
             });
         }
         // Some emergency numbers start with 0, so short prefixes are exempt.
         if text.starts_with('0') && text.len() > 3 || matches!(&*text, "0" | "00") {
             let abroad = ["0011", "011", "00"].iter().find_map(|way| text.strip_prefix(way));
-            let mend = abroad
+            let hint = abroad
                 .filter(|rest| !rest.is_empty())
                 .map_or("write the country first, such as \"4420\"".to_owned(), |rest| format!("write \"{rest}\""));
             self.doubt("zero", key, field, || {
-                format!("`{field}` \"{text}\" matches no number, because numbers are compared in E.164 form; {mend}")
+                format!("`{field}` \"{text}\" matches no number, because numbers are compared in E.164 form; {hint}")
             });
         }
     }
@@ -346,7 +346,7 @@ mod tests {
     use crate::Scope;
 
     /// The warnings for a document applied to empty tables.
-    fn said(text: &str) -> Vec<String> {
+    fn warnings_for(text: &str) -> Vec<String> {
         let document = Document::parse(&[("t.toml".into(), text.to_owned())]).expect("it reads");
         let mut tables = Tables::default();
         let change = tables.plan_change(&document, Scope::Merge).expect("it is valid");
@@ -359,42 +359,45 @@ mod tests {
     const INGRESS: &str = "[[trunk]]\nname = \"i\"\n[trunk.ingress]\nplan = \"p\"\nfrom = [\"192.0.2.1\"]\n";
 
     #[test]
-    fn callers_of_a_country_without_an_emergency_number_are_told_of() {
+    fn a_country_without_an_emergency_number_gets_a_warning() {
         let account = "[[account]]\nname = \"a\"\ncurrency = \"EUR\"\nnumbering = { country = \"FR\" }\n";
         let screen = |of: &str| {
             format!("{TRUNK}[[screen]]\nname = \"s\"\nemergency = [{{ number = \"112\", trunks = [\"t\"]{of} }}]\n")
         };
-        let told = said(account);
-        assert!(told.iter().any(|line| line.contains("emergency number for callers in FR")), "{told:?}");
-        let german = said(&format!("{account}{}", screen(", country = \"DE\"")));
+        let messages = warnings_for(account);
+        assert!(messages.iter().any(|line| line.contains("emergency number for callers in FR")), "{messages:?}");
+        let german = warnings_for(&format!("{account}{}", screen(", country = \"DE\"")));
         assert!(german.iter().any(|line| line.contains("callers in FR")), "{german:?}");
         for of in ["", ", country = \"FR\""] {
-            assert_eq!(said(&format!("{account}{}", screen(of))), [""; 0], "{of}");
+            assert_eq!(warnings_for(&format!("{account}{}", screen(of))), [""; 0], "{of}");
         }
     }
 
     #[test]
-    fn a_customer_at_whose_cost_a_thief_could_call_without_end_is_told_of() {
+    fn a_customer_with_unlimited_fraud_exposure_gets_a_warning() {
         let deck = "[[deck]]\nname = \"d\"\ncurrency = \"EUR\"\n";
         let account =
             |keys: &str| format!("{deck}[[account]]\nname = \"a\"\ncurrency = \"EUR\"\nsell_deck = \"d\"\n{keys}");
         let line = "[[user]]\nname = \"u\"\naccount = \"a\"\npassword = \"p\"\n";
         let pbx = format!("{TRUNK}{PLAN}{}", INGRESS.replace("name = \"i\"", "name = \"i\"\naccount = \"a\""));
         for caller in [line, &pbx] {
-            let told = said(&(account("") + caller));
-            assert!(told.len() == 1 && told[0].starts_with("t.toml:7: account a: a stolen password"), "{told:?}");
+            let messages = warnings_for(&(account("") + caller));
+            assert!(
+                messages.len() == 1 && messages[0].starts_with("t.toml:7: account a: a stolen password"),
+                "{messages:?}"
+            );
             for held in ["daily_spend_limit = \"50\"", "credit_limit = \"500\"", "billing = \"prepaid\""] {
-                assert_eq!(said(&(account(&format!("{held}\n")) + caller)), [""; 0], "{held}");
+                assert_eq!(warnings_for(&(account(&format!("{held}\n")) + caller)), [""; 0], "{held}");
             }
         }
-        assert_eq!(said(&account("")), [""; 0], "nobody calls for it");
-        assert_eq!(said(&(account("").replace("sell_deck = \"d\"\n", "") + line)), [""; 0], "it has no prices");
+        assert_eq!(warnings_for(&account("")), [""; 0], "nobody calls for it");
+        assert_eq!(warnings_for(&(account("").replace("sell_deck = \"d\"\n", "") + line)), [""; 0], "it has no prices");
     }
 
     #[test]
-    fn what_does_nothing_or_harm_is_told_with_its_place() {
+    fn useless_or_harmful_settings_are_reported_with_their_location() {
         let all = format!("{TRUNK}{PLAN}{INGRESS}");
-        assert_eq!(said(&all), [""; 0]);
+        assert_eq!(warnings_for(&all), [""; 0]);
         let wrong = [
             (
                 "prefix = \"44\"",
@@ -422,77 +425,83 @@ mod tests {
                 "t.toml:3: trunk t: every call ends after 4 seconds",
             ),
         ];
-        let told = wrong.map(|(from, to, begin)| {
+        let messages = wrong.map(|(from, to, begin)| {
             assert!(all.contains(from), "{from}");
-            let said = said(&all.replacen(from, to, 1));
-            (!(said.len() == 1 && said[0].starts_with(begin))).then_some(said)
+            let reported = warnings_for(&all.replacen(from, to, 1));
+            (!(reported.len() == 1 && reported[0].starts_with(begin))).then_some(reported)
         });
-        assert_eq!(told, [const { None }; 9]);
+        assert_eq!(messages, [const { None }; 9]);
     }
 
     #[test]
     fn a_did_that_forwards_off_net_without_an_account_is_warned_of() {
         let did = "[[number]]\nnumber = \"+441134960000\"\nto = \"number:+447700900123\"\n";
-        assert!(said(did).concat().contains("no account pays for its calls to +447700900123"));
-        assert_eq!(said(&format!("{did}account = \"a\"\n[[account]]\nname = \"a\"\ncurrency = \"EUR\"\n")), [""; 0]);
+        assert!(warnings_for(did).concat().contains("no account pays for its calls to +447700900123"));
+        assert_eq!(
+            warnings_for(&format!("{did}account = \"a\"\n[[account]]\nname = \"a\"\ncurrency = \"EUR\"\n")),
+            [""; 0]
+        );
     }
 
     #[test]
-    fn a_codec_that_nobody_knows_is_taken_and_told() {
+    fn an_unknown_codec_is_accepted_with_a_warning() {
         let trunk = |codecs: &str| TRUNK.replacen("name = \"t\"", &format!("name = \"t\"\ncodecs = {codecs}"), 1);
-        assert_eq!(said(&trunk("[\"alaw\", \"PCMA\", \"X-own\", \"no-telephone-event\"]")), [""; 0]);
-        let told = said(&trunk("[\"PCMA\", \"G711\"]"));
-        assert!(told[0].starts_with("t.toml:3: trunk t: no codec is registered as G711;"), "{told:?}");
+        assert_eq!(warnings_for(&trunk("[\"alaw\", \"PCMA\", \"X-own\", \"no-telephone-event\"]")), [""; 0]);
+        let messages = warnings_for(&trunk("[\"PCMA\", \"G711\"]"));
+        assert!(messages[0].starts_with("t.toml:3: trunk t: no codec is registered as G711;"), "{messages:?}");
     }
 
     #[test]
-    fn keys_that_anybody_can_read_are_told() {
+    fn cleartext_keys_get_a_warning() {
         let trunk = |srtp: &str, transport: &str| {
             let transport = format!("address = \"h\", transport = \"{transport}\"");
             let named = format!("name = \"t\"\nsrtp = \"{srtp}\"");
             TRUNK.replace("name = \"t\"", &named).replace("address = \"h\"", &transport)
         };
-        let told = said(&trunk("required", "udp"));
-        assert!(told[0].starts_with("t.toml:3: trunk t: its SRTP keys are sent to h"), "{told:?}");
-        assert_eq!((said(&trunk("required", "tls")), said(&trunk("off", "udp"))), (Vec::new(), Vec::new()));
+        let messages = warnings_for(&trunk("required", "udp"));
+        assert!(messages[0].starts_with("t.toml:3: trunk t: its SRTP keys are sent to h"), "{messages:?}");
+        assert_eq!(
+            (warnings_for(&trunk("required", "tls")), warnings_for(&trunk("off", "udp"))),
+            (Vec::new(), Vec::new())
+        );
     }
 
     #[test]
-    fn a_screen_that_stops_everybody_or_a_call_for_help_is_told() {
+    fn a_screen_that_stops_everybody_or_a_call_for_help_is_reported() {
         let screen = |blocked: &str| format!("[[screen]]\nname = \"s\"\nblock_called = [\"{blocked}\"]\n");
-        assert!(said(&screen(""))[0].contains("all calls in the cluster are rejected"));
-        assert!(said(&screen("112"))[0].contains("blocks emergency calls to 112"));
+        assert!(warnings_for(&screen(""))[0].contains("all calls in the cluster are rejected"));
+        assert!(warnings_for(&screen("112"))[0].contains("blocks emergency calls to 112"));
         let served = format!("{TRUNK}{}emergency = [{{ number = \"112\", trunks = [\"t\"] }}]\n", screen("112"));
-        assert_eq!((said(&served), said(&screen("4487"))), (Vec::new(), Vec::new()));
+        assert_eq!((warnings_for(&served), warnings_for(&screen("4487"))), (Vec::new(), Vec::new()));
     }
 
     #[test]
-    fn rates_that_make_money_out_of_nothing_are_told() {
+    fn rates_that_make_money_out_of_nothing_are_reported() {
         let rates = |back: &str| {
             format!(
                 "[[exchange]]\nfrom = \"USD\"\nto = \"EUR\"\nrate = \"0.92\"\n[[exchange]]\nfrom = \"EUR\"\nto = \"USD\"\nrate = \"{back}\"\n"
             )
         };
-        assert_eq!(said(&rates("1.08")), [""; 0]);
-        assert!(said(&rates("0.92"))[0].contains("the wrong way round"));
-        assert!(said("[[screen]]\nname = \"s\"\nblock_called = [\"00\"]\n")[0].contains("matches no number"));
+        assert_eq!(warnings_for(&rates("1.08")), [""; 0]);
+        assert!(warnings_for(&rates("0.92"))[0].contains("the wrong way round"));
+        assert!(warnings_for("[[screen]]\nname = \"s\"\nblock_called = [\"00\"]\n")[0].contains("matches no number"));
     }
 
     #[test]
-    fn a_kind_is_told_once_and_the_others_are_counted() {
+    fn a_kind_is_reported_once_and_the_others_are_counted() {
         let account = |name: &str| format!("[[account]]\nname = \"{name}\"\ncurrency = \"EUO\"\n");
-        let said = said(&[account("a"), account("b"), account("c")].concat());
-        assert_eq!(said, ["t.toml:3: account a: EUO is not a known currency; did you mean EUR? (and 2 more)"]);
+        let messages = warnings_for(&[account("a"), account("b"), account("c")].concat());
+        assert_eq!(messages, ["t.toml:3: account a: EUO is not a known currency; did you mean EUR? (and 2 more)"]);
     }
 
     #[test]
-    fn a_number_of_another_account_and_one_that_nobody_can_dial_are_told() {
+    fn a_number_of_another_account_and_an_undialable_one_are_reported() {
         let text = "[[account]]\nname = \"a\"\ncurrency = \"EUR\"\n[[user]]\nname = \"u\"\npassword = \"p\"\ncaller = \"+442079460103\"\n\
                     [[number]]\nnumber = \"+442079460103\"\naccount = \"a\"\nto = \"user:u\"\n\
                     [[number]]\nnumber = \"+4402079460104\"\nto = \"user:u\"\n";
-        let said = said(text);
-        assert!(said.iter().any(|line| line.contains("a number of account `a`")), "{said:#?}");
-        assert!(said.iter().any(|line| line.contains("leave out the 0")), "{said:#?}");
-        assert_eq!(said.len(), 2);
+        let messages = warnings_for(text);
+        assert!(messages.iter().any(|line| line.contains("a number of account `a`")), "{messages:#?}");
+        assert!(messages.iter().any(|line| line.contains("leave out the 0")), "{messages:#?}");
+        assert_eq!(messages.len(), 2);
     }
 }

@@ -8,7 +8,7 @@ use schema::{
     Account, Billing, Breakout, ByReason, Deck, Destination, Egress, Exchange, Gateway, Ingress, Number, Order,
     PlanHead,
 };
-use schema::{Change, E164, Prefix, Row, Scope, Step, Tables};
+use schema::{Change, E164, Prefix, Row, RowDiff, Scope, Tables};
 use schema::{Dials, Format, Identity, Numbering, RequestUri, Short};
 use schema::{Ported, Rate, Registration, Route, RouteTrunk, Transport, Trunk, User, WithoutLedger};
 use std::sync::Arc;
@@ -62,7 +62,7 @@ fn a_plan_listed_is_listed_with_all_its_routes() {
 }
 
 #[test]
-fn a_change_is_said_key_by_key_and_shows_no_secret() {
+fn a_change_is_reported_key_by_key_and_shows_no_secret() {
     let trunk = "[[trunk]]\nname = \"t\"\nchannels = 30\n[trunk.ingress]\nusername = \"t\"\npassword = \"old\"\n\
                  [trunk.egress]\ngateways = [{ address = \"h\" }]\n\
                  register = { registrar = \"r\", username = \"x\", password = \"old\" }\n";
@@ -365,21 +365,21 @@ proptest! {
     }
 
     #[test]
-    fn steps_taken_one_by_one_lead_there_and_say_how_many_rows_there_are(before in tables(), after in tables()) {
+    fn row_diffs_applied_one_by_one_reach_the_target_and_count_the_rows(before in tables(), after in tables()) {
         let (mut now, mut rows) = (before.clone(), before.rows().count() as u64);
         before.steps(&after, |step| {
             let mut change = Change::default();
             match step {
-                Step::Added(row) => {
+                RowDiff::Added(row) => {
                     assert!(now.get(&row.key()).is_none(), "{}", row.key());
                     rows += 1;
                     change.put.push(row);
                 }
-                Step::Changed(row) => {
+                RowDiff::Changed(row) => {
                     assert!(now.get(&row.key()).is_some_and(|was| was != row), "{}", row.key());
                     change.put.push(row);
                 }
-                Step::Gone(key, with_it) => {
+                RowDiff::Gone(key, with_it) => {
                     assert!(now.get(&key).is_some(), "{key}");
                     rows -= 1 + with_it;
                     change.delete.push(key);

@@ -65,7 +65,7 @@ fn what_is_exported_reads_back_to_the_same() {
 }
 
 #[test]
-fn a_trunk_says_what_a_node_does_without_the_leader_of_its_limits() {
+fn a_trunk_specifies_what_a_node_does_without_the_quota_leader() {
     let with = |line: &str| {
         format!("[[trunk]]\nname = \"a\"\nchannels = 5\n{line}[trunk.egress]\ngateways = [{{ address = \"h\" }}]\n")
     };
@@ -78,7 +78,7 @@ fn a_trunk_says_what_a_node_does_without_the_leader_of_its_limits() {
 }
 
 #[test]
-fn a_trunk_stored_before_it_could_say_so_still_reads() {
+fn a_trunk_stored_before_that_setting_still_reads() {
     let mut row = serde_json::to_value(Trunk::named("a")).unwrap();
     row.as_object_mut().unwrap().remove("without_leader");
     assert_eq!(serde_json::from_value::<Trunk>(row).unwrap(), Trunk::named("a"));
@@ -138,11 +138,11 @@ fn files_combine_and_a_name_stands_once() {
 /// The one complaint about a document begins with its line, and holds the words.
 #[track_caller]
 fn complains(text: &str, line: u32, words: &str) {
-    let said = complaints(text);
-    assert_eq!(said.len(), 1, "{said:#?}");
-    assert!(said[0].starts_with(&format!("t.toml:{line}: ")), "{said:#?}");
-    assert!(said[0].contains(words), "{said:#?}");
-    assert!(said[0].contains("; "), "it does not say how to mend: {said:#?}");
+    let messages = complaints(text);
+    assert_eq!(messages.len(), 1, "{messages:#?}");
+    assert!(messages[0].starts_with(&format!("t.toml:{line}: ")), "{messages:#?}");
+    assert!(messages[0].contains(words), "{messages:#?}");
+    assert!(messages[0].contains("; "), "it does not say how to mend: {messages:#?}");
 }
 
 #[test]
@@ -225,7 +225,7 @@ fn what_is_clear_is_taken_in_any_dress() {
 }
 
 #[test]
-fn a_large_document_says_the_same_as_a_small_one() {
+fn a_large_document_parses_like_a_small_one() {
     let rates: String = (0..40_000).map(|at| format!("[[deck.rate]]\nprefix = \"{at}\"\nrate = \"1\"\n")).collect();
     let text = format!("[[deck]]\nname = \"d\"\ncurrency = \"EUR\"\n{rates}[[user]]\nname = \"u\"\npassword = \"p\"\n");
     let tables = tables_of(&text);
@@ -317,9 +317,9 @@ fn keys_that_do_not_go_together_are_refused() {
 }
 
 #[test]
-fn every_mistake_of_a_file_is_said() {
-    let said = complaints("[[account]]\nname = \"a\"\n[[user]]\npassword = \"p\"\nx = 1\n[[number]]\nnumber = 5\n");
-    assert_eq!(said.len(), 5, "{said:#?}");
+fn every_error_of_a_file_is_reported() {
+    let messages = complaints("[[account]]\nname = \"a\"\n[[user]]\npassword = \"p\"\nx = 1\n[[number]]\nnumber = 5\n");
+    assert_eq!(messages.len(), 5, "{messages:#?}");
 }
 
 #[test]

@@ -15,8 +15,8 @@ fn tables(text: &str) -> Tables {
 
 #[track_caller]
 fn assert_rejected(text: &str, because: &str) {
-    let said = complaints(&format!("{WORLD}{text}"));
-    assert!(said.len() == 1 && said[0].contains(because), "{text}: {said:?}");
+    let messages = complaints(&format!("{WORLD}{text}"));
+    assert!(messages.len() == 1 && messages[0].contains(because), "{text}: {messages:?}");
 }
 
 #[test]

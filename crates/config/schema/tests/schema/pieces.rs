@@ -38,7 +38,7 @@ fn text(rows: &[(usize, bool)], is_large: bool) -> String {
 }
 
 /// All that is kept of a document, or all that is wrong with it.
-fn said(text: &str) -> Result<Vec<String>, Vec<String>> {
+fn messages(text: &str) -> Result<Vec<String>, Vec<String>> {
     let sorted = |mut lines: Vec<String>| {
         lines.sort();
         lines
@@ -55,27 +55,27 @@ fn said(text: &str) -> Result<Vec<String>, Vec<String>> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
     #[test]
-    fn a_large_document_says_what_a_small_one_says(rows in prop::collection::vec((0..ROWS.len(), any::<bool>()), 1..12)) {
-        prop_assert_eq!(said(&text(&rows, true)), said(&text(&rows, false)));
+    fn a_large_document_yields_the_same_rows_as_a_small_one(rows in prop::collection::vec((0..ROWS.len(), any::<bool>()), 1..12)) {
+        prop_assert_eq!(messages(&text(&rows, true)), messages(&text(&rows, false)));
     }
 
     #[test]
     fn right_rows_in_any_order_are_all_kept(rows in prop::collection::vec((0..10_usize, any::<bool>()), 1..12)) {
-        let large = said(&text(&rows, true));
+        let large = messages(&text(&rows, true));
         prop_assert!(large.is_ok(), "{:?}", large);
-        prop_assert_eq!(large, said(&text(&rows, false)));
+        prop_assert_eq!(large, messages(&text(&rows, false)));
     }
 }
 
 #[test]
 fn a_route_may_stand_behind_a_rate_and_a_rate_behind_another_row() {
     let rows = [(2, true), (5, false), (8, true), (2, false), (5, true), (2, false)];
-    let kept = said(&text(&rows, true)).expect("all of it is right");
+    let kept = messages(&text(&rows, true)).expect("all of it is right");
     assert_eq!(kept.iter().filter(|line| line.starts_with("rows ")).count(), 2 + rows.len());
 }
 
 #[test]
-fn what_a_small_document_may_not_say_a_large_one_may_not_either() {
+fn large_and_small_documents_reject_the_same_input() {
     let long = format!("#{}\n", "x".repeat(LONG)).repeat(4);
     let user = "[[user]]\nname = \"u\"\npassword = \"p\"\n";
     for (text, expected) in [

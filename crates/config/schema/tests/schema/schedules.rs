@@ -52,8 +52,9 @@ fn malformed_changes_and_secrets_are_refused() {
         (r#"action = 'patch', table = 'trunks', key = 'a', row = '{"ingress": {"password": "p"}}'"#, "cannot hold"),
         (r#"action = 'patch', table = 'webhooks', key = 'a', row = '{"url": "https://u:p@h"}'"#, "cannot hold"),
     ] {
-        let said = complaints(&format!("[[schedule]]\nname = 's'\nat = '2036-01-01'\nchanges = [{{ {change} }}]\n"));
-        assert!(said.iter().any(|line| line.contains(complaint)), "{change}: {said:?}");
+        let messages =
+            complaints(&format!("[[schedule]]\nname = 's'\nat = '2036-01-01'\nchanges = [{{ {change} }}]\n"));
+        assert!(messages.iter().any(|line| line.contains(complaint)), "{change}: {messages:?}");
     }
 }
 

@@ -33,7 +33,10 @@ fn stream_that_cannot_work_is_rejected_without_quoting_its_secrets() {
         ("url = 'wss://h'\non_disconnect = 'user:nobody'", "nobody"),
         ("url = 'wss://h'\n[[number]]\nnumber = '+442071230000'\nto = 'stream:other'", "other"),
     ] {
-        let said = complaints(&format!("[[stream]]\nname = 'agent'\n{keys}"));
-        assert!(said.len() == 1 && said[0].contains(because) && !said[0].contains("hush"), "{keys}: {said:?}");
+        let messages = complaints(&format!("[[stream]]\nname = 'agent'\n{keys}"));
+        assert!(
+            messages.len() == 1 && messages[0].contains(because) && !messages[0].contains("hush"),
+            "{keys}: {messages:?}"
+        );
     }
 }

@@ -5,14 +5,14 @@ use schema::{Change, RowKey, Scope, Tables};
 
 #[track_caller]
 fn complains(text: &str, line: u32, words: &str) {
-    let said = complaints(text);
-    assert_eq!(said.len(), 1, "{said:#?}");
-    assert!(said[0].starts_with(&format!("t.toml:{line}: ")), "{said:#?}");
-    assert!(said[0].contains(words), "{said:#?}");
+    let messages = complaints(text);
+    assert_eq!(messages.len(), 1, "{messages:#?}");
+    assert!(messages[0].starts_with(&format!("t.toml:{line}: ")), "{messages:#?}");
+    assert!(messages[0].contains(words), "{messages:#?}");
 }
 
 const TRUNK: &str = "[[trunk]]\nname = \"t\"\negress = { gateways = [{ address = \"h\" }] }\n";
-const DEAF: &str = "[[trunk]]\nname = \"t\"\n[trunk.ingress]\nfrom = [\"10.0.0.1\"]\n";
+const UNREACHABLE: &str = "[[trunk]]\nname = \"t\"\n[trunk.ingress]\nfrom = [\"10.0.0.1\"]\n";
 
 #[test]
 fn what_is_named_exists() {
@@ -21,7 +21,7 @@ fn what_is_named_exists() {
     complains(&format!("{account}plan = \"p\"\n"), 4, "`plan` names plan `p`");
     complains(&format!("{account}[[user]]\nname = \"u\"\npassword = \"p\"\naccount = \"A\"\n"), 7, "did you mean `a`?");
     complains("[[user]]\nname = \"u\"\npassword = \"p\"\naccount = \"a\"\n", 4, "account `a`");
-    complains(&format!("{DEAF}plan = \"p\"\n"), 5, "plan `p`");
+    complains(&format!("{UNREACHABLE}plan = \"p\"\n"), 5, "plan `p`");
     complains(&format!("{TRUNK}account = \"a\"\n"), 4, "account `a`");
     complains("[[plan]]\nname = \"p\"\n[[plan.route]]\nprefix = \"44\"\ntrunks = [\"t\"]\n", 5, "trunk `t`");
     let number = "[[number]]\nnumber = \"+442071230000\"\n";
@@ -33,7 +33,7 @@ fn what_is_named_exists() {
 
 #[test]
 fn a_trunk_that_is_called_takes_calls() {
-    complains(&format!("{DEAF}[[number]]\nnumber = \"+442071230000\"\nto = \"trunk:t\"\n"), 7, "no gateway");
+    complains(&format!("{UNREACHABLE}[[number]]\nnumber = \"+442071230000\"\nto = \"trunk:t\"\n"), 7, "no gateway");
 }
 
 #[test]
@@ -44,11 +44,11 @@ fn tls_and_encrypted_media_can_be_asked_for() {
 }
 
 #[test]
-fn a_request_tells_which_trunk_it_is() {
+fn a_request_identifies_its_trunk() {
     let other = "[[trunk]]\nname = \"u\"\n[trunk.ingress]\nfrom = [\"10.0.0.1/32\"]\n";
-    complains(&format!("{DEAF}{other}"), 8, "cannot be distinguished");
-    assert_eq!(complaints(&format!("{DEAF}{other}tech_prefix = \"9\"\n")), [] as [&str; 0]);
-    assert_eq!(complaints(&format!("{DEAF}{other}username = \"u\"\npassword = \"p\"\n")), [] as [&str; 0]);
+    complains(&format!("{UNREACHABLE}{other}"), 8, "cannot be distinguished");
+    assert_eq!(complaints(&format!("{UNREACHABLE}{other}tech_prefix = \"9\"\n")), [] as [&str; 0]);
+    assert_eq!(complaints(&format!("{UNREACHABLE}{other}username = \"u\"\npassword = \"p\"\n")), [] as [&str; 0]);
     let user = "[[user]]\nname = \"u\"\npassword = \"p\"\n";
     complains(&format!("{user}{other}username = \"u\"\npassword = \"p\"\n"), 8, "`u` is also used by user u");
 }
@@ -67,9 +67,9 @@ fn hours_of_one_prefix_do_not_overlap() {
 #[test]
 fn numbers_do_not_lead_in_a_circle() {
     let number = |from: u32, to: u32| format!("[[number]]\nnumber = \"+4420{from}\"\nto = \"number:+4420{to}\"\n");
-    let said = complaints(&format!("{}{}", number(10, 11), number(11, 10)));
-    assert_eq!(said.len(), 2);
-    assert!(said[0].starts_with("t.toml:3: ") && said[0].contains("loop"), "{said:?}");
+    let messages = complaints(&format!("{}{}", number(10, 11), number(11, 10)));
+    assert_eq!(messages.len(), 2);
+    assert!(messages[0].starts_with("t.toml:3: ") && messages[0].contains("loop"), "{messages:?}");
     let chain: String = (10..17).map(|at| number(at, at + 1)).collect();
     assert_eq!(complaints(&chain), [] as [&str; 0]);
     let long: String = (10..19).map(|at| number(at, at + 1)).collect();

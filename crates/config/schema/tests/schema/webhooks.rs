@@ -33,8 +33,8 @@ fn invalid_webhook_is_refused_without_quoting_its_secret() {
         (format!("{secret}\nevents = ['call.ringing']"), "call.started"),
         (format!("{secret}\naccount = 'acme'"), "does not exist"),
     ] {
-        let said = complaints(&webhook(&more)).join("\n");
-        assert!(said.contains(expected) && !said.contains(KEY), "{more}: {said}");
+        let messages = complaints(&webhook(&more)).join("\n");
+        assert!(messages.contains(expected) && !messages.contains(KEY), "{more}: {messages}");
     }
     let many: String = (0..101).map(|at| webhook(&secret).replace("'portal'", &format!("'w{at}'"))).collect();
     assert!(complaints(&many)[0].contains("more than 100 webhooks"));

@@ -60,8 +60,8 @@ impl Lines {
             return Ok(());
         }
         if row < self.row {
-            let mend = "open it in a spreadsheet and save it again";
-            return Err(Unreadable::new("the rows of the workbook are out of order", mend));
+            let hint = "open it in a spreadsheet and save it again";
+            return Err(Unreadable::new("the rows of the workbook are out of order", hint));
         }
         if row >= MAX_ROWS {
             return Err(too_large());

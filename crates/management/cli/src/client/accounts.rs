@@ -1,8 +1,8 @@
 //! `tandem accounts`: balances, payments and ledger entries.
 
-use super::lists::{self, Most, below};
+use super::lists::{self, RowLimit, below};
 use super::{Client, escape, rows, text_table, who};
-use crate::output::say;
+use crate::output::print_line;
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
@@ -10,7 +10,7 @@ use std::process::ExitCode;
 
 /// The subcommands of `tandem accounts`.
 #[derive(Subcommand)]
-pub(crate) enum What {
+pub(crate) enum AccountsCommand {
     /// Post a payment. Repeating it with the same reference has no effect.
     Pay(Pay),
     /// List an account's payments, newest first.
@@ -25,7 +25,7 @@ pub(crate) enum What {
         #[arg(long)]
         vendor: bool,
         #[command(flatten)]
-        most: Most,
+        most: RowLimit,
     },
     /// Show how an account's balance changed in a period.
     Statement {
@@ -47,7 +47,7 @@ pub(crate) enum What {
         #[arg(long, value_name = "CURSOR")]
         after: Option<String>,
         #[command(flatten)]
-        most: Most,
+        most: RowLimit,
     },
     #[command(flatten)]
     Intervene(super::operations::AccountAction),
@@ -118,7 +118,7 @@ const PLANS: [text_table::Column; 7] = [
 pub(crate) fn list(client: &Client) -> anyhow::Result<ExitCode> {
     let answer = client.get("accounts")?;
     if client.json {
-        say(&answer.to_string());
+        print_line(&answer.to_string());
         return Ok(ExitCode::SUCCESS);
     }
     let waits = answer.get("waits").and_then(Value::as_str).map(str::to_owned);
@@ -128,22 +128,22 @@ pub(crate) fn list(client: &Client) -> anyhow::Result<ExitCode> {
     text_table::print(&ACCOUNTS, &shown, "no account; apply a tables file");
     let plans: Vec<Value> = shown.iter().flat_map(plan_rows).collect();
     if !plans.is_empty() {
-        say("");
+        print_line("");
         text_table::print(&PLANS, &plans, "");
     }
     let vendors: Vec<Value> = shown.iter().filter_map(vendor_row).collect();
     if !vendors.is_empty() {
-        say("");
+        print_line("");
         text_table::print(&VENDORS, &vendors, "");
     }
     for state in ["suspended", "diverted"] {
         let names: Vec<&str> =
             shown.iter().filter(|row| row[state] == true).filter_map(|row| row["name"].as_str()).collect();
         if !names.is_empty() {
-            say(&format!("{state}: {}", names.join(", ")));
+            print_line(&format!("{state}: {}", names.join(", ")));
         }
     }
-    waits.iter().chain(&notes).for_each(|why| say(why));
+    waits.iter().chain(&notes).for_each(|why| print_line(why));
     Ok(ExitCode::SUCCESS)
 }
 
@@ -208,27 +208,27 @@ fn with_span(row: &mut Value) {
 ///
 /// # Errors
 /// Fails if the node is unreachable or rejects the request. Nothing is posted then.
-pub(crate) fn run(client: &Client, what: &What) -> anyhow::Result<ExitCode> {
+pub(crate) fn run(client: &Client, what: &AccountsCommand) -> anyhow::Result<ExitCode> {
     match what {
-        What::Intervene(action) => super::operations::on_account(client, action),
-        What::Pay(pay) => book(client, pay),
-        What::Statement { name, period } => super::invoices::statement(client, name, period),
-        What::Entries { name, month, after, most } => {
+        AccountsCommand::Intervene(action) => super::operations::on_account(client, action),
+        AccountsCommand::Pay(pay) => book(client, pay),
+        AccountsCommand::Statement { name, period } => super::invoices::statement(client, name, period),
+        AccountsCommand::Entries { name, month, after, most } => {
             let mut path = format!("accounts/{}/entries?limit={}", escape(name), most.limit());
             for (key, value) in [("month", month), ("after", after)] {
                 path.extend(value.iter().map(|value| format!("&{key}={}", escape(value))));
             }
             lists::list(client, &path, &ENTRIES, "no entry", with_detail)
         }
-        What::Payments { name, after, vendor, most } => {
+        AccountsCommand::Payments { name, after, vendor, most } => {
             let after = after.as_deref().map(|after| format!("&after={}", escape(after))).unwrap_or_default();
             let answer = client.get(&format!("{}?limit={}{after}", payments_path(name, *vendor), most.limit()))?;
             if client.json {
-                say(&answer.to_string());
+                print_line(&answer.to_string());
             } else {
                 let notes = below(&answer);
                 text_table::print(&PAYMENTS, &rows(answer, "payments")?, "no payment");
-                notes.iter().for_each(|line| say(line));
+                notes.iter().for_each(|line| print_line(line));
             }
             Ok(ExitCode::SUCCESS)
         }
@@ -240,7 +240,7 @@ fn book(client: &Client, pay: &Pay) -> anyhow::Result<ExitCode> {
     let body = api::Pay { amount, reference, correction, who: who() };
     let answer = client.send("POST", &payments_path(&name, vendor), &serde_json::to_value(body)?)?;
     if client.json {
-        say(&answer.to_string());
+        print_line(&answer.to_string());
         return Ok(ExitCode::SUCCESS);
     }
     let mut paid: api::Paid =
@@ -248,11 +248,11 @@ fn book(client: &Client, pay: &Pay) -> anyhow::Result<ExitCode> {
     if vendor {
         paid.payment.account = format!("our account with {name}");
     }
-    say(&told(&paid));
+    print_line(&describe(&paid));
     Ok(ExitCode::SUCCESS)
 }
 
-fn told(api::Paid { payment, known, balance }: &api::Paid) -> String {
+fn describe(api::Paid { payment, known, balance }: &api::Paid) -> String {
     let api::Payment { account, reference, amount, at, author: api::Author { who, .. }, .. } = payment;
     let by = if who.is_empty() { String::new() } else { format!(" by {who}") };
     match known {
@@ -267,7 +267,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn a_payment_that_was_there_is_told_as_such() {
+    fn a_payment_that_was_there_is_reported_as_such() {
         let payment = api::Payment {
             account: "acme".into(),
             reference: "SEPA 1".into(),
@@ -277,13 +277,13 @@ mod tests {
             correction: String::new(),
         };
         let paid = api::Paid { payment, known: false, balance: "350.00".into() };
-        assert_eq!(told(&paid), "100.00 posted as `SEPA 1`; acme has 350.00");
-        let again = told(&api::Paid { known: true, ..paid });
+        assert_eq!(describe(&paid), "100.00 posted as `SEPA 1`; acme has 350.00");
+        let again = describe(&api::Paid { known: true, ..paid });
         assert!(again.contains("by anna: nothing has changed"), "{again}");
     }
 
     #[test]
-    fn what_lasts_for_weeks_is_said_in_days() {
+    fn long_durations_are_shown_in_days() {
         let lasts = |hours: u64| {
             let mut row = json!({ "lasts_hours": hours });
             with_span(&mut row);

@@ -1,10 +1,10 @@
 //! `tandem backup` and `tandem restore`: save all tables to one file, and restore them as one revision.
 
 use super::bar::grouped;
-use super::imports::{new_id, said, send};
+use super::imports::{new_id, send, summary_lines};
 use super::{Client, confirm, escape, who};
 use crate::client::ClientArgs;
-use crate::output::say;
+use crate::output::print_line;
 use anyhow::{Context as _, bail};
 use clap::Args;
 use raft_store::backup::{Backup, Reader};
@@ -63,10 +63,10 @@ pub(crate) fn backup(client: &Client, file: &Path) -> anyhow::Result<ExitCode> {
     if client.json {
         let (revision, encrypted) = (head.revision, head.is_encrypted());
         let made = json!({ "file": file, "rows": rows, "revision": revision, "cluster": head.cluster, "encrypted": encrypted });
-        say(&made.to_string());
+        print_line(&made.to_string());
     } else {
         let (rows, secrets) = (grouped(rows), if head.is_encrypted() { "encrypted" } else { "included" });
-        say(&format!("{}: {rows} rows of revision {}, secrets {secrets}", file.display(), head.revision));
+        print_line(&format!("{}: {rows} rows of revision {}, secrets {secrets}", file.display(), head.revision));
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -114,9 +114,9 @@ pub(crate) fn restore(arguments: &Restore) -> anyhow::Result<ExitCode> {
     }
     let answer = restore(*dry_run, expect)?;
     if client.json {
-        say(&serde_json::to_string(&answer)?);
+        print_line(&serde_json::to_string(&answer)?);
     } else {
-        answer.changes.iter().chain(&said(&answer)).for_each(|line| say(line));
+        answer.changes.iter().chain(&summary_lines(&answer)).for_each(|line| print_line(line));
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -126,7 +126,7 @@ fn check(file: &Path) -> anyhow::Result<()> {
     let unreadable = || format!("{}: cannot be read", file.display());
     let mut from = File::open(file).with_context(unreadable)?;
     let (mut reader, mut piece) = (Reader::default(), vec![0; PIECE]);
-    while !reader.is_hopeless() {
+    while !reader.has_failed() {
         let count = from.read(&mut piece).with_context(unreadable)?;
         if count == 0 {
             break;

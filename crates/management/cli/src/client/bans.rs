@@ -1,8 +1,8 @@
 //! `tandem bans`: lists banned addresses and users, or lifts a ban.
 
-use super::lists::{Most, list};
+use super::lists::{RowLimit, list};
 use super::{Client, escape};
-use crate::output::say;
+use crate::output::print_line;
 use clap::{Args, Subcommand};
 use std::process::ExitCode;
 
@@ -14,7 +14,7 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "CURSOR")]
     after: Option<String>,
     #[command(flatten)]
-    most: Most,
+    most: RowLimit,
 }
 
 #[derive(Subcommand)]
@@ -39,8 +39,8 @@ pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<Exit
     };
     client.delete(&format!("bans/{}", escape(subject)))?;
     match client.json {
-        true => say(&serde_json::json!({ "lifted": subject }).to_string()),
-        false => say(&format!("{subject} is no longer banned")),
+        true => print_line(&serde_json::json!({ "lifted": subject }).to_string()),
+        false => print_line(&format!("{subject} is no longer banned")),
     }
     Ok(ExitCode::SUCCESS)
 }

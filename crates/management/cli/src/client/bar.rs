@@ -11,7 +11,7 @@ const LINES: Duration = Duration::from_secs(5);
 
 /// A progress update.
 #[derive(Clone, PartialEq, Debug, Default)]
-pub(super) struct Step {
+pub(super) struct ProgressUpdate {
     /// The current stage.
     pub stage: String,
     /// Progress of this stage from 0 to 1, if known.
@@ -25,23 +25,23 @@ pub(super) struct Bar {
     terminal: bool,
     began: Instant,
     stage: String,
-    said: Option<Instant>,
+    printed: Option<Instant>,
 }
 
 impl Bar {
     pub(super) fn new() -> Self {
-        Self { terminal: std::io::stderr().is_terminal(), began: Instant::now(), stage: String::new(), said: None }
+        Self { terminal: std::io::stderr().is_terminal(), began: Instant::now(), stage: String::new(), printed: None }
     }
 
     /// Displays a progress update.
-    pub(super) fn draw(&mut self, step: &Step) {
+    pub(super) fn draw(&mut self, step: &ProgressUpdate) {
         let text = line(step, self.began.elapsed());
         if self.terminal {
             return write(&format!("\r\x1b[2K{text}"));
         }
-        let due = self.said.is_none_or(|said| said.elapsed() >= LINES);
+        let due = self.printed.is_none_or(|printed| printed.elapsed() >= LINES);
         if due || self.stage != step.stage {
-            self.said = Some(Instant::now());
+            self.printed = Some(Instant::now());
             self.stage.clone_from(&step.stage);
             write(&format!("{text}\n"));
         }
@@ -62,7 +62,7 @@ fn write(text: &str) {
     let _ = error.flush();
 }
 
-fn line(step: &Step, elapsed: Duration) -> String {
+fn line(step: &ProgressUpdate, elapsed: Duration) -> String {
     #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "at most the width of the bar")]
     let filled = step.share.map(|share| (share.clamp(0.0, 1.0) * WIDTH as f64) as usize);
     let bar = filled.map_or(" ".repeat(WIDTH), |filled| "█".repeat(filled) + &"░".repeat(WIDTH - filled));
@@ -89,13 +89,13 @@ mod tests {
 
     #[test]
     fn a_bar_is_as_long_as_the_share() {
-        let step = |share| Step { stage: "reading".into(), share, detail: "4 MB".into() };
+        let step = |share| ProgressUpdate { stage: "reading".into(), share, detail: "4 MB".into() };
         let shown = line(&step(Some(0.5)), Duration::from_secs(7));
         assert_eq!(shown.matches('█').count(), WIDTH / 2);
         assert!(shown.starts_with("reading  █") && shown.ends_with(" 50%  4 MB  7 s"), "{shown}");
         assert_eq!(line(&step(Some(7.0)), Duration::ZERO).matches('█').count(), WIDTH);
         assert_eq!(line(&step(None), Duration::ZERO).matches('░').count(), 0);
-        let longest = Step { detail: "1,073,741,824 bytes, 10,000,000 rows".into(), ..step(Some(1.0)) };
+        let longest = ProgressUpdate { detail: "1,073,741,824 bytes, 10,000,000 rows".into(), ..step(Some(1.0)) };
         assert!(line(&longest, Duration::from_secs(900)).chars().count() <= 100);
     }
 

@@ -5,7 +5,7 @@ use super::lists::below;
 use super::moment::moment;
 use super::{Client, Refused, collected, escape, rows, text_table};
 use crate::client::ClientArgs;
-use crate::output::{remark, say, say_checked};
+use crate::output::{print_checked, print_line, remark};
 use anyhow::Context as _;
 use api::{parse_time, show_time};
 use cdr_log::read::Filter;
@@ -178,7 +178,7 @@ pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<Exit
         let answer = client.send("POST", "cdrs/erasures", &serde_json::json!({ "number": number }))?;
         match answer["cdrs"].as_u64() {
             Some(0) => remark("no searchable CDR has this number; check that it is right"),
-            Some(count) => say(&format!("erased the number from {count} CDR(s)")),
+            Some(count) => print_line(&format!("erased the number from {count} CDR(s)")),
             None => {}
         }
         remark(
@@ -205,22 +205,22 @@ pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<Exit
     };
     let columns = export::columns(&Filter { payer, carrier, ..Filter::default() });
     // The saved cursor must not pass rows that could not be written.
-    let try_say = |line: &str| match say_checked(line) {
+    let try_print = |line: &str| match print_checked(line) {
         Err(error) if arguments.cursor_file.is_some() => Err(error).context("failed to write the CDRs"),
         Ok(()) | Err(_) => Ok(()),
     };
     each(arguments, get, |shown, is_first| {
         if arguments.csv {
-            try_say(csv(&columns, shown, is_first)?.trim_end())?;
+            try_print(csv(&columns, shown, is_first)?.trim_end())?;
         } else if client.json {
-            shown.iter().try_for_each(|row| try_say(&row.to_string()))?;
+            shown.iter().try_for_each(|row| try_print(&row.to_string()))?;
         } else {
             text_table::print(table, shown, "no record");
         }
         Ok(())
     })
     .map(|last| {
-        rest(&last).iter().for_each(|line| if is_table { say(line) } else { remark(line) });
+        rest(&last).iter().for_each(|line| if is_table { print_line(line) } else { remark(line) });
         let is_whole = last.get("missing").and_then(Value::as_array).is_none_or(Vec::is_empty)
             && last.get("incomplete_after").is_none();
         if is_whole || !arguments.all { ExitCode::SUCCESS } else { ExitCode::FAILURE }
@@ -443,7 +443,7 @@ mod tests {
     }
 
     #[test]
-    fn a_month_is_read_to_its_end_and_a_page_says_that_there_is_more() {
+    fn a_month_is_read_to_its_end_and_a_page_reports_that_there_is_more() {
         let (shown, asked, last) = seen(&["--since", "2026-12", "--all"]);
         assert_eq!((shown, rest(&last).len()), (vec![json!(1), json!(2), json!(3)], 0));
         assert_eq!(asked, [None, Some("p1".to_owned()), Some("p2".to_owned())]);
@@ -453,7 +453,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_asked_says_since_when() {
+    fn a_query_includes_its_start_time() {
         let path = |words: &[&str]| path(&arguments(words), Wall(0), None);
         assert_eq!(path(&["--failed"]), "cdrs?limit=100&failed=true");
         assert_eq!(path(&["--all", "--account", "a"]), "cdrs?limit=10000&since=1970-01-01&account=a");

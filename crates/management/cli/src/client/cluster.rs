@@ -1,7 +1,7 @@
 //! `tandem cluster`: status and membership.
 
 use super::{Client, escape, text_table};
-use crate::output::say;
+use crate::output::print_line;
 use anyhow::bail;
 use clap::Args;
 use mesh::certs::{self, Subject};
@@ -33,13 +33,13 @@ pub(crate) fn status(client: &Client) -> anyhow::Result<ExitCode> {
     let cluster: api::Cluster = serde_json::from_value(answer.clone())?;
     let code = if cluster.quorum { ExitCode::SUCCESS } else { ExitCode::FAILURE };
     if client.json {
-        say(&answer.to_string());
+        print_line(&answer.to_string());
         return Ok(code);
     }
-    headline(&cluster).iter().for_each(|line| say(line));
+    headline(&cluster).iter().for_each(|line| print_line(line));
     let rows: Vec<Value> = cluster.nodes.iter().map(|node| row(node, &cluster.nodes)).collect();
     text_table::print(&COLUMNS, &rows, "no node");
-    super::lists::below(&answer).iter().for_each(|line| say(line));
+    super::lists::below(&answer).iter().for_each(|line| print_line(line));
     Ok(code)
 }
 
@@ -102,9 +102,9 @@ fn row(node: &api::Member, all: &[api::Member]) -> Value {
 pub(crate) fn remove(client: &Client, name: &str) -> anyhow::Result<ExitCode> {
     client.delete(&format!("cluster/nodes/{}", escape(name)))?;
     if client.json {
-        say(&json!({ "removed": name }).to_string());
+        print_line(&json!({ "removed": name }).to_string());
     } else {
-        say(&format!("{name} is removed; to use the machine again, start it with an empty data_dir"));
+        print_line(&format!("{name} is removed; to use the machine again, start it with an empty data_dir"));
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -116,9 +116,9 @@ pub(crate) fn remove(client: &Client, name: &str) -> anyhow::Result<ExitCode> {
 pub(crate) fn rescue(client: &Client, lost: &[String]) -> anyhow::Result<ExitCode> {
     let answer = client.send("POST", "cluster/rescue", &json!({ "lost": lost }))?;
     if client.json {
-        say(&answer.to_string());
+        print_line(&answer.to_string());
     } else {
-        say(
+        print_line(
             "the node continues as a new cluster; now run `tandem cluster remove` for each lost node, so that its CDRs are closed",
         );
     }
@@ -145,15 +145,15 @@ pub(crate) fn certs(arguments: &Certs, json: bool) -> anyhow::Result<ExitCode> {
     let written = certs::make(&arguments.out, &subjects)?;
     if json {
         let files: Vec<String> = written.iter().map(|path| path.display().to_string()).collect();
-        say(&json!({ "files": files }).to_string());
+        print_line(&json!({ "files": files }).to_string());
         return Ok(ExitCode::SUCCESS);
     }
-    written.iter().for_each(|path| say(&path.display().to_string()));
+    written.iter().for_each(|path| print_line(&path.display().to_string()));
     let out = arguments.out.display();
-    say(&format!(
+    print_line(&format!(
         "\nCopy ca.pem and the node's own two files to each node, and add this to its node.toml:\n\n[cluster.tls]\nca = \"{out}/ca.pem\""
     ));
-    say(&format!(
+    print_line(&format!(
         "cert = \"{out}/NODE.pem\"\nkey = \"{out}/NODE.key\"\n\nKeep ca.key off the nodes: anyone who has it can add nodes to the cluster."
     ));
     Ok(ExitCode::SUCCESS)
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_without_quorum_says_so_before_anything_else() {
+    fn a_cluster_without_quorum_reports_it_before_anything_else() {
         let member = |name: &str, state: &str| api::Member {
             name: name.to_owned(),
             state: state.to_owned(),

@@ -2,7 +2,7 @@
 
 use anyhow::{Context as _, anyhow};
 use cdr_log::export;
-use cdr_log::read::{self, Filter, Place};
+use cdr_log::read::{self, FileCursor, Filter};
 use serde_json::{Value, json};
 use std::path::Path;
 
@@ -14,7 +14,7 @@ pub(super) fn answer(folder: &Path, filter: &Filter, place: Option<&str>) -> any
     let unreadable = || format!("failed to search {}", folder.display());
     let from = match (place, &filter.since) {
         (Some(place), _) => place.parse().map_err(|()| anyhow!("{place} is not a valid CDR cursor"))?,
-        (None, Some(since)) => Place::since(since),
+        (None, Some(since)) => FileCursor::since(since),
         (None, None) => read::newest(folder, filter).with_context(unreadable)?,
     };
     let part = read::after(folder, &from, filter, usize::MAX).with_context(unreadable)?;

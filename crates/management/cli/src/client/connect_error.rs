@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_in_the_way_is_told_with_the_way_out() {
+    fn obstacles_are_reported_with_a_hint() {
         let io = |kind: ErrorKind| ureq::Error::Io(kind.into());
         for (seen, words) in [
             (io(ErrorKind::ConnectionRefused), "start one"),
@@ -54,8 +54,8 @@ mod tests {
             (ureq::Error::Io(std::io::Error::other("InvalidCertificate(UnknownIssuer)")), "--ca"),
             (io(ErrorKind::ConnectionReset), "no node answers there ("),
         ] {
-            let said = why("http://a", &seen);
-            assert!(said.starts_with("http://a: ") && said.contains(words), "{said}");
+            let message = why("http://a", &seen);
+            assert!(message.starts_with("http://a: ") && message.contains(words), "{message}");
         }
     }
 }

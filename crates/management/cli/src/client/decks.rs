@@ -3,7 +3,7 @@
 use super::bar::grouped;
 use super::moment::moment;
 use super::{Client, escape, rows, text_table, who};
-use crate::output::say;
+use crate::output::print_line;
 use anyhow::{Context as _, bail};
 use api::{ComparedDeck, DeckComparison, DerivedDeck, RateChange, RateNotice, RateTerms};
 use clap::{Args, Subcommand};
@@ -155,7 +155,7 @@ pub(crate) fn run(client: &Client, action: Option<Action>) -> anyhow::Result<Exi
     let time = |text: Option<String>| text.map(|text| moment(&text, api::now()));
     match action {
         None => match client.get(&format!("decks?limit={}", api::LIMIT_MAX))? {
-            answer if client.json => say(&answer.to_string()),
+            answer if client.json => print_line(&answer.to_string()),
             answer => text_table::print(&DECKS, &rows(answer, "decks")?, "no deck; apply a tables file"),
         },
         Some(Action::Derive(arguments)) => derive(client, arguments)?,
@@ -219,7 +219,7 @@ impl Output {
             }
             let bytes = download(&format)?;
             std::fs::write(file, &bytes).with_context(|| format!("{}: cannot be written", file.display()))?;
-            say(&match client.json {
+            print_line(&match client.json {
                 true => json!({ "file": file.to_string_lossy(), "bytes": bytes.len() }).to_string(),
                 false => format!("wrote {}", file.display()),
             });
@@ -231,7 +231,7 @@ impl Output {
             if !client.json {
                 return Ok(Some(answer));
             }
-            say(&answer.to_string());
+            print_line(&answer.to_string());
         }
         Ok(None)
     }
@@ -245,30 +245,30 @@ fn derive(client: &Client, arguments: Derive) -> anyhow::Result<()> {
         api::DeriveDeck { vendors, nth, markup, add, decimals, increment, notice_days, dry_run, expect, who, comment };
     let answer = client.send("POST", &format!("decks/{}/derive", escape(&name)), &serde_json::to_value(request)?)?;
     if client.json {
-        say(&answer.to_string());
+        print_line(&answer.to_string());
         return Ok(());
     }
     let DerivedDeck { revision, changed, rates, notice, omitted, omitted_prefixes, .. } =
         serde_json::from_value(answer).context(INCOMPATIBLE)?;
     if omitted > 0 {
         let more = if omitted > omitted_prefixes.len() as u64 { ", …" } else { "" };
-        say(&format!(
+        print_line(&format!(
             "warning: prefixes not sold, because the vendors' rates end within the notice period: {} ({}{more})",
             grouped(omitted),
             omitted_prefixes.join(", ")
         ));
     }
     if !changed {
-        say(&format!("{name} is up to date: nothing has changed"));
+        print_line(&format!("{name} is up to date: nothing has changed"));
         return Ok(());
     }
-    say(&format!("{name}: {} rates in {}; {}", grouped(rates), notice.currency, counts(&notice)));
+    print_line(&format!("{name}: {} rates in {}; {}", grouped(rates), notice.currency, counts(&notice)));
     print_changes(&notice);
     let total = notice.new + notice.increased + notice.decreased + notice.closed + notice.removed;
     if total > notice.changes.len() as u64 {
-        say(&format!("and {} more", grouped(total - notice.changes.len() as u64)));
+        print_line(&format!("and {} more", grouped(total - notice.changes.len() as u64)));
     }
-    say(&match dry_run {
+    print_line(&match dry_run {
         true => format!("dry run at revision {revision}: nothing has changed"),
         false => format!("revision {revision}; `tandem decks notice {name}` writes the rate notice"),
     });
@@ -288,10 +288,10 @@ fn short(time: &str) -> String {
 }
 
 fn print_notice(notice: &RateNotice) {
-    say(&format!("Rate notice for {}: changes from {}", notice.deck, short(&notice.since)));
-    say(&format!("Rates are in {} per minute. Dates and times are UTC.", notice.currency));
-    say("This notice replaces earlier ones for these dates. Rates that are not listed stay the same.");
-    say(&format!("\n{}\n", counts(notice)));
+    print_line(&format!("Rate notice for {}: changes from {}", notice.deck, short(&notice.since)));
+    print_line(&format!("Rates are in {} per minute. Dates and times are UTC.", notice.currency));
+    print_line("This notice replaces earlier ones for these dates. Rates that are not listed stay the same.");
+    print_line(&format!("\n{}\n", counts(notice)));
     print_changes(notice);
 }
 
@@ -330,8 +330,8 @@ fn print_comparison(comparison: &DeckComparison) {
         })
     };
     text_table::print(&COMPARED, &comparison.rows.iter().map(row).collect::<Vec<_>>(), "no rates");
-    say(&format!("amounts in {}; OFFERS and CHEAPEST count the destination's prefixes", comparison.currency));
+    print_line(&format!("amounts in {}; OFFERS and CHEAPEST count the destination's prefixes", comparison.currency));
     if comparison.more {
-        say("there are more destinations; raise --limit, or choose some with --prefix");
+        print_line("there are more destinations; raise --limit, or choose some with --prefix");
     }
 }

@@ -1,8 +1,8 @@
 //! `tandem cluster drain` and `undrain`: moves a node's calls and shards to other nodes, or returns it to service.
 
 use super::Client;
-use super::bar::{Bar, Step};
-use crate::output::say;
+use super::bar::{Bar, ProgressUpdate};
+use crate::output::print_line;
 use anyhow::bail;
 use serde_json::json;
 use std::process::ExitCode;
@@ -19,7 +19,7 @@ const COUNTING: Duration = Duration::from_secs(3);
 /// # Errors
 /// Fails if the queried node is unreachable, the named node does not exist, no other node can take its calls, or the
 /// wait times out.
-pub(crate) fn drain(client: &Client, name: &str, patience: Duration, until_unused: bool) -> anyhow::Result<ExitCode> {
+pub(crate) fn drain(client: &Client, name: &str, timeout: Duration, until_unused: bool) -> anyhow::Result<ExitCode> {
     client.send("POST", "cluster/drain", &json!({ "node": name, "draining": true }))?;
     let (began, mut bar, mut most, mut emptied) = (Instant::now(), Bar::new(), 0, None);
     let dependents = loop {
@@ -27,7 +27,7 @@ pub(crate) fn drain(client: &Client, name: &str, patience: Duration, until_unuse
         let Some(member) = cluster.nodes.iter().find(|member| member.name == name) else {
             bail!("`{name}` is no longer in the cluster");
         };
-        let (is_empty, is_late) = (member.calls == Some(0) && member.shards_owned == 0, began.elapsed() > patience);
+        let (is_empty, is_late) = (member.calls == Some(0) && member.shards_owned == 0, began.elapsed() > timeout);
         let is_done = is_empty
             && match member.dependent_calls {
                 Some(calls) => calls == 0 || !until_unused,
@@ -45,7 +45,7 @@ pub(crate) fn drain(client: &Client, name: &str, patience: Duration, until_unuse
         bar.draw(&step(left, most, member.shards_owned));
         if is_late {
             bar.clear();
-            let seconds = patience.as_secs();
+            let seconds = timeout.as_secs();
             if is_empty {
                 bail!("`{name}` is empty after {seconds} s, but {}", remaining(member.dependent_calls));
             }
@@ -55,9 +55,9 @@ pub(crate) fn drain(client: &Client, name: &str, patience: Duration, until_unuse
     };
     let seconds = began.elapsed().as_secs_f64();
     if client.json {
-        say(&json!({ "drained": name, "seconds": seconds, "dependent_calls": dependents }).to_string());
+        print_line(&json!({ "drained": name, "seconds": seconds, "dependent_calls": dependents }).to_string());
     } else {
-        say(&verdict(name, seconds, dependents));
+        print_line(&verdict(name, seconds, dependents));
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -82,10 +82,10 @@ fn remaining(dependents: Option<u64>) -> String {
     }
 }
 
-fn step(left: u64, most: u64, shards: u16) -> Step {
+fn step(left: u64, most: u64, shards: u16) -> ProgressUpdate {
     #[allow(clippy::cast_precision_loss, reason = "a share for the eye")]
     let share = (most > 0).then(|| 1.0 - left as f64 / most as f64);
-    Step { stage: "draining".to_owned(), share, detail: format!("{left} calls and {shards} shards left") }
+    ProgressUpdate { stage: "draining".to_owned(), share, detail: format!("{left} calls and {shards} shards left") }
 }
 
 /// `tandem cluster undrain NODE`
@@ -95,9 +95,9 @@ fn step(left: u64, most: u64, shards: u16) -> Step {
 pub(crate) fn undrain(client: &Client, name: &str) -> anyhow::Result<ExitCode> {
     client.send("POST", "cluster/drain", &json!({ "node": name, "draining": false }))?;
     if client.json {
-        say(&json!({ "undrained": name }).to_string());
+        print_line(&json!({ "undrained": name }).to_string());
     } else {
-        say(&format!("{name} is back in service; it gradually gets its share of calls and shards"));
+        print_line(&format!("{name} is back in service; it gradually gets its share of calls and shards"));
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -108,9 +108,9 @@ mod tests {
 
     #[test]
     fn a_node_can_be_stopped_only_if_no_call_is_known_to_depend_on_it() {
-        let said = [Some(0), Some(4), None].map(|dependents| verdict("ams-1", 3.0, dependents));
-        assert_eq!(said.each_ref().map(|said| said.contains("can be stopped")), [true, false, false]);
-        assert!(said[1].contains("4 calls on other nodes") && said[1].contains("drain ams-1 --until-unused"));
+        let message = [Some(0), Some(4), None].map(|dependents| verdict("ams-1", 3.0, dependents));
+        assert_eq!(message.each_ref().map(|message| message.contains("can be stopped")), [true, false, false]);
+        assert!(message[1].contains("4 calls on other nodes") && message[1].contains("drain ams-1 --until-unused"));
     }
 
     #[test]

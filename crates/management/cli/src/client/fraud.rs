@@ -2,7 +2,7 @@
 
 use super::Client;
 use super::lists::{Page, list};
-use crate::output::say;
+use crate::output::print_line;
 use api::{Incident, IncidentAction};
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
@@ -66,8 +66,8 @@ pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<Exit
         Some(Command::Undo { id, action }) => post(id, "undo", action.as_deref().unwrap_or("alert"))?,
     };
     match client.json {
-        true => say(&incident.to_string()),
-        false => describe(&serde_json::from_value(incident)?).iter().for_each(|line| say(line)),
+        true => print_line(&incident.to_string()),
+        false => describe(&serde_json::from_value(incident)?).iter().for_each(|line| print_line(line)),
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -3,10 +3,10 @@
 mod dialogue;
 mod profile;
 
-use super::bar::{Bar, Step, grouped};
+use super::bar::{Bar, ProgressUpdate, grouped};
 use super::{Client, confirm, escape, is_invalid, text_table, who};
 use crate::client::ClientArgs;
-use crate::output::say;
+use crate::output::print_line;
 use anyhow::{Context as _, bail};
 use api::{ImportColumn, ImportState, Imported, Imports};
 use clap::{Args, Subcommand};
@@ -184,23 +184,23 @@ pub(crate) struct Source {
 pub(crate) fn run(import: &Import) -> anyhow::Result<ExitCode> {
     let (path, source) = match import {
         Import::Rates { deck, simulate, file, .. } => {
-            (format!("import/rates?{}", said_beside(&[("deck", Some(deck)), ("simulate", simulate.as_ref())])), file)
+            (format!("import/rates?{}", extra_query(&[("deck", Some(deck)), ("simulate", simulate.as_ref())])), file)
         }
         Import::Numbers { account, to, country, ownership, file } => {
             let own = [("account", account.as_ref()), ("to", to.as_ref()), ("country", country.as_ref())];
-            (format!("import/numbers?{}{}", said_beside(&own), ownership.query()), file)
+            (format!("import/numbers?{}{}", extra_query(&own), ownership.query()), file)
         }
         Import::States(arguments) => return super::states::run(arguments),
         Import::Ported { country, file } => {
-            (format!("import/ported?{}", said_beside(&[("country", country.as_ref())])), file)
+            (format!("import/ported?{}", extra_query(&[("country", country.as_ref())])), file)
         }
         Import::Dno { country, file } => {
-            (format!("import/dno?{}", said_beside(&[("country", country.as_ref())])), file)
+            (format!("import/dno?{}", extra_query(&[("country", country.as_ref())])), file)
         }
-        Import::Zones { deck, file } => (format!("import/zones?{}", said_beside(&[("deck", deck.as_ref())])), file),
+        Import::Zones { deck, file } => (format!("import/zones?{}", extra_query(&[("deck", deck.as_ref())])), file),
         Import::Users { account, country, ownership, file } => {
             let own = [("account", account.as_ref()), ("country", country.as_ref())];
-            (format!("import/users?{}{}", said_beside(&own), ownership.query()), file)
+            (format!("import/users?{}{}", extra_query(&own), ownership.query()), file)
         }
     };
     let client = source.reach.client();
@@ -218,9 +218,9 @@ pub(crate) fn run(import: &Import) -> anyhow::Result<ExitCode> {
         answer => answer?,
     };
     if client.json {
-        say(&serde_json::to_string(&answer)?);
+        print_line(&serde_json::to_string(&answer)?);
     } else {
-        said(&answer).iter().for_each(|line| say(line));
+        summary_lines(&answer).iter().for_each(|line| print_line(line));
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -232,7 +232,7 @@ pub(super) fn new_id() -> String {
 }
 
 /// The query string for the type-specific parameters that were given.
-fn said_beside(own: &[(&str, Option<&String>)]) -> String {
+fn extra_query(own: &[(&str, Option<&String>)]) -> String {
     own.iter().filter_map(|(name, value)| Some(format!("{name}={}&", escape(value.as_ref()?)))).collect()
 }
 
@@ -288,7 +288,7 @@ impl Request<'_> {
 }
 
 /// The output lines: file summary, simulation results if requested, and the effect on the tables.
-pub(super) fn said(answer: &Imported) -> Vec<String> {
+pub(super) fn summary_lines(answer: &Imported) -> Vec<String> {
     let Imported {
         revision,
         dry_run,
@@ -393,21 +393,23 @@ fn state(client: &Client, id: &str) -> Option<ImportState> {
 }
 
 /// Progress from the bytes sent during upload, then from the node's status. `None` once the import has finished.
-fn step(read: u64, whole: u64, state: Option<&ImportState>) -> Option<Step> {
+fn step(read: u64, whole: u64, state: Option<&ImportState>) -> Option<ProgressUpdate> {
     #[allow(clippy::cast_precision_loss, reason = "a share for the eye")]
     let share = |part: u64, whole: u64| (whole > 0).then(|| part as f64 / whole as f64);
     let step = match state {
         Some(state) if matches!(&*state.stage, "done" | "failed") => return None,
         Some(state) if state.stage == "writing" && (1..state.rows).contains(&state.written) => {
             let detail = format!("{} of {} rows", grouped(state.written), grouped(state.rows));
-            Step { stage: state.stage.clone(), share: share(state.written, state.rows), detail }
+            ProgressUpdate { stage: state.stage.clone(), share: share(state.written, state.rows), detail }
         }
         Some(state) if matches!(&*state.stage, "checking" | "writing") => {
-            Step { stage: state.stage.clone(), share: None, detail: format!("{} rows", grouped(state.rows)) }
+            ProgressUpdate { stage: state.stage.clone(), share: None, detail: format!("{} rows", grouped(state.rows)) }
         }
-        Some(_) | None => {
-            Step { stage: "reading".to_owned(), share: share(read, whole), detail: format!("{} bytes", grouped(read)) }
-        }
+        Some(_) | None => ProgressUpdate {
+            stage: "reading".to_owned(),
+            share: share(read, whole),
+            detail: format!("{} bytes", grouped(read)),
+        },
     };
     Some(step)
 }
@@ -439,12 +441,13 @@ mod tests {
     }
 
     #[test]
-    fn what_was_made_is_told_apart_from_what_would_be() {
+    fn what_was_made_is_distinguished_from_what_would_be() {
         let made = Imported { revision: 4, added: 1_200, summary: "s".into(), ..Imported::default() };
-        assert_eq!(said(&made)[1], "1,200 change(s) made; the tables are at revision 4");
-        assert!(said(&Imported { dry_run: true, ..made.clone() })[1].contains("not made"));
-        assert!(said(&Imported { added: 0, ..made.clone() })[1].starts_with("nothing to change"));
-        let tried = said(&Imported { simulated: vec!["of 4 calls 2 would take another route".into()], ..made });
+        assert_eq!(summary_lines(&made)[1], "1,200 change(s) made; the tables are at revision 4");
+        assert!(summary_lines(&Imported { dry_run: true, ..made.clone() })[1].contains("not made"));
+        assert!(summary_lines(&Imported { added: 0, ..made.clone() })[1].starts_with("nothing to change"));
+        let tried =
+            summary_lines(&Imported { simulated: vec!["of 4 calls 2 would take another route".into()], ..made });
         assert_eq!(tried[1], "note: of 4 calls 2 would take another route");
     }
 }

@@ -1,9 +1,9 @@
 //! `tandem invoices`, `tandem rerate` and `tandem accounts statement`.
 
-use super::lists::{self, Most};
+use super::lists::{self, RowLimit};
 use super::text_table::{self, Column, cell};
 use super::{Client, escape, rows};
-use crate::output::{remark, say};
+use crate::output::{print_line, remark};
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
@@ -21,7 +21,7 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "CURSOR")]
     after: Option<String>,
     #[command(flatten)]
-    most: Most,
+    most: RowLimit,
 }
 
 #[derive(Subcommand)]
@@ -134,11 +134,11 @@ pub(crate) fn run(client: &Client, Arguments { action, account, after, most }: A
         Some(Action::Show { number, .. }) => {
             let invoice = client.get(&format!("invoices/{}", escape(&number)))?;
             if client.json {
-                say(&invoice.to_string());
+                print_line(&invoice.to_string());
             } else {
                 text_table::print(&INVOICES, std::slice::from_ref(&invoice), "");
                 for corrected in invoice["corrects"].as_array().into_iter().flatten() {
-                    say(&format!("corrects {}", cell(Some(corrected))));
+                    print_line(&format!("corrects {}", cell(Some(corrected))));
                 }
                 print_lines(&invoice);
             }
@@ -152,7 +152,7 @@ fn print_lines(invoice: &Value) {
     let tax = format!("{} {} %", cell(invoice.get("tax_name")), cell(invoice.get("tax_percent")));
     let sums = [("Net", "net"), (tax.as_str(), "tax"), ("Total", "total")];
     lines.extend(sums.map(|(description, key)| json!({ "description": description, "amount": invoice[key] })));
-    say("");
+    print_line("");
     text_table::print(&LINES, &lines, "");
 }
 
@@ -160,7 +160,7 @@ fn close(client: &Client, request: &api::ClosePeriod) -> anyhow::Result<ExitCode
     let answer = client.send("POST", "invoices", &serde_json::to_value(request)?)?;
     let accounts = flattened(&answer, "invoice")?;
     if client.json {
-        say(&answer.to_string());
+        print_line(&answer.to_string());
     } else {
         text_table::print(&CLOSED, &accounts, "no account has a `seller` in its [account.invoice]");
         accounts.iter().filter(|row| row["lines"].get(0).is_some()).for_each(print_lines);
@@ -183,7 +183,7 @@ pub(crate) fn rerate(
     let answer = client.send("POST", "rerate", &serde_json::to_value(&request)?)?;
     let mut accounts = flattened(&answer, "result")?;
     if client.json {
-        say(&answer.to_string());
+        print_line(&answer.to_string());
         return Ok(report_failures(&accounts));
     }
     for row in accounts.iter_mut().filter(|row| row["credit_note"].is_string()) {
@@ -193,7 +193,7 @@ pub(crate) fn rerate(
     if let [only] = &accounts[..]
         && let Some(destinations) = only["destinations"].as_array().filter(|list| !list.is_empty())
     {
-        say("");
+        print_line("");
         text_table::print(&DESTINATIONS, destinations, "");
     }
     for row in &accounts {
@@ -216,7 +216,7 @@ pub(crate) fn rerate(
         );
     }
     if !request.post && accounts.iter().any(|row| row["posts"].is_string()) {
-        say("nothing has changed; to post the difference, add --post REASON");
+        print_line("nothing has changed; to post the difference, add --post REASON");
     }
     Ok(report_failures(&accounts))
 }
@@ -228,16 +228,16 @@ pub(crate) fn rerate(
 pub(crate) fn statement(client: &Client, name: &str, period: &str) -> anyhow::Result<ExitCode> {
     let answer = client.get(&format!("accounts/{}/statement?period={}", escape(name), escape(period)))?;
     if client.json {
-        say(&answer.to_string());
+        print_line(&answer.to_string());
         return Ok(ExitCode::SUCCESS);
     }
     let [from, through, zone, currency] = ["from", "through", "timezone", "currency"].map(|key| cell(answer.get(key)));
-    say(&format!("{name}, {from} to {through} ({zone}), in {currency}"));
+    print_line(&format!("{name}, {from} to {through} ({zone}), in {currency}"));
     let mut lines = STATEMENT.map(|(description, key)| json!({ "description": description, "amount": answer[key] }));
     lines[1]["calls"] = answer["call_count"].clone();
     text_table::print(&LINES, &lines, "");
     if answer["complete"] != true {
-        say("the period has not ended, or not all its CDRs are stored yet");
+        print_line("the period has not ended, or not all its CDRs are stored yet");
     }
     Ok(ExitCode::SUCCESS)
 }

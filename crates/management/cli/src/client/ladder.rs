@@ -5,7 +5,7 @@ mod row;
 
 use super::text_table::{harmless, terminal};
 use super::{Client, escape};
-use crate::output::{say, say_styled};
+use crate::output::{print_line, print_styled};
 use anyhow::{Context as _, bail};
 use clap::Args;
 pub(crate) use drawing::{Drawing, wrapped};
@@ -44,13 +44,13 @@ pub(crate) fn show(client: &Client, asked: &Show) -> anyhow::Result<ExitCode> {
         return capture(client, &read(answer)?, path);
     }
     if client.json {
-        say(&answer.to_string());
+        print_line(&answer.to_string());
         return Ok(ExitCode::SUCCESS);
     }
     let call = read(answer)?;
     draw(&call);
     if *messages {
-        call.ladder.iter().for_each(say_whole);
+        call.ladder.iter().for_each(print_message);
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -60,7 +60,7 @@ pub(super) fn draw(call: &api::Call) {
     let width = Some(terminal()).filter(|width| *width < usize::MAX).unwrap_or(USUAL);
     let paint =
         Paint::new(std::io::stdout().is_terminal() && std::env::var_os("NO_COLOR").is_none_or(|no| no.is_empty()));
-    Drawing::new(call, width).rows().iter().for_each(|row| say_styled(&paint.text(row)));
+    Drawing::new(call, width).rows().iter().for_each(|row| print_styled(&paint.text(row)));
 }
 
 /// Fetches a live or ended call with its SIP trace, merged from all nodes involved, without message text.
@@ -88,26 +88,26 @@ fn capture(client: &Client, call: &api::Call, path: &Path) -> anyhow::Result<Exi
     }
     std::fs::write(path, bytes).with_context(|| format!("{}: cannot be written", path.display()))?;
     if client.json {
-        say(&json!({ "file": path.display().to_string(), "packets": count }).to_string());
+        print_line(&json!({ "file": path.display().to_string(), "packets": count }).to_string());
     } else {
-        say(&format!("{}: {count} packets", path.display()));
+        print_line(&format!("{}: {count} packets", path.display()));
     }
     Ok(ExitCode::SUCCESS)
 }
 
 /// Prints one message in full.
-fn say_whole(step: &api::Step) {
+fn print_message(step: &api::TraceStep) {
     if step.way == "note" {
         return;
     }
     let [local, remote, transport] =
         [&step.local, &step.remote, &step.transport].map(|part| part.as_deref().unwrap_or("-"));
     let (from, to) = if step.way == "in" { (remote, local) } else { (local, remote) };
-    say("");
-    say(&format!("{} {} {transport} {from} > {to}, {} bytes", step.at, step.leg, step.length));
+    print_line("");
+    print_line(&format!("{} {} {transport} {from} > {to}, {} bytes", step.at, step.leg, step.length));
     match (&step.message, &step.message_base64) {
-        (Some(text), _) => text.lines().for_each(|line| say(format!("    {}", harmless(line)).trim_end())),
-        (None, Some(text)) => say(&format!("    (binary, in base64) {text}")),
-        (None, None) => say("    (not kept)"),
+        (Some(text), _) => text.lines().for_each(|line| print_line(format!("    {}", harmless(line)).trim_end())),
+        (None, Some(text)) => print_line(&format!("    (binary, in base64) {text}")),
+        (None, None) => print_line("    (not kept)"),
     }
 }

@@ -2,7 +2,7 @@
 
 use super::text_table::{self, Column, cell};
 use super::{Client, escape, rows};
-use crate::output::say;
+use crate::output::print_line;
 use api::parse_time;
 use clap::Args;
 use serde_json::{Value, json};
@@ -11,7 +11,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// The filter and limit for listing calls.
 #[derive(Args)]
-pub(crate) struct Which {
+pub(crate) struct CallFilter {
     /// Only calls from or to this trunk.
     #[arg(long, value_name = "NAME")]
     trunk: Option<String>,
@@ -21,13 +21,13 @@ pub(crate) struct Which {
 
 /// The row limit of a listing.
 #[derive(Args)]
-pub(crate) struct Most {
+pub(crate) struct RowLimit {
     /// Maximum number of rows, up to 10000.
     #[arg(long, default_value_t = api::LIMIT_DEFAULT, value_name = "N")]
     limit: usize,
 }
 
-impl Most {
+impl RowLimit {
     pub(super) const fn limit(&self) -> usize {
         self.limit
     }
@@ -43,7 +43,7 @@ pub(crate) struct Page {
     #[arg(long, value_name = "CURSOR")]
     after: Option<String>,
     #[command(flatten)]
-    most: Most,
+    most: RowLimit,
 }
 
 impl Page {
@@ -67,7 +67,7 @@ pub(super) fn list(
 ) -> anyhow::Result<ExitCode> {
     let answer = client.get(path)?;
     if client.json {
-        say(&answer.to_string());
+        print_line(&answer.to_string());
         return Ok(ExitCode::SUCCESS);
     }
     let below = below(&answer);
@@ -76,7 +76,7 @@ pub(super) fn list(
     let mut shown = rows(answer, name)?;
     shown.iter_mut().for_each(show);
     text_table::print(columns, &shown, nothing);
-    below.iter().for_each(|line| say(line));
+    below.iter().for_each(|line| print_line(line));
     Ok(ExitCode::SUCCESS)
 }
 
@@ -101,7 +101,7 @@ pub(super) fn below(answer: &Value) -> Vec<String> {
 ///
 /// # Errors
 /// Fails if the node is unreachable or rejects the request.
-pub(crate) fn calls(client: &Client, which: &Which) -> anyhow::Result<ExitCode> {
+pub(crate) fn calls(client: &Client, which: &CallFilter) -> anyhow::Result<ExitCode> {
     let columns = [
         ("ID", "id"),
         ("STATE", "state"),
@@ -222,7 +222,11 @@ pub(crate) fn registrations(client: &Client, page: &Page) -> anyhow::Result<Exit
 /// The node cannot be reached, or the name is not registered.
 pub(crate) fn unregister(client: &Client, name: &str) -> anyhow::Result<ExitCode> {
     client.delete(&format!("registrations/{}", escape(name)))?;
-    say(&if client.json { json!({ "deleted": name }).to_string() } else { format!("{name} is no longer registered") });
+    print_line(&if client.json {
+        json!({ "deleted": name }).to_string()
+    } else {
+        format!("{name} is no longer registered")
+    });
     Ok(ExitCode::SUCCESS)
 }
 
@@ -318,12 +322,12 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_in_a_listing_is_said_below_it() {
+    fn omissions_are_noted_below_a_listing() {
         assert!(below(&json!({ "calls": [], "more": false, "missing": [] })).is_empty());
         let missing = json!([{ "node": "lon-1", "site": "lon", "why": "down" }]);
-        let said = below(&json!({ "more": true, "missing": missing }));
-        assert_eq!(said[0], "no answer from lon-1 (down): its data is not shown");
-        assert!(said[1].contains("--limit"), "{said:?}");
+        let message = below(&json!({ "more": true, "missing": missing }));
+        assert_eq!(message[0], "no answer from lon-1 (down): its data is not shown");
+        assert!(message[1].contains("--limit"), "{message:?}");
     }
 
     #[test]

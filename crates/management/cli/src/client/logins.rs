@@ -3,7 +3,7 @@
 use super::lists::{Page, list};
 use super::tokens::role;
 use super::{Client, escape, text_table};
-use crate::output::{remark, say};
+use crate::output::{print_line, remark};
 use anyhow::Context as _;
 use api::Role;
 use clap::{Args, Subcommand};
@@ -70,7 +70,11 @@ pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<Exit
         Some(Action::Reset { name }) => invite(client, &format!("logins/{}/reset", escape(name)), &json!({}))?,
         Some(Action::Delete { name }) => {
             client.delete(&format!("logins/{}", escape(name)))?;
-            say(&if client.json { json!({ "deleted": name }).to_string() } else { format!("{name} is deleted") });
+            print_line(&if client.json {
+                json!({ "deleted": name }).to_string()
+            } else {
+                format!("{name} is deleted")
+            });
         }
     }
     Ok(ExitCode::SUCCESS)
@@ -80,12 +84,12 @@ pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<Exit
 fn invite(client: &Client, path: &str, request: &serde_json::Value) -> anyhow::Result<()> {
     let answer = client.send("POST", path, request)?;
     if client.json {
-        say(&answer.to_string());
+        print_line(&answer.to_string());
         return Ok(());
     }
     let api::Invitation { name, path, expires } = serde_json::from_value(answer)
         .context("the node's response contains no link; check that the node runs the same release")?;
-    say(&format!("{}{path}", client.base));
+    print_line(&format!("{}{path}", client.base));
     remark(&format!("send this link to {name} only; it works once, until {expires}"));
     Ok(())
 }

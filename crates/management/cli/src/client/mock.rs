@@ -27,5 +27,5 @@ pub(crate) fn node(
             to.send(path).expect("there is room");
         }
     });
-    (Client::with_patience(&base, Duration::from_secs(10)), asked)
+    (Client::with_timeout(&base, Duration::from_secs(10)), asked)
 }

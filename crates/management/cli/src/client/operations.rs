@@ -2,7 +2,7 @@
 //! relatives.
 
 use super::{Client, escape, test_call, who};
-use crate::output::{remark, say};
+use crate::output::{print_line, remark};
 use anyhow::Context as _;
 use api::{HungUp, Operation};
 use clap::builder::NonEmptyStringValueParser;
@@ -135,14 +135,14 @@ fn intervene(
     let Operation { revision, changes, warnings, hangup } =
         serde_json::from_value(answer.clone()).context("failed to parse the node's response")?;
     if client.json {
-        say(&answer.to_string());
+        print_line(&answer.to_string());
     } else {
         let change = if changes.is_empty() { "nothing changed".to_owned() } else { format!("revision {revision}") };
-        say(&format!("{kind} {name} {result} ({change})"));
+        print_line(&format!("{kind} {name} {result} ({change})"));
         hangup
             .iter()
             .flat_map(|calls| describe(calls, &format!("of {name} are being ended")))
-            .for_each(|line| say(&line));
+            .for_each(|line| print_line(&line));
         warnings.iter().for_each(|warning| remark(&format!("warning: {warning}")));
     }
     Ok(hangup.as_ref().map_or(ExitCode::SUCCESS, exit_code))
@@ -156,26 +156,26 @@ pub(crate) fn hangup(client: &Client, which: &Ended) -> anyhow::Result<ExitCode>
     let Ended { id, trunk, account, prefix, dry_run } = which;
     if let Some(id) = id {
         client.delete(&format!("calls/{}", escape(id)))?;
-        say(&format!("{id} is being ended"));
+        print_line(&format!("{id} is being ended"));
         return Ok(ExitCode::SUCCESS);
     }
     let body = json!({ "trunk": trunk, "account": account, "prefix": prefix, "dry_run": dry_run });
     let answer = client.send("POST", "calls/hangup", &body)?;
     let calls: HungUp = serde_json::from_value(answer.clone()).context("failed to parse the node's response")?;
     if client.json {
-        say(&answer.to_string());
+        print_line(&answer.to_string());
     } else {
         let parties = trunk.iter().chain(account).map(|name| format!("of {name} "));
         let which: String = parties.chain(prefix.iter().map(|prefix| format!("to {prefix} "))).collect();
-        let fate = if *dry_run { "would be ended" } else { "are being ended" };
-        describe(&calls, &format!("{which}{fate}")).iter().for_each(|line| say(line));
+        let outcome = if *dry_run { "would be ended" } else { "are being ended" };
+        describe(&calls, &format!("{which}{outcome}")).iter().for_each(|line| print_line(line));
     }
     Ok(exit_code(&calls))
 }
 
-fn describe(calls: &HungUp, fate: &str) -> Vec<String> {
+fn describe(calls: &HungUp, outcome: &str) -> Vec<String> {
     let HungUp { ended, emergency, failed, missing } = calls;
-    let mut lines = vec![format!("{} call(s) {fate}", ended.len())];
+    let mut lines = vec![format!("{} call(s) {outcome}", ended.len())];
     lines.extend((*emergency > 0).then(|| format!("{emergency} emergency call(s) continue")));
     lines.extend((*failed > 0).then(|| format!("{failed} more call(s) may still be up; run the command again")));
     lines.extend(

@@ -1,7 +1,7 @@
 //! `tandem reconcile`: compares a partner's CDR file with our CDRs.
 
 use super::{Client, ClientArgs, csv_table, query_string, text_table};
-use crate::output::{remark, say};
+use crate::output::{print_line, remark};
 use anyhow::Context as _;
 use clap::{ArgGroup, Args};
 use serde_json::Value;
@@ -101,7 +101,7 @@ pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<Exit
     let count = findings.iter().filter_map(|finding| finding["calls"].as_u64()).sum::<u64>();
     let notes = list("notes").iter().filter_map(Value::as_str);
     if client.json {
-        say(&answer.to_string());
+        print_line(&answer.to_string());
     } else if arguments.csv {
         csv_table::print(&CSV, differences)?;
         notes.for_each(remark);
@@ -109,18 +109,18 @@ pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<Exit
             remark(&format!("only the first {} of {count} differences are listed", differences.len()));
         }
     } else {
-        notes.for_each(say);
-        summary(&answer).iter().for_each(|line| say(line));
+        notes.for_each(print_line);
+        summary(&answer).iter().for_each(|line| print_line(line));
         if count > 0 {
             for (columns, rows) in
                 [(&FINDINGS[..], findings), (&DIFFERENCES, &differences[..differences.len().min(SHOWN)])]
             {
-                say("");
+                print_line("");
                 text_table::print(columns, rows, "");
             }
         }
         if count > SHOWN as u64 {
-            say(&format!("these are the first {SHOWN} of {count} differences; --csv lists the others"));
+            print_line(&format!("these are the first {SHOWN} of {count} differences; --csv lists the others"));
         }
     }
     Ok(if count == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })

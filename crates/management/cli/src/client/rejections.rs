@@ -1,6 +1,6 @@
 //! `tandem rejections`: lists the sources that failed authentication.
 
-use super::lists::{Most, list};
+use super::lists::{RowLimit, list};
 use super::{Client, escape};
 use clap::Args;
 use std::process::ExitCode;
@@ -14,7 +14,7 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "NAME")]
     trunk: Option<String>,
     #[command(flatten)]
-    most: Most,
+    most: RowLimit,
 }
 
 /// Lists the rejected sources, the most recent first.

@@ -1,7 +1,7 @@
 //! `tandem report`: traffic, spend, profit and trunk availability.
 
 use super::{Client, ClientArgs, csv_table, query_string, text_table};
-use crate::output::{remark, say};
+use crate::output::{print_line, remark};
 use clap::{Args, ValueEnum};
 use serde_json::Value;
 use std::process::ExitCode;
@@ -95,11 +95,11 @@ pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<Exit
     let answer = client.get(&path(arguments))?;
     let report: api::Report = serde_json::from_value(answer.clone())?;
     if client.json {
-        say(&answer.to_string());
+        print_line(&answer.to_string());
     } else if arguments.csv {
         csv_table::print(&report.columns, answer["rows"].as_array().map_or(&[], Vec::as_slice))?;
     } else {
-        lines(&report, arguments.calls, text_table::terminal())?.iter().for_each(|line| say(line));
+        lines(&report, arguments.calls, text_table::terminal())?.iter().for_each(|line| print_line(line));
     }
     if let Some(time) = report.complete_until.filter(|_| !client.json) {
         remark(&format!("the CDR store is behind: calls that ended after {time} may be missing"));

@@ -2,7 +2,7 @@
 
 use super::{Client, escape, rows, text_table};
 use crate::client::ClientArgs;
-use crate::output::say;
+use crate::output::print_line;
 use clap::Args;
 use serde_json::Value;
 use std::process::ExitCode;
@@ -58,17 +58,17 @@ pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<Exit
     let refused = answer.get("refused").is_some_and(|refused| !refused.is_null());
     let code = if refused { ExitCode::FAILURE } else { ExitCode::SUCCESS };
     if client.json {
-        say(&answer.to_string());
+        print_line(&answer.to_string());
         return Ok(code);
     }
     for step in answer.get("steps").and_then(Value::as_array).into_iter().flatten() {
-        say(&text_table::cell(Some(step)));
+        print_line(&text_table::cell(Some(step)));
     }
     if let Some(lrn) = answer.get("lrn").and_then(Value::as_str) {
-        say(&format!("ported to {lrn}"));
+        print_line(&format!("ported to {lrn}"));
     }
     if refused {
-        say(&format!(
+        print_line(&format!(
             "refused with {}: {}",
             text_table::cell(answer.get("sip_code")),
             text_table::cell(answer.get("refused"))
@@ -77,7 +77,7 @@ pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<Exit
     let attempts = answer.get("attempts").and_then(Value::as_array).cloned().unwrap_or_default();
     for (index, attempt) in attempts.iter().enumerate() {
         let part = |name: &str| text_table::cell(attempt.get(name));
-        say(&format!(
+        print_line(&format!(
             "{}. {} calls {} as {}, caller {} (plan {}, prefix {})",
             index + 1,
             part("target"),
@@ -88,11 +88,11 @@ pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<Exit
             part("prefix")
         ));
         for charge in attempt.get("charges").and_then(Value::as_array).into_iter().flatten() {
-            say(&charge_line(charge));
-            super::tables::texts(charge, "reasons").iter().for_each(|reason| say(&format!("      {reason}")));
+            print_line(&charge_line(charge));
+            super::tables::texts(charge, "reasons").iter().for_each(|reason| print_line(&format!("      {reason}")));
         }
         for (key, indent) in [("rules", "   "), ("invite", "      ")] {
-            super::tables::texts(attempt, key).iter().for_each(|line| say(&format!("{indent}{line}")));
+            super::tables::texts(attempt, key).iter().for_each(|line| print_line(&format!("{indent}{line}")));
         }
     }
     let candidates = rows(answer, "candidates").unwrap_or_default();

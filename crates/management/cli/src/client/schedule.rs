@@ -1,8 +1,8 @@
 //! `tandem schedule`: lists, adds and cancels changes that take effect at a set time.
 
-use super::lists::{Most, list};
+use super::lists::{RowLimit, list};
 use super::{Client, escape, query_string, who};
-use crate::output::say;
+use crate::output::print_line;
 use anyhow::{Context as _, bail};
 use clap::{ArgGroup, Args, Subcommand};
 use serde_json::{Value, json};
@@ -16,7 +16,7 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "CURSOR")]
     after: Option<String>,
     #[command(flatten)]
-    most: Most,
+    most: RowLimit,
 }
 
 #[derive(Subcommand)]
@@ -80,7 +80,7 @@ pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<Exit
             (json!({ "cancelled": name }), format!("{name} is cancelled"))
         }
     };
-    say(&if client.json { answer.to_string() } else { text });
+    print_line(&if client.json { answer.to_string() } else { text });
     Ok(ExitCode::SUCCESS)
 }
 

@@ -6,7 +6,7 @@ mod table;
 
 use super::bar::grouped;
 use super::{Client, ClientArgs, confirm, escape, rows, who};
-use crate::output::{remark, say};
+use crate::output::{print_line, remark};
 use anyhow::{Context as _, anyhow};
 use clap::Args;
 use schema::Prefix;
@@ -76,14 +76,14 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     }
     let answer = client.send("PUT", &(path(arguments.dry_run) + &expect), &body)?;
     if client.json {
-        say(&answer.to_string());
+        print_line(&answer.to_string());
         return Ok(ExitCode::SUCCESS);
     }
     let changes = super::tables::texts(&answer, "changes");
     let count = |sign: char| changes.iter().filter(|line| line.starts_with(sign)).count();
-    say(&format!("prefixes: {}, states: {}", grouped(converted.prefixes), converted.states));
-    say(&format!("states added: {}, changed: {}, deleted: {}", count('+'), count('~'), count('-')));
-    say(&match arguments.dry_run {
+    print_line(&format!("prefixes: {}, states: {}", grouped(converted.prefixes), converted.states));
+    print_line(&format!("states added: {}, changed: {}, deleted: {}", count('+'), count('~'), count('-')));
+    print_line(&match arguments.dry_run {
         true => "dry run: nothing was changed".to_owned(),
         false => format!("revision {}", answer.get("revision").and_then(Value::as_u64).unwrap_or_default()),
     });
@@ -108,7 +108,7 @@ fn stored(client: &Client) -> anyhow::Result<BTreeMap<Prefix, String>> {
 
 /// The decoded text of a file, or of each sheet of a workbook.
 fn texts(path: &Path) -> anyhow::Result<Vec<String>> {
-    let unreadable = |Unreadable { what, mend }: Unreadable| anyhow!("{what}; {mend}");
+    let unreadable = |Unreadable { what, hint }: Unreadable| anyhow!("{what}; {hint}");
     let (mut input, mut file) = (std::fs::File::open(path)?, sheets::File::new(MAX_BYTES));
     let (mut text, mut chunk) = (String::new(), vec![0; 1 << 16]);
     let mut sink = |piece: &str| {

@@ -4,7 +4,7 @@ use super::ClientArgs;
 use super::bar::grouped;
 use super::export_header::{self, Mark};
 use super::{Client, confirm, escape, rows, text_table, who};
-use crate::output::{remark, say};
+use crate::output::{print_line, remark};
 use crate::toml_input;
 use anyhow::{Context as _, anyhow, bail};
 use clap::Args;
@@ -79,7 +79,7 @@ pub(crate) fn apply(client: &Client, arguments: &ApplyArguments) -> anyhow::Resu
         let would = client.send("PUT", &path(true, expect), &body)?;
         let losses = texts(&would, "losses");
         if !losses.is_empty() {
-            texts(&would, "changes").iter().for_each(|line| say(line));
+            texts(&would, "changes").iter().for_each(|line| print_line(line));
             confirm::ask(&losses)?;
             // Apply exactly what the user confirmed.
             expect = expect.or_else(|| would.get("revision").and_then(Value::as_u64));
@@ -109,13 +109,13 @@ fn warn_of_losses(answer: &Value) {
 /// the node, which may be newer and accept more.
 fn read(file: &Path, refuses: impl Fn(&str) -> Option<String>) -> anyhow::Result<String> {
     let begin = format!("{}:", file.display());
-    let told = |what: String| if what.starts_with(&begin) { anyhow!(what) } else { anyhow!("{begin} {what}") };
+    let describe = |what: String| if what.starts_with(&begin) { anyhow!(what) } else { anyhow!("{begin} {what}") };
     // A pipe can be read only once.
     let comes_once = std::fs::metadata(file).is_ok_and(|file| !file.is_file());
     let (mut text, mut preview) = (String::new(), Some(Preview::of(file)));
     let unless_wrong = |looked: Result<(), Wrong>| {
         let Err(Wrong { errors, rows, above }) = looked else { return Ok(true) };
-        let said = errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n");
+        let message = errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n");
         // Use the line at which the node would report the same error.
         let line = match errors.first() {
             Some(schema::Error::Written { place, .. }) => place.line.saturating_sub(above),
@@ -123,7 +123,7 @@ fn read(file: &Path, refuses: impl Fn(&str) -> Option<String>) -> anyhow::Result
         };
         let here = format!("{begin}{line}: ");
         let is_wrong = rows.is_none_or(|rows| refuses(&rows).is_some_and(|by_node| by_node.starts_with(&here)));
-        if is_wrong { Err(said) } else { Ok(false) }
+        if is_wrong { Err(message) } else { Ok(false) }
     };
     let looked = toml_input::each(file, MOST, |piece| {
         if comes_once {
@@ -136,8 +136,8 @@ fn read(file: &Path, refuses: impl Fn(&str) -> Option<String>) -> anyhow::Result
         }
         Ok(())
     });
-    looked.and_then(|()| preview.map_or(Ok(true), |preview| unless_wrong(preview.finish()))).map_err(told)?;
-    if comes_once { Ok(text) } else { toml_input::text(file, MOST).map_err(told) }
+    looked.and_then(|()| preview.map_or(Ok(true), |preview| unless_wrong(preview.finish()))).map_err(describe)?;
+    if comes_once { Ok(text) } else { toml_input::text(file, MOST).map_err(describe) }
 }
 
 /// Reads an announcement's file, but only enough of it to see that it is too large.
@@ -199,23 +199,23 @@ pub(super) fn texts(answer: &Value, name: &str) -> Vec<String> {
 
 fn changed(client: &Client, answer: &Value, dry_run: bool) -> ExitCode {
     if client.json {
-        say(&answer.to_string());
+        print_line(&answer.to_string());
         return ExitCode::SUCCESS;
     }
     let lines = answer.get("changes").and_then(Value::as_array).cloned().unwrap_or_default();
     for line in &lines {
-        say(line.as_str().unwrap_or_default());
+        print_line(line.as_str().unwrap_or_default());
     }
-    texts(answer, "losses").iter().for_each(|loss| say(&format!("takes away: {loss}")));
+    texts(answer, "losses").iter().for_each(|loss| print_line(&format!("takes away: {loss}")));
     let revision = answer.get("revision").and_then(Value::as_u64).unwrap_or(0);
     // Scripts expect the revision at the end of this line.
-    say(&match (count(&lines), dry_run) {
+    print_line(&match (count(&lines), dry_run) {
         (0, _) => format!("nothing to change; the tables are at revision {revision}"),
         (count, true) => format!("{} change(s), not made; the tables stay at revision {revision}", grouped(count)),
         (count, false) => format!("{} change(s) made; the tables are at revision {revision}", grouped(count)),
     });
-    texts(answer, "warnings").iter().for_each(|warning| say(&format!("warning: {warning}")));
-    texts(answer, "notes").iter().for_each(|note| say(&format!("note: {note}")));
+    texts(answer, "warnings").iter().for_each(|warning| print_line(&format!("warning: {warning}")));
+    texts(answer, "notes").iter().for_each(|note| print_line(&format!("note: {note}")));
     ExitCode::SUCCESS
 }
 
@@ -235,13 +235,13 @@ pub(crate) fn export(client: &Client) -> anyhow::Result<ExitCode> {
     let (text, digest) = client.get_text("tables", "x-tandem-digest")?;
     if client.json {
         let tables: toml::Table = text.parse().context("the node's export is not valid TOML")?;
-        say(&json!({ "digest": digest, "tables": json_of(toml::Value::Table(tables)) }).to_string());
+        print_line(&json!({ "digest": digest, "tables": json_of(toml::Value::Table(tables)) }).to_string());
         return Ok(ExitCode::SUCCESS);
     }
     if let Some(line) = export_header::line(&digest) {
-        say(&line);
+        print_line(&line);
     }
-    say(text.trim_end());
+    print_line(text.trim_end());
     Ok(ExitCode::SUCCESS)
 }
 
@@ -288,7 +288,7 @@ pub(crate) struct Rollback {
 pub(crate) fn history(client: &Client) -> anyhow::Result<ExitCode> {
     let answer = client.get("history")?;
     if client.json {
-        say(&answer.to_string());
+        print_line(&answer.to_string());
         return Ok(ExitCode::SUCCESS);
     }
     let columns = [
@@ -302,13 +302,13 @@ pub(crate) fn history(client: &Client) -> anyhow::Result<ExitCode> {
         ("COMMENT", "comment"),
     ];
     let mut revisions = rows(answer, "revisions")?;
-    revisions.iter_mut().for_each(say_way_back);
+    revisions.iter_mut().for_each(label_rollback);
     text_table::print(&columns, &revisions, "no revision yet");
     Ok(ExitCode::SUCCESS)
 }
 
 /// Labels a rollback that has no comment.
-fn say_way_back(revision: &mut Value) {
+fn label_rollback(revision: &mut Value) {
     let back = revision.get("rollback_to").and_then(Value::as_u64);
     if let Some(back) = back.filter(|_| revision.get("comment").and_then(Value::as_str).is_none_or(str::is_empty)) {
         revision["comment"] = json!(format!("back to {back}"));
@@ -322,14 +322,14 @@ fn say_way_back(revision: &mut Value) {
 pub(crate) fn revision(client: &Client, revision: u64) -> anyhow::Result<ExitCode> {
     let mut answer = client.get(&format!("history/{revision}"))?;
     if client.json {
-        say(&answer.to_string());
+        print_line(&answer.to_string());
         return Ok(ExitCode::SUCCESS);
     }
     let mut info = answer.get_mut("revision").map(Value::take).unwrap_or_default();
-    say_way_back(&mut info);
-    let said = |field: &str| text_table::cell(info.get(field));
-    say(&format!("revision {revision}, {} by {}: {}", said("at"), said("who"), said("comment")));
-    texts(&answer, "changes").iter().for_each(|line| say(line));
+    label_rollback(&mut info);
+    let message = |field: &str| text_table::cell(info.get(field));
+    print_line(&format!("revision {revision}, {} by {}: {}", message("at"), message("who"), message("comment")));
+    texts(&answer, "changes").iter().for_each(|line| print_line(line));
     Ok(ExitCode::SUCCESS)
 }
 

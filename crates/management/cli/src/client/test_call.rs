@@ -1,7 +1,7 @@
 //! `tandem trunks test`: places a test call and prints its report.
 
 use super::{Client, escape, ladder};
-use crate::output::say;
+use crate::output::print_line;
 use anyhow::Context as _;
 use api::{IncomingAudio, OutgoingAudio, TestAudio, TestCall, TestCallReport};
 use clap::Args;
@@ -38,13 +38,13 @@ pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<Exit
     let report: TestCallReport =
         serde_json::from_value(answer.clone()).context("failed to parse the node's response")?;
     if client.json {
-        say(&answer.to_string());
+        print_line(&answer.to_string());
     } else {
         if let Some(call) = &report.call {
             ladder::draw(call);
-            say("");
+            print_line("");
         }
-        describe(&report).iter().for_each(|(label, text)| say(&format!("{label:<11}{text}")));
+        describe(&report).iter().for_each(|(label, text)| print_line(&format!("{label:<11}{text}")));
     }
     Ok(if report.passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }

@@ -1,6 +1,6 @@
 //! Text tables: columns sized to their content and the terminal, with numbers right-aligned.
 
-use crate::output::say;
+use crate::output::print_line;
 use serde_json::Value;
 use std::io::IsTerminal as _;
 
@@ -19,9 +19,9 @@ pub(super) type Column = (&'static str, &'static str);
 /// output is complete, with one line per row.
 pub(super) fn print(columns: &[Column], rows: &[Value], nothing: &str) {
     if rows.is_empty() {
-        return say(nothing);
+        return print_line(nothing);
     }
-    table(columns, rows, terminal()).iter().for_each(|line| say(line));
+    table(columns, rows, terminal()).iter().for_each(|line| print_line(line));
 }
 
 /// The terminal width; `usize::MAX` if standard output is not a terminal.
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_phone_calls_itself_does_not_steer_the_terminal() {
+    fn a_user_agent_name_cannot_control_the_terminal() {
         assert_eq!(cell(Some(&json!("x\u{1b}[2J\n\u{9b}y"))), "x\u{fffd}[2J\u{fffd}\u{fffd}y");
     }
 

@@ -2,7 +2,7 @@
 
 use super::lists::{Page, list};
 use super::{Client, escape, text_table};
-use crate::output::{remark, say};
+use crate::output::{print_line, remark};
 use anyhow::Context as _;
 use api::Role;
 use clap::builder::{PossibleValuesParser, TypedValueParser as _};
@@ -75,7 +75,11 @@ pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<Exit
         }
         Some(Action::Revoke { name }) => {
             client.delete(&format!("tokens/{}", escape(name)))?;
-            say(&if client.json { json!({ "revoked": name }).to_string() } else { format!("{name} is revoked") });
+            print_line(&if client.json {
+                json!({ "revoked": name }).to_string()
+            } else {
+                format!("{name} is revoked")
+            });
         }
     }
     Ok(ExitCode::SUCCESS)
@@ -85,12 +89,12 @@ pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<Exit
 fn create(client: &Client, request: &api::NewToken) -> anyhow::Result<()> {
     let answer = client.send("POST", "tokens", &serde_json::to_value(request)?)?;
     if client.json {
-        say(&answer.to_string());
+        print_line(&answer.to_string());
         return Ok(());
     }
     let created: api::CreatedToken = serde_json::from_value(answer)
         .context("the node's response contains no token; check that the node runs the same release")?;
-    say(&created.token);
+    print_line(&created.token);
     remark("store this token now; it cannot be shown again");
     created.warnings.iter().for_each(|warning| remark(warning));
     Ok(())

@@ -54,12 +54,12 @@ pub(super) fn look(client: &Client, wanted: &Wanted) -> anyhow::Result<Answer> {
 }
 
 /// The polling thread. It ends with the process or when its receiver is dropped.
-pub(super) struct Asker {
+pub(super) struct Poller {
     wanted: Arc<(Mutex<Wanted>, Condvar)>,
     answers: Receiver<Result<Answer, String>>,
 }
 
-impl Asker {
+impl Poller {
     pub(super) fn start(client: Client) -> Self {
         let (to, answers) = sync_channel(1);
         let wanted = Arc::new((Mutex::new(Wanted::default()), Condvar::new()));
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refused_ladder_is_told_and_the_rest_is_shown_all_the_same() {
+    fn a_refused_ladder_is_reported_and_the_rest_is_shown_all_the_same() {
         const GONE: (&str, u16, &str) =
             ("/api/v1/calls/1", 404, r#"{"error":"there is no call `1`","mend":"see cdr"}"#);
         const FORBIDDEN: (&str, u16, &str) = ("/api/v1/calls/2", 403, r#"{"error":"the token lacks the scope"}"#);

@@ -22,11 +22,11 @@ impl Ladder {
     }
 
     /// Applies a poll result, if it is for this call.
-    pub(super) fn hear(&mut self, id: &str, told: &Result<api::Call, String>) {
+    pub(super) fn hear(&mut self, id: &str, trace: &Result<api::Call, String>) {
         if id != self.id {
             return;
         }
-        match told {
+        match trace {
             Ok(call) => (self.call, self.trouble) = (Some(call.clone()), None),
             Err(why) => self.trouble = Some(why.lines().next().unwrap_or_default().to_owned()),
         }

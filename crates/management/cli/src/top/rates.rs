@@ -108,7 +108,7 @@ impl Rates {
         known.map(|(name, share)| (share, before(name, &share.node))).collect()
     }
 
-    fn way(&self, way: Way, trunk: Option<&str>) -> Figures {
+    fn way(&self, way: TrafficSelector, trunk: Option<&str>) -> Figures {
         let Some(last) = self.looks.back() else { return Figures::default() };
         let mut former = self.looks.iter().rev().skip(1);
         let before = former.next().unwrap_or(last);
@@ -132,9 +132,9 @@ impl Rates {
 }
 
 /// Selects one direction of a trunk's counters.
-type Way = fn(&Share) -> &Traffic;
+type TrafficSelector = fn(&Share) -> &Traffic;
 
-const WAYS: [Way; 2] = [|share| &share.ingress, |share| &share.egress];
+const WAYS: [TrafficSelector; 2] = [|share| &share.ingress, |share| &share.egress];
 
 /// The unanswered calls. For a node of an older release they include those in setup.
 fn failed(traffic: &Traffic) -> u64 {
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_starts_anew_counts_from_nought_and_others_go_on() {
+    fn a_restarted_node_counts_from_zero_and_others_go_on() {
         let (mut rates, began) = (Rates::default(), Instant::now());
         let both = |one, other| {
             let mut all = trunk("fra-1", traffic(one, one));

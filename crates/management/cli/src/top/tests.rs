@@ -234,20 +234,20 @@ fn calls_of_phones_are_among_all_calls() {
 }
 
 /// What the nodes say of the call that is on the screen.
-fn hear_call(view: &mut View, told: Result<api::Call, String>) {
+fn hear_call(view: &mut View, trace: Result<api::Call, String>) {
     let Wanted::Call(id) = view.wanted() else { panic!("no call is on the screen") };
-    view.hear(Instant::now(), Ok(Answer { call: Some((id, told)), ..answer(1) }));
+    view.hear(Instant::now(), Ok(Answer { call: Some((id, trace)), ..answer(1) }));
 }
 
 /// A call of which so many messages have passed.
-fn told(messages: u64) -> api::Call {
-    let step = |number: u64| api::Step {
+fn traced_call(messages: u64) -> api::Call {
+    let step = |number: u64| api::TraceStep {
         unix_us: 1_000_000 + number * 1_000,
         leg: "a".into(),
         way: "in".into(),
         what: format!("INFO-{number:02}"),
         node: "fra-1".into(),
-        ..api::Step::default()
+        ..api::TraceStep::default()
     };
     api::Call { ladder: (0..messages).map(step).collect(), ..call(0) }
 }
@@ -281,16 +281,16 @@ fn seen(view: &mut View, keys: &[Key], height: u16) -> Vec<String> {
 }
 
 #[test]
-fn a_ladder_is_followed_at_its_end_until_somebody_scrolls_and_from_the_end_on_again() {
+fn a_ladder_follows_its_end_unless_scrolled_away() {
     let mut view = at_call();
-    hear_call(&mut view, Ok(told(50)));
+    hear_call(&mut view, Ok(traced_call(50)));
     let ends = |messages: &[String], last: &str| messages.last().is_some_and(|message| message == last);
     assert!(ends(&seen(&mut view, &[], 24), "INFO-49"));
-    hear_call(&mut view, Ok(told(51)));
+    hear_call(&mut view, Ok(traced_call(51)));
     assert!(ends(&seen(&mut view, &[], 24), "INFO-50"), "what came is seen at once");
     let before = seen(&mut view, &[Key::Up, Key::Up], 24);
     assert!(ends(&before, "INFO-49"), "{before:?}");
-    hear_call(&mut view, Ok(told(60)));
+    hear_call(&mut view, Ok(traced_call(60)));
     assert_eq!(seen(&mut view, &[], 24), before, "whoever reads is not pulled away");
     assert_eq!(
         shown(&view, 80, 24)[23],
@@ -304,10 +304,10 @@ fn a_ladder_is_followed_at_its_end_until_somebody_scrolls_and_from_the_end_on_ag
     assert_eq!(top.first().map(String::as_str), Some("INFO-00"));
     assert!(shown(&view, 80, 24).iter().any(|line| line.contains("acme-pbx")), "what stands above the ladder too");
     assert!(ends(&seen(&mut view, &[Key::End], 24), "INFO-59"));
-    hear_call(&mut view, Ok(told(61)));
+    hear_call(&mut view, Ok(traced_call(61)));
     assert!(ends(&seen(&mut view, &[], 24), "INFO-60"), "followed again");
     assert!(ends(&seen(&mut view, &[Key::Up, Key::Down], 24), "INFO-60"));
-    hear_call(&mut view, Ok(told(63)));
+    hear_call(&mut view, Ok(traced_call(63)));
     assert!(ends(&seen(&mut view, &[], 24), "INFO-62"), "also by whoever walked down to the end");
     assert_eq!(seen(&mut view, &[Key::PageUp, Key::PageUp], 80).len(), 63, "all of it fits: nothing to scroll");
 }
@@ -315,10 +315,11 @@ fn a_ladder_is_followed_at_its_end_until_somebody_scrolls_and_from_the_end_on_ag
 #[test]
 fn a_ladder_is_as_calls_show_draws_it_and_keeps_to_the_terminal() {
     let mut view = at_call();
-    hear_call(&mut view, Ok(told(3)));
+    hear_call(&mut view, Ok(traced_call(3)));
     for width in [40, 60, 66, 80, 100, 200] {
         let lines = shown(&view, width, 40);
-        let expected: Vec<String> = Drawing::new(&told(3), usize::from(width)).rows().iter().map(plain).collect();
+        let expected: Vec<String> =
+            Drawing::new(&traced_call(3), usize::from(width)).rows().iter().map(plain).collect();
         let cut = |line: &String| line.chars().take(width.into()).collect::<String>().trim_end().to_owned();
         assert_eq!(lines[2..2 + expected.len()], expected.iter().map(cut).collect::<Vec<_>>(), "{width}");
     }
@@ -330,11 +331,11 @@ fn plain(row: &Row) -> String {
 }
 
 #[test]
-fn why_a_ladder_is_not_told_is_said_and_what_was_known_of_it_stays() {
+fn an_unavailable_trace_shows_the_reason_and_keeps_its_known_entries() {
     let mut view = at_call();
     hear_call(&mut view, Err("the token lacks the scope `read`\nmore".into()));
     assert_eq!(shown(&view, 80, 24)[2..4], ["the token lacks the scope `read`", ""]);
-    hear_call(&mut view, Ok(told(5)));
+    hear_call(&mut view, Ok(traced_call(5)));
     let lines = shown(&view, 80, 40);
     assert!(!lines.iter().any(|line| line.contains("lacks")) && lines.iter().any(|line| line.contains("INFO-04")));
     let gone = "there is no call `1a.2.00000000`, either active or recently ended; see the records";
@@ -342,14 +343,14 @@ fn why_a_ladder_is_not_told_is_said_and_what_was_known_of_it_stays() {
     let lines = shown(&view, 80, 40);
     assert_eq!(lines[3..5].join(" "), gone, "on as many lines as it takes: {lines:#?}");
     assert!(lines.iter().any(|line| line.contains("INFO-04")), "{lines:#?}");
-    let other = Answer { call: Some(("1a.2.00000001".into(), Ok(told(9)))), ..answer(1) };
+    let other = Answer { call: Some(("1a.2.00000001".into(), Ok(traced_call(9)))), ..answer(1) };
     view.hear(Instant::now(), Ok(other));
     assert!(!shown(&view, 80, 40).iter().any(|line| line.contains("INFO-08")), "that is another call");
-    let forgotten = api::Call { ladder: Vec::new(), ..told(0) };
+    let forgotten = api::Call { ladder: Vec::new(), ..traced_call(0) };
     hear_call(&mut view, Ok(forgotten));
     assert!(shown(&view, 80, 40).iter().any(|line| line.starts_with("no SIP trace is stored for it")));
     let missing = api::Missing { node: "lon-1".into(), site: "lon".into(), why: "down".into() };
-    hear_call(&mut view, Ok(api::Call { missing: vec![missing], ..told(2) }));
+    hear_call(&mut view, Ok(api::Call { missing: vec![missing], ..traced_call(2) }));
     assert!(shown(&view, 80, 40).iter().any(|line| line.contains("lon-1 also carried it but does not respond: down")));
     let _ = view.press(Key::Back);
     assert_eq!(view.wanted(), Wanted::Trunk("trunk-00".into()), "nobody asks for it any more");
@@ -358,7 +359,7 @@ fn why_a_ladder_is_not_told_is_said_and_what_was_known_of_it_stays() {
 }
 
 #[test]
-fn silence_and_missing_nodes_are_said() {
+fn silence_and_missing_nodes_are_reported() {
     let mut silent = view(answer(1));
     let long_ago = Instant::now().checked_sub(Duration::from_secs(5)).expect("the machine runs for longer");
     silent.hear(long_ago, Err("no node answers there\nmore".into()));

@@ -75,8 +75,8 @@ impl View {
                     let trouble = Trouble::of(trunk, &self.rates);
                     (trouble.is_none(), trouble)
                 });
-                if let Some((id, told)) = &answer.call {
-                    self.ladder.hear(id, told);
+                if let Some((id, trace)) = &answer.call {
+                    self.ladder.hear(id, trace);
                 }
                 self.silent = None;
                 self.answer = answer;

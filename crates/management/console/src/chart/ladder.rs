@@ -4,7 +4,7 @@
 //! a row can open to show its message without a script.
 
 use super::{centre, percent};
-use api::{Call, Step};
+use api::{Call, TraceStep};
 use maud::{Markup, html};
 
 /// The most lifelines. Further attempts share the last one.
@@ -80,12 +80,12 @@ impl<'c> Ladder<'c> {
         }
     }
 
-    fn time(&self, step: &Step) -> Markup {
+    fn time(&self, step: &TraceStep) -> Markup {
         let ms = step.unix_us.saturating_sub(self.began_us) / 1_000;
         html! { span.at { (format!("{}.{:03}", ms / 1_000, ms % 1_000)) } }
     }
 
-    fn note(&self, step: &Step) -> Markup {
+    fn note(&self, step: &TraceStep) -> Markup {
         let kind = step.kind.as_deref().unwrap_or_default();
         html! {
             div.rung.remark {
@@ -98,7 +98,7 @@ impl<'c> Ladder<'c> {
         }
     }
 
-    fn message(&self, step: &Step) -> Markup {
+    fn message(&self, step: &TraceStep) -> Markup {
         let lane = self.lanes.iter().position(|lane| lane.leg == step.leg).unwrap_or(self.lanes.len() - 1);
         let (from, to) = if step.way == "in" { (lane, self.switch) } else { (self.switch, lane) };
         // The label starts at the switch's lifeline, however many lanes the arrow crosses.
@@ -138,7 +138,7 @@ fn party<'c>(call: &'c Call, leg: &str) -> &'c str {
     noted.or(user.as_deref()).or(Some(&**trunk).filter(|name| !name.is_empty())).unwrap_or(role)
 }
 
-fn label(step: &Step) -> String {
+fn label(step: &TraceStep) -> String {
     let mut label: String = step.what.chars().take(32).collect();
     if step.sdp {
         label.push_str(" (SDP)");
@@ -152,7 +152,7 @@ fn label(step: &Step) -> String {
     label
 }
 
-fn colour(step: &Step) -> &'static str {
+fn colour(step: &TraceStep) -> &'static str {
     match step.what.get(..3).and_then(|code| code.parse::<u16>().ok()) {
         _ if step.way == "unsent" => "ink-bad",
         None => "ink-text",
@@ -168,18 +168,18 @@ fn colour(step: &Step) -> &'static str {
 mod tests {
     use super::*;
 
-    fn step(leg: &str, way: &str, what: &str) -> Step {
-        Step { leg: leg.into(), way: way.into(), what: what.into(), ..Step::default() }
+    fn step(leg: &str, way: &str, what: &str) -> TraceStep {
+        TraceStep { leg: leg.into(), way: way.into(), what: what.into(), ..TraceStep::default() }
     }
 
     #[test]
     fn each_attempt_has_a_lifeline_and_a_single_leg_has_only_its_own() {
-        let alpha = Step { party: Some("alpha".into()), ..step("b1", "note", "attempt 1") };
+        let alpha = TraceStep { party: Some("alpha".into()), ..step("b1", "note", "attempt 1") };
         let ladder = vec![
             step("a", "in", "INVITE"),
             alpha,
             step("b1", "in", "503 <b>"),
-            Step { repeats: 2, ..step("b2", "out", "INVITE") },
+            TraceStep { repeats: 2, ..step("b2", "out", "INVITE") },
         ];
         let mut call = Call { ingress_trunk: "pbx".into(), egress_trunk: "beta".into(), ladder, ..Call::default() };
         let drawn = draw(&call).into_string();

@@ -80,7 +80,7 @@ pub(super) async fn submit(cx: Cx) -> Reply {
     let (file, is_mapped) = (cx.file("file")?, cx.value("mapped").is_some());
     if is_binary(&file.bytes) {
         let what = format!("`{}` is neither text nor a workbook", file.name);
-        return Err(Problem::parameter("file", what).mend("upload the rate sheet as CSV, XLSX, XLS or ODS").into());
+        return Err(Problem::parameter("file", what).hint("upload the rate sheet as CSV, XLSX, XLS or ODS").into());
     }
     let past = Past::asked(cx.control(), (is_mapped && !cx.is_confirmed()).then_some("1h"), true).await?;
     let draft = match read(&cx, &options, Pass::Preview(past)).await {
@@ -109,7 +109,7 @@ pub(super) async fn submit(cx: Cx) -> Reply {
 async fn read(cx: &Cx, options: &Options, pass: Pass) -> Result<Imported, Problem> {
     let (file, deck, mut profile) = (cx.file("file")?, cx.required("deck")?.to_owned(), Profile::default());
     for (option, value) in options {
-        profile.set(option, value).map_err(|error| Problem::new(400, error.what).mend(error.mend))?;
+        profile.set(option, value).map_err(|error| Problem::new(400, error.what).hint(error.hint))?;
     }
     let (dry_run, past, by) = match pass {
         Pass::Preview(past) => (true, past, cx.sign("")),

@@ -68,14 +68,14 @@ pub(super) async fn form(cx: Cx) -> Reply {
 /// An amount in the form, by the rules for a payment: `1.000` is refused, because it may be meant as a thousand.
 fn amount<'c>(cx: &'c Cx, field: &str, label: &str) -> Result<Option<&'c str>, Problem> {
     let currency: schema::Currency = cx.required("currency")?.to_uppercase().parse().map_err(|_| {
-        Problem::new(422, "the currency is not valid").field("currency").mend("write three letters, such as EUR")
+        Problem::new(422, "the currency is not valid").field("currency").hint("write three letters, such as EUR")
     })?;
     let Some(text) = cx.value(field) else { return Ok(None) };
     match ledger::amount(text, Some(currency), false) {
         Ok(_) | Err(ledger::BadPayment::Nothing) => Ok(Some(text)),
         Err(_) => Err(Problem::new(422, format!("the {label} `{text}` is not an amount in {currency}"))
             .field(field)
-            .mend("write it without a thousands separator, as 1000 or 1000.50")),
+            .hint("write it without a thousands separator, as 1000 or 1000.50")),
     }
 }
 
@@ -103,8 +103,8 @@ fn address(cx: &Cx) -> Result<Option<SocketAddr>, Problem> {
     let parse = |text: &str| {
         let address = text.parse().or_else(|_| text.parse::<IpAddr>().map(|host| SocketAddr::new(host, 5060)));
         address.map_err(|_| {
-            let mend = "write it as 192.0.2.10 or 192.0.2.10:5080; you can add further addresses to the trunk later";
-            Problem::new(422, format!("`{text}` is not an IP address")).field("address").mend(mend)
+            let hint = "write it as 192.0.2.10 or 192.0.2.10:5080; you can add further addresses to the trunk later";
+            Problem::new(422, format!("`{text}` is not an IP address")).field("address").hint(hint)
         })
     };
     cx.value("address").map(parse).transpose()
@@ -115,7 +115,7 @@ pub(super) async fn create(cx: Cx) -> Reply {
     let number = cx.value("number").map(|text| {
         let problem = || Problem::new(422, format!("`{text}` is not a phone number")).field("number");
         let digits = text.replace([' ', '-', '(', ')'], "");
-        digits.parse::<E164>().map(|number| number.to_string()).map_err(|_| problem().mend("write it as +442071230000"))
+        digits.parse::<E164>().map(|number| number.to_string()).map_err(|_| problem().hint("write it as +442071230000"))
     });
     let (number, trunk_name) = (number.transpose()?, format!("{name}-pbx"));
     let password = if address.is_none() { Some(cx.required("password")?) } else { None };

@@ -58,7 +58,7 @@ pub(super) async fn post(cx: Cx) -> Reply {
     // A repeated confirmation passes, and is answered like the first.
     if !cx.is_confirmed() && cx.tables().payments_after(&book, reference, 1).await?.is_some() {
         let problem = Problem::new(409, format!("the reference `{reference}` is already posted")).field("reference");
-        return Err(problem.mend("use another one if this is a different payment").into());
+        return Err(problem.hint("use another one if this is a different payment").into());
     }
     let after = amount::decimal(&balance).saturating_add(money).to_string();
     let effect = ui::stats(html! {

@@ -171,7 +171,7 @@ impl Reader<'_> {
         }
         let parse = |item: &&str| match column.kind() {
             Type::Integer => item.parse::<u64>().map(Value::from).map_err(|_| {
-                Problem::new(422, format!("`{item}` is not a whole number")).field(name).mend("use digits only")
+                Problem::new(422, format!("`{item}` is not a whole number")).field(name).hint("use digits only")
             }),
             Type::Boolean => Ok((*item == "true").into()),
             Type::Text | Type::Object(_) => Ok((*item).into()),

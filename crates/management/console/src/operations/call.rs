@@ -72,7 +72,7 @@ pub(super) async fn page(cx: Cx) -> Reply {
         (Some((last, earlier)), _) if last.is_final() || call.is_none() => (earlier, last.clone()),
         (_, Some(call)) => (rows, as_cdr(call)),
         (_, None) => {
-            let unknown = || Problem::new(404, format!("there is no call `{id}`")).mend("search for it by number");
+            let unknown = || Problem::new(404, format!("there is no call `{id}`")).hint("search for it by number");
             return Err(traced.err().or(recorded.err()).unwrap_or_else(unknown).into());
         }
     };
@@ -139,10 +139,11 @@ fn test_link(last: &Cdr) -> Markup {
 }
 
 /// The decisions in the trace or, once that has expired, the attempts in the CDRs.
-fn routing(cx: &Cx, steps: &[api::Step], earlier: &[Cdr], last: &Cdr) -> Markup {
+fn routing(cx: &Cx, steps: &[api::TraceStep], earlier: &[Cdr], last: &Cdr) -> Markup {
     let notes = |leg: String| steps.iter().filter(move |step| step.way == "note" && step.leg == leg);
-    let is_decision =
-        |step: &&api::Step| matches!(step.kind.as_deref(), Some("source" | "plan" | "attempt" | "gateway" | "rule"));
+    let is_decision = |step: &&api::TraceStep| {
+        matches!(step.kind.as_deref(), Some("source" | "plan" | "attempt" | "gateway" | "rule"))
+    };
     let tried = earlier.iter().chain([last]).filter(|row| !summary::callee(row).is_empty());
     html! {
         ol.decisions {
@@ -300,7 +301,7 @@ pub(super) async fn pcap(cx: Cx) -> Reply {
     let (file, packets) = api::pcap::write(&call.ladder);
     if packets == 0 {
         return Err(Problem::new(404, "no SIP messages of this call are stored")
-            .mend("see [ladder] in node.toml")
+            .hint("see [ladder] in node.toml")
             .into());
     }
     cx.download(&format!("{}.pcap", call.id), "application/vnd.tcpdump.pcap", file)

@@ -249,7 +249,7 @@ mod tests {
     use super::is_call_id;
 
     #[test]
-    fn ids_are_told_from_numbers_and_user_names() {
+    fn ids_are_distinguished_from_numbers_and_user_names() {
         assert!(["3f.1.2a9", "a84b4c76e66710@pc33.example", "f81d4fae-7dec-11d0-a765"].into_iter().all(is_call_id));
         assert!(!["+44 (20) 7946 0000", "01.23.45.67.89", "alice"].into_iter().any(is_call_id));
     }

@@ -39,7 +39,7 @@ pub(super) async fn form(cx: Cx) -> Reply {
 pub(super) async fn disable(cx: Cx) -> Reply {
     let (name, until) = (named(&cx)?.name.clone(), cx.time("until")?);
     if until.is_some_and(|until| until <= api::now()) {
-        return Err(Problem::parameter("until", "this time has passed").mend("choose a later one").into());
+        return Err(Problem::parameter("until", "this time has passed").hint("choose a later one").into());
     }
     let patch = json!({ "disabled": until.is_none(), "disabled_until": until.map(show_time) });
     let period = until.map_or_else(|| "further notice".to_owned(), |until| clock(&cx, until));

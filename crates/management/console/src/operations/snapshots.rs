@@ -61,7 +61,7 @@ pub(super) fn known<T>(reading: Option<&Reading<T>>) -> Option<&T> {
 }
 
 fn required<T>(reading: Option<Reading<T>>) -> Reading<T> {
-    reading.unwrap_or_else(|| Err(Problem::new(503, "the nodes have not responded yet").mend("reload the page")))
+    reading.unwrap_or_else(|| Err(Problem::new(503, "the nodes have not responded yet").hint("reload the page")))
 }
 
 pub(super) fn store(control: &dyn ControlPlane) -> Result<Arc<dyn Store>, Problem> {

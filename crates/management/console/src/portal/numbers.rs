@@ -119,7 +119,7 @@ pub(super) async fn forward(cx: Cx) -> Reply {
             Some(text) => {
                 let number = text.replace([' ', '-', '(', ')'], "").parse::<E164>().map_err(|_| {
                     let problem = Problem::new(422, format!("`{text}` is not a phone number")).field(&*input);
-                    problem.mend("write it with its country code, as +447700900123")
+                    problem.hint("write it with its country code, as +447700900123")
                 })?;
                 Some(format!("number:{number}"))
             }

@@ -22,7 +22,7 @@ static HASHING: Semaphore = Semaphore::const_new(1);
 static WAITING: Semaphore = Semaphore::const_new(6);
 
 async fn turn() -> Result<[SemaphorePermit<'static>; 2], Problem> {
-    let busy = || Problem::new(503, "too many people are signing in").mend("try again in a moment");
+    let busy = || Problem::new(503, "too many people are signing in").hint("try again in a moment");
     Ok([WAITING.try_acquire().map_err(|_| busy())?, HASHING.acquire().await.map_err(|_| busy())?])
 }
 
@@ -36,11 +36,11 @@ fn hash(password: &str) -> Result<String, Problem> {
 pub(super) async fn new_password(cx: &Cx) -> Result<String, Problem> {
     let password = cx.raw("new_password").unwrap_or_default();
     if password.chars().count() < PASSWORD_MIN {
-        let mend = format!("use at least {PASSWORD_MIN} characters");
-        return Err(Problem::new(422, "the password is too short").field("new_password").mend(mend));
+        let hint = format!("use at least {PASSWORD_MIN} characters");
+        return Err(Problem::new(422, "the password is too short").field("new_password").hint(hint));
     }
     if cx.raw("repeated") != Some(password) {
-        return Err(Problem::new(422, "the two passwords differ").field("repeated").mend("type them again"));
+        return Err(Problem::new(422, "the two passwords differ").field("repeated").hint("type them again"));
     }
     let _turn = turn().await?;
     hash(password)
@@ -53,7 +53,7 @@ pub(super) async fn verify(cx: &Cx, name: &str, needs_code: bool) -> Result<(Log
     let wait = || cx.app.throttle.lock().wait(name, address, Instant::now());
     let check_throttle = || match wait().as_millis().div_ceil(1000) {
         0 => Ok(()),
-        seconds => Err(Problem::new(429, "too many failed attempts").mend(format!("try again in {seconds} s"))),
+        seconds => Err(Problem::new(429, "too many failed attempts").hint(format!("try again in {seconds} s"))),
     };
     check_throttle()?;
     let turn = turn().await?;
@@ -83,7 +83,7 @@ pub(super) async fn verify(cx: &Cx, name: &str, needs_code: bool) -> Result<(Log
         tokio::spawn(async move { auditor.record("Too many failed attempts to sign in").await });
     }
     Err(match needs_code {
-        true => Problem::new(403, "the name, password or code is wrong").mend("each code works only once"),
+        true => Problem::new(403, "the name, password or code is wrong").hint("each code works only once"),
         false => Problem::new(403, "the current password is wrong").field("password"),
     })
 }

@@ -19,7 +19,7 @@ pub(super) fn pages() -> Vec<Page> {
 
 fn own_login(cx: &Cx) -> Result<Login, Problem> {
     let login = cx.tables().logins().logins.get(&cx.principal().token).cloned();
-    login.ok_or_else(|| Problem::new(404, "you are using the console without a login").mend("create one under Logins"))
+    login.ok_or_else(|| Problem::new(404, "you are using the console without a login").hint("create one under Logins"))
 }
 
 fn current_password(cx: &Cx) -> Field<'_> {
@@ -80,7 +80,7 @@ async fn change_totp(cx: Cx) -> Reply {
         let last_step = credentials::step_of(&secret, cx.required("code")?, api::now()).ok_or_else(|| {
             Problem::new(422, "the code is wrong")
                 .field("code")
-                .mend("enter the current one, and check the phone's clock")
+                .hint("enter the current one, and check the phone's clock")
         })?;
         (Some(Totp { secret, last_step }), "Second factor turned on.")
     };

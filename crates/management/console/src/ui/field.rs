@@ -39,9 +39,9 @@ pub(crate) fn fieldset(legend: impl Render, fields: impl Render) -> Markup {
 /// The hidden field `etag`: the version of a row that the form was made from. It is renewed only once the user has been
 /// told of a conflict.
 pub(crate) fn etag(cx: &Cx, key: &RowKey) -> Markup {
-    let is_told = cx.problem.as_ref().is_some_and(|problem| problem.code == Code::PreconditionFailed);
+    let is_shown = cx.problem.as_ref().is_some_and(|problem| problem.code == Code::PreconditionFailed);
     let current = || cx.view().tables().show(key, &cx.audience()).map(|shown| shown.etag).unwrap_or_default();
-    hidden("etag", cx.value("etag").filter(|_| !is_told).map_or_else(current, str::to_owned))
+    hidden("etag", cx.value("etag").filter(|_| !is_shown).map_or_else(current, str::to_owned))
 }
 
 enum Control {

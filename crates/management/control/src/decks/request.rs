@@ -10,7 +10,7 @@ use std::sync::Arc;
 /// Parses an optional date or time.
 pub(super) fn time(name: &str, text: Option<&str>) -> Result<Option<Wall>, Problem> {
     let wrong = |text: &str| {
-        Problem::parameter(name, format!("`{text}` is not a date")).mend("write 2026-01-31 or 2026-01-31T12:00:00Z")
+        Problem::parameter(name, format!("`{text}` is not a date")).hint("write 2026-01-31 or 2026-01-31T12:00:00Z")
     };
     text.map(|text| api::parse_time(text).ok_or_else(|| wrong(text))).transpose()
 }
@@ -43,20 +43,20 @@ fn field<T>(
     name: &str,
     text: Option<&str>,
     read: impl Fn(&str) -> Option<T>,
-    mend: &str,
+    hint: &str,
 ) -> Result<Option<T>, Problem> {
-    let wrong = |text: &str| Problem::new(422, format!("`{text}` is not valid")).field(name).mend(mend);
+    let wrong = |text: &str| Problem::new(422, format!("`{text}` is not valid")).field(name).hint(hint);
     text.map(|text| read(text.trim()).ok_or_else(|| wrong(text))).transpose()
 }
 
 pub(super) fn comparison(query: &api::CompareQuery, decks: &[Arc<DeckRows>]) -> Result<Comparison, Problem> {
     let Some(first) = decks.first() else {
-        return Err(Problem::parameter("decks", "no trunk has a `buy_deck`").mend("name the decks to compare"));
+        return Err(Problem::parameter("decks", "no trunk has a `buy_deck`").hint("name the decks to compare"));
     };
     let word = query.jurisdiction.as_deref().unwrap_or("interstate");
     let jurisdiction = schema::Jurisdiction::of_word(word).ok_or_else(|| {
         Problem::parameter("jurisdiction", format!("`{word}` is not valid"))
-            .mend("write `interstate`, `intrastate` or `indeterminate`")
+            .hint("write `interstate`, `intrastate` or `indeterminate`")
     })?;
     Ok(Comparison {
         currency: parameter("currency", query.currency.as_deref())?.unwrap_or(first.head.currency),
@@ -72,5 +72,5 @@ pub(super) fn comparison(query: &api::CompareQuery, decks: &[Arc<DeckRows>]) -> 
 /// Parses an optional query parameter, using the type's error message as the hint.
 fn parameter<T: FromStr<Err: ToString>>(name: &str, text: Option<&str>) -> Result<Option<T>, Problem> {
     let wrong = |text: &str| Problem::parameter(name, format!("`{text}` is not valid"));
-    text.map(|text| text.trim().parse().map_err(|error: T::Err| wrong(text).mend(error.to_string()))).transpose()
+    text.map(|text| text.trim().parse().map_err(|error: T::Err| wrong(text).hint(error.to_string()))).transpose()
 }

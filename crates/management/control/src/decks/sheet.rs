@@ -241,7 +241,7 @@ fn sheet<R>(
     let name = name.replace(|sign: char| !sign.is_ascii_alphanumeric() && !"-_.".contains(sign), "_");
     if format == SheetFormat::Xlsx {
         let bytes = sheets::write::workbook(title, &header, rows)
-            .map_err(|error| Problem::new(422, error.what).field("format").mend(error.mend))?;
+            .map_err(|error| Problem::new(422, error.what).field("format").hint(error.hint))?;
         return Ok(Download { media_type: XLSX, file_name: Some(format!("{name}.xlsx")), bytes });
     }
     let mut csv = csv::Writer::from_writer(Vec::new());

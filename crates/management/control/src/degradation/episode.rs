@@ -99,7 +99,7 @@ pub(super) struct Episode {
 
 /// What one subject's figure is compared with.
 #[derive(Clone, Copy)]
-pub(super) struct Yardstick {
+pub(super) struct Baseline {
     pub(super) symptom: Symptom,
     /// The figure of the earlier calls.
     pub(super) usual: Option<f64>,
@@ -111,7 +111,7 @@ pub(super) struct Yardstick {
     spread: f64,
 }
 
-impl Yardstick {
+impl Baseline {
     /// `None` if the symptom cannot be judged. A dialler's ASR or a satellite's PDD is bad only against its own past.
     pub(super) fn new(symptom: Symptom, earlier: &Figures) -> Option<Self> {
         let usual = symptom.figure(earlier).filter(|_| symptom.calls(earlier) >= USUAL_CALLS);

@@ -17,10 +17,10 @@ pub(super) fn list(parts: &Parts) -> Vec<api::Ban> {
 pub(super) fn lift(parts: &Parts, text: &str) -> Result<(), Problem> {
     let Some(subject) = Subject::parse(text) else {
         let problem = Problem::parameter("subject", format!("`{text}` is neither an address nor a user"));
-        return Err(problem.mend("write an IP address, or `user:` and a name"));
+        return Err(problem.hint("write an IP address, or `user:` and a name"));
     };
     if !parts.auth.lift(supervise::now().mono, subject.clone()) {
-        return Err(Problem::new(404, format!("`{subject}` is not banned")).mend("`tandem bans` lists the bans"));
+        return Err(Problem::new(404, format!("`{subject}` is not banned")).hint("`tandem bans` lists the bans"));
     }
     tracing::info!(%subject, "auth: an operator lifted the ban");
     Ok(())

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 /// A node's live, non-replicated status.
 #[derive(Clone, PartialEq, Debug, Default)]
-pub(super) struct Glimpse {
+pub(super) struct LiveStatus {
     /// The node is unreachable.
     pub down: bool,
     /// Round-trip time.
@@ -24,7 +24,7 @@ pub(super) struct Glimpse {
     pub node: Option<api::Node>,
 }
 
-impl Glimpse {
+impl LiveStatus {
     /// The status of a member about which nothing else is known.
     fn nothing() -> Self {
         Self { down: true, ..Self::default() }
@@ -33,36 +33,36 @@ impl Glimpse {
 
 impl Control {
     /// The live status of every node, and the nodes that did not respond.
-    async fn glimpses(&self) -> (BTreeMap<NodeId, Glimpse>, Vec<Missing>) {
-        let read = |told| if let Answer::Node { node } = told { Some(*node) } else { None };
-        let Heard { told, missing } = self.peers.ask(&Question::Node, read).await;
+    async fn live_statuses(&self) -> (BTreeMap<NodeId, LiveStatus>, Vec<Missing>) {
+        let read = |reply| if let Answer::Node { node } = reply { Some(*node) } else { None };
+        let Heard { replies, missing } = self.peers.ask(&Question::Node, read).await;
         let cluster = &self.parts.cluster;
-        let mut glimpses: BTreeMap<NodeId, Glimpse> = BTreeMap::new();
+        let mut live_statuses: BTreeMap<NodeId, LiveStatus> = BTreeMap::new();
         for peer in cluster.mesh().map(mesh::Handle::peers).unwrap_or_default() {
             // Round to microseconds; anything finer is noise.
             let micros = |rtt: Duration| u32::try_from(rtt.as_micros()).unwrap_or(u32::MAX);
             let rtt_ms = peer.rtt.map(|rtt| f64::from(micros(rtt)) / 1000.0);
             // The RTT of a node that is down is stale.
             let rtt_ms = rtt_ms.filter(|_| peer.is_up());
-            glimpses.insert(peer.id, Glimpse { down: !peer.is_up(), rtt_ms, via: peer.via, node: None });
+            live_statuses.insert(peer.id, LiveStatus { down: !peer.is_up(), rtt_ms, via: peer.via, node: None });
         }
-        for (id, node) in told {
-            let glimpse = glimpses.entry(id).or_default();
+        for (id, node) in replies {
+            let live_status = live_statuses.entry(id).or_default();
             // A node that responds is up, whatever its last known state.
-            *glimpse = Glimpse { down: false, node: Some(node), ..glimpse.clone() };
+            *live_status = LiveStatus { down: false, node: Some(node), ..live_status.clone() };
         }
-        glimpses.insert(cluster.me(), Glimpse { node: Some(self.local.node().await), ..Glimpse::default() });
-        (glimpses, missing)
+        live_statuses.insert(cluster.me(), LiveStatus { node: Some(self.local.node().await), ..LiveStatus::default() });
+        (live_statuses, missing)
     }
 
     /// All nodes, including unresponsive ones.
     pub(super) async fn all_nodes(&self) -> api::Nodes {
-        let (glimpses, missing) = self.glimpses().await;
+        let (live_statuses, missing) = self.live_statuses().await;
         let replicated = self.parts.cluster.replicated();
         let mut nodes: Vec<api::Node> = replicated
             .members()
             .values()
-            .map(|member| node(member, glimpses.get(&member.id).cloned().unwrap_or_else(Glimpse::nothing)))
+            .map(|member| node(member, live_statuses.get(&member.id).cloned().unwrap_or_else(LiveStatus::nothing)))
             .collect();
         nodes.sort_by(|one, other| one.name.cmp(&other.name));
         api::Nodes { nodes, missing }
@@ -72,14 +72,14 @@ impl Control {
     /// is not isolated; a partitioned node cannot declare its leader dead.
     pub(super) async fn seen(&self) -> api::Cluster {
         let tables = &self.parts.tables;
-        let (glimpses, missing) = self.glimpses().await;
+        let (live_statuses, missing) = self.live_statuses().await;
         let leadership = tables.leadership().borrow().clone();
         let leader = leadership.leader.as_ref().map(|(id, _)| *id).filter(|id| !self.parts.cluster.is_dead(*id));
         let quorum =
             if leadership.me { tables.leads().await } else { leader.is_some() && !self.parts.cluster.is_alone() };
         let cluster = tables.cluster();
         let name = |id: NodeId| cluster.member(id).map(|member| member.name.to_string());
-        let glimpse = |member: &Member| glimpses.get(&member.id).cloned().unwrap_or_else(Glimpse::nothing);
+        let live_status = |member: &Member| live_statuses.get(&member.id).cloned().unwrap_or_else(LiveStatus::nothing);
         api::Cluster {
             id: cluster.id.clone(),
             me: self.local.name.clone(),
@@ -87,7 +87,7 @@ impl Control {
             term: leadership.term,
             revision: tables.revision(),
             quorum,
-            nodes: members(&cluster, &leadership, &tables.voters(), glimpse),
+            nodes: members(&cluster, &leadership, &tables.voters(), live_status),
             missing,
         }
     }
@@ -100,7 +100,7 @@ impl Control {
         let others = cluster.members().values().filter(|other| other.id != member.id && other.carries());
         if asked.draining && others.count() == 0 {
             let what = format!("no other node could take the calls of `{}`", asked.node);
-            return Err(Problem::new(409, what).mend("start or undrain another node first"));
+            return Err(Problem::new(409, what).hint("start or undrain another node first"));
         }
         let change = ClusterChange::Drain { node: member.id, draining: asked.draining };
         let changed = match tables.change_cluster(change.clone()).await {
@@ -129,13 +129,13 @@ impl Control {
         };
         if *name == *self.local.name {
             let what = format!("`{name}` is the node that you are querying, and it is active, so it cannot be removed");
-            return Err(Problem::new(409, what).mend("stop it, then ask another node"));
+            return Err(Problem::new(409, what).hint("stop it, then ask another node"));
         }
         let owned = tables.cluster().shards().iter().filter(|shard| shard.owner == Some(id)).count();
         if owned > 0 && self.parts.cluster.is_alone() {
             let what = format!("`{name}` still owns {owned} shards, and without a quorum no node can take them over");
-            let mend = "restore the quorum; if all other nodes are permanently lost, run `tandem cluster rescue`";
-            return Err(Problem::new(409, what).mend(mend));
+            let hint = "restore the quorum; if all other nodes are permanently lost, run `tandem cluster rescue`";
+            return Err(Problem::new(409, what).hint(hint));
         }
         if owned > 0 {
             return Err(not_removed(name, &Stale::Owns(id, owned)));
@@ -145,7 +145,7 @@ impl Control {
             && !mesh.give_vote_on(id).await?
         {
             let what = format!("without `{name}` there would be no quorum: no other running node can take its vote");
-            return Err(Problem::new(409, what).mend("start or undrain another node first"));
+            return Err(Problem::new(409, what).hint("start or undrain another node first"));
         }
         match tables.change_cluster(ClusterChange::Remove(id)).await? {
             Outcome::Done { .. } => Ok(()),
@@ -183,14 +183,14 @@ impl Control {
 const LEAVE: Duration = Duration::from_secs(5);
 
 fn no_node(name: &str) -> Problem {
-    let mend = "`tandem cluster status` lists its nodes";
-    Problem::new(404, format!("there is no node `{name}` in the cluster")).mend(mend)
+    let hint = "`tandem cluster status` lists its nodes";
+    Problem::new(404, format!("there is no node `{name}` in the cluster")).hint(hint)
 }
 
 fn not_removed(name: &str, stale: &Stale) -> Problem {
     let Stale::Owns(_, shards) = stale else { return Problem::new(409, stale.to_string()) };
     Problem::new(409, format!("`{name}` still owns {shards} shards"))
-        .mend("stop it and retry in a few seconds, when other nodes have taken over its shards")
+        .hint("stop it and retry in a few seconds, when other nodes have taken over its shards")
 }
 
 /// The members by name.
@@ -198,7 +198,7 @@ pub(super) fn members(
     cluster: &Cluster,
     leadership: &Leadership,
     voters: &BTreeSet<NodeId>,
-    glimpse: impl Fn(&Member) -> Glimpse,
+    live_status: impl Fn(&Member) -> LiveStatus,
 ) -> Vec<api::Member> {
     let leader = leadership.leader.as_ref().map(|(id, _)| *id);
     let mut shown: Vec<api::Member> = cluster
@@ -211,7 +211,7 @@ pub(super) fn members(
                 () if voters.contains(&member.id) => "voter",
                 () => "learner",
             };
-            shown(cluster, member, role, glimpse(member))
+            shown(cluster, member, role, live_status(member))
         })
         .collect();
     shown.sort_by(|one, other| one.name.cmp(&other.name));
@@ -219,8 +219,8 @@ pub(super) fn members(
 }
 
 /// A node's state, from its replicated liveness and its reachability.
-fn state(member: &Member, glimpse: &Glimpse) -> &'static str {
-    match (member.liveness, glimpse.down) {
+fn state(member: &Member, live_status: &LiveStatus) -> &'static str {
+    match (member.liveness, live_status.down) {
         (Liveness::Fenced, _) => "fenced",
         (Liveness::Up | Liveness::Draining, true) => "down",
         (Liveness::Draining, false) => "draining",
@@ -229,23 +229,23 @@ fn state(member: &Member, glimpse: &Glimpse) -> &'static str {
 }
 
 /// A node's list entry: its own report, with the name and state that the cluster has for it.
-fn node(member: &Member, glimpse: Glimpse) -> api::Node {
+fn node(member: &Member, live_status: LiveStatus) -> api::Node {
     api::Node {
         name: member.name.to_string(),
         site: member.site.to_string(),
-        state: state(member, &glimpse).to_owned(),
-        rtt_ms: glimpse.rtt_ms,
-        ..glimpse.node.unwrap_or_default()
+        state: state(member, &live_status).to_owned(),
+        rtt_ms: live_status.rtt_ms,
+        ..live_status.node.unwrap_or_default()
     }
 }
 
-fn shown(cluster: &Cluster, member: &Member, role: &str, glimpse: Glimpse) -> api::Member {
-    let state = state(member, &glimpse);
+fn shown(cluster: &Cluster, member: &Member, role: &str, live_status: LiveStatus) -> api::Member {
+    let state = state(member, &live_status);
     let count = |of: fn(&placement::Shard) -> Option<NodeId>| {
         let count = cluster.shards().iter().filter(|shard| of(shard) == Some(member.id)).count();
         u16::try_from(count).unwrap_or(u16::MAX)
     };
-    let Glimpse { rtt_ms, via, node, .. } = glimpse;
+    let LiveStatus { rtt_ms, via, node, .. } = live_status;
     let node = node.unwrap_or_default();
     api::Member {
         name: member.name.to_string(),
@@ -293,11 +293,13 @@ mod tests {
         let mut cluster = cluster();
         assert!(matches!(cluster.apply(&ClusterChange::Fence { node: 3, incarnation: 1 }), Outcome::Done { .. }));
         let leadership = Leadership { leader: Some((1, String::new())), ..Leadership::default() };
-        let glimpse = |member: &Member| match member.id {
-            1 => Glimpse { node: Some(api::Node { calls: Some(4), ..api::Node::default() }), ..Glimpse::default() },
-            _ => Glimpse { down: true, rtt_ms: Some(1.5), ..Glimpse::default() },
+        let live_status = |member: &Member| match member.id {
+            1 => {
+                LiveStatus { node: Some(api::Node { calls: Some(4), ..api::Node::default() }), ..LiveStatus::default() }
+            }
+            _ => LiveStatus { down: true, rtt_ms: Some(1.5), ..LiveStatus::default() },
         };
-        let shown = members(&cluster, &leadership, &BTreeSet::from([1, 2]), glimpse);
+        let shown = members(&cluster, &leadership, &BTreeSet::from([1, 2]), live_status);
         let seen: Vec<_> = shown
             .iter()
             .map(|node| (&*node.name, &*node.state, &*node.role, node.shards_owned, node.shards_backup, node.calls))
@@ -313,20 +315,20 @@ mod tests {
     #[test]
     fn a_node_that_does_not_answer_is_shown_with_what_the_cluster_knows_of_it() {
         let cluster = cluster();
-        let said = api::Node { name: "else".into(), state: "up".into(), calls: Some(4), ..api::Node::default() };
-        let of = |id, glimpse| node(cluster.member(id).expect("a member"), glimpse);
-        let first = of(1, Glimpse { rtt_ms: Some(1.5), node: Some(said), ..Glimpse::default() });
+        let message = api::Node { name: "else".into(), state: "up".into(), calls: Some(4), ..api::Node::default() };
+        let of = |id, live_status| node(cluster.member(id).expect("a member"), live_status);
+        let first = of(1, LiveStatus { rtt_ms: Some(1.5), node: Some(message), ..LiveStatus::default() });
         assert_eq!((&*first.name, &*first.state, first.calls, first.rtt_ms), ("fra-1", "up", Some(4), Some(1.5)));
         let expected =
             api::Node { name: "lon-1".into(), site: "lon".into(), state: "down".into(), ..api::Node::default() };
-        assert_eq!(of(2, Glimpse::nothing()), expected);
+        assert_eq!(of(2, LiveStatus::nothing()), expected);
     }
 
     #[test]
-    fn who_still_acts_is_not_removed_and_it_is_said_what_to_do() {
+    fn removing_an_active_node_is_refused_with_a_hint() {
         let Outcome::Stale(stale) = cluster().apply(&ClusterChange::Remove(2)) else { panic!("it owns a shard") };
         let problem = not_removed("lon-1", &stale);
         assert_eq!((problem.status, problem.error.as_str()), (409, "`lon-1` still owns 1 shards"));
-        assert!(problem.mend.is_some());
+        assert!(problem.hint.is_some());
     }
 }

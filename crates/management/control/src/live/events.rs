@@ -76,9 +76,9 @@ impl Control {
             Question::Deliveries { filter: DeliveryFilter { after, limit: Some(limit), ..filter.clone() } }
         };
         let read = |answer| if let Answer::Deliveries(page) = answer { Some(page) } else { None };
-        let Heard { told, missing } = self.gather(limit, question, read).await?;
-        let is_cut = told.iter().any(|(_, page)| page.next.is_some());
-        let mut deliveries: Vec<Delivery> = told.into_iter().flat_map(|(_, page)| page.rows).collect();
+        let Heard { replies, missing } = self.gather(limit, question, read).await?;
+        let is_cut = replies.iter().any(|(_, page)| page.next.is_some());
+        let mut deliveries: Vec<Delivery> = replies.into_iter().flat_map(|(_, page)| page.rows).collect();
         deliveries.sort_by_cached_key(|delivery| std::cmp::Reverse(position(delivery)));
         let more = is_cut || deliveries.len() > limit;
         deliveries.truncate(limit);

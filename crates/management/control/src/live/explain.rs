@@ -10,13 +10,15 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use placement::NodeId;
 use primitives::clock::Wall;
 use std::time::Duration;
-use switch::trace::{self, Entry, Fault, Hop, Ladder, Legs, Passed, Reply, Tick, Way, What, Why};
+use switch::trace::{
+    self, Entry, EntryContent, Fault, Hop, Ladder, Legs, MessageDirection, MoveReason, Passed, Reply, Tick,
+};
 
 /// Maximum message bytes per reply, which must fit in one inter-node message.
 const MESSAGES: usize = 128 << 10;
 
 /// Renders a call's trace for the API.
-pub(super) struct Teller<'a> {
+pub(super) struct TraceRenderer<'a> {
     /// This node's name.
     pub(super) node: &'a str,
     /// Looks up a node's name.
@@ -29,8 +31,8 @@ pub(super) struct Teller<'a> {
 
 /// The rendered trace.
 #[derive(Default)]
-pub(super) struct Told {
-    pub(super) steps: Vec<api::Step>,
+pub(super) struct RenderedTrace {
+    pub(super) steps: Vec<api::TraceStep>,
     pub(super) moves: Vec<api::Move>,
     pub(super) media: Vec<api::MediaSide>,
     pub(super) left_out: u32,
@@ -40,79 +42,81 @@ pub(super) struct Told {
     pub(super) has_gone: bool,
 }
 
-impl Teller<'_> {
+impl TraceRenderer<'_> {
     /// Renders the traces of all the call's stays on this node, in order.
-    pub(super) fn tell(&self, lives: &[Ladder]) -> Told {
-        let mut told = Told::default();
-        for life in lives {
-            let rows = life.entries.iter().filter_map(|(entry, _)| row_of(entry)).map(|row| row.attempt);
-            let legs = Legs::of(life.entries.iter().map(|(entry, _)| entry), rows.last().unwrap_or(self.attempt));
-            told.left_out += life.left_out;
-            for (entry, hop) in &life.entries {
-                self.entry(&mut told, life, entry, *hop, &legs);
+    pub(super) fn render(&self, visits: &[Ladder]) -> RenderedTrace {
+        let mut rendered = RenderedTrace::default();
+        for visit in visits {
+            let rows = visit.entries.iter().filter_map(|(entry, _)| row_of(entry)).map(|row| row.attempt);
+            let legs = Legs::of(visit.entries.iter().map(|(entry, _)| entry), rows.last().unwrap_or(self.attempt));
+            rendered.left_out += visit.left_out;
+            for (entry, hop) in &visit.entries {
+                self.entry(&mut rendered, visit, entry, *hop, &legs);
             }
         }
         let mut room = MESSAGES;
-        for step in told.steps.iter_mut().rev() {
+        for step in rendered.steps.iter_mut().rev() {
             let size = step.message.as_ref().or(step.message_base64.as_ref()).map_or(0, String::len);
             match room.checked_sub(size) {
                 Some(left) => room = left,
                 None => (step.message, step.message_base64) = (None, None),
             }
         }
-        told
+        rendered
     }
 
-    fn entry(&self, told: &mut Told, life: &Ladder, entry: &Entry, hop: Option<Hop>, legs: &Legs) {
-        let at = unix_us(life, entry.at);
-        let steps = &mut told.steps;
+    fn entry(&self, rendered: &mut RenderedTrace, visit: &Ladder, entry: &Entry, hop: Option<Hop>, legs: &Legs) {
+        let at = unix_us(visit, entry.at);
+        let steps = &mut rendered.steps;
         let mut note = |leg: &str, kind: &str, what: String| steps.push(self.note(at, leg, kind, what));
         match &entry.what {
-            What::Passed(passed) => steps.push(self.message(life, at, passed, hop, legs)),
-            What::Note(decided) => {
+            EntryContent::Passed(passed) => steps.push(self.message(visit, at, passed, hop, legs)),
+            EntryContent::Note(decided) => {
                 let (leg, kind, what) = words(decided);
-                steps.push(api::Step { party: name_of(decided), ..self.note(at, &leg, kind, what) });
+                steps.push(api::TraceStep { party: name_of(decided), ..self.note(at, &leg, kind, what) });
             }
-            What::Row(_) => {
+            EntryContent::Row(_) => {
                 let Some(row) = row_of(entry) else { return };
                 let (leg, kind, what) = ending(&row);
                 // The next attempt starts before this one's CDR is written, but is shown after it.
                 let next = steps.last().filter(|step| step.unix_us == at && step.kind.as_deref() == Some("attempt"));
                 let place = steps.len() - usize::from(!row.is_final && next.is_some());
                 steps.insert(place, self.note(at, &leg, kind, what));
-                told.last = row.is_final.then_some(row).or(told.last.take());
+                rendered.last = row.is_final.then_some(row).or(rendered.last.take());
             }
-            What::Gateway { trunk, gateway, fault } => {
+            EntryContent::Gateway { trunk, gateway, fault } => {
                 note("", "gateway", format!("gateway {gateway} of {trunk} {}", fault_words(*fault)));
             }
-            What::Heard(side) => note(leg_of(*side), "media", format!("audio from the {} is heard", side_word(*side))),
-            What::Media(stats) => told.media.extend(self.media(stats)),
-            What::Came { from, why } => {
+            EntryContent::Heard(side) => {
+                note(leg_of(*side), "media", format!("audio from the {} is heard", side_word(*side)))
+            }
+            EntryContent::Media(stats) => rendered.media.extend(self.media(stats)),
+            EntryContent::Came { from, why } => {
                 let (from, to) = ((self.name)(*from), self.node.to_owned());
                 let (word, why) = match why {
-                    Why::NodeLost => ("node_lost", "is lost"),
-                    Why::Drain => ("drain", "is drained"),
+                    MoveReason::NodeLost => ("node_lost", "is lost"),
+                    MoveReason::Drain => ("drain", "is drained"),
                 };
                 note("", "moved", format!("taken over from {from}, which {why}"));
                 let at = show_time(Wall(at / 1_000));
-                told.moves.push(api::Move { at, from, to, why: word.to_owned() });
-                told.has_gone = false;
+                rendered.moves.push(api::Move { at, from, to, why: word.to_owned() });
+                rendered.has_gone = false;
             }
-            What::Went { to } => {
+            EntryContent::Went { to } => {
                 let to = to.map_or_else(|| "another node".to_owned(), |to| (self.name)(to));
                 note("", "moved", format!("given to {to}: this node is drained"));
                 let (at, from) = (show_time(Wall(at / 1_000)), self.node.to_owned());
-                told.moves.push(api::Move { at, from, to, why: "drain".to_owned() });
-                told.has_gone = true;
+                rendered.moves.push(api::Move { at, from, to, why: "drain".to_owned() });
+                rendered.has_gone = true;
             }
-            What::Followed { remote, reply } => {
+            EntryContent::Followed { remote, reply } => {
                 note("", "party", format!("the party at {remote} {}", reply_words(*reply)))
             }
         }
     }
 
-    fn note(&self, unix_us: u64, leg: &str, kind: &str, what: String) -> api::Step {
-        api::Step {
+    fn note(&self, unix_us: u64, leg: &str, kind: &str, what: String) -> api::TraceStep {
+        api::TraceStep {
             at: show_time(Wall(unix_us / 1_000)),
             unix_us,
             node: self.node.to_owned(),
@@ -120,23 +124,23 @@ impl Teller<'_> {
             way: "note".to_owned(),
             what,
             kind: Some(kind.to_owned()),
-            ..api::Step::default()
+            ..api::TraceStep::default()
         }
     }
 
-    fn message(&self, life: &Ladder, unix_us: u64, passed: &Passed, hop: Option<Hop>, legs: &Legs) -> api::Step {
+    fn message(&self, visit: &Ladder, unix_us: u64, passed: &Passed, hop: Option<Hop>, legs: &Legs) -> api::TraceStep {
         let (message, message_base64) = match std::str::from_utf8(&passed.bytes) {
             Ok(text) => (Some(text.to_owned()), None),
             Err(_) => (None, Some(BASE64_STANDARD.encode(&passed.bytes))),
         };
         let way = match passed.way {
-            Way::In => "in",
-            Way::Out => "out",
-            Way::Unsent => "unsent",
+            MessageDirection::In => "in",
+            MessageDirection::Out => "out",
+            MessageDirection::Unsent => "unsent",
         };
         let peek = sip::peek::Peek::of(&passed.bytes);
         let method = peek.and_then(|peek| peek.method.or_else(|| peek.cseq_method()));
-        api::Step {
+        api::TraceStep {
             at: show_time(Wall(unix_us / 1_000)),
             unix_us,
             node: self.node.to_owned(),
@@ -150,7 +154,7 @@ impl Teller<'_> {
             local: hop.map(|hop| hop.local.to_string()),
             remote: hop.map(|hop| hop.remote.to_string()),
             repeats: u32::from(passed.repeats),
-            last_unix_us: (passed.repeats > 0).then(|| self::unix_us(life, passed.last)),
+            last_unix_us: (passed.repeats > 0).then(|| self::unix_us(visit, passed.last)),
             sdp: has_sdp(&passed.bytes),
             length: passed.length,
             message: message.filter(|_| self.messages),
@@ -172,9 +176,9 @@ impl Teller<'_> {
     }
 }
 
-fn unix_us(life: &Ladder, at: Tick) -> u64 {
+fn unix_us(visit: &Ladder, at: Tick) -> u64 {
     let since = u64::try_from(at.span().as_micros()).unwrap_or(u64::MAX);
-    life.began.wall.0.saturating_mul(1_000).saturating_add(since)
+    visit.began.wall.0.saturating_mul(1_000).saturating_add(since)
 }
 
 /// Rounds to two decimal places.
@@ -199,7 +203,7 @@ fn has_sdp(message: &[u8]) -> bool {
 }
 
 fn row_of(entry: &Entry) -> Option<Row> {
-    if let What::Row(written) = &entry.what { trace::row(written) } else { None }
+    if let EntryContent::Row(written) = &entry.what { trace::row(written) } else { None }
 }
 
 fn leg_of(side: MediaSide) -> &'static str {
@@ -374,7 +378,7 @@ mod tests {
     use std::sync::Arc;
 
     #[test]
-    fn decisions_are_said_in_words() {
+    fn decisions_are_rendered_as_text() {
         let attempt = |plan: Option<&str>, prefix: &str, by: &str| Note::Attempt {
             number: 2,
             to: Party::Trunk(Arc::from("beta")),
@@ -382,12 +386,12 @@ mod tests {
             prefix: prefix.into(),
             forwarded_by: by.into(),
         };
-        let said = |note: Note| words(&note).2;
-        assert_eq!(said(attempt(Some("retail"), "44", "")), "attempt 2: trunk beta, prefix 44 of plan retail");
-        assert_eq!(said(attempt(Some("retail"), "", "")), "attempt 2: trunk beta, default of plan retail");
-        assert_eq!(said(attempt(None, "", "+4420")), "attempt 2: trunk beta, by number +4420");
+        let message = |note: Note| words(&note).2;
+        assert_eq!(message(attempt(Some("retail"), "44", "")), "attempt 2: trunk beta, prefix 44 of plan retail");
+        assert_eq!(message(attempt(Some("retail"), "", "")), "attempt 2: trunk beta, default of plan retail");
+        assert_eq!(message(attempt(None, "", "+4420")), "attempt 2: trunk beta, by number +4420");
         let from = Party::Line(Arc::from("alice"));
-        assert_eq!(said(Note::Recognised { from, by: By::Digest }), "from line alice, known by its digest");
+        assert_eq!(message(Note::Recognised { from, by: By::Digest }), "from line alice, known by its digest");
         assert_eq!(what(b"SIP/2.0 503 Service Unavailable\r\n"), "503 Service Unavailable");
         assert_eq!(what(b"INVITE sip:+44@h SIP/2.0\r\n"), "INVITE", "no number stands in it");
     }

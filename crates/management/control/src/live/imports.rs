@@ -51,7 +51,7 @@ pub(super) async fn run(tables: Handle, import: Import) -> Result<api::Imported,
     let job = move || {
         let _low = raft_store::LowPriority::begin();
         let (past, permits) = (what.past(), what.permits());
-        let weigher = Weigher { view: &view, progress: &reading, replace, dry_run, withheld, past, permits };
+        let weigher = ImpactEstimator { view: &view, progress: &reading, replace, dry_run, withheld, past, permits };
         let memory = crate::upload_memory();
         let parse = move |bytes| crate::workbook::parse(bytes, memory);
         let how = Reading { sheet, profile, stored: Vec::new(), memory: Some(memory), workbook: Some(Box::new(parse)) };
@@ -81,20 +81,20 @@ fn apart(list: impl List + Send + 'static) -> impl Iterator<Item = Vec<Row>> + S
 
 /// Commits the rows as one revision and returns its number.
 async fn put(tables: &Handle, rows: Rows, by: Signature, expect: u64, progress: &Progress) -> Result<u64, Problem> {
-    let told = |state: raft_store::Progress| progress.written(state.staged);
+    let report = |state: raft_store::Progress| progress.written(state.staged);
     let mut import = raft_store::Import { replace: Vec::new(), by, expect: Some(expect) };
     let revision = match rows {
         Rows::Nothing => return Ok(tables.revision()),
         Rows::Rates(list, deck) => {
             import.replace.extend(list.replaces().then(|| RowKey::Deck(list.deck().clone())));
             let deck = deck.map(|deck| vec![Row::Deck(deck)]);
-            tables.import(deck.into_iter().chain(apart(*list)), import, told).await
+            tables.import(deck.into_iter().chain(apart(*list)), import, report).await
         }
-        Rows::Numbers(list) => tables.import(apart(list), import, told).await,
-        Rows::Ported(list) => tables.import(apart(list), import, told).await,
-        Rows::Dno(list) => tables.import(apart(list), import, told).await,
-        Rows::Zones(list) => tables.import(apart(list), import, told).await,
-        Rows::Users(list) => tables.import(apart(list), import, told).await,
+        Rows::Numbers(list) => tables.import(apart(list), import, report).await,
+        Rows::Ported(list) => tables.import(apart(list), import, report).await,
+        Rows::Dno(list) => tables.import(apart(list), import, report).await,
+        Rows::Zones(list) => tables.import(apart(list), import, report).await,
+        Rows::Users(list) => tables.import(apart(list), import, report).await,
         Rows::Change(change) => tables.propose(Proposal { change, by: import.by, expect: import.expect }).await,
     };
     Ok(revision?)
@@ -104,7 +104,7 @@ fn read(
     what: &ImportOf,
     (file, how): (&Path, Reading),
     upload: Upload,
-    weigher: &Weigher<'_>,
+    weigher: &ImpactEstimator<'_>,
 ) -> Result<(Rows, api::Imported), Problem> {
     let replace = weigher.replace;
     match what {
@@ -113,7 +113,7 @@ fn read(
             let mut reader = Numbers::new(file, options.clone()).with(how);
             feed(upload, |bytes| {
                 reader.feed(bytes);
-                reader.is_hopeless()
+                reader.has_failed()
             })?;
             weigher.weigh(reader.finish(), Rows::Numbers, false)
         }
@@ -121,7 +121,7 @@ fn read(
             let mut reader = Ported::new(file, replace, *country).with(how);
             feed(upload, |bytes| {
                 reader.feed(bytes);
-                reader.is_hopeless()
+                reader.has_failed()
             })?;
             weigher.weigh(reader.finish(), Rows::Ported, false)
         }
@@ -129,7 +129,7 @@ fn read(
             let mut reader = Dno::new(file, replace, *country).with(how);
             feed(upload, |bytes| {
                 reader.feed(bytes);
-                reader.is_hopeless()
+                reader.has_failed()
             })?;
             weigher.weigh(reader.finish(), Rows::Dno, false)
         }
@@ -137,7 +137,7 @@ fn read(
             let mut reader = Zones::new(file, deck.as_deref().map(Into::into)).with(how);
             feed(upload, |bytes| {
                 reader.feed(bytes);
-                reader.is_hopeless()
+                reader.has_failed()
             })?;
             weigher.weigh(reader.finish(), Rows::Zones, false)
         }
@@ -145,7 +145,7 @@ fn read(
             let mut reader = Users::new(file, options.clone()).with(how);
             feed(upload, |bytes| {
                 reader.feed(bytes);
-                reader.is_hopeless()
+                reader.has_failed()
             })?;
             weigher.weigh(reader.finish(), Rows::Users, false)
         }
@@ -167,7 +167,7 @@ pub(super) fn feed(mut upload: Upload, mut enough: impl FnMut(&[u8]) -> bool) ->
 }
 
 /// Computes the effect of imported rows on the tables.
-struct Weigher<'a> {
+struct ImpactEstimator<'a> {
     view: &'a View,
     progress: &'a Progress,
     replace: bool,
@@ -180,7 +180,7 @@ struct Weigher<'a> {
     permits: Option<schema::resource::Permits>,
 }
 
-impl Weigher<'_> {
+impl ImpactEstimator<'_> {
     /// Returns the rows to commit and their summary. `wholly` means that the tables can replace the existing rows from
     /// the list alone, without an explicit list of deletions.
     fn weigh<L: List>(
@@ -195,8 +195,8 @@ impl Weigher<'_> {
         list.complete(tables);
         let summary = list.summary(tables);
         if self.replace && list.rows().next().is_none() {
-            let mend = "check the file; to delete all rows, apply tables without them";
-            return Err(Problem::new(422, "the file has no rows, so --replace would delete everything").mend(mend));
+            let hint = "check the file; to delete all rows, apply tables without them";
+            return Err(Problem::new(422, "the file has no rows, so --replace would delete everything").hint(hint));
         }
         if let Some(permits) = self.permits {
             let mut after = tables.clone();

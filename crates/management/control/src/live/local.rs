@@ -3,12 +3,12 @@
 //! It queries no other node, and every answer is a page of bounded size.
 
 use super::aors::account_of;
-use super::explain::{self, Teller};
+use super::explain::{self, TraceRenderer};
 use super::question::{AORS, Answer, PAGE_BYTES, Page, Question, Recorded, Records};
 use super::recording_disk;
 use api::show_time;
 use call::CallId;
-use cdr_log::read::{self, Place};
+use cdr_log::read::{self, FileCursor};
 use futures_util::future::join_all;
 use placement::Liveness;
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,7 +33,7 @@ const FEW: usize = 10_000;
 /// Cache lifetime of an AoR count above [`FEW`].
 const COUNTED: Duration = Duration::from_secs(2);
 /// Timeout for one call's status, after which it is omitted.
-const PATIENCE: Duration = Duration::from_millis(250);
+const TIMEOUT: Duration = Duration::from_millis(250);
 
 /// Answers queries from this node's own state.
 pub(super) struct Local {
@@ -191,7 +191,7 @@ impl Local {
                 more = true;
                 break;
             }
-            let shown = join_all(some.iter().map(|id| tokio::time::timeout(PATIENCE, self.parts.calls.show_one(*id))));
+            let shown = join_all(some.iter().map(|id| tokio::time::timeout(TIMEOUT, self.parts.calls.show_one(*id))));
             for summary in shown.await.into_iter().filter_map(|shown| shown.ok().flatten()) {
                 let passes = |trunk: &str| *summary.ingress_trunk == *trunk || *summary.egress_trunk == *trunk;
                 let is_party =
@@ -215,21 +215,22 @@ impl Local {
     async fn records(&self, which: Records, limit: usize) -> Result<Page<Recorded>, String> {
         let folder = self.parts.cdr.folder();
         let Records { after, since, until, trunk, account, payer, carrier, number, failed } = which;
-        let after = after.map(|text| text.parse::<Place>()).transpose();
+        let after = after.map(|text| text.parse::<FileCursor>()).transpose();
         let after = after.map_err(|()| "does not know this CDR cursor".to_owned())?;
         let filter = read::Filter { since, until, trunk, account, payer, carrier, number, failed, limit };
         let records = self.parts.cdr.clone();
         let look = move || {
             let from = match (after, &filter.since) {
                 (Some(after), _) => after,
-                (None, Some(since)) => Place::since(since),
+                (None, Some(since)) => FileCursor::since(since),
                 (None, None) => read::newest(&folder, &filter)?,
             };
             Ok::<_, std::io::Error>((read::after(&folder, &from, &filter, PAGE_BYTES)?, records.collected_before()))
         };
         let (part, collected) = blocking(look).await.map_err(|error| format!("failed to read its CDRs: {error}"))?;
-        let told = |(row, at): (api::Cdr, Place)| Recorded { at: at.to_string(), row: Some(row), collected: None };
-        let (end, mut rows) = (part.end.to_string(), part.rows.into_iter().map(told).collect::<Vec<_>>());
+        let rendered =
+            |(row, at): (api::Cdr, FileCursor)| Recorded { at: at.to_string(), row: Some(row), collected: None };
+        let (end, mut rows) = (part.end.to_string(), part.rows.into_iter().map(rendered).collect::<Vec<_>>());
         if rows.last().is_none_or(|last| last.at != end) {
             rows.push(Recorded { at: end.clone(), ..Recorded::default() });
         }
@@ -251,9 +252,9 @@ impl Local {
     /// Like [`Local::call`], from memory only. `summary` is the state of a live call.
     pub(super) fn part_of_call(&self, id: CallId, summary: Option<call::Summary>, messages: bool) -> Option<api::Call> {
         let parts = &self.parts;
-        let mut lives = parts.traces.ended(id);
-        lives.extend(parts.calls.ladder(id));
-        if summary.is_none() && lives.is_empty() {
+        let mut visits = parts.traces.ended(id);
+        visits.extend(parts.calls.ladder(id));
+        if summary.is_none() && visits.is_empty() {
             return None;
         }
         let replicated = parts.cluster.replicated();
@@ -262,25 +263,25 @@ impl Local {
             None => format!("node {node}"),
         };
         let attempt = summary.as_ref().map_or(0, |summary| summary.attempts);
-        let told = Teller { node: &self.name, name: &name, messages, attempt }.tell(&lives);
+        let rendered = TraceRenderer { node: &self.name, name: &name, messages, attempt }.render(&visits);
         // A call that only lingers for retransmissions counts as ended.
-        let is_over = |summary: &call::Summary| summary.state == "clearing" && told.last.is_some();
-        let live = summary.filter(|summary| !told.has_gone && !is_over(summary));
-        let call = match (live, &told.last) {
+        let is_over = |summary: &call::Summary| summary.state == "clearing" && rendered.last.is_some();
+        let live = summary.filter(|summary| !rendered.has_gone && !is_over(summary));
+        let call = match (live, &rendered.last) {
             (Some(summary), _) => self.row(&summary),
             (None, Some(row)) => explain::ended(row),
             (None, None) => {
-                let state = if told.has_gone { "moved" } else { "clearing" };
+                let state = if rendered.has_gone { "moved" } else { "clearing" };
                 api::Call { id: id.to_string(), state: state.to_owned(), ..api::Call::default() }
             }
         };
         Some(api::Call {
             node: self.name.clone(),
             site: self.site.clone(),
-            ladder: told.steps,
-            left_out: Some(told.left_out).filter(|count| *count > 0),
-            moves: told.moves,
-            media: told.media,
+            ladder: rendered.steps,
+            left_out: Some(rendered.left_out).filter(|count| *count > 0),
+            moves: rendered.moves,
+            media: rendered.media,
             ..call
         })
     }

@@ -5,8 +5,8 @@ use super::local::parse;
 use super::question::Page;
 
 /// Merges all nodes' calls by ID, up to `limit`, and returns whether there are more.
-pub(super) fn calls(told: impl IntoIterator<Item = Page<api::Call>>, limit: usize) -> (Vec<api::Call>, bool) {
-    let (mut rows, more) = joined(told);
+pub(super) fn calls(replies: impl IntoIterator<Item = Page<api::Call>>, limit: usize) -> (Vec<api::Call>, bool) {
+    let (mut rows, more) = joined(replies);
     rows.sort_by_cached_key(|call| (parse(&call.id), call.node.clone()));
     cut(rows, more, limit)
 }
@@ -14,10 +14,10 @@ pub(super) fn calls(told: impl IntoIterator<Item = Page<api::Call>>, limit: usiz
 /// Registrations of all nodes in the order of their AoRs, and whether there are more. A page ends between two names, so
 /// it exceeds `limit` only if its first name has more contacts than that.
 pub(super) fn registrations(
-    told: impl IntoIterator<Item = Page<api::Registration>>,
+    replies: impl IntoIterator<Item = Page<api::Registration>>,
     limit: usize,
 ) -> (Vec<api::Registration>, bool) {
-    let (mut rows, more) = joined(told);
+    let (mut rows, more) = joined(replies);
     // The contacts of one name stay in the order of their preference.
     rows.sort_by_cached_key(|row| last_aor(&row.name));
     let ends = || (1..=rows.len()).filter(|end| rows.get(*end).is_none_or(|next| next.name != rows[end - 1].name));
@@ -25,9 +25,9 @@ pub(super) fn registrations(
     cut(rows, more, end)
 }
 
-fn joined<T>(told: impl IntoIterator<Item = Page<T>>) -> (Vec<T>, bool) {
+fn joined<T>(replies: impl IntoIterator<Item = Page<T>>) -> (Vec<T>, bool) {
     let (mut rows, mut more) = (Vec::new(), false);
-    for page in told {
+    for page in replies {
         more |= page.next.is_some();
         rows.extend(page.rows);
     }
@@ -41,8 +41,8 @@ fn cut<T>(mut rows: Vec<T>, more: bool, limit: usize) -> (Vec<T>, bool) {
 }
 
 /// Merges all nodes' trunks by name. Configured values come from the first node that reports the trunk.
-pub(super) fn trunks(told: impl IntoIterator<Item = Page<api::Trunk>>) -> Vec<api::Trunk> {
-    let (mut rows, _) = joined(told);
+pub(super) fn trunks(replies: impl IntoIterator<Item = Page<api::Trunk>>) -> Vec<api::Trunk> {
+    let (mut rows, _) = joined(replies);
     // A stable sort keeps that node first.
     rows.sort_by(|one, other| one.name.cmp(&other.name));
     let mut all: Vec<api::Trunk> = Vec::new();
@@ -68,7 +68,7 @@ pub(super) fn call(parts: impl IntoIterator<Item = api::Call>, silent: &[api::Mi
         "ended" => 1,
         _ => 0,
     });
-    let told: Vec<String> = parts.iter().map(|part| part.node.clone()).collect();
+    let replies: Vec<String> = parts.iter().map(|part| part.node.clone()).collect();
     let mut parts = parts.into_iter();
     let mut whole = parts.next()?;
     for part in parts {
@@ -91,7 +91,7 @@ pub(super) fn call(parts: impl IntoIterator<Item = api::Call>, silent: &[api::Mi
     }
     whole.moves.sort_by(|one, other| one.at.cmp(&other.at));
     for node in whole.moves.iter().flat_map(|one| [&one.from, &one.to]) {
-        if told.contains(node) || whole.missing.iter().any(|one| one.node == *node) {
+        if replies.contains(node) || whole.missing.iter().any(|one| one.node == *node) {
             continue;
         }
         let nothing =
@@ -154,29 +154,29 @@ mod tests {
     }
 
     #[test]
-    fn calls_of_all_nodes_stand_by_id_and_what_is_cut_is_said() {
-        let told = || {
+    fn calls_of_all_nodes_stand_by_id_and_what_is_cut_is_reported() {
+        let replies = || {
             let fra = page(vec![call("2.1.5", "fra-1"), call("10.1.1", "fra-1")], None);
             [fra, page(vec![call("3.1.1", "lon-1"), call("a.1.1", "lon-1")], None)]
         };
         let ids = |(rows, more): (Vec<api::Call>, bool)| (rows.into_iter().map(|one| one.id).collect::<Vec<_>>(), more);
         let all = ["2.1.5", "3.1.1", "a.1.1", "10.1.1"].map(str::to_owned);
-        assert_eq!(ids(calls(told(), 4)), (all.to_vec(), false), "by number, not by letter");
-        assert_eq!(ids(calls(told(), 3)), (all[..3].to_vec(), true));
+        assert_eq!(ids(calls(replies(), 4)), (all.to_vec(), false), "by number, not by letter");
+        assert_eq!(ids(calls(replies(), 3)), (all[..3].to_vec(), true));
         let part = [page(vec![call("1.1.1", "ams-1")], Some("1.1.1"))];
         assert_eq!(ids(calls(part, 5)), (vec!["1.1.1".to_owned()], true), "a node has more than it told");
     }
 
     #[test]
-    fn a_call_that_has_moved_is_put_together_and_who_tells_nothing_of_it_is_named() {
-        let step = |unix_us, what: &str| api::Step { unix_us, what: what.to_owned(), ..api::Step::default() };
+    fn a_moved_call_is_merged_and_silent_nodes_are_named() {
+        let step = |unix_us, what: &str| api::TraceStep { unix_us, what: what.to_owned(), ..api::TraceStep::default() };
         let moved = |at: &str, from: &str, to: &str| api::Move {
             at: at.to_owned(),
             from: from.to_owned(),
             to: to.to_owned(),
             why: "drain".to_owned(),
         };
-        let part = |node: &str, state: &str, ladder: Vec<api::Step>, moves: Vec<api::Move>| api::Call {
+        let part = |node: &str, state: &str, ladder: Vec<api::TraceStep>, moves: Vec<api::Move>| api::Call {
             state: state.to_owned(),
             ladder,
             moves,
@@ -209,14 +209,14 @@ mod tests {
             contact: contact.to_owned(),
             ..api::Registration::default()
         };
-        let told = [page(vec![one("bob", "z"), one("bob", "a")], None), page(vec![one("alice", "b")], None)];
-        let (rows, more) = registrations(told, 10);
+        let replies = [page(vec![one("bob", "z"), one("bob", "a")], None), page(vec![one("alice", "b")], None)];
+        let (rows, more) = registrations(replies, 10);
         let seen: Vec<_> = rows.iter().map(|row| (&*row.name, &*row.contact)).collect();
         assert_eq!((seen, more), (vec![("alice", "b"), ("bob", "z"), ("bob", "a")], false));
         let first = |limit: usize| {
-            let told =
+            let replies =
                 [page(vec![one("a", "1"), one("a", "2")], None), page(vec![one("a.b", "3"), one("a.b", "4")], None)];
-            let (rows, more) = registrations(told, limit);
+            let (rows, more) = registrations(replies, limit);
             (rows.into_iter().map(|row| row.contact).collect::<String>(), more)
         };
         let pages = [("34".to_owned(), true), ("34".to_owned(), true), ("3412".to_owned(), false)];
@@ -246,12 +246,12 @@ mod tests {
 
     #[test]
     fn channels_are_summed_and_gateways_are_seen_from_each_site() {
-        let told = [
+        let replies = [
             page(vec![trunk("lon-1", "lon", 3, "down", Some(false))], None),
             page(vec![trunk("fra-1", "fra", 4, "unknown", Some(true))], None),
             page(vec![trunk("lon-2", "lon", 0, "up", None)], None),
         ];
-        let rows = trunks(told);
+        let rows = trunks(replies);
         let [row] = &rows[..] else { panic!("{rows:#?}") };
         assert_eq!((row.channels_used, row.channels_limit, row.registered), (7, Some(10), Some(true)));
         let used: Vec<_> = row.nodes.iter().map(|share| (&*share.node, share.channels_used)).collect();

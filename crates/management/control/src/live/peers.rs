@@ -12,10 +12,10 @@ use switch::Parts;
 use tokio::time::Instant;
 
 /// The timeout for each reply from another node, which allows several round trips around the world.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The timeout for fetching all pages of a listing from one node.
-const PATIENCE_ALL: Duration = Duration::from_secs(5);
+const LISTING_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The other members.
 pub(super) struct Peers {
@@ -25,7 +25,7 @@ pub(super) struct Peers {
 /// The replies by node ID or name, and the nodes that did not reply.
 #[derive(Debug, PartialEq)]
 pub(super) struct Heard<T, N = NodeId> {
-    pub told: Vec<(N, T)>,
+    pub replies: Vec<(N, T)>,
     pub missing: Vec<Missing>,
 }
 
@@ -41,10 +41,10 @@ impl Peers {
             let answer = self.one(&member, question, read).await;
             (member, answer)
         });
-        let mut heard = Heard { told: Vec::new(), missing: Vec::new() };
+        let mut heard = Heard { replies: Vec::new(), missing: Vec::new() };
         for (member, answer) in join_all(answers).await {
             match answer {
-                Ok(answer) => heard.told.push((member.id, answer)),
+                Ok(answer) => heard.replies.push((member.id, answer)),
                 Err(why) => heard.missing.push(missing(&member, why)),
             }
         }
@@ -85,7 +85,7 @@ impl Peers {
         question: impl Fn(&str, Option<String>, usize) -> Question,
         read: impl Fn(Answer) -> Option<Page<T>>,
     ) -> Heard<Page<T>> {
-        let (question, read, until) = (&question, &read, Instant::now() + PATIENCE_ALL);
+        let (question, read, until) = (&question, &read, Instant::now() + LISTING_TIMEOUT);
         let answers = self.asked(&question("", None, limit)).into_iter().map(|member| async move {
             let turn = |asked: Question| {
                 let member = &member;
@@ -95,10 +95,10 @@ impl Peers {
             let (page, why) = pages(limit, until, of_node, turn).await;
             (member, page, why)
         });
-        let mut heard = Heard { told: Vec::new(), missing: Vec::new() };
+        let mut heard = Heard { replies: Vec::new(), missing: Vec::new() };
         for (member, page, why) in join_all(answers).await {
             heard.missing.extend(why.map(|why| missing(&member, why)));
-            heard.told.push((member.id, page));
+            heard.replies.push((member.id, page));
         }
         heard
     }
@@ -117,7 +117,7 @@ impl Peers {
             return Err(if member.liveness == Liveness::Fenced { "fenced" } else { "down" }.to_owned());
         }
         let body = question.encode().into();
-        let answer = self.parts.cluster.question(member.id, body, PATIENCE).await.map_err(|error| words(&error))?;
+        let answer = self.parts.cluster.question(member.id, body, TIMEOUT).await.map_err(|error| words(&error))?;
         match Answer::decode(&answer) {
             Some(Answer::Refused { why }) => Err(why),
             answer => answer.and_then(read).ok_or_else(|| "its response cannot be decoded".to_owned()),
@@ -157,7 +157,7 @@ pub(super) fn missing(member: &Member, why: String) -> Missing {
 
 fn words(error: &mesh::Error) -> String {
     match error {
-        mesh::Error::TimedOut(_) => format!("silent for {} s", PATIENCE.as_secs()),
+        mesh::Error::TimedOut(_) => format!("silent for {} s", TIMEOUT.as_secs()),
         mesh::Error::Refused(_) => "is not accepting queries yet".to_owned(),
         mesh::Error::Full(_) => "its send queue is full".to_owned(),
         mesh::Error::Unreachable(_)
@@ -197,7 +197,7 @@ where
             Err(why) => return (all, Some(why)),
         }
         if Instant::now() > until {
-            return (all, Some(format!("sent only a partial response within {} s", PATIENCE_ALL.as_secs())));
+            return (all, Some(format!("sent only a partial response within {} s", LISTING_TIMEOUT.as_secs())));
         }
     }
 }
@@ -209,7 +209,7 @@ mod tests {
     use std::future::ready;
 
     fn soon() -> Instant {
-        Instant::now() + PATIENCE_ALL
+        Instant::now() + LISTING_TIMEOUT
     }
 
     fn trunks(after: Option<String>, _: usize) -> Question {
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_falls_silent_has_told_what_it_told() {
+    fn replies_of_a_node_that_falls_silent_are_kept() {
         let silent = |asked: Question| {
             if asked == trunks(None, 0) { turn(asked) } else { ready(Err("down".to_owned())) }
         };
@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_says_the_same_again_and_again_is_not_asked_for_ever() {
+    fn a_node_that_repeats_its_reply_is_not_queried_for_ever() {
         let mut turns = 0;
         let stuck = |_| {
             turns += 1;

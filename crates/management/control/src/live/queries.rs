@@ -12,11 +12,11 @@ use tokio::sync::Semaphore;
 const ANSWERING: usize = 32;
 
 /// Answers other nodes' queries about this node's live state.
-pub(super) trait Knows: Send + Sync + 'static {
+pub(super) trait QueryResponder: Send + Sync + 'static {
     fn answer(&self, question: Question) -> impl Future<Output = Answer> + Send;
 }
 
-impl Knows for Local {
+impl QueryResponder for Local {
     fn answer(&self, question: Question) -> impl Future<Output = Answer> + Send {
         Self::answer(self, question)
     }
@@ -28,7 +28,7 @@ pub(super) struct Answering<K> {
     seats: Arc<Semaphore>,
 }
 
-impl<K: Knows> Answering<K> {
+impl<K: QueryResponder> Answering<K> {
     pub(super) fn new(knows: Arc<K>) -> Self {
         Self { knows, seats: Arc::new(Semaphore::new(ANSWERING)) }
     }
@@ -53,7 +53,7 @@ impl<K: Knows> Answering<K> {
     }
 }
 
-impl<K: Knows> QueryHandler for Answering<K> {
+impl<K: QueryResponder> QueryHandler for Answering<K> {
     fn handle(&self, question: Bytes, reply: Reply) {
         self.take(question, move |answer| reply.send(answer.encode().into()));
     }
@@ -68,7 +68,7 @@ mod tests {
     /// A handler that responds only when released.
     struct Slow(Semaphore);
 
-    impl Knows for Slow {
+    impl QueryResponder for Slow {
         async fn answer(&self, _: Question) -> Answer {
             self.0.acquire().await.expect("never closed").forget();
             Answer::Hangup { found: true }
@@ -78,10 +78,10 @@ mod tests {
     #[tokio::test]
     async fn one_question_too_many_is_refused_at_once_and_the_next_is_answered_again() {
         let answering = Answering::new(Arc::new(Slow(Semaphore::new(0))));
-        let (told, mut answers) = mpsc::channel(2 * ANSWERING);
+        let (responder, mut answers) = mpsc::channel(2 * ANSWERING);
         let ask = |bytes: Vec<u8>| {
-            let told = told.clone();
-            answering.take(bytes.into(), move |answer| told.try_send(answer).expect("room"));
+            let responder = responder.clone();
+            answering.take(bytes.into(), move |answer| responder.try_send(answer).expect("room"));
         };
         (0..=ANSWERING).for_each(|_| ask(Question::Node.encode()));
         let first = tokio::time::timeout(Duration::from_secs(5), answers.recv()).await;

@@ -438,7 +438,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_ends_where_it_is_full_and_says_so() {
+    fn a_page_ends_where_it_is_full_and_reports_it() {
         let rows = || (0..10).map(|number: u32| (number.to_string(), "x".repeat(98)));
         let all = |page: &Page<String>| (page.rows.len(), page.next.clone());
         assert_eq!(all(&Page::fill(rows(), 100, 1 << 20, false)), (10, None));

@@ -47,14 +47,14 @@ impl Control {
         let (Some(id), Some(store)) = (parse(call), self.parts.calls.recordings()) else { return Ok(None) };
         let call = id.to_string();
         let question = |after, _| Question::RecordingNames { call: call.clone(), after };
-        let read = |told| if let Answer::RecordingNames(page) = told { Some(page) } else { None };
+        let read = |reply| if let Answer::RecordingNames(page) = reply { Some(page) } else { None };
         // The disks first, because objects move from there to the bucket.
-        let Heard { told, missing } = self.gather(OBJECTS, question, read).await?;
+        let Heard { replies, missing } = self.gather(OBJECTS, question, read).await?;
         let in_bucket = store.names_in_bucket(call.clone()).await.map_err(|error| {
-            Problem::new(503, format!("the bucket of recordings cannot be read: {error}")).mend("check [recording.s3]")
+            Problem::new(503, format!("the bucket of recordings cannot be read: {error}")).hint("check [recording.s3]")
         })?;
         let mut holders: BTreeMap<Name, Vec<NodeId>> = in_bucket.into_iter().map(|name| (name, Vec::new())).collect();
-        for (node, page) in told {
+        for (node, page) in replies {
             page.rows
                 .iter()
                 .filter_map(|name| Name::parse(name))
@@ -79,7 +79,7 @@ impl Control {
         account: Option<String>,
     ) -> Result<Option<PauseOutcome>, Problem> {
         let question = Question::PauseRecording { call: call.clone(), paused, account };
-        let read = |told| if let Answer::PauseRecording { outcome } = told { Some(outcome) } else { None };
+        let read = |reply| if let Answer::PauseRecording { outcome } = reply { Some(outcome) } else { None };
         if let Some(outcome) = read(self.local.answer(question.clone()).await).flatten() {
             return Ok(Some(outcome));
         }
@@ -101,7 +101,7 @@ async fn copy(parts: Arc<Parts>, site: &str, Object { call, name, content }: Obj
     let question = Question::StoreRecording { call, name: name.to_string(), content: BASE64_STANDARD.encode(content) };
     let peers = Peers::new(parts);
     for member in others.iter().take(COPY_ATTEMPTS) {
-        if peers.one(member, &question, |told| (told == Answer::StoreRecording).then_some(())).await.is_ok() {
+        if peers.one(member, &question, |reply| (reply == Answer::StoreRecording).then_some(())).await.is_ok() {
             return Some(true);
         }
     }
@@ -118,7 +118,7 @@ async fn fetch(
 ) -> io::Result<Bytes> {
     let question = Question::ReadRecording { call: call.clone(), name: name.to_string() };
     let read =
-        |told| if let Answer::ReadRecording { content } = told { BASE64_STANDARD.decode(content).ok() } else { None };
+        |reply| if let Answer::ReadRecording { content } = reply { BASE64_STANDARD.decode(content).ok() } else { None };
     for node in nodes {
         let member = parts.cluster.replicated().member(node).cloned().filter(|_| node != parts.cluster.me());
         let content = match member {

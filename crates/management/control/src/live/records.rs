@@ -8,7 +8,7 @@ use super::peers::Heard;
 use super::question::{Answer, Page, Question, Recorded, Records};
 use api::{Problem, show_time};
 use cdr_log::export;
-use cdr_log::read::{Filter, Place};
+use cdr_log::read::{FileCursor, Filter};
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::str::FromStr;
@@ -17,8 +17,8 @@ use std::str::FromStr;
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Cursor {
     /// The start position for nodes not in `places`, which were absent or unresponsive when reading began.
-    begun: Place,
-    places: BTreeMap<String, Place>,
+    begun: FileCursor,
+    places: BTreeMap<String, FileCursor>,
 }
 
 impl fmt::Display for Cursor {
@@ -48,10 +48,10 @@ impl Control {
         let limit = filter.limit.unwrap_or(api::LIMIT_DEFAULT);
         let known = filter.after.as_deref().map(Cursor::from_str).transpose().map_err(|()| {
             let what = Problem::new(400, "this is not a valid CDR cursor").field("after");
-            what.mend("use `next` from the previous response unchanged")
+            what.hint("use `next` from the previous response unchanged")
         })?;
         let is_newest = known.is_none() && filter.since.is_none();
-        let begun = || Place::since(&filter.since.clone().unwrap_or_else(|| show_time(supervise::now().wall)));
+        let begun = || FileCursor::since(&filter.since.clone().unwrap_or_else(|| show_time(supervise::now().wall)));
         let mut cursor = known.clone().unwrap_or_else(|| Cursor { begun: begun(), places: BTreeMap::new() });
         let question = |node: &str, after: Option<String>, limit: usize| {
             let kept = known.as_ref().map(|known| known.places.get(node).unwrap_or(&known.begun).to_string());
@@ -68,55 +68,58 @@ impl Control {
             };
             Question::Records { which, limit }
         };
-        let read = |told| if let Answer::Records(page) = told { Some(page) } else { None };
+        let read = |reply| if let Answer::Records(page) = reply { Some(page) } else { None };
         let is_asked_for = |before: &String| filter.since.as_ref().is_none_or(|since| since < before);
         // Request one extra row to detect more, and one for a trailing cursor-only item.
-        let Heard { mut told, missing } = self.gather_by_name(limit + 2, question, read).await?;
+        let Heard { mut replies, missing } = self.gather_by_name(limit + 2, question, read).await?;
         let api::CdrFilter { trunk, account, payer, carrier, .. } = filter.clone();
         let parties = Filter { trunk, account, payer, carrier, ..Filter::default() };
-        for recorded in told.iter_mut().flat_map(|(_, page)| &mut page.rows) {
+        for recorded in replies.iter_mut().flat_map(|(_, page)| &mut page.rows) {
             recorded.row = recorded.row.take().and_then(|row| match &parties.account {
                 Some(account) if filter.customer_view => export::customer_row(account, row),
                 Some(_) | None => export::row(&parties, row),
             });
         }
         let collected =
-            told.iter().filter_map(|(_, page)| page.rows.last()?.collected.clone()).filter(is_asked_for).max();
-        let (rows, more) =
-            if is_newest { newest(told, limit, &mut cursor.places) } else { oldest(told, limit, &mut cursor.places) };
+            replies.iter().filter_map(|(_, page)| page.rows.last()?.collected.clone()).filter(is_asked_for).max();
+        let (rows, more) = if is_newest {
+            newest(replies, limit, &mut cursor.places)
+        } else {
+            oldest(replies, limit, &mut cursor.places)
+        };
         Ok(api::Cdrs { cdrs: rows, more, next: cursor.to_string(), collected, missing })
     }
 }
 
 /// Each node's name with its page of CDRs.
-type Told = Vec<(String, Page<Recorded>)>;
+type NodePages = Vec<(String, Page<Recorded>)>;
 
 /// Merges the oldest rows by end time, keeping each node's order. Also returns whether there are more.
-fn oldest(told: Told, limit: usize, places: &mut BTreeMap<String, Place>) -> (Vec<api::Cdr>, bool) {
-    let goes_on = told.iter().any(|(_, page)| page.next.is_some());
+fn oldest(replies: NodePages, limit: usize, places: &mut BTreeMap<String, FileCursor>) -> (Vec<api::Cdr>, bool) {
+    let goes_on = replies.iter().any(|(_, page)| page.next.is_some());
     let mut ways: Vec<(String, VecDeque<Recorded>)> =
-        told.into_iter().map(|(node, page)| (node, page.rows.into())).collect();
+        replies.into_iter().map(|(node, page)| (node, page.rows.into())).collect();
     let mut rows = Vec::new();
     while rows.len() < limit {
         // A cursor without a row sorts first, since it only skips non-matching rows.
-        let ended = |told: &Recorded| told.row.as_ref().and_then(|row| row.get("ended").cloned());
-        let heads = ways.iter().enumerate().filter_map(|(way, (_, told))| Some((ended(told.front()?), way)));
+        let ended = |reply: &Recorded| reply.row.as_ref().and_then(|row| row.get("ended").cloned());
+        let heads = ways.iter().enumerate().filter_map(|(way, (_, reply))| Some((ended(reply.front()?), way)));
         let Some((_, way)) = heads.min() else { break };
-        let (node, told) = &mut ways[way];
-        if let Some(Recorded { at, row, .. }) = told.pop_front() {
+        let (node, replies) = &mut ways[way];
+        if let Some(Recorded { at, row, .. }) = replies.pop_front() {
             if let Ok(place) = at.parse() {
                 places.insert(node.clone(), place);
             }
             rows.extend(row);
         }
     }
-    let is_cut = ways.iter().any(|(_, told)| told.iter().any(|one| one.row.is_some()));
+    let is_cut = ways.iter().any(|(_, reply)| reply.iter().any(|one| one.row.is_some()));
     (rows, goes_on || is_cut)
 }
 
 /// The newest rows, and whether there are older ones. The cursor moves past all rows.
-fn newest(told: Told, limit: usize, places: &mut BTreeMap<String, Place>) -> (Vec<api::Cdr>, bool) {
-    let (mut rows, _) = oldest(told, usize::MAX, places);
+fn newest(replies: NodePages, limit: usize, places: &mut BTreeMap<String, FileCursor>) -> (Vec<api::Cdr>, bool) {
+    let (mut rows, _) = oldest(replies, usize::MAX, places);
     let older = rows.len().saturating_sub(limit);
     rows.drain(..older);
     (rows, older > 0)
@@ -127,7 +130,7 @@ mod tests {
     use super::*;
 
     /// A row with this end time in seconds at this cursor, or a bare cursor if there is no time.
-    fn told(ended: Option<u32>, byte: u32) -> Recorded {
+    fn recorded(ended: Option<u32>, byte: u32) -> Recorded {
         let row = ended.map(|ended| api::Cdr::from([("ended".to_owned(), format!("{ended:03}"))]));
         Recorded { at: format!("20260101T000000Z-1.{byte}"), row, collected: None }
     }
@@ -141,10 +144,10 @@ mod tests {
         rows.iter().map(|row| &*row["ended"]).collect()
     }
 
-    fn both() -> Told {
+    fn both() -> NodePages {
         // The second row of lon-1 was written late.
-        let lon = vec![told(Some(4), 1), told(Some(2), 2), told(Some(9), 3), told(None, 4)];
-        let fra = vec![told(Some(3), 1), told(Some(5), 2)];
+        let lon = vec![recorded(Some(4), 1), recorded(Some(2), 2), recorded(Some(9), 3), recorded(None, 4)];
+        let fra = vec![recorded(Some(3), 1), recorded(Some(5), 2)];
         vec![("fra-1".to_owned(), page(fra, false)), ("lon-1".to_owned(), page(lon, false))]
     }
 
@@ -159,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn each_row_is_told_once_whatever_its_node_wrote_late() {
+    fn each_row_is_returned_once_despite_late_writes() {
         let mut places = BTreeMap::new();
         let (rows, more) = oldest(both(), 3, &mut places);
         assert_eq!((ended(&rows), more), (vec!["003", "004", "002"], true));
@@ -170,7 +173,7 @@ mod tests {
         let (rows, more) = oldest(both(), 9, &mut places);
         assert_eq!((ended(&rows), more), (vec!["003", "004", "002", "005", "009"], false));
         assert_eq!(places["lon-1"].to_string(), "20260101T000000Z-1.4", "behind what does not fit");
-        let part = vec![("fra-1".to_owned(), page(vec![told(Some(1), 1)], true))];
+        let part = vec![("fra-1".to_owned(), page(vec![recorded(Some(1), 1)], true))];
         assert!(oldest(part, 9, &mut places).1, "the node has more than it told");
     }
 

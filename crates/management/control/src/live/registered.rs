@@ -16,15 +16,15 @@ impl Control {
     /// A page of the registrations of all nodes.
     pub(super) async fn list_registrations(&self, listing: api::Listing) -> Result<api::Registrations, Problem> {
         let (limit, begin) = (listing.limit.unwrap_or(api::LIMIT_DEFAULT), listing.after.as_deref().map(last_aor));
-        let read = |told| if let Answer::Registrations(page) = told { Some(page) } else { None };
+        let read = |reply| if let Answer::Registrations(page) = reply { Some(page) } else { None };
         let question = |after: Option<String>, limit| Question::Registrations {
             account: listing.account.clone(),
             after: after.or_else(|| begin.clone()),
             limit,
         };
         // One more, so that a trunk and a user of the same name stay together.
-        let Heard { told, missing } = self.gather(limit + 1, question, read).await?;
-        let (mut registrations, more) = merge::registrations(told.into_iter().map(|(_, page)| page), limit);
+        let Heard { replies, missing } = self.gather(limit + 1, question, read).await?;
+        let (mut registrations, more) = merge::registrations(replies.into_iter().map(|(_, page)| page), limit);
         let view = self.parts.tables.view();
         // A node of an older release reports neither source nor account. A name of both kinds stays without an account.
         for row in registrations.iter_mut().filter(|row| row.source.is_none()) {
@@ -43,11 +43,11 @@ impl Control {
     pub(super) async fn remove_bindings(&self, party: &Destination) -> Result<bool, Problem> {
         let Some(aor) = self.aor(party) else { return Ok(false) };
         let failed =
-            |why: &str| Problem::new(503, format!("the registration was not removed: {why}")).mend("try again");
+            |why: &str| Problem::new(503, format!("the registration was not removed: {why}")).hint("try again");
         let replicated = self.parts.cluster.replicated();
         let owner = self.holder(&aor).and_then(|node| replicated.member(node)).cloned();
         let owner = owner.ok_or_else(|| failed("no node is responsible for it at the moment"))?;
-        let read = |told| if let Answer::Unregistered { found } = told { Some(found) } else { None };
+        let read = |reply| if let Answer::Unregistered { found } = reply { Some(found) } else { None };
         let question = Question::Unregister { aor };
         let found = match owner.id == self.parts.cluster.me() {
             true => read(self.local.answer(question).await).ok_or_else(|| "does not hold it at the moment".to_owned()),
@@ -66,17 +66,17 @@ impl Control {
 
     /// Which of these AoRs are registered according to one node; `None` if it does not respond.
     async fn registered_at(&self, node: NodeId, aors: &[String]) -> Option<HashSet<String>> {
-        let read = |told| if let Answer::Registered { aors } = told { Some(aors) } else { None };
+        let read = |reply| if let Answer::Registered { aors } = reply { Some(aors) } else { None };
         let mut found = HashSet::new();
         for some in aors.chunks(AORS) {
             let question = Question::Registered { aors: some.to_vec() };
-            let told = if node == self.parts.cluster.me() {
+            let replies = if node == self.parts.cluster.me() {
                 read(self.local.answer(question).await)?
             } else {
                 let member = self.parts.cluster.replicated().member(node)?.clone();
                 self.peers.one(&member, &question, read).await.ok()?
             };
-            found.extend(told);
+            found.extend(replies);
         }
         Some(found)
     }
@@ -97,10 +97,10 @@ impl Control {
     }
 
     /// Which of these SIP users and trunks are registered. Those whose node does not respond are omitted.
-    pub(super) async fn registrations_of(&self, whom: Vec<Destination>) -> HashMap<Destination, bool> {
+    pub(super) async fn registrations_of(&self, destinations: Vec<Destination>) -> HashMap<Destination, bool> {
         let (mut by_node, mut answer) = (BTreeMap::<NodeId, Vec<String>>::new(), HashMap::new());
         let aors: Vec<(Destination, Option<String>)> =
-            whom.into_iter().map(|one| (one.clone(), self.aor(&one))).collect();
+            destinations.into_iter().map(|one| (one.clone(), self.aor(&one))).collect();
         for aor in aors.iter().filter_map(|(_, aor)| aor.as_ref()) {
             if let Some(node) = self.holder(aor) {
                 by_node.entry(node).or_default().push(aor.clone());

@@ -33,9 +33,9 @@ pub(super) fn local(parts: &Parts) -> Page<RejectedSource> {
 
 impl Control {
     pub(super) async fn rejected_sources(&self) -> api::Rejections {
-        let read = |told| if let Answer::Rejections(page) = told { Some(page.rows) } else { None };
-        let Heard { told, missing } = self.peers.ask(&Question::Rejections, read).await;
-        let all = local(&self.parts).rows.into_iter().chain(told.into_iter().flat_map(|(_, rows)| rows));
+        let read = |reply| if let Answer::Rejections(page) = reply { Some(page.rows) } else { None };
+        let Heard { replies, missing } = self.peers.ask(&Question::Rejections, read).await;
+        let all = local(&self.parts).rows.into_iter().chain(replies.into_iter().flat_map(|(_, rows)| rows));
         api::Rejections { rejections: merge(all), more: false, missing }
     }
 }

@@ -34,12 +34,12 @@ pub(super) async fn run(tables: Handle, import: Import) -> Result<api::Imported,
         feed(upload, |bytes| {
             reader.feed(bytes);
             size += bytes.len() as u64;
-            reader.is_hopeless() || size > most
+            reader.has_failed() || size > most
         })?;
         if size > most {
             let what =
                 format!("the backup is larger than {} MB, which is all that the node has free memory for", most >> 20);
-            return Err(Problem::new(413, what).at(file).mend("restore it on a node with more memory"));
+            return Err(Problem::new(413, what).at(file).hint("restore it on a node with more memory"));
         }
         let backup = reader.finish().map_err(|why| damaged(&file, &why))?;
         reading.checking(backup.rows);
@@ -62,11 +62,11 @@ pub(super) async fn run(tables: Handle, import: Import) -> Result<api::Imported,
     if change.is_empty() {
         return with_ledger(&tables, &head, answer).await;
     }
-    let told = |state: raft_store::Progress| progress.written(state.staged);
+    let report = |state: raft_store::Progress| progress.written(state.staged);
     // Pure upserts are staged in chunks, however many. A change with deletions is one proposal.
     answer.revision = if change.delete.is_empty() {
         let import = raft_store::Import { replace: Vec::new(), by, expect: Some(expect) };
-        tables.import(batches(change.put), import, told).await?
+        tables.import(batches(change.put), import, report).await?
     } else {
         tables.propose(Proposal { change, by, expect: Some(expect) }).await?
     };
@@ -89,7 +89,7 @@ async fn with_ledger(tables: &Handle, head: &Head, mut answer: api::Imported) ->
     };
     entered.await.map_err(|error| {
         let what = format!("the tables are restored, but the account balances are not: {error}");
-        Problem::new(503, what).mend("restore the same file again; nothing is posted twice")
+        Problem::new(503, what).hint("restore the same file again; nothing is posted twice")
     })?;
     answer.summary.push_str(&format!("; balances of {} accounts", head.ledger.accounts.len()));
     Ok(answer)
@@ -108,7 +108,7 @@ async fn check_invoices(tables: &Handle, backup: &Statement) -> Result<(), Probl
                 "the tables are restored, but balances and invoices are not: this cluster has already billed `{}`",
                 rival.account
             );
-            return Err(Problem::new(409, what).mend("restore into a cluster that has issued no invoice"));
+            return Err(Problem::new(409, what).hint("restore into a cluster that has issued no invoice"));
         }
     }
     Ok(())
@@ -118,7 +118,7 @@ fn damaged(file: &str, why: &str) -> Problem {
     let (at, what) = why.strip_prefix("line ").and_then(|rest| rest.split_once(": ")).unwrap_or(("", why));
     let line = at.parse().unwrap_or(0);
     let at = if at.is_empty() { file.to_owned() } else { format!("{file}:{at}") };
-    Problem::new(422, what).at(at).line(line).mend("use another backup; nothing has changed")
+    Problem::new(422, what).at(at).line(line).hint("use another backup; nothing has changed")
 }
 
 fn batches(rows: Vec<Row>) -> impl Iterator<Item = Vec<Row>> + Send {

@@ -9,14 +9,14 @@ use schema::Name;
 impl Control {
     /// The unbilled cost per account in its currency, summed over responding nodes.
     pub(crate) async fn unbilled(&self, accounts: &[Name]) -> RunningCosts {
-        let read = |told| if let Answer::Unbilled { accounts } = told { Some(accounts) } else { None };
+        let read = |reply| if let Answer::Unbilled { accounts } = reply { Some(accounts) } else { None };
         let mut all = RunningCosts::default();
         for some in accounts.chunks(AORS) {
             let question = Question::Unbilled { accounts: some.iter().map(ToString::to_string).collect() };
             let (own, others) = tokio::join!(self.local.answer(question.clone()), self.peers.ask(&question, read));
             all.missing = others.missing;
-            let told = read(own).into_iter().chain(others.told.into_iter().map(|(_, told)| told));
-            for (account, cost) in told.flatten() {
+            let replies = read(own).into_iter().chain(others.replies.into_iter().map(|(_, reply)| reply));
+            for (account, cost) in replies.flatten() {
                 *all.costs.entry(account.into()).or_default() += Money(cost);
             }
         }

@@ -26,12 +26,12 @@ impl Control {
     pub(super) async fn place_test_call(&self, trunk: String, asked: TestCall) -> Result<TestCallReport, Problem> {
         let script = self.test_script(&trunk, &asked)?;
         // A node that takes no calls would pass the INVITE to another, which does not expect it.
-        self.ready().map_err(|why| Problem::new(503, why).mend("use another node"))?;
+        self.ready().map_err(|why| Problem::new(503, why).hint("use another node"))?;
         let failed = |error: std::io::Error| Problem::new(500, format!("the test call's socket failed: {error}"));
         let agent = Agent::bind(self.own_listener()?, self.parts.relay.clone()).await.map_err(failed)?;
         let ticket = self.parts.test_calls.expect(&trunk, agent.address(), StdRng::from_os_rng().random());
         let busy = || Problem::new(429, format!("this node is placing {} test calls", TestCalls::MOST));
-        let ticket = ticket.ok_or_else(|| busy().mend("wait until one has ended"))?;
+        let ticket = ticket.ok_or_else(|| busy().hint("wait until one has ended"))?;
         // In a task of its own, so that the call is hung up even if the client disconnects.
         let call = tokio::spawn(async move { agent.call(ticket.call_id(), &script).await });
         let joined = call.await.map_err(|error| Problem::new(500, format!("internal error: {error}")))?;
@@ -46,11 +46,11 @@ impl Control {
 
     fn test_script(&self, trunk: &str, asked: &TestCall) -> Result<Script, Problem> {
         let view = self.parts.tables.view();
-        let unknown = || Problem::new(404, format!("there is no trunk {trunk}")).mend("see `tandem trunks`");
+        let unknown = || Problem::new(404, format!("there is no trunk {trunk}")).hint("see `tandem trunks`");
         let trunk = view.trunk(trunk).ok_or_else(unknown)?;
         if !trunk.takes_calls() {
             let what = format!("trunk {} has no gateway and does not register", trunk.name);
-            return Err(Problem::new(422, what).mend("test a trunk with [trunk.egress]"));
+            return Err(Problem::new(422, what).hint("test a trunk with [trunk.egress]"));
         }
         let number = |text: &str, field| {
             let number = E164::dialled(text).filter(|number| number.digits().len() >= FEWEST_DIGITS);
@@ -60,7 +60,7 @@ impl Control {
             seconds @ 1..=TestCall::MAX_SECONDS => Ok(Duration::from_secs(seconds.into())),
             seconds => Err(Problem::new(422, format!("{seconds} seconds is out of range"))
                 .field(field)
-                .mend(format!("give 1 to {}", TestCall::MAX_SECONDS))),
+                .hint(format!("give 1 to {}", TestCall::MAX_SECONDS))),
         };
         Ok(Script {
             called: number(&asked.number, "number")?,
@@ -77,7 +77,7 @@ impl Control {
         let listeners = self.parts.locals.sip.iter().filter(|local| local.transport == sip::Transport::Udp);
         // The relay more often has an IPv4 address.
         let listener = listeners.min_by_key(|local| local.bound.is_ipv6());
-        let none = || Problem::new(409, "a test call needs a SIP listener for UDP").mend("use a node that has one");
+        let none = || Problem::new(409, "a test call needs a SIP listener for UDP").hint("use a node that has one");
         let mut address = listener.ok_or_else(none)?.bound;
         if address.ip().is_unspecified() {
             address.set_ip(if address.is_ipv4() { Ipv4Addr::LOCALHOST.into() } else { Ipv6Addr::LOCALHOST.into() });

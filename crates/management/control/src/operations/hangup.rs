@@ -21,7 +21,7 @@ pub async fn hangup(
     mut asked: Hangup,
 ) -> Result<HungUp, Problem> {
     if asked.account.is_none() && asked.trunk.is_none() && asked.prefix.is_none() {
-        return Err(Problem::new(422, "no calls are selected").mend("give `account`, `trunk` or `prefix`"));
+        return Err(Problem::new(422, "no calls are selected").hint("give `account`, `trunk` or `prefix`"));
     }
     if let Some(text) = &asked.prefix {
         // A customer could find the number to which another one forwards its calls, digit by digit.
@@ -29,7 +29,7 @@ pub async fn hangup(
         let digits = text.strip_prefix('+').or_else(|| text.strip_prefix("00")).unwrap_or(text);
         if !digits.starts_with(|first: char| matches!(first, '1'..='9')) || digits.parse::<Prefix>().is_err() {
             let what = format!("`{text}` is not the start of an international number");
-            return Err(Problem::new(422, what).field("prefix").mend("begin with the country code, as in 882"));
+            return Err(Problem::new(422, what).field("prefix").hint("begin with the country code, as in 882"));
         }
         asked.prefix = Some(format!("+{digits}"));
     }
@@ -48,7 +48,7 @@ pub async fn hangup(
     match unknown.filter(|_| result == HungUp::default()) {
         Some((kind, name)) => Err(Problem::new(404, format!("there is no {kind} {name}"))
             .field(kind)
-            .mend(format!("see `tandem {kind}s`"))),
+            .hint(format!("see `tandem {kind}s`"))),
         None => Ok(result),
     }
 }

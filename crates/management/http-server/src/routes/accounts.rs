@@ -118,7 +118,7 @@ async fn ledger_entries(
     let days = match month {
         None => Day(0)..Day(i32::MAX),
         Some(month) => Day::parse(&format!("{month}-01")).map(Day::month).ok_or_else(|| {
-            Problem::parameter("month", format!("`{month}` is not a month")).mend("write it as 2026-12")
+            Problem::parameter("month", format!("`{month}` is not a month")).hint("write it as 2026-12")
         })?,
     };
     let after = after.map(|after| entries::position(&after).ok_or_else(paging::invalid_cursor)).transpose()?;

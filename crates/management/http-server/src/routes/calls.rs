@@ -85,7 +85,7 @@ async fn pcap(
     let (file, packets) = api::pcap::write(&call.ladder);
     if packets == 0 {
         let what = format!("no SIP messages of `{id}` are stored");
-        return Err(Problem::new(404, what).mend("see [ladder] in node.toml"));
+        return Err(Problem::new(404, what).hint("see [ladder] in node.toml"));
     }
     let disposition = format!("attachment; filename=\"{}.pcap\"", call.id);
     Ok(([(CONTENT_TYPE, negotiate(&headers, PCAP, FILE).to_owned()), (CONTENT_DISPOSITION, disposition)], file))
@@ -102,7 +102,7 @@ async fn hangup(
     if state.control.hangup(id.clone()).await? {
         return Ok(StatusCode::NO_CONTENT);
     }
-    Err(Problem::new(404, format!("there is no live call `{id}`")).mend("`tandem calls` lists the live calls"))
+    Err(Problem::new(404, format!("there is no live call `{id}`")).hint("`tandem calls` lists the live calls"))
 }
 
 async fn cdrs(
@@ -114,7 +114,7 @@ async fn cdrs(
     for (name, time) in [("since", &mut filter.since), ("until", &mut filter.until)] {
         if let Some(text) = time {
             let wrong = || Problem::parameter(name, format!("`{text}` is not a valid time"));
-            let read = parse_time(text).ok_or_else(|| wrong().mend("write it as 2026-01-31T12:00:00Z"))?;
+            let read = parse_time(text).ok_or_else(|| wrong().hint("write it as 2026-01-31T12:00:00Z"))?;
             *time = Some(show_time(read));
         }
     }

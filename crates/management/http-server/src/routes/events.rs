@@ -52,7 +52,7 @@ async fn deliveries(
     if let Some(name) = &filter.webhook
         && !state.tables.view().tables().webhooks().contains_key(name.as_str())
     {
-        return Err(Problem::new(404, format!("there is no webhook `{name}`")).field("webhook").mend("check the name"));
+        return Err(Problem::new(404, format!("there is no webhook `{name}`")).field("webhook").hint("check the name"));
     }
     state.control.deliveries(DeliveryFilter { limit, ..filter }).await.map(Json)
 }
@@ -85,13 +85,13 @@ async fn open(
 fn event_type(word: &str) -> Result<EventType, Problem> {
     EventType::of_word(word).ok_or_else(|| {
         let problem = Problem::new(400, format!("there is no event type `{word}`")).field("types");
-        problem.mend(format!("use {}", EventType::WORDS.join(", ")))
+        problem.hint(format!("use {}", EventType::WORDS.join(", ")))
     })
 }
 
 fn cursor(text: &str) -> Result<Cursor, Problem> {
-    let mend = "send the stream's last `id:` line unchanged, not the `id` inside an event";
-    text.parse().map_err(|()| Problem::new(400, "this is not a position in the event stream").mend(mend))
+    let hint = "send the stream's last `id:` line unchanged, not the `id` inside an event";
+    text.parse().map_err(|()| Problem::new(400, "this is not a position in the event stream").hint(hint))
 }
 
 /// An open stream.
@@ -142,7 +142,7 @@ impl Streams {
         if is_full {
             metrics::counter!("tandem_queue_full_total", "queue" => "event_streams").increment(1);
             let problem = Problem::new(503, "too many event streams are open on this node");
-            return Err(problem.mend("close one, or use another node or a webhook"));
+            return Err(problem.hint("close one, or use another node or a webhook"));
         }
         open.push(account.clone());
         Ok(Slot { streams: self.clone(), account })

@@ -60,16 +60,16 @@ pub(super) async fn pass(State(gate): State<Arc<Gate>>, mut request: Request, ne
     let length = request.headers().get(CONTENT_LENGTH).and_then(|value| value.to_str().ok()?.parse::<usize>().ok());
     if length.is_some_and(|length| length > gate.body_max) {
         let what = format!("the body is longer than {} bytes", gate.body_max);
-        return Err(Problem::new(413, what).mend("send it in parts"));
+        return Err(Problem::new(413, what).hint("send it in parts"));
     }
-    let mend = match request.method() == Method::GET {
+    let hint = match request.method() == Method::GET {
         true => "try again, or request less data",
         false => "the change may still be applied: check before you retry",
     };
     let response = timeout(gate.timeout, next.run(request)).await;
     response.map_err(|_| {
         Problem::new(504, format!("the node did not complete the request within {} s", gate.timeout.as_secs()))
-            .mend(mend)
+            .hint(hint)
     })
 }
 
@@ -78,7 +78,7 @@ pub(super) fn principal(state: &AppState, headers: &HeaderMap) -> Result<Princip
     let principal = state.guard.authenticate(headers, &state.tables.tokens(), now())?;
     // A proxy that was set up for the console must not also give its clients the API of a node without tokens.
     if principal.token.is_empty() && is_proxied(headers) && !state.tables.logins().logins.is_empty() {
-        return Err(Problem::new(401, "no token").mend("send `Authorization: Bearer TOKEN`"));
+        return Err(Problem::new(401, "no token").hint("send `Authorization: Bearer TOKEN`"));
     }
     let mut values = headers.get_all(ACCOUNT_HEADER.0).iter();
     let Some(value) = values.next() else { return Ok(principal) };

@@ -74,7 +74,7 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 /// The parameters common to all imports.
-struct How {
+struct ImportParameters {
     profile: Profile,
     sheet: Option<String>,
     replace: bool,
@@ -93,7 +93,7 @@ pub(super) fn with_profile<T: DeserializeOwned>(request: &Request, options: &[&s
     let (pairs, asked) = split_parameters(request.uri(), options)?;
     let mut profile = Profile::default();
     for (option, value) in pairs {
-        profile.set(&option, &value).map_err(|error| Problem::new(400, error.what).field(option).mend(error.mend))?;
+        profile.set(&option, &value).map_err(|error| Problem::new(400, error.what).field(option).hint(error.hint))?;
     }
     Ok((profile, asked))
 }
@@ -136,7 +136,7 @@ async fn zones(state: State<AppState>, request: Request) -> Answered {
     if how.replace {
         let problem =
             Problem::parameter("replace", "an import does not delete zones, because other decks may use them");
-        return Err(problem.mend("remove it; each zone in the file gets exactly the file's prefixes"));
+        return Err(problem.hint("remove it; each zone in the file gets exactly the file's prefixes"));
     }
     import(state, ImportOf::Zones(asked.deck), how, request).await
 }
@@ -158,7 +158,7 @@ where
 {
     let read = |text: String| {
         text.parse().map_err(|error: T::Err| {
-            Problem::new(400, format!("`{text}` is not valid")).field(name).mend(error.to_string())
+            Problem::new(400, format!("`{text}` is not valid")).field(name).hint(error.to_string())
         })
     };
     text.map(read).transpose()
@@ -166,7 +166,17 @@ where
 
 async fn restore(state: State<AppState>, Parameters(asked): Parameters<OfBackup>, request: Request) -> Answered {
     let OfBackup { dry_run, expect, file, who, comment, id } = asked;
-    let how = How { profile: Profile::default(), sheet: None, replace: true, dry_run, expect, file, who, comment, id };
+    let how = ImportParameters {
+        profile: Profile::default(),
+        sheet: None,
+        replace: true,
+        dry_run,
+        expect,
+        file,
+        who,
+        comment,
+        id,
+    };
     import(state, ImportOf::Backup, how, request).await
 }
 
@@ -176,7 +186,7 @@ async fn backup(State(state): State<AppState>, headers: HeaderMap) -> Result<imp
     let place = BACKUPS.try_acquire();
     let place = place.map_err(|_| {
         Problem::new(503, "this node is already writing its maximum number of backups")
-            .mend("try again when the running backups have finished")
+            .hint("try again when the running backups have finished")
     })?;
     let (view, cluster) = (state.tables.view(), state.tables.cluster());
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
@@ -200,12 +210,12 @@ async fn list(State(state): State<AppState>) -> Json<Imports> {
     Json(Imports { imports: state.imports.list() })
 }
 
-async fn import(State(state): State<AppState>, what: ImportOf, how: How, request: Request) -> Answered {
+async fn import(State(state): State<AppState>, what: ImportOf, how: ImportParameters, request: Request) -> Answered {
     let kind = if matches!(what, ImportOf::Backup) { OF_A_BACKUP } else { "text/csv" };
     let (mut parts, body) = request.into_parts();
     let principal = Principal::from_request_parts(&mut parts, &()).await?;
     let body = sent_as(Request::from_parts(parts, body), kind)?;
-    let How { profile, sheet, replace, dry_run, expect, file, who, comment, id } = how;
+    let ImportParameters { profile, sheet, replace, dry_run, expect, file, who, comment, id } = how;
     let file = file.unwrap_or_else(|| "the body".to_owned());
     let by = principal.sign(who.unwrap_or_default(), comment.unwrap_or_default());
     let running = state.imports.begin(&id.unwrap_or_default(), &what, &file, &by)?;
@@ -224,7 +234,7 @@ pub(super) fn sent_as(request: Request, wanted: &str) -> Result<Body, Problem> {
     let kind = request.headers().get(CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or_default();
     if ![wanted, FILE].contains(&kind.split(';').next().unwrap_or_default().trim()) {
         return Err(Problem::new(415, format!("the body is not {wanted}"))
-            .mend(format!("send `Content-Type: {wanted}` or `{FILE}`")));
+            .hint(format!("send `Content-Type: {wanted}` or `{FILE}`")));
     }
     Ok(request.into_body())
 }

@@ -51,5 +51,5 @@ async fn undo(
 }
 
 fn parse(id: &str) -> Result<u64, Problem> {
-    id.parse().map_err(|_| Problem::new(404, "there is no such fraud incident").mend("an incident's ID is a number"))
+    id.parse().map_err(|_| Problem::new(404, "there is no such fraud incident").hint("an incident's ID is a number"))
 }

@@ -102,7 +102,7 @@ async fn disable(
             Problem::new(422, format!("`{text}` is not a duration with a unit, or a time in the future with its zone"))
                 .field("until")
         };
-        api::parse_future(&text, api::now()).ok_or_else(|| wrong().mend("write it as 2h or 2027-01-31T07:00:00Z"))
+        api::parse_future(&text, api::now()).ok_or_else(|| wrong().hint("write it as 2h or 2027-01-31T07:00:00Z"))
     };
     let until = until.map(read).transpose()?;
     operations::disable(&state.tables, sign(&principal, who, comment), &name, until).await.map(Json)

@@ -11,7 +11,7 @@ pub(super) fn limit(requested: Option<usize>) -> Result<usize, Problem> {
         None => Ok(LIMIT_DEFAULT),
         Some(limit @ 1..=LIMIT_MAX) => Ok(limit),
         Some(limit) => Err(Problem::parameter("limit", format!("a limit of {limit} is out of range"))
-            .mend(format!("ask for 1 to {LIMIT_MAX}"))),
+            .hint(format!("ask for 1 to {LIMIT_MAX}"))),
     }
 }
 
@@ -33,7 +33,7 @@ pub(super) fn page<T>(
 
 /// The error for an `after` that no page of this listing has returned.
 pub(super) fn invalid_cursor() -> Problem {
-    Problem::parameter("after", "this is not a valid cursor").mend("use `next` from the previous page unchanged")
+    Problem::parameter("after", "this is not a valid cursor").hint("use `next` from the previous page unchanged")
 }
 
 /// The parameters of a listing, with `account` set to the token's account if it has one.

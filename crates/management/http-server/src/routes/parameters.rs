@@ -29,7 +29,7 @@ impl Declared {
             let Some((_, kind)) = self.0.iter().find(|(known, _)| known == name) else {
                 return Err(unknown(self, name));
             };
-            let wrong = |mend: &str| Problem::parameter(name, format!("`{value}` is not a valid {kind}")).mend(mend);
+            let wrong = |hint: &str| Problem::parameter(name, format!("`{value}` is not a valid {kind}")).hint(hint);
             checked.push(match kind.as_str() {
                 "boolean" => format!("{name}={}", boolean(value).ok_or_else(|| wrong("write `true` or `false`"))?),
                 "integer" if value.parse::<u64>().is_err() => return Err(wrong("write a whole number without a sign")),
@@ -53,10 +53,10 @@ fn boolean(text: &str) -> Option<bool> {
 
 fn unknown(declared: &Declared, name: &str) -> Problem {
     let known: Vec<&str> = declared.0.iter().map(|(name, _)| name.as_str()).collect();
-    let mend = match nearest(name, &known) {
+    let hint = match nearest(name, &known) {
         Some(near) => format!("did you mean `{near}`?"),
         None if known.is_empty() => "this operation has no parameters".to_owned(),
         None => format!("the parameters are {}", known.join(", ")),
     };
-    Problem::parameter(name, format!("there is no parameter `{name}`")).code(Code::UnknownParameter).mend(mend)
+    Problem::parameter(name, format!("there is no parameter `{name}`")).code(Code::UnknownParameter).hint(hint)
 }

@@ -103,7 +103,7 @@ fn written(digest: u64) -> String {
 fn digests(text: &str) -> Result<Vec<u64>, Problem> {
     let read = |digest: &str| {
         let what = || Problem::new(400, format!("`{digest}` is not a valid table digest")).field("since");
-        let whole = || what().mend("use the 16 digits from the x-tandem-digest header of `GET /api/v1/tables`");
+        let whole = || what().hint("use the 16 digits from the x-tandem-digest header of `GET /api/v1/tables`");
         u64::from_str_radix(digest, 16).ok().filter(|_| digest.len() == 16).ok_or_else(whole)
     };
     text.split(',').filter(|digest| !digest.is_empty()).map(read).collect()
@@ -148,8 +148,8 @@ async fn apply(
     let bytes = files.iter().map(|file| file.text.len()).sum::<usize>();
     let is_large = bytes >= LARGE;
     if is_large && bytes as u64 * MEMORY_PER_BYTE > upload_memory() {
-        let mend = "apply them in parts, use `tandem import` for long lists, or give the node more memory";
-        return Err(Problem::new(413, "the files are too large for the free memory of this node").mend(mend));
+        let hint = "apply them in parts, use `tandem import` for long lists, or give the node more memory";
+        return Err(Problem::new(413, "the files are too large for the free memory of this node").hint(hint));
     }
     let _place = if is_large && early.is_none() { Some(place()?) } else { early };
     let ApplyOptions { dry_run, prune, expect, since, simulate } = how;
@@ -279,7 +279,7 @@ async fn history(State(state): State<AppState>, Parameters(page): Parameters<His
 
 async fn revision(State(state): State<AppState>, Path(number): Path<String>) -> Answered<RevisionDetail> {
     let none =
-        || Problem::new(404, format!("there is no revision {number}")).mend("`tandem history` lists the revisions");
+        || Problem::new(404, format!("there is no revision {number}")).hint("`tandem history` lists the revisions");
     let asked: u64 = number.parse().map_err(|_| none())?;
     let info = state.tables.history().into_iter().find(|info| info.revision == asked).ok_or_else(none)?;
     let changes = state.tables.show(asked).await?;

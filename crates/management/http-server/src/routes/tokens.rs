@@ -64,11 +64,11 @@ async fn create(
 ) -> Result<impl IntoResponse, Problem> {
     let NewToken { name, role, account, expires } = request;
     if !access::tokens::is_valid_name(&name) {
-        let mend = format!("use up to {NAME_MAX} letters, digits and `-_.@`, starting with a letter or digit");
-        return Err(invalid("name", "this is not a valid token name").mend(mend));
+        let hint = format!("use up to {NAME_MAX} letters, digits and `-_.@`, starting with a letter or digit");
+        return Err(invalid("name", "this is not a valid token name").hint(hint));
     }
     if role == Role::Customer && account.is_none() {
-        return Err(invalid("account", "a token with the role `customer` needs an account").mend("name the account"));
+        return Err(invalid("account", "a token with the role `customer` needs an account").hint("name the account"));
     }
     let now = now();
     let expires = expires.map(|text| expiry(&text, now)).transpose()?;
@@ -93,13 +93,13 @@ fn check(outcome: Outcome, token: &Token) -> Result<(), Problem> {
         Outcome::NameTaken => Err(Problem::new(409, format!("a token `{}` already exists", token.name))
             .code(Code::AlreadyExists)
             .field("name")
-            .mend("choose another name, or revoke that token first")),
+            .hint("choose another name, or revoke that token first")),
         Outcome::NoAccount => {
             let what = format!("there is no account `{}`", token.account.as_deref().unwrap_or_default());
-            Err(invalid("account", what).mend("create the account first"))
+            Err(invalid("account", what).hint("create the account first"))
         }
         Outcome::Full => Err(Problem::new(409, format!("the cluster has reached its limit of {TOKENS_MAX} tokens"))
-            .mend("revoke tokens that are no longer used")),
+            .hint("revoke tokens that are no longer used")),
     }
 }
 
@@ -111,7 +111,7 @@ fn expiry(text: &str, now: Wall) -> Result<Wall, Problem> {
     let time = span_ms(text).map(|span| Wall(now.0.saturating_add(span))).or_else(|| parse_time(text));
     time.filter(|time| *time > now && *time <= EXPIRY_MAX).ok_or_else(|| {
         invalid("expires", "the token's expiry is not a time in the future")
-            .mend("write it as 90d, 2030-01-31 or 2030-01-31T12:00:00Z")
+            .hint("write it as 90d, 2030-01-31 or 2030-01-31T12:00:00Z")
     })
 }
 
@@ -124,8 +124,8 @@ async fn revoke(
     state.tables.read_index().await?;
     let hash = state.tables.tokens().get(&name).map(|token| token.hash.clone());
     let hash = hash.ok_or_else(|| {
-        let mend = "check the name; a token of node.toml is removed by editing that file";
-        Problem::new(404, format!("there is no token `{name}`")).mend(mend)
+        let hint = "check the name; a token of node.toml is removed by editing that file";
+        Problem::new(404, format!("there is no token `{name}`")).hint(hint)
     })?;
     state.tables.change_tokens(Change::Revoke { hash, stamp: Stamp { at: now(), by: principal.token } }).await?;
     Ok(StatusCode::NO_CONTENT)

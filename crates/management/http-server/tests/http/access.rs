@@ -104,10 +104,10 @@ fn a_console_that_anybody_could_reach_does_not_start() {
 
 #[test]
 fn a_foreign_host_name_is_refused_without_tokens() {
-    let (status, text) = crate::rude::ask(
+    let (status, text) = crate::bad_clients::ask(
         TestServer::new().address,
         "GET /api/v1/tables HTTP/1.1\r\nhost: evil.example\r\nconnection: close\r\n\r\n",
     );
     assert_eq!(status, 403, "{text}");
-    assert!(problem(&text).mend.is_some());
+    assert!(problem(&text).hint.is_some());
 }

@@ -34,7 +34,7 @@ fn a_file_is_imported_and_its_state_can_be_read() {
 }
 
 #[test]
-fn a_mistake_in_the_middle_is_answered_though_the_file_goes_on() {
+fn an_error_in_the_middle_is_answered_though_the_file_goes_on() {
     let server = TestServer::new();
     // Far more than all buffers between the two hold: the sender must come to the end to hear the answer.
     let text = format!("ok\nwrong\n{}", "x".repeat(40 << 20));
@@ -91,7 +91,7 @@ fn two_run_at_a_time_and_one_whose_sender_leaves_comes_to_nothing() {
     let mut two = half(&server, "2");
     wait("both are read", || count("reading") == 2);
     let (status, text) = send(&server, "import/ported?id=3", "text/csv", "");
-    assert_eq!((status, problem(&text).mend.is_some()), (503, true), "{text}");
+    assert_eq!((status, problem(&text).hint.is_some()), (503, true), "{text}");
     drop(one);
     wait("its sender left", || count("failed") == 1);
     assert_eq!(send(&server, "import/ported?id=2", "text/csv", "").0, 409, "the other one goes on under its name");

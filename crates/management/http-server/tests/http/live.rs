@@ -4,7 +4,7 @@ use crate::server::{CALL, TestServer, problem};
 use std::sync::atomic::Ordering;
 
 #[test]
-fn the_process_lives_and_says_whether_it_takes_calls() {
+fn the_process_is_live_and_reports_whether_it_takes_calls() {
     let server = TestServer::new();
     assert_eq!(server.get("/healthz"), (200, "alive\n".into()));
     let (status, text) = server.get("/readyz");

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test may fail anywhere")]
 
 mod access;
+mod bad_clients;
 mod cluster;
 mod decks;
 mod imports;
@@ -12,7 +13,6 @@ mod programs;
 mod reports;
 mod roles;
 mod rows;
-mod rude;
 mod secure;
 mod server;
 mod stop;

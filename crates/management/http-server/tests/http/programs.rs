@@ -67,7 +67,7 @@ fn errors_are_json_with_code_line_and_revision() {
     assert_eq!((misspelt.code, misspelt.line.map(u32::from)), (Code::Invalid, Some(4)));
     assert_eq!(put("?dry_run=maybe", account).field.as_deref(), Some("dry_run"));
     assert_eq!(problem(&server.get("/api/v1/calls/%ff").1).code, Code::BadRequest);
-    let advice = problem(&server.get("/api/v1/calls/7.7.7").1).mend.unwrap();
+    let advice = problem(&server.get("/api/v1/calls/7.7.7").1).hint.unwrap();
     assert!(advice.contains("`GET /api/v1/calls`") && !advice.contains("tandem"), "{advice}");
 }
 

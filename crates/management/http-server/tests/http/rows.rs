@@ -255,7 +255,7 @@ fn inheriting_the_balance_of_a_deleted_account_needs_confirmation() {
 }
 
 #[test]
-fn a_new_account_blocks_fraud_unless_the_request_says_otherwise() {
+fn a_new_account_blocks_fraud_unless_the_request_disables_it() {
     let server = two_customers();
     let create = |name: &str, fraud| {
         send(&server, "POST accounts", json!({ "name": name, "currency": "EUR", "fraud": fraud })).is(201).body

@@ -61,12 +61,12 @@ fn certificate_and_tokens_are_renewed_while_it_answers() {
 }
 
 #[test]
-fn who_asks_in_the_clear_is_told_of_https_and_still_hears_whether_the_node_lives() {
+fn plain_http_gets_an_https_hint_and_still_serves_liveness() {
     let folder = tempfile::tempdir().unwrap();
     let files = files(folder.path());
     certificate(&files);
     let server = TestServer::serving(vec![token(OLD)], Some(files));
     assert_eq!(server.get("/healthz"), (200, "alive\n".to_owned()));
     let (status, text) = server.get("/api/v1/nodes");
-    assert_eq!((status, problem(&text).mend.is_some_and(|mend| mend.contains("https://"))), (400, true), "{text}");
+    assert_eq!((status, problem(&text).hint.is_some_and(|hint| hint.contains("https://"))), (400, true), "{text}");
 }

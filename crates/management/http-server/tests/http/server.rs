@@ -71,13 +71,13 @@ impl ControlPlane for FakeControl {
     fn call(&self, asked: api::CallQuery) -> Answer<'_, Option<api::Call>> {
         let message = asked.messages.then(|| "BYE sip:h SIP/2.0".to_owned());
         let end = Some("192.0.2.1:5060".to_owned());
-        let ladder = vec![api::Step {
+        let ladder = vec![api::TraceStep {
             way: "out".into(),
             what: "to carrier-trunk".into(),
             local: end.clone(),
             remote: end,
             message,
-            ..api::Step::default()
+            ..api::TraceStep::default()
         }];
         answer((asked.id == CALL).then(|| api::Call { ladder, ..call() }))
     }
@@ -129,8 +129,8 @@ impl ControlPlane for FakeControl {
     }
 
     /// Nobody can say anything of `carol`.
-    fn registered(&self, whom: Vec<Destination>) -> Answer<'_, HashMap<Destination, bool>> {
-        let known = whom.into_iter().filter(|one| one.to_string() != "user:carol");
+    fn registered(&self, destinations: Vec<Destination>) -> Answer<'_, HashMap<Destination, bool>> {
+        let known = destinations.into_iter().filter(|one| one.to_string() != "user:carol");
         answer(known.map(|one| (one.clone(), one.to_string() == "user:alice")).collect())
     }
 

@@ -11,13 +11,13 @@ fn it_stops_with_a_client_that_never_ends_its_request() {
     let server = TestServer::new();
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let options = Options { listen: "127.0.0.1:0".parse().unwrap(), tokens: vec![], tls: None };
-    let (stop, told) = tokio::sync::oneshot::channel::<()>();
+    let (stop, notify) = tokio::sync::oneshot::channel::<()>();
     runtime.block_on(async {
         let listener = Listener::bind(&options).await.unwrap();
         let server = listener.server(server.control.clone(), server.tables.clone(), recorder());
         let address = server.address();
         let task = tokio::spawn(server.serve(async {
-            let _ = told.await;
+            let _ = notify.await;
         }));
         let mut client = TcpStream::connect(address).unwrap();
         let request = "POST /api/v1/rollback HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json\r\n\

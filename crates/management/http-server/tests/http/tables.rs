@@ -78,7 +78,7 @@ fn pruning_and_rolling_back() {
 }
 
 #[test]
-fn one_change_is_taken_back_alone_and_whoever_takes_back_more_is_told() {
+fn one_change_is_undone_alone_and_a_wider_undo_is_reported() {
     let server = TestServer::new();
     let account = |name: &str| format!("[[account]]\nname = \"{name}\"\ncurrency = \"EUR\"\n");
     json(put(&server, "", TABLES));
@@ -117,7 +117,7 @@ fn a_wrong_document_is_refused_with_every_place() {
     let first = problem(&text);
     assert_eq!((status, first.place.as_deref()), (422, Some("t.toml:3")), "{text}");
     assert_eq!(first.more[0].place.as_deref(), Some("t.toml:7"), "{text}");
-    assert!(first.mend.is_some());
+    assert!(first.hint.is_some());
     let (status, text) = put(&server, "", "[[acount]]\n");
     assert_eq!((status, problem(&text).place.as_deref()), (422, Some("t.toml:1")), "{text}");
     let (status, text) = put(&server, "?expect=7", TABLES);

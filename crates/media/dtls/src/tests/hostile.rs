@@ -47,8 +47,8 @@ fn a_refusal_is_no_longer_than_what_it_answers() {
     outputs(&mut ours);
     let asked = check(&credentials(2));
     ours.handle_datagram(Instant::ORIGIN, stranger(), &asked);
-    let said = outputs(&mut ours);
-    assert!(matches!(&said[..], [Output::Send { to, bytes }] if *to == stranger() && bytes.len() <= asked.len()));
+    let output = outputs(&mut ours);
+    assert!(matches!(&output[..], [Output::Send { to, bytes }] if *to == stranger() && bytes.len() <= asked.len()));
 }
 
 /// Input from a port scanner: non-handshake data, truncated records, and other peers' first flights with one byte

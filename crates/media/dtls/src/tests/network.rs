@@ -104,7 +104,7 @@ pub(super) fn check(credentials: &Credentials) -> Vec<u8> {
 
 pub(super) struct Network {
     pub(super) now: Instant,
-    chance: SmallRng,
+    rng: SmallRng,
     loss: f64,
     /// The filter for datagrams that the network delivers.
     pub(super) passes: fn(&[u8]) -> bool,
@@ -113,8 +113,8 @@ pub(super) struct Network {
 
 impl Network {
     pub(super) fn new(seed: u64, loss: f64) -> Self {
-        let chance = SmallRng::seed_from_u64(seed);
-        Self { now: Instant::ORIGIN, chance, loss, passes: |_| true, flying: Vec::new() }
+        let rng = SmallRng::seed_from_u64(seed);
+        Self { now: Instant::ORIGIN, rng, loss, passes: |_| true, flying: Vec::new() }
     }
 
     /// Advances time until the network is idle, an endpoint has failed, or `limit` has passed.
@@ -138,7 +138,7 @@ impl Network {
 
     fn send(&mut self, from: SocketAddr, to: SocketAddr, bytes: Vec<u8>) {
         assert!(bytes.len() <= 1200, "{} bytes would be cut on their way", bytes.len());
-        if (self.passes)(&bytes) && !self.chance.random_bool(self.loss) {
+        if (self.passes)(&bytes) && !self.rng.random_bool(self.loss) {
             self.flying.push((self.now + DELAY, from, to, bytes));
         }
     }

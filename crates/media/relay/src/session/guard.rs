@@ -3,7 +3,7 @@
 use crate::{Protection, Reason};
 use primitives::clock::{Instant, Wall};
 use smallvec::SmallVec;
-use srtp::{Keys, Opener, Progress, Refused, Sealer};
+use srtp::{Keys, Progress, Protector, Refused, Unprotector};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,10 +11,10 @@ use std::time::Duration;
 const LATE: Duration = Duration::from_secs(3);
 /// The delay after new SRTP keys are installed until the packet indices are first reported to the call for replication.
 /// By then the stream's sequence numbers are known.
-const FIRST_TOLD: Duration = Duration::from_secs(3);
+const FIRST_REPORT: Duration = Duration::from_secs(3);
 /// The interval between reports of the SRTP packet indices to the call, after the first. A reported [`Progress`] can be
 /// used for a takeover for ten minutes.
-const TOLD: Duration = Duration::from_secs(300);
+const REPORT_INTERVAL: Duration = Duration::from_secs(300);
 
 /// The SRTP state of one side.
 #[derive(Default)]
@@ -41,18 +41,18 @@ enum State {
 struct Keyed {
     ours: Keys,
     theirs: Keys,
-    sealer: Sealer,
-    opener: Opener,
+    protector: Protector,
+    unprotector: Unprotector,
     /// The packet indices that the SRTP sending context had reached on the call's previous node. They are passed on
     /// unchanged, because a node of protocol 7 or older that takes the call over continues the original SSRCs from
     /// them.
     inherited: Option<Progress>,
     /// The context for packets under the previous keys, and the time of the rekey.
-    former: Option<(Opener, Instant)>,
+    former: Option<(Unprotector, Instant)>,
     /// Whether the last packet was decrypted with the current keys.
     is_current: bool,
     /// When the next report of the SRTP packet indices is due.
-    tells: Instant,
+    next_report: Instant,
 }
 
 impl Guard {
@@ -72,16 +72,16 @@ impl Guard {
     ) {
         let former = std::mem::take(&mut self.state);
         // A key can come back: after T.38, after a failed transfer, or when an earlier fork answers.
-        self.may_reuse_keys |= matches!(&former, State::Keyed(keyed) if keyed.sealer.is_used());
+        self.may_reuse_keys |= matches!(&former, State::Keyed(keyed) if keyed.protector.is_used());
         self.state = match (protection, former) {
             (Protection::Clear | Protection::Passed, _) => State::Open,
             (Protection::Awaited, _) => State::Shut,
             (Protection::Keys { ours, theirs }, State::Keyed(mut keyed)) => {
                 // A peer with a new key may have reset its receiving context too. A new SSRC works either way.
-                if ours != keyed.ours || (theirs != keyed.theirs && keyed.sealer.has_rolled_over()) {
-                    keyed.sealer = self.sealer(now, wall, &ours);
+                if ours != keyed.ours || (theirs != keyed.theirs && keyed.protector.has_rolled_over()) {
+                    keyed.protector = self.protector(now, wall, &ours);
                     keyed.inherited.take_if(|_| ours != keyed.ours);
-                    (keyed.ours, keyed.tells) = (ours, now + FIRST_TOLD);
+                    (keyed.ours, keyed.next_report) = (ours, now + FIRST_REPORT);
                 }
                 keyed.expect(now, theirs);
                 State::Keyed(keyed)
@@ -89,14 +89,14 @@ impl Guard {
             (Protection::Keys { ours, theirs }, State::Open | State::Shut) => {
                 let [sealed, opened] = progress.map_or_else(Default::default, |progress| (*progress).clone());
                 State::Keyed(Box::new(Keyed {
-                    sealer: self.sealer(now, wall, &ours),
-                    opener: Opener::new(&theirs, &opened, wall),
+                    protector: self.protector(now, wall, &ours),
+                    unprotector: Unprotector::new(&theirs, &opened, wall),
                     inherited: Some(sealed).filter(|sealed| !sealed.is_empty()),
                     ours,
                     theirs,
                     former: None,
                     is_current: false,
-                    tells: now + FIRST_TOLD,
+                    next_report: now + FIRST_REPORT,
                 }))
             }
         };
@@ -104,11 +104,11 @@ impl Guard {
 
     /// Creates an SRTP sending context that never repeats an earlier one's SSRC and index. The wall and monotonic times
     /// distinguish it from those of other nodes.
-    fn sealer(&mut self, now: Instant, wall: Wall, keys: &Keys) -> Sealer {
+    fn protector(&mut self, now: Instant, wall: Wall, keys: &Keys) -> Protector {
         self.sealers += 1;
         match self.may_reuse_keys {
-            true => Sealer::with_new_ssrcs(keys, &[wall.0, now.as_micros(), self.sealers]),
-            false => Sealer::new(keys),
+            true => Protector::with_new_ssrcs(keys, &[wall.0, now.as_micros(), self.sealers]),
+            false => Protector::new(keys),
         }
     }
 
@@ -134,7 +134,7 @@ impl Guard {
             State::Keyed(keyed) => {
                 let length = keyed.open(now, is_rtcp, packet).map_err(reason)?;
                 if is_rtcp {
-                    keyed.sealer.restore_ssrcs(&mut packet[..length]);
+                    keyed.protector.restore_ssrcs(&mut packet[..length]);
                 }
                 Ok(length)
             }
@@ -146,8 +146,8 @@ impl Guard {
         match &mut self.state {
             State::Open => Ok(length),
             State::Shut => Err(Reason::Keyless),
-            State::Keyed(keyed) if is_rtcp => keyed.sealer.seal_rtcp(buffer, length).map_err(reason),
-            State::Keyed(keyed) => keyed.sealer.seal_rtp(buffer, length).map_err(reason),
+            State::Keyed(keyed) if is_rtcp => keyed.protector.seal_rtcp(buffer, length).map_err(reason),
+            State::Keyed(keyed) => keyed.protector.seal_rtp(buffer, length).map_err(reason),
         }
     }
 
@@ -155,9 +155,9 @@ impl Guard {
     /// also reset the one for our stream.
     pub(super) fn follow_reset(&mut self, now: Instant, wall: Wall) {
         let State::Keyed(keyed) = &mut self.state else { return };
-        if keyed.opener.take_reset() && keyed.sealer.has_rolled_over() {
+        if keyed.unprotector.take_reset() && keyed.protector.has_rolled_over() {
             self.sealers += 1;
-            keyed.sealer = Sealer::with_new_ssrcs(&keyed.ours, &[wall.0, now.as_micros(), self.sealers]);
+            keyed.protector = Protector::with_new_ssrcs(&keyed.ours, &[wall.0, now.as_micros(), self.sealers]);
             self.may_reuse_keys = true;
         }
     }
@@ -166,16 +166,16 @@ impl Guard {
     pub(super) fn poll_progress(&mut self, now: Instant, wall: Wall) -> Option<Box<[Progress; 2]>> {
         let State::Keyed(keyed) = &mut self.state else { return None };
         // A new source has appeared, which a node taking over would need to know.
-        if keyed.sealer.has_news() || keyed.opener.has_news() {
-            keyed.tells = keyed.tells.min(now + FIRST_TOLD);
+        if keyed.protector.has_news() || keyed.unprotector.has_news() {
+            keyed.next_report = keyed.next_report.min(now + FIRST_REPORT);
         }
-        if now < keyed.tells {
+        if now < keyed.next_report {
             return None;
         }
-        let sealed = keyed.sealer.progress(wall);
-        let progress = [keyed.inherited.clone().unwrap_or(sealed), keyed.opener.progress(wall)];
+        let sealed = keyed.protector.progress(wall);
+        let progress = [keyed.inherited.clone().unwrap_or(sealed), keyed.unprotector.progress(wall)];
         let has_begun = !progress.iter().all(Progress::is_empty);
-        keyed.tells = now + if has_begun { TOLD } else { FIRST_TOLD };
+        keyed.next_report = now + if has_begun { REPORT_INTERVAL } else { FIRST_REPORT };
         has_begun.then(|| Box::new(progress))
     }
 }
@@ -185,23 +185,23 @@ impl Keyed {
     /// while.
     fn expect(&mut self, now: Instant, theirs: Keys) {
         if theirs == self.theirs {
-            self.opener.renew();
+            self.unprotector.renew();
         } else {
-            let opener = self.opener.rekeyed(&theirs);
-            self.former = Some((std::mem::replace(&mut self.opener, opener), now));
-            (self.theirs, self.tells) = (theirs, now + FIRST_TOLD);
+            let unprotector = self.unprotector.rekeyed(&theirs);
+            self.former = Some((std::mem::replace(&mut self.unprotector, unprotector), now));
+            (self.theirs, self.next_report) = (theirs, now + FIRST_REPORT);
         }
     }
 
     fn open(&mut self, now: Instant, is_rtcp: bool, packet: &mut [u8]) -> Result<usize, Refused> {
-        let open = |opener: &mut Opener, packet: &mut [u8]| match is_rtcp {
-            true => opener.open_rtcp(packet),
-            false => opener.open_rtp(packet),
+        let open = |unprotector: &mut Unprotector, packet: &mut [u8]| match is_rtcp {
+            true => unprotector.open_rtcp(packet),
+            false => unprotector.open_rtp(packet),
         };
         self.is_current = true;
-        let Some((former, since)) = &mut self.former else { return open(&mut self.opener, packet) };
+        let Some((former, since)) = &mut self.former else { return open(&mut self.unprotector, packet) };
         let sealed: SmallVec<[u8; 512]> = SmallVec::from_slice(packet);
-        let opened = open(&mut self.opener, packet);
+        let opened = open(&mut self.unprotector, packet);
         if now.since(*since) >= LATE {
             self.former = None;
             return opened;

@@ -14,7 +14,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keepalives_are_told_from_junk() {
+    fn keepalives_are_distinguished_from_junk() {
         let stun = [0, 17, 0, 0, 0x21, 0x12, 0xa4, 0x42, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12];
         for packet in [&b""[..], b"\0", b"\r\n\r\n", &stun] {
             assert!(is_one(packet), "{packet:?}");

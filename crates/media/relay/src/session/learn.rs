@@ -36,7 +36,7 @@ const TWICE: i32 = 25;
 const MOST_AHEAD: u16 = 3000;
 
 /// The address to send a party's media to, plus a second one if it is unknown which of the two the party listens on.
-pub(super) type Places = (SocketAddr, Option<SocketAddr>);
+pub(super) type SendTargets = (SocketAddr, Option<SocketAddr>);
 
 /// The SSRC and sequence number that tie a packet to its stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -114,7 +114,7 @@ pub(super) struct Learn {
     last: Option<Numbers>,
     heard: Instant,
     /// The time of the last SDP change or of the answer.
-    told: Instant,
+    signalled_at: Instant,
 }
 
 impl Learn {
@@ -138,7 +138,7 @@ impl Learn {
         let Some(address) = address.filter(is_usable) else { return };
         if self.signalled.is_none() {
             // A source that sent before its SDP arrived stays latched until a better match appears.
-            (self.signalled, self.port, self.told) = (Some(address), None, now);
+            (self.signalled, self.port, self.signalled_at) = (Some(address), None, now);
         } else if self.signalled != Some(address) {
             let is_same_host = Some(address.ip()) == self.signalled_ip();
             *self = Self {
@@ -146,7 +146,7 @@ impl Learn {
                 outside: self.bound_ip().or(self.outside).filter(|_| is_same_host),
                 source: self.source.filter(|source| *source == address),
                 left: self.source.filter(|source| *source != address),
-                ..self.anew(now)
+                ..self.restarted(now)
             };
         }
     }
@@ -154,13 +154,13 @@ impl Learn {
     /// Records that the party's SDP has this port and a host name that is not resolved yet.
     pub(super) fn search(&mut self, now: Instant, port: u16) {
         if self.signalled.is_some() {
-            *self = self.anew(now);
+            *self = self.restarted(now);
         }
         self.port = Some(port);
     }
 
-    fn anew(&self, now: Instant) -> Self {
-        Self { sip: self.sip, last: self.last, told: now, lost: i32::MIN, ..Self::default() }
+    fn restarted(&self, now: Instant) -> Self {
+        Self { sip: self.sip, last: self.last, signalled_at: now, lost: i32::MIN, ..Self::default() }
     }
 
     /// Resets the state for a new, unknown party.
@@ -171,7 +171,7 @@ impl Learn {
 
     /// Reopens the latching window after the answer or a change in the party's SDP.
     pub(super) const fn reopen(&mut self, now: Instant) {
-        self.told = now;
+        self.signalled_at = now;
     }
 
     /// Sets the destination selected by ICE (RFC 8445 §8.1.1).
@@ -223,7 +223,7 @@ impl Learn {
     ///
     /// Before any packet arrives, we send to the host's address outside its NAT. Most NATs preserve the port, and a
     /// party that waits for our first packet would otherwise wait forever.
-    pub(super) fn places(&self) -> Option<Places> {
+    pub(super) fn places(&self) -> Option<SendTargets> {
         if let Some(chosen) = self.chosen {
             return Some((chosen, None));
         }
@@ -237,7 +237,7 @@ impl Learn {
         Some((source, self.signalled.filter(is_elsewhere)))
     }
 
-    fn expected(&self) -> Option<Places> {
+    fn expected(&self) -> Option<SendTargets> {
         let Some(named) = self.signalled else {
             let host = self.sip?;
             return Some((SocketAddr::new(host, self.port?), None));
@@ -302,7 +302,7 @@ impl Learn {
         probation: &mut Probation,
     ) -> bool {
         if self.source != Some(source) {
-            let is_late = self.source.is_none() && self.left == Some(source) && now < self.told + WINDOW;
+            let is_late = self.source.is_none() && self.left == Some(source) && now < self.signalled_at + WINDOW;
             if is_late || !self.follow(now, source, numbers, probation) {
                 return is_late;
             }
@@ -338,8 +338,8 @@ impl Learn {
             return probation.confirms(source, fit, numbers) && self.bind(source, None);
         }
         let is_there = (source.ip() == bound.ip() || fit > Fit::Stranger) && quiet >= GONE;
-        let is_told = self.heard < self.told && now < self.told + WINDOW;
-        (is_there || is_told)
+        let is_signalled = self.heard < self.signalled_at && now < self.signalled_at + WINDOW;
+        (is_there || is_signalled)
             && probation.confirms(source, fit, numbers)
             && self.bind(source, self.former.or(Some(bound)))
     }
@@ -433,7 +433,7 @@ impl Reports {
     }
 
     /// The addresses to which this side's RTCP is sent.
-    pub(super) fn places(&self, audio: &Learn) -> Option<Places> {
+    pub(super) fn places(&self, audio: &Learn) -> Option<SendTargets> {
         match (self.source, self.signalled) {
             (Some(source), named) => {
                 Some((source, named.filter(|named| *named != source && named.ip() == source.ip())))

@@ -5,7 +5,7 @@ mod direct;
 use super::dtmf::Digits;
 use super::guard::Guard;
 use super::handshake::{Handshake, Outcome};
-use super::learn::{Learn, Numbers, Places, Probation, Reports};
+use super::learn::{Learn, Numbers, Probation, Reports, SendTargets};
 use super::quality::Reception;
 use super::report::{Reported, Sent};
 use super::rtcp_dtls::RtcpDtls;
@@ -42,7 +42,7 @@ struct Party {
     /// The host and port in this side's SDP, if the host was unresolved at the time.
     host: Option<(Option<Arc<str>>, u16)>,
     /// This side's SDP has no address, so nothing is sent to it, not even RTCP.
-    is_deaf: bool,
+    receives_nothing: bool,
     rtcp_mux: bool,
     receives: bool,
     sends: bool,
@@ -343,7 +343,7 @@ impl Party {
             self.rtp.reopen(now);
         }
         // An ICE party often signals no address.
-        self.is_deaf = update.remote == Remote::Nowhere && !is_found;
+        self.receives_nothing = update.remote == Remote::Nowhere && !is_found;
         self.is_described = update.stage == Stage::Agreed;
         self.rtcp_mux = update.rtcp_mux;
         (self.sends, self.receives) = flows;
@@ -384,7 +384,7 @@ impl Party {
         self.rtp.forget();
         self.rtcp = Reports::default();
         (self.probation, self.host) = (Probation::new(&own.latch_from), None);
-        (self.is_described, self.is_deaf, self.rtcp_mux) = (false, false, false);
+        (self.is_described, self.receives_nothing, self.rtcp_mux) = (false, false, false);
         (self.sends, self.receives) = (false, false);
         (self.protocol, self.handshake, self.rtcp_dtls) = (protocol, Handshake::default(), None);
         self.guard.set(now, own.wall(now), Protection::Clear, None);
@@ -487,7 +487,7 @@ impl Party {
     }
 
     /// This side's media destinations, if it receives media.
-    fn places(&self) -> Result<Places, Reason> {
+    fn places(&self) -> Result<SendTargets, Reason> {
         if !self.receives {
             return Err(Reason::Held);
         }
@@ -495,12 +495,12 @@ impl Party {
     }
 
     /// The socket from which this side gets RTCP, and its destinations.
-    fn rtcp_places(&self) -> (Component, Option<Places>) {
+    fn rtcp_places(&self) -> (Component, Option<SendTargets>) {
         let (component, places) = match self.rtcp_mux {
             true => (Component::Rtp, self.rtp.places()),
             false => (Component::Rtcp, self.rtcp.places(&self.rtp)),
         };
-        (component, places.filter(|_| !self.is_deaf))
+        (component, places.filter(|_| !self.receives_nothing))
     }
 
     fn received(&self) -> u64 {

@@ -16,7 +16,7 @@ const A: &str = "192.0.2.1:4000";
 const B: &str = "198.51.100.1:6000";
 const STRANGER: &str = "203.0.113.66:4000";
 const SILENCE: Duration = Duration::from_secs(60);
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 fn address(text: &str) -> SocketAddr {
     text.parse().expect("an address")
@@ -160,7 +160,7 @@ fn what_is_no_media_passes_not_and_teaches_nothing() {
 }
 
 #[test]
-fn what_only_keeps_a_nat_open_tells_where_a_party_is() {
+fn a_nat_keepalive_locates_a_party() {
     let stun = b"\x00\x11\x00\x00\x21\x12\xa4\x42123456789012";
     let outside = "203.0.113.9:31000";
     let (comfort_noise, unknown, report) = (rtp(13, 1, 7), rtp(20, 1, 7)[..12].to_vec(), report(201, 0, &[]));
@@ -244,7 +244,7 @@ fn who_sends_fax_from_the_start_is_heard() {
     to_a(&mut session, 10_001, A, &udptl(0));
     assert_eq!(session.poll_event(), Some(Event::FirstPacket { side: Side::A, stream: 0 }));
     to_b(&mut session, 10_001, B, &udptl(0));
-    assert_eq!(session.poll_unheard(at(30_000), PATIENCE), None);
+    assert_eq!(session.poll_unheard(at(30_000), TIMEOUT), None);
 }
 
 #[test]
@@ -421,7 +421,7 @@ fn round_trip_and_reported_loss_come_from_rtcp() {
 
 /// It sends from a port other than the one in its SDP, so only its RTCP reports show where it listens.
 #[test]
-fn who_hears_twice_what_was_said_twice_is_still_sent_to_at_both_of_its_ports() {
+fn a_party_that_receives_duplicates_is_still_sent_to_at_both_ports() {
     for times in [1, 2] {
         let mut session = session();
         to_b(&mut session, 1, "198.51.100.1:6100", &rtp(8, 1, 8));

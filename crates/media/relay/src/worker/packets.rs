@@ -82,7 +82,7 @@ impl Slot {
             {
                 self.endpoints[usize::from(stream)][side.index()].confirm(component);
                 if is_rtcp {
-                    self.tell(token, source, &buffer[..length]);
+                    self.mirror_rtcp(token, source, &buffer[..length]);
                 }
             }
             Verdict::Forward { component, to, also, is_rtcp, payload_type } => {
@@ -92,7 +92,7 @@ impl Slot {
                     *byte = *byte & 0x80 | number;
                 }
                 if is_rtcp {
-                    self.tell(token, source, &buffer[..length]);
+                    self.mirror_rtcp(token, source, &buffer[..length]);
                 }
                 let sealed = self.session.seal(side.other(), stream, is_rtcp, buffer, length);
                 let sent = sealed.and_then(|length| {
@@ -145,7 +145,7 @@ impl Slot {
     }
 
     /// Copies an RTCP packet, with its original addresses, to the session's RTCP receiver (tap), if it has one.
-    fn tell(&self, token: Token, from: SocketAddr, packet: &[u8]) {
+    fn mirror_rtcp(&self, token: Token, from: SocketAddr, packet: &[u8]) {
         let Some(tap) = &self.tap else { return };
         let endpoint = &self.endpoints[usize::from(token.stream)][token.side.index()];
         if let Some(to) = endpoint.socket(token.component).and_then(|socket| socket.local_addr().ok()) {

@@ -82,7 +82,7 @@ impl Worker {
             (self.next_tick, self.measured) = (now + self.tick(), now);
         }
         slot.answer(now);
-        self.dues.note((now, self.next_tick), slot.id, slot.due.take());
+        self.deadlines.note((now, self.next_tick), slot.id, slot.due.take());
         self.insert(slot);
     }
 

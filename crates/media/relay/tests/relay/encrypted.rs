@@ -5,7 +5,7 @@ use relay::session::{Session, Verdict};
 use relay::{
     Component, Event, Options, Payload, PayloadKind, Port, Protection, Protocol, Reason, Relay, Rtcp, Side, Update,
 };
-use srtp::{Keys, Opener, Progress, Sealer, Suite, TRAILER};
+use srtp::{Keys, Progress, Protector, Suite, TRAILER, Unprotector};
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::sync::mpsc::channel;
@@ -34,22 +34,22 @@ fn protected(suite: Suite, byte: u8) -> Protection {
 
 /// A party's own end of its keys.
 struct Phone {
-    sealer: Sealer,
-    opener: Opener,
+    protector: Protector,
+    unprotector: Unprotector,
 }
 
 impl Phone {
     fn new(protection: &Protection) -> Self {
         let Protection::Keys { ours, theirs } = protection else { panic!("a phone with keys") };
         let begin = Progress::default();
-        Self { sealer: Sealer::new(theirs), opener: Opener::new(ours, &begin, TODAY) }
+        Self { protector: Protector::new(theirs), unprotector: Unprotector::new(ours, &begin, TODAY) }
     }
 
     fn seal(&mut self, packet: &[u8]) -> Vec<u8> {
         let mut buffer = [packet, &[0; TRAILER]].concat();
         let sealed = match is_report(packet) {
-            true => self.sealer.seal_rtcp(&mut buffer, packet.len()),
-            false => self.sealer.seal_rtp(&mut buffer, packet.len()),
+            true => self.protector.seal_rtcp(&mut buffer, packet.len()),
+            false => self.protector.seal_rtp(&mut buffer, packet.len()),
         };
         buffer.truncate(sealed.expect("sealed"));
         buffer
@@ -58,8 +58,8 @@ impl Phone {
     fn open(&mut self, sealed: &[u8]) -> Vec<u8> {
         let mut packet = sealed.to_vec();
         let opened = match is_report(sealed) {
-            true => self.opener.open_rtcp(&mut packet),
-            false => self.opener.open_rtp(&mut packet),
+            true => self.unprotector.open_rtcp(&mut packet),
+            false => self.unprotector.open_rtp(&mut packet),
         };
         packet.truncate(opened.expect("sealed for this phone"));
         packet
@@ -165,10 +165,10 @@ fn digits_are_counted_and_get_their_number_before_they_are_sealed() {
 }
 
 #[test]
-fn a_party_whose_keys_do_not_fit_is_told_and_nobody_is_taken_for_it() {
+fn a_party_with_wrong_keys_is_reported_and_no_other_source_is_latched() {
     let protection = protected(Suite::AesCm128HmacSha1_80, 1);
     let unheard = Event::Unheard { heard: Some(Side::B) };
-    for (source, told) in [(A, Event::Unreadable { side: Side::A }), (ELSEWHERE, unheard)] {
+    for (source, reported) in [(A, Event::Unreadable { side: Side::A }), (ELSEWHERE, unheard)] {
         let mut session = session(protection.clone(), Protection::Clear);
         session.handle_answer(at(0));
         let mut foreign = Phone::new(&protected(Suite::AesCm128HmacSha1_80, 7));
@@ -178,7 +178,7 @@ fn a_party_whose_keys_do_not_fit_is_told_and_nobody_is_taken_for_it() {
             session.handle_foreign(Side::A, 0, address(source));
             pass(&mut session, u64::from(n) * 20, Side::B, B, &rtp(8, n)).expect("forwarded");
         }
-        assert_eq!(session.poll_unheard(at(10_000), Duration::from_secs(10)), Some(told));
+        assert_eq!(session.poll_unheard(at(10_000), Duration::from_secs(10)), Some(reported));
     }
 }
 
@@ -348,7 +348,7 @@ fn a_new_key_of_the_phone_works_whether_it_keeps_or_resets_its_roll_over_counter
         let mut next = Phone::new(&rekeyed);
         if keeps {
             leaps().for_each(|sequence| drop(next.seal(&rtp(8, sequence))));
-            next.opener = phone.opener;
+            next.unprotector = phone.unprotector;
         }
         assert_eq!(pass(&mut session, 10, Side::A, A, &next.seal(&rtp(8, 1_400))), Ok(rtp(8, 1_400)), "{keeps}");
         assert_eq!(play(&mut session, &mut next, 1_400..1_410), 10);
@@ -371,7 +371,7 @@ fn a_phone_that_resets_its_counters_under_the_same_key_gets_a_new_ssrc() {
 }
 
 #[test]
-fn who_begins_late_is_told_soon_too() {
+fn a_late_stream_is_reported_soon_too() {
     let protection = protected(Suite::AesCm128HmacSha1_80, 1);
     let (mut phone, mut session) = (Phone::new(&protection), session(protection, Protection::Clear));
     assert!(pass(&mut session, 1, Side::A, A, &phone.seal(&rtp(8, 1))).is_ok());
@@ -397,7 +397,7 @@ fn hear(party: &UdpSocket) -> Vec<u8> {
 
 /// Side A multiplexes RTCP with RTP and side B does not. The tap receives the reports decrypted.
 #[test]
-fn on_sockets_too_and_reports_are_told_decrypted() {
+fn on_sockets_too_and_reports_are_reported_decrypted() {
     let mut options = Options::new(vec![Ipv4Addr::new(127, 0, 7, 30).into()], 30000..=30099);
     options.workers = 1;
     let relay = Relay::start(options).expect("started");

@@ -4,7 +4,7 @@ use dtls::{Endpoint, Failure, Identity, Output, Terms};
 use primitives::clock::{Instant, Wall};
 use relay::session::{Session, Transmit, Verdict};
 use relay::{Component, Event, Options, Protection, Reason, Relay, Remote, Side, Update};
-use srtp::{Keys, Sealer, TRAILER};
+use srtp::{Keys, Protector, TRAILER};
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,14 +36,14 @@ struct Call {
 }
 
 impl Call {
-    /// `said` selects the certificate whose fingerprint is in the phone's SDP.
-    fn new(phone: &Arc<Identity>, said: &Identity) -> Self {
+    /// `declared` selects the certificate whose fingerprint is in the phone's SDP.
+    fn new(phone: &Arc<Identity>, declared: &Identity) -> Self {
         let (ours, now) = (identity(), Instant::from_micros(1_000_000));
         let mut session = Session::new(now, 1, Duration::from_secs(60));
         session.introduce(now, Wall::default(), Some(Arc::clone(&ours)));
         let secured = Update {
             protection: Protection::Awaited,
-            handshake: Some(Arc::new(terms(false, said))),
+            handshake: Some(Arc::new(terms(false, declared))),
             ..Update::new(0, Side::A, Some(address(PHONE)))
         };
         session.handle_update(now, secured);
@@ -131,9 +131,9 @@ fn a_handshake_on_the_port_of_the_audio_gives_its_keys() {
     let suite = keys.suite.name().parse().expect("one of ours");
     assert_eq!(Keys::from_bytes(suite, &keys.ours).as_ref(), Ok(&theirs));
     assert_eq!(Keys::from_bytes(suite, &keys.theirs).as_ref(), Ok(&ours));
-    let (mut sealer, mut buffer) = (Sealer::new(&theirs), rtp());
+    let (mut protector, mut buffer) = (Protector::new(&theirs), rtp());
     buffer.extend_from_slice(&[0; TRAILER]);
-    let length = sealer.seal_rtp(&mut buffer, rtp().len()).expect("sealed");
+    let length = protector.seal_rtp(&mut buffer, rtp().len()).expect("sealed");
     assert_eq!(call.pass(&buffer[..length]), Ok(rtp()));
     assert_eq!(call.pass(&plain(2)), Err(Reason::Forged), "and nothing plain after");
     // A refresh that arrives before the call knows the keys does not remove them.
@@ -170,14 +170,14 @@ fn a_second_handshake_on_the_rtcp_port_gives_the_keys_of_rtcp() {
     assert_eq!(call.session.poll_event(), None, "the keys of RTP stay");
     let keys = Keys::from_bytes(keys.suite.name().parse().expect("a known suite"), &keys.ours).expect("valid");
     let mut report = [&[0x80, 201, 0, 1, 0, 0, 0, 7][..], &[0; TRAILER]].concat();
-    let length = Sealer::new(&keys).seal_rtcp(&mut report, 8).expect("sealed");
+    let length = Protector::new(&keys).seal_rtcp(&mut report, 8).expect("sealed");
     assert_eq!(call.session.open(now, Side::A, 0, Component::Rtcp, &mut report[..length]), Ok(8));
 }
 
 #[test]
-fn whoever_is_not_the_one_of_the_description_gets_no_keys() {
-    let (phone, somebody) = (identity(), identity());
-    let mut call = Call::new(&phone, &somebody);
+fn a_peer_that_does_not_match_the_sdp_gets_no_keys() {
+    let (phone, stranger) = (identity(), identity());
+    let mut call = Call::new(&phone, &stranger);
     call.session.handle_answer(call.now);
     let Event::Insecure { side: Side::A, reason, .. } = call.shake() else { panic!("a failure") };
     assert_eq!(reason, Failure::WrongCertificate);
@@ -185,7 +185,7 @@ fn whoever_is_not_the_one_of_the_description_gets_no_keys() {
 }
 
 #[test]
-fn a_party_that_begins_no_handshake_is_told() {
+fn a_party_that_begins_no_handshake_is_reported() {
     let phone = identity();
     let mut call = Call::new(&phone, &phone);
     call.now = call.now + dtls::SETUP_TIME;
@@ -195,12 +195,12 @@ fn a_party_that_begins_no_handshake_is_told() {
     call.now = call.now + dtls::SETUP_TIME;
     call.session.drive_handshakes(call.now);
     assert_eq!(call.session.poll_transmit(call.now), None);
-    let told = call.session.poll_event();
-    assert_eq!(told, Some(Event::Insecure { side: Side::A, stream: 0, reason: Failure::NoHandshake }));
+    let reported = call.session.poll_event();
+    assert_eq!(reported, Some(Event::Insecure { side: Side::A, stream: 0, reason: Failure::NoHandshake }));
 }
 
 #[test]
-fn after_a_takeover_a_party_that_begins_once_more_gets_keys_once_it_was_told_our_certificate() {
+fn after_a_takeover_a_new_handshake_yields_keys_once_our_certificate_is_signalled() {
     let phone = identity();
     let mut call = Call::new(&phone, &phone);
     let Event::Secured { ours, theirs, .. } = call.shake() else { panic!("keys") };
@@ -244,8 +244,8 @@ fn after_a_takeover_a_party_without_keys_is_late_as_well() {
     assert_eq!(session.next_handshake(), Some(late));
     session.drive_handshakes(late);
     assert_eq!(session.poll_transmit(late), None);
-    let told = session.poll_event();
-    assert_eq!(told, Some(Event::Insecure { side: Side::A, stream: 0, reason: Failure::NoHandshake }));
+    let reported = session.poll_event();
+    assert_eq!(reported, Some(Event::Insecure { side: Side::A, stream: 0, reason: Failure::NoHandshake }));
 }
 
 #[test]
@@ -269,7 +269,7 @@ fn a_party_that_names_its_host_is_asked_there_once_that_is_found() {
 /// On real sockets, an unanswered flight is retransmitted after a third of a second, not at the next sweep of all
 /// sessions.
 #[test]
-fn a_handshake_that_nobody_answers_is_repeated_in_time() {
+fn an_unanswered_handshake_is_repeated_in_time() {
     let mut options = Options::new(vec![Ipv4Addr::new(127, 0, 7, 31).into()], 30000..=30099);
     (options.workers, options.identity) = (1, Some(identity()));
     let relay = Relay::start(options).expect("started");

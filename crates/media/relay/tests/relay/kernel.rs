@@ -6,7 +6,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 const EVENTS: u8 = 101;
 
 fn options(ip: IpAddr) -> Options {
@@ -29,14 +29,14 @@ fn audio(sequence: u16) -> Vec<u8> {
 
 fn party(ip: IpAddr) -> UdpSocket {
     let socket = UdpSocket::bind((ip, 0)).expect("a free port");
-    socket.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+    socket.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
     socket
 }
 
 fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let began = Instant::now();
     while !holds() {
-        assert!(began.elapsed() < PATIENCE, "{what}");
+        assert!(began.elapsed() < TIMEOUT, "{what}");
         std::thread::yield_now();
     }
 }
@@ -113,7 +113,7 @@ impl Call {
     }
 
     /// Sends from A, and returns what B receives.
-    fn say(&self, packet: &[u8]) -> Vec<u8> {
+    fn send_media(&self, packet: &[u8]) -> Vec<u8> {
         self.parties[0].send_to(packet, self.local[0]).expect("sent");
         let mut buffer = [0; 2048];
         let (length, source) = self.parties[1].recv_from(&mut buffer).expect("relayed");
@@ -124,7 +124,7 @@ impl Call {
     fn talk(&mut self, packets: u16) {
         for _ in 0..packets {
             self.sequence += 1;
-            assert_eq!(self.say(&audio(self.sequence)), audio(self.sequence));
+            assert_eq!(self.send_media(&audio(self.sequence)), audio(self.sequence));
         }
     }
 
@@ -138,7 +138,7 @@ impl Call {
     fn end(&self) -> SideStats {
         self.relay.handle().release(self.id);
         loop {
-            if let Event::Released(stats) = self.events.recv_timeout(PATIENCE).expect("an event") {
+            if let Event::Released(stats) = self.events.recv_timeout(TIMEOUT).expect("an event") {
                 return stats.side(Side::A).expect("one stream").clone();
             }
         }
@@ -158,7 +158,7 @@ fn both_paths_deliver_and_count_the_same() {
     for ip in [host(1)].into_iter().chain(has_ipv6.then_some(Ipv6Addr::LOCALHOST.into())) {
         let run = |call: Call| {
             for packet in &packets {
-                assert_eq!(call.say(packet), *packet);
+                assert_eq!(call.send_media(packet), *packet);
                 call.settle();
             }
             (call.end(), call.relay.handle().gauges())
@@ -216,9 +216,9 @@ fn renumbered_payloads_and_multiplexed_rtcp_take_the_socket() {
     call.update(Side::B, |update| update.rtcp_mux = true);
     call.talk_until_offloaded();
     let before = call.in_kernel();
-    assert_eq!(call.say(&rtp(EVENTS, 7, 900, &[5, 0, 0, 160]))[1], 96);
+    assert_eq!(call.send_media(&rtp(EVENTS, 7, 900, &[5, 0, 0, 160]))[1], 96);
     let report = [&[0x80, 200, 0, 6, 0, 0, 0, 7][..], &[0; 20]].concat();
-    assert_eq!(call.say(&report), report);
+    assert_eq!(call.send_media(&report), report);
     assert_eq!((call.in_kernel(), call.end().rtcp_packets), (before, 1));
 }
 

@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Each test has an address of its own, so that none takes another's ports.
 fn options(last: u8, ports: std::ops::RangeInclusive<u16>) -> Options {
@@ -16,7 +16,7 @@ fn options(last: u8, ports: std::ops::RangeInclusive<u16>) -> Options {
 
 fn party() -> UdpSocket {
     let socket = UdpSocket::bind("127.0.0.1:0").expect("a free port");
-    socket.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+    socket.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
     socket
 }
 
@@ -55,7 +55,7 @@ fn tapped(relay: &Relay, tap: Option<Tap>) -> Call {
 
 impl Call {
     /// Sends from one party, and returns the packet that the other receives and its source.
-    fn say(&self, from: Side, packet: &[u8]) -> (Vec<u8>, SocketAddr) {
+    fn send_media(&self, from: Side, packet: &[u8]) -> (Vec<u8>, SocketAddr) {
         self.parties[from.index()].send_to(packet, self.local[from.index()]).expect("sent");
         let mut buffer = [0; 2048];
         let (length, source) = self.parties[from.other().index()].recv_from(&mut buffer).expect("relayed");
@@ -63,14 +63,14 @@ impl Call {
     }
 
     fn event(&self) -> Event {
-        self.events.recv_timeout(PATIENCE).expect("an event")
+        self.events.recv_timeout(TIMEOUT).expect("an event")
     }
 }
 
 fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let began = Instant::now();
     while !holds() {
-        assert!(began.elapsed() < PATIENCE, "{what}");
+        assert!(began.elapsed() < TIMEOUT, "{what}");
         std::thread::yield_now();
     }
 }
@@ -81,9 +81,9 @@ fn two_parties_hear_each_other_from_the_ports_that_they_were_given() {
     let call = call(&relay);
     assert!(call.local.iter().all(|local| local.port() % 2 == 0));
     for n in 0..50 {
-        let (heard, source) = call.say(Side::A, &rtp(n, b"from a"));
+        let (heard, source) = call.send_media(Side::A, &rtp(n, b"from a"));
         assert_eq!((heard, source), (rtp(n, b"from a"), call.local[1]));
-        let (heard, source) = call.say(Side::B, &rtp(n, b"from b"));
+        let (heard, source) = call.send_media(Side::B, &rtp(n, b"from b"));
         assert_eq!((heard, source), (rtp(n, b"from b"), call.local[0]));
     }
     assert_eq!(call.event(), Event::FirstPacket { side: Side::A, stream: 0 });
@@ -99,12 +99,12 @@ fn two_parties_hear_each_other_from_the_ports_that_they_were_given() {
 fn a_stranger_is_not_heard_and_is_counted() {
     let relay = Relay::start(options(2, 30000..=30099)).expect("started");
     let call = call(&relay);
-    call.say(Side::A, &rtp(1, b"mine"));
+    call.send_media(Side::A, &rtp(1, b"mine"));
     let mut injected = rtp(2, b"injected");
     injected[11] = 66;
     party().send_to(&injected, call.local[0]).expect("sent");
     until("the stranger is counted", || relay.handle().gauges().dropped(Reason::Source) == 1);
-    assert_eq!(call.say(Side::A, &rtp(2, b"mine")).0, rtp(2, b"mine"));
+    assert_eq!(call.send_media(Side::A, &rtp(2, b"mine")).0, rtp(2, b"mine"));
 }
 
 #[test]
@@ -112,12 +112,12 @@ fn what_is_longer_than_a_packet_can_be_is_not_passed_on_cut_off() {
     let relay = Relay::start(options(10, 30000..=30099)).expect("started");
     let call = call(&relay);
     call.parties[0].send_to(&rtp(1, &[0x55; 3000]), call.local[0]).expect("sent");
-    assert_eq!(call.say(Side::A, &rtp(2, b"next")).0, rtp(2, b"next"));
+    assert_eq!(call.send_media(Side::A, &rtp(2, b"next")).0, rtp(2, b"next"));
     until("it is counted", || relay.handle().gauges().dropped(Reason::Malformed) == 1);
 }
 
 #[test]
-fn rtcp_is_copied_to_whoever_taps_a_session_and_nothing_else_is() {
+fn only_rtcp_is_copied_to_a_session_tap() {
     let relay = Relay::start(options(11, 30000..=30099)).expect("started");
     let (sender, copies) = channel();
     let tap = move |rtcp: Rtcp<'_>| {
@@ -128,22 +128,22 @@ fn rtcp_is_copied_to_whoever_taps_a_session_and_nothing_else_is() {
     let mut muxed = Update::new(0, Side::A, Some(call.parties[0].local_addr().expect("bound")));
     muxed.rtcp_mux = true;
     relay.handle().update(call.id, muxed).expect("queued");
-    call.say(Side::A, &rtp(1, b"audio"));
-    call.say(Side::B, &rtp(1, b"audio"));
+    call.send_media(Side::A, &rtp(1, b"audio"));
+    call.send_media(Side::B, &rtp(1, b"audio"));
     let report = |ssrc: u8| [0x80, 201, 0, 1, 0, 0, 0, ssrc];
     let beside = |address: SocketAddr| SocketAddr::new(address.ip(), address.port() + 1);
     call.parties[0].send_to(&[0x80, 201, 0, 9, 0, 0, 0, 7], call.local[0]).expect("sent");
     call.parties[0].send_to(&report(7), call.local[0]).expect("sent");
-    let copy = copies.recv_timeout(PATIENCE).expect("the report of A");
+    let copy = copies.recv_timeout(TIMEOUT).expect("the report of A");
     assert_eq!(copy, (call.parties[0].local_addr().expect("bound"), call.local[0], report(7).to_vec()));
     call.parties[1].send_to(&[0xff; 40], beside(call.local[1])).expect("sent");
     call.parties[1].send_to(&report(8), beside(call.local[1])).expect("sent");
-    let copy = copies.recv_timeout(PATIENCE).expect("the report of B");
+    let copy = copies.recv_timeout(TIMEOUT).expect("the report of B");
     assert_eq!(copy, (call.parties[1].local_addr().expect("bound"), beside(call.local[1]), report(8).to_vec()));
     until("both pieces of junk are counted", || relay.handle().gauges().dropped(Reason::Malformed) == 2);
     relay.handle().release(call.id);
     while !matches!(call.event(), Event::Released(_)) {}
-    assert!(copies.recv_timeout(PATIENCE).is_err(), "no audio and no junk, and the tap goes with its session");
+    assert!(copies.recv_timeout(TIMEOUT).is_err(), "no audio and no junk, and the tap goes with its session");
 }
 
 #[test]
@@ -196,7 +196,7 @@ fn exhaustion_is_an_error_and_leaves_nothing_reserved() {
 }
 
 #[test]
-fn a_port_that_somebody_else_holds_is_passed_over() {
+fn a_port_in_use_is_skipped() {
     let _taken = UdpSocket::bind((Ipv4Addr::new(127, 0, 7, 6), 30001)).expect("free");
     let relay = Relay::start(options(6, 30000..=30007)).expect("started");
     let allocation = relay.handle().allocate(1, Box::new(|_| {})).expect("others are free");
@@ -210,7 +210,7 @@ fn the_media_timeout_fires() {
     options.silence = Duration::from_millis(500);
     let relay = Relay::start(options).expect("started");
     let call = call(&relay);
-    call.say(Side::A, &rtp(1, b"the last"));
+    call.send_media(Side::A, &rtp(1, b"the last"));
     let began = Instant::now();
     assert!(matches!(call.event(), Event::FirstPacket { .. }));
     assert!(matches!(call.event(), Event::Silence { .. }));
@@ -237,7 +237,7 @@ fn the_advertised_address_is_the_one_of_its_family() {
 }
 
 #[test]
-fn a_gateway_that_sends_from_another_port_hears_us_where_it_said() {
+fn a_gateway_that_sends_from_another_port_receives_at_its_signalled_one() {
     let relay = Relay::start(options(14, 30000..=30099)).expect("started");
     let call = call(&relay);
     let sends = party();
@@ -245,7 +245,7 @@ fn a_gateway_that_sends_from_another_port_hears_us_where_it_said() {
     let mut buffer = [0; 2048];
     let length = call.parties[0].recv(&mut buffer).expect("relayed");
     assert_eq!(&buffer[..length], &*rtp(1, b"gateway"));
-    assert_eq!(call.say(Side::A, &rtp(1, b"caller")).0, rtp(1, b"caller"));
+    assert_eq!(call.send_media(Side::A, &rtp(1, b"caller")).0, rtp(1, b"caller"));
     let length = sends.recv(&mut buffer).expect("there too: it might be a NAT");
     assert_eq!(&buffer[..length], &*rtp(1, b"caller"));
 }
@@ -260,7 +260,7 @@ fn audio_that_is_led_back_to_us_stays_within_the_node() {
     assert_eq!(comes.local[1].ip().to_string(), "203.0.113.1");
     relay.handle().update(comes.id, Update::new(0, Side::B, Some(goes.local[0]))).expect("queued");
     relay.handle().update(goes.id, Update::new(0, Side::A, Some(comes.local[1]))).expect("queued");
-    let bound = |told: SocketAddr| SocketAddr::from((Ipv4Addr::new(127, 0, 7, 15), told.port()));
+    let bound = |reported: SocketAddr| SocketAddr::from((Ipv4Addr::new(127, 0, 7, 15), reported.port()));
     let mut buffer = [0; 2048];
     for (from, at, to) in
         [(&comes.parties[0], comes.local[0], &goes.parties[1]), (&goes.parties[1], goes.local[1], &comes.parties[0])]
@@ -281,7 +281,7 @@ fn a_party_that_is_named_is_met_at_the_address_of_its_family() {
     relay.handle().update(call.id, Update { remote, ..Update::new(0, Side::B, None) }).expect("queued");
     let addresses = [IpAddr::from(Ipv6Addr::LOCALHOST), Ipv4Addr::LOCALHOST.into()];
     relay.handle().locate(call.id, Side::B, host, addresses.into_iter().collect());
-    assert_eq!(call.say(Side::A, &rtp(1, b"found")).0, rtp(1, b"found"));
+    assert_eq!(call.send_media(Side::A, &rtp(1, b"found")).0, rtp(1, b"found"));
 }
 
 #[test]
@@ -290,10 +290,10 @@ fn on_all_addresses_a_party_is_answered_from_the_one_that_it_asked() {
     (options.workers, options.advertise) = (1, vec![Ipv4Addr::new(127, 0, 7, 17).into()]);
     let relay = Relay::start(options).expect("started");
     let call = call(&relay);
-    call.say(Side::A, &rtp(1, b"from a"));
+    call.send_media(Side::A, &rtp(1, b"from a"));
     for n in 1..4 {
-        assert_eq!(call.say(Side::B, &rtp(n, b"from b")), (rtp(n, b"from b"), call.local[0]));
-        assert_eq!(call.say(Side::A, &rtp(n + 1, b"from a")), (rtp(n + 1, b"from a"), call.local[1]));
+        assert_eq!(call.send_media(Side::B, &rtp(n, b"from b")), (rtp(n, b"from b"), call.local[0]));
+        assert_eq!(call.send_media(Side::A, &rtp(n + 1, b"from a")), (rtp(n + 1, b"from a"), call.local[1]));
     }
 }
 
@@ -321,7 +321,7 @@ fn a_session_gets_a_second_stream_and_another_family() {
     assert_eq!(local.iter().map(|sides| sides.map(|at| at.is_ipv6())).collect::<Vec<_>>(), [[false, true]; 2]);
 
     let callee = UdpSocket::bind((v6, 0)).expect("a free port");
-    callee.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+    callee.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
     for stream in 0..2 {
         for (side, party) in [(Side::A, &call.parties[0]), (Side::B, &callee)] {
             let update = Update::new(stream, side, Some(party.local_addr().expect("bound")));
@@ -350,7 +350,7 @@ fn what_cannot_be_given_changes_nothing() {
     ports.push([port; 2]);
     assert!(matches!(relay.handle().reallocate(call.id, &ports), Err(Error::PortsExhausted)));
     assert_eq!(relay.handle().gauges().free_pairs, 1);
-    assert_eq!(call.say(Side::A, &rtp(1, b"on")).0, rtp(1, b"on"));
+    assert_eq!(call.send_media(Side::A, &rtp(1, b"on")).0, rtp(1, b"on"));
 }
 
 #[test]
@@ -366,7 +366,7 @@ fn session_moves_to_an_engine_worker_and_keeps_its_ports_and_commands() {
     let plan = Plan { stream: 0, is_paused: false, legs: [leg(Codec::Pcmu, 0), leg(Codec::Pcma, 8)] };
     handle.command_engine(call.id, relay::EngineCommand::Configure(Some(plan)));
     until("the engine counts against the budget", || handle.budget().utilisation() > 0.0);
-    let (heard, source) = call.say(Side::A, &rtp(1, &[0xff; 160]));
+    let (heard, source) = call.send_media(Side::A, &rtp(1, &[0xff; 160]));
     assert_eq!((heard[1] & 0x7f, &heard[12..], source), (8, &[0xd5; 160][..], call.local[1]), "silence as A-law");
     assert_eq!((handle.engine_sessions(), handle.gauges().sessions), (1, 1));
     handle.release(call.id);
@@ -384,7 +384,7 @@ fn the_rtcp_port_is_closed_while_rtcp_is_multiplexed() {
         let update = Update { rtcp_mux, ..Update::new(0, Side::A, call.parties[0].local_addr().ok()) };
         relay.handle().update(call.id, update).expect("queued");
         // The worker handles a command before any later packet.
-        call.say(Side::A, &rtp(1, b"audio"));
+        call.send_media(Side::A, &rtp(1, b"audio"));
     };
     assert!(!is_free());
     set_mux(true);

@@ -4,8 +4,8 @@
 //! thread. A panic fails the actor regardless of which thread ran the turn.
 
 use super::Calls;
+use super::call_ref::CallRef;
 use super::message::{CallMessage, Mail};
-use super::place::CallRef;
 use super::slot::CallSlot;
 use super::turn::{Taken, Turn, Turns};
 use ::call::{Call, CallId, Input};
@@ -15,14 +15,14 @@ use ractor::{Actor, ActorProcessingErr, ActorRef};
 use std::sync::Arc;
 
 /// A call's identity and the context for processing its inputs.
-pub(super) struct Whose {
+pub(super) struct CallContext {
     pub(super) id: CallId,
     pub(super) slot: Arc<CallSlot>,
     pub(super) here: Arc<Calls>,
 }
 
 /// How a call begins.
-pub(super) enum Beginning {
+pub(super) enum CallStart {
     /// A new call. Its INVITE follows as the actor's first message.
     Invite,
     /// A call that has panicked. It is restored from its last checkpoint, taken at `written`, only to be ended.
@@ -45,20 +45,20 @@ pub(super) struct Held {
 impl Actor for CallActor {
     type Msg = Mail;
     type State = Held;
-    type Arguments = (Whose, Beginning);
+    type Arguments = (CallContext, CallStart);
 
     async fn pre_start(
         &self,
         myself: ActorRef<Mail>,
-        (whose, how): Self::Arguments,
+        (context, how): Self::Arguments,
     ) -> Result<Held, ActorProcessingErr> {
-        let (now, Whose { id, slot, here }) = (supervise::now(), whose);
+        let (now, CallContext { id, slot, here }) = (supervise::now(), context);
         let held = Held { id, me: CallRef { actor: myself, slot }, here };
         match how {
             // The call was created before its actor, so its INVITE does not wait for this.
-            Beginning::Invite => Ok(held),
-            Beginning::TakeOver { call, alive } => held.begin(call, |turn| turn.take_over(now, alive)),
-            Beginning::Clear { checkpoint, written } => {
+            CallStart::Invite => Ok(held),
+            CallStart::TakeOver { call, alive } => held.begin(call, |turn| turn.take_over(now, alive)),
+            CallStart::Clear { checkpoint, written } => {
                 let restored = held.here.contexts.restore(&checkpoint, now.mono.since(written), now);
                 let call = restored.inspect_err(|_| held.here.give_up(id, &held.me.slot))?;
                 let hangup = CallMessage::Input(Box::new(Input::Hangup { reason: "internal_error" }));

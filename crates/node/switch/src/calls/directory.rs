@@ -2,9 +2,9 @@
 //!
 //! Bounded by the live call limit in [`super::Calls`]. Lookups are always local.
 
-use super::place::{CallRef, Place};
+use super::call_ref::{CallRef, DirectoryEntry};
 use super::slot::CallSlot;
-use crate::chance;
+use crate::random;
 use ::call::CallId;
 use parking_lot::{Mutex, MutexGuard};
 use rustc_hash::{FxBuildHasher, FxHashMap};
@@ -45,7 +45,7 @@ type Stripe<K, V> = Mutex<Map<K, V>>;
 /// The call directory. Lock order: INVITE key, request key, then call ID. No lock is held while a call processes an
 /// input.
 pub struct Directory {
-    by_id: Vec<Stripe<CallId, Place>>,
+    by_id: Vec<Stripe<CallId, DirectoryEntry>>,
     by_invite: Vec<Stripe<InviteKey, CallId>>,
     by_request: Vec<Stripe<InviteKey, CallId>>,
     /// The secret for the keyed hash from which INVITE keys are made.
@@ -59,7 +59,7 @@ impl Default for Directory {
             by_id: (0..STRIPES).map(|_| Mutex::new(FxHashMap::default())).collect(),
             by_invite: (0..STRIPES).map(|_| Mutex::new(FxHashMap::default())).collect(),
             by_request: (0..STRIPES).map(|_| Mutex::new(FxHashMap::default())).collect(),
-            secret: [chance::seed(), chance::seed()],
+            secret: [random::seed(), random::seed()],
             live: AtomicUsize::new(0),
         }
     }
@@ -88,13 +88,13 @@ impl Directory {
 
     /// The call with this ID.
     #[must_use]
-    pub fn find(&self, id: CallId) -> Option<Place> {
+    pub fn find(&self, id: CallId) -> Option<DirectoryEntry> {
         self.stripe(id).lock().get(&id).cloned()
     }
 
     /// The call created by the INVITE with this key.
     #[must_use]
-    pub fn find_invite(&self, key: InviteKey) -> Option<(CallId, Place)> {
+    pub fn find_invite(&self, key: InviteKey) -> Option<(CallId, DirectoryEntry)> {
         let id = *self.by_invite[stripe_of(key.0)].lock().get(&key)?;
         Some((id, self.find(id)?))
     }
@@ -111,12 +111,12 @@ impl Directory {
 
     /// Replaces a call's actor after the previous actor has failed.
     pub fn replace(&self, id: CallId, call: CallRef) {
-        self.stripe(id).lock().insert(id, Place::Actor(call));
+        self.stripe(id).lock().insert(id, DirectoryEntry::Actor(call));
     }
 
     /// Keeps the call in the directory without its actor.
     pub(super) fn linger(&self, id: CallId, slot: Arc<CallSlot>) {
-        self.stripe(id).lock().insert(id, Place::Lingering(slot));
+        self.stripe(id).lock().insert(id, DirectoryEntry::Lingering(slot));
     }
 
     /// Removes a call.
@@ -182,7 +182,7 @@ impl Directory {
             return Ok(None);
         }
         let call = spawn()?;
-        stripe.insert(id, Place::Actor(call.clone()));
+        stripe.insert(id, DirectoryEntry::Actor(call.clone()));
         drop(stripe);
         if let Some(key) = key {
             self.by_invite[stripe_of(key.0)].lock().insert(key, id);
@@ -206,7 +206,7 @@ impl Directory {
         out
     }
 
-    fn stripe(&self, id: CallId) -> &Stripe<CallId, Place> {
+    fn stripe(&self, id: CallId) -> &Stripe<CallId, DirectoryEntry> {
         &self.by_id[stripe_of(id.call)]
     }
 }
@@ -214,7 +214,7 @@ impl Directory {
 /// The result of looking up an initial INVITE.
 pub(crate) enum Entry<'d> {
     /// The existing call.
-    Call(CallId, Place),
+    Call(CallId, DirectoryEntry),
     /// No call exists yet.
     Vacant(Vacant<'d>),
 }
@@ -239,7 +239,7 @@ impl Vacant<'_> {
         mut self,
         request: InviteKey,
         spawn: impl FnOnce(Keys) -> Result<(CallId, CallRef), E>,
-    ) -> Result<(CallId, Place), E> {
+    ) -> Result<(CallId, DirectoryEntry), E> {
         let directory = self.directory;
         let mut requests = directory.by_request[stripe_of(request.0)].lock();
         let merged = requests.get(&request).and_then(|id| Some((*id, directory.find(*id)?)));
@@ -247,7 +247,7 @@ impl Vacant<'_> {
             return Ok(found);
         }
         let (id, call) = spawn(Keys { invite: self.key, request })?;
-        let call = Place::Actor(call);
+        let call = DirectoryEntry::Actor(call);
         directory.stripe(id).lock().insert(id, call.clone());
         self.invites.insert(self.key, id);
         requests.insert(request, id);

@@ -27,8 +27,8 @@ pub(super) fn take(here: &Arc<Calls>, id: CallId, slot: &Arc<CallSlot>, message:
 pub(super) fn ring(here: &Arc<Calls>, id: CallId) {
     let Some(place) = here.directory.find(id) else { return };
     match place.slot().rung(supervise::now().mono) {
-        Rung::Due => drop(place.hand(here, id, CallMessage::Alarm, Handling::Inline)),
-        Rung::Later(at) => here.alarms.arm(at, id),
+        Rung::Due => drop(place.hand(here, id, CallMessage::Timer, Handling::Inline)),
+        Rung::Later(at) => here.timers.arm(at, id),
         Rung::Never => {}
     }
 }

@@ -16,7 +16,7 @@ pub enum CallMessage {
         flow: Flow,
     },
     /// From this node: the call's timer fired.
-    Alarm,
+    Timer,
     /// From this node: an asynchronous effect result, a media event or an operator command.
     Input(Box<Input>),
     /// From this node: a request for the call's summary.
@@ -44,7 +44,7 @@ pub enum Move {
     /// here.
     Resume {
         /// This node's incarnation (membership period) at the time when the call was found not to have been taken over.
-        life: u64,
+        incarnation: u64,
     },
     /// This node was fenced (excluded from the cluster) and another node has taken the call over, so the call is
     /// dropped here.

@@ -1,8 +1,8 @@
 //! Connects a call to the storage of recordings, and pauses its recording.
 
+use super::call_ref::CallRef;
 use super::message::CallMessage;
-use super::place::CallRef;
-use super::voice::Voice;
+use super::send_permission::SendPermission;
 use super::{Calls, ask};
 use crate::media::Media;
 use ::call::{CallId, Input};
@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
 /// The longest wait for the standby node, which is shorter than the timeout of a query from another node.
-const PATIENCE: Duration = Duration::from_millis(700);
+const TIMEOUT: Duration = Duration::from_millis(700);
 const POLL: Duration = Duration::from_millis(5);
 
 /// The result of a request to pause or resume a recording.
@@ -30,7 +30,7 @@ impl Media {
     /// Records a call's relay session.
     pub(crate) fn record(&self, id: CallId, me: CallRef, accounts: Vec<String>) {
         let (Some(session), media) = (me.slot.media(), self.clone()) else { return };
-        let on_loss = Arc::new(move || _ = me.tell(CallMessage::Input(Box::new(Input::RecordingLost))));
+        let on_loss = Arc::new(move || _ = me.cast(CallMessage::Input(Box::new(Input::RecordingLost))));
         tokio::spawn(async move {
             // A node may take a call a moment before its storage is set up.
             let mut recorder = Arc::clone(media.recordings.wait().await).recorder(id.to_string(), accounts, on_loss);
@@ -60,7 +60,7 @@ impl Calls {
             return Some(PauseOutcome::NotRecorded);
         }
         let before = call.slot.replica(|replica| replica.number());
-        call.tell(CallMessage::Input(Box::new(Input::PauseRecording(is_paused))));
+        call.cast(CallMessage::Input(Box::new(Input::PauseRecording(is_paused))));
         // The reply follows the turn that has handled the request.
         ask(&call).await?;
         let replicated = async {
@@ -70,8 +70,8 @@ impl Calls {
         };
         // A call that is moving has already been packed for its next node, and that of a fenced node may be elsewhere.
         let now = supervise::now().mono;
-        let is_safe =
-            Voice::of(self, &call.slot, now, now) == Voice::Free && timeout(PATIENCE, replicated).await.is_ok();
+        let is_safe = SendPermission::of(self, &call.slot, now, now) == SendPermission::Free
+            && timeout(TIMEOUT, replicated).await.is_ok();
         Some(if is_safe { PauseOutcome::Done } else { PauseOutcome::NotReplicated })
     }
 }

@@ -1,13 +1,13 @@
 //! A call supervisor. Calls are spread over sixteen, so that no single supervisor's mailbox becomes a bottleneck.
 
 use super::Calls;
-use super::actor::{Beginning, CallActor, Whose};
+use super::actor::{CallActor, CallContext, CallStart};
+use super::call_ref::CallRef;
 use super::crash::CrashState;
 use super::lingering::ring;
-use super::place::CallRef;
 use super::{Spawned, install};
-use crate::alarm::{IDLE_TICK, TICK};
-use crate::chance;
+use crate::random;
+use crate::timers::{IDLE_TICK, TICK};
 use ::call::CallId;
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, ActorRuntime, ActorStatus, SupervisionEvent};
 use sip::{Builder, Message};
@@ -69,8 +69,8 @@ fn undertake(here: &Arc<Calls>, myself: &ActorRef<Nothing>, id: CallId, call: &C
     let crash = call.slot.take_crash();
     if let Some((checkpoint, written)) = known {
         let slot = Arc::clone(&call.slot);
-        let whose = Whose { id, slot: Arc::clone(&slot), here: Arc::clone(here) };
-        let arguments = (whose, Beginning::Clear { checkpoint, written });
+        let context = CallContext { id, slot: Arc::clone(&slot), here: Arc::clone(here) };
+        let arguments = (context, CallStart::Clear { checkpoint, written });
         return match ActorRuntime::spawn_linked_instant(None, CallActor, arguments, myself.get_cell()) {
             Ok((actor, _)) => here.directory.replace(id, CallRef { actor, slot }),
             Err(_) => here.give_up(id, &call.slot),
@@ -81,7 +81,7 @@ fn undertake(here: &Arc<Calls>, myself: &ActorRef<Nothing>, id: CallId, call: &C
         && let Ok(invite) = Message::parse(bytes)
     {
         let invite = invite.from_source(flow.remote);
-        let tag = format!("s{:x}", chance::seed());
+        let tag = format!("s{:x}", random::seed());
         here.effects.outlet.send_back(Builder::response(&invite, 500, None, &tag).finish(), &invite, &flow);
     }
 }
@@ -95,15 +95,15 @@ pub(super) async fn spawn_clock(here: Arc<Calls>, supervisor: ActorCell) -> Spaw
             }
             here.effects.media.relay.follow_lease(|| here.cluster.trusted_lease(supervise::now().mono));
             let is_busy = here.overload.tick(supervise::now().mono);
-            for id in here.alarms.turn(supervise::now().mono) {
+            for id in here.timers.turn(supervise::now().mono) {
                 ring(&here, id);
             }
             let (idle, now) = (supervise::until_tick(IDLE_TICK), supervise::now().mono);
             let pause =
-                if !is_busy && here.alarms.may_sleep_until(now + idle) { idle } else { supervise::until_tick(TICK) };
+                if !is_busy && here.timers.may_sleep_until(now + idle) { idle } else { supervise::until_tick(TICK) };
             here.stall.expect_gap(pause);
             here.overload.expect_tick(now + pause);
-            here.alarms.sleep(pause).await;
+            here.timers.sleep(pause).await;
         }
     };
     Ok(supervise::tasked(Box::pin(work), supervisor).await?)

@@ -7,12 +7,12 @@
 
 use super::crash::CrashState;
 use super::directory::{InviteKey, Keys};
-use crate::credit::{Stakes, Unbilled};
+use crate::credit::{Reservations, Unbilled};
 use crate::replication::Replica;
 use ::call::record::Row;
 use ::call::{Call, Dependence, Effect, Lines};
 use bytes::Bytes;
-use ledger::credit::Stake;
+use ledger::credit::Reservation;
 use parking_lot::{Mutex, MutexGuard};
 use primitives::clock::{Instant, Now};
 use routing::View;
@@ -137,19 +137,19 @@ struct Shared {
     /// The call has been removed, so a channel or credit reservation recorded now would never be released.
     is_forgotten: bool,
     /// The credit reserved by the call's legs.
-    stakes: Stakes,
+    reservations: Reservations,
     /// The call's answered, chargeable legs that have no final CDR yet.
     unbilled: Unbilled,
     is_watched: bool,
     /// The relay session, once there is one.
     media: Option<relay::SessionId>,
-    alarm: Alarm,
+    timer: CallTimer,
     replica: Replica,
 }
 
 /// A call's deadline and the state of its timer in the wheel.
 #[derive(Default)]
-struct Alarm {
+struct CallTimer {
     /// The call's current deadline.
     deadline: Option<Instant>,
     /// When the earliest of the call's timers in the timing wheel fires.
@@ -237,7 +237,7 @@ impl CallSlot {
     pub(crate) fn replica<R>(&self, work: impl FnOnce(&mut Replica) -> R) -> R {
         let mut shared = self.shared.lock();
         let result = work(&mut shared.replica);
-        self.is_replicated.store(shared.replica.life().is_some(), Ordering::Release);
+        self.is_replicated.store(shared.replica.incarnation().is_some(), Ordering::Release);
         result
     }
 
@@ -248,19 +248,19 @@ impl CallSlot {
 
     /// This node's incarnation (membership period) at the time when the call was replicated, if it ever was.
     pub(crate) fn replicated_in(&self) -> Option<u64> {
-        self.replicated(|replica| replica.life())
+        self.replicated(|replica| replica.incarnation())
     }
 
-    /// Whether the call was replicated in an incarnation (membership period) of this node other than `life`.
-    pub(crate) fn is_of_former_life(&self, life: u64) -> bool {
-        self.replicated_in().is_some_and(|then| then != life)
+    /// Whether the call was replicated in an incarnation (membership period) of this node other than `incarnation`.
+    pub(crate) fn is_of_former_incarnation(&self, incarnation: u64) -> bool {
+        self.replicated_in().is_some_and(|then| then != incarnation)
     }
 
     /// Whether another node may have taken this call over: it is still active here, but was replicated before this node
-    /// was fenced (excluded from the cluster) and rejoined as incarnation `life`. The other nodes must then confirm
+    /// was fenced (excluded from the cluster) and rejoined as incarnation `incarnation`. The other nodes must then confirm
     /// that none of them has the call.
-    pub(crate) fn is_in_doubt(&self, life: u64) -> bool {
-        matches!(self.stage(), Stage::New | Stage::Live | Stage::Ended) && self.is_of_former_life(life)
+    pub(crate) fn is_in_doubt(&self, incarnation: u64) -> bool {
+        matches!(self.stage(), Stage::New | Stage::Live | Stage::Ended) && self.is_of_former_incarnation(incarnation)
     }
 
     /// Until when the call's effects are held back to wait for the standby's acknowledgement of a checkpoint.
@@ -270,8 +270,8 @@ impl CallSlot {
 
     /// Stops holding back the call's effects once the wait for the standby has timed out. Returns whether they proceed
     /// although the checkpoint is unacknowledged.
-    pub(super) fn lose_patience(&self, now: Instant) -> bool {
-        self.replicated(|replica| replica.lose_patience(now).then_some(())).is_some()
+    pub(super) fn stop_waiting(&self, now: Instant) -> bool {
+        self.replicated(|replica| replica.stop_waiting(now).then_some(())).is_some()
     }
 }
 
@@ -396,20 +396,25 @@ impl CallSlot {
         std::mem::take(&mut shared.channels)
     }
 
-    /// Adds `stake` to the credit that the leg of `attempt` has reserved from `account`. If the call was already
-    /// removed, returns `stake` so that it can be released.
-    pub(crate) fn stake(&self, attempt: u32, account: &Name, stake: Stake) -> Option<Stake> {
+    /// Adds `reservation` to the credit that the leg of `attempt` has reserved from `account`. If the call was already
+    /// removed, returns `reservation` so that it can be released.
+    pub(crate) fn add_reservation(
+        &self,
+        attempt: u32,
+        account: &Name,
+        reservation: Reservation,
+    ) -> Option<Reservation> {
         let mut shared = self.shared.lock();
         if shared.is_forgotten {
-            return Some(stake);
+            return Some(reservation);
         }
-        shared.stakes.add(attempt, account, stake);
+        shared.reservations.add(attempt, account, reservation);
         None
     }
 
     /// Accesses the legs' credit reservations.
-    pub(crate) fn stakes<R>(&self, work: impl FnOnce(&mut Stakes) -> R) -> R {
-        work(&mut self.shared.lock().stakes)
+    pub(crate) fn reservations<R>(&self, work: impl FnOnce(&mut Reservations) -> R) -> R {
+        work(&mut self.shared.lock().reservations)
     }
 
     /// Runs `work` on the call's answered, chargeable legs that have no final CDR yet.
@@ -449,19 +454,19 @@ impl CallSlot {
     /// Postponing a deadline does not touch the wheel, and costs the call nothing when the old timer fires.
     #[must_use]
     pub(super) fn wants(&self, deadline: Option<Instant>) -> Option<Instant> {
-        let alarm = &mut self.shared.lock().alarm;
-        alarm.deadline = deadline;
-        let sooner = deadline.filter(|deadline| alarm.armed.is_none_or(|armed| *deadline < armed))?;
-        alarm.armed = Some(sooner);
+        let timer = &mut self.shared.lock().timer;
+        timer.deadline = deadline;
+        let sooner = deadline.filter(|deadline| timer.armed.is_none_or(|armed| *deadline < armed))?;
+        timer.armed = Some(sooner);
         Some(sooner)
     }
 
     /// Handles the firing of the call's timer: returns whether its deadline has passed, has been postponed or no longer
     /// exists.
     pub(super) fn rung(&self, now: Instant) -> Rung {
-        let alarm = &mut self.shared.lock().alarm;
-        alarm.armed = alarm.deadline.filter(|deadline| *deadline > now);
-        match (alarm.armed, alarm.deadline) {
+        let timer = &mut self.shared.lock().timer;
+        timer.armed = timer.deadline.filter(|deadline| *deadline > now);
+        match (timer.armed, timer.deadline) {
             (Some(later), _) => Rung::Later(later),
             (None, Some(_)) => Rung::Due,
             (None, None) => Rung::Never,
@@ -497,10 +502,10 @@ mod tests {
     #[test]
     fn nothing_more_is_noted_of_a_call_that_is_forgotten_and_what_it_had_is_given_back() {
         let (slot, trunk, account) = (CallSlot::default(), Arc::from("trunk"), Name::from("account"));
-        assert!(slot.took(&trunk) && slot.stake(1, &account, Stake::default()).is_none());
+        assert!(slot.took(&trunk) && slot.add_reservation(1, &account, Reservation::default()).is_none());
         assert_eq!(slot.gave_all().len(), 1);
-        assert!(!slot.took(&trunk) && slot.stake(2, &account, Stake::default()).is_some());
-        assert_eq!(slot.stakes(Stakes::take_all).len(), 1);
+        assert!(!slot.took(&trunk) && slot.add_reservation(2, &account, Reservation::default()).is_some());
+        assert_eq!(slot.reservations(Reservations::take_all).len(), 1);
     }
 
     #[test]

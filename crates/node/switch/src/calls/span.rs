@@ -2,7 +2,7 @@
 //!
 //! With a generic subscriber, each call has one span, created in its first turn and entered in every turn. Entering a
 //! span touches cold memory several times per turn, although few turns log anything. A subscriber that calls
-//! [`told_by_line`] instead queries [`turn`] for each line and creates the span on demand.
+//! [`use_lazy_spans`] instead queries [`turn`] for each line and creates the span on demand.
 
 use ::call::CallId;
 use std::cell::Cell;
@@ -17,7 +17,7 @@ static BY_LINE: AtomicBool = AtomicBool::new(false);
 
 /// Disables per-call tracing spans, because this process's `tracing` subscriber creates a span for each log line
 /// itself.
-pub fn told_by_line() {
+pub fn use_lazy_spans() {
     BY_LINE.store(true, Ordering::Relaxed);
 }
 

@@ -1,25 +1,25 @@
 //! A turn, one processing step of a call: the state machine handles an input, its effects are executed in order, and
 //! one timer is set.
 //!
-//! Turns run one at a time, on whichever thread delivers the message ([`super::place`]). A panic is caught here and
+//! Turns run one at a time, on whichever thread delivers the message ([`super::call_ref`]). A panic is caught here and
 //! passed to the call's actor, which then fails, so supervision works as usual. Log lines within a turn carry the
 //! call's ID ([`super::span`]).
 
 mod storing;
 
 use super::Calls;
-use super::between;
+use super::call_ref::CallRef;
 use super::crash::CrashState;
+use super::inter_call;
 use super::message::{CallMessage, Mail, Move};
-use super::place::CallRef;
 use super::redirect;
+use super::send_permission::SendPermission;
 use super::slot::{CallSlot, Memory, Stage, TurnState};
 use super::span;
-use super::voice::Voice;
 use crate::counters;
 use crate::effects::{Performed, Waited};
 use crate::feed::Report;
-use crate::takeover::reclaim::Farewell;
+use crate::takeover::reclaim::StoredTeardown;
 use ::call::effect::{Event, MediaSide, Point};
 use ::call::record::Record;
 use ::call::{Call, CallId, Effect, Input};
@@ -189,16 +189,16 @@ pub(super) struct Turn<'a> {
 impl Turn<'_> {
     /// Processes one message for the call, and executes the resulting effects.
     pub(super) fn take(&mut self, now: Now, message: CallMessage) {
-        match self.voice(now) {
-            Voice::Gone => return self.abandon(),
-            Voice::Mute if matches!(message, CallMessage::Sip { .. } | CallMessage::Alarm) => {
+        match self.permission(now) {
+            SendPermission::Gone => return self.abandon(),
+            SendPermission::Mute if matches!(message, CallMessage::Sip { .. } | CallMessage::Timer) => {
                 return self.arm(Some(now.mono + LOOK));
             }
             // Timers are suspended while an effect is held back.
-            Voice::Curbed if self.memory.stash.is_some() && matches!(message, CallMessage::Alarm) => {
+            SendPermission::Restricted if self.memory.stash.is_some() && matches!(message, CallMessage::Timer) => {
                 return self.arm(Some(now.mono + LOOK));
             }
-            Voice::Mute | Voice::Curbed | Voice::Free => {}
+            SendPermission::Mute | SendPermission::Restricted | SendPermission::Free => {}
         }
         if self.call.takeovers() > 0
             && let Some(call_ids) = self.call.call_ids()
@@ -211,13 +211,13 @@ impl Turn<'_> {
                 self.asked = true;
                 self.receive(now, bytes, flow);
             }
-            CallMessage::Alarm => self.alarm(now),
+            CallMessage::Timer => self.on_timer(now),
             CallMessage::Input(input) => {
                 if let Input::MediaHeard(side) = *input {
                     self.heard(now, side);
                 }
                 if let Some((side, reason)) = input.undecipherable() {
-                    self.tell_undecipherable(now, side, reason);
+                    self.log_undecryptable(now, side, reason);
                 }
                 self.input(now, *input);
             }
@@ -242,7 +242,7 @@ impl Turn<'_> {
         self.here.directory.remove(self.id);
         self.here.effects.records.abandon(self.id);
         metrics::counter!("tandem_calls_abandoned_total").increment(1);
-        self.say_over();
+        self.announce_hangup();
     }
 
     /// Drops a call that another node took over while this node was fenced (excluded from the cluster). The BYEs and
@@ -258,24 +258,24 @@ impl Turn<'_> {
         self.abandon();
         self.here.contexts.with(|cx| self.call.give_up(cx, now));
         unsent.extend(std::iter::from_fn(|| self.call.poll_effect()));
-        let farewell = |effect| {
+        let teardown = |effect| {
             let Effect::Send { bytes, to, outline, .. } = effect else { return None };
             let ends = match outline.code {
                 Some(code) => outline.method == Method::Invite && code >= 300,
                 None => matches!(outline.method, Method::Bye | Method::Cancel),
             };
-            (ends && !to.is_between_calls()).then_some(Farewell { bytes, to })
+            (ends && !to.is_between_calls()).then_some(StoredTeardown { bytes, to })
         };
-        let farewells = unsent.into_iter().filter_map(farewell).collect();
-        self.here.takeover.reclaim.keep(self.id, self.call.takeovers(), farewells);
+        let teardowns = unsent.into_iter().filter_map(teardown).collect();
+        self.here.takeover.reclaim.keep(self.id, self.call.takeovers(), teardowns);
     }
 
     /// Notifies the other nodes if a party has hung up here, because a node that took the call over cannot know that.
     /// Other endings, such as a media timeout, are not reported: they may only mean that the parties have moved to that
     /// node.
-    fn say_over(&self) {
+    fn announce_hangup(&self) {
         if self.call.is_ended_by_party() {
-            self.here.takeover.say_over(self.here, self.id, true);
+            self.here.takeover.announce_hangup(self.here, self.id, true);
         }
     }
 
@@ -305,7 +305,7 @@ impl Turn<'_> {
     }
 
     /// Logs which party's audio cannot be decrypted, since an operator must fix that at one end.
-    fn tell_undecipherable(&self, now: Now, side: MediaSide, reason: &str) {
+    fn log_undecryptable(&self, now: Now, side: MediaSide, reason: &str) {
         let call = self.call.summary(now);
         let trunk = if side == MediaSide::A { call.ingress_trunk } else { call.egress_trunk };
         if reason == ::call::record::UNREADABLE {
@@ -378,10 +378,11 @@ impl Turn<'_> {
     fn move_on(&mut self, now: Now, step: Move) {
         match step {
             Move::Pack(reply) => {
-                let free = self.voice(now) == Voice::Free && self.slot.held_until().is_none();
+                let free = self.permission(now) == SendPermission::Free && self.slot.held_until().is_none();
                 // Without an uplink, pending transactions cannot finish here, so move the call as after a crash.
-                let is_stranded =
-                    || self.here.cluster.reach.is_deaf(self.here.cluster.me()) && self.call.snapshot(now).is_some();
+                let is_stranded = || {
+                    self.here.cluster.reach.is_unreachable(self.here.cluster.me()) && self.call.snapshot(now).is_some()
+                };
                 let packed =
                     (free && self.memory.stash.is_none() && (self.call.is_quiet() || is_stranded())).then(|| {
                         // The new owner does this too, unless it runs a release before protocol 8.
@@ -398,8 +399,8 @@ impl Turn<'_> {
                 }
             }
             Move::Stay => self.slot.set_stage(Stage::Live),
-            Move::Resume { life } if self.is_in_doubt() => {
-                self.slot.replica(|replica| replica.resume(life));
+            Move::Resume { incarnation } if self.is_in_doubt() => {
+                self.slot.replica(|replica| replica.resume(incarnation));
                 metrics::counter!("tandem_calls_resumed_total").increment(1);
                 self.checkpoint(now, Point::C4);
             }
@@ -417,21 +418,21 @@ impl Turn<'_> {
                 self.here.effects.traces.went(&mut self.memory.trace, now, owner);
                 self.here.replication.release(self.here, self.id, self.slot);
                 // A party may have ended the call here during the move.
-                self.say_over();
+                self.announce_hangup();
             }
         }
     }
 
-    fn alarm(&mut self, now: Now) {
-        if self.slot.lose_patience(now.mono) {
+    fn on_timer(&mut self, now: Now) {
+        if self.slot.stop_waiting(now.mono) {
             metrics::counter!("tandem_checkpoints_late_total").increment(1);
         }
         let is_set_up = self.call.is_set_up();
         self.here.contexts.with_pinned(&mut self.memory.view, is_set_up, |cx| self.call.handle_timeout(cx, now));
     }
 
-    fn voice(&self, now: Now) -> Voice {
-        Voice::of(self.here, self.slot, now.mono, self.memory.carries_until)
+    fn permission(&self, now: Now) -> SendPermission {
+        SendPermission::of(self.here, self.slot, now.mono, self.memory.carries_until)
     }
 
     fn is_in_doubt(&self) -> bool {
@@ -440,26 +441,26 @@ impl Turn<'_> {
 
     fn arm(&self, deadline: Option<Instant>) {
         if let Some(at) = self.slot.wants(deadline) {
-            self.here.alarms.arm(at, self.id);
+            self.here.timers.arm(at, self.id);
         }
     }
 
     /// Executes the call's effects, up to the first that must be held back, then arms the timer.
     fn settle(&mut self, now: Now) {
-        let voice = self.voice(now);
-        if voice == Voice::Free {
+        let permission = self.permission(now);
+        if permission == SendPermission::Free {
             for row in std::mem::take(&mut self.memory.held_rows) {
                 self.close_row(now, Box::new(row));
             }
         }
-        while voice != Voice::Mute && self.slot.held_until().is_none() {
+        while permission != SendPermission::Mute && self.slot.held_until().is_none() {
             let stashed = self.memory.stash.take();
             let is_new = stashed.is_none();
             let Some(effect) = stashed.map(|effect| *effect).or_else(|| self.call.poll_effect()) else { break };
             // Once a party has hung up here, the call is over on every node.
             let asked = self.asked && is_new || self.call.is_ended_by_party();
             let outlives_rows = matches!(effect, Effect::Ended) && !self.memory.held_rows.is_empty();
-            if voice.holds_back(&effect, asked) || outlives_rows {
+            if permission.holds_back(&effect, asked) || outlives_rows {
                 self.memory.stash = Some(Box::new(effect));
                 break;
             }
@@ -469,7 +470,9 @@ impl Turn<'_> {
             }
             match effect {
                 Effect::Ended => self.over = true,
-                Effect::Record(Record::Close(row)) if voice != Voice::Free && self.may_be_written_twice(&row) => {
+                Effect::Record(Record::Close(row))
+                    if permission != SendPermission::Free && self.may_be_written_twice(&row) =>
+                {
                     self.hold_row(*row);
                 }
                 Effect::Record(Record::Close(row)) => self.close_row(now, row),
@@ -477,7 +480,7 @@ impl Turn<'_> {
                 Effect::Send { bytes, to, outline, .. } if to.is_between_calls() => {
                     let sent = trace::Sent { bytes: &bytes, to: &to, outline, handed: true };
                     self.here.effects.traces.sent(self.id, &mut self.memory.trace, now, sent);
-                    between::send(self.here, bytes);
+                    inter_call::send(self.here, bytes);
                 }
                 Effect::Event(Event::Moved { remote, outcome }) => {
                     self.here.effects.traces.followed(&mut self.memory.trace, now, remote, outcome);
@@ -512,12 +515,12 @@ impl Turn<'_> {
             }
         }
         if !self.over {
-            self.arm_next(now, voice);
+            self.arm_next(now, permission);
         }
     }
 
-    fn arm_next(&self, now: Now, voice: Voice) {
-        let waits = voice == Voice::Mute || self.memory.stash.is_some();
+    fn arm_next(&self, now: Now, permission: SendPermission) {
+        let waits = permission == SendPermission::Mute || self.memory.stash.is_some();
         let look = (waits || !self.memory.held_rows.is_empty()).then(|| now.mono + LOOK);
         let own = self.call.poll_timeout().filter(|_| !waits);
         self.arm(own.into_iter().chain(look).chain(self.slot.held_until()).min());

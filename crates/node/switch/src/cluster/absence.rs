@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn a_call_of_an_epoch_that_is_not_known_here_is_not_said_to_be_absent() {
+    fn a_call_of_an_unknown_epoch_is_not_reported_absent() {
         let epochs = Epochs::new(&founded(), false, after(1));
         assert!(!epochs.is_complete(0, 2, after(100)));
     }

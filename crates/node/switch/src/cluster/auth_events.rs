@@ -35,7 +35,7 @@ impl Sender {
         for peer in peers.iter().filter(|peer| peer.is_up() && peer.protocol >= PROTOCOL) {
             let key = (peer.id, peer.incarnation);
             let mut snapshot = former.remove(&key).unwrap_or_else(|| batches(&monitor.snapshot(supervise::now().mono)));
-            let send = |batch: &Bytes| cluster.tell(peer.id, Kind::Auth, batch.clone());
+            let send = |batch: &Bytes| cluster.cast(peer.id, Kind::Auth, batch.clone());
             let sent = snapshot.iter().take(SNAPSHOT_BATCHES).take_while(|batch| send(batch)).count();
             snapshot.drain(..sent);
             news.iter().for_each(|batch| _ = send(batch));

@@ -13,19 +13,19 @@ const ROOM: usize = 256 << 10;
 
 thread_local! {
     /// A scratch buffer for encoding, which avoids reallocating repeatedly for each body.
-    static DESK: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
+    static SCRATCH: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
 }
 
 /// Encodes `value` as the body of an inter-node message.
 pub(crate) fn encode<T: Serialize>(value: &T) -> Bytes {
-    let mut out = DESK.take();
+    let mut out = SCRATCH.take();
     out.clear();
     out.push(VERSION);
     // Writing plain data to a growing vector cannot fail.
     out = postcard::to_extend(value, out).expect("a body can always be written");
     let body = Bytes::copy_from_slice(&out);
     if out.capacity() <= ROOM {
-        DESK.set(out);
+        SCRATCH.set(out);
     }
     body
 }

@@ -57,7 +57,7 @@ fn send(cluster: &Cluster, list: &[(E164, Duration)]) {
     let message = body::encode(&list.iter().map(|(number, left)| (*number, seconds(left))).collect::<Vec<_>>());
     let peers = cluster.mesh().map(mesh::Handle::peers).unwrap_or_default();
     for peer in peers.iter().filter(|peer| peer.is_up() && peer.protocol >= PROTOCOL) {
-        cluster.tell(peer.id, Kind::Callbacks, message.clone());
+        cluster.cast(peer.id, Kind::Callbacks, message.clone());
     }
 }
 

@@ -53,7 +53,7 @@ impl Actor for Follower {
         (calls, registrations): Self::Arguments,
     ) -> Result<State, ActorProcessingErr> {
         let mut changes = calls.cluster.mesh().map(mesh::Handle::watch);
-        let told = myself.clone();
+        let notify = myself.clone();
         let watching = async move {
             loop {
                 let changed = async {
@@ -72,7 +72,7 @@ impl Actor for Follower {
                 }
             }
         };
-        let watching = Task::spawn(watching, move |why| drop(told.cast(Message::Ended(why))));
+        let watching = Task::spawn(watching, move |why| drop(notify.cast(Message::Ended(why))));
         Ok(State { calls, registrations, auth_events: auth_events::Sender::default(), _watching: watching })
     }
 

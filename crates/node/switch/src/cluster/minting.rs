@@ -13,20 +13,20 @@ use std::time::Duration;
 const TURN: Duration = Duration::from_millis(500);
 
 /// A shard number, and the epoch (ownership period) in which this node owns that shard.
-pub(super) type Place = (u16, u32);
+pub(super) type ShardEpoch = (u16, u32);
 
 /// The shards in which this node generates call IDs, grouped by their standby node.
 #[derive(Default)]
 pub(super) struct Minting {
     /// Sorted so that shards with the same standby are adjacent.
-    shards: Vec<Place>,
+    shards: Vec<ShardEpoch>,
     /// For each standby, the index in `shards` at which its group of shards ends.
     ends: Vec<usize>,
 }
 
 impl Minting {
     /// Groups the given shards by their standby.
-    pub(super) fn new(mut shards: Vec<(Option<NodeId>, Place)>) -> Self {
+    pub(super) fn new(mut shards: Vec<(Option<NodeId>, ShardEpoch)>) -> Self {
         shards.sort_unstable();
         let by_backup = shards.chunk_by(|(backup, _), (next, _)| backup == next);
         let ends = by_backup.scan(0, |end, group| {
@@ -37,13 +37,13 @@ impl Minting {
     }
 
     /// All shards in which this node may generate call IDs, each with its epoch.
-    pub(super) fn shards(&self) -> &[Place] {
+    pub(super) fn shards(&self) -> &[ShardEpoch] {
         &self.shards
     }
 
     /// Picks the shard for a new call from those of the standby currently in use. Each standby is used for a share of
     /// the time proportional to its shards. `None` if there are no shards.
-    pub(super) fn pick(&self, random: &mut impl Rng, now: Instant) -> Option<Place> {
+    pub(super) fn pick(&self, random: &mut impl Rng, now: Instant) -> Option<ShardEpoch> {
         /// 2^64 divided by the golden ratio, whose multiples are spread as evenly as possible.
         const STEP: u64 = 0x9e37_79b9_7f4a_7c15;
         let turn = now.as_micros() / u64::try_from(TURN.as_micros()).unwrap_or(u64::MAX);
@@ -78,7 +78,7 @@ mod tests {
         let mut random = StdRng::seed_from_u64(1);
         let (mut turns, mut seen) = (BTreeMap::<_, usize>::new(), BTreeSet::new());
         for turn in 0..4_200 {
-            let picked: Vec<Place> = (0..9).filter_map(|_| minting.pick(&mut random, at(turn))).collect();
+            let picked: Vec<ShardEpoch> = (0..9).filter_map(|_| minting.pick(&mut random, at(turn))).collect();
             assert!(picked.len() == 9 && picked.iter().all(|(_, epoch)| *epoch == 7));
             let backups: BTreeSet<_> = picked.iter().map(|(shard, _)| backup(*shard)).collect();
             assert_eq!(backups.len(), 1, "in turn {turn}: {backups:?}");

@@ -62,19 +62,19 @@ impl Reach {
     }
 
     /// Whether a node's reachability report satisfies a predicate; `false` if it has no report.
-    pub(crate) fn says(&self, node: NodeId, what: impl FnOnce(&Report) -> bool) -> bool {
+    pub(crate) fn report_matches(&self, node: NodeId, what: impl FnOnce(&Report) -> bool) -> bool {
         self.reports.load().0.get(&node).is_some_and(|report| what(report))
     }
 
     /// Whether a node reports that no SIP peer reaches its sockets.
-    pub(crate) fn is_deaf(&self, node: NodeId) -> bool {
-        self.says(node, |report| report.is_deaf)
+    pub(crate) fn is_unreachable(&self, node: NodeId) -> bool {
+        self.report_matches(node, |report| report.is_unreachable)
     }
 
     /// When `node` last received SIP or media, if it reports that no SIP peer reaches it; otherwise `None`.
-    pub(crate) fn deaf_since(&self, node: NodeId) -> Option<Instant> {
+    pub(crate) fn unreachable_since(&self, node: NodeId) -> Option<Instant> {
         let received = self.received.lock();
-        let quiet_ms = self.reports.load().0.get(&node).filter(|report| report.is_deaf)?.quiet_ms;
+        let quiet_ms = self.reports.load().0.get(&node).filter(|report| report.is_unreachable)?.quiet_ms;
         Some(Instant::from_micros(received.get(&node)?.as_micros().saturating_sub(u64::from(quiet_ms) * 1000)))
     }
 

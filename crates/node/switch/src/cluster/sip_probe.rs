@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio::net::lookup_host;
 
 /// The timeout for the OPTIONS probe of another node's SIP address.
-const PATIENCE: Duration = Duration::from_millis(500);
+const TIMEOUT: Duration = Duration::from_millis(500);
 /// The retransmission interval, in case a datagram is lost.
 const AGAIN: Duration = Duration::from_millis(200);
 
@@ -22,7 +22,7 @@ pub(crate) struct Probe(pub(crate) Arc<dyn Net>);
 impl SipProbe for Probe {
     fn answers<'a>(&'a self, address: &'a str) -> Pin<Box<dyn Future<Output = bool> + Send + 'a>> {
         Box::pin(
-            async move { tokio::time::timeout(PATIENCE, ask(&*self.0, address)).await.is_ok_and(|answered| answered) },
+            async move { tokio::time::timeout(TIMEOUT, ask(&*self.0, address)).await.is_ok_and(|answered| answered) },
         )
     }
 }

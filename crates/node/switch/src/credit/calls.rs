@@ -1,16 +1,16 @@
 //! Credit control for calls: each attempt reserves credit first, an answered leg extends its reservation periodically,
 //! and closing the CDR releases the unspent part.
 
+use crate::calls::call_ref::CallRef;
 use crate::calls::message::CallMessage;
-use crate::calls::place::CallRef;
 use crate::calls::slot::CallSlot;
-use crate::credit::{Reserved, Stakes, Waiter};
-use crate::effects::{CallEffects, Performed, Purpose, Step, Waited};
-use ::call::effect::Reservation;
+use crate::credit::{Reservations, Reserved, Waiter};
+use crate::effects::{AdmissionStage, CallEffects, Performed, Purpose, Waited};
+use ::call::effect::Reservation as RequiredCredit;
 use ::call::input::Refused;
 use ::call::record::{NO_CREDIT, Record};
 use ::call::{Call, Input};
-use ledger::credit::{Money, Refusal, Stake, Terms, Want};
+use ledger::credit::{Money, Refusal, Reservation, Terms, Want};
 use schema::Name;
 use std::ops::ControlFlow;
 
@@ -29,44 +29,44 @@ struct Talking {
 }
 
 impl Waiter for Attempt {
-    fn granted(self: Box<Self>, account: &Name, stake: Stake) -> Option<Stake> {
+    fn granted(self: Box<Self>, account: &Name, reservation: Reservation) -> Option<Reservation> {
         let Self { call, purpose, number } = *self;
         // Record it before notifying the call, so that it is released if the call is removed.
-        let unclaimed = call.slot.stake(number, account, stake);
-        if unclaimed.is_some() || call.tell(waited(purpose, Ok(()))) {
+        let unclaimed = call.slot.add_reservation(number, account, reservation);
+        if unclaimed.is_some() || call.cast(waited(purpose, Ok(()))) {
             return unclaimed;
         }
-        call.slot.stakes(|stakes| stakes.take(number, account))
+        call.slot.reservations(|reservations| reservations.take(number, account))
     }
 
     fn refused(self: Box<Self>, why: Refusal) {
         let Self { call, purpose, .. } = *self;
-        call.tell(waited(purpose, Err(refused(why))));
+        call.cast(waited(purpose, Err(refused(why))));
     }
 }
 
 impl Waiter for Talking {
-    fn granted(self: Box<Self>, account: &Name, stake: Stake) -> Option<Stake> {
-        let unclaimed = self.call.slot.stake(self.attempt, account, stake);
-        self.tell();
+    fn granted(self: Box<Self>, account: &Name, reservation: Reservation) -> Option<Reservation> {
+        let unclaimed = self.call.slot.add_reservation(self.attempt, account, reservation);
+        self.notify();
         unclaimed
     }
 
     fn refused(self: Box<Self>, why: Refusal) {
         count(why);
-        self.tell();
+        self.notify();
     }
 }
 
 impl Talking {
     /// Reports the leg's total credit reservation to its call, which then computes how long it may continue.
-    fn tell(&self) {
-        self.call.tell(CallMessage::Input(Box::new(reserved(&self.call.slot, self.attempt, &self.account))));
+    fn notify(&self) {
+        self.call.cast(CallMessage::Input(Box::new(reserved(&self.call.slot, self.attempt, &self.account))));
     }
 }
 
 fn waited(purpose: Purpose, result: Result<(), Refused>) -> CallMessage {
-    CallMessage::Channel(Box::new(Waited { purpose, step: Step::Money, result }))
+    CallMessage::Channel(Box::new(Waited { purpose, step: AdmissionStage::Money, result }))
 }
 
 fn refused(why: Refusal) -> Refused {
@@ -91,16 +91,16 @@ impl CallEffects {
     /// is granted immediately. Otherwise returns `Break`, with a refusal or with `Done` if the call must wait. After a
     /// refusal, closing the attempt's CDR releases the reservations already made.
     pub(crate) fn enter_credit(&self, me: &CallRef, mut purpose: Purpose) -> ControlFlow<Performed, Purpose> {
-        while let Purpose::Seize { attempt, wants, .. } = &mut purpose
+        while let Purpose::Egress { attempt, wants, .. } = &mut purpose
             && let Some(wants) = wants.pop()
         {
             let number = *attempt;
             let wait =
                 || -> Box<dyn Waiter> { Box::new(Attempt { call: me.clone(), purpose: purpose.clone(), number }) };
             match self.credit.reserve(&wants.account, missing(&me.slot, number, &wants), wait) {
-                Reserved::Now(stake) => {
+                Reserved::Now(reservation) => {
                     self.credit.begun.kept.increment(1);
-                    self.note_stake(&me.slot, number, &wants.account, stake);
+                    self.note_reservation(&me.slot, number, &wants.account, reservation);
                 }
                 Reserved::Uncounted => {}
                 Reserved::Refused(why) => {
@@ -117,13 +117,19 @@ impl CallEffects {
     }
 
     /// Extends an answered leg's credit reservation. The reservation of a call that has ended is left unchanged.
-    pub(crate) fn reserve(&self, slot: &CallSlot, me: Option<CallRef>, attempt: u32, wants: &Reservation) -> Performed {
+    pub(crate) fn reserve(
+        &self,
+        slot: &CallSlot,
+        me: Option<CallRef>,
+        attempt: u32,
+        wants: &RequiredCredit,
+    ) -> Performed {
         let want = missing(slot, attempt, wants);
         if let Some(me) = me.filter(|_| want.most > Money::ZERO) {
             let wait =
                 || -> Box<dyn Waiter> { Box::new(Talking { call: me, attempt, account: wants.account.clone() }) };
             match self.credit.reserve(&wants.account, want, wait) {
-                Reserved::Now(stake) => self.note_stake(slot, attempt, &wants.account, stake),
+                Reserved::Now(reservation) => self.note_reservation(slot, attempt, &wants.account, reservation),
                 // Report enough for the next period; with nothing, the call would end immediately.
                 Reserved::Uncounted => {
                     let account = wants.account.clone();
@@ -136,8 +142,8 @@ impl CallEffects {
         Performed::Answer(reserved(slot, attempt, &wants.account))
     }
 
-    fn note_stake(&self, slot: &CallSlot, attempt: u32, account: &Name, stake: Stake) {
-        if let Some(unclaimed) = slot.stake(attempt, account, stake) {
+    fn note_reservation(&self, slot: &CallSlot, attempt: u32, account: &Name, reservation: Reservation) {
+        if let Some(unclaimed) = slot.add_reservation(attempt, account, reservation) {
             self.credit.release(account, unclaimed, Money::ZERO);
         }
     }
@@ -156,42 +162,46 @@ impl CallEffects {
             let costs =
                 deal.payers().any(is_limited).then(|| ledger::costs(view.tables(), deal, row.duration_ms, row.started));
             for (payer, cost) in costs.into_iter().flatten().filter(|(payer, _)| is_limited(payer)) {
-                let stake = slot.stakes(|stakes| stakes.take(row.attempt, payer));
-                self.credit.release(payer, stake.unwrap_or_default(), cost);
+                let reservation = slot.reservations(|reservations| reservations.take(row.attempt, payer));
+                self.credit.release(payer, reservation.unwrap_or_default(), cost);
             }
         }
         if row.is_final {
-            return self.return_stakes(slot);
+            return self.return_reservations(slot);
         }
-        for (account, stake) in slot.stakes(|stakes| stakes.take_leg(row.attempt)) {
-            self.credit.release(&account, stake, Money::ZERO);
+        for (account, reservation) in slot.reservations(|reservations| reservations.take_leg(row.attempt)) {
+            self.credit.release(&account, reservation, Money::ZERO);
         }
     }
 
     /// Releases all of a call's remaining credit reservations.
-    pub(crate) fn return_stakes(&self, slot: &CallSlot) {
-        for (account, stake) in slot.stakes(Stakes::take_all) {
-            self.credit.release(&account, stake, Money::ZERO);
+    pub(crate) fn return_reservations(&self, slot: &CallSlot) {
+        for (account, reservation) in slot.reservations(Reservations::take_all) {
+            self.credit.release(&account, reservation, Money::ZERO);
         }
     }
 
     /// Recreates the credit reservations of a call taken over from another node.
-    pub(crate) fn adopt_stakes(&self, slot: &CallSlot, call: &Call) {
+    pub(crate) fn adopt_reservations(&self, slot: &CallSlot, call: &Call) {
         for (attempt, account, amount) in call.reservations() {
-            let stake = self.credit.adopt(&account, amount);
-            self.note_stake(slot, attempt, &account, stake);
+            let reservation = self.credit.adopt(&account, amount);
+            self.note_reservation(slot, attempt, &account, reservation);
         }
     }
 }
 
 /// Builds the input that reports to a call how much credit one of its legs has reserved from an account.
 fn reserved(slot: &CallSlot, attempt: u32, account: &Name) -> Input {
-    Input::Reserved { attempt, account: account.clone(), total: slot.stakes(|stakes| stakes.total(attempt, account)) }
+    Input::Reserved {
+        attempt,
+        account: account.clone(),
+        total: slot.reservations(|reservations| reservations.total(attempt, account)),
+    }
 }
 
 /// The credit that a leg still needs beyond what it has reserved.
-fn missing(slot: &CallSlot, attempt: u32, wants: &Reservation) -> Want {
-    let total = slot.stakes(|stakes| stakes.total(attempt, &wants.account));
+fn missing(slot: &CallSlot, attempt: u32, wants: &RequiredCredit) -> Want {
+    let total = slot.reservations(|reservations| reservations.total(attempt, &wants.account));
     let rest = |amount: Money| (amount - total).max(Money::ZERO);
     Want { least: rest(wants.least), most: rest(wants.most) }
 }

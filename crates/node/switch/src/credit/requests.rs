@@ -1,8 +1,8 @@
 //! The task that submits this node's credit requests to the ledger, reads the results and runs the accounts' timers.
 
-use super::{Credit, Purse};
+use super::{Credit, Wallet};
 use crate::error::Error;
-use ledger::credit::{Entry, Wish};
+use ledger::credit::{CreditRequest, Entry};
 use primitives::clock::Instant;
 use ractor::ActorCell;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ const TOGETHER: usize = 4_096;
 
 /// The credit requests currently being proposed to the ledger, and the pending result.
 struct Entering {
-    wishes: Vec<(Arc<Purse>, Wish)>,
+    requests: Vec<(Arc<Wallet>, CreditRequest)>,
     ended: JoinHandle<Result<(), raft_store::Error>>,
 }
 
@@ -35,7 +35,7 @@ async fn serve(credit: Arc<Credit>) -> String {
     let mut changes = credit.tables.books_watch();
     let mut seen = credit.tables.books().version();
     let mut entering: Option<Entering> = None;
-    credit.begin_anew();
+    credit.restart();
     loop {
         let next = credit.tick();
         if entering.is_none() {
@@ -51,8 +51,8 @@ async fn serve(credit: Arc<Credit>) -> String {
                 seen = credit.read_changed(seen);
             }
             entered = ended(&mut entering) => {
-                if let Some(Entering { wishes, .. }) = entering.take() {
-                    credit.entered(&wishes, entered);
+                if let Some(Entering { requests, .. }) = entering.take() {
+                    credit.entered(&requests, entered);
                 }
             }
             () = tokio::time::sleep(pause + Duration::from_millis(1)) => {}
@@ -78,21 +78,21 @@ async fn ended(entering: &mut Option<Entering>) -> Result<(), raft_store::Error>
 impl Credit {
     /// Marks all outstanding credit requests as failed, because after a restart this task does not know which of them
     /// were already submitted.
-    fn begin_anew(&self) {
-        let purses: Vec<Arc<Purse>> = self.purses.read().values().map(Arc::clone).collect();
-        self.wishes.lock().clear();
+    fn restart(&self) {
+        let wallets: Vec<Arc<Wallet>> = self.wallets.read().values().map(Arc::clone).collect();
+        self.requests.lock().clear();
         let now = supervise::now();
-        for purse in purses {
-            self.work(&purse, now, |state| state.member.failed(now.mono, state.member.sequence()));
+        for wallet in wallets {
+            self.work(&wallet, now, |state| state.member.failed(now.mono, state.member.sequence()));
         }
     }
 
     /// Handles the expired timers of the accounts' credit state, and returns the next deadline.
     fn tick(&self) -> Option<Instant> {
-        let busy: Vec<Arc<Purse>> = self.busy.lock().values().map(Arc::clone).collect();
+        let busy: Vec<Arc<Wallet>> = self.busy.lock().values().map(Arc::clone).collect();
         let now = supervise::now();
-        let next = busy.into_iter().filter_map(|purse| {
-            self.work(&purse, now, |state| {
+        let next = busy.into_iter().filter_map(|wallet| {
+            self.work(&wallet, now, |state| {
                 state.member.handle_timeout(now.mono);
                 state.member.poll_timeout()
             })
@@ -102,32 +102,35 @@ impl Credit {
 
     /// Submits the pending credit requests to the ledger, if there are any.
     fn enter(&self) -> Option<Entering> {
-        let wishes: Vec<(Arc<Purse>, Wish)> = {
-            let mut waiting = self.wishes.lock();
+        let requests: Vec<(Arc<Wallet>, CreditRequest)> = {
+            let mut waiting = self.requests.lock();
             let some = waiting.len().min(TOGETHER);
             waiting.drain(..some).collect()
         };
-        let entry = |(purse, wish): &(Arc<Purse>, Wish)| Entry::Lend { account: purse.name.clone(), wish: *wish };
-        let entries: Vec<Entry> = wishes.iter().map(entry).collect();
+        let entry = |(wallet, request): &(Arc<Wallet>, CreditRequest)| Entry::Lend {
+            account: wallet.name.clone(),
+            request: *request,
+        };
+        let entries: Vec<Entry> = requests.iter().map(entry).collect();
         if entries.is_empty() {
             return None;
         }
         let tables = self.tables.clone();
-        Some(Entering { wishes, ended: tokio::spawn(async move { tables.money(entries).await }) })
+        Some(Entering { requests, ended: tokio::spawn(async move { tables.money(entries).await }) })
     }
 
-    fn entered(&self, wishes: &[(Arc<Purse>, Wish)], entered: Result<(), raft_store::Error>) {
+    fn entered(&self, requests: &[(Arc<Wallet>, CreditRequest)], entered: Result<(), raft_store::Error>) {
         match entered {
-            Ok(()) => self.read(wishes.iter().map(|(purse, _)| Arc::clone(purse)).collect()),
+            Ok(()) => self.read(requests.iter().map(|(wallet, _)| Arc::clone(wallet)).collect()),
             Err(error) => {
                 tracing::warn!(%error, "credit: failed to get credit from the ledger; calls continue on the credit that this node holds");
                 metrics::counter!("tandem_credit_unreachable_total").increment(1);
             }
         }
         let now = supervise::now();
-        for (purse, wish) in wishes {
+        for (wallet, request) in requests {
             // This has no effect on a request that reached the ledger and was answered.
-            self.work(purse, now, |state| state.member.failed(now.mono, wish.sequence));
+            self.work(wallet, now, |state| state.member.failed(now.mono, request.sequence));
         }
     }
 
@@ -135,10 +138,10 @@ impl Credit {
     fn read_changed(&self, seen: u64) -> u64 {
         let (version, changed) = {
             let books = self.tables.books();
-            let purses = self.purses.read();
-            let changed: Vec<Arc<Purse>> = match books.changed_since(seen) {
-                Some(names) => names.filter_map(|name| purses.get(name)).map(Arc::clone).collect(),
-                None => purses.values().map(Arc::clone).collect(),
+            let wallets = self.wallets.read();
+            let changed: Vec<Arc<Wallet>> = match books.changed_since(seen) {
+                Some(names) => names.filter_map(|name| wallets.get(name)).map(Arc::clone).collect(),
+                None => wallets.values().map(Arc::clone).collect(),
             };
             (books.version(), changed)
         };
@@ -146,10 +149,10 @@ impl Credit {
         version
     }
 
-    fn read(&self, purses: Vec<Arc<Purse>>) {
+    fn read(&self, wallets: Vec<Arc<Wallet>>) {
         let now = supervise::now();
-        for purse in purses {
-            self.work(&purse, now, |state| self.refresh(state, now));
+        for wallet in wallets {
+            self.work(&wallet, now, |state| self.refresh(state, now));
         }
     }
 }

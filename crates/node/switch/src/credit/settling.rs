@@ -2,13 +2,13 @@
 //! nodes that took over its calls. Otherwise that credit would be allocated twice.
 
 use crate::calls::Calls;
-use crate::replication::wire::{Known, Life, Message};
+use crate::replication::wire::{Known, Message, NodeIncarnation};
 use mesh::Kind;
 use placement::NodeId;
 use std::time::Duration;
 
 /// The timeout for asking another node whether it has credit reservations that the ledger lacks.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Whether this node may have credit reservations or call costs that the ledger does not know yet. They can come from
 /// calls just taken over, from calls being handed to their new owners, and from calls that ended with an earlier
@@ -24,7 +24,7 @@ pub(crate) fn owes(here: &Calls) -> bool {
 ///
 /// All members are queried one after another, twice, since a call may move from an unqueried node to a queried one. The
 /// result is `false` while a member is down, because it may have died with unreported amounts.
-pub(crate) async fn is_told(here: &Calls, due: &[(NodeId, u64)]) -> bool {
+pub(crate) async fn is_reported(here: &Calls, due: &[(NodeId, u64)]) -> bool {
     let has_lent = {
         let books = here.contexts.tables.books();
         due.iter().any(|(node, before)| books.has_lent(*node, *before))
@@ -38,13 +38,13 @@ pub(crate) async fn is_told(here: &Calls, due: &[(NodeId, u64)]) -> bool {
     if !others.iter().all(|node| here.cluster.is_up(*node)) {
         return false;
     }
-    let question = Message::Ask { life: Life::of(&here.cluster), calls: Vec::new() }.encode();
+    let question = Message::Ask { incarnation: NodeIncarnation::of(&here.cluster), calls: Vec::new() }.encode();
     for _ in 0..2 {
         if owes(here) {
             return false;
         }
         for node in &others {
-            let answer = here.cluster.ask(*node, Kind::Checkpoint, question.clone(), PATIENCE).await;
+            let answer = here.cluster.ask(*node, Kind::Checkpoint, question.clone(), TIMEOUT).await;
             if answer.as_deref().and_then(Known::decode).is_none_or(|known| known.owes) {
                 return false;
             }

@@ -54,10 +54,10 @@ impl Calls {
     pub fn unbilled(&self) -> BTreeMap<Name, Money> {
         let (view, now) = (self.contexts.tables.view(), supervise::now());
         let mut all = BTreeMap::<Name, Money>::new();
-        let life = self.cluster.incarnation();
+        let incarnation = self.cluster.incarnation();
         self.directory.each(|slot| {
             // The call's current owner counts it.
-            if slot.has_left() || slot.is_of_former_life(life) {
+            if slot.has_left() || slot.is_of_former_incarnation(incarnation) {
                 return;
             }
             slot.unbilled(|unbilled| {

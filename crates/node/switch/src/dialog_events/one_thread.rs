@@ -16,10 +16,10 @@ impl Default for OneThread {
 
 impl OneThread {
     /// Runs the job on a blocking thread after earlier jobs finish. Returns `None` if that takes longer than
-    /// `patience`; a job that has started keeps running.
+    /// `timeout`; a job that has started keeps running.
     pub(super) async fn run<T: Send + 'static>(
         &self,
-        patience: Duration,
+        timeout: Duration,
         job: impl FnOnce() -> T + Send + 'static,
     ) -> Option<T> {
         let free = Arc::clone(&self.0);
@@ -32,7 +32,7 @@ impl OneThread {
             };
             tokio::task::spawn_blocking(job).await.ok()
         };
-        tokio::time::timeout(patience, work).await.ok()?
+        tokio::time::timeout(timeout, work).await.ok()?
     }
 }
 
@@ -43,7 +43,7 @@ mod tests {
     use std::sync::mpsc;
 
     #[tokio::test]
-    async fn a_job_that_hangs_holds_one_thread_and_nobody_waits_for_ever() {
+    async fn a_job_that_hangs_holds_one_thread_and_no_caller_waits_for_ever() {
         let (soon, late) = (Duration::from_millis(20), Duration::from_secs(60));
         let (one, begun) = (OneThread::default(), Arc::new(AtomicU32::new(0)));
         let (release, hangs) = mpsc::channel::<()>();

@@ -167,7 +167,7 @@ impl Subscription {
         };
         let body = dialog_info(&self.entity, state.version, progress);
         state.version += 1;
-        let via = format!("SIP/2.0/{} {};branch={branch};rport", flow.transport.via_token(), locals.told(&flow));
+        let via = format!("SIP/2.0/{} {};branch={branch};rport", flow.transport.via_token(), locals.advertised(&flow));
         let mut request = state.dialog.request(Method::Notify, via, Some(&contact(locals, &flow)), 70);
         drop(state);
         request.add(Name::Event, &self.event);
@@ -187,5 +187,5 @@ fn contact(locals: &Locals, flow: &Flow) -> String {
             format!(";transport={}", flow.transport.param())
         }
     };
-    format!("<sip:lamp@{}{transport}>", locals.told(flow))
+    format!("<sip:lamp@{}{transport}>", locals.advertised(flow))
 }

@@ -2,7 +2,7 @@
 
 use crate::clients::Clients;
 use crate::transport::Sent;
-use crate::{chance, hops};
+use crate::{hops, random};
 use ::lookup::{Answer, Failure, Request, redirect};
 use bytes::Bytes;
 use schema::Gateway;
@@ -25,11 +25,11 @@ pub(super) async fn query(
     request: &Request,
     until: Instant,
 ) -> Result<Answer, Failure> {
-    let hops = hops::find(resolver, std::slice::from_ref(server), None, chance::seed()).await.unwrap_or_default();
+    let hops = hops::find(resolver, std::slice::from_ref(server), None, random::seed()).await.unwrap_or_default();
     let hop = hops.first().ok_or(Failure::Unreachable)?;
     let local = clients.outlet.locals.pick(hop.transport, hop.remote).ok_or(Failure::Unreachable)?;
     let flow = Flow::new(hop.transport, local.bound, hop.remote);
-    let transaction = Transaction { clients: Arc::clone(clients), flow, branch: clients.branch(chance::seed()), until };
+    let transaction = Transaction { clients: Arc::clone(clients), flow, branch: clients.branch(random::seed()), until };
     let (invite, (reply, response)) = (transaction.invite(server, request), oneshot::channel());
     tokio::spawn(transaction.run(invite, reply));
     redirect::answer(request, &response.await.map_err(|_| Failure::Unreachable)?)
@@ -44,7 +44,7 @@ struct Transaction {
 
 impl Transaction {
     fn head(&self, method: Method, uri: &str, branch: &str) -> Builder {
-        let (transport, here) = (self.flow.transport.via_token(), self.clients.outlet.locals.told(&self.flow));
+        let (transport, here) = (self.flow.transport.via_token(), self.clients.outlet.locals.advertised(&self.flow));
         Builder::request(method, uri)
             .header(Name::Via, format_args!("SIP/2.0/{transport} {here};branch={branch};rport"))
             .header(Name::MaxForwards, 70)
@@ -52,7 +52,7 @@ impl Transaction {
     }
 
     fn invite(&self, server: &Gateway, request: &Request) -> Bytes {
-        let here = self.clients.outlet.locals.told(&self.flow);
+        let here = self.clients.outlet.locals.advertised(&self.flow);
         let uri = format!("sip:{}@{};user=phone", request.called, server.address);
         let from = match request.caller {
             Some(caller) => format!("<sip:{caller}@{here};user=phone>"),
@@ -61,9 +61,9 @@ impl Transaction {
         let transport = Some(self.flow.transport).filter(|transport| *transport != Transport::Udp);
         let transport = transport.map(|transport| format!(";transport={}", transport.param())).unwrap_or_default();
         self.head(Method::Invite, &uri, &self.branch)
-            .header(Name::From, format_args!("{from};tag={:x}", chance::seed()))
+            .header(Name::From, format_args!("{from};tag={:x}", random::seed()))
             .header(Name::To, format_args!("<{uri}>"))
-            .header(Name::CallId, format_args!("{:016x}", chance::seed()))
+            .header(Name::CallId, format_args!("{:016x}", random::seed()))
             .header(Name::CSeq, "1 INVITE")
             .header(Name::Contact, format_args!("<sip:lookup@{here}{transport}>"))
             .finish()
@@ -123,7 +123,7 @@ impl Transaction {
         let code = response.code().unwrap_or_default();
         if let (200..300, Some(contact)) = (code, response.contact()) {
             for (method, cseq) in [(Method::Ack, "1 ACK"), (Method::Bye, "2 BYE")] {
-                let head = self.head(method, contact.uri, &self.clients.branch(chance::seed()));
+                let head = self.head(method, contact.uri, &self.clients.branch(random::seed()));
                 self.send(head.copy(response, &[Name::From, Name::To, Name::CallId]).header(Name::CSeq, cseq).finish());
             }
         }

@@ -3,7 +3,7 @@
 use super::reader::{self, Asked};
 use super::shard::Registering;
 use super::{Registrar, placed};
-use crate::{chance, counters};
+use crate::{counters, random};
 use ::registrar::{Accepted, Aor, Limits, Reject};
 use bytes::Bytes;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
@@ -100,14 +100,14 @@ impl State {
                 let before = placed::edges(&self.aor);
                 let flow = placed::absolute(&self.registrar.cluster, *flow);
                 let outcome = reader::with_register(request, flow, (&name, grant), |register| {
-                    let shorten_permille = (chance::seed() % (SPREAD_PERMILLE + 1)) as u16;
+                    let shorten_permille = (random::seed() % (SPREAD_PERMILLE + 1)) as u16;
                     self.aor.register(now, register, &Limits { shorten_permille, ..Limits::default() })
                 });
                 let turn = placed::turn(&self.registrar.cluster, self.aor.name());
                 let stored = self.registrar.contacts.store(&self.aor, turn, now);
                 match (outcome, stored) {
                     (Ok(accepted), Ok(())) => {
-                        placed::tell_edges(&self.registrar, &self.aor, &before);
+                        placed::notify_edges(&self.registrar, &self.aor, &before);
                         tokio::join!(
                             placed::protect(&self.registrar, self.aor.name()),
                             self.registrar.contacts.written()
@@ -132,7 +132,7 @@ impl State {
             // Storing fails only for a new row.
             let _ = registrar.contacts.store(&self.aor, placed::turn(&registrar.cluster, self.aor.name()), now);
             registrar.contacts.lacks_copy(self.aor.name());
-            placed::tell_edges(registrar, &self.aor, &before);
+            placed::notify_edges(registrar, &self.aor, &before);
         }
     }
 
@@ -148,7 +148,7 @@ impl State {
         self.aor.revoke();
         // Storing an empty AoR cannot fail.
         let _ = registrar.contacts.store(&self.aor, placed::turn(&registrar.cluster, self.aor.name()), now);
-        placed::tell_edges(registrar, &self.aor, &before);
+        placed::notify_edges(registrar, &self.aor, &before);
         tokio::join!(placed::protect(registrar, self.aor.name()), registrar.contacts.written());
         true
     }
@@ -196,6 +196,6 @@ impl State {
     }
 
     fn tag(&self) -> String {
-        format!("s{:x}", chance::seed())
+        format!("s{:x}", random::seed())
     }
 }

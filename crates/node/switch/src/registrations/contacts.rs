@@ -29,7 +29,7 @@ const LACKING: usize = 100_000;
 
 /// A pending replication update: the node that lacks an AoR's latest state, and the AoR. The node is one that the AoR's
 /// phones registered through, or `None` for the standby or owner of the AoR's shard.
-pub(super) type Lack = (Option<NodeId>, Box<str>);
+pub(super) type PendingUpdate = (Option<NodeId>, Box<str>);
 
 /// This node's registration bindings.
 #[derive(Clone)]
@@ -41,7 +41,7 @@ pub struct Contacts {
     whole: Arc<Vec<AtomicU32>>,
     /// The AoRs whose latest state must still be sent to other nodes, each with a counter that increases on every
     /// change.
-    lacking: Arc<Mutex<BTreeMap<Lack, u64>>>,
+    lacking: Arc<Mutex<BTreeMap<PendingUpdate, u64>>>,
     /// Persistent storage; `None` in simulations.
     disk: Option<Arc<Disk>>,
     /// Where added and lost bindings are reported.
@@ -53,7 +53,7 @@ pub struct Contacts {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Turn {
     pub(super) epoch: u32,
-    pub(super) life: u64,
+    pub(super) incarnation: u64,
 }
 
 impl Default for Contacts {
@@ -219,7 +219,7 @@ impl Contacts {
     }
 
     /// Records that another node lacks an AoR's latest state.
-    pub(super) fn lacks(&self, lack: Lack) {
+    pub(super) fn lacks(&self, lack: PendingUpdate) {
         let mut lacking = self.lacking.lock();
         let is_full = lacking.len() >= if lack.0.is_none() { LACKING } else { LACKING / 2 };
         match lacking.entry(lack) {
@@ -232,13 +232,13 @@ impl Contacts {
     }
 
     /// The AoRs whose latest state must still be sent to other nodes, each with its change counter.
-    pub(super) fn lacking(&self) -> BTreeMap<Lack, u64> {
+    pub(super) fn lacking(&self) -> BTreeMap<PendingUpdate, u64> {
         self.lacking.lock().clone()
     }
 
     /// Removes a pending replication update that was delivered or is unnecessary. It stays if the AoR has changed since
     /// its change counter was `number`.
-    pub(super) fn lacks_nothing(&self, lack: &Lack, number: u64) {
+    pub(super) fn lacks_nothing(&self, lack: &PendingUpdate, number: u64) {
         let mut lacking = self.lacking.lock();
         if lacking.get(lack) == Some(&number) {
             lacking.remove(lack);
@@ -257,7 +257,7 @@ impl Contacts {
         if row.is_none() && !rows.contains(aor.name()) {
             return Ok(());
         }
-        let stamp = rows.stamp(aor.name()).next(turn.epoch, turn.life);
+        let stamp = rows.stamp(aor.name()).next(turn.epoch, turn.incarnation);
         rows.write(now, aor.name(), row, stamp)?;
         drop(rows);
         self.note(aor.name());

@@ -30,7 +30,7 @@ use tokio::sync::{Notify, watch};
 const TOGETHER: usize = 1_000;
 /// The longest that the 200 to a REGISTER waits for the binding to be written to disk. The wait for the standby's
 /// confirmation has the same limit.
-const PATIENCE: Duration = Duration::from_millis(500);
+const TIMEOUT: Duration = Duration::from_millis(500);
 /// The backoff after a failed disk operation.
 const PAUSE: Duration = Duration::from_secs(1);
 /// The disk sync interval.
@@ -105,7 +105,7 @@ impl Disk {
         *db = None;
         let opened = match Self::open_db(&self.folder) {
             Ok(opened) => opened,
-            Err(error) => return self.tell(Err(error)),
+            Err(error) => return self.log_result(Err(error)),
         };
         let keys =
             opened.iterator(IteratorMode::Start).filter_map(|entry| String::from_utf8(entry.ok()?.0.into()).ok());
@@ -113,13 +113,13 @@ impl Disk {
         let names: Vec<Arc<str>> = keys.map(Arc::from).chain(contacts.names()).collect();
         self.noted.lock().names.extend(names);
         *db = Some(opened);
-        self.tell(Ok::<(), Error>(()))
+        self.log_result(Ok::<(), Error>(()))
     }
 
     /// Runs `work` on the database and returns whether it succeeded.
     fn with_db(&self, work: impl FnOnce(&DB) -> Result<(), rocksdb::Error>) -> bool {
         match &*self.db.lock() {
-            Some(db) => self.tell(work(db)),
+            Some(db) => self.log_result(work(db)),
             None => false,
         }
     }
@@ -162,7 +162,7 @@ impl Disk {
     pub(super) async fn written(&self) {
         let number = self.noted.lock().number;
         let mut written = self.written.subscribe();
-        let _ = tokio::time::timeout(PATIENCE, written.wait_for(|written| *written >= number)).await;
+        let _ = tokio::time::timeout(TIMEOUT, written.wait_for(|written| *written >= number)).await;
     }
 
     /// Writes changed AoRs to disk for as long as this future runs.
@@ -223,7 +223,7 @@ impl Disk {
 
     /// Logs the result of a disk operation if it is the first failure or the first success after one. Returns whether
     /// the operation succeeded.
-    fn tell(&self, done: Result<(), impl Display>) -> bool {
+    fn log_result(&self, done: Result<(), impl Display>) -> bool {
         let had_failed = self.fails.swap(done.is_err(), Ordering::Relaxed);
         match &done {
             Err(error) if !had_failed => {

@@ -3,8 +3,8 @@
 //! outbound traffic (RFC 4787 §4.3).
 
 use super::{Registrar, SHARDS};
-use crate::chance;
-use crate::cluster::Whose;
+use crate::cluster::ShardOwner;
+use crate::random;
 use ::registrar::Binding;
 use sip::uri::Uri;
 use sip::{Builder, Method, Name, Transport};
@@ -22,22 +22,22 @@ pub(crate) fn is_answer(branch: &[u8]) -> bool {
 
 /// Whether a phone's source address differs from its Contact. A phone behind a proxy is left to that proxy.
 pub(super) fn is_behind_nat(binding: &Binding) -> bool {
-    let told = || {
+    let reported = || {
         let uri = Uri::parse(&binding.contact)?;
         let port = uri.port.unwrap_or(Transport::Udp.default_port());
         format!("{}:{port}", uri.host).parse::<SocketAddr>().ok()
     };
-    binding.flow.transport == Transport::Udp && binding.path.is_none() && told() != Some(binding.flow.remote)
+    binding.flow.transport == Transport::Udp && binding.path.is_none() && reported() != Some(binding.flow.remote)
 }
 
 /// Sends the NAT keepalives that are due in `round`, for the phones of supervisor number `share` out of [`SHARDS`].
 pub(super) fn send(registrar: &Registrar, share: usize, round: usize) {
     let now = supervise::now();
     // An isolated node serves no shard, but is the only node that its phones can reach.
-    let acts = |shard| registrar.cluster.whose(shard, now.mono) == Whose::Ours;
+    let acts = |shard| registrar.cluster.shard_owner(shard, now.mono) == ShardOwner::Ours;
     for phone in registrar.contacts.behind_nat((share, SHARDS), (round % ROUNDS, ROUNDS), now, acts) {
         let Some(local) = registrar.outlet.locals.at(Transport::Udp, phone.flow.local) else { continue };
-        let (us, seed) = (format!("<sip:ping@{}>", local.advertised), chance::seed());
+        let (us, seed) = (format!("<sip:ping@{}>", local.advertised), random::seed());
         let request = Builder::request(Method::Options, &phone.contact)
             .header(Name::Via, format_args!("SIP/2.0/UDP {};branch={PREFIX}{seed:x};rport", local.advertised))
             .header(Name::MaxForwards, 70)

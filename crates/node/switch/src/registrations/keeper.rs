@@ -3,7 +3,7 @@
 //! updates it missed.
 
 use super::Registrar;
-use super::contacts::{Lack, is_over};
+use super::contacts::{PendingUpdate, is_over};
 use super::wire::{Copies, Message};
 use super::work::{Todo, Work};
 use mesh::Kind;
@@ -31,16 +31,16 @@ pub(super) struct Keeper {
     /// check.
     moving: Arc<tokio::sync::Mutex<()>>,
     /// Held by the task that sends other nodes the registration updates that they missed.
-    telling: Arc<tokio::sync::Mutex<()>>,
+    sending: Arc<tokio::sync::Mutex<()>>,
 }
 
 /// The pending registration updates for each reachable node, with their change counters from [`super::Contacts`].
-type Missed = BTreeMap<NodeId, Vec<(Lack, u64)>>;
+type Missed = BTreeMap<NodeId, Vec<(PendingUpdate, u64)>>;
 
 impl Keeper {
     /// Checks whether shards have moved, and transfers their registrations in the background.
     pub(super) fn follow(self: &Arc<Self>, registrar: &Arc<Registrar>) {
-        self.tell(registrar);
+        self.send_missed(registrar);
         let (me, replicated, now) = (registrar.cluster.me(), registrar.cluster.replicated(), supervise::now().mono);
         let mut work = self.work.lock();
         let has_changed = work.see(&replicated, me, now);
@@ -79,20 +79,20 @@ impl Keeper {
 
     /// Sends all nodes the registration updates that they missed, concurrently, so that many phones on one node do not
     /// delay a standby's updates.
-    fn tell(&self, registrar: &Arc<Registrar>) {
-        let Ok(turn) = Arc::clone(&self.telling).try_lock_owned() else { return };
+    fn send_missed(&self, registrar: &Arc<Registrar>) {
+        let Ok(turn) = Arc::clone(&self.sending).try_lock_owned() else { return };
         let missed = missed(registrar);
         if missed.is_empty() {
             return;
         }
         let registrar = Arc::clone(registrar);
         tokio::spawn(async move {
-            let mut told = JoinSet::new();
+            let mut sends = JoinSet::new();
             for (node, lacks) in missed {
                 let registrar = Arc::clone(&registrar);
-                told.spawn(async move { tell_one(&registrar, node, &lacks).await });
+                sends.spawn(async move { send_missed_to(&registrar, node, &lacks).await });
             }
-            while told.join_next().await.is_some() {}
+            while sends.join_next().await.is_some() {}
             drop(turn);
         });
     }
@@ -108,17 +108,17 @@ impl Keeper {
         while let Some(fetched) = asked.join_next().await {
             let Ok((node, Some(news), shards)) = fetched else { continue };
             let mut work = self.work.lock();
-            work.said(node, &shards, &news, &registrar.cluster.replicated());
+            work.mark_fetched(node, &shards, &news, &registrar.cluster.replicated());
             work.whole().for_each(|(shard, epoch)| registrar.contacts.set_whole(shard, epoch));
         }
-        let mut told = JoinSet::new();
+        let mut sends = JoinSet::new();
         for (node, shards) in todo.copy {
             let registrar = Arc::clone(registrar);
             // Changes from now on are marked again.
             self.work.lock().copies(node, &shards);
-            told.spawn(async move { (node, copy(&registrar, node, &shards).await, shards) });
+            sends.spawn(async move { (node, copy(&registrar, node, &shards).await, shards) });
         }
-        while let Some(copied) = told.join_next().await {
+        while let Some(copied) = sends.join_next().await {
             if let Ok((node, false, shards)) = copied {
                 self.work.lock().has_no_copy(node, &shards);
             }
@@ -126,7 +126,7 @@ impl Keeper {
     }
 }
 
-async fn tell_one(registrar: &Registrar, node: NodeId, lacks: &[(Lack, u64)]) {
+async fn send_missed_to(registrar: &Registrar, node: NodeId, lacks: &[(PendingUpdate, u64)]) {
     for page in lacks.chunks(MISSED) {
         let copies = registrar.contacts.copies(page.iter().map(|((_, aor), _)| &**aor), supervise::now());
         if ask(registrar, node, &Message::Copy(copies)).await.is_some() {
@@ -156,11 +156,11 @@ fn missed(registrar: &Registrar) -> Missed {
 /// The node to which a pending registration update must be sent. If another node owns the AoR's shard, it is that
 /// owner, because this node accepted the REGISTER while isolated. Returns `None` if no node needs the update: the shard
 /// has no owner or standby (a new one gets a full copy), or the node that the phones registered through has failed.
-fn hearer((edge, aor): &Lack, cluster: &placement::Cluster, me: NodeId) -> Option<NodeId> {
+fn hearer((edge, aor): &PendingUpdate, cluster: &placement::Cluster, me: NodeId) -> Option<NodeId> {
     let shard = cluster.shard(shard_of(aor));
-    let lives = |edge: NodeId| cluster.member(edge).is_some_and(|member| member.liveness != Liveness::Fenced);
+    let incarnations = |edge: NodeId| cluster.member(edge).is_some_and(|member| member.liveness != Liveness::Fenced);
     let hearer = match edge {
-        Some(edge) => Some(*edge).filter(|edge| lives(*edge)),
+        Some(edge) => Some(*edge).filter(|edge| incarnations(*edge)),
         None if shard.owner == Some(me) => shard.backup,
         None => shard.owner,
     };

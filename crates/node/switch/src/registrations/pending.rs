@@ -2,7 +2,7 @@
 //! retransmissions over a connection, so one forwarded to a dying node would leave its phone waiting half a minute (RFC
 //! 3261 §17.1.2.2). Also, when a site fails, all its phones reach the other nodes before the new owners are known.
 
-use crate::cluster::Whose;
+use crate::cluster::ShardOwner;
 use parking_lot::Mutex;
 use placement::{NodeId, shard_of};
 use primitives::clock::Instant;
@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// How long a REGISTER is held while waiting for its AoR's owner. A failed owner has been replaced by then.
-const PATIENCE: Duration = Duration::from_secs(4);
+const TIMEOUT: Duration = Duration::from_secs(4);
 /// Maximum held REGISTERs; further ones are asked to retry.
 const MOST: usize = 20_000;
 
@@ -31,11 +31,11 @@ pub(super) struct Pending {
 
 impl Pending {
     /// Whether the REGISTER can be dispatched, given its AoR's current owner.
-    fn is_due(&self, whose: Whose) -> bool {
-        match whose {
-            Whose::Ours => true,
-            Whose::Of(owner) => !self.is_carried && self.with != Some(owner),
-            Whose::Nobody => false,
+    fn is_due(&self, shard_owner: ShardOwner) -> bool {
+        match shard_owner {
+            ShardOwner::Ours => true,
+            ShardOwner::Of(owner) => !self.is_carried && self.with != Some(owner),
+            ShardOwner::Unavailable => false,
         }
     }
 }
@@ -56,13 +56,13 @@ impl Waiting {
     }
 
     /// Removes and returns the REGISTERs whose AoR has a new owner, and those that timed out without one.
-    pub(super) fn sort(&self, now: Instant, whose: impl Fn(u16) -> Whose) -> [Vec<Pending>; 2] {
+    pub(super) fn sort(&self, now: Instant, shard_owner: impl Fn(u16) -> ShardOwner) -> [Vec<Pending>; 2] {
         let (mut due, mut late) = (Vec::new(), Vec::new());
         let mut waiting = self.0.lock();
         for pending in std::mem::take(&mut *waiting) {
-            if now.since(pending.at) >= PATIENCE {
+            if now.since(pending.at) >= TIMEOUT {
                 late.extend(Some(pending).filter(|pending| pending.with.is_none()));
-            } else if pending.is_due(whose(shard_of(&pending.aor))) {
+            } else if pending.is_due(shard_owner(shard_of(&pending.aor))) {
                 due.push(pending);
             } else {
                 waiting.push_back(pending);
@@ -92,26 +92,26 @@ mod tests {
         }
     }
 
-    fn sorted(pending: Pending, after: Duration, whose: Whose) -> [usize; 3] {
+    fn sorted(pending: Pending, after: Duration, shard_owner: ShardOwner) -> [usize; 3] {
         let waiting = Waiting::default();
         assert!(waiting.keep(pending).is_ok());
-        let [due, late] = waiting.sort(Instant::ORIGIN + after, |_| whose);
+        let [due, late] = waiting.sort(Instant::ORIGIN + after, |_| shard_owner);
         [due.len(), late.len(), waiting.0.lock().len()]
     }
 
     #[test]
-    fn it_goes_to_whoever_takes_the_place_of_a_node_that_has_died() {
+    fn it_goes_to_the_successor_of_a_dead_node() {
         let soon = Duration::from_secs(1);
-        assert_eq!(sorted(pending(Some(2), false), soon, Whose::Of(2)), [0, 0, 1], "it is there");
-        assert_eq!(sorted(pending(Some(2), false), soon, Whose::Of(3)), [1, 0, 0]);
-        assert_eq!(sorted(pending(Some(2), false), soon, Whose::Ours), [1, 0, 0]);
-        assert_eq!(sorted(pending(None, false), soon, Whose::Nobody), [0, 0, 1]);
-        assert_eq!(sorted(pending(None, true), soon, Whose::Of(3)), [0, 0, 1], "it does not go round");
+        assert_eq!(sorted(pending(Some(2), false), soon, ShardOwner::Of(2)), [0, 0, 1], "it is there");
+        assert_eq!(sorted(pending(Some(2), false), soon, ShardOwner::Of(3)), [1, 0, 0]);
+        assert_eq!(sorted(pending(Some(2), false), soon, ShardOwner::Ours), [1, 0, 0]);
+        assert_eq!(sorted(pending(None, false), soon, ShardOwner::Unavailable), [0, 0, 1]);
+        assert_eq!(sorted(pending(None, true), soon, ShardOwner::Of(3)), [0, 0, 1], "it does not go round");
     }
 
     #[test]
-    fn only_one_that_nobody_has_taken_is_refused_in_the_end() {
-        assert_eq!(sorted(pending(None, false), PATIENCE, Whose::Nobody), [0, 1, 0]);
-        assert_eq!(sorted(pending(Some(2), false), PATIENCE, Whose::Of(2)), [0, 0, 0], "it was answered long ago");
+    fn only_an_unclaimed_one_is_refused_in_the_end() {
+        assert_eq!(sorted(pending(None, false), TIMEOUT, ShardOwner::Unavailable), [0, 1, 0]);
+        assert_eq!(sorted(pending(Some(2), false), TIMEOUT, ShardOwner::Of(2)), [0, 0, 0], "it was answered long ago");
     }
 }

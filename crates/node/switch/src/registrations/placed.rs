@@ -5,7 +5,7 @@
 use super::contacts::{Turn, aor_in, hops_of};
 use super::wire::{Copies, Message};
 use super::{Registrar, grant};
-use crate::cluster::{Cluster, Whose};
+use crate::cluster::{Cluster, ShardOwner};
 use crate::hops::Hops;
 use ::registrar::{Aor, Binding};
 use mesh::Kind;
@@ -28,11 +28,15 @@ const COPY: Duration = Duration::from_millis(500);
 pub(crate) fn known(registrar: &Registrar, aor: &str) -> Option<Hops> {
     let now = supervise::now();
     let (cluster, shard) = (&registrar.cluster, shard_of(aor));
-    let ours = match cluster.whose(shard, now.mono) {
+    let ours = match cluster.shard_owner(shard, now.mono) {
         // A newly acquired shard's local rows may be missing or stale. If several nodes are without quorum, each has
         // only the REGISTERs it received.
-        Whose::Ours | Whose::Nobody => is_whole(registrar, shard) || cluster.is_alone() && !cluster.has_others(),
-        Whose::Of(owner) => !cluster.is_up(owner) && cluster.replicated().shard(shard).backup == Some(cluster.me()),
+        ShardOwner::Ours | ShardOwner::Unavailable => {
+            is_whole(registrar, shard) || cluster.is_alone() && !cluster.has_others()
+        }
+        ShardOwner::Of(owner) => {
+            !cluster.is_up(owner) && cluster.replicated().shard(shard).backup == Some(cluster.me())
+        }
     };
     ours.then(|| reachable(registrar, registrar.contacts.find(aor, now)))
 }
@@ -55,7 +59,7 @@ async fn look_up(registrar: &Arc<Registrar>, aor: &str) -> Option<Aor> {
     let (cluster, replicated) = (&registrar.cluster, registrar.cluster.replicated());
     let shard = replicated.shard(shard_of(aor));
     let is_ours = shard.owner.is_none_or(|owner| owner == cluster.me())
-        || cluster.whose(shard_of(aor), supervise::now().mono) == Whose::Ours;
+        || cluster.shard_owner(shard_of(aor), supervise::now().mono) == ShardOwner::Ours;
     for node in [shard.owner, shard.backup].into_iter().flatten().filter(|_| !is_ours) {
         if node == cluster.me() {
             return registrar.contacts.find(aor, supervise::now());
@@ -119,7 +123,7 @@ fn reachable(registrar: &Registrar, aor: Option<Aor>) -> Hops {
 /// The flow by which this node reaches a phone that registered over `flow`. It goes through the node that received the
 /// REGISTER, the only one that the phone's NAT admits. `None` if that node is down or SIP peers cannot reach it.
 fn way(cluster: &Cluster, flow: Flow) -> Option<Flow> {
-    if cluster.reach.is_deaf(flow.edge) {
+    if cluster.reach.is_unreachable(flow.edge) {
         return None;
     }
     if flow.edge == cluster.me() {
@@ -139,7 +143,10 @@ pub(super) fn turn(cluster: &Cluster, aor: &str) -> Turn {
     let shard = replicated.shard(shard_of(aor));
     // An isolated node also writes for other owners. It uses the previous epoch, so that the owner's writes always win.
     let is_owner = shard.owner == Some(cluster.me());
-    Turn { epoch: if is_owner { shard.epoch } else { shard.epoch.saturating_sub(1) }, life: cluster.incarnation() }
+    Turn {
+        epoch: if is_owner { shard.epoch } else { shard.epoch.saturating_sub(1) },
+        incarnation: cluster.incarnation(),
+    }
 }
 
 /// Replicates an AoR's bindings to the standby of its shard, if there is one. If the standby does not confirm in time,
@@ -170,7 +177,7 @@ pub(super) fn edges(aor: &Aor) -> BTreeSet<NodeId> {
 
 /// Queues an AoR's update for the nodes that its phones are registered through and those in `before`, so that an
 /// isolated node can still serve its own phones. The phone does not wait for this.
-pub(super) fn tell_edges(registrar: &Registrar, aor: &Aor, before: &BTreeSet<NodeId>) {
+pub(super) fn notify_edges(registrar: &Registrar, aor: &Aor, before: &BTreeSet<NodeId>) {
     let (me, backup, now) = (registrar.cluster.me(), backup_of(&registrar.cluster, aor.name()), edges(aor));
     let others = now.union(before).filter(|edge| **edge != 0 && **edge != me && Some(**edge) != backup);
     others.for_each(|edge| registrar.contacts.lacks((Some(*edge), (&**aor.name()).into())));

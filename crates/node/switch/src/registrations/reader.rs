@@ -155,7 +155,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_flow_is_confirmed_where_it_was_asked_for_and_nobody_in_between_breaks_it() {
+    fn a_flow_is_confirmed_where_it_was_requested_and_no_intermediary_breaks_it() {
         const FLOW: &str = "Contact: <sip:a@192.0.2.1>;+sip.instance=\"<urn:uuid:1>\";reg-id=1\r\n";
         const PROXY: &str = "Via: SIP/2.0/UDP 192.0.2.9;branch=z9hG4bK2\r\n";
         let uses_over = |transport: &str, headers: &[&str]| {

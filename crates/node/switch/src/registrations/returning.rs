@@ -41,7 +41,7 @@ pub(crate) async fn returned(registrar: &Arc<Registrar>, absent: &Absent) -> Opt
         search.is_late = waited >= RECENT;
         let flow = search.way(&placed::bindings(registrar, &aor).await);
         let pause = (waited / 4).clamp(PAUSES[0], PAUSES[1]);
-        if flow.is_some() || searched + pause >= absent.patience {
+        if flow.is_some() || searched + pause >= absent.timeout {
             let result = if flow.is_some() { "found" } else { "none" };
             metrics::counter!("tandem_flow_searches_total", "result" => result).increment(1);
             return flow;

@@ -65,12 +65,12 @@ struct State {
 
 pub(super) async fn spawn(
     registrar: Arc<Registrar>,
-    door: ActorHandle<Ask>,
+    mailbox: ActorHandle<Ask>,
     index: usize,
     up: ActorCell,
 ) -> Result<ActorCell, Error> {
     let (actor, _) = Actor::spawn_linked(None, Shard, (registrar, index), up).await?;
-    door.open(actor.clone());
+    mailbox.open(actor.clone());
     Ok(actor.get_cell())
 }
 
@@ -153,7 +153,7 @@ impl State {
             // Storing an empty AoR cannot fail.
             let _ = registrar.contacts.store(&aor, placed::turn(&registrar.cluster, &name), now);
             registrar.contacts.lacks_copy(&name);
-            placed::tell_edges(registrar, &aor, &before);
+            placed::notify_edges(registrar, &aor, &before);
         }
     }
 

@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 mod restart;
 
-const PATIENCE: Duration = Duration::from_secs(15);
+const TIMEOUT: Duration = Duration::from_secs(15);
 const TABLES: &str = "[[account]]\nname = \"acme\"\ncurrency = \"EUR\"\nbilling = \"postpaid\"\n\
                       [[user]]\nname = \"alice\"\naccount = \"acme\"\npassword = \"s3cret\"\n";
 
@@ -43,7 +43,7 @@ async fn node(folder: &std::path::Path) -> (Node, SocketAddr) {
         hep: None,
         otlp: None,
         stir: crate::StirOptions::default(),
-        surroundings: crate::Surroundings::default(),
+        environment: crate::Environment::default(),
     };
     let node = Node::start(options).await.expect("starts");
     apply(&node, TABLES, false).await;
@@ -68,7 +68,7 @@ async fn register(phone: &UdpSocket, to: SocketAddr, first: u32, contact: Option
         }
         phone.send_to(&request.finish(), to).await.expect("sends");
         let mut buffer = [0; 4096];
-        let length = timeout(PATIENCE, phone.recv(&mut buffer)).await.expect("in time").expect("reads");
+        let length = timeout(TIMEOUT, phone.recv(&mut buffer)).await.expect("in time").expect("reads");
         let response = Message::parse(bytes::Bytes::copy_from_slice(&buffer[..length])).expect("SIP");
         match Challenge::choose(&response) {
             Some(asked) => challenge = Some(asked),
@@ -103,7 +103,7 @@ async fn a_killed_actor_loses_nothing() {
     awake(&node.root(), &mut actors);
     assert_eq!(actors.len(), 1, "one phone, one actor");
     actors[0].kill();
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         let mut left = Vec::new();
         awake(&node.root(), &mut left);
@@ -129,7 +129,7 @@ async fn apply(node: &Node, text: &str, prune: bool) {
 }
 
 async fn ends(node: &Node) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while !node.parts().contacts.is_empty() {
         assert!(Instant::now() < deadline, "the registration stays");
         sleep(Duration::from_millis(10)).await;
@@ -157,8 +157,8 @@ async fn a_registration_ends_with_the_password_or_the_line_that_allowed_it() {
 }
 
 /// Written by the first owner of the address's shard, in the next turn, and by its second life.
-const FIRST: Turn = Turn { epoch: 1, life: 1 };
-const SECOND: Turn = Turn { epoch: 2, life: 1 };
+const FIRST: Turn = Turn { epoch: 1, incarnation: 1 };
+const SECOND: Turn = Turn { epoch: 2, incarnation: 1 };
 
 fn bound(name: &str, now: Now) -> Aor {
     bound_at(name, "sip:a@127.0.74.3", now)
@@ -264,7 +264,7 @@ fn contact_in(contacts: &Contacts, now: Now) -> Option<String> {
 
 /// A shard that went to another node and came back: what stayed behind is older than what the other node has.
 #[test]
-fn what_was_written_last_wins_whoever_says_it_first() {
+fn the_last_write_wins_in_any_arrival_order() {
     let now = supervise::now();
     let (former, later, next) = (Contacts::default(), Contacts::default(), Contacts::default());
     former.store(&bound_at(ALICE, "sip:old@127.0.74.3", now), FIRST, now).expect("room");
@@ -294,11 +294,11 @@ fn who_has_left_is_not_brought_back_by_an_older_copy() {
 
 /// A node that restarts in the same epoch has forgotten its earlier writes.
 #[test]
-fn a_second_life_writes_later_than_the_first() {
+fn a_second_incarnation_writes_later_than_the_first() {
     let now = supervise::now();
     let (first, second) = (Contacts::default(), Contacts::default());
     (0..5).for_each(|_| first.store(&bound_at(ALICE, "sip:old@127.0.74.3", now), FIRST, now).expect("room"));
-    let again = Turn { life: 2, ..FIRST };
+    let again = Turn { incarnation: 2, ..FIRST };
     second.store(&bound_at(ALICE, "sip:new@127.0.74.3", now), again, now).expect("room");
     second.adopt(&first.copies([ALICE], now), now).expect("room");
     assert_eq!(contact_in(&second, now).as_deref(), Some("sip:new@127.0.74.3"));

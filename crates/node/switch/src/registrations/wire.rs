@@ -13,7 +13,7 @@ pub(super) const PAGE_BYTES: usize = 256 << 10;
 
 /// The version assumed for a registration row from an older node that sends no versions. Such a row replaces a missing
 /// row, and another row without a version.
-pub(super) const UNSTAMPED: Stamp = Stamp { epoch: 0, life: 0, number: 1 };
+pub(super) const UNSTAMPED: Stamp = Stamp { epoch: 0, incarnation: 0, number: 1 };
 
 /// An inter-node message about registrations.
 #[derive(Debug, Serialize, Deserialize)]

@@ -21,7 +21,7 @@ const LOOK: Duration = Duration::from_millis(500);
 pub(super) struct Work {
     /// The cluster version and this node's ID at the last check. Just after startup it has no ID and so owns no shards.
     seen: Option<(u64, NodeId)>,
-    shards: Vec<Place>,
+    shards: Vec<ShardRole>,
     /// The nodes whose registrations are still to be fetched, each with the shards to fetch.
     ask: BTreeMap<NodeId, Waiting>,
     /// The standbys that still need a full copy of some shards' registrations, each with those shards.
@@ -31,7 +31,7 @@ pub(super) struct Work {
 
 /// This node's role for one shard at the last check.
 #[derive(Clone, Copy, Debug, Default)]
-struct Place {
+struct ShardRole {
     /// The epoch (ownership period) in which this node owns the shard; 0 if it does not own it.
     epoch: u32,
     backup: Option<NodeId>,
@@ -56,7 +56,7 @@ impl Default for Work {
     fn default() -> Self {
         Self {
             seen: None,
-            shards: vec![Place::default(); usize::from(SHARDS)],
+            shards: vec![ShardRole::default(); usize::from(SHARDS)],
             ask: BTreeMap::new(),
             copy: BTreeMap::new(),
             looked: Instant::default(),
@@ -95,7 +95,7 @@ impl Work {
             }
             let keeps = epoch != 0 || shard.backup == Some(me);
             let left = (!keeps).then(|| before.left.unwrap_or(now));
-            self.shards[usize::from(number)] = Place { epoch, backup: shard.backup, left };
+            self.shards[usize::from(number)] = ShardRole { epoch, backup: shard.backup, left };
         }
         true
     }
@@ -120,8 +120,8 @@ impl Work {
     pub(super) fn give_up(&mut self, cluster: &Cluster, is_up: impl Fn(NodeId) -> bool, now: Instant) -> bool {
         let before = self.ask.len();
         self.ask.retain(|node, waiting| {
-            let lives = cluster.member(*node).is_some_and(|member| member.liveness != Liveness::Fenced);
-            !waiting.shards.is_empty() && (is_up(*node) || lives && now.since(waiting.since) < UNHEARD)
+            let incarnations = cluster.member(*node).is_some_and(|member| member.liveness != Liveness::Fenced);
+            !waiting.shards.is_empty() && (is_up(*node) || incarnations && now.since(waiting.since) < UNHEARD)
         });
         self.copy.retain(|_, shards| !shards.is_empty());
         self.ask.len() < before
@@ -140,7 +140,7 @@ impl Work {
 
     /// Records that a node's registrations in these shards have been fetched. The shards in `news` changed and must be
     /// copied to their standbys.
-    pub(super) fn said(&mut self, node: NodeId, shards: &[u16], news: &BTreeSet<u16>, cluster: &Cluster) {
+    pub(super) fn mark_fetched(&mut self, node: NodeId, shards: &[u16], news: &BTreeSet<u16>, cluster: &Cluster) {
         if let Some(waiting) = self.ask.get_mut(&node) {
             waiting.shards.retain(|shard| !shards.contains(shard));
         }

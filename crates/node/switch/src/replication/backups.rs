@@ -22,7 +22,7 @@ pub(super) type Backups = Vec<Option<Backup>>;
 pub(super) struct Backup {
     pub(super) node: NodeId,
     /// The timeout for confirming a checkpoint.
-    pub(super) patience: Duration,
+    pub(super) timeout: Duration,
     /// The second standby, in a site of three or more nodes.
     pub(super) second: Option<NodeId>,
     /// Whether the standby supports a short update that reports only the ACK of the call's answer, instead of a full
@@ -39,8 +39,8 @@ pub(super) fn backups(cluster: &Cluster, peers: &[mesh::Peer]) -> Backups {
         .iter()
         .filter(|peer| peer.is_up() && peer.linked)
         .map(|peer| {
-            let patience = (peer.rtt.unwrap_or_default() + MARGIN).max(LEAST);
-            (peer.id, (patience, peer.protocol >= ACKNOWLEDGED))
+            let timeout = (peer.rtt.unwrap_or_default() + MARGIN).max(LEAST);
+            (peer.id, (timeout, peer.protocol >= ACKNOWLEDGED))
         })
         .collect();
     let elsewhere = |node: &NodeId| replicated.member(*node).map(|member| &member.site) != own;
@@ -56,9 +56,9 @@ pub(super) fn backups(cluster: &Cluster, peers: &[mesh::Peer]) -> Backups {
             let fit = |node: &NodeId| up.contains_key(node);
             let candidates = || [shard.backup, shard.owner].into_iter().flatten().filter(fit);
             let node = candidates().find(elsewhere).or_else(|| candidates().next())?;
-            let (patience, acknowledges) = *up.get(&node)?;
+            let (timeout, acknowledges) = *up.get(&node)?;
             let second = second(&mates, number, |mate| fit(&mate) && mate != node);
-            Some(Backup { node, patience, second, acknowledges })
+            Some(Backup { node, timeout, second, acknowledges })
         })
         .collect()
 }

@@ -9,7 +9,7 @@
 //! - This node's incarnation ends before that. The row is abandoned, and all members are asked about the call
 //!   (`takeover/records.rs`).
 
-use super::wire::Life;
+use super::wire::NodeIncarnation;
 use crate::calls::Calls;
 use crate::effects::check_stored;
 use ::call::CallId;
@@ -150,7 +150,7 @@ impl Releases {
     pub(super) fn follow(&self, here: &Calls, peers: &[mesh::Peer]) {
         let (mut table, replicated) = (self.lock(here), here.cluster.replicated());
         // If this node was fenced too, the standby may have taken its calls over before that.
-        if (Life { node: here.cluster.me(), incarnation: table.incarnation }).is_over(&replicated) {
+        if (NodeIncarnation { node: here.cluster.me(), incarnation: table.incarnation }).is_over(&replicated) {
             return;
         }
         let is_gone = |node: NodeId| {

@@ -27,7 +27,7 @@ pub(crate) struct Replica {
     /// This node's incarnation (membership period) when it first replicated the call; once that incarnation ends,
     /// another node may own the call. Only [`Self::resume`] changes it later. It is kept after the call ends, because a
     /// standby that misses the end notification may still take the call over.
-    life: Option<u64>,
+    incarnation: Option<u64>,
     /// Effects are held back until this checkpoint is acknowledged or the deadline passes.
     hold: Option<(u32, Instant)>,
     /// Set after a takeover: when the previous node last served the call, and how many legs have moved since.
@@ -39,7 +39,7 @@ pub(crate) struct Replica {
 
 /// What must be sent to the standby for it to have a call's latest checkpoint.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Wants {
+pub(super) enum PendingSync {
     /// The standby already has the latest checkpoint, so a keepalive is enough.
     Alive,
     /// The latest checkpoint must be resent. Holds its number.
@@ -72,8 +72,8 @@ impl Replica {
 
     /// Sets the standby. If it changes again before it has acknowledged anything, returns the node in between, which
     /// must delete its checkpoint.
-    fn go_to(&mut self, backup: NodeId, life: u64) -> Option<NodeId> {
-        self.life.get_or_insert(life);
+    fn go_to(&mut self, backup: NodeId, incarnation: u64) -> Option<NodeId> {
+        self.incarnation.get_or_insert(incarnation);
         let former = self.backup.replace(backup).filter(|former| *former != backup)?;
         self.kept = 0;
         if self.outgoing.is_none() {
@@ -103,9 +103,9 @@ impl Replica {
         self.has_checkpoint = true;
         let number = self.number;
         let (mut former, mut is_known) = (None, false);
-        if let Some((backup, life)) = to {
+        if let Some((backup, incarnation)) = to {
             is_known = self.has_before(backup, number);
-            former = self.go_to(backup, life);
+            former = self.go_to(backup, incarnation);
             if is_awaited(point) {
                 self.hold = Some((number, until));
             }
@@ -117,9 +117,9 @@ impl Replica {
     /// Resends checkpoint `number` to the same or a new standby by running `put`, whose argument is a previous
     /// standby that must delete its checkpoint. Does nothing if the call is no longer replicated, or if a newer checkpoint exists,
     /// which has already been sent.
-    pub(super) fn send(&mut self, backup: NodeId, life: u64, number: u32, put: impl FnOnce(Option<NodeId>)) {
+    pub(super) fn send(&mut self, backup: NodeId, incarnation: u64, number: u32, put: impl FnOnce(Option<NodeId>)) {
         if self.has_checkpoint && self.number == number {
-            let former = self.go_to(backup, life);
+            let former = self.go_to(backup, incarnation);
             put(former);
         }
     }
@@ -197,33 +197,33 @@ impl Replica {
 
     /// Stops holding back the call's effects once the wait for the standby has timed out. Returns whether they proceed
     /// without an acknowledgement.
-    pub(crate) fn lose_patience(&mut self, now: Instant) -> bool {
+    pub(crate) fn stop_waiting(&mut self, now: Instant) -> bool {
         self.hold.take_if(|(_, until)| *until <= now).is_some()
     }
 
     /// This node's incarnation (membership period) at the time when the call was replicated, if it ever was.
-    pub(crate) const fn life(&self) -> Option<u64> {
-        self.life
+    pub(crate) const fn incarnation(&self) -> Option<u64> {
+        self.incarnation
     }
 
     /// Assigns the call to this node's current incarnation, once it is known that no other node has taken it over or
     /// holds its checkpoint.
-    pub(crate) fn resume(&mut self, life: u64) {
-        (self.life, self.kept) = (Some(life), 0);
+    pub(crate) fn resume(&mut self, incarnation: u64) {
+        (self.incarnation, self.kept) = (Some(incarnation), 0);
         self.second = self.second.map(|(node, _)| (node, 0));
     }
 
     /// What the periodic replication scan must send for this call, given that `backup` is the intended standby.
-    pub(super) fn wants(&self, backup: NodeId) -> Wants {
+    pub(super) fn wants(&self, backup: NodeId) -> PendingSync {
         match self.newest() {
-            Wants::State(_) if self.backup == Some(backup) && self.kept == self.number => Wants::Alive,
-            newest @ (Wants::Nothing | Wants::Alive | Wants::State(_)) => newest,
+            PendingSync::State(_) if self.backup == Some(backup) && self.kept == self.number => PendingSync::Alive,
+            newest @ (PendingSync::Nothing | PendingSync::Alive | PendingSync::State(_)) => newest,
         }
     }
 
     /// The latest checkpoint, regardless of which nodes hold it.
-    pub(super) fn newest(&self) -> Wants {
-        if self.has_checkpoint { Wants::State(self.number) } else { Wants::Nothing }
+    pub(super) fn newest(&self) -> PendingSync {
+        if self.has_checkpoint { PendingSync::State(self.number) } else { PendingSync::Nothing }
     }
 
     /// Records that this node has taken the call over, from a node that was last known to serve it at `alive`.
@@ -284,10 +284,10 @@ mod tests {
     }
 
     /// Sends the newest state.
-    fn send(replica: &mut Replica, to: NodeId, life: u64) {
-        let Wants::State(number) = replica.newest() else { panic!("there is none") };
+    fn send(replica: &mut Replica, to: NodeId, incarnation: u64) {
+        let PendingSync::State(number) = replica.newest() else { panic!("there is none") };
         let mut is_sent = false;
-        replica.send(to, life, number, |_| is_sent = true);
+        replica.send(to, incarnation, number, |_| is_sent = true);
         assert!(is_sent);
     }
 
@@ -299,11 +299,11 @@ mod tests {
         assert_eq!(written(&mut replica, Some((2, 1)), Point::C2, ms(21)).number, 2);
         assert!(!replica.confirm(2, 1) && !replica.confirm(3, 2), "an older state, and another node");
         assert_eq!(replica.held_until(), Some(ms(21)));
-        assert!(replica.confirm(2, 2) && replica.held_until().is_none() && replica.wants(2) == Wants::Alive);
+        assert!(replica.confirm(2, 2) && replica.held_until().is_none() && replica.wants(2) == PendingSync::Alive);
         written(&mut replica, Some((2, 1)), Point::C0, ms(22));
-        assert!(!replica.lose_patience(ms(21)) && replica.lose_patience(ms(22)) && !replica.lose_patience(ms(23)));
-        assert_eq!(replica.wants(2), Wants::State(3));
-        assert!(!replica.confirm(2, 3) && replica.wants(2) == Wants::Alive, "it came late");
+        assert!(!replica.stop_waiting(ms(21)) && replica.stop_waiting(ms(22)) && !replica.stop_waiting(ms(23)));
+        assert_eq!(replica.wants(2), PendingSync::State(3));
+        assert!(!replica.confirm(2, 3) && replica.wants(2) == PendingSync::Alive, "it came late");
     }
 
     #[test]
@@ -320,12 +320,12 @@ mod tests {
         assert_eq!(replica.urgency(), Urgency::Gathered);
         written(&mut replica, Some((2, 1)), Point::C0, ms(22));
         send(&mut replica, 3, 1);
-        assert_eq!((replica.urgency(), replica.lose_patience(ms(22))), (Urgency::Awaited, true));
+        assert_eq!((replica.urgency(), replica.stop_waiting(ms(22))), (Urgency::Awaited, true));
         assert_eq!(replica.urgency(), Urgency::Gathered, "it has gone without");
     }
 
     #[test]
-    fn a_backup_has_the_state_before_once_it_has_said_so_and_until_it_has_lost_it() {
+    fn a_standby_has_the_previous_state_from_its_ack_until_it_loses_it() {
         let mut replica = Replica::default();
         let has_before = |replica: &mut Replica, to| written(replica, Some((to, 1)), Point::C4, ms(0)).is_known;
         assert!(!has_before(&mut replica, 2), "there is none before the first");
@@ -343,36 +343,39 @@ mod tests {
     fn without_a_backup_nothing_waits_and_the_next_one_gets_the_state() {
         let mut replica = Replica::default();
         written(&mut replica, None, Point::C2, ms(20));
-        assert!(replica.held_until().is_none() && replica.life().is_none());
-        assert_eq!(replica.wants(2), Wants::State(1));
+        assert!(replica.held_until().is_none() && replica.incarnation().is_none());
+        assert_eq!(replica.wants(2), PendingSync::State(1));
         send(&mut replica, 2, 7);
         replica.confirm(2, 1);
-        assert_eq!((replica.wants(2), replica.wants(3), replica.life()), (Wants::Alive, Wants::State(1), Some(7)));
+        assert_eq!(
+            (replica.wants(2), replica.wants(3), replica.incarnation()),
+            (PendingSync::Alive, PendingSync::State(1), Some(7))
+        );
         send(&mut replica, 3, 7);
-        assert_eq!(replica.wants(3), Wants::State(1), "the new backup has not said so yet");
+        assert_eq!(replica.wants(3), PendingSync::State(1), "the new backup has not said so yet");
         assert_eq!(released(&mut replica), [3, 2]);
         assert_eq!(
-            (replica.wants(2), replica.backup, replica.life()),
-            (Wants::Nothing, None, Some(7)),
+            (replica.wants(2), replica.backup, replica.incarnation()),
+            (PendingSync::Nothing, None, Some(7)),
             "it may not hear it"
         );
     }
 
     #[test]
-    fn a_call_of_a_former_life_belongs_to_the_new_one_only_when_it_resumes() {
+    fn a_call_of_a_former_incarnation_belongs_to_the_new_one_only_when_it_resumes() {
         let mut replica = Replica::default();
         written(&mut replica, Some((2, 1)), Point::C0, ms(20));
         written(&mut replica, Some((2, 2)), Point::C2, ms(20));
         replica.confirm(2, 2);
-        assert_eq!(replica.life(), Some(1));
+        assert_eq!(replica.incarnation(), Some(1));
         replica.resume(2);
-        assert_eq!((replica.life(), replica.wants(2)), (Some(2), Wants::State(2)));
+        assert_eq!((replica.incarnation(), replica.wants(2)), (Some(2), PendingSync::State(2)));
     }
 
     fn released(replica: &mut Replica) -> Vec<NodeId> {
-        let mut told = Vec::new();
-        replica.release(|node| told.push(node));
-        told
+        let mut reported = Vec::new();
+        replica.release(|node| reported.push(node));
+        reported
     }
 
     fn dismissed(replica: &mut Replica) -> Option<NodeId> {
@@ -412,12 +415,12 @@ mod tests {
     fn what_a_look_has_found_does_not_leave_behind_a_newer_state_or_the_end() {
         let mut replica = Replica::default();
         written(&mut replica, Some((2, 1)), Point::C0, ms(20));
-        let Wants::State(found) = replica.wants(3) else { panic!("3 lacks it") };
+        let PendingSync::State(found) = replica.wants(3) else { panic!("3 lacks it") };
         written(&mut replica, Some((2, 1)), Point::C2, ms(20));
         replica.send(3, 1, found, |_| panic!("an older state"));
         replica.send_second(Some(3), found, |_| panic!("an older state"));
         assert_eq!(replica.backup, Some(2));
-        let Wants::State(found) = replica.wants(3) else { panic!("3 lacks it") };
+        let PendingSync::State(found) = replica.wants(3) else { panic!("3 lacks it") };
         assert_eq!(released(&mut replica), [2]);
         replica.send(3, 1, found, |_| panic!("it is over"));
         replica.send_second(Some(3), found, |_| panic!("it is over"));
@@ -425,12 +428,12 @@ mod tests {
     }
 
     #[test]
-    fn whoever_keeps_it_a_second_time_is_told_when_it_does_no_more() {
+    fn a_secondary_replica_holder_is_notified_of_its_release() {
         let mut replica = Replica::default();
         written(&mut replica, Some((2, 1)), Point::C1, ms(20));
         let mut second = |to| {
             let mut former = None;
-            replica.send_second(to, 1, |told| former = told);
+            replica.send_second(to, 1, |reported| former = reported);
             former
         };
         assert_eq!([second(Some(3)), second(Some(3)), second(Some(4))], [None, None, Some(3)]);

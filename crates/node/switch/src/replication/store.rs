@@ -1,7 +1,7 @@
 //! In-memory replicas of other nodes' calls: each call's latest checkpoint, and when its node was last known to serve
 //! it.
 
-use super::wire::{Life, Piece, What};
+use super::wire::{NodeIncarnation, Piece, UpdateKind};
 use crate::cluster::Cluster;
 use ::call::{CallId, Checkpoint};
 use bytes::Bytes;
@@ -43,30 +43,30 @@ pub(crate) struct Store {
     inside: Mutex<Inside>,
     /// The ended incarnations (membership periods) of other nodes that still have calls stored here, and when each was
     /// first seen to have ended.
-    over: Mutex<BTreeMap<Life, Instant>>,
+    over: Mutex<BTreeMap<NodeIncarnation, Instant>>,
 }
 
 #[derive(Default)]
 struct Inside {
-    lives: BTreeMap<Life, FxHashMap<CallId, Entry>>,
+    incarnations: BTreeMap<NodeIncarnation, FxHashMap<CallId, Entry>>,
     calls: usize,
     bytes: usize,
 }
 
 impl Inside {
-    fn remove(&mut self, life: Life, call: CallId) -> Option<Entry> {
-        let calls = self.lives.get_mut(&life)?;
+    fn remove(&mut self, incarnation: NodeIncarnation, call: CallId) -> Option<Entry> {
+        let calls = self.incarnations.get_mut(&incarnation)?;
         let entry = calls.remove(&call)?;
         if calls.is_empty() {
-            self.lives.remove(&life);
+            self.incarnations.remove(&incarnation);
         }
         self.calls -= 1;
         self.bytes -= entry.bytes.len();
         Some(entry)
     }
 
-    fn keep(&mut self, life: Life, call: CallId, entry: Entry) -> bool {
-        let known = self.lives.get(&life).and_then(|calls| calls.get(&call));
+    fn keep(&mut self, incarnation: NodeIncarnation, call: CallId, entry: Entry) -> bool {
+        let known = self.incarnations.get(&incarnation).and_then(|calls| calls.get(&call));
         if known.is_some_and(|known| known.number > entry.number) {
             return true;
         }
@@ -77,7 +77,7 @@ impl Inside {
             return false;
         }
         (self.calls, self.bytes) = (calls, bytes - before.unwrap_or(0));
-        self.lives.entry(life).or_default().insert(call, entry);
+        self.incarnations.entry(incarnation).or_default().insert(call, entry);
         true
     }
 }
@@ -85,27 +85,27 @@ impl Inside {
 impl Store {
     /// Applies a batch of checkpoint updates from a node. Returns the calls for which no checkpoint is stored
     /// afterwards.
-    pub(crate) fn take(&self, now: Instant, life: Life, pieces: Vec<Piece>) -> Vec<CallId> {
+    pub(crate) fn take(&self, now: Instant, incarnation: NodeIncarnation, pieces: Vec<Piece>) -> Vec<CallId> {
         let mut inside = self.inside.lock();
         let mut not = Vec::new();
         for Piece { call, what } in pieces {
             let kept = match what {
-                What::State { .. } | What::Second { .. } => {
-                    Entry::read(what, now).is_some_and(|entry| inside.keep(life, call, entry))
+                UpdateKind::State { .. } | UpdateKind::Second { .. } => {
+                    Entry::read(what, now).is_some_and(|entry| inside.keep(incarnation, call, entry))
                 }
-                What::Alive => {
-                    let entry = inside.lives.get_mut(&life).and_then(|calls| calls.get_mut(&call));
+                UpdateKind::Alive => {
+                    let entry = inside.incarnations.get_mut(&incarnation).and_then(|calls| calls.get_mut(&call));
                     entry.is_some_and(|entry| {
                         entry.alive = now;
                         true
                     })
                 }
-                What::Acknowledged { number } => {
-                    let entry = inside.lives.get_mut(&life).and_then(|calls| calls.get_mut(&call));
+                UpdateKind::Acknowledged { number } => {
+                    let entry = inside.incarnations.get_mut(&incarnation).and_then(|calls| calls.get_mut(&call));
                     entry.is_some_and(|entry| entry.acknowledge(number, now))
                 }
-                What::Forget => {
-                    inside.remove(life, call);
+                UpdateKind::Forget => {
+                    inside.remove(incarnation, call);
                     true
                 }
             };
@@ -119,9 +119,9 @@ impl Store {
     /// Removes a call's checkpoint, regardless of which node sent it.
     pub(crate) fn drop_call(&self, call: CallId) {
         let mut inside = self.inside.lock();
-        let lives: Vec<Life> = inside.lives.keys().copied().collect();
-        for life in lives {
-            inside.remove(life, call);
+        let incarnations: Vec<NodeIncarnation> = inside.incarnations.keys().copied().collect();
+        for incarnation in incarnations {
+            inside.remove(incarnation, call);
         }
     }
 
@@ -133,66 +133,74 @@ impl Store {
     }
 
     /// The node incarnations (membership periods) whose calls have checkpoints stored here.
-    pub(crate) fn lives(&self) -> Vec<Life> {
-        self.inside.lock().lives.keys().copied().collect()
+    pub(crate) fn incarnations(&self) -> Vec<NodeIncarnation> {
+        self.inside.lock().incarnations.keys().copied().collect()
     }
 
     /// The stored calls of one incarnation (membership period) of a node. Secondary replicas come with the node that
     /// holds the primary one.
-    pub(crate) fn of(&self, life: Life) -> Vec<(CallId, Option<NodeId>)> {
+    pub(crate) fn of(&self, incarnation: NodeIncarnation) -> Vec<(CallId, Option<NodeId>)> {
         let inside = self.inside.lock();
-        let calls = inside.lives.get(&life).into_iter().flatten();
+        let calls = inside.incarnations.get(&incarnation).into_iter().flatten();
         calls.map(|(call, entry)| (*call, entry.first)).collect()
     }
 
-    /// Whether this node is responsible for handing on any call of the node incarnation `life`: it holds the call's
+    /// Whether this node is responsible for handing on any call of the node incarnation `incarnation`: it holds the call's
     /// primary replica, or a secondary one while the node with the primary `is_gone`.
-    fn is_first_of(&self, life: Life, is_gone: impl Fn(NodeId) -> bool) -> bool {
+    fn is_first_of(&self, incarnation: NodeIncarnation, is_gone: impl Fn(NodeId) -> bool) -> bool {
         let inside = self.inside.lock();
-        inside.lives.get(&life).is_some_and(|calls| calls.values().any(|entry| entry.first.is_none_or(&is_gone)))
+        inside
+            .incarnations
+            .get(&incarnation)
+            .is_some_and(|calls| calls.values().any(|entry| entry.first.is_none_or(&is_gone)))
     }
 
     /// Whether calls of failed nodes may be about to be taken over here or handed from here to their new owners.
     /// Ignores calls that could not be handed over within [`SHARING`], and those whose primary replica is elsewhere.
     pub(crate) fn is_sharing_out(&self, cluster: &Cluster, now: Instant) -> bool {
         let (replicated, is_gone) = (cluster.replicated(), |node| !cluster.is_up(node));
-        let lives = self.lives().into_iter().filter(|life| life.is_over(&replicated));
-        let lives: Vec<Life> = lives.filter(|life| self.is_first_of(*life, is_gone)).collect();
-        self.waits_for(&lives, now)
+        let incarnations = self.incarnations().into_iter().filter(|incarnation| incarnation.is_over(&replicated));
+        let incarnations: Vec<NodeIncarnation> =
+            incarnations.filter(|incarnation| self.is_first_of(*incarnation, is_gone)).collect();
+        self.waits_for(&incarnations, now)
     }
 
     /// Whether any of these ended node incarnations was first seen to have ended less than `SHARING` ago, so that its
     /// calls may still be in the middle of a takeover.
-    fn waits_for(&self, lives: &[Life], now: Instant) -> bool {
+    fn waits_for(&self, incarnations: &[NodeIncarnation], now: Instant) -> bool {
         let mut over = self.over.lock();
-        over.retain(|life, _| lives.contains(life));
-        for life in lives {
-            over.entry(*life).or_insert(now);
+        over.retain(|incarnation, _| incarnations.contains(incarnation));
+        for incarnation in incarnations {
+            over.entry(*incarnation).or_insert(now);
         }
         over.values().any(|since| now.since(*since) < SHARING)
     }
 
     /// Removes and returns one replica.
-    pub(crate) fn remove(&self, life: Life, call: CallId) -> Option<Entry> {
-        self.inside.lock().remove(life, call)
+    pub(crate) fn remove(&self, incarnation: NodeIncarnation, call: CallId) -> Option<Entry> {
+        self.inside.lock().remove(incarnation, call)
     }
 
     /// Returns copies of the given calls' replicas without removing them.
-    pub(crate) fn some(&self, life: Life, calls: &[CallId]) -> Vec<(CallId, Entry)> {
+    pub(crate) fn some(&self, incarnation: NodeIncarnation, calls: &[CallId]) -> Vec<(CallId, Entry)> {
         let inside = self.inside.lock();
-        let Some(kept) = inside.lives.get(&life) else { return Vec::new() };
+        let Some(kept) = inside.incarnations.get(&incarnation) else { return Vec::new() };
         calls.iter().filter_map(|call| Some((*call, kept.get(call)?.clone()))).collect()
     }
 
     /// Whether the call's checkpoint is stored for any node incarnation other than `but`. The call's own node uses this
     /// to ask whether others could take the call over.
-    pub(crate) fn knows(&self, call: CallId, but: Life) -> bool {
-        self.inside.lock().lives.iter().any(|(life, calls)| *life != but && calls.contains_key(&call))
+    pub(crate) fn knows(&self, call: CallId, but: NodeIncarnation) -> bool {
+        self.inside
+            .lock()
+            .incarnations
+            .iter()
+            .any(|(incarnation, calls)| *incarnation != but && calls.contains_key(&call))
     }
 
     /// Whether a checkpoint of this call is stored.
     pub(crate) fn has(&self, call: CallId) -> bool {
-        self.inside.lock().lives.values().any(|calls| calls.contains_key(&call))
+        self.inside.lock().incarnations.values().any(|calls| calls.contains_key(&call))
     }
 
     /// The number of stored calls.
@@ -203,17 +211,17 @@ impl Store {
 
 impl Entry {
     /// Builds an entry from one update sent by another node. Returns `None` if the update has no checkpoint.
-    pub(crate) fn read(what: What, now: Instant) -> Option<Self> {
+    pub(crate) fn read(what: UpdateKind, now: Instant) -> Option<Self> {
         match what {
-            What::State { number, age_ms, silent_ms, bytes } => {
+            UpdateKind::State { number, age_ms, silent_ms, bytes } => {
                 let (written, alive) = (before(now, age_ms), before(now, silent_ms));
                 Some(Self { number, written, alive, bytes, acknowledged: false, first: None })
             }
-            What::Second { first, number, age_ms, bytes } => {
+            UpdateKind::Second { first, number, age_ms, bytes } => {
                 let written = before(now, age_ms);
                 Some(Self { number, written, alive: now, bytes, acknowledged: false, first: Some(first) })
             }
-            What::Alive | What::Forget | What::Acknowledged { .. } => None,
+            UpdateKind::Alive | UpdateKind::Forget | UpdateKind::Acknowledged { .. } => None,
         }
     }
 
@@ -242,7 +250,7 @@ impl Entry {
 
     /// Converts the stored checkpoint to the update message that forwards it to another node.
     pub(crate) fn piece(&self, call: CallId, now: Instant) -> Piece {
-        let what = What::State {
+        let what = UpdateKind::State {
             number: self.number,
             age_ms: millis(now.since(self.written)),
             silent_ms: millis(now.since(self.alive)),
@@ -265,7 +273,7 @@ fn before(now: Instant, ms: u32) -> Instant {
 mod tests {
     use super::*;
 
-    const LIFE: Life = Life { node: 2, incarnation: 3 };
+    const INCARNATION: NodeIncarnation = NodeIncarnation { node: 2, incarnation: 3 };
 
     fn at(ms: u64) -> Instant {
         Instant::from_micros(10_000_000 + ms * 1_000)
@@ -276,72 +284,73 @@ mod tests {
     }
 
     fn state(call: u64, number: u32, bytes: &'static [u8]) -> Piece {
-        let what = What::State { number, age_ms: 100, silent_ms: 50, bytes: Bytes::from_static(bytes) };
+        let what = UpdateKind::State { number, age_ms: 100, silent_ms: 50, bytes: Bytes::from_static(bytes) };
         Piece { call: id(call), what }
     }
 
     #[test]
     fn the_last_state_counts_however_they_arrive() {
         let store = Store::default();
-        assert!(store.take(at(0), LIFE, vec![state(1, 2, b"new"), state(1, 1, b"old")]).is_empty());
-        let kept = store.some(LIFE, &[id(1), id(2)]);
+        assert!(store.take(at(0), INCARNATION, vec![state(1, 2, b"new"), state(1, 1, b"old")]).is_empty());
+        let kept = store.some(INCARNATION, &[id(1), id(2)]);
         assert_eq!(kept.len(), 1);
         assert_eq!(
             (&kept[0].1.bytes[..], kept[0].1.written, kept[0].1.alive),
             (&b"new"[..], before(at(0), 100), before(at(0), 50))
         );
-        assert!(store.take(at(9), LIFE, vec![Piece { call: id(1), what: What::Alive }]).is_empty());
-        assert_eq!(store.some(LIFE, &[id(1)])[0].1.alive, at(9));
+        assert!(store.take(at(9), INCARNATION, vec![Piece { call: id(1), what: UpdateKind::Alive }]).is_empty());
+        assert_eq!(store.some(INCARNATION, &[id(1)])[0].1.alive, at(9));
     }
 
     #[test]
     fn that_an_answer_was_acknowledged_is_added_to_the_state_before_and_to_no_other() {
         let store = Store::default();
-        let acknowledged = |number| vec![Piece { call: id(1), what: What::Acknowledged { number } }];
-        let kept =
-            || store.some(LIFE, &[id(1)]).pop().map(|(_, entry)| (entry.number, entry.acknowledged, entry.alive));
-        assert_eq!(store.take(at(0), LIFE, acknowledged(2)), [id(1)], "without a state before");
-        store.take(at(0), LIFE, vec![state(1, 2, b"answered")]);
-        assert_eq!(store.take(at(1), LIFE, acknowledged(4)), [id(1)], "there is one in between");
-        assert!(store.take(at(2), LIFE, acknowledged(2)).is_empty(), "it is in there");
+        let acknowledged = |number| vec![Piece { call: id(1), what: UpdateKind::Acknowledged { number } }];
+        let kept = || {
+            store.some(INCARNATION, &[id(1)]).pop().map(|(_, entry)| (entry.number, entry.acknowledged, entry.alive))
+        };
+        assert_eq!(store.take(at(0), INCARNATION, acknowledged(2)), [id(1)], "without a state before");
+        store.take(at(0), INCARNATION, vec![state(1, 2, b"answered")]);
+        assert_eq!(store.take(at(1), INCARNATION, acknowledged(4)), [id(1)], "there is one in between");
+        assert!(store.take(at(2), INCARNATION, acknowledged(2)).is_empty(), "it is in there");
         assert_eq!(kept(), Some((2, false, at(2))));
-        assert!(store.take(at(3), LIFE, acknowledged(3)).is_empty());
+        assert!(store.take(at(3), INCARNATION, acknowledged(3)).is_empty());
         assert_eq!(kept(), Some((3, true, at(3))));
-        store.take(at(4), LIFE, vec![state(1, 2, b"answered")]);
+        store.take(at(4), INCARNATION, vec![state(1, 2, b"answered")]);
         assert_eq!(kept(), Some((3, true, at(3))), "an older state comes too late");
-        store.take(at(5), LIFE, vec![state(1, 4, b"changed")]);
+        store.take(at(5), INCARNATION, vec![state(1, 4, b"changed")]);
         assert_eq!(kept(), Some((4, false, before(at(5), 50))));
     }
 
     #[test]
-    fn lives_that_end_together_have_their_time_together() {
-        let (store, other) = (Store::default(), Life { node: 3, ..LIFE });
-        let late = Life { node: 4, ..LIFE };
-        assert!(store.waits_for(&[LIFE, other], at(0)) && store.waits_for(&[LIFE, other], at(2_999)));
-        assert!(!store.waits_for(&[LIFE, other], at(3_000)), "none begins when the one before it is done");
-        assert!(store.waits_for(&[LIFE, other, late], at(3_100)), "one that ends later has a time of its own");
+    fn incarnations_that_end_together_expire_together() {
+        let (store, other) = (Store::default(), NodeIncarnation { node: 3, ..INCARNATION });
+        let late = NodeIncarnation { node: 4, ..INCARNATION };
+        assert!(store.waits_for(&[INCARNATION, other], at(0)) && store.waits_for(&[INCARNATION, other], at(2_999)));
+        assert!(!store.waits_for(&[INCARNATION, other], at(3_000)), "none begins when the one before it is done");
+        assert!(store.waits_for(&[INCARNATION, other, late], at(3_100)), "one that ends later has a time of its own");
         assert!(!store.waits_for(&[], at(3_200)));
     }
 
     #[test]
     fn what_is_not_known_is_asked_for_and_what_is_over_is_gone() {
         let store = Store::default();
-        let unknown = store.take(at(0), LIFE, vec![Piece { call: id(5), what: What::Alive }]);
+        let unknown = store.take(at(0), INCARNATION, vec![Piece { call: id(5), what: UpdateKind::Alive }]);
         assert_eq!(unknown, [id(5)], "a state is wanted first");
-        store.take(at(0), LIFE, vec![state(1, 1, b"a"), state(2, 1, b"bcd"), state(2, 2, b"b")]);
+        store.take(at(0), INCARNATION, vec![state(1, 1, b"a"), state(2, 1, b"bcd"), state(2, 2, b"b")]);
         assert_eq!((store.len(), store.inside.lock().bytes), (2, 2));
-        let other = Life { incarnation: 4, ..LIFE };
-        store.take(at(0), other, vec![Piece { call: id(1), what: What::Forget }]);
+        let other = NodeIncarnation { incarnation: 4, ..INCARNATION };
+        store.take(at(0), other, vec![Piece { call: id(1), what: UpdateKind::Forget }]);
         assert!(store.knows(id(1), other), "another life says nothing about it");
-        assert!(!store.knows(id(1), LIFE), "nobody else can have it");
-        store.take(at(0), LIFE, vec![Piece { call: id(1), what: What::Forget }]);
-        assert!(!store.knows(id(1), other) && store.remove(LIFE, id(2)).is_some());
+        assert!(!store.knows(id(1), INCARNATION), "nobody else can have it");
+        store.take(at(0), INCARNATION, vec![Piece { call: id(1), what: UpdateKind::Forget }]);
+        assert!(!store.knows(id(1), other) && store.remove(INCARNATION, id(2)).is_some());
         let rest = |store: &Store| {
             let bytes = store.inside.lock().bytes;
-            (store.len(), bytes, store.lives().len())
+            (store.len(), bytes, store.incarnations().len())
         };
         assert_eq!(rest(&store), (0, 0, 0));
-        store.take(at(0), LIFE, vec![state(1, 1, b"a")]);
+        store.take(at(0), INCARNATION, vec![state(1, 1, b"a")]);
         store.clear();
         assert_eq!(rest(&store), (0, 0, 0));
     }

@@ -6,10 +6,10 @@
 
 use super::releases::Ticket;
 use super::store::millis;
-use super::wire::{Kept, Life, Message, Piece, What};
+use super::wire::{Kept, Message, NodeIncarnation, Piece, UpdateKind};
 use crate::calls::Calls;
+use crate::calls::call_ref::CallRef;
 use crate::calls::message::CallMessage;
-use crate::calls::place::CallRef;
 use crate::transport::Handling;
 use ::call::CallId;
 use ::call::effect::Point;
@@ -42,7 +42,7 @@ const FLIGHTS: usize = 4;
 /// through their actors.
 const DRIVEN: usize = 8;
 /// Timeout after which a batch is assumed not to be stored by the standby.
-pub(super) const PATIENCE: Duration = Duration::from_secs(1);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The longest that a checkpoint update is held for batching if no SIP message waits for it. Batching pays because a
 /// batch costs each side about as much as a checkpoint. A batch sent for another reason also includes updates that have
@@ -86,7 +86,7 @@ struct Waiting {
 /// The queued update for one call.
 pub(super) struct Item {
     /// The call to notify on acknowledgement, if any.
-    pub(super) whose: Option<CallRef>,
+    pub(super) waiter: Option<CallRef>,
     /// The update to send to the standby.
     pub(super) what: Sent,
     /// When the update was queued.
@@ -240,8 +240,8 @@ impl Waiting {
 /// Sends queued updates for as long as the stream is needed.
 pub(super) async fn run(here: Arc<Calls>, stream: Arc<Stream>) {
     let mut flights = JoinSet::new();
-    let alarm = tokio::time::sleep(Duration::ZERO);
-    tokio::pin!(alarm);
+    let timer = tokio::time::sleep(Duration::ZERO);
+    tokio::pin!(timer);
     // The timer's current deadline, which most iterations leave unchanged.
     let mut rings = None;
     loop {
@@ -255,12 +255,12 @@ pub(super) async fn run(here: Arc<Calls>, stream: Arc<Stream>) {
             continue;
         }
         if let Some(at) = due.filter(|_| due != rings) {
-            alarm.as_mut().reset(tokio::time::Instant::now() + at.since(now));
+            timer.as_mut().reset(tokio::time::Instant::now() + at.since(now));
             rings = due;
         }
         tokio::select! {
             () = stream.wake.notified(), if is_free => {}
-            () = alarm.as_mut(), if is_free && due.is_some() => rings = None,
+            () = timer.as_mut(), if is_free && due.is_some() => rings = None,
             Some(_) = flights.join_next() => {}
         }
     }
@@ -280,16 +280,16 @@ async fn launch(flights: &mut JoinSet<()>, flight: impl Future<Output = ()> + Se
 async fn carry(here: Arc<Calls>, stream: Arc<Stream>, mut batch: Vec<(CallId, Item)>) {
     let (now, mut pieces) = (supervise::now().mono, Vec::with_capacity(batch.len()));
     batch.retain(|(call, item)| {
-        let what = told(item, now);
-        let is_told = what.is_some();
+        let what = to_wire(item, now);
+        let is_sent = what.is_some();
         pieces.extend(what.map(|what| Piece { call: *call, what }));
-        is_told
+        is_sent
     });
     if batch.is_empty() {
         return;
     }
-    let said = Message::Keep { life: Life::of(&here.cluster), pieces };
-    let answer = here.cluster.ask(stream.node, Kind::Checkpoint, said.encode(), PATIENCE).await;
+    let message = Message::Keep { incarnation: NodeIncarnation::of(&here.cluster), pieces };
+    let answer = here.cluster.ask(stream.node, Kind::Checkpoint, message.encode(), TIMEOUT).await;
     let Some(Kept { not }) = answer.as_deref().and_then(Kept::decode) else {
         return lose(&here, &stream, batch).await;
     };
@@ -309,20 +309,20 @@ async fn carry(here: Arc<Calls>, stream: Arc<Stream>, mut batch: Vec<(CallId, It
         {
             here.replication.releases.confirm(&here, call, ticket);
         }
-        let Some(whose) = item.whose else { continue };
+        let Some(waiter) = item.waiter else { continue };
         match item.what {
             Sent::State { number, .. } | Sent::Second { number, .. } | Sent::Acknowledged { number, .. }
                 if !not.contains(&call) =>
             {
-                if here.replication.confirm(&here, call, &whose.slot, stream.node, number) {
-                    go_on(&here, call, &whose, &mut driven);
+                if here.replication.confirm(&here, call, &waiter.slot, stream.node, number) {
+                    go_on(&here, call, &waiter, &mut driven);
                 }
             }
             // The standby has lost the call or is full. The next scan resends it.
             Sent::State { .. } | Sent::Second { .. } | Sent::Acknowledged { .. } | Sent::Alive
                 if not.contains(&call) =>
             {
-                whose.slot.replica(|replica| replica.lost(stream.node));
+                waiter.slot.replica(|replica| replica.lost(stream.node));
                 stream.lost.store(true, Ordering::Relaxed);
             }
             Sent::State { .. } | Sent::Second { .. } | Sent::Acknowledged { .. } | Sent::Alive | Sent::Forget(_) => {}
@@ -333,11 +333,11 @@ async fn carry(here: Arc<Calls>, stream: Arc<Stream>, mut batch: Vec<(CallId, It
 /// Resumes a call whose checkpoint the standby has acknowledged. The first few calls of a batch (counted in `driven`)
 /// run on this thread, because waking an actor costs more than processing the input. The rest go to their actors to
 /// spread the work.
-fn go_on(here: &Arc<Calls>, call: CallId, whose: &CallRef, driven: &mut usize) {
+fn go_on(here: &Arc<Calls>, call: CallId, waiter: &CallRef, driven: &mut usize) {
     *driven += 1;
     match here.directory.find(call) {
         Some(place) if *driven <= DRIVEN => drop(place.hand(here, call, CallMessage::Kept, Handling::Inline)),
-        Some(_) | None => drop(whose.tell(CallMessage::Kept)),
+        Some(_) | None => drop(waiter.cast(CallMessage::Kept)),
     }
 }
 
@@ -357,8 +357,8 @@ async fn lose(here: &Calls, stream: &Stream, batch: Vec<(CallId, Item)>) {
 
 /// Converts an update to its wire form. Returns `None` if the call no longer has a checkpoint, in which case another
 /// update follows.
-fn told(item: &Item, now: Instant) -> Option<What> {
-    let newest = || item.whose.as_ref()?.slot.checkpoint(supervise::now());
+fn to_wire(item: &Item, now: Instant) -> Option<UpdateKind> {
+    let newest = || item.waiter.as_ref()?.slot.checkpoint(supervise::now());
     // The age must be that of the bytes that are sent, because the standby adds it to the talk time.
     let state = |bytes: &Option<Bytes>, written: Instant| {
         let (bytes, written) = bytes.clone().map(|bytes| (bytes, written)).or_else(newest)?;
@@ -367,15 +367,15 @@ fn told(item: &Item, now: Instant) -> Option<What> {
     Some(match &item.what {
         Sent::State { number, written, bytes } => {
             let (bytes, age_ms) = state(bytes, *written)?;
-            What::State { number: *number, age_ms, silent_ms: 0, bytes }
+            UpdateKind::State { number: *number, age_ms, silent_ms: 0, bytes }
         }
         Sent::Second { first, number, written, bytes } => {
             let (bytes, age_ms) = state(bytes, *written)?;
-            What::Second { first: *first, number: *number, age_ms, bytes }
+            UpdateKind::Second { first: *first, number: *number, age_ms, bytes }
         }
-        Sent::Acknowledged { number, .. } => What::Acknowledged { number: *number },
-        Sent::Alive => What::Alive,
-        Sent::Forget(_) => What::Forget,
+        Sent::Acknowledged { number, .. } => UpdateKind::Acknowledged { number: *number },
+        Sent::Alive => UpdateKind::Alive,
+        Sent::Forget(_) => UpdateKind::Forget,
     })
 }
 
@@ -388,7 +388,7 @@ mod tests {
     }
 
     fn item(what: Sent) -> Item {
-        Item { whose: None, what, since: Instant::ORIGIN, urgency: Urgency::Gathered }
+        Item { waiter: None, what, since: Instant::ORIGIN, urgency: Urgency::Gathered }
     }
 
     fn state(number: u32, bytes: usize) -> Item {
@@ -414,7 +414,7 @@ mod tests {
     }
 
     #[test]
-    fn only_an_acknowledgement_is_told_without_its_state_and_only_to_who_knows_the_one_before() {
+    fn only_an_ack_is_sent_without_state_and_only_to_a_holder_of_the_previous_one() {
         let whole = |point, is_known, bytes| {
             let sent = Sent::at(point, is_known, (3, Instant::ORIGIN, bytes));
             assert!(matches!(sent, Sent::State { number: 3, .. } | Sent::Acknowledged { number: 3, .. }));
@@ -441,12 +441,12 @@ mod tests {
     }
 
     #[test]
-    fn what_somebody_waits_for_goes_at_once_or_almost_and_takes_along_what_has_waited() {
+    fn an_awaited_update_is_sent_promptly_with_the_queued_ones() {
         let stream = Stream::new(2);
         let at = |ms: u64| Instant::from_micros(ms * 1_000);
         let put = |call, ms, urgency| {
             let what = Sent::State { number: 1, written: at(ms), bytes: None };
-            stream.put(id(call), Item { whose: None, what, since: at(ms), urgency })
+            stream.put(id(call), Item { waiter: None, what, since: at(ms), urgency })
         };
         let calls = |ms| stream.batch(at(ms)).iter().map(|(id, item)| (id.call, item.since)).collect::<Vec<_>>();
         assert_eq!(stream.due(), None);
@@ -467,11 +467,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_batch_whose_time_has_come_is_seen_to_by_whoever_comes_then() {
+    async fn a_due_batch_is_flushed_by_the_next_sender() {
         let stream = Stream::new(2);
         let put = |call, us| {
             let what = Sent::State { number: 1, written: Instant::from_micros(us), bytes: None };
-            stream.put(id(call), Item { whose: None, what, since: Instant::from_micros(us), urgency: Urgency::Awaited })
+            stream
+                .put(id(call), Item { waiter: None, what, since: Instant::from_micros(us), urgency: Urgency::Awaited })
         };
         let is_woken = async || tokio::time::timeout(Duration::ZERO, stream.wake.notified()).await.is_ok();
         assert!(put(1, 0) && is_woken().await && stream.batch(Instant::ORIGIN).len() == 1);
@@ -498,12 +499,12 @@ mod tests {
 
     #[tokio::test]
     async fn what_leaves_first_is_on_its_way_first_whenever_its_task_runs() {
-        let (said, mut heard) = tokio::sync::mpsc::unbounded_channel();
+        let (message, mut heard) = tokio::sync::mpsc::unbounded_channel();
         let mut flights = JoinSet::new();
         for number in 0..3 {
-            let said = said.clone();
+            let message = message.clone();
             let flight = async move {
-                said.send(number).expect("it is heard");
+                message.send(number).expect("it is heard");
                 if number > 0 {
                     std::future::pending::<()>().await;
                 }

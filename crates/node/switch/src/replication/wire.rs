@@ -8,14 +8,14 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 /// Identifies one incarnation of a node: one period of its membership, until it restarts or is fenced.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
-pub(crate) struct Life {
+pub(crate) struct NodeIncarnation {
     /// The node.
     pub(crate) node: NodeId,
     /// The node's incarnation number, which changes whenever it rejoins the cluster.
     pub(crate) incarnation: u64,
 }
 
-impl Life {
+impl NodeIncarnation {
     /// Identifies this node in its current incarnation (membership period).
     pub(crate) fn of(cluster: &Cluster) -> Self {
         Self { node: cluster.me(), incarnation: cluster.incarnation() }
@@ -36,21 +36,21 @@ pub(crate) enum Message {
     /// From the node that serves the calls to their standby. The reply is [`Kept`].
     Keep {
         /// The node that owns the calls, with its incarnation (membership period).
-        life: Life,
+        incarnation: NodeIncarnation,
         /// The updates to store.
         pieces: Vec<Piece>,
     },
     /// Asks a shard's owner to take over the calls of a failed node. The reply is [`Kept`].
     Inherit {
         /// The node that owned the calls, with its incarnation (membership period).
-        life: Life,
+        incarnation: NodeIncarnation,
         /// The last checkpoints of the calls to take over.
         pieces: Vec<Piece>,
     },
     /// From a draining node: asks the shard owner to take over these calls. The reply is [`Kept`].
     Hand {
         /// The draining node, with its incarnation (membership period).
-        life: Life,
+        incarnation: NodeIncarnation,
         /// The checkpoints of the calls to take over.
         pieces: Vec<Piece>,
     },
@@ -65,7 +65,7 @@ pub(crate) enum Message {
     Ask {
         /// The sender, with its current incarnation (membership period). Checkpoints that it has sent in this
         /// incarnation are ignored in the reply.
-        life: Life,
+        incarnation: NodeIncarnation,
         /// The calls that the sender asks about.
         calls: Vec<CallId>,
     },
@@ -73,7 +73,7 @@ pub(crate) enum Message {
     /// the owner does. Otherwise like [`Message::Inherit`] or [`Message::Hand`]. Since protocol 8.
     Substitute {
         /// The node that owns or owned the calls, with its incarnation (membership period).
-        life: Life,
+        incarnation: NodeIncarnation,
         /// The checkpoints of the calls to take over.
         pieces: Vec<Piece>,
     },
@@ -81,7 +81,7 @@ pub(crate) enum Message {
     /// cluster). The reply is [`Located`]. Sent only to nodes that support protocol [`LOCATES`].
     Locate {
         /// The sender, with its current incarnation (membership period), as in [`Message::Ask`].
-        life: Life,
+        incarnation: NodeIncarnation,
         /// The calls that the sender asks about, each with the number of times it had been taken over when the sender
         /// had it.
         calls: Vec<(CallId, u32)>,
@@ -118,12 +118,12 @@ pub(crate) struct Piece {
     /// The call.
     pub(crate) call: CallId,
     /// The update.
-    pub(crate) what: What,
+    pub(crate) what: UpdateKind,
 }
 
 /// The kinds of update that a [`Piece`] carries for a call's replica.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) enum What {
+pub(crate) enum UpdateKind {
     /// A checkpoint.
     State {
         /// Sequence number. A later checkpoint replaces an earlier one.
@@ -143,22 +143,22 @@ pub(crate) enum What {
     Second {
         /// The standby that holds the primary replica.
         first: NodeId,
-        /// The checkpoint's sequence number, as in [`What::State`].
+        /// The checkpoint's sequence number, as in [`UpdateKind::State`].
         number: u32,
-        /// The checkpoint's age in milliseconds, as in [`What::State`].
+        /// The checkpoint's age in milliseconds, as in [`UpdateKind::State`].
         age_ms: u32,
-        /// The serialised checkpoint, as in [`What::State`].
+        /// The serialised checkpoint, as in [`UpdateKind::State`].
         bytes: Bytes,
     },
     /// The caller's ACK has arrived. The only change from checkpoint `number - 1` is that the 2xx is no longer pending.
     /// Sent only to nodes that support protocol [`ACKNOWLEDGED`].
     Acknowledged {
-        /// The sequence number of the checkpoint that results from applying the ACK, as in [`What::State`].
+        /// The sequence number of the checkpoint that results from applying the ACK, as in [`UpdateKind::State`].
         number: u32,
     },
 }
 
-/// The first inter-node protocol version with [`What::Acknowledged`].
+/// The first inter-node protocol version with [`UpdateKind::Acknowledged`].
 pub(crate) const ACKNOWLEDGED: u32 = 2;
 
 /// The reply to [`Message::Keep`], [`Message::Inherit`] or [`Message::Hand`]. Lists calls that were not stored or taken
@@ -207,25 +207,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_said_reads_back_and_rubbish_does_not() {
+    fn messages_round_trip_and_garbage_is_rejected() {
         let call = CallId { shard: 1, epoch: 2, call: 3 };
-        let state = What::State { number: 7, age_ms: 8, silent_ms: 9, bytes: Bytes::from_static(b"state") };
-        let second = What::Second { first: 6, number: 7, age_ms: 8, bytes: Bytes::from_static(b"state") };
-        let acknowledged = What::Acknowledged { number: 10 };
-        let pieces = [state, What::Alive, What::Forget, second, acknowledged].map(|what| Piece { call, what }).to_vec();
-        let said = Message::Keep { life: Life { node: 4, incarnation: 5 }, pieces };
-        let encoded = said.encode();
-        assert_eq!(Message::decode(&encoded), Some(said));
+        let state = UpdateKind::State { number: 7, age_ms: 8, silent_ms: 9, bytes: Bytes::from_static(b"state") };
+        let second = UpdateKind::Second { first: 6, number: 7, age_ms: 8, bytes: Bytes::from_static(b"state") };
+        let acknowledged = UpdateKind::Acknowledged { number: 10 };
+        let pieces = [state, UpdateKind::Alive, UpdateKind::Forget, second, acknowledged]
+            .map(|what| Piece { call, what })
+            .to_vec();
+        let message = Message::Keep { incarnation: NodeIncarnation { node: 4, incarnation: 5 }, pieces };
+        let encoded = message.encode();
+        assert_eq!(Message::decode(&encoded), Some(message));
         assert_eq!(Message::decode(&encoded[..9]), None);
         assert_eq!(Message::decode(b""), None);
     }
 
     #[test]
-    fn nodes_of_before_know_calls_and_say_nothing_of_money() {
+    fn older_nodes_report_calls_but_no_credit() {
         let calls = |call| vec![CallId { shard: 1, epoch: 2, call }];
         let known = Known { taken: calls(3), undecided: calls(4), owes: true };
         assert_eq!(body::decode(&known.encode()), Some((calls(3), calls(4))), "they read what they know");
-        let said = body::encode(&(calls(3), calls(4)));
-        assert_eq!(Known::decode(&said), Some(Known { owes: false, ..known }));
+        let message = body::encode(&(calls(3), calls(4)));
+        assert_eq!(Known::decode(&message), Some(Known { owes: false, ..known }));
     }
 }

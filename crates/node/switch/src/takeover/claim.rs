@@ -2,17 +2,17 @@
 //! own shards and forwards the other checkpoints to their shards' owners.
 //!
 //! Only a shard's owner takes its calls, and Raft moves the shard only after the failed node's lease has expired, so no
-//! call has two owners ([`super::heirs`] has the one exception). Channels are counted at once, before the trunk's
+//! call has two owners ([`super::successors`] has the one exception). Channels are counted at once, before the trunk's
 //! leader releases the failed node's quota; the re-INVITEs are paced.
 
-use super::PATIENCE;
-use super::heirs::{Choices, Chooser, Heir};
-use super::second_copies::{SecondCopies, Verdict, verdict_on_primary};
+use super::TIMEOUT;
+use super::secondary_replicas::{SecondCopies, Verdict, verdict_on_primary};
+use super::successors::{Choices, Chooser, Successor};
 use crate::calls::Calls;
 use crate::calls::message::{CallMessage, Move};
 use crate::calls::slot::CallSlot;
 use crate::replication::store::Entry;
-use crate::replication::wire::{Kept, Known, Life, Message, Piece};
+use crate::replication::wire::{Kept, Known, Message, NodeIncarnation, Piece};
 use crate::transport::Handling;
 use ::call::effect::Moved;
 use ::call::{Call, CallId};
@@ -28,10 +28,10 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use trace::Why;
+use trace::MoveReason;
 
 /// The target size of one inter-node message that hands over checkpoints, in bytes.
-const PARCEL: usize = 256 << 10;
+const MESSAGE_BYTES: usize = 256 << 10;
 /// The most calls listed in one query to another node.
 const ASKED: usize = 1_024;
 /// The jitter, in milliseconds, that spreads out the first re-INVITEs when several nodes take over one node's calls.
@@ -49,7 +49,7 @@ const STALE_SETUP: Duration = Duration::from_secs(6);
 
 /// The result of trying to take over a call.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Took {
+enum ClaimOutcome {
     /// The call was taken over.
     Now,
     /// This node already had the call.
@@ -84,9 +84,9 @@ pub(super) struct Claims {
     names: Mutex<FxHashSet<CallId>>,
     is_pacing: AtomicBool,
     /// The failed nodes, by incarnation, whose calls this node is currently handing to other nodes.
-    handing: Mutex<FxHashSet<Life>>,
+    handing: Mutex<FxHashSet<NodeIncarnation>>,
     /// The failed nodes, by incarnation, about whose calls this node is currently querying other nodes.
-    asking: Mutex<FxHashSet<Life>>,
+    asking: Mutex<FxHashSet<NodeIncarnation>>,
     second_copies: Mutex<SecondCopies>,
     choices: Choices,
 }
@@ -114,30 +114,30 @@ impl Claims {
     /// Distributes the checkpoints stored for failed or restarted nodes to the nodes that take their calls over.
     pub(super) fn follow(&self, here: &Arc<Calls>) {
         let replicated = here.cluster.replicated();
-        self.second_copies.lock().retain(|life| life.is_over(&replicated));
-        let lives = here.replication.kept.lives();
-        self.choices.retain(&lives);
-        for life in lives {
-            if life.is_over(&replicated) {
-                self.share_out(here, &replicated, life);
+        self.second_copies.lock().retain(|incarnation| incarnation.is_over(&replicated));
+        let incarnations = here.replication.kept.incarnations();
+        self.choices.retain(&incarnations);
+        for incarnation in incarnations {
+            if incarnation.is_over(&replicated) {
+                self.share_out(here, &replicated, incarnation);
             }
         }
     }
 
     /// Passes each stored call of a failed or restarted node to its shard's owner, once the call is due for takeover.
-    fn share_out(&self, here: &Arc<Calls>, replicated: &Replicated, life: Life) {
+    fn share_out(&self, here: &Arc<Calls>, replicated: &Replicated, incarnation: NodeIncarnation) {
         let now = supervise::now().mono;
         let (mut due, mut doubtful) = (Vec::new(), Vec::new());
         {
             let mut second_copies = self.second_copies.lock();
-            for (call, first) in here.replication.kept.of(life) {
+            for (call, first) in here.replication.kept.of(incarnation) {
                 let shard = replicated.shard(call.shard);
                 let is_up = |node| here.cluster.is_up(node);
                 let verdict = match first {
-                    Some(first) => second_copies.verdict(now, life, (call.shard, shard), first, is_up),
-                    None => {
-                        verdict_on_primary(life, call.epoch, shard, |node| node != here.cluster.me() && is_up(node))
-                    }
+                    Some(first) => second_copies.verdict(now, incarnation, (call.shard, shard), first, is_up),
+                    None => verdict_on_primary(incarnation, call.epoch, shard, |node| {
+                        node != here.cluster.me() && is_up(node)
+                    }),
                 };
                 match verdict {
                     Verdict::Wait => {}
@@ -149,49 +149,52 @@ impl Claims {
                 }
             }
         }
-        self.give(here, replicated, life, due);
-        if !doubtful.is_empty() && self.asking.lock().insert(life) {
+        self.give(here, replicated, incarnation, due);
+        if !doubtful.is_empty() && self.asking.lock().insert(incarnation) {
             let here = Arc::clone(here);
             tokio::spawn(async move {
-                let last = last_copies(&here, life, doubtful).await;
-                here.takeover.claims.give(&here, &here.cluster.replicated(), life, last);
-                here.takeover.claims.asking.lock().remove(&life);
+                let last = last_copies(&here, incarnation, doubtful).await;
+                here.takeover.claims.give(&here, &here.cluster.replicated(), incarnation, last);
+                here.takeover.claims.asking.lock().remove(&incarnation);
             });
         }
     }
 
     /// Takes over those of a failed node's `calls` that fall to this node, and hands the others to the nodes chosen for
     /// them, usually their shards' owners.
-    fn give(&self, here: &Arc<Calls>, replicated: &Replicated, life: Life, calls: Vec<CallId>) {
+    fn give(&self, here: &Arc<Calls>, replicated: &Replicated, incarnation: NodeIncarnation, calls: Vec<CallId>) {
         let me = here.cluster.me();
-        let mut others: BTreeMap<Heir, Vec<CallId>> = BTreeMap::new();
+        let mut others: BTreeMap<Successor, Vec<CallId>> = BTreeMap::new();
         let (chooser, mut taken) = (Chooser::new(here), 0_u64);
         for call in calls {
-            match self.choices.heir(&chooser, life, call) {
-                Some(Heir { node, is_substitute }) if node == me => {
-                    let kept = here.replication.kept.some(life, &[call]).pop();
-                    let took =
-                        kept.map_or(Took::Never, |(_, entry)| self.accept(here, life, call, &entry, is_substitute));
-                    if took != Took::NotYet {
-                        here.replication.kept.remove(life, call);
+            match self.choices.successor(&chooser, incarnation, call) {
+                Some(Successor { node, is_substitute }) if node == me => {
+                    let kept = here.replication.kept.some(incarnation, &[call]).pop();
+                    let took = kept.map_or(ClaimOutcome::Never, |(_, entry)| {
+                        self.accept(here, incarnation, call, &entry, is_substitute)
+                    });
+                    if took != ClaimOutcome::NotYet {
+                        here.replication.kept.remove(incarnation, call);
                     }
-                    taken += u64::from(took == Took::Now);
+                    taken += u64::from(took == ClaimOutcome::Now);
                 }
-                Some(heir) if here.cluster.is_up(heir.node) => others.entry(heir).or_default().push(call),
+                Some(successor) if here.cluster.is_up(successor.node) => {
+                    others.entry(successor).or_default().push(call)
+                }
                 Some(_) | None => {}
             }
         }
         if taken > 0 {
-            let name = replicated.member(life.node).map_or("", |member| &*member.name);
+            let name = replicated.member(incarnation.node).map_or("", |member| &*member.name);
             tracing::warn!(node = name, calls = taken, "takeover: taking over the calls of a failed node");
         }
-        if !others.is_empty() && self.handing.lock().insert(life) {
+        if !others.is_empty() && self.handing.lock().insert(incarnation) {
             let here = Arc::clone(here);
             tokio::spawn(async move {
-                for (heir, calls) in others {
-                    hand_on(&here, life, heir, calls).await;
+                for (successor, calls) in others {
+                    hand_on(&here, incarnation, successor, calls).await;
                 }
-                here.takeover.claims.handing.lock().remove(&life);
+                here.takeover.claims.handing.lock().remove(&incarnation);
             });
         }
     }
@@ -200,14 +203,14 @@ impl Claims {
     pub(super) fn inherit(
         &self,
         here: &Arc<Calls>,
-        life: Life,
+        incarnation: NodeIncarnation,
         entries: Vec<(CallId, Entry)>,
         is_substitute: bool,
     ) -> Vec<CallId> {
         let mut not = Vec::new();
         for (call, entry) in entries {
             // An unreadable checkpoint is not rejected, since resending it would not help.
-            if self.accept(here, life, call, &entry, is_substitute) == Took::NotYet {
+            if self.accept(here, incarnation, call, &entry, is_substitute) == ClaimOutcome::NotYet {
                 not.push(call);
             }
         }
@@ -215,11 +218,18 @@ impl Claims {
     }
 
     /// Takes a call over if this node is the owner of its shard or that owner's substitute.
-    fn accept(&self, here: &Arc<Calls>, life: Life, id: CallId, entry: &Entry, is_substitute: bool) -> Took {
+    fn accept(
+        &self,
+        here: &Arc<Calls>,
+        incarnation: NodeIncarnation,
+        id: CallId,
+        entry: &Entry,
+        is_substitute: bool,
+    ) -> ClaimOutcome {
         let now = supervise::now().mono;
         let may = if is_substitute { here.cluster.holds_lease(now) } else { here.cluster.acts_for(id.shard, now) };
-        let took = if may { self.take(here, life, id, entry) } else { Took::NotYet };
-        if is_substitute && took == Took::Now {
+        let took = if may { self.take(here, incarnation, id, entry) } else { ClaimOutcome::NotYet };
+        if is_substitute && took == ClaimOutcome::Now {
             here.cluster.reach.add_guest(id);
             metrics::counter!("tandem_calls_redirected_total", "stage" => "takeover").increment(1);
         }
@@ -227,40 +237,40 @@ impl Claims {
     }
 
     /// Takes over a call, unless this node already has it.
-    fn take(&self, here: &Arc<Calls>, life: Life, id: CallId, entry: &Entry) -> Took {
+    fn take(&self, here: &Arc<Calls>, incarnation: NodeIncarnation, id: CallId, entry: &Entry) -> ClaimOutcome {
         let now = supervise::now();
         if let Some(place) = here.directory.find(id) {
             // This node's own checkpoint has come back. The call that is still here is newer, and resumes once no
             // replica remains.
-            if life.node == here.cluster.me() && place.slot().is_in_doubt(here.cluster.incarnation()) {
-                return Took::Before;
+            if incarnation.node == here.cluster.me() && place.slot().is_in_doubt(here.cluster.incarnation()) {
+                return ClaimOutcome::Before;
             }
             // An instance from this node's previous incarnation must be dropped first.
-            if place.slot().is_of_former_life(here.cluster.incarnation()) {
+            if place.slot().is_of_former_incarnation(here.cluster.incarnation()) {
                 place.hand(here, id, CallMessage::Move(Move::GiveUp), Handling::Queued);
-                return Took::NotYet;
+                return ClaimOutcome::NotYet;
             }
             // A drained call is returning while this node still relays its media, which will end shortly.
-            return if place.slot().has_left() { Took::NotYet } else { Took::Before };
+            return if place.slot().has_left() { ClaimOutcome::NotYet } else { ClaimOutcome::Before };
         }
         // A call that has left the directory without being abandoned has ended here, so the checkpoint is outdated.
         let records = &here.effects.records;
         if self.has(id) || records.is_deferred(id) || records.has_retaken(id) {
-            return Took::Before;
+            return ClaimOutcome::Before;
         }
         let mut call = match here.contexts.restore(&entry.state(), now.mono.since(entry.written), now) {
             Ok(call) => Box::new(call),
             Err(error) => {
                 tracing::error!(call = %id, %error, "takeover: a checkpoint from a failed node is unreadable; the call is lost");
                 metrics::counter!("tandem_takeover_calls_total", "result" => "unreadable").increment(1);
-                return Took::Never;
+                return ClaimOutcome::Never;
             }
         };
-        let silent = here.takeover.last_heard(life.node).since(entry.alive);
+        let silent = here.takeover.last_heard(incarnation.node).since(entry.alive);
         if silent > STALE || !call.is_answered() && now.mono.since(entry.alive) > STALE_SETUP {
             tracing::debug!(call = %id, ?silent, "takeover: skipping a call of a failed node; its checkpoint is so old that the call has probably ended");
             metrics::counter!("tandem_takeover_calls_total", "result" => "stale").increment(1);
-            return Took::Never;
+            return ClaimOutcome::Never;
         }
         let key = call.invite().and_then(Peek::of).map(|peek| here.directory.key(&peek));
         let slot = Arc::new(CallSlot::new(key));
@@ -269,24 +279,25 @@ impl Claims {
             here.effects.trunks.adopt(trunk);
         }
         here.effects.adopt_pools(&slot, &call);
-        here.effects.adopt_stakes(&slot, &call);
-        let why = if life.is_over(&here.cluster.replicated()) { Why::NodeLost } else { Why::Drain };
-        if life.node != here.cluster.me() {
-            call.leave_node(life.node, matches!(why, Why::Drain));
+        here.effects.adopt_reservations(&slot, &call);
+        let why =
+            if incarnation.is_over(&here.cluster.replicated()) { MoveReason::NodeLost } else { MoveReason::Drain };
+        if incarnation.node != here.cluster.me() {
+            call.leave_node(incarnation.node, matches!(why, MoveReason::Drain));
         }
-        here.effects.traces.came(&call, &mut slot.turn().memory.trace, now, (life.node, why));
+        here.effects.traces.came(&call, &mut slot.turn().memory.trace, now, (incarnation.node, why));
         // Only this node has the call now, so replicate it to the standby before contacting its peers.
         here.replication.renew(here, id, &slot, entry);
-        let alive = entry.alive.max(here.takeover.last_heard(life.node)).min(now.mono);
+        let alive = entry.alive.max(here.takeover.last_heard(incarnation.node)).min(now.mono);
         // A node without an uplink is still reachable within the cluster, but has carried no audio since losing it.
-        let alive = here.cluster.reach.deaf_since(life.node).map_or(alive, |since| since.min(alive));
+        let alive = here.cluster.reach.unreachable_since(incarnation.node).map_or(alive, |since| since.min(alive));
         slot.replica(|replica| replica.came(alive));
         let not_before = now.mono + Duration::from_millis(id.call % JITTER_MS);
         let (peers, is_emergency) = (call.peers(), call.is_emergency());
         self.names.lock().insert(id);
         self.waiting.lock().push(Orphan { id, call, slot, alive }, peers, is_emergency, not_before);
         self.pace(here);
-        Took::Now
+        ClaimOutcome::Now
     }
 
     /// Handles calls that the parties have ended on the former owner: drops their replicas and hangs up those already
@@ -350,12 +361,12 @@ impl Claims {
     }
 
     /// Reports a peer's response to a takeover re-INVITE to the pacer, which adapts the rate of further takeovers.
-    pub(super) fn said(&self, now: Instant, peer: SocketAddr, outcome: Moved) {
-        let said = match outcome {
-            Moved::Answered | Moved::Gone => pacing::Said::Well,
-            Moved::Busy | Moved::Silent => pacing::Said::Badly,
+    pub(super) fn on_response(&self, now: Instant, peer: SocketAddr, outcome: Moved) {
+        let response = match outcome {
+            Moved::Answered | Moved::Gone => pacing::PeerResponse::Well,
+            Moved::Busy | Moved::Silent => pacing::PeerResponse::Badly,
         };
-        self.waiting.lock().said(now, peer, said);
+        self.waiting.lock().on_response(now, peer, response);
     }
 
     /// The number of taken-over calls that are queued to send their re-INVITEs.
@@ -366,7 +377,7 @@ impl Claims {
 
 /// Queries other nodes about calls whose replicas here may be redundant. Drops the calls that a node has taken
 /// over, and returns those that none has. A node that does not reply is queried again on the next scan.
-async fn last_copies(here: &Arc<Calls>, life: Life, doubtful: Vec<Doubtful>) -> Vec<CallId> {
+async fn last_copies(here: &Arc<Calls>, incarnation: NodeIncarnation, doubtful: Vec<Doubtful>) -> Vec<CallId> {
     let mut questions: BTreeMap<NodeId, Vec<CallId>> = BTreeMap::new();
     for Doubtful { call, nodes, .. } in &doubtful {
         nodes.iter().for_each(|node| questions.entry(*node).or_default().push(*call));
@@ -374,14 +385,14 @@ async fn last_copies(here: &Arc<Calls>, life: Life, doubtful: Vec<Doubtful>) -> 
     let mut stay = FxHashSet::default();
     for (node, calls) in questions {
         for calls in calls.chunks(ASKED) {
-            let said = Message::Ask { life: Life::of(&here.cluster), calls: calls.to_vec() };
-            let answer = here.cluster.ask(node, Kind::Checkpoint, said.encode(), PATIENCE).await;
+            let message = Message::Ask { incarnation: NodeIncarnation::of(&here.cluster), calls: calls.to_vec() };
+            let answer = here.cluster.ask(node, Kind::Checkpoint, message.encode(), TIMEOUT).await;
             let Some(Known { taken, .. }) = answer.as_deref().and_then(Known::decode) else {
                 stay.extend(calls.iter().copied());
                 continue;
             };
             for call in taken {
-                here.replication.kept.remove(life, call);
+                here.replication.kept.remove(incarnation, call);
                 stay.insert(call);
             }
         }
@@ -395,25 +406,28 @@ async fn last_copies(here: &Arc<Calls>, life: Life, doubtful: Vec<Doubtful>) -> 
 }
 
 /// Hands calls to the node that takes them over. Calls that it does not accept stay here and are retried.
-async fn hand_on(here: &Arc<Calls>, life: Life, heir: Heir, calls: Vec<CallId>) {
+async fn hand_on(here: &Arc<Calls>, incarnation: NodeIncarnation, successor: Successor, calls: Vec<CallId>) {
     let mut rest = &calls[..];
     while !rest.is_empty() {
         let (mut bytes, mut count) = (0, 0);
         let (now, mut pieces) = (supervise::now().mono, Vec::new());
-        while bytes < PARCEL && count < rest.len() {
-            for (call, entry) in here.replication.kept.some(life, &rest[count..=count]) {
+        while bytes < MESSAGE_BYTES && count < rest.len() {
+            for (call, entry) in here.replication.kept.some(incarnation, &rest[count..=count]) {
                 bytes += entry.size();
                 pieces.push(entry.piece(call, now));
             }
             count += 1;
         }
         let sent: Vec<CallId> = pieces.iter().map(|piece: &Piece| piece.call).collect();
-        let said =
-            if heir.is_substitute { Message::Substitute { life, pieces } } else { Message::Inherit { life, pieces } };
-        let answer = here.cluster.ask(heir.node, Kind::Checkpoint, said.encode(), PATIENCE).await;
+        let response = if successor.is_substitute {
+            Message::Substitute { incarnation, pieces }
+        } else {
+            Message::Inherit { incarnation, pieces }
+        };
+        let answer = here.cluster.ask(successor.node, Kind::Checkpoint, response.encode(), TIMEOUT).await;
         let Some(Kept { not }) = answer.as_deref().and_then(Kept::decode) else { return };
         for call in sent.into_iter().filter(|call| !not.contains(call)) {
-            here.replication.kept.remove(life, call);
+            here.replication.kept.remove(incarnation, call);
         }
         rest = &rest[count..];
     }

@@ -4,12 +4,12 @@
 //! A call moves only while it is idle. Once its state is serialised it sends nothing more from here, and it resumes
 //! only when it is certain that no other node has it.
 
-use super::heirs::{Chooser, Heir};
-use super::{PATIENCE, records};
+use super::successors::{Chooser, Successor};
+use super::{TIMEOUT, records};
 use crate::calls::Calls;
+use crate::calls::call_ref::CallRef;
 use crate::calls::message::{CallMessage, Move};
-use crate::calls::place::CallRef;
-use crate::replication::wire::{Kept, Life, Message, Piece, What};
+use crate::replication::wire::{Kept, Message, NodeIncarnation, Piece, UpdateKind};
 use ::call::CallId;
 use bytes::Bytes;
 use mesh::Kind;
@@ -68,17 +68,17 @@ async fn move_all(here: &Arc<Calls>) {
 async fn move_some(here: &Arc<Calls>, calls: &[(CallId, CallRef)]) -> bool {
     let (me, replicated) = (here.cluster.me(), here.cluster.replicated());
     let chooser = Chooser::new(here);
-    let mut by_owner: BTreeMap<Heir, Vec<(CallId, CallRef, Bytes)>> = BTreeMap::new();
+    let mut by_owner: BTreeMap<Successor, Vec<(CallId, CallRef, Bytes)>> = BTreeMap::new();
     for (id, call) in calls {
         let owner = replicated.shard(id.shard).owner.filter(|owner| *owner != me && here.cluster.is_up(*owner));
         let Some(owner) = owner else { continue };
         if let Some(state) = pack(call).await {
-            by_owner.entry(chooser.heir(owner, *id, &state)).or_default().push((*id, call.clone(), state));
+            by_owner.entry(chooser.successor(owner, *id, &state)).or_default().push((*id, call.clone(), state));
         }
     }
     let moved = !by_owner.is_empty();
-    for (heir, calls) in by_owner {
-        hand(here, heir, calls).await;
+    for (successor, calls) in by_owner {
+        hand(here, successor, calls).await;
     }
     moved
 }
@@ -86,28 +86,32 @@ async fn move_some(here: &Arc<Calls>, calls: &[(CallId, CallRef)]) -> bool {
 /// Serialises a call if it is idle. The call then stops sending.
 async fn pack(call: &CallRef) -> Option<Bytes> {
     let (reply, packed) = tokio::sync::oneshot::channel();
-    if !call.tell(CallMessage::Move(Move::Pack(reply.into()))) {
+    if !call.cast(CallMessage::Move(Move::Pack(reply.into()))) {
         return None;
     }
     packed.await.ok().flatten()
 }
 
-async fn hand(here: &Arc<Calls>, heir: Heir, calls: Vec<(CallId, CallRef, Bytes)>) {
+async fn hand(here: &Arc<Calls>, successor: Successor, calls: Vec<(CallId, CallRef, Bytes)>) {
     let piece = |(call, _, bytes): &(CallId, CallRef, Bytes)| {
         // Each checkpoint was just taken and is the last that this node writes.
-        let what = What::State { number: u32::MAX, age_ms: 0, silent_ms: 0, bytes: bytes.clone() };
+        let what = UpdateKind::State { number: u32::MAX, age_ms: 0, silent_ms: 0, bytes: bytes.clone() };
         Piece { call: *call, what }
     };
-    let (life, pieces) = (Life::of(&here.cluster), calls.iter().map(piece).collect());
-    let said = if heir.is_substitute { Message::Substitute { life, pieces } } else { Message::Hand { life, pieces } };
-    let answer = here.cluster.ask(heir.node, Kind::Checkpoint, said.encode(), PATIENCE).await;
+    let (incarnation, pieces) = (NodeIncarnation::of(&here.cluster), calls.iter().map(piece).collect());
+    let message = if successor.is_substitute {
+        Message::Substitute { incarnation, pieces }
+    } else {
+        Message::Hand { incarnation, pieces }
+    };
+    let answer = here.cluster.ask(successor.node, Kind::Checkpoint, message.encode(), TIMEOUT).await;
     let known = answer.as_deref().and_then(Kept::decode).map(|kept| kept.not);
     for (id, call, _) in calls {
         let has_left = match &known {
             Some(not) => !not.contains(&id),
             None => has_left(here, id).await,
         };
-        call.tell(CallMessage::Move(if has_left { Move::Left } else { Move::Stay }));
+        call.cast(CallMessage::Move(if has_left { Move::Left } else { Move::Stay }));
     }
 }
 

@@ -5,11 +5,11 @@
 //! only the BYEs that would end it are kept, to be sent to each party that the new owner does not connect. Until then,
 //! a call is restricted as it is without a lease.
 
-use super::PATIENCE;
+use super::TIMEOUT;
 use crate::calls::Calls;
 use crate::calls::message::{CallMessage, Move};
 use crate::calls::slot::CallSlot;
-use crate::replication::wire::{Holding, Known, LOCATES, Life, Located, Message};
+use crate::replication::wire::{Holding, Known, LOCATES, Located, Message, NodeIncarnation};
 use ::call::CallId;
 use bytes::Bytes;
 use mesh::Kind;
@@ -38,23 +38,23 @@ const KEPT: Duration = Duration::from_secs(300);
 const REPEATS: [Duration; 3] = [Duration::from_millis(500), Duration::from_secs(1), Duration::from_secs(2)];
 
 /// A stored BYE, CANCEL or failure response that would end one leg of a call that another node has taken over.
-pub(crate) struct Farewell {
+pub(crate) struct StoredTeardown {
     pub(crate) bytes: Bytes,
     pub(crate) to: Flow,
 }
 
 /// A predicate that selects the cluster members whose response to a query about calls is not required.
-type Excuse<'a> = &'a (dyn Fn(&Member) -> bool + Sync);
+type ExemptMembers<'a> = &'a (dyn Fn(&Member) -> bool + Sync);
 
 struct GivenUp {
     takeovers: u32,
-    farewells: Vec<Farewell>,
+    teardowns: Vec<StoredTeardown>,
     since: Instant,
 }
 
 /// What became of a call that another node may have taken over, according to the responses of all cluster members.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Fate {
+pub(super) enum TakeoverStatus {
     /// Another node has connected the legs whose Call-IDs have these hashes. The call may since have ended there.
     Connected([u64; 2]),
     /// A node has the call, and has not connected both parties yet.
@@ -69,7 +69,7 @@ pub(super) enum Fate {
     Undecided,
 }
 
-impl Fate {
+impl TakeoverStatus {
     /// Combines the members' responses. `answers` has `None` for a member that may have the call and has not responded.
     fn of(answers: &[Option<Holding>]) -> Self {
         let any = |holding| answers.contains(&Some(holding));
@@ -119,12 +119,12 @@ impl ConnectedLegs {
 #[derive(Default)]
 pub(crate) struct Reclaim {
     /// This node's incarnation (membership period) at the last check.
-    life: AtomicU64,
+    incarnation: AtomicU64,
     is_due: AtomicBool,
     is_running: AtomicBool,
     /// The members that were already fenced (excluded from the cluster) when this node last held its lease and had no
     /// undecided calls. They cannot have taken its calls over.
-    down: Mutex<Vec<Life>>,
+    down: Mutex<Vec<NodeIncarnation>>,
     given_up: Mutex<BTreeMap<CallId, GivenUp>>,
     connected: Mutex<ConnectedLegs>,
 }
@@ -136,12 +136,12 @@ impl Reclaim {
     }
 
     /// Stores the messages that would end a call that this node drops.
-    pub(crate) fn keep(&self, call: CallId, takeovers: u32, farewells: Vec<Farewell>) {
+    pub(crate) fn keep(&self, call: CallId, takeovers: u32, teardowns: Vec<StoredTeardown>) {
         let mut given_up = self.given_up.lock();
         if given_up.len() >= MAX_FAREWELLS {
             metrics::counter!("tandem_queue_full_total", "queue" => "farewells").increment(1);
-        } else if !farewells.is_empty() {
-            given_up.insert(call, GivenUp { takeovers, farewells, since: supervise::now().mono });
+        } else if !teardowns.is_empty() {
+            given_up.insert(call, GivenUp { takeovers, teardowns, since: supervise::now().mono });
             self.wake();
         }
     }
@@ -157,15 +157,15 @@ impl Reclaim {
     pub(super) fn follow(&self, here: &Arc<Calls>, now: Instant) {
         let (replicated, is_leased) = (here.cluster.replicated(), here.cluster.holds_lease(now));
         self.connected.lock().expire(now);
-        let life = here.cluster.incarnation();
-        if self.life.swap(life, Ordering::Relaxed) != life {
+        let incarnation = here.cluster.incarnation();
+        if self.incarnation.swap(incarnation, Ordering::Relaxed) != incarnation {
             self.wake();
         }
         if !is_leased || self.is_running.load(Ordering::Acquire) {
             return;
         }
         if !self.is_due.load(Ordering::Acquire) {
-            *self.down.lock() = replicated.members().values().filter_map(fenced_life).collect();
+            *self.down.lock() = replicated.members().values().filter_map(fenced_incarnation).collect();
             return;
         }
         self.is_running.store(true, Ordering::Release);
@@ -184,36 +184,39 @@ impl Reclaim {
     /// Whether a member was fenced before this node and has been ever since, so that it cannot have taken over any of
     /// this node's calls.
     fn was_down_throughout(&self, member: &Member) -> bool {
-        fenced_life(member).is_some_and(|life| self.down.lock().contains(&life))
+        fenced_incarnation(member).is_some_and(|incarnation| self.down.lock().contains(&incarnation))
     }
 
     /// Queries the other members once about all calls whose owner is undecided, and returns whether another round is
     /// needed.
     async fn round(&self, here: &Arc<Calls>) -> bool {
-        let (life, now) = (Life::of(&here.cluster), supervise::now().mono);
+        let (instance, now) = (NodeIncarnation::of(&here.cluster), supervise::now().mono);
         if !here.cluster.holds_lease(now) {
             self.wake();
             return false;
         }
         let mut in_doubt = here.directory.some(usize::MAX);
-        in_doubt.retain(|(_, call)| call.slot.is_in_doubt(life.incarnation));
+        in_doubt.retain(|(_, call)| call.slot.is_in_doubt(instance.incarnation));
         let replicated = here.cluster.replicated();
         let waits_for_failed_node =
-            replicated.members().values().any(|it| fenced_life(it).is_some() && !self.was_down_throughout(it));
+            replicated.members().values().any(|it| fenced_incarnation(it).is_some() && !self.was_down_throughout(it));
         for page in in_doubt.chunks(PAGE) {
             let calls: Vec<_> = page.iter().map(|(id, call)| (*id, version(&call.slot).0)).collect();
-            for ((_, call), fate) in
-                page.iter().zip(fates(here, life, &calls, &|member| self.was_down_throughout(member)).await)
+            for ((_, call), status) in
+                page.iter().zip(statuses(here, instance, &calls, &|member| self.was_down_throughout(member)).await)
             {
-                let step = match fate {
+                let step = match status {
                     // That node may never answer. An ended call must not hold its channels and ports until then, and
                     // its CDR can wait without it.
-                    Fate::Undecided if waits_for_failed_node && call.slot.has_ended() => Move::GiveUp,
-                    Fate::Undecided => continue,
-                    Fate::Unclaimed => Move::Resume { life: life.incarnation },
-                    Fate::Connected(_) | Fate::Unsettled | Fate::Taken | Fate::Over => Move::GiveUp,
+                    TakeoverStatus::Undecided if waits_for_failed_node && call.slot.has_ended() => Move::GiveUp,
+                    TakeoverStatus::Undecided => continue,
+                    TakeoverStatus::Unclaimed => Move::Resume { incarnation: instance.incarnation },
+                    TakeoverStatus::Connected(_)
+                    | TakeoverStatus::Unsettled
+                    | TakeoverStatus::Taken
+                    | TakeoverStatus::Over => Move::GiveUp,
                 };
-                call.tell(CallMessage::Move(step));
+                call.cast(CallMessage::Move(step));
             }
         }
         let given_up: Vec<_> = {
@@ -224,8 +227,8 @@ impl Reclaim {
         for page in given_up.chunks(PAGE) {
             // If a fenced member had the call, its checkpoint is on another node, so do not make the parties wait for
             // that member.
-            let fates = fates(here, life, page, &|member| fenced_life(member).is_some()).await;
-            let due = page.iter().zip(fates).flat_map(|((id, _), fate)| self.take_due(*id, fate));
+            let statuses = statuses(here, instance, page, &|member| fenced_incarnation(member).is_some()).await;
+            let due = page.iter().zip(statuses).flat_map(|((id, _), status)| self.take_due(*id, status));
             send(here, due.collect());
         }
         !in_doubt.is_empty() || !given_up.is_empty()
@@ -233,29 +236,30 @@ impl Reclaim {
 
     /// Takes the stored BYEs and other ending messages for those parties of a call that no other node has connected,
     /// once the call's status shows which they are.
-    fn take_due(&self, call: CallId, fate: Fate) -> Vec<Farewell> {
-        if matches!(fate, Fate::Unsettled | Fate::Undecided) {
+    fn take_due(&self, call: CallId, status: TakeoverStatus) -> Vec<StoredTeardown> {
+        if matches!(status, TakeoverStatus::Unsettled | TakeoverStatus::Undecided) {
             return Vec::new();
         }
-        let mut farewells = self.given_up.lock().remove(&call).map(|call| call.farewells).unwrap_or_default();
-        farewells.retain(|farewell| is_due(&farewell.bytes, fate));
-        farewells
+        let mut teardowns = self.given_up.lock().remove(&call).map(|call| call.teardowns).unwrap_or_default();
+        teardowns.retain(|teardown| is_due(&teardown.bytes, status));
+        teardowns
     }
 }
 
-fn fenced_life(member: &Member) -> Option<Life> {
-    (member.liveness == Liveness::Fenced).then_some(Life { node: member.id, incarnation: member.incarnation })
+fn fenced_incarnation(member: &Member) -> Option<NodeIncarnation> {
+    (member.liveness == Liveness::Fenced)
+        .then_some(NodeIncarnation { node: member.id, incarnation: member.incarnation })
 }
 
-/// Whether a stored `message` that ends one leg of a dropped call must be sent, given the call's `fate`: it must if no
+/// Whether a stored `message` that ends one leg of a dropped call must be sent, given the call's `status`: it must if no
 /// other node has connected that leg.
-fn is_due(message: &Bytes, fate: Fate) -> bool {
-    match fate {
-        Fate::Over | Fate::Unclaimed => true,
-        Fate::Connected(legs) => {
+fn is_due(message: &Bytes, status: TakeoverStatus) -> bool {
+    match status {
+        TakeoverStatus::Over | TakeoverStatus::Unclaimed => true,
+        TakeoverStatus::Connected(legs) => {
             sip::Message::parse(message.clone()).is_ok_and(|it| !legs.contains(&leg(it.call_id())))
         }
-        Fate::Unsettled | Fate::Taken | Fate::Undecided => false,
+        TakeoverStatus::Unsettled | TakeoverStatus::Taken | TakeoverStatus::Undecided => false,
     }
 }
 
@@ -264,18 +268,18 @@ fn leg(call_id: &str) -> u64 {
     SipHasher13::new().hash(call_id.as_bytes())
 }
 
-fn send(here: &Arc<Calls>, mut farewells: Vec<Farewell>) {
-    if farewells.is_empty() {
+fn send(here: &Arc<Calls>, mut teardowns: Vec<StoredTeardown>) {
+    if teardowns.is_empty() {
         return;
     }
     let outlet = Arc::clone(&here.effects.outlet);
     tokio::spawn(async move {
         for pause in std::iter::once(Duration::ZERO).chain(REPEATS) {
             tokio::time::sleep(pause).await;
-            for Farewell { bytes, to } in &farewells {
+            for StoredTeardown { bytes, to } in &teardowns {
                 outlet.send(bytes.clone(), to);
             }
-            farewells.retain(|farewell| !farewell.to.transport.is_reliable());
+            teardowns.retain(|teardown| !teardown.to.transport.is_reliable());
         }
     });
 }
@@ -289,7 +293,7 @@ fn version(slot: &CallSlot) -> (u32, Option<[u64; 2]>) {
 
 /// Builds this node's response to the query of node `asker` about one call. `takeovers` is how many times the call had
 /// been taken over when the asker had it.
-pub(super) fn holding(here: &Calls, asker: Life, (call, takeovers): (CallId, u32)) -> Holding {
+pub(super) fn holding(here: &Calls, asker: NodeIncarnation, (call, takeovers): (CallId, u32)) -> Holding {
     // If two nodes were both fenced or restarted and each had the call, the one with the later takeover owns it.
     let is_later = |own: u32| (own, here.cluster.me()) > (takeovers, asker.node);
     let records = &here.effects.records;
@@ -298,8 +302,8 @@ pub(super) fn holding(here: &Calls, asker: Life, (call, takeovers): (CallId, u32
     let has_had = match here.directory.find(call).filter(|place| !place.slot().has_left()) {
         Some(place) => {
             let (slot, (own, legs)) = (place.slot(), version(place.slot()));
-            let is_owner =
-                here.cluster.holds_lease(supervise::now().mono) && !slot.is_of_former_life(here.cluster.incarnation());
+            let is_owner = here.cluster.holds_lease(supervise::now().mono)
+                && !slot.is_of_former_incarnation(here.cluster.incarnation());
             if (is_owner || is_later(own)) && !slot.has_ended() {
                 return legs.filter(|_| is_owner).map_or(Holding::Unsettled, Holding::Connected);
             }
@@ -318,47 +322,66 @@ pub(super) fn holding(here: &Calls, asker: Life, (call, takeovers): (CallId, u32
     }
 }
 
-/// Asks all other members what became of these calls, each given with its takeover count. Unlike with [`fates`], no
+/// Asks all other members what became of these calls, each given with its takeover count. Unlike with [`statuses`], no
 /// member's response is optional.
-pub(super) async fn locate(here: &Arc<Calls>, calls: &[(CallId, u32)]) -> Vec<Fate> {
-    fates(here, Life::of(&here.cluster), calls, &|_| false).await
+pub(super) async fn locate(here: &Arc<Calls>, calls: &[(CallId, u32)]) -> Vec<TakeoverStatus> {
+    statuses(here, NodeIncarnation::of(&here.cluster), calls, &|_| false).await
 }
 
 /// Queries the other members for the status of these calls. Each call is given with the number of times it had been
 /// taken over when this node had it.
-async fn fates(here: &Arc<Calls>, life: Life, calls: &[(CallId, u32)], is_excused: Excuse<'_>) -> Vec<Fate> {
-    let first = ask_all(here, life, calls, is_excused).await;
-    if !first.iter().any(|fate| fate.needs_second_round()) {
+async fn statuses(
+    here: &Arc<Calls>,
+    incarnation: NodeIncarnation,
+    calls: &[(CallId, u32)],
+    is_excused: ExemptMembers<'_>,
+) -> Vec<TakeoverStatus> {
+    let first = ask_all(here, incarnation, calls, is_excused).await;
+    if !first.iter().any(|status| status.needs_second_round()) {
         return first;
     }
-    let both = first.into_iter().zip(ask_all(here, life, calls, is_excused).await);
-    both.map(|(first, second)| if second.needs_second_round() && first != second { Fate::Undecided } else { second })
-        .collect()
+    let both = first.into_iter().zip(ask_all(here, incarnation, calls, is_excused).await);
+    both.map(
+        |(first, second)| {
+            if second.needs_second_round() && first != second { TakeoverStatus::Undecided } else { second }
+        },
+    )
+    .collect()
 }
 
-async fn ask_all(here: &Arc<Calls>, life: Life, calls: &[(CallId, u32)], is_excused: Excuse<'_>) -> Vec<Fate> {
-    let mut answers: Vec<_> = calls.iter().map(|call| vec![Some(holding(here, life, *call))]).collect();
+async fn ask_all(
+    here: &Arc<Calls>,
+    incarnation: NodeIncarnation,
+    calls: &[(CallId, u32)],
+    is_excused: ExemptMembers<'_>,
+) -> Vec<TakeoverStatus> {
+    let mut answers: Vec<_> = calls.iter().map(|call| vec![Some(holding(here, incarnation, *call))]).collect();
     let replicated = here.cluster.replicated();
-    for member in replicated.members().values().filter(|member| member.id != life.node && !member.witness) {
-        match ask(here, member.id, life, calls).await {
-            Some(said) => answers.iter_mut().zip(said).for_each(|(answers, holding)| answers.push(Some(holding))),
+    for member in replicated.members().values().filter(|member| member.id != incarnation.node && !member.witness) {
+        match ask(here, member.id, incarnation, calls).await {
+            Some(reply) => answers.iter_mut().zip(reply).for_each(|(answers, holding)| answers.push(Some(holding))),
             None if is_excused(member) => {}
             None => answers.iter_mut().for_each(|answers| answers.push(None)),
         }
     }
-    answers.iter().map(|answers| Fate::of(answers)).collect()
+    answers.iter().map(|answers| TakeoverStatus::of(answers)).collect()
 }
 
 /// Asks one node for its state of these calls. Returns one response per call, in order.
-async fn ask(here: &Calls, node: NodeId, life: Life, calls: &[(CallId, u32)]) -> Option<Vec<Holding>> {
+async fn ask(
+    here: &Calls,
+    node: NodeId,
+    incarnation: NodeIncarnation,
+    calls: &[(CallId, u32)],
+) -> Option<Vec<Holding>> {
     let peer = here.cluster.mesh()?.peers().into_iter().find(|peer| peer.id == node && peer.linked)?;
     if peer.protocol >= LOCATES {
-        let question = Message::Locate { life, calls: calls.to_vec() }.encode();
-        let answer = here.cluster.ask(node, Kind::Checkpoint, question, PATIENCE).await?;
+        let question = Message::Locate { incarnation, calls: calls.to_vec() }.encode();
+        let answer = here.cluster.ask(node, Kind::Checkpoint, question, TIMEOUT).await?;
         return Located::decode(&answer).map(|it| it.0).filter(|holdings| holdings.len() == calls.len());
     }
-    let question = Message::Ask { life, calls: calls.iter().map(|(call, _)| *call).collect() }.encode();
-    let known = Known::decode(&here.cluster.ask(node, Kind::Checkpoint, question, PATIENCE).await?)?;
+    let question = Message::Ask { incarnation, calls: calls.iter().map(|(call, _)| *call).collect() }.encode();
+    let known = Known::decode(&here.cluster.ask(node, Kind::Checkpoint, question, TIMEOUT).await?)?;
     let holding = |(call, _): &(CallId, u32)| match call {
         _ if known.taken.contains(call) => Holding::Taken,
         _ if known.undecided.contains(call) => Holding::Checkpoint,
@@ -374,19 +397,22 @@ mod tests {
 
     #[test]
     fn a_call_resumes_only_if_every_member_has_nothing_of_it() {
-        assert_eq!(Fate::of(&[Some(Nothing), Some(Nothing)]), Fate::Unclaimed);
-        assert_eq!(Fate::of(&[Some(Nothing), None]), Fate::Undecided);
-        assert_eq!(Fate::of(&[Some(Checkpoint), Some(Nothing)]), Fate::Undecided);
-        assert_eq!(Fate::of(&[Some(Nothing), Some(Ended)]), Fate::Over);
+        assert_eq!(TakeoverStatus::of(&[Some(Nothing), Some(Nothing)]), TakeoverStatus::Unclaimed);
+        assert_eq!(TakeoverStatus::of(&[Some(Nothing), None]), TakeoverStatus::Undecided);
+        assert_eq!(TakeoverStatus::of(&[Some(Checkpoint), Some(Nothing)]), TakeoverStatus::Undecided);
+        assert_eq!(TakeoverStatus::of(&[Some(Nothing), Some(Ended)]), TakeoverStatus::Over);
     }
 
     #[test]
     fn a_call_that_has_ended_on_one_node_may_go_on_at_another() {
-        assert_eq!(Fate::of(&[Some(Ended), Some(Connected([1, 2])), None]), Fate::Connected([1, 2]));
-        assert_eq!(Fate::of(&[Some(Ended), Some(Checkpoint), Some(Unsettled)]), Fate::Unsettled);
-        assert_eq!(Fate::of(&[Some(Ended), Some(Taken)]), Fate::Taken);
-        assert_eq!(Fate::of(&[Some(Ended), Some(Checkpoint)]), Fate::Undecided);
-        assert_eq!(Fate::of(&[Some(Ended), None]), Fate::Undecided);
+        assert_eq!(
+            TakeoverStatus::of(&[Some(Ended), Some(Connected([1, 2])), None]),
+            TakeoverStatus::Connected([1, 2])
+        );
+        assert_eq!(TakeoverStatus::of(&[Some(Ended), Some(Checkpoint), Some(Unsettled)]), TakeoverStatus::Unsettled);
+        assert_eq!(TakeoverStatus::of(&[Some(Ended), Some(Taken)]), TakeoverStatus::Taken);
+        assert_eq!(TakeoverStatus::of(&[Some(Ended), Some(Checkpoint)]), TakeoverStatus::Undecided);
+        assert_eq!(TakeoverStatus::of(&[Some(Ended), None]), TakeoverStatus::Undecided);
     }
 
     #[test]
@@ -397,8 +423,8 @@ mod tests {
                  To: <sip:b@h>;tag=2\r\nCall-ID: {call_id}\r\nCSeq: 2 BYE\r\nContent-Length: 0\r\n\r\n"
             ))
         };
-        let called_again = Fate::Connected(["caller", "second callee"].map(leg));
+        let called_again = TakeoverStatus::Connected(["caller", "second callee"].map(leg));
         assert!(!is_due(&bye("caller"), called_again) && is_due(&bye("first"), called_again));
-        assert!(is_due(&bye("caller"), Fate::Over) && !is_due(&bye("first"), Fate::Taken));
+        assert!(is_due(&bye("caller"), TakeoverStatus::Over) && !is_due(&bye("first"), TakeoverStatus::Taken));
     }
 }

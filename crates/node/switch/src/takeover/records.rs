@@ -1,12 +1,12 @@
 //! Determines which node finalises the CDRs of calls that this node lost by crashing or being fenced. The CDRs stay
 //! pending while any node is unreachable.
 
-use super::reclaim::{self, Fate};
+use super::reclaim::{self, TakeoverStatus};
 use crate::calls::Calls;
-use crate::replication::wire::{Known, Life, Message};
+use crate::replication::wire::{Known, Message, NodeIncarnation};
 use ::call::CallId;
 use bytes::Bytes;
-use cdr_log::{Answer, Cluster, Peer, Whereabouts};
+use cdr_log::{Answer, Cluster, Peer, TakeoverClaims};
 use mesh::Kind;
 use parking_lot::Mutex;
 use placement::{Member, NodeId};
@@ -19,7 +19,7 @@ use std::time::Duration;
 /// The most calls listed in one query to another node.
 const PAGE: usize = 1_024;
 /// The timeout for asking another node whether it has taken over calls with pending CDRs.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 /// Interval between warnings about pending CDRs.
 const COMPLAIN: Duration = Duration::from_secs(60);
 /// The interval for asking the other nodes again about calls with pending CDRs.
@@ -106,11 +106,11 @@ async fn ignore_earlier_owners(
     if contested.is_empty() {
         return;
     }
-    for ((call, _), fate) in contested.iter().zip(reclaim::locate(here, &contested).await) {
-        if matches!(fate, Fate::Unclaimed | Fate::Undecided) {
+    for ((call, _), status) in contested.iter().zip(reclaim::locate(here, &contested).await) {
+        if matches!(status, TakeoverStatus::Unclaimed | TakeoverStatus::Undecided) {
             taken.remove(call);
         }
-        if fate == Fate::Undecided {
+        if status == TakeoverStatus::Undecided {
             undecided.insert(*call);
         }
     }
@@ -146,14 +146,14 @@ impl Cluster for Calls {
         up.map(|peer| Peer { id: peer.id, protocol: peer.protocol }).collect()
     }
 
-    fn ask(&self, node: NodeId, question: Bytes, patience: Duration) -> Answer<'_> {
-        Box::pin(self.cluster.ask(node, Kind::Records, question, patience))
+    fn ask(&self, node: NodeId, question: Bytes, timeout: Duration) -> Answer<'_> {
+        Box::pin(self.cluster.ask(node, Kind::Records, question, timeout))
     }
 
-    fn whereabouts(&self, calls: &[CallId]) -> Whereabouts {
-        let Known { taken, mut undecided, .. } = self.takeover.known(self, Life::of(&self.cluster), calls);
+    fn takeover_claims(&self, calls: &[CallId]) -> TakeoverClaims {
+        let Known { taken, mut undecided, .. } = self.takeover.known(self, NodeIncarnation::of(&self.cluster), calls);
         undecided.extend(calls.iter().copied().filter(|call| self.effects.records.has_just_passed_on(*call)));
-        Whereabouts { taken, undecided }
+        TakeoverClaims { taken, undecided }
     }
 }
 
@@ -182,8 +182,8 @@ async fn ask_each(here: &Arc<Calls>, calls: &[CallId]) -> Option<(FxHashSet<Call
     let mut answers = (FxHashSet::default(), FxHashSet::default());
     let replicated = here.cluster.replicated();
     for member in others(here, &replicated) {
-        let said = Message::Ask { life: Life::of(&here.cluster), calls: calls.to_vec() };
-        let Some(known) = here.cluster.ask(member.id, Kind::Checkpoint, said.encode(), PATIENCE).await else {
+        let message = Message::Ask { incarnation: NodeIncarnation::of(&here.cluster), calls: calls.to_vec() };
+        let Some(known) = here.cluster.ask(member.id, Kind::Checkpoint, message.encode(), TIMEOUT).await else {
             if here.takeover.records.may_complain() {
                 tracing::warn!(
                     node = %member.name, calls = calls.len(),
@@ -204,7 +204,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_call_that_somebody_has_taken_is_decided_though_another_node_keeps_its_state() {
+    fn a_claimed_call_is_decided_though_another_node_keeps_its_state() {
         let id = |call| CallId { shard: 1, epoch: 1, call };
         let set = |calls: &[u64]| calls.iter().copied().map(id).collect::<FxHashSet<_>>();
         let decided = decided(&[1, 2, 3, 4].map(id), &set(&[1, 2]), &set(&[2, 3]));

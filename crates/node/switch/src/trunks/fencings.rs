@@ -21,7 +21,7 @@ struct Seen {
     /// A summary of the cluster state at the last check, to detect changes.
     stamp: (u64, u64, u64, Vec<NodeId>),
     /// Each member's current incarnation (membership period). A member whose incarnation has ended is omitted.
-    lives: BTreeMap<NodeId, u64>,
+    incarnations: BTreeMap<NodeId, u64>,
     ended: Vec<(NodeId, u64, Instant)>,
 }
 
@@ -34,26 +34,26 @@ impl Fencings {
         let mut seen = self.0.lock();
         let changed = seen.stamp != stamp;
         seen.stamp = stamp;
-        let mut lives = BTreeMap::new();
+        let mut incarnations = BTreeMap::new();
         for member in replicated.members().values() {
-            let before = seen.lives.get(&member.id).copied();
+            let before = seen.incarnations.get(&member.id).copied();
             if member.liveness == Liveness::Fenced {
                 // Also report a node that was already fenced when this process started, since the time of its failure
                 // is unknown.
-                let is_news = before.is_some() || seen.lives.is_empty();
+                let is_news = before.is_some() || seen.incarnations.is_empty();
                 seen.ended.extend(is_news.then_some((member.id, member.incarnation, now)));
                 continue;
             }
             if let Some(before) = before.filter(|before| *before < member.incarnation) {
                 seen.ended.push((member.id, before, now));
             }
-            lives.insert(member.id, member.incarnation);
+            incarnations.insert(member.id, member.incarnation);
         }
-        let gone: Vec<_> = seen.lives.iter().filter(|(id, _)| replicated.member(**id).is_none()).collect();
+        let gone: Vec<_> = seen.incarnations.iter().filter(|(id, _)| replicated.member(**id).is_none()).collect();
         let gone: Vec<_> = gone.into_iter().map(|(id, incarnation)| (*id, *incarnation, now)).collect();
         seen.ended.extend(gone);
         seen.ended.retain(|(_, _, at)| now.since(*at) < RECENT);
-        seen.lives = lives;
+        seen.incarnations = incarnations;
         changed
     }
 

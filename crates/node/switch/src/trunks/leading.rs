@@ -21,7 +21,7 @@ pub(super) struct Leading {
     acts: bool,
     /// The failed or restarted nodes, with their incarnations, that have already been reported to the trunk's quota
     /// coordinator.
-    told: Vec<(NodeId, u64)>,
+    reported: Vec<(NodeId, u64)>,
 }
 
 impl Leading {
@@ -42,16 +42,16 @@ impl Leading {
         let is_new = self.leader.as_ref().is_none_or(|(known, _)| *known != term);
         if is_new {
             self.leader = Some((term, Leader::new(now, cluster.me(), term, limits, &members)));
-            self.told.clear();
+            self.reported.clear();
         }
         let Some((_, leader)) = &mut self.leader else { return };
         let recent = fencings.recent(now);
         for (node, incarnation, at) in recent.iter().copied() {
-            if !self.told.contains(&(node, incarnation)) {
+            if !self.reported.contains(&(node, incarnation)) {
                 leader.handle_input(now, quota::leader::Input::Fenced { node, incarnation, at });
             }
         }
-        self.told = recent.into_iter().map(|(node, incarnation, _)| (node, incarnation)).collect();
+        self.reported = recent.into_iter().map(|(node, incarnation, _)| (node, incarnation)).collect();
         if !is_new {
             leader.handle_input(now, quota::leader::Input::Members(members));
             leader.resize(now, limits);

@@ -20,9 +20,9 @@ const PAGE: usize = 1_000;
 
 /// When trunk quality statistics were last sent to the other nodes.
 #[derive(Default)]
-pub(super) struct Told(AtomicU64);
+pub(super) struct LastReport(AtomicU64);
 
-impl Told {
+impl LastReport {
     /// Whether it is time to send the trunk quality statistics to the other nodes again.
     fn is_due(&self, now: Wall) -> bool {
         let last = self.0.load(Ordering::Relaxed);
@@ -62,12 +62,12 @@ impl Trunks {
     /// attempts are reported even if no more follow.
     pub(super) fn share_quality(&self) {
         let now = supervise::now().wall;
-        if self.told.is_due(now) {
-            self.tell_quality(now);
+        if self.last_report.is_due(now) {
+            self.report_quality(now);
         }
     }
 
-    fn tell_quality(&self, now: Wall) {
+    fn report_quality(&self, now: Wall) {
         let (me, replicated) = (self.cluster.me(), self.cluster.replicated());
         let others = replicated.members().values().filter(|member| member.id != me && !member.witness);
         let others: Vec<u64> = others.filter(|member| member.protocol >= SPOKEN).map(|member| member.id).collect();
@@ -77,7 +77,7 @@ impl Trunks {
         for counts in self.quality.latest(me, now).chunks(PAGE) {
             let message = Message::Quality { node: me, counts: counts.to_vec() }.encode();
             for other in &others {
-                self.cluster.tell(*other, Kind::Trunk, message.clone());
+                self.cluster.cast(*other, Kind::Trunk, message.clone());
             }
         }
     }

@@ -4,7 +4,7 @@ use super::service_route;
 use super::trouble::Trouble;
 use crate::clients::Clients;
 use crate::transport::resolver::Resolver;
-use crate::{chance, hops};
+use crate::{hops, random};
 use ::call::input::Hop;
 use ::trunk::gateway::Outcome;
 use ::trunk::registration::Answer;
@@ -19,7 +19,7 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 
 /// The timeout for our REGISTER to one of a carrier's servers, after which the next server is tried.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Registration state kept between REGISTER requests.
 #[derive(Clone, Debug)]
@@ -39,7 +39,7 @@ impl Credentials {
 }
 
 /// The flow and advertised address for an outgoing request.
-struct Way {
+struct RequestPath {
     flow: Flow,
     advertised: String,
     /// Our host in Contact.
@@ -48,7 +48,7 @@ struct Way {
     route: Option<Arc<str>>,
 }
 
-impl Way {
+impl RequestPath {
     /// The URI `transport` parameter; empty for UDP.
     fn uri_parameter(&self) -> String {
         match self.flow.transport {
@@ -71,14 +71,14 @@ pub(super) struct Prober {
 }
 
 impl Prober {
-    fn way(&self, trunk: Option<&Trunk>, transport: Transport, remote: SocketAddr) -> Option<Way> {
+    fn way(&self, trunk: Option<&Trunk>, transport: Transport, remote: SocketAddr) -> Option<RequestPath> {
         let locals = self.clients.outlet.locals.for_trunk(trunk);
         let local = locals.pick(transport, remote)?;
         let flow = Flow::new(transport, local.bound, remote);
         let route = trunk.and_then(hops::proxy_of).map(|proxy| Hop::route_through(proxy, transport));
-        Some(Way {
-            advertised: locals.told(&flow).into_owned(),
-            contact: locals.told_to(&flow, trunk).into_owned(),
+        Some(RequestPath {
+            advertised: locals.advertised(&flow).into_owned(),
+            contact: locals.advertised_to(&flow, trunk).into_owned(),
             route,
             flow,
         })
@@ -91,7 +91,7 @@ impl Prober {
             &self.resolver,
             std::slice::from_ref(gateway),
             trunk.and_then(hops::proxy_of),
-            chance::seed(),
+            random::seed(),
         )
         .await
         {
@@ -129,14 +129,14 @@ impl Prober {
         }
     }
 
-    async fn ping_target(&self, gateway: &Gateway, way: Way) -> Shown {
-        let branch = self.clients.branch(chance::seed());
+    async fn ping_target(&self, gateway: &Gateway, way: RequestPath) -> Shown {
+        let branch = self.clients.branch(random::seed());
         let uri = format!("sip:{}{}", gateway.address, way.uri_parameter());
         let us = format!("<sip:ping@{}>", way.contact);
         let bytes = head(Method::Options, &uri, &way, &branch)
-            .header(Name::From, format_args!("{us};tag={:x}", chance::seed()))
+            .header(Name::From, format_args!("{us};tag={:x}", random::seed()))
             .header(Name::To, format_args!("<{uri}>"))
-            .header(Name::CallId, format_args!("{:016x}", chance::seed()))
+            .header(Name::CallId, format_args!("{:016x}", random::seed()))
             .header(Name::CSeq, "1 OPTIONS")
             .header(Name::Contact, us)
             .header(Name::Accept, "application/sdp")
@@ -171,7 +171,7 @@ impl Prober {
             Err(why) => return (Answer::Silence, Trouble::Unresolved(why)),
         };
         for way in targets.iter().filter_map(|target| self.way(Some(trunk), target.transport, target.address)) {
-            let asked = tokio::time::timeout(PATIENCE, self.register_at(&trunk.name, row, credentials, expires, &way));
+            let asked = tokio::time::timeout(TIMEOUT, self.register_at(&trunk.name, row, credentials, expires, &way));
             let asked = match self.unless_tls_fails(way.flow, asked).await {
                 Ok(asked) => asked,
                 Err(trouble) => {
@@ -194,15 +194,15 @@ impl Prober {
         row: &Registration,
         credentials: &mut Credentials,
         expires: u32,
-        way: &Way,
+        way: &RequestPath,
     ) -> (Answer, u16) {
-        let branch = self.clients.branch(chance::seed());
+        let branch = self.clients.branch(random::seed());
         let uri = format!("sip:{}", row.registrar);
         let us = format!("<sip:{}@{}>", row.username, row.registrar);
         let contact = format!("sip:{trunk}@{}{}", way.contact, way.uri_parameter());
         credentials.cseq += 1;
         let mut builder = head(Method::Register, &uri, way, &branch)
-            .header(Name::From, format_args!("{us};tag={:x}", chance::seed()))
+            .header(Name::From, format_args!("{us};tag={:x}", random::seed()))
             .header(Name::To, &us)
             .header(Name::CallId, &credentials.call_id)
             .header(Name::CSeq, format_args!("{} REGISTER", credentials.cseq))
@@ -210,7 +210,7 @@ impl Prober {
             .header(Name::Expires, expires);
         // Once challenged, send credentials pre-emptively, to save a round trip on every refresh.
         if let Some(challenge) = credentials.challenge.as_mut() {
-            let value = challenge.authorize(&row.username, &row.password, "REGISTER", &uri, chance::seed());
+            let value = challenge.authorize(&row.username, &row.password, "REGISTER", &uri, random::seed());
             builder.add(challenge.header(), value);
         }
         match self.clients.request(&branch, builder.finish(), way.flow).await {
@@ -255,7 +255,7 @@ fn granted(response: &Message, contact: &str) -> Option<u32> {
     ours.or_else(|| response.get(Name::Expires).map(expires_seconds)).or_else(|| listed.iter().map(|(_, s)| *s).min())
 }
 
-fn head(method: Method, uri: &str, way: &Way, branch: &str) -> Builder {
+fn head(method: Method, uri: &str, way: &RequestPath, branch: &str) -> Builder {
     let via =
         format_args!("SIP/2.0/{} {};branch={branch};rport", way.flow.transport.via_token(), way.advertised).to_string();
     let mut builder = Builder::request(method, uri).header(Name::Via, via);

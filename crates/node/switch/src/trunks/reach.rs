@@ -66,7 +66,7 @@ impl Trunks {
     /// Notifies a node that an operator has drained it, so that it stays drained even if it had drained itself before.
     pub fn keep_drained(&self, node: NodeId) {
         if self.speaks_reach(node) {
-            self.cluster.tell(node, Kind::Reach, body::encode(&Message::KeepDrained));
+            self.cluster.cast(node, Kind::Reach, body::encode(&Message::KeepDrained));
         }
     }
 
@@ -75,7 +75,7 @@ impl Trunks {
         let (body, replicated) = (body::encode(&Message::Report(report.clone())), self.cluster.replicated());
         for node in replicated.members().keys().filter(|node| **node != self.cluster.me() && self.speaks_reach(**node))
         {
-            self.cluster.tell(*node, Kind::Reach, body.clone());
+            self.cluster.cast(*node, Kind::Reach, body.clone());
         }
     }
 

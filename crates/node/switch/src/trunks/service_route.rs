@@ -11,7 +11,7 @@ use sip::Message;
 use sip::addr::NameAddr;
 use std::sync::Arc;
 
-/// The first inter-node protocol version with [`wire::Message::Way`].
+/// The first inter-node protocol version with [`wire::Message::ServiceRoute`].
 const SPOKEN: u32 = 4;
 /// Maximum number of Service-Route entries.
 const MOST: usize = 8;
@@ -33,18 +33,20 @@ impl Gate {
         let has_changed = way.is_some() || self.way.lock().is_some();
         *self.way.lock() = way;
         if has_changed {
-            self.tell_way(cluster);
+            self.send_service_route(cluster);
         }
     }
 
     /// Sends the service route to the other nodes, including newly joined ones.
-    pub(super) fn tell_way(&self, cluster: &Cluster) {
-        let message =
-            wire::Message::Way { trunk: Arc::clone(&self.name), way: self.way.lock().as_deref().map(Box::from) };
+    pub(super) fn send_service_route(&self, cluster: &Cluster) {
+        let message = wire::Message::ServiceRoute {
+            trunk: Arc::clone(&self.name),
+            way: self.way.lock().as_deref().map(Box::from),
+        };
         let replicated = cluster.replicated();
         let others = replicated.members().values().filter(|member| member.id != cluster.me() && !member.witness);
         for member in others.filter(|member| member.protocol >= SPOKEN) {
-            cluster.tell(member.id, Kind::Trunk, message.encode());
+            cluster.cast(member.id, Kind::Trunk, message.encode());
         }
     }
 

@@ -123,7 +123,7 @@ impl Share {
     /// the cluster. Active calls keep their channels.
     pub(super) fn follow(&mut self, trunk: &str, cluster: &Cluster, now: Instant) {
         if self.incarnation != cluster.incarnation() {
-            self.begin_anew(cluster, now);
+            self.restart(cluster, now);
         }
         let replicated = cluster.replicated();
         let shard = replicated.shard(shard_of(trunk));
@@ -135,7 +135,7 @@ impl Share {
 
     /// Resets this node's quota of the trunk, which was reclaimed when the node was fenced. Active calls keep their
     /// channels, and waiting calls are rejected.
-    fn begin_anew(&mut self, cluster: &Cluster, now: Instant) {
+    fn restart(&mut self, cluster: &Cluster, now: Instant) {
         let (used, limits, policy) = (self.member.used(), self.member.limits(), self.policy);
         self.incarnation = cluster.incarnation();
         self.member = Member::new(cluster.me(), self.incarnation, limits, policy);
@@ -297,7 +297,7 @@ impl Trunks {
         let now = supervise::now().mono;
         let ((), todo) = gate.share(now, |share| share.resize(trunk, now));
         gate.lead(trunk, self);
-        gate.door.tell(Ask::Look);
+        gate.mailbox.cast(Ask::Look);
         todo
     }
 
@@ -307,7 +307,7 @@ impl Trunks {
             Some(Message::Request { trunk, request }) => {
                 // If the leader does not have the trunk yet, the member retries.
                 if let Some(gate) = self.known(&trunk) {
-                    gate.door.tell(Ask::Quota(request));
+                    gate.mailbox.cast(Ask::Quota(request));
                 }
                 true
             }
@@ -317,7 +317,7 @@ impl Trunks {
                 }
                 true
             }
-            Some(Message::Way { trunk, way }) => {
+            Some(Message::ServiceRoute { trunk, way }) => {
                 self.heard_way(&trunk, way);
                 true
             }
@@ -338,7 +338,7 @@ impl Trunks {
             let now = supervise::now().mono;
             let ((), todo) = gate.share(now, |share| share.follow(&gate.name, &self.cluster, now));
             gate.perform(self, todo);
-            gate.door.tell(Ask::Follow);
+            gate.mailbox.cast(Ask::Follow);
         }
     }
 }
@@ -402,7 +402,7 @@ impl Gate {
                 self.answered(trunks, version, reply);
             } else {
                 let message = Message::Reply { trunk: Arc::clone(&self.name), version, reply };
-                trunks.cluster.tell(to, Kind::Trunk, message.encode());
+                trunks.cluster.cast(to, Kind::Trunk, message.encode());
             }
         }
         next
@@ -418,14 +418,14 @@ impl Gate {
         }
         for (to, request) in todo.send {
             if to == trunks.cluster.me() {
-                self.door.tell(Ask::Quota(request));
+                self.mailbox.cast(Ask::Quota(request));
             } else {
                 let message = Message::Request { trunk: Arc::clone(&self.name), request };
-                trunks.cluster.tell(to, Kind::Trunk, message.encode());
+                trunks.cluster.cast(to, Kind::Trunk, message.encode());
             }
         }
         if todo.look {
-            self.door.tell(Ask::Look);
+            self.mailbox.cast(Ask::Look);
         }
     }
 

@@ -3,7 +3,7 @@
 use super::probe::{self, Credentials};
 use super::trouble::Trouble;
 use super::{Gate, Trunks};
-use crate::chance;
+use crate::random;
 use ::trunk::gateway::{self, State as Health};
 use ::trunk::quota;
 use ::trunk::registration::{self, Registration};
@@ -32,7 +32,7 @@ pub(crate) enum Ask {
 }
 
 /// Timeout for unregistering from the carrier.
-const FAREWELL: Duration = Duration::from_millis(500);
+const UNREGISTER_TIMEOUT: Duration = Duration::from_millis(500);
 
 pub(super) struct TrunkActor;
 
@@ -45,7 +45,7 @@ pub(super) struct State {
     leads: bool,
     registration: Option<Registration>,
     credentials: Box<Credentials>,
-    alarm: Option<(Instant, JoinHandle<()>)>,
+    timer: Option<(Instant, JoinHandle<()>)>,
 }
 
 impl Actor for TrunkActor {
@@ -59,9 +59,9 @@ impl Actor for TrunkActor {
         (trunks, trunk): Self::Arguments,
     ) -> Result<State, ActorProcessingErr> {
         let gate = trunks.gate(&trunk);
-        gate.door.open(myself.clone());
-        let credentials = Box::new(Credentials::new(chance::seed()));
-        let mut state = State { trunks, trunk, gate, leads: false, registration: None, credentials, alarm: None };
+        gate.mailbox.open(myself.clone());
+        let credentials = Box::new(Credentials::new(random::seed()));
+        let mut state = State { trunks, trunk, gate, leads: false, registration: None, credentials, timer: None };
         state.follow().await;
         state.settle(&myself);
         Ok(state)
@@ -86,7 +86,7 @@ impl Actor for TrunkActor {
             Ask::Follow => {
                 state.follow().await;
                 if state.leads && state.gate.is_guided() {
-                    state.gate.tell_way(&state.trunks.cluster);
+                    state.gate.send_service_route(&state.trunks.cluster);
                 }
             }
             Ask::Quota(request) => state.gate.asked(request),
@@ -101,8 +101,8 @@ impl Actor for TrunkActor {
     }
 
     async fn post_stop(&self, _: ActorRef<Ask>, state: &mut State) -> Result<(), ActorProcessingErr> {
-        if let Some((_, alarm)) = state.alarm.take() {
-            alarm.abort();
+        if let Some((_, timer)) = state.timer.take() {
+            timer.abort();
         }
         state.leave().await;
         Ok(())
@@ -114,7 +114,7 @@ impl State {
     /// registers, since the carrier would fork calls to all registered nodes.
     fn configure(&mut self) {
         let row = self.trunk.egress.as_ref().and_then(|egress| egress.register.as_ref()).filter(|_| self.leads);
-        self.registration = row.map(|row| Registration::new(row.expires, supervise::now().mono, chance::seed()));
+        self.registration = row.map(|row| Registration::new(row.expires, supervise::now().mono, random::seed()));
         *self.gate.registered.lock() = None;
         self.gate.troubles.lock().registration = None;
     }
@@ -174,18 +174,18 @@ impl State {
             self.gate.tick(&self.trunks),
         ];
         let Some(deadline) = next.into_iter().flatten().min() else { return };
-        if self.alarm.as_ref().is_some_and(|(armed, alarm)| *armed <= deadline && !alarm.is_finished()) {
+        if self.timer.as_ref().is_some_and(|(armed, timer)| *armed <= deadline && !timer.is_finished()) {
             return;
         }
-        if let Some((_, alarm)) = self.alarm.take() {
-            alarm.abort();
+        if let Some((_, timer)) = self.timer.take() {
+            timer.abort();
         }
         let (pause, myself) = (deadline.since(now) + Duration::from_millis(1), myself.clone());
-        let alarm = tokio::spawn(async move {
+        let timer = tokio::spawn(async move {
             tokio::time::sleep(pause).await;
             let _ = myself.cast(Ask::Look);
         });
-        self.alarm = Some((deadline, alarm));
+        self.timer = Some((deadline, timer));
     }
 
     fn settle_gateways(&self, now: Instant, myself: &ActorRef<Ask>) -> Option<Instant> {
@@ -202,13 +202,13 @@ impl State {
                         let _ = myself.cast(Ask::Pinged(row.address, shown));
                     });
                 }
-                gateway::Effect::Changed(health) => self.say(&gateway.row().address, health),
+                gateway::Effect::Changed(health) => self.log_health(&gateway.row().address, health),
             }
         }
         gateways.poll_timeout()
     }
 
-    fn say(&self, gateway: &Arc<str>, health: Health) {
+    fn log_health(&self, gateway: &Arc<str>, health: Health) {
         match health {
             Health::Down => {
                 let why = self.gate.troubles.lock().of(gateway).unwrap_or(Trouble::Silent);
@@ -250,11 +250,11 @@ impl State {
             return;
         }
         let (prober, trunk, credentials) = (&self.trunks.prober, &self.trunk, &mut self.credentials);
-        let farewell = async {
+        let teardown = async {
             if prober.register(trunk, credentials, 0).await.0 == registration::Answer::Challenged {
                 prober.register(trunk, credentials, 0).await;
             }
         };
-        let _ = tokio::time::timeout(FAREWELL, farewell).await;
+        let _ = tokio::time::timeout(UNREGISTER_TIMEOUT, teardown).await;
     }
 }

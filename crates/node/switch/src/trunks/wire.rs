@@ -27,7 +27,7 @@ pub(super) enum Message {
         reply: Reply,
     },
     /// The service route, from the node that registered with the carrier. Requires protocol 4.
-    Way {
+    ServiceRoute {
         /// The trunk's name.
         trunk: Name,
         /// The carrier's service route, if any.

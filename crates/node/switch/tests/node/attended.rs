@@ -1,6 +1,6 @@
 //! Joins two calls of a running node (RFC 5589 §7). Their messages to each other use no socket.
 
-use crate::bench::{Bench, PATIENCE};
+use crate::bench::{Bench, TIMEOUT};
 use bytes::Bytes;
 use std::fmt::Write;
 use std::net::Ipv4Addr;
@@ -24,7 +24,7 @@ struct Phones {
 impl Phones {
     /// Lets them work until something holds.
     async fn until(&mut self, what: &str, holds: impl Fn(&[Agent]) -> bool) {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while !holds(&self.agents) {
             assert!(Instant::now() < deadline, "never happened: {what}");
             let mut buffer = [0; 65_536];

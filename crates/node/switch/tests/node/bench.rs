@@ -15,7 +15,7 @@ use tokio::net::UdpSocket;
 use tokio::time::{Instant, sleep, timeout};
 
 /// The timeout for any expected event.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(15);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(15);
 
 /// A running node and its directory.
 pub(crate) struct Bench {
@@ -73,7 +73,7 @@ impl Bench {
             hep: None,
             otlp: None,
             stir: switch::StirOptions::default(),
-            surroundings: switch::Surroundings::default(),
+            environment: switch::Environment::default(),
         };
         let node = Node::start(options).await.expect("starts");
         let local = node.parts().transports.locals().into_iter().find(|local| local.0 == sip::Transport::Udp);
@@ -103,7 +103,7 @@ impl Bench {
 
 /// Waits until `what` holds.
 pub(crate) async fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while !holds() {
         assert!(Instant::now() < deadline, "never happened: {what}");
         sleep(Duration::from_millis(10)).await;
@@ -130,21 +130,21 @@ impl Peer {
         self.socket.send_to(bytes, to).await.expect("sends");
     }
 
-    /// The next message within `patience`.
-    pub(crate) async fn next(&self, patience: Duration) -> Option<(Message, SocketAddr)> {
+    /// The next message within `max_wait`.
+    pub(crate) async fn next(&self, max_wait: Duration) -> Option<(Message, SocketAddr)> {
         let mut buffer = [0; 65_536];
-        let (length, from) = timeout(patience, self.socket.recv_from(&mut buffer)).await.ok()?.ok()?;
+        let (length, from) = timeout(max_wait, self.socket.recv_from(&mut buffer)).await.ok()?.ok()?;
         Some((Message::parse(Bytes::copy_from_slice(&buffer[..length])).expect("SIP"), from))
     }
 
     /// The next message.
     pub(crate) async fn expect(&self) -> (Message, SocketAddr) {
-        self.next(PATIENCE).await.expect("a message")
+        self.next(TIMEOUT).await.expect("a message")
     }
 
     /// The next request of a method; others are left aside.
     pub(crate) async fn request(&self, method: Method) -> (Message, SocketAddr) {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             let (message, from) = self.expect().await;
             if message.is_request() && message.method() == method {

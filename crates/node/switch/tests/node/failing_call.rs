@@ -65,7 +65,7 @@ pub(crate) async fn response(peer: &Peer, code: u16) -> Message {
 
 async fn fail_the_call(bench: &Bench) {
     let (_, call) = bench.node.parts().calls.directory.some(1).pop().expect("a call");
-    assert!(call.tell(CallMessage::Fail));
+    assert!(call.cast(CallMessage::Fail));
     until("the actor has failed", || matches!(call.actor.get_status(), ActorStatus::Stopped)).await;
 }
 
@@ -140,7 +140,7 @@ async fn a_call_that_panics_where_another_node_has_it_is_forgotten_without_a_wor
     let bench = Bench::start(51, 41_420, Vec::new(), &tables(&caller, callee.address)).await;
     ring(&bench, &caller, &callee).await;
     let (_, call) = bench.node.parts().calls.directory.some(1).pop().expect("a call");
-    assert!(call.tell(CallMessage::Move(Move::Left)));
+    assert!(call.cast(CallMessage::Move(Move::Left)));
     fail_the_call(&bench).await;
     until("was discarded", || bench.node.parts().calls.directory.is_empty()).await;
     until("channels and ports are free", || everything_is_given_back(&bench)).await;
@@ -149,8 +149,8 @@ async fn a_call_that_panics_where_another_node_has_it_is_forgotten_without_a_wor
         message.code().is_some_and(|code| code >= 200) || matches!(message.method(), Method::Cancel | Method::Bye)
     };
     for peer in [&caller, &callee] {
-        while let Some((said, _)) = peer.next(Duration::from_millis(300)).await {
-            assert!(!ends(&said), "{said:?}");
+        while let Some((payload, _)) = peer.next(Duration::from_millis(300)).await {
+            assert!(!ends(&payload), "{payload:?}");
         }
     }
     bench.stop().await;
@@ -162,7 +162,7 @@ async fn the_record_of_a_call_that_is_given_up_is_closed_by_a_node_alone() {
     let bench = Bench::start(53, 41_440, Vec::new(), &tables(&caller, callee.address)).await;
     talk(&bench, &caller, &callee).await;
     let (_, call) = bench.node.parts().calls.directory.some(1).pop().expect("a call");
-    assert!(call.tell(CallMessage::Move(Move::Left)));
+    assert!(call.cast(CallMessage::Move(Move::Left)));
     fail_the_call(&bench).await;
     until("its CDR is closed", || !finals(&bench).is_empty()).await;
     assert_eq!(finals(&bench).len(), 1);

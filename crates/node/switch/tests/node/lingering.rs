@@ -34,8 +34,8 @@ async fn what_comes_again_after_the_end_is_answered_without_an_actor() {
 
     let bye = within(&caller, &answered, Method::Bye, number + 1).finish();
     caller.send(&bye, bench.address).await;
-    let (farewell, from) = callee.request(Method::Bye).await;
-    callee.answer(&farewell, from, 200, &[]).await;
+    let (teardown, from) = callee.request(Method::Bye).await;
+    callee.answer(&teardown, from, 200, &[]).await;
     let first = response(&caller, 200).await;
     until("the actor has gone", || directory.some(9).is_empty()).await;
     assert_eq!(directory.len(), 1, "the call still answers");

@@ -144,7 +144,7 @@ async fn an_expiry_that_makes_no_sense_is_an_hour_and_a_huge_one_the_longest() {
 }
 
 #[tokio::test]
-async fn nobody_registers_for_somebody_else() {
+async fn third_party_registration_is_refused() {
     let bench = Bench::start(4, 41_060, Vec::new(), TABLES).await;
     let phone = Peer::bind(4).await;
     let uri = format!("sip:{}", bench.address);

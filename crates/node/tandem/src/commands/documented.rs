@@ -115,8 +115,8 @@ fn no_page_has_a_command_that_is_not_there() {
             let commands = line.split('`').skip(1).step_by(2).chain(line.starts_with("    ").then_some(typed));
             for command in commands.filter(|code| code.starts_with("tandem ")) {
                 seen += 1;
-                let told = |word| format!("{}:{}: `{word}` in `{command}`", page.display(), at + 1);
-                wrong.extend(unknown(command).map(told));
+                let describe = |word| format!("{}:{}: `{word}` in `{command}`", page.display(), at + 1);
+                wrong.extend(unknown(command).map(describe));
             }
         }
     }

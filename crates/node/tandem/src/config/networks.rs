@@ -64,9 +64,11 @@ impl Config {
 
     fn stands_between(&self) -> bool {
         let sip: Vec<IpAddr> = self.sip.udp.iter().chain(&self.sip.tcp).map(|at| at.ip()).collect();
-        let known =
-            [told(&sip, self.sip.advertise.addresses()), told(&self.media.addresses(), &self.media.advertised())]
-                .concat();
+        let known = [
+            advertised(&sip, self.sip.advertise.addresses()),
+            advertised(&self.media.addresses(), &self.media.advertised()),
+        ]
+        .concat();
         [true, false].into_iter().any(|is_ipv4| {
             let has = |realm| known.iter().any(|at| at.is_ipv4() == is_ipv4 && Realm::of(*at) == realm);
             has(Realm::Private) && has(Realm::Internet)
@@ -75,7 +77,7 @@ impl Config {
 }
 
 /// The addresses given to peers: per family, the advertised ones, or else the bound ones.
-fn told(bound: &[IpAddr], advertised: &[IpAddr]) -> Vec<IpAddr> {
+fn advertised(bound: &[IpAddr], advertised: &[IpAddr]) -> Vec<IpAddr> {
     let is_hidden = |at: &&IpAddr| !advertised.iter().any(|shown| shown.is_ipv4() == at.is_ipv4());
     advertised.iter().chain(bound.iter().filter(is_hidden)).copied().collect()
 }

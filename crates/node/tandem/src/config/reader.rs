@@ -17,7 +17,7 @@ use toml::de::{DeString, DeTable, DeValue};
 const MOST: usize = 20;
 
 /// A byte offset and an error message.
-pub(super) type Told = (usize, String);
+pub(super) type LocatedMessage = (usize, String);
 
 /// The sections of a file.
 pub(super) struct Reader<'t, 'i> {
@@ -25,12 +25,12 @@ pub(super) struct Reader<'t, 'i> {
     asked: Vec<&'static str>,
     /// Missing required sections, each with an example.
     missing: Vec<(&'static str, &'static str)>,
-    told: Vec<Told>,
+    messages: Vec<LocatedMessage>,
 }
 
 impl<'t, 'i> Reader<'t, 'i> {
     pub(super) const fn new(tables: &'t DeTable<'i>) -> Self {
-        Self { tables, asked: Vec::new(), missing: Vec::new(), told: Vec::new() }
+        Self { tables, asked: Vec::new(), missing: Vec::new(), messages: Vec::new() }
     }
 
     /// Reads a required section.
@@ -48,7 +48,7 @@ impl<'t, 'i> Reader<'t, 'i> {
         let section = tables.get(name)?;
         let Some(table) = section.get_ref().as_table() else {
             let what = format!("`{name}` is {}, not a section; write [{name}]", article(section.get_ref()));
-            self.told.push((section.span().start, what));
+            self.messages.push((section.span().start, what));
             return None;
         };
         let (mut passed, mut is_misspelt) = (Vec::<String>::new(), false);
@@ -57,14 +57,14 @@ impl<'t, 'i> Reader<'t, 'i> {
             match T::deserialize(Table(keys)) {
                 Ok(read) if passed.is_empty() => return Some(read),
                 Ok(_) => return None,
-                Err(mistake) => {
-                    let key = mistake.keys.last().cloned();
+                Err(error) => {
+                    let key = error.keys.last().cloned();
                     // Do not report a key as missing if it was already reported as misspelt or invalid.
-                    let is_told = |key: &str| is_misspelt || passed.iter().any(|passed| passed == key);
-                    let is_known = matches!(&mistake.what, What::Missing(key) if is_told(key));
-                    is_misspelt |= matches!(mistake.what, What::Unknown(..)) && mistake.keys.len() == 1;
+                    let is_reported = |key: &str| is_misspelt || passed.iter().any(|passed| passed == key);
+                    let is_known = matches!(&error.what, ErrorDetail::Missing(key) if is_reported(key));
+                    is_misspelt |= matches!(error.what, ErrorDetail::Unknown(..)) && error.keys.len() == 1;
                     if !is_known {
-                        self.told.push(mistake.told(name, section.span().start));
+                        self.messages.push(error.describe(name, section.span().start));
                     }
                     match key.filter(|key| !is_known && !passed.contains(key) && passed.len() < MOST) {
                         Some(key) => passed.push(key),
@@ -76,11 +76,11 @@ impl<'t, 'i> Reader<'t, 'i> {
     }
 
     /// Returns all errors, including unknown sections.
-    pub(super) fn finish(self) -> Vec<Told> {
-        let Self { tables, asked, mut missing, mut told } = self;
+    pub(super) fn finish(self) -> Vec<LocatedMessage> {
+        let Self { tables, asked, mut missing, mut messages } = self;
         for (key, _) in tables.iter().filter(|(key, _)| !asked.contains(&&**key.get_ref())) {
             let name: &str = key.get_ref();
-            let mend = match nearest(name, &asked) {
+            let hint = match nearest(name, &asked) {
                 Some(near) => {
                     missing.retain(|(name, _)| *name != near);
                     format!("did you mean [{near}]?")
@@ -90,35 +90,35 @@ impl<'t, 'i> Reader<'t, 'i> {
                 }
                 None => format!("there are [{}]", asked.join("], [")),
             };
-            told.push((key.span().start, format!("there is no section [{name}]; {mend}")));
+            messages.push((key.span().start, format!("there is no section [{name}]; {hint}")));
         }
         let missing = missing.into_iter();
-        told.extend(missing.map(|(name, example)| (0, format!("there is no [{name}]; write it, with {example}"))));
-        told
+        messages.extend(missing.map(|(name, example)| (0, format!("there is no [{name}]; write it, with {example}"))));
+        messages
     }
 }
 
 /// A deserialisation error with its position.
 #[derive(Debug)]
-pub(super) struct Mistake {
-    what: What,
+pub(super) struct ConfigError {
+    what: ErrorDetail,
     at: Option<usize>,
     /// The key path, innermost first.
     keys: Vec<String>,
 }
 
 #[derive(Debug)]
-enum What {
+enum ErrorDetail {
     /// A complete message with a hint.
-    Told(String),
+    Complete(String),
     /// The value has the wrong type or form.
     Unfit,
     Unknown(String, &'static [&'static str]),
     Missing(&'static str),
 }
 
-impl Mistake {
-    const fn new(what: What) -> Self {
+impl ConfigError {
+    const fn new(what: ErrorDetail) -> Self {
         Self { what, at: None, keys: Vec::new() }
     }
 
@@ -132,18 +132,20 @@ impl Mistake {
         self
     }
 
-    fn told(self, section: &str, begin: usize) -> Told {
+    fn describe(self, section: &str, begin: usize) -> LocatedMessage {
         let Self { what, at, mut keys } = self;
-        if let What::Unknown(..) = what {
+        if let ErrorDetail::Unknown(..) = what {
             keys.remove(0);
         }
         keys.reverse();
         let below = || std::iter::once(section).chain(keys.iter().map(String::as_str)).collect::<Vec<_>>().join(".");
         let text = match what {
-            What::Told(text) => format!("[{section}] {}: {}", keys.join("."), text.replace(PORT, usual_port(section))),
-            What::Unfit => format!("[{section}] {}: it cannot be read", keys.join(".")),
-            What::Missing(key) => format!("[{}] has no `{key}`; write it", below()),
-            What::Unknown(key, known) => match meant(&key, known) {
+            ErrorDetail::Complete(text) => {
+                format!("[{section}] {}: {}", keys.join("."), text.replace(PORT, usual_port(section)))
+            }
+            ErrorDetail::Unfit => format!("[{section}] {}: it cannot be read", keys.join(".")),
+            ErrorDetail::Missing(key) => format!("[{}] has no `{key}`; write it", below()),
+            ErrorDetail::Unknown(key, known) => match meant(&key, known) {
                 Some(near) => format!("[{}] has no key `{key}`; did you mean `{near}`?", below()),
                 None => format!("[{}] has no key `{key}`; it has {}", below(), known.join(", ")),
             },
@@ -152,47 +154,47 @@ impl Mistake {
     }
 }
 
-impl serde::de::Error for Mistake {
+impl serde::de::Error for ConfigError {
     fn custom<T: Display>(text: T) -> Self {
-        Self::new(What::Told(text.to_string()))
+        Self::new(ErrorDetail::Complete(text.to_string()))
     }
 
     fn invalid_type(_: serde::de::Unexpected<'_>, _: &dyn serde::de::Expected) -> Self {
-        Self::new(What::Unfit)
+        Self::new(ErrorDetail::Unfit)
     }
 
     fn invalid_value(_: serde::de::Unexpected<'_>, _: &dyn serde::de::Expected) -> Self {
-        Self::new(What::Unfit)
+        Self::new(ErrorDetail::Unfit)
     }
 
     fn invalid_length(_: usize, _: &dyn serde::de::Expected) -> Self {
-        Self::new(What::Unfit)
+        Self::new(ErrorDetail::Unfit)
     }
 
     fn unknown_field(key: &str, known: &'static [&'static str]) -> Self {
-        Self::new(What::Unknown(key.to_owned(), known))
+        Self::new(ErrorDetail::Unknown(key.to_owned(), known))
     }
 
     fn missing_field(key: &'static str) -> Self {
-        Self::new(What::Missing(key))
+        Self::new(ErrorDetail::Missing(key))
     }
 }
 
-impl Display for Mistake {
+impl Display for ConfigError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:?}", self.what)
     }
 }
 
-impl std::error::Error for Mistake {}
+impl std::error::Error for ConfigError {}
 
 /// A section, or a table within one.
 struct Table<'t, 'i>(Keys<'t, 'i>);
 
 impl<'de> Deserializer<'de> for Table<'_, '_> {
-    type Error = Mistake;
+    type Error = ConfigError;
 
-    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Mistake> {
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ConfigError> {
         visitor.visit_map(self.0)
     }
 
@@ -219,19 +221,19 @@ impl<'t, 'i> Keys<'t, 'i> {
 }
 
 impl<'de> MapAccess<'de> for Keys<'_, '_> {
-    type Error = Mistake;
+    type Error = ConfigError;
 
-    fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, Mistake> {
+    fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, ConfigError> {
         let Some((key, value)) = self.rest.pop() else { return Ok(None) };
         let name: &str = key.get_ref();
         self.value = Some((name, value));
-        let read = seed.deserialize(StrDeserializer::<Mistake>::new(name));
-        read.map(Some).map_err(|mistake| mistake.at(&key.span()).below(name))
+        let read = seed.deserialize(StrDeserializer::<ConfigError>::new(name));
+        read.map(Some).map_err(|error| error.at(&key.span()).below(name))
     }
 
-    fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, Mistake> {
-        let Some((key, value)) = self.value.take() else { return Err(Mistake::custom("it has no value")) };
-        seed.deserialize(Value(value)).map_err(|mistake| mistake.at(&value.span()).below(key))
+    fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, ConfigError> {
+        let Some((key, value)) = self.value.take() else { return Err(ConfigError::custom("it has no value")) };
+        seed.deserialize(Value(value)).map_err(|error| error.at(&value.span()).below(key))
     }
 }
 
@@ -240,7 +242,7 @@ struct Value<'t, 'i>(&'t Spanned<DeValue<'i>>);
 
 impl Value<'_, '_> {
     /// Passes the value to the visitor. On a mismatch, describes what was expected.
-    fn visit<'de, V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Mistake> {
+    fn visit<'de, V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ConfigError> {
         let (value, wanted) = (self.0.get_ref(), (&visitor as &dyn Expected).to_string());
         let read = match value {
             // Trim addresses, but not other strings: blanks may matter in a password.
@@ -248,53 +250,54 @@ impl Value<'_, '_> {
             DeValue::String(text) => visitor.visit_str(text),
             DeValue::Integer(number) => match i64::from_str_radix(number.as_str(), number.radix()) {
                 Ok(number) => visitor.visit_i64(number),
-                Err(_) => Err(Mistake::new(What::Unfit)),
+                Err(_) => Err(ConfigError::new(ErrorDetail::Unfit)),
             },
             DeValue::Float(number) => match number.as_str().parse() {
                 Ok(number) => visitor.visit_f64(number),
-                Err(_) => Err(Mistake::new(What::Unfit)),
+                Err(_) => Err(ConfigError::new(ErrorDetail::Unfit)),
             },
             DeValue::Boolean(is) => visitor.visit_bool(*is),
-            DeValue::Datetime(_) => Err(Mistake::new(What::Unfit)),
+            DeValue::Datetime(_) => Err(ConfigError::new(ErrorDetail::Unfit)),
             DeValue::Array(items) => {
                 let mut items = Items(items.iter());
                 visitor.visit_seq(&mut items).and_then(|read| match items.0.next() {
                     None => Ok(read),
-                    Some(_) => Err(Mistake::new(What::Unfit)),
+                    Some(_) => Err(ConfigError::new(ErrorDetail::Unfit)),
                 })
             }
             DeValue::Table(table) => visitor.visit_map(Keys::of(table, &[])),
         };
-        read.map_err(|Mistake { what, at, keys }| {
+        read.map_err(|ConfigError { what, at, keys }| {
             // Keep nested errors, which already have a position, and our own types' messages.
-            let is_foreign = matches!(what, What::Unfit) || matches!(what, What::Told(_)) && is_of_library(&wanted);
-            let what = if at.is_none() && is_foreign { What::Told(unfit(value, &wanted)) } else { what };
-            Mistake { what, at, keys }.at(&self.0.span())
+            let is_foreign = matches!(what, ErrorDetail::Unfit)
+                || matches!(what, ErrorDetail::Complete(_)) && is_of_library(&wanted);
+            let what = if at.is_none() && is_foreign { ErrorDetail::Complete(unfit(value, &wanted)) } else { what };
+            ConfigError { what, at, keys }.at(&self.0.span())
         })
     }
 }
 
 impl<'de> Deserializer<'de> for Value<'_, '_> {
-    type Error = Mistake;
+    type Error = ConfigError;
 
-    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Mistake> {
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ConfigError> {
         self.visit(visitor)
     }
 
-    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Mistake> {
+    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ConfigError> {
         visitor.visit_some(self)
     }
 
-    fn deserialize_newtype_struct<V: Visitor<'de>>(self, _: &'static str, visitor: V) -> Result<V::Value, Mistake> {
+    fn deserialize_newtype_struct<V: Visitor<'de>>(self, _: &'static str, visitor: V) -> Result<V::Value, ConfigError> {
         visitor.visit_newtype_struct(self)
     }
 
     /// Deserialises a list. A list of one item may be written without brackets.
-    fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Mistake> {
+    fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ConfigError> {
         match self.0.get_ref() {
             DeValue::String(text) if text.contains(',') => {
                 let what = "one string contains several values; write each in quotes of its own: [\"…\", \"…\"]";
-                Err(Mistake::custom(what).at(&self.0.span()))
+                Err(ConfigError::custom(what).at(&self.0.span()))
             }
             DeValue::String(_) => visitor.visit_seq(Items(std::slice::from_ref(self.0).iter())),
             DeValue::Integer(_)
@@ -315,10 +318,10 @@ impl<'de> Deserializer<'de> for Value<'_, '_> {
 struct Items<'t, 'i>(std::slice::Iter<'t, Spanned<DeValue<'i>>>);
 
 impl<'de> SeqAccess<'de> for Items<'_, '_> {
-    type Error = Mistake;
+    type Error = ConfigError;
 
-    fn next_element_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<Option<T::Value>, Mistake> {
+    fn next_element_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<Option<T::Value>, ConfigError> {
         let Some(item) = self.0.next() else { return Ok(None) };
-        seed.deserialize(Value(item)).map(Some).map_err(|mistake| mistake.at(&item.span()))
+        seed.deserialize(Value(item)).map(Some).map_err(|error| error.at(&item.span()))
     }
 }

@@ -171,8 +171,8 @@ impl Sip {
             if distinct.len() != addresses.len() {
                 return Err((key, "an address is listed twice; remove one".to_owned()));
             }
-            let is_told = !self.advertise.addresses().is_empty();
-            if let Some(any) = addresses.iter().find(|at| at.ip().is_unspecified() && !is_told) {
+            let is_advertised = !self.advertise.addresses().is_empty();
+            if let Some(any) = addresses.iter().find(|at| at.ip().is_unspecified() && !is_advertised) {
                 let text = format!("{any} is not an address that a peer can respond to; name one, or set advertise");
                 return Err((key, text));
             }

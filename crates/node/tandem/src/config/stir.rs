@@ -41,8 +41,8 @@ impl Stir {
                 return Err(("stir.keys", format!("two keys are named `{name}`; rename one")));
             }
             if !stir::is_x5u(url) {
-                let mend = "write where the certificate is published, such as \"https://cr.example/1.pem\"";
-                return Err(("stir.keys", format!("the `url` of `{name}` is not a URL of at most 256 bytes; {mend}")));
+                let hint = "write where the certificate is published, such as \"https://cr.example/1.pem\"";
+                return Err(("stir.keys", format!("the `url` of `{name}` is not a URL of at most 256 bytes; {hint}")));
             }
         }
         if self.ca.is_none() && !self.crl.is_empty() {
@@ -60,9 +60,9 @@ impl Stir {
             let blame = |fault: Unusable| (if fault == Unusable::Key { key } else { cert }).unfit(fault.to_string());
             let signer = Key::from_pem(&key.read()?, &cert.read()?, url).map_err(blame)?;
             if UNIX_EPOCH + Duration::from_millis(signer.expires().0) < SystemTime::now() {
-                let mend = "verifiers reject the calls that it signs; renew it";
+                let hint = "verifiers reject the calls that it signs; renew it";
                 warnings.push(format!(
-                    "{}: the certificate of [stir] key `{name}` has expired, so {mend}",
+                    "{}: the certificate of [stir] key `{name}` has expired, so {hint}",
                     cert.path.display()
                 ));
             }

@@ -54,7 +54,7 @@ fn parse(text: &str) -> Result<Config, Problem> {
 }
 
 #[test]
-fn the_documented_file_is_read_whole_and_says_what_is_not_done_yet() {
+fn the_documented_file_is_read_whole_and_reports_what_is_not_done_yet() {
     let config = parse(EXAMPLE).expect("valid");
     assert_eq!((config.node.name.as_str(), config.media.ports), ("fra-1", [20_000, 29_999]));
     let closed = config.not_yet();
@@ -96,7 +96,7 @@ fn the_kernel_mode_is_read() {
 }
 
 #[test]
-fn networks_are_local_if_the_file_says_so_or_the_node_stands_between_two() {
+fn networks_are_local_if_configured_or_the_node_stands_between_two() {
     let local = |address: &str, more: &str| {
         let text = format!(
             "[node]\nname = 'a'\nsite = 'a'\ndata_dir = '/a'\n{more}[sip]\nudp = ['10.0.0.5:5060']\n[media]\naddress = {address}\n"
@@ -120,7 +120,7 @@ fn peers_may_see_an_address_of_each_family() {
 }
 
 #[test]
-fn every_mistake_names_its_line() {
+fn every_error_names_its_line() {
     let wrong = [
         ("witness = false", "witnes = false", 5, "did you mean `witness`?"),
         ("name = \"fra-1\"", "name = \"fra 1\"", 2, "letters"),
@@ -146,19 +146,19 @@ fn every_mistake_names_its_line() {
         ("file_seconds = 0.5", "file_seconds = 0", 43, "0.1 to 60"),
         ("file_seconds = 0.5", "file_seconds = nan", 43, "0.1 to 60"),
     ];
-    assert_eq!(told_otherwise(&wrong, |from, to| EXAMPLE.replacen(from, to, 1)), [""; 0]);
+    assert_eq!(misreported(&wrong, |from, to| EXAMPLE.replacen(from, to, 1)), [""; 0]);
 }
 
 /// The mistakes, each made by a text replacement, that are not reported with their line and these words.
-fn told_otherwise(wrong: &[(&str, &str, usize, &str)], made: impl Fn(&str, &str) -> String) -> Vec<String> {
-    let told = |(from, to, line, words): &(&str, &str, usize, &str)| {
+fn misreported(wrong: &[(&str, &str, usize, &str)], made: impl Fn(&str, &str) -> String) -> Vec<String> {
+    let describe = |(from, to, line, words): &(&str, &str, usize, &str)| {
         let text = made(from, to);
         assert!(text.contains(to), "{from}");
         let problem = parse(&text).expect_err(to);
         let is_right = problem.line == Some(*line) && problem.what.contains(words);
         (!is_right).then(|| format!("{to}: {problem}"))
     };
-    wrong.iter().filter_map(told).collect()
+    wrong.iter().filter_map(describe).collect()
 }
 
 /// The least that a node needs, with a line of it replaced.
@@ -170,7 +170,7 @@ fn least(from: &str, to: &str) -> String {
 }
 
 #[test]
-fn values_of_another_kind_are_told_with_what_is_wanted() {
+fn type_errors_name_the_expected_value() {
     const UDP: &str = "udp = [\"127.0.0.1:5060\"]";
     const ADDRESS: &str = "address = \"127.0.0.1\"";
     let wrong = [
@@ -201,7 +201,7 @@ fn values_of_another_kind_are_told_with_what_is_wanted() {
         (ADDRESS, "address = \"127.0.0.1\"\n[cluster.tls]\ncert = \"a\"", 9, "[cluster.tls] has no `ca`"),
         (ADDRESS, "address = \"127.0.0.1\"\n[[trunk]]\nname = \"a\"", 9, "tandem apply"),
     ];
-    assert_eq!(told_otherwise(&wrong, least), [""; 0]);
+    assert_eq!(misreported(&wrong, least), [""; 0]);
     let secret = parse(&least(ADDRESS, "address = \"127.0.0.1\"\n[http]\ntokens = [\"0123456789abcdef\"]"))
         .expect_err("no table");
     assert!(secret.what.contains("a table") && !secret.what.contains("0123"), "{secret}");
@@ -237,7 +237,7 @@ fn what_is_clear_is_taken() {
 }
 
 #[test]
-fn all_mistakes_are_told_at_once() {
+fn all_errors_are_reported_at_once() {
     let text = least("site = \"s\"", "sight = \"s\"\nwitness = 1")
         .replace("127.0.0.1\"\n", "x\"\nports = [1, 2]\nworker = 2\n");
     let problem = parse(&text).expect_err("four mistakes");
@@ -248,7 +248,7 @@ fn all_mistakes_are_told_at_once() {
 }
 
 #[test]
-fn two_listeners_of_one_port_are_refused_and_what_nobody_means_is_doubted() {
+fn two_listeners_on_one_port_are_refused_and_unlikely_settings_warn() {
     let with = |more: &str| parse(&format!("{}{more}", least("[media]", "tcp = [\"127.0.0.1:5060\"]\n[media]")));
     let clash = with("[http]\nlisten = \"127.0.0.1:5060\"\n").expect_err("one port");
     assert!(clash.line == Some(11) && clash.what.contains("already used by [sip] tcp"), "{clash}");
@@ -264,13 +264,13 @@ fn two_listeners_of_one_port_are_refused_and_what_nobody_means_is_doubted() {
     assert_eq!(doubts("[cluster]\nlisten = \"127.0.0.1:7060\"\njoin = [\"127.0.0.1:7060\"]\n"), ["cluster.join"]);
     assert_eq!(doubts("[cluster]\nlisten = \"127.0.0.1:7060\"\njoin = [\"127.0.0.2:8060\"]\n"), ["cluster.join"]);
     assert_eq!(doubts("ports = [5000, 5999]\nadvertise = \"0.0.0.0\"\n"), ["media.advertise", "media.ports"]);
-    for (folder, said) in [
+    for (folder, expected) in [
         ("~/tandem", "write the absolute path"),
         ("data", "relative to the node's working directory"),
         ("/a ", "trailing space"),
     ] {
         let doubts = parse(&least("/a", folder)).expect("a node starts with it").doubted();
-        assert!(doubts.len() == 1 && doubts[0].1.contains(said), "{folder}: {doubts:?}");
+        assert!(doubts.len() == 1 && doubts[0].1.contains(expected), "{folder}: {doubts:?}");
     }
 }
 

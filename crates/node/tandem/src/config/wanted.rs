@@ -42,8 +42,8 @@ pub(super) fn unfit(value: &DeValue<'_>, wanted: &str) -> String {
         ("u8", DeValue::Integer(number)) => format!("{number} is out of range; write 0 to {}", u8::MAX),
         ("u16", DeValue::Integer(number)) => format!("{number} is out of range; write 0 to {}", u16::MAX),
         ("u32" | "u64" | "usize", DeValue::Integer(number)) => {
-            let mend = if number.as_str().starts_with('-') { "write 0 or more" } else { "write a smaller one" };
-            format!("{number} is out of range; {mend}")
+            let hint = if number.as_str().starts_with('-') { "write 0 or more" } else { "write a smaller one" };
+            format!("{number} is out of range; {hint}")
         }
         ("an array of length 2", DeValue::Array(items)) if items.len() != 2 => {
             format!("the list has {} values; write the first and the last, such as [20000, 29999]", items.len())

@@ -101,7 +101,7 @@ pub(super) fn configure(client: &Client, network: Network) -> anyhow::Result<()>
 ///
 /// # Errors
 /// Fails if a thread cannot be started.
-pub(super) fn traffic(network: Network, entrances: &[SocketAddr]) -> anyhow::Result<Vec<Partners>> {
+pub(super) fn traffic(network: Network, ingresses: &[SocketAddr]) -> anyhow::Result<Vec<Partners>> {
     let flow = |pbx, carrier, destination: usize, rate, hold_seconds, most| Flow {
         caller: network.partner((pbx, 5060)),
         callee: network.partner((carrier, 5080)),
@@ -116,5 +116,5 @@ pub(super) fn traffic(network: Network, entrances: &[SocketAddr]) -> anyhow::Res
         flow(4, 30, 5, 0.3, 35, 100),
         flow(5, 40, 8, 1.0, 1800, 4),
     ];
-    flows.into_iter().map(|flow| Partners::endless(flow, entrances)).collect()
+    flows.into_iter().map(|flow| Partners::endless(flow, ingresses)).collect()
 }

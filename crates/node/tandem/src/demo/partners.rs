@@ -49,8 +49,8 @@ impl Partners {
     ///
     /// # Errors
     /// Fails if the thread cannot be started.
-    pub(super) fn usual(calls: u64, network: Network, entrances: &[SocketAddr]) -> anyhow::Result<Self> {
-        let mut options = options(network.partner(PBX), network.partner(ALPHA), entrances)?;
+    pub(super) fn usual(calls: u64, network: Network, ingresses: &[SocketAddr]) -> anyhow::Result<Self> {
+        let mut options = options(network.partner(PBX), network.partner(ALPHA), ingresses)?;
         options.rate = 1_000.0 / f64::from(EVERY);
         options.calls = Some(calls);
         // Allow twice the time that the calls need at this rate, so that the call count ends the run rather than the
@@ -68,8 +68,8 @@ impl Partners {
     ///
     /// # Errors
     /// Fails if the thread cannot be started.
-    pub(super) fn burst(network: Network, entrances: &[SocketAddr]) -> anyhow::Result<Self> {
-        let mut options = options(network.partner(PBX_SECOND), network.partner(BETA), entrances)?;
+    pub(super) fn burst(network: Network, ingresses: &[SocketAddr]) -> anyhow::Result<Self> {
+        let mut options = options(network.partner(PBX_SECOND), network.partner(BETA), ingresses)?;
         options.rate = 1_000.0;
         options.calls = Some(AT_ONCE);
         options.hold = HELD;
@@ -81,8 +81,8 @@ impl Partners {
     ///
     /// # Errors
     /// Fails if the thread cannot be started.
-    pub(super) fn endless(flow: Flow, entrances: &[SocketAddr]) -> anyhow::Result<Self> {
-        let mut options = options(flow.caller, flow.callee, entrances)?;
+    pub(super) fn endless(flow: Flow, ingresses: &[SocketAddr]) -> anyhow::Result<Self> {
+        let mut options = options(flow.caller, flow.callee, ingresses)?;
         (options.rate, options.hold, options.max_in_flight) = (flow.rate, flow.hold, flow.most);
         options.duration = Duration::from_secs(30 * 24 * 3600);
         options.ring = Duration::from_millis(900);
@@ -117,17 +117,17 @@ impl Partners {
     /// Waits for a quiet moment at an ingress node, when its calls are ringing or connected and the next is not yet
     /// due. The demo kills the node at such a moment, because the other nodes never learn of messages that it sends in
     /// its last milliseconds.
-    pub(super) fn wait_calm(&self, entrance: usize, entrances: usize) {
+    pub(super) fn wait_calm(&self, ingress: usize, ingresses: usize) {
         // Snapshots are periodic, so wait for a fresh one.
-        let told = self.snapshot().elapsed_ms;
-        while self.snapshot().elapsed_ms == told && !self.finished() {
+        let reported = self.snapshot().elapsed_ms;
+        while self.snapshot().elapsed_ms == reported && !self.finished() {
             std::thread::sleep(Duration::from_millis(1));
         }
         // Ingress nodes take turns. Calls ring for whole rounds, so answers and cancellations coincide with later call
         // starts.
-        let (entrance, entrances, every) = (entrance as u64, entrances as u64, u64::from(EVERY));
-        let round = entrances * every;
-        let since = (self.snapshot().elapsed_ms + round - entrance * every % round) % round;
+        let (ingress, ingresses, every) = (ingress as u64, ingresses as u64, u64::from(EVERY));
+        let round = ingresses * every;
+        let since = (self.snapshot().elapsed_ms + round - ingress * every % round) % round;
         std::thread::sleep(Duration::from_millis((round * 2 / 3 + round - since) % round));
     }
 
@@ -142,8 +142,8 @@ impl Partners {
     }
 }
 
-fn options(caller: SocketAddr, callee: SocketAddr, entrances: &[SocketAddr]) -> anyhow::Result<Options> {
-    let [first, more @ ..] = entrances else { return Err(anyhow!("no node takes calls")) };
+fn options(caller: SocketAddr, callee: SocketAddr, ingresses: &[SocketAddr]) -> anyhow::Result<Options> {
+    let [first, more @ ..] = ingresses else { return Err(anyhow!("no node takes calls")) };
     let mut options = Options::new(caller, Some(callee), *first);
     options.more_targets = more.to_vec();
     options.audio = true;

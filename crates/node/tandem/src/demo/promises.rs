@@ -1,7 +1,7 @@
 //! The demo's checks, evaluated against the partners' measurements and the nodes' CDRs.
 
 use super::records::Final;
-use super::scene::Death;
+use super::scene::SiteFailure;
 use load::Report;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -30,7 +30,7 @@ pub(super) struct Facts {
     /// Final CDRs of all nodes, by call.
     pub finals: BTreeMap<String, Vec<Final>>,
     /// The site that was killed.
-    pub death: Death,
+    pub death: SiteFailure,
     /// Time from the killed node's restart until it rejoined.
     pub back: Duration,
     /// Whether no trunk has a channel in use anywhere.
@@ -72,7 +72,7 @@ fn as_meant(facts: &Facts) -> Promise {
 
 /// Checks that the failed site's calls were taken over quickly.
 fn survival(facts: &Facts) -> [Promise; 2] {
-    let Death { node, calls, .. } = &facts.death;
+    let SiteFailure { node, calls, .. } = &facts.death;
     let (usual, burst) = (&facts.usual, &facts.burst);
     let (callers, callees) = (usual.moved + burst.moved, usual.callee.moved + burst.callee.moved);
     let gap = usual.audio.as_ref().map(|audio| audio.moved_gap_ms).unwrap_or_default();
@@ -166,7 +166,7 @@ mod tests {
             limit: 10,
             visible: Duration::from_millis(40),
             finals: (0..90).map(|call| (format!("c{call}"), vec![row(call)])).collect(),
-            death: Death { node: "lon-1".to_owned(), calls: 6, at: Duration::from_secs(9) },
+            death: SiteFailure { node: "lon-1".to_owned(), calls: 6, at: Duration::from_secs(9) },
             back: Duration::from_secs(2),
             idle: true,
         }

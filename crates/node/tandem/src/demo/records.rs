@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 /// How long the demo waits for CDRs after the last call has ended.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The final CDR row of a call.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -19,7 +19,7 @@ pub(super) struct Final {
 
 /// Final CDR rows by call. Waits until `calls` calls have one, or until the timeout.
 pub(super) fn finals(folders: &[PathBuf], calls: u64) -> BTreeMap<String, Vec<Final>> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         let mut by_call: BTreeMap<String, Vec<Final>> = BTreeMap::new();
         for row in folders.iter().flat_map(|folder| all(folder)).filter(|row| column(row, "final") == "true") {

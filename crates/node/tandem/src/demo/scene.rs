@@ -33,12 +33,12 @@ pub(super) struct Scene {
     /// The progress of the burst of calls to the trunk with a low channel limit, once started.
     pub burst: Option<Snapshot>,
     /// The site failure, once it has happened.
-    pub death: Option<Death>,
+    pub death: Option<SiteFailure>,
 }
 
 /// A simulated site failure.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(super) struct Death {
+pub(super) struct SiteFailure {
     /// The name of the node that was killed.
     pub node: String,
     /// The number of calls that the node carried when it was killed.
@@ -89,7 +89,7 @@ impl Scene {
         elapsed: Duration,
         usual: Snapshot,
         burst: Option<Snapshot>,
-        death: Option<Death>,
+        death: Option<SiteFailure>,
     ) -> Self {
         let clusters: Vec<&Cluster> = answers.iter().filter_map(|answer| answer.cluster.as_ref()).collect();
         Self {

@@ -5,10 +5,10 @@ mod site;
 
 use super::network::Network;
 use super::scene::Answers;
-use super::{business, told};
+use super::{business, signals};
 use anyhow::{Context as _, bail};
 use api::{Cluster, Trunk};
-use cli::output::say;
+use cli::output::print_line;
 use local_cluster::Topology;
 use serde_json::json;
 use site::Site;
@@ -17,7 +17,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 /// Timeout for the nodes to respond, and again for them to form a cluster.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 /// Timeout for a change to become active on all nodes.
 const SPREAD: Duration = Duration::from_secs(10);
 /// Timeout for channels to be released after the last call.
@@ -58,7 +58,7 @@ impl Stage {
         for node in &stage.topology.nodes {
             stage.sites.push(Site::start(node, &stage.folder)?);
         }
-        let deadline = began + PATIENCE;
+        let deadline = began + TIMEOUT;
         for site in &mut stage.sites {
             site.wait_ready(deadline)?;
         }
@@ -70,7 +70,7 @@ impl Stage {
     /// # Errors
     /// Fails if a node's process has exited.
     pub(super) fn wait_formed(&mut self) -> anyhow::Result<Result<Duration, String>> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             self.check_alive()?;
             let clusters: Vec<Option<Cluster>> = self.sites.iter().map(Site::cluster).collect();
@@ -116,7 +116,7 @@ impl Stage {
     /// # Errors
     /// Fails if a node's process has exited, or the demo received a termination signal.
     pub(super) fn check_alive(&mut self) -> anyhow::Result<()> {
-        if told::to_end() {
+        if signals::to_end() {
             bail!("told to end");
         }
         self.sites.iter_mut().filter(|site| !site.is_killed()).try_for_each(Site::check_alive)
@@ -164,7 +164,7 @@ impl Stage {
         self.began = Instant::now();
         let Some(node) = self.topology.nodes.get(index) else { bail!("no such node") };
         let mut site = Site::start(node, &self.folder)?;
-        site.wait_ready(self.began + PATIENCE)?;
+        site.wait_ready(self.began + TIMEOUT)?;
         self.sites[index] = site;
         self.wait_formed()
     }
@@ -186,17 +186,17 @@ impl Stage {
     }
 
     /// The node through which the demo applies changes. Any node would do.
-    pub(super) fn entrance(&self) -> &str {
+    pub(super) fn ingress(&self) -> &str {
         self.sites.first().map_or("", |site| &site.node.name)
     }
 
     /// The ingress addresses, in node order.
-    pub(super) fn entrances(&self) -> Vec<SocketAddr> {
-        self.entrances_by_node().into_iter().map(|(_, address)| address).collect()
+    pub(super) fn ingresses(&self) -> Vec<SocketAddr> {
+        self.ingresses_by_node().into_iter().map(|(_, address)| address).collect()
     }
 
     /// The ingress address of each node that takes calls.
-    pub(super) fn entrances_by_node(&self) -> Vec<(String, SocketAddr)> {
+    pub(super) fn ingresses_by_node(&self) -> Vec<(String, SocketAddr)> {
         let udp = |site: &Site| Some((site.node.name.clone(), *site.node.udp.first()?));
         self.sites.iter().filter_map(udp).collect()
     }
@@ -265,12 +265,12 @@ impl Stage {
 
     fn end(&mut self) {
         // Signal all nodes first, so that they clear their calls in parallel.
-        self.sites.iter_mut().for_each(Site::tell_to_stop);
+        self.sites.iter_mut().for_each(Site::request_stop);
         self.sites.iter_mut().for_each(Site::wait_for_end);
         if let Err(error) = std::fs::remove_dir_all(&self.folder)
             && error.kind() != std::io::ErrorKind::NotFound
         {
-            say(&format!("{}: left behind: {error}", self.folder.display()));
+            print_line(&format!("{}: left behind: {error}", self.folder.display()));
         }
     }
 }

@@ -3,7 +3,7 @@
 mod panel;
 
 use super::scene::Scene;
-use cli::output::say;
+use cli::output::print_line;
 use ratatui::backend::CrosstermBackend;
 use ratatui::layout::Position;
 use ratatui::{Terminal, TerminalOptions, Viewport};
@@ -42,7 +42,7 @@ impl View {
             Self::Lines(last) => {
                 if last.is_none_or(|last| scene.elapsed >= last + LINES) {
                     *last = Some(scene.elapsed);
-                    lines(scene).iter().for_each(|line| say(line));
+                    lines(scene).iter().for_each(|line| print_line(line));
                 }
             }
         }
@@ -55,7 +55,7 @@ impl View {
             let _ = terminal.set_cursor_position(Position::new(0, area.bottom().saturating_sub(1)));
             let _ = terminal.show_cursor();
         }
-        say("");
+        print_line("");
     }
 }
 

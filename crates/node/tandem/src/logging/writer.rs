@@ -11,7 +11,7 @@ use tracing_appender::non_blocking::{ErrorCounter, NonBlocking, NonBlockingBuild
 /// Queue capacity in lines: a few megabytes.
 const LINES: usize = 16_384;
 /// Timeout for flushing at exit.
-const FAREWELL: Duration = Duration::from_secs(1);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 /// Interval for counting and reporting dropped lines.
 const LOOKS: Duration = Duration::from_secs(1);
 
@@ -44,7 +44,7 @@ fn queue(to: impl Write + Send + 'static) -> (NonBlocking, WorkerGuard) {
 pub(crate) fn flush() {
     if let Some(worker) = WORKER.lock().take() {
         // The worker reports a full queue on standard output, and may block there on the same reader.
-        within(FAREWELL, move || drop(worker));
+        within(FLUSH_TIMEOUT, move || drop(worker));
     }
 }
 
@@ -52,18 +52,18 @@ pub(crate) fn flush() {
 pub(crate) async fn watch() {
     let Some(lost) = LOST.get() else { return };
     let counter = metrics::counter!("tandem_queue_full_total", "queue" => "log");
-    let (mut last, mut told, mut ticks) = (0, 0, tokio::time::interval(LOOKS));
+    let (mut last, mut logged, mut ticks) = (0, 0, tokio::time::interval(LOOKS));
     loop {
         ticks.tick().await;
         let now = lost.dropped_lines();
         counter.absolute(now as u64);
-        if now > told && now == last {
+        if now > logged && now == last {
             tracing::warn!(
-                lines = now - told,
+                lines = now - logged,
                 "log: the process that reads the log output stalled; lines were dropped"
             );
             // This warning may have been dropped too.
-            told = if lost.dropped_lines() == now { now } else { told };
+            logged = if lost.dropped_lines() == now { now } else { logged };
         }
         last = now;
     }
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_logs_never_waits_for_the_reader_of_the_log() {
+    fn logging_never_waits_for_the_reader_of_the_log() {
         let ((go, may_read), (read, lines)) = (channel(), channel());
         let (writer, worker) = queue(Reader { may_read, read });
         let lost = writer.error_counter();

@@ -6,7 +6,7 @@ use crate::core::encryption::{Unfit, is_read};
 use crate::effect::AttemptFlags;
 use crate::identity::source::Source;
 use crate::input::{Hop, Refused};
-use crate::media::Way;
+use crate::media::LinkSecurity;
 use crate::record::NO_CREDIT;
 use primitives::clock::{Instant, Now};
 use routing::{Attempt, Target};
@@ -113,7 +113,7 @@ pub(crate) struct Try {
     /// The caller has received ringing or an announcement.
     pub(crate) rang: bool,
     /// Whether other attempts remain, and whether this is an emergency call.
-    pub(crate) urge: AttemptFlags,
+    pub(crate) flags: AttemptFlags,
     /// The attempt has been counted in the metrics.
     pub(crate) is_counted: bool,
     /// The call is to be recorded, so its media cannot bypass the relay.
@@ -188,7 +188,7 @@ impl Try {
             since,
             ringing: None,
             rang: false,
-            urge: AttemptFlags::default(),
+            flags: AttemptFlags::default(),
             is_counted: false,
             is_recorded: false,
             caller_out: Arc::default(),
@@ -219,9 +219,9 @@ impl Try {
     }
 
     /// The properties of the connection to the current hop that determine the SRTP key exchange.
-    pub(crate) fn way(&self, env: &Env<'_>) -> Way {
+    pub(crate) fn way(&self, env: &Env<'_>) -> LinkSecurity {
         let hop = self.hops.front();
-        Way {
+        LinkSecurity {
             shakes: self.shakes(),
             is_read: hop.is_some_and(|hop| is_read(env, hop.carrier())),
             is_web: hop.is_some_and(Hop::is_web),
@@ -236,13 +236,13 @@ impl Try {
         let why = match is_secured {
             true if way.shakes || !way.is_read => return None,
             true => Unfit::Read,
-            false => Unfit::Said(sip::sdp::Error::NoKeys),
+            false => Unfit::BadSdp(sip::sdp::Error::NoKeys),
         };
         (self.srtp == Srtp::Required).then_some(why)
     }
 
     /// The SRTP policy for the attempt's next INVITE.
-    pub(crate) const fn wish(&self) -> Srtp {
+    pub(crate) const fn srtp_policy(&self) -> Srtp {
         if self.insists { Srtp::Required } else { self.srtp }
     }
 
@@ -275,12 +275,12 @@ impl Try {
 
     /// The timeouts for any response and for progress after 100. They are shorter for an emergency call that has other
     /// routes.
-    pub(crate) fn patience(&self, env: &Env<'_>) -> [Duration; 2] {
+    pub(crate) fn timeout(&self, env: &Env<'_>) -> [Duration; 2] {
         let seconds = |seconds: u32| Duration::from_secs(u64::from(seconds));
         let own = self.egress().map_or([env.settings.max_wait, seconds(Egress::PROGRESS_SECONDS)], |egress| {
             [seconds(egress.timeout_seconds), seconds(egress.progress_seconds)]
         });
-        if self.urge.is_emergency && self.urge.has_others {
+        if self.flags.is_emergency && self.flags.has_others {
             return [own[0].min(URGENT[0]), own[1].min(URGENT[1])];
         }
         own

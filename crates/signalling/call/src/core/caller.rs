@@ -52,7 +52,7 @@ pub(crate) struct Caller {
     pub(crate) hidden: bool,
     /// Our To tags of the early dialogs that we have ended without notifying the caller, which may still send requests
     /// in them. They belong to failed attempts or to the call's previous node.
-    pub(crate) told: Box<[Box<str>]>,
+    pub(crate) early_tags: Box<[Box<str>]>,
 }
 
 impl Caller {
@@ -103,7 +103,7 @@ impl Caller {
             required: required.into_iter().collect(),
             session: (seconds > 0).then_some(Policy { seconds, min_seconds: env.settings.min_se }),
             emergency: false,
-            told: Box::default(),
+            early_tags: Box::default(),
         }
     }
 
@@ -135,9 +135,9 @@ impl Caller {
 
     /// Records the To tags of early dialogs that we have ended without notifying the caller.
     pub(crate) fn remember<'t>(&mut self, tags: impl Iterator<Item = &'t str>) {
-        let mut told = std::mem::take(&mut self.told).into_vec();
-        told.extend(tags.map(Box::from));
-        self.told = told.into_boxed_slice();
+        let mut early_tags = std::mem::take(&mut self.early_tags).into_vec();
+        early_tags.extend(tags.map(Box::from));
+        self.early_tags = early_tags.into_boxed_slice();
     }
 
     /// Frees the data that only further attempts need, once the call is answered.
@@ -148,7 +148,7 @@ impl Caller {
         self.required = SmallVec::new();
         self.codecs = None;
         self.findings = self.findings.take().map(|known| known.for_cdr().into());
-        self.told = Box::default();
+        self.early_tags = Box::default();
     }
 }
 
@@ -159,7 +159,7 @@ pub(crate) fn unread(env: &Env<'_>, caller: &Caller) -> Option<Unread> {
 }
 
 /// Whether a request belongs to an early dialog that we have ended without notifying the caller.
-pub(crate) fn was_told(caller: &Caller, request: &Message) -> bool {
+pub(crate) fn is_ended_early_dialog(caller: &Caller, request: &Message) -> bool {
     let tag = request.to_tag().unwrap_or("");
-    request.call_id() == &*caller.call_id && caller.told.iter().any(|told| **told == *tag)
+    request.call_id() == &*caller.call_id && caller.early_tags.iter().any(|early_tags| **early_tags == *tag)
 }

@@ -5,7 +5,7 @@ use crate::core::{Core, advertised};
 use crate::effect::MediaSide;
 use crate::identity::numbers;
 use crate::identity::source::Source;
-use crate::media::{KeyMaker, Profile, Way};
+use crate::media::{KeyMaker, LinkSecurity, Profile};
 use bytes::Bytes;
 use schema::Srtp;
 use sip::sdp::Error;
@@ -15,7 +15,7 @@ use sip::{Builder, Flow, Name, Sent, Transport};
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Unfit {
     /// A party's SDP cannot be forwarded, because of this error.
-    Said(Error),
+    BadSdp(Error),
     /// The callee rejects SRTP although it is required.
     Called,
     /// The callee requires SRTP, but its signalling is unencrypted, so SDES keys must not be sent to it.
@@ -30,8 +30,8 @@ impl Unfit {
     /// The text for the CDR's `reason` column.
     pub(crate) const fn reason(self) -> &'static str {
         match self {
-            Self::Said(Error::NoKeys) => "no keys for encrypted media",
-            Self::Said(_) => "offer cannot be passed on",
+            Self::BadSdp(Error::NoKeys) => "no keys for encrypted media",
+            Self::BadSdp(_) => "offer cannot be passed on",
             Self::Called => "encrypted media refused",
             Self::Read => "keys only over TLS",
             Self::NoBudget => "no capacity to transcode",
@@ -43,8 +43,8 @@ impl Unfit {
     pub(crate) fn warn(self, env: &Env<'_>, builder: &mut Builder, to: &Flow) {
         let here = advertised(env, to);
         match self {
-            Self::Said(Error::NoKeys) => builder.add(Name::Warning, format_args!("302 {here} \"{}\"", Error::NoKeys)),
-            Self::Said(error) => builder.add(Name::Warning, format_args!("399 {here} \"{error}\"")),
+            Self::BadSdp(Error::NoKeys) => builder.add(Name::Warning, format_args!("302 {here} \"{}\"", Error::NoKeys)),
+            Self::BadSdp(error) => builder.add(Name::Warning, format_args!("399 {here} \"{error}\"")),
             Self::NoBudget | Self::LateOffer => {
                 builder.add(Name::Warning, format_args!("399 {here} \"{}\"", self.reason()))
             }
@@ -62,10 +62,10 @@ impl Unfit {
 }
 
 /// A party's configured SRTP policy. SRTP is never mandatory for an emergency call.
-pub(crate) fn wish_of(party: &Source, is_emergency: bool) -> Srtp {
+pub(crate) fn srtp_policy_of(party: &Source, is_emergency: bool) -> Srtp {
     match party.srtp() {
         Srtp::Required if is_emergency => Srtp::Optional,
-        wish @ (Srtp::Off | Srtp::Optional | Srtp::Required) => wish,
+        srtp_policy @ (Srtp::Off | Srtp::Optional | Srtp::Required) => srtp_policy,
     }
 }
 
@@ -77,13 +77,13 @@ pub(crate) const fn is_read(env: &Env<'_>, transport: Transport) -> bool {
 
 impl Core {
     /// Sets the SRTP policies of an attempt's parties. WebRTC clients use DTLS-SRTP regardless of their configuration.
-    pub(crate) fn secure(&mut self, env: &Env<'_>, wishes: [Srtp; 2], ways: [Way; 2]) {
+    pub(crate) fn secure(&mut self, env: &Env<'_>, srtp_policies: [Srtp; 2], ways: [LinkSecurity; 2]) {
         let shakes = ways.iter().any(|way| way.shakes) && env.settings.fingerprint.is_some();
         // Keys passed through end to end would be exposed as well.
         let wants_keys =
-            wishes != [Srtp::Off; 2] || shakes || !env.settings.clear_keys || self.media.needs_clear_audio();
+            srtp_policies != [Srtp::Off; 2] || shakes || !env.settings.clear_keys || self.media.needs_clear_audio();
         let maker = if wants_keys { self.key_maker(env) } else { None };
-        self.media.secure(wishes, maker);
+        self.media.secure(srtp_policies, maker);
         self.media.reach(MediaSide::A, ways[0]);
         self.media.reach(MediaSide::B, ways[1]);
     }
@@ -91,7 +91,7 @@ impl Core {
     /// Creates the generator of our SRTP keys, if this node has a key secret.
     pub(crate) fn key_maker(&mut self, env: &Env<'_>) -> Option<KeyMaker> {
         let secret = env.settings.key_secret.as_ref()?;
-        let maker = KeyMaker::new(secret, self.id, self.chance.next(), env.now.wall);
+        let maker = KeyMaker::new(secret, self.id, self.rng.next(), env.now.wall);
         Some(maker.known_by(env.settings.fingerprint.clone()))
     }
 
@@ -114,10 +114,10 @@ impl Core {
 
     /// Resets the SRTP policy and media settings of `side` to those configured for its party, after an attempt to
     /// replace that party has failed.
-    pub(crate) fn restore_wish(&mut self, env: &Env<'_>, side: MediaSide) {
+    pub(crate) fn restore_srtp_policy(&mut self, env: &Env<'_>, side: MediaSide) {
         let is_emergency = self.caller.as_ref().is_some_and(|caller| caller.emergency);
         if let Some(party) = self.party(side) {
-            self.media.wish(side, wish_of(&party, is_emergency));
+            self.media.set_srtp_policy(side, srtp_policy_of(&party, is_emergency));
             self.media.set_profile(side, || Profile::of(env, numbers::origin(&party), is_emergency));
         }
     }
@@ -126,7 +126,7 @@ impl Core {
     pub(crate) fn refuse_description(&mut self, env: &Env<'_>, server: u32, error: Error) {
         let Some(to) = self.tx.server(server).map(|server| server.to) else { return };
         let Some(mut reply) = self.reply(server, 488, "") else { return };
-        Unfit::Said(error).warn(env, &mut reply, &to);
+        Unfit::BadSdp(error).warn(env, &mut reply, &to);
         self.respond(env, server, 488, reply.finish());
     }
 }

@@ -66,7 +66,7 @@ pub(crate) enum Event {
         reason: Option<Box<str>>,
     },
     Admitted(Result<(), Refused>),
-    Seized {
+    EgressAcquired {
         attempt: u32,
         result: Result<SmallVec<[Hop; 1]>, Refused>,
     },
@@ -79,7 +79,7 @@ pub(crate) enum Event {
         reason: &'static str,
     },
     /// A timer may have expired.
-    Alarm,
+    Timer,
 }
 
 impl Client {

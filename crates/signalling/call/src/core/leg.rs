@@ -254,7 +254,7 @@ pub(crate) struct Path {
     /// The INVITE transaction that created this pair of dialogs; 0 once it is no longer relevant.
     pub(crate) invite: u32,
     /// The caller has received a response in this dialog.
-    pub(crate) is_told: bool,
+    pub(crate) is_announced: bool,
 }
 
 impl Path {
@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_go_where_the_contact_says_unless_only_its_own_network_knows_that_place() {
+    fn requests_go_to_the_contact_unless_its_address_is_private() {
         for (heard, via, contact, goes) in [
             // Redundant SBCs, a load balancer, or a host name in Via.
             ("192.0.2.1:5060", "192.0.2.1", "sip:a@192.0.2.9:5070", "192.0.2.9:5070"),
@@ -388,7 +388,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_takes_a_connection_is_met_at_its_contact_and_others_keep_their_former_end() {
+    fn a_peer_that_accepts_connections_is_reached_at_its_contact_and_others_keep_their_address() {
         let moved = |transport, returns| {
             let mut leg = leg(transport, "192.0.2.1:40000", "sip:a@192.0.2.1:5070", 0, false);
             leg.flow.remote = "192.0.2.1:40000".parse().expect("an address");

@@ -49,7 +49,7 @@ pub(crate) struct Position {
     /// The digits of the current try.
     pub(crate) digits: String,
     /// How many tries have ended in a timeout or wrong digits.
-    pub(crate) mistakes: u32,
+    pub(crate) errors: u32,
     /// When the wait for a digit ends. It is not replicated: a caller gets the full time again after a takeover.
     pub(crate) until: Option<Instant>,
 }

@@ -15,7 +15,7 @@ impl Core {
         match self.paths.first().map(|path| path.leg(side).attempt) {
             None if side == MediaSide::B => None,
             None | Some(0) => self.caller.as_ref()?.source.trunk(),
-            Some(attempt) => trunk_of(self.resources.seized_target(attempt)?),
+            Some(attempt) => trunk_of(self.resources.acquired_target(attempt)?),
         }
     }
 

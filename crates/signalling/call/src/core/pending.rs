@@ -71,11 +71,11 @@ pub(crate) struct Subscription {
     pub(crate) side: MediaSide,
     /// The REFER's CSeq number, which distinguishes several REFERs in one dialog.
     pub(crate) id: u32,
-    pub(crate) told: u16,
+    pub(crate) notified: u16,
 }
 
 impl Subscription {
     pub(crate) const fn new(side: MediaSide, id: u32) -> Self {
-        Self { side, id, told: 0 }
+        Self { side, id, notified: 0 }
     }
 }

@@ -34,7 +34,7 @@ impl Core {
     /// The SIP user or registered trunk on one side, which the registrar can locate. `None` for a gateway.
     pub(crate) fn registrant(&self, path: usize, side: MediaSide) -> Option<Source> {
         let leg = self.paths.get(path).map(|path| path.leg(side)).filter(|leg| !leg.flow.is_between_calls())?;
-        let is_gateway = matches!(self.resources.seized_target(leg.attempt), Some(Target::Trunk(_)));
+        let is_gateway = matches!(self.resources.acquired_target(leg.attempt), Some(Target::Trunk(_)));
         self.party(side).filter(|party| leg.flow.transport.is_web() || (party.registers() && !is_gateway))
     }
 
@@ -66,8 +66,8 @@ impl Core {
         }
         // Only the loss or restart of a node justifies a longer wait. Otherwise silence means that the party is gone.
         let may_be_cut_off = reconnects && (self.takeovers > 0 || leg.flow.edge != 0);
-        let patience = absence(client.purpose).filter(|_| may_be_cut_off).unwrap_or_default().max(timers.give_up());
-        client.prolong(patience.saturating_sub(timers.give_up()));
+        let timeout = absence(client.purpose).filter(|_| may_be_cut_off).unwrap_or_default().max(timers.give_up());
+        client.prolong(timeout.saturating_sub(timers.give_up()));
         // Retry sooner during a takeover, because the party may have no audio until it responds.
         let first = if leg.previous.is_some() { timers.t1() } else { INTERVALS[0] };
         client.recovery = Some(Box::new(Recovery {
@@ -75,7 +75,7 @@ impl Core {
             fallbacks,
             tried: smallvec![client.to],
             began: now,
-            until: now + patience,
+            until: now + timeout,
             due: now + first,
             searches_until: Instant::ORIGIN,
         }));
@@ -140,7 +140,7 @@ impl Core {
             contact,
             tried,
             waited,
-            patience: SEARCH,
+            timeout: SEARCH,
         })));
         true
     }
@@ -233,7 +233,7 @@ impl Core {
 /// other party waits for its result.
 const fn absence(purpose: Purpose) -> Option<Duration> {
     match purpose {
-        Purpose::Farewell => Some(BYE_ABSENCE),
+        Purpose::FireAndForget => Some(BYE_ABSENCE),
         Purpose::AfterTakeover(_) | Purpose::Refresh(_) => Some(ABSENCE),
         Purpose::Setup
         | Purpose::Abandoned

@@ -11,12 +11,12 @@ use std::sync::Arc;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Resources {
     admitted: Option<Target>,
-    seized: SmallVec<[(u32, Target); 1]>,
+    acquired: SmallVec<[(u32, Target); 1]>,
     anchored: bool,
     /// The trunk or SIP user for which an ingress channel has been requested, until the result arrives.
     admitting: Option<Target>,
     /// The pending egress channel requests: attempt number, target, and whether the result is no longer wanted.
-    seizing: SmallVec<[(u32, Target, bool); 1]>,
+    acquiring: SmallVec<[(u32, Target, bool); 1]>,
     anchoring: bool,
     /// The call has emitted `Effect::FreeMedia`, and the final media statistics have not arrived yet.
     freeing: bool,
@@ -35,33 +35,33 @@ impl Resources {
     }
 
     /// Requests an egress channel.
-    pub(crate) fn seize(
+    pub(crate) fn acquire_egress(
         &mut self,
         out: &mut VecDeque<Effect>,
         attempt: u32,
         target: Target,
-        (seed, urge, wants): (u64, AttemptFlags, Reservations),
+        (seed, flags, wants): (u64, AttemptFlags, Reservations),
     ) {
-        self.seizing.push((attempt, target.clone(), false));
-        out.push_back(Effect::AcquireEgress { attempt, target, seed, urge, wants });
+        self.acquiring.push((attempt, target.clone(), false));
+        out.push_back(Effect::AcquireEgress { attempt, target, seed, flags, wants });
     }
 
     /// Marks the pending egress channel request of `attempt` as no longer wanted. A channel that is still granted is
     /// released at once.
-    pub(crate) fn forget_seizing(&mut self, attempt: u32) {
-        for (number, _, stale) in &mut self.seizing {
+    pub(crate) fn forget_acquiring(&mut self, attempt: u32) {
+        for (number, _, stale) in &mut self.acquiring {
             *stale |= *number == attempt;
         }
     }
 
     /// Records the result of an egress channel request.
-    pub(crate) fn seized(&mut self, out: &mut VecDeque<Effect>, attempt: u32, granted: bool) {
-        if let Some(at) = self.seizing.iter().position(|(number, _, _)| *number == attempt) {
-            let (_, target, stale) = self.seizing.remove(at);
+    pub(crate) fn on_acquired(&mut self, out: &mut VecDeque<Effect>, attempt: u32, granted: bool) {
+        if let Some(at) = self.acquiring.iter().position(|(number, _, _)| *number == attempt) {
+            let (_, target, stale) = self.acquiring.remove(at);
             if granted && stale {
                 out.push_back(Effect::ReleaseEgress { target });
             } else if granted {
-                self.seized.push((attempt, target));
+                self.acquired.push((attempt, target));
             }
         }
     }
@@ -94,9 +94,9 @@ impl Resources {
     }
 
     /// Releases an attempt's channel, if it is still held.
-    pub(crate) fn surrender(&mut self, out: &mut VecDeque<Effect>, attempt: u32) {
-        if let Some(at) = self.seized.iter().position(|(number, _)| *number == attempt) {
-            let (_, target) = self.seized.remove(at);
+    pub(crate) fn release_egress(&mut self, out: &mut VecDeque<Effect>, attempt: u32) {
+        if let Some(at) = self.acquired.iter().position(|(number, _)| *number == attempt) {
+            let (_, target) = self.acquired.remove(at);
             out.push_back(Effect::ReleaseEgress { target });
         }
     }
@@ -110,7 +110,7 @@ impl Resources {
 
     /// Releases all channels.
     pub(crate) fn release_channels(&mut self, out: &mut VecDeque<Effect>) {
-        for (_, target) in self.seized.drain(..) {
+        for (_, target) in self.acquired.drain(..) {
             out.push_back(Effect::ReleaseEgress { target });
         }
         self.leave(out);
@@ -133,21 +133,21 @@ impl Resources {
 
     /// Whether a pending request may still grant a resource that has to be released.
     pub(crate) fn is_waiting(&self) -> bool {
-        self.admitting.is_some() || !self.seizing.is_empty() || self.anchoring
+        self.admitting.is_some() || !self.acquiring.is_empty() || self.anchoring
     }
 
     /// Whether the call holds no channels and no relay ports.
     pub(crate) fn is_balanced(&self) -> bool {
-        self.admitted.is_none() && self.seized.is_empty() && !self.anchored
+        self.admitted.is_none() && self.acquired.is_empty() && !self.anchored
     }
 
     /// Rebuilds the list of channels and other resources that a restored call held on its previous node.
     pub(crate) fn restored(
         admitted: Option<Arc<Trunk>>,
-        seized: impl Iterator<Item = (u32, Target)>,
+        acquired: impl Iterator<Item = (u32, Target)>,
         anchored: bool,
     ) -> Self {
-        Self { admitted: admitted.map(Target::Trunk), seized: seized.collect(), anchored, ..Self::default() }
+        Self { admitted: admitted.map(Target::Trunk), acquired: acquired.collect(), anchored, ..Self::default() }
     }
 
     /// The ingress trunk whose channel is held, for a checkpoint. Calls of a SIP user are counted per node.
@@ -156,20 +156,20 @@ impl Resources {
     }
 
     /// All egress channels held, with their attempt numbers.
-    pub(crate) fn seized_targets(&self) -> &[(u32, Target)] {
-        &self.seized
+    pub(crate) fn acquired_targets(&self) -> &[(u32, Target)] {
+        &self.acquired
     }
 
     /// The trunks on which channels are held, one entry per channel.
     pub(crate) fn channels(&self) -> impl Iterator<Item = &Arc<Trunk>> {
-        let seized = self.seized.iter().filter_map(|(_, target)| target.trunk());
-        let seized = seized.filter(|trunk| !trunk.is_local_party());
-        self.admitted_trunk().into_iter().chain(seized)
+        let acquired = self.acquired.iter().filter_map(|(_, target)| target.trunk());
+        let acquired = acquired.filter(|trunk| !trunk.is_local_party());
+        self.admitted_trunk().into_iter().chain(acquired)
     }
 
     /// The target whose channel is held for `attempt`.
-    pub(crate) fn seized_target(&self, attempt: u32) -> Option<&Target> {
-        self.seized.iter().find(|(number, _)| *number == attempt).map(|(_, target)| target)
+    pub(crate) fn acquired_target(&self, attempt: u32) -> Option<&Target> {
+        self.acquired.iter().find(|(number, _)| *number == attempt).map(|(_, target)| target)
     }
 }
 
@@ -191,11 +191,16 @@ mod tests {
     #[test]
     fn a_channel_that_comes_too_late_goes_back_at_once() {
         let (mut resources, mut out) = (Resources::default(), VecDeque::new());
-        resources.seize(&mut out, 1, Target::Trunk(trunk()), (0, AttemptFlags::default(), Reservations::new()));
-        resources.forget_seizing(1);
+        resources.acquire_egress(
+            &mut out,
+            1,
+            Target::Trunk(trunk()),
+            (0, AttemptFlags::default(), Reservations::new()),
+        );
+        resources.forget_acquiring(1);
         assert!(resources.is_waiting());
         out.clear();
-        resources.seized(&mut out, 1, true);
+        resources.on_acquired(&mut out, 1, true);
         assert!(matches!(out.pop_front(), Some(Effect::ReleaseEgress { .. })));
         assert!(resources.is_balanced() && !resources.is_waiting());
     }
@@ -205,14 +210,19 @@ mod tests {
         let (mut resources, mut out) = (Resources::default(), VecDeque::new());
         resources.admit(&mut out, Target::Trunk(trunk()));
         resources.admitted(true);
-        resources.seize(&mut out, 1, Target::Trunk(trunk()), (0, AttemptFlags::default(), Reservations::new()));
-        resources.seized(&mut out, 1, true);
+        resources.acquire_egress(
+            &mut out,
+            1,
+            Target::Trunk(trunk()),
+            (0, AttemptFlags::default(), Reservations::new()),
+        );
+        resources.on_acquired(&mut out, 1, true);
         resources.anchor(&mut out, Wanted::new());
         resources.anchored(true);
         assert!(!resources.is_balanced());
         out.clear();
         for _ in 0..2 {
-            resources.surrender(&mut out, 1);
+            resources.release_egress(&mut out, 1);
             resources.release_channels(&mut out);
             resources.free_media(&mut out);
         }

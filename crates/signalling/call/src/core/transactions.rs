@@ -131,7 +131,7 @@ pub(crate) enum Purpose {
     /// An INVITE that the call has given up on. A 2xx to it gets ACK and BYE.
     Abandoned,
     /// A request whose outcome is ignored: CANCEL, BYE or our own PRACK.
-    Farewell,
+    FireAndForget,
     /// A request forwarded from the other leg.
     Bridge {
         /// The server transaction that the response is forwarded to.
@@ -306,7 +306,7 @@ impl Client {
             id,
             branch: id,
             method: outline.method,
-            purpose: Purpose::Farewell,
+            purpose: Purpose::FireAndForget,
             side,
             to,
             attempt: 0,
@@ -497,7 +497,7 @@ impl Transactions {
         let next = Client { branch, purpose, attempt, outline, roams, credentials, ..next };
         let former = std::mem::replace(former, next);
         if method == Method::Invite {
-            self.clients.push(Box::new(Client { id: spare, purpose: Purpose::Farewell, ..former }));
+            self.clients.push(Box::new(Client { id: spare, purpose: Purpose::FireAndForget, ..former }));
         }
     }
 

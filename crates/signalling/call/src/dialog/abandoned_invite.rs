@@ -16,7 +16,7 @@ pub(crate) fn give_up(core: &mut Core, env: &Env<'_>, client: u32, reason: Optio
     let attempt = entry.attempt;
     // Release the channel at once if the peer has not responded at all.
     if entry.is_calling() {
-        core.resources.surrender(&mut core.out, attempt);
+        core.resources.release_egress(&mut core.out, attempt);
     }
     send_cancel(core, env, client, reason);
 }
@@ -48,7 +48,7 @@ pub(crate) fn on_response(core: &mut Core, env: &Env<'_>, about: About, message:
     if code < 200 {
         return send_cancel(core, env, about.client, None);
     }
-    core.resources.surrender(&mut core.out, about.attempt);
+    core.resources.release_egress(&mut core.out, about.attempt);
     let attempt = core.tx.client(about.client).and_then(|client| client.abandoned.take());
     if code < 300 {
         end_fork(core, env, about.client, message);
@@ -59,7 +59,7 @@ pub(crate) fn on_response(core: &mut Core, env: &Env<'_>, about: About, message:
 }
 
 pub(crate) fn on_lost(core: &mut Core, _env: &Env<'_>, about: About) {
-    core.resources.surrender(&mut core.out, about.attempt);
+    core.resources.release_egress(&mut core.out, about.attempt);
 }
 
 /// Ends the unwanted dialog that a late 2xx, or a 2xx from a second fork, has created: sends ACK, then BYE.
@@ -84,12 +84,12 @@ pub(crate) fn end_fork(core: &mut Core, env: &Env<'_>, client: u32, message: &Me
     let mut bye = leg.dialog.request(Method::Bye, via, None, env.settings.max_forwards);
     bye.add(Name::Reason, "SIP;cause=487");
     let bye = bye.finish();
-    let mut farewell =
+    let mut teardown =
         Client::other(env.now.mono, bye_number, Method::Bye, side, leg.flow, bye.clone(), &env.settings.timers);
-    farewell.purpose = Purpose::Farewell;
-    farewell.credentials = credentials;
+    teardown.purpose = Purpose::FireAndForget;
+    teardown.credentials = credentials;
     core.send(outline, ack.clone(), leg.flow, 0);
-    core.begin(farewell, bye);
+    core.begin(teardown, bye);
     if let Some(entry) = core.tx.client(client) {
         entry.acked.push(Acked::new(tag, ack, outline, leg.flow));
     }

@@ -10,17 +10,17 @@ use sip::{Builder, Message, Name};
 /// Resends a challenged request with credentials, and returns whether that was possible. The code waiting for the
 /// response does not see the challenge. `sent` is the original request.
 pub(crate) fn answer(core: &mut Core, env: &Env<'_>, client: u32, sent: Bytes, challenge: &Message) -> bool {
-    let seed = core.chance.next();
+    let seed = core.rng.next();
     let Ok(former) = Message::parse(sent) else { return false };
     let Some(entry) = core.tx.client(client) else { return false };
-    let (flow, is_farewell) = (entry.to, entry.purpose == Purpose::Farewell);
+    let (flow, is_fire_and_forget) = (entry.to, entry.purpose == Purpose::FireAndForget);
     let Some(credentials) = entry.credentials.as_mut() else { return false };
     if !credentials.accept(challenge) {
         return false;
     }
     let method = former.method_text();
     let headers = credentials.headers(method, former.uri(), seed);
-    let seq = next_seq(core, &former, is_farewell);
+    let seq = next_seq(core, &former, is_fire_and_forget);
     let (branch, spare) = (core.number(), core.number());
     let mut again = Builder::request_as(method, former.uri());
     again.add(Name::Via, core.via(env, &flow, branch));
@@ -52,7 +52,7 @@ const fn is_renewed(name: Name) -> bool {
 }
 
 /// The next CSeq number in the request's dialog (RFC 3261 §22.2).
-fn next_seq(core: &mut Core, former: &Message, is_farewell: bool) -> u32 {
+fn next_seq(core: &mut Core, former: &Message, is_fire_and_forget: bool) -> u32 {
     let transferor = core.transferor.as_mut().map(|transferor| &mut transferor.leg);
     let recorder = core.siprec.as_mut().and_then(|session| session.leg.as_mut());
     let legs = core.paths.iter_mut().flat_map(|path| &mut path.legs).chain(transferor).chain(recorder);
@@ -62,7 +62,7 @@ fn next_seq(core: &mut Core, former: &Message, is_farewell: bool) -> u32 {
     };
     let reserved = dialog.ceiling();
     let seq = dialog.next_seq();
-    if dialog.ceiling() != reserved && !is_farewell {
+    if dialog.ceiling() != reserved && !is_fire_and_forget {
         core.out.push_back(Effect::Checkpoint(Point::C4));
     }
     seq

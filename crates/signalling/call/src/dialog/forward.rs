@@ -75,7 +75,7 @@ pub(crate) fn request_with(
         Ok(sdp) => sdp,
         Err(error) => {
             if message.to_tag().is_none() {
-                core.restore_wish(env, side);
+                core.restore_srtp_policy(env, side);
             }
             return core.refuse_description(env, server, error);
         }
@@ -126,7 +126,7 @@ fn describe(
     let Some(body) = message.sdp() else { return Ok(None) };
     if message.to_tag().is_none() && core.tx.server(server).is_some_and(|server| server.to.is_between_calls()) {
         // The internal leg between two of our calls does not require SRTP, but uses it if both sides can.
-        core.media.wish(side, Srtp::Optional);
+        core.media.set_srtp_policy(side, Srtp::Optional);
     }
     if message.to_tag().is_none() {
         // The party that replaces another does not inherit its codec list and DTMF method.
@@ -211,10 +211,10 @@ pub(crate) fn response(core: &mut Core, env: &Env<'_>, about: About, server: u32
         Err(error) => return refuse_answer(core, env, server, error),
     };
     let running = core.paths[path].leg(side).session(&request, env.settings.min_se);
-    let wishes = session_of(env, running, &request);
+    let srtp_policies = session_of(env, running, &request);
     pass(core, env, server, code, message, sdp, |core, reply| {
         if method == Method::Update {
-            agree_session(env, reply, &mut core.paths[path], side, wishes.as_ref());
+            agree_session(env, reply, &mut core.paths[path], side, srtp_policies.as_ref());
         }
     });
     if method == Method::Update {
@@ -316,8 +316,8 @@ fn accept(
     reply.add(Name::Allow, core.allow(side));
     reply.add(Name::Supported, crate::capabilities::SUPPORTED);
     let running = core.paths[path].leg(side).session(request, env.settings.min_se);
-    let wishes = session_of(env, running, request);
-    agree_session(env, &mut reply, &mut core.paths[path], side, wishes.as_ref());
+    let srtp_policies = session_of(env, running, request);
+    agree_session(env, &mut reply, &mut core.paths[path], side, srtp_policies.as_ref());
     Some(reply)
 }
 
@@ -372,7 +372,7 @@ fn pass(
     sdp: Option<Bytes>,
     fill: impl FnOnce(&mut Core, &mut Builder),
 ) {
-    let code = local::told(message.method(), code);
+    let code = local::relayed_status(message.method(), code);
     let phrase = if message.code() == Some(code) { message.reason_phrase() } else { b"" };
     let Some(mut reply) = core.reply_as(server, code, phrase, "") else { return };
     if code < 300
@@ -405,7 +405,7 @@ pub(crate) fn lost(core: &mut Core, env: &Env<'_>, server: u32) {
     }
     match path_at(core, &request).filter(|_| refreshes) {
         Some(path) => renew(core, env, server, path, &request),
-        None => core.refuse(env, server, local::told(request.method(), 408)),
+        None => core.refuse(env, server, local::relayed_status(request.method(), 408)),
     }
 }
 

@@ -40,7 +40,7 @@ fn refreshing(core: &Core) -> bool {
 }
 
 pub(crate) fn refuse_glare(core: &mut Core, env: &Env<'_>, server: u32, code: u16) {
-    let seconds = core.chance.next() % 10;
+    let seconds = core.rng.next() % 10;
     let Some(mut reply) = core.reply(server, code, "") else { return };
     if code == 500 {
         reply.add(Name::RetryAfter, seconds);

@@ -28,7 +28,7 @@ impl Core {
     pub(crate) fn forget_leg(&mut self, env: &Env<'_>, side: MediaSide) {
         for client in &mut self.tx.clients {
             if client.side == side && client.purpose.is_within() {
-                client.purpose = Purpose::Farewell;
+                client.purpose = Purpose::FireAndForget;
             }
         }
         // The other leg's 2xx needs an ACK, although the SDP answer for it will not arrive.
@@ -46,7 +46,7 @@ impl Core {
         if leg.attempt == 0 {
             self.resources.leave(&mut self.out);
         } else {
-            self.resources.surrender(&mut self.out, leg.attempt);
+            self.resources.release_egress(&mut self.out, leg.attempt);
         }
     }
 

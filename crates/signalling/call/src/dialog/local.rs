@@ -113,7 +113,7 @@ fn accept(core: &mut Core, env: &Env<'_>, server: u32, path: usize, refreshed: O
 /// not forwarded (RFC 3261 §22), because the party has no credentials for the other side. A status that ends a dialog
 /// (RFC 5057 §5.1) is replaced, because it would end this leg's dialog too. Responses about subscriptions, which are
 /// end to end, keep their status.
-pub(crate) const fn told(method: Method, code: u16) -> u16 {
+pub(crate) const fn relayed_status(method: Method, code: u16) -> u16 {
     match code {
         401 | 407 => 403,
         _ if matches!(method, Method::Refer | Method::Subscribe | Method::Notify) => code,

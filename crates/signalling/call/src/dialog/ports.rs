@@ -73,12 +73,12 @@ impl Core {
             | Event::Unacknowledged { .. }
             | Event::Cancelled { .. }
             | Event::Admitted(_)
-            | Event::Seized { .. }
+            | Event::EgressAcquired { .. }
             | Event::Anchored(_)
             | Event::MediaSilent { .. }
             | Event::MediaFreed(_)
             | Event::Hangup { .. }
-            | Event::Alarm => return None,
+            | Event::Timer => return None,
         };
         Some((side, message.sdp()?))
     }

@@ -8,10 +8,10 @@ use crate::core::Core;
 use crate::core::event::Event;
 use crate::core::leg::{GUEST, Leg};
 use crate::core::transactions::Server;
-use crate::dialog::bye::Why;
+use crate::dialog::bye::ByeReason;
 use crate::dialog::glare;
 use crate::effect::{Effect, MediaSide, Point};
-use crate::identity::authentication::{self, Verdicted};
+use crate::identity::authentication::{self, AuthOutcome};
 use sip::addr::NameAddr;
 use sip::dialog::Dialog;
 use sip::header::Replaces;
@@ -41,10 +41,10 @@ pub(crate) fn receive(core: &mut Core, env: &Env<'_>, message: Arc<Message>, flo
     }
     if !flow.is_between_calls() {
         match authentication::identify_source(env, &message, flow) {
-            Verdicted::Known(..) => {}
-            Verdicted::Stranger | Verdicted::Wrong => return refuse(core, env, &message, flow, 403),
-            Verdicted::Refused(code) => return refuse(core, env, &message, flow, code),
-            Verdicted::Challenge(value) => {
+            AuthOutcome::Known(..) => {}
+            AuthOutcome::Stranger | AuthOutcome::Wrong => return refuse(core, env, &message, flow, 403),
+            AuthOutcome::Refused(code) => return refuse(core, env, &message, flow, code),
+            AuthOutcome::Challenge(value) => {
                 let server = core.serve(env, side, flow, &message);
                 let mut reply = core.reply(server, 401, "")?;
                 reply.add(Name::WwwAuthenticate, value);
@@ -110,7 +110,7 @@ pub(crate) fn take_place(
     let open = core.tx.servers.iter().filter(|other| other.id != server && other.is_open());
     let open: SmallVec<[_; 2]> = open.map(|other| (other.id, if other.side == side { 481 } else { 480 })).collect();
     open.into_iter().for_each(|(other, code)| core.refuse(env, other, code));
-    core.bye(env, side, &Why::Unsaid);
+    core.bye(env, side, &ByeReason::Unspecified);
     let roams = request.get(Name::Authorization).is_some();
     let leg = Leg::new(dialog, flow, roams, request, env.locals).of_attempt(GUEST);
     let old = std::mem::replace(core.paths[0].leg_mut(side), leg);

@@ -26,7 +26,7 @@ pub(crate) fn poll_timeout(core: &Core) -> Option<Instant> {
 }
 
 /// Sends the refreshes that are due. Returns the side whose session has expired, if any.
-pub(crate) fn on_alarm(core: &mut Core, env: &Env<'_>) -> Option<MediaSide> {
+pub(crate) fn on_timer(core: &mut Core, env: &Env<'_>) -> Option<MediaSide> {
     for side in SIDES {
         let leg = core.paths.first_mut()?.leg_mut(side);
         let Some(timer) = leg.timer.as_mut() else { continue };
@@ -111,7 +111,7 @@ pub(crate) fn refreshed_at(core: &mut Core, env: &Env<'_>, (path, side): (usize,
 pub(crate) fn refused(core: &mut Core, env: &Env<'_>, side: MediaSide, message: &Message) {
     let code = message.code().unwrap_or(0);
     // RFC 3261 §14.1: 2.1–4 s for the owner of the Call-ID, up to 2 s for the other side.
-    let jitter = core.chance.next() % 1_900;
+    let jitter = core.rng.next() % 1_900;
     let Some(path) = core.paths.first_mut() else { return };
     let leg = path.leg_mut(side);
     leg.unanswered = 0;
@@ -165,11 +165,11 @@ pub(crate) fn agree_session(
 }
 
 /// Negotiates the session timer from a request and our policy. `None` if neither side wants one.
-pub(crate) fn session_of(env: &Env<'_>, wishes: Option<Policy>, request: &Message) -> Option<Agreed> {
-    if wishes.is_none() && request.session_expires().is_none() {
+pub(crate) fn session_of(env: &Env<'_>, srtp_policies: Option<Policy>, request: &Message) -> Option<Agreed> {
+    if srtp_policies.is_none() && request.session_expires().is_none() {
         return None;
     }
     let seconds = env.settings.session_expires.max(env.settings.min_se);
-    let policy = wishes.unwrap_or(Policy { seconds, min_seconds: env.settings.min_se });
+    let policy = srtp_policies.unwrap_or(Policy { seconds, min_seconds: env.settings.min_se });
     policy.answer(env.now.mono, request).ok()
 }

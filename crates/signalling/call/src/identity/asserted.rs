@@ -16,7 +16,7 @@ const MAX_ASSERTED: usize = 2;
 /// The details of an incoming INVITE that are copied to the outgoing one: the caller's display names and category, and
 /// the called number's parameters.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Said<'a> {
+pub(crate) struct CallerDetails<'a> {
     /// The display name in From, as written.
     pub(crate) from: &'a str,
     /// The display name in P-Asserted-Identity.
@@ -43,7 +43,7 @@ pub(crate) enum Carried {
     Redirected,
 }
 
-impl<'a> Said<'a> {
+impl<'a> CallerDetails<'a> {
     pub(crate) fn of(invite: &'a Message) -> Self {
         let from = invite.from().map_or("", |from| from.display);
         // Copy the name from From, because some carriers read only the asserted identity.
@@ -196,7 +196,7 @@ pub(crate) fn escaped(user: &str) -> Cow<'_, str> {
 
 /// How user addresses are rewritten for a recipient: with our host, and with numbers in the recipient's notation.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Retold<'a> {
+pub(crate) struct AddressRewrite<'a> {
     /// Our host, which replaces the other network's host names.
     pub(crate) host: &'a str,
     /// The sender's number notation.
@@ -205,7 +205,7 @@ pub(crate) struct Retold<'a> {
     pub(crate) to: Notation,
 }
 
-impl Retold<'_> {
+impl AddressRewrite<'_> {
     /// Converts the number in a URI's user part to the recipient's notation, keeping its parameters.
     fn user(&self, user: &str) -> String {
         let (number, parameters) = user.split_at(user.find(';').unwrap_or(user.len()));
@@ -214,7 +214,7 @@ impl Retold<'_> {
 }
 
 /// Rewrites an address with our host, keeping its header parameters. `None` if it cannot be parsed.
-pub(crate) fn at_host(address: &NameAddr<'_>, to: &Retold<'_>) -> Option<String> {
+pub(crate) fn at_host(address: &NameAddr<'_>, to: &AddressRewrite<'_>) -> Option<String> {
     let uri = address.parsed_uri()?;
     let name = name_before(address.display);
     let params = address.params.as_str();
@@ -299,7 +299,7 @@ mod tests {
 
     #[test]
     fn what_is_known_of_the_called_number_goes_on() {
-        let parameters = |uri| Said::of(&invite(uri, "x: y")).parameters;
+        let parameters = |uri| CallerDetails::of(&invite(uri, "x: y")).parameters;
         assert_eq!(parameters("sip:+1202;npdi;rn=+1201;isub=1@h;user=phone"), ";npdi;rn=+1201");
         assert_eq!(parameters("sip:+1202@h;user=phone;npdi;rn=+1201"), ";npdi;rn=+1201");
         assert_eq!(parameters("tel:+1202;tgrp=a;trunk-context=b.example"), ";tgrp=a;trunk-context=b.example");
@@ -308,7 +308,7 @@ mod tests {
 
     #[test]
     fn the_category_of_the_callers_line_is_found_with_its_number() {
-        let category = |headers| Said::of(&invite("sip:b@h", headers)).category;
+        let category = |headers| CallerDetails::of(&invite("sip:b@h", headers)).category;
         assert_eq!(
             category("P-Asserted-Identity: <sip:+1202@h;user=phone;cpc=ordinary>, <tel:+1202;cpc=x>"),
             ";cpc=ordinary"
@@ -320,7 +320,8 @@ mod tests {
     #[test]
     fn addresses_lose_their_host_and_the_way_to_it() {
         let usual = Notation::default();
-        let moved = |text: &str| at_host(&NameAddr::parse(text)?, &Retold { host: "us", from: usual, to: usual });
+        let moved =
+            |text: &str| at_host(&NameAddr::parse(text)?, &AddressRewrite { host: "us", from: usual, to: usual });
         for (text, written) in [
             ("<sip:+4420@pbx:5070;transport=tcp>;reason=user-busy", "<sip:+4420@us;user=phone>;reason=user-busy"),
             ("sip:101@pbx;privacy=full", "<sip:101@us>;privacy=full"),

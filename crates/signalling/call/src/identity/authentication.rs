@@ -22,7 +22,7 @@ use trunk::translate;
 
 /// The result of authenticating an INVITE.
 #[derive(Clone, Debug)]
-pub(crate) enum Verdicted {
+pub(crate) enum AuthOutcome {
     /// The sender is authenticated. Holds its trunk or SIP user, and how it was identified.
     Known(Source, By),
     /// A digest challenge is required, with this WWW-Authenticate value.
@@ -37,9 +37,9 @@ pub(crate) enum Verdicted {
 
 /// Identifies the sender of an INVITE by source address, certificate or digest, or by the combination that the trunk
 /// requires.
-pub(crate) fn identify_source(env: &Env<'_>, invite: &Message, flow: &Flow) -> Verdicted {
+pub(crate) fn identify_source(env: &Env<'_>, invite: &Message, flow: &Flow) -> AuthOutcome {
     if let Some(origin) = env.settings.test_calls.origin(invite, flow) {
-        return Verdicted::Known(Source::Trunk(origin), By::Address);
+        return AuthOutcome::Known(Source::Trunk(origin), By::Address);
     }
     let trunks = without_other_accounts(env.view, invite, by_connection(env, invite, flow));
     let dialled = dialled(invite).unwrap_or_default();
@@ -59,7 +59,7 @@ pub(crate) fn identify_source(env: &Env<'_>, invite: &Message, flow: &Flow) -> V
             false if trunks.len() > 1 => By::TechPrefix,
             false => By::Address,
         };
-        return Verdicted::Known(Source::Trunk(trunk.clone()), by);
+        return AuthOutcome::Known(Source::Trunk(trunk.clone()), by);
     }
     let domain = domain_of(env.view, invite, &trunks);
     let exchange = &env.settings.authenticate(env.view, env.now, invite, flow.remote.ip(), domain.realm());
@@ -67,13 +67,13 @@ pub(crate) fn identify_source(env: &Env<'_>, invite: &Message, flow: &Flow) -> V
     let verdict = match &credentials {
         Some(credentials) => by_digest(env, exchange, flow, credentials, domain),
         None if trunks.iter().any(|trunk| !open(&trunk)) => asked(env, exchange, &trunks, domain),
-        None if !trunks.is_empty() && !claims_known_name(env, invite, domain) => Verdicted::Refused(403),
+        None if !trunks.is_empty() && !claims_known_name(env, invite, domain) => AuthOutcome::Refused(403),
         // A caller from an unknown address is identified only by its credentials: From may hold a number, and the
         // response must not reveal whether a name exists.
         None if knows_roamers(env) => asked(env, exchange, &[], domain),
-        None => Verdicted::Stranger,
+        None => AuthOutcome::Stranger,
     };
-    if matches!(verdict, Verdicted::Stranger) {
+    if matches!(verdict, AuthOutcome::Stranger) {
         exchange.monitor.unauthenticated(env.now.mono, exchange.peer);
     }
     let login = credentials.as_ref().map(Credentials::username);
@@ -83,22 +83,28 @@ pub(crate) fn identify_source(env: &Env<'_>, invite: &Message, flow: &Flow) -> V
 }
 
 /// Updates the list of rejected sources. `claim` is the sender's user name, and the trunks with its address.
-fn record(env: &Env<'_>, exchange: &Exchange<'_>, claim: (&str, &[Arc<Trunk>]), verdict: &Verdicted, has_digest: bool) {
+fn record(
+    env: &Env<'_>,
+    exchange: &Exchange<'_>,
+    claim: (&str, &[Arc<Trunk>]),
+    verdict: &AuthOutcome,
+    has_digest: bool,
+) {
     let rejections = &exchange.monitor.rejections;
     let described = |reason| rejected::describe(env.view, exchange, claim, reason);
     if has_digest {
         rejections.answer(env.now, exchange.call_id_hash());
     }
     let reason = match verdict {
-        Verdicted::Known(..) => return,
-        Verdicted::Challenge(_) => {
+        AuthOutcome::Known(..) => return,
+        AuthOutcome::Challenge(_) => {
             return rejections.challenge(env.now, exchange.call_id_hash(), described(Reason::NoCredentials));
         }
-        Verdicted::Stranger => Reason::UnknownSource,
-        Verdicted::Wrong => Reason::WrongPassword,
-        Verdicted::Refused(403) if has_digest => Reason::WrongAddress,
-        Verdicted::Refused(403) => Reason::WrongPrefix,
-        Verdicted::Refused(_) => Reason::UnknownUser,
+        AuthOutcome::Stranger => Reason::UnknownSource,
+        AuthOutcome::Wrong => Reason::WrongPassword,
+        AuthOutcome::Refused(403) if has_digest => Reason::WrongAddress,
+        AuthOutcome::Refused(403) => Reason::WrongPrefix,
+        AuthOutcome::Refused(_) => Reason::UnknownUser,
     };
     rejections.reject(env.now, described(reason));
 }
@@ -202,11 +208,11 @@ fn has_certificate(trunk: &Trunk, proven: &[Box<str>]) -> bool {
 
 /// Builds the first digest challenge for an INVITE. Its algorithm comes from the user name in From, if known, or else
 /// from the trunks with this address. A sender that turns out to need a stronger algorithm is challenged again.
-fn asked(env: &Env<'_>, exchange: &Exchange<'_>, trunks: &[Arc<Trunk>], domain: AuthDomain<'_>) -> Verdicted {
+fn asked(env: &Env<'_>, exchange: &Exchange<'_>, trunks: &[Arc<Trunk>], domain: AuthDomain<'_>) -> AuthOutcome {
     let from = &*domain.qualify(from_user(exchange.request));
     let by_address = || trunks.iter().filter_map(|trunk| trunk.ingress.as_ref()).map(|ingress| ingress.digest).max();
     let algorithm = env.view.digest_of(from).or_else(by_address).unwrap_or_default();
-    Verdicted::Challenge(exchange.challenge(algorithm, false))
+    AuthOutcome::Challenge(exchange.challenge(algorithm, false))
 }
 
 /// Whether calls from any address are possible: there is a SIP user, or a trunk authenticated only by password.
@@ -230,7 +236,7 @@ fn by_digest(
     flow: &Flow,
     credentials: &Credentials<'_>,
     domain: AuthDomain<'_>,
-) -> Verdicted {
+) -> AuthOutcome {
     let login = credentials.username();
     let name = domain.qualify(&login);
     let least = env.view.digest_of(&name).unwrap_or_default();
@@ -239,19 +245,19 @@ fn by_digest(
             (Some(Source::Trunk(trunk.clone())), trunk.ingress.as_ref().and_then(|ingress| ingress.ha1.as_ref()))
         }
         (Some(user), None) => (Some(Source::User(user.clone())), Some(&user.ha1)),
-        (None, None) if !knows_roamers(env) => return Verdicted::Stranger,
+        (None, None) if !knows_roamers(env) => return AuthOutcome::Stranger,
         (None, None) => (None, None),
     };
     match (exchange.verify(credentials, ha1.map(|ha1| (&*name, ha1)), least), source) {
-        (Verdict::Malformed, _) => Verdicted::Refused(400),
-        (Verdict::Wrong, _) | (_, None) => Verdicted::Wrong,
-        (Verdict::Stale, Some(_)) => Verdicted::Challenge(exchange.challenge(least, true)),
+        (Verdict::Malformed, _) => AuthOutcome::Refused(400),
+        (Verdict::Wrong, _) | (_, None) => AuthOutcome::Wrong,
+        (Verdict::Stale, Some(_)) => AuthOutcome::Challenge(exchange.challenge(least, true)),
         (Verdict::Valid { .. }, Some(Source::Trunk(trunk)))
             if !allows_address(&trunk, flow) || !has_certificate(&trunk, exchange.request.proven()) =>
         {
-            Verdicted::Refused(403)
+            AuthOutcome::Refused(403)
         }
-        (Verdict::Valid { .. }, Some(source)) => Verdicted::Known(source, By::Digest),
+        (Verdict::Valid { .. }, Some(source)) => AuthOutcome::Known(source, By::Digest),
     }
 }
 

@@ -25,7 +25,7 @@ pub(crate) struct Term {
 impl Media {
     /// The negotiated parameters of each stream; `None` for a rejected one.
     pub(crate) fn terms(&self) -> Vec<Option<Term>> {
-        let (Some(offer), Some(answer)) = (self.said(self.offerer), self.said(self.offerer.other())) else {
+        let (Some(offer), Some(answer)) = (self.received(self.offerer), self.received(self.offerer.other())) else {
             return Vec::new();
         };
         let place = |session: &Session, stream| {
@@ -54,7 +54,7 @@ impl Media {
     /// Whether an offer changes nothing for the other side: it only refreshes the session, or changes an address that
     /// the relay hides.
     pub(crate) fn is_no_news(&self, side: MediaSide, body: &Bytes) -> bool {
-        let (Some(before), Ok(now)) = (self.said(side), Session::from_bytes(body.clone())) else { return false };
+        let (Some(before), Ok(now)) = (self.received(side), Session::from_bytes(body.clone())) else { return false };
         let now = self.align_offer(side, &now).unwrap_or(now);
         // Keys that terminate here do not concern the other side.
         let passes_keys = !self.is_secured();
@@ -72,7 +72,7 @@ impl Media {
     /// Whether a party that was last sent the SDP `before` can exchange audio in the current session without being told
     /// of it: our address, direction, preferred codec and keys are the same.
     pub(crate) fn keeps_audio(&self, side: MediaSide, before: Bytes) -> bool {
-        let (Ok(before), Some(now)) = (Session::from_bytes(before), self.told(side)) else { return false };
+        let (Ok(before), Some(now)) = (Session::from_bytes(before), self.sent(side)) else { return false };
         let (Some((_, a)), Some((_, b))) = (before.live_audio(), now.live_audio()) else { return false };
         let [old, new] = [a, b].map(|audio| audio.payloads().find(|payload| !payload.is_auxiliary()));
         old.zip(new).is_some_and(|(old, new)| old.number == new.number && same_format(&old, &new))
@@ -88,7 +88,7 @@ impl Media {
             return self.last(side);
         }
         // The offer may have new keys.
-        let (offer, other) = (Session::from_bytes(body.clone()).ok()?, self.said(side.other())?);
+        let (offer, other) = (Session::from_bytes(body.clone()).ok()?, self.received(side.other())?);
         let offer = self.align_offer(side, &offer).unwrap_or(offer);
         self.exchange(out, side, &offer, other.body()).ok()
     }
@@ -96,9 +96,9 @@ impl Media {
     /// Offers `from`'s current SDP to a party that sent an offerless re-INVITE. If `from` had only accepted that
     /// party's hold, the offer resumes the call (RFC 6337 §5.3).
     pub(crate) fn offer_as_before(&mut self, from: MediaSide, codecs: &Codecs) -> Option<Bytes> {
-        let said = self.said(from)?;
-        let said = if self.offerer == from { said } else { resumed(said) };
-        self.offer_read(from, Arc::new(said), codecs).ok()
+        let received = self.received(from)?;
+        let received = if self.offerer == from { received } else { resumed(received) };
+        self.offer_read(from, Arc::new(received), codecs).ok()
     }
 
     /// Builds the SDP answer when `from` accepts an offer without sending SDP (RFC 3261 §13.2.1). It uses `from`'s last
@@ -108,11 +108,11 @@ impl Media {
         out: &mut VecDeque<Effect>,
         from: MediaSide,
     ) -> Result<Option<Bytes>, Error> {
-        let Some(said) = self.said(from) else {
+        let Some(received) = self.received(from) else {
             self.close_offer();
             return Ok(None);
         };
-        let said = if self.offerer == from { said } else { resumed(said) };
-        self.answer(out, from, said.body(), true, true).map(Some)
+        let received = if self.offerer == from { received } else { resumed(received) };
+        self.answer(out, from, received.body(), true, true).map(Some)
     }
 }

@@ -2,7 +2,7 @@
 //! §5.1), and the answerer's first packets may overtake the answer.
 
 use crate::effect::{Effect, MediaSide, MediaUpdate};
-use crate::media::{Media, handshake, steering};
+use crate::media::{Media, handshake, relay_config};
 use sip::sdp::{Session, hold};
 
 impl Media {
@@ -11,7 +11,8 @@ impl Media {
     pub(super) fn expect(&mut self, from: MediaSide, offer: &Session) {
         let to_new = self.remote[from.other().index()].is_none();
         let former = self.remote[from.index()].clone().filter(|_| !to_new);
-        let resumes = || former.is_some_and(|said| Session::from_bytes(said).is_ok_and(|said| hold(&said)));
+        let resumes =
+            || former.is_some_and(|received| Session::from_bytes(received).is_ok_and(|received| hold(&received)));
         if to_new || (!hold(offer) && resumes()) {
             self.early = self.offering(from, offer, to_new);
         }
@@ -21,13 +22,13 @@ impl Media {
     /// on `side`.
     pub(crate) fn make_way(&mut self, side: MediaSide) {
         let stays = side.other();
-        let said = self.remote[stays.index()].clone().and_then(|said| Session::from_bytes(said).ok());
-        self.early = said.map(|said| self.offering(stays, &said, true)).unwrap_or_default();
+        let received = self.remote[stays.index()].clone().and_then(|received| Session::from_bytes(received).ok());
+        self.early = received.map(|received| self.offering(stays, &received, true)).unwrap_or_default();
     }
 
     /// Blocks the media of the party that is being called until its answer is applied.
     pub(crate) fn block_early_media(&mut self) {
-        self.early.iter_mut().for_each(|steer| steer.receives = false);
+        self.early.iter_mut().for_each(|update| update.receives = false);
     }
 
     /// Leaves the relay as it is for the offer just made, because several parties are called and none may be heard.
@@ -39,27 +40,27 @@ impl Media {
     /// blocked, because its keys come with the answer, but the previous party still stops receiving media.
     fn offering(&self, from: MediaSide, offer: &Session, to_new: bool) -> Vec<MediaUpdate> {
         let passes = !to_new || self.is_plain(from.other(), offer);
-        let [told, said] = self.in_force(from);
+        let [sent, received] = self.in_force(from);
         let live = offer.medias().enumerate().take(self.ports.len()).filter(|(_, media)| !media.is_rejected());
-        let audio = told.as_ref().and_then(|_| offer.live_audio()).map(|(index, _)| index);
-        let mut steers = Vec::with_capacity(offer.media_count().min(self.ports.len()));
-        steers.extend(live.map(|(stream, media)| {
-            let told = told.as_ref().and_then(|told| handshake::section(told, stream, audio));
-            let said = said.as_ref().and_then(|said| said.media(stream));
-            let protection = self.protect(from, told, said.or(Some(media)), media.protocol());
-            let steer = steering::offering(from, stream, &media, to_new, protection);
-            MediaUpdate { receives: steer.receives && passes, resumes: self.resumes, ..self.addressed(steer) }
+        let audio = sent.as_ref().and_then(|_| offer.live_audio()).map(|(index, _)| index);
+        let mut media_updates = Vec::with_capacity(offer.media_count().min(self.ports.len()));
+        media_updates.extend(live.map(|(stream, media)| {
+            let sent = sent.as_ref().and_then(|sent| handshake::section(sent, stream, audio));
+            let received = received.as_ref().and_then(|received| received.media(stream));
+            let protection = self.protect(from, sent, received.or(Some(media)), media.protocol());
+            let update = relay_config::offering(from, stream, &media, to_new, protection);
+            MediaUpdate { receives: update.receives && passes, resumes: self.resumes, ..self.addressed(update) }
         }));
-        steers
+        media_updates
     }
 
     /// Returns the next pending relay update. These follow all other effects of the current input.
     pub(crate) fn poll_early(&mut self) -> Option<Effect> {
-        let steer = self.early.pop();
+        let update = self.early.pop();
         if self.early.is_empty() {
             // A long-lived call must not retain the buffer.
             self.early = Vec::new();
         }
-        steer.map(|steer| Effect::UpdateMedia(Box::new(steer)))
+        update.map(|update| Effect::UpdateMedia(Box::new(update)))
     }
 }

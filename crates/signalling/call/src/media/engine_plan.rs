@@ -5,7 +5,7 @@
 use crate::effect::{Effect, EngineRequest, MediaSide, Payload as RelayPayload};
 use crate::media::recoding::{USUAL_PTIME, is_live_audio, lists};
 use crate::media::services::{Profile, Services, is_event, same_format};
-use crate::media::{Media, handshake, steering};
+use crate::media::{Media, handshake, relay_config};
 use schema::Dtmf;
 use sip::sdp::{Media as Stream, Payload, Protocol, Session};
 use smallvec::SmallVec;
@@ -49,18 +49,18 @@ impl Audio {
 
 /// One leg's audio stream in the SDP that we sent and in the party's.
 struct Negotiation<'a> {
-    told: Stream<'a>,
-    said: Stream<'a>,
+    sent: Stream<'a>,
+    received: Stream<'a>,
     /// The party's formats that we also listed, its preferred codec first.
     accepted: Vec<Payload<'a>>,
 }
 
 impl<'a> Negotiation<'a> {
-    fn new(told: Stream<'a>, said: Stream<'a>) -> Option<Self> {
-        let ours: Vec<_> = told.payloads().collect();
-        let mut accepted: Vec<_> = said.payloads().filter(|payload| lists(&ours, payload)).collect();
+    fn new(sent: Stream<'a>, received: Stream<'a>) -> Option<Self> {
+        let ours: Vec<_> = sent.payloads().collect();
+        let mut accepted: Vec<_> = received.payloads().filter(|payload| lists(&ours, payload)).collect();
         accepted.sort_by_key(Payload::is_auxiliary);
-        accepted.first().is_some_and(|first| !first.is_auxiliary()).then_some(Self { told, said, accepted })
+        accepted.first().is_some_and(|first| !first.is_auxiliary()).then_some(Self { sent, received, accepted })
     }
 
     fn codec(&self) -> &Payload<'a> {
@@ -69,9 +69,9 @@ impl<'a> Negotiation<'a> {
 
     /// What the party may send. It should use our payload types (RFC 3264 §5.1), but some peers use their own.
     fn formats(&self, other: &Self, profile: &Profile) -> Vec<Format> {
-        let preferred = self.told.payloads().filter(|payload| same_format(payload, self.codec()));
+        let preferred = self.sent.payloads().filter(|payload| same_format(payload, self.codec()));
         let mut formats: Vec<Format> = Vec::new();
-        for payload in preferred.chain(self.told.payloads()).chain(self.said.payloads()) {
+        for payload in preferred.chain(self.sent.payloads()).chain(self.received.payloads()) {
             let content = match profile.convertible(&payload) {
                 Some(codec) => Content::Audio(codec),
                 None if is_event(&payload) => Content::Events,
@@ -91,14 +91,14 @@ impl<'a> Negotiation<'a> {
     fn encoding(&self, profile: &Profile) -> Option<Encoding> {
         let (payload, codec) =
             self.accepted.iter().find_map(|payload| Some((payload, profile.convertible(payload)?)))?;
-        let requested = self.said.ptime().filter(|ms| *ms > 0).unwrap_or(USUAL_PTIME);
-        let ptime_ms = requested.min(self.said.maxptime().filter(|ms| *ms > 0).unwrap_or(u16::MAX));
+        let requested = self.received.ptime().filter(|ms| *ms > 0).unwrap_or(USUAL_PTIME);
+        let ptime_ms = requested.min(self.received.maxptime().filter(|ms| *ms > 0).unwrap_or(u16::MAX));
         Some(Encoding { codec, number: payload.number, ptime_ms, max_bitrate: codec.max_bitrate(payload.fmtp) })
     }
 
     /// The configured method or, failing that, the best that the party supports.
     fn digits(&self, profile: &Profile) -> DigitMethod {
-        let events = self.said.payloads().filter(is_event).min_by_key(|events| events.clock != self.codec().clock);
+        let events = self.received.payloads().filter(is_event).min_by_key(|events| events.clock != self.codec().clock);
         match (profile.dtmf, events) {
             (Some(Dtmf::Info), _) => DigitMethod::Info,
             (Some(Dtmf::Inband), _) => DigitMethod::Tones,
@@ -113,15 +113,15 @@ impl<'a> Negotiation<'a> {
 
 impl Media {
     /// The audio between the parties with this SDP, leg A's first; `None` if there is none that the engine could read.
-    pub(super) fn audio(&self, services: &Services, said: [&Session; 2]) -> Option<Audio> {
-        let live = |stream: usize| Some([said[0].media(stream)?, said[1].media(stream)?]);
+    pub(super) fn audio(&self, services: &Services, received: [&Session; 2]) -> Option<Audio> {
+        let live = |stream: usize| Some([received[0].media(stream)?, received[1].media(stream)?]);
         let mut streams = (0..self.ports.len()).filter_map(|stream| Some((stream, live(stream)?)));
         let (stream, [a, b]) = streams.find(|(_, both)| both.iter().all(is_live_audio))?;
-        if self.security.is_none() && steering::protocol(Some(a), Some(b)) != Protocol::Rtp {
+        if self.security.is_none() && relay_config::protocol(Some(a), Some(b)) != Protocol::Rtp {
             return None;
         }
-        let told = [self.told(MediaSide::A)?, self.told(MediaSide::B)?];
-        let [to_a, to_b] = told.each_ref().map(|told| handshake::section(told, stream, Some(stream)));
+        let sent = [self.sent(MediaSide::A)?, self.sent(MediaSide::B)?];
+        let [to_a, to_b] = sent.each_ref().map(|sent| handshake::section(sent, stream, Some(stream)));
         let legs = [Negotiation::new(to_a?, a)?, Negotiation::new(to_b?, b)?];
         let digits = [0, 1].map(|index| legs[index].digits(&services.profiles[index]));
         let converts = services.converts_digits() && discriminant(&digits[0]) != discriminant(&digits[1]);
@@ -138,7 +138,7 @@ impl Media {
         let has_info = services.profiles.iter().any(|profile| profile.sends_info) && digits != [DigitMethod::Info; 2];
         let hears_music = |to: &MediaSide| {
             let (listener, holder) = (&legs[to.index()], &legs[to.other().index()]);
-            let is_held = listener.said.direction().receives() && !holder.said.direction().receives();
+            let is_held = listener.received.direction().receives() && !holder.received.direction().receives();
             is_held && services.profile(to.other()).hold.is_some() && listener.encoding(services.profile(*to)).is_some()
         };
         let held = [MediaSide::A, MediaSide::B].into_iter().find(hears_music);
@@ -147,13 +147,13 @@ impl Media {
             plays || services.is_tapped() || differ || converts || has_info || (has_two_clocks && services.recodes());
         let is_paused = services.recording.as_ref().is_some_and(|recording| recording.is_paused());
         let plan = Plan { stream: u8::try_from(stream).ok()?, legs: [leg(0), leg(1)], is_paused };
-        let receives = legs.each_ref().map(|leg| leg.said.direction().receives() && leg.told.direction().sends());
+        let receives = legs.each_ref().map(|leg| leg.received.direction().receives() && leg.sent.direction().sends());
         Some(Audio { plan, transcoded, held, receives, needs_engine })
     }
 
     /// The audio of the negotiated session.
     pub(super) fn current_audio(&self, services: &Services) -> Option<Audio> {
-        self.audio(services, [&self.said(MediaSide::A)?, &self.said(MediaSide::B)?])
+        self.audio(services, [&self.received(MediaSide::A)?, &self.received(MediaSide::B)?])
     }
 
     /// Switches the engine on or off for this audio.

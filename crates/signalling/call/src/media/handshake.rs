@@ -24,24 +24,24 @@ pub(super) fn audio(session: &Session) -> Option<Stream<'_>> {
     session.live_audio().map(|(_, audio)| audio).filter(is_shaken)
 }
 
-/// Finds the `m=` section for stream `index` of the call in `told`, the SDP that we sent. A DTLS leg gets only the
+/// Finds the `m=` section for stream `index` of the call in `sent`, the SDP that we sent. A DTLS leg gets only the
 /// audio (stream `audio_index`), so its `m=` lines are not numbered like the streams of the call.
-pub(super) fn section(told: &Session, index: usize, audio_index: Option<usize>) -> Option<Stream<'_>> {
-    match audio(told) {
+pub(super) fn section(sent: &Session, index: usize, audio_index: Option<usize>) -> Option<Stream<'_>> {
+    match audio(sent) {
         Some(audio) => (audio_index == Some(index)).then_some(audio),
-        None => told.media(index),
+        None => sent.media(index),
     }
 }
 
 /// Whether a peer's audio stream has WebRTC-specific attributes.
-pub(super) fn is_webrtc(said: &Stream<'_>) -> bool {
-    said.attribute("mid").is_some() && said.attribute_of_any("ice-ufrag").is_some()
+pub(super) fn is_webrtc(received: &Stream<'_>) -> bool {
+    received.attribute("mid").is_some() && received.attribute_of_any("ice-ufrag").is_some()
 }
 
 /// Whether a peer will send ICE checks. Two lite agents send none and use their default candidates (RFC 8445 §6.1.1),
 /// and `a=ice-mismatch` turns ICE off (RFC 8839 §5.3).
-fn sends_checks(said: &Stream<'_>) -> bool {
-    let has = |name| said.attribute_of_any(name).is_some();
+fn sends_checks(received: &Stream<'_>) -> bool {
+    let has = |name| received.attribute_of_any(name).is_some();
     has("ice-ufrag") && !has("ice-lite") && !has("ice-mismatch")
 }
 
@@ -63,8 +63,8 @@ struct Own {
 
 impl Own {
     /// Reads our certificate fingerprint and ICE credentials from the SDP that we sent.
-    fn of(told: &Stream<'_>) -> Option<Self> {
-        let value = |name| told.attribute(name).map(str::to_owned);
+    fn of(sent: &Stream<'_>) -> Option<Self> {
+        let value = |name| sent.attribute(name).map(str::to_owned);
         let ice = value("ice-ufrag").zip(value("ice-pwd")).map(|(ufrag, password)| Credentials { ufrag, password });
         Some(Self { fingerprint: value("fingerprint")?, ice })
     }
@@ -93,17 +93,17 @@ impl Own {
     }
 }
 
-/// The DTLS and ICE attributes for offering a stream. `told` is the SDP last sent to the party; `has_keys` is set if a
+/// The DTLS and ICE attributes for offering a stream. `sent` is the SDP last sent to the party; `has_keys` is set if a
 /// handshake has completed. `None` if this node has no certificate.
 pub(super) fn offer(
     maker: &mut KeyMaker,
-    told: Option<&Stream<'_>>,
+    sent: Option<&Stream<'_>>,
     has_keys: bool,
     proto: &str,
     at: SocketAddr,
 ) -> Option<Keying> {
-    let mut own = told.and_then(Own::of).or_else(|| Own::new(maker))?;
-    if told.is_some_and(|told| told.rtp_address() != Some(at)) {
+    let mut own = sent.and_then(Own::of).or_else(|| Own::new(maker))?;
+    if sent.is_some_and(|sent| sent.rtp_address() != Some(at)) {
         // A new address requires an ICE restart (RFC 5245 §9.1.1.1).
         own.ice = own.ice.and(Own::new(maker)?.ice);
     }
@@ -112,24 +112,25 @@ pub(super) fn offer(
         // handshake needs this node's certificate.
         maker.fingerprint()?.clone_into(&mut own.fingerprint);
     }
-    let mid = format!("mid:{}", told.and_then(|told| told.attribute("mid")).unwrap_or("0"));
+    let mid = format!("mid:{}", sent.and_then(|sent| sent.attribute("mid")).unwrap_or("0"));
     Some(own.keying(proto, "actpass", [Some(mid), Some("rtcp-mux".to_owned())], at))
 }
 
-/// The DTLS and ICE attributes for answering an offer. `told` and `said` are the SDP last sent to and received from the
+/// The DTLS and ICE attributes for answering an offer. `sent` and `received` are the SDP last sent to and received from the
 /// party; `has_keys` is set if a handshake has completed.
 pub(super) fn answer(
     maker: &mut KeyMaker,
-    [told, said]: [Option<&Stream<'_>>; 2],
+    [sent, received]: [Option<&Stream<'_>>; 2],
     has_keys: bool,
     offer: &Stream<'_>,
     at: SocketAddr,
 ) -> Option<Keying> {
     let does_ice = offer.attribute_of_any("ice-ufrag").is_some();
     // A new certificate requires a new handshake, with this node. New credentials restart ICE (RFC 8445 §9).
-    let is_certified = said.is_some_and(|said| said.fingerprints() == offer.fingerprints());
-    let is_reached = said.is_some_and(|said| said.attribute_of_any("ice-ufrag") == offer.attribute_of_any("ice-ufrag"));
-    let before = told.filter(|told| is_shaken(told) && is_certified).and_then(Own::of);
+    let is_certified = received.is_some_and(|received| received.fingerprints() == offer.fingerprints());
+    let is_reached =
+        received.is_some_and(|received| received.attribute_of_any("ice-ufrag") == offer.attribute_of_any("ice-ufrag"));
+    let before = sent.filter(|sent| is_shaken(sent) && is_certified).and_then(Own::of);
     let mut own = match before {
         Some(own) if is_reached => own,
         Some(Own { fingerprint, .. }) => Own { fingerprint, ..Own::new(maker)? },
@@ -142,9 +143,10 @@ pub(super) fn answer(
     own.ice = own.ice.filter(|_| does_ice);
     // An existing DTLS association keeps its roles (RFC 8842 §5.3). The peer initiates a new one, because it is the
     // first to know that its packets get through (RFC 5763 §5).
-    let ids = said.and_then(|said| said.attribute("tls-id")).zip(offer.attribute("tls-id"));
+    let ids = received.and_then(|received| received.attribute("tls-id")).zip(offer.attribute("tls-id"));
     let is_kept = is_certified && ids.is_none_or(|(before, now)| before == now);
-    let was_active = told.zip(said).and_then(|(told, said)| terms(told, said)).is_some_and(|terms| terms.active);
+    let was_active =
+        sent.zip(received).and_then(|(sent, received)| terms(sent, received)).is_some_and(|terms| terms.active);
     let setup = match offer.setup() {
         Some("passive") => "active",
         Some("actpass") if is_kept && was_active => "active",
@@ -156,28 +158,28 @@ pub(super) fn answer(
 }
 
 /// The DTLS and ICE parameters negotiated by a leg's local and remote SDP.
-pub(super) fn terms(told: &Stream<'_>, said: &Stream<'_>) -> Option<Terms> {
-    if !is_shaken(told) || !is_possible(said) || told.is_rejected() || said.is_rejected() {
+pub(super) fn terms(sent: &Stream<'_>, received: &Stream<'_>) -> Option<Terms> {
+    if !is_shaken(sent) || !is_possible(received) || sent.is_rejected() || received.is_rejected() {
         return None;
     }
-    let active = match (told.setup(), said.setup()) {
+    let active = match (sent.setup(), received.setup()) {
         (Some("active"), _) => true,
         (Some("passive"), _) => false,
         (_, theirs) => theirs == Some("passive"),
     };
-    let ice = Own::of(told)?.ice.filter(|_| sends_checks(said));
-    Some(Terms { active, theirs: fingerprints(said), ice })
+    let ice = Own::of(sent)?.ice.filter(|_| sends_checks(received));
+    Some(Terms { active, theirs: fingerprints(received), ice })
 }
 
 /// The session-level attributes: `ice-lite`, and a BUNDLE group of the remaining streams.
 pub(super) fn of_session(streams: &[Option<Keying>], bundles: bool) -> SmallVec<[String; 2]> {
-    let says = |name: &str| {
+    let attribute_of = |name: &str| {
         let attributes = streams.iter().flatten().flat_map(|keying| &keying.attributes);
         attributes.filter_map(|attribute| attribute.strip_prefix(name)).map(str::to_owned).collect::<Vec<_>>()
     };
-    let mids = says("mid:");
+    let mids = attribute_of("mid:");
     let group = (bundles && !mids.is_empty()).then(|| format!("group:BUNDLE {}", mids.join(" ")));
-    let lite = (!says("ice-ufrag:").is_empty()).then(|| "ice-lite".to_owned());
+    let lite = (!attribute_of("ice-ufrag:").is_empty()).then(|| "ice-lite".to_owned());
     lite.into_iter().chain(group).collect()
 }
 

@@ -45,11 +45,11 @@ pub(super) fn agreed(ours: &Stream<'_>, theirs: &Stream<'_>) -> Option<[Keys; 2]
     theirs.iter().find_map(|their| pair(their, true)).or_else(|| theirs.iter().find_map(|their| pair(their, false)))
 }
 
-/// Builds the protocol and `a=crypto` attributes that carry our key `lines` in an outgoing stream. `said` is the other
+/// Builds the protocol and `a=crypto` attributes that carry our key `lines` in an outgoing stream. `received` is the other
 /// party's stream, which is being rewritten.
-pub(super) fn keying(proto: &str, lines: impl IntoIterator<Item = Line>, said: &Stream<'_>) -> Keying {
+pub(super) fn keying(proto: &str, lines: impl IntoIterator<Item = Line>, received: &Stream<'_>) -> Keying {
     let attribute = |line: Line| format!("crypto:{} {} {}", line.tag, line.keys.suite(), line.keys.to_sdes());
     // The relay may send a stream under another SSRC than its sender announces.
-    let strips: &[&str] = if handshake::is_shaken(said) { handshake::OF_BROWSERS } else { &["ssrc", "ssrc-group"] };
+    let strips: &[&str] = if handshake::is_shaken(received) { handshake::OF_BROWSERS } else { &["ssrc", "ssrc-group"] };
     Keying { proto: proto.to_owned(), attributes: lines.into_iter().map(attribute).collect(), strips }
 }

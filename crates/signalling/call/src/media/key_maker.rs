@@ -31,11 +31,11 @@ impl fmt::Debug for KeyMaker {
 }
 
 impl KeyMaker {
-    /// Creates a generator for a call. The random value `chance` and the time distinguish it from other generators of
+    /// Creates a generator for a call. The random value `rng` and the time distinguish it from other generators of
     /// the same call.
-    pub(crate) fn new(secret: &KeySecret, call: CallId, chance: u64, now: Wall) -> Self {
+    pub(crate) fn new(secret: &KeySecret, call: CallId, rng: u64, now: Wall) -> Self {
         let mut seed = [0; 32];
-        let info = [&b"media"[..], &call.to_bits().to_be_bytes(), &chance.to_be_bytes(), &now.0.to_be_bytes()].concat();
+        let info = [&b"media"[..], &call.to_bits().to_be_bytes(), &rng.to_be_bytes(), &now.0.to_be_bytes()].concat();
         expand(secret.bytes(), &info, &mut seed);
         Self { seed, made: 0, fingerprint: None }
     }
@@ -77,7 +77,7 @@ mod tests {
 
     #[test]
     fn no_two_keys_are_alike_and_a_copy_makes_the_same_again() {
-        let maker = |secret: u8, chance| KeyMaker::new(&KeySecret::new([secret; 32]), CALL, chance, Wall(5));
+        let maker = |secret: u8, rng| KeyMaker::new(&KeySecret::new([secret; 32]), CALL, rng, Wall(5));
         let mut keys = Vec::new();
         for mut maker in [maker(1, 1), maker(1, 2), maker(2, 1)] {
             let mut again = maker.clone();

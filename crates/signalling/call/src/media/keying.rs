@@ -28,13 +28,13 @@ const OFFERED: [Suite; 4] =
 
 /// The limit on re-INVITEs per call that offer this node's certificate fingerprint to a party that wants new DTLS keys.
 /// A limit is needed because a party may reject or ignore the offer and then ask again.
-const MOST_TOLD_ANEW: u8 = 6;
+const MAX_REOFFERS: u8 = 6;
 
 /// A call's encryption state, if SRTP may terminate on this node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Security {
     /// The configured SRTP policy of each party.
-    wishes: [Srtp; 2],
+    srtp_policies: [Srtp; 2],
     maker: KeyMaker,
     /// For each side, whether the next offer to it needs a new SRTP key: the party has a new peer, and the key used
     /// with its previous peer must not be reused.
@@ -42,12 +42,12 @@ pub(crate) struct Security {
     /// The latest SRTP packet indices that the relay reported for each side of each stream, from which a takeover
     /// continues.
     reached: Vec<Reached>,
-    ways: [Way; 2],
+    ways: [LinkSecurity; 2],
     /// The keys from completed DTLS handshakes.
     shaken: Vec<Shaken>,
     /// How many times this node's certificate fingerprint was offered to a party that wanted a new DTLS handshake.
     #[serde(skip)]
-    told_anew: u8,
+    reoffers: u8,
     /// The unanswered SDP offer as its sender wrote it, before reordering. Our answer to a DTLS leg copies its `m=`
     /// line order.
     #[serde(skip)]
@@ -56,7 +56,7 @@ pub(crate) struct Security {
 
 /// The properties of a party's connection that determine its key exchange.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
-pub(crate) struct Way {
+pub(crate) struct LinkSecurity {
     /// The party is a WebRTC client and uses DTLS-SRTP.
     pub(crate) shakes: bool,
     /// SDES keys must not be exchanged with the party, because an eavesdropper could read them: its signalling is
@@ -108,7 +108,7 @@ pub(super) struct Keyed {
 /// The data needed to write SDP for a DTLS-SRTP peer: an owned version of [`sip::sdp::DtlsLeg`].
 pub(super) struct DtlsPeer {
     pub(super) layout: Option<Session>,
-    pub(super) said: Option<Session>,
+    pub(super) received: Option<Session>,
     pub(super) is_webrtc: bool,
 }
 
@@ -168,16 +168,16 @@ pub(crate) fn is_certified(answer: &Session) -> bool {
 /// be stripped.
 fn pass_offer(security: Option<&Security>, offer: &Session) -> Result<Keyed, Error> {
     let passing = Keyed::passing(security);
-    let is_required = security.is_some_and(|security| security.wishes.contains(&Srtp::Required));
+    let is_required = security.is_some_and(|security| security.srtp_policies.contains(&Srtp::Required));
     let needs_keys =
         |stream: Stream<'_>| stream.cryptos().next().is_some() && (is_required || stream.protocol() != Protocol::Rtp);
     if passing.hides && offer.medias().any(needs_keys) { Err(Error::NoKeys) } else { Ok(passing) }
 }
 
 impl Security {
-    fn new(wishes: [Srtp; 2], maker: KeyMaker) -> Self {
-        let (reached, ways, shaken) = (Vec::new(), <[Way; 2]>::default(), Vec::new());
-        Self { wishes, maker, renews: [false; 2], reached, ways, shaken, told_anew: 0, received: None }
+    fn new(srtp_policies: [Srtp; 2], maker: KeyMaker) -> Self {
+        let (reached, ways, shaken) = (Vec::new(), <[LinkSecurity; 2]>::default(), Vec::new());
+        Self { srtp_policies, maker, renews: [false; 2], reached, ways, shaken, reoffers: 0, received: None }
     }
 
     /// Keeps the DTLS keys and SRTP state of the remaining party when its peer is replaced.
@@ -187,33 +187,33 @@ impl Security {
         self.reached = former.reached.iter().filter(|reached| reached.side == stays).cloned().collect();
     }
 
-    const fn wish(&self, side: MediaSide) -> Srtp {
-        match self.wishes[side.index()] {
+    const fn srtp_policy(&self, side: MediaSide) -> Srtp {
+        match self.srtp_policies[side.index()] {
             Srtp::Optional if self.ways[side.index()].is_read => Srtp::Off,
-            wish @ (Srtp::Off | Srtp::Optional | Srtp::Required) => wish,
+            srtp_policy @ (Srtp::Off | Srtp::Optional | Srtp::Required) => srtp_policy,
         }
     }
 
     /// Whether a party is offered neither SDES nor DTLS-SRTP.
     fn offers_plain(&self, to: MediaSide) -> bool {
-        self.wish(to) == Srtp::Off && !self.ways[to.index()].shakes
+        self.srtp_policy(to) == Srtp::Off && !self.ways[to.index()].shakes
     }
 
     /// Returns a bit mask of the streams to reject in a party's offer: encrypted ones without a usable key, unencrypted
     /// ones if encryption is required, duplicates, and all but the audio in a WebRTC call. Fails if no stream would
     /// remain.
     fn refused(&self, from: MediaSide, offer: &Session) -> Result<u16, Error> {
-        let (wish, is_read) = (self.wish(from), self.ways[from.index()].is_read);
+        let (srtp_policy, is_read) = (self.srtp_policy(from), self.ways[from.index()].is_read);
         let has_keys = |stream: &Stream<'_>| !is_read && lines(stream).next().is_some();
         let fits = |stream: &Stream<'_>| match stream.protocol() {
             Protocol::Srtp => has_keys(stream),
-            Protocol::Rtp => wish != Srtp::Required || has_keys(stream),
+            Protocol::Rtp => srtp_policy != Srtp::Required || has_keys(stream),
             Protocol::DtlsSrtp => self.maker.fingerprint().is_some() && handshake::is_possible(stream),
-            Protocol::Datagrams | Protocol::Connection => !self.wishes.contains(&Srtp::Required),
+            Protocol::Datagrams | Protocol::Connection => !self.srtp_policies.contains(&Srtp::Required),
         };
         // Some peers offer the same stream twice, encrypted and plain. Only one is accepted.
         let is_encrypted = |stream: &Stream<'_>| matches!(stream.protocol(), Protocol::Srtp | Protocol::DtlsSrtp);
-        let is_wanted = |stream: &Stream<'_>| is_encrypted(stream) == (wish != Srtp::Off);
+        let is_wanted = |stream: &Stream<'_>| is_encrypted(stream) == (srtp_policy != Srtp::Off);
         let has_better = |stream: &Stream<'_>| {
             let is_better = |other: &Stream<'_>| {
                 other.kind() == stream.kind()
@@ -242,23 +242,23 @@ impl Security {
         }
     }
 
-    /// The SRTP attributes of an offer to a party. `told` and `said` are the SDP last sent to and received from it.
+    /// The SRTP attributes of an offer to a party. `sent` and `received` are the SDP last sent to and received from it.
     fn key_offer(
         &mut self,
         to: MediaSide,
-        told: Option<&Session>,
-        said: Option<&Session>,
+        sent: Option<&Session>,
+        received: Option<&Session>,
         offer: &Session,
         ports: &[[SocketAddr; 2]],
     ) -> Result<Keyed, Error> {
         self.ways[to.other().index()].shakes |= is_shaken(offer);
         let refused = self.refused(to.other(), offer)?;
-        if let Some(keyed) = self.offer_handshake(to, [told, said], (offer, refused), ports) {
+        if let Some(keyed) = self.offer_handshake(to, [sent, received], (offer, refused), ports) {
             return Ok(keyed);
         }
         let stream = |(index, stream): (usize, Stream<'_>)| {
-            let [told, said] = [told, said].map(|session| session.and_then(|session| session.media(index)));
-            stream.is_rtp().then(|| self.offer(to, told, said, &stream))
+            let [sent, received] = [sent, received].map(|session| session.and_then(|session| session.media(index)));
+            stream.is_rtp().then(|| self.offer(to, sent, received, &stream))
         };
         Ok(Keyed { streams: offer.medias().enumerate().map(stream).collect(), refused, ..Keyed::default() })
     }
@@ -267,24 +267,24 @@ impl Security {
     fn offer(
         &mut self,
         to: MediaSide,
-        told: Option<Stream<'_>>,
-        said: Option<Stream<'_>>,
+        sent: Option<Stream<'_>>,
+        received: Option<Stream<'_>>,
         stream: &Stream<'_>,
     ) -> Keying {
-        let in_force = told.zip(said).and_then(|(told, said)| Some((told, agreed(&told, &said)?)));
-        if let Some((told, [ours, _])) = in_force {
+        let in_force = sent.zip(received).and_then(|(sent, received)| Some((sent, agreed(&sent, &received)?)));
+        if let Some((sent, [ours, _])) = in_force {
             // Offer only the key in use: some peers treat additional keys as a new session.
             let keys = if self.renews[to.index()] { self.maker.draw(ours.suite()) } else { ours };
-            return keying(told.proto(), [Line::new(1, keys)], stream);
+            return keying(sent.proto(), [Line::new(1, keys)], stream);
         }
         let feedback = if matches!(stream.proto(), "RTP/AVPF" | "RTP/SAVPF") { "F" } else { "" };
-        let proto = match self.wish(to) {
+        let proto = match self.srtp_policy(to) {
             Srtp::Off => return keying(&format!("RTP/AVP{feedback}"), [], stream),
             Srtp::Optional => format!("RTP/AVP{feedback}"),
             Srtp::Required => format!("RTP/SAVP{feedback}"),
         };
         // A regenerated offer keeps its keys, because the first one may still be answered.
-        let known: Vec<Line> = told.iter().flat_map(lines).collect();
+        let known: Vec<Line> = sent.iter().flat_map(lines).collect();
         let key = |suite: Suite| known.iter().find(|line| line.keys.suite() == suite).map(|line| line.keys.clone());
         let maker = &mut self.maker;
         let offered = OFFERED.into_iter().zip(1..);
@@ -292,18 +292,18 @@ impl Security {
         keying(&proto, offered.map(line), stream)
     }
 
-    /// The SRTP attributes of the answer to a party's offered stream. `answered` is the other party's answer; `told`
-    /// and `said` are the SDP last sent to and received from the offerer.
+    /// The SRTP attributes of the answer to a party's offered stream. `answered` is the other party's answer; `sent`
+    /// and `received` are the SDP last sent to and received from the offerer.
     fn answer(
         &mut self,
         from: MediaSide,
-        [told, said]: [Option<Stream<'_>>; 2],
+        [sent, received]: [Option<Stream<'_>>; 2],
         offer: &Stream<'_>,
         answered: &Stream<'_>,
     ) -> Keying {
         // Keys on plain RTP offer opportunistic SRTP (RFC 8643 §3.1).
-        let takes_keys = offer.protocol() == Protocol::Srtp || self.wish(from) != Srtp::Off;
-        let before = told.zip(said).and_then(|(told, said)| agreed(&told, &said));
+        let takes_keys = offer.protocol() == Protocol::Srtp || self.srtp_policy(from) != Srtp::Off;
+        let before = sent.zip(received).and_then(|(sent, received)| agreed(&sent, &received));
         let suite = before.as_ref().map(|[ours, _]| ours.suite());
         let mut offered: Vec<Line> = lines(offer).filter(|_| takes_keys).collect();
         let in_use = offered.iter().position(|line| Some(line.keys.suite()) == suite);
@@ -322,25 +322,26 @@ impl Security {
         keying(offer.proto(), [Line::new(taken.tag, keys)], answered)
     }
 
-    /// Checks that a party's answer to our offer `told` has the keys that it needs.
-    fn check(&self, from: MediaSide, told: &Session, answer: &Session) -> Result<(), Error> {
-        let lacks_keys = |(told, said): (Stream<'_>, Stream<'_>)| {
+    /// Checks that a party's answer to our offer `sent` has the keys that it needs.
+    fn check(&self, from: MediaSide, sent: &Session, answer: &Session) -> Result<(), Error> {
+        let lacks_keys = |(sent, received): (Stream<'_>, Stream<'_>)| {
             let is_encrypted = |stream: &Stream<'_>| stream.protocol() == Protocol::Srtp;
-            let needs = is_encrypted(&told) || said.protocol() != Protocol::Rtp || self.wish(from) == Srtp::Required;
-            let takes = || lines(&told).next().is_some() && said.cryptos().next().is_some();
-            let has_keys = || agreed(&told, &said).is_some() || handshake::terms(&told, &said).is_some();
-            said.is_rtp() && !said.is_rejected() && (needs || takes()) && !has_keys()
+            let needs =
+                is_encrypted(&sent) || received.protocol() != Protocol::Rtp || self.srtp_policy(from) == Srtp::Required;
+            let takes = || lines(&sent).next().is_some() && received.cryptos().next().is_some();
+            let has_keys = || agreed(&sent, &received).is_some() || handshake::terms(&sent, &received).is_some();
+            received.is_rtp() && !received.is_rejected() && (needs || takes()) && !has_keys()
         };
         let audio = answer.live_audio().map(|(index, _)| index);
-        let pair = |(index, said)| Some((handshake::section(told, index, audio)?, said));
+        let pair = |(index, received)| Some((handshake::section(sent, index, audio)?, received));
         if answer.medias().enumerate().filter_map(pair).any(lacks_keys) { Err(Error::NoKeys) } else { Ok(()) }
     }
 }
 
 impl Media {
     /// Sets both parties' SRTP policies. Without a `maker`, keys pass end to end.
-    pub(crate) fn secure(&mut self, wishes: [Srtp; 2], maker: Option<KeyMaker>) {
-        self.security = maker.map(|maker| Box::new(Security::new(wishes, maker)));
+    pub(crate) fn secure(&mut self, srtp_policies: [Srtp; 2], maker: Option<KeyMaker>) {
+        self.security = maker.map(|maker| Box::new(Security::new(srtp_policies, maker)));
     }
 
     /// Whether SRTP may terminate on this node.
@@ -364,14 +365,14 @@ impl Media {
     }
 
     /// Sets a side's SRTP policy.
-    pub(crate) fn wish(&mut self, side: MediaSide, wish: Srtp) {
+    pub(crate) fn set_srtp_policy(&mut self, side: MediaSide, srtp_policy: Srtp) {
         if let Some(security) = &mut self.security {
-            security.wishes[side.index()] = wish;
+            security.srtp_policies[side.index()] = srtp_policy;
         }
     }
 
     /// Sets the properties of a side's connection that determine its SRTP key exchange.
-    pub(crate) fn reach(&mut self, side: MediaSide, way: Way) {
+    pub(crate) fn reach(&mut self, side: MediaSide, way: LinkSecurity) {
         if let Some(security) = &mut self.security {
             security.ways[side.index()] = way;
         }
@@ -387,10 +388,10 @@ impl Media {
     /// Stores the keys from a DTLS handshake. Returns `false`, and stores nothing, if the stream does not use DTLS-SRTP
     /// in the current session.
     pub(crate) fn note_keys(&mut self, side: MediaSide, stream: usize, keys: [Keys; 2]) -> bool {
-        let [told, said] = self.in_force(side);
-        let (told, said) =
-            (told.as_ref().and_then(handshake::audio), said.as_ref().and_then(|said| said.media(stream)));
-        let terms = told.zip(said).and_then(|(told, said)| handshake::terms(&told, &said));
+        let [sent, received] = self.in_force(side);
+        let (sent, received) =
+            (sent.as_ref().and_then(handshake::audio), received.as_ref().and_then(|received| received.media(stream)));
+        let terms = sent.zip(received).and_then(|(sent, received)| handshake::terms(&sent, &received));
         let (Some(security), Some(terms)) = (&mut self.security, terms) else { return false };
         security.shaken.retain(|shaken| shaken.side != side);
         security.shaken.push(Shaken { side, stream, with: terms.theirs, keys });
@@ -403,9 +404,9 @@ impl Media {
     pub(crate) fn forget_keys(&mut self, side: MediaSide) -> bool {
         let Some(security) = &mut self.security else { return false };
         security.shaken.retain(|shaken| shaken.side != side);
-        let is_told = security.told_anew < MOST_TOLD_ANEW;
-        security.told_anew += u8::from(is_told);
-        is_told
+        let is_reoffered = security.reoffers < MAX_REOFFERS;
+        security.reoffers += u8::from(is_reoffered);
+        is_reoffered
     }
 
     /// Stores the SRTP state that the relay reports for one side of a stream. Returns `false`, and stores nothing, if
@@ -424,30 +425,30 @@ impl Media {
     }
 
     /// The last SDP sent to a side.
-    pub(super) fn told(&self, side: MediaSide) -> Option<Session> {
+    pub(super) fn sent(&self, side: MediaSide) -> Option<Session> {
         Session::from_bytes(self.local[side.index()].last()?.clone()).ok()
     }
 
     /// The last SDP sent to each side, from which our SRTP keys are read. Both are `None` if keys pass end to end.
-    pub(super) fn told_keys(&self) -> [Option<Session>; 2] {
-        let told = |side| self.security.as_ref().and_then(|_| self.told(side));
-        [told(MediaSide::A), told(MediaSide::B)]
+    pub(super) fn sent_keys(&self) -> [Option<Session>; 2] {
+        let sent = |side| self.security.as_ref().and_then(|_| self.sent(side));
+        [sent(MediaSide::A), sent(MediaSide::B)]
     }
 
     /// The SDP last sent to `side` and the SDP last received from it, which hold the SRTP keys in use. Both are `None`
     /// unless SRTP may terminate on this node.
     pub(super) fn in_force(&self, side: MediaSide) -> [Option<Session>; 2] {
-        if self.is_secured() { [self.told(side), self.said(side)] } else { [None, None] }
+        if self.is_secured() { [self.sent(side), self.received(side)] } else { [None, None] }
     }
 
     /// The SRTP attributes of an offer to a party.
     pub(super) fn key_offer(&mut self, to: MediaSide, offer: &Session) -> Result<Keyed, Error> {
-        let ([told, said], is_ours) = (self.in_force(to), self.is_secured());
+        let ([sent, received], is_ours) = (self.in_force(to), self.is_secured());
         if !is_ours {
             return pass_offer(self.security.as_deref().filter(|_| self.bypasses()), offer);
         }
         match &mut self.security {
-            Some(security) => security.key_offer(to, told.as_ref(), said.as_ref(), offer, &self.ports),
+            Some(security) => security.key_offer(to, sent.as_ref(), received.as_ref(), offer, &self.ports),
             None => Ok(Keyed::default()),
         }
     }
@@ -459,18 +460,18 @@ impl Media {
 
     /// The SRTP attributes of our answer to `from`'s offer, derived from the other side's `answer`.
     pub(super) fn key_answer(&mut self, from: MediaSide, offer: &Session, answer: &Session) -> Keyed {
-        let ([told, said], is_ours) = (self.in_force(from), self.is_secured());
+        let ([sent, received], is_ours) = (self.in_force(from), self.is_secured());
         if !is_ours {
             return self.passing();
         }
         let Some(security) = &mut self.security else { return Keyed::default() };
         if let Some(keyed) =
-            security.answer_handshake(from, [told.as_ref(), said.as_ref()], [offer, answer], &self.ports)
+            security.answer_handshake(from, [sent.as_ref(), received.as_ref()], [offer, answer], &self.ports)
         {
             return keyed;
         }
         let stream = |(index, (offered, answered)): (usize, (Stream<'_>, Stream<'_>))| {
-            let before = [&told, &said].map(|session| session.as_ref().and_then(|session| session.media(index)));
+            let before = [&sent, &received].map(|session| session.as_ref().and_then(|session| session.media(index)));
             offered.is_rtp().then(|| security.answer(from, before, &offered, &answered))
         };
         Keyed { streams: offer.medias().zip(answer.medias()).enumerate().map(stream).collect(), ..Keyed::default() }
@@ -478,37 +479,41 @@ impl Media {
 
     /// Checks that an answer from `from` has the keys that it needs.
     pub(super) fn check_keys(&mut self, from: MediaSide, answer: &Session) -> Result<(), Error> {
-        let [told, _] = self.in_force(from);
-        if let (Some(security), Some(told)) = (&mut self.security, told) {
-            security.check(from, &told, answer)?;
+        let [sent, _] = self.in_force(from);
+        if let (Some(security), Some(sent)) = (&mut self.security, sent) {
+            security.check(from, &sent, answer)?;
             security.renews[from.index()] = false;
         }
         Ok(())
     }
 
-    /// The protocol and encryption of a stream on one side, from the SDP sent to it (`told`) and received from it
-    /// (`said`).
+    /// The protocol and encryption of a stream on one side, from the SDP sent to it (`sent`) and received from it
+    /// (`received`).
     pub(super) fn protect(
         &self,
         side: MediaSide,
-        told: Option<Stream<'_>>,
-        said: Option<Stream<'_>>,
+        sent: Option<Stream<'_>>,
+        received: Option<Stream<'_>>,
         protocol: Protocol,
     ) -> Protected {
         let Some(security) = &self.security else {
             let protection = if protocol == Protocol::Srtp { Protection::Passed } else { Protection::Clear };
             return Protected::new(protocol, protection);
         };
-        let Some(said) = said.filter(Stream::is_rtp) else { return Protected::new(protocol, Protection::Clear) };
-        if let Some(terms) = told.and_then(|told| handshake::terms(&told, &said)) {
+        let Some(received) = received.filter(Stream::is_rtp) else {
+            return Protected::new(protocol, Protection::Clear);
+        };
+        if let Some(terms) = sent.and_then(|sent| handshake::terms(&sent, &received)) {
             let is_its = |shaken: &&Shaken| shaken.side == side && shaken.with == terms.theirs;
             let keys = security.shaken.iter().find(is_its).map(|shaken| shaken.keys.clone());
             let protection = keys.map_or(Protection::Awaited, |[ours, theirs]| Protection::Keys { ours, theirs });
             return Protected { handshake: Some(Arc::new(terms)), ..Protected::new(Protocol::Rtp, protection) };
         }
-        let protection = match told.and_then(|told| agreed(&told, &said)) {
+        let protection = match sent.and_then(|sent| agreed(&sent, &received)) {
             Some([ours, theirs]) => Protection::Keys { ours, theirs },
-            None if security.wish(side) == Srtp::Required || said.protocol() != Protocol::Rtp => Protection::Awaited,
+            None if security.srtp_policy(side) == Srtp::Required || received.protocol() != Protocol::Rtp => {
+                Protection::Awaited
+            }
             None => Protection::Clear,
         };
         Protected::new(Protocol::Rtp, protection)
@@ -523,12 +528,12 @@ impl Media {
 
 impl Handover {
     /// Sets the new party's SRTP policy.
-    pub(crate) fn secure(&mut self, wish: Srtp, maker: Option<KeyMaker>) {
-        let mut wishes = self.security.as_ref().map_or([Srtp::Off; 2], |security| security.wishes);
-        wishes[self.side.index()] = wish;
+    pub(crate) fn secure(&mut self, srtp_policy: Srtp, maker: Option<KeyMaker>) {
+        let mut srtp_policies = self.security.as_ref().map_or([Srtp::Off; 2], |security| security.srtp_policies);
+        srtp_policies[self.side.index()] = srtp_policy;
         let (stays, former) = (self.side.other(), self.security.take());
         self.security = maker.map(|maker| {
-            let mut security = Box::new(Security::new(wishes, maker));
+            let mut security = Box::new(Security::new(srtp_policies, maker));
             // The remaining party has a new peer, so it needs a new key, which some phones fail to apply. After a menu
             // or stream it keeps its key: the relay's sending context continues, and never repeats an SSRC and index.
             let keeps_key = self.replaces_local && former.as_ref().is_some_and(|former| !former.renews[stays.index()]);
@@ -541,9 +546,9 @@ impl Handover {
     }
 
     /// Sets the SRTP policy and connection properties for the next hop.
-    pub(crate) fn wish(&mut self, wish: Srtp, way: Way) {
+    pub(crate) fn set_srtp_policy(&mut self, srtp_policy: Srtp, way: LinkSecurity) {
         if let Some(security) = &mut self.security {
-            security.wishes[self.side.index()] = wish;
+            security.srtp_policies[self.side.index()] = srtp_policy;
             security.ways[self.side.index()] = way;
         }
     }
@@ -568,10 +573,10 @@ impl Handover {
 
     /// The SRTP attributes of the offer to the new party.
     pub(super) fn key_offer(&mut self) -> Result<Keyed, Error> {
-        let told = self.local.last().and_then(|told| Session::from_bytes(told.clone()).ok());
+        let sent = self.local.last().and_then(|sent| Session::from_bytes(sent.clone()).ok());
         match &mut self.security {
             Some(security) if !self.ports.is_empty() => {
-                security.key_offer(self.side, told.as_ref(), None, &self.offered, &self.ports)
+                security.key_offer(self.side, sent.as_ref(), None, &self.offered, &self.ports)
             }
             security => pass_offer(security.as_deref().filter(|_| self.ports.is_empty()), &self.offered),
         }

@@ -24,16 +24,17 @@ impl Media {
         if !self.is_secured() || handshake::audio(offer).is_none() {
             return None;
         }
-        let said = self.said(from)?;
-        let (before, now) = (said.live_audio()?.0, offer.live_audio()?.0);
-        (now != before || offer.media_count() < said.media_count()).then(|| with_audio_at(offer, before, &said))?
+        let received = self.received(from)?;
+        let (before, now) = (received.live_audio()?.0, offer.live_audio()?.0);
+        (now != before || offer.media_count() < received.media_count())
+            .then(|| with_audio_at(offer, before, &received))?
     }
 
     /// The stream of the call whose port is in our last SDP to a DTLS leg.
     fn offered_stream(&self, side: MediaSide) -> Option<usize> {
         // A call of one stream has nothing to map.
-        let told = (self.is_secured() && self.ports.len() > 1).then(|| self.told(side))??;
-        let address = handshake::audio(&told)?.rtp_address()?;
+        let sent = (self.is_secured() && self.ports.len() > 1).then(|| self.sent(side))??;
+        let address = handshake::audio(&sent)?.rtp_address()?;
         self.ports.iter().position(|ports| ports[side.index()] == address)
     }
 }

@@ -28,15 +28,15 @@ impl Media {
     pub(crate) fn move_to(&mut self, out: &mut VecDeque<Effect>, ports: Ports) {
         self.ports = ports;
         let (offerer, answerer) = (self.offerer, self.offerer.other());
-        if let (Some(offer), Some(answer)) = (self.said(offerer), self.said(answerer)) {
-            self.steer(out, offerer, (&offer, &answer));
+        if let (Some(offer), Some(answer)) = (self.received(offerer), self.received(answerer)) {
+            self.update_media(out, offerer, (&offer, &answer));
         }
     }
 
     /// Repeats the SDP last sent to a side, negotiated or still unanswered, as our own offer. `narrow` restricts it to
     /// the negotiated codecs; otherwise the `allowed` ones are used. `None` if the other side never sent SDP.
     pub(crate) fn repeat(&mut self, to: MediaSide, narrow: bool, allowed: &Codecs) -> Option<Bytes> {
-        let session = self.said(to.other()).or_else(|| self.waiting(to.other()))?;
+        let session = self.received(to.other()).or_else(|| self.waiting(to.other()))?;
         if let Some(recoded) = self.recoding().and_then(|_| self.history(to).repeat(&session, narrow)) {
             return self.write_formats(to, &recoded, &recoding::widened(allowed, &recoded)).ok();
         }
@@ -54,12 +54,12 @@ impl Media {
         from: MediaSide,
         body: &Bytes,
     ) -> Result<Option<Bytes>, Error> {
-        let Some(offer) = self.said(from.other()) else {
+        let Some(offer) = self.received(from.other()) else {
             return self.answer(out, from, body, true, true).map(Some);
         };
         let answer = self.read_answer(from, &offer, body)?;
         self.check_keys(from, &answer)?;
-        self.steer(out, from.other(), (&offer, &answer));
+        self.update_media(out, from.other(), (&offer, &answer));
         self.remote[from.index()] = Some(answer.body().clone());
         self.offerer = from.other();
         Ok(None)
@@ -72,13 +72,13 @@ impl Media {
     }
 
     /// The last negotiated SDP received from a side.
-    pub(super) fn said(&self, side: MediaSide) -> Option<Session> {
+    pub(super) fn received(&self, side: MediaSide) -> Option<Session> {
         Session::from_bytes(self.remote[side.index()].clone()?).ok()
     }
 
     /// The names of the negotiated codecs of all streams, in the order of the last answer.
     fn agreed_codecs(&self) -> Codecs {
-        let (offer, answer) = (self.said(self.offerer)?, self.said(self.offerer.other())?);
+        let (offer, answer) = (self.received(self.offerer)?, self.received(self.offerer.other())?);
         let mut names: Vec<Arc<str>> = Vec::new();
         for stream in 0..offer.media_count() {
             for common in negotiated(&offer, &answer, stream).iter().flat_map(|agreed| &agreed.payloads) {

@@ -16,38 +16,39 @@ pub(super) const USUAL_PTIME: u16 = 20;
 
 /// The last SDP sent to a party and received from it, as far as there is any.
 pub(super) struct History {
-    pub(super) told: Option<Session>,
-    pub(super) said: Option<Session>,
+    pub(super) sent: Option<Session>,
+    pub(super) received: Option<Session>,
 }
 
 impl History {
     /// The formats of a stream in the sent and in the received SDP.
     fn formats(&self, stream: usize) -> [Vec<Payload<'_>>; 2] {
-        let told = self.told.as_ref().and_then(|told| handshake::section(told, stream, Some(stream)));
-        let said = self.said.as_ref().and_then(|said| said.media(stream));
-        [told, said].map(|media| media.iter().filter(|media| !media.is_rejected()).flat_map(Stream::payloads).collect())
+        let sent = self.sent.as_ref().and_then(|sent| handshake::section(sent, stream, Some(stream)));
+        let received = self.received.as_ref().and_then(|received| received.media(stream));
+        [sent, received]
+            .map(|media| media.iter().filter(|media| !media.is_rejected()).flat_map(Stream::payloads).collect())
     }
 
     /// The codec in use on a stream.
     fn codec(&self, stream: usize) -> Option<Codec> {
-        let [told, said] = self.formats(stream);
-        said.iter().find(|payload| !payload.is_auxiliary() && lists(&told, payload)).and_then(codec_of)
+        let [sent, received] = self.formats(stream);
+        received.iter().find(|payload| !payload.is_auxiliary() && lists(&sent, payload)).and_then(codec_of)
     }
 
     /// The format of RFC 4733 events in use on a stream.
     fn events(&self, stream: usize) -> Option<Payload<'static>> {
-        let [told, said] = self.formats(stream);
-        let events = told.iter().find(|payload| is_event(payload) && lists(&said, payload))?;
+        let [sent, received] = self.formats(stream);
+        let events = sent.iter().find(|payload| is_event(payload) && lists(&received, payload))?;
         Some(Payload { number: events.number, ..events_at(events.clock) })
     }
 
     /// The `source` SDP with the formats that the party was last sent. With `narrow`, only those that it accepted.
     pub(super) fn repeat(&self, source: &Session, narrow: bool) -> Option<Session> {
-        self.said.as_ref()?;
+        self.received.as_ref()?;
         recode(source, |stream, _| {
-            let [mut payloads, said] = self.formats(stream);
-            payloads.retain(|payload| !narrow || lists(&said, payload));
-            let ptime = handshake::section(self.told.as_ref()?, stream, Some(stream))?.ptime();
+            let [mut payloads, received] = self.formats(stream);
+            payloads.retain(|payload| !narrow || lists(&received, payload));
+            let ptime = handshake::section(self.sent.as_ref()?, stream, Some(stream))?.ptime();
             has_codec(&payloads).then_some(Recoding { payloads, ptime })
         })
     }

@@ -50,7 +50,7 @@ pub(crate) struct Recording {
     /// A party uses a codec that the engine cannot decode.
     pub(super) is_opaque: bool,
     /// Whether the parties of legs A and B accept no audio at present, so that their notice must wait.
-    pub(super) is_deaf: [bool; 2],
+    pub(super) receives_nothing: [bool; 2],
     notice: Option<Notice>,
 }
 
@@ -121,7 +121,8 @@ impl Recording {
 
     /// The parties that have not heard the notice, and can hear it now.
     fn listeners(&self) -> impl Iterator<Item = MediaSide> {
-        let is_due = |side: &MediaSide| self.stored.notified & 1 << side.index() == 0 && !self.is_deaf[side.index()];
+        let is_due =
+            |side: &MediaSide| self.stored.notified & 1 << side.index() == 0 && !self.receives_nothing[side.index()];
         [MediaSide::A, MediaSide::B].into_iter().filter(is_due)
     }
 

@@ -19,7 +19,7 @@ pub(crate) enum Treatment {
     /// replaced, and dropped if the sender requests privacy (RFC 3323 §4.1).
     People,
     /// The header has the URI of a resource hosted by the sender.
-    Places,
+    HostedUri,
     /// The header selects a ring tone.
     Ringing,
     /// The header is forwarded unchanged unless the sender requests privacy.
@@ -30,8 +30,8 @@ pub(crate) enum Treatment {
 /// operator's network (RFC 7315 §5).
 const OTHERS: [(&str, Treatment); 21] = [
     ("Alert-Info", Treatment::Ringing),
-    ("Call-Info", Treatment::Places),
-    ("Error-Info", Treatment::Places),
+    ("Call-Info", Treatment::HostedUri),
+    ("Error-Info", Treatment::HostedUri),
     ("Join", Treatment::Ours),
     ("Organization", Treatment::Personal),
     ("P-Access-Network-Info", Treatment::Ours),

@@ -5,7 +5,7 @@ use crate::context::Env;
 use crate::core::caller::Caller;
 use crate::core::{Core, advertised};
 use crate::effect::MediaSide;
-use crate::identity::asserted::{Retold, assert_identity, asserted, at_host, host_of, wants_privacy};
+use crate::identity::asserted::{AddressRewrite, assert_identity, asserted, at_host, host_of, wants_privacy};
 use crate::identity::numbers;
 use crate::identity::source::Source;
 use crate::message::headers::{Treatment, treatment};
@@ -19,7 +19,7 @@ use std::borrow::Cow;
 
 /// How many trailing digits of a withheld number are searched for in forwarded headers, to keep the number from
 /// leaking. These digits are the same in every number format.
-const TELLING_DIGITS: usize = 8;
+const IDENTIFYING_DIGITS: usize = 8;
 
 /// The rules for forwarding one message's headers.
 pub(crate) struct TopologyHiding<'a> {
@@ -72,7 +72,7 @@ impl<'a> TopologyHiding<'a> {
             sender: Some(caller.source.clone()),
             hidden,
             trusted,
-            secrets: secrets.filter_map(|number| telling(&number)).collect(),
+            secrets: secrets.filter_map(|number| identifying_digits(&number)).collect(),
             is_signed,
             is_emergency: caller.emergency,
             refer_to: None,
@@ -94,7 +94,7 @@ impl<'a> TopologyHiding<'a> {
         let hidden = caller.is_some_and(|caller| caller.hidden) || wants_privacy(message);
         let receiver = party(core, to);
         let trusted = receiver.as_ref().is_some_and(is_trusted);
-        let secret = caller.filter(|_| hidden && !trusted).and_then(|caller| telling(&caller.caller_in));
+        let secret = caller.filter(|_| hidden && !trusted).and_then(|caller| identifying_digits(&caller.caller_in));
         let sender = if claims.iter().any(|name| message.has(*name)) { party(core, to.other()) } else { None };
         let notation = |party: &Option<Source>| {
             party.as_ref().filter(|_| sender.is_some()).map(|party| numbers::notation(env, party)).unwrap_or_default()
@@ -147,14 +147,14 @@ impl<'a> TopologyHiding<'a> {
                 }
                 // It refers to a body part or a location server by a name that often contains the caller's host.
                 Treatment::Passes if self.is_emergency && name.eq_ignore_ascii_case(b"Geolocation") => true,
-                Treatment::Passes => !self.tells(value),
+                Treatment::Passes => !self.reveals(value),
                 Treatment::Personal => !self.hidden,
                 Treatment::Signature => self.is_signed,
                 Treatment::Ours | Treatment::Identity => false,
-                Treatment::Places if self.is_emergency => true,
+                Treatment::HostedUri if self.is_emergency => true,
                 Treatment::People if self.hidden => false,
-                Treatment::Places if self.hidden => false,
-                rewritten @ (Treatment::Forwarders | Treatment::People | Treatment::Places | Treatment::Ringing) => {
+                Treatment::HostedUri if self.hidden => false,
+                rewritten @ (Treatment::Forwarders | Treatment::People | Treatment::HostedUri | Treatment::Ringing) => {
                     self.rewrite(builder, name, value, rewritten);
                     false
                 }
@@ -177,7 +177,7 @@ impl<'a> TopologyHiding<'a> {
                 let Some(claimed) = numbers::claimed(&self.env, sender, &number) else { continue };
                 let display = if claimed.shows(&identity.display_text()) { identity.display } else { "" };
                 let identity = NameAddr { display, params: Params::default(), ..identity };
-                if let Some(value) = at_host(&identity, &self.retold()) {
+                if let Some(value) = at_host(&identity, &self.address_rewrite()) {
                     let part = if message.is_request() { "calling" } else { "called" };
                     assert_identity(builder, &self.notations[1], &value, part, self.hidden);
                 }
@@ -189,7 +189,7 @@ impl<'a> TopologyHiding<'a> {
     }
 
     /// Whether a header value would reveal a withheld number.
-    fn tells(&self, value: &[u8]) -> bool {
+    fn reveals(&self, value: &[u8]) -> bool {
         self.secrets.iter().any(|secret| value.windows(secret.len()).any(|part| part == secret.as_bytes()))
     }
 
@@ -197,10 +197,10 @@ impl<'a> TopologyHiding<'a> {
     /// host.
     fn rewrite(&self, builder: &mut Builder, name: &[u8], value: &[u8], how: Treatment) {
         let (Ok(name), Ok(value)) = (std::str::from_utf8(name), std::str::from_utf8(value)) else { return };
-        let values = split_outside_quotes(value, b',').map(str::trim).filter(|value| !self.tells(value.as_bytes()));
+        let values = split_outside_quotes(value, b',').map(str::trim).filter(|value| !self.reveals(value.as_bytes()));
         let values = values.filter_map(|value| match how {
-            Treatment::Places => place(value, &self.retold(), false),
-            Treatment::Ringing => place(value, &self.retold(), true),
+            Treatment::HostedUri => place(value, &self.address_rewrite(), false),
+            Treatment::Ringing => place(value, &self.address_rewrite(), true),
             Treatment::Forwarders
             | Treatment::People
             | Treatment::Passes
@@ -215,8 +215,8 @@ impl<'a> TopologyHiding<'a> {
         }
     }
 
-    fn retold(&self) -> Retold<'_> {
-        Retold { host: &self.host, from: self.notations[0], to: self.notations[1] }
+    fn address_rewrite(&self) -> AddressRewrite<'_> {
+        AddressRewrite { host: &self.host, from: self.notations[0], to: self.notations[1] }
     }
 
     fn person(&self, value: &str, how: Treatment) -> Option<String> {
@@ -229,7 +229,7 @@ impl<'a> TopologyHiding<'a> {
             let number = address.parsed_uri()?.number().unwrap_or_default();
             numbers::claimed(&self.env, self.sender.as_ref()?, &number)?;
         }
-        at_host(&address, &self.retold())
+        at_host(&address, &self.address_rewrite())
     }
 }
 
@@ -247,7 +247,7 @@ fn is_private(address: &NameAddr<'_>) -> bool {
 
 /// Removes the sender's host from a resource or ring tone URI. Phones recognise some ring tones by the path, so it is
 /// kept. A URI with a placeholder or loopback host is kept whole.
-fn place(value: &str, to: &Retold<'_>, rings: bool) -> Option<String> {
+fn place(value: &str, to: &AddressRewrite<'_>, rings: bool) -> Option<String> {
     let (before, uri, after) = match value.split_once('<') {
         Some((before, rest)) => rest.split_once('>').map(|(uri, after)| (before, uri, after))?,
         None => ("", value.split(';').next().unwrap_or(value), value.find(';').map_or("", |at| &value[at..])),
@@ -258,10 +258,10 @@ fn place(value: &str, to: &Retold<'_>, rings: bool) -> Option<String> {
     let Some((scheme, rest)) = uri.split_once("://") else { return Some(value.to_owned()) };
     let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
     let named = host_of(authority);
-    let is_nobody = named.ends_with(".invalid")
+    let is_anonymous = named.ends_with(".invalid")
         || named.eq_ignore_ascii_case("localhost")
         || host_ip(named).is_some_and(|ip| ip.is_loopback());
-    if is_nobody {
+    if is_anonymous {
         return Some(value.to_owned());
     }
     rings.then(|| [before, "<", scheme, "://anonymous.invalid", path, ">", after].concat())
@@ -269,10 +269,10 @@ fn place(value: &str, to: &Retold<'_>, rings: bool) -> Option<String> {
 
 /// Returns the last digits of a withheld `number`, by which it is recognised in headers; `None` if it is too short to
 /// be distinctive.
-fn telling(number: &str) -> Option<String> {
+fn identifying_digits(number: &str) -> Option<String> {
     let digits: String = number.chars().filter(char::is_ascii_digit).collect();
     (digits.len() >= trunk::translate::MIN_INTERNATIONAL)
-        .then(|| digits[digits.len().saturating_sub(TELLING_DIGITS)..].to_owned())
+        .then(|| digits[digits.len().saturating_sub(IDENTIFYING_DIGITS)..].to_owned())
 }
 
 /// Whether the party on `side` is the call's original caller, rather than a callee or a party connected by a transfer.

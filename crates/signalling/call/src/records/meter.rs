@@ -24,7 +24,7 @@ const SPARE_PER_GRANT: u64 = 7;
 /// The minimum interval between credit requests.
 const PAUSE: Duration = Duration::from_millis(200);
 /// The timeout after which an unanswered credit request is repeated.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// A duration in seconds that no call reaches. Credit that lasts this long counts as unlimited.
 const LONGEST: u64 = 7 * 86_400;
 
@@ -176,7 +176,7 @@ impl Meter {
     /// Returns the next reservation to request for a call that has lasted `talked` seconds, and schedules a repeat in
     /// case the request gets no response.
     pub(crate) fn next(&mut self, now: Instant, talked: u64) -> Reservation {
-        self.ask_at = Some(now + PATIENCE);
+        self.ask_at = Some(now + TIMEOUT);
         let paid = self.price.lasts(self.reserved).unwrap_or(talked);
         self.price.wants(paid.max(talked))
     }

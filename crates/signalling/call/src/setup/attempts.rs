@@ -6,7 +6,7 @@ use crate::core::attempt::{Route, Try};
 use crate::core::caller::Caller;
 use crate::effect::AttemptFlags;
 use crate::note::Note;
-use crate::records::paying;
+use crate::records::credit_control;
 use crate::setup::emergency;
 use routing::Attempt;
 use sip::Message;
@@ -23,13 +23,13 @@ impl Core {
         let route = self.route.as_mut()?;
         let (plan, has_others) = route.next()?;
         let is_callback = payer.or(self.caller.as_deref()).is_some_and(|caller| caller.is_callback_to(&plan));
-        let urge = AttemptFlags { has_others, is_emergency, is_callback };
+        let flags = AttemptFlags { has_others, is_emergency, is_callback };
         route.made += 1;
         let since = route.since;
         self.unfit = None;
         self.attempts += 1;
         let number = self.attempts;
-        let seed = self.chance.next();
+        let seed = self.rng.next();
         self.note(Note::attempt(number, &plan));
         let delivery = self.caller.as_deref().and_then(|caller| crate::core::forwarded::delivery(caller, &plan.target));
         self.out.extend(delivery.map(crate::effect::Effect::Delivered));
@@ -38,9 +38,9 @@ impl Core {
         {
             self.out.push_back(crate::effect::Effect::Watch { attempt: number, leg: Box::new(leg) });
         }
-        let wants = paying::wanted(self, env, payer, &plan);
-        self.resources.seize(&mut self.out, number, plan.target.clone(), (seed, urge, wants));
-        Some(Try { urge, ..Try::new(number, plan, env.now, since) })
+        let wants = credit_control::wanted(self, env, payer, &plan);
+        self.resources.acquire_egress(&mut self.out, number, plan.target.clone(), (seed, flags, wants));
+        Some(Try { flags, ..Try::new(number, plan, env.now, since) })
     }
 
     /// Whether [`Self::begin_attempt`] would begin one.
@@ -52,7 +52,7 @@ impl Core {
 
     /// Computes the `AttemptFlags` of the current attempt: whether other attempts remain, and whether this is an
     /// emergency call.
-    pub(crate) fn urge(&self, attempt: &Attempt) -> AttemptFlags {
+    pub(crate) fn flags(&self, attempt: &Attempt) -> AttemptFlags {
         AttemptFlags {
             has_others: self.route.as_ref().is_some_and(|route| !route.attempts.is_empty()),
             is_emergency: self.caller.as_ref().is_some_and(|caller| caller.emergency),
@@ -78,7 +78,7 @@ impl Core {
     /// Stores a rejection that concerns the callee or the number before failing over, because it may be more
     /// informative to the caller than the next attempt's failure.
     pub(crate) fn keep_refusal(&mut self, failure: Failure, message: Option<&Message>) {
-        if let (Some(route), Some(message), true) = (&mut self.route, message, failure.is_telling()) {
+        if let (Some(route), Some(message), true) = (&mut self.route, message, failure.is_callee_specific()) {
             route.refusal = Some((failure, Box::new(message.clone())));
         }
     }
@@ -86,20 +86,20 @@ impl Core {
     /// Takes the stored earlier rejection, to send to the caller in place of the `last` failure. `None` if there is
     /// none, or if `last` itself concerns the callee or the number (RFC 3261 §16.7 step 6).
     pub(crate) fn take_refusal(&mut self, last: Failure) -> Option<(Failure, Box<Message>)> {
-        self.route.as_mut()?.refusal.take().filter(|_| !last.is_telling())
+        self.route.as_mut()?.refusal.take().filter(|_| !last.is_callee_specific())
     }
 
     /// Returns whether the call fails over to another attempt after this failure, and drops the planned attempts that
     /// could only repeat the failure. `dialled` is the originally called number.
     pub(crate) fn reroute(&mut self, env: &Env<'_>, dialled: &str, attempt: &Try, failure: Failure) -> bool {
         let Some(route) = &mut self.route else { return false };
-        if attempt.urge.is_emergency {
+        if attempt.flags.is_emergency {
             if self.caller.as_deref_mut().is_some_and(|caller| emergency::drops_location(caller, attempt, failure)) {
                 route.attempts.push_front(attempt.plan.clone());
             }
             // The attempt timed out early in favour of other routes. If they fail too, retry it with the full timeout.
             let is_silent = matches!(failure, Failure::Timeout | Failure::Absent) && !attempt.hops.is_empty();
-            if attempt.urge.has_others && is_silent {
+            if attempt.flags.has_others && is_silent {
                 route.put_off(attempt.plan.clone());
             }
             return !route.attempts.is_empty();

@@ -14,7 +14,7 @@ use crate::input::{Hop, Refused};
 use crate::media::Ports;
 use crate::record::EndedBy;
 use crate::records::charging::Ending;
-use crate::setup::outgoing_invite::{ELSEWHERE, OutgoingInvite, Step};
+use crate::setup::outgoing_invite::{AttemptAction, ELSEWHERE, OutgoingInvite};
 use primitives::clock::Instant;
 use routing::{Attempt, Missed};
 use smallvec::SmallVec;
@@ -75,7 +75,7 @@ struct Destination<D> {
 #[derive(Clone, Debug)]
 enum Stage {
     /// Waiting for an egress channel.
-    Seizing { attempt: Box<Try>, until: Instant },
+    Acquiring { attempt: Box<Try>, until: Instant },
     /// Waiting for relay ports.
     Anchoring { attempt: Box<Try>, until: Instant },
     /// The INVITE is outstanding.
@@ -83,8 +83,8 @@ enum Stage {
 }
 
 impl Stage {
-    fn seizing(env: &Env<'_>, attempt: Try) -> Self {
-        Self::Seizing { attempt: Box::new(attempt), until: env.now.mono + env.settings.max_wait }
+    fn acquiring(env: &Env<'_>, attempt: Try) -> Self {
+        Self::Acquiring { attempt: Box::new(attempt), until: env.now.mono + env.settings.max_wait }
     }
 }
 
@@ -135,7 +135,7 @@ impl<D: Dialler> Dialling<D> {
         for route in rest.split_front() {
             core.route = Some(Box::new(route));
             if let Some(attempt) = core.begin_attempt(env, dialler.payer()) {
-                let stage = Stage::seizing(env, attempt);
+                let stage = Stage::acquiring(env, attempt);
                 destinations.push(Destination { dialler: dialler.clone(), route: core.route.take(), stage });
             }
         }
@@ -155,7 +155,7 @@ impl<D: Dialler> Dialling<D> {
 
     pub(crate) fn poll_timeout(&self) -> Option<Instant> {
         let due = |destination: &Destination<D>| match &destination.stage {
-            Stage::Seizing { until, .. } | Stage::Anchoring { until, .. } => *until,
+            Stage::Acquiring { until, .. } | Stage::Anchoring { until, .. } => *until,
             Stage::Trying(outgoing) => outgoing.poll_timeout(),
         };
         self.destinations.iter().map(due).min()
@@ -164,7 +164,9 @@ impl<D: Dialler> Dialling<D> {
     /// Whether an event is the result of one of the destinations' requests.
     pub(crate) fn awaits(&self, event: &Event) -> bool {
         self.destinations.iter().any(|destination| match (event, &destination.stage) {
-            (Event::Seized { attempt: number, .. }, Stage::Seizing { attempt, .. }) => *number == attempt.number,
+            (Event::EgressAcquired { attempt: number, .. }, Stage::Acquiring { attempt, .. }) => {
+                *number == attempt.number
+            }
             (Event::Anchored(_), Stage::Anchoring { .. }) => true,
             (Event::Response { about, .. } | Event::Lost { about, .. }, Stage::Trying(outgoing)) => {
                 outgoing.awaits(about.client)
@@ -223,8 +225,8 @@ impl<D: Dialler> Dialling<D> {
     pub(crate) fn give_up(&self, core: &mut Core, env: &Env<'_>, reason: Option<&str>) {
         for destination in &self.destinations {
             match &destination.stage {
-                Stage::Seizing { attempt, .. } => core.resources.forget_seizing(attempt.number),
-                Stage::Anchoring { attempt, .. } => core.resources.surrender(&mut core.out, attempt.number),
+                Stage::Acquiring { attempt, .. } => core.resources.forget_acquiring(attempt.number),
+                Stage::Anchoring { attempt, .. } => core.resources.release_egress(&mut core.out, attempt.number),
                 Stage::Trying(outgoing) => outgoing.give_up(core, env, reason),
             }
         }
@@ -244,7 +246,7 @@ fn rank(failure: Failure, rang: bool) -> u8 {
 impl<D: Dialler> Destination<D> {
     fn attempt(&self) -> &Try {
         match &self.stage {
-            Stage::Seizing { attempt, .. } | Stage::Anchoring { attempt, .. } => attempt,
+            Stage::Acquiring { attempt, .. } | Stage::Anchoring { attempt, .. } => attempt,
             Stage::Trying(outgoing) => outgoing.attempt(),
         }
     }
@@ -252,11 +254,11 @@ impl<D: Dialler> Destination<D> {
     /// Handles an event, and ignores one that is for another destination.
     fn on_event(&mut self, core: &mut Core, env: &Env<'_>, event: &Event) -> Turn {
         match (event, &mut self.stage) {
-            (Event::Seized { attempt: number, result }, Stage::Seizing { attempt, .. })
+            (Event::EgressAcquired { attempt: number, result }, Stage::Acquiring { attempt, .. })
                 if *number == attempt.number =>
             {
                 match result {
-                    Ok(hops) => self.seized(core, env, hops.clone()),
+                    Ok(hops) => self.on_acquired(core, env, hops.clone()),
                     Err(Refused::Down) => self.put_off(core, env),
                     Err(refused) => self.failed(core, env, failure_of(*refused), reason_of(*refused)),
                 }
@@ -277,22 +279,22 @@ impl<D: Dialler> Destination<D> {
                 let step = outgoing.on_lost(core, env, about.client, *loss);
                 self.follow(core, env, step, 0)
             }
-            (Event::Alarm, Stage::Seizing { attempt, until }) if env.now.mono >= *until => {
-                core.resources.forget_seizing(attempt.number);
+            (Event::Timer, Stage::Acquiring { attempt, until }) if env.now.mono >= *until => {
+                core.resources.forget_acquiring(attempt.number);
                 self.failed(core, env, Failure::Transport, "trunk did not answer")
             }
-            (Event::Alarm, Stage::Anchoring { until, .. }) if env.now.mono >= *until => {
+            (Event::Timer, Stage::Anchoring { until, .. }) if env.now.mono >= *until => {
                 self.failed(core, env, Failure::Capacity, "relay did not answer")
             }
-            (Event::Alarm, Stage::Trying(outgoing)) => {
-                let step = outgoing.on_alarm(core, env);
+            (Event::Timer, Stage::Trying(outgoing)) => {
+                let step = outgoing.on_timer(core, env);
                 self.follow(core, env, step, 0)
             }
             _ => Turn::Pending,
         }
     }
 
-    fn seized(&mut self, core: &mut Core, env: &Env<'_>, hops: SmallVec<[Hop; 1]>) -> Turn {
+    fn on_acquired(&mut self, core: &mut Core, env: &Env<'_>, hops: SmallVec<[Hop; 1]>) -> Turn {
         let mut attempt = Box::new(self.attempt().clone());
         attempt.set_hops(hops);
         let ports = self.dialler.prepare(core, env, &mut attempt);
@@ -317,30 +319,31 @@ impl<D: Dialler> Destination<D> {
     }
 
     /// Executes the step that follows from a timeout, or from a response with the status `code`.
-    fn follow(&mut self, core: &mut Core, env: &Env<'_>, step: Step, code: u16) -> Turn {
+    fn follow(&mut self, core: &mut Core, env: &Env<'_>, step: AttemptAction, code: u16) -> Turn {
         let (Stage::Trying(outgoing), dialler) = (&mut self.stage, &mut self.dialler) else { return Turn::Pending };
         match step {
-            Step::Wait => Turn::Pending,
-            Step::Rings => {
+            AttemptAction::Wait => Turn::Pending,
+            AttemptAction::Rings => {
                 if matches!(code, 180 | 183) {
                     outgoing.rings(env.now);
                 }
                 Turn::Rings(code)
             }
-            Step::Answered => Turn::Answered,
-            Step::Again => match outgoing.again(core, env, |core, attempt| dialler.invite(core, env, attempt)) {
+            AttemptAction::Answered => Turn::Answered,
+            AttemptAction::Again => match outgoing.again(core, env, |core, attempt| dialler.invite(core, env, attempt))
+            {
                 Ok(()) => Turn::Pending,
                 Err(failure) => {
                     outgoing.give_up(core, env, None);
                     self.failed(core, env, failure, failure.reject().reason)
                 }
             },
-            Step::Redirected => {
+            AttemptAction::Redirected => {
                 let ending = ending(Failure::Response { code, q850: None }, "redirected");
                 self.end_attempt(core, env, (Failure::Response { code: 482, q850: Some(25) }, ending), true)
             }
-            Step::Refused(failure) => self.failed(core, env, failure, ""),
-            Step::Failed(failure, reason) => self.failed(core, env, failure, reason),
+            AttemptAction::Refused(failure) => self.failed(core, env, failure, ""),
+            AttemptAction::Failed(failure, reason) => self.failed(core, env, failure, reason),
         }
     }
 
@@ -352,7 +355,7 @@ impl<D: Dialler> Destination<D> {
 
     fn begin_next(&mut self, core: &mut Core, env: &Env<'_>) -> Turn {
         if let Some(next) = core.begin_attempt(env, self.dialler.payer()) {
-            self.stage = Stage::seizing(env, next);
+            self.stage = Stage::acquiring(env, next);
         }
         Turn::Pending
     }
@@ -374,7 +377,7 @@ impl<D: Dialler> Destination<D> {
         goes_on: bool,
     ) -> Turn {
         let attempt = self.attempt();
-        core.resources.surrender(&mut core.out, attempt.number);
+        core.resources.release_egress(&mut core.out, attempt.number);
         if !goes_on || !core.has_attempt_left(env) {
             return Turn::Failed(Box::new(Failed { attempt: attempt.clone(), ending, failure }));
         }

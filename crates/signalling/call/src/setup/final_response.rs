@@ -39,7 +39,7 @@ pub(crate) fn refuse(core: &mut Core, env: &Env<'_>, code: u16, q850: u16) {
 
 /// Adds a Warning header if the call is rejected for incompatible media or unparsable SDP.
 fn warn(core: &Core, env: &Env<'_>, reply: &mut Builder, code: u16) {
-    let explains = |unfit: &Unfit| code == 488 || matches!(unfit, Unfit::Said(error) if error.status() == code);
+    let explains = |unfit: &Unfit| code == 488 || matches!(unfit, Unfit::BadSdp(error) if error.status() == code);
     if let (Some(caller), Some(unfit)) = (&core.caller, core.unfit.filter(explains)) {
         unfit.warn(env, reply, &caller.flow);
     }
@@ -74,7 +74,7 @@ pub(crate) fn pass_failure(core: &mut Core, env: &Env<'_>, message: &Message, co
 /// must wait for the caller's.
 pub(crate) fn answer(core: &mut Core, env: &Env<'_>, message: &Message, sdp: Option<Bytes>, late: Option<u32>) {
     let Some(caller) = &core.caller else { return };
-    let (server, flow, wishes) = (caller.server, caller.flow, caller.session);
+    let (server, flow, srtp_policies) = (caller.server, caller.flow, caller.session);
     let Some(invite) = core.invite.clone() else { return };
     let Some(tag) = core.paths.first().map(|path| Box::<str>::from(path.leg(MediaSide::A).dialog.local_tag())) else {
         return;
@@ -85,7 +85,7 @@ pub(crate) fn answer(core: &mut Core, env: &Env<'_>, message: &Message, sdp: Opt
     reply.add(Name::Contact, core.contact(env, &flow, MediaSide::A));
     reply.add(Name::Allow, core.allow(MediaSide::A));
     reply.add(Name::Supported, crate::capabilities::SUPPORTED);
-    let agreed = session_of(env, wishes, &invite);
+    let agreed = session_of(env, srtp_policies, &invite);
     agree_session(env, &mut reply, &mut core.paths[0], MediaSide::A, agreed.as_ref());
     core.pass_headers(env, &mut reply, message, MediaSide::A);
     Core::sign(env, &mut reply, Name::Server);

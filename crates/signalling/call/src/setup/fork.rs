@@ -51,7 +51,7 @@ fn make(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &Message) -> Opt
     let a = Leg::new(dialog, caller_flow, roams, &invite, env.locals);
     let b = Leg::new(Dialog::uac_of(&request, message)?, callee_flow, is_bound, message, env.locals);
     let b = b.of_attempt(attempt.number);
-    Some(Path { legs: [a, b], early: None, attempt: attempt.number, invite: attempt.client, is_told: false })
+    Some(Path { legs: [a, b], early: None, attempt: attempt.number, invite: attempt.client, is_announced: false })
 }
 
 /// Creates an early dialog with the caller from its `invite`, with `tag` as our To tag.
@@ -68,7 +68,7 @@ pub(crate) fn with_caller(core: &Core, invite: &Message, tag: &str) -> Option<Di
 /// ringing.
 pub(crate) fn is_covered(core: &Core, path: usize) -> bool {
     let Some(own) = core.paths.get(path) else { return false };
-    !own.is_told && core.paths.iter().any(|other| other.is_told && other.invite != own.invite)
+    !own.is_announced && core.paths.iter().any(|other| other.is_announced && other.invite != own.invite)
 }
 
 /// Prepares the answer of the fork at index `path` to be sent in the caller's existing early dialog instead of a new
@@ -78,7 +78,7 @@ pub(crate) fn reveal(core: &mut Core, path: usize) {
         return;
     };
     let own = &core.paths[path];
-    let is_known = own.is_told || own.leg(MediaSide::A).dialog.local_tag() == &*tag;
+    let is_known = own.is_announced || own.leg(MediaSide::A).dialog.local_tag() == &*tag;
     if is_known || core.paths.iter().any(|other| other.is_bound(&invite)) {
         return;
     }
@@ -91,7 +91,7 @@ impl Path {
     /// Whether the caller's early dialog has carried SDP or requests, so that no other fork can reuse it.
     fn is_bound(&self, invite: &Message) -> bool {
         let (first, dialog) = (invite.cseq().map(|cseq| cseq.number), &self.leg(MediaSide::A).dialog);
-        self.is_told && (self.early.is_some() || dialog.remote_seq() != first || dialog.local_seq() > 0)
+        self.is_announced && (self.early.is_some() || dialog.remote_seq() != first || dialog.local_seq() > 0)
     }
 }
 

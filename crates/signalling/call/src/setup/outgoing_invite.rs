@@ -71,7 +71,7 @@ struct Refusal {
 /// What the call must do after a response or timeout of an attempt. If the attempt is over, its channel is either
 /// already released or will be when the abandoned INVITE that holds it ends.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Step {
+pub(crate) enum AttemptAction {
     /// Keep waiting for a response.
     Wait,
     /// The callee sent a provisional response other than 100 Trying.
@@ -95,14 +95,14 @@ impl Branch {
             client.credentials = attempt.login.clone().or_else(|| Credentials::of(trunk_of(&attempt.plan.target)));
             client.roams = attempt.hops.front().is_some_and(|hop| hop.flow.is_some());
         }
-        let [silence, progress] = attempt.patience(env).map(|patience| env.now.mono + patience);
+        let [silence, progress] = attempt.timeout(env).map(|timeout| env.now.mono + timeout);
         Self { attempt, silent_until: Some(silence), progress_until: progress, heard: false, absent: None }
     }
 
     /// Handles a carrier's digest challenge (RFC 3261 §22.3) and returns whether we can answer it.
     fn authorize(&mut self, core: &mut Core, message: &Message) -> bool {
         let attempt = &mut self.attempt;
-        let seed = core.chance.next();
+        let seed = core.rng.next();
         let request = core.tx.client(attempt.client).and_then(|client| client.request.clone());
         let login = attempt.login.take().or_else(|| Credentials::of(trunk_of(&attempt.plan.target)));
         let (Some(mut login), Some(request)) = (login, request) else { return false };
@@ -253,7 +253,7 @@ impl OutgoingInvite {
         }
     }
 
-    /// Sends a new INVITE for the current branch, as requested by [`Step::Again`]: for example with credentials, or to
+    /// Sends a new INVITE for the current branch, as requested by [`AttemptAction::Again`]: for example with credentials, or to
     /// the next hop.
     pub(crate) fn again(
         &mut self,
@@ -273,9 +273,15 @@ impl OutgoingInvite {
     }
 
     /// Handles a response to one of the INVITEs.
-    pub(crate) fn on_response(&mut self, core: &mut Core, env: &Env<'_>, client: u32, message: &Message) -> Step {
+    pub(crate) fn on_response(
+        &mut self,
+        core: &mut Core,
+        env: &Env<'_>,
+        client: u32,
+        message: &Message,
+    ) -> AttemptAction {
         if !self.turn(client) {
-            return Step::Wait;
+            return AttemptAction::Wait;
         }
         let code = message.code().unwrap_or(0);
         let branch = &mut self.branches[self.current];
@@ -290,23 +296,23 @@ impl OutgoingInvite {
         let absent = branch.absent.take_if(|_| matches!(code, 415 | 488 | 606));
         let (message, code) = absent.as_deref().map_or((message, code), |first| (first, first.code().unwrap_or(code)));
         match code {
-            100 => Step::Wait,
+            100 => AttemptAction::Wait,
             101..200 => {
                 self.heard(env, code == 180 || message.has_sdp());
-                Step::Rings
+                AttemptAction::Rings
             }
             200..300 => {
                 self.leave_others(core, env, Some(ELSEWHERE));
-                Step::Answered
+                AttemptAction::Answered
             }
             300..=399 => self.on_redirection(core, env, message),
-            401 | 407 if branch.authorize(core, message) => Step::Again,
-            422 if !branch.attempt.raised && branch.lengthen(message) => Step::Again,
-            415 | 488 | 606 if branch.insist(env) => Step::Again,
+            401 | 407 if branch.authorize(core, message) => AttemptAction::Again,
+            422 if !branch.attempt.raised && branch.lengthen(message) => AttemptAction::Again,
+            415 | 488 | 606 if branch.insist(env) => AttemptAction::Again,
             // This is how PJSIP rejects SDES when it wants DTLS-SRTP.
             480 if is_first && branch.is_mute_on_keys(message) && branch.insist(env) => {
                 branch.absent = Some(Box::new(message.clone()));
-                Step::Again
+                AttemptAction::Again
             }
             // Another carrier may support SRTP.
             415 | 488 | 606 if branch.attempt.srtp == Srtp::Required => {
@@ -336,20 +342,20 @@ impl OutgoingInvite {
         }
     }
 
-    fn on_redirection(&mut self, core: &mut Core, env: &Env<'_>, message: &Message) -> Step {
+    fn on_redirection(&mut self, core: &mut Core, env: &Env<'_>, message: &Message) -> AttemptAction {
         match redirect::follow(core, env, self.attempt(), message) {
             // Call forwarding takes precedence over the SIP user's other ringing phones.
             Followed::Yes => {
                 self.leave_others(core, env, None);
-                core.resources.surrender(&mut core.out, self.attempt().number);
-                Step::Redirected
+                core.resources.release_egress(&mut core.out, self.attempt().number);
+                AttemptAction::Redirected
             }
             Followed::No => self.on_refusal(core, env, Refusal::of(message)),
             // The 3xx is not passed on: the caller would follow it to the number that was just refused.
             Followed::Refused(failure) => {
                 let step = self.on_refusal(core, env, Refusal { failure, message: None });
-                let is_over = matches!(step, Step::Failed(last, _) if last == failure);
-                if is_over { Step::Failed(failure, "redirect target not allowed") } else { step }
+                let is_over = matches!(step, AttemptAction::Failed(last, _) if last == failure);
+                if is_over { AttemptAction::Failed(failure, "redirect target not allowed") } else { step }
             }
             Followed::InCircles => {
                 // Exchange routing error: this carrier cannot complete the call, but another may.
@@ -367,7 +373,7 @@ impl OutgoingInvite {
     }
 
     /// Handles the failure of the current hop. Parallel or later hops may still take the call.
-    fn on_refusal(&mut self, core: &mut Core, env: &Env<'_>, refusal: Refusal) -> Step {
+    fn on_refusal(&mut self, core: &mut Core, env: &Env<'_>, refusal: Refusal) -> AttemptAction {
         let is_registered = self.attempt().is_registered();
         let is_final = refusal.failure.code() >= 600;
         if self.refusal.as_ref().is_none_or(|best| !is_registered || refusal.rank() <= best.rank()) {
@@ -377,15 +383,15 @@ impl OutgoingInvite {
             let gone = self.branches.remove(self.current);
             self.current = 0;
             core.forget_fork(env, gone.attempt.client);
-            return Step::Wait;
+            return AttemptAction::Wait;
         }
         // RFC 3261 §16.7 step 5: a 6xx ends all branches.
         self.leave_others(core, env, None);
-        let Some(Refusal { failure, message }) = &self.refusal else { return Step::Wait };
+        let Some(Refusal { failure, message }) = &self.refusal else { return AttemptAction::Wait };
         let attempt = &self.branches[self.current].attempt;
         // Another contact of the SIP user may be reachable, but busy and declined are the user's own responses.
         let is_personal = matches!(failure.code(), 486 | 487 | 600..=699);
-        let goes_on = attempt.urge.is_emergency
+        let goes_on = attempt.flags.is_emergency
             || message.is_none()
             || (is_registered && !is_personal)
             // One of the carrier's gateways is overloaded; the callee is not busy.
@@ -395,30 +401,30 @@ impl OutgoingInvite {
             branch.attempt.turn_to(hop);
             // The stored 480 belongs to the previous hop.
             branch.absent = None;
-            return Step::Again;
+            return AttemptAction::Again;
         }
         // An abandoned INVITE that may still be answered keeps the channel until it completes.
         let number = attempt.number;
         let client = core.tx.client(attempt.client);
         if client.is_none_or(|client| client.purpose != Purpose::Abandoned || client.attempt != number) {
-            core.resources.surrender(&mut core.out, number);
+            core.resources.release_egress(&mut core.out, number);
         }
         match message {
-            Some(_) => Step::Refused(*failure),
-            None if *failure == Failure::Absent => Step::Failed(Failure::Absent, "no longer reachable"),
-            None => Step::Failed(*failure, failure.reject().reason),
+            Some(_) => AttemptAction::Refused(*failure),
+            None if *failure == Failure::Absent => AttemptAction::Failed(Failure::Absent, "no longer reachable"),
+            None => AttemptAction::Failed(*failure, failure.reject().reason),
         }
     }
 
-    /// Takes the callee's failure response to forward to the caller, after [`Step::Refused`].
+    /// Takes the callee's failure response to forward to the caller, after [`AttemptAction::Refused`].
     pub(crate) fn take_refusal(&mut self) -> Option<Box<Message>> {
         self.refusal.take()?.message
     }
 
     /// Handles an INVITE that got no response.
-    pub(crate) fn on_lost(&mut self, core: &mut Core, env: &Env<'_>, client: u32, loss: Loss) -> Step {
+    pub(crate) fn on_lost(&mut self, core: &mut Core, env: &Env<'_>, client: u32, loss: Loss) -> AttemptAction {
         if !self.turn(client) {
-            return Step::Wait;
+            return AttemptAction::Wait;
         }
         let (outcome, failure) = match loss {
             Loss::Timeout => (Outcome::Timeout, Failure::Timeout),
@@ -431,13 +437,13 @@ impl OutgoingInvite {
 
     /// Handles a lack of response from the current hop. An unresponsive phone counts as unregistered, because neither
     /// the switch nor a carrier is down.
-    fn on_silence(&mut self, core: &mut Core, env: &Env<'_>, failure: Failure) -> Step {
+    fn on_silence(&mut self, core: &mut Core, env: &Env<'_>, failure: Failure) -> AttemptAction {
         let failure = if self.attempt().is_registered() { Failure::Absent } else { failure };
         self.on_refusal(core, env, Refusal { failure, message: None })
     }
 
     /// Processes expired timers.
-    pub(crate) fn on_alarm(&mut self, core: &mut Core, env: &Env<'_>) -> Step {
+    pub(crate) fn on_timer(&mut self, core: &mut Core, env: &Env<'_>) -> AttemptAction {
         let now = env.now.mono;
         let is_silent = |branch: &Branch| branch.silent_until.is_some_and(|until| now >= until);
         if let Some(at) = self.branches.iter().position(is_silent) {
@@ -454,12 +460,12 @@ impl OutgoingInvite {
             return match self.attempt() {
                 // There is no sign that the callee rang.
                 attempt if !attempt.rang && !attempt.is_registered() => {
-                    Step::Failed(Failure::Timeout, Failure::Timeout.reject().reason)
+                    AttemptAction::Failed(Failure::Timeout, Failure::Timeout.reject().reason)
                 }
-                _ => Step::Failed(Failure::Response { code: 480, q850: Some(19) }, "no answer"),
+                _ => AttemptAction::Failed(Failure::Response { code: 480, q850: Some(19) }, "no answer"),
             };
         }
-        Step::Wait
+        AttemptAction::Wait
     }
 
     /// Abandons all INVITEs of the attempt.

@@ -76,7 +76,7 @@ pub(crate) fn read_redirect(
         Some(followed) if followed.target.same(&next.target) => Attempt { called: followed.called.clone(), ..next },
         Some(_) | None => next,
     };
-    route.attempts.extend(gate::plan(env, caller, core.chance.next())?.attempts.into_iter().map(as_redirected));
+    route.attempts.extend(gate::plan(env, caller, core.rng.next())?.attempts.into_iter().map(as_redirected));
     Ok(())
 }
 

@@ -44,7 +44,7 @@ pub(crate) fn relay(core: &mut Core, env: &Env<'_>, attempt: &Try, own: &mut Rel
         if is_unsendable || (sdp.is_none() && !is_passed && fork::is_covered(core, path)) {
             return;
         }
-        core.paths[path].is_told = true;
+        core.paths[path].is_announced = true;
     } else if is_unsendable {
         return;
     }

@@ -50,7 +50,7 @@ pub(crate) enum Followed {
 /// 3xx are screened even if it is forwarded, as for a forwarded REFER.
 pub(crate) fn follow(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &Message) -> Followed {
     let is_passed = trunk_of(&attempt.plan.target).is_some_and(|trunk| trunk.redirect != Redirect::Follow);
-    let is_customer = is_customer(env, &attempt.plan, attempt.urge.is_emergency);
+    let is_customer = is_customer(env, &attempt.plan, attempt.flags.is_emergency);
     let sender = Source::at(&attempt.plan.target);
     // A carrier would place the new call in its own network, without a CDR of ours.
     let is_for_carrier = core.caller.as_ref().is_some_and(|caller| !gate::dials_through_us(&caller.source));
@@ -77,13 +77,13 @@ pub(crate) fn follow(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &Me
 
 /// Inserts the attempts that a 3xx requests before the remaining ones.
 fn insert(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &Message) -> Followed {
-    let seed = core.chance.next();
+    let seed = core.rng.next();
     let (Some(route), Some(caller)) = (core.route.as_mut(), core.caller.as_ref()) else { return Followed::No };
     if route.redirects >= env.settings.max_redirects {
         return Followed::No;
     }
     let originator = route.transferor.as_ref().unwrap_or(&caller.source).clone();
-    let (redirected, is_emergency) = (&attempt.plan, attempt.urge.is_emergency);
+    let (redirected, is_emergency) = (&attempt.plan, attempt.flags.is_emergency);
     let is_customer = is_customer(env, redirected, is_emergency);
     let (mut found, mut signed, mut refused) = (Vec::new(), Vec::new(), None);
     let notation = env.view.notation(redirected.target.as_origin());

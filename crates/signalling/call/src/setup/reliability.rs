@@ -82,7 +82,7 @@ impl Reliability {
         let request = Request {
             path,
             method: Method::Prack.token(),
-            purpose: Purpose::Farewell,
+            purpose: Purpose::FireAndForget,
             max_forwards: env.settings.max_forwards,
             content_type: "",
             body: b"",
@@ -145,7 +145,7 @@ impl Reliability {
 
     /// Retransmits with doubling intervals. After about 16 T1 the response is given up, and the call continues: RFC
     /// 3262 §3 suggests rejecting it after 64 T1, but an answer that waits for the PRACK would be lost by then.
-    pub(crate) fn on_alarm(&mut self, core: &mut Core, env: &Env<'_>) {
+    pub(crate) fn on_timer(&mut self, core: &mut Core, env: &Env<'_>) {
         let Some((_, interval)) = self.resend.filter(|(at, _)| *at <= env.now.mono) else { return };
         if interval >= 8 * env.settings.timers.t1() {
             self.waiting.clear();

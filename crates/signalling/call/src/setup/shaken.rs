@@ -5,7 +5,7 @@ use crate::core::Core;
 use crate::core::attempt::{Try, trunk_of};
 use crate::core::caller::Caller;
 use crate::effect::{Direction, Effect, Event as Count};
-use crate::identity::asserted::{Carried, Said, asserted, parameters};
+use crate::identity::asserted::{CallerDetails, Carried, asserted, parameters};
 use crate::identity::numbers;
 use crate::identity::source::Source;
 use crate::note::Note;
@@ -115,14 +115,15 @@ pub(crate) fn sign(
     core: &mut Core,
     env: &Env<'_>,
     caller: &Caller,
-    said: &Said<'_>,
+    details: &CallerDetails<'_>,
     attempt: &mut Try,
     builder: &mut Builder,
 ) {
     let Some(trunk) = trunk_of(&attempt.plan.target) else { return };
-    let Some(name) = trunk.stir().sign.as_deref().filter(|_| said.signature != Carried::Redirected) else { return };
+    let Some(name) = trunk.stir().sign.as_deref().filter(|_| details.signature != Carried::Redirected) else { return };
     let called = digits(attempt.plan.called.split(';').next().unwrap_or_default());
-    let is_signed = said.signature == Carried::Callers && caller.stir.as_ref().is_some_and(|it| !it.origid.is_empty());
+    let is_signed =
+        details.signature == Carried::Callers && caller.stir.as_ref().is_some_and(|it| !it.origid.is_empty());
     let diverted = if is_signed { forwarder(core, env, caller, called) } else { None };
     if is_signed && diverted.is_none() {
         return;

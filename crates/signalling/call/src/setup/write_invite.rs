@@ -5,16 +5,16 @@ use crate::capabilities;
 use crate::context::Env;
 use crate::core::attempt::{Try, trunk_of};
 use crate::core::caller::Caller;
-use crate::core::encryption::{Unfit, is_read, wish_of};
+use crate::core::encryption::{Unfit, is_read, srtp_policy_of};
 use crate::core::transactions::{Client, Purpose};
 use crate::core::{Core, is_sips, push_hex};
 use crate::core::{peer, trunk_rules};
 use crate::effect::MediaSide;
-use crate::identity::asserted::{Carried, Said, assert_identity, escaped, host_of, name_before, phone_mark};
+use crate::identity::asserted::{CallerDetails, Carried, assert_identity, escaped, host_of, name_before, phone_mark};
 use crate::identity::numbers;
 use crate::identity::source::Source;
 use crate::input::Hop;
-use crate::media::{Codecs, Recording, Services, Way, codecs_of, is_keyed, is_shaken};
+use crate::media::{Codecs, LinkSecurity, Recording, Services, codecs_of, is_keyed, is_shaken};
 use crate::message::topology_hiding::{TopologyHiding, home, is_trusted, keeps_signature};
 use crate::message::{body, pidf};
 use crate::note::Note;
@@ -44,27 +44,27 @@ pub(crate) fn prepare(core: &mut Core, env: &Env<'_>, attempt: &mut Try) {
     let is_relayed = is_relayed(caller.source.trunk(), attempt);
     let services = Services::between(env, parties.map(Some), caller.emergency).filter(|_| is_relayed);
     core.media.set_services(Services::recorded(services, recording));
-    let mut wish = wish_of(&caller.source, caller.emergency);
+    let mut srtp_policy = srtp_policy_of(&caller.source, caller.emergency);
     let has_sdes = |offer: Arc<Session>| is_keyed(&offer) && !is_shaken(&offer);
     if core.media.needs_clear_audio() && core.callers_offer().ok().flatten().is_some_and(has_sdes) {
         // The keys cannot pass end to end, so each leg is encrypted separately instead of losing its encryption.
-        (wish, attempt.srtp) = (wish.max(Srtp::Optional), attempt.srtp.max(Srtp::Optional));
+        (srtp_policy, attempt.srtp) = (srtp_policy.max(Srtp::Optional), attempt.srtp.max(Srtp::Optional));
     }
     let from = way_of_caller(core, env, &caller);
-    let to = Way { shakes: attempt.hops.iter().any(Hop::is_web), ..attempt.way(env) };
-    core.secure(env, [wish, attempt.srtp], [from, to]);
+    let to = LinkSecurity { shakes: attempt.hops.iter().any(Hop::is_web), ..attempt.way(env) };
+    core.secure(env, [srtp_policy, attempt.srtp], [from, to]);
     core.caller = Some(caller);
-    let seed = core.chance.next();
+    let seed = core.rng.next();
     core.media.renew_callee(seed);
 }
 
 /// The properties of the caller's connection that determine its SRTP key exchange.
-pub(crate) fn way_of_caller(core: &mut Core, env: &Env<'_>, caller: &Caller) -> Way {
+pub(crate) fn way_of_caller(core: &mut Core, env: &Env<'_>, caller: &Caller) -> LinkSecurity {
     let offers_handshake = match core.callers_offer() {
         Ok(Some(offer)) => is_shaken(&offer),
         Ok(None) | Err(_) => caller.flow.transport.is_web(),
     };
-    Way {
+    LinkSecurity {
         shakes: offers_handshake,
         is_read: is_read(env, caller.flow.transport),
         is_web: caller.flow.transport.is_web(),
@@ -88,8 +88,8 @@ pub(crate) fn prepare_for(
     attempt.session = Policy { seconds, min_seconds: env.settings.min_se };
     // Set the high bits so that the hexadecimal has a fixed length.
     let mut call_id = String::with_capacity(24);
-    push_hex(&mut call_id, core.chance.next() | 1 << 63);
-    push_hex(&mut call_id, core.chance.next() >> 32 | 1 << 31);
+    push_hex(&mut call_id, core.rng.next() | 1 << 63);
+    push_hex(&mut call_id, core.rng.next() >> 32 | 1 << 31);
     attempt.call_id = call_id.into();
     attempt.tag = core.tag(side);
     let theirs = codecs_of(trunk_of(&attempt.plan.target).map(|trunk| &**trunk));
@@ -152,7 +152,7 @@ pub(crate) fn invite(core: &mut Core, env: &Env<'_>, attempt: &mut Try) -> Resul
     let refused = |code| Failure::Response { code, q850: None };
     let (Some(invite), Some(_)) = (core.invite.clone(), attempt.hops.front()) else { return Err(Failure::Transport) };
     let forwards = invite.max_forwards().unwrap_or(env.settings.max_forwards).checked_sub(1).ok_or(refused(483))?;
-    core.media.wish(MediaSide::B, attempt.wish());
+    core.media.set_srtp_policy(MediaSide::B, attempt.srtp_policy());
     core.media.reach(MediaSide::B, attempt.way(env));
     if let Some(unfit) = attempt.unfit(env, core.media.is_secured()) {
         core.unfit = Some(unfit);
@@ -168,7 +168,7 @@ pub(crate) fn invite(core: &mut Core, env: &Env<'_>, attempt: &mut Try) -> Resul
             core.unfit = Some(Unfit::NoBudget);
             return Failure::Capacity;
         }
-        core.unfit = Some(Unfit::Said(error));
+        core.unfit = Some(Unfit::BadSdp(error));
         failure_of(&error)
     })?;
     let (content_type, body) = if core.caller.as_ref().is_some_and(|caller| emergency::omits_location(caller, attempt))
@@ -198,25 +198,25 @@ pub(crate) fn forward(
         location.as_ref().map(|with| Content { content_type: &with.content_type, body: &with.body, ..*content });
     let content = located.as_ref().unwrap_or(content);
     let name = lookups::display_name(&caller);
-    let mut said = Said::of(invite);
+    let mut details = CallerDetails::of(invite);
     if let Some(name) = &name {
-        (said.from, said.asserted) = (name, name);
+        (details.from, details.asserted) = (name, name);
     }
-    if !gate::passes_parameters(env, &caller, &said.parameters) {
-        said.parameters.clear();
+    if !gate::passes_parameters(env, &caller, &details.parameters) {
+        details.parameters.clear();
     }
-    portability::add_parameters(&caller, &attempt.plan, &mut said.parameters);
+    portability::add_parameters(&caller, &attempt.plan, &mut details.parameters);
     let callee = Source::at(&attempt.plan.target);
     // A signature contains the caller ID, so omit it if that is withheld from this callee.
     let signatures = redirect::signatures(core, &attempt.plan.called, is_trusted(&callee) || !caller.hidden);
-    said.verstat = shaken::verstat(env, &caller, invite, &callee);
+    details.verstat = shaken::verstat(env, &caller, invite, &callee);
     if !signatures.is_empty() {
-        said.signature = Carried::Redirected;
+        details.signature = Carried::Redirected;
     } else if caller.stir.is_some() && keeps_signature(env, &caller, invite, &callee) {
-        said.signature = Carried::Callers;
+        details.signature = Carried::Callers;
     }
     let omitted: &[&str] = if emergency::omits_location(&caller, attempt) { &pidf::HEADERS } else { &[] };
-    let sent = send(core, env, &caller, &said, attempt, content, |builder, host| {
+    let sent = send(core, env, &caller, &details, attempt, content, |builder, host| {
         TopologyHiding::of_setup(env, &caller, invite, host, &callee).without(omitted).copy(builder, invite);
         location.iter().for_each(|location| location.add_headers(builder));
         signatures.iter().for_each(|identity| builder.add(Name::Identity, identity));
@@ -249,7 +249,7 @@ pub(crate) fn send(
     core: &mut Core,
     env: &Env<'_>,
     caller: &Caller,
-    said: &Said<'_>,
+    details: &CallerDetails<'_>,
     attempt: &mut Try,
     content: &Content<'_>,
     fill: impl FnOnce(&mut Builder, &str),
@@ -259,7 +259,7 @@ pub(crate) fn send(
     let number = core.number();
     // The called number's parameters do not apply if the call is routed to another number.
     let is_same = matches!(attempt.plan.target, Target::Trunk(_)) && *attempt.plan.called == *caller.called;
-    let known = if is_same { &*said.parameters } else { &*attempt.ported };
+    let known = if is_same { &*details.parameters } else { &*attempt.ported };
     let notation = notation_of(env, attempt);
     let uri = request_uri(&hop, &attempt.called_out, known, &notation);
     let mut builder = Builder::request(Method::Invite, &uri);
@@ -269,16 +269,16 @@ pub(crate) fn send(
     }
     builder.add(Name::MaxForwards, content.forwards);
     let host = home(env, &flow, trunk_of(&attempt.plan.target).map(|trunk| &**trunk));
-    write_from(&mut builder, caller, attempt, said.from, &host, &notation);
+    write_from(&mut builder, caller, attempt, details.from, &host, &notation);
     write_to(&mut builder, attempt, &host, &hop);
     builder.add_pieces(Name::CallId, &[&attempt.call_id]);
     builder.add_cseq(attempt.seq, Method::Invite.token());
-    write_identity(&mut builder, caller, attempt, said, &host, &notation);
+    write_identity(&mut builder, caller, attempt, details, &host, &notation);
     write_forwarders(&mut builder, env, caller, attempt, &host, &notation);
     builder.add(Name::Contact, core.contact_as(env, &flow, is_sips(&uri), attempt.plan.target.as_origin().trunk()));
     write_capabilities(&mut builder, env, caller, attempt, reliability::is_offered(core, attempt));
     fill(&mut builder, &host);
-    shaken::sign(core, env, caller, said, attempt, &mut builder);
+    shaken::sign(core, env, caller, details, attempt, &mut builder);
     Core::sign(env, &mut builder, Name::UserAgent);
     for (name, value) in &attempt.credentials {
         builder.add(*name, value);
@@ -377,20 +377,20 @@ fn write_identity(
     builder: &mut Builder,
     caller: &Caller,
     attempt: &Try,
-    said: &Said<'_>,
+    details: &CallerDetails<'_>,
     host: &str,
     notation: &Notation,
 ) {
     let trusted = is_trusted(&Source::at(&attempt.plan.target));
     if let Some(number) = caller.identity.asserted.as_ref().filter(|_| trusted || !caller.hidden) {
-        let name = name_of(caller, said.asserted, notation);
+        let name = name_of(caller, details.asserted, notation);
         let written = written_caller(attempt, number, notation);
         let mark = phone_mark(&written);
         let address =
-            [&*name, "<sip:", &escaped(&written), &said.verstat, "@", host, mark, &said.category, ">"].concat();
+            [&*name, "<sip:", &escaped(&written), &details.verstat, "@", host, mark, &details.category, ">"].concat();
         assert_identity(builder, notation, &address, "calling", caller.hidden);
-        if said.has_tel && !mark.is_empty() && notation.reads(Identity::Asserted) {
-            builder.add_pieces(Name::PAssertedIdentity, &["<tel:", number, &said.verstat, ">"]);
+        if details.has_tel && !mark.is_empty() && notation.reads(Identity::Asserted) {
+            builder.add_pieces(Name::PAssertedIdentity, &["<tel:", number, &details.verstat, ">"]);
         }
     }
     if caller.identity.privacy && trusted {
@@ -449,7 +449,7 @@ fn write_capabilities(builder: &mut Builder, env: &Env<'_>, caller: &Caller, att
 
 /// The SRTP policy of an attempt. If the media bypasses the relay, encryption is up to the endpoints.
 pub(crate) fn srtp_between(other: Option<&Arc<Trunk>>, attempt: &Try, is_emergency: bool) -> Srtp {
-    if is_relayed(other, attempt) { wish_of(&Source::at(&attempt.plan.target), is_emergency) } else { Srtp::Off }
+    if is_relayed(other, attempt) { srtp_policy_of(&Source::at(&attempt.plan.target), is_emergency) } else { Srtp::Off }
 }
 
 /// Whether media between an attempt's target and the `other` party's trunk goes through the relay. It does, unless both

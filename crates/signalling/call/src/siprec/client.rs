@@ -90,10 +90,10 @@ impl Session {
         invite.add(Name::MaxForwards, env.settings.max_forwards);
         invite.add(Name::From, format_args!("<sip:src@{}>;tag={tag}", home(env, &flow, Some(&self.trunk))));
         invite.add(Name::To, format_args!("<{uri}>"));
-        invite.add(Name::CallId, format_args!("{:016x}{:016x}", core.chance.next(), core.chance.next()));
+        invite.add(Name::CallId, format_args!("{:016x}{:016x}", core.rng.next(), core.rng.next()));
         invite.add_cseq(1, Method::Invite.token());
         Core::sign(env, &mut invite, Name::UserAgent);
-        self.origin = Origin::new(core.chance.next());
+        self.origin = Origin::new(core.rng.next());
         Some((invite, flow))
     }
 

@@ -5,7 +5,7 @@ use crate::core::Core;
 use crate::core::event::Event;
 use crate::effect::{Delivery, Effect};
 use crate::record::EndedBy;
-use crate::state::{Clearing, Inquiring, Seizing, State};
+use crate::state::{Acquiring, Clearing, Inquiring, State};
 use primitives::clock::Instant;
 
 /// Waiting for the ingress channel or the caller ID check.
@@ -52,18 +52,18 @@ impl Admitting {
         match event {
             Event::Admitted(_) if self.is_checking_delivery => Self::enter(core, env, self.since),
             Event::Admitted(Ok(())) => Inquiring::enter(core, env, self.since),
-            Event::Admitted(result) => Seizing::plan(core, env, result, self.since),
+            Event::Admitted(result) => Acquiring::plan(core, env, result, self.since),
             Event::Cancelled { .. } => Clearing::cancelled(core, env),
             Event::Hangup { reason } => Clearing::ended_early(core, env, 503, 41, EndedBy::Switch, reason),
-            Event::Alarm if env.now.mono >= self.until => Clearing::refused(core, env, 503, 41, "trunk did not answer"),
-            Event::Alarm
+            Event::Timer if env.now.mono >= self.until => Clearing::refused(core, env, 503, 41, "trunk did not answer"),
+            Event::Timer
             | Event::Invite { .. }
             | Event::Request { .. }
             | Event::Response { .. }
             | Event::Lost { .. }
             | Event::Acknowledged { .. }
             | Event::Unacknowledged { .. }
-            | Event::Seized { .. }
+            | Event::EgressAcquired { .. }
             | Event::Anchored(_)
             | Event::MediaSilent { .. }
             | Event::MediaFreed(_) => State::Admitting(self),

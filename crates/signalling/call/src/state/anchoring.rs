@@ -10,7 +10,7 @@ use crate::effect::{Effect, Point, Port, Wanted};
 use crate::media::place;
 use crate::record::EndedBy;
 use crate::setup::write_invite;
-use crate::state::{Clearing, Seizing, State, Trying};
+use crate::state::{Acquiring, Clearing, State, Trying};
 use primitives::clock::Instant;
 use trunk::Failure;
 
@@ -50,10 +50,10 @@ impl Anchoring {
             Event::Hangup { reason } => {
                 Clearing::ended_early_at(core, env, Some(&self.attempt), 503, 41, EndedBy::Switch, reason)
             }
-            Event::Alarm if env.now.mono >= self.until => {
+            Event::Timer if env.now.mono >= self.until => {
                 Clearing::refused_at(core, env, Some(&self.attempt), 503, 47, "relay did not answer")
             }
-            Event::Alarm
+            Event::Timer
             | Event::Invite { .. }
             | Event::Request { .. }
             | Event::Response { .. }
@@ -61,7 +61,7 @@ impl Anchoring {
             | Event::Acknowledged { .. }
             | Event::Unacknowledged { .. }
             | Event::Admitted(_)
-            | Event::Seized { .. }
+            | Event::EgressAcquired { .. }
             | Event::MediaSilent { .. }
             | Event::MediaFreed(_) => State::Anchoring(self),
         }
@@ -93,15 +93,15 @@ fn start(core: &mut Core, env: &Env<'_>, mut attempt: Try) -> State {
     match write_invite::invite(core, env, &mut attempt) {
         Ok(()) => Trying::enter(core, env, attempt),
         Err(Failure::Response { code, .. }) => {
-            core.resources.surrender(&mut core.out, attempt.number);
+            core.resources.release_egress(&mut core.out, attempt.number);
             let reason = core.unfit.map_or("offer cannot be passed on", Unfit::reason);
             Clearing::refused_at(core, env, Some(&attempt), code, 0, reason)
         }
         Err(failure) => {
-            core.resources.surrender(&mut core.out, attempt.number);
+            core.resources.release_egress(&mut core.out, attempt.number);
             let reason =
                 core.unfit.filter(|unfit| matches!(unfit, Unfit::NoBudget | Unfit::LateOffer)).map(Unfit::reason);
-            Seizing::after_failure(core, env, &attempt, failure, reason.unwrap_or(failure.reject().reason))
+            Acquiring::after_failure(core, env, &attempt, failure, reason.unwrap_or(failure.reject().reason))
         }
     }
 }

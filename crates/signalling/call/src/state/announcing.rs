@@ -4,10 +4,10 @@
 use crate::context::Env;
 use crate::core::Core;
 use crate::core::attempt::Try;
-use crate::core::encryption::wish_of;
+use crate::core::encryption::srtp_policy_of;
 use crate::core::event::Event;
 use crate::effect::Port;
-use crate::media::{MARGIN, Profile, Services, Way, place};
+use crate::media::{LinkSecurity, MARGIN, Profile, Services, place};
 use crate::record::NO_CREDIT;
 use crate::records::charging::Ending;
 use crate::setup::{early_media, final_response, write_invite};
@@ -73,7 +73,7 @@ impl Announcing {
         let Some(sound) = sound_for(core, env, failure.reject().code, false, lacks_credit) else {
             return Clearing::failed(core, env, attempt, failure, message, ending);
         };
-        core.resources.surrender(&mut core.out, attempt.number);
+        core.resources.release_egress(&mut core.out, attempt.number);
         core.forget_paths(env);
         let (attempt, message) = (Box::new(attempt.clone()), message.cloned().map(Box::new));
         Self::enter(core, env, Rejection::Failed { attempt, failure, message, ending }, sound)
@@ -85,7 +85,7 @@ impl Announcing {
         };
         core.media.set_services(Some(Services::of([Profile::default(), Profile::local()])));
         let way = write_invite::way_of_caller(core, env, &caller);
-        core.secure(env, [wish_of(&caller.source, false), Srtp::Off], [way, Way::default()]);
+        core.secure(env, [srtp_policy_of(&caller.source, false), Srtp::Off], [way, LinkSecurity::default()]);
         let state = Box::new(Self { until: env.now.mono + env.settings.max_wait, rejection, sound });
         let ports = core.media.wanted(offer.media_count(), [place(caller.flow.remote.ip(), Some(&offer)); 2]);
         if core.resources.is_anchored() || ports.iter().flatten().all(Port::fits) {
@@ -116,8 +116,8 @@ impl Announcing {
                 self.rejection.send(core, env)
             }
             Event::Anchored(None) | Event::Hangup { .. } => self.rejection.send(core, env),
-            Event::Alarm if env.now.mono >= self.until => self.rejection.send(core, env),
-            Event::Alarm
+            Event::Timer if env.now.mono >= self.until => self.rejection.send(core, env),
+            Event::Timer
             | Event::Invite { .. }
             | Event::Request { .. }
             | Event::Response { .. }
@@ -125,7 +125,7 @@ impl Announcing {
             | Event::Acknowledged { .. }
             | Event::Unacknowledged { .. }
             | Event::Admitted(_)
-            | Event::Seized { .. }
+            | Event::EgressAcquired { .. }
             | Event::MediaSilent { .. }
             | Event::MediaFreed(_) => State::Announcing(self),
         }

@@ -7,16 +7,16 @@ use crate::core::encryption::Unfit;
 use crate::core::event::Event;
 use crate::core::onward::Origin;
 use crate::dialog::ack;
-use crate::dialog::bye::Why;
+use crate::dialog::bye::ByeReason;
 use crate::effect::{Direction, Effect, Event as Count, MediaSide, Point};
 use crate::media::is_certified;
 use crate::record::{EndedBy, Record};
 use crate::records::answered::Connected;
 use crate::records::charging::{self, Callee, Ending};
 use crate::rejection::SetupResult;
+use crate::setup::caller_probe::AckCheck;
 use crate::setup::final_response;
-use crate::setup::still_waits::Doubt;
-use crate::state::{Anchoring, Clearing, Seizing, State};
+use crate::state::{Acquiring, Anchoring, Clearing, State};
 use crate::transfer::onward;
 use bytes::Bytes;
 use primitives::clock::Instant;
@@ -32,7 +32,7 @@ pub(crate) struct Answering {
     /// The number of egress channels held when the answer was checkpointed. If it has changed by the time of the ACK, a
     /// full checkpoint is needed.
     channels: usize,
-    doubt: Option<Box<Doubt>>,
+    doubt: Option<Box<AckCheck>>,
 }
 
 impl Answering {
@@ -70,19 +70,19 @@ impl Answering {
         if let Some(caller) = &mut core.caller {
             caller.forget_setup();
         }
-        let doubt = Doubt::begin(core, env, late.is_some());
-        State::Answering(Self { call, channels: core.resources.seized_targets().len(), doubt })
+        let doubt = AckCheck::begin(core, env, late.is_some());
+        State::Answering(Self { call, channels: core.resources.acquired_targets().len(), doubt })
     }
 
     pub(super) fn poll_timeout(&self, core: &Core) -> Option<Instant> {
-        let doubt = self.doubt.as_deref().and_then(Doubt::poll_timeout);
+        let doubt = self.doubt.as_deref().and_then(AckCheck::poll_timeout);
         doubt.into_iter().chain(self.call.poll_timeout(core)).min()
     }
 
     #[allow(clippy::wildcard_enum_match_arm, reason = "whatever else happens, happens as in a connected call")]
     pub(super) fn on_event(mut self, core: &mut Core, env: &Env<'_>, event: Event) -> State {
-        if let (Event::Alarm, Some(doubt)) = (&event, &mut self.doubt)
-            && doubt.on_alarm(core, env)
+        if let (Event::Timer, Some(doubt)) = (&event, &mut self.doubt)
+            && doubt.on_timer(core, env)
         {
             core.must_move_caller = true;
             return State::Connected(self.call);
@@ -98,7 +98,7 @@ impl Answering {
                     || core.must_move_caller
                     || core.media.has_recording()
                     || core.media.has_local_party()
-                    || core.resources.seized_targets().len() != self.channels;
+                    || core.resources.acquired_targets().len() != self.channels;
                 let mut point = if has_changed { Point::C4 } else { Point::C3 };
                 if let Some(client) = late {
                     crate::dialog::forward::late_answer(core, env, MediaSide::A, client, &message);
@@ -109,7 +109,7 @@ impl Answering {
             }
             Event::Unacknowledged { side: MediaSide::A } => {
                 let ending = Ending::new(200, 102, EndedBy::Switch, "no ack");
-                Clearing::release(core, env, &self.call, None, &ending, Why::Unsaid)
+                Clearing::release(core, env, &self.call, None, &ending, ByeReason::Unspecified)
             }
             Event::Response { about, message }
                 if self.doubt.as_ref().is_some_and(|doubt| doubt.is_confirmed(about.client, message.code())) =>
@@ -118,7 +118,7 @@ impl Answering {
                 core.tx.answers.clear();
                 core.paths[0].leg_mut(MediaSide::A).gone = true;
                 let ending = Ending::new(200, 102, EndedBy::Switch, "no ack");
-                Clearing::release(core, env, &self.call, None, &ending, Why::Unsaid)
+                Clearing::release(core, env, &self.call, None, &ending, ByeReason::Unspecified)
             }
             other => match self.call.on_event(core, env, other) {
                 // Stay in this state until the ACK, whatever else happens in the dialog.
@@ -160,25 +160,25 @@ fn describe(core: &mut Core, offered: bool, message: &Message) -> Result<Option<
 /// Handles an unusable SDP answer: sends ACK and BYE to the callee.
 fn unusable(core: &mut Core, env: &Env<'_>, mut attempt: Try, message: &Message, error: sip::sdp::Error) -> State {
     ack::acknowledge(core, env, attempt.client, 0, "", b"");
-    core.bye(env, MediaSide::B, &Why::Ours("SIP;cause=488".into()));
+    core.bye(env, MediaSide::B, &ByeReason::Ours("SIP;cause=488".into()));
     let is_unkeyed = error == sip::sdp::Error::NoKeys;
     let has_certificate =
-        || message.sdp().and_then(|said| Session::from_bytes(said).ok()).as_ref().is_some_and(is_certified);
+        || message.sdp().and_then(|received| Session::from_bytes(received).ok()).as_ref().is_some_and(is_certified);
     if is_unkeyed && env.settings.fingerprint.is_some() && !attempt.shakes() && has_certificate() {
         // baresip answers SDES this way when it wants DTLS-SRTP, so call it again with that.
         attempt.offers_handshake = true;
         core.forget_paths(env);
         return Anchoring::enter(core, env, attempt);
     }
-    core.resources.surrender(&mut core.out, attempt.number);
+    core.resources.release_egress(&mut core.out, attempt.number);
     if is_unkeyed {
         // Another carrier may support SRTP.
         core.unfit = Some(Unfit::Called);
-        return Seizing::after_failure(core, env, &attempt, Failure::Unfit, Unfit::Called.reason());
+        return Acquiring::after_failure(core, env, &attempt, Failure::Unfit, Unfit::Called.reason());
     }
     let code = error.status();
     let failure = Failure::Response { code: if code < 500 { 488 } else { code }, q850: Some(88) };
-    Seizing::after_failure(core, env, &attempt, failure, "answer cannot be used")
+    Acquiring::after_failure(core, env, &attempt, failure, "answer cannot be used")
 }
 
 /// Opens the CDR, before the 200 is sent to the caller.

@@ -9,7 +9,7 @@ use crate::core::event::Event;
 use crate::core::forwarded;
 use crate::core::trunk_rules::{self, TooLarge};
 use crate::effect::{Direction, Effect, Event as Count, MediaSide};
-use crate::identity::authentication::{self, Verdicted};
+use crate::identity::authentication::{self, AuthOutcome};
 use crate::identity::source::Source;
 use crate::media::is_keyed;
 use crate::note::Note;
@@ -35,28 +35,28 @@ pub(super) fn on_event(core: &mut Core, env: &Env<'_>, event: Event) -> State {
         | Event::Unacknowledged { .. }
         | Event::Cancelled { .. }
         | Event::Admitted(_)
-        | Event::Seized { .. }
+        | Event::EgressAcquired { .. }
         | Event::Anchored(_)
         | Event::MediaSilent { .. }
         | Event::MediaFreed(_)
-        | Event::Alarm => State::Arriving,
+        | Event::Timer => State::Arriving,
     }
 }
 
 fn arrive(core: &mut Core, env: &Env<'_>, invite: &Arc<Message>, flow: &Flow) -> State {
     let source = match authentication::identify_source(env, invite, flow) {
-        Verdicted::Known(source, by) => {
+        AuthOutcome::Known(source, by) => {
             core.note(Note::Recognised { from: source.party(), by });
             source
         }
-        Verdicted::Stranger if env.settings.unknown_source == UnknownSource::Silent => {
+        AuthOutcome::Stranger if env.settings.unknown_source == UnknownSource::Silent => {
             core.count_failure(STRANGER.into(), Direction::Ingress, 0);
             core.note(Note::TurnedAway { code: 0 });
             return Clearing::silent(core, env);
         }
-        Verdicted::Stranger | Verdicted::Wrong => return turn_away(core, env, invite, flow, 403),
-        Verdicted::Refused(code) => return turn_away(core, env, invite, flow, code),
-        Verdicted::Challenge(value) => {
+        AuthOutcome::Stranger | AuthOutcome::Wrong => return turn_away(core, env, invite, flow, 403),
+        AuthOutcome::Refused(code) => return turn_away(core, env, invite, flow, code),
+        AuthOutcome::Challenge(value) => {
             return challenge(core, env, invite, flow, value);
         }
     };
@@ -144,7 +144,7 @@ fn refuse_unfit(core: &mut Core, env: &Env<'_>, invite: &Message) -> Option<Stat
         return Some(Clearing::refused(core, env, 400, 127, "no contact"));
     }
     if lacks_keys(core, env) {
-        let unfit = Unfit::Said(sip::sdp::Error::NoKeys);
+        let unfit = Unfit::BadSdp(sip::sdp::Error::NoKeys);
         core.unfit = Some(unfit);
         return Some(Clearing::refused(core, env, 488, 65, unfit.reason()));
     }

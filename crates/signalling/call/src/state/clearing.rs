@@ -5,7 +5,7 @@ use crate::context::Env;
 use crate::core::Core;
 use crate::core::attempt::Try;
 use crate::core::event::Event;
-use crate::dialog::bye::Why;
+use crate::dialog::bye::ByeReason;
 use crate::effect::{Direction, Effect, Event as Count, MediaSide, Point};
 use crate::record::{EndedBy, Record, Row};
 use crate::records::answered::Connected;
@@ -25,7 +25,7 @@ use trunk::Failure;
 const LINGER: Duration = Duration::from_secs(9);
 
 /// The overall timeout for clearing. It is longer than any chain of transactions.
-const PATIENCE: Duration = Duration::from_secs(150);
+const TIMEOUT: Duration = Duration::from_secs(150);
 
 /// The state of an ended call that is waiting for its last transactions and media statistics.
 #[derive(Clone, Debug)]
@@ -35,9 +35,9 @@ pub(crate) struct Clearing {
     figures_until: Instant,
     /// Until when the ended call stays to answer retransmissions, if it still has transactions.
     linger_until: Instant,
-    patience_until: Instant,
+    timeout_at: Instant,
     /// A BYE to the caller that must wait for the ACK of our 200 (RFC 3261 §15).
-    bye_waits: Option<Why>,
+    bye_waits: Option<ByeReason>,
 }
 
 impl Clearing {
@@ -131,7 +131,7 @@ impl Clearing {
         call: &Connected,
         from: Option<MediaSide>,
         ending: &Ending,
-        why: Why,
+        why: ByeReason,
     ) -> State {
         let unacknowledged =
             core.tx.answers.iter().any(|answer| answer.side == MediaSide::A && !answer.machine.is_over());
@@ -169,7 +169,7 @@ impl Clearing {
         core.out.extend(rows.into_iter().flatten().map(|row| Effect::Record(Record::End(row))));
     }
 
-    fn enter(core: &mut Core, env: &Env<'_>, row: Option<Box<Row>>, bye_waits: Option<Why>) -> State {
+    fn enter(core: &mut Core, env: &Env<'_>, row: Option<Box<Row>>, bye_waits: Option<ByeReason>) -> State {
         core.refuse_open(env);
         crate::siprec::end(core, env);
         core.resources.release_channels(&mut core.out);
@@ -180,7 +180,7 @@ impl Clearing {
             row,
             figures_until: now + env.settings.max_figures,
             linger_until: now + LINGER,
-            patience_until: now + PATIENCE,
+            timeout_at: now + TIMEOUT,
             bye_waits,
         });
         if !freeing {
@@ -193,7 +193,7 @@ impl Clearing {
         let figures = self.row.is_some().then_some(self.figures_until);
         // An unfinished transaction has its own timer.
         let linger = (!core.tx.is_needed() && !core.resources.is_waiting()).then_some(self.linger_until);
-        figures.into_iter().chain(linger).chain([self.patience_until]).min()
+        figures.into_iter().chain(linger).chain([self.timeout_at]).min()
     }
 
     pub(super) fn on_event(mut self: Box<Self>, core: &mut Core, env: &Env<'_>, event: Event) -> State {
@@ -218,12 +218,12 @@ impl Clearing {
             }
             Event::Response { about, message } => core.meet_stray(env, about.client, &message),
             // A request made before the end was granted late, so release the result at once.
-            Event::Admitted(_) | Event::Seized { .. } => core.resources.release_channels(&mut core.out),
+            Event::Admitted(_) | Event::EgressAcquired { .. } => core.resources.release_channels(&mut core.out),
             Event::Anchored(_) => {
                 core.resources.free_media(&mut core.out);
             }
-            Event::Alarm if env.now.mono >= self.figures_until => self.write_row(core),
-            Event::Alarm
+            Event::Timer if env.now.mono >= self.figures_until => self.write_row(core),
+            Event::Timer
             | Event::Acknowledged { .. }
             | Event::Unacknowledged { .. }
             | Event::Invite { .. }
@@ -267,7 +267,7 @@ impl Clearing {
             core.rest();
         }
         let lingers = !core.tx.is_empty() && env.now.mono < self.linger_until;
-        if (waits || lingers) && env.now.mono < self.patience_until {
+        if (waits || lingers) && env.now.mono < self.timeout_at {
             return State::Clearing(self);
         }
         debug_assert!(core.resources.is_balanced(), "a call that is over holds nothing");
@@ -298,20 +298,20 @@ fn last_rows(
     [other, row(call.side, &call.callee, true)]
 }
 
-/// Ends an unanswered call and writes its final CDR at once, without media statistics. `told` is the status sent to the
+/// Ends an unanswered call and writes its final CDR at once, without media statistics. `notified` is the status sent to the
 /// caller.
-fn conclude(core: &mut Core, env: &Env<'_>, attempt: Option<&Try>, ending: &Ending, told: u16) {
+fn conclude(core: &mut Core, env: &Env<'_>, attempt: Option<&Try>, ending: &Ending, notified: u16) {
     let callee = attempt.map(Callee::of).unwrap_or_default().unanswered(core, env, attempt);
     if let Some(attempt) = attempt {
         core.count_failed_attempt(attempt, ending.code);
     }
     if let Some(caller) = &core.caller {
         let (trunk, customer) = (caller.source.metric(), caller.source.customer());
-        core.count_failure(trunk, Direction::Ingress, told);
+        core.count_failure(trunk, Direction::Ingress, notified);
         // The caller may be sent an earlier attempt's response instead of the last failure.
-        let is_ours = ending.by == EndedBy::Switch && ending.code == told;
-        let rejected = rejection::reason_of(told, ending.q850, attempt.is_some()).filter(|_| is_ours);
-        let result = SetupResult::of_failure(told);
+        let is_ours = ending.by == EndedBy::Switch && ending.code == notified;
+        let rejected = rejection::reason_of(notified, ending.q850, attempt.is_some()).filter(|_| is_ours);
+        let result = SetupResult::of_failure(notified);
         core.out.push_back(Effect::Event(Count::SetupEnded { customer, result, rejected }));
     }
     let row = core.caller.as_ref().map(|caller| charging::row(core, env, caller, &callee, ending, true));

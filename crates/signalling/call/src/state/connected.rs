@@ -5,7 +5,7 @@ use crate::core::Core;
 use crate::core::event::{About, Event};
 use crate::core::leg::Leg;
 use crate::core::transactions::Purpose;
-use crate::dialog::bye::Why;
+use crate::dialog::bye::ByeReason;
 use crate::dialog::{ack, forward, replaces, session_timers};
 use crate::effect::{Effect, MediaSide, Point};
 use crate::record::EndedBy;
@@ -70,7 +70,11 @@ impl Connected {
                     }
                     Purpose::Notify => transferor::end(core, env),
                     Purpose::AfterTakeover(_) => core.meet_stray(env, about.client, &message),
-                    Purpose::Abandoned | Purpose::Farewell | Purpose::Digit | Purpose::Page | Purpose::StillWaits => {}
+                    Purpose::Abandoned
+                    | Purpose::FireAndForget
+                    | Purpose::Digit
+                    | Purpose::Page
+                    | Purpose::StillWaits => {}
                     Purpose::Siprec => {}
                 }
                 State::Connected(self)
@@ -91,10 +95,10 @@ impl Connected {
             Event::MediaSilent { .. } if self.has_just_begun(env) => State::Connected(self),
             Event::MediaSilent { since } => self.ended_at(since).end(core, env, 102, "no media"),
             Event::Hangup { reason } => self.cut_off(core, env, reason),
-            Event::Alarm => self.on_alarm(core, env),
+            Event::Timer => self.on_timer(core, env),
             Event::Invite { .. }
             | Event::Admitted(_)
-            | Event::Seized { .. }
+            | Event::EgressAcquired { .. }
             | Event::Anchored(_)
             | Event::MediaFreed(_) => State::Connected(self),
         }
@@ -120,7 +124,7 @@ impl Connected {
                 State::Connected(self)
             }
             Purpose::Abandoned
-            | Purpose::Farewell
+            | Purpose::FireAndForget
             | Purpose::Digit
             | Purpose::Siprec
             | Purpose::Page
@@ -194,7 +198,7 @@ impl Connected {
             self.left = Some((side, env.now));
             return State::Connected(self);
         }
-        Clearing::release(core, env, &self, Some(side), &ending, Why::Passed(Arc::clone(message)))
+        Clearing::release(core, env, &self, Some(side), &ending, ByeReason::Passed(Arc::clone(message)))
     }
 
     /// The status for rejecting a request from `side` while one party has hung up and its replacement is pending;
@@ -235,7 +239,7 @@ impl Connected {
         match replaces {
             Some(side) if !replaces::is_under_way(core, side) => {
                 if !is_replaced {
-                    core.restore_wish(env, side);
+                    core.restore_srtp_policy(env, side);
                 }
                 self.unless_left(core, env)
             }
@@ -254,7 +258,7 @@ impl Connected {
         match self.left {
             Some((side, _)) => {
                 let ending = Ending::new(200, 16, EndedBy::Switch, "bye");
-                Clearing::release(core, env, &self, Some(side), &ending, Why::Unsaid)
+                Clearing::release(core, env, &self, Some(side), &ending, ByeReason::Unspecified)
             }
             None => State::Connected(self),
         }
@@ -298,20 +302,20 @@ impl Connected {
         State::Connected(self)
     }
 
-    fn on_alarm(self: Box<Self>, core: &mut Core, env: &Env<'_>) -> State {
+    fn on_timer(self: Box<Self>, core: &mut Core, env: &Env<'_>) -> State {
         if self.is_lost(core) {
             return self.end(core, env, 41, "transfer lost");
         }
         if env.now.mono >= self.until {
             return self.end(core, env, 16, "duration limit");
         }
-        let joined = attended::on_alarm(core, env);
+        let joined = attended::on_timer(core, env);
         if matches!(joined, Joined::Failed) {
             return self.on_joined(core, env, joined);
         }
         transferor::end(core, env);
-        reinvite::on_alarm(core, env);
-        match session_timers::on_alarm(core, env) {
+        reinvite::on_timer(core, env);
+        match session_timers::on_timer(core, env) {
             Some(_) => self.end(core, env, 102, "session expired"),
             None => State::Connected(self),
         }
@@ -322,14 +326,14 @@ impl Connected {
         let ending = Ending::new(200, q850, EndedBy::Switch, reason);
         // A node without a lease holds back the BYEs and all later effects, and may drop the call without them.
         Clearing::note_end(core, env, &self, None, &ending);
-        Clearing::release(core, env, &self, None, &ending, Why::cause(q850))
+        Clearing::release(core, env, &self, None, &ending, ByeReason::cause(q850))
     }
 
     /// Ends the call on the switch's initiative, for example at an operator's request. The BYEs carry `reason` as text,
     /// because neither party caused the end.
     fn cut_off(self: Box<Self>, core: &mut Core, env: &Env<'_>, reason: &str) -> State {
         let ending = Ending::new(200, 16, EndedBy::Switch, reason);
-        let why = Why::Ours(format!("Q.850;cause=16;text=\"{reason}\"").into());
+        let why = ByeReason::Ours(format!("Q.850;cause=16;text=\"{reason}\"").into());
         Clearing::release(core, env, &self, None, &ending, why)
     }
 }

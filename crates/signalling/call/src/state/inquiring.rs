@@ -12,7 +12,7 @@ use crate::record::EndedBy;
 use crate::setup::lookups::{self, Rejected};
 use crate::setup::portability;
 use crate::setup::shaken;
-use crate::state::{Clearing, Seizing, State};
+use crate::state::{Acquiring, Clearing, State};
 use lookup::{Failure, Outcome};
 use primitives::clock::Instant;
 use std::time::Duration;
@@ -33,7 +33,7 @@ impl Inquiring {
     pub(crate) fn enter(core: &mut Core, env: &Env<'_>, since: Instant) -> State {
         let Some(caller) = &core.caller else { return State::Over };
         if caller.is_callback() || env.view.may_be_emergency(&caller.called) {
-            return Seizing::plan(core, env, Ok(()), since);
+            return Acquiring::plan(core, env, Ok(()), since);
         }
         portability::read_invite(core, env);
         let missing = shaken::missing_certificates(core, env);
@@ -59,7 +59,7 @@ impl Inquiring {
             let timeout = request.timeout();
             return Self::wait(core, env, since, Inquiry::Lookup(request), timeout);
         }
-        Seizing::plan(core, env, Ok(()), since)
+        Acquiring::plan(core, env, Ok(()), since)
     }
 
     fn wait(core: &mut Core, env: &Env<'_>, since: Instant, inquiry: Inquiry, timeout: Duration) -> State {
@@ -70,7 +70,7 @@ impl Inquiring {
         State::Inquiring(Box::new(Self { since, until: env.now.mono + timeout, id, inquiry, reply: None }))
     }
 
-    /// Stores a reply for the next [`Event::Alarm`], unless it belongs to an earlier inquiry.
+    /// Stores a reply for the next [`Event::Timer`], unless it belongs to an earlier inquiry.
     pub(crate) fn accept(&mut self, id: u32, reply: Reply) {
         if id == self.id {
             self.reply = Some(reply);
@@ -92,10 +92,10 @@ impl Inquiring {
 
     pub(super) fn on_event(self: Box<Self>, core: &mut Core, env: &Env<'_>, event: Event) -> State {
         match event {
-            Event::Alarm if self.reply.is_some() || env.now.mono >= self.until => self.conclude(core, env),
+            Event::Timer if self.reply.is_some() || env.now.mono >= self.until => self.conclude(core, env),
             Event::Cancelled { .. } => Clearing::cancelled(core, env),
             Event::Hangup { reason } => Clearing::ended_early(core, env, 503, 41, EndedBy::Switch, reason),
-            Event::Alarm
+            Event::Timer
             | Event::Invite { .. }
             | Event::Request { .. }
             | Event::Response { .. }
@@ -103,7 +103,7 @@ impl Inquiring {
             | Event::Acknowledged { .. }
             | Event::Unacknowledged { .. }
             | Event::Admitted(_)
-            | Event::Seized { .. }
+            | Event::EgressAcquired { .. }
             | Event::Anchored(_)
             | Event::MediaSilent { .. }
             | Event::MediaFreed(_) => State::Inquiring(self),

@@ -70,11 +70,11 @@ impl PagerMessage {
 
     pub(super) fn on_event(mut self, core: &mut Core, env: &Env<'_>, event: Event) -> State {
         match event {
-            Event::Seized { result: Ok(hops), .. } => {
+            Event::EgressAcquired { result: Ok(hops), .. } => {
                 self.awaited = hops.iter().filter(|hop| self.send(core, env, hop).is_some()).count();
                 self.settle(core, env)
             }
-            Event::Seized { result: Err(refused), .. } => {
+            Event::EgressAcquired { result: Err(refused), .. } => {
                 answer(core, env, &self.sender, failure_of(refused).reject().code)
             }
             Event::Response { about, message } if about.purpose == Purpose::Page => {
@@ -90,12 +90,12 @@ impl PagerMessage {
                 self.awaited -= 1;
                 self.settle(core, env)
             }
-            Event::Alarm if env.now.mono >= self.until => {
-                core.resources.forget_seizing(self.attempt.number);
+            Event::Timer if env.now.mono >= self.until => {
+                core.resources.forget_acquiring(self.attempt.number);
                 answer(core, env, &self.sender, self.refused.unwrap_or(480))
             }
             Event::Hangup { .. } => answer(core, env, &self.sender, 503),
-            Event::Alarm
+            Event::Timer
             | Event::Invite { .. }
             | Event::Request { .. }
             | Event::Response { .. }
@@ -135,7 +135,7 @@ impl PagerMessage {
         let display = self.message.from().map_or("", |from| from.display);
         write_from(&mut builder, &self.sender, &self.attempt, display, &host, &notation);
         write_to(&mut builder, &self.attempt, &host, hop);
-        builder.add(Name::CallId, format_args!("{:016x}{number:x}", core.chance.next()));
+        builder.add(Name::CallId, format_args!("{:016x}{number:x}", core.rng.next()));
         builder.add_cseq(1, Method::Message.token());
         TopologyHiding::of_setup(env, &self.sender, &self.message, &host, &callee).copy(&mut builder, &self.message);
         Core::sign(env, &mut builder, Name::UserAgent);
@@ -152,7 +152,7 @@ impl PagerMessage {
 
 /// Routes a message to a SIP user or registered PBX. Messages are not sent to carriers.
 fn plan(core: &mut Core, env: &Env<'_>, sender: &Caller) -> Result<Route, u16> {
-    let plan = gate::plan(env, sender, core.chance.next()).map_err(|refusal| refusal.sip_code())?;
+    let plan = gate::plan(env, sender, core.rng.next()).map_err(|refusal| refusal.sip_code())?;
     let is_there = |target: &Target| !matches!(target, Target::Trunk(_));
     let attempts = plan.attempts.into_iter().filter(|attempt| is_there(&attempt.target));
     Ok(Route::new(attempts, env.now.mono))

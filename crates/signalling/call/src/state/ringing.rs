@@ -12,7 +12,7 @@ use crate::record::EndedBy;
 use crate::records::charging::Ending;
 use crate::setup::dialling::{Dialler, Dialling, Failed, Progress};
 use crate::setup::{early_media, write_invite};
-use crate::state::{Clearing, Seizing, State, anchoring, trying};
+use crate::state::{Acquiring, Clearing, State, anchoring, trying};
 use primitives::clock::Instant;
 use routing::Attempt;
 use trunk::Failure;
@@ -24,7 +24,7 @@ pub(crate) struct Ringing {
     /// All attempts of the group, with which a node that takes the call over begins again.
     pub(crate) planned: Vec<Attempt>,
     /// The caller has been sent 180.
-    is_told: bool,
+    is_announced: bool,
 }
 
 /// Offers the caller's INVITE to one member.
@@ -86,7 +86,7 @@ impl Ringing {
             return None;
         }
         let dialling = Dialling::begin(core, env, &CallersOffer::default())?;
-        Some(State::Ringing(Box::new(Self { dialling, planned, is_told: false })))
+        Some(State::Ringing(Box::new(Self { dialling, planned, is_announced: false })))
     }
 
     /// The current attempt of each member.
@@ -107,7 +107,7 @@ impl Ringing {
             Event::Hangup { reason } => {
                 return self.give_up(core, env, &Ending::new(503, 41, EndedBy::Switch, reason), None);
             }
-            event if matches!(event, Event::Alarm) || self.dialling.awaits(event) => {
+            event if matches!(event, Event::Timer) || self.dialling.awaits(event) => {
                 self.dialling.on_event(core, env, event)
             }
             _ => Progress::Pending,
@@ -121,10 +121,10 @@ impl Ringing {
             }
             (Progress::Failed(failed), _) => {
                 let Failed { attempt, ending, failure } = *failed;
-                Seizing::after(core, env, &attempt, failure, None, ending)
+                Acquiring::after(core, env, &attempt, failure, None, ending)
             }
             (Progress::Rings(180 | 183), _) => {
-                self.tell_caller(core, env);
+                self.alert_caller(core, env);
                 State::Ringing(self)
             }
             (Progress::Pending | Progress::Rings(_) | Progress::Answered(..), _) => State::Ringing(self),
@@ -132,9 +132,9 @@ impl Ringing {
     }
 
     /// Sends the caller 180 when the first member rings.
-    fn tell_caller(&mut self, core: &mut Core, env: &Env<'_>) {
+    fn alert_caller(&mut self, core: &mut Core, env: &Env<'_>) {
         let Some(attempt) = self.dialling.attempts().find(|attempt| attempt.ringing.is_some()) else { return };
-        if std::mem::replace(&mut self.is_told, true) {
+        if std::mem::replace(&mut self.is_announced, true) {
             return;
         }
         let delay = env.now.mono.since(attempt.since);

@@ -5,7 +5,7 @@ use crate::context::Env;
 use crate::core::Core;
 use crate::core::attempt::{Route, Try};
 use crate::core::event::Event;
-use crate::dialog::bye::Why;
+use crate::dialog::bye::ByeReason;
 use crate::effect::MediaSide;
 use crate::record::EndedBy;
 use crate::records::answered::Connected;
@@ -81,9 +81,9 @@ impl Transferring {
         match event {
             event if self.dialling.awaits(&event) => self.dial(core, env, &event),
             Event::Request { server, side, path, message } => self.on_request(core, env, server, side, path, message),
-            Event::Alarm => match self.dial(core, env, &Event::Alarm) {
+            Event::Timer => match self.dial(core, env, &Event::Timer) {
                 // The call's limits and session refreshes keep running during a transfer.
-                State::Transferring(state) => state.pass(core, env, Event::Alarm),
+                State::Transferring(state) => state.pass(core, env, Event::Timer),
                 state => state,
             },
             Event::MediaSilent { .. } if self.call.has_just_begun(env) => State::Transferring(Box::new(self)),
@@ -170,7 +170,7 @@ impl Transferring {
         match winner.join(core, env, self.call, &attempt, message) {
             Ok(call) => State::Connected(call),
             Err(call) => {
-                core.resources.surrender(&mut core.out, attempt.number);
+                core.resources.release_egress(&mut core.out, attempt.number);
                 let failure = Failure::Response { code: 488, q850: Some(88) };
                 let failed = Failed { attempt, ending: dialling::ending(failure, "answer cannot be used"), failure };
                 Self { call, ..self }.failed(core, env, &failed)
@@ -202,7 +202,7 @@ impl Transferring {
         match self.call.left {
             Some((side, _)) => {
                 let ending = Ending::new(200, 16, EndedBy::Switch, "bye");
-                super::Clearing::release(core, env, &self.call, Some(side), &ending, Why::Unsaid)
+                super::Clearing::release(core, env, &self.call, Some(side), &ending, ByeReason::Unspecified)
             }
             None => State::Connected(self.call),
         }
@@ -244,7 +244,7 @@ fn accept(
 
 /// Routes the new leg as a call by the transferor, so that it can transfer only to numbers that it may call.
 fn plan(core: &mut Core, env: &Env<'_>, transfer: &mut Transfer) -> Result<(), Refused> {
-    let seed = core.chance.next();
+    let seed = core.rng.next();
     let payer = &mut *transfer.payer;
     let plan = gate::plan(env, payer, seed).map_err(|refusal| Refused::Code(refusal.sip_code()))?;
     payer.lrn = plan.lrn.map_or_else(Arc::default, |lrn| lrn.to_string().into());

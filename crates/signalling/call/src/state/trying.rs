@@ -11,11 +11,11 @@ use crate::effect::{Effect, Event as Count, MediaSide, Point};
 use crate::input::Hop;
 use crate::record::EndedBy;
 use crate::records::charging::Ending;
-use crate::setup::outgoing_invite::{OutgoingInvite, Step};
+use crate::setup::caller_probe::CallerProbe;
+use crate::setup::outgoing_invite::{AttemptAction, OutgoingInvite};
 use crate::setup::reliability::Reliability;
-use crate::setup::still_waits::Vigil;
 use crate::setup::{fork, provisional, write_invite};
-use crate::state::{Answering, Clearing, Seizing, State};
+use crate::state::{Acquiring, Answering, Clearing, State};
 use crate::transfer::{passing, refer};
 use primitives::clock::Instant;
 use sip::{Message, Method};
@@ -28,7 +28,7 @@ use trunk::Failure;
 pub(crate) struct Trying {
     outgoing: OutgoingInvite,
     /// Periodically probes whether the caller is still waiting. Only set after a takeover.
-    vigil: Option<Box<Vigil>>,
+    caller_probe: Option<Box<CallerProbe>>,
     reliability: Reliability,
     /// The callee's 2xx, while it waits for the caller's PRACK.
     held: Option<(About, Box<Message>)>,
@@ -41,7 +41,7 @@ impl Trying {
             OutgoingInvite::new(core, env, attempt, |core, attempt| write_invite::invite(core, env, attempt));
         State::Trying(Box::new(Self {
             outgoing,
-            vigil: Vigil::begin(core, env),
+            caller_probe: CallerProbe::begin(core, env),
             reliability: Reliability::default(),
             held: None,
         }))
@@ -57,12 +57,12 @@ impl Trying {
     }
 
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
-        let vigil = self.vigil.as_deref().and_then(Vigil::poll_timeout);
+        let caller_probe = self.caller_probe.as_deref().and_then(CallerProbe::poll_timeout);
         let resend = self.reliability.poll_timeout();
         if self.held.is_some() {
             return resend;
         }
-        vigil.into_iter().chain(resend).chain([self.outgoing.poll_timeout()]).min()
+        caller_probe.into_iter().chain(resend).chain([self.outgoing.poll_timeout()]).min()
     }
 
     pub(super) fn on_event(mut self: Box<Self>, core: &mut Core, env: &Env<'_>, event: Event) -> State {
@@ -70,13 +70,13 @@ impl Trying {
             && message.method() == Method::Prack
         {
             self.reliability.on_prack(core, env, message);
-        } else if let Event::Alarm = event {
-            self.reliability.on_alarm(core, env);
+        } else if let Event::Timer = event {
+            self.reliability.on_timer(core, env);
         }
         let Some((about, answer)) = self.held.take() else { return self.hold_or_handle(core, env, event) };
         let is_repeated = matches!(&event, Event::Response { about, .. } if self.outgoing.awaits(about.client));
-        let is_own_prack = matches!(&event, Event::Response { about, .. } if about.purpose == Purpose::Farewell);
-        if self.reliability.delays_answer() && (is_repeated || is_own_prack || matches!(event, Event::Alarm)) {
+        let is_own_prack = matches!(&event, Event::Response { about, .. } if about.purpose == Purpose::FireAndForget);
+        if self.reliability.delays_answer() && (is_repeated || is_own_prack || matches!(event, Event::Timer)) {
             self.held = Some((about, answer));
             return State::Trying(self);
         }
@@ -125,16 +125,16 @@ impl Trying {
             }
             Event::Hangup { reason } => self.give_up(core, env, 503, EndedBy::Switch, reason, None),
             Event::Request { server, side, path, message } => self.on_request(core, env, server, side, path, &message),
-            Event::Alarm => {
-                if let Some(vigil) = &mut self.vigil {
-                    vigil.on_alarm(core, env);
+            Event::Timer => {
+                if let Some(caller_probe) = &mut self.caller_probe {
+                    caller_probe.on_timer(core, env);
                 }
-                let step = self.outgoing.on_alarm(core, env);
+                let step = self.outgoing.on_timer(core, env);
                 self.follow(core, env, step, None)
             }
             Event::Response { about, message } if about.purpose == Purpose::StillWaits => {
                 let code = message.code().unwrap_or(0);
-                if self.vigil.as_mut().is_some_and(|vigil| vigil.has_gone(core, env, code)) {
+                if self.caller_probe.as_mut().is_some_and(|caller_probe| caller_probe.has_gone(core, env, code)) {
                     return self.give_up(core, env, 487, EndedBy::Caller, "cancelled", None);
                 }
                 State::Trying(self)
@@ -155,7 +155,7 @@ impl Trying {
             | Event::Acknowledged { .. }
             | Event::Unacknowledged { .. }
             | Event::Admitted(_)
-            | Event::Seized { .. }
+            | Event::EgressAcquired { .. }
             | Event::Anchored(_)
             | Event::MediaSilent { .. }
             | Event::MediaFreed(_) => State::Trying(self),
@@ -167,14 +167,14 @@ impl Trying {
         mut self: Box<Self>,
         core: &mut Core,
         env: &Env<'_>,
-        step: Step,
+        step: AttemptAction,
         response: Option<(About, &Message)>,
     ) -> State {
-        if let (Step::Rings | Step::Answered, Some((about, _))) = (step, response) {
+        if let (AttemptAction::Rings | AttemptAction::Answered, Some((about, _))) = (step, response) {
             match_offer(core, env, self.attempt(), about.client);
         }
         match (step, response) {
-            (Step::Rings, Some((_, message))) => {
+            (AttemptAction::Rings, Some((_, message))) => {
                 if matches!(message.code(), Some(180 | 183)) && self.attempt().ringing.is_none() {
                     let delay = env.now.mono.since(self.attempt().since);
                     core.out.push_back(Effect::Event(Count::Rang { trunk: self.attempt().metric(), delay }));
@@ -183,20 +183,22 @@ impl Trying {
                 provisional::relay(core, env, self.outgoing.attempt(), &mut self.reliability, message);
                 State::Trying(self)
             }
-            (Step::Answered, Some((about, message))) => {
+            (AttemptAction::Answered, Some((about, message))) => {
                 answered(core, env, self.outgoing.into_attempt(), about.client, message)
             }
-            (Step::Wait | Step::Rings | Step::Answered, _) => State::Trying(self),
-            (Step::Again, _) => self.again(core, env),
-            (Step::Redirected, response) => {
+            (AttemptAction::Wait | AttemptAction::Rings | AttemptAction::Answered, _) => State::Trying(self),
+            (AttemptAction::Again, _) => self.again(core, env),
+            (AttemptAction::Redirected, response) => {
                 let code = response.and_then(|(_, message)| message.code()).unwrap_or(300);
                 self.redirected(core, env, code)
             }
-            (Step::Refused(failure), _) => match self.outgoing.take_refusal() {
-                Some(message) => Seizing::after_refusal(core, env, self.attempt(), failure, &message),
-                None => Seizing::after_failure(core, env, self.attempt(), failure, failure.reject().reason),
+            (AttemptAction::Refused(failure), _) => match self.outgoing.take_refusal() {
+                Some(message) => Acquiring::after_refusal(core, env, self.attempt(), failure, &message),
+                None => Acquiring::after_failure(core, env, self.attempt(), failure, failure.reject().reason),
             },
-            (Step::Failed(failure, reason), _) => Seizing::after_failure(core, env, self.attempt(), failure, reason),
+            (AttemptAction::Failed(failure, reason), _) => {
+                Acquiring::after_failure(core, env, self.attempt(), failure, reason)
+            }
         }
     }
 
@@ -207,15 +209,15 @@ impl Trying {
             Ok(()) => State::Trying(self),
             Err(failure) => {
                 self.outgoing.give_up(core, env, None);
-                core.resources.surrender(&mut core.out, self.attempt().number);
-                Seizing::after_failure(core, env, self.attempt(), failure, failure.reject().reason)
+                core.resources.release_egress(&mut core.out, self.attempt().number);
+                Acquiring::after_failure(core, env, self.attempt(), failure, failure.reject().reason)
             }
         }
     }
 
     fn redirected(self: Box<Self>, core: &mut Core, env: &Env<'_>, code: u16) -> State {
         let ending = Ending::new(code, 0, EndedBy::Callee, "redirected");
-        match Seizing::next(core, env) {
+        match Acquiring::next(core, env) {
             Some(state) => {
                 core.out.push_back(Effect::Checkpoint(Point::C1));
                 core.close_attempt(env, self.attempt(), &ending);
@@ -274,7 +276,7 @@ impl Trying {
 
 /// With parallel forks, checks each phone's answer against its own offer, which is in the INVITE of transaction `client`.
 pub(super) fn match_offer(core: &mut Core, env: &Env<'_>, attempt: &Try, client: u32) {
-    core.media.wish(MediaSide::B, attempt.wish());
+    core.media.set_srtp_policy(MediaSide::B, attempt.srtp_policy());
     core.media.reach(MediaSide::B, attempt.way(env));
     core.recall_offer(client);
 }
@@ -289,8 +291,8 @@ pub(super) fn answered(core: &mut Core, env: &Env<'_>, attempt: Try, client: u32
     let Some(path) = fork::path_of(core, env, &attempt, message) else {
         // Without a dialog we can neither send an ACK nor continue the call.
         let failure = Failure::Response { code: 502, q850: Some(111) };
-        core.resources.surrender(&mut core.out, attempt.number);
-        return Seizing::after_failure(core, env, &attempt, failure, "answer forms no dialog");
+        core.resources.release_egress(&mut core.out, attempt.number);
+        return Acquiring::after_failure(core, env, &attempt, failure, "answer forms no dialog");
     };
     fork::reveal(core, path);
     if let Some(heard) = heard {

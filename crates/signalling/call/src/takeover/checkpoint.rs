@@ -106,7 +106,7 @@ fn snapshot(core: &Core, state: &State, moving: Option<&Moving>, now: Now) -> Op
         State::Arriving | State::PagerMessage(_) | State::Clearing(_) | State::Over => return None,
         State::Admitting(_)
         | State::Inquiring(_)
-        | State::Seizing(_)
+        | State::Acquiring(_)
         | State::Anchoring(_)
         | State::Trying(_)
         | State::Ringing(_)
@@ -136,7 +136,7 @@ fn snapshot(core: &Core, state: &State, moving: Option<&Moving>, now: Now) -> Op
     Some(Snapshot {
         version: VERSION,
         id: core.id,
-        chance: core.chance.clone(),
+        rng: core.rng.clone(),
         last_number: core.last_number(),
         takeovers: core.takeovers,
         attempts: core.attempts,
@@ -248,7 +248,7 @@ fn invites(core: &Core) -> Vec<Out> {
         let given_up = match client.purpose {
             Purpose::Setup => false,
             Purpose::Abandoned => true,
-            Purpose::Farewell
+            Purpose::FireAndForget
             | Purpose::Bridge { .. }
             | Purpose::Refresh(_)
             | Purpose::Notify
@@ -318,7 +318,7 @@ fn held(core: &Core, call: &Connected, transfer: Option<TransferPart>, now: Now)
         other: call.other.as_deref().map(|other| Box::new(timeless(other))),
         talked: [talked(Some(&call.callee)), talked(call.other.as_deref()), now.mono.since(call.answered)],
         left: call.until.since(now.mono),
-        targets: core.resources.seized_targets().iter().map(|(number, to)| (*number, target_part(to))).collect(),
+        targets: core.resources.acquired_targets().iter().map(|(number, to)| (*number, target_part(to))).collect(),
         transferor: core.transferor.as_ref().map(|transferor| (transferor.side, leg_part(&transferor.leg, now))),
         reinvite: core.reinvite.map(|reinvite| reinvite.side),
         transfer,
@@ -328,7 +328,7 @@ fn held(core: &Core, call: &Connected, transfer: Option<TransferPart>, now: Now)
 
 pub(super) fn setup(core: &Core, state: &State, now: Now) -> Option<Setup> {
     let attempt = match state {
-        State::Seizing(state) => Some(&state.attempt),
+        State::Acquiring(state) => Some(&state.attempt),
         State::Anchoring(state) => Some(&state.attempt),
         State::Trying(state) => Some(state.attempt()),
         State::Arriving
@@ -345,15 +345,15 @@ pub(super) fn setup(core: &Core, state: &State, now: Now) -> Option<Setup> {
     };
     let ringing = if let State::Ringing(state) = state { &state.planned[..] } else { &[] };
     let reliable = core.caller.as_ref().is_some_and(|caller| caller.options.contains(&"100rel"));
-    let former = core.caller.iter().flat_map(|caller| caller.told.iter().cloned());
+    let former = core.caller.iter().flat_map(|caller| caller.early_tags.iter().cloned());
     let paths = core.paths.iter().map(|path| Box::from(path.leg(MediaSide::A).dialog.local_tag()));
     Some(Setup {
         invite: core.invite.as_ref()?.bytes().clone(),
         anchored: core.resources.is_anchored(),
-        targets: core.resources.seized_targets().iter().map(|(number, to)| (*number, target_part(to))).collect(),
+        targets: core.resources.acquired_targets().iter().map(|(number, to)| (*number, target_part(to))).collect(),
         attempt: attempt.map(|attempt| try_part(attempt, state.rest(), now)),
         route: core.route.as_deref().map_or_else(RoutePart::default, |route| route_part(ringing, route)),
-        told: former.chain(paths).collect(),
+        early_tags: former.chain(paths).collect(),
         bound: core.paths.iter().any(|path| path.early.is_some() || reliable),
         early: core.paths.iter().map(|path| leg_part(path.leg(MediaSide::B), now)).collect(),
         signatures: Vec::new(),

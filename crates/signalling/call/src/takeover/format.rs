@@ -4,8 +4,8 @@
 //! tables.
 
 use crate::core::attempt::Signature;
-use crate::core::chance::Chance;
 use crate::core::pending::Subscription;
+use crate::core::rng::CallRng;
 use crate::effect::MediaSide;
 use crate::error::Error;
 use crate::id::CallId;
@@ -34,7 +34,7 @@ pub(crate) const VERSION: u16 = 3;
 pub(crate) struct Snapshot {
     pub(crate) version: u16,
     pub(crate) id: CallId,
-    pub(crate) chance: Chance,
+    pub(crate) rng: CallRng,
     pub(crate) last_number: u32,
     pub(crate) takeovers: u32,
     pub(crate) attempts: u32,
@@ -201,7 +201,7 @@ pub(crate) struct Setup {
     pub(crate) attempt: Option<TryPart>,
     pub(crate) route: RoutePart,
     /// Our tags of the early dialogs with the caller.
-    pub(crate) told: Vec<Box<str>>,
+    pub(crate) early_tags: Vec<Box<str>>,
     /// The early dialogs with the caller carried SDP or reliable responses, so another node cannot continue them.
     pub(crate) bound: bool,
     /// The early dialogs with the callee that correspond to those with the caller.

@@ -6,7 +6,7 @@ use crate::core::Core;
 use crate::core::event::Event;
 use crate::core::pending::TransferReinvite;
 use crate::core::transactions::Purpose;
-use crate::dialog::bye::Why;
+use crate::dialog::bye::ByeReason;
 use crate::dialog::{ack, forward, replaces};
 use crate::effect::{Effect, Event as Count, MediaSide, Point};
 use crate::record::{EndedBy, Record};
@@ -15,7 +15,7 @@ use crate::records::charging::{self, Ending};
 use crate::setup::final_response;
 use crate::state::{Clearing, State};
 use crate::takeover::format::AnswerPart;
-use crate::takeover::reinvite::{Step, TakeoverReinvite};
+use crate::takeover::reinvite::{ReinviteOutcome, TakeoverReinvite};
 use crate::takeover::undo::{Restored, Undone};
 use crate::transfer::{refer, transferor};
 use bytes::Bytes;
@@ -97,7 +97,7 @@ impl Moving {
         let mut moving = Self { ports_until: None, heard, legs, answer: answer.map(Box::new), owed };
         if ports.is_empty() {
             moving.answer_again(core, env);
-            core.events.push_back(Event::Alarm);
+            core.events.push_back(Event::Timer);
         } else {
             core.resources.anchor(&mut core.out, ports);
             moving.ports_until = Some(env.now.mono + env.settings.max_wait);
@@ -110,7 +110,7 @@ impl Moving {
     /// retransmission.
     pub(crate) fn of_caller(core: &mut Core, env: &Env<'_>) -> Box<Self> {
         core.media.renumber(MediaSide::A, core.spare_of_all());
-        core.events.push_back(Event::Alarm);
+        core.events.push_back(Event::Timer);
         let legs = [TakeoverReinvite::new(MediaSide::A, env.now.mono), TakeoverReinvite::done(MediaSide::B)];
         // If the caller does not move, the call ends at its answer time, because no audio has flowed.
         let heard = Now { mono: Instant::ORIGIN, wall: Wall(0) };
@@ -155,7 +155,7 @@ impl Moving {
                     core.media.move_to(&mut core.out, ports);
                     core.out.push_back(Effect::Checkpoint(Point::C4));
                     self.answer_again(core, env);
-                    self.on_alarm(core, env, call)
+                    self.on_timer(core, env, call)
                 }
                 None => self.end(core, env, call, 47, "no media port free"),
             },
@@ -180,12 +180,12 @@ impl Moving {
                     self.pass_answer(env, answer.and_then(Result::ok).flatten().unwrap_or_default());
                 }
                 core.out.push_back(Effect::Checkpoint(Point::C4));
-                self.on_alarm(core, env, call)
+                self.on_timer(core, env, call)
             }
             Event::Request { server, side, path, message } => {
                 self.on_request(core, env, call, (server, side, path), message)
             }
-            Event::Alarm => self.on_alarm(core, env, call),
+            Event::Timer => self.on_timer(core, env, call),
             other => call.on_event(core, env, other),
         }
     }
@@ -252,7 +252,7 @@ impl Moving {
 
     /// Processes timers during a takeover. Session timers are suspended: a leg that moves restarts its timer, and one
     /// that does not ends the call.
-    fn on_alarm(&mut self, core: &mut Core, env: &Env<'_>, call: Box<Connected>) -> State {
+    fn on_timer(&mut self, core: &mut Core, env: &Env<'_>, call: Box<Connected>) -> State {
         if env.now.mono >= call.until {
             return call.end(core, env, 16, "duration limit");
         }
@@ -264,8 +264,8 @@ impl Moving {
             };
         }
         for side in SIDES {
-            let step = self.legs[side.index()].on_alarm(core, env);
-            if matches!(step, Step::Gone | Step::Silent | Step::Refused) {
+            let step = self.legs[side.index()].on_timer(core, env);
+            if matches!(step, ReinviteOutcome::Gone | ReinviteOutcome::Silent | ReinviteOutcome::Refused) {
                 return self.lose(core, env, call, side, step);
             }
         }
@@ -278,17 +278,18 @@ impl Moving {
         env: &Env<'_>,
         call: Box<Connected>,
         purpose: Purpose,
-        step: Option<Step>,
+        step: Option<ReinviteOutcome>,
     ) -> State {
-        if step == Some(Step::Done) && self.is_late() {
+        if step == Some(ReinviteOutcome::Done) && self.is_late() {
             let answer = self.legs[MediaSide::A.index()].answered.take();
             self.pass_answer(env, answer.unwrap_or_default());
-            return self.on_alarm(core, env, call);
+            return self.on_timer(core, env, call);
         }
         match (purpose, step) {
-            (Purpose::AfterTakeover(side), Some(step @ (Step::Gone | Step::Silent | Step::Refused))) => {
-                self.lose(core, env, call, side, step)
-            }
+            (
+                Purpose::AfterTakeover(side),
+                Some(step @ (ReinviteOutcome::Gone | ReinviteOutcome::Silent | ReinviteOutcome::Refused)),
+            ) => self.lose(core, env, call, side, step),
             _ => self.settle(core, call),
         }
     }
@@ -306,27 +307,34 @@ impl Moving {
     }
 
     /// Ends the call because a party did not move. Its end time is when its media was last seen.
-    fn lose(&self, core: &mut Core, env: &Env<'_>, call: Box<Connected>, side: MediaSide, step: Step) -> State {
+    fn lose(
+        &self,
+        core: &mut Core,
+        env: &Env<'_>,
+        call: Box<Connected>,
+        side: MediaSide,
+        step: ReinviteOutcome,
+    ) -> State {
         let call = self.over_since(call);
         let outcome = match step {
-            Step::Gone => "gone",
-            Step::Refused => "refused",
-            Step::Silent | Step::Wait | Step::Done => "silent",
+            ReinviteOutcome::Gone => "gone",
+            ReinviteOutcome::Refused => "refused",
+            ReinviteOutcome::Silent | ReinviteOutcome::Wait | ReinviteOutcome::Done => "silent",
         };
         let leg = answered_legs(core, &call).find(|(of, ..)| *of == side);
         core.out.extend(leg.map(|(_, trunk, direction)| Effect::Event(Count::NotMoved { trunk, direction, outcome })));
-        let why = Why::cause(41);
+        let why = ByeReason::cause(41);
         match step {
             // The party no longer knows the dialog, so it has hung up.
-            Step::Gone => {
+            ReinviteOutcome::Gone => {
                 let ending = Ending::new(200, 16, EndedBy::Switch, ENDED_WHILE_DOWN);
                 Clearing::release(core, env, &call, Some(side), &ending, why)
             }
-            Step::Silent | Step::Wait | Step::Done => {
+            ReinviteOutcome::Silent | ReinviteOutcome::Wait | ReinviteOutcome::Done => {
                 let ending = Ending::new(200, 102, EndedBy::Switch, ENDED_WHILE_DOWN);
                 Clearing::release(core, env, &call, None, &ending, why)
             }
-            Step::Refused => {
+            ReinviteOutcome::Refused => {
                 let ending = Ending::new(200, 41, EndedBy::Switch, "party does not follow");
                 Clearing::release(core, env, &call, None, &ending, why)
             }

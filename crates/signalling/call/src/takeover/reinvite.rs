@@ -67,7 +67,7 @@ enum Stage {
 
 /// The result of a response to a takeover re-INVITE, or of its timeout.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Step {
+pub(crate) enum ReinviteOutcome {
     /// The re-INVITE is still pending, or will be retried later.
     Wait,
     /// The leg has moved, or needed no re-INVITE.
@@ -154,23 +154,23 @@ impl TakeoverReinvite {
     }
 
     /// Processes expired timers.
-    pub(crate) fn on_alarm(&mut self, core: &mut Core, env: &Env<'_>) -> Step {
+    pub(crate) fn on_timer(&mut self, core: &mut Core, env: &Env<'_>) -> ReinviteOutcome {
         match self.stage {
             Stage::Due(at) if env.now.mono >= at => self.send(core, env),
             Stage::Out { client, until, .. } if env.now.mono >= until => {
                 abandoned_invite::send_cancel(core, env, client, None);
-                self.settle(core, Moved::Silent, Step::Silent)
+                self.settle(core, Moved::Silent, ReinviteOutcome::Silent)
             }
-            Stage::Waiting | Stage::Due(_) | Stage::Out { .. } | Stage::Done => Step::Wait,
+            Stage::Waiting | Stage::Due(_) | Stage::Out { .. } | Stage::Done => ReinviteOutcome::Wait,
         }
     }
 
-    fn send(&mut self, core: &mut Core, env: &Env<'_>) -> Step {
+    fn send(&mut self, core: &mut Core, env: &Env<'_>) -> ReinviteOutcome {
         let allowed = core.codecs_to[self.side.index()].clone();
         let Some(body) = core.media.repeat(self.side, !self.broad, &allowed) else {
             // No SDP was ever sent to this party.
             self.stage = Stage::Done;
-            return Step::Done;
+            return ReinviteOutcome::Done;
         };
         self.tries += 1;
         self.acknowledge_owed(core, env);
@@ -197,7 +197,7 @@ impl TakeoverReinvite {
         let recovery = sent.and_then(|client| core.tx.client(client)?.recovery.as_deref());
         let until = recovery.map_or(env.now.mono + env.settings.timers.give_up(), |recovery| recovery.until);
         self.stage = sent.map_or(Stage::Done, |client| Stage::Out { client, until, heard: false });
-        Step::Wait
+        ReinviteOutcome::Wait
     }
 
     fn acknowledge_owed(&self, core: &mut Core, env: &Env<'_>) {
@@ -211,7 +211,7 @@ impl TakeoverReinvite {
     }
 
     /// Handles a response to the outstanding re-INVITE.
-    pub(crate) fn on_response(&mut self, core: &mut Core, env: &Env<'_>, message: &Message) -> Step {
+    pub(crate) fn on_response(&mut self, core: &mut Core, env: &Env<'_>, message: &Message) -> ReinviteOutcome {
         let code = message.code().unwrap_or(0);
         match code {
             0..200 => {
@@ -220,7 +220,7 @@ impl TakeoverReinvite {
                     let until = env.now.mono + env.settings.timers.give_up();
                     self.stage = Stage::Out { client, until, heard: true };
                 }
-                Step::Wait
+                ReinviteOutcome::Wait
             }
             200..300 => self.accepted(core, env, message),
             422 if self.interval.is_none() && self.lengthen(core, env, message) => self.send(core, env),
@@ -230,8 +230,8 @@ impl TakeoverReinvite {
             }
             491 | 500 | 503 => self.postpone(core, env, message, code),
             _ if self.turn_to_previous_node(core) => self.send(core, env),
-            408 | 481 => self.settle(core, Moved::Gone, Step::Gone),
-            _ => self.settle(core, Moved::Gone, Step::Refused),
+            408 | 481 => self.settle(core, Moved::Gone, ReinviteOutcome::Gone),
+            _ => self.settle(core, Moved::Gone, ReinviteOutcome::Refused),
         }
     }
 
@@ -244,8 +244,8 @@ impl TakeoverReinvite {
         true
     }
 
-    fn accepted(&mut self, core: &mut Core, env: &Env<'_>, message: &Message) -> Step {
-        let Stage::Out { client, .. } = self.stage else { return Step::Wait };
+    fn accepted(&mut self, core: &mut Core, env: &Env<'_>, message: &Message) -> ReinviteOutcome {
+        let Stage::Out { client, .. } = self.stage else { return ReinviteOutcome::Wait };
         if let Some(entry) = core.tx.client(client) {
             entry.won = Some(message.to_tag().unwrap_or("").into());
         }
@@ -262,7 +262,7 @@ impl TakeoverReinvite {
         }
         core.out.push_back(Effect::Checkpoint(Point::C4));
         self.stage = Stage::Done;
-        Step::Done
+        ReinviteOutcome::Done
     }
 
     /// Adopts the session interval that a 422 response requests (RFC 4028 §7.3). Returns whether the response had a
@@ -279,20 +279,26 @@ impl TakeoverReinvite {
     }
 
     /// Schedules a retry after a temporary rejection, up to the retry limit.
-    fn postpone(&mut self, core: &mut Core, env: &Env<'_>, message: &Message, code: u16) -> Step {
+    fn postpone(&mut self, core: &mut Core, env: &Env<'_>, message: &Message, code: u16) -> ReinviteOutcome {
         if code == 503 {
             self.count(core, Moved::Busy);
         }
         if self.tries >= MAX_TRIES {
-            return if code == 503 { Step::Refused } else { self.settle(core, Moved::Gone, Step::Refused) };
+            return if code == 503 {
+                ReinviteOutcome::Refused
+            } else {
+                self.settle(core, Moved::Gone, ReinviteOutcome::Refused)
+            };
         }
-        let Some(leg) = core.paths.first_mut().map(|path| path.leg_mut(self.side)) else { return Step::Refused };
+        let Some(leg) = core.paths.first_mut().map(|path| path.leg_mut(self.side)) else {
+            return ReinviteOutcome::Refused;
+        };
         if code == 500 {
             // Another node may have taken over before us and used higher CSeq numbers.
             leg.dialog.take_over(0);
         }
         let owns = leg.attempt > 0;
-        let jitter = Duration::from_millis(core.chance.next() % 1_900);
+        let jitter = Duration::from_millis(core.rng.next() % 1_900);
         let asked = message.retry_after().map(|seconds| Duration::from_secs(u64::from(seconds)));
         let wait = match code {
             // RFC 3261 §14.1: 2.1–4 s for the owner of the Call-ID, up to 2 s for the other side.
@@ -301,20 +307,20 @@ impl TakeoverReinvite {
             _ => asked.unwrap_or(PAUSE).min(LONGEST_PAUSE) + jitter / 4,
         };
         self.stage = Stage::Due(env.now.mono + wait);
-        Step::Wait
+        ReinviteOutcome::Wait
     }
 
     /// Handles a re-INVITE that got no response.
-    pub(crate) fn on_lost(&mut self, core: &mut Core, env: &Env<'_>, loss: Loss) -> Step {
+    pub(crate) fn on_lost(&mut self, core: &mut Core, env: &Env<'_>, loss: Loss) -> ReinviteOutcome {
         self.unreachable += u8::from(loss != Loss::Timeout);
         if loss != Loss::Timeout && self.unreachable < MAX_UNREACHABLE {
             self.stage = Stage::Due(env.now.mono + PAUSE);
-            return Step::Wait;
+            return ReinviteOutcome::Wait;
         }
-        self.settle(core, Moved::Silent, Step::Silent)
+        self.settle(core, Moved::Silent, ReinviteOutcome::Silent)
     }
 
-    fn settle(&mut self, core: &mut Core, outcome: Moved, step: Step) -> Step {
+    fn settle(&mut self, core: &mut Core, outcome: Moved, step: ReinviteOutcome) -> ReinviteOutcome {
         self.count(core, outcome);
         self.stage = Stage::Done;
         step

@@ -9,10 +9,10 @@ use crate::core::transactions::Client;
 use crate::core::{Core, response_flow};
 use crate::effect::{Effect, MediaSide, Point};
 use crate::setup::{early_media, emergency, lookups};
-use crate::state::{Admitting, Inquiring, Seizing, State};
+use crate::state::{Acquiring, Admitting, Inquiring, State};
 use crate::takeover::format::{AttemptPart, Out, Setup, TryPart};
 use crate::takeover::restore::{restore_leg, restore_target};
-use crate::takeover::undo::{Restored, Undone, moved, recall, surrender_spare};
+use crate::takeover::undo::{Restored, Undone, moved, recall, release_spare_egress};
 use primitives::clock::{Instant, Now, Wall};
 use rating::Role;
 use routing::{Attempt, BillTo, CallerId};
@@ -32,7 +32,7 @@ pub(crate) fn begin(core: &mut Core, env: &Env<'_>, state: Admitting, undone: Op
     repeat_provisional(core, env, &setup);
     let current = setup.attempt().unwrap_or(0);
     // The members of a group are called again at once, and need their channels for that.
-    surrender_spare(core, if setup.is_group_ringing { &[] } else { &undone.invites }, Some(current));
+    release_spare_egress(core, if setup.is_group_ringing { &[] } else { &undone.invites }, Some(current));
     for out in undone.invites {
         // The current attempt keeps its channel.
         let attempt = if out.attempt == current { 0 } else { out.attempt };
@@ -50,8 +50,8 @@ pub(crate) fn begin(core: &mut Core, env: &Env<'_>, state: Admitting, undone: Op
     let since = state.since();
     core.route = Some(Box::new(Route { made, redirects, signatures, ..Route::new(attempts, since) }));
     match setup.attempt {
-        Some(part) => Seizing::resume(core, env, restore_try(env, part, caller, since)),
-        None => Seizing::next(core, env).unwrap_or_else(|| admit(core, env, state)),
+        Some(part) => Acquiring::resume(core, env, restore_try(env, part, caller, since)),
+        None => Acquiring::next(core, env).unwrap_or_else(|| admit(core, env, state)),
     }
 }
 
@@ -90,7 +90,7 @@ fn adopt_caller(core: &mut Core, env: &Env<'_>, setup: &Setup) {
         lrn: former.lrn,
         stir: former.stir,
         emergency: former.emergency,
-        told: setup.told.as_slice().into(),
+        early_tags: setup.early_tags.as_slice().into(),
         ..caller
     }));
     emergency::present_callback(caller);

@@ -40,7 +40,7 @@ pub(crate) struct Parts {
 /// Restores a call from a checkpoint that is `age` old.
 pub(crate) fn restore(snapshot: Snapshot, age: Duration, env: &Env<'_>) -> Parts {
     let mut core = Core::new(snapshot.id, 0);
-    core.chance = snapshot.chance;
+    core.rng = snapshot.rng;
     core.continue_numbers(snapshot.last_number);
     core.takeovers = snapshot.takeovers;
     core.note_age(age);
@@ -58,7 +58,7 @@ pub(crate) fn restore(snapshot: Snapshot, age: Duration, env: &Env<'_>) -> Parts
             setup.grow_older(age);
             let targets = setup.targets.iter().map(|(attempt, target)| (*attempt, restore_target(target, env)));
             core.resources = Resources::restored(admitted, targets, setup.anchored);
-            core.media = Media::new([core.chance.next(), core.chance.next()]);
+            core.media = Media::new([core.rng.next(), core.rng.next()]);
             if let Ok(invite) = Message::parse(setup.invite.clone()) {
                 let invite = Arc::new(invite.from_source(caller.flow.remote));
                 caller.server = core.serve(env, MediaSide::A, &caller.flow, &invite);
@@ -141,7 +141,7 @@ fn restore_held(
     let targets = held.targets.into_iter().map(|(attempt, target)| (attempt, restore_target(&target, env)));
     core.resources = Resources::restored(admitted, targets, held.anchored);
     let legs = held.legs.map(|part| restore_leg(part, age, now));
-    let path = Path { legs, early: None, attempt: held.attempt, invite: 0, is_told: true };
+    let path = Path { legs, early: None, attempt: held.attempt, invite: 0, is_announced: true };
     core.paths = SmallVec::from_iter([Box::new(path)]);
     core.media = held.media;
     core.transferor = held.transferor.map(|(side, part)| {
@@ -198,7 +198,7 @@ fn restore_caller(part: CallerPart, env: &Env<'_>) -> Caller {
         session: None,
         emergency: part.emergency,
         hidden: part.hidden,
-        told: Box::default(),
+        early_tags: Box::default(),
     }
 }
 

@@ -24,7 +24,7 @@ impl Undone {
     /// Rolls back the operations that were in progress at the checkpoint, on the node that wrote the checkpoint or on
     /// another.
     pub(crate) fn take_back(self, core: &mut Core, env: &Env<'_>, place: Restored) {
-        surrender_spare(core, &self.invites, self.setup.as_deref().and_then(Setup::attempt));
+        release_spare_egress(core, &self.invites, self.setup.as_deref().and_then(Setup::attempt));
         for out in self.invites {
             recall(core, env, out, place);
         }
@@ -52,13 +52,13 @@ pub(crate) enum Restored {
 }
 
 /// Releases channels that no leg, outstanding INVITE or current attempt needs.
-pub(crate) fn surrender_spare(core: &mut Core, invites: &[Out], attempt: Option<u32>) {
+pub(crate) fn release_spare_egress(core: &mut Core, invites: &[Out], attempt: Option<u32>) {
     let legs = core.paths.iter().flat_map(|path| &path.legs).map(|leg| leg.attempt);
     let kept: SmallVec<[u32; 3]> = legs.chain(invites.iter().map(|out| out.attempt)).chain(attempt).collect();
-    let spare = core.resources.seized_targets().iter().map(|(attempt, _)| *attempt);
+    let spare = core.resources.acquired_targets().iter().map(|(attempt, _)| *attempt);
     let spare: SmallVec<[u32; 1]> = spare.filter(|attempt| !kept.contains(attempt)).collect();
     for attempt in spare {
-        core.resources.surrender(&mut core.out, attempt);
+        core.resources.release_egress(&mut core.out, attempt);
     }
 }
 

@@ -25,7 +25,7 @@ use std::time::Duration;
 
 /// How long an attended transfer waits for the other call to answer our INVITE with Replaces. That call's party has
 /// about 32 s to answer, and a node that fails meanwhile sends nothing.
-const PATIENCE: Duration = Duration::from_secs(40);
+const TIMEOUT: Duration = Duration::from_secs(40);
 
 /// The outcome of an attended transfer's INVITE with Replaces to the transferor's other call.
 pub(crate) enum Joined {
@@ -53,7 +53,7 @@ fn ask(core: &mut Core, env: &Env<'_>, server: u32, by: MediaSide, message: &Mes
     if refer::is_busy(core) {
         return Err(Refused::Code(491));
     }
-    let seed = core.chance.next();
+    let seed = core.rng.next();
     let mut handover = core.media.hand_over(by, seed).ok_or(Refused::Code(488))?;
     if core.media.is_secured() {
         let maker = core.key_maker(env);
@@ -67,7 +67,7 @@ fn ask(core: &mut Core, env: &Env<'_>, server: u32, by: MediaSide, message: &Mes
         subscription.progress(core, env, 100);
     }
     let client = invite(core, env, by, other, &asked, &offer);
-    let until = env.now.mono + PATIENCE;
+    let until = env.now.mono + TIMEOUT;
     core.attended = Some(Box::new(AttendedTransfer { by, client, handover, subscription, until }));
     Ok(())
 }
@@ -81,7 +81,7 @@ fn invite(core: &mut Core, env: &Env<'_>, by: MediaSide, other: CallId, asked: &
         let known = number_of(core, env, side).filter(|_| !is_hidden);
         known.map_or_else(|| "anonymous".to_owned(), |number| escaped(&number).into_owned())
     });
-    let (tag, seed) = (core.tag(by), core.chance.next());
+    let (tag, seed) = (core.tag(by), core.rng.next());
     let mut invite = Builder::request(Method::Invite, &format!("sip:{other}@{here}"))
         .header(Name::Via, core.via(env, &flow, number))
         .header(Name::MaxForwards, env.settings.max_forwards)
@@ -121,7 +121,7 @@ pub(crate) fn on_response(core: &mut Core, env: &Env<'_>, client: u32, message: 
     };
     let old = core.take_place(env, by, leg, client, subscription);
     core.reinvite = Some(TransferReinvite::new(by.other(), env.now.mono));
-    reinvite::on_alarm(core, env);
+    reinvite::on_timer(core, env);
     Joined::Done(by, Box::new(old))
 }
 
@@ -134,7 +134,7 @@ pub(crate) fn on_lost(core: &mut Core, env: &Env<'_>, client: u32) -> Joined {
 }
 
 /// Fails the transfer if the other call's timeout has expired.
-pub(crate) fn on_alarm(core: &mut Core, env: &Env<'_>) -> Joined {
+pub(crate) fn on_timer(core: &mut Core, env: &Env<'_>) -> Joined {
     let Some(attended) = core.attended.take_if(|attended| attended.until <= env.now.mono) else {
         return Joined::Pending;
     };

@@ -11,10 +11,10 @@ use crate::core::caller::Caller;
 use crate::core::leg::Leg;
 use crate::core::onward::Origin;
 use crate::core::pending::{Subscription, TransferReinvite, Transferor};
-use crate::dialog::bye::Why;
+use crate::dialog::bye::ByeReason;
 use crate::dialog::{abandoned_invite, ack};
 use crate::effect::{Direction, Effect, Event as Count, MediaSide, Point, Wanted};
-use crate::identity::asserted::{Retold, Said, at_host};
+use crate::identity::asserted::{AddressRewrite, CallerDetails, at_host};
 use crate::identity::numbers;
 use crate::identity::source::Source;
 use crate::input::Hop;
@@ -63,7 +63,7 @@ impl Transfer {
         asked: &Asked,
         message: &Message,
     ) -> Result<Self, u16> {
-        let seed = core.chance.next();
+        let seed = core.rng.next();
         let handover = core.media.hand_over(by, seed).ok_or(488_u16)?;
         let payer = payer(core, env, by, asked, message).ok_or(403_u16)?;
         let id = message.cseq().map_or(0, |cseq| cseq.number);
@@ -82,7 +82,7 @@ impl Transfer {
     /// Routes and creates the transfer that replaces a local party; `None` if its destination cannot be called.
     pub(crate) fn onward(core: &mut Core, env: &Env<'_>, call: &Connected) -> Option<Self> {
         let (by, payer, continued) = onward::plan(core, env, call)?;
-        let seed = core.chance.next();
+        let seed = core.rng.next();
         Some(Self {
             by,
             payer: Box::new(payer),
@@ -138,12 +138,12 @@ impl Transfer {
     ) -> Result<Box<Connected>, Box<Connected>> {
         let mut handover = self.handover.clone();
         // With parallel forks, check this phone's answer against its own offer.
-        handover.wish(attempt.wish(), attempt.way(env));
+        handover.set_srtp_policy(attempt.srtp_policy(), attempt.way(env));
         if let Some(offer) = core.offered(attempt.client) {
             handover.recall(&offer);
         }
         let stays = self.by.other();
-        let told = if self.is_onward() && core.reinvite.is_none() { core.media.last(stays) } else { None };
+        let sent_sdp = if self.is_onward() && core.reinvite.is_none() { core.media.last(stays) } else { None };
         let accepted = new_leg(core, env, attempt, message)
             .and_then(|leg| Some((leg, message.sdp()?)))
             .and_then(|(leg, body)| core.media.adopt(&mut core.out, handover, &body).ok().map(|()| leg));
@@ -159,9 +159,9 @@ impl Transfer {
                 self.continued.map_or_else(|| Origin::of(env, &self.payer, None), |continued| continued.origin);
             onward::begin(core, env, self.by, attempt, origin);
         }
-        let may_be_rejected = told.is_some_and(|told| core.media.keeps_audio(stays, told));
+        let may_be_rejected = sent_sdp.is_some_and(|sent_sdp| core.media.keeps_audio(stays, sent_sdp));
         core.reinvite = Some(TransferReinvite { may_be_rejected, ..TransferReinvite::new(stays, env.now.mono) });
-        reinvite::on_alarm(core, env);
+        reinvite::on_timer(core, env);
         Ok(call)
     }
 
@@ -212,7 +212,7 @@ impl Dialler for Transfer {
 
     fn prepare(&mut self, core: &mut Core, env: &Env<'_>, attempt: &mut Try) -> Option<Wanted> {
         self.codecs = write_invite::prepare_for(core, env, &self.payer, self.by, attempt);
-        let seed = core.chance.next();
+        let seed = core.rng.next();
         if let Some(handover) = core.media.hand_over(self.by, seed) {
             self.handover.renew(handover);
         }
@@ -243,7 +243,7 @@ impl Dialler for Transfer {
     }
 
     fn invite(&mut self, core: &mut Core, env: &Env<'_>, attempt: &mut Try) -> Result<(), Failure> {
-        self.handover.wish(attempt.wish(), attempt.way(env));
+        self.handover.set_srtp_policy(attempt.srtp_policy(), attempt.way(env));
         if attempt.unfit(env, self.handover.is_secured()).is_some() {
             return Err(Failure::Unfit);
         }
@@ -256,7 +256,11 @@ impl Dialler for Transfer {
         core.out.push_back(Effect::Checkpoint(Point::C0));
         let call = self.continued.as_ref().map(|continued| &continued.origin);
         let name = call.map_or("", |call| &call.name);
-        let said = Said { from: name, asserted: if self.payer.hidden { "" } else { name }, ..Said::default() };
+        let details = CallerDetails {
+            from: name,
+            asserted: if self.payer.hidden { "" } else { name },
+            ..CallerDetails::default()
+        };
         let content = Content {
             side: self.by,
             forwards: call.map_or(env.settings.max_forwards, |call| call.forwards),
@@ -264,11 +268,11 @@ impl Dialler for Transfer {
             body: &offer,
         };
         let target = attempt.plan.target.clone();
-        write_invite::send(core, env, &self.payer, &said, attempt, &content, |builder, host| {
+        write_invite::send(core, env, &self.payer, &details, attempt, &content, |builder, host| {
             let referred_by = self.referred_by.as_deref().and_then(NameAddr::parse);
             let from = numbers::notation(env, &self.payer.source);
-            let retold = Retold { host, from, to: env.view.notation(target.as_origin()) };
-            if let Some(referred_by) = referred_by.and_then(|by| at_host(&by, &retold)) {
+            let address_rewrite = AddressRewrite { host, from, to: env.view.notation(target.as_origin()) };
+            if let Some(referred_by) = referred_by.and_then(|by| at_host(&by, &address_rewrite)) {
                 builder.add(Name::ReferredBy, referred_by);
             }
         })
@@ -318,7 +322,7 @@ fn payer(core: &Core, env: &Env<'_>, by: MediaSide, asked: &Asked, message: &Mes
         session: None,
         emergency: false,
         hidden,
-        told: Box::default(),
+        early_tags: Box::default(),
     })
 }
 
@@ -332,7 +336,7 @@ pub(crate) fn number_of(core: &Core, env: &Env<'_>, side: MediaSide) -> Option<S
 fn called_number(core: &Core, env: &Env<'_>, leg: &Leg) -> Option<String> {
     let to = sip::addr::NameAddr::parse(leg.dialog.remote())?;
     let number = to.parsed_uri()?.number()?;
-    let target = core.resources.seized_target(leg.attempt);
+    let target = core.resources.acquired_target(leg.attempt);
     let prefix = target.and_then(|target| Some(&*trunk_of(target)?.egress.as_ref()?.tech_prefix)).unwrap_or("");
     let notation = target.map(|target| env.view.notation(target.as_origin())).unwrap_or_default();
     Some(trunk::translate::sent(&number, prefix, &notation))
@@ -365,7 +369,7 @@ impl Core {
         self.drop_pending(env);
         match subscription {
             Some(subscription) => subscription.finish(self, env, 200),
-            None => self.bye(env, side, &Why::Unsaid),
+            None => self.bye(env, side, &ByeReason::Unspecified),
         }
         let won = leg.dialog.remote_tag().into();
         let old = std::mem::replace(self.paths[0].leg_mut(side), leg);

@@ -9,7 +9,7 @@ use crate::core::attempt::{Route, Try};
 use crate::core::caller::Caller;
 use crate::core::onward::{Onward, Origin};
 use crate::effect::MediaSide;
-use crate::identity::asserted::Said;
+use crate::identity::asserted::CallerDetails;
 use crate::identity::numbers;
 use crate::identity::source::Source;
 use crate::media::codecs_of;
@@ -33,7 +33,7 @@ pub(crate) struct Continued {
 impl Origin {
     /// `invite` is the party's INVITE; `None` for a transferor.
     pub(crate) fn of(env: &Env<'_>, party: &Caller, invite: Option<&Message>) -> Self {
-        let received = invite.map_or("", |invite| Said::of(invite).from);
+        let received = invite.map_or("", |invite| CallerDetails::of(invite).from);
         let forwards = invite.and_then(Message::max_forwards).map(|forwards| forwards.saturating_sub(1));
         Self {
             source: party.source.clone(),
@@ -65,7 +65,7 @@ pub(crate) fn begin(core: &mut Core, env: &Env<'_>, side: MediaSide, attempt: &T
 /// Routes the leg to the chosen destination, and returns the local party's side and the leg's caller; `None` if the
 /// destination cannot be called.
 pub(super) fn plan(core: &mut Core, env: &Env<'_>, call: &Connected) -> Option<(MediaSide, Caller, Continued)> {
-    let seed = core.chance.next();
+    let seed = core.rng.next();
     let Onward { side, origin, answered, next, .. } = core.onward.as_deref()?;
     let did = answered.number.to_string();
     let query = gate::query(env, numbers::origin(&origin.source), &did, seed);

@@ -39,7 +39,7 @@ pub(crate) fn on_lost(core: &mut Core) -> bool {
 }
 
 /// Sends the re-INVITE if it is due.
-pub(crate) fn on_alarm(core: &mut Core, env: &Env<'_>) {
+pub(crate) fn on_timer(core: &mut Core, env: &Env<'_>) {
     let Some(mut reinvite) = core.reinvite.filter(|reinvite| reinvite.at.is_some_and(|at| at <= env.now.mono)) else {
         return;
     };
@@ -117,7 +117,7 @@ pub(crate) fn on_response(
         };
         core.media.close_offer();
         core.reinvite = (moved && !reinvite.answers).then(|| reinvite.back(env.now.mono));
-        on_alarm(core, env);
+        on_timer(core, env);
         core.out.push_back(Effect::Checkpoint(Point::C4));
         return if answered.is_err() && reinvite.vital { Err("answer cannot be used") } else { Ok(()) };
     }
@@ -130,7 +130,7 @@ pub(crate) fn on_response(
     }
     // RFC 3261 §14.1: 2.1–4 s for the owner of the Call-ID, up to 2 s for the other side. After a 500, honour its
     // Retry-After.
-    let jitter = Duration::from_millis(core.chance.next() % 1_900);
+    let jitter = Duration::from_millis(core.rng.next() % 1_900);
     let owns = core.paths.first().is_some_and(|path| path.leg(side).attempt > 0);
     let least = if owns { Duration::from_millis(2_100) } else { Duration::ZERO };
     let asked = Duration::from_secs(u64::from(message.retry_after().unwrap_or(0).min(10)));

@@ -10,8 +10,8 @@ use sip::Name;
 impl Subscription {
     /// Reports a provisional response, unless it repeats the last one.
     pub(crate) fn progress(&mut self, core: &mut Core, env: &Env<'_>, code: u16) {
-        if self.told != code {
-            self.told = code;
+        if self.notified != code {
+            self.notified = code;
             let seconds = env.settings.max_ring.as_secs();
             self.notify(core, env, code, &format!("active;expires={seconds}"));
         }

@@ -95,7 +95,7 @@ fn a_trunk_is_not_challenged_for_a_caller_id_that_equals_a_user_name() {
 }
 
 #[test]
-fn a_wrong_password_and_a_wrong_name_are_not_told_apart() {
+fn a_wrong_password_and_a_wrong_name_are_not_distinguished() {
     for (user, credentials, finals) in [
         ("alice", None, [401]),
         ("mallory", None, [401]),
@@ -113,7 +113,7 @@ fn a_wrong_password_and_a_wrong_name_are_not_told_apart() {
 }
 
 #[test]
-fn a_trunk_that_has_only_a_password_is_challenged_whatever_its_from_says() {
+fn a_password_only_trunk_is_challenged_regardless_of_from() {
     let trunk = "username = \"pbx\"\npassword = \"s3cret\"";
     for user in ["pbx", "+442071230001"] {
         let caller = Script { user, password: Some(("pbx", "s3cret")), ..Script::hanging_up(1_000) };

@@ -45,7 +45,7 @@ fn a_failure_outside_the_list_goes_to_the_caller() {
 
 #[test]
 fn silence_for_the_trunks_timeout_leads_to_the_next_trunk() {
-    let world = run(vec![Script::deaf(), Script::default()], |_| {});
+    let world = run(vec![Script::unresponsive(), Script::default()], |_| {});
     assert_eq!(world.agents[0].seen.finals, [200], "{}", world.trace());
     assert_eq!(codes(&world), [(1, 408, false), (2, 200, true)]);
     assert!(world.node.outcomes.contains(&("egress".to_owned(), Outcome::Timeout)));
@@ -53,7 +53,7 @@ fn silence_for_the_trunks_timeout_leads_to_the_next_trunk() {
 
 #[test]
 fn an_unreachable_gateway_leads_to_the_next_trunk_at_once() {
-    let world = run(vec![Script::deaf(), Script::default()], |world| {
+    let world = run(vec![Script::unresponsive(), Script::default()], |world| {
         world.node.policy.unreachable.push("192.0.2.2:5060".parse().unwrap());
     });
     assert_eq!(codes(&world), [(1, 503, false), (2, 200, true)], "{}", world.trace());

@@ -51,8 +51,8 @@ fn until_accepted(world: &mut World) {
 fn assert_joined(world: &World) {
     for who in [ALICE, CAROL] {
         assert!(world.agents[who].is_talking(), "{who}\n{}", world.trace());
-        let told = world.agents[who].seen.sdp.as_ref().expect("told");
-        assert!(String::from_utf8_lossy(told).contains("a=sendrecv"), "{who} is not on hold\n{}", world.trace());
+        let sent_sdp = world.agents[who].seen.sdp.as_ref().expect("told");
+        assert!(String::from_utf8_lossy(sent_sdp).contains("a=sendrecv"), "{who} is not on hold\n{}", world.trace());
     }
     for who in [BOB, LINE_TWO] {
         assert!(world.agents[who].seen.ended, "{who} is free\n{}", world.trace());
@@ -75,7 +75,7 @@ fn who_talks_to_two_joins_them_and_is_free() {
     assert_eq!(world.agents[BOB].seen.replies.last(), Some(&(Method::Refer, 202)), "{}", world.trace());
     assert_eq!(world.agents[BOB].seen.notified, [(100, false), (200, true)], "{}", world.trace());
     assert_joined(&world);
-    assert_eq!((world.node.books.admitted, world.node.books.seized), (1, 1), "Bob's channels are given back");
+    assert_eq!((world.node.books.admitted, world.node.books.acquired), (1, 1), "Bob's channels are given back");
     // Messages between the two parties pass through both calls.
     for (from, to) in [(ALICE, CAROL), (CAROL, ALICE)] {
         world.act(from, |agent, now| agent.request(now, "INFO", "application/dtmf-relay", b"Signal=1"));
@@ -83,8 +83,8 @@ fn who_talks_to_two_joins_them_and_is_free() {
         assert_eq!(world.agents[to].seen.requests.last(), Some(&Method::Info), "{}", world.trace());
         hold(&mut world, from);
         assert_eq!(world.agents[from].seen.finals.last(), Some(&200), "{}", world.trace());
-        let told = world.agents[to].seen.sdp.as_ref().expect("told");
-        assert!(String::from_utf8_lossy(told).contains("a=sendonly"), "{}", world.trace());
+        let sent_sdp = world.agents[to].seen.sdp.as_ref().expect("told");
+        assert!(String::from_utf8_lossy(sent_sdp).contains("a=sendonly"), "{}", world.trace());
     }
     world.run_for(SECOND * 60);
     let world = end(world, CAROL);
@@ -122,8 +122,8 @@ fn a_party_that_does_not_agree_leaves_both_calls_as_they_were() {
     world.agents[CAROL].script.busy = 100;
     refer(&mut world, BOB, LINE_TWO);
     world.run_for(SECOND * 40);
-    let told = world.agents[BOB].seen.notified.last().copied();
-    assert!(told.is_some_and(|(code, is_last)| code >= 400 && is_last), "{told:?}\n{}", world.trace());
+    let sent_sdp = world.agents[BOB].seen.notified.last().copied();
+    assert!(sent_sdp.is_some_and(|(code, is_last)| code >= 400 && is_last), "{sent_sdp:?}\n{}", world.trace());
     assert!((0..4).all(|who| world.agents[who].is_talking()), "{}", world.trace());
     world.act(LINE_TWO, testkit::Agent::hang_up);
     world.run_for(SECOND * 5);

@@ -30,7 +30,7 @@ pub(crate) const ANSWER: &str = "m=audio 50000 UDP/TLS/RTP/SAVPF 8\r\na=ice-ufra
      a=fingerprint:sha-256 7B:8B:F0:65:5F:78:E2:51:3B:AC:6F:F3:3F:46:1B:35:DC:B8:5F:64:1A:24:C2:43:F0:A1:58:D0:A1:2C:19:08\r\n\
      a=setup:active\r\na=mid:0\r\na=rtcp-mux\r\n";
 
-pub(crate) fn saying(media: &'static str) -> Script {
+pub(crate) fn with_media(media: &'static str) -> Script {
     Script { media: Some(media), ..Script::default() }
 }
 
@@ -38,7 +38,7 @@ pub(crate) fn saying(media: &'static str) -> Script {
 pub(crate) fn call(alice: &'static str, bob: Script, is_web: bool) -> World {
     let line = "[[user]]\nname = \"bob\"\naccount = \"acme\"\npassword = \"x\"\n\
                 [[number]]\nnumber = \"+442071230000\"\naccount = \"acme\"\nto = \"user:bob\"\n";
-    let mut world = World::new(4, Faults::default(), saying(alice), vec![bob]);
+    let mut world = World::new(4, Faults::default(), with_media(alice), vec![bob]);
     world.node.view = view(&format!("{PARTNERS}\n{line}"));
     world.node.settings.fingerprint = Some(OURS.into());
     world.node.policy.contacts = vec![world.agents[BOB].address];
@@ -48,12 +48,12 @@ pub(crate) fn call(alice: &'static str, bob: Script, is_web: bool) -> World {
     world
 }
 
-pub(crate) fn told(world: &World, who: usize) -> Session {
+pub(crate) fn sent_sdp(world: &World, who: usize) -> Session {
     Session::from_bytes(world.agents[who].seen.sdp.clone().expect("told")).expect("valid")
 }
 
-pub(crate) fn steer(world: &World, side: MediaSide) -> MediaUpdate {
-    world.node.steers.iter().rfind(|steer| steer.side == side).cloned().expect("steered")
+pub(crate) fn last_update(world: &World, side: MediaSide) -> MediaUpdate {
+    world.node.media_updates.iter().rfind(|update| update.side == side).cloned().expect("steered")
 }
 
 pub(crate) fn reinvite(world: &mut World, who: usize, media: &'static str) {
@@ -78,16 +78,16 @@ pub(crate) fn keys() -> [Keys; 2] {
 
 #[test]
 fn a_browser_calls_a_phone() {
-    let world = call(OFFER, saying(PLAIN), false);
+    let world = call(OFFER, with_media(PLAIN), false);
     assert_eq!(world.agents[ALICE].seen.finals, [200], "{}", world.trace());
-    let phone = String::from_utf8_lossy(told(&world, BOB).body()).into_owned();
+    let phone = String::from_utf8_lossy(sent_sdp(&world, BOB).body()).into_owned();
     assert!(phone.contains("m=audio 20002 RTP/AVP 111 8 126\r\n"), "{phone}");
     for gone in
         ["fingerprint", "setup", "ice", "mid:", "extmap", "ssrc", "msid", "mux", "rtcp-fb", "sendonly", "0.0.0.0"]
     {
         assert!(!phone.contains(gone), "{gone} in {phone}");
     }
-    let session = told(&world, ALICE);
+    let session = sent_sdp(&world, ALICE);
     let audio = session.media(0).expect("audio");
     assert!(session.attribute("ice-lite").is_some() && audio.rtcp_mux());
     assert_eq!(
@@ -97,36 +97,36 @@ fn a_browser_calls_a_phone() {
     assert_eq!(audio.attribute("fingerprint"), Some(OURS));
     let candidates: Vec<&str> = audio.candidates().collect();
     assert_eq!(candidates, ["1 1 udp 2130706431 192.0.2.100 20000 typ host"]);
-    let browser = steer(&world, MediaSide::A);
+    let browser = last_update(&world, MediaSide::A);
     let terms = browser.handshake.expect("a handshake");
     let ice = terms.ice.as_ref().expect("ICE");
     assert_eq!((Some(&*ice.ufrag), Some(&*ice.password)), (audio.attribute("ice-ufrag"), audio.attribute("ice-pwd")));
     assert!(!terms.active && terms.theirs.len() == 1 && browser.rtcp_mux && browser.sends && browser.receives);
     assert_eq!((browser.protocol, browser.protection), (Protocol::Rtp, Protection::Awaited));
-    let phone = steer(&world, MediaSide::B);
+    let phone = last_update(&world, MediaSide::B);
     assert!(!phone.rtcp_mux && phone.handshake.is_none() && phone.protection == Protection::Clear);
     end(world);
 }
 
 #[test]
 fn a_browser_is_called_and_goes_on_elsewhere_with_its_keys() {
-    let mut world = call(PLAIN, saying(ANSWER), true);
+    let mut world = call(PLAIN, with_media(ANSWER), true);
     assert_eq!(world.agents[ALICE].seen.finals, [200], "{}", world.trace());
-    let offer = told(&world, BOB);
+    let offer = sent_sdp(&world, BOB);
     let audio = offer.media(0).expect("audio");
     assert_eq!(
         (audio.proto(), audio.setup(), audio.attribute("mid")),
         ("UDP/TLS/RTP/SAVPF", Some("actpass"), Some("0"))
     );
     assert_eq!(offer.attribute("group"), Some("BUNDLE 0"));
-    assert!(steer(&world, MediaSide::B).handshake.is_some_and(|terms| !terms.active));
+    assert!(last_update(&world, MediaSide::B).handshake.is_some_and(|terms| !terms.active));
     let [ours, theirs] = keys();
     let secured = Input::MediaSecured { side: MediaSide::B, stream: 0, ours: ours.clone(), theirs: theirs.clone() };
     world.node.input(world.now, &mut world.net, 0, secured);
     world.fail_over(SECOND);
-    assert_eq!(steer(&world, MediaSide::B).protection, Protection::Keys { ours, theirs });
+    assert_eq!(last_update(&world, MediaSide::B).protection, Protection::Keys { ours, theirs });
     world.run_for(SECOND * 3);
-    let moved = told(&world, BOB);
+    let moved = sent_sdp(&world, BOB);
     let again = moved.media(0).expect("audio");
     for same in ["fingerprint", "mid"] {
         assert_eq!(again.attribute(same), audio.attribute(same), "no new handshake: {same}");
@@ -140,7 +140,7 @@ fn a_browser_is_called_and_goes_on_elsewhere_with_its_keys() {
 
 #[test]
 fn a_browser_is_asked_to_follow_where_it_has_registered_since() {
-    let mut world = call(PLAIN, saying(ANSWER), true);
+    let mut world = call(PLAIN, with_media(ANSWER), true);
     let [ours, theirs] = keys();
     world.node.input(world.now, &mut world.net, 0, Input::MediaSecured { side: MediaSide::B, stream: 0, ours, theirs });
     let (before, after) = (world.agents[BOB].address, "192.0.2.77:41000".parse().expect("an address"));
@@ -149,7 +149,7 @@ fn a_browser_is_asked_to_follow_where_it_has_registered_since() {
     world.node.policy.returned = Some(after);
     world.fail_over(SECOND);
     world.run_for(SECOND * 3);
-    let moved = told(&world, BOB);
+    let moved = sent_sdp(&world, BOB);
     let audio = moved.media(0).expect("audio");
     assert!(audio.candidates().all(|candidate| candidate.contains("192.0.2.101")), "{}", world.trace());
     assert_eq!(world.node.moved.len(), 2, "both have followed: {:?}", world.node.moved);
@@ -162,16 +162,17 @@ fn a_browser_is_asked_to_follow_where_it_has_registered_since() {
 
 /// So do gateways that take keys for those of one address alone (RFC 5763 §6.6).
 #[test]
-fn who_begins_another_handshake_after_a_takeover_is_told_the_certificate_of_the_new_node() {
-    let mut world = call(PLAIN, saying(ANSWER), true);
+fn a_new_handshake_after_a_takeover_gets_the_new_nodes_certificate() {
+    let mut world = call(PLAIN, with_media(ANSWER), true);
     let [ours, theirs] = keys();
     world.node.input(world.now, &mut world.net, 0, Input::MediaSecured { side: MediaSide::B, stream: 0, ours, theirs });
     let other = OURS.replace("0A:0B", "1A:1B");
     world.node.settings.fingerprint = Some(other.as_str().into());
     world.fail_over(SECOND);
     world.run_for(SECOND * 3);
-    let fingerprint =
-        |world: &World| told(world, BOB).media(0).and_then(|audio| audio.attribute("fingerprint").map(str::to_owned));
+    let fingerprint = |world: &World| {
+        sent_sdp(world, BOB).media(0).and_then(|audio| audio.attribute("fingerprint").map(str::to_owned))
+    };
     assert_eq!(fingerprint(&world).as_deref(), Some(OURS), "its keys hold");
     for _ in 0..2 {
         // Its first words are repeated.
@@ -179,15 +180,15 @@ fn who_begins_another_handshake_after_a_takeover_is_told_the_certificate_of_the_
     }
     world.run_for(SECOND);
     assert_eq!(fingerprint(&world), Some(other), "{}", world.trace());
-    let steer = steer(&world, MediaSide::B);
-    assert!(steer.handshake.is_some() && steer.protection == Protection::Awaited, "{}", world.trace());
+    let update = last_update(&world, MediaSide::B);
+    assert!(update.handshake.is_some() && update.protection == Protection::Awaited, "{}", world.trace());
     end(world);
 }
 
 #[test]
-fn who_does_not_take_that_certificate_is_told_it_again_a_few_times() {
+fn a_refused_certificate_is_offered_again_a_few_times() {
     for refusals in [1, 20] {
-        let mut world = call(PLAIN, saying(ANSWER), true);
+        let mut world = call(PLAIN, with_media(ANSWER), true);
         let [ours, theirs] = keys();
         let secured = Input::MediaSecured { side: MediaSide::B, stream: 0, ours, theirs };
         world.node.input(world.now, &mut world.net, 0, secured);
@@ -205,7 +206,7 @@ fn who_does_not_take_that_certificate_is_told_it_again_a_few_times() {
             world.node.input(world.now, &mut world.net, 0, Input::MediaRenews { side: MediaSide::B, stream: 0 });
             world.run_for(SECOND);
         }
-        let is_taken = steer(&world, MediaSide::B).protection == Protection::Awaited;
+        let is_taken = last_update(&world, MediaSide::B).protection == Protection::Awaited;
         assert_eq!(is_taken, refusals == 1, "{}", world.trace());
         let times = invites(&world) - before;
         assert!((2..10).contains(&times), "{times}\n{}", world.trace());
@@ -215,22 +216,23 @@ fn who_does_not_take_that_certificate_is_told_it_again_a_few_times() {
 
 #[test]
 fn a_browser_that_comes_back_with_another_certificate_of_ours_makes_a_new_handshake() {
-    let mut world = call(PLAIN, saying(ANSWER), true);
+    let mut world = call(PLAIN, with_media(ANSWER), true);
     let other = OURS.replace("0A:0B", "1A:1B");
     world.node.settings.fingerprint = Some(other.as_str().into());
     world.fail_over(SECOND);
     world.run_for(SECOND * 3);
-    let moved = told(&world, BOB);
+    let moved = sent_sdp(&world, BOB);
     // There were no keys yet, and the former node cannot make them any more.
     assert_eq!(moved.media(0).and_then(|audio| audio.attribute("fingerprint")), Some(&*other), "{}", world.trace());
     end(world);
 }
 
 #[test]
-fn ice_begins_anew_only_where_the_browser_does() {
-    let mut world = call(OFFER, saying(PLAIN), false);
-    let ufrag =
-        |world: &World| told(world, ALICE).media(0).and_then(|audio| audio.attribute("ice-ufrag").map(str::to_owned));
+fn ice_restarts_only_where_the_browser_does() {
+    let mut world = call(OFFER, with_media(PLAIN), false);
+    let ufrag = |world: &World| {
+        sent_sdp(world, ALICE).media(0).and_then(|audio| audio.attribute("ice-ufrag").map(str::to_owned))
+    };
     let first = ufrag(&world);
     reinvite(&mut world, ALICE, OFFER);
     assert_eq!(ufrag(&world), first, "{}", world.trace());
@@ -241,11 +243,13 @@ fn ice_begins_anew_only_where_the_browser_does() {
 
 #[test]
 fn who_came_over_websocket_and_is_no_browser_is_offered_plain_audio() {
-    let bob =
-        Script { answers: vec![testkit::agent::Answer { after: SECOND / 10, code: 488, fork: 0 }], ..saying(PLAIN) };
+    let bob = Script {
+        answers: vec![testkit::agent::Answer { after: SECOND / 10, code: 488, fork: 0 }],
+        ..with_media(PLAIN)
+    };
     let mut world = call(PLAIN, bob, true);
     assert_eq!(world.agents[ALICE].seen.finals, [488], "it refuses both");
-    assert_eq!(told(&world, BOB).media(0).map(|audio| audio.proto().to_owned()), Some("RTP/AVP".to_owned()));
+    assert_eq!(sent_sdp(&world, BOB).media(0).map(|audio| audio.proto().to_owned()), Some("RTP/AVP".to_owned()));
     world.run_for(SECOND * 60);
     world.assert_settled();
 }
@@ -256,8 +260,8 @@ fn beside_the_audio_of_a_browser_nothing_is_taken() {
     const NONE: &str = "m=audio 50000 UDP/TLS/RTP/SAVPF 8\r\na=ice-ufrag:T0dA\r\na=ice-pwd:Ux3DzU7ifUqgrPGpJDz3dVbW\r\n\
          a=fingerprint:sha-256 7B:8B:F0:65:5F:78:E2:51:3B:AC:6F:F3:3F:46:1B:35:DC:B8:5F:64:1A:24:C2:43:F0:A1:58:D0:A1:2C:19:08\r\n\
          a=setup:active\r\na=rtcp-mux\r\n";
-    let world = call(VIDEO, saying(NONE), true);
-    let ports = |who| -> Vec<bool> { told(&world, who).medias().map(|media| media.is_rejected()).collect() };
+    let world = call(VIDEO, with_media(NONE), true);
+    let ports = |who| -> Vec<bool> { sent_sdp(&world, who).medias().map(|media| media.is_rejected()).collect() };
     assert_eq!((ports(ALICE), ports(BOB)), (vec![false, true], vec![false]), "{}", world.trace());
     end(world);
 }
@@ -266,12 +270,12 @@ fn beside_the_audio_of_a_browser_nothing_is_taken() {
 fn a_phone_with_a_handshake_and_no_ice_is_answered_in_kind() {
     const PHONE: &str = "m=audio 4000 UDP/TLS/RTP/SAVPF 8\r\na=setup:actpass\r\n\
          a=fingerprint:SHA-256 7B:8B:F0:65:5F:78:E2:51:3B:AC:6F:F3:3F:46:1B:35:DC:B8:5F:64:1A:24:C2:43:F0:A1:58:D0:A1:2C:19:08\r\n";
-    let world = call(PHONE, saying(PLAIN), false);
-    let session = told(&world, ALICE);
+    let world = call(PHONE, with_media(PLAIN), false);
+    let session = sent_sdp(&world, ALICE);
     let audio = session.media(0).expect("audio");
     assert_eq!((audio.proto(), audio.setup()), ("UDP/TLS/RTP/SAVPF", Some("passive")), "{}", world.trace());
     assert!(!audio.rtcp_mux() && audio.candidates().next().is_none() && session.attribute("ice-lite").is_none());
-    let phone = steer(&world, MediaSide::A);
+    let phone = last_update(&world, MediaSide::A);
     assert!(phone.remote.is_some() && phone.handshake.is_some_and(|terms| terms.ice.is_none() && !terms.active));
     end(world);
 }
@@ -284,7 +288,7 @@ const SHAKES: &str = "m=audio 4000 UDP/TLS/RTP/SAVPF 8\r\na=setup:active\r\n\
 pub(crate) fn encrypted_line(phones: Vec<Script>) -> World {
     let line = "[[user]]\nname = \"bob\"\naccount = \"acme\"\npassword = \"x\"\nsrtp = \"required\"\n\
                 [[number]]\nnumber = \"+442071230000\"\naccount = \"acme\"\nto = \"user:bob\"\n";
-    let mut world = World::new(4, Faults::default(), saying(PLAIN), phones);
+    let mut world = World::new(4, Faults::default(), with_media(PLAIN), phones);
     world.node.view = view(&format!("{PARTNERS}\n{line}"));
     world.node.settings.fingerprint = Some(OURS.into());
     world.node.policy.contacts = world.agents[BOB..].iter().map(|phone| phone.address).collect();
@@ -292,20 +296,21 @@ pub(crate) fn encrypted_line(phones: Vec<Script>) -> World {
 }
 
 fn proto(world: &World, who: usize) -> Option<String> {
-    told(world, who).media(0).map(|audio| audio.proto().to_owned())
+    sent_sdp(world, who).media(0).map(|audio| audio.proto().to_owned())
 }
 
 #[test]
 fn a_phone_that_refuses_keys_in_its_description_is_offered_a_handshake() {
     // Each case has the phone's response to SDES, its response to DTLS-SRTP if it rejects that too, and the status that
     // the caller gets. An absent phone stays absent.
-    for (code, then, told_caller) in [(488, None, 200), (488, Some(488), 488), (480, None, 200), (480, Some(488), 480)]
+    for (code, then, caller_status) in
+        [(488, None, 200), (488, Some(488), 488), (480, None, 200), (480, Some(488), 480)]
     {
         let takes_it = then.is_none();
         let refuses = |code| vec![testkit::agent::Answer { after: SECOND / 10, code, fork: 0 }];
         // Of one that has rung, 480 would be the answer of a person.
         let rings = if code == 480 { Vec::new() } else { Script::default().rings };
-        let mut world = encrypted_line(vec![Script { answers: refuses(code), rings, ..saying(SHAKES) }]);
+        let mut world = encrypted_line(vec![Script { answers: refuses(code), rings, ..with_media(SHAKES) }]);
         world.call("442071230000");
         world.run_for(SECOND / 20);
         assert_eq!(proto(&world, BOB).as_deref(), Some("RTP/SAVP"));
@@ -313,9 +318,11 @@ fn a_phone_that_refuses_keys_in_its_description_is_offered_a_handshake() {
         world.run_for(SECOND * 3);
         let last = if (code, then) == (488, Some(488)) { "UDP/TLS/RTP/SAVP" } else { "UDP/TLS/RTP/SAVPF" };
         assert_eq!(proto(&world, BOB).as_deref(), Some(last), "{}", world.trace());
-        assert_eq!(world.agents[ALICE].seen.finals, [told_caller], "{}", world.trace());
+        assert_eq!(world.agents[ALICE].seen.finals, [caller_status], "{}", world.trace());
         if takes_it {
-            assert!(steer(&world, MediaSide::B).handshake.is_some_and(|terms| !terms.active && terms.ice.is_none()));
+            assert!(
+                last_update(&world, MediaSide::B).handshake.is_some_and(|terms| !terms.active && terms.ice.is_none())
+            );
             end(world);
         } else {
             world.run_for(SECOND * 60);
@@ -327,7 +334,7 @@ fn a_phone_that_refuses_keys_in_its_description_is_offered_a_handshake() {
 #[test]
 fn so_is_one_that_refuses_them_while_another_phone_of_the_line_rings() {
     const SOFT: usize = 2;
-    let desk = Script { answers: Vec::new(), ..saying(SHAKES) };
+    let desk = Script { answers: Vec::new(), ..with_media(SHAKES) };
     let soft = Script { media: Some(SHAKES), ..Script::refuses(480) };
     let mut world = encrypted_line(vec![desk, soft]);
     world.call("442071230000");
@@ -341,7 +348,7 @@ fn so_is_one_that_refuses_them_while_another_phone_of_the_line_rings() {
 }
 
 #[test]
-fn that_one_phone_is_absent_says_nothing_of_the_next() {
+fn one_absent_phone_implies_nothing_about_the_next() {
     // The first refuses keys and a handshake with 480. The second takes neither, and is there.
     let mut world = encrypted_line(vec![Script::refuses(480), Script::refuses(488)]);
     world.node.policy.preferences = vec![1000, 500];

@@ -86,7 +86,7 @@ fn a_carrier_in_trouble_gives_way_whatever_code_it_writes() {
 }
 
 #[test]
-fn a_carrier_that_says_100_and_nothing_more_is_left_after_its_time() {
+fn a_carrier_that_sends_only_100_times_out() {
     let silent = || Script { rings: Vec::new(), answers: Vec::new(), ..Script::default() };
     for (toml, least) in [
         (PARTNERS.to_owned(), 20),
@@ -123,7 +123,7 @@ fn a_phone_that_has_to_be_found_has_its_time() {
 }
 
 #[test]
-fn a_queue_that_says_that_one_still_waits_is_waited_for() {
+fn a_queue_that_keeps_signalling_progress_is_waited_for() {
     let queue = Script {
         rings: (1..9).map(|turn| Ring { sdp: true, ..Ring::plain(turn * 50_000, 183) }).collect(),
         answers: vec![Answer { after: SECOND * 420, code: 200, fork: 0 }],
@@ -190,7 +190,7 @@ fn emergency(caller: Script, carriers: Vec<Script>, change: impl FnOnce(&mut Wor
 }
 
 #[test]
-fn an_emergency_call_goes_on_whatever_it_is_told() {
+fn an_emergency_call_continues_after_any_response() {
     for code in [400, 403, 404, 408, 480, 486, 488, 500, 501, 503, 600, 603] {
         let carriers = vec![refuses(code, Some(17), true), refuses(code, None, false), Script::default()];
         let mut world = emergency(Script::hanging_up(500), carriers, |_| {});
@@ -204,7 +204,7 @@ fn an_emergency_call_goes_on_whatever_it_is_told() {
 #[test]
 fn a_dead_trunk_costs_an_emergency_call_next_to_nothing() {
     let silent = || Script { rings: Vec::new(), answers: Vec::new(), ..Script::default() };
-    for (first, within) in [(Script::deaf(), 2), (silent(), 7)] {
+    for (first, within) in [(Script::unresponsive(), 2), (silent(), 7)] {
         let mut world = emergency(Script::default(), vec![first, Script::default(), Script::default()], |_| {});
         world.call("112");
         world.run_for(SECOND * within);
@@ -218,7 +218,7 @@ fn a_dead_trunk_costs_an_emergency_call_next_to_nothing() {
 #[test]
 fn a_slow_emergency_service_is_tried_once_more_when_the_others_have_failed() {
     let slow = Script { slow: Some(SECOND * 3), ..Script::default() };
-    let carriers = vec![slow, Script::refuses(503), Script::deaf()];
+    let carriers = vec![slow, Script::refuses(503), Script::unresponsive()];
     let mut world = emergency(Script::hanging_up(500), carriers, |_| {});
     world.call("112");
     world.run_for(SECOND * 120);
@@ -278,12 +278,12 @@ fn a_phone_that_forwards_its_calls_is_named_as_who_does() {
 }
 
 #[test]
-fn nobody_at_a_phone_leads_to_the_fallback_and_busy_to_the_caller() {
+fn no_answer_leads_to_the_fallback_and_busy_to_the_caller() {
     let fallback = "on_failure = \"trunk:second\"\n";
     for (phone, finals) in [
         (refuses(480, None, true), [200]),
         (refuses(480, Some(19), true), [200]),
-        (Script::deaf(), [200]),
+        (Script::unresponsive(), [200]),
         (refuses(486, None, true), [486]),
         (refuses(603, None, true), [603]),
     ] {
@@ -294,7 +294,7 @@ fn nobody_at_a_phone_leads_to_the_fallback_and_busy_to_the_caller() {
 
 #[test]
 fn a_phone_that_has_left_without_a_word_is_as_one_that_is_not_registered() {
-    let world = to_line("", Script::deaf(), Vec::new());
+    let world = to_line("", Script::unresponsive(), Vec::new());
     assert_eq!(world.agents[CALLER].seen.finals, [480], "{}", world.trace());
     assert_eq!((world.node.rows[0].q850, &*world.node.rows[0].reason), (20, "no longer reachable"));
 }

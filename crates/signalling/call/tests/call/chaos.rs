@@ -19,8 +19,8 @@ fn every_call_has_one_end_and_gives_everything_back() {
     let all = range.end - range.start;
     let mut transferred = 0;
     for seed in range {
-        let mut dice = Net::new(seed ^ 0xF00D, Faults::default());
-        let faults = Faults { loss: dice.random(300), duplication: dice.random(200), jitter_ms: dice.random(400) };
+        let mut rng = Net::new(seed ^ 0xF00D, Faults::default());
+        let faults = Faults { loss: rng.random(300), duplication: rng.random(200), jitter_ms: rng.random(400) };
         let world = play(seed, faults, false);
         // None, where every INVITE got lost.
         assert!(world.node.made <= 1, "retransmissions make no second call, seed {seed}\n{}", world.trace());
@@ -58,13 +58,13 @@ fn a_restored_call_behaves_as_the_call() {
         replaced += restored.node.restored;
         assert_eq!(plain.net.trace, restored.net.trace, "seed {seed}");
         assert_eq!(plain.node.rows, restored.node.rows, "seed {seed}");
-        assert_eq!(plain.node.steers, restored.node.steers, "seed {seed}");
+        assert_eq!(plain.node.media_updates, restored.node.media_updates, "seed {seed}");
         restored.assert_settled_for(seed);
         // Without packet loss, no party is left in a dead call.
         for agent in &restored.agents {
             let is_joined = agent.seen.acks > 0 || agent.seen.finals.contains(&200);
             assert!(
-                !agent.is_talking() || !is_joined || agent.script.deaf,
+                !agent.is_talking() || !is_joined || agent.script.unresponsive,
                 "seed {seed}: {}\n{}",
                 agent.address,
                 restored.trace()
@@ -108,7 +108,7 @@ fn a_second_invite_of_an_attempt_is_the_one_that_a_restored_call_takes_back() {
 }
 
 #[test]
-fn checkpoints_are_written_when_what_they_say_has_changed() {
+fn checkpoints_are_written_when_their_content_changes() {
     let mut world = World::new(9, Faults::default(), Script::hanging_up(1_000), vec![Script::default()]);
     world.call("442071230000");
     world.run_for(Duration::from_secs(60));

@@ -84,7 +84,7 @@ fn calls_that_come_to_nothing_end_as_well() {
 }
 
 #[test]
-fn a_caller_that_has_left_is_called_for_by_nobody_else() {
+fn no_further_attempt_is_made_after_the_caller_has_left() {
     let cancelled = Script { cancel: Some(Duration::from_millis(200)), ..Script::default() };
     let world = played(cancelled, vec![Script { answers: Vec::new(), ..Script::default() }], 60);
     let at = |what: &str| world.node.done.iter().position(|done| done == what);

@@ -57,7 +57,7 @@ fn is_up(world: &World) -> bool {
 }
 
 #[test]
-fn without_money_the_caller_hears_that_it_has_to_pay_and_nobody_is_called() {
+fn without_credit_the_caller_gets_payment_required_and_no_attempt_is_made() {
     let mut world = calling("447700900123", PREPAID, 9_999);
     world.run_for(SECOND * 60);
     world.assert_settled();

@@ -19,7 +19,7 @@ fn talking() -> World {
 }
 
 fn last(world: &World, side: MediaSide) -> MediaUpdate {
-    world.node.steers.iter().rfind(|steer| steer.side == side).cloned().expect("steered")
+    world.node.media_updates.iter().rfind(|update| update.side == side).cloned().expect("steered")
 }
 
 fn reinvite(world: &mut World, agent: usize, direction: &str) {
@@ -185,7 +185,7 @@ fn a_caller_that_never_acknowledges_is_ended() {
     let mut world = World::new(5, Faults::default(), Script::default(), vec![Script::default()]);
     world.call("442071230000");
     world.run_for(Duration::from_millis(250));
-    world.agents[0].script.deaf = true;
+    world.agents[0].script.unresponsive = true;
     world.run_for(MINUTE * 3);
     world.assert_settled();
     assert_eq!(world.agents[1].seen.requests, [Method::Invite, Method::Bye], "{}", world.trace());
@@ -201,7 +201,7 @@ fn session_timers_refresh_each_leg_and_find_a_dead_one() {
     assert!(world.agents.iter().all(testkit::Agent::is_talking), "{}", world.trace());
     let refreshes = world.agents[0].seen.requests.len();
     assert!(refreshes >= 10, "{refreshes} {}", world.trace());
-    world.agents[0].script.deaf = true;
+    world.agents[0].script.unresponsive = true;
     world.run_for(MINUTE * 4);
     world.assert_settled();
     assert_eq!(world.agents[1].seen.requests.last(), Some(&Method::Bye), "{}", world.trace());

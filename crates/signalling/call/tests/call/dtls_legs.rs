@@ -1,7 +1,8 @@
 //! The SDP that is written for browsers and other DTLS-SRTP peers, whatever the other leg has sent.
 
 use crate::browsers::{
-    ALICE, ANSWER, BOB, OFFER, PLAIN, SECOND, call, encrypted_line, end, keys, reinvite, saying, steer, told,
+    ALICE, ANSWER, BOB, OFFER, PLAIN, SECOND, call, encrypted_line, end, keys, last_update, reinvite, sent_sdp,
+    with_media,
 };
 use call::Input;
 use call::effect::{MediaSide, MediaUpdate, Protection};
@@ -17,12 +18,12 @@ fn joined(parts: &[&str]) -> &'static str {
 }
 
 fn text(world: &World, who: usize) -> String {
-    String::from_utf8_lossy(told(world, who).body()).into_owned()
+    String::from_utf8_lossy(sent_sdp(world, who).body()).into_owned()
 }
 
 /// The kind of each `m=` line in the last SDP to a party; in brackets if it is refused.
 fn streams(world: &World, who: usize) -> String {
-    let session = told(world, who);
+    let session = sent_sdp(world, who);
     let kind = |media: sip::sdp::Media<'_>| match media.is_rejected() {
         true => format!("({})", media.kind()),
         false => media.kind().to_owned(),
@@ -32,8 +33,8 @@ fn streams(world: &World, who: usize) -> String {
 
 /// The relay's last update of the one stream on which a side has a handshake.
 fn dtls_stream(world: &World, side: MediaSide) -> MediaUpdate {
-    let last = |stream| world.node.steers.iter().rfind(|steer| (steer.side, steer.stream) == (side, stream));
-    let found: Vec<&MediaUpdate> = (0..4).filter_map(last).filter(|steer| steer.handshake.is_some()).collect();
+    let last = |stream| world.node.media_updates.iter().rfind(|update| (update.side, update.stream) == (side, stream));
+    let found: Vec<&MediaUpdate> = (0..4).filter_map(last).filter(|update| update.handshake.is_some()).collect();
     assert_eq!(found.len(), 1, "{}", world.trace());
     found[0].clone()
 }
@@ -54,7 +55,7 @@ fn a_browser_gets_only_the_audio_wherever_it_is_in_the_offer() {
         (joined(&[savp, PLAIN]), "(audio) audio", 1),
         (joined(&["m=audio 0 RTP/AVP 0\r\n", PLAIN, VIDEO]), "(audio) audio (video)", 1),
     ] {
-        let mut world = call(offer, saying(ANSWER), true);
+        let mut world = call(offer, with_media(ANSWER), true);
         assert_eq!(world.agents[ALICE].seen.finals, [200], "{offer}{}", world.trace());
         let keyed = secure(&mut world, MediaSide::B, stream);
         let check = |world: &World, step: &str| {
@@ -80,7 +81,7 @@ fn a_browser_gets_only_the_audio_wherever_it_is_in_the_offer() {
 
 #[test]
 fn a_browser_keeps_its_keys_when_the_phone_moves_the_audio_to_another_line() {
-    let mut world = call(joined(&["m=audio 4002 RTP/SAVP 8\r\n", CRYPTO, PLAIN]), saying(ANSWER), true);
+    let mut world = call(joined(&["m=audio 4002 RTP/SAVP 8\r\n", CRYPTO, PLAIN]), with_media(ANSWER), true);
     let keyed = secure(&mut world, MediaSide::B, 1);
     reinvite(&mut world, ALICE, PLAIN);
     assert_eq!((&*streams(&world, ALICE), &*streams(&world, BOB)), ("audio", "audio"), "{}", world.trace());
@@ -94,10 +95,15 @@ fn streams_that_a_browser_offers_are_refused_with_their_mid_and_keep_their_place
     let video = OFFER.replace("m=audio", "m=video").replace("mid:audio-0", "mid:camera");
     let data = "m=application 9 UDP/DTLS/SCTP webrtc-datachannel\r\na=mid:data\r\na=sctp-port:5000\r\n";
     let phone = joined(&["m=video 0 RTP/AVP 111\r\n", PLAIN, "m=application 0 UDP/DTLS/SCTP webrtc-datachannel\r\n"]);
-    let mut world = call(joined(&[&video, OFFER, data]), saying(phone), false);
-    assert_eq!(told(&world, BOB).media(0).map(|video| video.attributes().count()), Some(0), "{}", text(&world, BOB));
+    let mut world = call(joined(&[&video, OFFER, data]), with_media(phone), false);
+    assert_eq!(
+        sent_sdp(&world, BOB).media(0).map(|video| video.attributes().count()),
+        Some(0),
+        "{}",
+        text(&world, BOB)
+    );
     let mids = |world: &World| {
-        let session = told(world, ALICE);
+        let session = sent_sdp(world, ALICE);
         session.medias().map(|media| media.attribute("mid").unwrap_or("none").to_owned()).collect::<Vec<_>>()
     };
     assert_eq!(mids(&world), ["camera", "audio-0", "data"]);
@@ -116,12 +122,12 @@ const ADAPTER: &str = "m=audio 4000 RTP/AVP 18 2 8 8 19 4 72 97\r\nb=AS:x\r\na=r
 #[test]
 fn a_browser_is_offered_webrtc_codecs_under_payload_types_that_it_accepts() {
     let answer = ANSWER.replace("SAVPF 8\r\n", "SAVPF 8 96\r\na=rtpmap:96 telephone-event/8000\r\n");
-    let world = call(ADAPTER, saying(joined(&[&answer])), true);
+    let world = call(ADAPTER, with_media(joined(&[&answer])), true);
     let expected = "UDP/TLS/RTP/SAVPF 8 96\r\na=rtpmap:8 PCMA/8000\r\n\
          a=rtpmap:96 telephone-event/8000\r\na=fmtp:96 0-15\r\na=ptime:30\r\na=sendrecv\r\na=mid:0\r\n";
     assert!(text(&world, BOB).contains(expected), "{}", text(&world, BOB));
     let forwarded = |side, number| {
-        let payloads = steer(&world, side).payloads;
+        let payloads = last_update(&world, side).payloads;
         payloads.iter().find(|payload| payload.number == number).map(|payload| payload.forward_as)
     };
     assert_eq!((forwarded(MediaSide::A, 72), forwarded(MediaSide::B, 96)), (Some(96), Some(72)), "DTMF is translated");
@@ -130,7 +136,7 @@ fn a_browser_is_offered_webrtc_codecs_under_payload_types_that_it_accepts() {
 
 #[test]
 fn the_answer_to_a_browser_has_only_its_own_formats() {
-    let mut world = call(OFFER, saying(ADAPTER), false);
+    let mut world = call(OFFER, with_media(ADAPTER), false);
     let expected = "SAVPF 8 126\r\na=rtpmap:8 PCMA/8000\r\na=rtpmap:126 telephone-event/8000\r\na=fmtp:126 0-15\r\n";
     assert!(text(&world, ALICE).contains(expected), "{}", text(&world, ALICE));
     // 111 is the browser's number for Opus.
@@ -145,7 +151,7 @@ fn the_answer_to_a_browser_has_only_its_own_formats() {
 #[test]
 fn a_pbx_that_refuses_savpf_is_offered_savp_with_all_codecs() {
     let answer = joined(&[&ANSWER.replace("SAVPF 8", "SAVP 18")]);
-    let refuses = Script { answers: vec![Answer { after: SECOND / 10, code: 488, fork: 0 }], ..saying(answer) };
+    let refuses = Script { answers: vec![Answer { after: SECOND / 10, code: 488, fork: 0 }], ..with_media(answer) };
     let mut world = encrypted_line(vec![refuses]);
     world.agents[ALICE].script.media = Some("m=audio 4000 RTP/AVP 18 2 8\r\n");
     world.call("442071230000");
@@ -163,24 +169,24 @@ fn a_pbx_that_refuses_savpf_is_offered_savp_with_all_codecs() {
 #[test]
 fn no_ice_checks_are_expected_from_a_lite_peer_or_after_a_mismatch() {
     for (mark, expects_checks) in [("", true), ("a=ice-lite\r\n", false)] {
-        let world = call(PLAIN, saying(joined(&[mark, ANSWER])), true);
-        let peer = steer(&world, MediaSide::B);
+        let world = call(PLAIN, with_media(joined(&[mark, ANSWER])), true);
+        let peer = last_update(&world, MediaSide::B);
         assert_eq!(peer.handshake.map(|terms| terms.ice.is_some()), Some(expects_checks), "{mark}");
         assert_eq!(peer.remote.map(|remote| remote.port()), Some(50000));
     }
-    let world = call(PLAIN, saying(joined(&[ANSWER, "a=ice-mismatch\r\n"])), true);
-    assert!(steer(&world, MediaSide::B).handshake.is_some_and(|terms| terms.ice.is_none()));
+    let world = call(PLAIN, with_media(joined(&[ANSWER, "a=ice-mismatch\r\n"])), true);
+    assert!(last_update(&world, MediaSide::B).handshake.is_some_and(|terms| terms.ice.is_none()));
 }
 
 #[test]
 fn the_dtls_role_stays_unless_the_peer_wants_a_new_association() {
     let with = |setup: &str, id: &str| joined(&[&ANSWER.replace("setup:active", setup), "a=tls-id:", id, "\r\n"]);
-    let mut world = call(PLAIN, saying(with("setup:passive", "first")), true);
+    let mut world = call(PLAIN, with_media(with("setup:passive", "first")), true);
     secure(&mut world, MediaSide::B, 0);
     for (id, role) in [("first", "active"), ("first", "active"), ("second", "passive"), ("second", "passive")] {
         reinvite(&mut world, BOB, with("setup:actpass", id));
         assert!(text(&world, BOB).contains(&format!("a=setup:{role}\r\n")), "{id}\n{}", world.trace());
-        assert_eq!(steer(&world, MediaSide::B).handshake.map(|terms| terms.active), Some(role == "active"));
+        assert_eq!(last_update(&world, MediaSide::B).handshake.map(|terms| terms.active), Some(role == "active"));
     }
     end(world);
 }

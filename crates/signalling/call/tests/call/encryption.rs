@@ -28,7 +28,7 @@ const BOB_SAVP: &str = "m=audio 4000 RTP/SAVP 8\r\n\
 const BOB_AVP: &str = "m=audio 4000 RTP/AVP 8\r\n\
      a=crypto:1 AES_CM_128_HMAC_SHA1_80 inline:d0RmdmcmVCspeEc3QGZiNWpVLFJhQX1cfHAwJSoj\r\n";
 
-fn saying(media: &'static str) -> Script {
+fn with_media(media: &'static str) -> Script {
     Script { media: Some(media), ..Script::default() }
 }
 
@@ -41,30 +41,30 @@ fn partners(ingress: &str, egress: &str) -> View {
 }
 
 fn call(tables: View, alice: &'static str, callees: &[&'static str]) -> World {
-    let callees = callees.iter().map(|media| saying(media)).collect();
-    let mut world = World::new(3, Faults::default(), saying(alice), callees);
+    let callees = callees.iter().map(|media| with_media(media)).collect();
+    let mut world = World::new(3, Faults::default(), with_media(alice), callees);
     world.node.view = tables;
     world.call("442071230000");
     world.run_for(SECOND * 2);
     world
 }
 
-fn told(world: &World, who: usize) -> Session {
+fn sent_sdp(world: &World, who: usize) -> Session {
     Session::from_bytes(world.agents[who].seen.sdp.clone().expect("told")).expect("valid")
 }
 
 /// The transport protocol and keys in the SDP sent to a party.
 fn keys(world: &World, who: usize) -> (String, Vec<Keys>) {
-    let session = told(world, who);
+    let session = sent_sdp(world, who);
     let media = session.media(0).expect("audio");
     let key = |crypto: sip::sdp::Crypto<'_>| Keys::from_sdes(crypto.suite.parse().expect("known"), crypto.key);
     (media.proto().to_owned(), media.cryptos().map(|crypto| key(crypto).expect("valid")).collect())
 }
 
 fn protection(world: &World, side: MediaSide) -> Protection {
-    let steer = world.node.steers.iter().rfind(|steer| steer.side == side).expect("steered");
-    assert_eq!(steer.protocol, Protocol::Rtp, "whatever is encrypted, RTP is in it");
-    steer.protection.clone()
+    let update = world.node.media_updates.iter().rfind(|update| update.side == side).expect("steered");
+    assert_eq!(update.protocol, Protocol::Rtp, "whatever is encrypted, RTP is in it");
+    update.protection.clone()
 }
 
 /// The relay configuration for a leg whose party has this key.
@@ -95,7 +95,7 @@ fn end_by(mut world: World, who: usize) -> World {
 }
 
 #[test]
-fn each_leg_is_encrypted_as_its_row_says() {
+fn each_leg_is_encrypted_as_its_row_specifies() {
     for (ingress, alice, to_alice) in [
         ("off", PLAIN, "RTP/AVP"),
         ("optional", PLAIN, "RTP/AVP"),
@@ -118,14 +118,14 @@ fn each_leg_is_encrypted_as_its_row_says() {
             assert_eq!(ours_a.len(), usize::from(is_keyed(alice)), "an answer has one line");
             assert_eq!(ours_b.len(), if egress == "off" { 0 } else { 4 });
             let mut early = world.node.offers.iter();
-            assert!(egress == "off" || early.all(|steer| !steer.receives), "the keys come with the answer");
-            for (side, said, ours) in [(MediaSide::A, alice, &ours_a), (MediaSide::B, bob, &ours_b)] {
-                let theirs = said.find("inline").map(|at| said[at..].trim_end());
+            assert!(egress == "off" || early.all(|update| !update.receives), "the keys come with the answer");
+            for (side, sent, ours) in [(MediaSide::A, alice, &ours_a), (MediaSide::B, bob, &ours_b)] {
+                let theirs = sent.find("inline").map(|at| sent[at..].trim_end());
                 let expected = theirs.map_or(Protection::Clear, |theirs| sealed(&ours[0], theirs));
                 assert_eq!(protection(&world, side), expected, "{ingress} {alice} {egress} {bob}");
             }
             for (who, foreign) in [(ALICE, BOBS), (BOB, ALICES)] {
-                let text = String::from_utf8_lossy(told(&world, who).body()).into_owned();
+                let text = String::from_utf8_lossy(sent_sdp(&world, who).body()).into_owned();
                 assert!(!text.contains(foreign), "no key passes: {text}");
             }
             end(world);
@@ -145,7 +145,7 @@ fn no_form_of_a_key_reaches_the_other_leg() {
     let others =
         format!("m=image 4002 udptl t38\r\n{keys}m=message 9 TCP/MSRP *\r\n{keys}m=video 0 RTP/SAVP 31\r\n{keys}");
     let media: &'static str = format!("{keys}{offers}{PLAIN}{keys}{offers}{others}").leak();
-    let text = |world: &World, who| String::from_utf8_lossy(told(world, who).body()).into_owned();
+    let text = |world: &World, who| String::from_utf8_lossy(sent_sdp(world, who).body()).into_owned();
     let world = call(partners("optional", "off"), media, &[media]);
     for who in [ALICE, BOB] {
         let text = text(&world, who);
@@ -155,7 +155,7 @@ fn no_form_of_a_key_reaches_the_other_leg() {
     }
     end(world);
     // Without the relay, where keys must not travel over UDP.
-    let mut world = World::new(3, Faults::default(), saying(media), vec![saying(media)]);
+    let mut world = World::new(3, Faults::default(), with_media(media), vec![with_media(media)]);
     world.node.view = bypassing("");
     world.node.settings.clear_keys = false;
     world.call("442071230000");
@@ -168,41 +168,45 @@ fn no_form_of_a_key_reaches_the_other_leg() {
 fn where_no_row_asks_for_it_keys_pass_from_end_to_end() {
     let world = call(partners("off", "off"), ALICE_SAVP, &[BOB_SAVP]);
     for (who, foreign) in [(ALICE, BOBS), (BOB, ALICES)] {
-        assert!(String::from_utf8_lossy(told(&world, who).body()).contains(foreign));
+        assert!(String::from_utf8_lossy(sent_sdp(&world, who).body()).contains(foreign));
     }
-    let steer = world.node.steers.last().expect("steered");
-    assert_eq!((steer.protocol, &steer.protection), (Protocol::Srtp, &Protection::Passed));
+    let update = world.node.media_updates.last().expect("steered");
+    assert_eq!((update.protocol, &update.protection), (Protocol::Srtp, &Protection::Passed));
     end(world);
 }
 
 #[test]
-fn a_caller_that_has_to_encrypt_and_has_no_key_is_refused_and_told_why() {
+fn a_caller_without_a_mandatory_key_is_refused_with_a_reason() {
     const FOREIGN: &str =
         "m=audio 4000 RTP/SAVP 8\r\na=crypto:1 F8_128_HMAC_SHA1_80 inline:WVNfX19zZW1jdGwgKCkgewkyMjA7fQp9CnVubGVz\r\n";
     const WEAK: &str = "m=audio 4000 RTP/SAVP 8\r\n\
          a=crypto:1 AES_CM_128_HMAC_SHA1_80 inline:WVNfX19zZW1jdGwgKCkgewkyMjA7fQp9CnVubGVz UNENCRYPTED_SRTP\r\n";
-    for (wish, media) in [("required", PLAIN), ("required", FOREIGN), ("required", WEAK), ("optional", FOREIGN)] {
-        let world = call(partners(wish, "off"), media, &[PLAIN]);
-        assert_eq!(world.agents[ALICE].seen.finals, [488], "{wish} {media}\n{}", world.trace());
+    for (srtp_policy, media) in [("required", PLAIN), ("required", FOREIGN), ("required", WEAK), ("optional", FOREIGN)]
+    {
+        let world = call(partners(srtp_policy, "off"), media, &[PLAIN]);
+        assert_eq!(world.agents[ALICE].seen.finals, [488], "{srtp_policy} {media}\n{}", world.trace());
         let answer = world.agents[ALICE].seen.answer.clone().expect("refused");
         let warning = answer.get(Name::Warning).expect("a reason");
         assert!(warning.starts_with("302 192.0.2.100:5060 \"") && warning.contains("no usable keys"), "{warning}");
         assert!(world.agents[BOB].seen.invite.is_none());
-        assert!(world.node.steers.is_empty() && world.node.offers.is_empty());
+        assert!(world.node.media_updates.is_empty() && world.node.offers.is_empty());
     }
 }
 
 #[test]
 fn a_carrier_without_keys_gives_way_to_the_next() {
     for refuses in [true, false] {
-        let bob = if refuses { Script::refuses(488) } else { saying(PLAIN) };
-        let mut world = World::new(3, Faults::default(), saying(PLAIN), vec![bob, saying(PLAIN)]);
+        let bob = if refuses { Script::refuses(488) } else { with_media(PLAIN) };
+        let mut world = World::new(3, Faults::default(), with_media(PLAIN), vec![bob, with_media(PLAIN)]);
         world.node.view = partners("off", "required");
         world.call("442071230000");
         world.run_for(SECOND * 2);
         assert_eq!(world.agents[ALICE].seen.finals, [200], "{}", world.trace());
         assert!(world.agents[CAROL].is_talking() && !world.agents[BOB].is_talking(), "{}", world.trace());
-        assert!(world.node.steers.iter().all(|steer| steer.protection == Protection::Clear), "the second row says off");
+        assert!(
+            world.node.media_updates.iter().all(|update| update.protection == Protection::Clear),
+            "the second row says off"
+        );
         let row = world.node.rows.iter().find(|row| row.attempt == 1).expect("closed");
         assert_eq!((row.sip_code, &*row.reason), (488, "encrypted media refused"));
         end(world);
@@ -210,8 +214,8 @@ fn a_carrier_without_keys_gives_way_to_the_next() {
 }
 
 #[test]
-fn the_caller_hears_that_nobody_had_keys() {
-    let mut world = World::new(3, Faults::default(), saying(PLAIN), vec![Script::refuses(488)]);
+fn the_caller_learns_that_no_callee_had_keys() {
+    let mut world = World::new(3, Faults::default(), with_media(PLAIN), vec![Script::refuses(488)]);
     world.node.view = partners("off", "required");
     // Only that one carrier goes there.
     world.call("33123456789");
@@ -225,9 +229,11 @@ fn the_caller_hears_that_nobody_had_keys() {
 
 #[test]
 fn who_takes_encrypted_media_alone_is_offered_it_so() {
-    let bob =
-        Script { answers: vec![testkit::agent::Answer { after: SECOND / 10, code: 488, fork: 0 }], ..saying(BOB_SAVP) };
-    let mut world = World::new(3, Faults::default(), saying(PLAIN), vec![bob]);
+    let bob = Script {
+        answers: vec![testkit::agent::Answer { after: SECOND / 10, code: 488, fork: 0 }],
+        ..with_media(BOB_SAVP)
+    };
+    let mut world = World::new(3, Faults::default(), with_media(PLAIN), vec![bob]);
     world.node.view = partners("off", "optional");
     world.call("33123456789");
     world.run_for(SECOND / 20);
@@ -248,7 +254,7 @@ fn who_answers_keys_by_a_certificate_is_called_once_more_with_a_handshake() {
          7B:8B:F0:65:5F:78:E2:51:3B:AC:6F:F3:3F:46:1B:35:DC:B8:5F:64:1A:24:C2:43:F0:A1:58:D0:A1:2C:19:08\r\n";
     const SHAKEN: &str = "m=audio 4000 UDP/TLS/RTP/SAVPF 8\r\na=setup:active\r\na=fingerprint:sha-256 \
          7B:8B:F0:65:5F:78:E2:51:3B:AC:6F:F3:3F:46:1B:35:DC:B8:5F:64:1A:24:C2:43:F0:A1:58:D0:A1:2C:19:08\r\n";
-    let mut world = World::new(3, Faults::default(), saying(PLAIN), vec![saying(KEYED)]);
+    let mut world = World::new(3, Faults::default(), with_media(PLAIN), vec![with_media(KEYED)]);
     world.node.view = partners("off", "required");
     world.node.settings.fingerprint = Some("sha-256 0A:0B:0C".into());
     // Only that one carrier goes there.
@@ -262,10 +268,10 @@ fn who_answers_keys_by_a_certificate_is_called_once_more_with_a_handshake() {
     assert!(
         world
             .node
-            .steers
+            .media_updates
             .iter()
-            .rfind(|steer| steer.side == MediaSide::B)
-            .is_some_and(|steer| steer.handshake.is_some())
+            .rfind(|update| update.side == MediaSide::B)
+            .is_some_and(|update| update.handshake.is_some())
     );
     let world = end(world);
     assert_eq!(world.node.rows.iter().map(|row| row.attempt).collect::<Vec<_>>(), [1], "it is one attempt");
@@ -308,16 +314,16 @@ fn what_is_refused_leaves_the_keys_that_hold() {
 
 #[test]
 fn a_late_offer_brings_keys_and_an_answer_without_them_ends_the_call() {
-    let silent = |media| Script { sdp: false, ..saying(media) };
-    for (wish, is_up) in [("required", false), ("optional", true)] {
-        let mut world = World::new(3, Faults::default(), silent(PLAIN), vec![saying(PLAIN)]);
-        world.node.view = partners(wish, "off");
+    let silent = |media| Script { sdp: false, ..with_media(media) };
+    for (srtp_policy, is_up) in [("required", false), ("optional", true)] {
+        let mut world = World::new(3, Faults::default(), silent(PLAIN), vec![with_media(PLAIN)]);
+        world.node.view = partners(srtp_policy, "off");
         world.call("442071230000");
         world.run_for(SECOND * 2);
         let (proto, ours) = keys(&world, ALICE);
         assert_eq!((&*proto, ours.len()), (if is_up { "RTP/AVP" } else { "RTP/SAVP" }, 4));
         assert_eq!(world.agents[ALICE].is_talking(), is_up, "{}", world.trace());
-        assert_eq!(world.node.steers.is_empty(), !is_up, "nothing passes");
+        assert_eq!(world.node.media_updates.is_empty(), !is_up, "nothing passes");
         end(world);
     }
 }
@@ -328,7 +334,7 @@ fn lines_of_real_peers_are_understood() {
          a=crypto:1 AES_256_CM_HMAC_SHA1_80 inline:WVNfX19zZW1jdGwgKCkgewkyMjA7fQp9CnVubGVz\r\n\
          a=crypto:5 AES_CM_128_HMAC_SHA1_80 inline:WVNfX19zZW1jdGwgKCkgewkyMjA7fQp9CnVubGVz|2^31|1:1;inline:d0RmdmcmVCspeEc3QGZiNWpVLFJhQX1cfHAwJSoj|2^31|2:1\r\n";
     let world = call(partners("required", "off"), SECOND_LINE, &[PLAIN]);
-    let session = told(&world, ALICE);
+    let session = sent_sdp(&world, ALICE);
     let line =
         session.media(0).and_then(|media| media.cryptos().next()).map(|crypto| (crypto.tag, crypto.suite.to_owned()));
     assert_eq!(line, Some((5, "AES_CM_128_HMAC_SHA1_80".to_owned())));
@@ -368,7 +374,7 @@ fn of_the_same_audio_offered_twice_one_is_taken() {
     const ANSWER: &str = "m=audio 4000 RTP/AVP 8\r\nm=audio 0 RTP/AVP 8\r\n";
     let world = call(partners("optional", "off"), BOTH, &[ANSWER]);
     let ports = |who| -> Vec<(String, bool)> {
-        let session = told(&world, who);
+        let session = sent_sdp(&world, who);
         session.medias().map(|media| (media.proto().to_owned(), media.is_rejected())).collect()
     };
     assert_eq!(ports(BOB), [("RTP/AVP".to_owned(), false), ("RTP/AVP".to_owned(), true)], "{}", world.trace());
@@ -390,14 +396,15 @@ fn an_encrypted_call_goes_on_elsewhere_with_the_keys_it_had() {
     let mut world = call(partners("required", "required"), ALICE_SAVP, &[BOB_SAVP]);
     world.run_for(SECOND * 58);
     let before = [MediaSide::A, MediaSide::B].map(|side| protection(&world, side));
-    world.node.steers.clear();
+    world.node.media_updates.clear();
     let progress = Box::new([srtp::Progress::default(), srtp::Progress::default()]);
     let heard = call::Input::MediaProgress { side: MediaSide::A, stream: 0, progress };
     world.node.input(world.now, &mut world.net, 0, heard);
     world.fail_over(SECOND);
-    let told =
-        |world: &World| -> Vec<bool> { world.node.steers.iter().map(|steer| steer.progress.is_some()).collect() };
-    assert_eq!(told(&world), [true, false], "of the side that is known");
+    let sent_sdp = |world: &World| -> Vec<bool> {
+        world.node.media_updates.iter().map(|update| update.progress.is_some()).collect()
+    };
+    assert_eq!(sent_sdp(&world), [true, false], "of the side that is known");
     assert_eq!(
         [MediaSide::A, MediaSide::B].map(|side| protection(&world, side)),
         before,
@@ -421,14 +428,15 @@ fn a_call_from_its_checkpoint_keys_as_the_call_itself() {
         world.run_for(SECOND * 58);
         reinvite(&mut world, BOB, BOB_AVP);
         assert_eq!(world.node.restored > 0, restores);
-        world.node.steers.clone()
+        world.node.media_updates.clone()
     };
     assert_eq!(run(true), run(false));
 }
 
 #[test]
-fn whoever_is_transferred_gets_a_new_key_and_the_new_party_its_own() {
-    let mut world = World::new(3, Faults::default(), saying(ALICE_SAVP), vec![saying(BOB_SAVP), saying(BOB_SAVP)]);
+fn the_transferee_gets_a_new_key_and_the_new_party_its_own() {
+    let mut world =
+        World::new(3, Faults::default(), with_media(ALICE_SAVP), vec![with_media(BOB_SAVP), with_media(BOB_SAVP)]);
     world.node.view = transfers_with("srtp = \"required\"");
     world.call("442071230000");
     world.run_for(SECOND * 2);
@@ -447,7 +455,7 @@ fn whoever_is_transferred_gets_a_new_key_and_the_new_party_its_own() {
 #[test]
 fn where_keys_need_tls_none_stands_in_other_messages() {
     let call = |egress: &str, alice, bob| {
-        let mut world = World::new(3, Faults::default(), saying(alice), vec![saying(bob), saying(PLAIN)]);
+        let mut world = World::new(3, Faults::default(), with_media(alice), vec![with_media(bob), with_media(PLAIN)]);
         world.node.view = partners("off", egress);
         world.node.settings.clear_keys = false;
         world.call("442071230000");
@@ -470,7 +478,7 @@ fn where_keys_need_tls_none_stands_in_other_messages() {
 
 #[test]
 fn who_refuses_plain_audio_gets_no_key_that_others_can_read() {
-    let mut world = World::new(3, Faults::default(), saying(PLAIN), vec![Script::refuses(488)]);
+    let mut world = World::new(3, Faults::default(), with_media(PLAIN), vec![Script::refuses(488)]);
     world.node.view = partners("off", "optional");
     world.node.settings.clear_keys = false;
     world.call("33123456789");
@@ -482,13 +490,13 @@ fn who_refuses_plain_audio_gets_no_key_that_others_can_read() {
 
 #[test]
 fn each_phone_of_a_line_is_judged_by_what_it_was_offered() {
-    let says = |after, code| vec![testkit::agent::Answer { after, code, fork: 0 }];
+    let responds = |after, code| vec![testkit::agent::Answer { after, code, fork: 0 }];
     // The first is offered encryption alone once it has refused the choice.
-    let strict = Script { answers: says(SECOND / 10, 488), ..saying(PLAIN) };
-    let plain = Script { answers: says(SECOND, 200), ..saying(PLAIN) };
+    let strict = Script { answers: responds(SECOND / 10, 488), ..with_media(PLAIN) };
+    let plain = Script { answers: responds(SECOND, 200), ..with_media(PLAIN) };
     let line = "[[user]]\nname = \"bob\"\naccount = \"acme\"\npassword = \"x\"\nsrtp = \"optional\"\n\
                 [[number]]\nnumber = \"+442071230000\"\naccount = \"acme\"\nto = \"user:bob\"\n";
-    let mut world = World::new(3, Faults::default(), saying(PLAIN), vec![strict, plain]);
+    let mut world = World::new(3, Faults::default(), with_media(PLAIN), vec![strict, plain]);
     world.node.view = view(&format!("{PARTNERS}\n{line}"));
     world.node.policy.contacts = world.agents[1..].iter().map(|phone| phone.address).collect();
     world.call("442071230000");
@@ -502,9 +510,9 @@ fn each_phone_of_a_line_is_judged_by_what_it_was_offered() {
 
 #[test]
 fn so_is_each_phone_that_a_call_is_transferred_to() {
-    let says = |after, code| vec![testkit::agent::Answer { after, code, fork: 0 }];
-    let strict = Script { answers: says(SECOND / 10, 488), ..saying(PLAIN) };
-    let plain = Script { answers: says(SECOND, 200), ..saying(PLAIN) };
+    let responds = |after, code| vec![testkit::agent::Answer { after, code, fork: 0 }];
+    let strict = Script { answers: responds(SECOND / 10, 488), ..with_media(PLAIN) };
+    let plain = Script { answers: responds(SECOND, 200), ..with_media(PLAIN) };
     let partner = |name: &str, last: u8| {
         format!(
             "[[trunk]]\nname = \"{name}\"\naccount = \"acme\"\nrefer = \"follow\"\n[trunk.ingress]\nfrom = [\"192.0.2.{last}/32\"]\n\
@@ -515,7 +523,7 @@ fn so_is_each_phone_that_a_call_is_transferred_to() {
                 [[user]]\nname = \"carol\"\naccount = \"acme\"\npassword = \"x\"\nsrtp = \"optional\"\n\
                 [[number]]\nnumber = \"+4930123456\"\naccount = \"acme\"\nto = \"user:carol\"\n";
     let account = "[[account]]\nname = \"acme\"\ncurrency = \"EUR\"\n";
-    let mut world = World::new(3, Faults::default(), saying(PLAIN), vec![saying(PLAIN), strict, plain]);
+    let mut world = World::new(3, Faults::default(), with_media(PLAIN), vec![with_media(PLAIN), strict, plain]);
     world.node.view = view(&[account, &partner("one", 1), &partner("two", 2), line].concat());
     world.node.policy.contacts = world.agents[CAROL..].iter().map(|phone| phone.address).collect();
     world.call("442071230000");
@@ -538,15 +546,15 @@ fn bypassing(more: &str) -> View {
 #[test]
 fn a_new_key_reaches_the_other_party_where_the_media_bypasses_us() {
     let mut world = call(bypassing("srtp = \"optional\"\n"), ALICE_SAVP, &[BOB_SAVP]);
-    assert!(String::from_utf8_lossy(told(&world, BOB).body()).contains(ALICES), "{}", world.trace());
+    assert!(String::from_utf8_lossy(sent_sdp(&world, BOB).body()).contains(ALICES), "{}", world.trace());
     reinvite(&mut world, ALICE, BOB_SAVP);
-    assert!(String::from_utf8_lossy(told(&world, BOB).body()).contains(BOBS), "{}", world.trace());
+    assert!(String::from_utf8_lossy(sent_sdp(&world, BOB).body()).contains(BOBS), "{}", world.trace());
     end(world);
 }
 
 #[test]
 fn a_key_that_can_be_left_out_is_where_others_could_read_it() {
-    let mut world = World::new(3, Faults::default(), saying(ALICE_AVP), vec![saying(PLAIN)]);
+    let mut world = World::new(3, Faults::default(), with_media(ALICE_AVP), vec![with_media(PLAIN)]);
     world.node.view = bypassing("srtp = \"optional\"\n");
     world.node.settings.clear_keys = false;
     world.call("442071230000");
@@ -563,7 +571,7 @@ fn a_key_that_can_be_left_out_is_where_others_could_read_it() {
 fn a_party_that_cannot_be_decrypted_ends_the_call_but_none_for_help() {
     let sos = "\n[[screen]]\nname = \"sos\"\nemergency = [ { number = \"112\", trunks = [\"egress\"] } ]\n";
     for (number, goes_on) in [("442071230000", false), ("112", true)] {
-        let mut world = World::new(3, Faults::default(), saying(ALICE_SAVP), vec![saying(PLAIN)]);
+        let mut world = World::new(3, Faults::default(), with_media(ALICE_SAVP), vec![with_media(PLAIN)]);
         world.node.view = view(&format!(
             "{}{sos}",
             PARTNERS.replace("name = \"ingress\"\n", "name = \"ingress\"\nsrtp = \"required\"\n")
@@ -586,7 +594,8 @@ fn a_party_that_cannot_be_decrypted_ends_the_call_but_none_for_help() {
 
 #[test]
 fn nor_does_a_key_pass_there_that_others_could_read() {
-    let mut world = World::new(3, Faults::default(), saying(ALICE_SAVP), vec![saying(BOB_SAVP), saying(BOB_SAVP)]);
+    let mut world =
+        World::new(3, Faults::default(), with_media(ALICE_SAVP), vec![with_media(BOB_SAVP), with_media(BOB_SAVP)]);
     world.node.view = bypassing("");
     world.node.settings.clear_keys = false;
     world.call("442071230000");

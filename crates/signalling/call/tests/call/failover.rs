@@ -11,8 +11,8 @@ const FOUND: [u64; 1] = [14_098];
 const MANY: u64 = 100;
 
 fn faults(seed: u64) -> Faults {
-    let mut dice = Net::new(seed ^ 0xF00D, Faults::default());
-    Faults { loss: dice.random(300), duplication: dice.random(200), jitter_ms: dice.random(400) }
+    let mut rng = Net::new(seed ^ 0xF00D, Faults::default());
+    Faults { loss: rng.random(300), duplication: rng.random(200), jitter_ms: rng.random(400) }
 }
 
 /// Plays seeds whose switch dies after what it does.
@@ -64,7 +64,7 @@ fn assert_survival(world: &World, seed: u64) {
     for agent in &world.agents {
         let is_joined = agent.seen.acks > 0 || agent.seen.finals.contains(&200);
         assert!(
-            !agent.is_talking() || !is_joined || agent.script.deaf,
+            !agent.is_talking() || !is_joined || agent.script.unresponsive,
             "seed {seed}: {} is left\n{}",
             agent.address,
             world.trace()
@@ -76,13 +76,13 @@ fn assert_survival(world: &World, seed: u64) {
     }
     // The failed switch had already reported no answer. A callee that still answers the next switch is soon released.
     let was_refused = world.agents[0].seen.finals.first().is_some_and(|code| *code >= 300);
-    let said_bye = world.undelivered.iter().any(|line| line.starts_with("BYE"));
+    let sent_bye = world.undelivered.iter().any(|line| line.starts_with("BYE"));
     for row in world.node.rows.iter().filter(|row| row.takeovers > 0 && row.answered.is_some()) {
         // An agent that supports session timers leaves the refreshing to others.
         let own = ["bye", "duration limit", "session expired"].contains(&&*row.reason);
         let lasted = row.answered.map_or(0, |answered| row.ended.0.saturating_sub(answered.0));
         let is_left = was_refused && ["no ack", "ended_while_down"].contains(&&*row.reason) && lasted < 10_000;
-        assert!(own || said_bye || is_left, "seed {seed}: {}\n{}", row.reason, world.trace());
+        assert!(own || sent_bye || is_left, "seed {seed}: {}\n{}", row.reason, world.trace());
     }
 }
 
@@ -97,12 +97,12 @@ fn calls_outlive_a_switch_that_dies_in_the_midst_of_a_turn() {
 }
 
 #[test]
-fn where_nothing_gets_lost_nobody_is_left_behind() {
+fn without_loss_no_party_is_left_behind() {
     spare(seeds(0..200));
 }
 
 #[test]
-fn what_long_runs_have_found_stays_mended() {
+fn regressions_from_long_runs_stay_fixed() {
     for seed in FOUND {
         die(seed..seed + 1);
         tear(seed..seed + 1);
@@ -124,6 +124,6 @@ fn thousands_of_calls_outlive_a_switch_that_dies_in_the_midst_of_a_turn() {
 
 #[test]
 #[ignore = "a long run: thousands of seeds"]
-fn of_thousands_nobody_is_left_behind_where_nothing_gets_lost() {
+fn without_loss_no_party_of_thousands_is_left_behind() {
     spare(seeds(10_000..30_000));
 }

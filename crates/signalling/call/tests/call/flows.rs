@@ -50,7 +50,7 @@ fn leave_first(world: &mut World, party: usize, is_running: bool) {
 }
 
 fn followed(world: &World) -> usize {
-    world.node.moved.iter().filter(|(_, said)| *said == Moved::Answered).count()
+    world.node.moved.iter().filter(|(_, sent)| *sent == Moved::Answered).count()
 }
 
 #[track_caller]

@@ -42,7 +42,7 @@ fn each_fork_has_a_dialog_of_its_own_and_the_first_answer_wins() {
 }
 
 #[test]
-fn early_media_steers_the_relay_before_the_answer() {
+fn early_media_configures_the_relay_before_the_answer() {
     let callee = Script {
         rings: vec![Ring { sdp: true, ..ring(50, 183, 0) }],
         answers: vec![answer(3_000, 0)],
@@ -53,8 +53,8 @@ fn early_media_steers_the_relay_before_the_answer() {
     world.run_for(Duration::from_secs(1));
     let sdp = world.agents[0].seen.sdp.clone().expect("a description");
     assert!(String::from_utf8_lossy(&sdp).contains("m=audio 20000 RTP/AVP 8 0 101"), "{sdp:?}");
-    let steers = world.node.steers.clone();
-    let side = |side| steers.iter().rfind(|steer| steer.side == side).expect("steered");
+    let media_updates = world.node.media_updates.clone();
+    let side = |side| media_updates.iter().rfind(|update| update.side == side).expect("steered");
     assert_eq!(side(MediaSide::A).remote, "192.0.2.1:4000".parse().ok());
     assert_eq!(side(MediaSide::B).remote, "192.0.2.2:4000".parse().ok());
     assert!(side(MediaSide::A).sends && side(MediaSide::A).receives);
@@ -78,7 +78,7 @@ fn an_answer_without_description_means_the_early_one_of_its_own_fork() {
     assert!(early.requests.contains(&Method::Bye), "{}", world.trace());
     let body = answer.as_ref().and_then(sip::Message::sdp).expect("the caller hears the description again");
     assert!(String::from_utf8_lossy(&body).contains("c=IN IP4 192.0.2.100"));
-    assert_eq!(world.node.steers.len(), 6, "the relay follows the fork that answered");
+    assert_eq!(world.node.media_updates.len(), 6, "the relay follows the fork that answered");
 }
 
 #[test]
@@ -128,5 +128,7 @@ fn a_late_offer_goes_through_200_and_ack() {
     let answer = world.agents[1].seen.sdp.clone().expect("an answer in the ACK");
     assert!(String::from_utf8_lossy(&answer).contains("c=IN IP4 192.0.2.100"), "{}", world.trace());
     assert_eq!(world.agents[1].seen.acks, 1);
-    assert!(world.node.steers.iter().any(|steer| steer.side == MediaSide::B && steer.sends && steer.receives));
+    assert!(
+        world.node.media_updates.iter().any(|update| update.side == MediaSide::B && update.sends && update.receives)
+    );
 }

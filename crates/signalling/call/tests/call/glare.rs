@@ -61,7 +61,7 @@ fn a_second_offer_of_the_same_side_is_500_with_a_time_to_wait() {
 }
 
 #[test]
-fn a_bye_takes_a_reinvite_that_nobody_has_answered_with_it() {
+fn a_bye_ends_an_unanswered_reinvite() {
     for pause in [Duration::ZERO, SECOND * 4] {
         let mut world = talking(Script { broods: Some(pause), ..Script::default() });
         offer(&mut world, 0, "INVITE");

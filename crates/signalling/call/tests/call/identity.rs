@@ -96,7 +96,7 @@ const HIDDEN: [(&str, &str); 8] = [
 ];
 
 #[test]
-fn a_hidden_number_is_told_to_carriers_and_to_nobody_else() {
+fn a_withheld_number_is_sent_only_to_carriers() {
     for number in ["442071230007", "442071230011"] {
         let invite = invited(unchanged, &HIDDEN, number);
         let text = text(&invite);
@@ -178,7 +178,7 @@ fn a_number_that_may_not_be_shown_is_shown_in_no_header() {
 }
 
 #[test]
-fn no_host_of_the_callers_network_is_told() {
+fn no_host_of_the_callers_network_is_revealed() {
     let inside = [
         ("P-Asserted-Identity", "<sip:+442071230001@pbx.inside.example>"),
         ("Diversion", "\"Desk\" <sip:+442071230002@pbx.inside.example:5070>;reason=user-busy"),
@@ -224,7 +224,7 @@ fn the_asserted_name_and_both_identities_go_on() {
 }
 
 #[test]
-fn addresses_have_no_port_and_say_that_they_are_numbers() {
+fn addresses_have_no_port_and_are_marked_as_numbers() {
     let invite = invited(|toml| toml.replacen("tech_prefix = \"99\"", "", 1), &[], "442071230000");
     assert_eq!(invite.uri(), "sip:+442071230000@192.0.2.2:5060;user=phone");
     assert_eq!(invite.get(Name::To), Some("<sip:+442071230000@192.0.2.2;user=phone>"));
@@ -306,7 +306,7 @@ fn a_carriers_troubles_are_not_ours() {
 }
 
 #[test]
-fn a_callee_that_lacks_an_extension_says_which() {
+fn a_callee_that_lacks_an_extension_names_it() {
     let callee = Script { headers: headers(&[("Unsupported", "precondition")]), ..Script::refuses(420) };
     let caller = Script { headers: headers(&[("Require", "precondition")]), ..Script::default() };
     let world = play(unchanged, caller, vec![callee], "33123456789");
@@ -336,7 +336,7 @@ fn a_partner_gets_all_numbers_in_its_own_way() {
 }
 
 #[test]
-fn a_partner_is_told_who_calls_where_it_looks() {
+fn a_partner_gets_the_caller_id_in_the_header_it_reads() {
     let wants = british("identity = [\"from\", \"remote-party\"]\nnames = false\ndomain = \"us.example\"\n");
     let invite = invited(wants, &[], "442071230000");
     let party = "<sip:02071230001@us.example>;party=calling;screen=yes;privacy=off";
@@ -349,7 +349,7 @@ fn a_partner_is_told_who_calls_where_it_looks() {
 }
 
 #[test]
-fn the_number_of_who_answers_is_told_in_the_callers_way() {
+fn the_connected_number_is_sent_in_the_callers_format() {
     let headers = headers(&[("P-Asserted-Identity", "<sip:02071230077@192.0.2.2>")]);
     let callee = Script { headers, ..Script::default() };
     let world = play(british(""), Script::hanging_up(500), vec![callee], "442071230000");

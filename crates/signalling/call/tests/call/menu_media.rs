@@ -75,7 +75,7 @@ fn caller_keeps_its_srtp_key_after_a_choice() {
     let media = "m=audio 4000 RTP/SAVP 8\r\n\
          a=crypto:1 AES_CM_128_HMAC_SHA1_80 inline:WVNfX19zZW1jdGwgKCkgewkyMjA7fQp9CnVubGVz\r\n";
     let protection = |world: &World| {
-        world.node.steers.iter().rfind(|steer| steer.side == MediaSide::A).expect("steered").protection.clone()
+        world.node.media_updates.iter().rfind(|update| update.side == MediaSide::A).expect("steered").protection.clone()
     };
     let mut world = in_menu(Script { media: Some(media), ..Script::default() }, "8");
     let before = protection(&world);

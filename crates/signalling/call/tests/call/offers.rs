@@ -34,9 +34,9 @@ fn end(mut world: World) {
 #[test]
 fn who_calls_takes_media_from_its_offer_on() {
     let world = call(Script::default(), vec![Script::refuses(503), Script::default()]);
-    let said = |steer: &MediaUpdate| (steer.side, steer.stage, steer.receives, steer.sends, steer.remote);
+    let sent = |update: &MediaUpdate| (update.side, update.stage, update.receives, update.sends, update.remote);
     let first = (MediaSide::A, Stage::Offered { to_new: true }, true, false, "192.0.2.1:4000".parse().ok());
-    assert_eq!(world.node.offers.iter().map(said).collect::<Vec<_>>(), [first; 2], "once for each carrier");
+    assert_eq!(world.node.offers.iter().map(sent).collect::<Vec<_>>(), [first; 2], "once for each carrier");
     end(world);
 }
 
@@ -59,7 +59,7 @@ fn who_ends_a_hold_hears_the_other_at_once() {
     offer(&mut world, "sendonly");
     assert!(world.node.offers.is_empty());
     offer(&mut world, "sendrecv");
-    let stages: Vec<_> = world.node.offers.iter().map(|steer| (steer.stage, steer.receives)).collect();
+    let stages: Vec<_> = world.node.offers.iter().map(|update| (update.stage, update.receives)).collect();
     assert_eq!(stages, [(Stage::Offered { to_new: false }, true)], "{}", world.trace());
     offer(&mut world, "sendrecv");
     assert!(world.node.offers.is_empty(), "nothing has changed");
@@ -78,8 +78,8 @@ fn who_is_transferred_hears_the_next_party_ring() {
     world.node.offers.clear();
     world.act(1, testkit::Agent::hang_up);
     world.run_for(SECOND);
-    let said: Vec<_> = world.node.offers.iter().map(|steer| (steer.side, steer.stage, steer.receives)).collect();
-    assert_eq!(said, [(MediaSide::A, Stage::Offered { to_new: true }, true)], "{}", world.trace());
+    let sent: Vec<_> = world.node.offers.iter().map(|update| (update.side, update.stage, update.receives)).collect();
+    assert_eq!(sent, [(MediaSide::A, Stage::Offered { to_new: true }, true)], "{}", world.trace());
     world.run_for(SECOND * 5);
     assert!(world.agents[0].is_talking() && world.agents[2].is_talking(), "{}", world.trace());
     end(world);
@@ -89,8 +89,8 @@ fn who_is_transferred_hears_the_next_party_ring() {
 fn the_relay_hears_where_a_partys_sip_comes_from() {
     let world = call(Script::default(), vec![Script::default()]);
     for (side, agent) in [(MediaSide::A, 0), (MediaSide::B, 1)] {
-        let steer = world.node.steers.iter().rfind(|steer| steer.side == side).expect("steered");
-        assert_eq!(steer.host, Some(world.agents[agent].address.ip()));
+        let update = world.node.media_updates.iter().rfind(|update| update.side == side).expect("steered");
+        assert_eq!(update.host, Some(world.agents[agent].address.ip()));
     }
     end(world);
 }
@@ -100,9 +100,9 @@ fn a_host_that_is_named_is_looked_up() {
     let named = |media| Script { media: Some(media), ..Script::default() };
     let caller = named("m=audio 4000 RTP/AVP 8\r\nc=IN IP4 media-0.pbx.example\r\n");
     let world = call(caller, vec![Script::default()]);
-    let steer = world.node.steers.iter().rfind(|steer| steer.side == MediaSide::A).expect("steered");
+    let update = world.node.media_updates.iter().rfind(|update| update.side == MediaSide::A).expect("steered");
     let host = Some("media-0.pbx.example".into());
-    assert_eq!((&steer.unknown, steer.remote), (&Some(Unknown { host, port: 4000 }), None));
-    assert!(steer.sends && steer.receives, "it takes part");
+    assert_eq!((&update.unknown, update.remote), (&Some(Unknown { host, port: 4000 }), None));
+    assert!(update.sends && update.receives, "it takes part");
     end(world);
 }

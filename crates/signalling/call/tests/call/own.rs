@@ -46,7 +46,7 @@ fn a_session_timer_and_an_audit_are_ours_to_answer() {
 }
 
 #[test]
-fn a_name_that_changes_passes_to_who_can_be_told() {
+fn a_changed_name_passes_to_parties_that_support_it() {
     let name = [(Name::PAssertedIdentity, "\"Carol\" <sip:+442071230009@192.0.2.1>")];
     let mut world = talking(allowing("INVITE, ACK, BYE, UPDATE"));
     assert_eq!(ask(&mut world, 0, "UPDATE", &name, false), (200, vec![Method::Update]), "{}", world.trace());

@@ -104,7 +104,7 @@ fn play(toml: &str, call: &Call<'_>) {
 }
 
 #[test]
-fn the_examples_for_operators_work_as_they_say() {
+fn the_examples_for_operators_work_as_documented() {
     let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/partners/examples.md");
     let page = std::fs::read_to_string(page).expect("the page is there");
     let examples = examples(&page);
@@ -147,7 +147,7 @@ on_unreachable = "trunk:away"
 "#;
 
 #[test]
-fn a_missed_call_goes_where_its_reason_says() {
+fn a_missed_call_is_forwarded_by_its_reason() {
     let rings = || Script { answers: Vec::new(), ..Script::default() };
     for (phone, is_there, place, reason) in [
         (Script::refuses(486), true, 2, "user-busy"),

@@ -253,7 +253,7 @@ fn a_refer_reaches_the_carrier_with_the_number_that_was_screened() {
 }
 
 #[test]
-fn a_paying_customer_cannot_steer_the_carrier_with_number_parameters() {
+fn a_paying_customer_cannot_influence_the_carrier_with_number_parameters() {
     for parameters in [";npdi;rn=+19005550000", ";cic=+15555", ";tgrp=a;trunk-context=b.example"] {
         let world = call(world(&tables("", "")), &format!("sip:+14155550123{parameters}@192.0.2.100"));
         let invite = world.agents[CARRIER].seen.invite.as_ref().expect("called");

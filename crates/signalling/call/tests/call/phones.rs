@@ -35,14 +35,15 @@ fn rings(answers: Vec<Answer>) -> Script {
     Script { answers, ..Script::default() }
 }
 
-const fn says(after_ms: u64, code: u16) -> Answer {
+const fn responds(after_ms: u64, code: u16) -> Answer {
     Answer { after: Duration::from_millis(after_ms), code, fork: 0 }
 }
 
 #[test]
 fn all_phones_ring_and_the_first_to_answer_has_the_call() {
     for (desk, soft) in [(900, 500), (500, 900)] {
-        let world = called(Script::hanging_up(1_000), vec![rings(vec![says(desk, 200)]), rings(vec![says(soft, 200)])]);
+        let world =
+            called(Script::hanging_up(1_000), vec![rings(vec![responds(desk, 200)]), rings(vec![responds(soft, 200)])]);
         let (winner, other) = if desk < soft { (DESK, SOFT) } else { (SOFT, DESK) };
         assert_eq!(world.agents[CALLER].seen.finals, [200], "{}", world.trace());
         assert_eq!(world.agents[winner].seen.requests, [Method::Invite, Method::Bye], "{}", world.trace());
@@ -59,7 +60,8 @@ fn all_phones_ring_and_the_first_to_answer_has_the_call() {
 
 #[test]
 fn of_two_that_answer_at_once_one_is_let_go() {
-    let world = called(Script::hanging_up(1_000), vec![rings(vec![says(500, 200)]), rings(vec![says(500, 200)])]);
+    let world =
+        called(Script::hanging_up(1_000), vec![rings(vec![responds(500, 200)]), rings(vec![responds(500, 200)])]);
     assert_eq!(world.agents[CALLER].seen.finals, [200], "{}", world.trace());
     for phone in &world.agents[1..] {
         assert!(phone.seen.ended && phone.seen.acks == 1, "{}", world.trace());
@@ -70,7 +72,7 @@ fn of_two_that_answer_at_once_one_is_let_go() {
 fn early_media_of_one_phone_stays_a_dialog_of_its_own() {
     let announcing =
         Script { rings: vec![Ring { sdp: true, ..Ring::plain(50, 183) }], answers: Vec::new(), ..Script::default() };
-    let world = called(Script::hanging_up(1_000), vec![announcing, rings(vec![says(500, 200)])]);
+    let world = called(Script::hanging_up(1_000), vec![announcing, rings(vec![responds(500, 200)])]);
     let seen = &world.agents[CALLER].seen;
     let tag = seen.answer.as_ref().and_then(|answer| answer.to_tag()).expect("a tag");
     assert!(!seen.tags.contains(&tag.to_owned()), "another phone has answered\n{}", world.trace());
@@ -79,27 +81,27 @@ fn early_media_of_one_phone_stays_a_dialog_of_its_own() {
 #[test]
 fn who_is_busy_or_gone_keeps_no_other_phone_from_ringing() {
     for code in [486, 480, 404, 500] {
-        let world = called(Script::hanging_up(500), vec![Script::refuses(code), rings(vec![says(900, 200)])]);
+        let world = called(Script::hanging_up(500), vec![Script::refuses(code), rings(vec![responds(900, 200)])]);
         assert_eq!(world.agents[CALLER].seen.finals, [200], "{code}\n{}", world.trace());
     }
-    let world = called(Script::hanging_up(500), vec![Script::deaf(), rings(vec![says(20_000, 200)])]);
+    let world = called(Script::hanging_up(500), vec![Script::unresponsive(), rings(vec![responds(20_000, 200)])]);
     assert_eq!(world.agents[CALLER].seen.finals, [200], "{}", world.trace());
 }
 
 #[test]
 fn who_declines_does_so_for_the_line() {
-    let world = called(Script::default(), vec![Script::refuses(603), rings(vec![says(900, 200)])]);
+    let world = called(Script::default(), vec![Script::refuses(603), rings(vec![responds(900, 200)])]);
     assert_eq!(world.agents[CALLER].seen.finals, [603], "{}", world.trace());
     assert!(world.agents[SOFT].seen.ended, "{}", world.trace());
 }
 
 #[test]
-fn when_all_refuse_the_caller_hears_what_says_most() {
+fn when_all_refuse_the_caller_gets_the_most_informative_response() {
     for (codes, heard) in [([480, 486], 486), ([486, 480], 486), ([404, 500], 404), ([482, 480], 480)] {
         let world = called(Script::default(), codes.map(Script::refuses).into());
         assert_eq!(world.agents[CALLER].seen.finals, [heard], "{codes:?}\n{}", world.trace());
     }
-    let mut world = line(Script::default(), vec![Script::deaf(), Script::deaf()]);
+    let mut world = line(Script::default(), vec![Script::unresponsive(), Script::unresponsive()]);
     world.node.policy.unreachable = world.node.policy.contacts.clone();
     world.call("442071230000");
     world.run_for(SECOND * 60);
@@ -109,7 +111,7 @@ fn when_all_refuse_the_caller_hears_what_says_most() {
 
 #[test]
 fn those_that_are_preferred_less_ring_when_the_others_have_refused() {
-    let phones = vec![Script::refuses(480), Script::refuses(480), rings(vec![says(500, 200)])];
+    let phones = vec![Script::refuses(480), Script::refuses(480), rings(vec![responds(500, 200)])];
     let mut world = line(Script::hanging_up(500), phones);
     world.node.policy.preferences = vec![1000, 1000, 500];
     world.call("442071230000");
@@ -132,8 +134,8 @@ fn a_caller_that_leaves_silences_all() {
 }
 
 #[test]
-fn all_phones_are_called_again_by_whoever_takes_the_call_over() {
-    let slow = || rings(vec![says(3_000, 200)]);
+fn all_phones_are_called_again_after_a_takeover() {
+    let slow = || rings(vec![responds(3_000, 200)]);
     let mut world = line(Script::default(), vec![slow(), slow()]);
     world.call("442071230000");
     world.run_for(SECOND);
@@ -166,11 +168,11 @@ fn a_text_message_reaches_every_phone_and_leaves_nothing_behind() {
 }
 
 #[test]
-fn a_text_message_that_nobody_takes_is_told_to_its_sender() {
+fn an_undeliverable_text_message_is_reported_to_its_sender() {
     for (number, phones, code) in [
         ("442071230000", vec![Script::refuses(486)], 486),
         ("442071230000", vec![], 480),
-        ("442071230000", vec![Script::deaf()], 480),
+        ("442071230000", vec![Script::unresponsive()], 480),
         // Carriers take none.
         ("447700900000", vec![Script::default()], 404),
     ] {

@@ -107,7 +107,7 @@ fn neither_new_prices_nor_a_takeover_change_those_of_a_call() {
 }
 
 #[test]
-fn a_call_that_nobody_answers_has_no_price() {
+fn an_unanswered_call_has_no_price() {
     let mut world = World::new(5, Faults::default(), Script::default(), vec![Script::refuses(486)]);
     world.node.view = view(&TABLES.replace("SOLD", "0.0300"));
     world.call("447700900123");

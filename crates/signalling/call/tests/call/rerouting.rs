@@ -53,9 +53,11 @@ fn who_has_hung_up_is_not_called_for_any_more() {
     // While the first carrier is silent, while it has sent only 100, and while the second one rings.
     let trying = || Script { rings: Vec::new(), answers: Vec::new(), ..Script::default() };
     let ringing = || Script { answers: Vec::new(), ..Script::default() };
-    for (first, after, called) in
-        [(Script::deaf(), SECOND * 2, false), (trying(), SECOND * 5, false), (Script::refuses(503), SECOND * 3, true)]
-    {
+    for (first, after, called) in [
+        (Script::unresponsive(), SECOND * 2, false),
+        (trying(), SECOND * 5, false),
+        (Script::refuses(503), SECOND * 3, true),
+    ] {
         let caller = Script { cancel: Some(after), ..Script::default() };
         let world = settled(calling(caller, vec![first, ringing()]));
         assert_eq!(world.agents[CALLER].seen.finals, [487], "{}", world.trace());
@@ -78,15 +80,15 @@ fn early_media_of_the_carrier_that_failed_gives_way_to_the_next_one() {
         world.agents[FIRST].script.answers[0].after = SECOND;
         world.run_for(SECOND * 3);
         assert!(world.agents[CALLER].is_talking(), "{}", world.trace());
-        let steer = world.node.steers.iter().rfind(|steer| steer.side == MediaSide::B).expect("steered");
-        assert_eq!(steer.remote, "192.0.2.3:4200".parse().ok(), "{}", world.trace());
+        let update = world.node.media_updates.iter().rfind(|update| update.side == MediaSide::B).expect("steered");
+        assert_eq!(update.remote, "192.0.2.3:4200".parse().ok(), "{}", world.trace());
         assert!(world.agents[CALLER].seen.answer.as_ref().is_some_and(sip::Message::has_sdp));
         settled(world);
     }
 }
 
 #[test]
-fn the_next_carrier_is_told_what_the_first_one_was() {
+fn the_next_carrier_gets_the_same_details_as_the_first() {
     let mut caller = Script::hanging_up(1_000);
     caller.headers = vec![("P-Charge-Info", "<sip:+442071230001@192.0.2.1>".into())];
     let mut world = World::new(11, Faults::default(), caller, vec![Script::refuses(503), Script::default()]);
@@ -115,10 +117,13 @@ fn a_carrier_that_redirects_for_ever_is_left_and_the_caller_hears_where_to() {
 }
 
 #[test]
-fn what_one_carrier_knew_of_the_person_is_told_where_the_next_one_fails() {
-    for (second, code) in
-        [(Script::refuses(503), 480), (Script::deaf(), 480), (Script::refuses(404), 404), (Script::refuses(480), 480)]
-    {
+fn a_callee_specific_failure_is_returned_when_the_next_carrier_fails() {
+    for (second, code) in [
+        (Script::refuses(503), 480),
+        (Script::unresponsive(), 480),
+        (Script::refuses(404), 404),
+        (Script::refuses(480), 480),
+    ] {
         let world = settled(calling(Script::default(), vec![Script::refuses(480), second]));
         let answer = world.agents[CALLER].seen.answer.as_ref().expect("refused");
         assert_eq!(answer.code(), Some(code), "{}", world.trace());

@@ -12,7 +12,7 @@ const BOB: usize = 1;
 const CAROL: usize = 2;
 
 /// The switch that takes over.
-const HEIR: &str = "192.0.2.101";
+const SUCCESSOR: &str = "192.0.2.101";
 
 /// Rings after 100 ms and answers after this many.
 fn answering_after(ms: u64) -> Script {
@@ -34,8 +34,8 @@ fn initial(world: &World, who: usize) -> Message {
 fn assert_talks(mut world: World, who: usize) -> World {
     let answer = world.agents[ALICE].seen.answer.clone().unwrap_or_else(|| panic!("{}", world.trace()));
     assert_eq!(answer.code(), Some(200), "{}", world.trace());
-    assert!(answer.contact().is_some_and(|contact| contact.uri.contains(HEIR)), "{}", world.trace());
-    assert!(String::from_utf8_lossy(&answer.body()).contains(HEIR), "{}", world.trace());
+    assert!(answer.contact().is_some_and(|contact| contact.uri.contains(SUCCESSOR)), "{}", world.trace());
+    assert!(String::from_utf8_lossy(&answer.body()).contains(SUCCESSOR), "{}", world.trace());
     assert!(answer.top_via().is_some_and(|via| via.host == "192.0.2.1"), "the caller's own Via");
     assert!(world.agents[who].seen.acks > 0 && world.agents[who].is_talking(), "{}", world.trace());
     world.act(ALICE, testkit::Agent::hang_up);
@@ -60,7 +60,7 @@ fn a_ringing_call_is_answered_from_the_new_node() {
             assert_ne!(old.call_id(), new.call_id(), "a leg of its own");
             assert!(world.agents[BOB].seen.requests.contains(&Method::Cancel), "{after}\n{}", world.trace());
         }
-        assert!(new.contact().is_some_and(|contact| contact.uri.contains(HEIR)));
+        assert!(new.contact().is_some_and(|contact| contact.uri.contains(SUCCESSOR)));
         let world = assert_talks(world, BOB);
         assert!(world.agents[CAROL].seen.requests.is_empty(), "the same attempt again");
         assert_eq!(former, 1);
@@ -84,7 +84,7 @@ fn the_caller_hears_at_once_that_its_call_goes_on_under_the_tag_that_it_knows() 
 }
 
 #[test]
-fn what_the_former_node_said_in_the_early_dialog_is_numbered_below() {
+fn the_former_nodes_early_dialog_requests_are_numbered_below() {
     let mut world = calling(Script::default(), vec![answering_after(1_000), Script::default()]);
     world.run_for(Duration::from_millis(500));
     world.act(BOB, |agent, now| agent.request(now, "INFO", "text/plain", b"x"));
@@ -99,7 +99,7 @@ fn what_the_former_node_said_in_the_early_dialog_is_numbered_below() {
 }
 
 #[test]
-fn so_is_what_each_former_node_said_however_old_the_state_was_that_it_went_on_from() {
+fn requests_of_each_former_node_are_numbered_below_however_old_its_state() {
     let mut world = calling(Script::default(), vec![answering_after(600_000)]);
     world.run_for(Duration::from_millis(500));
     for silence in [150, 1] {
@@ -133,10 +133,10 @@ fn the_channels_stay_taken_until_the_call_ends() {
     let mut world = calling(Script::default(), vec![answering_after(1_000), Script::default()]);
     world.run_for(Duration::from_millis(500));
     world.fail_over(SECOND);
-    assert_eq!(world.node.books.seized, 2);
+    assert_eq!(world.node.books.acquired, 2);
     // By then nothing is left of the INVITE that was taken back.
     world.run_for(SECOND * 60);
-    assert_eq!((world.node.books.seized, world.node.books.anchored), (2, 1), "{}", world.trace());
+    assert_eq!((world.node.books.acquired, world.node.books.anchored), (2, 1), "{}", world.trace());
     assert_talks(world, BOB);
 }
 
@@ -145,11 +145,11 @@ fn one_that_heard_early_media_gets_a_fork_of_its_own() {
     let ring = Ring { sdp: true, ..Ring::plain(100, 183) };
     let mut world = calling(Script::default(), vec![Script { rings: vec![ring], ..answering_after(1_000) }]);
     world.run_for(Duration::from_millis(500));
-    let told = world.agents[ALICE].seen.tags.clone();
+    let tags = world.agents[ALICE].seen.tags.clone();
     world.fail_over(SECOND);
     world.run_for(SECOND * 3);
     let answer = world.agents[ALICE].seen.answer.clone().expect("answered");
-    assert!(!told.iter().any(|told| answer.to_tag() == Some(told)), "it may not describe itself anew under {told:?}");
+    assert!(!tags.iter().any(|tags| answer.to_tag() == Some(tags)), "it may not describe itself anew under {tags:?}");
     assert_talks(world, BOB);
 }
 
@@ -253,7 +253,7 @@ fn who_rings_late_is_asked_for_soon_all_the_same() {
 }
 
 #[test]
-fn what_the_caller_says_in_the_early_dialog_is_heard() {
+fn the_callers_early_dialog_requests_are_handled() {
     let ring = Ring { reliable: true, sdp: true, ..Ring::plain(100, 183) };
     let alice = Script { headers: vec![("Supported", "100rel".to_owned())], ..Script::default() };
     let mut world = calling(alice, vec![Script { rings: vec![ring], ..answering_after(60_000) }]);
@@ -262,7 +262,7 @@ fn what_the_caller_says_in_the_early_dialog_is_heard() {
     world.run_for(Duration::from_millis(20));
     for (method, code) in [("PRACK", 200), ("INFO", 481), ("BYE", 200)] {
         // Its dialog points to the failed node, but a party that keeps using the switch's address reaches the new one.
-        let target = format!("sip:x@{HEIR}:5060");
+        let target = format!("sip:x@{SUCCESSOR}:5060");
         world.act(ALICE, |agent, now| agent.request_at(now, 0, method, &target));
         world.run_for(Duration::from_millis(20));
         let replies = &world.agents[ALICE].seen.replies;
@@ -287,7 +287,7 @@ fn a_callee_that_answered_the_former_node_is_left() {
 
 /// The failed node had already sent 486, and the standby did not learn of that.
 #[test]
-fn a_caller_that_denies_the_call_is_left_and_its_record_says_who_ended_it() {
+fn a_caller_that_denies_the_call_is_left_and_its_record_reports_who_ended_it() {
     let busy = Answer { after: Duration::from_millis(600), code: 486, fork: 0 };
     let mut world = calling(Script::default(), vec![Script { answers: vec![busy], ..Script::default() }]);
     world.run_for(Duration::from_millis(500));
@@ -316,10 +316,14 @@ fn a_caller_that_the_former_node_has_answered_is_moved_to_the_new_one() {
     world.node.unprotected = true;
     world.run_for(SECOND);
     let sends_to = |world: &World| world.agents[ALICE].media_target().map(|target| target.ip().to_string());
-    assert!(world.agents[ALICE].is_talking() && sends_to(&world).is_some_and(|host| host != HEIR), "{}", world.trace());
+    assert!(
+        world.agents[ALICE].is_talking() && sends_to(&world).is_some_and(|host| host != SUCCESSOR),
+        "{}",
+        world.trace()
+    );
     world.fail_over(SECOND);
     world.run_for(SECOND * 3);
-    assert_eq!(sends_to(&world).as_deref(), Some(HEIR), "{}", world.trace());
+    assert_eq!(sends_to(&world).as_deref(), Some(SUCCESSOR), "{}", world.trace());
     world.run_for(SECOND * 40);
     assert!(world.agents[ALICE].is_talking() && world.agents[BOB].is_talking(), "{}", world.trace());
     world.act(ALICE, testkit::Agent::hang_up);
@@ -365,7 +369,7 @@ fn a_caller_whose_ack_went_to_the_former_node_is_asked() {
     world.run_for(SECOND * 40);
     let within = &world.agents[ALICE].seen.within;
     assert!(within.iter().any(|message| message.method() == Method::Invite), "{}", world.trace());
-    assert!(within.iter().all(|message| message.get(Name::Contact).is_none_or(|contact| contact.contains(HEIR))));
+    assert!(within.iter().all(|message| message.get(Name::Contact).is_none_or(|contact| contact.contains(SUCCESSOR))));
     assert!(world.agents.iter().take(2).all(testkit::Agent::is_talking), "{}", world.trace());
     world.act(ALICE, testkit::Agent::hang_up);
     world.run_for(SECOND * 120);
@@ -434,9 +438,13 @@ fn an_answer_that_the_ack_was_to_bring_comes_by_either_way() {
         world.run_for(SECOND * 60);
         assert!(world.agents.iter().take(2).all(testkit::Agent::is_talking), "{heard}\n{}", world.trace());
         assert!(world.agents[BOB].seen.acks > 0 && world.agents[BOB].seen.timeouts == 0, "{heard}\n{}", world.trace());
-        let steers = &world.node.steers;
-        assert!(steers.iter().any(|steer| steer.remote == Some("192.0.2.1:4000".parse().expect("an address"))));
-        assert!(steers.iter().any(|steer| steer.remote == Some("192.0.2.2:4000".parse().expect("an address"))));
+        let media_updates = &world.node.media_updates;
+        assert!(
+            media_updates.iter().any(|update| update.remote == Some("192.0.2.1:4000".parse().expect("an address")))
+        );
+        assert!(
+            media_updates.iter().any(|update| update.remote == Some("192.0.2.2:4000".parse().expect("an address")))
+        );
         world.act(BOB, testkit::Agent::hang_up);
         world.run_for(SECOND * 120);
         world.assert_settled();

@@ -51,7 +51,7 @@ fn talking(trunks: [&str; 3], formats: [&'static str; 3]) -> World {
 }
 
 /// The formats in the last SDP that an agent received.
-fn told(world: &World, agent: usize) -> String {
+fn sent_sdp(world: &World, agent: usize) -> String {
     let session = Session::from_bytes(world.agents[agent].seen.sdp.clone().expect("SDP")).expect("valid");
     let audio = session.live_audio().expect("audio").1;
     audio.payloads().map(|payload| format!("{}/{}", payload.name, payload.clock / 1000)).collect::<Vec<_>>().join(" ")
@@ -88,8 +88,8 @@ fn end(mut world: World) -> World {
 #[test]
 fn legs_without_a_common_codec_are_transcoded() {
     let world = talking(["", TO_OPUS, ""], ["18 8 101", "111 101", "8"]);
-    assert_eq!(told(&world, 1), "opus/48 telephone-event/8 telephone-event/48");
-    assert_eq!(told(&world, 0), "PCMA/8 telephone-event/8");
+    assert_eq!(sent_sdp(&world, 1), "opus/48 telephone-event/8 telephone-event/48");
+    assert_eq!(sent_sdp(&world, 0), "PCMA/8 telephone-event/8");
     assert_eq!(codecs(&world), Some([Codec::Pcma, Codec::Opus]));
     assert_eq!(&*end(world).node.rows[0].codec, "PCMA/opus");
 }
@@ -103,7 +103,7 @@ fn licensed_codecs_are_converted_only_for_a_trunk_that_enables_them_and_survive_
     world.fail_over(SECOND);
     world.run_for(SECOND * 3);
     assert_eq!(codecs(&world), Some([Codec::G729, Codec::Pcmu]), "{}", world.trace());
-    assert_eq!(told(&talking(["", "transcode = true", ""], ["8"; 3]), 1), "PCMA/8 PCMU/8 G722/8 opus/48");
+    assert_eq!(sent_sdp(&talking(["", "transcode = true", ""], ["8"; 3]), 1), "PCMA/8 PCMU/8 G722/8 opus/48");
 }
 
 #[test]
@@ -124,8 +124,8 @@ fn the_two_framings_of_amr_are_different_formats() {
 #[test]
 fn shared_codec_is_offered_first_and_relayed() {
     let world = talking(["", "codecs = ['G722', 'PCMU']\ntranscode = true", ""], ["8 0 101", "0 9 101", "8"]);
-    assert_eq!(told(&world, 1), "PCMU/8 G722/8 telephone-event/8");
-    assert_eq!((told(&world, 0).as_str(), plan(&world)), ("PCMU/8 telephone-event/8", None));
+    assert_eq!(sent_sdp(&world, 1), "PCMU/8 G722/8 telephone-event/8");
+    assert_eq!((sent_sdp(&world, 0).as_str(), plan(&world)), ("PCMU/8 telephone-event/8", None));
 }
 
 #[test]
@@ -136,15 +136,15 @@ fn call_without_services_never_mentions_the_engine() {
 #[test]
 fn codec_list_of_the_caller_holds_although_it_offers_more() {
     let world = talking(["codecs = ['PCMA']", TO_PCMU, ""], ["0 8", "0", "8"]);
-    assert_eq!((told(&world, 0).as_str(), codecs(&world)), ("PCMA/8", Some([Codec::Pcma, Codec::Pcmu])));
+    assert_eq!((sent_sdp(&world, 0).as_str(), codecs(&world)), ("PCMA/8", Some([Codec::Pcma, Codec::Pcmu])));
 }
 
 #[test]
 fn late_offer_is_transcoded() {
     let scripts = [Script { sdp: false, ..speaking("8") }, speaking("0"), speaking("8")];
     let world = call(world(["", TO_PCMU, ""], scripts));
-    assert_eq!(told(&world, 0), "PCMU/8 PCMA/8 G722/8 opus/48");
-    assert_eq!((told(&world, 1).as_str(), codecs(&world)), ("PCMU/8", Some([Codec::Pcma, Codec::Pcmu])));
+    assert_eq!(sent_sdp(&world, 0), "PCMU/8 PCMA/8 G722/8 opus/48");
+    assert_eq!((sent_sdp(&world, 1).as_str(), codecs(&world)), ("PCMU/8", Some([Codec::Pcma, Codec::Pcmu])));
 }
 
 #[test]
@@ -186,7 +186,10 @@ fn transcoding_survives_takeovers_and_a_change_of_the_tables() {
         world.node.engine.clear();
         world.fail_over(SECOND);
         world.run_for(SECOND * 3);
-        assert_eq!([told(&world, 0), told(&world, 1)], ["PCMA/8 telephone-event/8", "opus/48 telephone-event/8"]);
+        assert_eq!(
+            [sent_sdp(&world, 0), sent_sdp(&world, 1)],
+            ["PCMA/8 telephone-event/8", "opus/48 telephone-event/8"]
+        );
         assert_eq!(codecs(&world), Some([Codec::Pcma, Codec::Opus]), "{}", world.trace());
     }
     assert_eq!(world.agents[1].seen.within.len(), 2, "one re-INVITE per takeover: {}", world.trace());
@@ -201,7 +204,7 @@ fn keys_that_would_pass_end_to_end_terminate_here() {
     let world =
         call(world(["", TO_PCMU, ""], ["8", "0", "8"].map(|formats| Script { more_sdp: key, ..speaking(formats) })));
     assert_eq!(codecs(&world), Some([Codec::Pcma, Codec::Pcmu]), "{}", world.trace());
-    assert!(world.node.steers.iter().all(|steer| matches!(steer.protection, Protection::Keys { .. })));
+    assert!(world.node.media_updates.iter().all(|update| matches!(update.protection, Protection::Keys { .. })));
 }
 
 #[test]
@@ -222,10 +225,10 @@ fn spent_budget_prefers_a_route_without_transcoding_and_otherwise_rejects() {
 fn each_leg_negotiates_its_own_dtmf_method() {
     let methods = |world: &World| plan(world).map(|plan| plan.legs.map(|leg| (leg.digits, leg.detects_tones)));
     let world = talking(["", "dtmf = 'rfc4733'", ""], ["8", "8 101", "8"]);
-    assert_eq!([told(&world, 0), told(&world, 1)], ["PCMA/8", "PCMA/8 telephone-event/8"]);
+    assert_eq!([sent_sdp(&world, 0), sent_sdp(&world, 1)], ["PCMA/8", "PCMA/8 telephone-event/8"]);
     assert_eq!(methods(&world), Some([(DigitMethod::Tones, true), (EVENTS, false)]));
     let world = talking(["", "dtmf = 'info'", ""], ["18 101", "18", "8"]);
-    assert_eq!([told(&world, 0), told(&world, 1)], ["G729/8 telephone-event/8", "G729/8"]);
+    assert_eq!([sent_sdp(&world, 0), sent_sdp(&world, 1)], ["G729/8 telephone-event/8", "G729/8"]);
     assert_eq!(methods(&world), Some([(EVENTS, false), (DigitMethod::Info, false)]));
     assert_eq!(plan(&talking(["", "dtmf = 'rfc4733'", ""], ["8 101"; 3])), None, "the same method needs no engine");
 }

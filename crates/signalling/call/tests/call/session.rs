@@ -51,7 +51,7 @@ fn text(message: &Message) -> String {
 }
 
 fn last(world: &World, side: MediaSide) -> MediaUpdate {
-    world.node.steers.iter().rfind(|steer| steer.side == side).cloned().expect("steered")
+    world.node.media_updates.iter().rfind(|update| update.side == side).cloned().expect("steered")
 }
 
 fn end(mut world: World, who: usize) -> World {
@@ -62,7 +62,7 @@ fn end(mut world: World, who: usize) -> World {
 }
 
 #[test]
-fn what_was_refused_is_said_to_nobody_again() {
+fn what_was_refused_is_not_sent_again() {
     for (who, method) in [(0, "INVITE"), (1, "INVITE"), (0, "UPDATE"), (1, "UPDATE")] {
         for (media, direction) in [(Some(FAX), "sendrecv"), (Some(OTHER_CODEC), "sendrecv"), (None, "sendonly")] {
             // A party without UPDATE gets the same offer in a re-INVITE, which it rejects.
@@ -76,10 +76,13 @@ fn what_was_refused_is_said_to_nobody_again() {
             // Both the rejecting and the requesting party keep their previous SDP.
             for speaker in [other, who] {
                 let answer = offer(&mut world, speaker, "INVITE", "sendrecv");
-                let told = text(&answer);
+                let sent_sdp = text(&answer);
                 assert_eq!(answer.code(), Some(200), "{}", world.trace());
-                assert!(told.contains("RTP/AVP 8 0 101") && !told.contains("image"), "{who} {method}: {told}");
-                assert!(!told.contains("a=recvonly") && !told.contains("a=sendonly"), "{told}");
+                assert!(
+                    sent_sdp.contains("RTP/AVP 8 0 101") && !sent_sdp.contains("image"),
+                    "{who} {method}: {sent_sdp}"
+                );
+                assert!(!sent_sdp.contains("a=recvonly") && !sent_sdp.contains("a=sendonly"), "{sent_sdp}");
             }
             end(world, who);
         }
@@ -103,8 +106,8 @@ fn what_was_refused_while_it_rang_is_not_what_the_call_begins_with() {
     let payloads = last(&world, MediaSide::A).payloads;
     assert!(payloads.iter().any(|payload| payload.number == 8), "{payloads:?}");
     for who in [1, 0] {
-        let told = text(&offer(&mut world, who, "INVITE", "sendrecv"));
-        assert!(told.contains("RTP/AVP 8 0 101"), "{told}");
+        let sent_sdp = text(&offer(&mut world, who, "INVITE", "sendrecv"));
+        assert!(sent_sdp.contains("RTP/AVP 8 0 101"), "{sent_sdp}");
     }
     end(world, 0);
 }
@@ -145,8 +148,8 @@ fn the_answer_to_our_own_refresh_counts_as_any_other() {
 }
 
 #[test]
-fn what_is_news_in_that_answer_is_told_to_the_other_party() {
-    for (more, port, formats, told) in
+fn changes_in_that_answer_are_sent_to_the_other_party() {
+    for (more, port, formats, sent_sdp) in
         [("media = \"bypass\"", 4_100, "8 0 101", "m=audio 4100 "), ("", 4_000, "0 101", "RTP/AVP 0 101")]
     {
         let more = format!("account = \"acme\"\nsession_expires = 90\n{more}\n");
@@ -154,7 +157,7 @@ fn what_is_news_in_that_answer_is_told_to_the_other_party() {
         (world.agents[1].script.port, world.agents[1].script.formats) = (port, formats);
         world.run_for(SECOND * 50);
         let heard = world.agents[0].seen.within.iter().map(text).collect::<String>();
-        assert!(heard.contains(told), "{heard}\n{}", world.trace());
+        assert!(heard.contains(sent_sdp), "{heard}\n{}", world.trace());
         assert_talking(&world);
         end(world, 0);
     }
@@ -221,11 +224,13 @@ fn a_hold_is_taken_back_before_its_acknowledgement_is_here() {
 fn an_answer_that_is_missing_is_the_last_one() {
     for (who, method) in [(0, "INVITE"), (1, "INVITE"), (0, "UPDATE")] {
         let mut world = talking(allowing(PLAIN), allowing(PLAIN));
-        for (direction, told) in [("sendonly", "a=recvonly"), ("sendrecv", "a=sendrecv"), ("inactive", "a=inactive")] {
+        for (direction, sent_sdp) in
+            [("sendonly", "a=recvonly"), ("sendrecv", "a=sendrecv"), ("inactive", "a=inactive")]
+        {
             world.agents[1 - who].script.moves = vec![(200, &[])];
             let answer = offer(&mut world, who, method, direction);
             assert_eq!(answer.code(), Some(200), "{}", world.trace());
-            assert!(text(&answer).contains(told), "{method} {direction}: {}", text(&answer));
+            assert!(text(&answer).contains(sent_sdp), "{method} {direction}: {}", text(&answer));
         }
         // Nothing stays open.
         assert_eq!(offer(&mut world, 1 - who, "INVITE", "sendrecv").code(), Some(200), "{}", world.trace());
@@ -275,11 +280,11 @@ fn a_party_that_knows_the_session_no_more_ends_the_call() {
 #[test]
 fn a_request_that_the_far_end_never_answers_ends_nobodys_dialog() {
     let mut world = talking(Script::default(), Script::default());
-    world.agents[1].script.deaf = true;
+    world.agents[1].script.unresponsive = true;
     world.act(0, |agent, now| agent.request(now, "INFO", "application/dtmf-relay", b"Signal=1"));
     world.run_for(SECOND * 40);
     assert_eq!(world.agents[0].seen.replies, [(Method::Info, 500)], "{}", world.trace());
-    world.agents[1].script.deaf = false;
+    world.agents[1].script.unresponsive = false;
     assert_talking(&world);
     end(world, 0);
 }
@@ -295,13 +300,13 @@ fn a_refresh_that_is_refused_or_lost_is_no_end() {
     // One refresh is lost, as when an SBC restarts.
     let mut world = talking(Script::default(), allowing("INVITE, ACK, BYE, UPDATE"));
     world.run_for(SECOND * 890);
-    world.agents[1].script.deaf = true;
+    world.agents[1].script.unresponsive = true;
     world.run_for(SECOND * 50);
-    world.agents[1].script.deaf = false;
+    world.agents[1].script.unresponsive = false;
     world.run_for(SECOND * 1_000);
     assert_talking(&world);
     // And for good.
-    world.agents[1].script.deaf = true;
+    world.agents[1].script.unresponsive = true;
     world.run_for(SECOND * 1_200);
     assert_eq!(&*world.node.rows[0].reason, "session refresh unanswered", "{}", world.trace());
 }
@@ -334,10 +339,10 @@ fn a_short_session_lasts_until_our_own_refresh_is_lost() {
     // From now on the callee has no session timer, and is silent for a while.
     world.agents[1].script.headers.clear();
     assert_eq!(offer(&mut world, 0, "INVITE", "sendrecv").code(), Some(200), "{}", world.trace());
-    world.agents[1].script.deaf = true;
+    world.agents[1].script.unresponsive = true;
     world.run_for(SECOND * 75);
     assert_talking(&world);
-    world.agents[1].script.deaf = false;
+    world.agents[1].script.unresponsive = false;
     world.run_for(SECOND * 200);
     assert_talking(&world);
     end(world, 0);
@@ -348,7 +353,7 @@ fn call_ends_with_its_session_interval_when_a_peer_has_vanished() {
     for refresher in ["uac", "uas"] {
         let headers = vec![("Supported", "timer".to_owned()), ("Session-Expires", format!("90;refresher={refresher}"))];
         let mut world = talking(Script::default(), Script { headers, ..Script::default() });
-        world.agents[1].script.deaf = true;
+        world.agents[1].script.unresponsive = true;
         world.run_for(SECOND * 200);
         let row = &world.node.rows[0];
         assert!((60_000..=90_000).contains(&row.duration_ms), "{refresher}: {row:?}");
@@ -356,7 +361,7 @@ fn call_ends_with_its_session_interval_when_a_peer_has_vanished() {
 }
 
 #[test]
-fn a_bye_passes_with_its_reasons_and_what_the_telephone_network_says() {
+fn a_bye_passes_with_its_reasons_and_pstn_details() {
     for who in [0, 1] {
         let mut world = talking(Script::default(), Script::default());
         world.act(who, |agent, now| {

@@ -79,7 +79,7 @@ fn every_stream_has_ports_of_its_own_also_one_that_comes_later() {
     let offer = world.agents[1].seen.sdp.clone().expect("an offer");
     let offer = String::from_utf8_lossy(&offer).into_owned();
     assert!(offer.contains("m=audio 20002 ") && offer.contains("m=video 20006 RTP/AVP 96"), "{offer}");
-    assert_eq!(world.node.steers.len(), 4);
+    assert_eq!(world.node.media_updates.len(), 4);
     world.act(0, |agent, now| {
         let mut body = agent.describe("sendrecv").to_vec();
         body.extend_from_slice(b"m=audio 4004 RTP/AVP 0\r\n");

@@ -184,7 +184,7 @@ fn recorder_that_has_lost_the_session_gets_a_new_one_with_the_same_metadata() {
 
 #[test]
 fn failed_recorder_is_retried_without_disturbing_the_call() {
-    let mut world = calling([Script::deaf(), Script::refuses(486)]);
+    let mut world = calling([Script::unresponsive(), Script::refuses(486)]);
     // The INVITE to the silent gateway is pending, which must not count as glare.
     let hold = world.caller().describe("sendonly");
     world.act(0, |caller, now| caller.request(now, "INVITE", "application/sdp", &hold));

@@ -25,7 +25,7 @@ fn call(caller: Script, callee: Script) -> World {
 /// One party offers these media, the other one answers with those.
 fn reinvite(world: &mut World, agent: usize, offer: &'static str, answer: &'static str) {
     (world.agents[agent].script.media, world.agents[1 - agent].script.media) = (Some(offer), Some(answer));
-    world.node.steers.clear();
+    world.node.media_updates.clear();
     world.act(agent, |agent, now| {
         let body = agent.describe("sendrecv");
         agent.request(now, "INVITE", "application/sdp", &body);
@@ -34,7 +34,7 @@ fn reinvite(world: &mut World, agent: usize, offer: &'static str, answer: &'stat
 }
 
 /// The kind and port of each `m=` line in the last SDP sent to an agent.
-fn told(world: &World, agent: usize) -> Vec<(String, u16)> {
+fn sent_sdp(world: &World, agent: usize) -> Vec<(String, u16)> {
     let sdp = world.agents[agent].seen.sdp.clone().expect("told");
     let session = Session::from_bytes(sdp).expect("valid");
     session.medias().map(|media| (media.kind().to_owned(), media.port())).collect()
@@ -44,9 +44,9 @@ fn medias<const N: usize>(medias: [(&str, u16); N]) -> Vec<(String, u16)> {
     medias.map(|(kind, port)| (kind.to_owned(), port)).to_vec()
 }
 
-fn steer(world: &World, side: MediaSide, stream: usize) -> MediaUpdate {
-    let mut steers = world.node.steers.iter();
-    steers.rfind(|steer| steer.side == side && steer.stream == stream).cloned().expect("steered")
+fn last_update(world: &World, side: MediaSide, stream: usize) -> MediaUpdate {
+    let mut media_updates = world.node.media_updates.iter();
+    media_updates.rfind(|update| update.side == side && update.stream == stream).cloned().expect("steered")
 }
 
 fn end(mut world: World) -> World {
@@ -62,20 +62,23 @@ fn audio_goes_over_to_fax_and_back() {
         let mut world = call(with(AUDIO), with(AUDIO));
         reinvite(&mut world, agent, FAX, FAX);
         assert_eq!(world.agents[agent].seen.finals.last(), Some(&200), "{}", world.trace());
-        assert_eq!((told(&world, 0), told(&world, 1)), (medias([("image", 20_000)]), medias([("image", 20_002)])));
+        assert_eq!(
+            (sent_sdp(&world, 0), sent_sdp(&world, 1)),
+            (medias([("image", 20_000)]), medias([("image", 20_002)]))
+        );
         for side in [MediaSide::A, MediaSide::B] {
-            let fax = steer(&world, side, 0);
+            let fax = last_update(&world, side, 0);
             assert!(fax.sends && fax.receives && fax.protocol == Protocol::Datagrams, "{fax:?}");
             assert_eq!(fax.remote.map(|remote| remote.port()), Some(4002));
         }
         reinvite(&mut world, agent, AUDIO, AUDIO);
-        assert_eq!(steer(&world, MediaSide::A, 0).protocol, Protocol::Rtp);
+        assert_eq!(last_update(&world, MediaSide::A, 0).protocol, Protocol::Rtp);
         end(world);
     }
 }
 
 #[test]
-fn a_call_that_was_fax_at_its_end_says_so() {
+fn a_call_that_was_fax_at_its_end_reports_it() {
     let mut world = call(with(AUDIO), with(AUDIO));
     reinvite(&mut world, 1, AUDIO_THEN_FAX, AUDIO_THEN_FAX);
     assert_eq!(&*end(world).node.rows[0].codec, "t38");
@@ -89,17 +92,17 @@ fn a_stream_is_added_and_gets_ports_of_its_own() {
         for answer in [AUDIO_THEN_FAX, FAX] {
             reinvite(&mut world, agent, AUDIO_THEN_FAX, answer);
             let fax = |side: u16| medias([("audio", 0), ("image", 20_004 + 2 * side)]);
-            assert_eq!((told(&world, 0), told(&world, 1)), (fax(0), fax(1)), "{}", world.trace());
-            let (audio, fax) = (steer(&world, MediaSide::A, 0), steer(&world, MediaSide::A, 1));
+            assert_eq!((sent_sdp(&world, 0), sent_sdp(&world, 1)), (fax(0), fax(1)), "{}", world.trace());
+            let (audio, fax) = (last_update(&world, MediaSide::A, 0), last_update(&world, MediaSide::A, 1));
             assert!(!audio.sends && !audio.receives && audio.remote.is_none(), "{audio:?}");
             assert!(fax.sends && fax.receives && fax.protocol == Protocol::Datagrams, "{fax:?}");
         }
         // A party that later omits the second line still talks to one that has it.
         reinvite(&mut world, agent, AUDIO, "m=audio 4000 RTP/AVP 8\r\nm=image 0 udptl t38\r\n");
         let other = 20_002 - 2 * u16::try_from(agent).expect("small");
-        assert_eq!(told(&world, 1 - agent), medias([("audio", other), ("image", 0)]), "{}", world.trace());
-        assert_eq!(told(&world, agent).len(), 1, "an answer has the lines of its offer");
-        assert!(steer(&world, MediaSide::A, 0).sends && !steer(&world, MediaSide::A, 1).sends);
+        assert_eq!(sent_sdp(&world, 1 - agent), medias([("audio", other), ("image", 0)]), "{}", world.trace());
+        assert_eq!(sent_sdp(&world, agent).len(), 1, "an answer has the lines of its offer");
+        assert!(last_update(&world, MediaSide::A, 0).sends && !last_update(&world, MediaSide::A, 1).sends);
         end(world);
     }
 }
@@ -112,7 +115,7 @@ fn without_ports_a_stream_that_is_added_alone_is_refused_and_the_call_goes_on() 
     assert_eq!(world.agents[1].seen.finals, [488], "{}", world.trace());
     reinvite(&mut world, 1, "m=audio 4000 RTP/AVP 8\r\nm=video 4004 RTP/AVP 31\r\n", AUDIO);
     assert_eq!(world.agents[1].seen.finals, [488, 200], "{}", world.trace());
-    assert_eq!(told(&world, 0), medias([("audio", 20_000), ("video", 0)]));
+    assert_eq!(sent_sdp(&world, 0), medias([("audio", 20_000), ("video", 0)]));
     end(world);
 }
 
@@ -121,15 +124,15 @@ fn a_fax_outlives_its_node() {
     let mut world = call(with(AUDIO), with(AUDIO));
     reinvite(&mut world, 1, AUDIO_THEN_FAX, AUDIO_THEN_FAX);
     world.run_for(SECOND * 58);
-    world.node.steers.clear();
+    world.node.media_updates.clear();
     world.fail_over(SECOND);
     for side in [MediaSide::A, MediaSide::B] {
-        let fax = steer(&world, side, 1);
+        let fax = last_update(&world, side, 1);
         assert!(fax.sends && fax.receives && fax.protocol == Protocol::Datagrams, "{fax:?}");
     }
     world.run_for(SECOND * 2);
-    assert_eq!(told(&world, 0), medias([("audio", 0), ("image", 20_004)]), "{}", world.trace());
-    assert_eq!(told(&world, 1), medias([("audio", 0), ("image", 20_006)]), "{}", world.trace());
+    assert_eq!(sent_sdp(&world, 0), medias([("audio", 0), ("image", 20_004)]), "{}", world.trace());
+    assert_eq!(sent_sdp(&world, 1), medias([("audio", 0), ("image", 20_006)]), "{}", world.trace());
     end(world);
 }
 
@@ -146,9 +149,9 @@ fn after_a_refused_fax_a_refresh_repeats_what_was_agreed() {
     let mut world = call(caller, with(AUDIO));
     world.agents[0].script.moves = vec![(488, &[])];
     reinvite(&mut world, 1, FAX, AUDIO);
-    assert_eq!((world.agents[1].seen.finals.last(), told(&world, 0)[0].0.as_str()), (Some(&488), "image"));
+    assert_eq!((world.agents[1].seen.finals.last(), sent_sdp(&world, 0)[0].0.as_str()), (Some(&488), "image"));
     world.run_for(SECOND * 50);
-    assert_eq!(told(&world, 0), medias([("audio", 20_000)]), "{}", world.trace());
+    assert_eq!(sent_sdp(&world, 0), medias([("audio", 20_000)]), "{}", world.trace());
     end(world);
 }
 
@@ -157,7 +160,7 @@ fn who_answers_a_fax_with_audio_has_refused_it() {
     let mut world = call(with(AUDIO), with(AUDIO));
     reinvite(&mut world, 1, FAX, AUDIO);
     assert_eq!(world.agents[1].seen.finals, [488], "{}", world.trace());
-    assert!(world.node.steers.is_empty(), "the audio goes on");
+    assert!(world.node.media_updates.is_empty(), "the audio goes on");
     reinvite(&mut world, 1, AUDIO, AUDIO);
     assert_eq!(world.agents[1].seen.finals, [488, 200], "{}", world.trace());
     end(world);
@@ -166,13 +169,13 @@ fn who_answers_a_fax_with_audio_has_refused_it() {
 #[test]
 fn an_answer_may_leave_out_what_it_refuses() {
     let world = call(with("m=video 4004 RTP/AVP 31\r\nm=audio 4000 RTP/AVP 8\r\n"), with(AUDIO));
-    assert_eq!(told(&world, 0), medias([("video", 0), ("audio", 20_004)]), "{}", world.trace());
-    assert!(steer(&world, MediaSide::B, 1).sends);
+    assert_eq!(sent_sdp(&world, 0), medias([("video", 0), ("audio", 20_004)]), "{}", world.trace());
+    assert!(last_update(&world, MediaSide::B, 1).sends);
     end(world);
 }
 
 #[test]
-fn an_answer_that_comes_again_after_an_update_says_nothing_new() {
+fn an_answer_repeated_after_an_update_changes_nothing() {
     let ring = Ring { after: SECOND, code: 183, sdp: true, reliable: true, fork: 0 };
     let callee = |quiet_answer| Script {
         rings: vec![ring],
@@ -202,7 +205,7 @@ fn an_offer_that_needs_a_dtls_handshake_is_refused() {
     // Next to another stream, only this one is rejected.
     const BOTH: &str = "m=audio 4000 UDP/TLS/RTP/SAVP 8\r\na=fingerprint:sha-256 AB:CD\r\nm=audio 4004 RTP/AVP 8\r\n";
     let world = call(with(BOTH), with("m=audio 0 UDP/TLS/RTP/SAVP 8\r\nm=audio 4000 RTP/AVP 8\r\n"));
-    assert_eq!(told(&world, 1), medias([("audio", 0), ("audio", 20_006)]), "{}", world.trace());
+    assert_eq!(sent_sdp(&world, 1), medias([("audio", 0), ("audio", 20_006)]), "{}", world.trace());
     end(world);
 }
 
@@ -212,7 +215,7 @@ fn digits_may_come_with_the_number_that_their_sender_has_named() {
     const CALLEE: &str = "m=audio 4000 RTP/AVP 8 96\r\na=rtpmap:96 telephone-event/8000\r\n";
     let world = call(with(CALLER), with(CALLEE));
     let numbers = |side| -> Vec<_> {
-        let payloads = steer(&world, side, 0).payloads;
+        let payloads = last_update(&world, side, 0).payloads;
         payloads.iter().filter(|payload| payload.is_event).map(|event| (event.number, event.forward_as)).collect()
     };
     assert_eq!(numbers(MediaSide::A), [(96, 96), (101, 96)]);
@@ -221,7 +224,7 @@ fn digits_may_come_with_the_number_that_their_sender_has_named() {
 }
 
 #[test]
-fn each_party_is_told_an_address_that_it_can_send_to() {
+fn each_party_gets_an_address_that_it_can_send_to() {
     const V6: &str = "m=audio 4000 RTP/AVP 8\r\nc=IN IP6 2001:db8::1\r\n";
     let at = |world: &World, agent: usize| {
         let session = Session::from_bytes(world.agents[agent].seen.sdp.clone().expect("told")).expect("valid");
@@ -245,6 +248,6 @@ fn more_streams_than_are_carried_are_refused_and_the_call_is_not() {
                         m=video 4 RTP/AVP 31\r\n";
     let world = call(with(MANY), with(AUDIO));
     assert_eq!(world.agents[0].seen.finals, [200], "{}", world.trace());
-    assert_eq!(told(&world, 1).last(), Some(&("video".to_owned(), 0)));
+    assert_eq!(sent_sdp(&world, 1).last(), Some(&("video".to_owned(), 0)));
     end(world);
 }

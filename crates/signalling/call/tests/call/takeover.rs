@@ -14,7 +14,7 @@ const BOB: usize = 1;
 const CAROL: usize = 2;
 
 /// The switch that takes over.
-const HEIR: &str = "192.0.2.101";
+const SUCCESSOR: &str = "192.0.2.101";
 
 fn talking_by(tables: Option<&str>, alice: Script, bob: Script) -> World {
     let mut world = World::new(5, Faults::default(), alice, vec![bob]);
@@ -49,8 +49,8 @@ fn version(body: &str) -> u64 {
     body.split(' ').nth(2).and_then(|version| version.parse().ok()).expect("an o= line")
 }
 
-fn steered(world: &World, side: MediaSide) -> MediaUpdate {
-    world.node.steers.iter().rfind(|steer| steer.side == side).cloned().expect("steered")
+fn last_update(world: &World, side: MediaSide) -> MediaUpdate {
+    world.node.media_updates.iter().rfind(|update| update.side == side).cloned().expect("steered")
 }
 
 /// Ends the call with a BYE from `who`, and checks that nothing is left.
@@ -67,19 +67,22 @@ fn both_parties_follow_and_talk_on() {
     let mut world = usual();
     let before: Vec<_> = [ALICE, BOB].iter().map(|who| world.agents[*who].seen.sdp.clone().expect("told")).collect();
     world.run_for(SECOND * 58);
-    world.node.steers.clear();
+    world.node.media_updates.clear();
     world.fail_over(SECOND);
-    let steers = world.node.steers.clone();
-    assert_eq!(steers.len(), 2, "steered before anybody has answered");
-    assert!(steers.iter().all(|steer| steer.sends && steer.receives && steer.remote.is_some()), "{steers:?}");
+    let media_updates = world.node.media_updates.clone();
+    assert_eq!(media_updates.len(), 2, "steered before anybody has answered");
+    assert!(
+        media_updates.iter().all(|update| update.sends && update.receives && update.remote.is_some()),
+        "{media_updates:?}"
+    );
     world.run_for(SECOND * 2);
     for (who, before) in [ALICE, BOB].into_iter().zip(before) {
         let invite = asked(&world, who);
-        assert!(invite.top_via().is_some_and(|via| via.host == HEIR), "{}", world.trace());
-        assert!(invite.contact().is_some_and(|contact| contact.uri.contains(HEIR)));
+        assert!(invite.top_via().is_some_and(|via| via.host == SUCCESSOR), "{}", world.trace());
+        assert!(invite.contact().is_some_and(|contact| contact.uri.contains(SUCCESSOR)));
         assert!(invite.cseq().is_some_and(|cseq| cseq.number >= 1_016), "{:?}", invite.cseq());
         let (was, is) = (String::from_utf8_lossy(&before).into_owned(), text(&invite));
-        assert!(is.contains(&format!("c=IN IP4 {HEIR}")) && is.contains("a=sendrecv"), "{is}");
+        assert!(is.contains(&format!("c=IN IP4 {SUCCESSOR}")) && is.contains("a=sendrecv"), "{is}");
         assert!(version(&is) > version(&was), "{was}\n{is}");
         assert_eq!(was.split(' ').nth(1), is.split(' ').nth(1), "the same session");
         assert!(world.agents[who].seen.acks > 0);
@@ -87,7 +90,7 @@ fn both_parties_follow_and_talk_on() {
     let moved = &world.node.moved;
     assert_eq!(moved.len(), 2, "{moved:?}");
     assert!(moved.iter().all(|(_, outcome)| *outcome == Moved::Answered), "{moved:?}");
-    assert_eq!((world.node.books.seized, world.node.books.anchored), (2, 1));
+    assert_eq!((world.node.books.acquired, world.node.books.anchored), (2, 1));
     world.run_for(SECOND * 30);
     let world = end(world, ALICE);
     let row = world.node.rows.iter().find(|row| row.is_final).expect("closed");
@@ -137,7 +140,7 @@ fn a_node_that_took_over_and_died_with_all_that_it_knew_is_passed_over() {
     world.run_for(SECOND);
     world.fail_over_to(SECOND, true);
     world.run_for(SECOND);
-    assert!(text(&asked(&world, ALICE)).contains(HEIR), "{}", world.trace());
+    assert!(text(&asked(&world, ALICE)).contains(SUCCESSOR), "{}", world.trace());
     world.node.is_dead = true;
     world.run_for(SECOND);
     world.fail_over(SECOND);
@@ -166,7 +169,7 @@ fn a_number_that_is_behind_the_one_of_another_node_is_passed_over() {
 }
 
 #[test]
-fn what_the_former_owner_said_unprotected_is_numbered_below() {
+fn unreplicated_requests_of_the_former_owner_are_numbered_below() {
     let bob = Script { broods: Some(SECOND * 60), ..Script::default() };
     let mut world = talking(Script::default(), bob);
     world.act(ALICE, |agent, now| {
@@ -202,9 +205,9 @@ fn who_hung_up_meanwhile_has_ended_the_call_when_it_was_last_heard() {
 }
 
 #[test]
-fn a_party_that_says_nothing_is_gone_and_the_other_one_is_left() {
+fn a_silent_party_is_gone_and_the_other_one_is_released() {
     let mut world = usual();
-    world.agents[BOB].script.deaf = true;
+    world.agents[BOB].script.unresponsive = true;
     world.run_for(SECOND * 8);
     world.fail_over(SECOND * 4);
     let over = world.now.wall.0 - 4_000;
@@ -294,10 +297,10 @@ fn a_hold_stays_a_hold() {
         agent.request(now, "INVITE", "application/sdp", &body);
     });
     world.run_for(SECOND);
-    let before = [MediaSide::A, MediaSide::B].map(|side| MediaUpdate { resumes: true, ..steered(&world, side) });
-    world.node.steers.clear();
+    let before = [MediaSide::A, MediaSide::B].map(|side| MediaUpdate { resumes: true, ..last_update(&world, side) });
+    world.node.media_updates.clear();
     world.fail_over(SECOND);
-    let after = [MediaSide::A, MediaSide::B].map(|side| steered(&world, side));
+    let after = [MediaSide::A, MediaSide::B].map(|side| last_update(&world, side));
     assert_eq!(before, after, "steered as it was");
     world.run_for(SECOND * 2);
     assert!(text(&asked(&world, BOB)).contains("a=sendonly"), "{}", text(&asked(&world, BOB)));
@@ -308,19 +311,19 @@ fn a_hold_stays_a_hold() {
 fn media_that_bypasses_us_goes_on_as_it_is() {
     let tables = PARTNERS.replace("account = \"acme\"\n", "account = \"acme\"\nmedia = \"bypass\"\n");
     let mut world = talking_by(Some(&tables), Script::default(), Script::default());
-    world.node.steers.clear();
+    world.node.media_updates.clear();
     world.fail_over(SECOND);
     world.run_for(SECOND * 2);
     for (who, other) in [(ALICE, BOB), (BOB, ALICE)] {
-        let told = text(&asked(&world, who));
-        assert!(told.contains(&format!("c=IN IP4 {}", world.agents[other].address.ip())), "{told}");
+        let sent_sdp = text(&asked(&world, who));
+        assert!(sent_sdp.contains(&format!("c=IN IP4 {}", world.agents[other].address.ip())), "{sent_sdp}");
     }
-    assert_eq!((world.node.steers.len(), world.node.books.anchored), (0, 0));
+    assert_eq!((world.node.media_updates.len(), world.node.books.anchored), (0, 0));
     end(world, ALICE);
 }
 
 #[test]
-fn who_moves_its_media_beside_us_is_told_of_to_the_other() {
+fn a_direct_media_move_is_signalled_to_the_other_party() {
     let tables = PARTNERS.replace("account = \"acme\"\n", "account = \"acme\"\nmedia = \"bypass\"\n");
     let mut world = talking_by(Some(&tables), Script::default(), Script::default());
     world.agents[BOB].script.port = 4_100;
@@ -355,17 +358,17 @@ fn every_stream_moves() {
     let video = "m=video 4002 RTP/AVP 96\r\na=rtpmap:96 H264/90000\r\n";
     let script = Script { more_sdp: video, ..Script::default() };
     let mut world = talking(script.clone(), script);
-    world.node.steers.clear();
+    world.node.media_updates.clear();
     world.fail_over(SECOND);
-    assert_eq!(world.node.steers.len(), 4, "{:?}", world.node.steers);
+    assert_eq!(world.node.media_updates.len(), 4, "{:?}", world.node.media_updates);
     world.run_for(SECOND * 2);
     for who in [ALICE, BOB] {
-        let told = text(&asked(&world, who));
+        let sent_sdp = text(&asked(&world, who));
         let ports: Vec<_> =
-            told.lines().filter(|line| line.starts_with("m=")).map(|line| line.split(' ').nth(1)).collect();
+            sent_sdp.lines().filter(|line| line.starts_with("m=")).map(|line| line.split(' ').nth(1)).collect();
         assert!(
             ports.len() == 2 && ports[0] != ports[1] && !ports.contains(&Some("4000")) && !ports.contains(&Some("0")),
-            "{told}"
+            "{sent_sdp}"
         );
     }
     end(world, BOB);
@@ -386,7 +389,7 @@ fn an_answer_that_is_sent_again_is_acknowledged_again() {
 }
 
 #[test]
-fn a_session_that_ran_out_while_nobody_was_there_begins_anew() {
+fn a_session_timer_that_expired_without_an_owner_restarts() {
     let mut world = usual();
     world.node.is_dead = true;
     world.run_for(SECOND * 2_000);
@@ -463,12 +466,12 @@ fn a_transfer_under_way_is_taken_back_and_the_call_follows() {
     assert_eq!(world.agents[BOB].seen.notified.last(), Some(&(503, true)), "{}", world.trace());
     assert!(world.agents[CAROL].seen.ended, "its INVITE is taken back\n{}", world.trace());
     assert!(world.agents[ALICE].is_talking() && world.agents[BOB].is_talking());
-    assert!(text(&asked(&world, ALICE)).contains(HEIR) && text(&asked(&world, BOB)).contains(HEIR));
+    assert!(text(&asked(&world, ALICE)).contains(SUCCESSOR) && text(&asked(&world, BOB)).contains(SUCCESSOR));
     end(world, BOB);
 }
 
 #[test]
-fn who_was_joined_and_not_told_hears_it_from_the_new_node() {
+fn a_joined_party_gets_its_pending_update_from_the_new_node() {
     let mut world = World::new(
         5,
         Faults::default(),
@@ -486,14 +489,14 @@ fn who_was_joined_and_not_told_hears_it_from_the_new_node() {
     assert!(world.agents[ALICE].is_talking() && world.agents[CAROL].is_talking(), "{}", world.trace());
     assert!(world.agents[BOB].seen.ended);
     let carol = SocketAddr::new(world.agents[CAROL].address.ip(), 4000);
-    assert_eq!(steered(&world, MediaSide::B).remote, Some(carol));
+    assert_eq!(last_update(&world, MediaSide::B).remote, Some(carol));
     world.act(ALICE, testkit::Agent::hang_up);
     world.run_for(SECOND * 120);
     world.assert_settled();
 }
 
 #[test]
-fn a_call_knows_what_it_holds_and_whom_it_will_write_to() {
+fn a_call_knows_its_resources_and_its_destinations() {
     let world = usual();
     let call = &world.node.calls[0];
     let channels: Vec<_> = call.channels().map(|trunk| trunk.name.to_string()).collect();
@@ -546,9 +549,9 @@ fn a_phone_follows_from_where_it_has_registered_again() {
         world.node.policy.returned = Some(after);
         world.fail_over(SECOND);
         world.run_for(SECOND * 2);
-        assert!(text(&asked(&world, BOB)).contains(HEIR), "{}", world.trace());
+        assert!(text(&asked(&world, BOB)).contains(SUCCESSOR), "{}", world.trace());
         let moved = &world.node.moved;
-        assert!(moved.len() == 2 && moved.iter().all(|(_, said)| *said == Moved::Answered), "{over:?}: {moved:?}");
+        assert!(moved.len() == 2 && moved.iter().all(|(_, sent)| *sent == Moved::Answered), "{over:?}: {moved:?}");
         end(world, ALICE);
     }
 }
@@ -558,7 +561,7 @@ fn a_pbx_whose_certificate_is_known_is_connected_to() {
     let mut world = talking_over(Transport::Tls, PBX);
     world.fail_over(SECOND);
     world.run_for(SECOND * 2);
-    assert!(text(&asked(&world, BOB)).contains(HEIR), "{}", world.trace());
+    assert!(text(&asked(&world, BOB)).contains(SUCCESSOR), "{}", world.trace());
     end(world, ALICE);
 }
 
@@ -587,7 +590,7 @@ fn a_connection_that_a_third_node_holds_is_gone_on_with_and_else_gone_round() {
         world.fail_over(SECOND);
         world.run_for(SECOND * 2);
         assert!(world.agents.iter().all(testkit::Agent::is_talking), "{is_down}\n{}", world.trace());
-        assert!(text(&asked(&world, BOB)).contains(HEIR), "{}", world.trace());
+        assert!(text(&asked(&world, BOB)).contains(SUCCESSOR), "{}", world.trace());
         assert_eq!(world.node.through > 0, !is_down);
         end(world, ALICE);
     }
@@ -602,6 +605,6 @@ fn where_a_line_is_now_is_asked_again_while_it_rings() {
     world.run_for(SECOND * 2);
     assert!(world.agents.iter().all(testkit::Agent::is_talking), "{}", world.trace());
     let invite = world.agents[BOB].seen.invite.as_ref().expect("called");
-    assert!(invite.contact().is_some_and(|contact| contact.uri.contains(HEIR)));
+    assert!(invite.contact().is_some_and(|contact| contact.uri.contains(SUCCESSOR)));
     end(world, ALICE);
 }

@@ -25,7 +25,7 @@ fn two_gateways() -> String {
 
 #[test]
 fn the_next_gateway_of_a_trunk_is_tried_in_the_same_attempt() {
-    for first in [Script::deaf(), Script::refuses(503)] {
+    for first in [Script::unresponsive(), Script::refuses(503)] {
         let world = run(&two_gateways(), vec![first, Script::default()]);
         assert_eq!(world.agents[0].seen.finals, [200], "{}", world.trace());
         let rows: Vec<_> = world.node.rows.iter().map(|row| (row.attempt, row.sip_code, &*row.egress_trunk)).collect();
@@ -76,7 +76,7 @@ fn bypassed_media_goes_from_end_to_end() {
     let (to_callee, to_caller) = (world.agents[1].seen.sdp.clone(), world.agents[0].seen.sdp.clone());
     assert!(to_callee.is_some_and(|sdp| String::from_utf8_lossy(&sdp).contains("c=IN IP4 192.0.2.1\r")));
     assert!(to_caller.is_some_and(|sdp| String::from_utf8_lossy(&sdp).contains("c=IN IP4 192.0.2.2\r")));
-    assert!(world.node.steers.is_empty());
+    assert!(world.node.media_updates.is_empty());
     assert_eq!(&*world.node.rows[0].codec, "PCMA");
 }
 
@@ -121,7 +121,7 @@ fn a_call_without_any_description_is_carried_all_the_same() {
     world.run_for(MINUTE);
     world.assert_settled();
     assert_eq!(world.agents[0].seen.finals, [200], "{}", world.trace());
-    assert!(world.node.steers.iter().all(|steer| steer.side != MediaSide::A || !steer.sends));
+    assert!(world.node.media_updates.iter().all(|update| update.side != MediaSide::A || !update.sends));
 }
 
 /// A call to a number that leads to a line.
@@ -141,7 +141,7 @@ fn to_line(contacts: &[&str], caller: Script, callees: Vec<Script>) -> World {
 }
 
 #[test]
-fn a_line_is_called_at_its_contact_and_not_told_what_is_hidden() {
+fn a_user_is_called_at_its_contact_without_withheld_details() {
     let headers =
         vec![("P-Asserted-Identity", "<sip:+442071230001@192.0.2.1>".to_owned()), ("Privacy", "id".to_owned())];
     let caller = Script { headers, ..Script::hanging_up(500) };

@@ -52,7 +52,7 @@ fn answer_to(world: &mut World, who: usize, fill: impl FnOnce(&mut Builder)) -> 
 }
 
 fn last(world: &World, side: MediaSide) -> MediaUpdate {
-    world.node.steers.iter().rfind(|steer| steer.side == side).cloned().expect("steered")
+    world.node.media_updates.iter().rfind(|update| update.side == side).cloned().expect("steered")
 }
 
 fn media_of(world: &World, who: usize) -> Option<SocketAddr> {
@@ -86,7 +86,7 @@ fn who_is_called_transfers_the_caller() {
     assert_eq!(world.agents[ALICE].seen.requests, [Method::Invite], "one re-INVITE");
     assert_eq!(last(&world, MediaSide::B).remote, media_of(&world, CAROL));
     assert_eq!(last(&world, MediaSide::A).remote, media_of(&world, ALICE));
-    assert_eq!((world.node.books.admitted, world.node.books.seized), (1, 1), "Bob's channel is given back");
+    assert_eq!((world.node.books.admitted, world.node.books.acquired), (1, 1), "Bob's channel is given back");
     let world = end(world, ALICE);
     assert!(world.agents[CAROL].seen.ended);
     let rows: Vec<_> = world
@@ -103,7 +103,7 @@ fn who_is_called_transfers_the_caller() {
 }
 
 #[test]
-fn a_caller_transfers_whom_it_called_and_pays_for_both() {
+fn a_caller_transfers_its_callee_and_pays_for_both() {
     let mut world = talking(usual());
     refer(&mut world, ALICE, TO_CAROL);
     world.run_for(SECOND * 3);
@@ -112,7 +112,7 @@ fn a_caller_transfers_whom_it_called_and_pays_for_both() {
     assert!(world.agents[BOB].is_talking() && world.agents[CAROL].is_talking(), "{}", world.trace());
     assert_eq!(last(&world, MediaSide::A).remote, media_of(&world, CAROL));
     assert_eq!(last(&world, MediaSide::B).remote, media_of(&world, BOB));
-    assert_eq!((world.node.books.admitted, world.node.books.seized), (0, 2), "Alice's channel is given back");
+    assert_eq!((world.node.books.admitted, world.node.books.acquired), (0, 2), "Alice's channel is given back");
     world.run_for(SECOND * 60);
     let world = end(world, CAROL);
     let rows = &world.node.rows;
@@ -156,8 +156,8 @@ fn who_was_put_on_hold_to_be_transferred_is_taken_back() {
     world.run_for(SECOND * 3);
     let offer = text(world.agents[CAROL].seen.invite.as_ref().expect("called"));
     assert!(offer.contains("a=sendrecv"), "{offer}");
-    let told = String::from_utf8_lossy(world.agents[ALICE].seen.sdp.as_ref().expect("told")).into_owned();
-    assert!(told.contains("a=sendrecv"), "{told}");
+    let sent_sdp = String::from_utf8_lossy(world.agents[ALICE].seen.sdp.as_ref().expect("told")).into_owned();
+    assert!(sent_sdp.contains("a=sendrecv"), "{sent_sdp}");
     for side in [MediaSide::A, MediaSide::B] {
         assert!(last(&world, side).sends && last(&world, side).receives, "{}", world.trace());
     }
@@ -167,14 +167,14 @@ fn who_was_put_on_hold_to_be_transferred_is_taken_back() {
 #[test]
 fn a_transfer_that_fails_leaves_the_call_as_it_was() {
     let mut world = talking(with_carol(Script::refuses(486)));
-    let steers = world.node.steers.len();
+    let media_updates = world.node.media_updates.len();
     refer(&mut world, BOB, TO_CAROL);
     world.run_for(SECOND * 3);
     assert_eq!(world.agents[BOB].seen.notified, [(100, false), (486, true)], "{}", world.trace());
     assert!(world.agents[ALICE].is_talking() && world.agents[BOB].is_talking());
     assert!(world.agents[ALICE].seen.requests.is_empty(), "she hears nothing of it");
-    assert_eq!(world.node.steers.len(), steers);
-    assert_eq!(world.node.books.seized, 1);
+    assert_eq!(world.node.media_updates.len(), media_updates);
+    assert_eq!(world.node.books.acquired, 1);
     // And another one may be asked for.
     world.agents[CAROL].script = Script::default();
     world.agents[CAROL].seen = Default::default();
@@ -201,7 +201,7 @@ fn the_next_attempt_is_made_as_for_any_call() {
 #[test]
 fn a_full_trunk_and_silence_fail_a_transfer_too() {
     for full in [true, false] {
-        let mut world = talking(with_carol(Script::deaf()));
+        let mut world = talking(with_carol(Script::unresponsive()));
         if full {
             world.node.policy.full = vec!["three"];
         }
@@ -262,7 +262,7 @@ fn when_the_other_party_hangs_up_the_new_leg_is_taken_back() {
 }
 
 #[test]
-fn nobody_is_notified_who_does_not_want_to_be() {
+fn declined_notifications_are_not_sent() {
     let mut world = talking(usual());
     let code = answer_to(&mut world, BOB, |builder| {
         builder.add(Name::ReferTo, TO_CAROL);
@@ -279,7 +279,7 @@ fn nobody_is_notified_who_does_not_want_to_be() {
 }
 
 #[test]
-fn what_cannot_be_followed_is_refused_as_the_rfcs_say() {
+fn what_cannot_be_followed_is_refused_per_the_rfcs() {
     let mut world = talking(usual());
     let to = |target: &'static str| move |builder: &mut Builder| builder.add(Name::ReferTo, target);
     assert_eq!(answer_to(&mut world, BOB, |_| {}), 400, "no Refer-To");
@@ -357,7 +357,7 @@ fn what_was_under_way_with_one_who_has_left_does_not_touch_the_next() {
     // Bob's session is refreshed half a minute after it began, just after his request, without him noticing.
     world.act(BOB, |agent, now| agent.refer(now, TO_CAROL));
     world.run_for(Duration::from_millis(8));
-    world.agents[BOB].script.deaf = true;
+    world.agents[BOB].script.unresponsive = true;
     world.run_for(SECOND * 60);
     let refreshed = world.net.trace.iter().any(|line| line.contains("> 192.0.2.2:5060 INVITE sip:agent"));
     assert!(refreshed, "{}", world.trace());
@@ -375,8 +375,8 @@ fn media_that_bypasses_goes_to_the_new_party_at_once() {
     world.run_for(SECOND * 3);
     let offer = text(world.agents[CAROL].seen.invite.as_ref().expect("called"));
     assert!(offer.contains("c=IN IP4 192.0.2.1\r"), "{offer}");
-    let told = String::from_utf8_lossy(world.agents[ALICE].seen.sdp.as_ref().expect("told")).into_owned();
-    assert!(told.contains("c=IN IP4 192.0.2.3\r"), "{told}");
+    let sent_sdp = String::from_utf8_lossy(world.agents[ALICE].seen.sdp.as_ref().expect("told")).into_owned();
+    assert!(sent_sdp.contains("c=IN IP4 192.0.2.3\r"), "{sent_sdp}");
     assert_eq!(world.node.books.anchored, 0);
     end(world, CAROL);
 }
@@ -391,8 +391,8 @@ fn where_media_bypasses_the_new_party_hears_that_the_other_has_moved() {
     refer(&mut world, BOB, TO_CAROL);
     world.run_for(SECOND * 3);
     assert_eq!(world.agents[CAROL].seen.requests, [Method::Invite, Method::Invite], "{}", world.trace());
-    let told = String::from_utf8_lossy(world.agents[CAROL].seen.sdp.as_ref().expect("told")).into_owned();
-    assert!(told.contains("m=audio 5000 "), "{told}");
+    let sent_sdp = String::from_utf8_lossy(world.agents[CAROL].seen.sdp.as_ref().expect("told")).into_owned();
+    assert!(sent_sdp.contains("m=audio 5000 "), "{sent_sdp}");
     assert_eq!(world.agents[ALICE].seen.requests, [Method::Invite], "and no more than that");
     end(world, CAROL);
 }
@@ -409,8 +409,8 @@ fn ports_are_taken_for_a_party_whose_media_must_pass_and_given_back_if_it_does_n
         refer(&mut world, BOB, TO_CAROL);
         world.run_for(SECOND * 3);
         assert_eq!(world.node.books.anchored, i64::from(answers), "{}", world.trace());
-        let told = world.agents[ALICE].seen.sdp.as_ref().map(|sdp| String::from_utf8_lossy(sdp).into_owned());
-        let through = told.is_some_and(|told| told.contains("c=IN IP4 192.0.2.100"));
+        let sent_sdp = world.agents[ALICE].seen.sdp.as_ref().map(|sdp| String::from_utf8_lossy(sdp).into_owned());
+        let through = sent_sdp.is_some_and(|sent_sdp| sent_sdp.contains("c=IN IP4 192.0.2.100"));
         assert_eq!(through, answers, "{}", world.trace());
         end(world, ALICE);
     }
@@ -462,7 +462,7 @@ fn a_crash_during_or_after_a_transfer_ends_every_leg() {
 }
 
 #[test]
-fn a_call_that_came_back_without_its_transfer_tells_so_and_goes_on() {
+fn a_call_that_came_back_without_its_transfer_reports_it_and_goes_on() {
     let slow = Script { answers: Vec::new(), ..Script::default() };
     let mut world = talking(with_carol(slow));
     refer(&mut world, BOB, TO_CAROL);

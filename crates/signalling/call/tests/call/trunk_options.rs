@@ -51,7 +51,7 @@ fn pracks(world: &World) -> [usize; 2] {
 }
 
 #[test]
-fn each_leg_has_prack_as_its_trunk_says() {
+fn each_leg_has_prack_as_its_trunk_specifies() {
     let (local, off) = ("prack = \"local\"", "prack = \"off\"");
     for (ingress, egress, caller, is_offered, expected) in [
         ("", "", with_100rel("Supported"), true, [1, 1]),
@@ -71,26 +71,26 @@ fn each_leg_has_prack_as_its_trunk_says() {
 }
 
 /// A call whose caller is deaf from just before the 183 until `time` after its INVITE. The callee answers after 300 ms.
-fn deaf_until(time: Duration) -> World {
+fn unresponsive_until(time: Duration) -> World {
     let world = world("prack = \"local\"", "", Faults::default(), 1, with_100rel("Supported"), early(false));
     let mut world = dial(world, Duration::from_millis(80));
-    world.caller().script.deaf = true;
+    world.caller().script.unresponsive = true;
     world.run_for(time);
     world
 }
 
 #[test]
 fn the_answer_waits_for_the_prack_of_a_lost_response() {
-    let mut world = deaf_until(SECOND);
+    let mut world = unresponsive_until(SECOND);
     assert!(world.node.opened.is_empty(), "{}", world.trace());
-    world.caller().script.deaf = false;
+    world.caller().script.unresponsive = false;
     world.run_for(SECOND);
     assert_eq!(pracks(&world), [1, 0], "{}", world.trace());
 }
 
 #[test]
 fn the_answer_does_not_wait_for_ever() {
-    assert_eq!(deaf_until(SECOND * 9).node.opened.len(), 1);
+    assert_eq!(unresponsive_until(SECOND * 9).node.opened.len(), 1);
 }
 
 #[test]
@@ -115,10 +115,10 @@ fn suppressed_early_media_becomes_ringing() {
     assert!(seen.provisionals.ends_with(&[180]) && seen.sdp.is_none(), "{}", world.trace());
     assert!(seen.last.as_ref().is_some_and(|ringing| ringing.get_other("P-Early-Media").is_none()));
     assert!(!world.node.offers.is_empty() && world.node.offers.iter().all(|update| !update.receives));
-    assert!(world.node.steers.is_empty());
+    assert!(world.node.media_updates.is_empty());
     world.run_for(SECOND);
     assert!(world.caller().media_target().is_some(), "the answer has the early SDP\n{}", world.trace());
-    assert!(world.node.steers.len() == 2 && world.node.steers.iter().all(|update| update.receives));
+    assert!(world.node.media_updates.len() == 2 && world.node.media_updates.iter().all(|update| update.receives));
 }
 
 #[test]
@@ -169,7 +169,7 @@ fn a_trunk_without_late_offers_gets_no_invite_without_sdp() {
 }
 
 #[test]
-fn tenants_share_a_certificate_and_are_told_apart_by_host() {
+fn tenants_share_a_certificate_and_are_distinguished_by_host() {
     let tenant = |name: &str, label: &str| {
         format!(
             "[[trunk]]\nname = \"{name}\"\n{label}\ningress = {{ certificate = \"hub.example\", plan = \"retail\" }}\n"

@@ -56,8 +56,8 @@ impl Exchange<'_> {
     /// is treated like a wrong password, so that names cannot be enumerated. `least` is the weakest algorithm allowed.
     #[must_use]
     pub fn verify(&self, credentials: &Credentials<'_>, user: Option<(&str, &Ha1)>, least: Algorithm) -> Verdict {
-        let nobody = Ha1 { md5: String::new(), sha256: Some(String::new()) };
-        let (request, secret) = (self.request, user.map_or(&nobody, |(_, secret)| secret));
+        let dummy = Ha1 { md5: String::new(), sha256: Some(String::new()) };
+        let (request, secret) = (self.request, user.map_or(&dummy, |(_, secret)| secret));
         let verdict =
             self.challenger.verify(self.now.wall, credentials, request.method_text(), request.uri(), secret, least);
         let attempt =

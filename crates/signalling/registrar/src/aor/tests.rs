@@ -200,7 +200,7 @@ fn an_instance_that_changes_its_port_keeps_one_binding() {
 }
 
 #[test]
-fn bindings_run_out_and_tell_so() {
+fn bindings_expire_and_report_it() {
     let mut aor = alice();
     bind(&mut aor, at(0), "sip:a@h", 100, 1).unwrap();
     bind(&mut aor, at(0), "sip:b@h", 200, 1).unwrap();
@@ -345,8 +345,8 @@ proptest! {
 #[test]
 fn only_long_expiries_are_shortened() {
     let limits = Limits { shorten_permille: 100, ..LIMITS };
-    for (wished, granted) in [(60, 60), (899, 899), (3_600, 3_240), (90_000, 6_480)] {
-        let contacts = [Contact { expires: Some(wished), ..contact("sip:alice@192.0.2.7") }];
+    for (requested, granted) in [(60, 60), (899, 899), (3_600, 3_240), (90_000, 6_480)] {
+        let contacts = [Contact { expires: Some(requested), ..contact("sip:alice@192.0.2.7") }];
         let accepted = alice().register(at(0), &request(&contacts, "call", 1), &limits).expect("accepted");
         assert_eq!(accepted.bindings[0].expires, granted);
     }

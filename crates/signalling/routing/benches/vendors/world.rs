@@ -10,9 +10,9 @@ use std::fmt::Write as _;
 pub(crate) const AT: Wall = Wall(1);
 
 /// A small seeded source, so that every run sees the same lists and calls.
-pub(crate) struct Chance(pub(crate) u64);
+pub(crate) struct SeededRng(pub(crate) u64);
 
-impl Chance {
+impl SeededRng {
     pub(crate) fn below(&mut self, limit: u64) -> u64 {
         self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         ((u128::from(self.0) * u128::from(limit)) >> 64) as u64
@@ -25,7 +25,7 @@ impl Chance {
 }
 
 /// A price for all numbers, and codes in order: one of two, three or four digits where those begin, else one of seven.
-fn prices(codes: u64, chance: &mut Chance) -> impl Iterator<Item = Price> + '_ {
+fn prices(codes: u64, rng: &mut SeededRng) -> impl Iterator<Item = Price> + '_ {
     let step = 9_000_000 / codes;
     (0..codes).map(move |at| {
         let code = 1_000_000 + at * step;
@@ -38,7 +38,7 @@ fn prices(codes: u64, chance: &mut Chance) -> impl Iterator<Item = Price> + '_ {
         };
         Price {
             prefix: code.to_string()[..digits].parse().expect("digits"),
-            rate: Decimal::new(chance.below(5_000) as i64, 4),
+            rate: Decimal::new(rng.below(5_000) as i64, 4),
             qualifier: schema::Qualifier::NONE,
             first_rate: None,
             connect_fee: Decimal::ZERO,
@@ -71,7 +71,7 @@ pub(crate) fn qualified(plain: &View) -> View {
     }
     let document = Document::parse(&[("t.toml".into(), text)]).expect("it reads");
     tables.apply(&Change { put: document.rows().cloned().collect(), delete: Vec::new() }).expect("it is valid");
-    let mut chance = Chance(13);
+    let mut rng = SeededRng(13);
     for (name, deck) in plain.tables().decks() {
         let qualifier = |text: &str| text.replace("EEA", &format!("eea-{name}")).parse().expect("a qualifier");
         let rates = ["origin=EEA", "origin=invalid", "band=peak", "jurisdiction=intrastate"].map(qualifier);
@@ -80,7 +80,7 @@ pub(crate) fn qualified(plain: &View) -> View {
         for (at, price) in deck.prices().enumerate() {
             let own = if price.prefix.len() == 2 { &surcharges[..] } else { &[] };
             for qualifier in own.iter().chain(rates.get(at % 32)).copied() {
-                added.push(Price { qualifier, rate: Decimal::new(chance.below(5_000) as i64, 4), ..price });
+                added.push(Price { qualifier, rate: Decimal::new(rng.below(5_000) as i64, 4), ..price });
             }
         }
         tables.put_rates(name, added);
@@ -112,8 +112,8 @@ pub(crate) fn view(vendors: u64, codes: u64) -> View {
     let document = Document::parse(&[("t.toml".into(), text)]).expect("it reads");
     let mut tables = Tables::default();
     tables.apply(&Change { put: document.rows().cloned().collect(), delete: Vec::new() }).expect("it is valid");
-    let mut chance = Chance(7);
-    (0..vendors).for_each(|vendor| tables.put_rates(&format!("d{vendor}"), prices(codes, &mut chance)));
+    let mut rng = SeededRng(7);
+    (0..vendors).for_each(|vendor| tables.put_rates(&format!("d{vendor}"), prices(codes, &mut rng)));
     View::build(&tables, 1)
 }
 

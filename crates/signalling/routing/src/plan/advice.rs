@@ -45,9 +45,9 @@ pub fn advice(view: &View, document: &Document, now: Wall) -> Vec<String> {
     let unsold = buyers.iter().filter(|buyers| !paid[&buyers.plan].is_empty());
     let unsold = unsold.filter_map(|buyers| buyers.unsold(view, now));
     let losing = buyers.iter().filter_map(|buyers| buyers.losing(view, now, share));
-    let told =
+    let messages =
         [first_of(free), first_of(apart), first_of(unsold), first_of(losing), first_of(ending(view, now).into_iter())];
-    told.into_iter().flatten().collect()
+    messages.into_iter().flatten().collect()
 }
 
 /// The first line, with a count of the remaining ones.
@@ -175,7 +175,7 @@ impl Buyers {
             more if every == 1 => format!(", and {more} more prefixes"),
             more => format!(", and at least {more} more prefixes"),
         };
-        Some(self.told(&first, &more))
+        Some(self.describe(&first, &more))
     }
 
     /// A prefix's sell price and cheapest cost, if the cost is higher. Adds the number of deck lookups to `asked`.
@@ -209,7 +209,7 @@ impl Buyers {
     }
 
     /// Formats a loss warning; `more` describes the other affected prefixes.
-    pub(super) fn told(&self, loss: &Loss, more: &str) -> String {
+    pub(super) fn describe(&self, loss: &Loss, more: &str) -> String {
         let Loss { code, qualifier, sold, cost, currency } = loss;
         let conditions = qualifier.as_str().trim_end_matches(",surcharge");
         let code = if qualifier.is_none() { code.to_string() } else { format!("{code} with {conditions}") };

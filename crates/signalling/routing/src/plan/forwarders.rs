@@ -3,7 +3,7 @@
 //! This is derived from the tables and the attempt, so the call stores nothing for it. A DID that routes to its own SIP
 //! user or trunk does not count as forwarding.
 
-use super::standing::{self, Branch, Missed, branches};
+use super::fallback::{self, Branch, Missed, branches};
 use super::{Attempt, MAX_NUMBERS};
 use crate::view::View;
 use schema::MAX_CHAIN;
@@ -90,6 +90,6 @@ fn is_end(view: &View, row: &Number, destination: &Destination, attempt: &Attemp
             Destination::Number(number) => calls(*number),
             // A menu's choice is not known here, so it is taken to lead anywhere.
             Destination::Menu(_) => true,
-            Destination::Group(_) => standing::reaches(view, row, destination, attempt),
+            Destination::Group(_) => fallback::reaches(view, row, destination, attempt),
         }
 }

@@ -18,11 +18,11 @@ pub(super) fn order(trunks: &[RouteTrunk], by: Order, seed: u64) -> Ordered<'_> 
     let mut rest: SmallVec<[(u32, &RouteTrunk); 8]> =
         trunks.iter().enumerate().map(|(at, item)| (priority(at, item), item)).collect();
     rest.sort_by_key(|(priority, _)| *priority);
-    let mut chance = SplitMix(seed);
+    let mut rng = SplitMix(seed);
     for at in 0..rest.len() {
         let equal = rest[at..].iter().take_while(|(priority, _)| *priority == rest[at].0).count();
         if equal > 1 {
-            let chosen = at + draw(rest[at..at + equal].iter().map(|(_, item)| item.weight), &mut chance);
+            let chosen = at + draw(rest[at..at + equal].iter().map(|(_, item)| item.weight), &mut rng);
             rest[at..=chosen].rotate_right(1);
         }
     }
@@ -30,12 +30,12 @@ pub(super) fn order(trunks: &[RouteTrunk], by: Order, seed: u64) -> Ordered<'_> 
 }
 
 /// Draws an index by weight; the first if all weights are 0.
-fn draw(weights: impl Iterator<Item = u16> + Clone, chance: &mut SplitMix) -> usize {
+fn draw(weights: impl Iterator<Item = u16> + Clone, rng: &mut SplitMix) -> usize {
     let total: u64 = weights.clone().map(u64::from).sum();
     if total == 0 {
         return 0;
     }
-    let mut point = chance.below(total);
+    let mut point = rng.below(total);
     for (at, weight) in weights.enumerate() {
         let weight = u64::from(weight);
         if point < weight {

@@ -4,14 +4,14 @@ mod groups;
 mod routes;
 mod service;
 
+use super::fallback::{Branch, branches};
 use super::gate;
-use super::standing::{Branch, branches};
 use super::{
     Answered, Attempt, BillTo, Candidate, Hints, MAX_NUMBERS, Member, Missed, Origin, Plan, Query, Refusal, Target,
 };
 use crate::CallerId;
 use crate::called::Called;
-use crate::view::{Colleague, View};
+use crate::view::{ExtensionOwner, View};
 use rating::Role;
 use schema::country::Country;
 use schema::digits::{E164, Prefix};
@@ -211,9 +211,9 @@ impl<'a> Planner<'a> {
 
     /// Routes to an extension within the account. A SIP user with its own DID is called through it, so that its busy
     /// and no-answer forwarding applies.
-    fn call_colleague(&mut self, colleague: Colleague<'a>, dialled: &Arc<str>) -> Result<(), Refusal> {
+    fn call_colleague(&mut self, colleague: ExtensionOwner<'a>, dialled: &Arc<str>) -> Result<(), Refusal> {
         match colleague {
-            Colleague::User(name) => {
+            ExtensionOwner::User(name) => {
                 let number = self.view.user(name).and_then(|user| self.view.number(user.caller?));
                 match number.filter(|row| matches!(&row.to, Destination::User(user) if user == name)) {
                     Some(row) => {
@@ -224,12 +224,12 @@ impl<'a> Planner<'a> {
                 }
             }
             // A PBX that does not know one of its own extensions would otherwise loop forever.
-            Colleague::Trunk(name) if self.comes_from(name) => {
+            ExtensionOwner::Trunk(name) if self.comes_from(name) => {
                 let why = || "it dialled a number in its own range".to_owned();
                 self.note(false, || (format!("trunk {name}"), String::new(), why()));
                 return Err(Refusal::UnknownNumber);
             }
-            Colleague::Trunk(name) => self.push_trunk(name, dialled, None, Prefix::EMPTY, Led::default()),
+            ExtensionOwner::Trunk(name) => self.push_trunk(name, dialled, None, Prefix::EMPTY, Led::default()),
         }
         Ok(())
     }

@@ -38,7 +38,7 @@ pub struct Tried<'t> {
 }
 
 /// A call's first routing target and its rating there.
-struct Way {
+struct RatedTarget {
     target: String,
     payer: Name,
     bill: Bill,
@@ -74,7 +74,7 @@ pub fn replay(tables: [Tried<'_>; 2], calls: impl IntoIterator<Item = Made>) -> 
     outcome.lines()
 }
 
-fn way(Tried { view, at, quality }: Tried<'_>, call: &Made, seed: u64) -> Result<Way, Refusal> {
+fn way(Tried { view, at, quality }: Tried<'_>, call: &Made, seed: u64) -> Result<RatedTarget, Refusal> {
     let origin = Origin::Trunk(view.trunk(&call.trunk).ok_or(Refusal::NoPlan)?);
     let query =
         Query { origin, called: &call.called, caller: &call.caller, at, seed, explain: false, quality: Some(quality) };
@@ -89,7 +89,7 @@ fn way(Tried { view, at, quality }: Tried<'_>, call: &Made, seed: u64) -> Result
         (charge.tariff.currency, if charge.role.pays() { amount } else { -amount })
     };
     let other_revenue = others.map(revenue).collect();
-    Ok(Way { target: first.target.to_string(), bill, other_revenue, payer: sale.payer.into() })
+    Ok(RatedTarget { target: first.target.to_string(), bill, other_revenue, payer: sale.payer.into() })
 }
 
 /// Adds an amount to the per-currency sums for the current or the proposed tables, as selected by `side`.
@@ -101,10 +101,10 @@ fn add(sums: &mut BTreeMap<Currency, Both>, side: usize, currency: Option<Curren
 }
 
 impl Outcome {
-    fn count(&mut self, ways: [Result<Way, Refusal>; 2]) {
+    fn count(&mut self, ways: [Result<RatedTarget, Refusal>; 2]) {
         self.calls += 1;
         for (side, way) in ways.iter().enumerate() {
-            let Ok(Way { bill, other_revenue, .. }) = way else { continue };
+            let Ok(RatedTarget { bill, other_revenue, .. }) = way else { continue };
             add(&mut self.costs, side, bill.buy_currency, bill.buy_amount);
             add(&mut self.profits, side, bill.currency, bill.profit);
             for (currency, amount) in other_revenue {
@@ -112,7 +112,7 @@ impl Outcome {
             }
         }
         let [was, is] = ways;
-        if let Ok(Way { bill, payer, .. }) = &is
+        if let Ok(RatedTarget { bill, payer, .. }) = &is
             && let (Some(currency), Some(profit)) = (bill.currency, bill.profit)
             && profit < Decimal::ZERO
         {

@@ -28,7 +28,7 @@ const MOST: usize = 20;
 
 /// How a prefix's rate changes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Way {
+enum RateChange {
     Rises,
     Falls,
     Opens,
@@ -43,14 +43,19 @@ pub fn repriced(before: &View, after: &View, deck: &str, then: Wall) -> Vec<Stri
     let Some((was, is)) = before.deck(deck).zip(after.deck(deck)) else { return Vec::new() };
     let change = Repriced { before, view: after, was, is, then, looks: LOOKS };
     let ways = change.ways();
-    let mut lines = Vec::from_iter(told(&ways));
+    let mut lines = Vec::from_iter(describe(&ways));
     lines.extend(change.sold_below_cost(&ways));
     lines
 }
 
 /// Formats the changes, as in `codes that rise: 3 (44, 447, 49), that open: 1 (233)`.
-fn told(ways: &[(Prefix, Way)]) -> Option<String> {
-    let kinds = [(Way::Rises, "rise"), (Way::Falls, "fall"), (Way::Opens, "open"), (Way::Closes, "close")];
+fn describe(ways: &[(Prefix, RateChange)]) -> Option<String> {
+    let kinds = [
+        (RateChange::Rises, "rise"),
+        (RateChange::Falls, "fall"),
+        (RateChange::Opens, "open"),
+        (RateChange::Closes, "close"),
+    ];
     let kinds = kinds.into_iter().filter_map(|(wanted, word)| {
         let codes = || ways.iter().filter(move |(_, way)| *way == wanted).map(|(code, _)| code.to_string());
         let (count, first) = (codes().count(), codes().take(NAMED).collect::<Vec<_>>().join(", "));
@@ -75,7 +80,7 @@ struct Repriced<'v> {
 
 impl Repriced<'_> {
     /// Every prefix that changes. A new prefix is compared with the shorter one that covered it.
-    fn ways(&self) -> Vec<(Prefix, Way)> {
+    fn ways(&self) -> Vec<(Prefix, RateChange)> {
         let mut codes = Vec::new();
         self.is.codes_changed_since(self.was, |code| codes.push(code));
         codes.sort();
@@ -90,7 +95,7 @@ impl Repriced<'_> {
                 way(quote(&was), quote(&is))
             });
             // An increase for any kind of call counts as an increase.
-            Some((code, ways.min_by_key(|way| *way != Way::Rises)?))
+            Some((code, ways.min_by_key(|way| *way != RateChange::Rises)?))
         };
         codes.into_iter().filter_map(changed).collect()
     }
@@ -102,7 +107,7 @@ impl Repriced<'_> {
     }
 
     /// Lists customers who would pay less than the cheapest trunk charges, on prefixes whose margin got worse.
-    fn sold_below_cost(&self, ways: &[(Prefix, Way)]) -> Vec<String> {
+    fn sold_below_cost(&self, ways: &[(Prefix, RateChange)]) -> Vec<String> {
         let is_paid_by = |trunk: &&Arc<Trunk>| {
             trunk.egress.as_ref().and_then(|egress| egress.buy_deck.as_ref()).is_some_and(|bought| self.affects(bought))
         };
@@ -115,10 +120,10 @@ impl Repriced<'_> {
         buyers.retain(|buyers| self.affects(&buyers.deck) || plans.contains(&buyers.plan));
 
         let is_sold = buyers.iter().any(|buyers| self.affects(&buyers.deck));
-        let is_worse = |way: Way| match way {
-            Way::Rises | Way::Closes | Way::Ends => !carriers.is_empty(),
-            Way::Falls => is_sold,
-            Way::Opens => true,
+        let is_worse = |way: RateChange| match way {
+            RateChange::Rises | RateChange::Closes | RateChange::Ends => !carriers.is_empty(),
+            RateChange::Falls => is_sold,
+            RateChange::Opens => true,
         };
         let codes: Vec<Prefix> = ways.iter().filter(|(_, way)| is_worse(*way)).map(|(code, _)| *code).collect();
         let every = codes.len().div_ceil(ROUND).max(1);
@@ -129,7 +134,7 @@ impl Repriced<'_> {
             let spread = (0..every).flat_map(|first| codes.iter().skip(first).step_by(every));
             least = least.min(spread.take_while(|code| survey.look_at(**code)).count());
             looks = looks - share + survey.looks;
-            losses.extend(survey.told().map(|line| (line, who.accounts.len())));
+            losses.extend(survey.describe().map(|line| (line, who.accounts.len())));
         }
 
         let more: usize = losses.iter().skip(MOST).map(|(_, customers)| customers).sum();
@@ -144,17 +149,17 @@ impl Repriced<'_> {
 
 /// Classifies a rate change by the price of a three-minute call, then of shorter calls, which reveal changed billing
 /// increments.
-fn way(was: Quote, is: Quote) -> Option<Way> {
+fn way(was: Quote, is: Quote) -> Option<RateChange> {
     let weight = |tariff: Tariff| [USUAL_MS, 61_000, 1_000].map(|length| tariff.charge(length).amount);
     match (was, is) {
         (Quote::Price(was), Quote::Price(is)) => match weight(is).cmp(&weight(was)) {
-            Ordering::Greater => Some(Way::Rises),
-            Ordering::Less => Some(Way::Falls),
+            Ordering::Greater => Some(RateChange::Rises),
+            Ordering::Less => Some(RateChange::Falls),
             Ordering::Equal => None,
         },
-        (Quote::Closed(_) | Quote::Unknown, Quote::Price(_)) => Some(Way::Opens),
-        (Quote::Price(_) | Quote::Unknown, Quote::Closed(_)) => Some(Way::Closes),
-        (Quote::Price(_), Quote::Unknown) => Some(Way::Ends),
+        (Quote::Closed(_) | Quote::Unknown, Quote::Price(_)) => Some(RateChange::Opens),
+        (Quote::Price(_) | Quote::Unknown, Quote::Closed(_)) => Some(RateChange::Closes),
+        (Quote::Price(_), Quote::Unknown) => Some(RateChange::Ends),
         (Quote::Closed(_), Quote::Closed(_) | Quote::Unknown) | (Quote::Unknown, Quote::Unknown) => None,
     }
 }
@@ -227,12 +232,12 @@ impl Survey<'_> {
         codes
     }
 
-    fn told(&self) -> Option<String> {
+    fn describe(&self) -> Option<String> {
         let more = match self.losing.saturating_sub(1) {
             0 => String::new(),
             more => format!(", and {more} more prefixes"),
         };
-        Some(self.who.told(&self.first?, &more))
+        Some(self.who.describe(&self.first?, &more))
     }
 }
 
@@ -294,7 +299,7 @@ trunks = ["carrier"]
     }
 
     #[test]
-    fn codes_are_told_by_what_a_call_costs_there() {
+    fn prefixes_are_compared_by_call_cost() {
         let was = view("1 1", "33 0.05, 44 0.01, 447 0.02, 49 0.01, 4930 closed, 7 0.01");
         let is = "33 0.04, 44 0.01 60, 447 0.02, 4470 closed, 4477 0.01, 49 0.01, 4930 0.01, 7 0.01, 77 0.01";
         assert_eq!(
@@ -307,35 +312,35 @@ trunks = ["carrier"]
 
     #[test]
     fn a_code_that_rises_is_held_against_the_longer_ones_of_customers() {
-        let told = |deck: &str, was: [&str; 2], is: [&str; 2]| {
+        let describe = |deck: &str, was: [&str; 2], is: [&str; 2]| {
             let [was, is] = [was, is].map(|[sell, buy]| view(sell, buy));
             repriced(&was, &is, deck, Wall(0)).split_off(1)
         };
         let sell = "44 0.10, 447 0.02, 4479 0.30";
         assert_eq!(
-            told("buy", [sell, "44 0.01"], [sell, "44 0.03"]),
+            describe("buy", [sell, "44 0.01"], [sell, "44 0.03"]),
             [
                 "accounts acme, beta: with plan world, calls to 447 always lose money: three minutes are sold for 0.06 EUR and cost at least 0.09"
             ]
         );
         let lost = "44 0.01, 447 0.05";
-        assert_eq!(told("buy", [sell, lost], [sell, "44 0.03, 447 0.05"]), [""; 0], "it was so before");
-        let cheap = told("sell", ["44 0.30", "44 0.01, 447 0.20"], ["44 0.10", "44 0.01, 447 0.20"]);
+        assert_eq!(describe("buy", [sell, lost], [sell, "44 0.03, 447 0.05"]), [""; 0], "it was so before");
+        let cheap = describe("sell", ["44 0.30", "44 0.01, 447 0.20"], ["44 0.10", "44 0.01, 447 0.20"]);
         assert!(cheap.concat().contains("calls to 447 always lose money"), "{cheap:?}");
     }
 
     #[test]
-    fn what_there_was_no_time_for_is_said() {
+    fn what_there_was_no_time_for_is_reported() {
         let prices = |rate: &str| (10..60).map(|code| format!("{code} {rate}")).collect::<Vec<_>>().join(", ");
         let (was, is) = (view(&prices("1"), &prices("0.1")), view(&prices("1"), &prices("0.2")));
         let before = &was;
-        let told = |looks: usize| {
+        let describe = |looks: usize| {
             let [was, now] = [&was, &is].map(|view| view.deck("buy").expect("a deck"));
             let change = Repriced { before, view: &is, was, is: now, then: Wall(0), looks };
             change.sold_below_cost(&change.ways())
         };
-        assert_eq!(told(LOOKS), [""; 0]);
-        let [left_out] = &told(100)[..] else { panic!("one line") };
+        assert_eq!(describe(LOOKS), [""; 0]);
+        let [left_out] = &describe(100)[..] else { panic!("one line") };
         assert!(left_out.starts_with("checked ") && left_out.contains(" of 50 prefixes"), "{left_out}");
     }
 }

@@ -132,7 +132,7 @@ impl<'v> Trade<'v> {
             currency: None,
             rates: SmallVec::new(),
         };
-        let Some(deck) = deck.filter(|deck| trade.has_say(deck.is_empty(), deck.has_closed())) else {
+        let Some(deck) = deck.filter(|deck| trade.affects_routing(deck.is_empty(), deck.has_closed())) else {
             return Ok(trade);
         };
         let (number, is_short) = buyer.sold_as.unwrap_or((buyer.number, buyer.is_short));
@@ -166,7 +166,7 @@ impl<'v> Trade<'v> {
     }
 
     /// Whether a deck affects routing. An empty deck is treated as not yet imported.
-    fn has_say(&self, is_empty: bool, has_closed: bool) -> bool {
+    fn affects_routing(&self, is_empty: bool, has_closed: bool) -> bool {
         !is_empty && (self.is_asked() || has_closed)
     }
 
@@ -180,7 +180,7 @@ impl<'v> Trade<'v> {
             let name = trunk.egress.as_ref().and_then(|egress| egress.buy_deck.as_deref());
             let list = name
                 .and_then(|name| market.list(name))
-                .filter(|(_, deck)| self.has_say(deck.is_empty, deck.has_closed));
+                .filter(|(_, deck)| self.affects_routing(deck.is_empty, deck.has_closed));
             let Some((name, (place, deck))) = name.zip(list) else { return (*trunk, self.unknown(WhyNot::NoList)) };
             // The cached costs are those of the network number, which a few trunks do not receive.
             let other =

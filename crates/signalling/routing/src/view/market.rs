@@ -100,7 +100,7 @@ pub(crate) struct Market {
     lists: Vec<BuyDeck>,
     places: FxHashMap<Name, usize>,
     /// The cache buckets, indexed by leading digits. `None` if a bucket would have too many costs.
-    shelves: Vec<OnceLock<Option<Arc<Shelf>>>>,
+    buckets: Vec<OnceLock<Option<Arc<CostBucket>>>>,
 }
 
 impl Market {
@@ -117,25 +117,25 @@ impl Market {
         if self.lists.len() != lists.len() || !self.lists.iter().zip(&lists).all(|(was, is)| was.has_terms_of(is)) {
             return Arc::new(Self::of(lists));
         }
-        let mut is_stale = vec![false; self.shelves.len()];
+        let mut is_stale = vec![false; self.buckets.len()];
         let mut is_same = true;
         let pairs = self.lists.iter().zip(&lists).flat_map(|(was, is)| was.decks.iter().zip(&is.decks));
         for (was, is) in pairs.filter(|(was, is)| !Arc::ptr_eq(was, is)) {
             is_same = false;
-            is.codes_changed_since(was, |code| is_stale[shelves_of(code)].fill(true));
+            is.codes_changed_since(was, |code| is_stale[buckets_of(code)].fill(true));
         }
         if is_same {
             return self.clone();
         }
-        let shelf = |(shelf, is_stale): (&OnceLock<_>, bool)| if is_stale { OnceLock::new() } else { shelf.clone() };
-        let shelves = self.shelves.iter().zip(is_stale).map(shelf).collect();
-        Arc::new(Self { lists, places: self.places.clone(), shelves })
+        let bucket = |(bucket, is_stale): (&OnceLock<_>, bool)| if is_stale { OnceLock::new() } else { bucket.clone() };
+        let buckets = self.buckets.iter().zip(is_stale).map(bucket).collect();
+        Arc::new(Self { lists, places: self.places.clone(), buckets })
     }
 
     fn of(lists: Vec<BuyDeck>) -> Self {
         let places = lists.iter().enumerate().map(|(place, list)| (list.name().clone(), place)).collect();
-        let shelves = if lists.is_empty() { 0 } else { 10usize.pow(DIGITS as u32) };
-        Self { lists, places, shelves: std::iter::repeat_with(OnceLock::new).take(shelves).collect() }
+        let buckets = if lists.is_empty() { 0 } else { 10usize.pow(DIGITS as u32) };
+        Self { lists, places, buckets: std::iter::repeat_with(OnceLock::new).take(buckets).collect() }
     }
 
     /// A buy deck and its index in the result of [`Market::costs`].
@@ -147,15 +147,15 @@ impl Market {
     /// Each deck's cost for the standard call to `number` starting at `at`. `None` where the deck must be queried
     /// directly.
     pub(crate) fn costs(&self, number: Prefix, at: Wall, class: &CallClass<'_>) -> SmallVec<[Option<Cost>; 64]> {
-        let shelves = shelves_of(number);
-        let shelf = self.shelves.get(shelves.start).filter(|_| shelves.len() == 1);
-        let shelf = shelf.and_then(|shelf| {
-            shelf.get_or_init(|| Shelf::fill(&self.lists, number.first(DIGITS)).map(Arc::new)).as_ref()
+        let buckets = buckets_of(number);
+        let bucket = self.buckets.get(buckets.start).filter(|_| buckets.len() == 1);
+        let bucket = bucket.and_then(|bucket| {
+            bucket.get_or_init(|| CostBucket::fill(&self.lists, number.first(DIGITS)).map(Arc::new)).as_ref()
         });
-        let mut costs = SmallVec::from_elem(shelf.map(|_| Cost::Unknown), self.lists.len());
-        match shelf {
-            Some(shelf) if shelf.is_qualified => shelf.read_qualified(number, at, class, &mut costs),
-            Some(shelf) => shelf.read(number, at, &mut costs),
+        let mut costs = SmallVec::from_elem(bucket.map(|_| Cost::Unknown), self.lists.len());
+        match bucket {
+            Some(bucket) if bucket.is_qualified => bucket.read_qualified(number, at, class, &mut costs),
+            Some(bucket) => bucket.read(number, at, &mut costs),
             None => {}
         }
         costs
@@ -170,7 +170,7 @@ fn buy_decks(tables: &Tables) -> Vec<BuyDeck> {
 }
 
 /// The cache buckets that a prefix covers; none if it contains non-digits.
-fn shelves_of(code: Prefix) -> Range<usize> {
+fn buckets_of(code: Prefix) -> Range<usize> {
     let mut first = 0;
     for symbol in code.symbols().take(DIGITS) {
         if !symbol.is_ascii_digit() {
@@ -184,7 +184,7 @@ fn shelves_of(code: Prefix) -> Range<usize> {
 
 /// One bucket of the LCR cost cache: every buy deck's costs for the numbers with the same leading digits.
 #[derive(Debug)]
-struct Shelf {
+struct CostBucket {
     /// The prefixes in sorted order, including the shorter ones that cover the whole bucket.
     codes: Box<[Code]>,
     /// The costs, ordered by prefix, deck (a base before its exceptions) and effective date.
@@ -255,7 +255,7 @@ fn cached(list: &BuyDeck, level: u8, price: Price) -> (u32, Span) {
     (cost, Span { from: price.from, to: price.to, qualifier: price.qualifier, is_surcharge, level, is_additive })
 }
 
-impl Shelf {
+impl CostBucket {
     /// Builds a cache bucket from each deck's rates for numbers starting with `digits`. `None` if they do not fit.
     fn fill(lists: &[BuyDeck], digits: Prefix) -> Option<Self> {
         let mut rows: Vec<(Prefix, Row)> = Vec::new();

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 /// The owner of an extension.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Colleague<'a> {
+pub enum ExtensionOwner<'a> {
     /// A SIP user.
     User(&'a Name),
     /// A PBX.
@@ -80,8 +80,11 @@ impl Members {
     }
 
     /// The owner of an extension. A SIP user's extension takes precedence over ranges.
-    pub(super) fn find(&self, dialled: &str) -> Option<Colleague<'_>> {
+    pub(super) fn find(&self, dialled: &str) -> Option<ExtensionOwner<'_>> {
         let range = || self.ranges.iter().find(|(extension, _)| extension.holds(dialled));
-        self.lines.get(dialled).map(Colleague::User).or_else(|| range().map(|(_, trunk)| Colleague::Trunk(trunk)))
+        self.lines
+            .get(dialled)
+            .map(ExtensionOwner::User)
+            .or_else(|| range().map(|(_, trunk)| ExtensionOwner::Trunk(trunk)))
     }
 }

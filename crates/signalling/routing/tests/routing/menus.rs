@@ -86,7 +86,7 @@ fn export_keeps_groups_and_menus() {
 }
 
 #[test]
-fn mistakes_and_loops_are_refused() {
+fn errors_and_loops_are_refused() {
     for (right, wrong, expected) in [
         ("on_failure = \"user:bob\"", "on_failure = 'group:sales'", "into a loop"),
         ("on_closed = \"user:bob\"", "on_closed = 'menu:main'", "into a loop"),

@@ -97,13 +97,13 @@ fn view(plan: &str) -> View {
     view_of(&TABLES.replace("PLAN", plan))
 }
 
-struct Told {
+struct CallOutcome {
     tries: Vec<String>,
     refusal: Option<Refusal>,
     candidates: Vec<Candidate>,
 }
 
-impl Told {
+impl CallOutcome {
     /// Why a trunk is not tried; empty if it is.
     fn why_not(&self, trunk: &str) -> &str {
         let of = |candidate: &&Candidate| candidate.what == format!("trunk {trunk}");
@@ -124,7 +124,7 @@ impl Told {
     }
 }
 
-fn call(view: &View, from: &str, called: &str, at: Wall) -> Told {
+fn call(view: &View, from: &str, called: &str, at: Wall) -> CallOutcome {
     let origin = Origin::Trunk(view.trunk(from).expect("a trunk"));
     let query = Query { origin, called, caller: "", at, seed: 1, explain: false, quality: None };
     let (result, candidates) = view.explain(&query);
@@ -133,7 +133,7 @@ fn call(view: &View, from: &str, called: &str, at: Wall) -> Told {
         |plan| plan.attempts.iter().map(|attempt| attempt.target.to_string().replace("trunk ", "")).collect(),
     );
     assert_eq!(view.plan(&query).is_ok(), result.is_ok(), "to be asked why changes nothing");
-    Told { tries, refusal: result.err(), candidates }
+    CallOutcome { tries, refusal: result.err(), candidates }
 }
 
 #[test]
@@ -177,9 +177,9 @@ fn a_trunk_is_left_out_where_the_code_is_closed_and_comes_last_without_a_price()
 #[test]
 fn what_a_price_list_does_not_sell_is_refused() {
     for plan in ["", "order = \"cost\"", "margin = \"0\""] {
-        let told = call(&view(plan), "pbx", "+447012345678", MARCH);
-        assert_eq!(told.refusal, Some(Refusal::DeniedCalled("price list")), "{plan}");
-        assert_eq!(told.candidates[0].why, "its rate deck blocks 4470");
+        let outcome = call(&view(plan), "pbx", "+447012345678", MARCH);
+        assert_eq!(outcome.refusal, Some(Refusal::DeniedCalled("price list")), "{plan}");
+        assert_eq!(outcome.candidates[0].why, "its rate deck blocks 4470");
     }
     assert_eq!(call(&view(""), "unpriced", "+447012345678", MARCH).refusal, None, "others may sell it");
 }
@@ -213,7 +213,7 @@ fn a_margin_holds_for_those_who_have_prices() {
 
 /// Tables of a release that kept these columns, and did nothing by them.
 #[test]
-fn nobody_loses_calls_by_what_was_never_written() {
+fn no_calls_are_lost_to_unset_settings() {
     const ALL: [&str; 4] = ["alpha", "beta", "trader-out", "flat"];
     for plan in ["order = \"cost\"", "margin = \"0.001\"", "order = \"cost\"\nmargin = \"5%\""] {
         let text = TABLES.replace("PLAN", plan);
@@ -244,21 +244,21 @@ fn a_partner_never_gets_its_own_call_back() {
     for plan in ["", "order = \"cost\""] {
         let text = TABLES.replace("PLAN", plan);
         let buys = text.replace("currency = \"USD\"\n\n", "currency = \"USD\"\nsell_deck = \"sell\"\n\n");
-        let told = call(&view_of(&buys), "trader-in", "+442012345678", MARCH);
-        assert!(!told.tries.contains(&"trader-out".to_owned()), "{plan}: {:?}", told.tries);
-        assert!(told.why_not("trader-out").contains("hairpin"));
+        let outcome = call(&view_of(&buys), "trader-in", "+442012345678", MARCH);
+        assert!(!outcome.tries.contains(&"trader-out".to_owned()), "{plan}: {:?}", outcome.tries);
+        assert!(outcome.why_not("trader-out").contains("hairpin"));
         let company = call(&view_of(&text), "trader-in", "+442012345678", MARCH);
         assert!(company.tries.contains(&"trader-out".to_owned()), "{plan}: a company calls by its own carriers");
     }
 }
 
 #[test]
-fn whoever_applies_tables_hears_what_is_sold_for_nothing_or_at_a_loss_and_which_lists_end() {
+fn applying_tables_warns_of_free_or_loss_making_rates_and_expiring_decks() {
     // France costs 0.075 for three minutes by the cheapest, and is sold for 0.06.
     let text = TABLES.replace("PLAN", "");
     let (view, document) = (view_of(&text), read(&text).expect("it reads"));
-    let told = advice(&view, &document, Wall(MARCH.0 - 3 * 86_400_000));
-    let [free, unsold, losing] = &told[..] else { panic!("one price ends, and another one follows: {told:#?}") };
+    let outcome = advice(&view, &document, Wall(MARCH.0 - 3 * 86_400_000));
+    let [free, unsold, losing] = &outcome[..] else { panic!("one price ends, and another one follows: {outcome:#?}") };
     assert_eq!(free, "account free: its calls are not priced, because it has no `sell_deck` (and 1 more)");
     assert!(unsold.starts_with("plan world routes numbers that have no price for account acme (+1 and "), "{unsold}");
     assert_eq!(
@@ -266,30 +266,33 @@ fn whoever_applies_tables_hears_what_is_sold_for_nothing_or_at_a_loss_and_which_
         "account acme: with plan world, calls to 33 always lose money: three minutes are sold for 0.06 EUR and cost at least 0.075"
     );
     let ends = text.replace("{ prefix = \"44\", rate = \"0.0180\", from = \"2026-03-01T00:00:00Z\" },", "");
-    let told = advice(&view_of(&ends), &document, Wall(MARCH.0 - 3 * 86_400_000));
-    assert_eq!(told[3], "deck alpha: its rate for 44 expires in 3 days with no successor; import the next rate sheet");
+    let outcome = advice(&view_of(&ends), &document, Wall(MARCH.0 - 3 * 86_400_000));
+    assert_eq!(
+        outcome[3],
+        "deck alpha: its rate for 44 expires in 3 days with no successor; import the next rate sheet"
+    );
     assert_eq!(advice(&view, &read("number = []").expect("it reads"), MARCH), [""; 0], "nobody asked for money");
     let pounds = text.replace("name = \"sell\"\ncurrency = \"EUR\"", "name = \"sell\"\ncurrency = \"GBP\"");
     assert_ne!(pounds, text, "the customer pays in another currency");
-    let told = advice(&view_of(&pounds), &document, MARCH);
-    assert!(told[1].starts_with("account acme: plan world cannot calculate margins"), "{told:?}");
-    assert!(told[1].contains("to GBP"), "{told:?}");
+    let outcome = advice(&view_of(&pounds), &document, MARCH);
+    assert!(outcome[1].starts_with("account acme: plan world cannot calculate margins"), "{outcome:?}");
+    assert!(outcome[1].contains("to GBP"), "{outcome:?}");
 }
 
 #[test]
-fn a_plan_that_leads_to_what_is_not_sold_is_told_of_unless_that_is_refused_or_meant() {
-    let is_told = |text: &str| {
-        let told = advice(&view_of(text), &read(text).expect("it reads"), MARCH);
-        told.iter().any(|line| line.starts_with("plan world routes numbers that have no price for account acme"))
+fn a_route_to_an_unsold_destination_warns_unless_refused_or_intended() {
+    let is_reported = |text: &str| {
+        let outcome = advice(&view_of(text), &read(text).expect("it reads"), MARCH);
+        outcome.iter().any(|line| line.starts_with("plan world routes numbers that have no price for account acme"))
     };
     let text = |plan: &str| TABLES.replace("PLAN", plan);
-    assert!(is_told(&text("")) && is_told(&text("order = \"cost\"")));
-    assert!(!is_told(&text("margin = \"0\"")));
+    assert!(is_reported(&text("")) && is_reported(&text("order = \"cost\"")));
+    assert!(!is_reported(&text("margin = \"0\"")));
     let free = "name = \"sell\"\ncurrency = \"EUR\"\nrate = [\n  { prefix = \"\", rate = \"0\" },";
-    assert!(!is_told(&text("").replace("name = \"sell\"\ncurrency = \"EUR\"\nrate = [", free)));
+    assert!(!is_reported(&text("").replace("name = \"sell\"\ncurrency = \"EUR\"\nrate = [", free)));
     let known = "prefix = \"44\"\ntrunks = [\"alpha\", \"beta\", \"trader-out\", \"flat\"]";
     let only_britain = text("").replace(&known.replace("44", ""), known);
-    assert!(!is_told(&only_britain), "Germany and Britain are sold");
+    assert!(!is_reported(&only_britain), "Germany and Britain are sold");
 }
 
 #[test]
@@ -340,9 +343,9 @@ fn the_best_of_late_comes_first_and_what_fails_rests() {
     let priorities = self::view("order = \"priority\"");
     let call = Made { trunk: "pbx".into(), caller: String::new(), called: "+442012345678".into(), talked_ms: 60_000 };
     let tried = |view, quality| Tried { view, at: MARCH, quality };
-    let told = |quality| replay([tried(&priorities, quality), tried(&view, quality)], [call.clone()]);
-    assert_eq!(told(&quality)[1], "1 via trunk beta instead of trunk alpha");
-    assert_eq!(told(&Quality::default())[0], "of 1 calls 0 would take another route");
+    let outcome = |quality| replay([tried(&priorities, quality), tried(&view, quality)], [call.clone()]);
+    assert_eq!(outcome(&quality)[1], "1 via trunk beta instead of trunk alpha");
+    assert_eq!(outcome(&Quality::default())[0], "of 1 calls 0 would take another route");
 }
 
 #[test]
@@ -369,9 +372,9 @@ fn calls_that_were_made_show_what_a_change_would_do() {
         ]
     );
     // Without a margin France goes by the cheapest, which charges 0.025 for what is sold at 0.02.
-    let told = replay(&view("order = \"cost\""), calls().into());
+    let outcome = replay(&view("order = \"cost\""), calls().into());
     assert_eq!(
-        told.last().map(String::as_str),
+        outcome.last().map(String::as_str),
         Some("account acme: calls sold below cost: 1, with a total loss of 0.005 EUR")
     );
     assert_eq!(replay(&before, calls().into())[0], "of 4 calls 0 would take another route");
@@ -392,13 +395,13 @@ fn calls_that_are_replayed_share_trunks_by_their_weights() {
     let made =
         |_| Made { trunk: "pbx".into(), caller: String::new(), called: "+442012345678".into(), talked_ms: 60_000 };
     let quality = Quality::default();
-    let told = |after: [u32; 2]| {
+    let outcome = |after: [u32; 2]| {
         let views = [shared([1, 0]), shared(after)];
         replay(views.each_ref().map(|view| Tried { view, at: MARCH, quality: &quality }), (0..1_000).map(made))
     };
-    let moved = told([70, 30])[1].split(' ').next().and_then(|calls| calls.parse::<u32>().ok());
+    let moved = outcome([70, 30])[1].split(' ').next().and_then(|calls| calls.parse::<u32>().ok());
     assert!(moved.is_some_and(|calls| (250..350).contains(&calls)), "{moved:?}");
-    assert_eq!(told([1, 0])[0], "of 1000 calls 0 would take another route");
+    assert_eq!(outcome([1, 0])[0], "of 1000 calls 0 would take another route");
 }
 
 #[test]
@@ -406,11 +409,11 @@ fn the_margin_of_a_short_call_catches_a_long_first_increment() {
     let number = "+442012345678";
     let plain = call(&view("margin = \"0\""), "pbx", number, MARCH);
     assert_eq!(plain.tries, ["alpha", "beta", "trader-out"]);
-    let told = call(&view("margin = \"0\"\nshort_call_seconds = 6"), "pbx", number, MARCH);
-    assert_eq!(told.tries, ["alpha", "trader-out"]);
-    assert_eq!(told.why_not("beta"), "a call of 6 s would earn -0.013, which is below the margin");
+    let outcome = call(&view("margin = \"0\"\nshort_call_seconds = 6"), "pbx", number, MARCH);
+    assert_eq!(outcome.tries, ["alpha", "trader-out"]);
+    assert_eq!(outcome.why_not("beta"), "a call of 6 s would earn -0.013, which is below the margin");
     // An amount is per minute: alpha earns 0.002 and the trader 0.008.
-    assert_eq!(call(&view("margin = \"0.002\"\nshort_call_seconds = 6"), "pbx", number, MARCH).tries, told.tries);
+    assert_eq!(call(&view("margin = \"0.002\"\nshort_call_seconds = 6"), "pbx", number, MARCH).tries, outcome.tries);
 }
 
 #[test]

@@ -6,7 +6,7 @@
 use crate::tables_of;
 use importer::{Deleted, List, RateOptions, Rates};
 use ledger::credit::{Book, Day, Entry};
-use ledger::{Around, Change, Ledger};
+use ledger::{ApplyContext, Change, Ledger};
 use placement::Cluster;
 use primitives::clock::Wall;
 use rating::{Bill, Deal};
@@ -41,9 +41,9 @@ struct Line {
 type Sheet = HashMap<String, Vec<Line>>;
 
 /// The same numbers in every run.
-struct Chance(u64);
+struct SeededRng(u64);
 
-impl Chance {
+impl SeededRng {
     fn below(&mut self, limit: u64) -> u64 {
         self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (self.0 >> 33) % limit
@@ -51,21 +51,21 @@ impl Chance {
 }
 
 /// Countries, and some of the codes within each; a few are missing or closed.
-fn sheet(chance: &mut Chance) -> Sheet {
+fn sheet(rng: &mut SeededRng) -> Sheet {
     let mut sheet = Sheet::new();
     for country in 20..80 {
         let areas = (0..110)
             .map(|area| if area < 10 { format!("{country}{area}") } else { format!("{country}{:02}", area - 10) });
         let mut codes = vec![country.to_string()];
-        codes.extend(areas.filter(|_| chance.below(12) == 0));
-        codes.retain(|_| chance.below(30) > 0);
+        codes.extend(areas.filter(|_| rng.below(12) == 0));
+        codes.retain(|_| rng.below(30) > 0);
         for code in codes {
-            let begins = if chance.below(3) == 0 { vec![0, CHANGE] } else { vec![0] };
+            let begins = if rng.below(3) == 0 { vec![0, CHANGE] } else { vec![0] };
             let lines = sheet.entry(code).or_default();
             lines.extend(begins.into_iter().map(|from| {
-                let (initial, next) = [(60, 60), (30, 6), (1, 1), (60, 1), (0, 10)][chance.below(5) as usize];
-                let fee = if chance.below(5) == 0 { chance.below(900).into() } else { 0 };
-                Line { from, rate: chance.below(9_000).into(), fee, initial, next, closed: chance.below(40) == 0 }
+                let (initial, next) = [(60, 60), (30, 6), (1, 1), (60, 1), (0, 10)][rng.below(5) as usize];
+                let fee = if rng.below(5) == 0 { rng.below(900).into() } else { 0 };
+                Line { from, rate: rng.below(9_000).into(), fee, initial, next, closed: rng.below(40) == 0 }
             }));
         }
     }
@@ -151,7 +151,7 @@ impl<'t> Balances<'t> {
         if let Some((_, amount)) = deal.and_then(|deal| ledger::costs(self.tables, deal, talked_ms, Wall(at)).next()) {
             let account = format!("customer{customer}").into();
             let charge = Change::Enter(vec![Entry::Charge { account, run: None, day: Day::default(), amount }]);
-            self.ledger.apply(&charge, Around { tables: self.tables, cluster: &Cluster::default() }, &[]);
+            self.ledger.apply(&charge, ApplyContext { tables: self.tables, cluster: &Cluster::default() }, &[]);
         }
         let whole = 10_i128.pow(10);
         self.by_hand[customer] -= (sold * worth(customer % 3, kept_in(customer), at) + whole - 1) / whole;
@@ -190,19 +190,19 @@ fn tables(sold: &[Sheet], bought: &[Sheet]) -> Tables {
 }
 
 #[test]
-fn a_month_of_calls_comes_to_what_whole_numbers_say() {
+fn a_month_of_calls_matches_integer_arithmetic() {
     let calls = std::env::var("MONTH_CALLS").ok().and_then(|calls| calls.parse().ok()).unwrap_or(20_000);
-    let mut chance = Chance(7);
-    let sold: Vec<Sheet> = (0..CUSTOMERS).map(|_| sheet(&mut chance)).collect();
-    let bought: Vec<Sheet> = (0..CARRIERS).map(|_| sheet(&mut chance)).collect();
+    let mut rng = SeededRng(7);
+    let sold: Vec<Sheet> = (0..CUSTOMERS).map(|_| sheet(&mut rng)).collect();
+    let bought: Vec<Sheet> = (0..CARRIERS).map(|_| sheet(&mut rng)).collect();
     let view = View::build(&tables(&sold, &bought), 1);
     // As the column of a record would be: units of its last place.
     let units = |money: Option<Decimal>| money.map(|money| (money.mantissa(), money.scale()));
     let (mut both, mut balances) = (0, Balances::new(view.tables()));
     for call in 0..calls {
-        let (customer, carrier) = (chance.below(CUSTOMERS) as usize, chance.below(CARRIERS) as usize);
-        let number = format!("{}{:09}", 20 + chance.below(60), chance.below(1_000_000_000));
-        let (at, talked_ms) = (BEGIN + chance.below(31 * DAY), 1 + chance.below(3_600_000));
+        let (customer, carrier) = (rng.below(CUSTOMERS) as usize, rng.below(CARRIERS) as usize);
+        let number = format!("{}{:09}", 20 + rng.below(60), rng.below(1_000_000_000));
+        let (at, talked_ms) = (BEGIN + rng.below(31 * DAY), 1 + rng.below(3_600_000));
         let (payer, called) = (format!("customer{customer}"), format!("+{number}"));
         let trunk = view.trunk(&format!("carrier{carrier}")).expect("a carrier");
         let sale = Sale {

@@ -169,7 +169,7 @@ fn a_short_number_means_nothing_in_another_country() {
 }
 
 #[test]
-fn a_missed_call_goes_where_its_reason_says() {
+fn a_missed_call_is_forwarded_by_its_reason() {
     let view = view_of(TABLES);
     let plan = plan(&view, "old", "+442071230101").expect("a plan");
     let names: Vec<_> = plan.attempts.iter().map(|attempt| attempt.target.to_string()).collect();
@@ -197,11 +197,11 @@ fn a_missed_call_goes_where_its_reason_says() {
 
 #[track_caller]
 fn complains(text: &str, line: u32, words: &[&str]) {
-    let said = complaints(text);
-    assert_eq!(said.len(), 1, "{said:#?}");
-    assert!(said[0].starts_with(&format!("t.toml:{line}: ")), "{said:#?}");
+    let messages = complaints(text);
+    assert_eq!(messages.len(), 1, "{messages:#?}");
+    assert!(messages[0].starts_with(&format!("t.toml:{line}: ")), "{messages:#?}");
     for words in words {
-        assert!(said[0].contains(words), "{words}: {said:#?}");
+        assert!(messages[0].contains(words), "{words}: {messages:#?}");
     }
 }
 

@@ -328,7 +328,7 @@ fn emergency_calls_pass_whatever_else_holds() {
 }
 
 #[test]
-fn an_explanation_says_what_became_of_each_candidate() {
+fn an_explanation_reports_what_became_of_each_candidate() {
     let view = view_of(TABLES);
     let trunk = view.trunk("alpha").unwrap();
     let query = Query {

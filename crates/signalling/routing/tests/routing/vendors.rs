@@ -5,15 +5,15 @@ mod world;
 
 use rating::{Quote, USUAL_MS};
 use schema::Prefix;
-use world::{AT, CALLERS, Chance, call, qualified, view};
+use world::{AT, CALLERS, SeededRng, call, qualified, view};
 
 #[test]
 fn of_many_vendors_the_cheapest_come_first() {
     const VENDORS: u64 = 40;
-    let (view, mut chance) = (view(VENDORS, 3_000), Chance(11));
+    let (view, mut rng) = (view(VENDORS, 3_000), SeededRng(11));
     for _ in 0..300 {
-        let called = chance.number();
-        let plan = view.plan(&call(&view, &called, chance.0)).expect("a plan");
+        let called = rng.number();
+        let plan = view.plan(&call(&view, &called, rng.0)).expect("a plan");
         let cost = |trunk: &str| {
             let deck = view.deck(&trunk.replace('t', "d")).expect("its list");
             Quote::of(deck, Prefix::leading(&called), false, AT).tariff().expect("a price").charge(USUAL_MS).amount
@@ -28,9 +28,9 @@ fn of_many_vendors_the_cheapest_come_first() {
 
 #[test]
 fn vendors_with_qualified_rates_are_ordered_by_what_they_will_bill() {
-    let (view, mut chance) = (qualified(&view(8, 3_000)), Chance(11));
+    let (view, mut rng) = (qualified(&view(8, 3_000)), SeededRng(11));
     for caller in CALLERS.into_iter().cycle().take(400) {
-        let called = chance.number();
+        let called = rng.number();
         let plan = view.plan(&routing::Query { caller, ..call(&view, &called, 1) }).expect("a plan");
         let cost = |attempt: &routing::Attempt| {
             let deal = view.deal(&attempt.sale("acme", AT)).expect("a deal");

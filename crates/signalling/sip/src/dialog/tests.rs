@@ -71,7 +71,7 @@ fn the_ack_of_a_2xx_has_the_number_of_its_invite() {
 }
 
 #[test]
-fn a_2xx_takes_the_route_set_anew() {
+fn a_2xx_recomputes_the_route_set() {
     let early = answer(180, ";tag=t", "Record-Route: <sip:old;lr>\r\n");
     let mut dialog = Dialog::uac(&invite(""), &early).expect("a dialog");
     assert!(dialog.is_early());
@@ -134,11 +134,11 @@ fn a_node_that_takes_over_repeats_no_number() {
             checkpoint = dialog.clone();
         }
         let _ = next(&mut dialog, Method::Info);
-        let mut heir = if dialog.ceiling() == checkpoint.ceiling() { checkpoint.clone() } else { dialog.clone() };
-        heir.take_over(0);
-        let _ = next(&mut heir, Method::Info);
-        assert!(heir.local_seq() > dialog.local_seq());
-        assert!(heir.local_seq() <= heir.ceiling());
+        let mut successor = if dialog.ceiling() == checkpoint.ceiling() { checkpoint.clone() } else { dialog.clone() };
+        successor.take_over(0);
+        let _ = next(&mut successor, Method::Info);
+        assert!(successor.local_seq() > dialog.local_seq());
+        assert!(successor.local_seq() <= successor.ceiling());
     }
 }
 

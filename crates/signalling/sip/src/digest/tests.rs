@@ -129,7 +129,7 @@ fn a_nonce_that_we_did_not_make_proves_nothing() {
 }
 
 #[test]
-fn the_digest_covers_the_method_and_whom_it_calls() {
+fn the_digest_covers_the_method_and_the_uri() {
     let wall = Wall(1_000_000_000);
     let question = unauthorized(&[challenger().challenge(wall, Algorithm::Sha256, false)]);
     let valid = Verdict::Valid { nc: Some(1) };
@@ -210,7 +210,7 @@ fn the_client_counts_and_repeats_what_is_opaque() {
 }
 
 #[test]
-fn challenges_that_nobody_can_answer_are_left() {
+fn unanswerable_challenges_are_skipped() {
     let choose =
         |values: &[&str]| Challenge::choose(&unauthorized(&values.iter().map(|v| (*v).to_owned()).collect::<Vec<_>>()));
     assert_eq!(choose(&["Basic realm=\"r\""]), None);

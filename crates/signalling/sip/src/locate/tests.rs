@@ -108,7 +108,7 @@ fn sips_never_goes_over_an_open_transport() {
 }
 
 #[test]
-fn a_dot_says_that_there_is_no_service() {
+fn a_dot_means_that_there_is_no_service() {
     let (asked, targets) = run(locate("sip:example.com;transport=udp"), |query| match query {
         Query::Srv(_) => Some(Answer::Srv(vec![srv(0, 0, 0, ".")])),
         Query::Host(_) | Query::Naptr(_) => host("192.0.2.5"),
@@ -118,7 +118,7 @@ fn a_dot_says_that_there_is_no_service() {
 }
 
 #[test]
-fn where_nobody_can_say_whether_there_is_a_service_the_domain_is_not_taken_for_a_host() {
+fn a_failed_srv_lookup_does_not_fall_back_to_the_host() {
     let unknown = |what: &'static str| {
         move |query: &Query| match query {
             Query::Naptr(_) if what == "naptr" => Some(Answer::Unknown),

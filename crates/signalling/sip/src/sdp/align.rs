@@ -19,7 +19,7 @@ pub fn media_count(body: &[u8]) -> usize {
 /// # Errors
 /// [`Error::MediaCount`] if the answer accepts no offered stream and is not simply a rejection.
 pub fn answering(offer: &Session, answer: Session) -> Result<Session, Error> {
-    let is_alike = |(offered, said): (Media<'_>, Media<'_>)| is_same_kind(&offered, &said);
+    let is_alike = |(offered, declared): (Media<'_>, Media<'_>)| is_same_kind(&offered, &declared);
     if offer.media_count() == answer.media_count() && offer.medias().zip(answer.medias()).all(is_alike) {
         return Ok(answer);
     }
@@ -27,17 +27,17 @@ pub fn answering(offer: &Session, answer: Session) -> Result<Session, Error> {
     let mut out = session_part(&answer);
     let mut is_live = false;
     for (index, offered) in offer.medias().enumerate() {
-        let fits = |said: &Option<Media<'_>>| said.is_some_and(|said| is_same_kind(&offered, &said));
+        let fits = |declared: &Option<Media<'_>>| declared.is_some_and(|declared| is_same_kind(&offered, &declared));
         let at = if left.get(index).is_some_and(fits) { Some(index) } else { left.iter().position(fits) };
         match at.and_then(|at| left[at].take()) {
-            Some(said) => {
-                is_live |= !said.is_rejected();
-                said.lines().iter().for_each(|line| push(&mut out, line.whole(answer.body())));
+            Some(declared) => {
+                is_live |= !declared.is_rejected();
+                declared.lines().iter().for_each(|line| push(&mut out, line.whole(answer.body())));
             }
             None => refuse(&mut out, &offered),
         }
     }
-    let means_more = answer.media_count() == 0 || left.iter().flatten().any(|said| !said.is_rejected());
+    let means_more = answer.media_count() == 0 || left.iter().flatten().any(|declared| !declared.is_rejected());
     if !is_live && means_more {
         let count = |session: &Session| u16::try_from(session.media_count()).unwrap_or(u16::MAX);
         return Err(Error::MediaCount { offer: count(offer), answer: count(&answer) });
@@ -75,8 +75,8 @@ pub fn with_audio_at(session: &Session, index: usize, like: &Session) -> Option<
 }
 
 /// Whether an answer's `m=` line can correspond to an offered one.
-fn is_same_kind(offered: &Media<'_>, said: &Media<'_>) -> bool {
-    offered.kind().eq_ignore_ascii_case(said.kind()) && offered.is_rtp() == said.is_rtp()
+fn is_same_kind(offered: &Media<'_>, declared: &Media<'_>) -> bool {
+    offered.kind().eq_ignore_ascii_case(declared.kind()) && offered.is_rtp() == declared.is_rtp()
 }
 
 fn session_part(session: &Session) -> Vec<u8> {

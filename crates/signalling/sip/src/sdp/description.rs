@@ -65,16 +65,16 @@ impl LocalDescription {
         Ok(body)
     }
 
-    /// Records `said` as our last SDP. Used when several SDPs were sent and the peer answered this one.
-    pub fn recall(&mut self, said: Bytes) {
-        self.last = Some(said);
+    /// Records `declared` as our last SDP. Used when several SDPs were sent and the peer answered this one.
+    pub fn recall(&mut self, declared: Bytes) {
+        self.last = Some(declared);
     }
 
     /// Rolls back to `former` under a new version, after the last SDP was rejected (RFC 6337 §3.4).
     pub fn take_back(&mut self, former: &Bytes) {
         self.version += 1;
         match self.numbered(former) {
-            Some(told) => self.last = Some(told),
+            Some(sent) => self.last = Some(sent),
             None => self.version -= 1,
         }
     }
@@ -146,19 +146,19 @@ mod tests {
     }
 
     #[test]
-    fn after_a_refusal_the_description_before_it_is_told_under_a_new_number() {
+    fn after_a_refusal_the_previous_sdp_is_sent_with_a_new_version() {
         let mut local = LocalDescription::new(9);
         let mut write = |body: &str, port| {
             let plan = Rewrite { media: &relay(port), ..Rewrite::default() };
-            let said = local.write(&Session::parse(body.as_bytes()).unwrap(), RELAY, &plan).unwrap();
-            (said, local.clone())
+            let declared = local.write(&Session::parse(body.as_bytes()).unwrap(), RELAY, &plan).unwrap();
+            (declared, local.clone())
         };
         let (first, _) = write(BARESIP, 20000);
         let (refused, mut local) = write(PJSIP, 20000);
         local.take_back(&first);
-        let told = local.last().unwrap().clone();
-        assert_eq!((version(&first), version(&refused), version(&told), local.version()), (1, 2, 3, 3));
-        assert_eq!(String::from_utf8_lossy(&told).replace(" 3 IN", " 1 IN"), String::from_utf8_lossy(&first));
+        let sent = local.last().unwrap().clone();
+        assert_eq!((version(&first), version(&refused), version(&sent), local.version()), (1, 2, 3, 3));
+        assert_eq!(String::from_utf8_lossy(&sent).replace(" 3 IN", " 1 IN"), String::from_utf8_lossy(&first));
     }
 
     #[test]

@@ -85,9 +85,9 @@ impl<'a> DtlsLeg<'a> {
             Some(offer) => answered(&listed, offer),
             None => self.offered(&listed),
         };
-        let (said, allowed) =
+        let (declared, allowed) =
             (source.direction(), offer.map_or(Direction::SendRecv, |offer| offer.direction().reversed()));
-        let direction = Direction::of(said.sends() && allowed.sends(), said.receives() && allowed.receives());
+        let direction = Direction::of(declared.sends() && allowed.sends(), declared.receives() && allowed.receives());
         let direction = plan.direction.unwrap_or(direction);
         has_codec(&payloads).then_some(Audio { source, address: address.rtp, direction, payloads, keying })
     }

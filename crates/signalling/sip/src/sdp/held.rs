@@ -14,13 +14,13 @@ use smallvec::SmallVec;
 /// As [`answering`].
 pub fn agreeing(offer: &Session, answer: Session) -> Result<Session, Error> {
     let answer = answering(offer, answer)?;
-    let said = || answer.medias().map(|media| media.direction());
+    let declared = || answer.medias().map(|media| media.direction());
     let allowed = offer.medias().map(|media| media.direction().reversed());
-    let both = |(said, allowed): (Direction, Direction)| {
-        Direction::of(said.sends() && allowed.sends(), said.receives() && allowed.receives())
+    let both = |(declared, allowed): (Direction, Direction)| {
+        Direction::of(declared.sends() && allowed.sends(), declared.receives() && allowed.receives())
     };
-    let right: SmallVec<[Direction; 4]> = said().zip(allowed).map(both).collect();
-    if said().eq(right.iter().copied()) { Ok(answer) } else { with_directions(&answer, &right) }
+    let right: SmallVec<[Direction; 4]> = declared().zip(allowed).map(both).collect();
+    if declared().eq(right.iter().copied()) { Ok(answer) } else { with_directions(&answer, &right) }
 }
 
 /// Sets all directions to `sendrecv`. A party put on hold for a transfer has answered that hold, which would otherwise
@@ -77,7 +77,7 @@ mod tests {
 
     fn session(directions: [&str; 2]) -> Session {
         let [of_all, own] =
-            directions.map(|said| if said.is_empty() { String::new() } else { format!("a={said}\r\n") });
+            directions.map(|declared| if declared.is_empty() { String::new() } else { format!("a={declared}\r\n") });
         let text = format!("v=0\r\nc=IN IP4 192.0.2.1\r\n{of_all}m=audio 4000 RTP/AVP 0\r\n{own}a=ptime:20\r\n");
         Session::parse(text.as_bytes()).unwrap()
     }
@@ -88,7 +88,7 @@ mod tests {
 
     #[test]
     fn an_answer_does_no_more_than_its_offer_allows() {
-        for (offered, said, right) in [
+        for (offered, declared, right) in [
             ("", "", "sendrecv"),
             ("sendonly", "", "recvonly"),
             ("sendonly", "sendonly", "inactive"),
@@ -96,9 +96,9 @@ mod tests {
             ("inactive", "recvonly", "inactive"),
             ("sendrecv", "recvonly", "recvonly"),
         ] {
-            for answer in [session([said, ""]), session(["", said])] {
+            for answer in [session([declared, ""]), session(["", declared])] {
                 let agreed = agreeing(&session(["", offered]), answer).unwrap();
-                assert_eq!(direction(&agreed), right, "{offered} {said}");
+                assert_eq!(direction(&agreed), right, "{offered} {declared}");
                 assert_eq!(agreed.media(0).unwrap().ptime(), Some(20));
             }
         }

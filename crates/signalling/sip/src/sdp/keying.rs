@@ -50,11 +50,11 @@ impl<'a> Crypto<'a> {
     /// (RFC 4568 §6.3), but `WSH` only concerns the sender, and parameters starting with a hyphen are optional.
     #[must_use]
     pub fn is_plain(&self) -> bool {
-        let says_nothing = |parameter: &str| {
+        let is_blank = |parameter: &str| {
             let begins = |name: &str| parameter.get(..name.len()).is_some_and(|lead| lead.eq_ignore_ascii_case(name));
             parameter.starts_with('-') || begins("WSH=") || parameter.eq_ignore_ascii_case("KDR=0")
         };
-        self.parameters.split_ascii_whitespace().all(says_nothing)
+        self.parameters.split_ascii_whitespace().all(is_blank)
     }
 }
 
@@ -90,7 +90,7 @@ impl Keying {
     }
 
     /// Whether the stream's new keying has an attribute of this name.
-    pub(super) fn says(&self, name: &str) -> bool {
+    pub(super) fn has_attribute(&self, name: &str) -> bool {
         self.attributes.iter().any(|own| own.split(':').next() == Some(name))
     }
 }

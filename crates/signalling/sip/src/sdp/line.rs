@@ -83,7 +83,7 @@ fn trimmed(raw: &[u8]) -> &[u8] {
     let until = |is_end: fn(&u8) -> bool| &raw[..raw.iter().rposition(|byte| !is_end(byte)).map_or(0, |last| last + 1)];
     match until(|byte| matches!(byte, b'\r' | b' ' | b'\t' | 0)) {
         [_, b'='] => until(|byte| *byte == b'\r'),
-        said => said,
+        declared => declared,
     }
 }
 
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_left_behind_a_line_says_nothing() {
+    fn trailing_text_on_a_line_is_ignored() {
         let body = b"v=0 \r\ns= \r\na=sendonly \t\r\n \r\na=rtcp-mux\r\n\0";
         let lines = split(body).unwrap();
         let values: Vec<&[u8]> = lines.iter().map(|line| line.whole(body)).collect();

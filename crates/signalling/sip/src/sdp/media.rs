@@ -136,9 +136,9 @@ impl<'a> Media<'a> {
     /// browsers use that address until they know their own.
     #[must_use]
     pub fn direction(&self) -> Direction {
-        let said = self.said_direction().or_else(|| self.direction_in(self.of_all)).unwrap_or_default();
+        let declared = self.own_direction().or_else(|| self.direction_in(self.of_all)).unwrap_or_default();
         let held = self.protocol() != Protocol::DtlsSrtp && self.connection().is_some_and(Host::is_hold);
-        Direction::of(said.sends(), said.receives() && !held)
+        Direction::of(declared.sends(), declared.receives() && !held)
     }
 
     /// Where to send RTP. `None` if the media is rejected, on an old-style hold, or addressed by a host name.
@@ -286,7 +286,7 @@ impl<'a> Media<'a> {
     }
 
     /// The direction attribute of the media itself.
-    pub(super) fn said_direction(&self) -> Option<Direction> {
+    pub(super) fn own_direction(&self) -> Option<Direction> {
         self.direction_in(self.lines)
     }
 

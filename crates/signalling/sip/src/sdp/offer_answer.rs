@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn glare_is_told_from_a_second_offer() {
+    fn glare_is_distinguished_from_a_second_offer() {
         let mut leg = OfferAnswer::new();
         leg.local_offer(body("o", 1)).unwrap();
         assert_eq!(leg.remote_offer(body("x", 1)).map_err(|error| error.status()), Err(491));

@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn a_static_type_is_what_its_number_says() {
+    fn a_static_payload_type_is_defined_by_its_number() {
         assert_eq!(read(18, "G729a/8000"), ("G729".into(), 8000, 1));
         assert_eq!(read(18, "nobody-knows/8000"), ("G729".into(), 8000, 1));
         assert_eq!(read(9, "G722/16000"), ("G722".into(), 8000, 1));

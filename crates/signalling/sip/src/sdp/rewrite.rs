@@ -30,26 +30,26 @@ pub fn rewrite(session: &Session, origin: &Origin, plan: &Rewrite<'_>) -> Result
     if let Some(leg) = &plan.dtls_leg {
         return leg.write(session, origin, plan);
     }
-    let fates: SmallVec<[Fate<'_>; 4]> =
-        session.medias().enumerate().map(|(index, media)| Fate::of(&media, index, plan)).collect();
+    let actions: SmallVec<[MediaAction<'_>; 4]> =
+        session.medias().enumerate().map(|(index, media)| MediaAction::of(&media, index, plan)).collect();
     let is_live = session.medias().any(|media| !media.is_rejected());
-    if is_live && fates.iter().all(|fate| fate.target == Target::Reject) {
+    if is_live && actions.iter().all(|action| action.target == Target::Reject) {
         return Err(Error::NoCommonCodec);
     }
     let mut writer = Writer { session, origin, plan, out: Vec::with_capacity(session.body().len() + 128) };
     writer.session_part();
-    for (media, fate) in session.medias().zip(&fates) {
-        match fate.target {
+    for (media, action) in session.medias().zip(&actions) {
+        match action.target {
             Target::Pass => writer.passed(&media),
-            Target::Relay(address) => writer.media_part(&media, fate, address),
-            Target::Reject => writer.refused(&media, fate),
+            Target::Relay(address) => writer.media_part(&media, action, address),
+            Target::Reject => writer.refused(&media, action),
         }
     }
     Ok(writer.out.into())
 }
 
 /// How one media description is rewritten.
-struct Fate<'a> {
+struct MediaAction<'a> {
     target: Target,
     /// The remaining formats, if a codec policy applied.
     formats: Option<Formats<'a>>,
@@ -58,7 +58,7 @@ struct Fate<'a> {
     keying: Option<&'a Keying>,
 }
 
-impl<'a> Fate<'a> {
+impl<'a> MediaAction<'a> {
     fn of(media: &Media<'a>, index: usize, plan: &Rewrite<'a>) -> Self {
         let target = plan.media.get(index).copied().unwrap_or(Target::Reject);
         let offered = plan.offer.and_then(|offer| offer.media(index));
@@ -137,26 +137,26 @@ impl<'a> Writer<'a, '_> {
 
     /// Writes a rejected stream. Its formats and attributes are meaningless (RFC 3264 §8.2), except that `a=mid`
     /// identifies it.
-    fn refused(&mut self, media: &Media<'a>, fate: &Fate<'a>) {
-        let proto = fate.keying.map_or(media.proto(), |keying| keying.proto.as_str());
+    fn refused(&mut self, media: &Media<'a>, action: &MediaAction<'a>) {
+        let proto = action.keying.map_or(media.proto(), |keying| keying.proto.as_str());
         align::refuse_as(&mut self.out, media, proto);
         if media.own_connection().is_some() || self.session.connection().is_none() {
             self.connection(self.origin.address);
         }
-        if let Some(mid) = media.attribute("mid").filter(|mid| keeps("mid", mid, fate)) {
+        if let Some(mid) = media.attribute("mid").filter(|mid| keeps("mid", mid, action)) {
             let _ = write!(self.out, "a=mid:{mid}\r\n");
         }
     }
 
     /// Writes a media description that goes through the relay.
-    fn media_part(&mut self, media: &Media<'a>, fate: &Fate<'a>, address: MediaAddress) {
+    fn media_part(&mut self, media: &Media<'a>, action: &MediaAction<'a>, address: MediaAddress) {
         let ip = address.rtp.ip();
-        let uses_dtls = fate.keying.is_none() && media.protocol().may_use_dtls();
+        let uses_dtls = action.keying.is_none() && media.protocol().may_use_dtls();
         let mut connection = self.connection_to_add(media, ip);
-        let mut direction = self.direction_to_say(media, fate.allows);
+        let mut direction = self.new_direction(media, action.allows);
         let replaces_direction = direction.is_some();
-        let muxes = fate.keying.is_some_and(|keying| keying.says("rtcp-mux"));
-        let mut rtcp = rtcp_to_say(media, address).filter(|_| !muxes);
+        let muxes = action.keying.is_some_and(|keying| keying.has_attribute("rtcp-mux"));
+        let mut rtcp = new_rtcp(media, address).filter(|_| !muxes);
         for line in media.lines() {
             if !matches!(line.letter, b'm' | b'i')
                 && let Some(ip) = connection.take()
@@ -164,13 +164,13 @@ impl<'a> Writer<'a, '_> {
                 self.connection(ip);
             }
             match (line.letter, line.attribute(self.session.body())) {
-                (b'm', _) => self.media_line(media, fate, address),
+                (b'm', _) => self.media_line(media, action, address),
                 (b'c', _) => self.connection(ip),
                 (_, Some(("rtcp", _))) => self.rtcp(ip, rtcp.take()),
                 (_, Some((name, _))) if replaces_direction && Direction::from_attribute(name).is_some() => {
                     self.direction(direction.take());
                 }
-                (_, Some((name, value))) if !keeps(name, value, fate) || (!uses_dtls && is_dtls(name)) => {}
+                (_, Some((name, value))) if !keeps(name, value, action) || (!uses_dtls && is_dtls(name)) => {}
                 (_, Some(("rtpmap", value))) if media.is_rtp() => self.rtpmap(*line, value),
                 _ => self.line(*line),
             }
@@ -180,7 +180,7 @@ impl<'a> Writer<'a, '_> {
         }
         self.rtcp(ip, rtcp);
         self.direction(direction);
-        if let Some(keying) = fate.keying {
+        if let Some(keying) = action.keying {
             self.attributes(&keying.attributes);
         }
     }
@@ -193,11 +193,11 @@ impl<'a> Writer<'a, '_> {
 
     /// The replacement direction, if any: the plan's override, the direction limited by the offer, or a hold expressed
     /// only by the address 0.0.0.0, which the rewrite would lose.
-    fn direction_to_say(&self, media: &Media<'a>, allowed: Direction) -> Option<Direction> {
+    fn new_direction(&self, media: &Media<'a>, allowed: Direction) -> Option<Direction> {
         let held = media.connection().is_some_and(Host::is_hold);
-        let said = media.direction();
-        let right = Direction::of(said.sends() && allowed.sends(), said.receives() && allowed.receives());
-        self.plan.direction.or_else(|| (held || right != said).then_some(right))
+        let declared = media.direction();
+        let right = Direction::of(declared.sends() && allowed.sends(), declared.receives() && allowed.receives());
+        self.plan.direction.or_else(|| (held || right != declared).then_some(right))
     }
 
     fn keeps_for_session(&self, name: &str, value: &str) -> bool {
@@ -224,15 +224,15 @@ impl<'a> Writer<'a, '_> {
         self.out.extend_from_slice(b"\r\n");
     }
 
-    fn media_line(&mut self, media: &Media<'a>, fate: &Fate<'a>, address: MediaAddress) {
+    fn media_line(&mut self, media: &Media<'a>, action: &MediaAction<'a>, address: MediaAddress) {
         let port = address.rtp.port();
-        let proto = fate.keying.map_or(media.proto(), |keying| keying.proto.as_str());
+        let proto = action.keying.map_or(media.proto(), |keying| keying.proto.as_str());
         let _ = write!(self.out, "m={} {port} {proto}", media.kind());
         let mut push = |format: &str| {
             self.out.push(b' ');
             self.out.extend_from_slice(format.as_bytes());
         };
-        match &fate.formats {
+        match &action.formats {
             Some(formats) => formats.iter().copied().for_each(&mut push),
             None => media.formats().for_each(&mut push),
         }
@@ -283,23 +283,26 @@ impl<'a> Writer<'a, '_> {
 }
 
 /// The address for `a=rtcp`, if the sender had one and does not multiplex, or if RTCP is not on the next port.
-fn rtcp_to_say(media: &Media<'_>, address: MediaAddress) -> Option<SocketAddr> {
+fn new_rtcp(media: &Media<'_>, address: MediaAddress) -> Option<SocketAddr> {
     if !media.is_rtp() {
         return None;
     }
     let next = SocketAddr::new(address.rtp.ip(), address.rtp.port().saturating_add(1));
     let rtcp = address.rtcp.unwrap_or(next);
-    let said = media.attribute("rtcp").is_some() && !media.rtcp_mux();
-    (said || (rtcp != next && rtcp != address.rtp)).then_some(rtcp)
+    let declared = media.attribute("rtcp").is_some() && !media.rtcp_mux();
+    (declared || (rtcp != next && rtcp != address.rtp)).then_some(rtcp)
 }
 
 /// True if a media attribute is kept.
-fn keeps(name: &str, value: &str, fate: &Fate<'_>) -> bool {
-    let of_removed = match &fate.formats {
+fn keeps(name: &str, value: &str, action: &MediaAction<'_>) -> bool {
+    let of_removed = match &action.formats {
         Some(kept) => policy::format_of(name, value).is_some_and(|format| !kept.contains(&format)),
         None => false,
     };
-    !of_removed && !is_ice(name) && name != "bundle-only" && fate.keying.is_none_or(|keying| keying.keeps(name, value))
+    !of_removed
+        && !is_ice(name)
+        && name != "bundle-only"
+        && action.keying.is_none_or(|keying| keying.keeps(name, value))
 }
 
 /// Whether an attribute belongs to ICE (RFC 8839) or its predecessors. These expose the other leg's addresses or

@@ -59,7 +59,7 @@ fn a_422_raises_what_we_ask_for_but_only_if_it_names_more() {
 }
 
 #[test]
-fn the_uac_does_as_the_2xx_says() {
+fn the_uac_follows_the_2xx() {
     let timer = |headers: &str| Policy::default().answered(at(0), &response(headers));
     assert_eq!(timer(""), None);
     assert_eq!(timer("Session-Expires: 5\r\n"), None);

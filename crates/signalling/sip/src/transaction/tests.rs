@@ -239,7 +239,7 @@ fn a_reliable_provisional_response_doubles_without_ceiling_until_its_prack() {
 }
 
 #[test]
-fn a_late_alarm_sends_once_and_keeps_the_limit() {
+fn a_late_timer_sends_once_and_keeps_the_limit() {
     let mut machine = client(false);
     assert!(matches!(machine.handle_timeout(at(10_000)), Action::Send(_)));
     assert_eq!(machine.handle_timeout(at(10_001)), Action::Nothing);

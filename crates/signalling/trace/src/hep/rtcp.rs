@@ -89,7 +89,7 @@ mod tests {
     const HEARD_JSON: &str = r#"{"source_ssrc":9,"fraction_lost":64,"packets_lost":3,"highest_seq_no":70000,"ia_jitter":12,"lsr":2864434397,"dlsr":65536}"#;
 
     #[test]
-    fn a_sender_report_is_told_without_the_names_behind_it() {
+    fn a_sender_report_is_exported_without_the_names_behind_it() {
         let mut compound = packet(200, 1, &[&[7, 3_900_000_000, 5, 16_000, 100, 16_000], &HEARD[..]].concat());
         compound.extend(packet(202, 1, &[7, 0x0103_6162, 0x6300_0000]));
         let expected = format!(
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn what_has_no_report_or_is_not_as_long_as_it_says_is_nothing() {
+    fn a_packet_without_a_report_or_with_a_wrong_length_is_ignored() {
         let report = packet(201, 1, &[&[7], &HEARD[..]].concat());
         (0..report.len()).for_each(|length| assert_eq!(json(&report[..length]), None, "{length}"));
         assert_eq!((json(&packet(203, 1, &[7])), json(&packet(203, 0, &[7]))), (None, None), "BYE");

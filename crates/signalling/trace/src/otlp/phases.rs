@@ -4,7 +4,7 @@
 //! addresses or SIP user names are stored here, so none can leak.
 
 use super::Queue;
-use crate::entry::{Fault, Reply, Way, Why};
+use crate::entry::{Fault, MessageDirection, MoveReason, Reply};
 use call::CallId;
 use call::Summary;
 use call::effect::MediaSide;
@@ -29,7 +29,7 @@ pub(crate) struct Phase {
     pub(crate) began_us: u64,
     /// End time in Unix microseconds.
     pub(crate) ended_us: u64,
-    pub(crate) what: What,
+    pub(crate) what: PhaseKind,
     /// The phase's events, in chronological order.
     pub(crate) events: Vec<Event>,
     /// Number of events dropped over the limit.
@@ -38,7 +38,7 @@ pub(crate) struct Phase {
 
 /// The kind of phase.
 #[derive(Clone, PartialEq, Debug)]
-pub(crate) enum What {
+pub(crate) enum PhaseKind {
     /// From the INVITE to the first attempt, or to the end where there is none.
     Routing,
     /// From the channel request to the answer or failure.
@@ -87,15 +87,15 @@ pub(crate) struct Whole {
 pub(crate) struct Event {
     /// The time of the event, in Unix microseconds.
     pub(crate) at_us: u64,
-    pub(crate) happened: Happened,
+    pub(crate) happened: SpanEvent,
 }
 
 /// The content of a span event.
 #[derive(Clone, PartialEq, Debug)]
-pub(crate) enum Happened {
+pub(crate) enum SpanEvent {
     /// A request, or a response to one.
     Message {
-        way: Way,
+        way: MessageDirection,
         method: Method,
         code: Option<u16>,
     },
@@ -121,7 +121,7 @@ pub(crate) enum Happened {
     Heard(MediaSide),
     Came {
         from: NodeId,
-        why: Why,
+        why: MoveReason,
     },
     Went {
         to: Option<NodeId>,
@@ -161,18 +161,18 @@ impl Phases {
     }
 
     /// Creates the phases of a taken-over call from its current state.
-    pub(crate) fn taken_over(summary: &Summary, now: Now, from: NodeId, why: Why) -> Self {
+    pub(crate) fn taken_over(summary: &Summary, now: Now, from: NodeId, why: MoveReason) -> Self {
         let mut phases = Self::new(summary.id, now);
         phases.routed = true;
         phases.started_us = summary.started.map_or(phases.started_us, micros);
         let ringing = || Attempt { number: None, began_us: None, trunk: Arc::clone(&summary.egress_trunk) };
         phases.attempts.extend(summary.answered.is_none().then(ringing));
-        phases.happened(now, Happened::Came { from, why });
+        phases.happened(now, SpanEvent::Came { from, why });
         phases
     }
 
     /// Records an event.
-    pub(crate) fn happened(&mut self, now: Now, happened: Happened) {
+    pub(crate) fn happened(&mut self, now: Now, happened: SpanEvent) {
         if self.over {
             return;
         }
@@ -184,33 +184,33 @@ impl Phases {
     }
 
     /// Records a request, or a response if `code` is set.
-    pub(crate) fn passed(&mut self, now: Now, way: Way, method: Method, code: Option<u16>) {
-        self.happened(now, Happened::Message { way, method, code });
+    pub(crate) fn passed(&mut self, now: Now, way: MessageDirection, method: Method, code: Option<u16>) {
+        self.happened(now, SpanEvent::Message { way, method, code });
     }
 
     /// Records a received message.
     pub(crate) fn received(&mut self, now: Now, bytes: &[u8]) {
         let Some(peek) = Peek::of(bytes) else { return };
         let method = peek.method.or_else(|| peek.cseq_method()).unwrap_or(Method::Other);
-        self.passed(now, Way::In, method, peek.code);
+        self.passed(now, MessageDirection::In, method, peek.code);
     }
 
     /// Records a decision.
     pub(crate) fn decided(&mut self, queue: &Queue, now: Now, note: &Note) {
         match note {
             Note::Recognised { from, by } => {
-                self.happened(now, Happened::Recognised { trunk: trunk_of(from), by: *by });
+                self.happened(now, SpanEvent::Recognised { trunk: trunk_of(from), by: *by });
             }
-            Note::TurnedAway { code } => self.happened(now, Happened::TurnedAway { code: *code }),
+            Note::TurnedAway { code } => self.happened(now, SpanEvent::TurnedAway { code: *code }),
             Note::Planned { attempts, emergency, .. } => {
-                self.happened(now, Happened::Planned { attempts: *attempts, emergency: *emergency });
+                self.happened(now, SpanEvent::Planned { attempts: *attempts, emergency: *emergency });
             }
             Note::Attempt { number, to, .. } => self.attempted(queue, now, *number, trunk_of(to)),
             // Nothing was sent, and the next attempt reuses the number.
             Note::PutOff { attempt } => self.attempts.retain(|begun| begun.number != Some(*attempt)),
             // The text contains numbers and names, which spans do not carry.
             Note::Found { .. } => {}
-            Note::Calling { attempt, .. } => self.happened(now, Happened::Calling { attempt: *attempt }),
+            Note::Calling { attempt, .. } => self.happened(now, SpanEvent::Calling { attempt: *attempt }),
             Note::Stir { .. } | Note::Rule { .. } => {}
         }
     }
@@ -246,7 +246,7 @@ impl Phases {
 
     fn end_routing(&mut self, queue: &Queue, now_us: u64) {
         if !std::mem::replace(&mut self.routed, true) {
-            self.tell(queue, self.started_us, now_us, What::Routing);
+            self.export(queue, self.started_us, now_us, PhaseKind::Routing);
         }
     }
 
@@ -256,7 +256,7 @@ impl Phases {
         if let Some(index) = self.attempts.iter().position(of_row) {
             let Attempt { began_us, trunk, .. } = self.attempts.remove(index);
             let leg = Leg { attempt: row.attempt, trunk, code: row.sip_code };
-            self.tell(queue, began_us.unwrap_or_else(|| micros(row.started)), now_us, What::Attempt(leg));
+            self.export(queue, began_us.unwrap_or_else(|| micros(row.started)), now_us, PhaseKind::Attempt(leg));
         }
     }
 
@@ -264,7 +264,7 @@ impl Phases {
     fn leave_attempts(&mut self, queue: &Queue, now_us: u64) {
         for Attempt { number, began_us, trunk } in std::mem::take(&mut self.attempts) {
             let leg = Leg { attempt: number.unwrap_or_default(), trunk, code: 0 };
-            self.tell(queue, began_us.unwrap_or_else(|| micros(self.began.wall)), now_us, What::Attempt(leg));
+            self.export(queue, began_us.unwrap_or_else(|| micros(self.began.wall)), now_us, PhaseKind::Attempt(leg));
         }
     }
 
@@ -272,7 +272,7 @@ impl Phases {
         let leg = Leg { attempt: row.attempt, trunk: Arc::clone(&row.egress_trunk), code: row.sip_code };
         let began_us = row.answered.map_or(self.started_us, micros);
         let events = std::mem::take(&mut self.events);
-        self.tell(queue, began_us, micros(row.ended), What::Conversation(leg));
+        self.export(queue, began_us, micros(row.ended), PhaseKind::Conversation(leg));
         self.events = events;
     }
 
@@ -281,13 +281,13 @@ impl Phases {
         self.end_routing(queue, now_us);
         self.leave_attempts(queue, now_us);
         self.end_carried(queue, now_us, true);
-        let whole = What::Call(Box::new(Whole::of(row)));
-        self.tell(queue, self.started_us, micros(row.ended), whole);
+        let whole = PhaseKind::Call(Box::new(Whole::of(row)));
+        self.export(queue, self.started_us, micros(row.ended), whole);
     }
 
     fn end_carried(&mut self, queue: &Queue, now_us: u64, over: bool) {
         let figures = self.figures.take();
-        self.tell(queue, micros(self.began.wall), now_us, What::Carried { over, figures });
+        self.export(queue, micros(self.began.wall), now_us, PhaseKind::Carried { over, figures });
         self.over = true;
     }
 
@@ -299,7 +299,7 @@ impl Phases {
     /// Records that the call moved to another node.
     pub(crate) fn went(&mut self, queue: &Queue, now: Now, to: Option<NodeId>) {
         if !self.over {
-            self.happened(now, Happened::Went { to });
+            self.happened(now, SpanEvent::Went { to });
             self.end_carried(queue, self.at(now.mono), false);
         }
     }
@@ -316,7 +316,7 @@ impl Phases {
     }
 
     /// Queues a phase for export, with the events since the previous phase.
-    fn tell(&mut self, queue: &Queue, began_us: u64, ended_us: u64, what: What) {
+    fn export(&mut self, queue: &Queue, began_us: u64, ended_us: u64, what: PhaseKind) {
         let (events, dropped) = (std::mem::take(&mut self.events), std::mem::take(&mut self.dropped));
         // The end can precede the start: node clocks differ, and CDR rows have millisecond resolution.
         queue.offer(Phase { id: self.id, began_us, ended_us: ended_us.max(began_us), what, events, dropped });

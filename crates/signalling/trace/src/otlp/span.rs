@@ -1,8 +1,8 @@
 //! Converts phases to OTLP spans. All IDs derive from the call ID, so spans from several nodes form one trace with the
 //! same parent.
 
-use super::phases::{Event, Happened, Leg, Phase, What, Whole};
-use crate::entry::{Fault, Reply, Way, Why};
+use super::phases::{Event, Leg, Phase, PhaseKind, SpanEvent, Whole};
+use crate::entry::{Fault, MessageDirection, MoveReason, Reply};
 use call::CallId;
 use call::effect::MediaSide;
 use call::input::{MediaStats, SideStats};
@@ -62,20 +62,20 @@ pub(super) fn batch(origin: &Origin, phases: &[Phase], name_of: &dyn Fn(NodeId) 
 fn span(origin: &Origin, phase: &Phase, name_of: &dyn Fn(NodeId) -> String) -> Span {
     let Phase { id, began_us, ended_us, what, events, dropped } = phase;
     let (name, which, kind) = match what {
-        What::Call(_) => ("call", ROOT, SpanKind::Server),
-        What::Routing => ("routing", ROUTING, SpanKind::Internal),
-        What::Attempt(leg) => ("attempt", ATTEMPT | u64::from(leg.attempt), SpanKind::Client),
-        What::Conversation(leg) => ("conversation", CONVERSATION | u64::from(leg.attempt), SpanKind::Internal),
+        PhaseKind::Call(_) => ("call", ROOT, SpanKind::Server),
+        PhaseKind::Routing => ("routing", ROUTING, SpanKind::Internal),
+        PhaseKind::Attempt(leg) => ("attempt", ATTEMPT | u64::from(leg.attempt), SpanKind::Client),
+        PhaseKind::Conversation(leg) => ("conversation", CONVERSATION | u64::from(leg.attempt), SpanKind::Internal),
         // A node may have the same call more than once.
-        What::Carried { .. } => ("carried", CARRIED ^ mix(origin.number) ^ began_us, SpanKind::Internal),
+        PhaseKind::Carried { .. } => ("carried", CARRIED ^ mix(origin.number) ^ began_us, SpanKind::Internal),
     };
     let parent = if which == ROOT { Vec::new() } else { span_id(*id, ROOT).to_vec() };
     let mut attributes = vec![text("call.id", &id.to_string())];
     let code = describe(what, &mut attributes);
     let is_error = match what {
-        What::Attempt(_) => !(200..300).contains(&code),
-        What::Call(_) => code >= SERVER_ERROR,
-        What::Routing | What::Conversation(_) | What::Carried { .. } => false,
+        PhaseKind::Attempt(_) => !(200..300).contains(&code),
+        PhaseKind::Call(_) => code >= SERVER_ERROR,
+        PhaseKind::Routing | PhaseKind::Conversation(_) | PhaseKind::Carried { .. } => false,
     };
     let status = is_error.then(|| Status { code: StatusCode::Error.into(), ..Status::default() });
     Span {
@@ -96,21 +96,21 @@ fn span(origin: &Origin, phase: &Phase, name_of: &dyn Fn(NodeId) -> String) -> S
 }
 
 /// Appends a phase's attributes. Returns its final SIP status, or 0 if it has none.
-fn describe(what: &What, attributes: &mut Vec<KeyValue>) -> u16 {
+fn describe(what: &PhaseKind, attributes: &mut Vec<KeyValue>) -> u16 {
     match what {
-        What::Routing => 0,
-        What::Attempt(leg) | What::Conversation(leg) => {
+        PhaseKind::Routing => 0,
+        PhaseKind::Attempt(leg) | PhaseKind::Conversation(leg) => {
             let Leg { attempt, trunk, code } = leg;
             attributes.extend([count("attempt", (*attempt).into()), text("trunk", trunk)]);
             attributes.extend((*code > 0).then(|| count("sip.code", (*code).into())));
             *code
         }
-        What::Carried { over, figures } => {
+        PhaseKind::Carried { over, figures } => {
             attributes.push(flag("call.ended", *over));
             attributes.extend(figures.iter().flat_map(|figures| sides(figures)));
             0
         }
-        What::Call(whole) => {
+        PhaseKind::Call(whole) => {
             describe_whole(whole, attributes);
             whole.code
         }
@@ -154,22 +154,22 @@ fn sides(stats: &MediaStats) -> impl Iterator<Item = KeyValue> {
 fn event_of(event: &Event, name_of: &dyn Fn(NodeId) -> String) -> span::Event {
     let node = |key: &str, node: NodeId| text(key, &name_of(node));
     let (name, attributes) = match &event.happened {
-        Happened::Message { way, method, code } => {
+        SpanEvent::Message { way, method, code } => {
             let mut attributes = vec![text("way", way_of(*way)), text("sip.method", method.token())];
             attributes.extend(code.map(|code| count("sip.code", code.into())));
             ("message", attributes)
         }
-        Happened::Recognised { trunk, by } => ("recognised", vec![text("trunk", trunk), text("by", by_of(*by))]),
-        Happened::TurnedAway { code } => ("turned away", vec![count("sip.code", (*code).into())]),
-        Happened::Planned { attempts, emergency } => {
+        SpanEvent::Recognised { trunk, by } => ("recognised", vec![text("trunk", trunk), text("by", by_of(*by))]),
+        SpanEvent::TurnedAway { code } => ("turned away", vec![count("sip.code", (*code).into())]),
+        SpanEvent::Planned { attempts, emergency } => {
             ("planned", vec![count("attempts", (*attempts).into()), flag("emergency", *emergency)])
         }
-        Happened::Calling { attempt } => ("calling", vec![count("attempt", (*attempt).into())]),
-        Happened::Gateway { trunk, fault } => ("gateway", vec![text("trunk", trunk), text("fault", fault_of(*fault))]),
-        Happened::Heard(side) => ("heard", vec![text("side", side_of(*side))]),
-        Happened::Came { from, why } => ("taken over", vec![node("from", *from), text("why", why_of(*why))]),
-        Happened::Went { to } => ("gone", to.iter().map(|to| node("to", *to)).collect()),
-        Happened::Followed(reply) => ("asked to follow", vec![text("said", reply_of(*reply))]),
+        SpanEvent::Calling { attempt } => ("calling", vec![count("attempt", (*attempt).into())]),
+        SpanEvent::Gateway { trunk, fault } => ("gateway", vec![text("trunk", trunk), text("fault", fault_of(*fault))]),
+        SpanEvent::Heard(side) => ("heard", vec![text("side", side_of(*side))]),
+        SpanEvent::Came { from, why } => ("taken over", vec![node("from", *from), text("why", why_of(*why))]),
+        SpanEvent::Went { to } => ("gone", to.iter().map(|to| node("to", *to)).collect()),
+        SpanEvent::Followed(reply) => ("asked to follow", vec![text("said", reply_of(*reply))]),
     };
     let time_unix_nano = event.at_us.saturating_mul(1_000);
     span::Event { time_unix_nano, name: name.to_owned(), attributes, ..span::Event::default() }
@@ -208,11 +208,11 @@ fn flag(key: &str, value: bool) -> KeyValue {
     attribute(key, Value::BoolValue(value))
 }
 
-const fn way_of(way: Way) -> &'static str {
+const fn way_of(way: MessageDirection) -> &'static str {
     match way {
-        Way::In => "in",
-        Way::Out => "out",
-        Way::Unsent => "unsent",
+        MessageDirection::In => "in",
+        MessageDirection::Out => "out",
+        MessageDirection::Unsent => "unsent",
     }
 }
 
@@ -248,10 +248,10 @@ const fn side_of(side: MediaSide) -> &'static str {
     }
 }
 
-const fn why_of(why: Why) -> &'static str {
+const fn why_of(why: MoveReason) -> &'static str {
     match why {
-        Why::NodeLost => "node_lost",
-        Why::Drain => "drain",
+        MoveReason::NodeLost => "node_lost",
+        MoveReason::Drain => "drain",
     }
 }
 

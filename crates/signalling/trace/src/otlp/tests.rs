@@ -1,6 +1,6 @@
 //! Ids, a full queue, and what it costs.
 
-use super::phases::What;
+use super::phases::PhaseKind;
 use super::*;
 use crate::{CallTrace, Traces};
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceResponse;
@@ -22,14 +22,14 @@ fn options(percent: u8) -> Options {
     Options { endpoint: "http://127.0.0.1:4317".to_owned(), percent }
 }
 
-fn phase(call: u64, what: What) -> Phase {
+fn phase(call: u64, what: PhaseKind) -> Phase {
     Phase { id: id(call), began_us: 1, ended_us: 2, what, events: Vec::new(), dropped: 0 }
 }
 
 #[test]
 fn a_queue_that_is_full_drops_and_never_waits() {
     let queue = Queue::new(options(100));
-    (0..2 * WAITING as u64).for_each(|call| queue.offer(phase(call, What::Routing)));
+    (0..2 * WAITING as u64).for_each(|call| queue.offer(phase(call, PhaseKind::Routing)));
     let kept: Vec<u64> = queue.waiting.drain().iter().map(|one| one.id.call).collect();
     assert_eq!(kept, (0..WAITING as u64).collect::<Vec<_>>());
 }
@@ -43,22 +43,22 @@ fn the_same_calls_are_chosen_as_for_copies_of_messages() {
 
 #[test]
 fn every_node_names_a_trace_and_its_root_alike_and_its_own_part_by_itself() {
-    let carried = || What::Carried { over: true, figures: None };
-    let spans = |number: NodeId, call: u64, what: What| {
+    let carried = || PhaseKind::Carried { over: true, figures: None };
+    let spans = |number: NodeId, call: u64, what: PhaseKind| {
         let origin = Origin { node: format!("n{number}"), site: "lab".to_owned(), number };
         let batch = span::batch(&origin, &[phase(call, what)], &|node| node.to_string());
         batch.scope_spans[0].spans[0].clone()
     };
-    let [one, two] = [1, 2].map(|number| spans(number, 42, What::Routing));
+    let [one, two] = [1, 2].map(|number| spans(number, 42, PhaseKind::Routing));
     assert_eq!((&one.trace_id, &one.span_id, &one.parent_span_id), (&two.trace_id, &two.span_id, &two.parent_span_id));
     assert_eq!(one.trace_id, *b"td\x03\xff\0\0\0\x07\0\0\0\0\0\0\0\x2a");
     let [one, two] = [1, 2].map(|number| spans(number, 42, carried()));
     assert_ne!(one.span_id, two.span_id);
     assert_eq!(one.parent_span_id, two.parent_span_id);
     let leg = |attempt| phases::Leg { attempt, trunk: "t".into(), code: 200 };
-    let whats = (1..=12).flat_map(|attempt| [What::Attempt(leg(attempt)), What::Conversation(leg(attempt))]);
+    let whats = (1..=12).flat_map(|attempt| [PhaseKind::Attempt(leg(attempt)), PhaseKind::Conversation(leg(attempt))]);
     let all: Vec<Vec<u8>> = whats
-        .chain([What::Routing, carried()])
+        .chain([PhaseKind::Routing, carried()])
         .map(|what| spans(1, 42, what).span_id)
         .chain([one.parent_span_id])
         .collect();
@@ -67,7 +67,7 @@ fn every_node_names_a_trace_and_its_root_alike_and_its_own_part_by_itself() {
 }
 
 #[test]
-fn a_batch_is_sent_again_where_that_may_help_and_when_the_collector_says() {
+fn a_batch_is_retried_where_that_may_help_and_when_the_collector_asks() {
     let plain = |code| again(&Status::new(code, "no"));
     for code in [Code::Unavailable, Code::Cancelled, Code::DeadlineExceeded, Code::Aborted, Code::OutOfRange] {
         assert_eq!(plain(code), Some(None), "{code:?}");
@@ -111,7 +111,7 @@ async fn what_waits_at_the_end_of_a_node_is_sent() {
     let queue = Queue::new(Options { endpoint, percent: 100 });
     let origin = Origin { node: "n1".to_owned(), site: "lab".to_owned(), number: 1 };
     let collector = Collector::new(&queue.options, origin).expect("an address");
-    (0..SPANS as u64).for_each(|call| queue.offer(phase(call, What::Routing)));
+    (0..SPANS as u64).for_each(|call| queue.offer(phase(call, PhaseKind::Routing)));
     let mut waiting = queue.waiting.take().await;
     let (end, ended) = oneshot::channel();
     end.send(()).expect("it is heard");

@@ -1,6 +1,6 @@
 //! DNS queries for [`sip::locate`], distinguishing server failure from non-existence.
 
-use super::memory::{Look, Memory, News, Question, Records};
+use super::memory::{Look, Memory, OutcomeChange, Question, Records};
 use super::servers::Servers;
 use hickory_resolver::proto::rr::{Name, RData, RecordType};
 use sip::locate::{Answer, Naptr, Query, Srv};
@@ -148,12 +148,12 @@ impl Dns {
         let now = Instant::now();
         let (news, (name, kind)) = (self.memory.note(question, reply, now), question);
         match news {
-            Some(News::Answered) => tracing::info!(%name, %kind, "DNS answers again"),
-            Some(News::Failed) => {
+            Some(OutcomeChange::Answered) => tracing::info!(%name, %kind, "DNS answers again"),
+            Some(OutcomeChange::Failed) => {
                 let is_known = self.memory.last(question, now).is_some();
                 tracing::warn!(%name, %kind, is_known, "dns: no name server responds; using cached records");
             }
-            Some(News::Denied) => {
+            Some(OutcomeChange::Denied) => {
                 metrics::counter!("tandem_dns_withdrawn_total").increment(1);
                 tracing::warn!(%name, %kind, "dns: these records no longer exist; using the cached ones for one more hour");
             }

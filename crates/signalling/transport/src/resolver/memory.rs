@@ -48,7 +48,7 @@ struct Answer {
 
 /// A change in the outcome of a repeated DNS query.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum News {
+pub(super) enum OutcomeChange {
     /// The DNS query succeeds again after a failure.
     Answered,
     /// The query has started to fail.
@@ -90,11 +90,11 @@ impl Memory {
     }
 
     /// Stores a query's result, and returns the change in outcome, if any.
-    pub(super) fn note(&self, question: &Question, reply: Option<Reply>, now: Instant) -> Option<News> {
+    pub(super) fn note(&self, question: &Question, reply: Option<Reply>, now: Instant) -> Option<OutcomeChange> {
         let mut table = self.0.lock();
         let entry = table.entry(question.clone()).or_default();
         let Some(Reply { records, good_for }) = reply else {
-            return entry.failed_until.replace(now + AGAIN).is_none().then_some(News::Failed);
+            return entry.failed_until.replace(now + AGAIN).is_none().then_some(OutcomeChange::Failed);
         };
         let (had_failed, until) = (entry.failed_until.take().is_some(), now + good_for);
         let had_some = |answer: &&mut Answer| !answer.records.is_empty() && answer.until + OLD > now;
@@ -102,12 +102,12 @@ impl Memory {
             let is_first = entry.denied_since.is_none();
             if now < *entry.denied_since.get_or_insert(now) + DENIED {
                 answer.until = until;
-                return is_first.then_some(News::Denied);
+                return is_first.then_some(OutcomeChange::Denied);
             }
         }
         let was_denied = entry.denied_since.take().is_some() && !records.is_empty();
         entry.answer = Some(Answer { records: records.into(), until });
-        (had_failed || was_denied).then_some(News::Answered)
+        (had_failed || was_denied).then_some(OutcomeChange::Answered)
     }
 
     /// The last answer, even if stale, up to the serve-stale limit.
@@ -150,21 +150,21 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_answer_outlives_its_time_where_nobody_has_a_newer_one() {
+    async fn a_stale_answer_is_served_when_no_newer_one_is_available() {
         let (memory, question, start) = (Memory::default(), question(), Instant::now());
         let after = |seconds| start + Duration::from_secs(seconds);
         assert!(old(memory.look(&question, start)).is_none());
         assert_eq!(memory.note(&question, reply(1), start), None, "nothing had failed");
         assert!(matches!(memory.look(&question, after(59)), Look::Known(Some(_))));
         assert_eq!(old(memory.look(&question, after(61))).map(|records| records.len()), Some(1));
-        assert_eq!(memory.note(&question, None, after(61)), Some(News::Failed));
+        assert_eq!(memory.note(&question, None, after(61)), Some(OutcomeChange::Failed));
         assert_eq!(memory.note(&question, None, after(62)), None, "the first failure is news");
         assert!(matches!(memory.look(&question, after(63)), Look::Known(Some(_))), "nobody waits again at once");
         assert!(old(memory.look(&question, after(70))).is_some(), "then it is asked again");
         assert!(
             memory.last(&question, after(3 * 86_400)).is_some() && memory.last(&question, after(4 * 86_400)).is_none()
         );
-        assert_eq!(memory.note(&question, reply(2), after(80)), Some(News::Answered));
+        assert_eq!(memory.note(&question, reply(2), after(80)), Some(OutcomeChange::Answered));
     }
 
     #[tokio::test(start_paused = true)]
@@ -176,13 +176,16 @@ mod tests {
         let had = |last| reply(last).map(|reply| reply.records);
         assert_eq!(memory.note(&question, nothing(), start), None, "there were none");
         memory.note(&question, reply(1), after(5));
-        assert_eq!(memory.note(&question, nothing(), after(70)), Some(News::Denied));
+        assert_eq!(memory.note(&question, nothing(), after(70)), Some(OutcomeChange::Denied));
         assert_eq!((memory.note(&question, nothing(), after(80)), known(after(80))), (None, had(1)));
         assert!(
             old(memory.look(&question, after(86))).is_some(),
             "it is asked as often as for any name without records"
         );
-        assert_eq!((memory.note(&question, reply(2), after(90)), known(after(90))), (Some(News::Answered), had(2)));
+        assert_eq!(
+            (memory.note(&question, reply(2), after(90)), known(after(90))),
+            (Some(OutcomeChange::Answered), had(2))
+        );
         memory.note(&question, nothing(), after(200));
         memory.note(&question, nothing(), after(3_799));
         assert_eq!(known(after(3_799)), had(2));

@@ -109,8 +109,8 @@ impl Servers {
         let (mut name, mut good_for) = (name.clone(), POSITIVE.1);
         for _ in 0..ALIASES {
             let answers = match first(&pools, &Query::query(name.clone(), kind)).await? {
-                Said::Records(answers) => answers,
-                Said::Nothing(ttl) => return Some(Reply { records: Vec::new(), good_for: ttl.min(good_for) }),
+                ServerAnswer::Records(answers) => answers,
+                ServerAnswer::Nothing(ttl) => return Some(Reply { records: Vec::new(), good_for: ttl.min(good_for) }),
             };
             let (end, ttl) = follow(&answers, &name);
             good_for = good_for.min(ttl);
@@ -172,7 +172,7 @@ fn pool(server: NameServerConfig, mut options: ResolverOpts) -> Option<Pool> {
 }
 
 /// A server's positive or negative answer.
-enum Said {
+enum ServerAnswer {
     /// Records of the requested type, or a CNAME to follow.
     Records(Vec<Record>),
     /// No records exist; holds the negative TTL.
@@ -181,7 +181,7 @@ enum Said {
 
 /// The first answer with records. Servers are queried in order, since the first may know private names. A negative
 /// answer stands unless another server contradicts it.
-async fn first(pools: &[Pool], query: &Query) -> Option<Said> {
+async fn first(pools: &[Pool], query: &Query) -> Option<ServerAnswer> {
     let (mut asked, mut pools) = (JoinSet::new(), pools.iter());
     loop {
         match pools.next() {
@@ -194,28 +194,28 @@ async fn first(pools: &[Pool], query: &Query) -> Option<Said> {
             _ => timeout(TURN, asked.join_next()).await.unwrap_or_default(),
         };
         match answered {
-            Some(Ok(Some(Said::Nothing(ttl)))) => {
+            Some(Ok(Some(ServerAnswer::Nothing(ttl)))) => {
                 pools.for_each(|pool| drop(asked.spawn(one(pool.clone(), query.clone()))));
                 let known = timeout(DOUBT, with_records(asked)).await.unwrap_or_default();
-                return Some(known.unwrap_or(Said::Nothing(ttl)));
+                return Some(known.unwrap_or(ServerAnswer::Nothing(ttl)));
             }
-            Some(Ok(Some(said))) => return Some(said),
+            Some(Ok(Some(reply))) => return Some(reply),
             Some(Ok(None) | Err(_)) | None => {}
         }
     }
 }
 
 /// The first answer with records among the queries in flight.
-async fn with_records(mut asked: JoinSet<Option<Said>>) -> Option<Said> {
+async fn with_records(mut asked: JoinSet<Option<ServerAnswer>>) -> Option<ServerAnswer> {
     while let Some(answered) = asked.join_next().await {
-        if let Ok(Some(said @ Said::Records(_))) = answered {
-            return Some(said);
+        if let Ok(Some(reply @ ServerAnswer::Records(_))) = answered {
+            return Some(reply);
         }
     }
     None
 }
 
-async fn one(pool: Pool, query: Query) -> Option<Said> {
+async fn one(pool: Pool, query: Query) -> Option<ServerAnswer> {
     let mut options = DnsRequestOptions::default();
     options.use_edns = pool.context().options.edns0;
     let (name, kind) = (query.name.clone(), query.query_type);
@@ -226,13 +226,13 @@ async fn one(pool: Pool, query: Query) -> Option<Said> {
             let is_asked_for =
                 |record: &Record| record.name == name && [kind, RecordType::CNAME].contains(&record.record_type());
             let has_any = answers.iter().any(is_asked_for);
-            Some(if has_any { Said::Records(answers) } else { Said::Nothing(NEGATIVE.0) })
+            Some(if has_any { ServerAnswer::Records(answers) } else { ServerAnswer::Nothing(NEGATIVE.0) })
         }
         Err(NetError::Dns(DnsError::NoRecordsFound(none)))
             if matches!(none.response_code, ResponseCode::NXDomain | ResponseCode::NoError) =>
         {
             let ttl = none.negative_ttl.map_or(NEGATIVE.0, seconds);
-            Some(Said::Nothing(ttl.clamp(NEGATIVE.0, NEGATIVE.1)))
+            Some(ServerAnswer::Nothing(ttl.clamp(NEGATIVE.0, NEGATIVE.1)))
         }
         Err(error) => {
             tracing::debug!(%error, "dns: a name server failed to answer");

@@ -13,7 +13,7 @@ type Zone = HashMap<(String, RecordType), Vec<RData>>;
 
 /// The behaviour of a name server.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Mood {
+enum Behaviour {
     Well,
     /// It answers quickly that it cannot.
     Broken,
@@ -21,22 +21,22 @@ enum Mood {
     /// It responds that the name does not exist.
     Lying,
     /// It responds with an unrelated record.
-    Astray,
+    Unrelated,
 }
 
 /// A name server on a free port; it notes what it is asked.
 struct Server {
     address: SocketAddr,
     asked: Arc<Mutex<Vec<String>>>,
-    mood: Arc<Mutex<Mood>>,
+    behaviour: Arc<Mutex<Behaviour>>,
 }
 
 impl Server {
     async fn start(zone: Zone) -> Self {
         let socket = Arc::new(UdpSocket::bind("127.0.53.1:0").await.expect("a free port"));
         let address = socket.local_addr().expect("bound");
-        let (asked, mood) = (Arc::new(Mutex::new(Vec::new())), Arc::new(Mutex::new(Mood::Well)));
-        let (noted, now) = (Arc::clone(&asked), Arc::clone(&mood));
+        let (asked, behaviour) = (Arc::new(Mutex::new(Vec::new())), Arc::new(Mutex::new(Behaviour::Well)));
+        let (noted, now) = (Arc::clone(&asked), Arc::clone(&behaviour));
         tokio::spawn(async move {
             let mut buffer = [0; 2048];
             while let Ok((length, from)) = socket.recv_from(&mut buffer).await {
@@ -53,7 +53,7 @@ impl Server {
                 });
             }
         });
-        Self { address, asked, mood }
+        Self { address, asked, behaviour }
     }
 
     fn asked(&self, kind: &str) -> usize {
@@ -78,9 +78,9 @@ fn name_of(query: &Query) -> String {
 }
 
 /// Nothing for a name whose zone is silent. Aliases are followed, as a resolver does, but for those of `far.test`.
-fn reply(zone: &Zone, id: u16, query: &Query, mood: Mood) -> Option<Message> {
+fn reply(zone: &Zone, id: u16, query: &Query, behaviour: Behaviour) -> Option<Message> {
     let mut name = name_of(query);
-    if mood == Mood::Silent
+    if behaviour == Behaviour::Silent
         || name.starts_with("silent.")
         || name.starts_with("six.") && query.query_type == RecordType::AAAA
     {
@@ -90,15 +90,15 @@ fn reply(zone: &Zone, id: u16, query: &Query, mood: Mood) -> Option<Message> {
     reply.metadata.recursion_available = true;
     reply.queries.push(query.clone());
     let owner = |name: &str| Name::from_utf8(format!("{name}.")).expect("a name");
-    match mood {
-        Mood::Broken => reply.metadata.response_code = ResponseCode::ServFail,
-        Mood::Lying => reply.metadata.response_code = ResponseCode::NXDomain,
-        Mood::Astray => {
+    match behaviour {
+        Behaviour::Broken => reply.metadata.response_code = ResponseCode::ServFail,
+        Behaviour::Lying => reply.metadata.response_code = ResponseCode::NXDomain,
+        Behaviour::Unrelated => {
             reply.add_answer(Record::from_rdata(owner("elsewhere.test"), 300, a(9)));
         }
-        Mood::Well | Mood::Silent => {}
+        Behaviour::Well | Behaviour::Silent => {}
     }
-    if mood != Mood::Well {
+    if behaviour != Behaviour::Well {
         return Some(reply);
     }
     while let Some([RData::CNAME(to)]) = zone.get(&(name.clone(), RecordType::CNAME)).map(Vec::as_slice) {
@@ -225,7 +225,7 @@ async fn weights_share_the_load() {
 }
 
 #[tokio::test]
-async fn a_literal_address_asks_nobody() {
+async fn a_literal_address_needs_no_query() {
     let server = Server::start(zone()).await;
     let resolver = server.resolver(&[Transport::Udp]);
     for (host, port) in [("127.0.54.7", None), ("127.0.54.9", Some(5070))] {
@@ -252,7 +252,7 @@ async fn a_silent_zone_costs_seconds_and_never_more() {
     let resolver = server.resolver(&[Transport::Udp]);
     let begun = tokio::time::Instant::now();
     assert_eq!(over_udp(&resolver, "silent.test", 1).await, Err(Unresolved::Unanswered));
-    assert!(begun.elapsed() < PATIENCE + Duration::from_secs(1), "{:?}", begun.elapsed());
+    assert!(begun.elapsed() < TIMEOUT + Duration::from_secs(1), "{:?}", begun.elapsed());
 }
 
 #[tokio::test]
@@ -274,7 +274,7 @@ async fn only_where_there_is_no_srv_record_the_domain_is_a_host_itself() {
     let resolver = server.resolver(&[Transport::Udp]);
     assert_eq!(remotes(&resolver, "late.test").await, ["127.0.54.2:5071"], "a late answer is one");
     assert_eq!(remotes(&resolver, "a.carrier.test").await, ["127.0.54.1:5060"], "there is none");
-    *server.mood.lock() = Mood::Broken;
+    *server.behaviour.lock() = Behaviour::Broken;
     assert!(remotes(&resolver, "c.carrier.test").await.is_empty(), "nobody could say");
     assert!(server.asked("SRV _sip._udp.c.carrier") > 0 && server.asked("A c.carrier") == 0);
 }
@@ -297,14 +297,14 @@ async fn the_last_good_addresses_outlive_the_name_servers() {
     let resolver = server.resolver(&[Transport::Udp]);
     let known = ["127.0.54.1:5083"];
     assert_eq!(remotes(&resolver, "carrier.test").await, known);
-    for mood in [Mood::Silent, Mood::Broken, Mood::Lying, Mood::Astray] {
-        *server.mood.lock() = mood;
+    for behaviour in [Behaviour::Silent, Behaviour::Broken, Behaviour::Lying, Behaviour::Unrelated] {
+        *server.behaviour.lock() = behaviour;
         tokio::time::pause();
         tokio::time::advance(Duration::from_secs(600)).await;
         tokio::time::resume();
         let begun = Instant::now();
-        assert_eq!(remotes(&resolver, "carrier.test").await, known, "{mood:?}");
-        assert!(begun.elapsed() < PATIENCE / 2, "{:?}", begun.elapsed());
+        assert_eq!(remotes(&resolver, "carrier.test").await, known, "{behaviour:?}");
+        assert!(begun.elapsed() < TIMEOUT / 2, "{:?}", begun.elapsed());
     }
     assert!(remotes(&resolver, "b.carrier.test:5060").await.is_empty(), "what was never known is not known");
 }
@@ -312,12 +312,16 @@ async fn the_last_good_addresses_outlive_the_name_servers() {
 #[tokio::test]
 async fn name_servers_stand_in_for_each_other() {
     let (first, second) = (Server::start(zone()).await, Server::start(zone()).await);
-    for mood in [Mood::Broken, Mood::Silent, Mood::Lying, Mood::Astray] {
-        *first.mood.lock() = mood;
+    for behaviour in [Behaviour::Broken, Behaviour::Silent, Behaviour::Lying, Behaviour::Unrelated] {
+        *first.behaviour.lock() = behaviour;
         let listeners = listeners(&[Transport::Udp], &["127.0.53.2:5060"]);
         let resolver = Resolver::new(&[first.address, second.address], listeners);
-        assert_eq!(remotes(&resolver, "carrier.test").await, ["127.0.54.1:5083"], "{mood:?}");
-        assert_eq!(remotes(&resolver, "a.carrier.test").await, ["127.0.54.1:5060"], "it has no SRV records: {mood:?}");
+        assert_eq!(remotes(&resolver, "carrier.test").await, ["127.0.54.1:5083"], "{behaviour:?}");
+        assert_eq!(
+            remotes(&resolver, "a.carrier.test").await,
+            ["127.0.54.1:5060"],
+            "it has no SRV records: {behaviour:?}"
+        );
     }
 }
 
@@ -340,7 +344,7 @@ async fn a_target_in_a_silent_zone_leaves_the_others_their_time() {
 }
 
 #[tokio::test]
-async fn it_is_told_why_a_name_leads_nowhere() {
+async fn a_failed_resolution_reports_why() {
     let server = Server::start(zone()).await;
     let resolver = server.resolver(&[Transport::Udp]);
     let why = async |host, port, transport| {
@@ -349,7 +353,7 @@ async fn it_is_told_why_a_name_leads_nowhere() {
     assert_eq!(why("nowhere.test", None, Transport::Udp).await, "name does not resolve");
     let tcp = why("carrier.test", None, Transport::Tcp).await;
     assert!(tcp.contains("has no listener"), "there is no listener for TCP: {tcp}");
-    *server.mood.lock() = Mood::Broken;
+    *server.behaviour.lock() = Behaviour::Broken;
     assert_eq!(why("gone.test", None, Transport::Udp).await, "no name server answers");
     assert_eq!(why("gone.test", Some(5060), Transport::Udp).await, "no name server answers");
 }

@@ -50,7 +50,7 @@ async fn batched_responses_arrive_one_by_one_from_the_address_that_was_contacted
         for peer in &peers {
             let (mut responses, mut buffer) = (Vec::new(), [0; 1_000]);
             while responses.len() < requests.len() {
-                let received = timeout(PATIENCE, peer.recv_from(&mut buffer)).await;
+                let received = timeout(TIMEOUT, peer.recv_from(&mut buffer)).await;
                 let (length, source) = received.expect("every request gets a response").expect("receives");
                 assert_eq!(source, node);
                 responses.push(String::from_utf8_lossy(&buffer[..length]).into_owned());
@@ -78,7 +78,7 @@ async fn a_peer_that_reads_late_gets_every_response() {
     while let Ok(Ok(1..)) = timeout(Duration::from_millis(200), peer.write_buf(&mut unsent)).await {}
     let (mut reader, mut writer) = peer.split();
     let both = async { tokio::try_join!(writer.write_all(unsent), reader.read_exact(&mut responses)) };
-    timeout(PATIENCE, both).await.expect("no response is lost").expect("the connection stays open");
+    timeout(TIMEOUT, both).await.expect("no response is lost").expect("the connection stays open");
     root.stop_and_wait(None, None).await.expect("stops");
 }
 
@@ -131,7 +131,7 @@ async fn a_request_on_a_connection_shares_the_delay_of_the_udp_sockets_while_it_
                 }
             }
         };
-        timeout(PATIENCE, seen).await.unwrap_or_else(|_| panic!("no request with a long delay: {is_long}"));
+        timeout(TIMEOUT, seen).await.unwrap_or_else(|_| panic!("no request with a long delay: {is_long}"));
         busy.left.store(0, Relaxed);
     }
     root.stop_and_wait(None, None).await.expect("stops");

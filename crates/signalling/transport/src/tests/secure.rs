@@ -66,9 +66,9 @@ pub(super) async fn edge(at: &str, certificates: Certificates, peer: &str) -> Be
 }
 
 pub(super) async fn edge_of(options: Options, peer: &str) -> Bench {
-    let patience = Patience { handshake: Duration::from_secs(2), ..Patience::default() };
+    let timeouts = Timeouts { handshake: Duration::from_secs(2), ..Timeouts::default() };
     let names = Some(peer).filter(|peer| !peer.is_empty()).map(Box::from);
-    Bench::with(options, Limits::default(), patience, names.into_iter().collect()).await
+    Bench::with(options, Limits::default(), timeouts, names.into_iter().collect()).await
 }
 
 pub(super) fn between(from: &Bench, to: &Bench) -> Flow {
@@ -82,7 +82,7 @@ pub(super) fn names(bench: &Bench, flow: &Flow) -> String {
 async fn is_refused(from: &mut Bench, to: &Bench) -> bool {
     let flow = between(from, to);
     assert_eq!(from.transports.send(message("").into(), &flow, Some(sender(7))), Sent::Handed);
-    timeout(PATIENCE, from.unreachable.recv()).await.expect("in time") == Some(sender(7))
+    timeout(TIMEOUT, from.unreachable.recv()).await.expect("in time") == Some(sender(7))
 }
 
 #[tokio::test]
@@ -128,7 +128,7 @@ async fn hears(peer: &mut TcpStream) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn whoever_speaks_the_wrong_way_is_sent_off_at_once() {
+async fn a_peer_with_the_wrong_protocol_is_disconnected_at_once() {
     let authority = Authority::new();
     let bench = edge("127.0.61.27:0", authority.certificates("own", "own.test"), "").await;
     let mut plain = TcpStream::connect(bench.local(Transport::Tls)).await.expect("connects");
@@ -146,7 +146,7 @@ async fn whoever_speaks_the_wrong_way_is_sent_off_at_once() {
 }
 
 #[tokio::test]
-async fn handshakes_that_stall_hold_up_nobody_and_end() {
+async fn stalled_handshakes_block_no_others_and_end() {
     let authority = Authority::new();
     let mut carrier = edge("127.0.61.28:0", authority.certificates("carrier", "sip.carrier.test"), "").await;
     let own = edge("127.0.61.29:0", authority.certificates("own", "own.test"), "sip.carrier.test").await;
@@ -216,23 +216,23 @@ async fn who_connects_from_an_address_gets_nothing_that_is_for_that_address() {
     let (_, came) = own.next().await;
     let to_address = Flow { connection: 0, ..came };
     own.transports.send(message("secret").into(), &to_address, Some(sender(3)));
-    assert_eq!(timeout(PATIENCE, own.unreachable.recv()).await.expect("in time"), Some(sender(3)));
+    assert_eq!(timeout(TIMEOUT, own.unreachable.recv()).await.expect("in time"), Some(sender(3)));
     assert_eq!(own.transports.send(Bytes::from_static(b"answer"), &came, None), Sent::Handed);
     let mut got = [0; 6];
-    timeout(PATIENCE, peer.read_exact(&mut got)).await.expect("in time").expect("reads");
+    timeout(TIMEOUT, peer.read_exact(&mut got)).await.expect("in time").expect("reads");
     assert_eq!(&got, b"answer", "its own connection is its own");
     own.stop().await;
 }
 
 #[tokio::test]
-async fn peers_are_told_a_name_only_if_the_certificate_has_it() {
+async fn peers_get_a_name_only_if_the_certificate_has_it() {
     let authority = Authority::new();
     let named = |name: &str| Files { name: Some(name.to_owned()), ..authority.sign("own", "*.own.test") };
     let wrong = Certificates::load(named("sip.other.test")).expect_err("it is another").to_string();
     assert!(wrong.contains("own.pem is for *.own.test, not for `sip.other.test`"), "{wrong}");
     let bench = edge("127.0.61.33:0", Certificates::load(named("sip.own.test")).expect("a wildcard"), "").await;
-    let told = "203.0.113.1:5061".parse().expect("an address");
-    let host = |transport| bench.transports.host(transport, told);
+    let advertised = "203.0.113.1:5061".parse().expect("an address");
+    let host = |transport| bench.transports.host(transport, advertised);
     assert_eq!([Transport::Tls, Transport::Wss].map(host), ["sip.own.test:5061"; 2]);
     assert_eq!([Transport::Udp, Transport::Tcp, Transport::Ws].map(host), ["203.0.113.1:5061"; 3]);
     bench.stop().await;

@@ -32,7 +32,7 @@ where
     assert_eq!(bench.transports.send(Bytes::from_static(b"answer"), &flow, None), Sent::Handed);
     assert_eq!(client.next().await.expect("open").expect("reads"), Message::text("answer"));
     client.close(None).await.expect("closes");
-    let deadline = tokio::time::Instant::now() + PATIENCE;
+    let deadline = tokio::time::Instant::now() + TIMEOUT;
     // It can no longer be reached, and no connection is attempted.
     while bench.transports.send(Bytes::from_static(b"late"), &flow, None) != Sent::Unreachable {
         assert!(tokio::time::Instant::now() < deadline, "its connection is never forgotten");
@@ -43,7 +43,7 @@ where
 #[tokio::test]
 async fn a_message_of_websocket_is_one_of_sip() {
     let options = Options { ws: vec!["127.0.61.41:0".parse().expect("an address")], ..Options::default() };
-    let mut bench = Bench::with(options, Limits::default(), Patience::default(), Vec::new()).await;
+    let mut bench = Bench::with(options, Limits::default(), Timeouts::default(), Vec::new()).await;
     let connect = || TcpStream::connect(bench.local(Transport::Ws));
     let stream = connect().await.expect("connects");
     assert!(client(stream, "chat").await.is_none(), "it speaks no SIP");
@@ -57,7 +57,7 @@ async fn a_message_of_websocket_is_one_of_sip() {
 async fn pings_without_end_fill_no_buffer() {
     const MANY: usize = 80_000;
     let options = Options { ws: vec!["127.0.61.43:0".parse().expect("an address")], ..Options::default() };
-    let mut bench = Bench::with(options, Limits::default(), Patience::default(), Vec::new()).await;
+    let mut bench = Bench::with(options, Limits::default(), Timeouts::default(), Vec::new()).await;
     let socket = tokio::net::TcpSocket::new_v4().expect("a socket");
     // The kernel shall keep little of what is not read.
     socket.set_recv_buffer_size(4_096).expect("a size");
@@ -73,7 +73,7 @@ async fn pings_without_end_fill_no_buffer() {
     // The last pong may come behind it.
     let is_answered = |got: &[u8]| got[got.len().saturating_sub(1_000)..].windows(6).any(|word| word == b"answer");
     while !is_answered(&got) {
-        match timeout(PATIENCE, peer.read_buf(&mut got)).await.expect("in time") {
+        match timeout(TIMEOUT, peer.read_buf(&mut got)).await.expect("in time") {
             Ok(0) | Err(_) => break,
             Ok(_) => {}
         }
@@ -98,7 +98,7 @@ async fn a_secure_websocket_has_the_certificate_of_tls() {
 }
 
 #[tokio::test]
-async fn who_vanishes_or_says_too_much_had_agreed_on_tls() {
+async fn a_peer_that_vanishes_or_sends_too_much_had_completed_tls() {
     let authority = Authority::new();
     let options = Options {
         wss: vec!["127.0.61.44:0".parse().expect("an address")],
@@ -118,7 +118,7 @@ async fn who_vanishes_or_says_too_much_had_agreed_on_tls() {
             let _ = browser.send(last).await;
         }
         drop(browser);
-        let deadline = tokio::time::Instant::now() + PATIENCE;
+        let deadline = tokio::time::Instant::now() + TIMEOUT;
         while bench.transports.connections.count(flow.remote.ip()).0 > 0 {
             assert!(tokio::time::Instant::now() < deadline, "its connection is never forgotten");
             tokio::time::sleep(Duration::from_millis(10)).await;
@@ -132,17 +132,17 @@ async fn who_vanishes_or_says_too_much_had_agreed_on_tls() {
 #[tokio::test]
 async fn idle_websocket_is_pinged_and_plain_http_gets_426() {
     let options = Options { ws: vec!["127.0.61.50:0".parse().expect("an address")], ..Options::default() };
-    let patience = Patience { ping: Duration::from_millis(50), ..Patience::default() };
-    let bench = Bench::with(options, Limits::default(), patience, Vec::new()).await;
+    let timeouts = Timeouts { ping: Duration::from_millis(50), ..Timeouts::default() };
+    let bench = Bench::with(options, Limits::default(), timeouts, Vec::new()).await;
     let connect = || TcpStream::connect(bench.local(Transport::Ws));
     let mut browser = client(connect().await.expect("connects"), "sip").await.expect("upgrades");
     for _ in 0..2 {
-        let frame = timeout(PATIENCE, browser.next()).await.expect("in time").expect("open").expect("reads");
+        let frame = timeout(TIMEOUT, browser.next()).await.expect("in time").expect("open").expect("reads");
         assert!(frame.is_ping(), "{frame:?}");
     }
     let (mut checker, mut response) = (connect().await.expect("connects"), String::new());
     checker.write_all(b"GET / HTTP/1.1\r\nHost: node.test\r\n\r\n").await.expect("writes");
-    timeout(PATIENCE, checker.read_to_string(&mut response)).await.expect("in time").expect("reads");
+    timeout(TIMEOUT, checker.read_to_string(&mut response)).await.expect("in time").expect("reads");
     let (head, body) = response.split_once("\r\n\r\n").expect("a whole response");
     assert!(head.starts_with("HTTP/1.1 426 ") && head.ends_with(&format!("Content-Length: {}", body.len())), "{head}");
     bench.stop().await;

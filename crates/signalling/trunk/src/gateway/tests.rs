@@ -93,7 +93,7 @@ fn calls_rejected_with_a_bare_503_do_not_take_a_pinged_gateway_down() {
 }
 
 #[test]
-fn calls_tell_as_well_and_bring_the_ping_forward() {
+fn calls_affect_health_too_and_bring_the_ping_forward() {
     let mut gateway = Gateway::new(row("a", 1, 1, 60), ZERO, 1);
     run(&mut gateway, ZERO + seconds(5), Some(200));
     let now = ZERO + seconds(10);
@@ -131,7 +131,7 @@ fn a_gateway_without_pings_that_fails_is_tried_by_one_call_in_a_while() {
 }
 
 #[test]
-fn changes_of_state_are_told_once() {
+fn changes_of_state_are_reported_once() {
     let mut gateway = Gateway::new(row("a", 1, 1, 10), ZERO, 1);
     gateway.handle_call(ZERO, Outcome::Response);
     gateway.handle_call(ZERO, Outcome::Response);

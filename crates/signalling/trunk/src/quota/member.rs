@@ -3,13 +3,13 @@
 //! Granted = used + free at all times. Calls that find nothing free wait in order, with one outstanding request for all
 //! of them.
 
-mod alone;
-mod asking;
+mod isolated;
+mod requests;
 
-use super::{Amount, IDLE, Limits, MAX_WAIT, MAX_WAITING, RETRY, Refusal, Reply, Request, TELL, Term, VALID};
-use alone::Alone;
-use asking::Open;
+use super::{Amount, IDLE, Limits, MAX_WAIT, MAX_WAITING, REPORT_DELAY, RETRY, Refusal, Reply, Request, Term, VALID};
+use isolated::Alone;
 use primitives::clock::Instant;
+use requests::Open;
 use schema::WithoutLeader;
 use std::collections::VecDeque;
 
@@ -99,7 +99,7 @@ pub struct Member {
     round: u64,
     open: Option<Open>,
     /// When to report this node's quota to the leader, even if it needs no more.
-    tell_at: Option<Instant>,
+    report_at: Option<Instant>,
     /// This node requests no reserve of channels or CPS tokens before this time, because the trunk's leader had none
     /// left.
     no_stock_until: Instant,
@@ -135,7 +135,7 @@ impl Member {
             sequence: 0,
             round: 0,
             open: None,
-            tell_at: None,
+            report_at: None,
             no_stock_until: Instant::ORIGIN,
             idle: None,
             effects: VecDeque::new(),
@@ -181,7 +181,7 @@ impl Member {
         if self.used > self.granted {
             self.granted = self.used;
             self.adopted = self.adopted.saturating_add(1);
-            self.tell_by(now);
+            self.report_by(now);
         }
         self.settle(now);
     }
@@ -195,7 +195,7 @@ impl Member {
         } else if self.over || self.adopted > 0 {
             self.adopted = self.adopted.saturating_sub(1);
             self.granted = self.used;
-            self.tell_by(now + TELL);
+            self.report_by(now + REPORT_DELAY);
         }
         self.settle(now);
     }
@@ -212,7 +212,7 @@ impl Member {
             if limits.channels.is_none_or(lower) {
                 self.give_up_idle();
             }
-            self.tell_by(now);
+            self.report_by(now);
         }
         if before.cps.is_none() != limits.cps.is_none() {
             self.starts = 0;
@@ -248,7 +248,7 @@ impl Member {
     pub fn poll_timeout(&self) -> Option<Instant> {
         let asking = match &self.open {
             Some(open) => Some(if self.lost { open.retry_at } else { open.retry_at.min(open.lost_at()) }),
-            None if self.leader.is_some() => self.tell_at,
+            None if self.leader.is_some() => self.report_at,
             None => None,
         };
         let starts = (self.starts > 0).then(|| self.starts_back_at());
@@ -316,13 +316,13 @@ impl Member {
             self.starts -= 1;
             self.started += 1;
             self.last_start = Some(now);
-            self.tell_by(now + TELL);
+            self.report_by(now + REPORT_DELAY);
         }
     }
 
-    fn tell_by(&mut self, at: Instant) {
+    fn report_by(&mut self, at: Instant) {
         if !self.limits.is_none() || self.round > 0 {
-            self.tell_at = Some(self.tell_at.map_or(at, |before| before.min(at)));
+            self.report_at = Some(self.report_at.map_or(at, |before| before.min(at)));
         }
     }
 
@@ -364,7 +364,7 @@ impl Member {
     fn rest(&mut self, now: Instant) {
         if self.starts > 0 && self.starts_back_at() <= now {
             self.starts = 0;
-            self.tell_by(now);
+            self.report_by(now);
         }
         let stock = self.limits.stock().channels;
         let asking = self.open.is_some() || !self.waiting.is_empty();
@@ -380,7 +380,7 @@ impl Member {
             let surplus = least.min(self.free()).saturating_sub(stock);
             self.granted -= surplus;
             if surplus > 0 {
-                self.tell_by(now);
+                self.report_by(now);
             }
             self.idle = None;
         }

@@ -197,7 +197,7 @@ fn the_tech_prefix_stands_in_place_of_the_plus() {
 }
 
 #[test]
-fn one_partners_number_is_told_another_in_its_own_way() {
+fn a_number_is_translated_between_partner_formats() {
     let (london, washington) = (of("GB", "", &[]), wants("US", Format::Nsn));
     assert_eq!(restated("020 7123 0000", &london, &washington), "011442071230000");
     assert_eq!(restated("101", &london, &washington), "101");

@@ -5,6 +5,6 @@
 #![allow(clippy::unwrap_used, reason = "a test may fail anywhere")]
 #![allow(clippy::print_stdout, reason = "the one who reads a failed test needs its seed")]
 
-mod bad_days;
+mod random_faults;
 mod rules;
 mod world;

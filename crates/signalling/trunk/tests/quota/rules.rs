@@ -5,8 +5,8 @@ use primitives::clock::Instant;
 use schema::WithoutLeader;
 use std::time::Duration;
 use trunk::quota::{
-    Acquire, Amount, Leader, Limits, MAX_WAITING, MISSED, Member, Notice, PATIENCE, Peer, RETRY, Refusal, Reply,
-    Request, SETTLE, Term, VALID, leader, member,
+    Acquire, Amount, Leader, Limits, MAX_WAITING, MISSED, Member, Notice, Peer, RETRY, Refusal, Reply, Request, SETTLE,
+    TIMEOUT, Term, VALID, leader, member,
 };
 
 const T0: Instant = Instant::from_micros(SECOND);
@@ -85,19 +85,19 @@ fn counted(limits: Limits, nodes: &[u64]) -> Leader {
     for round in 1..=2 {
         for node in nodes {
             assert!(leader.is_counting());
-            tell(&mut leader, T0, Request { round, ..request(*node, round, 0, 0) });
+            submit(&mut leader, T0, Request { round, ..request(*node, round, 0, 0) });
         }
     }
     assert!(!leader.is_counting());
     leader
 }
 
-fn tell(leader: &mut Leader, now: Instant, request: Request) -> Vec<(u64, Notice)> {
+fn submit(leader: &mut Leader, now: Instant, request: Request) -> Vec<(u64, Notice)> {
     leader.handle_input(now, leader::Input::Request(request));
-    said(leader)
+    notices(leader)
 }
 
-fn said(leader: &mut Leader) -> Vec<(u64, Notice)> {
+fn notices(leader: &mut Leader) -> Vec<(u64, Notice)> {
     let effects = std::iter::from_fn(|| leader.poll_effect());
     let send = |effect| match effect {
         leader::Effect::Send { to, reply } => Some((to, reply.notice)),
@@ -107,8 +107,8 @@ fn said(leader: &mut Leader) -> Vec<(u64, Notice)> {
 }
 
 /// Channels granted by the answer to a node, if there is one.
-fn given(said: &[(u64, Notice)], node: u64) -> Option<u32> {
-    said.iter().find_map(|(to, notice)| match notice {
+fn given(notices: &[(u64, Notice)], node: u64) -> Option<u32> {
+    notices.iter().find_map(|(to, notice)| match notice {
         Notice::Answer { granted, .. } if *to == node => Some(granted.channels),
         Notice::Answer { .. } | Notice::Wait { .. } | Notice::Ask { .. } => None,
     })
@@ -172,7 +172,7 @@ fn a_free_channel_is_taken_without_a_message() {
 }
 
 #[test]
-fn a_trunk_without_limits_asks_nobody() {
+fn a_trunk_without_limits_sends_no_requests() {
     let mut member = member(Limits::default(), WithoutLeader::Refuse);
     for _ in 0..1000 {
         assert_eq!(member.try_acquire(T0), Acquire::Taken);
@@ -181,7 +181,7 @@ fn a_trunk_without_limits_asks_nobody() {
 }
 
 #[test]
-fn most_calls_of_a_large_trunk_wait_for_nobody() {
+fn most_calls_of_a_large_trunk_do_not_wait() {
     let mut world = world(3, Limits { channels: Some(3000), cps: None });
     world.duration = 2 * SECOND..4 * SECOND;
     let mut waited = 0;
@@ -224,107 +224,107 @@ fn a_leader_of_the_past_is_not_obeyed() {
 #[test]
 fn a_leader_that_was_replaced_lends_nothing_more() {
     let mut leader = Leader::new(T0, 9, TERM, TEN, &peers(&[1, 2]));
-    tell(&mut leader, T0, request(1, 1, 0, 0));
-    tell(&mut leader, T0, Request { term: Term { epoch: 8, incarnation: 1 }, ..request(2, 1, 0, 0) });
-    assert_eq!(given(&tell(&mut leader, T0, request(1, 2, 0, 1)), 1), None);
+    submit(&mut leader, T0, request(1, 1, 0, 0));
+    submit(&mut leader, T0, Request { term: Term { epoch: 8, incarnation: 1 }, ..request(2, 1, 0, 0) });
+    assert_eq!(given(&submit(&mut leader, T0, request(1, 2, 0, 1)), 1), None);
 }
 
 #[test]
-fn a_new_leader_lends_nothing_before_everybody_has_told_what_it_holds() {
+fn a_new_leader_grants_nothing_before_all_members_have_reported() {
     let mut leader = Leader::new(T0, 9, TERM, TEN, &peers(&[1, 2, 3]));
-    assert_eq!(said(&mut leader).len(), 3, "all are asked");
-    assert_eq!(given(&tell(&mut leader, T0, Request { round: 1, ..request(1, 1, 2, 20) }), 1), None);
-    assert_eq!(given(&tell(&mut leader, T0, Request { round: 1, ..request(2, 1, 5, 0) }), 1), None);
+    assert_eq!(notices(&mut leader).len(), 3, "all are asked");
+    assert_eq!(given(&submit(&mut leader, T0, Request { round: 1, ..request(1, 1, 2, 20) }), 1), None);
+    assert_eq!(given(&submit(&mut leader, T0, Request { round: 1, ..request(2, 1, 5, 0) }), 1), None);
     leader.handle_timeout(T0 + RETRY);
-    assert!(matches!(said(&mut leader)[..], [(3, Notice::Ask { .. })]), "who has not answered is asked again");
+    assert!(matches!(notices(&mut leader)[..], [(3, Notice::Ask { .. })]), "who has not answered is asked again");
     leader.handle_input(T0, leader::Input::Fenced { node: 3, incarnation: 1, at: T0 });
-    assert_eq!(given(&said(&mut leader), 1), None, "its calls are being taken over");
+    assert_eq!(given(&notices(&mut leader), 1), None, "its calls are being taken over");
     let now = T0 + SETTLE;
     leader.handle_timeout(now);
-    let asked = said(&mut leader);
+    let asked = notices(&mut leader);
     let is_new = |node| asked.iter().any(|(to, notice)| *to == node && matches!(notice, Notice::Ask { round: 3, .. }));
     assert!(is_new(1) && is_new(2), "who has taken its calls over says so: {asked:?}");
-    tell(&mut leader, now, Request { round: 3, ..request(1, 2, 2, 20) });
+    submit(&mut leader, now, Request { round: 3, ..request(1, 2, 2, 20) });
     assert!(leader.is_counting());
-    tell(&mut leader, now, Request { round: 3, ..request(2, 2, 5, 0) });
+    submit(&mut leader, now, Request { round: 3, ..request(2, 2, 5, 0) });
     assert!(leader.is_counting(), "the first may have been handed something by the second since");
-    tell(&mut leader, now, Request { round: 4, ..request(1, 3, 2, 20) });
-    tell(&mut leader, now, Request { round: 4, ..request(2, 3, 5, 0) });
+    submit(&mut leader, now, Request { round: 4, ..request(1, 3, 2, 20) });
+    submit(&mut leader, now, Request { round: 4, ..request(2, 3, 5, 0) });
     // The other node must report that it has no idle quota before the rest is refused.
-    tell(&mut leader, now, Request { round: 5, ..request(2, 4, 5, 0) });
+    submit(&mut leader, now, Request { round: 5, ..request(2, 4, 5, 0) });
     assert_eq!((leader.granted(), leader.is_counting()), (10, false));
 }
 
 #[test]
 fn a_new_leader_counts_no_word_that_answers_nothing() {
     let mut leader = Leader::new(T0, 9, TERM, TEN, &peers(&[1, 2]));
-    tell(&mut leader, T0, Request { round: 1, ..request(2, 1, 0, 10) });
+    submit(&mut leader, T0, Request { round: 1, ..request(2, 1, 0, 10) });
     // Node 1 requests quota before it knows where the failed node's calls in its store will go.
-    let said = tell(&mut leader, T0, request(1, 1, 0, 0));
-    let asks_again = said.iter().any(|(_, notice)| matches!(notice, Notice::Ask { round: 2, .. }));
-    assert!(!asks_again && given(&said, 2).is_none(), "it is no answer: {said:?}");
+    let notices = submit(&mut leader, T0, request(1, 1, 0, 0));
+    let asks_again = notices.iter().any(|(_, notice)| matches!(notice, Notice::Ask { round: 2, .. }));
+    assert!(!asks_again && given(&notices, 2).is_none(), "it is no answer: {notices:?}");
     // By the time it responds it has handed three of them to node 2, which had already reported holding nothing.
-    tell(&mut leader, T0, Request { round: 1, ..request(1, 2, 0, 0) });
+    submit(&mut leader, T0, Request { round: 1, ..request(1, 2, 0, 0) });
     assert!(leader.is_counting());
-    tell(&mut leader, T0, Request { round: 2, ..request(1, 3, 0, 0) });
-    assert_eq!(given(&tell(&mut leader, T0, Request { round: 2, ..request(2, 2, 3, 10) }), 2), Some(7));
+    submit(&mut leader, T0, Request { round: 2, ..request(1, 3, 0, 0) });
+    assert_eq!(given(&submit(&mut leader, T0, Request { round: 2, ..request(2, 2, 3, 10) }), 2), Some(7));
 }
 
 #[test]
 fn a_request_of_a_leader_before_is_answered_with_a_question() {
     let mut leader = Leader::new(T0, 9, TERM, TEN, &peers(&[1]));
-    said(&mut leader);
+    notices(&mut leader);
     let old = Request { term: Term { epoch: 6, incarnation: 1 }, ..request(1, 4, 0, 1) };
-    assert!(matches!(tell(&mut leader, T0, old)[..], [(1, Notice::Ask { .. })]));
+    assert!(matches!(submit(&mut leader, T0, old)[..], [(1, Notice::Ask { .. })]));
     assert!(leader.is_counting());
 }
 
 #[test]
 fn what_the_dead_held_comes_back_when_they_are_fenced_and_their_calls_taken_over() {
     let mut leader = counted(TEN, &[1, 2]);
-    assert_eq!(given(&tell(&mut leader, T0, request(2, 3, 0, 8)), 2), Some(8));
-    assert_eq!(given(&tell(&mut leader, T0, request(1, 3, 0, 2)), 1), Some(2));
+    assert_eq!(given(&submit(&mut leader, T0, request(2, 3, 0, 8)), 2), Some(8));
+    assert_eq!(given(&submit(&mut leader, T0, request(1, 3, 0, 2)), 1), Some(2));
     leader.handle_input(T0, leader::Input::Fenced { node: 2, incarnation: 1, at: T0 });
-    assert_eq!(given(&tell(&mut leader, T0, request(1, 4, 2, 8)), 1), None, "it waits");
+    assert_eq!(given(&submit(&mut leader, T0, request(1, 4, 2, 8)), 1), None, "it waits");
     // Node 1 takes over three of the calls.
-    tell(&mut leader, T0, request(1, 5, 5, 8));
+    submit(&mut leader, T0, request(1, 5, 5, 8));
     let now = T0 + SETTLE;
     leader.handle_timeout(now);
-    let asked = said(&mut leader);
+    let asked = notices(&mut leader);
     let [(1, Notice::Ask { round, .. })] = asked[..] else {
         panic!("it is asked whether it has taken more: {asked:?}")
     };
     assert_eq!(leader.granted(), 13, "until then the dead hold them");
-    let asked = tell(&mut leader, now, Request { round, ..request(1, 6, 5, 8) });
+    let asked = submit(&mut leader, now, Request { round, ..request(1, 6, 5, 8) });
     assert_eq!((given(&asked, 1), leader.granted()), (None, 13), "and once more");
-    let answer = tell(&mut leader, now, Request { round: round + 1, ..request(1, 7, 6, 8) });
+    let answer = submit(&mut leader, now, Request { round: round + 1, ..request(1, 7, 6, 8) });
     assert_eq!(given(&answer, 1), Some(4), "it has taken over a fourth");
 }
 
 #[test]
-fn nobody_is_refused_for_what_a_node_holds_that_has_just_fallen_silent() {
+fn no_call_is_refused_for_quota_held_by_a_newly_silent_node() {
     let mut leader = counted(TEN, &[1, 2]);
-    assert_eq!(given(&tell(&mut leader, T0, request(2, 3, 0, 8)), 2), Some(8));
+    assert_eq!(given(&submit(&mut leader, T0, request(2, 3, 0, 8)), 2), Some(8));
     let mut silent = peers(&[1, 2]);
     silent[1].alive = false;
     leader.handle_input(T0, leader::Input::Members(silent));
     assert_eq!(
-        given(&tell(&mut leader, T0, request(1, 3, 0, 5)), 1),
+        given(&submit(&mut leader, T0, request(1, 3, 0, 5)), 1),
         None,
         "it may be dead, and its channels come back"
     );
     leader.handle_timeout(T0 + RETRY);
-    assert_eq!((said(&mut leader), leader.poll_timeout()), (vec![], Some(T0 + MISSED)));
+    assert_eq!((notices(&mut leader), leader.poll_timeout()), (vec![], Some(T0 + MISSED)));
     leader.handle_timeout(T0 + MISSED);
-    assert_eq!(given(&said(&mut leader), 1), Some(2), "nobody waits for long, and nobody takes what it holds");
+    assert_eq!(given(&notices(&mut leader), 1), Some(2), "nobody waits for long, and nobody takes what it holds");
     assert_eq!(leader.poll_timeout(), None);
 }
 
 #[test]
-fn a_life_that_the_tables_do_not_name_gets_nothing() {
+fn an_unknown_incarnation_gets_no_quota() {
     let mut leader = counted(TEN, &[1]);
-    assert_eq!(tell(&mut leader, T0, Request { incarnation: 2, ..request(1, 1, 0, 1) }), []);
-    assert_eq!(tell(&mut leader, T0, request(5, 1, 0, 1)), []);
+    assert_eq!(submit(&mut leader, T0, Request { incarnation: 2, ..request(1, 1, 0, 1) }), []);
+    assert_eq!(submit(&mut leader, T0, request(5, 1, 0, 1)), []);
 }
 
 #[test]
@@ -332,8 +332,8 @@ fn a_recall_returns_what_is_idle_and_never_what_is_used() {
     let mut member = member(TEN, WithoutLeader::Spend);
     granted(&mut member, 4);
     hear(&mut member, T0, TERM, Notice::Ask { round: 2, recall: true, over: false });
-    let told = requests(&mut member).pop().unwrap();
-    assert_eq!((told.held.channels, told.round, member.granted()), (1, 2, 1));
+    let reported = requests(&mut member).pop().unwrap();
+    assert_eq!((reported.held.channels, reported.round, member.granted()), (1, 2, 1));
 }
 
 #[test]
@@ -356,12 +356,16 @@ fn a_question_is_never_answered_by_what_was_held_before_calls_were_adopted() {
     assert_eq!(requests(&mut member).pop().map(|asked| asked.held.channels), Some(0));
     (0..3).for_each(|_| member.adopt(T0));
     hear(&mut member, T0, TERM, Notice::Ask { round: 2, recall: true, over: false });
-    let said = requests(&mut member);
-    assert_eq!(said.iter().map(|asked| (asked.round, asked.held.channels)).collect::<Vec<_>>(), [(2, 3)], "{said:?}");
+    let notices = requests(&mut member);
+    assert_eq!(
+        notices.iter().map(|asked| (asked.round, asked.held.channels)).collect::<Vec<_>>(),
+        [(2, 3)],
+        "{notices:?}"
+    );
 }
 
 #[test]
-fn without_its_leader_a_node_spends_its_block_or_refuses_as_the_trunk_says() {
+fn without_its_leader_a_node_spends_its_block_or_refuses_as_the_trunk_specifies() {
     for (policy, first) in
         [(WithoutLeader::Spend, Acquire::Taken), (WithoutLeader::Refuse, Acquire::Refused(Refusal::Leader))]
     {
@@ -369,7 +373,7 @@ fn without_its_leader_a_node_spends_its_block_or_refuses_as_the_trunk_says() {
         granted(&mut member, 2);
         assert_eq!(member.try_acquire(T0), Acquire::Taken);
         assert!(matches!(member.try_acquire(T0), Acquire::Ask(_)), "it may be a moment only");
-        let now = T0 + PATIENCE;
+        let now = T0 + TIMEOUT;
         member.handle_timeout(now);
         assert!(member.is_cut_off());
         member.release(now);
@@ -413,7 +417,7 @@ fn a_leader_that_does_not_answer_for_two_seconds_is_out_of_reach() {
         sent += effects.iter().filter(|effect| matches!(effect, member::Effect::Send { .. })).count();
         assert_eq!(effects.contains(&member::Effect::Denied(ticket, Refusal::Leader)), member.is_cut_off());
     }
-    assert_eq!((now - T0, sent), (PATIENCE, 14));
+    assert_eq!((now - T0, sent), (TIMEOUT, 14));
 }
 
 #[test]
@@ -470,9 +474,9 @@ fn a_new_leader_begins_with_an_empty_bucket_if_calls_have_just_started() {
     for (ago, starts) in [(Some(Duration::from_millis(999)), 0), (Some(Duration::from_secs(1)), 10), (None, 10)] {
         let mut leader = Leader::new(T0, 9, TERM, limits, &peers(&[1]));
         let need = Amount { channels: 0, starts: 60 };
-        tell(&mut leader, T0, Request { round: 1, last_start: ago, ..request(1, 1, 0, 0) });
-        let said = tell(&mut leader, T0, Request { round: 2, need, ..request(1, 2, 0, 0) });
-        let given = said.iter().find_map(|(_, notice)| match notice {
+        submit(&mut leader, T0, Request { round: 1, last_start: ago, ..request(1, 1, 0, 0) });
+        let notices = submit(&mut leader, T0, Request { round: 2, need, ..request(1, 2, 0, 0) });
+        let given = notices.iter().find_map(|(_, notice)| match notice {
             Notice::Answer { granted, .. } => Some(granted.starts),
             Notice::Wait { .. } | Notice::Ask { .. } => None,
         });
@@ -523,7 +527,7 @@ fn an_adopted_call_counts_even_above_what_was_granted() {
 }
 
 #[test]
-fn what_an_adopted_call_frees_is_for_nobody_before_the_leader_has_counted_it() {
+fn quota_freed_by_an_adopted_call_is_unusable_until_the_leader_has_counted_it() {
     let mut member = member(TEN, WithoutLeader::Spend);
     (0..2).for_each(|_| member.adopt(T0));
     let sequence = requests(&mut member)[0].sequence;
@@ -549,7 +553,7 @@ fn after_the_next_leader(mut member: Member, over: Option<bool>) -> Acquire {
 }
 
 #[test]
-fn what_a_leader_said_of_too_much_being_held_stands_until_the_next_one_has_counted() {
+fn an_excess_notice_stands_until_the_next_leader_has_counted() {
     let over = || {
         let mut member = member(TEN, WithoutLeader::Spend);
         granted(&mut member, 1);
@@ -575,15 +579,15 @@ fn what_an_adopted_call_frees_waits_for_a_leader_that_has_counted() {
 }
 
 #[test]
-fn who_has_not_got_its_grant_yet_cannot_say_that_nothing_of_it_is_idle() {
+fn a_member_without_its_grant_cannot_report_that_none_is_idle() {
     let mut leader = counted(TEN, &[1, 2]);
-    assert_eq!(given(&tell(&mut leader, T0, request(1, 3, 0, 10)), 1), Some(10));
-    assert_eq!(given(&tell(&mut leader, T0, request(2, 3, 0, 1)), 2), None);
+    assert_eq!(given(&submit(&mut leader, T0, request(1, 3, 0, 10)), 1), Some(10));
+    assert_eq!(given(&submit(&mut leader, T0, request(2, 3, 0, 1)), 2), None);
     // The question has overtaken the answer: node 1 asks the same again, and its calls have given up meanwhile.
-    let again = tell(&mut leader, T0, Request { round: 3, ..request(1, 3, 0, 10) });
+    let again = submit(&mut leader, T0, Request { round: 3, ..request(1, 3, 0, 10) });
     assert_eq!((given(&again, 1), given(&again, 2)), (Some(10), None));
     assert!(matches!(again[..], [_, (1, Notice::Ask { round: 3, .. })]), "{again:?}");
-    assert_eq!(given(&tell(&mut leader, T0, Request { round: 3, ..request(1, 4, 0, 0) }), 2), Some(1));
+    assert_eq!(given(&submit(&mut leader, T0, Request { round: 3, ..request(1, 4, 0, 0) }), 2), Some(1));
 }
 
 #[test]

@@ -11,9 +11,9 @@ pub(crate) const MILLI: u64 = 1000;
 pub(crate) const SECOND: u64 = 1000 * MILLI;
 
 /// Chance from a seed (splitmix64).
-pub(crate) struct Dice(pub(crate) u64);
+pub(crate) struct SeededRng(pub(crate) u64);
 
-impl Dice {
+impl SeededRng {
     pub(crate) fn draw(&mut self) -> u64 {
         primitives::splitmix::next(&mut self.0)
     }
@@ -22,14 +22,14 @@ impl Dice {
         range.start + self.draw() % (range.end - range.start)
     }
 
-    pub(crate) fn percent(&mut self, chance: u64) -> bool {
-        self.draw() % 100 < chance
+    pub(crate) fn percent(&mut self, rng: u64) -> bool {
+        self.draw() % 100 < rng
     }
 }
 
 /// The network's fault rates, in percent of messages.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Weather {
+pub(crate) struct Impairments {
     pub(crate) lost: u64,
     pub(crate) doubled: u64,
     pub(crate) late: u64,
@@ -74,8 +74,8 @@ impl Node {
 
 pub(crate) struct World {
     pub(crate) now: u64,
-    pub(crate) dice: Dice,
-    pub(crate) weather: Weather,
+    pub(crate) rng: SeededRng,
+    pub(crate) impairments: Impairments,
     pub(crate) limits: Limits,
     pub(crate) policy: WithoutLeader,
     pub(crate) nodes: Vec<Node>,
@@ -104,8 +104,8 @@ impl World {
     pub(crate) fn new(seed: u64, nodes: u64, limits: Limits, policy: WithoutLeader) -> Self {
         let mut world = Self {
             now: 10 * SECOND,
-            dice: Dice(seed),
-            weather: Weather::default(),
+            rng: SeededRng(seed),
+            impairments: Impairments::default(),
             limits,
             policy,
             nodes: Vec::new(),
@@ -127,9 +127,9 @@ impl World {
         for id in 0..nodes {
             world.log.push((0, Commit::Join(id, 1)));
         }
-        world.log.push((0, Commit::Lead(world.dice.within(0..nodes), Term { epoch: 1, incarnation: 1 })));
+        world.log.push((0, Commit::Lead(world.rng.within(0..nodes), Term { epoch: 1, incarnation: 1 })));
         for id in 0..nodes {
-            let offset = world.dice.within(0..1000 * SECOND);
+            let offset = world.rng.within(0..1000 * SECOND);
             let member = Member::new(id, 1, limits, policy);
             let (applied, calls, tickets) = (0, 0, BTreeSet::new());
             world.nodes.push(Node {
@@ -229,20 +229,20 @@ impl World {
                 }
                 self.perform(to);
             }
-            Event::Apply(id, life, upto) => self.apply(id, life, upto),
-            Event::End(id, life) => {
+            Event::Apply(id, incarnation, upto) => self.apply(id, incarnation, upto),
+            Event::End(id, incarnation) => {
                 let node = self.node(id);
                 let clock = node.clock(now);
-                if node.up && node.incarnation == life {
+                if node.up && node.incarnation == incarnation {
                     node.calls -= 1;
                     node.member.release(clock);
                 }
                 self.perform(id);
             }
-            Event::Suspect(id, life) => {
-                if !self.fenced(self.log.len()).contains(&(id, life)) {
-                    self.suspects.insert((id, life));
-                    (0..self.nodes.len() as u64).for_each(|id| self.tell_members(id));
+            Event::Suspect(id, incarnation) => {
+                if !self.fenced(self.log.len()).contains(&(id, incarnation)) {
+                    self.suspects.insert((id, incarnation));
+                    (0..self.nodes.len() as u64).for_each(|id| self.notify_members(id));
                 }
             }
         }
@@ -256,9 +256,9 @@ impl World {
     fn perform(&mut self, id: u64) {
         loop {
             let node = self.node(id);
-            let life = node.incarnation;
+            let incarnation = node.incarnation;
             if let Some(effect) = node.member.poll_effect() {
-                self.perform_member(id, life, effect);
+                self.perform_member(id, incarnation, effect);
             } else if let Some(effect) = node.leader.as_mut().and_then(Leader::poll_effect) {
                 match effect {
                     leader::Effect::Send { to, reply } => {
@@ -272,14 +272,14 @@ impl World {
         }
     }
 
-    fn perform_member(&mut self, id: u64, life: u64, effect: member::Effect) {
+    fn perform_member(&mut self, id: u64, incarnation: u64, effect: member::Effect) {
         match effect {
             member::Effect::Send { to, request } => {
                 self.post(id, to, |to| Event::ToLeader(to, request.clone()), &request);
             }
             member::Effect::Granted(ticket) => {
                 if self.node(id).tickets.remove(&ticket) {
-                    self.begin(id, life);
+                    self.begin(id, incarnation);
                 } else {
                     let now = self.now;
                     let node = self.node(id);
@@ -295,11 +295,11 @@ impl World {
         }
     }
 
-    fn begin(&mut self, id: u64, life: u64) {
+    fn begin(&mut self, id: u64, incarnation: u64) {
         self.node(id).calls += 1;
         self.starts.push(self.now);
-        let end = self.now + self.dice.within(self.duration.clone());
-        self.schedule(end, Event::End(id, life));
+        let end = self.now + self.rng.within(self.duration.clone());
+        self.schedule(end, Event::End(id, incarnation));
     }
 
     fn post(&mut self, from: u64, to: u64, event: impl Fn(u64) -> Event, what: &dyn std::fmt::Debug) {
@@ -307,12 +307,13 @@ impl World {
         if self.trace {
             println!("{} {from}->{to} {what:?}", self.now);
         }
-        if from != to && (self.cut.contains(&from) || self.cut.contains(&to) || self.dice.percent(self.weather.lost)) {
+        if from != to && (self.cut.contains(&from) || self.cut.contains(&to) || self.rng.percent(self.impairments.lost))
+        {
             return;
         }
-        for _ in 0..1 + u64::from(self.dice.percent(self.weather.doubled)) {
-            let worst = if self.dice.percent(self.weather.late) { 900 * MILLI } else { 4 * MILLI };
-            let at = self.now + self.dice.within(100..worst);
+        for _ in 0..1 + u64::from(self.rng.percent(self.impairments.doubled)) {
+            let worst = if self.rng.percent(self.impairments.late) { 900 * MILLI } else { 4 * MILLI };
+            let at = self.now + self.rng.within(100..worst);
             self.schedule(at, event(to));
         }
     }
@@ -325,9 +326,9 @@ impl World {
         if !node.up {
             return;
         }
-        let (clock, life) = (node.clock(now), node.incarnation);
+        let (clock, incarnation) = (node.clock(now), node.incarnation);
         match if is_alone { node.member.try_alone(clock, nodes) } else { node.member.try_acquire(clock) } {
-            Acquire::Taken => self.begin(id, life),
+            Acquire::Taken => self.begin(id, incarnation),
             Acquire::Refused(refusal) => self.denied.push(refusal),
             Acquire::Ask(ticket) => {
                 node.tickets.insert(ticket);
@@ -350,23 +351,23 @@ impl World {
             return;
         }
         node.up = false;
-        let (life, held) = (node.incarnation, node.member.granted());
+        let (incarnation, held) = (node.incarnation, node.member.granted());
         (node.calls, node.leader) = (0, None);
         node.tickets.clear();
         node.member = Member::new(id, 0, Limits::default(), WithoutLeader::Spend);
-        self.ghosts.insert((id, life), held);
-        let at = self.now + self.dice.within(50 * MILLI..500 * MILLI);
-        self.schedule(at, Event::Suspect(id, life));
+        self.ghosts.insert((id, incarnation), held);
+        let at = self.now + self.rng.within(50 * MILLI..500 * MILLI);
+        self.schedule(at, Event::Suspect(id, incarnation));
     }
 
     /// Commits that a dead node is fenced, and another leader if it led.
     pub(crate) fn fence(&mut self, id: u64) {
-        let (up, life) = (self.node(id).up, self.node(id).incarnation);
-        if up || self.fenced(self.log.len()).contains(&(id, life)) {
+        let (up, incarnation) = (self.node(id).up, self.node(id).incarnation);
+        if up || self.fenced(self.log.len()).contains(&(id, incarnation)) {
             return;
         }
-        self.commit(Commit::Fence(id, life));
-        self.ghosts.remove(&(id, life));
+        self.commit(Commit::Fence(id, incarnation));
+        self.ghosts.remove(&(id, incarnation));
         if self.leading() == id {
             self.elect();
         }
@@ -378,7 +379,7 @@ impl World {
         if up.is_empty() {
             return;
         }
-        let (node, incarnation) = up[usize::try_from(self.dice.within(0..up.len() as u64)).unwrap()];
+        let (node, incarnation) = up[usize::try_from(self.rng.within(0..up.len() as u64)).unwrap()];
         let (_, Term { epoch, .. }) = self.last_lead();
         self.commit(Commit::Lead(node, Term { epoch: epoch + 1, incarnation }));
     }
@@ -388,18 +389,17 @@ impl World {
             return;
         }
         self.fence(id);
-        let (life, limits, policy) = (self.node(id).incarnation + 1, self.limits, self.policy);
-        self.commit(Commit::Join(id, life));
+        let (incarnation, limits, policy) = (self.node(id).incarnation + 1, self.limits, self.policy);
+        self.commit(Commit::Join(id, incarnation));
         let upto = self.log.len();
-        let offset = self.dice.within(0..1000 * SECOND);
-        let member = Member::new(id, life, limits, policy);
+        let offset = self.rng.within(0..1000 * SECOND);
+        let member = Member::new(id, incarnation, limits, policy);
         let (applied, calls, tickets) = (0, 0, BTreeSet::new());
-        *self.node(id) =
-            Node { id, incarnation: life, up: true, offset, member, leader: None, applied, calls, tickets };
-        self.apply(id, life, upto);
+        *self.node(id) = Node { id, incarnation, up: true, offset, member, leader: None, applied, calls, tickets };
+        self.apply(id, incarnation, upto);
         let (leading, term) = self.last_lead();
-        if leading == id && self.dice.percent(50) {
-            self.commit(Commit::Lead(id, Term { incarnation: life, ..term }));
+        if leading == id && self.rng.percent(50) {
+            self.commit(Commit::Lead(id, Term { incarnation, ..term }));
         } else if !self.node(leading).up || leading == id {
             self.elect();
         }
@@ -412,14 +412,14 @@ impl World {
         self.log.push((self.now, commit));
         let upto = self.log.len();
         for id in 0..self.nodes.len() as u64 {
-            let (at, life) = (self.now + self.dice.within(0..self.lag), self.node(id).incarnation);
-            self.schedule(at, Event::Apply(id, life, upto));
+            let (at, incarnation) = (self.now + self.rng.within(0..self.lag), self.node(id).incarnation);
+            self.schedule(at, Event::Apply(id, incarnation, upto));
         }
     }
 
     fn fenced(&self, upto: usize) -> BTreeSet<(u64, u64)> {
         let fence = |(_, commit): &(u64, Commit)| match *commit {
-            Commit::Fence(node, life) => Some((node, life)),
+            Commit::Fence(node, incarnation) => Some((node, incarnation)),
             Commit::Join(..) | Commit::Lead(..) => None,
         };
         self.log[..upto].iter().filter_map(fence).collect()
@@ -438,7 +438,7 @@ impl World {
         joined.filter(|peer| !fenced.contains(&(peer.node, peer.incarnation))).collect()
     }
 
-    fn tell_members(&mut self, id: u64) {
+    fn notify_members(&mut self, id: u64) {
         let now = self.now;
         let members = self.members(self.nodes[usize::try_from(id).unwrap()].applied);
         let node = self.node(id);
@@ -449,8 +449,8 @@ impl World {
         self.perform(id);
     }
 
-    fn apply(&mut self, id: u64, life: u64, upto: usize) {
-        while self.node(id).up && self.node(id).incarnation == life && self.node(id).applied < upto {
+    fn apply(&mut self, id: u64, instance: u64, upto: usize) {
+        while self.node(id).up && self.node(id).incarnation == instance && self.node(id).applied < upto {
             let (at, now, limits) = (self.node(id).applied, self.now, self.limits);
             let (_, commit) = self.log[at];
             self.node(id).applied += 1;
@@ -473,7 +473,7 @@ impl World {
                 }
                 Commit::Lead(to, term) => {
                     node.member.handle_input(clock, member::Input::Leader { node: to, term });
-                    node.leader = (to == id && term.incarnation == life).then(|| {
+                    node.leader = (to == id && term.incarnation == instance).then(|| {
                         let mut leader = Leader::new(clock, id, term, limits, &members);
                         for (node, incarnation, at) in recent {
                             // The driver may have seen it later, so this is the strictest time that it can report.
@@ -485,7 +485,7 @@ impl World {
                 }
             }
             self.perform(id);
-            self.tell_members(id);
+            self.notify_members(id);
         }
     }
 
@@ -509,11 +509,11 @@ impl World {
     pub(crate) fn adopt(&mut self, id: u64) {
         let now = self.now;
         let node = self.node(id);
-        let (clock, life) = (node.clock(now), node.incarnation);
+        let (clock, incarnation) = (node.clock(now), node.incarnation);
         node.member.adopt(clock);
         node.calls += 1;
-        let end = now + self.dice.within(self.duration.clone());
-        self.schedule(end, Event::End(id, life));
+        let end = now + self.rng.within(self.duration.clone());
+        self.schedule(end, Event::End(id, incarnation));
         self.perform(id);
     }
 

@@ -1,6 +1,6 @@
 //! Parses a plan and validates what its types cannot express.
 
-use super::{Action, Link, Plan, Step, Target};
+use super::{Action, FaultStep, Link, Plan, Target};
 use crate::Error;
 use serde::Deserialize;
 
@@ -43,7 +43,7 @@ pub(super) fn plan(name: &str, text: &str) -> Result<Plan, Error> {
     let mut plan = Plan { name: name.to_owned(), about: file.about, steps: Vec::new(), ends_ms: file.ends_ms };
     let mut last_ms = 0;
     for (index, written) in file.step.into_iter().enumerate() {
-        let place = Place { name, step: index + 1 };
+        let place = StepLocation { name, step: index + 1 };
         if written.at_ms < last_ms {
             return Err(place.wrong(
                 "at_ms",
@@ -52,7 +52,7 @@ pub(super) fn plan(name: &str, text: &str) -> Result<Plan, Error> {
             ));
         }
         last_ms = written.at_ms;
-        plan.steps.push(Step { at_ms: written.at_ms, action: action(written, &place)? });
+        plan.steps.push(FaultStep { at_ms: written.at_ms, action: action(written, &place)? });
     }
     if plan.steps.is_empty() {
         return Err(Error::key(name, "step", "nothing happens", "add a [[step]]"));
@@ -65,14 +65,14 @@ pub(super) fn plan(name: &str, text: &str) -> Result<Plan, Error> {
     Ok(plan)
 }
 
-struct Place<'a> {
+struct StepLocation<'a> {
     name: &'a str,
     step: usize,
 }
 
-impl Place<'_> {
-    fn wrong(&self, key: &str, what: impl Into<String>, mend: impl Into<String>) -> Error {
-        Error::key(self.name, format!("step {}: {key}", self.step), what, mend)
+impl StepLocation<'_> {
+    fn wrong(&self, key: &str, what: impl Into<String>, hint: impl Into<String>) -> Error {
+        Error::key(self.name, format!("step {}: {key}", self.step), what, hint)
     }
 
     fn target(&self, key: &str, text: &str) -> Result<Target, Error> {
@@ -83,26 +83,26 @@ impl Place<'_> {
             (_, Some(("node", name))) if !name.is_empty() => Target::Node(name.to_owned()),
             (_, Some(("site", name))) if !name.is_empty() => Target::Site(name.to_owned()),
             _ => {
-                let mend = "write node:NAME, site:NAME, leader, all or affected";
-                return Err(self.wrong(key, format!("`{text}` is nobody"), mend));
+                let hint = "write node:NAME, site:NAME, leader, all or affected";
+                return Err(self.wrong(key, format!("`{text}` is nobody"), hint));
             }
         };
         Ok(target)
     }
 
     fn link(&self, key: &str, ends: &[String]) -> Result<Link, Error> {
-        let mend = "write two of node:NAME and site:NAME, such as [\"site:fra\", \"site:lon\"]";
-        let [one, other] = ends else { return Err(self.wrong(key, format!("{} ends", ends.len()), mend)) };
+        let hint = "write two of node:NAME and site:NAME, such as [\"site:fra\", \"site:lon\"]";
+        let [one, other] = ends else { return Err(self.wrong(key, format!("{} ends", ends.len()), hint)) };
         let link = Link { one: self.target(key, one)?, other: self.target(key, other)? };
         let fixed = |target: &Target| matches!(target, Target::Node(_) | Target::Site(_));
         if link.one == link.other || !fixed(&link.one) || !fixed(&link.other) {
-            return Err(self.wrong(key, format!("there is no link to cut between `{one}` and `{other}`"), mend));
+            return Err(self.wrong(key, format!("there is no link to cut between `{one}` and `{other}`"), hint));
         }
         Ok(link)
     }
 }
 
-fn action(written: Written, place: &Place<'_>) -> Result<Action, Error> {
+fn action(written: Written, place: &StepLocation<'_>) -> Result<Action, Error> {
     let Written { at_ms: _, kill, stop, go_on, restart, cut, heal } = written;
     let mut actions = Vec::new();
     let target = |key, text: Option<String>| text.map(|text| place.target(key, &text)).transpose();

@@ -20,11 +20,11 @@ fn every_plan_reads_and_fits_the_three_sites() {
 }
 
 #[test]
-fn a_plan_says_what_happens() {
+fn a_plan_describes_its_steps() {
     let plan = Plan::parse("p", PLAN).expect("valid");
-    let said: Vec<String> = plan.steps.iter().map(|step| format!("{} {}", step.at_ms, step.action)).collect();
+    let message: Vec<String> = plan.steps.iter().map(|step| format!("{} {}", step.at_ms, step.action)).collect();
     assert_eq!(
-        said,
+        message,
         ["1000 kill leader", "2000 cut site:fra from node:lon-1", "3000 heal all", "4000 restart affected"]
     );
 }
@@ -46,8 +46,8 @@ fn targets_are_the_nodes_of_that_moment() {
 }
 
 #[test]
-fn every_mistake_says_where_it_is() {
-    for (from, to, said) in [
+fn every_error_has_a_location() {
+    for (from, to, expected) in [
         ("kill = \"leader\"", "kill = \"boss\"", "p: step 1: kill: `boss` is nobody"),
         ("kill = \"leader\"", "kil = \"leader\"", "p:5: unknown field"),
         ("kill = \"leader\"", "kill = \"leader\"\nstop = \"all\"", "p: step 1: at_ms: it has two actions"),
@@ -63,7 +63,7 @@ fn every_mistake_says_where_it_is() {
     ] {
         assert!(PLAN.contains(from), "{from}");
         let error = Plan::parse("p", &PLAN.replacen(from, to, 1)).expect_err(to).to_string();
-        assert!(error.starts_with(said), "{to}: {error}");
+        assert!(error.starts_with(expected), "{to}: {error}");
     }
 }
 

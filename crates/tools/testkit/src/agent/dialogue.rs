@@ -153,7 +153,7 @@ impl Agent {
 
     /// Handles a datagram.
     pub fn receive(&mut self, now: Now, from: SocketAddr, bytes: Bytes) {
-        if self.script.deaf {
+        if self.script.unresponsive {
             return;
         }
         let Ok(message) = Message::parse(bytes) else { return };

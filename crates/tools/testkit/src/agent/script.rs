@@ -58,7 +58,7 @@ pub struct Script {
     /// BYE this long after the answer.
     pub hangup: Option<Duration>,
     /// Never responds.
-    pub deaf: bool,
+    pub unresponsive: bool,
     /// As callee: challenges the INVITE first.
     pub asks: bool,
     /// Challenges every request, each time with a new nonce.
@@ -104,7 +104,7 @@ impl Default for Script {
             cancels_for: None,
             absent_at: None,
             hangup: None,
-            deaf: false,
+            unresponsive: false,
             asks: false,
             guards: false,
             slow: None,
@@ -146,7 +146,7 @@ impl Script {
 
     /// Never responds.
     #[must_use]
-    pub fn deaf() -> Self {
-        Self { deaf: true, ..Self::default() }
+    pub fn unresponsive() -> Self {
+        Self { unresponsive: true, ..Self::default() }
     }
 }

@@ -22,7 +22,7 @@ impl Node {
         self.locals.sip = vec![call::Local { transport, bound: address, advertised: address.to_string().into() }];
         self.books = Books::default();
         for call in std::mem::take(&mut self.calls) {
-            let kept = self.kept.get(&call.id()).map(|kept| &kept.told).filter(|(_, bytes)| !bytes.is_empty());
+            let kept = self.kept.get(&call.id()).map(|kept| &kept.replicated).filter(|(_, bytes)| !bytes.is_empty());
             let Some((written, bytes)) = kept else {
                 self.forget(call.id());
                 continue;
@@ -30,7 +30,7 @@ impl Node {
             let cx = Context { view: &self.view, settings: &self.settings, locals: &self.locals };
             let age = now.mono.since(written.mono);
             let mut call = Call::restore(bytes, age, &cx, now).expect("a checkpoint of our own");
-            self.books.seized += i64::try_from(call.channels().count()).unwrap_or(0);
+            self.books.acquired += i64::try_from(call.channels().count()).unwrap_or(0);
             if let Some((node, is_running)) = self.policy.previous {
                 call.leave_node(node, is_running);
             }

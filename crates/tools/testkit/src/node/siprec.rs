@@ -12,7 +12,7 @@ impl Node {
     pub(super) fn serve_recording_session(&mut self, request: Request) -> Option<Input> {
         let reply = match &request {
             Request::Locate { trunk, .. } => {
-                let hops = self.seize(&Target::Trunk(trunk.clone()), AttemptFlags::default());
+                let hops = self.acquire_egress(&Target::Trunk(trunk.clone()), AttemptFlags::default());
                 Some(Reply::Located(hops.unwrap_or_default().into_vec()))
             }
             Request::Open { .. } => {

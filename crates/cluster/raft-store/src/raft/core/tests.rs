@@ -57,8 +57,8 @@ async fn behind(core: &Core) -> (Running, AppendEntriesRequest<Types>) {
     (running, heartbeat)
 }
 
-async fn hear(running: &Running, said: &AppendEntriesRequest<Types>) {
-    let body = codec::write(said, &codec::bodies(&said.entries)).expect("it can be written");
+async fn hear(running: &Running, sent: &AppendEntriesRequest<Types>) {
+    let body = codec::write(sent, &codec::bodies(&sent.entries)).expect("it can be written");
     let answer = running.take(LEADER, RaftCall::Append, body).await.expect("it answers");
     let (answer, _) = codec::read::<AppendEntriesResponse<Types>>(answer).expect("an answer");
     assert!(answer.is_success(), "{answer:?}");

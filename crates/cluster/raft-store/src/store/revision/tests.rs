@@ -163,8 +163,8 @@ fn a_revision_whose_writing_ended_early_is_taken_back_and_can_be_made_again() {
 #[test]
 fn a_revision_that_ended_with_its_machine_is_taken_back_too() {
     let (before, after) = (before(), after());
-    let shelf = crate::MemoryStore::default();
-    let open = || Engine::open(&Storage::MemoryStore(shelf.clone())).expect("memory");
+    let memory = crate::MemoryStore::default();
+    let open = || Engine::open(&Storage::MemoryStore(memory.clone())).expect("memory");
     let engine = open();
     write(&engine, 1, &Tables::default(), &before, true);
     engine.write(Batch::default(), true).expect("memory");
@@ -183,7 +183,7 @@ fn taking_a_revision_back_may_end_early_too() {
     for (engine, _folder) in stores() {
         write(&engine, 2, &before, &after, false);
         let mut batch = Batch::default();
-        let piece = ledger::piece(&engine, 2, Way::Back, 0).expect("it reads").expect("it is there");
+        let piece = ledger::piece(&engine, 2, ChangeDirection::Back, 0).expect("it reads").expect("it is there");
         piece.delete.iter().for_each(|key| delete_row(&mut batch, key));
         piece.put.iter().for_each(|row| batch.put(Family::Rows, row.key().to_bytes(), encode(row).expect("JSON")));
         engine.write(batch, false).expect("it is written");

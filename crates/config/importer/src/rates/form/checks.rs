@@ -2,7 +2,7 @@
 
 use super::{ONE_CURRENCY, RateForm};
 use crate::columns::{Layout, plain, words};
-use crate::mistakes::{Mistakes, begin};
+use crate::file_errors::{FileErrors, begin};
 use crate::money::Unit;
 use crate::preview::Answer;
 use crate::rates::header::{Zone, other_unit, zone};
@@ -10,7 +10,7 @@ use crate::rates::spellings::{CONNECT_FEE, FIRST_RATE, FROM, FROM_TIME, INCREMEN
 use jiff::tz::TimeZone;
 
 /// Asks about a setup charge next to a rental, because it may be the one-off price of a number rather than of a call.
-pub(super) fn check_setup_charge(layout: &Layout, mistakes: &mut Mistakes) {
+pub(super) fn check_setup_charge(layout: &Layout, errors: &mut FileErrors) {
     let is_rental = |header: &String| words(header).any(|word| matches!(&*word, "rental" | "monthly" | "mrc"));
     if let Some(place) = layout.place(CONNECT_FEE).filter(|place| plain(&layout.headers[*place]).starts_with("setup"))
         && !layout.is_explicit(CONNECT_FEE)
@@ -18,14 +18,14 @@ pub(super) fn check_setup_charge(layout: &Layout, mistakes: &mut Mistakes) {
     {
         let what = "next to a rental, this may be the one-off price of a number rather than a fee per call";
         let (map, ignore) = (layout.map_option(place, "connect_fee"), layout.ignore_option(place));
-        let mend = format!("confirm the fee per call with {map}, or skip it with {ignore}");
-        mistakes.cell(layout.line, place, &layout.headers[place], what.into(), mend);
-        mistakes.offer(layout.answers(place, &["connect_fee"]));
+        let hint = format!("confirm the fee per call with {map}, or skip it with {ignore}");
+        errors.cell(layout.line, place, &layout.headers[place], what.into(), hint);
+        errors.offer(layout.answers(place, &["connect_fee"]));
     }
 }
 
 impl RateForm {
-    pub(super) fn check_units(&mut self, layout: &Layout, mistakes: &mut Mistakes) {
+    pub(super) fn check_units(&mut self, layout: &Layout, errors: &mut FileErrors) {
         let unit = |column: usize| layout.header(column).map_or_else(Unit::default, Unit::of_header);
         (self.first_unit, self.fee_unit) = (unit(FIRST_RATE), unit(CONNECT_FEE));
         let fields = [RATE, FIRST_RATE, CONNECT_FEE, INITIAL, NEXT, INCREMENT];
@@ -35,7 +35,7 @@ impl RateForm {
             if let Some(what) =
                 named.and_then(|named| self.conflict(named, || format!("column `{}`", begin(header)), None))
             {
-                mistakes.cell(layout.line, place, header, what, ONE_CURRENCY.into());
+                errors.cell(layout.line, place, header, what, ONE_CURRENCY.into());
             }
             let (is_given, mut answers) = match column {
                 RATE => (self.profile.rate_unit.is_some(), Answer::each("rate_unit", &["whole", "cents"])),
@@ -45,24 +45,24 @@ impl RateForm {
             answers.extend((column == RATE).then(|| Answer::input("rate_unit", "", "UNIT/SECONDS")));
             // No unit turns a percentage into an amount.
             let is_percent = header.contains('%');
-            if let Some((what, mend)) = other_unit(column, header).filter(|_| !is_given || is_percent) {
-                mistakes.cell(layout.line, place, header, what.into(), mend.into());
-                mistakes.offer(if is_percent { vec![layout.ignore_answer(place)] } else { answers });
+            if let Some((what, hint)) = other_unit(column, header).filter(|_| !is_given || is_percent) {
+                errors.cell(layout.line, place, header, what.into(), hint.into());
+                errors.offer(if is_percent { vec![layout.ignore_answer(place)] } else { answers });
             }
         }
     }
 
-    pub(super) fn check_dates(&mut self, layout: &Layout, mistakes: &mut Mistakes) {
+    pub(super) fn check_dates(&mut self, layout: &Layout, errors: &mut FileErrors) {
         self.is_last_day = layout.header(TO).is_some_and(|header| !header.eq_ignore_ascii_case("to"));
         self.dates.zone.clone_from(&self.profile.timezone);
         if let (Some(place), None) = (layout.place(FROM_TIME), layout.place(FROM)) {
-            let mend = "map the date with --column \"HEADER=from\"";
-            mistakes.cell(
+            let hint = "map the date with --column \"HEADER=from\"";
+            errors.cell(
                 layout.line,
                 place,
                 &layout.headers[place],
                 "the file has a column for the time of day, but none for the date".into(),
-                mend.into(),
+                hint.into(),
             );
         }
         if self.profile.timezone.is_some() {
@@ -74,15 +74,15 @@ impl RateForm {
                 Zone::Unnamed => {}
                 Zone::Utc => self.dates.zone = Some(TimeZone::UTC),
                 Zone::Other => {
-                    let mend = "give it with --timezone, for example --timezone Europe/Berlin or --timezone +01:00";
-                    mistakes.cell(
+                    let hint = "give it with --timezone, for example --timezone Europe/Berlin or --timezone +01:00";
+                    errors.cell(
                         layout.line,
                         place,
                         header,
                         "the header names a time zone, which is not applied automatically".into(),
-                        mend.into(),
+                        hint.into(),
                     );
-                    mistakes.offer([Answer::input("timezone", "", "ZONE")]);
+                    errors.offer([Answer::input("timezone", "", "ZONE")]);
                 }
             }
         }

@@ -1,10 +1,10 @@
 //! Reads the cells of one row of a rate sheet.
 
-use super::{Draft, Fate, ONE_CURRENCY, RateForm};
-use crate::cells::{Cells, Told, is_nothing};
+use super::{Draft, ONE_CURRENCY, RateForm, RateStatus};
+use crate::cells::{AlreadyReported, Cells, is_nothing};
 use crate::columns::Layout;
 use crate::currency;
-use crate::mistakes::{Mistakes, begin};
+use crate::file_errors::{FileErrors, begin};
 use crate::money::{Money, Unit, money};
 use crate::preview::Answer;
 use crate::rates::prices::PriceColumn;
@@ -43,9 +43,14 @@ fn has_own_header(layout: &Layout, column: usize) -> bool {
 
 impl RateForm {
     /// Parses a row into `self.last`, with one draft per price column.
-    pub(super) fn read(&mut self, cells: &Cells<'_>, is_nanp: bool, mistakes: &mut Mistakes) -> Result<(), Told> {
+    pub(super) fn read(
+        &mut self,
+        cells: &Cells<'_>,
+        is_nanp: bool,
+        errors: &mut FileErrors,
+    ) -> Result<(), AlreadyReported> {
         self.last.clear();
-        let of_row = self.qualifiers.read(cells, (&self.list.deck, &self.profile), mistakes)?;
+        let of_row = self.qualifiers.read(cells, (&self.list.deck, &self.profile), errors)?;
         let text = |column: &PriceColumn| cells.record.field(column.place).unwrap_or_default();
         let is_optional = self.prices.iter().any(|column| !text(column).is_empty());
         let has_surcharges = self.prices.iter().any(|column| column.qualifier.is_surcharge());
@@ -57,12 +62,12 @@ impl RateForm {
                 false => Ok(of_row),
             };
             let qualifier = of_row.and_then(|of_row| combined(column.qualifier, of_row)).map_err(|error| {
-                mistakes.line(cells.line(), error.what, error.mend);
-                Told
+                errors.line(cells.line(), error.what, error.hint);
+                AlreadyReported
             })?;
             let is_absent =
                 text(&column).is_empty() && is_optional || qualifier.is_surcharge() && is_nothing(text(&column));
-            let draft = self.read_price(cells, PriceColumn { qualifier, ..column }, (is_nanp, is_absent), mistakes)?;
+            let draft = self.read_price(cells, PriceColumn { qualifier, ..column }, (is_nanp, is_absent), errors)?;
             self.last.push(draft);
         }
         Ok(())
@@ -75,25 +80,25 @@ impl RateForm {
         cells: &Cells<'_>,
         column: PriceColumn,
         (is_nanp, is_absent): (bool, bool),
-        mistakes: &mut Mistakes,
-    ) -> Result<Draft, Told> {
+        errors: &mut FileErrors,
+    ) -> Result<Draft, AlreadyReported> {
         let (name, text) = (cells.text(DESTINATION), cells.record.field(column.place).unwrap_or_default());
-        let status = self.remarks.status(cells, (name, is_nanp, text), &self.profile, mistakes)?;
+        let status = self.remarks.status(cells, (name, is_nanp, text), &self.profile, errors)?;
         let closed = status != Status::Open;
         if let Some(field) = [RATE, CONNECT_FEE].into_iter().find(|field| is_split(cells, *field)) {
             let what =
                 "the line does not have as many fields as the header, so a decimal comma may have split this one";
-            cells.wrong(field, mistakes, what, "use a decimal point, and write every field");
-            return Err(Told);
+            cells.wrong(field, errors, what, "use a decimal point, and write every field");
+            return Err(AlreadyReported);
         }
-        self.read_currency(cells, mistakes)?;
+        self.read_currency(cells, errors)?;
         let decimal = self.decimal;
         let money = |text: &str| money(text, decimal);
         let is_unpriced = is_absent || closed && !text.contains(|sign: char| sign.is_ascii_digit());
-        let rate = if is_unpriced { Ok(Money::None) } else { cells.need_at(column.place, mistakes, money) };
-        let (first, fee) = (cells.get(FIRST_RATE, mistakes, money), cells.get(CONNECT_FEE, mistakes, money));
+        let rate = if is_unpriced { Ok(Money::None) } else { cells.need_at(column.place, errors, money) };
+        let (first, fee) = (cells.get(FIRST_RATE, errors, money), cells.get(CONNECT_FEE, errors, money));
         let is_surcharge = column.qualifier.is_surcharge();
-        let draft = self.read_terms(cells, closed || is_surcharge, mistakes)?;
+        let draft = self.read_terms(cells, closed || is_surcharge, errors)?;
         let (rate, mut fee) = (rate?, fee?.unwrap_or(Money::None));
         if is_surcharge
             && self.prices.iter().any(|other| other.place != column.place && !other.qualifier.is_surcharge())
@@ -101,35 +106,39 @@ impl RateForm {
             // The fee belongs to the rate in the same row, and must not be charged twice.
             fee = Money::None;
         }
-        self.check_fee_unit((&rate, column.unit), &fee, cells, mistakes);
+        self.check_fee_unit((&rate, column.unit), &fee, cells, errors);
         let Profile { rate_unit, fee_unit, .. } = self.profile;
-        let rate = self.amount(rate, (RATE, column.unit, rate_unit), cells, mistakes)?.unwrap_or_default();
-        let connect_fee =
-            self.amount(fee, (CONNECT_FEE, self.fee_unit, fee_unit), cells, mistakes)?.unwrap_or_default();
+        let rate = self.amount(rate, (RATE, column.unit, rate_unit), cells, errors)?.unwrap_or_default();
+        let connect_fee = self.amount(fee, (CONNECT_FEE, self.fee_unit, fee_unit), cells, errors)?.unwrap_or_default();
         let first =
-            self.amount(first?.unwrap_or(Money::None), (FIRST_RATE, self.first_unit, rate_unit), cells, mistakes)?;
+            self.amount(first?.unwrap_or(Money::None), (FIRST_RATE, self.first_unit, rate_unit), cells, errors)?;
         let first_rate = first.filter(|first| *first != rate && !is_surcharge);
-        let fate = match status {
+        let disposition = match status {
             // A surcharge cannot block a prefix.
-            Status::Closed | Status::Deleted if is_surcharge => Fate::Absent,
-            Status::Deleted => Fate::Deleted,
-            Status::Open if is_absent => Fate::Absent,
-            Status::Open | Status::Closed => Fate::Listed,
+            Status::Closed | Status::Deleted if is_surcharge => RateStatus::Absent,
+            Status::Deleted => RateStatus::Deleted,
+            Status::Open if is_absent => RateStatus::Absent,
+            Status::Open | Status::Closed => RateStatus::Listed,
         };
         let price = Price { qualifier: column.qualifier, rate, first_rate, connect_fee, closed, ..draft.price };
-        Ok(Draft { price, fate, ..draft })
+        Ok(Draft { price, status: disposition, ..draft })
     }
 
     /// Parses the increments, dates and name of a row, into a draft without amounts.
-    fn read_terms(&mut self, cells: &Cells<'_>, is_unbilled: bool, mistakes: &mut Mistakes) -> Result<Draft, Told> {
+    fn read_terms(
+        &mut self,
+        cells: &Cells<'_>,
+        is_unbilled: bool,
+        errors: &mut FileErrors,
+    ) -> Result<Draft, AlreadyReported> {
         let (line, name, time) = (cells.line(), cells.text(DESTINATION), cells.text(FROM_TIME));
-        let increment = self.read_increment(cells, is_unbilled, mistakes);
-        let from = cells.get(FROM, mistakes, |text| match time {
+        let increment = self.read_increment(cells, is_unbilled, errors);
+        let from = cells.get(FROM, errors, |text| match time {
             _ if is_at_once(text) => Ok(None),
             "" => self.dates.read(0, text).map(Some),
             _ => self.dates.read(0, &format!("{text} {time}")).map(Some),
         });
-        let to = cells.get(TO, mistakes, |text| self.dates.read(1, text));
+        let to = cells.get(TO, errors, |text| self.dates.read(1, text));
         let ((initial, next), from, to) = (increment?, from?, to?);
         if from.is_none() && !is_unbilled && cells.layout.place(FROM).is_some() && !has_own_header(cells.layout, FROM) {
             self.blanks.doubtful_date.get_or_insert(line);
@@ -155,7 +164,7 @@ impl RateForm {
             closed: false,
             destination,
         };
-        Ok(Draft { price, initial, next, from, to, fate: Fate::Listed, line })
+        Ok(Draft { price, initial, next, from, to, status: RateStatus::Listed, line })
     }
 
     /// Reports a connect fee without a unit next to a rate in cents, because the fee could be in cents or in whole
@@ -165,28 +174,28 @@ impl RateForm {
         (rate, header): (&Money, Unit),
         fee: &Money,
         cells: &Cells<'_>,
-        mistakes: &mut Mistakes,
+        errors: &mut FileErrors,
     ) {
         let (Money::Amount(_, rate_unit), Money::Amount(amount, fee_unit)) = (rate, fee) else { return };
         let is_cents = rate_unit.is_cents || self.profile.rate_unit.map_or(header.is_cents, |scale| scale.is_cents);
         let is_bare =
             *fee_unit == Unit::default() && self.fee_unit == Unit::default() && self.profile.fee_unit.is_none();
         if is_cents && is_bare && !amount.is_zero() && !std::mem::replace(&mut self.has_reported_fee_unit, true) {
-            let mend = "give it with --fee-unit cents or --fee-unit whole";
-            cells.wrong(CONNECT_FEE, mistakes, "the rate is in cents, but the fee has no unit", mend);
-            mistakes.offer(Answer::each("fee_unit", &["cents", "whole"]));
+            let hint = "give it with --fee-unit cents or --fee-unit whole";
+            cells.wrong(CONNECT_FEE, errors, "the rate is in cents, but the fee has no unit", hint);
+            errors.offer(Answer::each("fee_unit", &["cents", "whole"]));
         }
     }
 
-    fn read_currency(&mut self, cells: &Cells<'_>, mistakes: &mut Mistakes) -> Result<(), Told> {
+    fn read_currency(&mut self, cells: &Cells<'_>, errors: &mut FileErrors) -> Result<(), AlreadyReported> {
         let text = cells.text(CURRENCY);
         if text.is_empty() || self.list.currency.as_ref().is_some_and(|known| known.currency == text) {
             return Ok(());
         }
         let named = currency::named(text).map_or_else(|| begin(text).to_uppercase(), str::to_owned);
         let Some(what) = self.conflict(&named, || format!("line {}", cells.line()), None) else { return Ok(()) };
-        cells.wrong(CURRENCY, mistakes, what, ONE_CURRENCY);
-        Err(Told)
+        cells.wrong(CURRENCY, errors, what, ONE_CURRENCY);
+        Err(AlreadyReported)
     }
 
     /// Reads a row's initial and subsequent billing increments, in seconds.
@@ -194,11 +203,11 @@ impl RateForm {
         &mut self,
         cells: &Cells<'_>,
         is_closed: bool,
-        mistakes: &mut Mistakes,
-    ) -> Result<(Option<u32>, Option<u32>), Told> {
-        let initial = cells.get(INITIAL, mistakes, |text| seconds(text, 0, DAY));
-        let next = cells.get(NEXT, mistakes, |text| seconds(text, 1, DAY));
-        let both = cells.get(INCREMENT, mistakes, steps);
+        errors: &mut FileErrors,
+    ) -> Result<(Option<u32>, Option<u32>), AlreadyReported> {
+        let initial = cells.get(INITIAL, errors, |text| seconds(text, 0, DAY));
+        let next = cells.get(NEXT, errors, |text| seconds(text, 1, DAY));
+        let both = cells.get(INCREMENT, errors, steps);
         let (initial, next, both) = (initial?, next?, both?);
         let is_doubtful = |(column, is_blank): &(usize, bool)| {
             *is_blank && cells.layout.place(*column).is_some() && !has_own_header(cells.layout, *column)
@@ -209,9 +218,9 @@ impl RateForm {
         if let Some((column, _)) = blank.filter(|_| !is_closed && self.profile.increment.is_none())
             && !std::mem::replace(&mut self.blanks.has_reported_increment, true)
         {
-            let mend = "give the increment of such rows, for example with --increment 60/60 or --increment 1/1";
-            cells.wrong(column, mistakes, "the row has no billing increment", mend);
-            mistakes.offer(Answer::each("increment", &["1/1", "60/60"]).into_iter().chain([Answer::input(
+            let hint = "give the increment of such rows, for example with --increment 60/60 or --increment 1/1";
+            cells.wrong(column, errors, "the row has no billing increment", hint);
+            errors.offer(Answer::each("increment", &["1/1", "60/60"]).into_iter().chain([Answer::input(
                 "increment",
                 "",
                 "INITIAL/NEXT",
@@ -226,24 +235,24 @@ impl RateForm {
         money: Money,
         (field, header, given): (usize, Unit, Option<Scale>),
         cells: &Cells<'_>,
-        mistakes: &mut Mistakes,
-    ) -> Result<Option<Decimal>, Told> {
+        errors: &mut FileErrors,
+    ) -> Result<Option<Decimal>, AlreadyReported> {
         let Money::Amount(amount, own) = money else { return Ok(None) };
         if let Some(what) =
             own.currency.and_then(|named| self.conflict(named, || format!("line {}", cells.line()), None))
         {
-            cells.wrong(field, mistakes, what, ONE_CURRENCY);
-            return Err(Told);
+            cells.wrong(field, errors, what, ONE_CURRENCY);
+            return Err(AlreadyReported);
         }
         let option = if field == CONNECT_FEE { "fee_unit" } else { "rate_unit" };
         if own.currency.is_some()
             && !own.is_cents
             && self.profile.recalled(option).any(|unit| unit.starts_with("cents"))
         {
-            let mend = format!("give --{0} whole or --{0} cents", option.replace('_', "-"));
-            cells.wrong(field, mistakes, "the amount names a currency, but the stored unit is cents", &mend);
-            mistakes.offer(Answer::each(option, &["whole", "cents"]));
-            return Err(Told);
+            let hint = format!("give --{0} whole or --{0} cents", option.replace('_', "-"));
+            cells.wrong(field, errors, "the amount names a currency, but the stored unit is cents", &hint);
+            errors.offer(Answer::each(option, &["whole", "cents"]));
+            return Err(AlreadyReported);
         }
         let scale = given.unwrap_or(Scale { is_cents: header.is_cents, seconds: 60 });
         let amount = if own.is_cents || scale.is_cents { amount / Decimal::ONE_HUNDRED } else { amount };

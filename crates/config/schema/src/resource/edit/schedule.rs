@@ -44,14 +44,14 @@ impl Tables {
         let of_schedule = |refusal: Refusal| {
             let field = refusal.edit.map_or("changes".into(), |at| format!("changes[{}]", at.saturating_sub(1)));
             let what = format!("{key} would fail: {}", refusal.what);
-            let mend = match refusal.code {
+            let hint = match refusal.code {
                 Code::Unconfirmed | Code::OtherAccount | Code::Foreign => {
                     "if that is intended, set `confirm` in the schedule (`--confirm` on the command line)".into()
                 }
-                Code::Invalid | Code::NotFound | Code::Exists | Code::InUse => refusal.mend,
-                Code::Forbidden | Code::Stale | Code::KeyReused => refusal.mend,
+                Code::Invalid | Code::NotFound | Code::Exists | Code::InUse => refusal.hint,
+                Code::Forbidden | Code::Stale | Code::KeyReused => refusal.hint,
             };
-            Refusal::new(Code::Invalid, what, mend).field(field).of_row(&key)
+            Refusal::new(Code::Invalid, what, hint).field(field).of_row(&key)
         };
         tables.after(schedule).map(drop).map_err(|refusals| refusals.into_iter().map(of_schedule).collect())
     }

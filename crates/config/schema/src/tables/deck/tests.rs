@@ -116,7 +116,7 @@ proptest! {
     }
 
     #[test]
-    fn the_difference_of_two_decks_is_told(prices in prop::collection::vec(price(), 0..40), more in prop::collection::vec(price(), 0..40), gone in prop::collection::vec(price(), 0..10)) {
+    fn the_difference_of_two_decks_is_reported(prices in prop::collection::vec(price(), 0..40), more in prop::collection::vec(price(), 0..40), gone in prop::collection::vec(price(), 0..10)) {
         let (mut before, mut was) = (deck(), Model::new());
         fill(&mut before, &mut was, &prices);
         let (mut after, mut is) = (before.clone(), was.clone());
@@ -125,8 +125,8 @@ proptest! {
             after.delete(price.prefix, price.from, price.qualifier);
             is.remove(&(price.prefix, price.from));
         });
-        let mut told = Vec::new();
-        before.rates.differences(&after.rates, |was, is| told.push((was, is)));
+        let mut messages = Vec::new();
+        before.rates.differences(&after.rates, |was, is| messages.push((was, is)));
         let keys: std::collections::BTreeSet<_> = was.keys().chain(is.keys()).collect();
         let expected: Vec<_> = keys
             .into_iter()
@@ -136,7 +136,7 @@ proptest! {
         let mut codes = Vec::new();
         after.codes_changed_since(&before, |code| codes.push(code));
         prop_assert!(codes.into_iter().eq(expected.iter().filter_map(|(was, is)| Some(is.or(*was)?.prefix))));
-        prop_assert_eq!(told, expected);
+        prop_assert_eq!(messages, expected);
         prop_assert_eq!(before == after, was == is);
     }
 }

@@ -3,7 +3,7 @@
 //! The node finds the questions and their possible answers. Each answer is an option of the next request.
 
 use super::profile::as_argument;
-use super::{Request, said};
+use super::{Request, summary_lines};
 use crate::client::{confirm, text_table};
 use anyhow::{Context as _, bail};
 use api::{ImportOption, ImportPreview, ImportQuestion, Imported};
@@ -51,7 +51,7 @@ pub(super) fn run(request: &mut Request<'_>, refusal: anyhow::Error) -> anyhow::
     if request.source.dry_run {
         return Ok(Imported { preview: None, ..answer });
     }
-    let report = said(&answer);
+    let report = summary_lines(&answer);
     writeln!(terminal.output, "\n{}", report[..report.len() - 1].join("\n"))?;
     if !confirm::is_yes(&terminal.line("Import these rates and store the options? (yes or no)")?) {
         bail!("nothing has changed");

@@ -3,7 +3,7 @@
 
 use super::super::text_table::harmless;
 use super::row::{Colour, Row};
-use api::{Call, MediaSide, Step};
+use api::{Call, MediaSide, TraceStep};
 
 /// Maximum diagram width, beyond which readability does not improve.
 const WIDEST: usize = 140;
@@ -118,7 +118,7 @@ impl<'a> Drawing<'a> {
     }
 
     /// Formats the time of a trace entry as milliseconds since the call began.
-    fn time(&self, step: &Step) -> String {
+    fn time(&self, step: &TraceStep) -> String {
         let us = step.unix_us.saturating_sub(self.began_us);
         let (ms, tenth) = (us / 1_000, us % 1_000 / 100);
         let text = if ms < 10_000 { format!("{ms}.{tenth}") } else { ms.to_string() };
@@ -166,7 +166,7 @@ impl<'a> Drawing<'a> {
     }
 
     /// Draws a note about a decision that the call made.
-    fn note(&self, rows: &mut Vec<Row>, step: &Step) {
+    fn note(&self, rows: &mut Vec<Row>, step: &TraceStep) {
         let (sign, colour) = match step.kind.as_deref() {
             Some("attempt") => ("▸ ", Colour::Bold),
             Some("failed") => ("✗ ", Colour::Red),
@@ -190,7 +190,7 @@ impl<'a> Drawing<'a> {
     }
 
     /// Draws one message as an arrow.
-    fn arrow(&self, step: &Step) -> Row {
+    fn arrow(&self, step: &TraceStep) -> Row {
         let Some(lane) = self.lane_of(&step.leg) else {
             let (what, way, peer) = (harmless(&step.what), &step.way, step.remote.as_deref().unwrap_or("?"));
             return format!("{}{what} {way} {peer}, on an unknown leg", self.time(step)).into();
@@ -301,7 +301,7 @@ fn lanes(call: &Call, width: usize) -> Vec<Lane> {
 }
 
 /// The label of an arrow.
-fn text_of(step: &Step, lane: &str) -> String {
+fn text_of(step: &TraceStep, lane: &str) -> String {
     let mut text = harmless(&step.what);
     let is_final = step.what.starts_with(|first: char| ('2'..='6').contains(&first));
     if let Some(method) = step.method.as_ref().filter(|method| is_final && *method != "INVITE") {
@@ -320,7 +320,7 @@ fn text_of(step: &Step, lane: &str) -> String {
     text
 }
 
-fn colour_of(step: &Step) -> Colour {
+fn colour_of(step: &TraceStep) -> Colour {
     match step.what.as_bytes().first() {
         _ if step.way == "unsent" => Colour::Red,
         _ if step.repeats > 0 => Colour::Yellow,
@@ -360,24 +360,24 @@ mod tests {
     use super::super::row::Paint;
     use super::*;
 
-    fn step(ms: u64, leg: &str, way: &str, what: &str) -> Step {
-        Step {
+    fn step(ms: u64, leg: &str, way: &str, what: &str) -> TraceStep {
+        TraceStep {
             unix_us: 1_000_000 + ms * 1_000,
             leg: leg.to_owned(),
             way: way.to_owned(),
             what: what.to_owned(),
             node: "fra-1".to_owned(),
             remote: Some(format!("192.0.2.{}:5060", leg.len() * 7)),
-            ..Step::default()
+            ..TraceStep::default()
         }
     }
 
-    fn note(ms: u64, leg: &str, kind: &str, what: &str) -> Step {
+    fn note(ms: u64, leg: &str, kind: &str, what: &str) -> TraceStep {
         let party = (kind == "attempt").then(|| what.rsplit(' ').next().unwrap_or_default().to_owned());
-        Step { kind: Some(kind.to_owned()), party, ..step(ms, leg, "note", what) }
+        TraceStep { kind: Some(kind.to_owned()), party, ..step(ms, leg, "note", what) }
     }
 
-    fn call(ladder: Vec<Step>) -> Call {
+    fn call(ladder: Vec<TraceStep>) -> Call {
         Call {
             id: "1.2.3".to_owned(),
             state: "connected".to_owned(),
@@ -402,7 +402,7 @@ mod tests {
     /// A call that one trunk rejects and the next one answers.
     fn rerouted() -> Call {
         call(vec![
-            Step { sdp: true, repeats: 2, ..step(0, "a", "in", "INVITE") },
+            TraceStep { sdp: true, repeats: 2, ..step(0, "a", "in", "INVITE") },
             step(0, "a", "out", "100 Trying"),
             note(0, "b1", "attempt", "attempt 1: trunk alpha"),
             step(1, "b1", "out", "INVITE"),
@@ -410,13 +410,13 @@ mod tests {
             note(9, "b1", "failed", "attempt 1 ended with 503: service unavailable"),
             note(10, "b2", "attempt", "attempt 2: trunk beta"),
             step(10, "b2", "out", "INVITE"),
-            Step { sdp: true, ..step(12_345, "b2", "in", "200 OK") },
-            Step { method: Some("BYE".to_owned()), ..step(12_346, "a", "in", "200 OK") },
+            TraceStep { sdp: true, ..step(12_345, "b2", "in", "200 OK") },
+            TraceStep { method: Some("BYE".to_owned()), ..step(12_346, "a", "in", "200 OK") },
         ])
     }
 
     #[test]
-    fn a_line_is_named_and_a_refused_call_went_to_nobody() {
+    fn a_user_is_named_and_a_refused_call_has_no_target() {
         let ended = |ladder| Call {
             egress_trunk: String::new(),
             called: "102".to_owned(),
@@ -466,11 +466,12 @@ mod tests {
     }
 
     #[test]
-    fn a_move_shows_the_new_node_and_what_is_missing_is_said() {
-        let taken = Step { node: "lon-1".to_owned(), ..note(1, "", "moved", "taken over, since the other is lost") };
+    fn a_move_shows_the_new_node_and_what_is_missing_is_reported() {
+        let taken =
+            TraceStep { node: "lon-1".to_owned(), ..note(1, "", "moved", "taken over, since the other is lost") };
         let given = note(1, "", "moved", "given away");
         let mut call = call(vec![step(0, "a", "in", "INVITE"), given, taken]);
-        call.ladder.push(Step { node: "lon-1".to_owned(), ..step(2, "a", "out", "INVITE") });
+        call.ladder.push(TraceStep { node: "lon-1".to_owned(), ..step(2, "a", "out", "INVITE") });
         call.node = "lon-1".to_owned();
         call.left_out = Some(7);
         call.missing = vec![api::Missing { node: "ams-1".into(), site: "ams".into(), why: "down".into() }];
@@ -491,7 +492,7 @@ mod tests {
     }
 
     #[test]
-    fn colours_are_only_there_when_asked_for_and_nothing_steers_the_terminal() {
+    fn colours_are_opt_in_and_control_codes_are_removed() {
         let mut call = rerouted();
         call.ladder[0].what = "INV\u{1b}[2JITE".to_owned();
         assert!(!drawn(&call, 80).join("").contains('\u{1b}'));

@@ -1,6 +1,6 @@
 //! Reads a rate sheet with the import profiles of its deck, and stores the options that it was read with.
 
-use super::{Rows, Weigher, feed};
+use super::{ImpactEstimator, Rows, feed};
 use crate::Upload;
 use api::{ImportColumn, ImportOption, ImportPreview, ImportQuestion, Imported, Problem};
 use importer::{Answer, Deleted, Preview, Question, RateList, RateOptions, Rates, Reading};
@@ -13,7 +13,7 @@ pub(super) fn read(
     is_preview: bool,
     (file, how): (&Path, Reading),
     upload: Upload,
-    weigher: &Weigher<'_>,
+    weigher: &ImpactEstimator<'_>,
 ) -> Result<(Rows, Imported), Problem> {
     let tables = weigher.view.tables();
     let head = tables.decks().get(deck).map(|deck| &*deck.head);
@@ -23,7 +23,7 @@ pub(super) fn read(
     let mut reader = Rates::new(file, options).with(Reading { stored, ..how }).with_tables(tables);
     feed(upload, |bytes| {
         reader.feed(bytes);
-        reader.is_hopeless()
+        reader.has_failed()
     })?;
     let (list, preview) = reader.finish_with_preview();
     let list = list.map(|list| if weigher.withheld.has("destination") { list.without_names() } else { list });
@@ -50,7 +50,12 @@ pub(super) fn read(
 }
 
 /// The deck's row with this profile; `None` if the row stays as it is.
-fn remember(head: &Deck, profile: &ImportProfile, answer: &mut Imported, weigher: &Weigher<'_>) -> Option<Arc<Deck>> {
+fn remember(
+    head: &Deck,
+    profile: &ImportProfile,
+    answer: &mut Imported,
+    weigher: &ImpactEstimator<'_>,
+) -> Option<Arc<Deck>> {
     let stored = head.import.as_deref().unwrap_or_default();
     let profiles = profile.added_to(stored);
     let has_options = profiles.iter().chain(stored).any(|profile| !profile.options.is_empty());

@@ -1,6 +1,6 @@
 //! The query parameters of imports.
 
-use super::How;
+use super::ImportParameters;
 use importer::Profile;
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -42,11 +42,11 @@ macro_rules! sheet_parameters {
         });
 
         impl $name {
-            pub(super) fn how(&mut self, profile: Profile) -> How {
+            pub(super) fn how(&mut self, profile: Profile) -> ImportParameters {
                 let Self { sheet, replace, dry_run, expect, file, who, comment, id, .. } = self;
                 let (sheet, file, who) = (sheet.take(), file.take(), who.take());
                 let (replace, dry_run, expect) = (*replace, *dry_run, *expect);
-                How { profile, sheet, replace, dry_run, expect, file, who, comment: comment.take(), id: id.take() }
+                ImportParameters { profile, sheet, replace, dry_run, expect, file, who, comment: comment.take(), id: id.take() }
             }
         }
     };

@@ -84,10 +84,10 @@ pub(in crate::routes) fn idempotency_key(
     request: &impl Serialize,
 ) -> Result<Option<IdempotencyKey>, Problem> {
     let Some(key) = headers.get(IDEMPOTENCY_KEY.0) else { return Ok(None) };
-    let mend = format!("send 1 to {KEY_MAX} ASCII characters, such as a UUID");
+    let hint = format!("send 1 to {KEY_MAX} ASCII characters, such as a UUID");
     let key = key.to_str().ok().filter(|key| (1..=KEY_MAX).contains(&key.len()));
     let key =
-        key.ok_or_else(|| Problem::new(400, "the idempotency key is not valid").field(IDEMPOTENCY_KEY.0).mend(mend))?;
+        key.ok_or_else(|| Problem::new(400, "the idempotency key is not valid").field(IDEMPOTENCY_KEY.0).hint(hint))?;
     let client = format!("{} {}", principal.token, principal.account.as_deref().unwrap_or_default());
     Ok(Some(IdempotencyKey::new(&client, key, &serde_json::to_vec(request).unwrap_or_default())))
 }
@@ -190,8 +190,8 @@ pub(super) async fn entries(
 ) -> Result<Response, Problem> {
     let lists = target.table.columns.lists();
     if !lists.contains(&field) {
-        let mend = format!("the lists are {}", lists.join(", "));
-        return Err(Problem::new(422, format!("there is no list `{field}`")).field("field").mend(mend));
+        let hint = format!("the lists are {}", lists.join(", "));
+        return Err(Problem::new(422, format!("there is no list `{field}`")).field("field").hint(hint));
     }
     let action = Action::Entries { key: target.key()?, field, add, remove };
     writer.one(&state, target.table, action, StatusCode::NO_CONTENT).await
@@ -213,7 +213,7 @@ pub(super) async fn batch(
 ) -> Result<Response, Problem> {
     if changes.len() > CHANGES_MAX {
         let what = format!("the request has more than {CHANGES_MAX} changes");
-        return Err(Problem::new(422, what).field("changes").mend("send them in parts, or import a file"));
+        return Err(Problem::new(422, what).field("changes").hint("send them in parts, or import a file"));
     }
     let edits = changes.into_iter().enumerate().map(|(index, change)| edit_of(change, &format!("changes[{index}]")));
     let (edits, dry_run) = (edits.collect::<Result<_, _>>()?, writer.options.dry_run);
@@ -242,7 +242,7 @@ fn edit_of(change: RowChange, path: &str) -> Result<Edit, Problem> {
         |field: &str, what: &str| Problem::new(422, format!("`{field}` {what}")).field(format!("{path}.{field}"));
     let Some(table) = Table::all().find(|known| known.kind.plural() == table) else {
         let known: Vec<String> = Table::all().map(|known| known.kind.plural()).collect();
-        return Err(wrong("table", "is not a table").mend(format!("the tables are {}", known.join(", "))));
+        return Err(wrong("table", "is not a table").hint(format!("the tables are {}", known.join(", "))));
     };
     let (is_create, is_delete) = (action == RowAction::Create, action == RowAction::Delete);
     let expected = [

@@ -25,7 +25,7 @@ fn anywhere() -> Probation {
 }
 
 impl Side {
-    fn told(sdp: &str) -> Self {
+    fn with_sdp(sdp: &str) -> Self {
         let mut side = Self(Learn::default(), anywhere());
         side.0.signal(at(0), Some(address(sdp)));
         side
@@ -33,7 +33,7 @@ impl Side {
 
     /// Its SIP comes from where its NAT shows it.
     fn hidden() -> Self {
-        let mut side = Self::told(HIDDEN);
+        let mut side = Self::with_sdp(HIDDEN);
         side.0.meet(address(OUTSIDE).ip());
         side
     }
@@ -56,8 +56,8 @@ impl Side {
 }
 
 #[test]
-fn the_signalled_address_is_bound_at_once_and_nobody_else_is_heard_beside_it() {
-    let mut side = Side::told(SDP);
+fn the_signalled_address_is_latched_at_once_and_exclusively() {
+    let mut side = Side::with_sdp(SDP);
     assert_eq!(side.places(), [SDP]);
     for n in 1..50 {
         assert!(side.hears(u64::from(n) * 20, SDP, 7, n));
@@ -79,7 +79,7 @@ fn a_party_behind_a_nat_is_met_where_its_sip_comes_from() {
 
 #[test]
 fn a_host_of_which_nothing_is_known_must_show_a_stream() {
-    let mut side = Side::told(HIDDEN);
+    let mut side = Side::with_sdp(HIDDEN);
     assert!(!side.hears(0, STRANGER, 1, 10));
     assert!(!side.hears(1, OUTSIDE, 7, 10));
     assert!(!side.hears(2, STRANGER, 2, 11), "another SSRC");
@@ -95,7 +95,7 @@ fn who_fits_better_takes_the_place_of_a_stranger_at_any_time() {
     assert!(side.follows(0, STRANGER, 1), "somebody was faster");
     assert!(side.follows(9_000, OUTSIDE, 7));
     assert!(!side.follows(9_010, STRANGER, 1) && side.hears(9_020, OUTSIDE, 7, 3));
-    let mut side = Side::told(SDP);
+    let mut side = Side::with_sdp(SDP);
     assert!(side.follows(0, STRANGER, 1) && side.follows(9_000, "192.0.2.1:5000", 2) && side.hears(9_001, SDP, 3, 1));
     assert_eq!(side.places(), [SDP]);
 }
@@ -117,7 +117,7 @@ fn the_same_stream_may_go_on_from_anywhere() {
 
 #[test]
 fn another_port_of_the_same_host_speaks_while_the_first_is_silent() {
-    for party in [Side::told(SDP), Side::hidden()] {
+    for party in [Side::with_sdp(SDP), Side::hidden()] {
         let (mut side, first) = if party.0.sip.is_none() { (party, SDP) } else { (party, OUTSIDE) };
         let second = format!("{}:7000", address(first).ip());
         assert!(side.hears(0, first, 7, 1));
@@ -131,30 +131,30 @@ fn another_port_of_the_same_host_speaks_while_the_first_is_silent() {
 
 #[test]
 fn a_host_that_sends_from_another_port_than_it_named_gets_audio_at_both() {
-    let mut side = Side::told(SDP);
+    let mut side = Side::with_sdp(SDP);
     assert!(side.hears(0, "192.0.2.1:4002", 7, 1));
     assert_eq!(side.places(), ["192.0.2.1:4002", SDP]);
     // From another address than it named as well, unless that one means nothing here.
-    let mut side = Side::told(SDP);
+    let mut side = Side::with_sdp(SDP);
     assert!(side.follows(0, OUTSIDE, 7));
     assert_eq!(side.places(), [OUTSIDE, SDP]);
     // A carrier that sends from another host than it listens at.
-    let mut side = Side::told(SDP);
+    let mut side = Side::with_sdp(SDP);
     assert!(side.follows(0, "203.0.113.5:4000", 7));
     assert_eq!(side.places(), ["203.0.113.5:4000", SDP]);
     // One socket for all loopback addresses of a machine.
-    let mut side = Side::told("127.0.0.1:4000");
+    let mut side = Side::with_sdp("127.0.0.1:4000");
     assert!(side.follows(0, "127.0.9.1:4000", 7));
     assert_eq!(side.places(), ["127.0.9.1:4000"]);
     // It sent from its SDP address, and has since moved.
-    let mut side = Side::told(SDP);
+    let mut side = Side::with_sdp(SDP);
     assert!(side.hears(0, SDP, 7, 1) && side.hears(1_000, OUTSIDE, 7, 2));
     assert_eq!(side.places(), [OUTSIDE]);
 }
 
 #[test]
 fn who_hears_everything_twice_is_sent_it_once_until_it_moves() {
-    let mut side = Side::told(SDP);
+    let mut side = Side::with_sdp(SDP);
     assert!(side.hears(0, "192.0.2.1:4002", 7, 1));
     side.0.note_lost(40);
     side.0.note_lost(0);
@@ -176,7 +176,7 @@ fn who_hears_everything_twice_is_sent_it_once_until_it_moves() {
 
 #[test]
 fn after_an_answer_any_host_may_take_over_from_who_has_fallen_silent() {
-    let mut side = Side::told(SDP);
+    let mut side = Side::with_sdp(SDP);
     assert!(side.hears(0, SDP, 7, 1));
     assert!(!side.follows(1_000, STRANGER, 8));
     side.0.reopen(at(1_000));
@@ -188,7 +188,7 @@ fn after_an_answer_any_host_may_take_over_from_who_has_fallen_silent() {
 
 #[test]
 fn another_address_in_sdp_forgets_the_former_and_lets_its_last_packets_pass() {
-    let mut side = Side::told(SDP);
+    let mut side = Side::with_sdp(SDP);
     assert!(side.hears(0, SDP, 7, 1));
     side.0.signal(at(1_000), Some(address("192.0.2.2:4000")));
     assert!(side.hears(1_010, SDP, 7, 2));
@@ -203,7 +203,7 @@ fn another_address_in_sdp_forgets_the_former_and_lets_its_last_packets_pass() {
 
 #[test]
 fn a_host_behind_a_nat_is_known_when_it_names_another_port() {
-    let mut side = Side::told(HIDDEN);
+    let mut side = Side::with_sdp(HIDDEN);
     assert!(side.follows(0, OUTSIDE, 7));
     side.0.signal(at(10), Some(address("10.0.0.7:5000")));
     assert_eq!(side.places(), ["203.0.113.5:5000"], "most NATs keep the port");
@@ -213,7 +213,7 @@ fn a_host_behind_a_nat_is_known_when_it_names_another_port() {
 }
 
 #[test]
-fn who_spoke_before_he_was_described_is_there_until_somebody_fits_better() {
+fn a_source_seen_before_the_sdp_is_kept_until_a_better_match() {
     let mut side = Side(Learn::default(), anywhere());
     side.0.meet(address(OUTSIDE).ip());
     assert!(side.hears(0, OUTSIDE, 7, 1));
@@ -227,15 +227,15 @@ fn who_spoke_before_he_was_described_is_there_until_somebody_fits_better() {
 
 #[test]
 fn who_names_no_address_is_where_it_was() {
-    for nobody in ["0.0.0.0:4000", "192.0.2.1:0", "224.0.0.1:4000", "255.255.255.255:9", "[::]:1", "[ff02::1]:1"] {
-        let mut side = Side::told(SDP);
-        side.0.signal(at(1), Some(address(nobody)));
-        assert_eq!(side.places(), [SDP], "{nobody}");
+    for unusable in ["0.0.0.0:4000", "192.0.2.1:0", "224.0.0.1:4000", "255.255.255.255:9", "[::]:1", "[ff02::1]:1"] {
+        let mut side = Side::with_sdp(SDP);
+        side.0.signal(at(1), Some(address(unusable)));
+        assert_eq!(side.places(), [SDP], "{unusable}");
     }
 }
 
 #[test]
-fn a_host_that_nobody_has_found_is_sought_where_its_sip_comes_from() {
+fn an_unlatched_host_is_sought_at_its_sip_source() {
     let mut side = Side(Learn::default(), anywhere());
     side.0.meet(address(OUTSIDE).ip());
     side.0.search(at(0), 4000);
@@ -245,8 +245,8 @@ fn a_host_that_nobody_has_found_is_sought_where_its_sip_comes_from() {
 }
 
 #[test]
-fn signs_tell_where_a_party_is_that_says_nothing_and_move_nobody() {
-    let mut side = Side::told(HIDDEN);
+fn hints_locate_a_silent_party_and_move_no_latched_one() {
+    let mut side = Side::with_sdp(HIDDEN);
     assert!(!side.0.accept_sign(address(OUTSIDE), &mut side.1) && side.0.accept_sign(address(OUTSIDE), &mut side.1));
     assert_eq!(side.places(), [OUTSIDE]);
     assert!(side.follows(0, "203.0.113.5:9002", 7));
@@ -257,7 +257,7 @@ fn signs_tell_where_a_party_is_that_says_nothing_and_move_nobody() {
 
 #[test]
 fn datagrams_of_a_stranger_are_a_stream_from_the_second_on() {
-    let mut side = Side::told(HIDDEN);
+    let mut side = Side::with_sdp(HIDDEN);
     for (source, is_party) in
         [(OUTSIDE, false), (STRANGER, false), (OUTSIDE, false), (OUTSIDE, true), (STRANGER, false)]
     {
@@ -282,7 +282,7 @@ fn reports_come_from_the_host_of_the_audio() {
 
 #[test]
 fn an_unknown_host_never_latches_by_default() {
-    for (mut side, party) in [(Side::told(SDP), SDP), (Side::hidden(), OUTSIDE)] {
+    for (mut side, party) in [(Side::with_sdp(SDP), SDP), (Side::hidden(), OUTSIDE)] {
         side.1 = Probation::default();
         let places = side.places();
         for _ in 0..3 {
@@ -300,7 +300,7 @@ fn an_unknown_host_never_latches_by_default() {
 
 #[test]
 fn an_unbound_socket_on_this_machine_is_known_by_its_port() {
-    let mut side = Side::told("127.0.9.1:4000");
+    let mut side = Side::with_sdp("127.0.9.1:4000");
     side.1 = Probation::default();
     assert!(!side.follows(0, "127.0.0.1:4002", 1) && !side.follows(0, "127.0.9.2:4000", 1));
     assert!(side.hears(0, "127.0.0.1:4000", 7, 1));

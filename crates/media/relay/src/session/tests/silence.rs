@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn silence_is_told_once_a_period_and_only_when_somebody_should_send() {
+fn silence_is_reported_once_per_period_and_only_when_media_is_expected() {
     let mut session = Session::new(at(0), 1, SILENCE);
     assert_eq!((session.poll_timeout(), session.handle_timeout(at(500_000))), (None, None), "no SDP yet");
     session.handle_update(at(500_000), update(Side::A));
@@ -58,7 +58,7 @@ proptest! {
 proptest! {
     /// Once a party has sent from its SDP address, no other host can redirect its audio or inject packets.
     #[test]
-    fn nobody_moves_the_audio_of_a_party_that_is_where_it_said(
+    fn a_party_at_its_signalled_address_cannot_be_relatched(
         strangers in proptest::collection::vec((0_u64..9_000, 2_u8..5, any::<u16>(), 0_u16..3, 0_u32..3, any::<bool>()), 0..60),
     ) {
         let mut session = session();
@@ -82,23 +82,23 @@ fn side_total(session: &Session, of: Side) -> u64 {
 }
 
 #[test]
-fn who_is_not_heard_after_the_answer_is_told_once() {
+fn missing_audio_after_the_answer_is_reported_once() {
     let mut session = session();
     let unheard = |heard| Some(Event::Unheard { heard });
-    assert_eq!(session.poll_unheard(at(60_000), PATIENCE), None, "nobody answered");
+    assert_eq!(session.poll_unheard(at(60_000), TIMEOUT), None, "nobody answered");
     // Early media is not speech: what came before the answer does not count.
     to_b(&mut session, 500, B, &rtp(8, 1, 8));
     session.watch(at(1_000));
     to_a(&mut session, 1_020, A, &rtp(8, 1, 7));
-    assert_eq!(session.poll_unheard(at(10_999), PATIENCE), None);
-    assert_eq!(session.poll_unheard(at(11_000), PATIENCE), unheard(Some(Side::A)));
-    assert_eq!(session.poll_unheard(at(60_000), PATIENCE), None, "once");
+    assert_eq!(session.poll_unheard(at(10_999), TIMEOUT), None);
+    assert_eq!(session.poll_unheard(at(11_000), TIMEOUT), unheard(Some(Side::A)));
+    assert_eq!(session.poll_unheard(at(60_000), TIMEOUT), None, "once");
     session.watch(at(60_000));
-    assert_eq!(session.poll_unheard(at(70_000), PATIENCE), unheard(None));
+    assert_eq!(session.poll_unheard(at(70_000), TIMEOUT), unheard(None));
     session.watch(at(80_000));
     to_a(&mut session, 80_020, A, &rtp(8, 2, 7));
     to_b(&mut session, 80_020, B, &rtp(8, 2, 8));
-    assert_eq!(session.poll_unheard(at(90_000), PATIENCE), None);
+    assert_eq!(session.poll_unheard(at(90_000), TIMEOUT), None);
 }
 
 #[test]
@@ -114,22 +114,22 @@ fn audio_that_is_offered_twice_is_watched_where_it_was_taken() {
         session.handle_packet(at(1), Side::A, 1, Component::Rtp, address(A), &rtp(8, 1, 7)),
         Verdict::Forward { .. }
     ));
-    assert_eq!(session.poll_unheard(at(10_000), PATIENCE), Some(Event::Unheard { heard: Some(Side::A) }));
+    assert_eq!(session.poll_unheard(at(10_000), TIMEOUT), Some(Event::Unheard { heard: Some(Side::A) }));
     assert_eq!(side(&session, Side::A).packets, 1);
 }
 
 #[test]
-fn nobody_is_missed_who_is_on_hold() {
+fn a_party_on_hold_is_not_reported_silent() {
     let mut session = session();
     session.watch(at(0));
     to_a(&mut session, 20, A, &rtp(8, 1, 7));
     let mut held = update(Side::B);
     held.sends = false;
     session.handle_update(at(2_000), held);
-    assert_eq!(session.poll_unheard(at(10_000), PATIENCE), None);
+    assert_eq!(session.poll_unheard(at(10_000), TIMEOUT), None);
     // From the end of the hold both have their ten seconds again.
     session.handle_update(at(15_000), update(Side::B));
-    assert_eq!(session.poll_unheard(at(24_999), PATIENCE), None);
+    assert_eq!(session.poll_unheard(at(24_999), TIMEOUT), None);
     to_b(&mut session, 24_999, B, &rtp(8, 1, 8));
-    assert_eq!(session.poll_unheard(at(25_000), PATIENCE), Some(Event::Unheard { heard: Some(Side::B) }));
+    assert_eq!(session.poll_unheard(at(25_000), TIMEOUT), Some(Event::Unheard { heard: Some(Side::B) }));
 }

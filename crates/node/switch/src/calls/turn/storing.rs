@@ -33,7 +33,7 @@ impl Turn<'_> {
             tracing::error!(%error, "call: failed to store the call's end time");
         }
         if row.is_final && self.call.is_ended_by_party() {
-            self.here.takeover.say_over(self.here, self.id, false);
+            self.here.takeover.announce_hangup(self.here, self.id, false);
         }
         self.memory.held_rows.push(row);
     }

@@ -3,7 +3,7 @@
 use super::*;
 use crate::cluster::Cluster;
 use crate::credit::{Reserved, Waiter};
-use ledger::credit::{Funds, Money, Refusal, Stake, Want};
+use ledger::credit::{Funds, Money, Refusal, Reservation, Want};
 use parking_lot::Mutex;
 use placement::Member;
 use ractor::Actor;
@@ -13,12 +13,12 @@ use schema::{Document, Name};
 const ACME: &str = "[[account]]\nname = \"acme\"\ncurrency = \"EUR\"\nbilling = \"prepaid\"\nbalance = \"10\"\n";
 const OTHER: &str = "[[account]]\nname = \"other\"\ncurrency = \"EUR\"\n";
 
-struct Desk {
+struct Fixture {
     credit: Credit,
     _dir: tempfile::TempDir,
 }
 
-impl Desk {
+impl Fixture {
     async fn open() -> Self {
         Self::speaking(placement::PROTOCOL).await
     }
@@ -30,9 +30,9 @@ impl Desk {
         let options = Options { alone: Some(me), ..Options::new(dir.path()) };
         let (service, tables) = Tables::open(&options, Arc::new(Alone)).expect("opens");
         Actor::spawn(None, service, ()).await.expect("starts");
-        let desk = Self { credit: Credit::new(tables.clone(), Arc::new(Cluster::new(tables, None))), _dir: dir };
-        desk.apply(ACME).await;
-        desk
+        let fixture = Self { credit: Credit::new(tables.clone(), Arc::new(Cluster::new(tables, None))), _dir: dir };
+        fixture.apply(ACME).await;
+        fixture
     }
 
     async fn apply(&self, text: &str) {
@@ -40,17 +40,17 @@ impl Desk {
         self.credit.tables.apply(document, Apply { prune: true, ..Apply::default() }).await.expect("applied");
     }
 
-    fn acme(&self) -> Arc<Purse> {
+    fn acme(&self) -> Arc<Wallet> {
         let row = self.credit.held("acme").expect("it is held to its money");
-        self.credit.purse(&row).expect("the node keeps some")
+        self.credit.wallet(&row).expect("the node keeps some")
     }
 }
 
 /// A waiter that reports the result of its credit request.
-struct Asker(Arc<Mutex<Option<bool>>>);
+struct TestWaiter(Arc<Mutex<Option<bool>>>);
 
-impl Waiter for Asker {
-    fn granted(self: Box<Self>, _: &Name, _: Stake) -> Option<Stake> {
+impl Waiter for TestWaiter {
+    fn granted(self: Box<Self>, _: &Name, _: Reservation) -> Option<Reservation> {
         *self.0.lock() = Some(true);
         None
     }
@@ -62,45 +62,48 @@ impl Waiter for Asker {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_account_that_is_deleted_while_its_money_is_asked_for_ends_the_question() {
-    let (desk, heard) = (Desk::open().await, Arc::new(Mutex::new(None)));
+    let (fixture, heard) = (Fixture::open().await, Arc::new(Mutex::new(None)));
     let want = Want { least: Money(10), most: Money(20) };
-    let asked = desk.credit.reserve("acme", want, || Box::new(Asker(Arc::clone(&heard))));
+    let asked = fixture.credit.reserve("acme", want, || Box::new(TestWaiter(Arc::clone(&heard))));
     assert!(matches!(asked, Reserved::Later), "the node has nothing yet");
-    desk.apply(OTHER).await;
-    let entering = desk.credit.enter().expect("there is something to enter");
+    fixture.apply(OTHER).await;
+    let entering = fixture.credit.enter().expect("there is something to enter");
     let entered = entering.ended.await.expect("it ends");
     assert!(entered.is_ok(), "{entered:?}");
-    desk.credit.entered(&entering.wishes, entered);
+    fixture.credit.entered(&entering.requests, entered);
     assert_eq!(*heard.lock(), Some(true), "an account that is not there is held to nothing");
-    assert!(desk.credit.tick().is_none() && desk.credit.enter().is_none(), "it is asked again");
+    assert!(fixture.credit.tick().is_none() && fixture.credit.enter().is_none(), "it is asked again");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn many_wishes_are_entered_one_part_after_the_other() {
-    const WISHES: u64 = 10_000;
-    let desk = Desk::open().await;
-    let (purse, run) = (desk.acme(), desk.credit.run().expect("it is a member"));
-    let wish = |sequence| Wish { run, sequence, uses: Funds::both(Money(1)), ..Wish::default() };
-    desk.credit.wishes.lock().extend((1..=WISHES).map(|sequence| (Arc::clone(&purse), wish(sequence))));
+async fn many_credit_requests_are_entered_one_part_after_the_other() {
+    const REQUESTS: u64 = 10_000;
+    let fixture = Fixture::open().await;
+    let (wallet, run) = (fixture.acme(), fixture.credit.run().expect("it is a member"));
+    let request = |sequence| CreditRequest { run, sequence, uses: Funds::both(Money(1)), ..CreditRequest::default() };
+    fixture.credit.requests.lock().extend((1..=REQUESTS).map(|sequence| (Arc::clone(&wallet), request(sequence))));
     let mut last = 0;
-    while let Some(entering) = desk.credit.enter() {
-        let entry = |(purse, wish): &(Arc<Purse>, Wish)| Entry::Lend { account: purse.name.clone(), wish: *wish };
-        let entries: Vec<Entry> = entering.wishes.iter().map(entry).collect();
+    while let Some(entering) = fixture.credit.enter() {
+        let entry = |(wallet, request): &(Arc<Wallet>, CreditRequest)| Entry::Lend {
+            account: wallet.name.clone(),
+            request: *request,
+        };
+        let entries: Vec<Entry> = entering.requests.iter().map(entry).collect();
         assert!(entries.len() < 5_000, "{} accounts would be one message", entries.len());
-        assert_eq!(entering.wishes[0].1.sequence, last + 1, "in their order");
-        last = entering.wishes.last().expect("no part is empty").1.sequence;
+        assert_eq!(entering.requests[0].1.sequence, last + 1, "in their order");
+        last = entering.requests.last().expect("no part is empty").1.sequence;
         assert!(entering.ended.await.expect("it ends").is_ok());
     }
-    assert_eq!(last, WISHES);
+    assert_eq!(last, REQUESTS);
 }
 
 /// Nothing may be posted until all members support the ledger, so no account's remaining credit is known.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_call_is_held_to_money_while_a_member_runs_a_release_without_books() {
-    let desk = Desk::speaking(5).await;
+    let fixture = Fixture::speaking(5).await;
     let want = Want { least: Money(10_000_001), most: Money(20_000_000) };
-    let asked = desk.credit.reserve("acme", want, || Box::new(Asker(Arc::default())));
+    let asked = fixture.credit.reserve("acme", want, || Box::new(TestWaiter(Arc::default())));
     assert!(matches!(asked, Reserved::Uncounted), "more than it has");
-    assert_eq!(desk.credit.adopt("acme", Money(5)), Stake::default(), "nor one that such a node had");
-    assert!(desk.credit.enter().is_none() && desk.credit.tick().is_none());
+    assert_eq!(fixture.credit.adopt("acme", Money(5)), Reservation::default(), "nor one that such a node had");
+    assert!(fixture.credit.enter().is_none() && fixture.credit.tick().is_none());
 }

@@ -74,7 +74,7 @@ fn only_the_time_that_is_left_comes_back() {
 }
 
 #[test]
-fn whoever_is_reached_where_he_believes_to_be_needs_no_keep_alive() {
+fn a_phone_without_nat_needs_no_keep_alive() {
     let now = supervise::now();
     let is_kept = |uri, change: fn(&mut ::registrar::Binding)| {
         let aor = bound_at(ALICE, uri, now);

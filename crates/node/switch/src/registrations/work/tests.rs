@@ -75,14 +75,14 @@ fn a_node_looks_again_when_it_has_learned_who_it_is() {
 }
 
 #[test]
-fn a_shard_is_whole_when_all_have_said_what_they_have_or_are_given_up() {
+fn a_shard_is_complete_when_all_nodes_have_replied_or_timed_out() {
     let (mut cluster, mut work) = (cluster(), Work::default());
     place(&mut cluster, SHARD, 4, 1);
     work.see(&cluster, 4, at(1));
     let whole = |work: &Work| work.whole().collect::<Vec<_>>();
     let epoch = cluster.shard(SHARD).epoch;
-    work.said(1, &[SHARD], &BTreeSet::new(), &cluster);
-    work.said(2, &[SHARD], &BTreeSet::new(), &cluster);
+    work.mark_fetched(1, &[SHARD], &BTreeSet::new(), &cluster);
+    work.mark_fetched(2, &[SHARD], &BTreeSet::new(), &cluster);
     work.give_up(&cluster, |node| node != 3, at(2));
     assert_eq!(whole(&work), [], "3 may come up yet");
     make(&mut cluster, &ClusterChange::Fence { node: 3, incarnation: 1 });
@@ -124,7 +124,7 @@ fn what_comes_in_late_is_copied_once_more() {
     place(&mut cluster, SHARD, 4, 1);
     work.see(&cluster, 4, at(1));
     work.copies(1, &[SHARD]);
-    work.said(2, &[SHARD], &[SHARD].into(), &cluster);
+    work.mark_fetched(2, &[SHARD], &[SHARD].into(), &cluster);
     assert_eq!(work.todo(|_| true).copy, map(&[(1, &[SHARD])]));
 }
 
@@ -132,7 +132,9 @@ fn what_comes_in_late_is_copied_once_more() {
 fn a_shard_that_went_away_and_came_back_between_two_looks_is_asked_for() {
     let (mut cluster, mut work) = (cluster(), Work::default());
     work.see(&cluster, 1, at(1));
-    [2, 3, 4].iter().for_each(|node| work.said(*node, &(0..SHARDS).collect::<Vec<_>>(), &BTreeSet::new(), &cluster));
+    [2, 3, 4]
+        .iter()
+        .for_each(|node| work.mark_fetched(*node, &(0..SHARDS).collect::<Vec<_>>(), &BTreeSet::new(), &cluster));
     assert_eq!(work.whole().count(), usize::from(SHARDS));
     place(&mut cluster, SHARD, 2, 3);
     place(&mut cluster, SHARD, 1, 3);

@@ -21,9 +21,9 @@ const CUSTOMERS: [(&str, &str, &str); 8] = {
     [acme, acme, acme, globex, globex, globex, initech, umbrella]
 };
 
-struct Dice(u64);
+struct SeededRng(u64);
 
-impl Dice {
+impl SeededRng {
     fn below(&mut self, bound: u64) -> u64 {
         primitives::splitmix::next(&mut self.0) % bound
     }
@@ -38,14 +38,14 @@ impl Dice {
 /// # Errors
 /// The file cannot be written.
 pub(in crate::demo) fn write(file: &Path, nodes: &[(String, String)], now: Wall) -> anyhow::Result<()> {
-    let (mut writer, mut dice) = (csv::Writer::from_path(file)?, Dice(1));
+    let (mut writer, mut rng) = (csv::Writer::from_path(file)?, SeededRng(1));
     let shares = DESTINATIONS.iter().flat_map(|destination| (0..destination.weight).map(move |_| destination));
     let destinations: Vec<&Destination> = shares.collect();
     let (mut ended, mut is_first) = (now.0 - DAYS * DAY, true);
     while ended < now.0 {
-        let (destination, node) = (*dice.pick(&destinations), dice.pick(nodes));
+        let (destination, node) = (*rng.pick(&destinations), rng.pick(nodes));
         let has_outage = destination.name == OUTAGE.0 && now.0 - ended < OUTAGE.1;
-        let row = call(&mut dice, destination, node, ended, has_outage);
+        let row = call(&mut rng, destination, node, ended, has_outage);
         if std::mem::take(&mut is_first) {
             writer.write_record(row.iter().map(|(column, _)| column))?;
         }
@@ -53,21 +53,21 @@ pub(in crate::demo) fn write(file: &Path, nodes: &[(String, String)], now: Wall)
         // Few rows load quickly, so only the last day has enough for statistics by the minute.
         let age = now.0 - ended;
         let per_hour = DAILY_CURVE[(age / HOUR % 24) as usize] * (28 >> (age / DAY * 2).min(4));
-        ended += 1 + dice.below(2 * HOUR / per_hour);
+        ended += 1 + rng.below(2 * HOUR / per_hour);
     }
     Ok(writer.flush()?)
 }
 
 /// The columns of one call.
 fn call(
-    dice: &mut Dice,
+    rng: &mut SeededRng,
     destination: &Destination,
     (site, node): &(String, String),
     ended: u64,
     has_outage: bool,
 ) -> Vec<(&'static str, String)> {
-    let (&(account, trunk, deck), (carrier, prefix)) = (dice.pick(&CUSTOMERS), destination.route);
-    let (code, cause, ended_by, reason) = match dice.below(100) {
+    let (&(account, trunk, deck), (carrier, prefix)) = (rng.pick(&CUSTOMERS), destination.route);
+    let (code, cause, ended_by, reason) = match rng.below(100) {
         ..90 if has_outage => (503, 41, "callee", "the carrier refused the call"),
         ..68 => (200, 16, "caller", "bye"),
         68..78 => (486, 17, "callee", "the carrier refused the call"),
@@ -76,15 +76,15 @@ fn call(
         _ => (503, 41, "callee", "the carrier refused the call"),
     };
     let (is_answered, has_rung) = (code == 200, code != 503);
-    let seconds = if is_answered { 8 + dice.below(40) * dice.below(24) } else { 0 };
-    let (answered, pdd_ms) = (ended - seconds * 1000, 700 + dice.below(1500));
-    let started = answered - pdd_ms - if has_rung { 2000 + dice.below(9000) } else { 0 };
+    let seconds = if is_answered { 8 + rng.below(40) * rng.below(24) } else { 0 };
+    let (answered, pdd_ms) = (ended - seconds * 1000, 700 + rng.below(1500));
+    let started = answered - pdd_ms - if has_rung { 2000 + rng.below(9000) } else { 0 };
     let (sell, buy) = (destination.rate(deck), destination.rate(carrier));
     let (revenue, cost) = (sell * seconds / 60, buy * seconds / 60);
     let profit = format!("{}{}", if revenue < cost { "-" } else { "" }, decimal(revenue.abs_diff(cost)));
-    let call_id = format!("{:03x}.1.{:x}", dice.below(1024), dice.below(1 << 48));
-    let caller = format!("+4420712301{:02}", dice.below(100));
-    let called = format!("{}{:04}", destination.numbers, dice.below(10_000));
+    let call_id = format!("{:03x}.1.{:x}", rng.below(1024), rng.below(1 << 48));
+    let caller = format!("+4420712301{:02}", rng.below(100));
+    let called = format!("{}{:04}", destination.numbers, rng.below(10_000));
     let given = |is_known: bool, value: String| if is_known { value } else { String::new() };
     let talked = |value: String| given(is_answered, value);
     let groups: [(&[&str], String); 33] = [
@@ -119,7 +119,7 @@ fn call(
         (&["q850"], cause.to_string()),
         (&["ended_by"], ended_by.into()),
         (&["reason"], reason.into()),
-        (&["mos"], talked(format!("4.{}", 10 + dice.below(30)))),
+        (&["mos"], talked(format!("4.{}", 10 + rng.below(30)))),
         (&["direction"], "outbound".into()),
     ];
     groups.iter().flat_map(|(columns, value)| columns.iter().map(|column| (*column, value.clone()))).collect()

@@ -64,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_stands_when_every_node_says_so() {
+    fn a_cluster_is_formed_when_every_node_reports_it() {
         let topology = local_cluster::bundled::three_sites().expect("valid");
         let of = |change: &dyn Fn(&mut Cluster)| {
             let mut clusters = [(); 3].map(|()| Some(seen([342, 341, 341])));

@@ -47,7 +47,7 @@ impl Site {
         let client = Client::new(&node.url(), None, None, false);
         Ok(Self {
             client,
-            looks: Client::with_patience(&node.url(), LOOK),
+            looks: Client::with_timeout(&node.url(), LOOK),
             node: node.clone(),
             child,
             killed: false,
@@ -105,7 +105,7 @@ impl Site {
     }
 
     /// Requests a graceful shutdown.
-    pub(super) fn tell_to_stop(&mut self) {
+    pub(super) fn request_stop(&mut self) {
         if matches!(self.child.try_wait(), Ok(None)) {
             crate::limits::terminate(self.child.id());
         }
@@ -114,11 +114,11 @@ impl Site {
     /// Waits for the process to exit, and kills it on timeout.
     pub(super) fn wait_for_end(&mut self) {
         let began = Instant::now();
-        let mut told = false;
+        let mut reported = false;
         while matches!(self.child.try_wait(), Ok(None)) && began.elapsed() < END {
             // The demo does not wait for calls: a second SIGTERM ends them immediately.
-            if !told && began.elapsed() > SECOND_WORD {
-                told = true;
+            if !reported && began.elapsed() > SECOND_WORD {
+                reported = true;
                 crate::limits::terminate(self.child.id());
             }
             std::thread::sleep(Duration::from_millis(20));

@@ -154,7 +154,7 @@ fn bar(part: u64, whole: u64, width: usize, colour: Color) -> [Span<'static>; 2]
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::demo::scene::Death;
+    use crate::demo::scene::SiteFailure;
     use load::Snapshot;
     use std::time::Duration;
 
@@ -191,7 +191,7 @@ mod tests {
                 ..Snapshot::default()
             },
             burst: Some(Snapshot { offered: 60, answered: 10, failed: 50, ..Snapshot::default() }),
-            death: Some(Death { node: "lon-1".to_owned(), calls: 1_667, at: Duration::from_secs(99) }),
+            death: Some(SiteFailure { node: "lon-1".to_owned(), calls: 1_667, at: Duration::from_secs(99) }),
         }
     }
 
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_trunk_says_so_and_a_silent_site_has_no_lease() {
+    fn a_full_trunk_reports_it_and_a_silent_site_has_no_lease() {
         let mut scene = scene();
         scene.sites[2] = Site { site: "ams".into(), node: "ams-1".into(), state: "silent".into(), ..Site::default() };
         let lines = shown(&scene).join("\n");

@@ -17,12 +17,12 @@ impl Security {
     pub(super) fn offer_handshake(
         &mut self,
         to: MediaSide,
-        [told, said]: [Option<&Session>; 2],
+        [sent, received]: [Option<&Session>; 2],
         (offer, refused): (&Session, u16),
         ports: &[[SocketAddr; 2]],
     ) -> Option<Keyed> {
         let way = self.ways[to.index()];
-        let [ours, theirs] = [told, said].map(|session| Some(session?.live_audio()?.1));
+        let [ours, theirs] = [sent, received].map(|session| Some(session?.live_audio()?.1));
         let agreed = ours.zip(theirs);
         if !agreed.map_or(way.shakes, |(ours, _)| handshake::is_shaken(&ours)) {
             return None;
@@ -43,8 +43,8 @@ impl Security {
         }
         let peer = DtlsPeer {
             // Ignore our previous offer if it was never answered, because it may have gone to another phone.
-            layout: said.and(told).cloned(),
-            said: said.cloned(),
+            layout: received.and(sent).cloned(),
+            received: received.cloned(),
             is_webrtc: theirs.map_or(way.is_web, |theirs| handshake::is_webrtc(&theirs)),
         };
         let session = handshake::of_session(&streams, true);
@@ -55,7 +55,7 @@ impl Security {
     pub(super) fn answer_handshake(
         &mut self,
         from: MediaSide,
-        [told, said]: [Option<&Session>; 2],
+        [sent, received]: [Option<&Session>; 2],
         [offer, answer]: [&Session; 2],
         ports: &[[SocketAddr; 2]],
     ) -> Option<Keyed> {
@@ -67,7 +67,7 @@ impl Security {
             if !handshake::is_shaken(&offered) {
                 return None;
             }
-            let before = [told, said].map(|session| session.and_then(handshake::audio));
+            let before = [sent, received].map(|session| session.and_then(handshake::audio));
             let (before, has_keys) = (before.each_ref().map(Option::as_ref), self.has_keys(from));
             let at = ports.get(index)?[from.index()];
             streams[index] = Some(handshake::answer(&mut self.maker, before, has_keys, &offered, at)?);
@@ -75,8 +75,8 @@ impl Security {
             return None;
         }
         let is_webrtc = handshake::audio(offer).is_some_and(|audio| handshake::is_webrtc(&audio));
-        let layout = told.filter(|told| handshake::audio(told).is_some()).unwrap_or(offer);
-        let dtls = Some(DtlsPeer { layout: Some(layout.clone()), said: None, is_webrtc });
+        let layout = sent.filter(|sent| handshake::audio(sent).is_some()).unwrap_or(offer);
+        let dtls = Some(DtlsPeer { layout: Some(layout.clone()), received: None, is_webrtc });
         Some(Keyed {
             session: handshake::of_session(&streams, handshake::bundles(offer)),
             streams,

@@ -71,18 +71,18 @@ struct StoredPosition {
     #[prost(string, tag = "3")]
     digits: String,
     #[prost(uint32, tag = "4")]
-    mistakes: u32,
+    errors: u32,
 }
 
 impl Position {
     fn stored(&self) -> StoredPosition {
-        let Self { menu, phase, digits, mistakes, .. } = self;
-        StoredPosition { menu: menu.to_string(), phase: (*phase).into(), digits: digits.clone(), mistakes: *mistakes }
+        let Self { menu, phase, digits, errors, .. } = self;
+        StoredPosition { menu: menu.to_string(), phase: (*phase).into(), digits: digits.clone(), errors: *errors }
     }
 
     fn restored(stored: StoredPosition) -> Self {
         let phase = Phase::try_from(stored.phase).unwrap_or(Phase::Waiting);
-        Self { menu: stored.menu.into(), phase, digits: stored.digits, mistakes: stored.mistakes, until: None }
+        Self { menu: stored.menu.into(), phase, digits: stored.digits, errors: stored.errors, until: None }
     }
 }
 

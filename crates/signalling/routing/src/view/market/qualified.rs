@@ -1,6 +1,6 @@
 //! Reads a cache bucket that has qualified rates. The result equals that of [`schema::tables::DeckChain::select`].
 
-use super::{ASK, CLOSED, Cost, Row, Shelf};
+use super::{ASK, CLOSED, Cost, CostBucket, Row};
 use primitives::clock::Wall;
 use schema::qualifier::Fit;
 use schema::{CallClass, Prefix};
@@ -15,7 +15,7 @@ struct Best {
     row: Row,
 }
 
-impl Shelf {
+impl CostBucket {
     /// Fills in each deck's cost for a call of this class, including any surcharge.
     pub(super) fn read_qualified(&self, number: Prefix, at: Wall, class: &CallClass<'_>, costs: &mut [Option<Cost>]) {
         // Each deck's rate and surcharge.

@@ -55,7 +55,7 @@ fn any_price() -> impl Strategy<Value = Price> {
 
 proptest! {
     #[test]
-    fn the_shelves_say_what_each_list_says(
+    fn the_cost_cache_matches_each_deck(
         lists in prop::collection::vec(prop::collection::vec(any_price(), 0..80), 1..6),
         calls in prop::collection::vec(("[12]{0,8}", 0..70u64), 20),
     ) {
@@ -142,32 +142,32 @@ fn minutes(rate: i64) -> Option<Cost> {
 }
 
 #[test]
-fn a_shelf_is_kept_until_a_price_on_it_changes() {
+fn a_cost_bucket_is_kept_until_one_of_its_prices_changes() {
     const LONDON: &str = "+442012345678";
     const BERLIN: &str = "+493012345678";
     let cents = |prefix: &str, rate: i64| price(prefix, Decimal::new(rate, 2));
     let mut tables = tables(&[vec![cents("", 9), cents("4420", 1)], vec![cents("44", 3), cents("49", 2)]]);
     let was = Market::build(&tables);
-    let shelf = |market: &Market, number: &str| {
-        market.shelves[shelves_of(Prefix::leading(number)).start]
+    let bucket = |market: &Market, number: &str| {
+        market.buckets[buckets_of(Prefix::leading(number)).start]
             .get()
             .cloned()
             .flatten()
-            .map(|shelf| Arc::as_ptr(&shelf))
+            .map(|bucket| Arc::as_ptr(&bucket))
     };
     assert_eq!([LONDON, BERLIN].map(|number| usual(&was, 0, number)), [minutes(1), minutes(9)]);
     assert!(Arc::ptr_eq(&was, &was.renew(&tables, true)), "nothing has changed");
 
     tables.put_rates("d1", [cents("44201", 5)]);
     let is = was.renew(&tables, false);
-    assert_eq!((shelf(&is, LONDON), shelf(&is, BERLIN)), (None, shelf(&was, BERLIN)));
+    assert_eq!((bucket(&is, LONDON), bucket(&is, BERLIN)), (None, bucket(&was, BERLIN)));
     assert_eq!([0, 1].map(|list| usual(&is, list, LONDON)), [minutes(1), minutes(5)]);
     assert_eq!(usual(&was, 1, LONDON), minutes(3), "calls that have the former tables go by them");
 
     tables.put_rates("d0", [cents("4", 7)]);
     let is = is.renew(&tables, false);
     assert_eq!(
-        (shelf(&is, LONDON), shelf(&is, BERLIN)),
+        (bucket(&is, LONDON), bucket(&is, BERLIN)),
         (None, None),
         "a short code is on the shelves of all its numbers"
     );
@@ -175,7 +175,7 @@ fn a_shelf_is_kept_until_a_price_on_it_changes() {
 }
 
 #[test]
-fn a_shelf_without_room_has_its_lists_asked_themselves() {
+fn a_bucket_that_does_not_fit_falls_back_to_its_decks() {
     let long = |count: usize| (0..count).map(|at| price(&format!("4420{at:06}"), Decimal::ONE)).collect::<Vec<_>>();
     let found = |count: usize| usual(&Market::build(&tables(&[long(count)])), 0, "+442000000012");
     assert_eq!((found(ROOM), found(ROOM + 1)), (minutes(100), None));

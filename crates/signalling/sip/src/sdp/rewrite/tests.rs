@@ -118,7 +118,7 @@ fn refused_media_stays_refused() {
 }
 
 #[test]
-fn an_old_style_hold_is_said_with_a_direction_once_its_address_is_gone() {
+fn an_old_style_hold_gets_a_direction_once_its_address_is_gone() {
     let held = relayed(&PJSIP.replace("c=IN IP4 192.0.2.10", "c=IN IP4 0.0.0.0"));
     assert!(held.contains("a=sendonly\r\n") && !held.contains("sendrecv") && !held.contains("0.0.0.0"), "{held}");
     let held = relayed("v=0\r\nc=IN IP4 0.0.0.0\r\na=recvonly\r\nm=audio 4 RTP/AVP 0\r\n");
@@ -126,7 +126,7 @@ fn an_old_style_hold_is_said_with_a_direction_once_its_address_is_gone() {
 }
 
 #[test]
-fn a_direction_of_our_own_replaces_what_is_said() {
+fn our_own_direction_replaces_the_declared_one() {
     let plan = Rewrite { media: &[relay(20000)], direction: Some(Direction::SendOnly), ..Rewrite::default() };
     let written = write(&BARESIP.replace("t=0 0\r\n", "t=0 0\r\na=sendrecv\r\n"), &plan);
     assert_eq!((written.matches("a=sendonly").count(), written.matches("sendrecv").count()), (1, 0), "{written}");
@@ -230,7 +230,7 @@ fn rtcp_is_named_where_it_is_not_the_next_port() {
 }
 
 #[test]
-fn media_on_another_address_than_the_session_says_so() {
+fn media_on_another_address_than_the_session_declares_it() {
     let elsewhere = MediaAddress { rtp: "[2001:db8::1]:20000".parse().unwrap(), rtcp: None };
     let written = write(BARESIP, &Rewrite { media: &[Target::Relay(elsewhere)], ..Rewrite::default() });
     assert!(written.contains("m=audio 20000 RTP/AVP 8 0 101\r\nc=IN IP6 2001:db8::1\r\n"), "{written}");

@@ -124,7 +124,7 @@ fn semicolons_in_the_user_part() {
 
 /// §3.1.1.10: a Via may name an unknown transport.
 #[test]
-fn transports_that_nobody_knows() {
+fn unknown_transports() {
     let message = understood(request(
         "OPTIONS sip:bob@example.org SIP/2.0",
         "Via: SIP/2.0/SCTP a;branch=z9hG4bK1\r\nVia: SIP/2.0/PIGEON b;branch=z9hG4bK2\r\n",

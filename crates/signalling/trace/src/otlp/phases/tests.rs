@@ -18,7 +18,7 @@ fn queue() -> Queue {
 }
 
 /// The exported phases: kind, start and end in milliseconds, and number of events.
-fn told(queue: &Queue) -> Vec<(What, u64, u64, usize)> {
+fn exported(queue: &Queue) -> Vec<(PhaseKind, u64, u64, usize)> {
     let ms = |us: u64| us / 1_000 - 50_000;
     queue
         .waiting
@@ -79,32 +79,36 @@ fn leg(attempt: u32, name: &str, code: u16) -> Leg {
     Leg { attempt, trunk: trunk(name), code }
 }
 
-const fn carried(over: bool) -> What {
-    What::Carried { over, figures: None }
+const fn carried(over: bool) -> PhaseKind {
+    PhaseKind::Carried { over, figures: None }
 }
 
 #[test]
-fn each_phase_is_told_at_its_end_with_what_happened_in_it() {
+fn each_phase_is_exported_at_its_end_with_its_events() {
     let (queue, mut phases) = (queue(), Phases::new(ID, now(0)));
     phases.decided(&queue, now(1), &Note::Recognised { from: Party::Trunk(trunk("in")), by: By::Address });
     phases.decided(&queue, now(2), &Note::Planned { attempts: 2, lrn: "447700900999".into(), emergency: false });
-    assert_eq!(told(&queue), [], "nothing is over");
+    assert_eq!(exported(&queue), [], "nothing is over");
     phases.decided(&queue, now(3), &attempt(1, "alpha"));
-    assert_eq!(told(&queue), [(What::Routing, 0, 3, 2)]);
-    phases.happened(now(9), Happened::Gateway { trunk: trunk("alpha"), fault: Fault::Silent });
+    assert_eq!(exported(&queue), [(PhaseKind::Routing, 0, 3, 2)]);
+    phases.happened(now(9), SpanEvent::Gateway { trunk: trunk("alpha"), fault: Fault::Silent });
     phases.decided(&queue, now(10), &attempt(2, "beta"));
     phases.recorded(&queue, now(10), &Record::Close(row(1, 408, None, 10, false)));
-    assert_eq!(told(&queue), [(What::Attempt(leg(1, "alpha", 408)), 3, 10, 1)]);
+    assert_eq!(exported(&queue), [(PhaseKind::Attempt(leg(1, "alpha", 408)), 3, 10, 1)]);
     phases.recorded(&queue, now(20), &Record::Open(row(2, 200, Some(20), 20, true)));
-    assert_eq!(told(&queue), [(What::Attempt(leg(2, "beta", 200)), 10, 20, 0)], "at the answer, not at the end");
-    phases.happened(now(30), Happened::Heard(MediaSide::A));
+    assert_eq!(
+        exported(&queue),
+        [(PhaseKind::Attempt(leg(2, "beta", 200)), 10, 20, 0)],
+        "at the answer, not at the end"
+    );
+    phases.happened(now(30), SpanEvent::Heard(MediaSide::A));
     phases.recorded(&queue, now(95), &Record::Close(row(2, 200, Some(20), 90, true)));
     phases.gone(&queue, now(9_000).mono);
-    let last = told(&queue);
+    let last = exported(&queue);
     assert_eq!(last.len(), 3, "{last:#?}");
-    assert_eq!(last[0], (What::Conversation(leg(2, "out", 200)), 20, 90, 0));
+    assert_eq!(last[0], (PhaseKind::Conversation(leg(2, "out", 200)), 20, 90, 0));
     assert_eq!(last[1], (carried(true), 0, 95, 1));
-    let (What::Call(whole), 0, 90, 0) = &last[2] else { panic!("{last:#?}") };
+    let (PhaseKind::Call(whole), 0, 90, 0) = &last[2] else { panic!("{last:#?}") };
     assert_eq!((whole.duration_ms, whole.code, &*whole.ingress), (Some(70), 200, "in"));
     assert!(!format!("{last:?}").contains("4477") && !format!("{last:?}").contains("192.0.2"));
 }
@@ -136,42 +140,49 @@ fn a_call_that_comes_from_another_node_has_its_root_here_and_the_answer_there() 
         recording: None,
     };
     let queue = queue();
-    let mut phases = Phases::taken_over(&summary(Some(20)), now(500), 7, Why::NodeLost);
+    let mut phases = Phases::taken_over(&summary(Some(20)), now(500), 7, MoveReason::NodeLost);
     phases.recorded(&queue, now(501), &Record::Open(row(2, 200, Some(20), 501, true)));
-    phases.happened(now(510), Happened::Followed(Reply::Follows));
+    phases.happened(now(510), SpanEvent::Followed(Reply::Follows));
     phases.recorded(&queue, now(900), &Record::Close(row(2, 200, Some(20), 900, true)));
-    let last = told(&queue);
-    assert_eq!(last[0], (What::Conversation(leg(2, "out", 200)), 20, 900, 0), "the attempt is not told again");
+    let last = exported(&queue);
+    assert_eq!(last[0], (PhaseKind::Conversation(leg(2, "out", 200)), 20, 900, 0), "the attempt is not told again");
     assert_eq!(last[1], (carried(true), 500, 900, 2));
-    assert!(matches!(&last[2], (What::Call(_), 0, 900, 0)) && last.len() == 3, "{last:#?}");
+    assert!(matches!(&last[2], (PhaseKind::Call(_), 0, 900, 0)) && last.len() == 3, "{last:#?}");
 
-    let mut phases = Phases::taken_over(&summary(None), now(500), 7, Why::NodeLost);
+    let mut phases = Phases::taken_over(&summary(None), now(500), 7, MoveReason::NodeLost);
     phases.recorded(&queue, now(600), &Record::Open(row(2, 200, Some(600), 600, true)));
-    assert_eq!(told(&queue), [(What::Attempt(leg(2, "beta", 200)), 0, 600, 1)], "one that rang is answered here");
+    assert_eq!(
+        exported(&queue),
+        [(PhaseKind::Attempt(leg(2, "beta", 200)), 0, 600, 1)],
+        "one that rang is answered here"
+    );
     phases.went(&queue, now(700), Some(8));
     phases.recorded(&queue, now(701), &Record::Close(row(2, 200, Some(600), 701, true)));
     phases.gone(&queue, now(800).mono);
-    assert_eq!(told(&queue), [(carried(false), 500, 700, 1)], "the end is told where the call has gone");
+    assert_eq!(exported(&queue), [(carried(false), 500, 700, 1)], "the end is told where the call has gone");
 
-    let mut phases = Phases::taken_over(&summary(None), now(500), 7, Why::NodeLost);
+    let mut phases = Phases::taken_over(&summary(None), now(500), 7, MoveReason::NodeLost);
     phases.gone(&queue, now(800).mono);
-    assert_eq!(told(&queue), [(What::Attempt(leg(0, "beta", 0)), 500, 800, 1), (carried(false), 500, 800, 0)]);
+    assert_eq!(exported(&queue), [(PhaseKind::Attempt(leg(0, "beta", 0)), 500, 800, 1), (carried(false), 500, 800, 0)]);
 }
 
 #[test]
-fn a_stranger_is_not_told_of_and_a_call_that_is_refused_is() {
+fn a_stranger_is_not_exported_but_a_refused_call_is() {
     let queue = queue();
     let mut phases = Phases::new(ID, now(0));
     phases.decided(&queue, now(1), &Note::TurnedAway { code: 401 });
     phases.gone(&queue, now(9_000).mono);
-    assert_eq!(told(&queue), []);
+    assert_eq!(exported(&queue), []);
     let mut phases = Phases::new(ID, now(0));
     phases.decided(&queue, now(1), &Note::Recognised { from: Party::Line("alice".into()), by: By::Digest });
     phases.recorded(&queue, now(2), &Record::Close(row(0, 404, None, 2, true)));
-    let all = told(&queue);
+    let all = exported(&queue);
     assert!(!format!("{all:?}").contains("alice"), "a line is a person");
-    let [(What::Routing, 0, 2, 1), (What::Carried { over: true, .. }, 0, 2, 0), (What::Call(whole), 0, 2, 0)] =
-        &all[..]
+    let [
+        (PhaseKind::Routing, 0, 2, 1),
+        (PhaseKind::Carried { over: true, .. }, 0, 2, 0),
+        (PhaseKind::Call(whole), 0, 2, 0),
+    ] = &all[..]
     else {
         panic!("{all:#?}")
     };
@@ -181,7 +192,7 @@ fn a_stranger_is_not_told_of_and_a_call_that_is_refused_is() {
 #[test]
 fn what_happens_too_often_is_counted_and_codecs_are_names() {
     let (queue, mut phases) = (queue(), Phases::new(ID, now(0)));
-    (0..100).for_each(|ms| phases.happened(now(ms), Happened::Heard(MediaSide::B)));
+    (0..100).for_each(|ms| phases.happened(now(ms), SpanEvent::Heard(MediaSide::B)));
     phases.decided(&queue, now(100), &attempt(1, "alpha"));
     let phase = queue.waiting.drain().pop().expect("told");
     assert_eq!((phase.events.len(), phase.dropped, phase.events[63].at_us), (64, 36, us(63)));

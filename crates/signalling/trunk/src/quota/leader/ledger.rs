@@ -142,7 +142,7 @@ impl Leader {
             self.queue.push_back(key);
         }
         self.share(now);
-        self.say_wait(key);
+        self.send_wait(key);
     }
 
     /// Handles a retransmission of the latest request, resending any reply.
@@ -164,10 +164,10 @@ impl Leader {
             self.queue.push_back(key);
         }
         self.share(now);
-        self.say_wait(key);
+        self.send_wait(key);
     }
 
-    fn say_wait(&mut self, key: Key) {
+    fn send_wait(&mut self, key: Key) {
         let Some(entry) = self.members.get(&key) else { return };
         if entry.answer.is_none() {
             let notice = Notice::Wait { sequence: entry.sequence };

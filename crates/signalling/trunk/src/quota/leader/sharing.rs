@@ -43,8 +43,11 @@ impl Leader {
     }
 
     fn close_census(&mut self, now: Instant) {
-        let told = |entry: &Entry| entry.fenced_at.is_some() || entry.answered >= self.round;
-        if self.counting && self.unsettled_until.is_none() && self.settling.is_none() && self.members.values().all(told)
+        let has_reported = |entry: &Entry| entry.fenced_at.is_some() || entry.answered >= self.round;
+        if self.counting
+            && self.unsettled_until.is_none()
+            && self.settling.is_none()
+            && self.members.values().all(has_reported)
         {
             self.counting = false;
         }
@@ -167,15 +170,16 @@ impl Leader {
         }
     }
 
-    /// Starts a new round of quota queries to the nodes that `whom` selects.
-    pub(super) fn open_round(&mut self, now: Instant, whom: impl Fn(&Key, &Entry) -> bool) {
+    /// Starts a new round of quota queries to the nodes that `includes` selects.
+    pub(super) fn open_round(&mut self, now: Instant, includes: impl Fn(&Key, &Entry) -> bool) {
         self.round += 1;
-        self.put(now, self.round, whom);
+        self.put(now, self.round, includes);
     }
 
     /// Queries the selected members that have not been queried in this round.
-    fn put(&mut self, now: Instant, round: u64, whom: impl Fn(&Key, &Entry) -> bool) {
-        let unasked = |key: &Key, entry: &Entry| entry.fenced_at.is_none() && entry.asked < round && whom(key, entry);
+    fn put(&mut self, now: Instant, round: u64, includes: impl Fn(&Key, &Entry) -> bool) {
+        let unasked =
+            |key: &Key, entry: &Entry| entry.fenced_at.is_none() && entry.asked < round && includes(key, entry);
         let keys: Vec<_> =
             self.members.iter().filter(|(key, entry)| unasked(key, entry)).map(|(key, _)| *key).collect();
         for key in keys {

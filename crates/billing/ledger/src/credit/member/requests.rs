@@ -1,0 +1,128 @@
+//! The exchange with the ledger: sends one credit request at a time, and handles ledger updates.
+
+use super::{Effect, Member, Refusal, Ticket};
+use crate::credit::money::Money;
+use crate::credit::request::{CreditRequest, Funds, Standing};
+use crate::credit::{PAUSE, TIMEOUT};
+use primitives::clock::Instant;
+
+/// The credit request in flight.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Open {
+    since: Instant,
+    /// The last of the waiting calls for which this request asks for credit.
+    through: Option<Ticket>,
+}
+
+impl Open {
+    pub(super) fn lost_at(&self) -> Instant {
+        self.since + TIMEOUT
+    }
+}
+
+impl Member {
+    /// Processes the account's current ledger state, after this member's request or any other entry.
+    pub fn read(&mut self, now: Instant, standing: &Standing) {
+        self.begin_day(standing.day);
+        self.is_over_balance = standing.is_over_balance;
+        self.is_over_daily = standing.is_over_daily && standing.day == self.day;
+        self.recall = [self.recall[0].max(standing.followed), self.recall[1].max(standing.recall)];
+        let answered = if standing.sequence == self.sequence { self.open.take() } else { None };
+        if let Some(open) = answered {
+            self.is_lost = false;
+            self.allowance.balance = standing.allowance.balance;
+            if standing.day == self.day {
+                self.allowance.today = standing.allowance.today;
+            }
+            self.serve();
+            self.low = Money(self.keeps().unwrap_or_default().0 / 2);
+            // Calls that arrived later are covered by the next request.
+            let is_short = self.waiting.front().is_some_and(|first| Some(first.ticket) <= open.through);
+            if is_short {
+                self.short.get_or_insert(now);
+            }
+        }
+        let lacks = self.waiting.front().map_or(Money(1), |first| first.want.least - self.keeps().unwrap_or_default());
+        self.may_get_more = self.short.is_none() && !self.waiting.is_empty() || standing.free >= lacks.max(Money(1));
+        if self.short.is_some() && standing.is_followed && !self.may_get_more {
+            while let Some(first) = self.waiting.pop_front() {
+                self.effects.push_back(Effect::Denied(first.ticket, Refusal::Empty));
+                // The next call may need less.
+                self.serve();
+            }
+            self.find_empty(now);
+        }
+        self.settle(now);
+    }
+
+    /// Handles a failed credit request. The request may not have been committed to the ledger, or may still be
+    /// committed later.
+    pub fn failed(&mut self, now: Instant, sequence: u64) {
+        if self.sequence == sequence && self.open.take().is_some() {
+            self.is_lost = true;
+            self.retry_at = now + PAUSE;
+            self.settle(now);
+        }
+    }
+
+    /// Whether a credit request is needed, to update the ledger or to probe whether it is reachable.
+    pub(super) fn wants(&self) -> bool {
+        self.owes() || self.is_lost || self.must_return_spare() || self.may_get_more && !self.waiting.is_empty()
+    }
+
+    /// Whether spare credit must be returned: another node needs it, or the account's limits no longer cover it.
+    fn must_return_spare(&self) -> bool {
+        let has_spare = self.terms.credit.is_some() && self.allowance.balance > self.uses.balance
+            || self.terms.daily.is_some() && self.allowance.today > self.uses.today;
+        self.recall[0] < self.recall[1] || self.is_over_limit() && has_spare
+    }
+
+    /// Whether half of the spare credit is used and more may be available.
+    pub(super) fn is_low(&self, now: Instant) -> bool {
+        !self.is_lost
+            && self.keeps().is_some_and(|keeps| keeps < self.low)
+            && self.stocked_at.is_none_or(|at| now.since(at) >= PAUSE)
+    }
+
+    /// Sends a credit request with this node's complete usage for the account. It supersedes all earlier requests.
+    pub(super) fn ask(&mut self, now: Instant) {
+        let follows = self.must_return_spare();
+        self.recall[0] = self.recall[1];
+        let mut keeps = self.allowance.with(self.uses, |allowance, uses| (allowance - uses).max(Money::ZERO));
+        let mut lacks = Funds::default();
+        if follows {
+            // Request nothing, because that would take back the credit just returned. Usage that the ledger does not
+            // know yet is still reported.
+            (self.allowance, keeps) = (self.allowance.with(self.uses, Ord::min), Funds::default());
+        } else {
+            let needs = self.waiting.iter().map(|waiter| waiter.want.least).sum();
+            lacks = Funds::both(needs).with(keeps, |needs, keeps| (needs - keeps).max(Money::ZERO));
+        }
+        let waits = !self.waiting.is_empty() && !follows;
+        let recalls = waits && self.recalled_at.is_none_or(|at| now.since(at) >= PAUSE);
+        self.recalled_at = if recalls { Some(now) } else { self.recalled_at };
+        let stocks = !follows && (waits || self.is_low(now));
+        self.stocked_at = if stocks { Some(now) } else { self.stocked_at };
+        // Keep no spare credit for a limit that is not set.
+        let limited = |funds: Funds| Funds {
+            balance: if self.terms.credit.is_some() { funds.balance } else { Money::ZERO },
+            today: if self.terms.daily.is_some() { funds.today } else { Money::ZERO },
+        };
+        (keeps, lacks) = (limited(keeps), limited(lacks));
+        self.may_get_more = false;
+        self.sequence += 1;
+        let through = self.waiting.back().filter(|_| waits).map(|waiter| waiter.ticket);
+        self.open = Some(Open { since: now, through });
+        self.effects.push_back(Effect::Enter(CreditRequest {
+            run: self.run,
+            sequence: self.sequence,
+            day: self.day,
+            uses: self.uses,
+            keeps,
+            lacks,
+            stocks,
+            recalls,
+            recall: self.recall[0],
+        }));
+    }
+}

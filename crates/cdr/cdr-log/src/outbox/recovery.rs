@@ -1,0 +1,137 @@
+//! Recovers the CDR rows that this node wrote before it restarted, from its own disk, or from other nodes' replicas
+//! where those are newer.
+
+use super::orphans::{Orphan, OrphanReason, note_taken};
+use super::reader::Reader;
+use super::replicas::Copy;
+use super::sinks::EXPORTED_KEY;
+use super::{Outbox, RowName, State, close_orphan, name_of};
+use crate::error::Error;
+use crate::finished::{Finished, written};
+use crate::log::number_of;
+use crate::op::{Batch, Op, row_number};
+use crate::wire::Page;
+use call::record::Row;
+use placement::NodeId;
+use primitives::clock::Wall;
+use rustc_hash::FxHashSet;
+
+/// Bytes of rows per response.
+const PAGE: usize = 256 << 10;
+
+/// The progress of recovering the CDRs that this node wrote before it restarted.
+#[derive(Default)]
+pub(crate) struct Past {
+    /// The time up to which this node's disk has all of its CDRs.
+    pub(crate) until: Wall,
+    pub(crate) asked: FxHashSet<NodeId>,
+}
+
+impl Past {
+    pub(crate) fn new(last_beat: Wall) -> Self {
+        Self { until: last_beat, asked: FxHashSet::default() }
+    }
+
+    pub(crate) fn has_asked(&self, node: NodeId) -> bool {
+        self.asked.contains(&node)
+    }
+}
+
+impl Outbox {
+    /// Whether `node` has been asked for its replica of the CDRs that this node wrote before it restarted.
+    pub(crate) fn has_asked(&self, node: NodeId) -> bool {
+        self.state().past.has_asked(node)
+    }
+
+    /// Restores this node's CDRs from another node's replica, as they were at its last heartbeat (`alive`). A call that
+    /// is open only on the local disk had ended by then. Returns the number of open rows and of finished rows that were
+    /// missing locally.
+    ///
+    /// Finished rows below `booked` were already posted to the ledger by an earlier process.
+    pub(crate) fn recall(&self, alive: Wall, rows: Vec<Op>, booked: u64) -> Result<(usize, usize), Error> {
+        let here = self.finished_names()?;
+        let counts = self.state().recall(alive, rows, (&here, booked))?;
+        self.find_closed(alive)?;
+        Ok(counts)
+    }
+
+    /// The local finished rows, including exported ones that are still in the log.
+    fn finished_names(&self) -> Result<FxHashSet<RowName>, Error> {
+        let mut names = FxHashSet::default();
+        self.read(&mut Reader::at(0), u64::MAX, |_, value| {
+            names.extend(postcard::from_bytes::<Row>(value).ok().map(|row| name_of(&row)));
+            true
+        })?;
+        Ok(names)
+    }
+}
+
+impl State {
+    /// A page of `node`'s replica starting at `from`, if the replica is complete, is from that node's incarnation
+    /// (membership period) `incarnation` or later, and has a heartbeat after `after`.
+    pub(crate) fn kept_of(&self, node: NodeId, incarnation: u64, after: u64, from: &[u8]) -> Option<Page> {
+        let is_later = |copy: &&Copy| copy.mark.incarnation >= incarnation && copy.alive > after;
+        let copy = self.kept.copy(node).filter(|copy| copy.mark.is_whole && !copy.is_taken).filter(is_later)?;
+        let (mut rows, mut bytes, mut next) = (Vec::new(), 0, None);
+        for (there, value) in self.rows_of(node, from) {
+            if bytes >= PAGE {
+                next = Some(there.to_vec());
+                break;
+            }
+            bytes += there.len() + value.len();
+            rows.push(Op::Put(there.to_vec(), value.to_vec()));
+        }
+        Some(Page { alive: copy.alive, rows, next })
+    }
+
+    fn recall(
+        &mut self,
+        alive: Wall,
+        rows: Vec<Op>,
+        (here, booked): (&FxHashSet<RowName>, u64),
+    ) -> Result<(usize, usize), Error> {
+        // Number the restored rows after the posted ones.
+        self.note_booked(booked)?;
+        let (mut open, mut finished, mut exported) = (Vec::new(), Vec::new(), 0);
+        for op in rows {
+            let Op::Put(key, value) = op else { continue };
+            if key == EXPORTED_KEY {
+                exported = number_of(&value);
+                continue;
+            }
+            match Finished::read(&value) {
+                Ok(found) if here.contains(&name_of(&found.row)) => {}
+                Ok(found) if key.starts_with(b"o") => open.push(found.row),
+                Ok(mut found) => {
+                    found.row.extension.is_exported |= row_number(&key).is_some_and(|number| number < exported);
+                    let is_booked = found.is_booked || row_number(&key).is_some_and(|number| number < booked);
+                    finished.push(Finished { is_booked, ..found });
+                }
+                Err(error) => self.set_aside(&key, &value, &error)?,
+            }
+        }
+        let keys = self.open_keys(open.len());
+        let mut batch = Batch::default();
+        // Nothing else changes an earlier incarnation's rows; they wait for this recovery.
+        let left = self.orphans.values().flatten().filter(|orphan| orphan.why == OrphanReason::Left);
+        left.for_each(|orphan| batch.delete(orphan.key));
+        let (calls, now) = (open.iter().map(|row| row.call).collect::<Vec<_>>(), supervise::now().wall);
+        for (key, mut row) in keys.iter().zip(open) {
+            close_orphan(&mut row, alive);
+            if row.takeovers > 0 {
+                note_taken(&mut batch, &row, now);
+            }
+            batch.put(key, written(&row)?);
+        }
+        self.append(batch, &finished)?;
+        self.orphans.retain(|_, rows| {
+            rows.retain(|orphan| orphan.why == OrphanReason::Abandoned);
+            !rows.is_empty()
+        });
+        for (call, key) in calls.iter().zip(&keys) {
+            self.orphans.entry(*call).or_default().push(Orphan { key: *key, why: OrphanReason::Left });
+        }
+        self.past.until = alive;
+        Ok((calls.len(), finished.len()))
+    }
+}

@@ -1,0 +1,267 @@
+//! The replicas that this node holds of other nodes' CDRs.
+//!
+//! The key `k` + node holds a replica's identity, position and origin. The key `k` + node + key holds a row under its
+//! key in that node's outbox. Batches are applied strictly in order, so a replica always matches that outbox at some
+//! moment. This module decides neither whether a node is gone nor what then happens to its rows.
+
+use super::home::is_former;
+use super::{Outbox, State};
+use crate::error::{Error, failed};
+use crate::finished::Origin;
+use crate::log::Log;
+use crate::op::{Batch, Op, ROWS, ROWS_END, copied_key, copy_key};
+use crate::wire::{Mark, Part};
+use call::CallId;
+use placement::{Cluster as Replicated, NodeId};
+use primitives::clock::Wall;
+use rustc_hash::FxHashSet;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// Maximum replicated rows for all nodes together; each takes about 400 bytes of memory. Beyond it, no replica is kept
+/// for nodes with more than an equal share of the rows, which are the nodes that fail to export.
+pub(crate) const ROWS_KEPT: u64 = 1_000_000;
+/// Rows deleted per batch.
+#[cfg(not(test))]
+const PAGE: usize = 2_048;
+#[cfg(test)]
+const PAGE: usize = 64;
+
+/// The index of the replicas held by this node.
+#[derive(Default)]
+pub(crate) struct Kept {
+    copies: BTreeMap<NodeId, Copy>,
+    /// For each removed node, the calls in its replica that it had taken over from other nodes. Filled when the replica
+    /// is scanned.
+    undecided: BTreeMap<NodeId, FxHashSet<CallId>>,
+}
+
+/// The metadata of one replica.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct Copy {
+    pub(crate) mark: Mark,
+    /// The source node's last heartbeat, in milliseconds.
+    pub(crate) alive: u64,
+    /// The number of CDR rows that the source node had at its last heartbeat.
+    pub(crate) rows: u64,
+    pub(crate) origin: Origin,
+    /// Whether the node that wrote these CDRs was removed, and this node has moved them into its own log. Only the
+    /// replica's position is then kept, to answer other nodes' queries.
+    pub(crate) is_taken: bool,
+}
+
+impl Copy {
+    /// When the source node's process was last known to be alive.
+    pub(crate) const fn last_alive(&self) -> Wall {
+        Wall(self.alive)
+    }
+}
+
+impl Kept {
+    /// Loads the replicas stored by earlier processes.
+    pub(crate) fn read(log: &Log) -> Result<Self, Error> {
+        let (mut copies, mut next) = (BTreeMap::new(), 0);
+        // Seek from mark to mark, skipping the rows between.
+        while let Some((node, rest, value)) =
+            log.from(&copy_key(next)).next().and_then(|(key, value)| parse(key).map(|(node, rest)| (node, rest, value)))
+        {
+            if rest.is_empty() {
+                copies.insert(node, postcard::from_bytes(value).map_err(failed)?);
+            }
+            let Some(after) = node.checked_add(1) else { break };
+            next = after;
+        }
+        Ok(Self { copies, ..Self::default() })
+    }
+
+    /// The metadata of the replica that this node holds of `node`'s CDRs.
+    pub(crate) fn copy(&self, node: NodeId) -> Option<&Copy> {
+        self.copies.get(&node)
+    }
+
+    /// The nodes whose CDRs are replicated on this node.
+    pub(crate) fn nodes(&self) -> Vec<NodeId> {
+        self.copies.keys().copied().collect()
+    }
+
+    /// Removed nodes whose rows this one has taken over.
+    pub(crate) fn taken_over(&self) -> Vec<NodeId> {
+        self.copies.iter().filter(|(_, copy)| copy.is_taken).map(|(node, _)| *node).collect()
+    }
+
+    /// Moves a replica to a new node ID.
+    pub(crate) fn rename(&mut self, node: NodeId, to: NodeId) {
+        if let Some(copy) = self.copies.remove(&node) {
+            self.copies.insert(to, copy);
+        }
+    }
+
+    /// Replicas of nodes that were removed or lost with their cluster, and whose rows are not yet taken over.
+    pub(crate) fn left(&self, replicated: &Replicated) -> Vec<(NodeId, Copy)> {
+        self.gone(replicated).map(|(node, copy)| (*node, copy.clone())).collect()
+    }
+
+    fn gone(&self, replicated: &Replicated) -> impl Iterator<Item = (&NodeId, &Copy)> {
+        let is_gone = |node: NodeId| is_former(node) || replicated.was_removed(node);
+        self.copies.iter().filter(move |(node, copy)| !copy.is_taken && is_gone(**node))
+    }
+
+    /// The number of rows held for other nodes.
+    pub(crate) fn len(&self) -> u64 {
+        self.copies.values().filter(|copy| !copy.is_taken).map(|copy| copy.rows).sum()
+    }
+
+    /// Whether a removed node's replica may still hold rows of this call, because that node had taken it over.
+    pub(crate) fn is_undecided(&self, replicated: &Replicated, call: CallId) -> bool {
+        // A replica that has not been scanned may contain any call.
+        self.gone(replicated).any(|(node, _)| self.undecided.get(node).is_none_or(|calls| calls.contains(&call)))
+    }
+
+    /// Whether a removed node's replica has been scanned.
+    pub(crate) fn is_looked_into(&self, node: NodeId) -> bool {
+        self.undecided.contains_key(&node)
+    }
+
+    /// Stores the result of scanning a removed node's replica.
+    pub(crate) fn note_undecided(&mut self, node: NodeId, calls: FxHashSet<CallId>) {
+        self.undecided.insert(node, calls);
+    }
+
+    /// Whether a replication batch can be accepted: it changes only CDR rows, and there is room for all of its node's
+    /// rows.
+    fn takes(&self, node: NodeId, part: &Part) -> bool {
+        let is_of_rows = part.changes.iter().all(Op::is_of_rows);
+        let has_room = self.has_room_for(node, part.rows);
+        if !is_of_rows {
+            metrics::counter!("tandem_parcels_refused_total").increment(1);
+        } else if !has_room {
+            metrics::counter!("tandem_queue_full_total", "queue" => "records_kept").increment(1);
+        }
+        is_of_rows && has_room
+    }
+
+    /// Whether there is room for `rows` rows of a node in addition to the other replicas.
+    fn has_room_for(&self, node: NodeId, rows: u64) -> bool {
+        let others = self.copies.iter().filter(|(other, copy)| **other != node && !copy.is_taken);
+        let (nodes, all) = others.fold((1, rows), |(nodes, all), (_, copy)| (nodes + 1, all.saturating_add(copy.rows)));
+        all <= ROWS_KEPT || rows <= ROWS_KEPT / nodes
+    }
+}
+
+impl Outbox {
+    /// Applies a batch of `node`'s CDR changes to the replica held here, and syncs it. The batch must be the next in
+    /// sequence or start a newer replica. Returns the replica's current position, which also acknowledges a batch that
+    /// was received before.
+    pub(crate) fn keep(&self, node: NodeId, origin: Origin, part: Part) -> Result<Option<Mark>, Error> {
+        let is_alive_alone = part.changes.is_empty() && part.mark.number != 1;
+        let known = self.state().kept.copy(node).map(|copy| copy.mark);
+        if part.mark.follows(known) {
+            if !self.state().kept.takes(node, &part) {
+                return Ok(None);
+            }
+            for change in &part.changes {
+                if let (Some(known), Op::DeleteRange(from, to)) = (known, change) {
+                    self.thin(node, known, from, to)?;
+                }
+            }
+        }
+        let (mark, is_new) = self.state().keep(node, origin, part)?;
+        // Sync duplicates too: the batch may have been resent because the earlier sync failed.
+        if !(is_alive_alone && is_new) {
+            self.force()?;
+        }
+        Ok(mark)
+    }
+
+    /// Deletes most rows of `node`'s replica between the keys `from` and `to` in small steps, before the caller deletes
+    /// the whole range. One large deletion would hold the log's lock long enough to block all calls. Stops if the
+    /// replica's position is no longer `known`.
+    fn thin(&self, node: NodeId, known: Mark, from: &[u8], to: &[u8]) -> Result<(), Error> {
+        loop {
+            let mut state = self.state();
+            if state.kept.copy(node).is_none_or(|copy| copy.mark != known) {
+                return Ok(());
+            }
+            let behind =
+                state.rows_of(node, from).take_while(|(key, _)| *key < to).nth(PAGE).map(|(key, _)| key.to_vec());
+            let Some(behind) = behind else { return Ok(()) };
+            let mut batch = Batch::default();
+            batch.delete_range(copied_key(node, from), copied_key(node, &behind));
+            state.write(batch)?;
+        }
+    }
+
+    /// Drops a replica no newer than `mark`, because its node now replicates elsewhere. Returns the position of any
+    /// replica that remains.
+    pub(crate) fn let_go(&self, node: NodeId, mark: Mark) -> Result<Option<Mark>, Error> {
+        let is_old = |copy: &&Copy| !copy.is_taken && copy.mark.age() <= mark.age();
+        let old = self.state().kept.copy(node).filter(is_old).map(|copy| copy.mark);
+        if let Some(old) = old {
+            self.thin(node, old, ROWS, ROWS_END)?;
+        }
+        let mut state = self.state();
+        state.let_go(node, mark)?;
+        Ok(state.kept.copy(node).map(|copy| copy.mark))
+    }
+
+    /// Records that a removed node's rows were adopted. Only the replica's position is kept.
+    pub(crate) fn note_taken_over(&self, node: NodeId, copy: Copy) -> Result<(), Error> {
+        self.state().note_taken_over(node, copy)?;
+        self.force()
+    }
+}
+
+impl State {
+    /// Applies a replication batch from `node`. Returns the replica's current position and whether the batch was new.
+    fn keep(&mut self, node: NodeId, origin: Origin, part: Part) -> Result<(Option<Mark>, bool), Error> {
+        let known = self.kept.copy(node).map(|copy| copy.mark);
+        if !part.mark.follows(known) {
+            return Ok((known, false));
+        }
+        let copy = Copy { mark: part.mark, alive: part.alive, rows: part.rows, origin, is_taken: false };
+        let mut batch = Batch::default();
+        batch.0.extend(part.changes.into_iter().map(|op| op.under(&copy_key(node))));
+        batch.put(copy_key(node), postcard::to_allocvec(&copy).map_err(failed)?);
+        self.write(batch)?;
+        self.kept.copies.insert(node, copy);
+        Ok((Some(part.mark), true))
+    }
+
+    fn let_go(&mut self, node: NodeId, mark: Mark) -> Result<(), Error> {
+        if self.kept.copy(node).is_some_and(|copy| !copy.is_taken && copy.mark.age() <= mark.age()) {
+            let mut batch = Batch::default();
+            batch.delete_range(copy_key(node), copy_key(node + 1));
+            self.write(batch)?;
+            self.kept.copies.remove(&node);
+            self.kept.undecided.remove(&node);
+        }
+        Ok(())
+    }
+
+    fn note_taken_over(&mut self, node: NodeId, copy: Copy) -> Result<(), Error> {
+        let copy = Copy { is_taken: true, rows: 0, ..copy };
+        let mut batch = Batch::default();
+        batch.delete_range(copied_key(node, ROWS), copy_key(node + 1));
+        batch.put(copy_key(node), postcard::to_allocvec(&copy).map_err(failed)?);
+        self.write(batch)?;
+        self.kept.copies.insert(node, copy);
+        self.kept.undecided.remove(&node);
+        Ok(())
+    }
+
+    /// Iterates over a replica's rows from `from`, under their original keys.
+    pub(crate) fn rows_of(&self, node: NodeId, from: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
+        let there = self.log.from(&copied_key(node, from)).map_while(move |(key, value)| {
+            let (of, there) = parse(key)?;
+            (of == node).then_some((there, value))
+        });
+        // The first entry may be the replica's mark.
+        there.filter(|(there, _)| !there.is_empty())
+    }
+}
+
+/// Splits a replica key into the node and the row's original key.
+fn parse(key: &[u8]) -> Option<(NodeId, &[u8])> {
+    let (node, rest) = key.strip_prefix(b"k")?.split_first_chunk::<8>()?;
+    Some((NodeId::from_be_bytes(*node), rest))
+}

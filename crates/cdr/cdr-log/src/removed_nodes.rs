@@ -1,0 +1,302 @@
+//! Takes over the CDRs of a permanently removed node. The holder of the latest replica exports them under that node's
+//! name.
+//!
+//! Finished rows move into this node's outbox unchanged. Open rows end when their node was last known to be alive, by
+//! the same rule as after a process crash: no other node may have the call, and they wait while any member is
+//! unreachable. Each row leaves the replica atomically with entering the outbox, so a crash cannot duplicate it.
+
+use super::op::{Batch, copied_key, row_number};
+use super::outbox::home::is_former;
+use super::outbox::orphans::LAST_MOMENTS;
+use super::outbox::replicas::Copy;
+use super::outbox::sinks::EXPORTED_KEY;
+use super::outbox::{Outbox, RowName, State, close_orphan, name_of};
+use super::wire::{Mark, Message};
+use super::{Handle, apart, count};
+use crate::booking::{Ledger, booked_of};
+use crate::cluster::{Cluster, TakeoverClaims};
+use crate::error::{Error, failed};
+use crate::finished::Finished;
+use crate::log::number_of;
+use crate::wire;
+use call::CallId;
+use placement::{Member, NodeId};
+use rustc_hash::{FxHashMap, FxHashSet};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+/// The bytes of a removed node's CDR rows that are processed at a time.
+const PAGE: usize = 128 << 10;
+/// The timeout for asking another node about a removed node's calls or CDR replica.
+const TIMEOUT: Duration = Duration::from_secs(2);
+/// The retry interval.
+const AGAIN: Duration = Duration::from_secs(1);
+
+/// The first inter-node protocol version that distinguishes nodes of different previous clusters.
+const FORMERS: u32 = 5;
+
+/// One CDR row of a removed node.
+pub(crate) struct RemovedNodeRow {
+    key: Vec<u8>,
+    /// For a finished row, its number in the removed node's outbox.
+    number: Option<u64>,
+    pub(crate) found: Finished,
+    is_open: bool,
+}
+
+impl RemovedNodeRow {
+    /// Marks the row's charge as already posted to the ledger if its number is below `booked`, the removed node's first
+    /// unposted row.
+    pub(crate) fn note_booked(&mut self, booked: u64) {
+        self.found.is_booked |= self.number.is_some_and(|number| number < booked);
+    }
+}
+
+/// The keys of a removed node's open rows.
+pub(crate) type OpenRows = FxHashMap<RowName, Vec<u8>>;
+
+/// Which node is responsible for a removed node's CDR row.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Verdict {
+    /// This node exports the row.
+    Ours,
+    /// Another node has the call and writes its final CDR.
+    Theirs,
+    /// It is not known yet which node is responsible for the row.
+    Undecided,
+}
+
+/// Finds removed nodes and takes over their CDRs in the background.
+pub(crate) fn follow(records: &Handle, cluster: &Arc<dyn Ledger>) {
+    let left = records.outbox.state().kept.left(&cluster.replicated());
+    metrics::gauge!("tandem_cdr_legacies").set(count(left.len() as u64));
+    if left.is_empty() || !cluster.is_settled() || records.is_inheriting.swap(true, Ordering::AcqRel) {
+        return;
+    }
+    let (records, cluster) = (records.clone(), Arc::clone(cluster));
+    tokio::spawn(async move {
+        for (node, copy) in left {
+            let name = copy.origin.node.clone();
+            let booked = booked_of(&*cluster, node);
+            if let Err(error) = inherit(&records.outbox, &*cluster, (node, booked), copy).await {
+                tracing::error!(%error, node = &*name, "cdr: failed to take over the CDRs of a removed node; retrying");
+            }
+        }
+        tokio::time::sleep(AGAIN).await;
+        records.is_inheriting.store(false, Ordering::Release);
+    });
+}
+
+/// Takes over those of a removed node's CDR rows for which this node is known to be responsible, and drops the replica
+/// once it is empty.
+async fn inherit(
+    outbox: &Arc<Outbox>,
+    cluster: &dyn Cluster,
+    (node, booked): (NodeId, u64),
+    copy: Copy,
+) -> Result<(), Error> {
+    // A node of a previous cluster may still join with its own rows. Once it has, the replica can be dropped.
+    let (waits, is_looked_into) = {
+        let state = outbox.state();
+        (is_former(node) && !state.homes.is_over(node), state.kept.is_looked_into(node))
+    };
+    let open = match waits && is_looked_into {
+        true => OpenRows::default(),
+        false => on_disk(outbox, move |outbox| outbox.open_rows_of(node)).await?,
+    };
+    match has_the_last_copy(cluster, node, copy.mark).await {
+        Some(true) if !waits => {}
+        Some(false) => {
+            tracing::info!(
+                node = &*copy.origin.node,
+                "cdr: another node has a newer replica of a removed node's CDRs; discarding the local replica"
+            );
+            return on_disk(outbox, move |outbox| outbox.let_go(node, copy.mark)).await.map(|_| ());
+        }
+        Some(true) | None => return Ok(()),
+    }
+    let (mut is_left, mut rows, open) = (false, 0, Arc::new(open));
+    // Finished rows first, because each also removes the open row of the same call.
+    for kind in [b"r", b"o"] {
+        let mut from = kind.to_vec();
+        loop {
+            let (mut page, next) = on_disk(outbox, move |outbox| outbox.state().page_of(node, &from, kind)).await?;
+            page.iter_mut().for_each(|removed| removed.note_booked(booked));
+            let verdicts = decide(cluster, &copy, &page).await;
+            is_left |= verdicts.contains(&Verdict::Undecided);
+            let (copy, open) = (copy.clone(), Arc::clone(&open));
+            rows += on_disk(outbox, move |outbox| outbox.state().take_over(&copy, page, &verdicts, &open)).await?;
+            let Some(next) = next else { break };
+            from = next;
+        }
+    }
+    if rows > 0 {
+        metrics::counter!("tandem_cdr_inherited_total").increment(rows);
+        tracing::warn!(node = &*copy.origin.node, rows, "cdr: took over the CDRs of a removed node");
+    }
+    if is_left {
+        return Ok(());
+    }
+    on_disk(outbox, move |outbox| outbox.note_taken_over(node, copy)).await
+}
+
+async fn on_disk<T: Send + 'static>(
+    outbox: &Arc<Outbox>,
+    work: impl FnOnce(&Outbox) -> Result<T, Error> + Send + 'static,
+) -> Result<T, Error> {
+    apart(Arc::clone(outbox), work).await.map_err(failed)?
+}
+
+/// Whether no other node has a newer replica of a removed node's rows; `None` if any node does not respond.
+async fn has_the_last_copy(cluster: &dyn Cluster, node: NodeId, mark: Mark) -> Option<bool> {
+    let (mut is_last, is_former) = (true, is_former(node));
+    // An older release would mistake the ID for another node's, so it cannot answer until upgraded.
+    let knows = |member: &Member| !is_former || member.protocol >= FORMERS;
+    if !cluster.replicated().members().values().all(|member| member.witness || knows(member)) {
+        return None;
+    }
+    let query = if is_former { Message::FormerReplicaPosition { node } } else { Message::ReplicaPosition { node } };
+    for member in others(cluster) {
+        let answer = cluster.ask(member, query.encode(), TIMEOUT).await?;
+        let other = wire::decode::<Option<Mark>>(&answer)?;
+        is_last &= other.is_none_or(|other| (other.worth(), member) < (mark.worth(), cluster.me()));
+    }
+    Some(is_last)
+}
+
+/// Decides which node is responsible for each of a removed node's CDR rows. Members are queried only about calls that
+/// another node may have.
+async fn decide(cluster: &dyn Cluster, copy: &Copy, page: &[RemovedNodeRow]) -> Vec<Verdict> {
+    let since = copy.alive.saturating_sub(u64::try_from(LAST_MOMENTS.as_millis()).unwrap_or(0));
+    // A posted row is final, like an exported one.
+    let is_young = |found: &Finished| {
+        found.row.is_final && found.row.ended.0 >= since && !found.is_booked && !found.row.extension.is_exported
+    };
+    let doubtful = |removed: &RemovedNodeRow| removed.is_open || is_young(&removed.found);
+    let calls: Vec<CallId> =
+        page.iter().filter(|removed| doubtful(removed)).map(|removed| removed.found.row.call).collect();
+    let known = if calls.is_empty() { Some(FxHashMap::default()) } else { ask_all(cluster, &calls).await };
+    let verdict = |removed: &RemovedNodeRow| match &known {
+        _ if !doubtful(removed) => Verdict::Ours,
+        Some(known) => known.get(&removed.found.row.call).copied().unwrap_or(Verdict::Ours),
+        None => Verdict::Undecided,
+    };
+    page.iter().map(verdict).collect()
+}
+
+/// Queries all members about these calls and returns those that any of them knows. `None` if a member does not respond.
+async fn ask_all(cluster: &dyn Cluster, calls: &[CallId]) -> Option<FxHashMap<CallId, Verdict>> {
+    let mut all = vec![cluster.takeover_claims(calls)];
+    for member in others(cluster) {
+        let message = Message::Where { calls: calls.to_vec() };
+        let answer = cluster.ask(member, message.encode(), TIMEOUT).await?;
+        all.push(wire::decode::<TakeoverClaims>(&answer)?);
+    }
+    let mut known = FxHashMap::default();
+    known.extend(all.iter().flat_map(|one| &one.undecided).map(|call| (*call, Verdict::Undecided)));
+    known.extend(all.iter().flat_map(|one| &one.taken).map(|call| (*call, Verdict::Theirs)));
+    Some(known)
+}
+
+fn others(cluster: &dyn Cluster) -> Vec<NodeId> {
+    let (me, replicated) = (cluster.me(), cluster.replicated());
+    let others = replicated.members().values().filter(|member| member.id != me && !member.witness);
+    others.map(|member| member.id).collect()
+}
+
+impl Outbox {
+    /// Indexes a removed node's open CDR rows by call and attempt. Also records the calls, open or finished, that the
+    /// removed node had itself taken over, because their previous owners will ask about them.
+    pub(crate) fn open_rows_of(&self, node: NodeId) -> Result<OpenRows, Error> {
+        let (mut open, mut undecided) = (OpenRows::default(), FxHashSet::default());
+        for kind in [b"o", b"r"] {
+            let mut from = kind.to_vec();
+            loop {
+                let (page, next) = self.state().page_of(node, &from, kind)?;
+                for removed in page {
+                    let row = &removed.found.row;
+                    undecided.extend((row.takeovers > 0).then_some(row.call));
+                    if removed.is_open {
+                        open.insert(name_of(row), removed.key);
+                    }
+                }
+                let Some(next) = next else { break };
+                from = next;
+            }
+        }
+        self.state().kept.note_undecided(node, undecided);
+        Ok(open)
+    }
+}
+
+impl State {
+    /// Reads a page of a removed node's rows with key prefix `kind`, starting at `from`. Also returns the key of the
+    /// next page.
+    pub(crate) fn page_of(
+        &mut self,
+        node: NodeId,
+        from: &[u8],
+        kind: &[u8; 1],
+    ) -> Result<(Vec<RemovedNodeRow>, Option<Vec<u8>>), Error> {
+        let (mut page, mut strange, mut bytes, mut next) = (Vec::new(), Vec::new(), 0, None);
+        let exported = self.log.get(&copied_key(node, EXPORTED_KEY)).map_or(0, number_of);
+        let rows = self.rows_of(node, from).take_while(|(there, _)| there.starts_with(kind));
+        for (there, value) in rows.filter(|(there, _)| *there != EXPORTED_KEY) {
+            if bytes >= PAGE {
+                next = Some(there.to_vec());
+                break;
+            }
+            let key = copied_key(node, there);
+            match Finished::read(value) {
+                Ok(mut found) => {
+                    let number = row_number(there);
+                    found.row.extension.is_exported |= number.is_some_and(|number| number < exported);
+                    page.push(RemovedNodeRow { key, number, found, is_open: kind == b"o" });
+                }
+                Err(error) => strange.push((key, value.to_vec(), error)),
+            }
+            bytes += value.len();
+        }
+        for (key, value, error) in strange {
+            self.set_aside(&key, &value, &error)?;
+        }
+        Ok((page, next))
+    }
+
+    /// Moves a removed node's CDR rows from its replica into this node's own log, or drops those that another node is
+    /// responsible for, atomically. Returns the number of rows moved.
+    pub(crate) fn take_over(
+        &mut self,
+        copy: &Copy,
+        page: Vec<RemovedNodeRow>,
+        verdicts: &[Verdict],
+        open: &OpenRows,
+    ) -> Result<u64, Error> {
+        let (mut batch, mut ours) = (Batch::default(), Vec::new());
+        for (mut removed, verdict) in page.into_iter().zip(verdicts) {
+            // A missing row was already taken over by a response to the same query.
+            if *verdict == Verdict::Undecided || self.log.get(&removed.key).is_none() {
+                continue;
+            }
+            batch.delete(&removed.key);
+            if *verdict == Verdict::Theirs {
+                continue;
+            }
+            if removed.is_open {
+                close_orphan(&mut removed.found.row, copy.last_alive());
+            } else if let Some(key) = open.get(&name_of(&removed.found.row)) {
+                batch.delete(key);
+            }
+            removed.found.origin.get_or_insert_with(|| copy.origin.clone());
+            ours.push(removed.found);
+        }
+        tracing::debug!(
+            node = &*copy.origin.node,
+            rows = ours.len(),
+            "cdr: moving the CDRs of a removed node into this node's CDR log"
+        );
+        self.append(batch, &ours)?;
+        Ok(ours.len() as u64)
+    }
+}

@@ -1,0 +1,123 @@
+//! Collects up to a hundred errors in a file.
+
+use super::preview::{Answer, Question};
+use schema::error::{Error, SourceLine};
+use std::path::Path;
+use std::sync::Arc;
+
+/// The most errors reported. A file of the wrong kind has one on every line.
+const MAX: usize = 100;
+
+/// The maximum length of a message that quotes a cell.
+const MAX_TEXT: usize = 300;
+
+/// The maximum length of any other message, in characters.
+const MAX_MESSAGE: usize = 2_000;
+
+/// The start of a text from a file, safe to print on one line.
+pub(super) fn excerpt(text: &str, length: usize) -> String {
+    let printable = |sign: char| match sign {
+        _ if sign.is_whitespace() => ' ',
+        _ if sign.is_control() => char::REPLACEMENT_CHARACTER,
+        _ => sign,
+    };
+    let rest = text.chars().nth(length).map(|_| '…');
+    text.chars().take(length).map(printable).chain(rest).collect()
+}
+
+/// An [`excerpt`] that is short enough for a list of several.
+pub(super) fn begin(text: &str) -> String {
+    excerpt(text, 40)
+}
+
+/// The errors of one file.
+#[derive(Debug)]
+pub(super) struct FileErrors {
+    file: Arc<Path>,
+    errors: Vec<Question>,
+    /// Whether the rest of the file cannot be read.
+    fatal: bool,
+}
+
+impl FileErrors {
+    pub(super) fn of(file: &Path) -> Self {
+        Self { file: file.into(), errors: Vec::new(), fatal: false }
+    }
+
+    /// A line of the file.
+    pub(super) fn place(&self, line: u32) -> SourceLine {
+        SourceLine { file: self.file.clone(), line }
+    }
+
+    /// Attributes the following errors to `file`, which names a sheet of a workbook.
+    pub(super) fn stand_in(&mut self, file: Arc<Path>) {
+        self.file = file;
+    }
+
+    /// Reports an error in one cell. `place` is the field index, counted from 0.
+    pub(super) fn cell(&mut self, line: u32, place: usize, header: &str, what: String, hint: String) {
+        let column = u32::try_from(place + 1).unwrap_or(u32::MAX);
+        let (header, what, hint) = (excerpt(header, 64), excerpt(&what, MAX_TEXT), excerpt(&hint, MAX_MESSAGE));
+        self.push(Error::Cell { place: self.place(line), column, header, what, hint });
+    }
+
+    /// Reports an error in a whole line.
+    pub(super) fn line(&mut self, line: u32, what: String, hint: String) {
+        self.at(self.place(line), what, hint);
+    }
+
+    /// Reports an error in a line of any sheet.
+    pub(super) fn at(&mut self, place: SourceLine, what: String, hint: String) {
+        self.push(Error::Written { place, what: excerpt(&what, MAX_MESSAGE), hint: excerpt(&hint, MAX_MESSAGE) });
+    }
+
+    /// Reports an error that stops reading.
+    pub(super) fn fatal(&mut self, line: u32, what: &str, hint: &str) {
+        self.line(line, what.into(), hint.into());
+        self.stop();
+    }
+
+    /// Marks the file as failed, so that the rest of it is not read.
+    pub(super) const fn stop(&mut self) {
+        self.fatal = true;
+    }
+
+    fn push(&mut self, error: Error) {
+        if self.errors.len() < MAX {
+            self.errors.push(Question { error, answers: Vec::new() });
+        }
+    }
+
+    /// Lists the options that resolve the last error. It is dropped if they also resolve an earlier one.
+    pub(super) fn offer(&mut self, answers: impl IntoIterator<Item = Answer>) {
+        let (answers, is_full) = (Vec::from_iter(answers), self.errors.len() >= MAX);
+        let Some((last, earlier)) = self.errors.split_last_mut().filter(|_| !is_full) else { return };
+        if !answers.is_empty() && earlier.iter().any(|question| question.answers == answers) {
+            self.errors.pop();
+        } else {
+            last.answers = answers;
+        }
+    }
+
+    pub(super) const fn has_failed(&self) -> bool {
+        self.fatal || self.errors.len() >= MAX
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.errors.is_empty()
+    }
+
+    /// All errors. If there were too many, a last one states where reading stopped.
+    pub(super) fn into_questions(self) -> Vec<Question> {
+        let mut errors = self.errors;
+        if errors.len() >= MAX
+            && let Some(Error::Written { place, .. } | Error::Cell { place, .. }) =
+                errors.last().map(|last| last.error.clone())
+        {
+            let what = format!("stopped after {MAX} errors");
+            let error = Error::Written { place, what, hint: "fix these and import again".into() };
+            errors.push(Question { error, answers: Vec::new() });
+        }
+        errors
+    }
+}

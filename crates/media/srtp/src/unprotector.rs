@@ -1,0 +1,141 @@
+//! Unprotects incoming packets.
+
+use crate::header::{Header, RTCP, sender};
+use crate::streams::{Stream, Streams};
+use crate::transform::Transform;
+use crate::window::{ROUND, Window, nearest};
+use crate::{Keys, Progress, Refused};
+use primitives::clock::Wall;
+use smallvec::SmallVec;
+
+/// Decrypts and authenticates the packets of one direction, rejecting replays.
+pub struct Unprotector {
+    transform: Transform,
+    streams: Streams,
+    /// The sender has reset a roll-over counter, and [`Self::take_reset`] has not reported that yet.
+    was_reset: bool,
+}
+
+impl Unprotector {
+    /// Creates a context for these keys. It resumes from `progress`, or starts afresh if that is empty.
+    #[must_use]
+    pub fn new(keys: &Keys, progress: &Progress, now: Wall) -> Self {
+        Self { transform: Transform::new(keys), streams: progress.streams(now), was_reset: false }
+    }
+
+    /// Creates a context for the same sender after a key change. The sender should keep its roll-over counters (RFC
+    /// 3711 §3.3.1) but often resets them, so both cases are tried.
+    #[must_use]
+    pub fn rekeyed(&self, keys: &Keys) -> Self {
+        let stream = |former: &Stream| Stream {
+            expected: Some(former.expected.unwrap_or(former.rtp.highest())),
+            is_renewed: true,
+            ..Stream::new(former.ssrc)
+        };
+        Self { transform: Transform::new(keys), streams: self.streams.iter().map(stream).collect(), was_reset: false }
+    }
+
+    /// Unprotects an RTP packet in place and returns its new length.
+    ///
+    /// # Errors
+    ///
+    /// [`Refused`]; the packet's content is then unusable.
+    pub fn open_rtp(&mut self, packet: &mut [u8]) -> Result<usize, Refused> {
+        let header = Header::parse(packet).ok_or(Refused::Malformed)?;
+        let Some(stream) = self.streams.get(header.ssrc) else {
+            let mut stream = Stream::new(header.ssrc);
+            let length = settle(&self.transform, &mut stream, packet, header)?;
+            self.streams.add(stream);
+            return Ok(length);
+        };
+        if stream.expected.is_some() || stream.is_renewed || stream.rtp.highest() == 0 {
+            let before = stream.rtp.highest();
+            let length = settle(&self.transform, stream, packet, header)?;
+            self.was_reset |= stream.rtp.highest() < before;
+            return Ok(length);
+        }
+        let index = nearest(stream.rtp.highest(), header.sequence).filter(|index| stream.rtp.is_new(*index));
+        let index = index.ok_or(Refused::Repeated)?;
+        let length = self.transform.open_rtp(packet, header, index)?;
+        stream.rtp.take(index);
+        Ok(length)
+    }
+
+    /// Unprotects an RTCP packet in place and returns its new length.
+    ///
+    /// # Errors
+    ///
+    /// [`Refused`]; the packet's content is then unusable.
+    pub fn open_rtcp(&mut self, packet: &mut [u8]) -> Result<usize, Refused> {
+        let whole = Some(&*packet).filter(|packet| packet.len() >= RTCP);
+        let ssrc = whole.and_then(sender).ok_or(Refused::Malformed)?;
+        let index = self.transform.index_of(packet).ok_or(Refused::Malformed)?;
+        if self.streams.get(ssrc).is_some_and(|stream| !stream.rtcp.is_new(index.into())) {
+            return Err(Refused::Repeated);
+        }
+        let length = self.transform.open_rtcp(packet, ssrc, index)?;
+        if let Some(stream) = self.streams.get(ssrc) {
+            stream.rtcp.take(index.into());
+        } else {
+            let mut stream = Stream::new(ssrc);
+            stream.rtcp.take(index.into());
+            self.streams.add(stream);
+        }
+        Ok(length)
+    }
+
+    /// Handles a new SDP with the same keys. Some phones then restart their stream with the rollover counter at 0,
+    /// although RFC 3711 §3.3.1 forbids it.
+    pub fn renew(&mut self) {
+        self.streams.iter_mut().for_each(|stream| stream.is_renewed = true);
+    }
+
+    /// Whether the sender has reset a roll-over counter after [`Self::renew`]. Returns `true` once per reset.
+    pub fn take_reset(&mut self) -> bool {
+        std::mem::take(&mut self.was_reset)
+    }
+
+    /// Whether a stream has started that no [`Self::progress`] report has included.
+    #[must_use]
+    pub fn has_news(&self) -> bool {
+        Progress::lacks_one(&self.streams)
+    }
+
+    /// A snapshot of the packet indices.
+    pub fn progress(&mut self, now: Wall) -> Progress {
+        Progress::of(now, 0, &mut self.streams)
+    }
+}
+
+/// Unprotects a packet whose rollover counter is uncertain, by trying candidates until one authenticates. A stream's
+/// first packets may be lost just before its sequence number wraps.
+fn settle(transform: &Transform, stream: &mut Stream, packet: &mut [u8], header: Header) -> Result<usize, Refused> {
+    let begin = u64::from(header.sequence);
+    let has_come = stream.rtp.highest() > 0;
+    let near = stream.expected.unwrap_or(if has_come { stream.rtp.highest() } else { begin });
+    let first = nearest(near, header.sequence).unwrap_or(begin);
+    // Allow a restart only after the first rollover; before that it would permit replays.
+    let restarted =
+        Some(begin).filter(|_| stream.is_renewed && (stream.rtp.is_empty() || stream.rtp.highest() >= ROUND));
+    let guesses = [
+        (stream.rtp, Some(first)),
+        (stream.rtp, first.checked_add(ROUND)),
+        (stream.rtp, first.checked_sub(ROUND)),
+        (Window::default(), restarted),
+    ];
+    let sealed: SmallVec<[u8; 512]> = SmallVec::from_slice(packet);
+    let mut refused = Refused::Repeated;
+    for (mut window, index) in guesses {
+        let Some(index) = index.filter(|index| window.is_new(*index)) else { continue };
+        match transform.open_rtp(packet, header, index) {
+            Ok(length) => {
+                window.take(index);
+                *stream = Stream { rtp: window, expected: None, is_renewed: false, ..*stream };
+                return Ok(length);
+            }
+            Err(error) => refused = error,
+        }
+        packet.copy_from_slice(&sealed);
+    }
+    Err(refused)
+}

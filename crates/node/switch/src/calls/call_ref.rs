@@ -1,0 +1,124 @@
+//! References to calls, and message delivery.
+//!
+//! Going through an actor's mailbox costs an allocation, a queue and a task wakeup, although the call is almost always
+//! idle. So a message that finds the call idle is processed inline, on the receiving thread. Only messages that arrive
+//! during a turn, or while others are queued, go to the mailbox, which preserves order.
+
+use super::Calls;
+use super::lingering;
+use super::message::{CallMessage, Mail};
+use super::slot::CallSlot;
+use super::turn::{Taken, Turns};
+use crate::transport::Handling;
+use ::call::CallId;
+use ractor::{ActorRef, MessagingErr};
+use std::sync::Arc;
+
+/// A reference to a call that has an actor.
+#[derive(Clone)]
+pub struct CallRef {
+    /// The call's actor.
+    pub actor: ActorRef<Mail>,
+    /// The call's state, which outlives its actor.
+    pub slot: Arc<CallSlot>,
+}
+
+impl CallRef {
+    /// Queues a message in the call's mailbox; returns `false` if the call is gone or the mailbox is full. The limit
+    /// applies only to SIP messages and summary requests: timers and effect results are never dropped, because the call
+    /// requested them.
+    pub fn cast(&self, message: CallMessage) -> bool {
+        self.try_cast(message).is_ok()
+    }
+
+    /// Queues a message like [`Self::cast`]. The error holds the message if the call's actor has stopped, and `None` if
+    /// the message was dropped.
+    fn try_cast(&self, message: CallMessage) -> Result<(), Option<CallMessage>> {
+        if !self.slot.expect(matches!(message, CallMessage::Sip { .. } | CallMessage::Show(_))) {
+            metrics::counter!("tandem_queue_full_total", "queue" => "call").increment(1);
+            return Err(None);
+        }
+        let sent = self.actor.cast(Mail::Call(message));
+        sent.inspect_err(|_| self.slot.taken()).map_err(|error| match error {
+            MessagingErr::SendErr(Mail::Call(message)) => Some(message),
+            MessagingErr::SendErr(Mail::Failed(_)) | MessagingErr::ChannelClosed | MessagingErr::InvalidActorType => {
+                None
+            }
+        })
+    }
+}
+
+/// A call's directory entry.
+#[derive(Clone)]
+pub enum DirectoryEntry {
+    /// A call with an actor.
+    Actor(CallRef),
+    /// An ended call without an actor, which only handles retransmissions.
+    Lingering(Arc<CallSlot>),
+}
+
+impl DirectoryEntry {
+    /// The call's actor reference, if it has one.
+    #[must_use]
+    pub fn actor(&self) -> Option<&CallRef> {
+        match self {
+            Self::Actor(call) => Some(call),
+            Self::Lingering(_) => None,
+        }
+    }
+
+    /// The call's slot, which outlives its actor.
+    pub(crate) fn slot(&self) -> &CallSlot {
+        match self {
+            Self::Actor(call) => &call.slot,
+            Self::Lingering(slot) => slot,
+        }
+    }
+
+    /// Delivers a message; returns `false` if it is dropped. With inline handling, an idle call processes it
+    /// immediately, so the caller must not hold a lock or be processing any call's input.
+    pub fn hand(&self, here: &Arc<Calls>, id: CallId, message: CallMessage, handling: Handling) -> bool {
+        match self {
+            Self::Lingering(slot) => {
+                lingering::take(here, id, slot, message);
+                true
+            }
+            Self::Actor(call) if handling == Handling::Inline && call.slot.expect_none_before() => {
+                drive(here, id, call, message)
+            }
+            Self::Actor(call) => queue(here, id, call, message),
+        }
+    }
+}
+
+/// Queues a message in a call's mailbox, and returns `false` if it is dropped. If the call has just ended and its actor
+/// has stopped, the message is handled on this thread instead.
+fn queue(here: &Arc<Calls>, id: CallId, call: &CallRef, message: CallMessage) -> bool {
+    let Err(refused) = call.try_cast(message) else { return true };
+    match (refused, here.directory.find(id)) {
+        (Some(message), Some(DirectoryEntry::Lingering(slot))) => {
+            lingering::take(here, id, &slot, message);
+            true
+        }
+        (_, Some(_) | None) => false,
+    }
+}
+
+/// Processes a message for an idle call on the current thread. The message must already be included in the call's count
+/// of pending messages.
+fn drive(here: &Arc<Calls>, id: CallId, call: &CallRef, message: CallMessage) -> bool {
+    let taken = Turns { id, slot: &call.slot, actor: Some(&call.actor), here }.take(message);
+    call.slot.taken();
+    match taken {
+        Taken::Done => true,
+        // The actor has not started the call yet, or it has just failed, ended or moved; leave it to the actor.
+        Taken::Vacant(message) => queue(here, id, call, message),
+        Taken::Failed(why) => {
+            let is_sent = call.slot.expect(false) && call.actor.cast(Mail::Failed(why)).is_ok();
+            if !is_sent {
+                here.give_up(id, &call.slot);
+            }
+            true
+        }
+    }
+}

@@ -1,0 +1,48 @@
+//! Restricts a call while this node has no lease or is handing the call over. Another node may have the call, and a
+//! party must never get messages from both.
+
+use super::Calls;
+use super::slot::{CallSlot, Stage};
+use ::call::Effect;
+use primitives::clock::Instant;
+
+/// Which messages and CDRs a call may currently produce, given that another node may have taken it over.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum SendPermission {
+    /// The call is not restricted.
+    Free,
+    /// This node has no lease, or has rejoined the cluster and does not yet know whether another node has taken the
+    /// call over. The parties' requests are forwarded, but we originate no in-dialog requests, and CDRs are held back.
+    Restricted,
+    /// The call sends nothing, because this node has just stalled or is asking another node to take the call.
+    Mute,
+    /// The call never sends again: another node has taken it over, or it ended before this node rejoined the cluster.
+    Gone,
+}
+
+impl SendPermission {
+    /// Determines what a call may currently send. A replicated call may be taken over as soon as this node has no
+    /// lease. `carries_until` is when this node stops relaying a moved call's media.
+    pub(super) fn of(here: &Calls, slot: &CallSlot, now: Instant, carries_until: Instant) -> Self {
+        match slot.stage() {
+            Stage::Leaving => return Self::Mute,
+            Stage::Left if now < carries_until => return Self::Mute,
+            Stage::Left => return Self::Gone,
+            Stage::New | Stage::Live | Stage::Ended | Stage::Lingering | Stage::Failed => {}
+        }
+        let Some(incarnation) = slot.replicated_in() else { return Self::Free };
+        match (here.cluster.holds_lease(now), incarnation == here.cluster.incarnation()) {
+            (true, true) => Self::Free,
+            (true, false) if slot.stage() == Stage::Lingering => Self::Gone,
+            _ if here.stall.has_just_woken(now) => Self::Mute,
+            _ => Self::Restricted,
+        }
+    }
+
+    /// Whether an effect must wait until this node is known to own the call, because it sends an in-dialog request that
+    /// no party has `asked` for. A party's own request is safe to forward, because after a takeover it would have gone
+    /// to the new node.
+    pub(super) fn holds_back(self, effect: &Effect, asked: bool) -> bool {
+        self == Self::Restricted && !asked && matches!(effect, Effect::Send { outline, .. } if outline.is_within)
+    }
+}

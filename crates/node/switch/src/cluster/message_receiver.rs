@@ -1,0 +1,96 @@
+//! Decodes messages from other nodes and dispatches them to this node's components. Undecodable messages are counted
+//! and dropped.
+
+use super::auth_events;
+use super::carried::Carried;
+use crate::calls::{Calls, dependents};
+use crate::dispatch::Dispatcher;
+use crate::registrations::Registrations;
+use mesh::{Kind, NodeMessage, Receiver, Reply};
+use placement::NodeId;
+use sip::Flow;
+use std::sync::{Arc, OnceLock};
+
+/// Answers other nodes' queries about this node's live state. The executable supplies the implementation.
+pub trait QueryHandler: Send + Sync + 'static {
+    /// Responds through `reply` when ready. Must not block, because it runs on the task that receives all messages from
+    /// that node.
+    fn handle(&self, query: bytes::Bytes, reply: Reply);
+}
+
+/// Receives the messages from other nodes and dispatches them to this node's components. It is created before those
+/// components, and drops messages until they exist.
+#[derive(Default)]
+pub(crate) struct MessageReceiver {
+    inside: OnceLock<Inside>,
+    handler: OnceLock<Arc<dyn QueryHandler>>,
+}
+
+struct Inside {
+    calls: Arc<Calls>,
+    dispatcher: Arc<Dispatcher>,
+    registrations: Registrations,
+}
+
+impl MessageReceiver {
+    /// Starts dispatching messages to these components.
+    pub(crate) fn open(&self, calls: Arc<Calls>, dispatcher: Arc<Dispatcher>, registrations: Registrations) {
+        // Called only once, by the node that created it.
+        let _ = self.inside.set(Inside { calls, dispatcher, registrations });
+    }
+
+    /// Sets the handler for queries about this node.
+    pub(crate) fn answer_with(&self, handler: Arc<dyn QueryHandler>) {
+        let _ = self.handler.set(handler);
+    }
+}
+
+impl Receiver for MessageReceiver {
+    fn receive(&self, from: NodeId, message: NodeMessage, reply: Option<Reply>) {
+        let Some(inside) = self.inside.get() else { return };
+        let read = match message.kind {
+            Kind::Sip => inside.sip(&message),
+            Kind::SipReply => inside.send(&message),
+            Kind::Trunk => inside.calls.effects.trunks.receive(&message.body),
+            Kind::Reach => inside.calls.effects.trunks.receive_reach(from, &message.body, reply),
+            Kind::Registration => inside.registrations.receive(from, &message.body, reply),
+            Kind::Query => {
+                if let (Some(handler), Some(reply)) = (self.handler.get(), reply) {
+                    handler.handle(message.body, reply);
+                }
+                true
+            }
+            Kind::Checkpoint => inside.calls.takeover.receive(&inside.calls, from, &message.body, reply),
+            Kind::Records => reply.is_some_and(|reply| {
+                inside.calls.effects.records.receive(&*inside.calls, from, &message.body, |answer| reply.send(answer))
+            }),
+            Kind::Auth => auth_events::receive(&inside.calls.contexts.auth, &message.body),
+            Kind::Callbacks => inside.calls.effects.callbacks.receive(&message.body),
+            Kind::Lines => inside.dispatcher.events.answer(&message.body, reply),
+            Kind::Call => inside.calls.effects.deliveries.answer(&message.body, reply),
+            Kind::Dependents => reply.map(|reply| dependents::answer(&inside.calls, from, reply)).is_some(),
+        };
+        if !read {
+            metrics::counter!("tandem_parcels_refused_total").increment(1);
+        }
+    }
+}
+
+impl Inside {
+    fn sip(&self, message: &NodeMessage) -> bool {
+        let Some(carried) = Carried::decode(&message.body) else { return false };
+        self.dispatcher.carried(carried);
+        true
+    }
+
+    /// Sends a SIP message through a local socket on behalf of another node.
+    fn send(&self, message: &NodeMessage) -> bool {
+        let Some(carried) = Carried::decode(&message.body) else { return false };
+        let outlet = &self.calls.effects.outlet;
+        outlet.messages.count_sent(&carried.bytes);
+        let flow = Flow { edge: 0, ..carried.flow };
+        // The other node's transaction detects a failure by timing out.
+        let _ = outlet.send_here(carried.bytes, &flow, None);
+        true
+    }
+}

@@ -1,0 +1,208 @@
+//! Timers for calls: a timing wheel with one timer per actor, instead of a task or runtime timer for each.
+//!
+//! Timers fire at most one [`TICK`] late and never early. A call only arms a deadline earlier than its current one, and
+//! re-arms if nothing is due when that fires. Postponing a deadline therefore costs nothing here.
+
+use parking_lot::Mutex;
+use primitives::clock::Instant;
+use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+use std::time::Duration;
+use tokio::sync::Notify;
+
+/// The timer resolution.
+pub const TICK: Duration = Duration::from_millis(10);
+/// The longest sleep between two turns of the wheels while no timer is due. The relay's copy of the lease is renewed
+/// at each turn, which limits it.
+pub const IDLE_TICK: Duration = Duration::from_millis(50);
+/// The number of slots in a timing wheel. One rotation covers 40.96 s; a later deadline goes round again.
+const SLOTS: usize = 4096;
+/// The most emptied timer lists that a timing wheel keeps for reuse. `USUAL` is the largest capacity of a list that is
+/// kept.
+const SPARE: usize = 64;
+const USUAL: usize = 64;
+
+struct Entry<T> {
+    deadline: Instant,
+    who: T,
+}
+
+struct Wheel<T> {
+    slots: Vec<Vec<Entry<T>>>,
+    /// The first tick that has not fired yet.
+    next: u64,
+    armed: usize,
+    /// Emptied lists of timers, kept for reuse. The last one was just used and is still in the CPU cache.
+    spare: Vec<Vec<Entry<T>>>,
+}
+
+/// The number of timing wheels. Timers are spread over several to reduce lock contention.
+const WHEELS: usize = 4;
+
+/// The timer wheels, shared by the actors that arm timers and the task that advances them.
+pub struct TimerWheels<T> {
+    wheels: [Mutex<Wheel<T>>; WHEELS],
+    /// The end of the current [`Self::sleep`] in microseconds, if it skips ticks.
+    sleeps_until: AtomicU64,
+    /// Ends that sleep for an earlier timer.
+    earlier: Notify,
+}
+
+impl<T> TimerWheels<T> {
+    /// Creates empty wheels starting at `now`.
+    #[must_use]
+    pub fn new(now: Instant) -> Self {
+        let wheels = [0; WHEELS].map(|_| Mutex::new(Wheel::new(now)));
+        Self { wheels, sleeps_until: AtomicU64::new(0), earlier: Notify::new() }
+    }
+
+    /// Arms a timer that expires at `deadline`. `who` identifies its owner and is returned on expiry.
+    pub fn arm(&self, deadline: Instant, who: T) {
+        // The low digits of a deadline are random enough.
+        let wheel = usize::try_from(deadline.as_micros() % WHEELS as u64).unwrap_or(0);
+        self.wheels[wheel].lock().arm(deadline, who);
+        if deadline.as_micros() < self.sleeps_until.load(SeqCst) {
+            self.earlier.notify_one();
+        }
+    }
+
+    /// Whether the task that advances the wheels may skip all ticks before `end`, with [`Self::sleep`].
+    pub fn may_sleep_until(&self, end: Instant) -> bool {
+        // Set first, so that a timer that is armed meanwhile is either found or ends the sleep.
+        self.sleeps_until.store(end.as_micros(), SeqCst);
+        let is_free = self.wheels.iter().all(|wheel| wheel.lock().is_free_before(end));
+        if !is_free {
+            self.sleeps_until.store(0, SeqCst);
+        }
+        is_free
+    }
+
+    /// Sleeps for `pause`, or until a timer is armed that expires before the time given to [`Self::may_sleep_until`].
+    pub async fn sleep(&self, pause: Duration) {
+        let _ = tokio::time::timeout(pause, self.earlier.notified()).await;
+    }
+
+    /// Advances the wheels and returns the owners of all expired timers.
+    pub fn turn(&self, now: Instant) -> Vec<T> {
+        let mut due = Vec::new();
+        self.wheels.iter().for_each(|wheel| wheel.lock().turn(now, &mut due));
+        due
+    }
+
+    /// The number of armed timers.
+    #[must_use]
+    pub fn armed(&self) -> usize {
+        self.wheels.iter().map(|wheel| wheel.lock().armed).sum()
+    }
+}
+
+impl<T> Wheel<T> {
+    fn new(now: Instant) -> Self {
+        Self { slots: (0..SLOTS).map(|_| Vec::new()).collect(), next: tick(now), armed: 0, spare: Vec::new() }
+    }
+
+    fn arm(&mut self, deadline: Instant, who: T) {
+        self.put(Entry { deadline, who });
+        self.armed += 1;
+    }
+
+    fn put(&mut self, entry: Entry<T>) {
+        // Round up, so that no timer fires early.
+        let at = (tick(entry.deadline) + 1).clamp(self.next, self.next + SLOTS as u64 - 1);
+        let list = &mut self.slots[slot(at)];
+        if list.capacity() == 0
+            && let Some(spare) = self.spare.pop()
+        {
+            *list = spare;
+        }
+        list.push(entry);
+    }
+
+    fn is_free_before(&self, end: Instant) -> bool {
+        self.armed == 0 || (self.next..tick(end)).all(|at| self.slots[slot(at)].is_empty())
+    }
+
+    fn turn(&mut self, now: Instant, due: &mut Vec<T>) {
+        let current = tick(now);
+        if self.armed == 0 {
+            self.next = self.next.max(current);
+            return;
+        }
+        while self.next <= current {
+            let index = slot(self.next);
+            self.next += 1;
+            let mut rung = std::mem::take(&mut self.slots[index]);
+            for entry in rung.drain(..) {
+                if entry.deadline <= now {
+                    self.armed -= 1;
+                    due.push(entry.who);
+                } else {
+                    self.put(entry);
+                }
+            }
+            if (1..=USUAL).contains(&rung.capacity()) && self.spare.len() < SPARE {
+                self.spare.push(rung);
+            }
+        }
+    }
+}
+
+fn tick(at: Instant) -> u64 {
+    at.as_micros() / u64::try_from(TICK.as_micros()).unwrap_or(1)
+}
+
+fn slot(tick: u64) -> usize {
+    usize::try_from(tick % SLOTS as u64).unwrap_or(0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn ms(ms: u64) -> Instant {
+        Instant::from_micros(ms * 1000)
+    }
+
+    #[tokio::test]
+    async fn ticks_are_skipped_only_while_no_timer_is_due() {
+        let timers = TimerWheels::new(ms(0));
+        timers.arm(ms(75), "a");
+        assert!(timers.may_sleep_until(ms(50)) && !timers.may_sleep_until(ms(100)));
+        assert!(timers.may_sleep_until(ms(50)));
+        timers.arm(ms(20), "b");
+        let slept = tokio::time::timeout(Duration::from_secs(5), timers.sleep(Duration::from_secs(60))).await;
+        assert!(slept.is_ok(), "an earlier timer ends the sleep");
+        assert!(!timers.may_sleep_until(ms(50)));
+    }
+
+    #[test]
+    fn rings_after_the_deadline_and_within_two_ticks() {
+        let timers = TimerWheels::new(ms(0));
+        timers.arm(ms(505), "a");
+        for at in 0..505 {
+            assert!(timers.turn(ms(at)).is_empty(), "early at {at}");
+        }
+        let rung = (505..=520).find(|at| !timers.turn(ms(*at)).is_empty());
+        assert!(rung.is_some(), "late");
+        assert_eq!(timers.armed(), 0);
+    }
+
+    #[test]
+    fn a_deadline_of_hours_goes_round_and_one_of_the_past_rings_at_once() {
+        let timers = TimerWheels::new(ms(0));
+        timers.arm(ms(200_000), "far");
+        assert!(timers.turn(ms(150_000)).is_empty());
+        timers.arm(ms(10), "past");
+        assert_eq!(timers.turn(ms(150_020)), ["past"]);
+        assert!(timers.turn(ms(199_990)).is_empty());
+        assert_eq!(timers.turn(ms(200_020)), ["far"]);
+    }
+
+    #[test]
+    fn nothing_is_lost_when_the_turner_sleeps_long() {
+        let timers = TimerWheels::new(ms(0));
+        for at in 0..1000 {
+            timers.arm(ms(at * 7), at);
+        }
+        assert_eq!(timers.turn(ms(1_000_000)).len(), 1000);
+    }
+}

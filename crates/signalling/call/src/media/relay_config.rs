@@ -1,0 +1,179 @@
+//! Builds the relay configuration from offer and answer: each side's address, payload types and protocol.
+
+use crate::effect::{Effect, MediaSide, MediaUpdate, Payload, Protection, Stage, Unknown};
+use crate::media::keying::Protected;
+use crate::media::{Media, handshake};
+use sip::sdp::{self, Common, Media as Description, Negotiated, Protocol, Session, common_codec, negotiated};
+use smallvec::SmallVec;
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+impl Media {
+    /// Configures the relay from a negotiated offer and answer. After a takeover, also passes on the previous node's
+    /// SRTP state.
+    pub(super) fn update_media(
+        &mut self,
+        out: &mut VecDeque<Effect>,
+        offerer: MediaSide,
+        (offer, answer): (&Session, &Session),
+    ) {
+        let received = if offerer == MediaSide::A { [offer, answer] } else { [answer, offer] };
+        let served = self.services.as_deref().and_then(|services| self.audio(services, received));
+        if let Some(services) = &mut self.services {
+            services.player.follow(out, served.is_some(), served.as_ref().and_then(|audio| audio.held));
+            if let Some(recording) = &mut services.recording {
+                recording.is_opaque = served.as_ref().is_some_and(|audio| audio.is_opaque());
+                recording.receives_nothing =
+                    served.as_ref().map(|audio| audio.receives.map(|it| !it)).unwrap_or_default();
+            }
+            Self::configure_engine(out, served.as_ref());
+        }
+        let codec =
+            served.as_ref().and_then(|audio| audio.transcoded.as_deref()).unwrap_or_else(|| codec(offer, answer));
+        if *self.codec != *codec {
+            self.codec = codec.into();
+        }
+        let (sent, resumes) = (self.sent_keys(), std::mem::take(&mut self.resumes));
+        let is_audio = |stream: &usize| {
+            [offer, answer]
+                .iter()
+                .all(|session| session.media(*stream).is_some_and(|media| media.is_audio() && !media.is_rejected()))
+        };
+        let audio = self.security.as_ref().and_then(|_| (0..self.ports.len()).find(is_audio));
+        // The loop is empty if the media bypasses the relay.
+        for stream in 0..self.ports.len() {
+            let agreed = negotiated(offer, answer, stream);
+            let protocol = protocol(offer.media(stream), answer.media(stream));
+            for (side, received, offers) in [(offerer, offer, true), (offerer.other(), answer, false)] {
+                let sent = sent[side.index()].as_ref().and_then(|sent| handshake::section(sent, stream, audio));
+                let received = received.media(stream);
+                // rtcp-mux is negotiated end to end only if keys are; otherwise it is per leg.
+                let own_mux = sent.zip(received).map(|(sent, received)| sent.rtcp_mux() && received.rtcp_mux());
+                let mux = own_mux.unwrap_or_else(|| agreed.as_ref().is_some_and(|agreed| agreed.rtcp_mux));
+                let mut update = side_of(received, agreed.as_ref(), offers, mux);
+                if let Some(served) = served.as_ref().filter(|served| usize::from(served.plan.stream) == stream) {
+                    update.payloads = served.payloads(side);
+                    update.receives |= served.held == Some(side);
+                }
+                let Protected { protocol, protection, handshake } = self.protect(side, sent, received, protocol);
+                // DTLS keys follow the audio if it moves to another stream.
+                let progress = match handshake {
+                    Some(_) => self.progress(side, None),
+                    None if resumes => self.progress(side, Some(stream)),
+                    None => None,
+                };
+                let update = MediaUpdate { stream, side, protocol, protection, handshake, resumes, progress, ..update };
+                out.push_back(Effect::UpdateMedia(Box::new(self.addressed(update))));
+            }
+        }
+    }
+
+    /// Removes the local party's placeholder address from a relay update.
+    pub(super) fn addressed(&self, update: MediaUpdate) -> MediaUpdate {
+        match self.services.as_ref().filter(|services| services.profile(update.side).is_local()) {
+            Some(_) => MediaUpdate { remote: None, rtcp: None, ..update },
+            None => update,
+        }
+    }
+}
+
+/// The codec of the first stream that has one, or the format of a fax.
+fn codec<'a>(offer: &Session, answer: &'a Session) -> &'a str {
+    let of_stream = |stream: usize| {
+        let fax =
+            || answer.media(stream).filter(|media| media.kind().eq_ignore_ascii_case("image") && !media.is_rejected());
+        let codec = common_codec(offer, answer, stream).map(|codec| codec.name);
+        codec.or_else(|| fax()?.formats().next())
+    };
+    (0..offer.media_count()).find_map(of_stream).unwrap_or_default()
+}
+
+/// The protocol of a stream. Some peers offer keys on plain RTP, and encrypt if the answer has keys too.
+pub(super) fn protocol(offered: Option<Description<'_>>, answered: Option<Description<'_>>) -> Protocol {
+    let (Some(offered), Some(answered)) = (offered, answered) else { return Protocol::Rtp };
+    let has_keys = |media: &Description<'_>| media.cryptos().next().is_some();
+    let protocol = answered.protocol();
+    let is_encrypted = protocol == Protocol::Rtp && has_keys(&answered) && has_keys(&offered);
+    if is_encrypted { Protocol::Srtp } else { protocol }
+}
+
+/// The relay configuration for one side of one stream, from its SDP and the negotiation. The calling code fills in the
+/// side and stream.
+fn side_of(received: Option<Description<'_>>, agreed: Option<&Negotiated<'_>>, offers: bool, mux: bool) -> MediaUpdate {
+    let media = received.filter(|_| agreed.is_some());
+    let flows = agreed.map_or((false, false), |agreed| (agreed.a_to_b, agreed.b_to_a));
+    let (sends, receives) = if offers { flows } else { (flows.1, flows.0) };
+    MediaUpdate {
+        stream: 0,
+        side: MediaSide::A,
+        stage: Stage::Agreed,
+        host: None,
+        remote: media.and_then(|media| media.rtp_address()),
+        unknown: media.as_ref().and_then(unknown),
+        rtcp: media.and_then(|media| media.rtcp_address(mux)),
+        rtcp_mux: mux,
+        receives,
+        sends,
+        protocol: Protocol::Rtp,
+        protection: Protection::Clear,
+        handshake: None,
+        resumes: false,
+        progress: None,
+        payloads: agreed.map_or_else(SmallVec::new, |agreed| payloads(&agreed.payloads, offers)),
+    }
+}
+
+/// The media host, if the SDP does not give its IP address.
+fn unknown(media: &Description<'_>) -> Option<Unknown> {
+    let (host, port) = media.unknown_host()?;
+    Some(Unknown { host: host.map(Arc::from), port })
+}
+
+/// The relay configuration for a side whose offer of this stream is not answered yet.
+pub(super) fn offering(
+    side: MediaSide,
+    stream: usize,
+    media: &Description<'_>,
+    to_new: bool,
+    Protected { protocol, protection, handshake }: Protected,
+) -> MediaUpdate {
+    MediaUpdate {
+        stream,
+        side,
+        stage: Stage::Offered { to_new },
+        host: None,
+        remote: media.rtp_address(),
+        unknown: unknown(media),
+        rtcp: media.rtcp_address(false),
+        rtcp_mux: false,
+        receives: media.direction().receives(),
+        sends: false,
+        protocol,
+        protection,
+        handshake,
+        resumes: false,
+        progress: None,
+        payloads: SmallVec::new(),
+    }
+}
+
+/// The payload types that a side sends. It should use the numbers in the other side's SDP (RFC 3264 §5.1, §6.1), but
+/// some peers use their own.
+fn payloads(agreed: &[Common<'_>], offers: bool) -> SmallVec<[Payload; 8]> {
+    let sides = agreed.iter().map(|common| match offers {
+        true => (common.answer, common.offer.number),
+        false => (common.offer, common.answer.number),
+    });
+    let payload = |theirs: &sdp::Payload<'_>, number: u8| {
+        let is_event = theirs.name.eq_ignore_ascii_case("telephone-event");
+        Payload { number, forward_as: theirs.number, clock_rate: theirs.clock, is_event }
+    };
+    let mut payloads: SmallVec<[Payload; 8]> =
+        sides.clone().map(|(theirs, _)| payload(&theirs, theirs.number)).collect();
+    for (theirs, own) in sides {
+        if payloads.iter().all(|known| known.number != own) {
+            payloads.push(payload(&theirs, own));
+        }
+    }
+    payloads
+}

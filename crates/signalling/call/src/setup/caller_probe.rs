@@ -1,0 +1,169 @@
+//! Probes whether the caller is still waiting, for a call taken over during setup. A caller sends CANCEL only to the
+//! node that it called (RFC 3261 §9.1), and at best gets a 487 from there. If that node fails, the callee would keep
+//! ringing. So the caller is probed periodically in its early dialog, and a 481 means that it has given up (§12.2.1.2).
+
+use crate::context::Env;
+use crate::core::leg::Leg;
+use crate::core::transactions::{Client, Purpose};
+use crate::core::{Core, Request};
+use crate::effect::MediaSide;
+use crate::setup::fork;
+use primitives::clock::Instant;
+use sip::{Method, Name};
+use std::time::Duration;
+
+/// The delay before the caller is first probed, which gives the callee's phone time to ring again after the takeover.
+const FIRST: Duration = Duration::from_secs(1);
+
+/// The interval between probes. A caller whose CANCEL is unanswered gives up after 32 s, and only then responds
+/// with 481. pjsip keeps a dialog for 32 s after each request in it, so more frequent probes would never get a 481.
+const EVERY: Duration = Duration::from_secs(35);
+
+/// How long to wait for the caller's ACK before probing whether it knows the call. The 2xx has been sent five times by
+/// then.
+const UNACKNOWLEDGED: Duration = Duration::from_secs(8);
+
+/// How long to wait for the caller's ACK before sending a re-INVITE instead. The 2xx has been sent twice by then.
+const ACK_GRACE: Duration = Duration::from_secs(1);
+
+/// Periodically probes whether the caller is still waiting, while the callee of a taken-over call rings.
+#[derive(Clone, Debug)]
+pub(crate) struct CallerProbe {
+    /// When to probe next; `None` if the caller's responses are uninformative.
+    at: Option<Instant>,
+    /// How many of the caller's earlier dialogs, such as those of the call's previous node, have been probed since the
+    /// current dialog returned 481.
+    asked: usize,
+}
+
+impl CallerProbe {
+    /// Starts probing the caller after an INVITE was sent to the callee. `None` if the call was not taken over, because
+    /// this node would then have received any CANCEL.
+    pub(crate) fn begin(core: &Core, env: &Env<'_>) -> Option<Box<Self>> {
+        (core.takeovers > 0).then(|| Box::new(Self { at: Some(env.now.mono + FIRST), asked: 0 }))
+    }
+
+    pub(crate) const fn poll_timeout(&self) -> Option<Instant> {
+        self.at
+    }
+
+    /// Sends a probe if one is due.
+    pub(crate) fn on_timer(&mut self, core: &mut Core, env: &Env<'_>) {
+        if self.at.is_none_or(|at| env.now.mono < at) {
+            return;
+        }
+        self.at = Some(env.now.mono + EVERY);
+        let is_out = core.tx.clients.iter().any(|client| client.purpose == Purpose::StillWaits && client.is_needed());
+        // With several early dialogs, a phone may know only the last.
+        let mut responded = (0..core.paths.len()).filter(|path| core.paths[*path].is_announced);
+        let Some(path) = responded.next() else {
+            // The callee is not ringing yet.
+            self.at = Some(env.now.mono + FIRST);
+            return;
+        };
+        if responded.next().is_some() {
+            return;
+        }
+        if is_out {
+            return;
+        }
+        self.asked = 0;
+        ask_in(core, env, path);
+    }
+
+    /// Processes a probe's response and returns whether the caller is gone. A phone may know only the first early
+    /// dialog that it received, so the earlier dialogs must return 481 too.
+    pub(crate) fn has_gone(&mut self, core: &mut Core, env: &Env<'_>, code: u16) -> bool {
+        if code != 481 {
+            if code >= 200 && self.asked > 0 {
+                self.at = None;
+            }
+            return false;
+        }
+        let former = former_dialog(core, env, self.asked);
+        self.asked += 1;
+        match former {
+            Some(leg) => {
+                ask(core, env, leg);
+                false
+            }
+            None => true,
+        }
+    }
+}
+
+/// The check on a caller that does not acknowledge our 2xx after a takeover. The failed node may have sent the caller a
+/// final response after its last checkpoint. If that was a failure, the caller has ended the call and the callee would
+/// hear silence for 32 s. If it was a 2xx, the caller still sends to the failed node. A re-INVITE resolves both cases.
+/// With a late offer no re-INVITE is possible, so the caller is only probed with OPTIONS.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct AckCheck {
+    at: Option<Instant>,
+    question: Option<u32>,
+    is_late_offer: bool,
+}
+
+impl AckCheck {
+    /// Starts waiting for the caller's ACK after the 2xx was sent. `None` if the call was not taken over.
+    pub(crate) fn begin(core: &Core, env: &Env<'_>, is_late_offer: bool) -> Option<Box<Self>> {
+        let at = Some(env.now.mono + if is_late_offer { UNACKNOWLEDGED } else { ACK_GRACE });
+        (core.takeovers > 0).then(|| Box::new(Self { at, question: None, is_late_offer }))
+    }
+
+    pub(crate) const fn poll_timeout(&self) -> Option<Instant> {
+        self.at
+    }
+
+    /// Checks whether the wait for the caller's ACK has expired, and returns `true` if the caller must now be
+    /// re-invited. With a late offer it sends an OPTIONS probe instead.
+    pub(crate) fn on_timer(&mut self, core: &mut Core, env: &Env<'_>) -> bool {
+        let is_due = self.at.take_if(|at| env.now.mono >= *at).is_some();
+        if is_due && self.is_late_offer {
+            self.question = ask_in(core, env, 0);
+        }
+        is_due && !self.is_late_offer
+    }
+
+    /// Whether a response is a 481 to our OPTIONS probe, which shows that the caller does not know the call.
+    pub(crate) fn is_confirmed(&self, client: u32, code: Option<u16>) -> bool {
+        self.question == Some(client) && code == Some(481)
+    }
+}
+
+/// Sends an OPTIONS probe to the caller, in the dialog with index `path`.
+fn ask_in(core: &mut Core, env: &Env<'_>, path: usize) -> Option<u32> {
+    let request = Request {
+        path,
+        method: Method::Options.token(),
+        purpose: Purpose::StillWaits,
+        max_forwards: env.settings.max_forwards,
+        content_type: "",
+        body: b"",
+    };
+    core.request(env, MediaSide::A, request, |options| Core::sign(env, options, Name::UserAgent))
+}
+
+/// Rebuilds the leg for one of the caller's earlier dialogs, such as those created before a takeover, so that it can be
+/// probed. `at` is its index among them; the current dialogs are not counted.
+fn former_dialog(core: &Core, env: &Env<'_>, at: usize) -> Option<Leg> {
+    let (caller, invite) = (core.caller.as_ref()?, core.invite.as_ref()?);
+    let is_ours = |tag: &str| core.paths.iter().any(|path| path.leg(MediaSide::A).dialog.local_tag() == tag);
+    let tag = caller.early_tags.iter().filter(|tag| !is_ours(tag)).nth(at)?;
+    let dialog = fork::with_caller(core, invite, tag)?;
+    Some(Leg::new(dialog, caller.flow, caller.roams, invite, env.locals))
+}
+
+fn ask(core: &mut Core, env: &Env<'_>, mut leg: Leg) {
+    let number = core.number();
+    let flow = leg.flow;
+    let mut options =
+        leg.dialog.request(Method::Options, core.via(env, &flow, number), None, env.settings.max_forwards);
+    Core::sign(env, &mut options, Name::UserAgent);
+    let bytes = options.finish();
+    let timers = &env.settings.timers;
+    let mut client = Client::other(env.now.mono, number, Method::Options, MediaSide::A, flow, bytes.clone(), timers);
+    client.purpose = Purpose::StillWaits;
+    client.credentials = core.credentials_for(&leg);
+    client.outline = client.outline.within();
+    core.begin(client, bytes);
+}
