@@ -85,12 +85,19 @@ impl Stall {
     /// monotonic clock advancing, in which case timers have not expired as they should.
     pub fn tick(&self, now: Now) -> bool {
         let Now { mono: now, wall } = now;
-        let last = Instant::from_micros(self.ticked.swap(now.as_micros(), Ordering::AcqRel));
+        let last = Instant::from_micros(self.ticked.load(Ordering::Acquire));
         let wall_since = wall.0.saturating_sub(self.wall_ticked.swap(wall.0, Ordering::AcqRel));
+        let (since, wall_since) = (now.since(last), Duration::from_millis(wall_since));
+        let by_wall = since <= LONG && wall_since > since + LONG;
+        if last != Instant::ORIGIN && (since > LONG || by_wall) {
+            self.woken.store(now.as_micros(), Ordering::Release);
+            self.stale_until.store((now + STALE_WINDOW).as_micros(), Ordering::Release);
+        }
+        // Stored last: until now, other threads have recognised the stall by the age of the previous tick.
+        self.ticked.store(now.as_micros(), Ordering::Release);
         if last == Instant::ORIGIN {
             return false;
         }
-        let (since, wall_since) = (now.since(last), Duration::from_millis(wall_since));
         let late = since.saturating_sub(Duration::from_micros(self.expected_gap.load(Ordering::Relaxed)));
         if let Some(Stalled { times, total }) = self.pauses.lock().note(now, late) {
             tracing::warn!(
@@ -98,19 +105,14 @@ impl Stall {
                 "this process was starved of CPU in the last minute: the machine is busy, or its container is throttled"
             );
         }
-        let by_wall = since <= LONG;
-        if !by_wall {
+        if since > LONG {
             tracing::warn!(stood_still = ?since, "this process stalled; dropping the packets queued in its sockets");
-        } else if wall_since > since + LONG {
+        } else if by_wall {
             tracing::warn!(
                 ahead = ?(wall_since - since),
                 "the wall clock jumped ahead, so this machine may have been paused and its calls taken over; dropping the packets queued in its sockets"
             );
-        } else {
-            return false;
         }
-        self.woken.store(now.as_micros(), Ordering::Release);
-        self.stale_until.store((now + STALE_WINDOW).as_micros(), Ordering::Release);
         by_wall
     }
 
@@ -162,6 +164,20 @@ mod tests {
         assert!(stall.tick(now(30, 40_000)), "it was away for 40 s");
         assert!(stall.is_stale(ms(100)) && stall.has_just_woken(ms(100)) && !stall.is_stale(ms(300)));
         assert!(!stall.tick(now(40, 40_000)) && !stall.tick(now(50, 0)), "back is not ahead");
+    }
+
+    #[test]
+    fn other_threads_see_a_stall_while_the_first_tick_after_it_is_in_progress() {
+        let stall = Stall::default();
+        stall.tick(now(0, 0));
+        std::thread::scope(|scope| {
+            let _blocks_the_tick = stall.pauses.lock();
+            scope.spawn(|| stall.tick(now(10_000, 0)));
+            while stall.ticked.load(Ordering::Acquire) != ms(10_000).as_micros() {
+                std::thread::yield_now();
+            }
+            assert!(stall.is_stale(ms(10_001)) && stall.has_just_woken(ms(10_001)));
+        });
     }
 
     #[test]
