@@ -253,6 +253,7 @@ impl Node {
             self.parts.cdr.disown();
         }
         self.parts.contacts.written().await;
+        self.parts.transports.flush().await;
         self.root.stop(Some("shutdown".to_owned()));
         let _ = self.ended.await;
     }

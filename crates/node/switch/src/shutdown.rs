@@ -19,6 +19,8 @@ const MARK: &str = "drains-to-end";
 const LOOK: Duration = Duration::from_millis(50);
 /// How often the other nodes are asked whether they still need this node's sockets.
 const ASK: Duration = Duration::from_millis(250);
+/// After this many consecutive queries without a response, a node is assumed not to need this node's sockets.
+const MAX_UNANSWERED: u32 = 3;
 /// The retry interval for undraining the node.
 const AGAIN: Duration = Duration::from_secs(1);
 /// How many seconds CDR storage must be failing, or working again, before the node drains or undrains. Most disk
@@ -37,7 +39,13 @@ pub(crate) async fn empty(here: Arc<Calls>, data_dir: PathBuf, timeout: Duration
     if here.carried() > 0 {
         hand_over(&here, &data_dir, deadline).await;
     }
-    while Instant::now() < deadline && dependents::ask(&here).await.0.in_progress > 0 {
+    let mut unanswered = 0;
+    while Instant::now() < deadline {
+        let (dependents, is_complete) = dependents::ask(&here).await;
+        unanswered = if is_complete { 0 } else { unanswered + 1 };
+        if dependents.in_progress == 0 && (is_complete || unanswered >= MAX_UNANSWERED) {
+            break;
+        }
         // On a busy node some call is always ringing. Refusing new ones lets the last of them finish in time.
         here.closing.store(began.elapsed() >= timeout / 2, Ordering::Relaxed);
         sleep(ASK).await;

@@ -6,6 +6,7 @@
 
 use crate::call::Call;
 use crate::effect::MediaSide;
+use crate::state::State;
 use sip::{Flow, Transport};
 
 /// How a call depends on the sockets of another node.
@@ -55,9 +56,11 @@ impl Call {
         let of_legs = legs.flat_map(|leg| std::iter::once(leg.flow).chain(leg.previous.as_deref().copied()));
         let servers = core.tx.servers.iter().filter(|server| server.is_open()).map(|server| server.to);
         let clients = core.tx.clients.iter().filter(|client| client.is_needed()).map(|client| client.to);
+        // The 2xx and the callee's ACK wait for the standby, so only the caller's ACK proves that both have been sent.
+        let is_in_setup = !self.is_set_up() || matches!(self.state, State::Answering(_));
         let dependence = |flow: Flow| {
             // UDP requests are retransmitted until the node is back, but transactions on a connection are lost with it.
-            let is_at_risk = self.moving.is_some() || (flow.transport.is_reliable() && !self.is_set_up());
+            let is_at_risk = self.moving.is_some() || (flow.transport.is_reliable() && is_in_setup);
             if is_at_risk { Dependence::InProgress } else { Dependence::Established }
         };
         of_legs.chain(servers).chain(clients).filter(|flow| flow.edge == node).map(dependence).max()

@@ -167,6 +167,20 @@ impl Connections {
         self.table.lock().by_id.get(&connection).and_then(|entry| entry.names.get().cloned())
     }
 
+    /// Waits until the messages queued so far are written, for at most [`CLOSE_TIMEOUT`].
+    pub(super) async fn flush(&self) {
+        let mut queues = Vec::new();
+        for entry in self.table.lock().by_id.values().filter(|entry| entry.pending.load(Ordering::Relaxed) > 0) {
+            let (done, written) = oneshot::channel();
+            let _ = entry.actor.cast(Act::Written(done));
+            queues.push(written);
+        }
+        let deadline = Instant::now() + CLOSE_TIMEOUT;
+        for written in queues {
+            let _ = timeout_at(deadline, written).await;
+        }
+    }
+
     /// Queues a message on the flow's own connection, else on any to the same address.
     ///
     /// # Errors

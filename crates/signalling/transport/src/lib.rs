@@ -250,6 +250,11 @@ impl Transports {
         }
     }
 
+    /// Waits up to a second for the connections to write their queued messages, which stopping them would discard.
+    pub async fn flush(&self) {
+        self.connections.flush().await;
+    }
+
     /// Discards the datagrams that have arrived since the sockets were bound. Call this just before reading starts. The
     /// sender of an old INVITE may have failed over to another node (RFC 3263 §4.3), so processing it would duplicate
     /// the call. Senders that are still waiting retransmit.

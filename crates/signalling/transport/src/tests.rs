@@ -123,6 +123,21 @@ async fn messages_are_framed_however_they_are_cut() {
 }
 
 #[tokio::test]
+async fn flush_writes_the_queued_messages() {
+    let mut bench = Bench::usual().await;
+    let mut peer = bench.connect().await;
+    peer.write_all(&message("")).await.expect("writes");
+    let (_, flow) = bench.next().await;
+    assert_eq!(bench.transports.send(Bytes::from_static(b"ACK"), &flow, None), Sent::Handed);
+    bench.transports.flush().await;
+    // A blocking read stops the only thread, so the connection cannot write any later.
+    let mut peer = peer.into_std().expect("a socket");
+    peer.set_nonblocking(false).and_then(|()| peer.set_read_timeout(Some(TIMEOUT))).expect("a socket");
+    std::io::Read::read_exact(&mut peer, &mut [0; 3]).expect("the message was written");
+    bench.stop().await;
+}
+
+#[tokio::test]
 async fn a_response_goes_back_over_the_connection_of_its_request() {
     let mut bench = Bench::usual().await;
     let mut peer = bench.connect().await;

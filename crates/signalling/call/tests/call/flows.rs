@@ -77,6 +77,25 @@ fn a_drained_node_stays_the_edge_of_its_phones() {
 }
 
 #[test]
+fn a_call_over_a_connection_needs_its_edge_until_the_answer_is_acknowledged() {
+    let mut world = World::new(11, Faults::default(), Script::default(), vec![Script::default()]);
+    world.node.view = view(&format!("{PARTNERS}\n{LINE}"));
+    world.node.policy.contacts = vec![world.agents[CALLEE].address];
+    (world.node.policy.over, world.node.policy.edge) = (Some(Transport::Tcp), FIRST);
+    reach_only_through(&mut world, CALLEE, FIRST);
+    world.call("442071230000");
+    world.run_for(SECOND / 5);
+    // The caller misses the 200 until it is retransmitted.
+    reach_only_through(&mut world, CALLER, OTHER);
+    world.run_for(SECOND);
+    assert!(world.node.calls[0].is_answered(), "{}", world.trace());
+    assert_eq!(world.node.calls[0].dependence_on(FIRST), Some(Dependence::InProgress));
+    reach_only_through(&mut world, CALLEE, FIRST);
+    world.run_for(SECOND * 5);
+    assert_eq!(world.node.calls[0].dependence_on(FIRST), Some(Dependence::Established));
+}
+
+#[test]
 fn a_request_that_is_lost_on_its_way_to_the_edge_of_a_connection_is_repeated() {
     for transport in [Transport::Tcp, Transport::Tls] {
         let mut world = talking(Some(transport));
