@@ -226,6 +226,21 @@ impl Calls {
         }
     }
 
+    /// Whether the supervisor for this call has started. A restarted node may have its lease before that.
+    pub(crate) fn has_supervisor(&self, id: CallId) -> bool {
+        self.shards[shard_of(id)].lock().is_some()
+    }
+
+    /// The number of ended calls that hold back their CDR until this node has a lease. Visits every call.
+    pub(crate) fn holding_cdrs(&self) -> usize {
+        let mut count = 0;
+        self.directory.each(|slot| {
+            let holds = || slot.try_turn().is_none_or(|turn| !turn.memory.held_rows.is_empty());
+            count += usize::from(slot.stage() == Stage::Ended && holds());
+        });
+        count
+    }
+
     /// Starts the actor for a call taken over from a failed node. `alive` is when that node was last known to carry the
     /// call. Returns the call's `slot` as the error if the actor cannot start, or if the call already exists here; the
     /// existing call is left unchanged.

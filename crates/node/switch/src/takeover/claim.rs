@@ -54,7 +54,7 @@ enum ClaimOutcome {
     Now,
     /// This node already had the call.
     Before,
-    /// This node still has an old instance of the call, from a previous incarnation or from before a drain.
+    /// This node cannot serve the call yet, or still has an instance of it from a previous incarnation or a drain.
     NotYet,
     /// No node can take the call over.
     Never,
@@ -228,7 +228,9 @@ impl Claims {
     ) -> ClaimOutcome {
         let now = supervise::now().mono;
         let may = if is_substitute { here.cluster.holds_lease(now) } else { here.cluster.acts_for(id.shard, now) };
-        let took = if may { self.take(here, incarnation, id, entry) } else { ClaimOutcome::NotYet };
+        // The sender deletes the checkpoint of an accepted call, so a call that cannot start here would be lost.
+        let took =
+            if may && here.has_supervisor(id) { self.take(here, incarnation, id, entry) } else { ClaimOutcome::NotYet };
         if is_substitute && took == ClaimOutcome::Now {
             here.cluster.reach.add_guest(id);
             metrics::counter!("tandem_calls_redirected_total", "stage" => "takeover").increment(1);
