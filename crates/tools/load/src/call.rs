@@ -85,8 +85,8 @@ pub(crate) struct Call {
     pub(crate) rang: bool,
     /// The branch prefix of the INVITE that got a ringing response, which identifies its failover attempt.
     pub(crate) rang_at: Option<Box<str>>,
-    /// The To tag of an additional 2xx that was ended with ACK and BYE.
-    pub(crate) dismissed: Option<Box<str>>,
+    /// The To tags of the additional 2xx responses, whose dialogs were ended with ACK and BYE.
+    pub(crate) dismissed: Vec<Box<str>>,
     pub(crate) retry: Option<Retry>,
     /// When the scenario takes its next step.
     pub(crate) due: Option<u64>,
@@ -203,6 +203,9 @@ impl Call {
         self.state = State::Ended;
         (self.retry, self.reinvite) = (None, None);
         self.due = Some(cx.now + LINGER);
+        if let End::Failed(reason) = &end {
+            cx.tally.log(cx.options, &self.dialog.call_id, |log| log.problems.push(reason.clone()));
+        }
         match self.role {
             Role::Caller => {
                 cx.tally.target(cx.options, self.serial).failed += u64::from(matches!(end, End::Failed(_)));

@@ -44,7 +44,7 @@ pub(crate) fn start(serial: u64, run: u64, cx: &mut Context<'_>, invite: &Messag
         started: cx.now,
         rang: false,
         rang_at: None,
-        dismissed: None,
+        dismissed: Vec::new(),
         retry: None,
         due: None,
         timer: None,

@@ -1,5 +1,8 @@
 //! The caller: INVITE client transaction, CANCEL, authentication, and the ACK of a 2xx.
 
+#[cfg(test)]
+mod tests;
+
 use std::fmt::Write;
 use std::net::SocketAddr;
 
@@ -40,7 +43,7 @@ pub(crate) fn start(serial: u64, run: u64, cx: &mut Context<'_>) -> Call {
         started: cx.now,
         rang: false,
         rang_at: None,
-        dismissed: None,
+        dismissed: Vec::new(),
         retry: Some(Retry::new(cx, u64::MAX)),
         due: None,
         timer: None,
@@ -55,6 +58,7 @@ pub(crate) fn start(serial: u64, run: u64, cx: &mut Context<'_>) -> Call {
         left: Vec::new(),
     };
     call.due = options.failover.map(|timeout| cx.now + micros(timeout));
+    cx.tally.log(options, &call.dialog.call_id, |log| log.is_caller = true);
     call.open_leg(cx);
     send_invite(&call, cx);
     call
@@ -145,9 +149,11 @@ fn on_invite_response(call: &mut Call, cx: &mut Context<'_>, code: u16, message:
             acknowledge(call, cx);
         }
         200..=299 => {
-            if call.dismissed.as_deref() != Some(message.to) {
+            let tag = message.to_tag().unwrap_or_default().into();
+            if !call.dismissed.contains(&tag) {
                 cx.tally.dismissed += 1;
-                call.dismissed = Some(message.to.into());
+                cx.tally.log(cx.options, message.call_id, |log| log.answers += 1);
+                call.dismissed.push(tag);
             }
             dismiss(call, cx, message);
         }
@@ -155,6 +161,9 @@ fn on_invite_response(call: &mut Call, cx: &mut Context<'_>, code: u16, message:
             acknowledge_refusal(call, cx, message);
             if open && is_elsewhere(call, message) {
                 // Another ingress node has the call.
+            } else if open && code == 482 && call.passed_over > 0 {
+                // A merged request (RFC 3261 §8.2.2.2): the node is already handling one of our earlier INVITEs.
+                on_provisional(call, cx, 100, base_of(message));
             } else if open {
                 on_refusal(call, cx, code, message);
             } else {
@@ -207,6 +216,7 @@ fn on_answer(call: &mut Call, cx: &mut Context<'_>, message: &wire::Message<'_>)
         Hangup::Callee => Some(cx.now + micros(cx.options.hold) + TIMEOUT),
     };
     cx.tally.answered += 1;
+    cx.tally.log(cx.options, message.call_id, |log| log.answers += 1);
     cx.tally.target(cx.options, call.serial).answered += 1;
     cx.tally.setup.record(cx.now - call.started);
     acknowledge(call, cx);

@@ -94,7 +94,7 @@ impl<'a> Engine<'a> {
             if progress.stopped() && !self.tally.stopping {
                 self.hang_up_all();
             }
-            self.offer();
+            self.offer(progress.poll_pause(|| self.all_have_rung()));
             let handled = self.turn();
             if self.now >= published + PUBLISH {
                 published = self.now;
@@ -121,8 +121,13 @@ impl<'a> Engine<'a> {
         Report { audio, ..self.tally.into_report(self.now) }
     }
 
+    fn all_have_rung(&self) -> bool {
+        let mut calls = self.caller.iter().flat_map(|side| side.calls.values());
+        calls.all(|call| call.rang || !matches!(call.state, State::Calling | State::Proceeding))
+    }
+
     /// Starts the calls that are due by the schedule.
-    fn offer(&mut self) {
+    fn offer(&mut self, is_paused: bool) {
         let Some(side) = &mut self.caller else { return };
         if self.offered_until.is_some() {
             return;
@@ -136,7 +141,7 @@ impl<'a> Engine<'a> {
             }
             let serial = self.next_serial;
             self.next_serial += 1;
-            if self.tally.open_callers >= self.options.max_in_flight {
+            if is_paused || self.tally.open_callers >= self.options.max_in_flight {
                 self.tally.held_back += 1;
                 continue;
             }
@@ -299,6 +304,12 @@ impl Side {
             tally.stray += u64::from(!bytes.iter().all(u8::is_ascii_whitespace));
             return;
         };
+        tally.log(handling.options, message.call_id, |log| {
+            let wire::Message { start, cseq, cseq_method, .. } = &message;
+            let (ms, branch, tag) = (handling.now / 1000, message.branch(), message.to_tag().unwrap_or("-"));
+            log.received
+                .push(format!("{ms} ms from {source}: {start:?}, {cseq} {cseq_method}, {branch}, To tag {tag}"));
+        });
         let key = key(message.call_id);
         let found = self.calls.remove(&key);
         let mut cx = self.context(handling.now, handling.options, tally, audio);

@@ -8,7 +8,7 @@ use crate::caller::micros;
 use crate::compose::Echo;
 use crate::options::Hangup;
 use crate::tally::End;
-use crate::wire::Message;
+use crate::wire::{Message, parameter};
 
 /// How early a BYE may arrive before the planned end of the call, in microseconds. Allows for clocks and queues.
 const EARLY: u64 = 100_000;
@@ -21,10 +21,20 @@ pub(crate) fn on_request(
     message: &Message<'_>,
     source: SocketAddr,
 ) {
+    // The dialog of an additional answer shares the Call-ID, and must not affect the one that we kept.
+    if call.dismissed.iter().any(|tag| parameter(message.from, "tag") == Some(&**tag)) {
+        if method != "ACK" {
+            respond(cx, message, source, 481);
+        }
+        return;
+    }
+    // If we respond late, the new owner also retransmits its re-INVITE through the socket of the previous one.
+    let is_retransmission = method == "INVITE" && is_repeated(call, message);
     // A node that takes over uses higher CSeq numbers than all before, even if the call returns to an earlier node.
     let comes_back = method == "INVITE" && message.cseq > call.heard_cseq;
-    if method != "ACK" && call.left.contains(&source.ip()) && !comes_back {
+    if method != "ACK" && call.left.contains(&source.ip()) && !comes_back && !is_retransmission {
         cx.tally.stale += 1;
+        cx.tally.log(cx.options, message.call_id, |log| log.problems.push(format!("{method} from a former owner")));
     }
     call.heard_cseq = call.heard_cseq.max(message.cseq);
     match method {
@@ -79,8 +89,13 @@ fn on_cancel(call: &mut Call, cx: &mut Context<'_>, message: &Message<'_>, sourc
     }
 }
 
+/// Whether a request has the branch of the last INVITE that we accepted.
+fn is_repeated(call: &Call, message: &Message<'_>) -> bool {
+    call.echo.as_ref().is_some_and(|echo| *echo.branch == *message.branch())
+}
+
 fn on_reinvite(call: &mut Call, cx: &mut Context<'_>, message: &Message<'_>, source: SocketAddr) {
-    let repeated = call.echo.as_ref().is_some_and(|echo| *echo.branch == *message.branch());
+    let repeated = is_repeated(call, message);
     if repeated && call.reinvite.is_some() {
         cx.tally.seen_again += 1;
         return call.answer_reinvite(cx);

@@ -29,7 +29,7 @@ pub use histogram::{Histogram, Quantiles};
 pub use net::pin_to_core;
 pub use options::{Codec, Credentials, Hangup, Mix, NumberRange, Options, Scenario};
 pub use progress::{Progress, Snapshot};
-pub use report::{AudioReport, CalleeReport, Report, TargetReport};
+pub use report::{AudioReport, CallLog, CalleeReport, Report, TargetReport};
 
 use std::io;
 use std::net::SocketAddr;

@@ -55,6 +55,9 @@ pub struct Options {
     /// Whether a 503 also causes failover to the next ingress node (RFC 3261 §21.5.4).
     #[serde(default)]
     pub retries_503: bool,
+    /// Whether to fill [`Report::calls`](crate::Report::calls), which takes memory for every call of the run.
+    #[serde(skip)]
+    pub logs_calls: bool,
     /// The initial retransmission interval (T1 of RFC 3261 §17.1.1.1).
     pub t1: Duration,
 }
@@ -84,6 +87,7 @@ impl Options {
             hangup: Hangup::Caller,
             failover: None,
             retries_503: false,
+            logs_calls: false,
             t1: Duration::from_millis(500),
         }
     }

@@ -77,6 +77,22 @@ pub struct Report {
     pub callee: CalleeReport,
     /// The audio results, if audio was on.
     pub audio: Option<AudioReport>,
+    /// The callers' and callees' calls by Call-ID, with [`Options::logs_calls`](crate::Options::logs_calls).
+    #[serde(skip)]
+    pub calls: BTreeMap<String, CallLog>,
+}
+
+/// What one party saw of one call.
+#[derive(Clone, Debug, Default)]
+pub struct CallLog {
+    /// Whether the party is the caller.
+    pub is_caller: bool,
+    /// The dialogs in which the caller got a 2xx: more than one if several ingress nodes connected the call.
+    pub answers: usize,
+    /// What went wrong.
+    pub problems: Vec<String>,
+    /// One line per received message.
+    pub received: Vec<String>,
 }
 
 /// The calls placed at one ingress node of the switch.

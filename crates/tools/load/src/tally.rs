@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::histogram::Histogram;
-use crate::report::{CalleeReport, TargetReport};
+use crate::report::{CallLog, CalleeReport, TargetReport};
 use crate::{Options, Report};
 
 /// How a call ended.
@@ -52,9 +52,17 @@ pub(crate) struct Tally {
     pub(crate) ringing: Histogram,
     pub(crate) callee: CalleeReport,
     targets: Vec<TargetReport>,
+    calls: BTreeMap<String, CallLog>,
 }
 
 impl Tally {
+    /// Updates the log of a call, if the run keeps them.
+    pub(crate) fn log(&mut self, options: &Options, call_id: &str, update: impl FnOnce(&mut CallLog)) {
+        if options.logs_calls {
+            update(self.calls.entry(call_id.to_owned()).or_default());
+        }
+    }
+
     pub(crate) fn caller_ended(&mut self, end: End) {
         self.open_callers -= 1;
         match end {
@@ -134,6 +142,7 @@ impl Tally {
             callee: self.callee,
             targets: self.targets,
             audio: None,
+            calls: self.calls,
         }
     }
 }
