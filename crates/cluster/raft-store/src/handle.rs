@@ -48,7 +48,7 @@ impl Tables {
     /// # Errors
     /// Fails if the directory is in use, foreign, written by a newer version, damaged or inaccessible.
     pub fn open(options: &Options, transport: Arc<dyn Transport>) -> Result<(Self, Handle), Error> {
-        let engine = Arc::new(Engine::open_with(&options.storage, options.keys.clone())?);
+        let engine = Arc::new(Engine::open_with(&options.storage, options.keys.clone(), options.batch_bytes)?);
         let replica = Arc::new(Replica::open(Arc::clone(&engine), options)?);
         let has_password =
             |trunk: &Arc<schema::Trunk>| trunk.egress.as_ref().is_some_and(|to| to.credentials().is_some());

@@ -94,6 +94,9 @@ pub struct Options {
     pub seed: Option<u64>,
     /// The keys for the secrets on disk and in backups.
     pub keys: Keyring,
+    /// The most bytes of a revision's rows or history that go into the batch that commits it. More are written ahead of
+    /// the commit. The default is below the batch size that triggers a RocksDB flush.
+    pub batch_bytes: usize,
 }
 
 impl Options {
@@ -107,7 +110,15 @@ impl Options {
     /// The options for a node in a cluster, with the default limits.
     #[must_use]
     pub const fn meshed(storage: Storage) -> Self {
-        Self { storage, revisions_kept: 1000, queue: 64, alone: None, seed: None, keys: Keyring::EMPTY }
+        Self {
+            storage,
+            revisions_kept: 1000,
+            queue: 64,
+            alone: None,
+            seed: None,
+            keys: Keyring::EMPTY,
+            batch_bytes: 4 << 20,
+        }
     }
 }
 

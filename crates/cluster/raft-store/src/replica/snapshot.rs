@@ -175,8 +175,8 @@ mod tests {
     use std::sync::atomic::{AtomicBool, Ordering};
 
     /// The number of rows per revision, enough for several batches.
-    const ROWS: u64 = 120_000;
-    const PIECES: u64 = 60;
+    const ROWS: u64 = 6_000;
+    const PIECES: u64 = 3;
     const REVISIONS: u64 = 4;
 
     /// The entries of an import that sets all rows to this revision's.

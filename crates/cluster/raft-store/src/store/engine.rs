@@ -16,9 +16,6 @@ use rocksdb::{
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// The size in bytes from which data is ingested into RocksDB as separate SST files instead of being written normally.
-pub(super) const APART: usize = 16 << 20;
-
 /// A key and its value.
 type Pair = (Vec<u8>, Vec<u8>);
 
@@ -34,6 +31,8 @@ pub(crate) struct Engine {
     kind: Kind,
     failed: AtomicBool,
     keys: Keyring,
+    /// See [`crate::Options::batch_bytes`].
+    pub(super) batch_bytes: usize,
 }
 
 enum Kind {
@@ -58,23 +57,28 @@ impl std::fmt::Debug for Engine {
 }
 
 impl Engine {
-    /// Opens a store without encryption.
+    /// Opens a store without encryption, in which a few thousand rows make a large revision.
     #[cfg(test)]
     pub(crate) fn open(storage: &Storage) -> Result<Self, Error> {
-        Self::open_with(storage, Keyring::EMPTY)
+        Self::open_with(storage, Keyring::EMPTY, 64 << 10)
     }
 
     /// Opens the store, creating it if needed, and converts it to the current key.
-    pub(crate) fn open_with(storage: &Storage, keys: Keyring) -> Result<Self, Error> {
+    pub(crate) fn open_with(storage: &Storage, keys: Keyring, batch_bytes: usize) -> Result<Self, Error> {
         let (dir, kind) = match storage {
             Storage::Disk(dir) => (dir.clone(), Kind::Disk(RwLock::default())),
             Storage::Memory => (PathBuf::from("memory"), Kind::Memory(MemoryStore::default())),
             Storage::MemoryStore(memory) => (PathBuf::from("memory"), Kind::Memory(memory.clone())),
         };
-        let engine = Self { dir, kind, failed: AtomicBool::new(false), keys };
+        let engine = Self { dir, kind, failed: AtomicBool::new(false), keys, batch_bytes };
         engine.reopen()?;
         engine.convert()?;
         Ok(engine)
+    }
+
+    /// The size in bytes at which data that is written ahead of its commit is ingested as an SST file.
+    pub(super) const fn ingest_bytes(&self) -> usize {
+        4 * self.batch_bytes
     }
 
     pub(crate) const fn keys(&self) -> &Keyring {

@@ -6,7 +6,7 @@
 
 use super::batch::{Batch, Family};
 use super::encode;
-use super::engine::{APART, Engine};
+use super::engine::Engine;
 use crate::Error;
 use crate::Revision;
 use schema::{Change, RowKey};
@@ -14,9 +14,6 @@ use schema::{Change, RowKey};
 /// The most rows in one stored chunk of a past change. A chunk's size in bytes, excluding its last row, is limited too.
 const PIECE: usize = 1024;
 const PIECE_BYTES: usize = 1 << 20;
-/// The most bytes of a revision's history data that go into the write batch that commits the revision. More than that
-/// is written in separate batches beforehand. The value is below the batch size that triggers a RocksDB flush.
-pub(super) const AHEAD: usize = 4 << 20;
 
 /// Whether a stored change makes its revision or undoes it. This is part of its storage key.
 #[derive(Clone, Copy)]
@@ -98,11 +95,11 @@ impl<'e> Writer<'e> {
         if self.rows == 0 {
             return Ok(());
         }
-        if self.pieces.size() >= AHEAD && !self.is_ahead {
+        if self.pieces.size() >= self.engine.batch_bytes && !self.is_ahead {
             self.is_ahead = true;
             self.forget_others()?;
         }
-        if self.pieces.size() >= APART {
+        if self.pieces.size() >= self.engine.ingest_bytes() {
             self.engine.write_apart(std::mem::take(&mut self.pieces))?;
         }
         let (put, delete) = (&mut self.put, &mut self.delete);
@@ -209,8 +206,8 @@ mod tests {
     #[test]
     fn most_of_a_large_change_goes_ahead_and_reads_back_as_one() {
         let engine = Engine::open(&Storage::Memory).expect("memory");
-        let change = ported(1_000_000_000, 200_000);
-        assert!(put(&engine, &change, false) <= AHEAD + (AHEAD >> 4));
+        let change = ported(1_000_000_000, 8_000);
+        assert!(put(&engine, &change, false) <= engine.batch_bytes);
         assert_eq!(read(&engine, 5, ChangeDirection::There).expect("it reads"), change);
     }
 
@@ -221,9 +218,9 @@ mod tests {
         let mut other_way = Batch::default();
         write(&engine, &mut other_way, ChangeDirection::Back, &back);
         engine.write(other_way, false).expect("memory");
-        put(&engine, &ported(1_000_000_000, 300_000), true);
+        put(&engine, &ported(1_000_000_000, 12_000), true);
         assert!(read(&engine, 5, ChangeDirection::There).is_ok(), "some of it is there");
-        let change = ported(2_000_000_000, 150_000);
+        let change = ported(2_000_000_000, 6_000);
         put(&engine, &change, false);
         assert_eq!(read(&engine, 5, ChangeDirection::There).expect("it reads"), change);
         assert_eq!(read(&engine, 5, ChangeDirection::Back).expect("it reads"), back);

@@ -4,8 +4,8 @@
 //! the store is opened in between, the rows are rolled back unseen, and the log reapplies the revision.
 
 use super::batch::{Batch, Family};
-use super::engine::{APART, Engine};
-use super::ledger::{self, AHEAD, ChangeDirection, Writer};
+use super::engine::Engine;
+use super::ledger::{self, ChangeDirection, Writer};
 use super::{PENDING_KEY, delete_row, encode, put_head, read};
 use crate::Error;
 use crate::Revision;
@@ -79,7 +79,7 @@ struct Ahead<'e> {
 
 impl Ahead<'_> {
     fn write_much(&mut self) -> Result<(), Error> {
-        if !self.may_go || self.rows.size() < AHEAD {
+        if !self.may_go || self.rows.size() < self.engine.batch_bytes {
             return Ok(());
         }
         if let Some(mut back) = self.back.take() {
@@ -87,7 +87,7 @@ impl Ahead<'_> {
             // Rows are durable as soon as they are written, so this must be synced first.
             self.engine.write(back, true)?;
         }
-        if self.rows.size() < APART {
+        if self.rows.size() < self.engine.ingest_bytes() {
             return Ok(());
         }
         self.engine.write_apart(std::mem::take(&mut self.rows))
@@ -120,7 +120,7 @@ pub(super) fn undo(engine: &Engine) -> Result<(), Error> {
         for row in &piece.put {
             batch.put(Family::Rows, row.key().to_bytes(), encode(row)?);
         }
-        if batch.size() >= AHEAD {
+        if batch.size() >= engine.batch_bytes {
             // Rollback is idempotent, so a crash here is harmless.
             engine.write(std::mem::take(&mut batch), false)?;
         }

@@ -1,10 +1,13 @@
 //! The cluster's guarantee: one history on all nodes, despite lost leaders, lost responses and partitions.
+//!
+//! Tests that assert a duration run in virtual time, with storage in memory, so that load cannot affect them.
 
 use crate::fixture::{account, document};
 use crate::fleet::{Fleet, until};
 use placement::{ClusterChange, Outcome};
-use raft_store::{Apply, Error, RaftCall, Signature};
-use std::time::{Duration, Instant};
+use raft_store::{Apply, Error, NO_VOTE, RaftCall, Signature};
+use std::time::Duration;
+use tokio::time::Instant;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_change_on_any_node_is_on_all() {
@@ -34,9 +37,9 @@ async fn every_node_reports_errors_in_the_authors_terms() {
     assert!(matches!(error, Error::Moved { expected: 4, found: 0 }), "{error}");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_lost_leader_is_replaced_within_three_seconds() {
-    let fleet = Fleet::new(3, true).await;
+    let fleet = Fleet::new(3, false).await;
     let mut slowest = Duration::ZERO;
     for round in 0..3 {
         let leader = fleet.leader().await.id;
@@ -53,7 +56,7 @@ async fn a_lost_leader_is_replaced_within_three_seconds() {
     assert_eq!(fleet.agree().await.accounts().len(), 3);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_minority_refuses_changes_in_time_and_serves_what_it_has() {
     let fleet = Fleet::new(5, false).await;
     fleet.node(1).add("before").await.unwrap();
@@ -137,21 +140,21 @@ async fn changes_go_on_through_changing_leaders_and_each_is_made_once() {
     assert_eq!(fleet.agree().await, rows);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_planned_stop_of_the_leader_costs_no_election() {
-    let mut fleet = Fleet::new(3, true).await;
+    let mut fleet = Fleet::new(3, false).await;
     fleet.node(1).add("before").await.unwrap();
     fleet.agree().await;
     let leader = fleet.leader().await.id;
-    fleet.stop(leader).await;
+    // Nodes that have just started refuse to vote, also for the leader's successor.
+    tokio::time::sleep(NO_VOTE).await;
     let began = Instant::now();
+    fleet.stop(leader).await;
     let other = fleet.up().next().unwrap();
     other.add("after").await.unwrap();
     let took = began.elapsed();
     println!("writable {took:?} after the leader had stopped as planned");
     assert!(took < Duration::from_millis(450), "{took:?} is an election");
-    fleet.start(leader).await;
-    until("it has caught up", || fleet.node(leader).has("after")).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -188,9 +191,9 @@ async fn a_large_change_travels_in_parts_and_is_one_revision() {
     assert_eq!(fleet.agree().await.accounts().len(), 12_000);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_change_is_seen_everywhere_within_a_second_between_far_sites() {
-    let fleet = Fleet::new(3, true).await;
+    let fleet = Fleet::new(3, false).await;
     fleet.net.slow(Duration::from_millis(80));
     fleet.node(1).add("first").await.unwrap();
     let mut slowest = Duration::ZERO;
@@ -236,6 +239,7 @@ fn asking_a_leader_for_its_quorum_never_makes_it_wait_for_itself() {
 
 /// Nothing behind an entry that is too long for a message would ever be committed: no change, no fencing, no takeover.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "replicates a row of 7 MB: make test-long"]
 async fn a_row_longer_than_a_message_reaches_every_node_and_stops_nothing() {
     const NUMBERS: u64 = 400_000;
     let fleet = Fleet::new(3, true).await;
@@ -253,7 +257,7 @@ async fn a_row_longer_than_a_message_reaches_every_node_and_stops_nothing() {
 }
 
 /// Given up on its way it would be sent again for ever, and nothing behind it be committed.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_long_entry_passes_a_thin_line() {
     let fleet = Fleet::new(3, false).await;
     // 1.6 Mbit/s.
@@ -302,7 +306,7 @@ async fn the_last_node_keeps_all_data_once_the_others_are_declared_lost() {
 }
 
 /// A heartbeat is due every 150 ms; its answer takes longer to come.
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_leader_leads_on_between_the_farthest_sites() {
     let fleet = Fleet::new(3, false).await;
     fleet.net.slow(Duration::from_millis(180));

@@ -2,7 +2,7 @@
 
 use crate::fixture::{Fixture, account};
 use crate::fleet::{Fleet, Scratch};
-use raft_store::Error;
+use raft_store::{Error, Options};
 use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -136,7 +136,12 @@ async fn every_replicated_revision_outlives_a_kill_of_all_nodes() {
 }
 
 /// Rows of an import of which most are written ahead of their revision: fewer would go with it.
-const MANY: u64 = 150_000;
+const MANY: u64 = 2_000;
+
+/// Opens a store that writes [`MANY`] rows as several files.
+async fn with_small_batches(dir: &Path) -> Fixture {
+    Fixture::with(Options { batch_bytes: 12 << 10, ..Options::new(dir) }).await.unwrap()
+}
 
 /// The routing number of all of them at a revision.
 fn lrn(revision: u64) -> schema::E164 {
@@ -153,7 +158,7 @@ fn many(revision: u64) -> impl Iterator<Item = Vec<schema::Row>> + Send {
 #[ignore = "started by the test that kills it"]
 async fn imports_for_ever() {
     let Some(dir) = folder() else { return };
-    let fixture = Fixture::open(&dir).await.unwrap();
+    let fixture = with_small_batches(&dir).await;
     loop {
         let next = fixture.handle.revision() + 1;
         let report = |progress: raft_store::Progress| {
@@ -200,14 +205,14 @@ async fn an_import_that_is_killed_is_there_whole_or_not_at_all() {
             wait_for(began + commit * (5 + round) / 10);
         } else {
             wait_for_rows(dir.path());
-            wait_for(Instant::now() + commit * (round / 2) / 100);
+            wait_for(Instant::now() + commit * (round / 2) / 20);
         }
         child.kill().unwrap();
         for line in lines {
             acknowledged = line.strip_prefix("acknowledged ").map_or(acknowledged, |number| number.parse().unwrap());
         }
         child.wait().unwrap();
-        let fixture = Fixture::open(dir.path()).await.unwrap();
+        let fixture = with_small_batches(dir.path()).await;
         let (revision, rows) = (fixture.handle.revision(), fixture.rows());
         assert!(revision == acknowledged || revision == acknowledged + 1, "{revision} of {acknowledged}");
         assert_eq!(rows.ported().len() as u64, MANY);

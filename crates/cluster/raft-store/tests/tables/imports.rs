@@ -37,7 +37,7 @@ fn by() -> Signature {
 async fn an_import_is_one_revision_and_can_be_rolled_back() {
     let mut fleet = Fleet::new(3, true).await;
     let importer = fleet.follower().await;
-    let rows = std::iter::once(vec![deck()]).chain(rates(30_000, "0.0100"));
+    let rows = std::iter::once(vec![deck()]).chain(rates(6_000, "0.0100"));
     let mut seen = Vec::new();
     let import = Import { by: by(), ..Import::default() };
     let revision = importer
@@ -49,27 +49,27 @@ async fn an_import_is_one_revision_and_can_be_rolled_back() {
         .await
         .unwrap();
     assert_eq!(revision, 1);
-    assert!(seen.len() > 3 && seen.last().unwrap().committing && seen.last().unwrap().staged == 30_001);
+    assert!(seen.len() > 3 && seen.last().unwrap().committing && seen.last().unwrap().staged == 6_001);
     let info = importer.handle.history()[0].clone();
-    assert_eq!((info.added, info.who.as_str()), (30_001, "import"));
+    assert_eq!((info.added, info.who.as_str()), (6_001, "import"));
     let count = |fleet: &Fleet| fleet.node(1).handle.view().tables().decks()["buy"].rates().count();
     fleet.agree().await;
-    assert_eq!(count(&fleet), 30_000);
+    assert_eq!(count(&fleet), 6_000);
 
     // The deck becomes what is imported; its head stays.
     let import = Import { replace: vec![RowKey::Deck("buy".into())], by: by(), expect: Some(1) };
-    let revision = fleet.node(2).handle.import(rates(20_000, "0.0200"), import.clone(), |_| ()).await.unwrap();
+    let revision = fleet.node(2).handle.import(rates(4_000, "0.0200"), import.clone(), |_| ()).await.unwrap();
     assert_eq!(revision, 2);
     fleet.agree().await;
-    assert_eq!(count(&fleet), 20_000);
+    assert_eq!(count(&fleet), 4_000);
     let info = fleet.node(3).handle.history()[1].clone();
-    assert_eq!((info.added, info.changed, info.deleted), (0, 20_000, 10_000));
+    assert_eq!((info.added, info.changed, info.deleted), (0, 4_000, 2_000));
     let error = fleet.node(3).handle.import(rates(10, "0.0300"), import, |_| ()).await.unwrap_err();
     assert!(matches!(error, Error::Moved { expected: 1, found: 2 }), "{error}");
 
     fleet.node(3).handle.rollback(1, Signature::default(), false).await.unwrap();
     fleet.agree().await;
-    assert_eq!(count(&fleet), 30_000);
+    assert_eq!(count(&fleet), 6_000);
     fleet.stop(2).await;
     fleet.start(2).await;
     fleet.agree().await;
@@ -82,7 +82,7 @@ async fn pieces_are_packed_where_every_member_reads_them() {
     for protocol in [PACKED - 1, PACKED] {
         let fleet = Fleet::speaking(protocol, 2).await;
         let import = || Import { by: by(), ..Import::default() };
-        let rows = std::iter::once(vec![deck()]).chain(rates(20_000, "0.0100"));
+        let rows = std::iter::once(vec![deck()]).chain(rates(6_000, "0.0100"));
         let before = fleet.net.entries();
         fleet.node(2).handle.import(rows, import(), |_| ()).await.unwrap();
         fleet.agree().await;
@@ -92,7 +92,7 @@ async fn pieces_are_packed_where_every_member_reads_them() {
         let before = fleet.net.entries();
         fleet.node(1).handle.rollback(1, Signature::default(), false).await.unwrap();
         let count = fleet.agree().await.decks()["buy"].rates().count();
-        assert_eq!(count, 20_000);
+        assert_eq!(count, 6_000);
         sent.push(fleet.net.entries() - before);
     }
     let [plain, plain_again, packed, packed_again] = sent[..] else { panic!("two of each") };
@@ -102,7 +102,7 @@ async fn pieces_are_packed_where_every_member_reads_them() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_summary_of_a_large_change_always_fits_into_a_message() {
-    const RATES: u32 = 90_000;
+    const RATES: u32 = 10_100;
     // On a disk: in memory the leader works where it should answer.
     let fleet = Fleet::new(3, true).await;
     let asker = fleet.follower().await;
@@ -148,10 +148,10 @@ async fn an_import_outlives_its_leader() {
     let others: Vec<u64> = (1..=3).filter(|id| *id != leader).collect();
     let importer = fleet.node(others[0]).handle.clone();
     let (net, mut parted) = (fleet.net.clone(), false);
-    let rows = std::iter::once(vec![deck()]).chain(rates(20_000, "0.0100"));
+    let rows = std::iter::once(vec![deck()]).chain(rates(6_000, "0.0100"));
     let revision = importer
         .import(rows, Import::default(), |progress| {
-            if progress.staged > 5000 && !parted {
+            if progress.staged > 0 && !parted {
                 parted = true;
                 net.part(&[leader], &others);
             }
@@ -162,7 +162,7 @@ async fn an_import_outlives_its_leader() {
     fleet.net.heal();
     until("all have it", || fleet.up().all(|node| node.handle.revision() == 1)).await;
     fleet.agree().await;
-    assert_eq!(fleet.node(leader).handle.view().tables().decks()["buy"].rates().count(), 20_000);
+    assert_eq!(fleet.node(leader).handle.view().tables().decks()["buy"].rates().count(), 6_000);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -88,13 +88,20 @@ async fn voters_are_exchanged_without_a_stop() {
 }
 
 /// Between the two steps the former voters must agree as well: with the next of them the cluster would stop for good.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_change_of_voters_whose_leader_dies_half_way_is_completed_by_the_next() {
     let mut fleet = Fleet::new(3, false).await;
     let newcomer = fleet.add().await;
     let dead = fleet.leader().await.id;
     let voters: BTreeSet<NodeId> = (1..=newcomer).filter(|id| *id != dead).collect();
     let rest: Vec<_> = voters.iter().map(|id| fleet.node(*id)).collect();
+    // Without responses, the leader would never get past the entries that a node still lacks.
+    let leadership = fleet.node(dead).handle.leadership();
+    until("every node has acknowledged the whole log", || {
+        let raft = leadership.borrow();
+        voters.iter().all(|id| raft.matched.contains(&(*id, Some(raft.log))))
+    })
+    .await;
     // The leader takes the second step once it has seen the first.
     fleet.net.lose_answers(dead, RaftCall::Append, u32::MAX);
     let (leader, wanted) = (fleet.node(dead).handle.clone(), voters.clone());
@@ -134,6 +141,7 @@ async fn a_node_without_a_cluster_reports_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "measures time: make test-long"]
 async fn a_node_alone_takes_changes_within_a_second_of_its_start() {
     let dir = tempfile::tempdir().unwrap();
     let fixture = Fixture::open(dir.path()).await.unwrap();

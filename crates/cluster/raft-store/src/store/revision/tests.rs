@@ -52,19 +52,19 @@ fn tables(rows: impl IntoIterator<Item = Row>) -> Tables {
     tables
 }
 
-/// Many rows, some megabytes of each kind.
+/// Many rows, more than a batch of each kind.
 fn before() -> Tables {
-    let kept = (0..60_000).map(|number| rate("kept", number, 1));
-    let gone = (0..2_000).map(|number| rate("gone", number, 1));
-    let ported = (0..60_000).map(|number| ported(number, 7));
+    let kept = (0..1_500).map(|number| rate("kept", number, 1));
+    let gone = (0..50).map(|number| rate("gone", number, 1));
+    let ported = (0..1_500).map(|number| ported(number, 7));
     tables([deck("gone"), deck("kept")].into_iter().chain(kept).chain(gone).chain(ported))
 }
 
 /// As many, most of which are other ones.
 fn after() -> Tables {
-    let kept = (0..60_000).filter(|number| number % 3 != 0).map(|number| rate("kept", number, 1 + (number % 2) as u32));
-    let new = (0..50_000).map(|number| rate("new", number, 1));
-    let ported = (30_000..90_000).map(|number| ported(number, 8));
+    let kept = (0..1_500).filter(|number| number % 3 != 0).map(|number| rate("kept", number, 1 + (number % 2) as u32));
+    let new = (0..1_250).map(|number| rate("new", number, 1));
+    let ported = (750..2_250).map(|number| ported(number, 8));
     tables([deck("kept"), deck("new")].into_iter().chain(kept).chain(new).chain(ported))
 }
 
@@ -132,7 +132,7 @@ fn what_is_written_in_many_batches_reads_back_whole_with_its_way_there_and_back(
     for (engine, _folder) in stores() {
         assert_eq!(load(&engine).expect("it reads").tables, before);
         let last = write(&engine, 2, &before, &after, true);
-        assert!(last < 4 * AHEAD, "{last} bytes in one batch");
+        assert!(last < 4 * engine.batch_bytes, "{last} bytes in one batch");
         let loaded = load(&engine).expect("it reads");
         assert_eq!((loaded.revision, loaded.rows), (2, count(&after)));
         assert_eq!(loaded.tables, after);
