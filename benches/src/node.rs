@@ -1,14 +1,13 @@
 //! A Tandem node under test, through nothing but what its users have: files, the command line and HTTP.
 
 use anyhow::{Context, Result, bail};
+use local_cluster::{HANG_TIMEOUT, Launcher};
 use std::fs;
-use std::io::{Read, Write};
-use std::net::{Ipv4Addr, SocketAddr, TcpStream};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
 
-use crate::process::Process;
+use crate::process::{Process, pinned};
 
 /// Where the node, or the first one of a cluster, takes calls.
 pub(crate) const ADDRESS: &str = "127.77.1.1:5060";
@@ -17,11 +16,8 @@ const SITES: u8 = 3;
 
 /// A node's directory and binary. It can be started more than once.
 pub(crate) struct Node {
-    binary: PathBuf,
+    launcher: Launcher,
     folder: PathBuf,
-    core: usize,
-    http: SocketAddr,
-    environment: &'static [(&'static str, &'static str)],
 }
 
 /// What is seen of a node's calls.
@@ -56,7 +52,9 @@ impl Node {
             Seen::NoLadder => (WITHOUT_LADDER, &UNSEEN[..0]),
             Seen::Nothing => (WITHOUT_LADDER, UNSEEN),
         };
-        Ok(Self { environment, ..Self::at(binary, folder, core, (number, false), more)? })
+        let mut node = Self::at(binary, folder, core, (number, false), more)?;
+        node.launcher.environment.extend(environment.iter().map(|&(name, value)| (name.into(), value.into())));
+        Ok(node)
     }
 
     /// A node alone, one of several at addresses of their own.
@@ -68,13 +66,13 @@ impl Node {
     pub(crate) fn facing(binary: PathBuf, folder: &Path, core: usize, address: Ipv4Addr, media: &str) -> Result<Self> {
         let node = Self::new(binary, folder, core)?;
         let network = network_toml(address, &[address]) + media;
-        fs::write(node.folder.join("node.toml"), node_toml(&node.folder.join("data"), 1, false, &network))?;
+        node.launcher.configure(&node_toml(&node.folder.join("data"), 1, false, &network))?;
         Ok(node)
     }
 
     /// Where it takes calls.
     pub(crate) fn sip(&self) -> SocketAddr {
-        SocketAddr::new(self.http.ip(), 5060)
+        SocketAddr::new(self.launcher.api.0.ip(), 5060)
     }
 
     /// A standalone node that can run next to [`Node::sites`].
@@ -91,17 +89,16 @@ impl Node {
         let folder = folder.join(format!("node-{number}"));
         fs::create_dir_all(&folder)?;
         let network = network_toml(ip(number), &[ip(number), Ipv4Addr::new(127, 77, number, 2)]);
-        fs::write(folder.join("node.toml"), node_toml(&folder.join("data"), number, joins, &network) + more)?;
-        Ok(Self { binary, folder, core, http: SocketAddr::from((ip(number), 8060)), environment: &[] })
+        let mut launcher = Launcher::new(&binary, &folder, "node", (ip(number), 8060).into());
+        launcher.wrapper = pinned(core).into();
+        launcher.configure(&(node_toml(&folder.join("data"), number, joins, &network) + more))?;
+        Ok(Self { launcher, folder })
     }
 
     /// Starts the node and waits until it takes calls.
     pub(crate) fn start(&self) -> Result<Process> {
-        let config = self.folder.join("node.toml");
-        let log = self.folder.join("node.log");
-        let arguments = ["node".as_ref(), "-c".as_ref(), config.as_os_str()];
-        let mut process = Process::start_with(self.core, &self.binary, &arguments, &log, self.environment)?;
-        process.wait_until(Duration::from_secs(60), || self.get("/readyz").is_ok_and(|(code, _)| code == 200))?;
+        let mut process = Process::new(self.launcher.spawn()?);
+        process.wait_until(HANG_TIMEOUT, || self.launcher.api.is_ready())?;
         Ok(process)
     }
 
@@ -109,9 +106,12 @@ impl Node {
     pub(crate) fn apply(&self, tables: &str) -> Result<()> {
         let file = self.folder.join("tables.toml");
         fs::write(&file, tables)?;
-        let node = format!("http://{}", self.http);
-        let output =
-            Command::new(&self.binary).args(["apply", "--node", &node, "-f"]).arg(&file).output().context("apply")?;
+        let node = self.launcher.api.url();
+        let output = Command::new(&self.launcher.executable)
+            .args(["apply", "--node", &node, "-f"])
+            .arg(&file)
+            .output()
+            .context("apply")?;
         if !output.status.success() {
             bail!("tandem apply: {}", String::from_utf8_lossy(&output.stderr).trim());
         }
@@ -120,23 +120,7 @@ impl Node {
 
     /// The node's Prometheus metrics.
     pub(crate) fn metrics(&self) -> Result<Metrics> {
-        let (code, body) = self.get("/metrics")?;
-        match code {
-            200 => Ok(Metrics(body)),
-            other => bail!("/metrics answers {other}"),
-        }
-    }
-
-    /// The status code and the body of a GET.
-    fn get(&self, path: &str) -> Result<(u16, String)> {
-        let mut stream = TcpStream::connect_timeout(&self.http, Duration::from_millis(200))?;
-        stream.set_read_timeout(Some(Duration::from_secs(2)))?;
-        write!(stream, "GET {path} HTTP/1.1\r\nHost: {}\r\nConnection: close\r\n\r\n", self.http)?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer)?;
-        let code = answer.get(9..12).and_then(|code| code.parse().ok()).context("no status line")?;
-        let body = answer.split_once("\r\n\r\n").map_or("", |(_, body)| body);
-        Ok((code, body.to_owned()))
+        self.launcher.api.metrics().map(Metrics).context("failed to read the node's metrics")
     }
 }
 

@@ -1,11 +1,11 @@
 //! A switch as a child process on a core of its own: its CPU time and its memory, all its processes summed.
 
-use anyhow::{Context, Result, bail};
+use anyhow::Result;
 use std::ffi::OsStr;
 use std::fs;
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::time::Duration;
 
 /// What the C library calls `sysconf(_SC_CLK_TCK)`: 100 on every Linux that matters.
 const TICKS_A_SECOND: f64 = 100.0;
@@ -14,40 +14,22 @@ const DESCRIPTORS: u64 = 200_000;
 
 /// A running child, killed when it goes out of scope.
 pub(crate) struct Process {
-    child: Child,
-    name: String,
-    log: PathBuf,
+    child: local_cluster::Process,
     companion: Option<Box<Process>>,
 }
 
 impl Process {
     /// Starts `program` on `core`; its output goes to `log`.
     pub(crate) fn start<S: AsRef<OsStr>>(core: usize, program: &Path, arguments: &[S], log: &Path) -> Result<Self> {
-        Self::start_with(core, program, arguments, log, &[])
+        let [wrapper, options @ ..] = pinned(core);
+        let mut command = Command::new(wrapper);
+        command.args(options).arg(program).args(arguments);
+        Ok(Self::new(local_cluster::Process::spawn(&program.to_string_lossy(), &mut command, log)?))
     }
 
-    /// The same with these variables in its environment.
-    pub(crate) fn start_with<S: AsRef<OsStr>>(
-        core: usize,
-        program: &Path,
-        arguments: &[S],
-        log: &Path,
-        environment: &[(&str, &str)],
-    ) -> Result<Self> {
-        let output = fs::File::create(log).with_context(|| format!("cannot write {}", log.display()))?;
-        let name = program.display().to_string();
-        // Both tools replace themselves by the program, so the child's id is the program's.
-        let child = Command::new("prlimit")
-            .args([&format!("--nofile={0}:{0}", descriptors()), "taskset", "-c", &core.to_string()])
-            .arg(program)
-            .args(arguments)
-            .envs(environment.iter().copied())
-            .stdin(Stdio::null())
-            .stdout(output.try_clone()?)
-            .stderr(output)
-            .spawn()
-            .with_context(|| format!("cannot start {name}"))?;
-        Ok(Self { child, name, log: log.to_owned(), companion: None })
+    /// Takes over a child that was started with [`pinned`].
+    pub(crate) fn new(child: local_cluster::Process) -> Self {
+        Self { child, companion: None }
     }
 
     /// Makes one switch of two programs: they are measured and stopped together.
@@ -57,24 +39,8 @@ impl Process {
     }
 
     /// Waits until `ready` returns true, for at most `limit`.
-    pub(crate) fn wait_until(&mut self, limit: Duration, mut ready: impl FnMut() -> bool) -> Result<()> {
-        let start = Instant::now();
-        while !ready() {
-            if let Some(status) = self.child.try_wait()? {
-                bail!("{} ended at its start ({status}): {}", self.name, self.log_tail());
-            }
-            if start.elapsed() > limit {
-                bail!("{} is not ready after {} s: {}", self.name, limit.as_secs(), self.log_tail());
-            }
-            std::thread::sleep(Duration::from_millis(20));
-        }
-        Ok(())
-    }
-
-    fn log_tail(&self) -> String {
-        let text = fs::read_to_string(&self.log).unwrap_or_default();
-        let lines: Vec<&str> = text.lines().rev().take(5).collect();
-        lines.into_iter().rev().collect::<Vec<_>>().join(" | ")
+    pub(crate) fn wait_until(&mut self, limit: Duration, ready: impl FnMut() -> bool) -> Result<()> {
+        Ok(self.child.wait_until(limit, ready)?)
     }
 
     /// User and system time so far, in microseconds, of the process and all its descendants.
@@ -120,16 +86,16 @@ impl Process {
 impl Drop for Process {
     fn drop(&mut self) {
         self.signal("-TERM");
-        let start = Instant::now();
-        while start.elapsed() < Duration::from_secs(3) {
-            if matches!(self.child.try_wait(), Ok(Some(_))) {
-                return;
-            }
-            std::thread::sleep(Duration::from_millis(50));
+        if self.child.wait_exit(Duration::from_secs(3)).is_err() {
+            self.signal("-KILL");
         }
-        self.signal("-KILL");
-        let _ = self.child.wait();
     }
+}
+
+/// The command prefix that runs a program on `core` with enough descriptors. Both tools replace themselves with the
+/// program, so the child's ID is the program's.
+pub(crate) fn pinned(core: usize) -> [String; 5] {
+    ["prlimit", &format!("--nofile={0}:{0}", descriptors()), "taskset", "-c", &core.to_string()].map(String::from)
 }
 
 /// How many descriptors a switch gets: what it needs, or what this machine allows.

@@ -11,10 +11,27 @@ use tests::process::report;
 use tests::{Lab, Page, Tool, node, page};
 
 /// Reports each failing command. Directories that a real reader of the pages has left on this machine are hidden.
-const BEGIN: &str = "trap 'echo \"FAILED with $?: $BASH_COMMAND\"' ERR\nrm -rf /tmp/tandem-local /tmp/tandem-three-sites /tmp/selling\n";
+/// `await HOST PATH TEXT` polls a node until its response contains the text.
+const BEGIN: &str = r#"trap 'echo "FAILED with $?: $BASH_COMMAND"' ERR
+rm -rf /tmp/tandem-local /tmp/tandem-three-sites /tmp/selling
+await() {
+    for _ in $(seq 450); do
+        (exec 3<>/dev/tcp/$1/8060 && printf 'GET %s HTTP/1.0\r\nHost: %s:8060\r\n\r\n' $2 $1 >&3 && grep -q "$3" <&3) 2>/dev/null && return
+        sleep 0.2
+    done
+    echo "FAILED to get $3 from $1$2"; exit 1
+}
+"#;
+/// Commands whose result the page awaits with a `sleep`, which may be too short on a busy machine, and the conditions
+/// that are awaited after it.
+const AWAITED: [(&str, &str); 3] = [
+    ("done", "for host in 127.0.0.1 127.0.2.1 127.0.3.1; do await $host /readyz '^ready'; done"),
+    ("lon-1.pid)\"", "await 127.0.0.1 /api/v1/cluster fenced"),
+    ("lon-1.pid", "await 127.0.2.1 /readyz '^ready'"),
+];
 /// The first terminal, which the page leaves to a node: it is no job of the second one.
 const FIRST_TERMINAL: &str = "(tandem node -c cluster/local.toml 2>/tmp/first.log & echo $! >/tmp/first.pid)\n\
-                              until tandem cluster status >/tmp/status 2>&1; do sleep 0.1; done\n";
+                              await 127.0.0.1 /readyz '^ready'\n";
 const CTRL_C: &str = "kill -INT $(cat /tmp/first.pid); while [ -e /proc/$(cat /tmp/first.pid) ]; do sleep 0.1; done\n";
 /// The report of the last calls, which a reader waits for before continuing. It counts the audio lost during the site
 /// failure as a failure.
@@ -44,6 +61,11 @@ fn script(page: &Page) -> String {
                 script.push_str(REPORT);
             }
         }
+    }
+    for (command, condition) in AWAITED {
+        let printed = format!("{command}\nsleep 5\n");
+        assert!(script.contains(&printed), "the page lacks: {printed}");
+        script = script.replace(&printed, &format!("{printed}{condition}\n"));
     }
     script
 }

@@ -23,7 +23,7 @@ const MACHINE: &str = r#"
         { exec 3<>/dev/tcp/127.0.2.1/8060 && printf 'GET %s HTTP/1.0\r\n\r\n' "$1" >&3 && head -n 1 <&3 | cut -d ' ' -f 2; } 2>/dev/null
     }
     pod() { exec unshare --pid --fork --kill-child --mount-proc sh /etc/tandem/template/start; }
-    says() { for _ in $(seq 300); do grep -q "$1" /tmp/pod.log && return; sleep 0.1; done; echo "nothing says: $1"; cat /tmp/pod.log; exit 1; }
+    says() { for _ in $(seq 450); do grep -q "$1" /tmp/pod.log && return; sleep 0.2; done; echo "nothing says: $1"; cat /tmp/pod.log; exit 1; }
 "#;
 
 /// Its certificate is not in the secret.

@@ -11,18 +11,13 @@ mod operator;
 pub use links::Links;
 pub use member::Member;
 
-use crate::process::{holds_within, sleep_until, wait_until};
-use crate::{Lab, node};
-use local_cluster::{Action, Link, Plan, Topology};
+use crate::Lab;
+use crate::process::{sleep_until, wait_until};
+use local_cluster::{Action, HANG_TIMEOUT, Link, Plan, Target, Topology, formation};
 use serde_json::Value;
-use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::{Duration, Instant};
 
-/// How long nodes may take to find each other.
-const FORM_LIMIT: Duration = Duration::from_secs(30);
-/// Shards of a cluster.
-const SHARDS: u64 = 1024;
 /// The host number of the first node of the first site; sites follow each other by ten, nodes of a site by one.
 const FIRST: u8 = 201;
 /// The host number that partner 127.0.9.0 of a topology would have.
@@ -129,7 +124,7 @@ impl<'lab> Cluster<'lab> {
             tables = document.to_string();
         }
         let revision = self.apply(self.members[0].name(), &tables);
-        self.wait_revision(revision, Duration::from_secs(5));
+        self.wait_revision(revision, HANG_TIMEOUT);
     }
 
     /// The nodes of a topology, none of which runs yet.
@@ -178,42 +173,15 @@ impl<'lab> Cluster<'lab> {
     /// of the shards (±10 %).
     #[track_caller]
     pub fn wait_formed(&self) {
-        let mut missing = None;
-        let formed = holds_within(FORM_LIMIT, || {
-            missing = self.missing();
-            missing.is_none()
-        });
-        assert!(formed, "the nodes did not form a cluster: {}\n{}", missing.unwrap_or_default(), self.logs());
+        if let Err(missing) = formation::wait(|| self.missing()) {
+            panic!("the nodes did not form a cluster: {missing}\n{}", self.logs());
+        }
     }
 
     /// What is still missing for the cluster to be formed; nothing once it is.
     pub fn missing(&self) -> Option<String> {
-        let mut ids = BTreeSet::new();
-        for member in &self.members {
-            let name = member.name();
-            let Some(cluster) = member.status() else { return Some(format!("{name} does not answer")) };
-            let nodes = cluster["nodes"].as_array().cloned().unwrap_or_default();
-            let up = nodes.iter().filter(|node| node["state"] == "up").count();
-            if up != self.members.len() || nodes.len() != up {
-                return Some(format!("{name} sees {up} of {} nodes up", nodes.len()));
-            }
-            if cluster["quorum"] != true {
-                return Some(format!("{name} knows of no quorum"));
-            }
-            ids.insert(cluster["id"].to_string());
-            let carriers = self.topology.nodes.iter().filter(|node| !node.witness).count() as u64;
-            // One that leads is not called a witness.
-            let is_witness = |node: &&Value| {
-                self.topology.nodes.iter().any(|known| known.witness && node["name"] == known.name.as_str())
-            };
-            let owned = nodes.iter().filter(|node| !is_witness(node)).map(|node| node["shards_owned"].as_u64());
-            // Times the number of nodes, for a fair share need not be a whole number.
-            let is_uneven = |owned: &u64| (owned * carriers).abs_diff(SHARDS) * 10 > SHARDS;
-            if let Some(uneven) = owned.map(Option::unwrap_or_default).find(is_uneven) {
-                return Some(format!("{name} sees a node with {uneven} shards of {SHARDS}, among {carriers}"));
-            }
-        }
-        (ids.len() > 1).then(|| format!("there are several clusters: {ids:?}"))
+        let expected: Vec<_> = self.members.iter().map(|member| member.node().into()).collect();
+        formation::missing(&expected, |index| self.members[index].status())
     }
 
     /// Applies a table file at a node with the command that operators use; the exit code and what it printed.
@@ -237,9 +205,10 @@ impl<'lab> Cluster<'lab> {
     #[track_caller]
     pub fn wait_revision(&self, revision: u64, limit: Duration) -> Duration {
         let began = Instant::now();
-        let running = || self.members.iter().filter(|member| member.is_started());
+        let mut behind: Vec<_> = self.members.iter().filter(|member| member.is_started()).collect();
         wait_until(&format!("revision {revision} at every node"), limit, || {
-            running().all(|member| member.revision() >= revision)
+            behind.retain(|member| member.revision() < revision);
+            behind.is_empty()
         });
         began.elapsed()
     }
@@ -346,8 +315,9 @@ impl<'lab> Cluster<'lab> {
     }
 
     fn perform(&mut self, action: &Action) {
-        let leader = self.leader();
-        let names_of = |target: &local_cluster::Target| -> Vec<String> {
+        // Querying a paused node would delay the step by the whole request timeout.
+        let leader = if action.targets().contains(&&Target::Leader) { self.leader() } else { None };
+        let names_of = |target: &Target| -> Vec<String> {
             let nodes = target.nodes(&self.topology, leader.as_deref(), &self.affected);
             nodes.into_iter().map(|node| node.name.clone()).collect()
         };
@@ -425,9 +395,4 @@ pub fn row<'v>(listing: &'v Value, name: &str) -> Option<&'v Value> {
     let lists = listing.as_object().into_iter().flat_map(|object| object.values());
     let rows = std::iter::once(listing).chain(lists).filter_map(Value::as_array).flatten();
     rows.into_iter().find(|row| row["name"] == name)
-}
-
-/// The JSON that a node answers; nothing if it does not.
-fn ask(url: &str, path: &str) -> Option<Value> {
-    serde_json::from_str(&node::get(&format!("{url}/api/v1/{path}"))?).ok()
 }

@@ -6,18 +6,18 @@ use std::process::{Command, ExitStatus};
 use std::sync::OnceLock;
 use std::time::Duration;
 
+pub(crate) use local_cluster::http_get as get;
+use local_cluster::{Error, HANG_TIMEOUT, Launcher, Process};
 use serde_json::Value;
 
-use crate::process::{Process, wait_until};
+use crate::process::{or_panic, wait_until};
 use crate::tables::{PORT, Tables};
 use crate::{Cdr, Lab, cdr};
 
-/// How long a node may take to start or to stop.
-const START_LIMIT: Duration = Duration::from_secs(30);
+/// How long a node may take to stop. It is below `drain_seconds`, so that a drain that never completes is detected.
+pub(crate) const STOP_TIMEOUT: Duration = Duration::from_secs(50);
 /// How long a record may take to reach a closed file.
 const CDR_LIMIT: Duration = Duration::from_secs(60);
-/// Timeout for a query to a node. A stalled node does not respond.
-const LOOK: Duration = Duration::from_secs(5);
 /// Timeout for uploading a file to a node.
 const UPLOAD: Duration = Duration::from_secs(120);
 /// Record settings that make a call record visible without a long wait.
@@ -28,7 +28,7 @@ pub const HOST: u8 = 1;
 /// A running node with its tables.
 pub struct Node<'lab> {
     lab: &'lab Lab,
-    process: Process,
+    launcher: Launcher,
 }
 
 impl<'lab> Node<'lab> {
@@ -72,10 +72,7 @@ impl<'lab> Node<'lab> {
     /// Starts a node on whatever the lab's data directory holds, and applies no tables. CDRs of any age are kept.
     #[track_caller]
     pub fn start_on_existing_data(lab: &'lab Lab) -> Self {
-        lab.write("node.toml", &format!("{}keep_days = 0\n", config(lab, 60)));
-        let mut node = Self { lab, process: spawn(lab, &[]) };
-        node.wait_ready();
-        node
+        Self::launch(lab, &format!("{}keep_days = 0\n", config(lab, 60)))
     }
 
     #[track_caller]
@@ -85,10 +82,17 @@ impl<'lab> Node<'lab> {
 
     #[track_caller]
     fn start_from(lab: &'lab Lab, tables: &Tables, config: &str) -> Self {
-        lab.write("node.toml", config);
-        let mut node = Self { lab, process: spawn(lab, &[]) };
-        node.wait_ready();
+        let node = Self::launch(lab, config);
         node.apply(tables);
+        node
+    }
+
+    #[track_caller]
+    fn launch(lab: &'lab Lab, config: &str) -> Self {
+        let launcher = Launcher::new(executable(), lab.dir(), "node", (lab.host(HOST), 8060).into());
+        or_panic(launcher.configure(config));
+        let mut node = Self { lab, launcher };
+        node.restart();
         node
     }
 
@@ -101,46 +105,39 @@ impl<'lab> Node<'lab> {
     /// The same with further words of its command line.
     #[track_caller]
     pub fn restart_with(&mut self, more: &[&str]) {
-        self.process = spawn(self.lab, more);
-        self.wait_ready();
+        or_panic(self.try_restart(more));
     }
 
     /// Starts it on the same data as its unit does: one that ends with status 1 is started again, for what was in its way may pass.
     #[track_caller]
     pub fn restart_as_a_service(&mut self) {
-        let url = format!("{}/readyz", self.url());
-        self.process = spawn(self.lab, &[]);
-        wait_until("the node is ready", START_LIMIT, || {
-            if !self.process.runs() {
-                let status = self.process.wait(START_LIMIT);
-                assert_eq!(status.code(), Some(1), "nobody would start it again:\n{}", self.process.output());
-                self.process = spawn(self.lab, &[]);
-            }
-            get(&url).is_some()
+        wait_until("the node is ready", HANG_TIMEOUT, || match self.try_restart(&[]) {
+            Ok(()) => true,
+            Err(Error::Exited { status, .. }) if status.code() == Some(1) => false,
+            Err(error) => panic!("systemd would not restart the node: {error}"),
         });
     }
 
     /// Ends it as a power cut would.
     pub fn kill(&mut self) {
-        self.process.kill();
+        self.launcher.kill();
     }
 
     /// Stops it as an operator would; panics if it does not end well.
     #[track_caller]
     pub fn stop(mut self) {
-        let status = self.process.stop(START_LIMIT);
-        assert!(status.success(), "the node ended with {status}:\n{}", self.process.output());
+        or_panic(self.launcher.stop(STOP_TIMEOUT));
     }
 
     /// Asks it to shut down, as an operator would.
     pub fn terminate(&self) {
-        self.process.signal("TERM");
+        self.process().signal("TERM");
     }
 
     /// Waits for the requested shutdown and returns how it exited.
     #[track_caller]
     pub fn wait_end(&mut self) -> ExitStatus {
-        self.process.wait(START_LIMIT)
+        or_panic(self.launcher.wait_exit(STOP_TIMEOUT))
     }
 
     /// Its SIP address, as `address:port`.
@@ -150,12 +147,12 @@ impl<'lab> Node<'lab> {
 
     /// Its process id.
     pub fn id(&self) -> u32 {
-        self.process.id()
+        self.process().id()
     }
 
     /// The base of its HTTP interface.
     pub fn url(&self) -> String {
-        format!("http://{}:8060", self.lab.host(HOST))
+        self.launcher.api.url()
     }
 
     /// Applies a table file with the command that operators use.
@@ -168,7 +165,7 @@ impl<'lab> Node<'lab> {
 
     /// Whether it reports itself ready for calls.
     pub fn is_ready(&self) -> bool {
-        get(&format!("{}/readyz", self.url())).is_some()
+        self.launcher.api.is_ready()
     }
 
     /// Runs a client command against it; returns the exit code and all that it printed.
@@ -196,19 +193,19 @@ impl<'lab> Node<'lab> {
 
     /// The sum of a metric over all label sets that hold `labels` (such as `trunk="pbx"`).
     pub fn metric(&self, name: &str, labels: &str) -> f64 {
-        metric(&self.url(), name, labels)
+        self.launcher.api.metric(name, labels)
     }
 
     /// Whether a metric is there with these labels, whatever its value.
     pub fn has_metric(&self, name: &str, labels: &str) -> bool {
-        let text = get(&format!("{}/metrics", self.url())).unwrap_or_default();
+        let text = self.launcher.api.metrics().unwrap_or_default();
         text.lines().any(|line| line.starts_with(name) && line.contains(labels))
     }
 
     /// Waits until a metric is as it should be: counters reach `/metrics` a moment after what they count.
     #[track_caller]
     pub fn wait_metric(&self, name: &str, labels: &str, right: impl Fn(f64) -> bool) {
-        wait_until(&format!("{name}{{{labels}}} to be right"), Duration::from_secs(10), || {
+        wait_until(&format!("{name}{{{labels}}} to be right"), Duration::from_secs(30), || {
             right(self.metric(name, labels))
         });
     }
@@ -241,16 +238,18 @@ impl<'lab> Node<'lab> {
 
     /// The end of its log.
     pub fn log(&self) -> String {
-        self.process.output()
+        self.launcher.log()
     }
 
-    #[track_caller]
-    fn wait_ready(&mut self) {
-        let url = format!("{}/readyz", self.url());
-        wait_until("the node is ready", START_LIMIT, || {
-            assert!(self.process.runs(), "the node ended while starting:\n{}", self.process.output());
-            get(&url).is_some()
-        });
+    fn process(&self) -> &Process {
+        self.launcher.process().expect("the node is started")
+    }
+
+    fn try_restart(&mut self, arguments: &[&str]) -> Result<(), Error> {
+        self.launcher.kill();
+        self.launcher.arguments = arguments.iter().copied().map(String::from).collect();
+        self.launcher.start()?;
+        self.launcher.wait_ready()
     }
 }
 
@@ -263,15 +262,6 @@ pub fn finals(rows: &[Cdr]) -> HashMap<&str, &Cdr> {
         assert!(before.is_none(), "two final records of one call: {before:?} and {row:?}");
     }
     finals
-}
-
-fn spawn(lab: &Lab, more: &[&str]) -> Process {
-    let mut command = Command::new(executable());
-    command.arg("node").arg("-c").arg(lab.path("node.toml")).args(more).current_dir(lab.dir());
-    if std::env::var_os("RUST_LOG").is_none() {
-        command.env("RUST_LOG", "info");
-    }
-    Process::start(&mut command, lab.dir(), "node")
 }
 
 /// A node's configuration, with the kernel fast path if `TANDEM_TEST_KERNEL` is set, as by `make kernel`.
@@ -293,12 +283,6 @@ fn config(lab: &Lab, drain_seconds: u32) -> String {
          [http]\nlisten = \"{address}:8060\"\n\n{RECORDS}",
         data.display()
     ))
-}
-
-/// The body of a success; nothing if there is no answer soon.
-pub(crate) fn get(url: &str) -> Option<String> {
-    let agent: ureq::Agent = ureq::Agent::config_builder().timeout_global(Some(LOOK)).build().into();
-    agent.get(url).call().ok()?.body_mut().read_to_string().ok()
 }
 
 /// Sends a request body. Returns the response status (0 if there is no response) and body.
@@ -329,16 +313,6 @@ pub fn run(arguments: &[&str]) -> (Option<i32>, String) {
     (output.status.code(), text)
 }
 
-/// The sum of a metric over all label sets that hold `labels`.
-pub(crate) fn metric(url: &str, name: &str, labels: &str) -> f64 {
-    let text = get(&format!("{url}/metrics")).unwrap_or_default();
-    let samples = text.lines().filter(|line| {
-        let rest = line.strip_prefix(name);
-        rest.is_some_and(|rest| rest.starts_with(['{', ' '])) && line.contains(labels)
-    });
-    samples.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).sum()
-}
-
 /// The executable: `$TANDEM_BIN`, which `make test` sets, or built here as part of the workspace.
 pub fn executable() -> &'static Path {
     static EXECUTABLE: OnceLock<PathBuf> = OnceLock::new();
@@ -349,14 +323,21 @@ pub fn executable() -> &'static Path {
 }
 
 fn build() -> PathBuf {
-    let root = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
-    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    let mut command = Command::new(cargo);
-    command.args(["build", "-p", "tandem", "--message-format", "json-render-diagnostics"]).current_dir(root);
+    let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    // `--examples` enables the features of dev-dependencies, so the crates that `cargo test` has compiled are reused.
+    command.args(["build", "--workspace", "--bin", "tandem", "--examples"]);
+    command
+        .args(["--message-format", "json-render-diagnostics"])
+        .current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/.."));
+    // Cargo has set these for the test. Build scripts that watch them, such as ring's, would run again.
+    for (name, _) in std::env::vars_os() {
+        if ["CARGO_PKG_", "CARGO_MANIFEST_"].iter().any(|prefix| name.to_string_lossy().starts_with(prefix)) {
+            command.env_remove(name);
+        }
+    }
     let output = command.output().expect("cargo starts");
-    assert!(output.status.success(), "cargo build -p tandem: {}", String::from_utf8_lossy(&output.stderr));
-    let messages = String::from_utf8_lossy(&output.stdout).into_owned();
-    let artifacts = messages.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
-    let path = artifacts.filter_map(|message| Some(message.get("executable")?.as_str()?.to_owned())).next_back();
-    PathBuf::from(path.expect("cargo names the executable"))
+    assert!(output.status.success(), "failed to build tandem: {}", String::from_utf8_lossy(&output.stderr));
+    let messages = serde_json::Deserializer::from_slice(&output.stdout).into_iter::<Value>().map_while(Result::ok);
+    let mut executables = messages.filter_map(|message| message["executable"].as_str().map(PathBuf::from));
+    executables.find(|path| path.ends_with("tandem")).expect("cargo names the executable")
 }

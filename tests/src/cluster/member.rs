@@ -1,28 +1,16 @@
 //! One node of a cluster, as a process.
 
-use super::ask;
-use crate::process::{Process, wait_until};
+use crate::process::or_panic;
 use crate::{Cdr, Lab, cdr, node};
-use local_cluster::Node;
+use local_cluster::{Api, Launcher, Node, Process};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
-use std::process::{Command, ExitStatus};
-use std::time::Duration;
-
-/// How long a node may take to start or to stop.
-const START_LIMIT: Duration = Duration::from_secs(30);
+use std::process::ExitStatus;
 
 /// A node that runs, or that can be started.
 pub struct Member {
     node: Node,
-    /// Of its files.
-    file: String,
-    dir: PathBuf,
-    /// Of another release than the one that is tried.
-    executable: Option<PathBuf>,
-    /// Environment variables added to those of the test.
-    environment: Vec<(String, String)>,
-    process: Option<Process>,
+    launcher: Launcher,
 }
 
 impl Member {
@@ -34,9 +22,8 @@ impl Member {
 
     /// The same, with another name for its files: of a node whose own name is taken.
     pub fn named(lab: &Lab, node: Node, file: &str) -> Self {
-        let file = file.to_owned();
-        let (dir, environment) = (lab.dir().to_owned(), Vec::new());
-        let mut member = Self { node: node.clone(), file, dir, executable: None, environment, process: None };
+        let launcher = Launcher::new(node::executable(), lab.dir(), file, node.http);
+        let mut member = Self { node: node.clone(), launcher };
         member.reinstall(node);
         member
     }
@@ -44,39 +31,38 @@ impl Member {
     /// Rewrites its configuration file from this node definition.
     pub fn reinstall(&mut self, node: Node) {
         let text = node::on_chosen_path(format!("{}\n{}", node.to_toml(), node::RECORDS));
-        std::fs::write(self.file(), text).expect("the lab's folder is writable");
+        or_panic(self.launcher.configure(&text));
+        self.launcher.api = Api(node.http);
         self.node = node;
     }
 
     /// Installs another release on its machine, or the one that is tried: it runs from its next start on.
     pub fn install(&mut self, executable: Option<&Path>) {
-        self.executable = executable.map(Path::to_owned);
+        self.launcher.executable = executable.unwrap_or(node::executable()).to_owned();
     }
 
     /// The program on its machine.
     pub fn executable(&self) -> &Path {
-        self.executable.as_deref().unwrap_or_else(|| node::executable())
+        &self.launcher.executable
     }
 
     /// Its records wait so long for a file, from its next start on: those of other nodes hardly do.
     pub fn keep_records(&self, seconds: u32) {
-        let path = self.file();
-        let text = std::fs::read_to_string(&path).expect("it was written");
+        let text = std::fs::read_to_string(self.file()).expect("it was written");
         let slow = text.replace(node::RECORDS, &format!("[records]\nfile_seconds = {seconds}\n"));
         assert_ne!(slow, text, "{text}");
-        std::fs::write(&path, slow).expect("the lab's folder is writable");
+        or_panic(self.launcher.configure(&slow));
     }
 
     /// With further lines in its `node.toml`, from its next start on.
     pub fn configure(&self, more: &str) {
-        let path = self.file();
-        let text = std::fs::read_to_string(&path).expect("it was written");
-        std::fs::write(&path, format!("{text}\n{more}")).expect("the lab's folder is writable");
+        let text = std::fs::read_to_string(self.file()).expect("it was written");
+        or_panic(self.launcher.configure(&format!("{text}\n{more}")));
     }
 
     /// Its `node.toml`.
     pub fn file(&self) -> PathBuf {
-        self.dir.join(format!("{}.toml", self.file))
+        self.launcher.config_file()
     }
 
     /// Its name.
@@ -96,68 +82,52 @@ impl Member {
 
     /// With a variable in its environment from its next start on.
     pub fn set_variable(&mut self, name: &str, value: &str) {
-        self.environment.push((name.to_owned(), value.to_owned()));
+        self.launcher.environment.push((name.to_owned(), value.to_owned()));
     }
 
     /// The id of its process; 0 if it does not run.
     pub fn process_id(&self) -> u32 {
-        self.process.as_ref().map_or(0, Process::id)
+        self.launcher.process().map_or(0, Process::id)
     }
 
     /// Starts it on the data that it has. It does not answer yet; nothing happens if it runs.
     pub fn start(&mut self) {
-        if self.is_started() {
-            return;
-        }
-        let mut command = Command::new(self.executable());
-        command.arg("node").arg("-c").arg(self.file()).current_dir(&self.dir);
-        command.envs(self.environment.iter().cloned());
-        self.process = Some(Process::start(&mut command, &self.dir, &self.file));
+        or_panic(self.launcher.start());
     }
 
     /// Waits until its API answers, which it does when it has joined its cluster. Whether it takes calls by then is another
     /// question.
     #[track_caller]
     pub fn wait_ready(&mut self) {
-        let url = self.node.url();
-        let process = self.process.as_mut().expect("it was started");
-        wait_until("the node answers", START_LIMIT, || {
-            assert!(process.runs(), "the node ended while starting:\n{}", process.output());
-            ask(&url, "cluster").is_some()
-        });
+        or_panic(self.launcher.wait_joined());
     }
 
     /// Waits for a node that is expected to exit. Returns its status and output.
     #[track_caller]
     pub fn wait_end(&mut self) -> (ExitStatus, String) {
-        let mut process = self.process.take().expect("it was started");
-        (process.wait(START_LIMIT), process.output())
+        (or_panic(self.launcher.wait_exit(node::STOP_TIMEOUT)), self.launcher.log())
     }
 
     /// Whether it was started and not killed since.
     pub fn is_started(&self) -> bool {
-        self.process.is_some()
+        self.launcher.process().is_some()
     }
 
     /// Ends it as a failing machine would.
     pub fn kill(&mut self) {
-        if let Some(mut process) = self.process.take() {
-            process.kill();
-        }
+        self.launcher.kill();
     }
 
     /// Ends it as an operator would; panics if it does not end well.
     #[track_caller]
     pub fn stop(&mut self) {
-        let mut process = self.process.take().expect("it was started");
-        let status = process.stop(START_LIMIT);
-        assert!(status.success(), "{} ended with {status}:\n{}", self.node.name, process.output());
+        or_panic(self.launcher.stop(node::STOP_TIMEOUT));
     }
 
     /// Sends it a signal by name.
     #[track_caller]
     pub fn signal(&self, name: &str) {
-        self.process.as_ref().expect("it runs").signal(name);
+        self.launcher.process().expect("it runs").signal(name);
     }
 
     /// Its SIP address.
@@ -206,7 +176,7 @@ impl Member {
 
     /// The cluster as it sees it; nothing if it does not answer.
     pub fn status(&self) -> Option<Value> {
-        ask(&self.node.url(), "cluster")
+        self.launcher.api.cluster()
     }
 
     /// The state of a node (or of itself) as this node sees it.
@@ -216,18 +186,18 @@ impl Member {
 
     /// The revision of its tables by its own word alone, which asks no other node; 0 if it does not answer.
     pub fn own_revision(&self) -> u64 {
-        let past = ask(&self.node.url(), "history");
+        let past = self.launcher.api.json("history");
         past.and_then(|past| past["revisions"].as_array()?.last()?["revision"].as_u64()).unwrap_or(0)
     }
 
     /// The revision of its tables; 0 if it does not answer.
     pub fn revision(&self) -> u64 {
-        self.status().and_then(|cluster| cluster["revision"].as_u64()).unwrap_or(0)
+        self.launcher.api.revision()
     }
 
     /// The sum of a metric over all label sets that hold `labels`.
     pub fn metric(&self, name: &str, labels: &str) -> f64 {
-        node::metric(&self.node.url(), name, labels)
+        self.launcher.api.metric(name, labels)
     }
 
     /// The call records of its closed files now.
@@ -237,7 +207,7 @@ impl Member {
 
     /// The file of all that it has logged.
     pub(super) fn journal(&self) -> PathBuf {
-        self.dir.join(format!("{}.out", self.file))
+        self.launcher.log_file()
     }
 
     /// The end of its log.
@@ -247,11 +217,11 @@ impl Member {
 
     /// Whether it reports itself ready for calls.
     pub fn is_ready(&self) -> bool {
-        node::get(&format!("{}/readyz", self.node.url())).is_some()
+        self.launcher.api.is_ready()
     }
 
     /// The state of its process, or how it exited.
     pub fn state(&self) -> String {
-        self.process.as_ref().map_or_else(|| "was ended by the test".to_owned(), Process::state)
+        self.launcher.process().map_or_else(|| "was ended by the test".to_owned(), Process::state)
     }
 }

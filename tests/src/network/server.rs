@@ -1,30 +1,25 @@
 //! A Tandem node on a host of its own, with mutual TLS between nodes and its API on the host's loopback.
 
 use std::net::Ipv4Addr;
-use std::path::PathBuf;
-use std::process::Command;
-use std::time::Duration;
 
+use local_cluster::formation::{self, Expected};
+use local_cluster::{HANG_TIMEOUT, Launcher};
 use serde_json::Value;
 use toml::Table;
 
 use super::Host;
-use crate::process::{Process, holds_within, tail, wait_until};
+use crate::process::{Process, or_panic, wait_until};
 use crate::{Cdr, Lab, cdr, node};
 
 /// The default of `[http] listen`.
-const API: &str = "http://127.0.0.1:8060";
-/// How long nodes may take to form a cluster, and one to stop.
-const TIMEOUT: Duration = Duration::from_secs(90);
-const SHARDS: u64 = 1024;
+const API: (Ipv4Addr, u16) = (Ipv4Addr::LOCALHOST, 8060);
 
 /// A node that runs or can be started. It is killed when dropped.
 pub struct Server<'lab> {
     lab: &'lab Lab,
     host: Host,
-    name: String,
     is_witness: bool,
-    process: Option<Process>,
+    launcher: Launcher,
 }
 
 impl<'lab> Server<'lab> {
@@ -45,13 +40,14 @@ impl<'lab> Server<'lab> {
             paths += &format!("[sip.tls]\n{identity}\n");
         }
         merge(&mut config, (paths + node::RECORDS).parse().expect("valid TOML"));
-        lab.write(&format!("{name}.toml"), &config.to_string());
-        Self { lab, host, name, is_witness, process: None }
+        let launcher = Launcher::new(node::executable(), lab.dir(), &name, API.into());
+        or_panic(launcher.configure(&config.to_string()));
+        Self { lab, host, is_witness, launcher }
     }
 
     /// The node's name.
     pub fn name(&self) -> &str {
-        &self.name
+        self.launcher.name()
     }
 
     /// Its machine.
@@ -61,24 +57,18 @@ impl<'lab> Server<'lab> {
 
     /// Starts it unless it runs, without waiting for it.
     pub fn start(&mut self) {
-        if self.process.is_none() {
-            let mut command = Command::new(node::executable());
-            command.arg("node").arg("-c").arg(self.config_file());
-            self.process = Some(self.host.enter(|| Process::start(&mut command, self.lab.dir(), &self.name)));
-        }
+        or_panic(self.host.enter(|| self.launcher.start()));
     }
 
     /// SIGKILL.
     pub fn kill(&mut self) {
-        self.process = None;
+        self.launcher.kill();
     }
 
     /// SIGTERM; returns when it has exited, and panics unless it did so cleanly.
     #[track_caller]
     pub fn stop(&mut self) {
-        let mut process = self.process.take().expect("the node runs");
-        let status = process.stop(TIMEOUT);
-        assert!(status.success(), "{} ended with {status}:\n{}", self.name, process.output());
+        or_panic(self.launcher.stop(HANG_TIMEOUT));
     }
 
     /// Starts a shell command on its machine, where `tandem` is the executable under test.
@@ -97,43 +87,38 @@ impl<'lab> Server<'lab> {
     pub fn apply(&self, tables: &str, servers: &[Self]) {
         self.run(&format!("tandem apply -f {}", self.lab.write("tables.toml", tables).display()));
         let revision = |server: &Self| server.api("cluster")["revision"].as_u64();
-        wait_until("every node has the tables", TIMEOUT, || {
-            servers.iter().all(|other| revision(other) == revision(self))
+        wait_until("every node has the tables", HANG_TIMEOUT, || {
+            revision(self).is_some_and(|own| servers.iter().all(|other| revision(other) == Some(own)))
         });
     }
 
     /// The answer to `GET /api/v1/PATH`; null if there is none.
     pub fn api(&self, path: &str) -> Value {
-        let body = self.host.enter(|| node::get(&format!("{API}/api/v1/{path}")));
-        body.and_then(|body| serde_json::from_str(&body).ok()).unwrap_or_default()
+        self.host.enter(|| self.launcher.api.json(path)).unwrap_or_default()
     }
 
     /// Whether `/readyz` succeeds.
     pub fn is_ready(&self) -> bool {
-        self.host.enter(|| node::get(&format!("{API}/readyz"))).is_some()
+        self.host.enter(|| self.launcher.api.is_ready())
     }
 
     /// The sum of a metric over all its labels.
     pub fn metric(&self, name: &str) -> f64 {
-        self.host.enter(|| node::metric(API, name, ""))
+        self.host.enter(|| self.launcher.api.metric(name, ""))
     }
 
     /// The rows of its closed CDR files.
     pub fn cdrs(&self) -> Vec<Cdr> {
-        cdr::read(&self.lab.path(&self.name).join("cdr"))
+        cdr::read(&self.lab.path(self.name()).join("cdr"))
     }
 
     /// The end of its log.
     pub fn log(&self) -> String {
-        format!("--- {}\n{}", self.name, tail(&self.lab.path(&format!("{}.out", self.name)), 3_000))
-    }
-
-    fn config_file(&self) -> PathBuf {
-        self.lab.path(&format!("{}.toml", self.name))
+        format!("--- {}\n{}", self.name(), self.launcher.log())
     }
 
     fn script(&self, command: &str) -> String {
-        let command = command.replace("/etc/tandem/node.toml", &self.config_file().to_string_lossy());
+        let command = command.replace("/etc/tandem/node.toml", &self.launcher.config_file().to_string_lossy());
         format!("tandem() {{ '{}' \"$@\"; }}\n{command}", node::executable().display())
     }
 }
@@ -142,15 +127,16 @@ impl<'lab> Server<'lab> {
 #[track_caller]
 pub fn wait_formed(servers: &mut [Server<'_>]) {
     servers.iter_mut().for_each(Server::start);
-    let share = SHARDS / servers.iter().filter(|server| !server.is_witness).count() as u64;
-    let has_joined = |server: &Server<'_>| {
-        let cluster = server.api("cluster");
-        let up = cluster["nodes"].as_array().into_iter().flatten().filter(|node| node["state"] == "up").count();
-        let owned = crate::cluster::row(&cluster["nodes"], &server.name).and_then(|own| own["shards_owned"].as_u64());
-        up == servers.len() && (server.is_witness || (owned >= Some(share * 9 / 10) && server.is_ready()))
+    let expected: Vec<_> =
+        servers.iter().map(|server| Expected { name: server.name(), is_witness: server.is_witness }).collect();
+    let status = |index: usize| Some(servers[index].api("cluster")).filter(Value::is_object);
+    let unready = || {
+        let server = servers.iter().find(|server| !server.is_witness && !server.is_ready())?;
+        Some(format!("{} is not ready", server.name()))
     };
-    let is_formed = holds_within(TIMEOUT, || servers.iter().all(has_joined));
-    assert!(is_formed, "the cluster did not form:\n{}", servers.iter().map(Server::log).collect::<String>());
+    if let Err(missing) = formation::wait(|| unready().or_else(|| formation::missing(&expected, status))) {
+        panic!("the cluster did not form: {missing}\n{}", servers.iter().map(Server::log).collect::<String>());
+    }
 }
 
 fn merge(base: &mut Table, overlay: Table) {

@@ -1,4 +1,7 @@
-//! Errors in `cluster/` files, with location and hint.
+//! Errors in `cluster/` files, with location and hint, and failures of processes.
+
+use std::process::ExitStatus;
+use std::time::Duration;
 
 /// All errors of this crate.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -35,9 +38,46 @@ pub enum Error {
         /// How to fix it.
         hint: String,
     },
+    /// A file or process cannot be created.
+    #[error("failed to {action}: {cause}")]
+    Io {
+        /// What was attempted.
+        action: String,
+        /// The operating system's message.
+        cause: String,
+    },
+    /// A process has exited unexpectedly, or with a failure.
+    #[error("{name} exited ({status}); its log ends with:\n{log}")]
+    Exited {
+        /// The name of the process.
+        name: String,
+        /// How it exited.
+        status: ExitStatus,
+        /// The end of its log.
+        log: String,
+    },
+    /// A process hangs.
+    #[error("{name} did not {action} within {timeout:?}; its log ends with:\n{log}")]
+    Timeout {
+        /// The name of the process.
+        name: String,
+        /// What it should have done.
+        action: &'static str,
+        /// How long that was awaited.
+        timeout: Duration,
+        /// The end of its log.
+        log: String,
+    },
+    /// The named node has no process.
+    #[error("{0} is not running; start it first")]
+    NotStarted(String),
 }
 
 impl Error {
+    pub(crate) fn io(action: String, cause: &std::io::Error) -> Self {
+        Self::Io { action, cause: cause.to_string() }
+    }
+
     pub(crate) fn toml(file: &str, text: &str, error: &toml::de::Error) -> Self {
         let before = error.span().map_or("", |span| text.get(..span.start).unwrap_or(text));
         let line = before.matches('\n').count() + 1;

@@ -1,17 +1,25 @@
-//! Topologies and fault plans as data: a cluster's nodes, and which faults occur when. The demo, the tests and the
-//! simulator all read the files in `cluster/` through this crate.
+//! Runs a cluster on one machine, for the demo, the tests and the benchmarks.
 //!
-//! It only parses text; it opens no file and starts nothing. It interprets only the names and addresses in a node.toml,
-//! and passes the rest through unchanged for the binary.
+//! A [`Launcher`] controls the process of one node, and [`formation`] detects when the nodes are one cluster.
+//!
+//! [`Topology`] and [`Plan`] parse the nodes and fault plans in `cluster/`, also for the simulator. They interpret only
+//! the names and addresses in a node.toml, and pass the rest through unchanged.
 
+mod api;
 pub mod bundled;
 mod error;
 mod fault;
+pub mod formation;
+mod launcher;
 mod node;
+mod process;
 mod rewrite;
 mod topology;
 
+pub use api::{Api, http_get};
 pub use error::Error;
 pub use fault::{Action, FaultStep, Link, Plan, Target};
+pub use launcher::{HANG_TIMEOUT, Launcher};
 pub use node::Node;
+pub use process::{Process, holds_within, tail};
 pub use topology::{Tables, Topology};
