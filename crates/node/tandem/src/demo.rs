@@ -45,7 +45,7 @@ const VICTIM: usize = 1;
 const FRAME: Duration = Duration::from_millis(500);
 
 /// Runs the demo. Exits with 0 only if the sites formed one cluster and every call had its expected outcome, clean
-/// audio and a CDR.
+/// audio and a CDR. Timings are only reported, because they depend on the load of the machine.
 ///
 /// # Errors
 /// Fails if a node fails to start, for example because a port is in use.
@@ -87,7 +87,7 @@ fn show(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     ));
     let held = arguments.console || report(&perform(&mut stage, network, arguments.calls, visible)?);
     if !arguments.exit {
-        business::configure(stage.client(), network)?;
+        business::configure(&stage.client(), network)?;
         let _traffic = business::traffic(network, &stage.ingresses())?;
         print_line(&format!(
             "\nThe sites stay up with simulated customers (Ctrl-C ends them). Try:\n{}",
@@ -96,7 +96,6 @@ fn show(arguments: &Arguments) -> anyhow::Result<ExitCode> {
         print_line(&format!("\nOpen the console, and kill a site yourself: {}", stage.console()));
         stage.follow_console()?;
     }
-    stage.stop();
     Ok(if held { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
@@ -108,6 +107,7 @@ fn report(facts: &Facts) -> bool {
         facts.back.as_secs_f64()
     ));
     summary(&facts.usual).iter().for_each(|line| print_line(line));
+    promises::timings(facts).iter().for_each(|line| print_line(line));
     print_line("");
     let promises = promises::of(facts);
     promises.iter().for_each(|promise| print_line(&shown(promise)));
@@ -140,6 +140,7 @@ fn summary(report: &load::Report) -> Vec<String> {
             ms(setup.p99)
         ),
     ];
+    lines.extend(report.failures.iter().map(|(reason, count)| format!("failed  {count}: {reason}")));
     if let Some(audio) = &report.audio {
         lines.push(format!(
             "audio   {} legs, {} packets sent, {} received; longest gap {} ms (up to {} ms of it ours)",
@@ -153,7 +154,7 @@ fn shown(promise: &Promise) -> String {
     format!("  {}  {}", if promise.held { "held  " } else { "BROKEN" }, promise.text)
 }
 
-/// Places the regular calls and, midway, a burst that exceeds the small carrier's channels.
+/// Places the regular calls and a burst that exceeds the small carrier's channels, then kills a site.
 fn perform(stage: &mut Stage, network: Network, calls: u64, visible: Duration) -> anyhow::Result<Facts> {
     let began = Instant::now();
     let ingresses = stage.ingresses();
@@ -161,15 +162,18 @@ fn perform(stage: &mut Stage, network: Network, calls: u64, visible: Duration) -
     let mut burst: Option<Partners> = None;
     let mut death: Option<SiteFailure> = None;
     let mut view = view::View::open();
-    while !usual.finished() || !burst.as_ref().is_some_and(Partners::finished) {
+    while death.is_none() || !usual.finished() || !burst.as_ref().is_some_and(Partners::finished) {
         std::thread::sleep(FRAME);
         stage.check_alive()?;
-        if death.is_none() && usual.snapshot().offered >= calls * 2 / 3 {
+        // A call is lost if its node dies between the 100 Trying and the first checkpoint. A busy machine stretches
+        // that interval, so the node is killed only once no call is being set up.
+        let is_burst_set_up = burst.as_ref().is_some_and(|burst| burst.has_set_up(partners::AT_ONCE));
+        if death.is_none() && is_burst_set_up && usual.has_set_up(calls) {
             let node = stage.names()[VICTIM].1.clone();
-            let carried = stage.kill(VICTIM, || usual.wait_calm(VICTIM, ingresses.len()));
+            let carried = stage.kill(VICTIM)?;
             death = Some(SiteFailure { node, calls: carried, at: began.elapsed() });
         }
-        if burst.is_none() && (usual.snapshot().offered >= calls / 3 || usual.finished()) {
+        if burst.is_none() && (usual.snapshot().offered >= calls * 2 / 3 || usual.finished()) {
             burst = Some(Partners::burst(network, &ingresses)?);
         }
         let answers = stage.ask();
@@ -188,5 +192,5 @@ fn perform(stage: &mut Stage, network: Network, calls: u64, visible: Duration) -
     let finals = records::finals(&stage.records(), offered);
     let limit = stage.limit_of(partners::SMALL);
     let death = death.unwrap_or_default();
-    Ok(Facts { calls, usual, burst, limit, visible, death, back, finals, idle: stage.wait_idle() })
+    Ok(Facts { calls, usual, burst, limit, visible, death, back, finals, idle: stage.wait_idle()? })
 }

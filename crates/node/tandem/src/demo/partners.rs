@@ -22,7 +22,8 @@ pub(super) const AT_ONCE: u64 = 60;
 /// Duration of admitted burst calls, which outlasts the rest of the burst.
 const HELD: Duration = Duration::from_secs(6);
 
-/// Timeout after which a partner fails over to the next ingress node.
+/// Timeout after which a partner fails over to the next ingress node. Only endless calls do: failing over from a node
+/// that is merely slow creates a second call with its own CDR, which the checks would count.
 const FAILOVER: Duration = Duration::from_millis(500);
 
 /// One customer's calls to one carrier.
@@ -56,8 +57,8 @@ impl Partners {
         // Allow twice the time that the calls need at this rate, so that the call count ends the run rather than the
         // clock.
         options.duration = Duration::from_secs(calls / 10 + 10);
-        // Hold calls long enough that those active when a site fails continue well beyond the failure.
-        options.hold = Duration::from_secs(8);
+        // Hold calls long enough that, by default, the first is still up when the last is answered and a site fails.
+        options.hold = Duration::from_secs(11);
         options.ring = Duration::from_millis(300);
         options.mix = Mix { answered: 8, busy: 1, cancelled: 1, no_answer: 0 };
         options.called_numbers = NumberRange { first: "+447700900000".into(), count: 10_000 };
@@ -85,6 +86,7 @@ impl Partners {
         let mut options = options(flow.caller, flow.callee, ingresses)?;
         (options.rate, options.hold, options.max_in_flight) = (flow.rate, flow.hold, flow.most);
         options.duration = Duration::from_secs(30 * 24 * 3600);
+        options.failover = Some(FAILOVER);
         options.ring = Duration::from_millis(900);
         options.mix = Mix { answered: 7, busy: 1, cancelled: 1, no_answer: 1 };
         options.called_numbers = NumberRange { first: flow.first_number, count: 10_000 };
@@ -114,21 +116,10 @@ impl Partners {
         self.progress.snapshot()
     }
 
-    /// Waits for a quiet moment at an ingress node, when its calls are ringing or connected and the next is not yet
-    /// due. The demo kills the node at such a moment, because the other nodes never learn of messages that it sends in
-    /// its last milliseconds.
-    pub(super) fn wait_calm(&self, ingress: usize, ingresses: usize) {
-        // Snapshots are periodic, so wait for a fresh one.
-        let reported = self.snapshot().elapsed_ms;
-        while self.snapshot().elapsed_ms == reported && !self.finished() {
-            std::thread::sleep(Duration::from_millis(1));
-        }
-        // Ingress nodes take turns. Calls ring for whole rounds, so answers and cancellations coincide with later call
-        // starts.
-        let (ingress, ingresses, every) = (ingress as u64, ingresses as u64, u64::from(EVERY));
-        let round = ingresses * every;
-        let since = (self.snapshot().elapsed_ms + round - ingress * every % round) % round;
-        std::thread::sleep(Duration::from_millis((round * 2 / 3 + round - since) % round));
+    /// Whether `calls` calls have been answered or have ended, or the run is over.
+    pub(super) fn has_set_up(&self, calls: u64) -> bool {
+        let Snapshot { answered, refused, failed, .. } = self.snapshot();
+        answered + refused + failed >= calls || self.finished()
     }
 
     /// Waits for the final report.
@@ -147,7 +138,6 @@ fn options(caller: SocketAddr, callee: SocketAddr, ingresses: &[SocketAddr]) -> 
     let mut options = Options::new(caller, Some(callee), *first);
     options.more_targets = more.to_vec();
     options.audio = true;
-    options.failover = Some(FAILOVER);
     options.caller_numbers = NumberRange { first: "+442071230100".into(), count: 100 };
     Ok(options)
 }

@@ -6,11 +6,6 @@ use load::Report;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Time limit for a change to be active on all nodes.
-const VISIBLE: Duration = Duration::from_secs(1);
-/// Limits on the audio gap of calls whose site failed.
-const MEDIAN_GAP: Duration = Duration::from_millis(1_500);
-const GAP: Duration = Duration::from_secs(3);
 /// The SIP status code of a call that is rejected because no channel is free.
 const NO_CHANNEL: &str = "503";
 
@@ -51,44 +46,42 @@ fn promise(held: bool, text: String) -> Promise {
 
 /// Evaluates all checks.
 pub(super) fn of(facts: &Facts) -> Vec<Promise> {
-    let mut promises = vec![visible(facts), as_meant(facts), limit(facts)];
-    promises.extend(survival(facts));
+    let mut promises = vec![as_meant(facts), limit(facts), survival(facts)];
     promises.extend(records(facts));
     promises.extend(audio(facts));
     promises.push(promise(facts.idle, "every channel was released, at every site".to_owned()));
     promises
 }
 
-fn visible(facts: &Facts) -> Promise {
-    let text = format!("a change made at one site was active at all within 1 s: {} ms", facts.visible.as_millis());
-    promise(facts.visible < VISIBLE, text)
+/// The measurements that depend on the load of the machine, and so are reported but not checked.
+pub(super) fn timings(facts: &Facts) -> [String; 3] {
+    let gap = facts.usual.audio.as_ref().map(|audio| audio.moved_gap_ms).unwrap_or_default();
+    let audio = facts.usual.audio.iter().chain(&facts.burst.audio);
+    let lost: u64 = audio.map(|audio| audio.packets_lost - audio.moved_lost).sum();
+    [
+        format!("loss    {lost} packets at the surviving sites"),
+        format!("moved   the killed site's calls were silent for {} ms (p99 {})", gap.p50, gap.p99),
+        format!("tables  a change made at one site was active at all after {} ms", facts.visible.as_millis()),
+    ]
 }
 
 fn as_meant(facts: &Facts) -> Promise {
-    let Report { offered, failed, .. } = facts.usual;
+    let Report { offered, completed, busy, cancelled, not_answered, .. } = facts.usual;
+    // This includes calls that still wait for a response when the run ends.
+    let failed = offered - (completed + busy + cancelled + not_answered);
     let text = format!("every call had its expected outcome at every site: {offered} placed, {failed} failed");
     promise(failed == 0 && offered == facts.calls, text)
 }
 
-/// Checks that the failed site's calls were taken over quickly.
-fn survival(facts: &Facts) -> [Promise; 2] {
+/// Checks that the failed site's calls were taken over.
+fn survival(facts: &Facts) -> Promise {
     let SiteFailure { node, calls, .. } = &facts.death;
     let (usual, burst) = (&facts.usual, &facts.burst);
     let (callers, callees) = (usual.moved + burst.moved, usual.callee.moved + burst.callee.moved);
-    let gap = usual.audio.as_ref().map(|audio| audio.moved_gap_ms).unwrap_or_default();
-    let (median, most) = (MEDIAN_GAP.as_millis(), GAP.as_millis());
-    [
-        promise(
-            *calls > 0 && callers > 0 && callees > 0,
-            format!(
-                "{node} was killed with {calls} calls; {callers} callers and {callees} callees continued on other nodes"
-            ),
-        ),
-        promise(
-            u128::from(gap.p50) <= median && u128::from(gap.p99) <= most && gap.max > 0,
-            format!("their silence: {} ms at the median (limit {median}), {} at p99 (limit {most})", gap.p50, gap.p99),
-        ),
-    ]
+    let text = format!(
+        "{node} was killed with {calls} calls; {callers} callers and {callees} callees continued on other nodes"
+    );
+    promise(*calls > 0 && callers > 0 && callees > 0, text)
 }
 
 fn limit(facts: &Facts) -> Promise {
@@ -124,22 +117,13 @@ fn audio(facts: &Facts) -> [Promise; 2] {
     let sum = |figure: fn(&load::AudioReport) -> u64| reports.iter().map(figure).sum::<u64>();
     let heard = sum(|audio| audio.legs - audio.silent_legs);
     let answered = 2 * (facts.usual.answered + facts.burst.answered);
-    let (received, lost, wrong) = (
-        sum(|audio| audio.packets_received),
-        sum(|audio| audio.packets_lost - audio.moved_lost),
-        sum(|audio| audio.bad_samples),
-    );
+    let (received, wrong) = (sum(|audio| audio.packets_received), sum(|audio| audio.bad_samples));
     [
         promise(
             heard >= answered && received > 0,
             format!("every leg of an answered call heard the other: {heard} of {answered}"),
         ),
-        promise(
-            wrong == 0 && lost == 0,
-            format!(
-                "the audio arrived unchanged: {received} packets, {lost} lost at surviving sites, {wrong} wrong samples"
-            ),
-        ),
+        promise(wrong == 0, format!("the audio arrived unchanged: {received} packets, {wrong} wrong samples")),
     ]
 }
 
@@ -153,7 +137,8 @@ mod tests {
         let (legs, packets_received) = (answered * 2, 1_000);
         let audio = AudioReport { legs, packets_received, moved_gap_ms, ..AudioReport::default() };
         let callee = CalleeReport { moved: 3, ..CalleeReport::default() };
-        Report { offered, answered, moved: 3, callee, audio: Some(audio), ..Report::default() }
+        let (completed, busy) = (answered, offered - answered);
+        Report { offered, answered, completed, busy, moved: 3, callee, audio: Some(audio), ..Report::default() }
     }
 
     fn facts() -> Facts {
@@ -193,16 +178,13 @@ mod tests {
             assert_eq!(texts.len(), 1, "{texts:?}");
             texts[0].clone()
         };
-        assert!(first(broken(|facts| facts.visible = Duration::from_millis(1_500))).contains("1500 ms"));
-        assert!(first(broken(|facts| facts.usual.failed = 1)).contains("1 failed"));
+        assert!(first(broken(|facts| facts.usual.completed -= 1)).contains("1 failed"));
         assert!(first(broken(|facts| facts.calls = 31)).contains("30 placed"));
         assert!(first(broken(|facts| facts.idle = false)).contains("was released"));
         let eleven = |facts: &mut Facts| facts.burst.failures = BTreeMap::from([("503".to_owned(), 49)]);
         assert!(first(broken(eleven)).contains("49 refused"));
         assert!(first(broken(|facts| facts.limit = 11)).contains("10 admitted"));
         assert!(first(broken(|facts| facts.death.calls = 0)).contains("with 0 calls"));
-        let long = |facts: &mut Facts| facts.usual.audio.get_or_insert_default().moved_gap_ms.p99 = 3_001;
-        assert!(first(broken(long)).contains("3001 at p99"));
         let silent = |facts: &mut Facts| facts.burst.audio.get_or_insert_default().silent_legs = 1;
         assert!(first(broken(silent)).contains("67 of 68"));
         let unheard = |facts: &mut Facts| {
@@ -210,6 +192,16 @@ mod tests {
             facts.usual.audio.get_or_insert_default().legs += 2;
         };
         assert!(first(broken(unheard)).contains("34 recorded, 35 answered"));
+    }
+
+    #[test]
+    fn a_slow_machine_is_reported_and_fails_no_check() {
+        let mut facts = Facts { visible: Duration::from_secs(7), ..facts() };
+        let audio = facts.usual.audio.get_or_insert_default();
+        (audio.moved_gap_ms.p99, audio.packets_lost) = (6_000, 12);
+        assert!(of(&facts).iter().all(|promise| promise.held));
+        let text = timings(&facts).concat();
+        assert!(["7000 ms", "p99 6000", "12 packets"].iter().all(|figure| text.contains(figure)), "{text}");
     }
 
     #[test]

@@ -1,12 +1,10 @@
 //! Reads the CDRs in all nodes' closed files.
 
 use cdr_log::read::{Columns, Filter, rows};
+use local_cluster::HANG_TIMEOUT;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
-
-/// How long the demo waits for CDRs after the last call has ended.
-const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The final CDR row of a call.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -19,17 +17,17 @@ pub(super) struct Final {
 
 /// Final CDR rows by call. Waits until `calls` calls have one, or until the timeout.
 pub(super) fn finals(folders: &[PathBuf], calls: u64) -> BTreeMap<String, Vec<Final>> {
-    let deadline = Instant::now() + TIMEOUT;
+    let deadline = Instant::now() + HANG_TIMEOUT;
     loop {
         let mut by_call: BTreeMap<String, Vec<Final>> = BTreeMap::new();
         for row in folders.iter().flat_map(|folder| all(folder)).filter(|row| column(row, "final") == "true") {
             let last = Final { node: column(&row, "node").to_owned(), answered: !column(&row, "answered").is_empty() };
             by_call.entry(column(&row, "call_id").to_owned()).or_default().push(last);
         }
-        if by_call.len() as u64 >= calls || Instant::now() > deadline {
+        if by_call.len() as u64 >= calls || Instant::now() > deadline || super::signals::to_end() {
             return by_call;
         }
-        std::thread::sleep(Duration::from_millis(100));
+        std::thread::sleep(Duration::from_millis(250));
     }
 }
 

@@ -1,35 +1,43 @@
 //! The demo's nodes: real processes with a directory each, started from the three-site topology and stopped by PID.
 
-mod formed;
-mod site;
-
 use super::network::Network;
 use super::scene::Answers;
 use super::{business, signals};
 use anyhow::{Context as _, bail};
 use api::{Cluster, Trunk};
+use cli::Client;
 use cli::output::print_line;
-use local_cluster::Topology;
+use local_cluster::{HANG_TIMEOUT, Launcher, Node, Topology, formation, holds_within};
 use serde_json::json;
-use site::Site;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-/// Timeout for the nodes to respond, and again for them to form a cluster.
-const TIMEOUT: Duration = Duration::from_secs(20);
-/// Timeout for a change to become active on all nodes.
-const SPREAD: Duration = Duration::from_secs(10);
-/// Timeout for channels to be released after the last call.
-const RELEASE: Duration = Duration::from_secs(10);
-/// Timeout for a node to load the made-up CDRs.
-const LOADING: Duration = Duration::from_secs(60);
-/// The name of their file.
+/// The name of the file of made-up CDRs.
 const PAST_CALLS: &str = "past.csv";
-/// Polling interval.
-const LOOK: Duration = Duration::from_millis(5);
+/// How often the console's buttons are checked.
+const BUTTON_POLL: Duration = Duration::from_millis(100);
 
-/// The running nodes.
+/// One node of the demo.
+struct Site {
+    node: Node,
+    launcher: Launcher,
+}
+
+impl Site {
+    /// The cluster as this node sees it; `None` if it does not respond.
+    fn cluster(&self) -> Option<Cluster> {
+        serde_json::from_value(self.launcher.api.cluster()?).ok()
+    }
+
+    /// The node's trunks; empty if it does not respond.
+    fn trunks(&self) -> Vec<Trunk> {
+        let rows = self.launcher.api.json("trunks").map(|answer| cli::rows(answer, "trunks").unwrap_or_default());
+        rows.into_iter().flatten().filter_map(|row| serde_json::from_value(row).ok()).collect()
+    }
+}
+
+/// The running nodes. Dropping it kills them and removes their directory.
 pub(super) struct Stage {
     sites: Vec<Site>,
     topology: Topology,
@@ -38,13 +46,13 @@ pub(super) struct Stage {
 }
 
 impl Stage {
-    /// Starts the nodes and waits until each responds. With `has_past`, the first node finds made-up CDRs to load.
+    /// Starts the nodes without waiting for them. With `has_past`, the first node finds made-up CDRs to load.
     ///
     /// # Errors
-    /// Fails if a node fails to start. The error includes its log.
+    /// Fails if a file or process cannot be created.
     pub(super) fn start(network: Network, has_past: bool) -> anyhow::Result<Self> {
         let began = Instant::now();
-        let folder = std::env::temp_dir().join(format!("tandem-demo-{}", std::process::id()));
+        let folder = std::path::absolute(std::env::temp_dir())?.join(format!("tandem-demo-{}", std::process::id()));
         std::fs::create_dir_all(&folder).with_context(|| format!("{}: cannot be created", folder.display()))?;
         let topology = local_cluster::bundled::three_sites()?.with_data_dir(&folder.join("data").display().to_string());
         let mut stage = Self { sites: Vec::new(), topology: network.topology(topology)?, folder, began };
@@ -56,11 +64,11 @@ impl Stage {
             business::write_past_calls(&records.join(PAST_CALLS), &nodes, api::now())?;
         }
         for node in &stage.topology.nodes {
-            stage.sites.push(Site::start(node, &stage.folder)?);
-        }
-        let deadline = began + TIMEOUT;
-        for site in &mut stage.sites {
-            site.wait_ready(deadline)?;
+            let mut launcher = Launcher::new(&std::env::current_exe()?, &stage.folder, &node.name, node.http);
+            launcher.environment.push(("TANDEM_DEMO_DIR".to_owned(), stage.folder.display().to_string()));
+            launcher.configure(&node.to_toml())?;
+            launcher.start()?;
+            stage.sites.push(Site { node: node.clone(), launcher });
         }
         Ok(stage)
     }
@@ -70,18 +78,22 @@ impl Stage {
     /// # Errors
     /// Fails if a node's process has exited.
     pub(super) fn wait_formed(&mut self) -> anyhow::Result<Result<Duration, String>> {
-        let deadline = Instant::now() + TIMEOUT;
-        loop {
-            self.check_alive()?;
-            let clusters: Vec<Option<Cluster>> = self.sites.iter().map(Site::cluster).collect();
-            let Some(missing) = formed::missing(&self.topology, &clusters) else {
-                return Ok(Ok(self.began.elapsed()));
-            };
-            if Instant::now() > deadline {
-                return Ok(Err(missing));
+        let formed = formation::wait(|| {
+            self.check_alive().ok()?;
+            if let Some(site) = self.sites.iter().find(|site| !site.launcher.api.is_ready()) {
+                return Some(format!("{} is not ready", site.node.name));
             }
-            std::thread::sleep(LOOK * 10);
-        }
+            let expected: Vec<_> = self.topology.nodes.iter().map(Into::into).collect();
+            formation::missing(&expected, |index| self.sites[index].launcher.api.cluster())
+        });
+        self.check_alive()?;
+        Ok(formed.map(|()| self.began.elapsed()))
+    }
+
+    /// Waits for a condition while the demo can continue. Returns `false` on timeout.
+    fn wait_until(&mut self, mut condition: impl FnMut(&[Site]) -> bool) -> anyhow::Result<bool> {
+        let holds = holds_within(HANG_TIMEOUT, || self.check_alive().is_err() || condition(&self.sites));
+        self.check_alive().map(|()| holds)
     }
 
     /// Waits until the history has the made-up CDRs, and removes their file, which holds no call of this demo.
@@ -89,21 +101,16 @@ impl Stage {
     /// # Errors
     /// Fails if a node's process has exited, or the CDRs are not loaded in time.
     pub(super) fn wait_past_loaded(&mut self) -> anyhow::Result<()> {
-        let deadline = Instant::now() + LOADING;
         let is_loaded = |page: serde_json::Value| page["incomplete_after"].is_null() && !page["cdrs"][0].is_null();
-        while !self.client().get("cdrs/search?limit=1").is_ok_and(is_loaded) {
-            self.check_alive()?;
-            if Instant::now() > deadline {
-                bail!("the past CDRs were not loaded within {} s", LOADING.as_secs());
-            }
-            std::thread::sleep(LOOK * 50);
+        if !self.wait_until(|sites| sites[0].launcher.api.json("cdrs/search?limit=1").is_some_and(is_loaded))? {
+            bail!("the past CDRs were not loaded within {} s", HANG_TIMEOUT.as_secs());
         }
         Ok(std::fs::remove_file(self.records()[0].join(PAST_CALLS))?)
     }
 
     /// The API of the node through which the demo applies changes.
-    pub(super) fn client(&self) -> &cli::Client {
-        &self.sites[0].client
+    pub(super) fn client(&self) -> Client {
+        Client::new(&self.sites[0].node.url(), None, None, false)
     }
 
     /// The address of that node's console.
@@ -119,41 +126,42 @@ impl Stage {
         if signals::to_end() {
             bail!("told to end");
         }
-        self.sites.iter_mut().filter(|site| !site.is_killed()).try_for_each(Site::check_alive)
+        Ok(self.sites.iter_mut().try_for_each(|site| site.launcher.check_alive())?)
     }
 
     /// Applies the tables at one node. Returns the time until they were active on all.
     ///
     /// # Errors
     /// Fails if the node rejects them, or another does not receive them.
-    pub(super) fn apply_tables(&self) -> anyhow::Result<Duration> {
-        let (Some(first), Some(tables)) = (self.sites.first(), &self.topology.tables) else {
-            bail!("no node, no tables")
-        };
+    pub(super) fn apply_tables(&mut self) -> anyhow::Result<Duration> {
+        let tables = self.topology.tables.as_ref().context("the topology has no tables")?;
         let file = json!({ "name": format!("cluster/{}", tables.file), "text": tables.text });
         let body = json!({ "files": [file], "comment": "First tables", "who": "demo" });
         let asked = Instant::now();
-        let applied = first.client.send("PUT", "tables?dry_run=false&prune=false", &body)?;
+        let applied = self.client().send("PUT", "tables?dry_run=false&prune=false", &body)?;
         let revision = applied.get("revision").and_then(serde_json::Value::as_u64).unwrap_or(0);
-        loop {
-            let behind =
-                self.sites.iter().find(|site| site.cluster().is_none_or(|cluster| cluster.revision < revision));
-            let Some(behind) = behind else { return Ok(asked.elapsed()) };
-            if asked.elapsed() > SPREAD {
-                bail!("revision {revision} did not reach {} within {} s", behind.node.name, SPREAD.as_secs());
-            }
-            std::thread::sleep(LOOK);
+        if !self.wait_until(|sites| sites.iter().all(|site| site.launcher.api.revision() >= revision))? {
+            bail!("revision {revision} did not reach every node within {} s", HANG_TIMEOUT.as_secs());
         }
+        Ok(asked.elapsed())
     }
 
-    /// Simulates a site failure by killing its node once `wait` returns. Returns the node's last reported call count.
-    pub(super) fn kill(&mut self, index: usize, wait: impl FnOnce()) -> u64 {
-        let Some(site) = self.sites.get_mut(index) else { return 0 };
-        let name = site.node.name.clone();
-        let member = site.cluster().and_then(|cluster| cluster.nodes.into_iter().find(|member| member.name == name));
-        wait();
-        site.kill();
-        member.map_or(0, |member| member.relay_sessions.or(member.calls).unwrap_or(0))
+    /// Simulates a site failure by killing its node. Returns the node's last reported call count.
+    ///
+    /// # Errors
+    /// Fails if the node does not reach the others, or the demo cannot continue.
+    pub(super) fn kill(&mut self, index: usize) -> anyhow::Result<u64> {
+        // A complete status takes a round trip to each standby, so none is stalled with checkpoints left to receive.
+        let mut status = None;
+        self.wait_until(|sites| {
+            status = sites[index].cluster().filter(|cluster| cluster.missing.is_empty());
+            status.is_some()
+        })?;
+        let Site { node, launcher } = &mut self.sites[index];
+        let status = status.with_context(|| format!("{} does not reach the other nodes", node.name))?;
+        launcher.kill();
+        let member = status.nodes.iter().find(|member| member.name == node.name);
+        Ok(member.and_then(|member| member.relay_sessions.or(member.calls)).unwrap_or(0))
     }
 
     /// Starts a node again on its data, and waits until the nodes are one cluster.
@@ -162,10 +170,7 @@ impl Stage {
     /// Fails if the node does not start.
     pub(super) fn restart(&mut self, index: usize) -> anyhow::Result<Result<Duration, String>> {
         self.began = Instant::now();
-        let Some(node) = self.topology.nodes.get(index) else { bail!("no such node") };
-        let mut site = Site::start(node, &self.folder)?;
-        site.wait_ready(self.began + TIMEOUT)?;
-        self.sites[index] = site;
+        self.sites[index].launcher.start()?;
         self.wait_formed()
     }
 
@@ -214,19 +219,15 @@ impl Stage {
     }
 
     /// Waits until every node has trunks with no channel in use. Returns `false` on timeout.
-    pub(super) fn wait_idle(&self) -> bool {
+    ///
+    /// # Errors
+    /// Fails if the demo cannot continue.
+    pub(super) fn wait_idle(&mut self) -> anyhow::Result<bool> {
         let idle = |site: &Site| {
             let trunks = site.trunks();
             !trunks.is_empty() && trunks.iter().all(|trunk| trunk.channels_used == 0)
         };
-        let deadline = Instant::now() + RELEASE;
-        loop {
-            let all = self.sites.iter().all(idle);
-            if all || Instant::now() > deadline {
-                return all;
-            }
-            std::thread::sleep(LOOK * 10);
-        }
+        self.wait_until(|sites| sites.iter().all(idle))
     }
 
     /// Commands to try while the nodes stay up.
@@ -245,44 +246,26 @@ impl Stage {
     pub(super) fn follow_console(&mut self) -> anyhow::Result<()> {
         while let Ok(()) = self.check_alive() {
             for site in &mut self.sites {
-                match (console::kill_file(&self.folder, &site.node.name).exists(), site.is_killed()) {
-                    (true, false) => site.kill(),
-                    (false, true) => *site = Site::start(&site.node, &self.folder)?,
-                    _ => {}
+                if console::kill_file(&self.folder, &site.node.name).exists() {
+                    site.launcher.kill();
+                } else {
+                    site.launcher.start()?;
                 }
             }
-            std::thread::sleep(LOOK * 20);
+            std::thread::sleep(BUTTON_POLL);
         }
-        // A graceful stop would spend seconds on handing simulated calls to nodes that are stopping too.
-        self.sites.iter_mut().for_each(Site::kill);
         Ok(())
     }
+}
 
-    /// Stops the nodes gracefully and removes their directory.
-    pub(super) fn stop(mut self) {
-        self.end();
-    }
-
-    fn end(&mut self) {
-        // Signal all nodes first, so that they clear their calls in parallel.
-        self.sites.iter_mut().for_each(Site::request_stop);
-        self.sites.iter_mut().for_each(Site::wait_for_end);
+impl Drop for Stage {
+    fn drop(&mut self) {
+        // A graceful stop would spend seconds on handing calls and shards to nodes that are stopping too.
+        self.sites.clear();
         if let Err(error) = std::fs::remove_dir_all(&self.folder)
             && error.kind() != std::io::ErrorKind::NotFound
         {
             print_line(&format!("{}: left behind: {error}", self.folder.display()));
         }
     }
-}
-
-impl Drop for Stage {
-    fn drop(&mut self) {
-        self.end();
-    }
-}
-
-/// Deserialises the rows of a listing; empty if the response has no such listing.
-fn typed<T: serde::de::DeserializeOwned>(answer: serde_json::Value, name: &str) -> Vec<T> {
-    let rows = cli::rows(answer, name).unwrap_or_default();
-    rows.into_iter().filter_map(|row| serde_json::from_value(row).ok()).collect()
 }
