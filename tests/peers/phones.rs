@@ -83,12 +83,9 @@ fn a_phone_that_changes_its_address_in_the_middle_of_a_call_goes_on_talking() {
         return;
     }
     let lab = Lab::shared();
+    // The phone fails unless it receives RTP before and after the move.
     let seen = pjsua::moves(&lab);
     assert_eq!((&seen["ended"], &seen["registration"]), (&json!(false), &json!([200, 200])), "{seen}");
-    // Fifty packets per second, for two seconds.
-    for heard in ["before", "after"] {
-        assert!(seen[heard].as_u64() > Some(80), "{seen}");
-    }
 }
 
 #[test]

@@ -126,6 +126,16 @@ fn find(spoken: &[i16], frame: &[i16], near: Option<usize>) -> Option<usize> {
     (from..to).find(|&at| spoken[at..at + FRAME] == *frame)
 }
 
+/// A recording without the silent 10 ms frames that a jitter buffer plays while it waits for a late packet.
+pub fn without_underruns(heard: &[i16]) -> Vec<i16> {
+    heard.chunks_exact(FRAME / 2).filter(|frame| peak(frame) > 0).flatten().copied().collect()
+}
+
+/// Whether `heard`, which must not be empty, is an unbroken and unchanged part of `spoken` played in a loop.
+pub fn is_excerpt(spoken: &[i16], heard: &[i16]) -> bool {
+    spoken.repeat(2 + heard.len() / spoken.len()).windows(heard.len()).any(|part| part == heard)
+}
+
 /// The loudest sample.
 pub fn peak(samples: &[i16]) -> u16 {
     samples.iter().map(|sample| sample.unsigned_abs()).max().unwrap_or(0)
@@ -166,6 +176,16 @@ mod tests {
         assert_eq!(compare(&spoken, &heard).slips, 1);
         heard[4_000] ^= 64;
         assert!(compare(&spoken, &heard).exact < 1.0);
+    }
+
+    #[test]
+    fn an_excerpt_may_have_late_frames_but_no_lost_or_repeated_ones() {
+        let spoken = companded(1);
+        let resumes_at = |at: usize| {
+            let heard = [&spoken[9 * RATE..], &spoken[..RATE], &[0; FRAME], &spoken[at..2 * RATE]].concat();
+            is_excerpt(&spoken, &without_underruns(&heard))
+        };
+        assert_eq!([RATE, RATE + FRAME, RATE - FRAME].map(resumes_at), [true, false, false]);
     }
 
     #[test]

@@ -121,17 +121,21 @@ fn write_speech(lab: &Lab) {
     audio::write_wav(&lab.path("spoken-by-callee.wav"), &audio::speech(CALLEE_SEED));
 }
 
-/// Asserts that the recording `file` is what was spoken by `seed`, sample by sample.
+/// Asserts that the last `seconds` of audio in the recording `file` are what was spoken by `seed`, sample by sample.
 ///
-/// Not all of it: when the machine stutters, the phone's own jitter buffer drops or repeats a frame. Two samples in a
-/// hundred may so be lost; the others have to be equal, not similar.
+/// The phones neither conceal nor discard frames, so scheduling can only add silence. Any lost or altered packet fails.
 #[track_caller]
 pub fn assert_heard(lab: &Lab, file: &str, seed: u32, seconds: usize) {
     let spoken: Vec<i16> = audio::speech(seed).into_iter().map(audio::through_pcmu).collect();
     let heard = audio::read_wav(&lab.path(&format!("{file}.wav")));
-    let found = audio::compare(&spoken, &heard);
-    assert!(found.samples >= seconds * audio::RATE * 9 / 10, "{file}: too little to compare: {found:?}");
-    assert!(found.exact >= 0.98 && found.slips <= 3, "{file}: not what was spoken: {found:?}");
+    let heard = audio::without_underruns(&heard);
+    assert!(heard.len() >= seconds * audio::RATE, "{file}: only {} samples", heard.len());
+    let last = &heard[heard.len() - seconds * audio::RATE..];
+    assert!(
+        audio::is_excerpt(&spoken, last),
+        "{file}: not what was spoken: {:?}",
+        audio::compare(&spoken.repeat(2), last)
+    );
 }
 
 /// The environment that `scripts/install` makes.

@@ -65,12 +65,10 @@ class Line:
         call.player.createPlayer(os.path.join(self.folder, name))
         call.player.startTransmit(call.audio())
 
-    def packets(self, call, seconds):
-        """How many packets are heard in so many seconds. New media counts from the start."""
+    def hear(self, call):
+        """Waits for two seconds of RTP packets."""
         before = call.packets_heard()
-        self.run(seconds)
-        after = call.packets_heard()
-        return after - before if after >= before else after
+        self.until("RTP arrives", lambda: call.packets_heard() >= before + 100)
 
 
 def main():
@@ -85,12 +83,12 @@ def main():
     call = Call(line.phone)
     call.makeCall("sip:02071230002@" + NODE, pj.CallOpParam(True))
     line.speak("spoken-by-caller.wav", call)
-    before = line.packets(call, 2)
+    line.hear(call)
     subprocess.run("ip address del 10.9.0.2/24 dev wlan; ip address add 10.9.0.3/24 dev wlan", shell=True, check=True)
     line.endpoint.handleIpChange(pj.IpChangeParam())
     line.run(4)
-    after = line.packets(call, 2)
-    seen = {"before": before, "after": after, "ended": call.ended(), "registration": line.phone.codes}
+    line.hear(call)
+    seen = {"ended": call.ended(), "registration": line.phone.codes}
     call.hangup(pj.CallOpParam())
     line.until("ended", call.ended)
     print(json.dumps(seen))

@@ -13,7 +13,29 @@ import time
 
 import pjsua2 as pj
 
-LIMIT_S = 15
+LIMIT_S = 30
+# The jitter buffer holds G.711 in frames of 10 ms, which take this many bytes in a recording.
+FRAME_BYTES = 160
+WAV_HEADER_BYTES = 44
+
+
+def keep_late_frames(config: pj.MediaConfig) -> None:
+    """Makes the jitter buffer a plain queue, which never discards frames to reduce its delay."""
+    config.jbMax = 1000 * LIMIT_S
+    # The bindings lack PJMEDIA_JB_DISCARD_NONE, so it is set through the JSON form of the configuration.
+    written, changed = pj.JsonDocument(), pj.JsonDocument()
+    written.writeObject(config)
+    settings = json.loads(written.saveString())
+    settings["MediaConfig"]["jbDiscardAlgo"] = 0
+    changed.loadString(json.dumps(settings))
+    changed.readObject(config)
+
+
+def audible_frames(path: str) -> int:
+    """Counts the frames of a recording that are not silent."""
+    with open(path, "rb") as file:
+        data = file.read()
+    return sum(any(data[at:at + FRAME_BYTES]) for at in range(WAV_HEADER_BYTES, len(data), FRAME_BYTES))
 
 
 class Call(pj.Call):
@@ -115,6 +137,7 @@ class Stage:
         config.medConfig.noVad = True
         config.medConfig.ecTailLen = 0
         config.medConfig.quality = 4
+        keep_late_frames(config.medConfig)
         config.logConfig.consoleLevel = 0
         config.logConfig.level = 5
         config.logConfig.filename = os.path.join(arguments.dir, "pjsua.log")
@@ -132,6 +155,10 @@ class Stage:
         for codec in self.endpoint.codecEnum2():
             self.endpoint.codecSetPriority(codec.codecId, 0)
         self.endpoint.codecSetPriority(arguments.codec + "/8000", 200)
+        # Without loss concealment, a late packet adds silence to a recording and alters no sample.
+        parameters = self.endpoint.codecGetParam(arguments.codec + "/8000")
+        parameters.setting.plc = False
+        self.endpoint.codecSetParam(arguments.codec + "/8000", parameters)
         for name, address in (("alice", arguments.alice), ("bob", arguments.bob)):
             self.phones[name] = self.phone(name, address, transports[name])
 
@@ -223,14 +250,18 @@ class Stage:
         return player
 
     def record(self, name, call, seconds):
-        """Records what a call hears for a while."""
+        """Records each call until it has played its buffered audio and `seconds` more, not counting silence."""
         recorders = []
         for file, source in zip(name, call):
             recorder = pj.AudioMediaRecorder()
             recorder.createRecorder(self.file(file))
             source.audio().startTransmit(recorder)
             recorders.append((source, recorder))
+        statistics = [source.getStreamStat(0) for source in call]
         self.run(seconds)
+        for file, began in zip(name, statistics):
+            frames = began.jbuf.size + 100 * seconds
+            self.until(file + " is recorded", lambda: audible_frames(self.file(file)) >= frames)
         for source, recorder in recorders:
             source.audio().stopTransmit(recorder)
         del recorders
@@ -263,7 +294,7 @@ def hold(stage):
         for call in (ours, theirs):
             # A jitter buffer that nothing reads from fills up between the recordings.
             call.audio().startTransmit(stage.endpoint.audDevManager().getPlaybackDevMedia())
-        record_steadily(stage, ("bob-" + phase, "alice-" + phase), (theirs, ours), 2)
+        stage.record(("bob-" + phase, "alice-" + phase), (theirs, ours), 2)
 
     record("before")
     ours.setHold(pj.CallOpParam(True))
@@ -296,9 +327,15 @@ def digits(stage):
     players = [stage.play("spoken-by-caller", ours), stage.play("spoken-by-callee", theirs)]
     stage.run(1)
     sent = {"rfc4733": "159#", "info": "27*"}
+
+    def receive(kind: str) -> None:
+        stage.until("the digits arrive", lambda: all(len(call.digits) >= len(sent[kind]) for call in (ours, theirs)))
+        # A duplicate of the last digit would arrive in this time.
+        stage.run(0.5)
+
     for call in (ours, theirs):
         call.dialDtmf(sent["rfc4733"])
-        stage.run(2.5)
+    receive("rfc4733")
     heard_rfc = ["".join(theirs.digits), "".join(ours.digits)]
     ours.digits.clear()
     theirs.digits.clear()
@@ -307,7 +344,7 @@ def digits(stage):
         parameters.method = pj.PJSUA_DTMF_METHOD_SIP_INFO
         parameters.digits = sent["info"]
         call.sendDtmf(parameters)
-        stage.run(1.5)
+    receive("info")
     heard_info = ["".join(theirs.digits), "".join(ours.digits)]
     del players
     stage.hang_up(ours, theirs)
@@ -382,28 +419,6 @@ class Ear:
         self.count = count
 
 
-def record_steadily(stage: Stage, names: tuple[str, str], calls: tuple[Call, Call], seconds: float) -> None:
-    """Records up to five times, until the jitter buffers are steady. The last recording is kept in any case.
-
-    A node that waits 80 ms for a core delivers every packet, but pjsua conceals the delay and then discards frames to
-    catch up, which alters several percent of the samples.
-    """
-    def buffers() -> list[tuple[int, int]]:
-        statistics = [call.getStreamStat(0) for call in calls]
-        return [(each.jbuf.empty, each.jbuf.size) for each in statistics]
-
-    for _ in range(5):
-        # The speech lasts ten seconds, and must not start again within a recording however long the takeover took.
-        for call in calls:
-            call.player.setPos(0)
-        stage.run(0.5)
-        before = buffers()
-        stage.record(names, calls, seconds)
-        # Discarded frames are not counted, but the buffer shrinks.
-        if all(now[0] == then[0] and then[1] - now[1] <= 1 for now, then in zip(buffers(), before)):
-            return
-
-
 def outlive(stage):
     """Each phone calls the other; somebody kills the node when we say that we are up; the calls go on, and one is ended by
     its caller, the other one by its callee."""
@@ -413,6 +428,9 @@ def outlive(stage):
         for call, name in zip(calls[caller], ("spoken-by-caller", "spoken-by-callee")):
             call.player = stage.play(name, call)
     ears = [Ear(call) for pair in calls.values() for call in pair]
+    # A jitter buffer that nothing reads from fills up before and between the recordings.
+    for ear in ears:
+        ear.call.audio().startTransmit(stage.endpoint.audDevManager().getPlaybackDevMedia())
     stage.until("all hear each other", lambda: all(ear.call.packets_heard() > 50 for ear in ears))
     print("up")
 
@@ -424,13 +442,10 @@ def outlive(stage):
         return all(ear.moved_and_heard for ear in ears)
 
     stage.until("another node goes on with all calls, and all hear each other", moved)
-    # A jitter buffer that nothing reads from fills up before and between the recordings.
-    for ear in ears:
-        ear.call.audio().startTransmit(stage.endpoint.audDevManager().getPlaybackDevMedia())
     for (caller, callee) in (("alice", "bob"), ("bob", "alice")):
         ours, theirs = calls[caller]
         names = ("heard-by-%s-called-by-%s" % (callee, caller), "heard-by-%s-calling-%s" % (caller, callee))
-        record_steadily(stage, names, (theirs, ours), 3)
+        stage.record(names, (theirs, ours), 3)
     for ours, theirs in (calls["alice"], calls["bob"][::-1]):
         if ours.ended() or theirs.ended():
             raise RuntimeError("a call ended after it had moved, with %d" % ours.code)
