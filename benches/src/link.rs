@@ -68,18 +68,10 @@ pub(crate) fn received_on(core: usize) -> Result<u32> {
 mod tests {
     use super::*;
     use socket2::SockRef;
-    use std::fs::File;
-    use std::io::Write as _;
     use std::time::Duration;
 
-    /// Reports a skipped test as `tests/src/need.rs` does.
     fn not_run(error: &anyhow::Error) {
-        let line = format!("NOT RUN: the link of `benches capacity` needs root, two cores, ip and ethtool: {error:#}");
-        assert!(std::env::var_os("TANDEM_TEST_ALL").is_none(), "{line}; and TANDEM_TEST_ALL is set");
-        if let Some(list) = std::env::var_os("TANDEM_NOT_RUN") {
-            let file = File::options().create(true).append(true).open(list);
-            file.and_then(|mut file| writeln!(file, "{line}")).expect("the list of skipped tests is writable");
-        }
+        testenv::skip(&format!("root, two cores, ip and ethtool: {error:#}"));
     }
 
     #[test]

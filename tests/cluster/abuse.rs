@@ -21,7 +21,7 @@ use crate::raw::{
     RaftReply, Raw, Release, ReleasedShard, anonymous, join,
 };
 
-const WAIT: Duration = Duration::from_secs(4);
+const WAIT: Duration = Duration::from_secs(20);
 /// Whatever has to come by itself comes within this, on a busy machine too.
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// A live reader takes the next message within this time.

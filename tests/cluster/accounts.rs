@@ -13,6 +13,7 @@ use tests::cluster::Member;
 use tests::node::finals;
 use tests::process::{holds_within, sleep_until, wait_until};
 use tests::tables::{CALLER, GATEWAY, PORT, Tables};
+use tests::timing::{HANG, eventually};
 use tests::{Agent, Cdr, Cluster, Lab, Node, Tool};
 
 use crate::calls::{wide, wide_of};
@@ -58,7 +59,7 @@ fn cost(rows: &[Cdr]) -> i64 {
 /// A call that costs something: one that is over within the same millisecond does not.
 #[track_caller]
 fn talk(pbx: &Agent, node: &Node<'_>) {
-    let call = pbx.dial(&node.sip(), "4420123456", WAIT).expect("answered");
+    let call = pbx.dial(&node.sip(), "4420123456", HANG).expect("answered");
     sleep_until(Instant::now() + Duration::from_millis(5));
     assert_eq!(pbx.ask(&call, "BYE", &node.sip()).map(|(code, _)| code), Some(200));
 }
@@ -73,7 +74,7 @@ fn spent(cluster: &Cluster<'_>) -> Option<i64> {
 #[track_caller]
 fn agrees(cluster: &Cluster<'_>, rows: &[Cdr]) {
     let (cost, mut known) = (cost(rows), None);
-    let agrees = holds_within(Duration::from_secs(10), || {
+    let agrees = eventually(Duration::from_secs(10), || {
         known = spent(cluster);
         known == Some(cost)
     });
@@ -234,7 +235,7 @@ fn a_web_hook_is_called_while_a_long_call_spends_the_money() {
     let prices = PRICES.replace("1000.00", "10.00").replace("0.6173", "12.00").replace("prepaid\"", &warned);
     let node = node_with(&lab, &prices);
     let (pbx, _carrier) = (Agent::bind(&lab, CALLER, PORT), Agent::bind(&lab, GATEWAY, PORT));
-    let call = pbx.dial(&node.sip(), "4420123456", WAIT).expect("answered");
+    let call = pbx.dial(&node.sip(), "4420123456", HANG).expect("answered");
     let reported = hooked(&billing);
     assert_eq!(
         (reported["event"].as_str(), reported["account"].as_str()),
@@ -387,7 +388,7 @@ fn a_prepaid_carrier_is_used_only_while_we_have_credit_with_it() {
     talk(&pbx, &node);
     assert_eq!(node.wait_cdrs(1)[0].buy_amount, "1.250000");
     wait_until("the carrier runs dry", WAIT, || !is_routed(&node));
-    assert_eq!(pbx.dial(&node.sip(), "4420123456", WAIT).err(), Some(404));
+    assert_eq!(pbx.dial(&node.sip(), "4420123456", HANG).err(), Some(404));
     run_cli(&node, &["route", "pbx", "4420123456"], 1, &["our credit with alpha is used up"]);
     assert_eq!(node.metric("tandem_vendor_balance", "account=\"alpha\""), -0.25);
     run_cli(&node, &["accounts"], 0, &["-0.25", "skipped: no credit"]);

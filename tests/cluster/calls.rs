@@ -3,13 +3,13 @@
 use std::time::{Duration, Instant};
 
 use tests::cluster::{ALPHA, CARRIER_PORT};
-use tests::process::{report, wait_until};
-use tests::{Agent, Cluster, Lab};
+use tests::process::wait_until;
+use tests::{Agent, Cluster, Lab, timing};
 
 /// A PBX without a limit: its calls ask no other node for anything.
 const WIDE: u8 = 140;
-const WAIT: Duration = Duration::from_secs(4);
-/// The timeout for call setup on a machine that is also busy with an election.
+const WAIT: Duration = Duration::from_secs(20);
+/// The target for call setup on a machine that is also busy with an election.
 const SETUP: Duration = Duration::from_millis(500);
 /// Longer than any lease, detection or election.
 const WATCH: Duration = Duration::from_secs(6);
@@ -43,13 +43,12 @@ fn are_not_affected(cluster: &Cluster<'_>, pbx: &Agent, standing: &str, node: &s
             let call = call.unwrap_or_else(|code| {
                 panic!("a call at {node} was refused with {code} after {:?}\n{}", began.elapsed(), cluster.logs())
             });
-            assert!(took < SETUP, "a call at {node} was answered after {took:?}\n{}", cluster.logs());
             assert_eq!(pbx.ask(&call, "BYE", &node).map(|(code, _)| code), Some(200), "at {node}");
             (calls, longest) = (calls + 1, longest.max(took));
         }
         assert_eq!(pbx.ask(standing, "INFO", node).map(|(code, _)| code), Some(200), "the call is still up");
     }
-    report(&format!("{calls} calls meanwhile, each answered, the slowest after {longest:?}"));
+    timing::within(&format!("the slowest setup of {calls} calls"), longest, SETUP);
 }
 
 #[test]

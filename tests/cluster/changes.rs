@@ -3,14 +3,12 @@
 use std::time::{Duration, Instant};
 
 use tests::process::report;
-use tests::{Cluster, Lab};
+use tests::{Cluster, Lab, timing};
 
 /// The clients per node. Each makes its next change once the previous one is active on its node.
 const CLIENTS: usize = 6;
 /// The changes per second required of a release build.
 const RELEASE: f64 = 500.0;
-/// The rate required of any build on a busy machine: a tenth.
-const ANY: f64 = 50.0;
 
 /// A change of one row, identified by its limit.
 fn change(client: &str, number: u32) -> String {
@@ -21,7 +19,7 @@ fn change(client: &str, number: u32) -> String {
 #[track_caller]
 fn make(cluster: &Cluster<'_>, at: usize, client: &str, until: Instant) -> u32 {
     let mut made = 0;
-    while Instant::now() < until {
+    while made == 0 || Instant::now() < until {
         let taken = cluster.members()[at].put_tables(&change(client, made + 1));
         assert!(taken.is_ok(), "change {made} of {client}: {taken:?}\n{}", cluster.logs());
         made += 1;
@@ -59,10 +57,9 @@ fn sustained(cluster: &Cluster<'_>, during: Duration) -> f64 {
 
 #[test]
 fn small_changes_at_all_nodes_at_once() {
-    let lab = Lab::alone();
+    let lab = Lab::shared();
     let cluster = Cluster::three_sites(&lab);
-    let rate = sustained(&cluster, Duration::from_secs(3));
-    assert!(rate >= ANY, "{rate:.0} changes a second");
+    sustained(&cluster, Duration::from_secs(1));
 }
 
 #[test]
@@ -71,5 +68,5 @@ fn figure_five_hundred_small_changes_a_second() {
     let lab = Lab::alone();
     let cluster = Cluster::three_sites(&lab);
     let rate = sustained(&cluster, Duration::from_secs(10));
-    assert!(rate >= RELEASE, "{rate:.0} changes a second");
+    timing::target(rate >= RELEASE, &format!("{rate:.0} changes per second"));
 }

@@ -16,7 +16,7 @@ const JUMPER: &str = "lon-1";
 const WATCH: Duration = Duration::from_secs(4);
 /// Pause between rounds of calls. Unpaced calls starve the nodes of CPU, and a lease then expires without any clock jump.
 const PACE: Duration = Duration::from_millis(100);
-const WAIT: Duration = Duration::from_secs(4);
+const WAIT: Duration = Duration::from_secs(20);
 /// A record is in a closed file soon after the call.
 const RECORDED: Duration = Duration::from_secs(40);
 /// The phone's host number, and its number of the tables.
@@ -69,13 +69,13 @@ impl World<'_> {
         assert!(self.phone.talks(0, WAIT), "the phone's calls have ended");
     }
 
-    /// A short call at the node whose clock jumps, and the true time at which it began.
+    /// A short call at the node whose clock jumps, and the true times before and after it, in seconds since 1970.
     #[track_caller]
-    fn short_call(&self) -> (String, i64) {
+    fn short_call(&self) -> (String, i64, i64) {
         let (node, began) = (self.cluster.member(JUMPER).sip(), now());
         let call = self.pbx.dial(&node, "4420123456", WAIT).expect("answered");
         assert_eq!(self.pbx.ask(&call, "BYE", &node).map(|(code, _)| code), Some(200));
-        (call, began)
+        (call, began, now())
     }
 
     /// The record of a call at that node.
@@ -93,7 +93,7 @@ impl World<'_> {
 
 #[test]
 fn a_wall_clock_that_jumps_by_an_hour_changes_nothing() {
-    let lab = Lab::alone();
+    let lab = Lab::shared();
     let mut cluster = Cluster::new(&lab, local_cluster::bundled::three_sites().expect("valid"));
     let clock = WallClock::of(&mut cluster, &lab, JUMPER);
     cluster.serve();
@@ -119,26 +119,28 @@ fn a_wall_clock_that_jumps_by_an_hour_changes_nothing() {
 /// Forwards, and back over the true time.
 #[track_caller]
 fn jumps(world: &World<'_>, clock: &WallClock) {
-    let mut short = Vec::new();
+    let (mut short, answered) = (Vec::new(), Instant::now());
     for ahead in [HOUR, -HOUR] {
         clock.set(ahead);
         world.goes_on();
         short.push((world.short_call(), ahead));
     }
     let (own, node) = &world.standing[world.cluster.members().iter().position(|m| m.name() == JUMPER).expect("there")];
+    let shortest = answered.elapsed().as_millis();
     assert_eq!(world.pbx.ask(own, "BYE", node).map(|(code, _)| code), Some(200));
-    let lasted = u64::try_from(world.began.elapsed().as_millis()).expect("short");
+    let longest = world.began.elapsed().as_millis();
     let record = world.record(own);
     let reported = record.duration_ms.expect("it was answered");
+    // The CDR rounds both of its times to milliseconds.
     assert!(
-        reported <= lasted && reported + 2_000 >= lasted,
-        "the call lasted {lasted} ms, the record says {record:?}"
+        (shortest - 1..=longest + 1).contains(&reported.into()),
+        "the call lasted {shortest} to {longest} ms: {record:?}"
     );
-    for ((call, began), ahead) in short {
+    for ((call, began, ended), ahead) in short {
         let record = world.record(&call);
-        let shown = seconds(&record.started) - began;
-        assert!((shown - ahead).abs() < 4, "begun {shown} s ahead of the true time, not {ahead}: {record:?}");
-        assert!(record.duration_ms.is_some_and(|ms| ms < 4_000), "a short call: {record:?}");
+        let started = seconds(&record.started) - ahead;
+        assert!((began - 1..=ended + 1).contains(&started), "not {ahead} s ahead of {began}: {record:?}");
+        assert!(record.duration_ms.is_some_and(|ms| ms / 1_000 <= ended.abs_diff(began)), "a short call: {record:?}");
     }
     assert_eq!(world.phone.register(node, "alice", "alice-secret"), 200, "it registers again");
 }

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use tests::cluster::{ALPHA, CARRIER_PORT, PBX};
 use tests::process::{report, wait_until};
-use tests::{Agent, Cluster, Lab};
+use tests::{Agent, Cluster, Lab, timing};
 
-const WAIT: Duration = Duration::from_secs(4);
+const WAIT: Duration = Duration::from_secs(20);
 /// A node that is back has its calls within so long.
 const BACK: Duration = Duration::from_secs(20);
 /// Enough calls for the shards of some to move, and those of others to stay.
@@ -29,12 +29,17 @@ fn call(cluster: &Cluster<'_>, pbx: &Agent, carrier: &Agent, node: &str) -> Stri
 }
 
 #[test]
-fn a_bye_at_the_wrong_site_ends_both_legs() {
+fn requests_within_a_call_find_it_from_any_site() {
     let lab = Lab::shared();
     let cluster = Cluster::serving(&lab);
     let (pbx, carrier) = (Agent::bind(&lab, PBX, 5060), Agent::bind(&lab, ALPHA, CARRIER_PORT));
+    a_bye_at_the_wrong_site_ends_both_legs(&cluster, &pbx, &carrier);
+    two_calls_of_two_nodes_are_joined(&cluster, &pbx, &carrier);
+}
+
+fn a_bye_at_the_wrong_site_ends_both_legs(cluster: &Cluster<'_>, pbx: &Agent, carrier: &Agent) {
     for (by, at) in [("fra-1", "lon-1"), ("ams-1", "fra-1"), ("lon-1", "ams-1")] {
-        let call = call(&cluster, &pbx, &carrier, by);
+        let call = call(cluster, pbx, carrier, by);
         let (code, _) = pbx.ask(&call, "BYE", &cluster.member(at).sip()).expect("the BYE is answered");
         assert_eq!(code, 200, "a BYE of a call at {by} came to {at}\n{}", cluster.logs());
         assert!(carrier.talks(0, WAIT), "the carrier was not told: the call was at {by}, the BYE came to {at}");
@@ -50,11 +55,7 @@ fn a_bye_at_the_wrong_site_ends_both_legs() {
     }
 }
 
-#[test]
-fn two_calls_of_two_nodes_are_joined() {
-    let lab = Lab::shared();
-    let cluster = Cluster::serving(&lab);
-    let (pbx, carrier) = (Agent::bind(&lab, PBX, 5060), Agent::bind(&lab, ALPHA, CARRIER_PORT));
+fn two_calls_of_two_nodes_are_joined(cluster: &Cluster<'_>, pbx: &Agent, carrier: &Agent) {
     for (first, second) in [("fra-1", "lon-1"), ("ams-1", "ams-1")] {
         let nodes = [first, second].map(|node| cluster.member(node).sip());
         let calls = [0, 1].map(|at| pbx.dial(&nodes[at], "4420123456", WAIT).expect("the call is answered"));
@@ -67,6 +68,13 @@ fn two_calls_of_two_nodes_are_joined() {
     }
 }
 
+/// Waits until so many calls have a standby.
+#[track_caller]
+fn wait_replicated(cluster: &Cluster<'_>, calls: usize) {
+    let kept = || cluster.members().iter().map(|node| node.metric("tandem_checkpoints_kept", "")).sum::<f64>();
+    wait_until("each call has a standby", WAIT, || kept() >= calls as f64);
+}
+
 #[test]
 fn a_request_that_comes_before_its_call_is_back_is_not_refused() {
     let lab = Lab::shared();
@@ -74,6 +82,7 @@ fn a_request_that_comes_before_its_call_is_back_is_not_refused() {
     let (pbx, carrier) = (Agent::bind(&lab, PBX, 5060), Agent::bind(&lab, ALPHA, CARRIER_PORT));
     let call = call(&cluster, &pbx, &carrier, "lon-1");
     let node = cluster.member("lon-1").sip();
+    wait_replicated(&cluster, 1);
     // It returns before it is declared dead, so it keeps its shards and gets its calls back.
     cluster.kill("lon-1");
     cluster.restart("lon-1");
@@ -98,6 +107,7 @@ fn a_call_that_was_taken_over_is_found_when_its_shard_has_moved_on() {
     let first = cluster.member("lon-1").sip();
     let dial = |_| pbx.dial(&first, "4420123456", WAIT).expect("the call is answered");
     let calls: Vec<String> = (0..MOVED).map(dial).collect();
+    wait_replicated(&cluster, MOVED);
     cluster.kill("lon-1");
     let taken = |cluster: &Cluster<'_>| {
         let kept = |member: &str| cluster.member(member).metric("tandem_takeover_calls_total", "result=\"kept\"");
@@ -149,7 +159,7 @@ fn endings(cluster: &Cluster<'_>, pbx: &Agent, node: &str) -> Duration {
 #[track_caller]
 fn assert_little([right, wrong]: [Duration; 2], method: &str, count: usize) {
     report(&format!("{method} within a call, median of {count}: {right:?} at its node, {wrong:?} through another"));
-    assert!(wrong < right + ADDED, "{method}: {right:?} at the call's node, {wrong:?} through another");
+    timing::within(method, wrong, right + ADDED);
 }
 
 #[test]

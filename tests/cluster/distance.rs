@@ -4,8 +4,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use tests::cluster::{ALPHA, CARRIER_PORT, PBX, row};
-use tests::process::{holds_within, report, sleep_until, wait_until};
-use tests::{Agent, Cluster, Lab, Tool};
+use tests::process::{report, sleep_until, wait_until};
+use tests::timing::eventually;
+use tests::{Agent, Cluster, Lab, Tool, timing};
 
 /// From one site to another and back.
 const TRIP: Duration = Duration::from_millis(80);
@@ -15,7 +16,7 @@ const VISIBLE: Duration = Duration::from_secs(1);
 const CHANGES: usize = 20;
 /// The tables accept changes again within this time after the leader fails.
 const WRITABLE: Duration = Duration::from_secs(3);
-const WAIT: Duration = Duration::from_secs(4);
+const WAIT: Duration = Duration::from_secs(20);
 /// The phone's host number, and its number of the tables.
 const PHONE: u8 = 130;
 const NUMBER: &str = "442071230001";
@@ -47,7 +48,7 @@ pub(crate) fn steady(cluster: &Cluster<'_>, trip: Duration, ended: &AtomicBool) 
             }
         }
         // Each request queries every node, so an unpaced loop takes the CPU that they need to renew their leases.
-        sleep_until(Instant::now() + Duration::from_millis(20));
+        sleep_until(Instant::now() + Duration::from_millis(100));
     }
     least
 }
@@ -121,15 +122,15 @@ fn three_sites_that_are_far_apart_are_one_switch() {
         "80 ms apart: {CHANGES} changes in force everywhere after {median:?} (median), {longest:?} (longest); no \
          lease had less than {least} ms left"
     ));
-    assert!(longest < VISIBLE, "a change was in force everywhere after {longest:?}");
+    timing::within("the slowest change", longest, VISIBLE);
     let leader = cluster.leader().expect("somebody leads");
     cluster.kill(&leader);
     let (began, other, mut output) = (Instant::now(), cluster.other_than(&leader), None);
-    let taken = holds_within(WRITABLE + TRIP, || {
+    let taken = eventually(WRITABLE + TRIP, || {
         output = other.put_tables(&account("after")).err();
         output.is_none()
     });
     let took = began.elapsed();
-    report(&format!("80 ms apart: writable {took:?} after the death of the leader"));
-    assert!(taken && took < WRITABLE + TRIP, "no change was taken within {took:?}: {output:?}\n{}", cluster.logs());
+    timing::within("writable after the death of the leader", took, WRITABLE + TRIP);
+    assert!(taken, "no change was taken within {took:?}: {output:?}\n{}", cluster.logs());
 }

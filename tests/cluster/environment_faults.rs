@@ -14,7 +14,7 @@ use crate::accounts::priced;
 use crate::calls::{wide, wide_of};
 use crate::runbooks::{LEFT, answered, written};
 
-const WAIT: Duration = Duration::from_secs(4);
+const WAIT: Duration = Duration::from_secs(20);
 /// For a takeover, and for the copies that follow it.
 const SETTLED: Duration = Duration::from_secs(15);
 /// Calls of each of the two sites that carry any.

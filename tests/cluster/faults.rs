@@ -61,7 +61,7 @@ fn one_site_after_the_other_is_restarted() {
 
 /// Trunks of one channel each, so many that every node leads the limits of some.
 pub(crate) const NARROW: usize = 24;
-const WAIT: Duration = Duration::from_secs(4);
+const WAIT: Duration = Duration::from_secs(20);
 
 /// A PBX without a limit, so that a call waits for its narrow trunk alone.
 pub(crate) const WIDE: u8 = 140;
@@ -105,7 +105,7 @@ fn a_node_that_stood_still_for_ten_seconds_lends_nothing_as_it_wakes_and_comes_b
     let state = witness.sees("lon-1").expect("it is a member still")["state"].clone();
     assert!(state == "fenced" || state == "down", "{state}");
     // The paused node's quota stays counted for three more seconds.
-    sleep_until(began + Duration::from_secs(6));
+    sleep_until(Instant::now() + Duration::from_secs(5));
     // Every channel is taken at another node, and wanted by a call that waits in the socket of the one that sleeps.
     let offer = |node: &str| (0..NARROW).map(|trunk| pbx.call(node, &number(trunk))).collect();
     let taken = pbx.settle(offer(&witness.sip()), WAIT);

@@ -7,8 +7,9 @@ use serde_json::Value;
 use tests::cdr::millionths;
 use tests::cluster::Member;
 use tests::page::Page;
-use tests::process::{holds_within, wait_until};
+use tests::process::wait_until;
 use tests::tables::Tables;
+use tests::timing::eventually;
 use tests::wall_clock::{HOUR, WallClock};
 use tests::{Agent, Cdr, Cluster, Lab, Node};
 
@@ -169,7 +170,7 @@ fn balances_equal_entries_minus_cdrs_through_node_failures_and_an_outage_at_the_
     for member in running(&cluster) {
         let listed = |account| entries(&member.json(&["accounts", "entries", account])).iter().map(amount).sum::<i64>();
         let mut found = [0; 5];
-        let agrees = holds_within(WAIT, || {
+        let agrees = eventually(WAIT, || {
             let all = member.json(&["accounts"]);
             let alpha = all["accounts"].as_array().into_iter().flatten().find(|account| account["name"] == "alpha");
             let owed = alpha.and_then(|alpha| alpha["vendor"]["balance"].as_str()).map_or(0, millionths);

@@ -14,10 +14,7 @@ const PHONE: u8 = 130;
 /// How soon a phone and a PBX retransmit an unanswered request.
 const AGAIN: Duration = Duration::from_millis(100);
 
-#[test]
-fn three_processes_form_a_cluster() {
-    let lab = Lab::shared();
-    let cluster = Cluster::three_sites(&lab);
+fn all_nodes_report_one_leader_and_all_shards(cluster: &Cluster<'_>) {
     let leader = cluster.leader().expect("somebody leads");
     for member in cluster.members() {
         let status = member.status().expect("it answers");
@@ -47,6 +44,7 @@ fn a_node_that_cannot_join_yet_reports_what_it_waits_for_and_joins_when_it_can()
     });
     cluster.start_all();
     cluster.wait_formed();
+    all_nodes_report_one_leader_and_all_shards(&cluster);
 }
 
 /// A client that gets a 503 stays away for a minute.

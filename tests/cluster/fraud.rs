@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 use tests::cluster::{ALPHA, CARRIER_PORT, Member};
 use tests::node::finals;
-use tests::process::{report, wait_until};
-use tests::{Agent, Cluster, Lab, Page};
+use tests::process::wait_until;
+use tests::{Agent, Cluster, Lab, Page, timing};
 
 use crate::events::clients::Stream;
 
@@ -78,8 +78,7 @@ fn stolen_account(lab: &Lab, calls: usize, seconds: u64) -> (Cluster<'_>, Agent,
     assert_eq!(answered.len(), calls);
     assert!(carrier.talks(1, Duration::from_secs(seconds) + WAIT), "only the ordinary call stays\n{}", cluster.logs());
     let took = Instant::now().checked_duration_since(earliest).expect("the calls last until the limit is crossed");
-    report(&format!("{calls} premium calls on three nodes were ended within {took:.1?} of crossing the limit"));
-    assert!(took < TARGET, "{took:?}");
+    timing::within(&format!("ending {calls} premium calls after they crossed the limit"), took, TARGET);
     wait_refused_everywhere(&cluster, &thief, PREMIUM);
     let actions = || -> Vec<Value> {
         let events = stream.events().into_iter().filter(|event| event["type"] == "fraud.action");

@@ -4,7 +4,7 @@ use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::time::{Duration, Instant};
 
 use tests::cluster::{Links, moved};
-use tests::{Lab, Tool};
+use tests::{Lab, Tool, timing};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpSocket};
 
@@ -90,8 +90,9 @@ async fn a_long_link_takes_its_time_both_ways_and_others_do_not() {
     links.lengthen([ends[0], ends[1]], trip / 2);
     for (from, to) in [(hosts[0], ends[1]), (hosts[1], ends[0])] {
         let [first, second] = shortest(from, to).await;
-        assert!(first >= trip * 2 && first < trip * 2 + more, "with its setup: {first:?}");
-        assert!(second >= trip && second < trip + more, "there and back: {second:?}");
+        assert!(first >= trip * 2 && second >= trip, "{first:?} with its setup, then {second:?}");
+        timing::within("a round trip with its setup", first, trip * 2 + more);
+        timing::within("a round trip", second, trip + more);
     }
     assert!(shortest(hosts[0], ends[2]).await.iter().all(|took| *took < trip), "another link is as short as before");
     drop(links);

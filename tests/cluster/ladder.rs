@@ -8,7 +8,7 @@ use tests::{Cluster, Lab};
 
 use crate::calls::wide;
 
-const WAIT: Duration = Duration::from_secs(4);
+const WAIT: Duration = Duration::from_secs(20);
 /// The timeout for a takeover, including detecting the node's failure.
 const MOVED: Duration = Duration::from_secs(15);
 /// The columns of an operator's terminal.

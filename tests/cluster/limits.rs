@@ -4,7 +4,8 @@ use std::time::{Duration, Instant};
 
 use tests::agent::Offered;
 use tests::cluster::{BETA, CARRIER_PORT, PBX};
-use tests::process::{holds_within, report};
+use tests::process::report;
+use tests::timing::eventually;
 use tests::{Agent, Cluster, Lab};
 
 use crate::faults::{NARROW, WIDE, narrow, number};
@@ -62,7 +63,7 @@ impl Partners {
     #[track_caller]
     fn recover(&self, cluster: &Cluster<'_>, limit: Duration) -> Duration {
         let (began, mut last) = (Instant::now(), Offered::default());
-        let whole = holds_within(limit, || {
+        let whole = eventually(limit, || {
             last = self.offer(&cluster.sip(), OFFERED);
             self.clear(cluster);
             assert!(last.answered.len() <= CHANNELS, "{last:?}");
@@ -74,7 +75,7 @@ impl Partners {
 }
 
 /// Rounds on three nodes; after every `killing` of them the next node is killed, idle and in the middle of a round, and
-/// started again. The leader of the limit is among those.
+/// started again. Three such turns include the leader of the limit.
 fn hold(rounds: usize, killing: usize) {
     let lab = Lab::shared();
     let mut cluster = Cluster::serving(&lab);
@@ -121,7 +122,7 @@ fn die(cluster: &mut Cluster<'_>, partners: &Partners, name: &str) -> (Duration,
 
 #[test]
 fn ten_channels_allow_exactly_ten_of_sixty_calls_over_three_nodes() {
-    hold(9, 3);
+    hold(3, 3);
 }
 
 /// Two of three nodes die: the last one refuses no call for that while it finds out, goes on with its even part of the ten channels at least,

@@ -9,7 +9,7 @@ use tests::cluster::Member;
 use tests::node::finals;
 use tests::process::{report, wait_until};
 use tests::tables::{CALLER, GATEWAY, PORT, SECOND_GATEWAY, Tables};
-use tests::{Agent, Cdr, Cluster, Lab, Node};
+use tests::{Agent, Cdr, Cluster, Lab, Node, timing};
 
 use crate::events::clients::Stream;
 use servers::Server;
@@ -85,7 +85,7 @@ fn is_right_wrong_slow_and_back<'lab>(lab: &'lab Lab, server: &Server) -> Rig<'l
     wait_until("the breaker opens", WAIT, || rig.node.log().contains("calls no longer wait for it"));
     let delay = rig.ends(&rig.call("12025550107"), "alpha", "breaker_open").pdd_ms.expect("measured");
     report(&format!("{}: five calls waited {waited:.2?} for the dead server, the next {delay} ms", server.url()));
-    assert!(Duration::from_millis(delay) < TIMEOUT / 2, "{delay} ms");
+    timing::within("PDD with an open breaker", Duration::from_millis(delay), TIMEOUT / 2);
     rig.ends(&rig.call("12025550100"), "beta", "cached");
 
     wait_until("a probe closes the breaker", WAIT, || {

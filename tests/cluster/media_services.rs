@@ -8,12 +8,12 @@ use tests::audio::{self, G711};
 use tests::handset::{Dtmf, Options};
 use tests::process::{report, wait_until};
 use tests::tables::{PORT, Tables};
-use tests::{Cluster, Handset, Lab, Node};
+use tests::{Cluster, Handset, Lab, Node, timing};
 
 pub(crate) const WAIT: Duration = Duration::from_secs(15);
 /// The DID whose destination is the announcement `scale`.
 const MESSAGE: &str = "442071239999";
-/// The longest silence that a takeover may cause, with room for a busy machine.
+/// The longest silence that a takeover may cause.
 const LONGEST_GAP: Duration = Duration::from_secs(10);
 
 /// The tone of the party at a host.
@@ -219,7 +219,7 @@ fn a_transcoded_call_and_an_announcement_continue_when_their_node_is_killed() {
     let gaps = [&caller, &callee, &listener].map(|party| party.longest_gap(killed));
     let steps = steps_in(&listener.heard());
     report(&format!("silence for the caller, the callee and the listener: {gaps:.2?}; steps heard: {steps:?}"));
-    assert!(gaps.iter().all(|gap| *gap < LONGEST_GAP), "{gaps:?}");
+    timing::within("the longest silence", gaps.into_iter().max().unwrap_or_default(), LONGEST_GAP);
     assert!(steps.is_sorted() && steps.len() > before.len(), "the announcement started again: {steps:?}");
 
     [&caller, &callee, &listener].into_iter().for_each(assert_numbering_continues);

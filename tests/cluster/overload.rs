@@ -16,7 +16,7 @@ use tests::cluster::{ALPHA, CARRIER_PORT, PBX};
 use tests::datagram::{Datagrams, request};
 use tests::process::{holds_within, report, wait_until};
 use tests::tables::{CALLER, GATEWAY, PORT, Tables};
-use tests::{Cluster, Lab, Node};
+use tests::{Cluster, Lab, Node, timing};
 
 /// A second calling trunk, which sends little.
 const OTHER: u8 = 11;
@@ -147,7 +147,7 @@ impl<'lab> Trial<'lab> {
             calls.failures
         ));
         assert_eq!(calls.failed_answered, 0, "established calls failed");
-        assert!(recovery < RECOVERY, "normal only after {recovery:?}");
+        timing::within("recovery from overload", recovery, RECOVERY);
         answered
     }
 
@@ -206,7 +206,7 @@ fn a_flooding_trunk_is_rejected_but_other_trunks_and_emergency_calls_are_not() {
         }
     });
     // Far below the target, because other processes may take the core at any time.
-    assert!(answered > 0.4 * peak, "{answered:.0}/s answered, with a peak of {peak:.0}/s");
+    timing::target(answered > 0.4 * peak, &format!("{answered:.0}/s answered, with a peak of {peak:.0}/s"));
     assert_unharmed(bystander);
 }
 

@@ -4,10 +4,11 @@ use std::time::{Duration, Instant};
 
 use local_cluster::{Link, Target};
 use tests::cluster::{PBX, row};
-use tests::process::{holds_within, report, wait_until};
+use tests::process::{report, wait_until};
+use tests::timing::eventually;
 use tests::{Agent, Cluster, Lab, Tool};
 
-const WAIT: Duration = Duration::from_secs(4);
+const WAIT: Duration = Duration::from_secs(20);
 /// The phone's host number, and its number of the tables.
 const PHONE: u8 = 130;
 const NUMBER: &str = "442071230001";
@@ -119,7 +120,7 @@ fn outlives(at_owner: bool) {
     let began = Instant::now();
     for node in cluster.sip() {
         let mut last = Err(0);
-        let rang = holds_within(BACK, || {
+        let rang = eventually(BACK, || {
             last = rings(&pbx, &phone, &node);
             last == Ok(())
         });
@@ -157,7 +158,7 @@ fn a_node_that_is_started_again_at_once_has_its_registrations_back() {
     cluster.restart(&owner);
     let began = Instant::now();
     for node in cluster.sip() {
-        let rang = holds_within(BACK, || rings(&pbx, &phone, &node) == Ok(()));
+        let rang = eventually(BACK, || rings(&pbx, &phone, &node) == Ok(()));
         assert!(rang, "called through {node} after {owner}, the owner, was started again\n{}", cluster.logs());
     }
     report(&format!("called through all {:?} after the owner answered again", began.elapsed()));
@@ -189,7 +190,7 @@ fn registration_made_during_a_link_cut_survives_its_owner() {
     // The first phone has gone without a word.
     drop(first);
     let node = cluster.member(third).sip();
-    let rang = holds_within(BACK, || rings(&pbx, &phone, &node) == Ok(()));
+    let rang = eventually(BACK, || rings(&pbx, &phone, &node) == Ok(()));
     assert!(rang, "called through {third} after {owner}, the owner, was killed\n{}", cluster.logs());
 }
 
@@ -197,7 +198,7 @@ fn registration_made_during_a_link_cut_survives_its_owner() {
 #[track_caller]
 fn is_called(number: &str, pbx: &Agent, phone: &Agent, cluster: &Cluster<'_>, node: &str) {
     let mut last = Err(0);
-    let rang = holds_within(ALONE, || {
+    let rang = eventually(ALONE, || {
         last = rings_at(number, pbx, phone, node);
         last == Ok(())
     });

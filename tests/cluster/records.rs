@@ -6,7 +6,8 @@ use std::time::Duration;
 use serde_json::Value;
 use tests::cluster::{Member, row};
 use tests::node::finals;
-use tests::process::{holds_within, report, wait_until};
+use tests::process::{report, wait_until};
+use tests::timing::{HANG, eventually};
 use tests::{Agent, Cdr, Cluster, Lab, Page};
 
 use crate::calls::{wide, wide_of};
@@ -25,7 +26,7 @@ const LOST: &str = "lon-1";
 
 /// Places calls at a node and ends the first half of them; all that were answered, and those that were ended.
 fn round(pbx: &Agent, node: &str) -> (Vec<String>, Vec<String>) {
-    let offered = pbx.settle((0..ROUND).map(|_| pbx.call(node, "4420123456")).collect(), WAIT);
+    let offered = pbx.settle((0..ROUND).map(|_| pbx.call(node, "4420123456")).collect(), HANG);
     let ended: Vec<String> = offered.answered.iter().take(ROUND / 2).cloned().collect();
     for call in &ended {
         assert_eq!(pbx.ask(call, "BYE", node).map(|(code, _)| code), Some(200));
@@ -38,7 +39,7 @@ fn round(pbx: &Agent, node: &str) -> (Vec<String>, Vec<String>) {
 pub(crate) fn remove(cluster: &Cluster<'_>, name: &str) {
     let asked = cluster.other_than(name);
     let mut last = (None, String::new());
-    let removed = holds_within(Duration::from_secs(15), || {
+    let removed = eventually(Duration::from_secs(15), || {
         last = asked.cli(&["cluster", "remove", name]);
         last.0 == Some(0)
     });
@@ -53,7 +54,7 @@ pub(crate) fn running<'a>(cluster: &'a Cluster<'_>) -> impl Iterator<Item = &'a 
 #[track_caller]
 pub(crate) fn written(cluster: &Cluster<'_>, collected: &[Cdr], answered: &HashSet<String>) -> Vec<Cdr> {
     let mut rows = Vec::new();
-    let whole = holds_within(WRITTEN, || {
+    let whole = eventually(WRITTEN, || {
         let left = ["tandem_cdr_pending", "tandem_cdr_legacies", "tandem_cdr_undecided"];
         let is_done = running(cluster).all(|member| left.iter().all(|left| member.metric(left, "") == 0.0));
         rows = running(cluster).flat_map(Member::cdrs).chain(collected.iter().cloned()).collect();

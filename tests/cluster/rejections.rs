@@ -7,7 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tests::cluster::{ALPHA, CARRIER_PORT, PBX, row};
 use tests::datagram::Datagrams;
-use tests::process::{holds_within, wait_until};
+use tests::process::wait_until;
+use tests::timing::eventually;
 use tests::{Agent, Cluster, Lab};
 
 const WAIT: Duration = Duration::from_secs(15);
@@ -21,7 +22,7 @@ const SILENT: u8 = 64;
 #[track_caller]
 fn expect(cluster: &Cluster<'_>, name: &str, labels: &str, expected: u32) {
     let sum = || cluster.members().iter().map(|node| node.metric(name, labels)).sum::<f64>();
-    assert!(holds_within(WAIT, || sum() == f64::from(expected)), "{name}{{{labels}}} is {}, not {expected}", sum());
+    assert!(eventually(WAIT, || sum() == f64::from(expected)), "{name}{{{labels}}} is {}, not {expected}", sum());
 }
 
 /// Places `calls` calls with audio from a host, and waits for their end.

@@ -7,7 +7,7 @@ use tests::process::wait_until;
 use tests::tables::{CALLER, GATEWAY, PORT, Tables};
 use tests::{Agent, Lab, Node};
 
-const WAIT: Duration = Duration::from_secs(4);
+const WAIT: Duration = Duration::from_secs(20);
 const STORED: Duration = Duration::from_secs(30);
 
 fn node(lab: &Lab) -> Node<'_> {

@@ -37,9 +37,14 @@ fn expect(status: u16, at: &Member, request: &str, body: Value) -> Value {
 }
 
 #[test]
-fn idempotency_key_holds_on_another_node_after_the_leader_dies() {
+fn row_changes_respect_ownership_and_idempotency_keys() {
     let lab = Lab::shared();
     let mut cluster = Cluster::serving(&lab);
+    import_takes_no_row_of_another_account_unless_asked_to(&lab, &cluster);
+    idempotency_key_holds_on_another_node_after_the_leader_dies(&mut cluster);
+}
+
+fn idempotency_key_holds_on_another_node_after_the_leader_dies(cluster: &mut Cluster<'_>) {
     let (leader, row) = (cluster.leader().expect("a leader"), json!({ "name": "new", "currency": "EUR" }));
     let first = send(cluster.member(&leader), "POST accounts", Some("order-1"), &row);
     assert_eq!(first.0, 201, "{first:?}");
@@ -53,10 +58,7 @@ fn idempotency_key_holds_on_another_node_after_the_leader_dies() {
     assert_eq!(send(survivor, "POST accounts", Some("order-2"), &row).0, 409);
 }
 
-#[test]
-fn import_takes_no_row_of_another_account_unless_asked_to() {
-    let lab = Lab::shared();
-    let cluster = Cluster::serving(&lab);
+fn import_takes_no_row_of_another_account_unless_asked_to(lab: &Lab, cluster: &Cluster<'_>) {
     let at = &cluster.members()[0];
     for (request, csv, status, field) in [
         ("numbers?account=beta&to=trunk:beta", "number\n+442071230000\n", 409, "account"),

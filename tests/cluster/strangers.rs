@@ -46,23 +46,27 @@ fn ends(code: i32, cluster: &Cluster<'_>, mut node: Member, reasons: &[&str]) {
 }
 
 #[test]
-fn a_name_that_is_taken() {
-    let lab = Lab::shared();
-    let cluster = Cluster::three_sites(&lab);
-    is_refused(&cluster, stranger(&lab, &cluster, "lon-1", "lon-1"), &["the name lon-1 belongs to another node"]);
-}
-
-#[test]
-fn the_data_folder_of_another_node_and_a_broken_one() {
+fn nodes_with_a_wrong_name_or_data_folder_are_refused() {
     let lab = Lab::shared();
     let mut cluster = Cluster::three_sites(&lab);
+    a_name_that_is_taken(&lab, &cluster);
+    the_data_folder_of_another_cluster(&lab, &cluster);
+    the_data_folder_of_another_node_and_a_broken_one(&lab, &mut cluster);
+}
+
+fn a_name_that_is_taken(lab: &Lab, cluster: &Cluster<'_>) {
+    let node = stranger_node(lab, cluster, "lon-1", "lon-1").with_data_dir(&lab.path("namesake").to_string_lossy());
+    is_refused(cluster, Member::named(lab, node, "namesake"), &["the name lon-1 belongs to another node"]);
+}
+
+fn the_data_folder_of_another_node_and_a_broken_one(lab: &Lab, cluster: &mut Cluster<'_>) {
     let folder = cluster.member("ams-1").node().data_dir.clone();
     let with_folder = |name: &str| {
-        let node = stranger_node(&lab, &cluster, "lon-1", name).with_data_dir(&folder);
-        Member::named(&lab, node, "stranger")
+        let node = stranger_node(lab, cluster, "lon-1", name).with_data_dir(&folder);
+        Member::named(lab, node, "intruder")
     };
     // That one may be about to end, so the next start may succeed.
-    ends(1, &cluster, with_folder("ams-1"), &["another node is running on it"]);
+    ends(1, cluster, with_folder("ams-1"), &["another node is running on it"]);
     let mut foreign = with_folder("lon-2");
     cluster.kill("ams-1");
     foreign.start();
@@ -82,18 +86,15 @@ fn the_data_folder_of_another_node_and_a_broken_one() {
     cluster.wait_formed();
 }
 
-#[test]
-fn the_data_folder_of_another_cluster() {
-    let lab = Lab::shared();
-    let cluster = Cluster::three_sites(&lab);
-    let node = stranger_node(&lab, &cluster, "lon-1", "lon-2");
+fn the_data_folder_of_another_cluster(lab: &Lab, cluster: &Cluster<'_>) {
+    let node = stranger_node(lab, cluster, "lon-1", "lon-2");
     let alone = node.clone().with("cluster", "join", Vec::<String>::new().into()).expect("no address");
-    let mut founder = Member::named(&lab, alone, "stranger");
+    let mut founder = Member::named(lab, alone, "stranger");
     founder.start();
     founder.wait_ready();
     founder.stop();
     let id = cluster.members()[0].status().expect("it answers")["id"].as_str().expect("text").to_owned();
-    is_refused(&cluster, Member::named(&lab, node, "stranger"), &["belongs to cluster", &id]);
+    is_refused(cluster, Member::named(lab, node, "stranger"), &["belongs to cluster", &id]);
 }
 
 /// The certificates that `tandem cluster certs` has made for a node, in its file.

@@ -10,7 +10,7 @@ use tests::handset::{Dtmf, Options};
 use tests::process::{report, wait_until};
 use tests::tables::{PORT, Tables};
 use tests::voice_service::{Transcript, VoiceService};
-use tests::{Cluster, Handset, Lab, Node};
+use tests::{Cluster, Handset, Lab, Node, timing};
 
 const WAIT: Duration = Duration::from_secs(15);
 const NUMBER: &str = "442071239999";
@@ -234,7 +234,7 @@ fn a_stream_continues_with_the_same_ids_when_its_node_is_killed() {
     caller.wait_tone(1000);
     let gap = caller.longest_gap(killed);
     report(&format!("the service heard the caller again after {unheard:.2?}; the caller had no RTP for {gap:.2?}"));
-    assert!(unheard.max(gap) < Duration::from_secs(10));
+    timing::within("the longest silence", unheard.max(gap), Duration::from_secs(10));
 
     caller.press("42", &[Dtmf::Events]);
     service.wait(1, "the digits", |it| it.bodies("dtmf").count() == 2);

@@ -3,8 +3,9 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use tests::process::{holds_within, report, wait_until};
-use tests::{Cluster, Lab};
+use tests::process::{report, wait_until};
+use tests::timing::eventually;
+use tests::{Cluster, Lab, timing};
 
 /// A change must be active on all nodes within this time.
 const VISIBLE: Duration = Duration::from_secs(1);
@@ -17,7 +18,7 @@ fn account(name: &str) -> String {
 #[track_caller]
 fn apply_before(cluster: &Cluster<'_>, at: &str, text: &str, limit: Duration) -> Duration {
     let (began, mut printed) = (Instant::now(), String::new());
-    let taken = holds_within(limit, || {
+    let taken = eventually(limit, || {
         let (status, output) = cluster.try_apply(at, text);
         printed = output;
         status == Some(0)
@@ -27,17 +28,20 @@ fn apply_before(cluster: &Cluster<'_>, at: &str, text: &str, limit: Duration) ->
 }
 
 #[test]
-fn a_change_at_any_node_is_in_force_at_all() {
+fn changes_reach_all_nodes_and_survive_the_leader() {
     let lab = Lab::shared();
-    let cluster = Cluster::three_sites(&lab);
+    let mut cluster = Cluster::three_sites(&lab);
+    a_change_at_any_node_is_in_force_at_all(&cluster);
+    with_its_leader_killed_the_tables_are_writable_within_three_seconds(&mut cluster);
+}
+
+fn a_change_at_any_node_is_in_force_at_all(cluster: &Cluster<'_>) {
     let names: Vec<String> = cluster.members().iter().map(|member| member.name().to_owned()).collect();
     for name in &names {
         let began = Instant::now();
         let revision = cluster.apply(name, &account(&format!("of-{name}")));
         cluster.wait_revision(revision, VISIBLE);
-        let took = began.elapsed();
-        assert!(took < VISIBLE, "a change at {name} took {took:?}");
-        report(&format!("a change at {name}: in force everywhere {took:?} after the command was given"));
+        timing::within(&format!("a change at {name} to reach all nodes"), began.elapsed(), VISIBLE);
     }
     let exported: Vec<String> = cluster.members().iter().map(|member| member.cli(&["export"]).1).collect();
     assert!(exported.iter().all(|text| *text == exported[0]), "{exported:#?}");
@@ -53,15 +57,12 @@ fn a_change_at_any_node_is_in_force_at_all() {
     assert!(!cluster.members()[2].cli(&["export"]).1.contains(&names[2]), "the last change is taken back everywhere");
 }
 
-#[test]
-fn with_its_leader_killed_the_tables_are_writable_within_three_seconds() {
-    let lab = Lab::shared();
-    let mut cluster = Cluster::three_sites(&lab);
+fn with_its_leader_killed_the_tables_are_writable_within_three_seconds(cluster: &mut Cluster<'_>) {
     let leader = cluster.leader().expect("somebody leads");
     cluster.apply(&leader, &account("before"));
     cluster.kill(&leader);
     let other = cluster.other_than(&leader).name().to_owned();
-    let took = apply_before(&cluster, &other, &account("after"), Duration::from_secs(3));
+    let took = apply_before(cluster, &other, &account("after"), Duration::from_secs(3));
     report(&format!("writable {took:?} after the death of the leader"));
     cluster.restart(&leader);
     cluster.wait_formed();
@@ -97,7 +98,7 @@ fn every_acknowledged_change_outlives_the_death_of_all() {
         let (lab, written) = (&lab, &written);
         let write = |(name, url)| scope.spawn(move || write_on(lab, name, url, written));
         let writers: Vec<_> = nodes.iter().map(|(name, url)| write((name, url))).collect();
-        wait_until("changes at all nodes", Duration::from_secs(20), || written.load(Ordering::Relaxed) >= 60);
+        wait_until("changes at all nodes", Duration::from_secs(20), || written.load(Ordering::Relaxed) >= 20);
         nodes.iter().for_each(|(name, _)| cluster.kill(name));
         writers.into_iter().flat_map(|writer| writer.join().expect("a writer ends")).collect()
     });

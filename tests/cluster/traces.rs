@@ -9,7 +9,7 @@ use tests::{Cluster, Lab};
 
 use crate::calls::wide_of;
 
-const WAIT: Duration = Duration::from_secs(4);
+const WAIT: Duration = Duration::from_secs(20);
 /// The timeout for a takeover, including detecting the node's failure.
 const MOVED: Duration = Duration::from_secs(15);
 /// Spans are exported a second after they end.

@@ -5,6 +5,7 @@ use std::time::Duration;
 use local_cluster::{Link, Target};
 use tests::cluster::{ALPHA, CARRIER_PORT, Links, Member};
 use tests::process::{holds_within, report, wait_until};
+use tests::timing::eventually;
 use tests::{Agent, Cluster, Lab, Tool};
 
 use crate::calls::wide;
@@ -36,7 +37,7 @@ fn state_of(cluster: &Cluster<'_>, name: &str) -> (String, bool) {
 fn all_go_on(cluster: &Cluster<'_>, pbx: &Agent, calls: &[String], node: &Member) {
     for call in calls {
         let answers = || pbx.ask(call, "INFO", &node.sip()).is_some_and(|(code, _)| code == 200);
-        assert!(holds_within(WAIT, answers), "{call} at {}\n{}", node.name(), cluster.logs());
+        assert!(eventually(WAIT, answers), "{call} at {}\n{}", node.name(), cluster.logs());
     }
 }
 
@@ -51,7 +52,7 @@ fn a_site_without_uplink_hands_its_calls_over_and_reports_why() {
     let calls = answered(&cluster, &pbx, "lon-1");
     set_uplink(&lab, &mut links, lost, true);
     let cut = std::time::Instant::now();
-    assert!(holds_within(DETECTION, || calls_at(lost) == 0), "{}", cluster.logs());
+    assert!(eventually(DETECTION, || calls_at(lost) == 0), "{}", cluster.logs());
     report(&format!("the site was empty {:?} after it lost its uplink", cut.elapsed()));
     all_go_on(&cluster, &pbx, &calls, other);
     assert_eq!(state_of(&cluster, "lon-1"), ("draining".to_owned(), true));
@@ -132,7 +133,7 @@ fn calls_avoid_the_site_that_their_carrier_does_not_admit() {
     });
 
     assert_eq!(first.cli(&["cluster", "drain", "lon-1"]).0, Some(0));
-    assert!(holds_within(WAIT, || calls_at(first) == calls.len()), "{}", cluster.logs());
+    assert!(eventually(WAIT, || calls_at(first) == calls.len()), "{}", cluster.logs());
     assert!(first.metric("tandem_calls_redirected_total", "stage=\"takeover\"") > 0.0);
     calls.extend(answered(&cluster, &pbx, "lon-1"));
     assert_eq!(calls_at(first), calls.len(), "the drained node passes new calls to the right site too");
@@ -143,7 +144,7 @@ fn calls_avoid_the_site_that_their_carrier_does_not_admit() {
 
     cluster.kill("fra-1");
     let (second, shut_out) = (cluster.member("lon-1"), cluster.member("ams-1"));
-    assert!(holds_within(WAIT, || calls_at(second) == calls.len()), "{}", cluster.logs());
+    assert!(eventually(WAIT, || calls_at(second) == calls.len()), "{}", cluster.logs());
     all_go_on(&cluster, &pbx, &calls, shut_out);
     assert!(shut_out.is_ready() && calls_at(shut_out) == 0, "it still hears the PBX, and stays in service");
     assert!(pbx.hang_up_all(WAIT) && carrier.talks(0, WAIT));

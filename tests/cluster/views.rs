@@ -7,7 +7,7 @@ use serde_json::Value;
 use tests::cluster::{Member, row};
 use tests::process::wait_until;
 use tests::tables::{CALLER, GATEWAY, Tables};
-use tests::{Cluster, Lab, Sipp};
+use tests::{Cluster, Lab, Sipp, timing};
 
 /// A phone's host number.
 const PHONE: u8 = 30;
@@ -49,12 +49,19 @@ fn reads_well(member: &Member, command: &[&str]) -> String {
 }
 
 #[test]
-fn a_call_at_one_site_is_seen_from_the_others_and_ended_from_there() {
+fn every_node_shows_the_whole_cluster() {
     let lab = Lab::shared();
     let cluster = three_sites(&lab);
+    every_node_shows_all_nodes_with_what_only_they_know(&cluster);
+    a_call_at_one_site_is_seen_from_the_others_and_ended_from_there(&lab, &cluster);
+    who_is_registered_is_seen_from_every_site(&lab, &cluster);
+    a_stalled_node_does_not_block_others(&cluster);
+}
+
+fn a_call_at_one_site_is_seen_from_the_others_and_ended_from_there(lab: &Lab, cluster: &Cluster<'_>) {
     let [fra, lon, ams] = ["fra-1", "lon-1", "ams-1"].map(|name| cluster.member(name));
-    let callee = Sipp::new(&lab, GATEWAY, "callee").set("ring", "0").serve(1);
-    let caller = Sipp::new(&lab, CALLER, "caller_hung_up").call(&fra.sip(), "441234");
+    let callee = Sipp::new(lab, GATEWAY, "callee").set("ring", "0").serve(1);
+    let caller = Sipp::new(lab, CALLER, "caller_hung_up").call(&fra.sip(), "441234");
     wait_until("the call is up", SOON, || !caller.logged().is_empty());
     let calls = whole(lon, "calls");
     assert_eq!(calls.len(), 1, "{calls:?}");
@@ -95,10 +102,7 @@ fn whole_trunk(member: &Member, name: &str) -> Vec<(String, u64)> {
     shares
 }
 
-#[test]
-fn every_node_shows_all_nodes_with_what_only_they_know() {
-    let lab = Lab::shared();
-    let cluster = three_sites(&lab);
+fn every_node_shows_all_nodes_with_what_only_they_know(cluster: &Cluster<'_>) {
     for member in cluster.members() {
         let nodes = whole(member, "nodes");
         assert_eq!(nodes.len(), 3, "{nodes:?}");
@@ -118,11 +122,8 @@ fn every_node_shows_all_nodes_with_what_only_they_know() {
     }
 }
 
-#[test]
-fn who_is_registered_is_seen_from_every_site() {
-    let lab = Lab::shared();
-    let cluster = three_sites(&lab);
-    register(&lab, cluster.member("lon-1"));
+fn who_is_registered_is_seen_from_every_site(lab: &Lab, cluster: &Cluster<'_>) {
+    register(lab, cluster.member("lon-1"));
     for member in cluster.members() {
         let bindings = whole(member, "registrations");
         assert_eq!(bindings.len(), 1, "one phone, however many nodes have a copy: {bindings:?}");
@@ -183,16 +184,13 @@ fn a_killed_node_is_named_as_missing_and_what_others_know_is_shown() {
     assert_eq!(whole(fra, "nodes").len(), 3);
 }
 
-#[test]
-fn a_stalled_node_does_not_block_others() {
-    let lab = Lab::shared();
-    let cluster = three_sites(&lab);
+fn a_stalled_node_does_not_block_others(cluster: &Cluster<'_>) {
     cluster.pause("ams-1");
     let asked = Instant::now();
     let answer = cluster.member("fra-1").json(&["calls"]);
     let took = asked.elapsed();
     assert_eq!(missing(&answer).map(|(node, _)| node), Some("ams-1"), "{answer}");
-    assert!(took < Duration::from_secs(3), "{took:?}");
+    timing::within("a listing with a stalled node", took, Duration::from_secs(3));
     cluster.resume("ams-1");
     cluster.wait_formed();
 }

@@ -32,7 +32,7 @@ const UNWANTED: [(&str, &str); 7] = [
 ];
 
 /// The crates that may use `rsip`.
-pub(crate) const RSIP_USERS: &[&str] = &["sip"];
+pub(crate) const RSIP_USERS: &[&str] = &["sip", "sip-agent"];
 
 /// The crates without I/O, threads or a clock, which lets a call be tested in virtual time and moved to another site.
 pub(crate) fn pure_crates() -> impl Iterator<Item = &'static str> {
@@ -56,7 +56,7 @@ const IMPURE: [&str; 12] = [
 ];
 
 /// Crates that only tests use.
-const DEV_ONLY: [&str; 5] = ["testkit", "tests", "fuzz-targets", "layering", "benches"];
+const DEV_ONLY: [&str; 7] = ["sip-agent", "testenv", "testkit", "tests", "fuzz-targets", "layering", "benches"];
 
 /// Package name → names of its normal and build dependencies, over the whole resolved graph.
 fn graph() -> BTreeMap<String, BTreeSet<String>> {

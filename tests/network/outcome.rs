@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use tests::Page;
+use tests::{Page, timing};
 
 use crate::sites::{KINDS, Kind};
 use crate::trial::Failure;
@@ -86,13 +86,12 @@ pub(crate) fn assert_as_documented(cells: &[Cell]) {
     let mut worse = String::new();
     for cell in cells {
         let documented = documented(cell.kind, cell.failure);
-        let limit = if let Outcome::Continues(silence) = documented {
-            Outcome::Continues(silence + TOLERANCE)
-        } else {
-            documented
-        };
-        for (outcome, explanation) in cell.calls.iter().filter(|(outcome, _)| *outcome > limit) {
-            worse += &format!("{outcome} (manual: {documented}): {explanation}\n");
+        for (outcome, explanation) in &cell.calls {
+            if let (Outcome::Continues(silence), Outcome::Continues(limit)) = (*outcome, documented) {
+                timing::within(&format!("silence of {explanation}"), silence, limit + TOLERANCE);
+            } else if *outcome > documented {
+                worse += &format!("{outcome} (manual: {documented}): {explanation}\n");
+            }
         }
     }
     assert!(worse.is_empty(), "worse than docs/operate/failover.md states:\n{worse}");

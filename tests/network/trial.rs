@@ -7,6 +7,7 @@ use tests::Cdr;
 use tests::cdr::millionths;
 use tests::network::{Call, CallState, Peer, Server, Transport, wait_formed};
 use tests::process::{Process, holds_within, report, sleep_until};
+use tests::timing::eventually;
 
 use crate::outcome::{self, Cell, Outcome};
 use crate::sites::{AMS, BALANCE, FRA, Kind, LON, OUTSIDE, PARTNERS, Sites};
@@ -105,11 +106,7 @@ pub(crate) fn run(sites: &mut Sites<'_>, failure: Failure, kinds: &[&'static Kin
         trial.place(role);
     }
     let silent = |trial: &Trial<'_, '_>| trial.labels(|probe| !trial.has_audio(probe));
-    assert!(
-        holds_within(SIGNALLING, || silent(&trial).is_empty()),
-        "no audio before {failure:?}: {:?}",
-        silent(&trial)
-    );
+    assert!(eventually(SIGNALLING, || silent(&trial).is_empty()), "no audio before {failure:?}: {:?}", silent(&trial));
     trial.place(Role::Ringing);
     trial.wait_for(SIGNALLING, |trial, probe| !trial.sites.carrier.legs(&probe.label).is_empty());
 

@@ -24,7 +24,7 @@ fn what_was_confirmed_outlives_a_disk_that_has_forgotten_it() {
     }
     let lab = Lab::shared();
     let Some(disk) = Disk::mount(&lab.path("data"), &lab.path("disk")) else {
-        tests::need::cannot("block devices to lend (losetup)");
+        tests::need::skip("loop devices (losetup)");
         return;
     };
     let names = ["ann", "ben", "cleo"];

@@ -18,7 +18,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use tests::cluster::{ALPHA, BETA, CARRIER_PORT, Member};
 use tests::process::{holds_within, report, sleep_until, wait_until};
-use tests::{Cluster, Lab, Sipp, Tool};
+use tests::{Cluster, Lab, Sipp, Tool, timing};
 use traffic::Traffic;
 
 /// An alert fires within this time of its fault, were the time of Prometheus that of the wall.
@@ -42,9 +42,10 @@ fn fires(
 ) {
     wait_until(&format!("the nodes show that {what}"), LIMIT, is_shown);
     let (shown, began) = (since.elapsed(), Instant::now());
-    let fired = prometheus.wait_alert(LIMIT.saturating_sub(shown) / SPEED, alerts, label);
+    let fired = prometheus.wait_alert(LIMIT, alerts, label);
     let took = shown + began.elapsed() * SPEED;
     report(&format!("{what}: shown after {shown:.1?}, {fired} of {} {} after {took:.1?}", label.0, label.1));
+    timing::within(what, took, LIMIT);
 }
 
 /// The sum of a metric of one trunk over all nodes that run.

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use tests::datagram::{Datagrams, request};
 use tests::tables::{CALLER, GATEWAY, PORT, SECOND_GATEWAY, Tables};
-use tests::{Agent, Cdr, Lab, Node, Sipp};
+use tests::{Agent, Cdr, Lab, Node, Sipp, timing};
 
 /// A host that no table names.
 const STRANGER: u8 = 40;
@@ -127,11 +127,7 @@ fn a_silent_carrier_delays_only_its_first_callers() {
     for _ in 0..4 {
         let began = Instant::now();
         pbx.dial(&sip, "441234", WAIT).expect("the second carrier takes it");
-        assert!(
-            began.elapsed() < TIMEOUT / 2,
-            "it waited {:?} for a carrier that is known to be silent",
-            began.elapsed()
-        );
+        timing::within("a call past the silent carrier", began.elapsed(), TIMEOUT / 2);
     }
     assert!(pbx.hang_up_all(WAIT));
     let rows = node.wait_cdrs(7);

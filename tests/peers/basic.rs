@@ -1,5 +1,7 @@
 //! Ordinary calls from trunk to trunk, and the record that each leaves.
 
+use std::time::Instant;
+
 use tests::node::HOST;
 use tests::tables::{CALLER, GATEWAY, Tables};
 use tests::{Lab, Node, Sipp};
@@ -9,7 +11,9 @@ fn a_call_goes_through_and_leaves_one_record() {
     let lab = Lab::shared();
     let node = Node::start(&lab, &Tables::usual(&lab));
     let callee = Sipp::new(&lab, GATEWAY, "callee").set("ring", "100").serve(1);
+    let began = Instant::now();
     let caller = Sipp::new(&lab, CALLER, "caller").args(&["-d", "500"]).call(&node.sip(), "441234").done();
+    let longest = began.elapsed().as_millis();
     let callee = callee.done();
 
     let rows = node.wait_cdrs(1);
@@ -19,7 +23,7 @@ fn a_call_goes_through_and_leaves_one_record() {
     assert_eq!((row.ingress_trunk.as_str(), row.egress_trunk.as_str()), ("pbx", "alpha"));
     assert_eq!((row.sip_code, row.ended_by.as_str(), row.codec.as_str()), (Some(200), "caller", "PCMU"));
     let duration = row.duration_ms.expect("an answered call has a duration");
-    assert!((400..3_000).contains(&duration), "{duration} ms");
+    assert!((400..=longest).contains(&duration.into()), "{duration} ms of at most {longest} ms");
     assert_eq!(row.called_in.trim_start_matches('+'), "441234");
     let answered = caller.logged();
     assert!(answered.contains(&format!("ANSWERED {}", row.ingress_call_id)), "{row:#?} {answered:?}");

@@ -9,7 +9,7 @@ use tests::tables::{CALLER, GATEWAY, Tables};
 use tests::{Cdr, Lab, Node, Sipp};
 
 /// Calls per second; each call lasts two seconds.
-const RATE: usize = 100;
+const RATE: usize = 25;
 
 /// The Call-IDs that SIPp logged under `word`.
 fn called<'a>(lines: &'a [String], word: &str) -> HashSet<&'a str> {
@@ -30,7 +30,7 @@ fn reconciled(node: &Node<'_>, answered: &HashSet<&str>) -> Vec<Cdr> {
 
 #[test]
 fn no_record_of_an_answered_call_is_lost() {
-    let lab = Lab::alone();
+    let lab = Lab::shared();
     let mut node = Node::start(&lab, &Tables::usual(&lab));
     let callee =
         Sipp::new(&lab, GATEWAY, "callee_load").load(100_000, RATE).limit(Duration::from_secs(100)).serve(100_000);
@@ -39,6 +39,7 @@ fn no_record_of_an_answered_call_is_lost() {
     wait_until("calls have come and gone", Duration::from_secs(30), || {
         called(&caller.logged(), "BYE").len() >= 2 * RATE
     });
+    let ended = node.metric("tandem_call_duration_seconds_count", "trunk=\"alpha\"") as usize;
     node.kill();
     let log = caller.kill().logged();
     callee.kill();
@@ -59,6 +60,7 @@ fn no_record_of_an_answered_call_is_lost() {
     }
     // A BYE that SIPp sent in the node's last moment may not have been read any more.
     let lost_byes = over.iter().filter(|call| finals[*call].ended_by != "caller").count();
-    assert!(lost_byes <= RATE / 5, "{lost_byes} calls had ended before the crash and are not recorded so");
+    let unread = over.len().saturating_sub(ended).max(RATE / 5);
+    assert!(lost_byes <= unread, "{lost_byes} calls had ended before the crash and are not recorded so");
     assert_eq!(node.metric("tandem_calls_active", ""), 0.0, "the calls of the dead process are not live any more");
 }

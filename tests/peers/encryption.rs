@@ -11,9 +11,10 @@ use srtp::{Keys, Progress, Protector, Suite, TRAILER, Unprotector};
 use tests::capture::tshark;
 use tests::datagram::rtp;
 use tests::pjsua::{self, ALICE, ALICE_NUMBER, BOB, BOB_NUMBER, CALLEE_SEED, CALLER_SEED};
-use tests::process::{Process, holds_within, wait_until};
+use tests::process::{Process, wait_until};
 use tests::sipp::Running;
 use tests::tables::{CALLER, GATEWAY, Tables};
+use tests::timing::eventually;
 use tests::{Baresip, Lab, Node, Sipp, Telephone, Tool, audio};
 
 use crate::certificates::{CUSTOMER, Certificates, start, tls};
@@ -146,7 +147,7 @@ fn trunks_talk([customers, carriers]: [&str; 2]) {
         let found = agent.compare(seed, 3);
         found.samples > 2 * audio::RATE && found.exact >= 0.9
     };
-    let up = holds_within(2 * LIMIT, || hears(&mut caller, 21) && hears(&mut callee, 11));
+    let up = eventually(2 * LIMIT, || hears(&mut caller, 21) && hears(&mut callee, 11));
     assert!(up, "{}\n{}\n{}", caller.account(), callee.account(), node.log());
     caller.hang_up();
     node.wait_idle();
@@ -176,14 +177,14 @@ fn pjsua_gets_its_keys_by_a_handshake_as_caller_and_as_callee() {
     let called = Telephone::start_over_tls(&lab, GATEWAY, "441234", 21, "callee", None);
     let caller = Telephone::start_over_tls(&lab, CALLER, "442071230000", 11, "caller", Some(&target));
     for (phone, seed) in [(&called, 11), (&caller, 21)] {
-        let spoken: Vec<i16> = audio::long_speech(seed, 60).into_iter().map(audio::through_pcmu).collect();
+        let spoken: Vec<i16> = audio::long_speech(seed, 120).into_iter().map(audio::through_pcmu).collect();
         let is_heard = || {
             // At first it drops what has waited for the keys. Of what is decrypted wrongly nothing is as it was spoken.
             let heard = phone.heard();
             let found = audio::compare(&spoken, &heard[heard.len().saturating_sub(3 * audio::RATE)..]);
             found.samples > 2 * audio::RATE && found.exact >= 0.9
         };
-        assert!(holds_within(2 * LIMIT, is_heard), "{}\n{}", phone.account(), node.log());
+        assert!(eventually(2 * LIMIT, is_heard), "{}\n{}", phone.account(), node.log());
     }
     node.hang_up_all();
     node.wait_idle();

@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 use tests::process::wait_until;
 use tests::sipp::Running;
 use tests::tables::{CALLER, GATEWAY, Tables};
-use tests::{Lab, Node, Sipp};
+use tests::{Lab, Node, Sipp, timing};
 
-/// The timeout for clearing the remaining calls.
+/// The target for clearing the remaining calls.
 const CLEARING: Duration = Duration::from_secs(8);
 
 /// A call that is up and that its parties end after `talk`, or never.
@@ -38,7 +38,7 @@ fn a_node_alone_waits_for_its_calls_and_takes_no_new_ones() {
     callee.done();
     let ended = Instant::now();
     assert!(node.wait_end().success());
-    assert!(ended.elapsed() < CLEARING, "it ended {:?} after its last call", ended.elapsed());
+    timing::within("the exit after the last call", ended.elapsed(), CLEARING);
     let rows = node.cdrs();
     let row = rows.iter().find(|row| row.last && row.is_answered()).expect("a record");
     assert_eq!(row.ended_by, "caller", "{row:#?}");
@@ -53,7 +53,8 @@ fn at_the_deadline_the_calls_that_are_left_are_hung_up() {
     node.terminate();
     assert!(node.wait_end().success());
     let took = signalled.elapsed();
-    assert!(took > Duration::from_secs(3) && took < Duration::from_secs(3) + CLEARING, "{took:?}");
+    assert!(took > Duration::from_secs(3), "{took:?}");
+    timing::within("the exit at the deadline", took, Duration::from_secs(3) + CLEARING);
     caller.done();
     callee.done();
     let rows = node.cdrs();
@@ -71,7 +72,7 @@ fn a_second_signal_ends_it_at_once() {
     let signalled = Instant::now();
     node.terminate();
     assert!(node.wait_end().success());
-    assert!(signalled.elapsed() < CLEARING, "{:?}", signalled.elapsed());
+    timing::within("the exit after a second signal", signalled.elapsed(), CLEARING);
     caller.done();
     callee.done();
 }

@@ -3,10 +3,11 @@
 use std::time::{Duration, Instant};
 
 use tests::datagram::{Datagrams, request};
+use tests::process::wait_until;
 use tests::tables::{CALLER, GATEWAY, PORT, Tables};
 use tests::{Lab, Node, Sipp};
 
-const WAIT: Duration = Duration::from_secs(5);
+const WAIT: Duration = Duration::from_secs(20);
 
 /// A known partner that floods.
 const FLOODER: u8 = 60;
@@ -132,7 +133,12 @@ fn truncated_and_mutated_messages_do_not_end_the_node() {
         socket.send(&node.sip(), &mutant);
     }
     let other = Datagrams::bind(&lab, GATEWAY, PORT);
-    assert_answers(&node, &other, "mutated messages");
+    // The burst may have filled the node's socket buffer, so the request is retransmitted.
+    let options = request("OPTIONS", &node.sip(), other.address(), "alive");
+    wait_until("a response after the mutated messages", WAIT, || {
+        other.send(&node.sip(), options.as_bytes());
+        other.receive_start("SIP/2.0 200", Duration::from_millis(500)).is_some()
+    });
     node.stop();
 }
 

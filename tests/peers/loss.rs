@@ -7,6 +7,7 @@ use tests::datagram::{Datagrams, request};
 use tests::node::finals;
 use tests::shuffle::{Impairments, Shuffle};
 use tests::tables::{CALLER, GATEWAY, PORT, Tables};
+use tests::timing::HANG;
 use tests::{Lab, Node, Sipp};
 
 /// The address of the lossy network.
@@ -91,7 +92,7 @@ fn an_invite_that_comes_again_after_its_answer_is_absorbed() {
     let caller = Datagrams::bind(&lab, CALLER, PORT);
     let invite = request("INVITE", &node.sip(), caller.address(), "twice");
     caller.send(&node.sip(), invite.as_bytes());
-    let answer = caller.receive_start("SIP/2.0 200", Duration::from_secs(5)).expect("an answer");
+    let answer = caller.receive_start("SIP/2.0 200", HANG).expect("an answer");
     caller.send(&node.sip(), invite.as_bytes());
     let provisional = caller.receive_start("SIP/2.0 1", Duration::from_millis(400));
     assert_eq!(provisional, None, "only the 200 may come again (RFC 6026 §7.1)");
@@ -124,7 +125,7 @@ fn a_bye_without_its_ack_ends_the_call() {
     let caller = Datagrams::bind(&lab, CALLER, PORT);
     let invite = request("INVITE", &node.sip(), caller.address(), "unacknowledged");
     caller.send(&node.sip(), invite.as_bytes());
-    let answer = caller.receive_start("SIP/2.0 200", Duration::from_secs(5)).expect("an answer");
+    let answer = caller.receive_start("SIP/2.0 200", HANG).expect("an answer");
     let bye = ack(&answer, &invite).replace("ACK sip:", "BYE sip:").replace("CSeq: 1 ACK", "CSeq: 2 BYE");
     caller.send(&node.sip(), bye.as_bytes());
     let row = node.wait_cdrs(1).remove(0);

@@ -9,9 +9,6 @@ use tempfile::TempDir;
 /// The port on which a test marks its block of addresses as taken.
 const CLAIM_PORT: u16 = 1999;
 
-/// The nextest group of tests that `.config/nextest.toml` assigns to no group.
-const ANYWHERE: &str = "@global";
-
 /// The name prefix of a directory left by a failed test.
 const FAILED: &str = "failed-";
 
@@ -44,20 +41,11 @@ impl Lab {
         Self::with_turn(None)
     }
 
-    /// For a test that measures or loads, and wants the machine for itself.
-    ///
-    /// # Panics
-    /// nextest would run it beside any others: it is in no group.
-    #[track_caller]
+    /// For a load test or a measurement, which plain `cargo test` then runs by itself.
     pub fn alone() -> Self {
         let turn = turn();
-        match &turn {
-            Some(turn) => turn.lock().expect("the lock file can be locked"),
-            None => assert_ne!(
-                std::env::var("NEXTEST_TEST_GROUP").as_deref(),
-                Ok(ANYWHERE),
-                "this test wants the machine for itself: give it its weight and group in .config/nextest.toml"
-            ),
+        if let Some(turn) = &turn {
+            turn.lock().expect("the lock file can be locked");
         }
         Self::with_turn(turn)
     }

@@ -25,6 +25,7 @@ pub mod shuffle;
 pub mod sipp;
 pub mod tables;
 pub mod telephone;
+pub mod timing;
 pub mod traces;
 pub mod voice_service;
 pub mod volume;

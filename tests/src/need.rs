@@ -1,18 +1,13 @@
 //! Tools that some tests need. A test that cannot run must not appear to pass: it fails where all tests are required to
 //! run, and elsewhere reports that it was skipped.
 
-use std::fs::File;
-use std::io::Write as _;
-use std::panic::Location;
 use std::path::PathBuf;
+
+pub use testenv::skip;
 
 use crate::cluster::Links;
 use crate::{Volume, browser, network, page, pjsua};
 
-/// Set where every test has to run, as `.ci/run` does.
-const ALL: &str = "TANDEM_TEST_ALL";
-/// Names a file that lists what did not run: nextest shows nothing of a test that passes. `scripts/test` prints it.
-const LIST: &str = "TANDEM_NOT_RUN";
 /// The parts of `scripts/install` that bring what the usual tests need.
 const USUAL: &str = "test deploy";
 
@@ -132,18 +127,11 @@ pub fn has_fast_path() -> bool {
     let addresses = [std::net::Ipv4Addr::LOCALHOST.into()];
     match fastpath::FastPath::load(&fastpath::Settings { addresses: &addresses, ports: 0..=0, flows: 1, workers: 1 }) {
         Err(fastpath::Error::Denied | fastpath::Error::OldKernel) => {
-            cannot("Linux 6.6 and the capabilities for eBPF");
+            skip("Linux 6.6 and the capabilities for eBPF");
             false
         }
         loaded => loaded.map(|_| true).expect("the fast path loads"),
     }
-}
-
-/// Reports that a test is skipped because this machine does not permit what it needs. No tool is missing, so this never
-/// counts as a failure.
-#[track_caller]
-pub fn cannot(what: &str) {
-    report(&format!("NOT RUN: {} needs {what}, which this machine does not have", named()));
 }
 
 /// Reports that part of a test is skipped. Returns `false`, for [`has`].
@@ -157,26 +145,8 @@ pub fn lacks(what: &str) -> bool {
 
 #[track_caller]
 fn left_out(what: &str, parts: &str) -> bool {
-    let line = format!("NOT RUN: {} needs {what}: scripts/install {parts}", named());
-    assert!(std::env::var_os(ALL).is_none(), "{line}; and {ALL} is set");
-    report(&line);
+    skip(&format!("{what}: scripts/install {parts}"));
     false
-}
-
-/// The test, and where it says so.
-#[track_caller]
-fn named() -> String {
-    let place = Location::caller();
-    format!("{} ({}:{})", std::thread::current().name().unwrap_or("a test"), place.file(), place.line())
-}
-
-fn report(line: &str) {
-    // Not by `eprintln`, which is held back where a test passes.
-    let _ = writeln!(std::io::stderr(), "{line}");
-    if let Some(list) = std::env::var_os(LIST) {
-        let file = File::options().create(true).append(true).open(&list);
-        file.and_then(|mut file| writeln!(file, "{line}")).expect("the list of what did not run can be written");
-    }
 }
 
 /// Where a program is.

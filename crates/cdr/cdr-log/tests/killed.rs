@@ -3,7 +3,6 @@
 use call::CallId;
 use call::record::{EndedBy, Record, Row};
 use cdr_log::{Handle, Options, read};
-use primitives::clock::Wall;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -103,6 +102,7 @@ impl Drop for Victim {
 #[test]
 fn calls_that_were_up_are_closed_as_ended_by_the_switch() {
     let dir = tempfile::tempdir().expect("a folder");
+    let began = Instant::now();
     let child = Command::new(std::env::current_exe().expect("this test"))
         .args(["--exact", "victim"])
         .env(FOLDER, dir.path())
@@ -124,13 +124,12 @@ fn calls_that_were_up_are_closed_as_ended_by_the_switch() {
     while supervise::now().wall.0 < up + 2_500 {
         std::thread::sleep(Duration::from_millis(20));
     }
-    let killed_at = supervise::now().wall;
     drop(victim);
-    finish(dir.path(), killed_at);
+    finish(dir.path(), began.elapsed());
 }
 
 /// Opens what was left, exports it and looks.
-fn finish(dir: &Path, killed_at: Wall) {
+fn finish(dir: &Path, lifetime: Duration) {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let handle = open(dir);
     runtime.block_on(async {
@@ -151,7 +150,10 @@ fn finish(dir: &Path, killed_at: Wall) {
     assert_eq!(orphans.len(), 5);
     for row in orphans {
         assert_eq!((row["ended_by"].as_str(), row["final"].as_str()), ("switch", "true"));
-        let seconds: u64 = row["duration_ms"].parse::<u64>().expect("a number") / 1_000;
-        assert!((1..=3).contains(&seconds), "charged to the last heartbeat: {row:?}, killed at {}", killed_at.0);
+        let charged = Duration::from_millis(row["duration_ms"].parse().expect("a number"));
+        assert!(
+            (Duration::from_secs(1)..=lifetime).contains(&charged),
+            "not charged to the last heartbeat within {lifetime:?}: {row:?}"
+        );
     }
 }

@@ -53,8 +53,7 @@ mod tests {
             while !begun.load(Ordering::Relaxed) {
                 std::thread::yield_now();
             }
-            let options =
-                Options { listens: Duration::from_millis(60), ..Options::new(vec![address], 47_340..=47_347) };
+            let options = Options { listens: Duration::from_secs(1), ..Options::new(vec![address], 47_340..=47_347) };
             let handle = Handle::prepare(options).expect("valid");
             ended.store(true, Ordering::Relaxed);
             let ports: Vec<u16> = std::iter::from_fn(|| handle.shared.take(address)).map(|pair| pair.port).collect();

@@ -219,7 +219,7 @@ mod tests {
         let gateways = ["one.test", "two.test", "three.test:5060", "127.0.54.2"].map(gateway);
         let hops = find(&resolver, &gateways, None, 1).await.expect("one is an address");
         assert_eq!(remotes(&hops), ["127.0.54.2:5060"]);
-        assert!(begun.elapsed() < Duration::from_secs(5), "{:?}", begun.elapsed());
+        testenv::timing::within("three silent names", begun.elapsed(), Duration::from_secs(5));
         assert_eq!(find(&resolver, &gateways[..1], None, 1).await, Err(Unresolved::Unanswered));
     }
     #[tokio::test]
@@ -240,7 +240,7 @@ mod tests {
         let names = async |peer: &str| names_of(&trunks, &resolver, peer.parse().expect("an address")).await;
         let begun = Instant::now();
         assert_eq!(names("127.0.54.2:5061").await.join(" "), "127.0.54.2", "whatever its port");
-        assert!(begun.elapsed() < Duration::from_secs(1), "nobody waits for the silent one: {:?}", begun.elapsed());
+        testenv::timing::within("an address beside a silent name", begun.elapsed(), Duration::from_secs(1));
         assert!(names("127.0.54.5:5061").await.is_empty(), "it is known without TLS alone");
         let named = |from: &str| {
             let from = vec![from.parse().expect("a block")];

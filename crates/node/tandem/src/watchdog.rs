@@ -137,11 +137,11 @@ mod tests {
     #[test]
     fn a_runtime_that_waits_is_not_ended_and_one_that_is_gone_is_not_watched() {
         let (runtime, (ended, is_ended)) = (runtime(), mpsc::channel::<()>());
-        let limit = Duration::from_millis(200);
+        let limit = Duration::from_secs(1);
         runtime.block_on(async move {
             watch(limit, move || ended.send(()).expect("somebody waits")).expect("a thread");
         });
-        assert_eq!(is_ended.recv_timeout(limit * 5), Err(mpsc::RecvTimeoutError::Timeout));
+        assert_eq!(is_ended.recv_timeout(limit * 3), Err(mpsc::RecvTimeoutError::Timeout));
         drop(runtime);
         assert_eq!(is_ended.recv_timeout(limit * 20), Err(mpsc::RecvTimeoutError::Disconnected));
     }

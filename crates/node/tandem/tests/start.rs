@@ -2,7 +2,6 @@
 //! process, which may be gone at the next try.
 
 use std::fs;
-use std::io::Write as _;
 use std::net::{TcpListener, UdpSocket};
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
@@ -293,13 +292,7 @@ fn with_own_mounts() -> Option<Command> {
     if tried.is_ok_and(|tried| tried.status.success()) {
         return Some(unshare());
     }
-    // Report it as the tests with user agents do (`need.rs`).
-    let line = "NOT RUN: a_full_disk_is_no_wrong_file needs mounts of its own (unshare), which this machine refuses";
-    assert!(std::env::var_os("TANDEM_TEST_ALL").is_none(), "{line}; and TANDEM_TEST_ALL is set");
-    if let Some(list) = std::env::var_os("TANDEM_NOT_RUN") {
-        let file = fs::File::options().create(true).append(true).open(list);
-        file.and_then(|mut file| writeln!(file, "{line}")).expect("the list of what did not run can be written");
-    }
+    testenv::skip("a mount namespace (unshare)");
     None
 }
 

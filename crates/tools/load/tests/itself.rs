@@ -49,7 +49,7 @@ fn audio_is_whole_in_both_codecs() {
         assert!(report.is_clean(), "{report}");
         let audio = report.audio.expect("audio was on");
         assert_eq!((audio.legs, audio.silent_legs), (80, 0));
-        assert!(audio.packets_received >= 40 * 2 * 45, "{audio}");
+        testenv::timing::target(audio.packets_received >= 40 * 2 * 45, &audio.to_string());
     }
 }
 

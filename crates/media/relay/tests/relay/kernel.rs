@@ -1,7 +1,6 @@
 //! The kernel fast path on loopback, compared with the userspace path. Skipped without the capabilities for it.
 
 use relay::{Event, Options, Payload, PayloadKind, Port, Reason, Relay, Side, SideStats, Update};
-use std::io::Write;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
@@ -54,7 +53,7 @@ impl Call {
     fn with_fast_path(options: Options) -> Option<Self> {
         match options.load_fast_path() {
             Err(why @ (fastpath::Error::Denied | fastpath::Error::OldKernel)) => {
-                writeln!(std::io::stderr(), "NOT RUN: {why}").expect("written");
+                testenv::skip(&format!("the kernel fast path: {why}"));
                 None
             }
             loaded => Some(Self::start(Options { kernel: Some(loaded.expect("loaded")), ..options })),
@@ -155,6 +154,9 @@ fn both_paths_deliver_and_count_the_same() {
     *packets.last_mut().and_then(|packet| packet.first_mut()).expect("a packet") = 0x90;
     packets.extend((40_000..40_020).map(|sequence| rtp(0, 8, sequence, &[2; 161])));
     let has_ipv6 = UdpSocket::bind((Ipv6Addr::LOCALHOST, 0)).is_ok();
+    if !has_ipv6 {
+        testenv::skip("IPv6 on loopback");
+    }
     for ip in [host(1)].into_iter().chain(has_ipv6.then_some(Ipv6Addr::LOCALHOST.into())) {
         let run = |call: Call| {
             for packet in &packets {
@@ -169,7 +171,9 @@ fn both_paths_deliver_and_count_the_same() {
         assert_eq!((counted.packets, counted.bytes), (expected.packets, expected.bytes));
         assert_eq!((user.lost, user.digits, user.ssrc_changes), (20, 1, 1));
         // The packets were sent much faster than their timestamps, so the jitter is near their interval of 20 ms.
-        assert!((kernel.jitter_ms - user.jitter_ms).abs() < 8.0 && kernel.jitter_ms > 8.0, "{kernel:?} {user:?}");
+        assert!(kernel.jitter_ms > 0.0, "{kernel:?}");
+        let is_similar = (kernel.jitter_ms - user.jitter_ms).abs() < 8.0 && kernel.jitter_ms > 8.0;
+        testenv::timing::target(is_similar, &format!("jitter of {} and {} ms", kernel.jitter_ms, user.jitter_ms));
         let SideStats { jitter_ms, mos, last_media, .. } = user;
         assert_eq!(SideStats { jitter_ms, mos, last_media, ..kernel }, user);
     }
@@ -255,7 +259,7 @@ fn checksums_from_the_wire_are_verified() {
     let Some(mut call) = Call::offloaded(options(host(6))) else { return };
     let Ok(raw) = socket2::Socket::new(socket2::Domain::IPV4, libc::SOCK_RAW.into(), Some(socket2::Protocol::UDP))
     else {
-        return;
+        return testenv::skip("raw sockets");
     };
     let (from, to) = (call.parties[0].local_addr().expect("bound"), call.local[0]);
     raw.bind(&SocketAddr::new(from.ip(), 0).into()).expect("bound");

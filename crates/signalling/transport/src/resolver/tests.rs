@@ -252,7 +252,7 @@ async fn a_silent_zone_costs_seconds_and_never_more() {
     let resolver = server.resolver(&[Transport::Udp]);
     let begun = tokio::time::Instant::now();
     assert_eq!(over_udp(&resolver, "silent.test", 1).await, Err(Unresolved::Unanswered));
-    assert!(begun.elapsed() < TIMEOUT + Duration::from_secs(1), "{:?}", begun.elapsed());
+    testenv::timing::within("a silent zone", begun.elapsed(), TIMEOUT + Duration::from_secs(1));
 }
 
 #[tokio::test]
@@ -304,7 +304,7 @@ async fn the_last_good_addresses_outlive_the_name_servers() {
         tokio::time::resume();
         let begun = Instant::now();
         assert_eq!(remotes(&resolver, "carrier.test").await, known, "{behaviour:?}");
-        assert!(begun.elapsed() < TIMEOUT / 2, "{:?}", begun.elapsed());
+        testenv::timing::within("a stale answer", begun.elapsed(), TIMEOUT / 2);
     }
     assert!(remotes(&resolver, "b.carrier.test:5060").await.is_empty(), "what was never known is not known");
 }
@@ -331,7 +331,7 @@ async fn addresses_of_one_family_do_not_wait_for_the_other() {
     let both = Resolver::new(&[server.address], listeners(&[Transport::Udp], &["127.0.53.2:5060", "[::1]:5060"]));
     let begun = Instant::now();
     assert_eq!(remotes(&both, "six.test:5060").await, ["127.0.54.6:5060"]);
-    assert!(begun.elapsed() < Duration::from_millis(500), "{:?}", begun.elapsed());
+    testenv::timing::within("one address family", begun.elapsed(), Duration::from_millis(500));
     let asked = server.asked("AAAA");
     assert_eq!(remotes(&server.resolver(&[Transport::Udp]), "six.test:5060").await, ["127.0.54.6:5060"]);
     assert_eq!(server.asked("AAAA"), asked, "who has no IPv6 asks for none");

@@ -78,7 +78,7 @@ async fn a_peer_that_reads_late_gets_every_response() {
     while let Ok(Ok(1..)) = timeout(Duration::from_millis(200), peer.write_buf(&mut unsent)).await {}
     let (mut reader, mut writer) = peer.split();
     let both = async { tokio::try_join!(writer.write_all(unsent), reader.read_exact(&mut responses)) };
-    timeout(TIMEOUT, both).await.expect("no response is lost").expect("the connection stays open");
+    timeout(6 * TIMEOUT, both).await.expect("no response is lost").expect("the connection stays open");
     root.stop_and_wait(None, None).await.expect("stops");
 }
 

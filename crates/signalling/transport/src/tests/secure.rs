@@ -123,7 +123,9 @@ async fn who_is_not_the_one_of_the_tables_gets_no_message() {
 /// The bytes that a peer receives before its connection is closed.
 async fn hears(peer: &mut TcpStream) -> Vec<u8> {
     let mut heard = Vec::new();
-    timeout(Duration::from_secs(1), peer.read_to_end(&mut heard)).await.expect("at once").expect("reads");
+    let began = tokio::time::Instant::now();
+    timeout(TIMEOUT, peer.read_to_end(&mut heard)).await.expect("in time").expect("reads");
+    testenv::timing::within("closing the connection", began.elapsed(), Duration::from_secs(1));
     heard
 }
 
@@ -160,7 +162,9 @@ async fn stalled_handshakes_block_no_others_and_end() {
         stalled.push(peer);
     }
     assert_eq!(own.transports.send(message("").into(), &between(&own, &carrier), None), Sent::Handed);
-    timeout(Duration::from_secs(1), carrier.next()).await.expect("it waits for nobody");
+    let began = tokio::time::Instant::now();
+    carrier.next().await;
+    testenv::timing::within("a handshake beside stalled ones", began.elapsed(), Duration::from_secs(1));
     for peer in &mut stalled {
         assert!(closes(peer).await);
     }

@@ -1,0 +1,31 @@
+//! What a test may expect of its machine: the means to run at all, and spare CPU for performance targets.
+//!
+//! It has no dependencies, so the tests of any crate can use it without being rebuilt after unrelated changes.
+
+pub mod timing;
+
+use std::fs::File;
+use std::io::Write as _;
+use std::panic::Location;
+
+/// Set where every test has to run, as `.ci/run` does.
+const ALL: &str = "TANDEM_TEST_ALL";
+/// Names a file that lists the skipped tests, because nextest hides the output of a test that passes.
+const LIST: &str = "TANDEM_NOT_RUN";
+
+/// Reports that the calling test, or a part of it, is skipped because the machine lacks `requirement`.
+///
+/// # Panics
+/// `TANDEM_TEST_ALL` is set.
+#[track_caller]
+pub fn skip(requirement: &str) {
+    let (thread, place) = (std::thread::current(), Location::caller());
+    let line = format!("NOT RUN: {} ({place}) needs {requirement}\n", thread.name().unwrap_or("a test"));
+    assert!(std::env::var_os(ALL).is_none(), "{line}{ALL} is set, so every test must run");
+    // `cargo test` would capture the output of `eprintln`.
+    let _ = std::io::stderr().write_all(line.as_bytes());
+    if let Some(list) = std::env::var_os(LIST) {
+        let file = File::options().create(true).append(true).open(list);
+        file.and_then(|mut file| file.write_all(line.as_bytes())).expect("the list of skipped tests is writable");
+    }
+}
